@@ -21,15 +21,15 @@ func (m *Machine) Receive(now time.Time, from pki.ID, req Message) Message {
 	case ExchangeRequest:
 		return m.receiveExchange(now, from, req)
 	case PushRequest:
-		if req.Reached {
-			for _, c := range req.Contacts {
-				m.judge.There(now, m.view.Get(c.ID), false)
-			}
-		}
 		m.takeRulings(now, from, req.Rulings)
 		m.takeBroadcasts(now, from, req.Broadcasts)
 		m.learnAll(now, from, req.Contacts)
 		m.hearAll(now, from, false, req.Beats, nil, req.Contacts)
+		if req.Reached { // after the beats, which may bring a peer within its limit
+			for _, c := range req.Contacts {
+				m.judge.There(now, m.view.Get(c.ID), false)
+			}
+		}
 		if req.Parted {
 			m.parted(now, from)
 		}

@@ -7,11 +7,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-const (
-	controlSpacing = 250 * time.Millisecond
-	callsKept      = 8 // questions over which the usual time between two is found
-	uncalled       = 4 // times as long, after which it may be that this node cannot be called
-)
+const controlSpacing = 250 * time.Millisecond
 
 // Deadline is when Advance next has work; zero for never.
 func (j *Judge) Deadline() time.Time {
@@ -65,7 +61,8 @@ func (j *Judge) compareAt(at time.Time) {
 	}
 }
 
-// compare asks another peer than a suspect: its answer shows that the fault is not here.
+// compare sends the control probe to a peer that is no suspect: its answer shows that the fault is not here. The probe names the suspects, so the
+// peer refutes what it knows better. Refutations that are only pushed miss one node in twenty.
 func (j *Judge) compare(now time.Time, except pki.ID) {
 	if next := j.compared.Add(controlSpacing); now.Before(next) {
 		j.compareAt(next)
@@ -85,21 +82,36 @@ func (j *Judge) compare(now time.Time, except pki.ID) {
 			}
 		}
 	}
-	if len(known) > 0 {
-		j.compared = now
-		j.cfg.Node.Probe(now, known[j.cfg.Random.IntN(len(known))], false)
+	if len(known) == 0 {
+		return
 	}
+	j.compared = now
+	control := known[j.cfg.Random.IntN(len(known))]
+	if hints := j.unanswered(); len(hints) > 0 && !j.cfg.Silent {
+		j.cfg.Node.Suspect(now, control.ID, hints)
+	} else {
+		j.cfg.Node.Probe(now, control, false)
+	}
+}
+
+// unanswered returns the suspects that do not answer. It leaves out a single failed call that no member confirms: that is a lost message.
+func (j *Judge) unanswered() (hints []Hint) {
+	for _, s := range j.suspects {
+		if s.failures > 0 && s.failures+s.tellers >= enough && len(hints) < MaxHints {
+			hints = append(hints, HintOf(s.about, false))
+		}
+	}
+	return hints
 }
 
 // Heard takes a question of a peer.
 func (j *Judge) Heard(now time.Time, from pki.ID) {
-	if !j.callable(now) {
+	if now.Sub(j.called) > refuteTime { // this node's own port may have been cut, so that no refutation came
 		for _, s := range j.suspects {
-			s.failures, s.refused = 0, false // nobody could tell this node that they live
+			if s.failures > 0 {
+				s.until = latest(s.until, now.Add(askSpacing))
+			}
 		}
-	}
-	if !j.called.IsZero() {
-		j.apart += (now.Sub(j.called) - j.apart) / callsKept
 	}
 	j.called = now
 	j.hears(now)
@@ -141,7 +153,7 @@ func (j *Judge) Slept(due, now time.Time) (halted bool) {
 // Halted tells whether this process was halted for most of the time of late: it is not well, and shows no progress.
 func (j *Judge) Halted(now time.Time) bool { return j.halts.most(now) }
 
-// callable tells whether this node was called as usual: who cannot be called cannot be told that a suspect lives. Nobody calls a client.
-func (j *Judge) callable(now time.Time) bool {
-	return j.cfg.Silent || now.Sub(j.called) <= max(refuteTime, uncalled*j.apart)
+// unrefuted tells whether a suspect's time is over, and a refutation could have come: some peer called this node. No peer calls a client.
+func (j *Judge) unrefuted(now time.Time, s *suspicion) bool {
+	return !now.Before(s.until) && (j.cfg.Silent || j.called.After(s.until.Add(-refuteTime)))
 }

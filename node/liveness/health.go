@@ -31,7 +31,6 @@ type Health struct {
 	deaf    bool          // a probe failed, and nobody was heard meanwhile
 	heard   time.Time     // when anybody last asked or answered
 	called  time.Time     // when anybody last asked
-	apart   time.Duration // two questions, on average
 	strain  time.Duration // how late the driver was of late
 	answers [2]answer
 	halts   halts

@@ -110,7 +110,7 @@ func TestUncallableNodeWaits(t *testing.T) {
 		p := w.peers[0]
 		p.stops()
 		w.call(p)
-		w.run(refuteTime + 500*time.Millisecond)
+		w.run(2*timeout + refuteTime) // two calls, then the time to refute
 		bound, _ := w.judge.Judgement()
 		if age := w.view.Get(p.id).Age(w.now); age > bound.Limit {
 			t.Fatalf("its age is %s, the limit %s: this shows nothing", age, bound.Limit)

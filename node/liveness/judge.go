@@ -15,7 +15,7 @@ import (
 const (
 	enough = 2 // calls without an answer, or answers without progress, that a verdict stands on
 
-	// refuteTime is what a peer has to show life since calls to it began to fail, and refuteFar the same in a full view: not all members hold the
+	// refuteTime is what a peer has to show life since members heard that it fails, and refuteFar the same in a full view: not all members hold the
 	// peer there, so that word of it takes longer. With less, peers that call others but cannot be called are found dead; with more, a stopped one
 	// is found later (go test ./node/sim -run TestOutcomes).
 	refuteTime = 2 * time.Second
@@ -206,10 +206,7 @@ func (j *Judge) Failed(now time.Time, c Call) {
 			if s.until.IsZero() {
 				s.since = latest(s.since, c.Begun)
 			}
-			s.until = latest(c.Begun, now.Add(-askSpacing)).Add(refuteTime) // some calls are waited for longer
-			if j.cfg.View.Full() {
-				s.until = s.until.Add(refuteFar - refuteTime)
-			}
+			s.until = j.refuteBy(now, s, c)
 		}
 		s.failed = now
 	}
@@ -219,6 +216,19 @@ func (j *Judge) Failed(now time.Time, c Call) {
 	}
 }
 
+// refuteBy returns when the time of a suspect ends, whose first call has failed. The time runs while other members know of the suspicion: only
+// they can refute it.
+func (j *Judge) refuteBy(now time.Time, s *suspicion, c Call) time.Time {
+	known := latest(s.since, c.Begun)
+	if s.tellers == 0 {
+		known = now.Add(askSoon) // they are told when the second call has failed
+	}
+	if j.cfg.View.Full() {
+		return known.Add(refuteFar)
+	}
+	return known.Add(refuteTime)
+}
+
 // conclude finds a peer dead that does not answer, once another peer answered a call that began later. Where there is no other the refusal to
 // connect shows that the network works.
 func (j *Judge) conclude(now time.Time, s *suspicion) {
@@ -226,11 +236,8 @@ func (j *Judge) conclude(now time.Time, s *suspicion) {
 		return
 	}
 	j.tell(now, s.about, false)
-	overdue := j.overdue(now, s.about)
 	switch {
-	case !s.refused && !overdue && now.Before(s.until):
-	case !s.refused && !overdue && !j.callable(now):
-		s.failures = 0
+	case !s.refused && !j.overdue(now, s.about) && !j.unrefuted(now, s):
 	case j.answeredSince(s.failed, s.id), s.refused && !j.others(s.id):
 		j.convict(now, s, stale.Silent)
 	default:
@@ -304,6 +311,9 @@ func (j *Judge) Progressed(now time.Time, e *view.Entry, age time.Duration, seen
 		}
 	}
 	if s := j.suspicion(e.ID); s != nil && (e.Born().After(s.since.Add(refuteSlack)) || s.failures+s.answers+s.tellers == 0 && !j.overdue(now, e)) {
+		if len(s.members) > 0 { // the suspicion has spread, and exchanges would bring the beat too late
+			j.pass(now, e.ID, false)
+		}
 		j.acquit(e.ID)
 	}
 	if e.State == view.Late && !j.overdue(now, e) {

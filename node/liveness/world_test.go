@@ -294,6 +294,11 @@ func (w *world) Suspect(_ time.Time, to pki.ID, hints []Hint) {
 	for _, h := range hints {
 		w.told = append(w.told, "suspect "+w.name(h.ID), fmt.Sprintf("suspect %s to %s", w.name(h.ID), w.name(to)))
 	}
+	for _, p := range w.peers {
+		if p.id == to {
+			w.call(p)
+		}
+	}
 }
 
 func (w *world) Refute(_ time.Time, to pki.ID, live []pki.ID) {

@@ -36,8 +36,8 @@ var troubles = []trouble{
 	{"stalled", "at 30s stall 5%", 8, [3]bounds{{9, 0, 0, 6}, {9, 0, 0, 9}, {10, 0, 0, 12}}},
 	{"blocked for 8 s of 9", "at 30s block 12% for 8s every 9s", 0, [3]bounds{{7, 0, 0, 27}, {6, 0, 0, 35}, {7, 0, 0, 48}}},
 	{"blocked for 2 s, 16 ms apart", "at 30s block 12% for 2048ms every 2064ms", 0, [3]bounds{{0, 0, 0, 30}, {0, 0, 0, 66}, {0, 0, 0, 82}}},
-	{"port cut", "at 30s close 5%", 0, [3]bounds{{0, 2, 0, 8}, {0, 8, 0, 15}, {0, 500, 0, 35}}},
-	{"port cut for 5 s of 10", "at 30s close 5% for 5s every 10s", 0, [3]bounds{{0, 2, 0, 12}, {0, 8, 0, 25}, {0, 500, 0, 43}}},
+	{"port cut", "at 30s close 5%", 0, [3]bounds{{0, 0, 0, 8}, {0, 0, 0, 15}, {0, 80, 0, 35}}},
+	{"port cut for 5 s of 10", "at 30s close 5% for 5s every 10s", 0, [3]bounds{{0, 0, 0, 12}, {0, 0, 0, 25}, {0, 80, 0, 43}}},
 }
 
 // TestOutcomes is the specification of failure detection: what comes of a fault, by its outcome alone. With -v it prints the table that
