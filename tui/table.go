@@ -78,7 +78,7 @@ var columns = [columnKinds]column{
 		return word{ageStyle(p), span(millis(p.GetAgeMs()))}
 	}},
 	barColumn: {title: "ALLOWED", help: "that against the limit it is held to, or why it is out", left: true},
-	distanceColumn: {title: "DIST", help: "distance of its signature", width: 5, cell: func(_ *scene, p *adminpb.Peer) word {
+	distanceColumn: {title: "DATA", help: "distance of its signature", width: 5, cell: func(_ *scene, p *adminpb.Peer) word {
 		return word{plain, distance(distanceOf(p))}
 	}},
 	endColumn: {title: "CERT", help: "until its certificate ends", width: 6, cell: func(s *scene, p *adminpb.Peer) word {
