@@ -9,6 +9,7 @@ tests:
       - {series: 'g2g_isolated{job="g2g",instance="a"}', values: 0x30}
       - {series: 'g2g_converged{job="g2g",instance="a"}', values: 1x30}
       - {series: 'g2g_peers{job="g2g",instance="a",mode="server",state="alive"}', values: 4x30}
+      - {series: 'g2g_peers{job="g2g",instance="a",mode="server",state="dead"}', values: 0x30}
       - {series: 'g2g_certificate_expiry_timestamp_seconds{job="g2g",instance="a"}', values: 86400x30}
       - {series: 'g2g_events_total{job="g2g",instance="a",kind="clone"}', values: 0x30}
       - {series: 'g2g_events_total{job="g2g",instance="a",kind="handler"}', values: 0x30}
@@ -21,6 +22,7 @@ tests:
       - {series: 'g2g_isolated{job="g2g",instance="b"}', values: 1x30}
       - {series: 'g2g_converged{job="g2g",instance="b"}', values: 0x30}
       - {series: 'g2g_peers{job="g2g",instance="b",mode="server",state="alive"}', values: 4x30}
+      - {series: 'g2g_peers{job="g2g",instance="b",mode="server",state="dead"}', values: 1x30}
       - {series: 'g2g_certificate_expiry_timestamp_seconds{job="g2g",instance="b"}', values: 3600x30}
       - {series: 'g2g_events_total{job="g2g",instance="b",kind="clone"}', values: 0x25 1x5}
       - {series: 'g2g_events_total{job="g2g",instance="b",kind="handler"}', values: 0x25 1x5}
@@ -30,6 +32,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="G2GNodeDown"}', value: 1}
           - {labels: '{alertname="G2GIsolated"}', value: 1}
+          - {labels: '{alertname="G2GPeerDead"}', value: 1}
           - {labels: '{alertname="G2GMembersDisagree"}', value: 1}
           - {labels: '{alertname="G2GCertificateEnds"}', value: 1}
           - {labels: '{alertname="G2GClone"}', value: 1}

@@ -13,6 +13,13 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} reaches none of its peers: g2g events says why"
+      - alert: G2GPeerDead
+        # A stalled node still answers Prometheus: only its peers know. One alert stands for all that see it.
+        expr: max by (job) (g2g_peers{mode="server",state="dead"}) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "members are dead ({{ $value }}): g2g peers -f state:dead names them, g2g why PEER says why"
       - alert: G2GMembersDisagree
         # A node lists up to 256 others. In a larger network lists differ.
         expr: g2g_converged == 0 and sum without (mode, state) (g2g_peers{mode="server",state="alive"}) < 256
