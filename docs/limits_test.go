@@ -84,7 +84,7 @@ var limits = []struct {
 	{"Registration", []limit{
 		{"time for a join", node.JoinTimeout, ""},
 		{"registrations a second from one address", transport.RegistrationRate, ""},
-		{"at once from one address", transport.RegistrationBurst, ""},
+		{"in a burst from one address", transport.RegistrationBurst, ""},
 		{"a second from all addresses", transport.RegistrationRateInAll, ""},
 		{"under way at once", transport.MaxRegistrations, ""},
 	}},
@@ -187,7 +187,7 @@ func (l limit) String() string {
 func limitsPage() string {
 	var b strings.Builder
 	b.WriteString("# Limits\n\n<!-- Made from the table in docs/limits_test.go by: go test ./docs -run TestLimits -update -->\n\n" +
-		"Upper limits that no setting changes; [config.md](config.md) has those of settings.\n" +
+		"The limits of a node with default settings; [config.md](config.md) has the range of each setting.\n" +
 		"[protocol.md](protocol.md) says what a node does with a message that breaks one.\n")
 	for _, group := range limits {
 		fmt.Fprintf(&b, "\n## %s\n\n| what | limit |\n| --- | --- |\n", group.subject)

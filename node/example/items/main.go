@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -38,13 +39,13 @@ func (w *words) Offer(_ context.Context, _ node.ID, _ []byte, room int) (items [
 
 // Accept tells how many were new: a peer that brings nothing is asked less and less.
 func (w *words) Accept(_ context.Context, _ node.ID, items [][]byte) (fresh int, err error) {
+	if slices.ContainsFunc(items, func(word []byte) bool { return len(word) == 0 }) {
+		return 0, errors.New("an empty word") // none of these items counts, and the peer is not asked again for long
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	before := len(w.all)
 	for _, word := range items {
-		if len(word) == 0 {
-			return 0, errors.New("an empty word") // none of these items counts, and the peer is not asked again for long
-		}
 		w.all[string(word)] = true
 	}
 	return len(w.all) - before, nil
