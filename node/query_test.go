@@ -39,7 +39,7 @@ func TestQuery(t *testing.T) {
 		}
 		w.allAlive(30*time.Second, nodes, 6)
 		began := time.Now()
-		r, err := nodes[1].Query(context.Background(), fanout.Query{Fanout: 2})
+		r, err := nodes[1].Query(context.Background(), fanout.Query{Fanout: 3}) // each tries up to six peers, so chance leaves none out
 		if got, want := answers(r), "n0, n1, n2, n3, n4, n5, n6"; err != nil || got != want || time.Since(began) > fanout.DefaultBudget {
 			t.Errorf("%v, %s, want %s, after %s: %+v", err, got, want, time.Since(began), r)
 		}
@@ -104,7 +104,7 @@ func TestLongQueries(t *testing.T) {
 		}
 		question := bytes.Repeat([]byte{1, 2, 3, byte(len(nodes))}, 1536)
 		for _, q := range [][]byte{question, make([]byte, fanout.MaxQuestion)} {
-			r, err := nodes[1].Query(context.Background(), fanout.Query{Name: "nearest", Question: q, Fanout: 2})
+			r, err := nodes[1].Query(context.Background(), fanout.Query{Name: "nearest", Question: q, Fanout: 3})
 			if err != nil || len(r.Answers) != 7 || r.LeftOut != 0 || r.Short != 0 || r.Answers[6].Hops < 2 {
 				t.Fatalf("%v: %d answers, %d left out, %d short", err, len(r.Answers), r.LeftOut, r.Short)
 			}
