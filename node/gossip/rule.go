@@ -56,7 +56,7 @@ func (m *Machine) Plan(now time.Time, req RuleRequest) (Ruled, error) {
 		p.sealer = m.cfg.Genesis.Founder
 	} else if err := m.cfg.Chain.NominateError(); err != nil { // members take no ruling of it
 		return Ruled{}, notAbove(fmt.Sprintf("this node rules on nobody: %v (the founder key can: --founder-key FILE)", err))
-	} else if out := cmp.Or(m.rulings.self, m.rulings.told); out != "" {
+	} else if out := cmp.Or(m.rulings.self, m.toldFromAbove(now)); out != "" {
 		return Ruled{}, notAbove("this node rules on nobody while it is out itself: " + out)
 	}
 	p.members = []known{{m.cfg.Name, m.cfg.Chain}}

@@ -143,10 +143,20 @@ func (m *Machine) Shunned(now time.Time, who pki.ID, why string) {
 	if m.rulings.told == "" {
 		m.notice(KindEvicted, Error, who, "it refuses this node: %s", why)
 	}
-	m.rulings.told, m.rulings.by, m.rulings.at = why, who, now
+	if _, above := m.cfg.Chain.Place(who); above || m.toldFromAbove(now) == "" {
+		m.rulings.told, m.rulings.by, m.rulings.at = why, who, now
+	}
 }
 
-// welcomed ends that, where the peer that refused takes calls again, or none has refused one for long. Others may be out themselves.
+// toldFromAbove returns why a member above this node refuses it, if one does. Any other peer may say so to escape its own eviction.
+func (m *Machine) toldFromAbove(now time.Time) string {
+	if _, above := m.cfg.Chain.Place(m.rulings.by); !above || now.Sub(m.rulings.at) > shunnedFor {
+		return ""
+	}
+	return m.rulings.told
+}
+
+// welcomed ends a refusal, where the peer that refused takes calls again, or none has refused one for long. Others may be out themselves.
 func (m *Machine) welcomed(now time.Time, by pki.ID) {
 	if m.rulings.told != "" && (by == m.rulings.by || now.Sub(m.rulings.at) > shunnedFor) {
 		m.rulings.told = ""

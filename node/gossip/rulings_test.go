@@ -2,6 +2,7 @@ package gossip
 
 import (
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -319,5 +320,30 @@ func TestRevokedAgainKeepsWhoIsAway(t *testing.T) {
 				t.Errorf("%s: %s: %v", x.name, pod.Name, why)
 			}
 		}
+	}
+}
+
+// admits adds a member below a node, and gives the others time to hear of it.
+func (a *actor) admits(name string, mode pki.Mode) *actor {
+	low := a.w.add(name, a, mode)
+	low.do(func() { low.Introduce(a.w.now, a.ID(), []*view.Contact{a.Contact()}) })
+	a.w.run(10 * time.Second)
+	return low
+}
+
+// The attack: a stolen node answers every call with "evicted", so that the node above it takes itself for out. That node still evicts it. Only a refusal
+// from above stops it.
+func TestRefusalFromBelowStopsNoEviction(t *testing.T) {
+	w, a, b := pair(t)
+	thief := b.admits("thief", pki.Server)
+	evict := RuleRequest{Peer: thief.ID()}
+	b.Shunned(w.now, thief.ID(), "evicted by the founder key")
+	if _, err := b.Plan(w.now, evict); err != nil {
+		t.Errorf("refused from below: %v", err)
+	}
+	b.Shunned(w.now, a.ID(), "evicted by the founder key")
+	b.Shunned(w.now, thief.ID(), "evicted by the founder key")
+	if _, err := b.Plan(w.now, evict); !errors.Is(err, ErrNotAbove) {
+		t.Errorf("refused from above: %v", err)
 	}
 }
