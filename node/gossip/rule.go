@@ -185,7 +185,11 @@ func (p *planner) evictToken() (Ruled, error) {
 		return out, fmt.Errorf("revoke token %s: this network has more members than one node knows, and who came by it may be among the others: "+
 			"evict the token once its members have another", r.Token)
 	}
-	r = about[mine].Ruling
+	r, own := p.m.rulings.Held(p.sealer, r)
+	if !own {
+		r = about[mine].Ruling
+		r.Until = 0 // another member's word must not end this ruling
+	}
 	r.Sealer, r.Out, r.Reason, r.Kept = p.sealer, true, p.req.Reason, nil
 	return p.finish(out, r, func(c pki.Chain) (int, bool) { return c.PlaceOfToken(r.Token) })
 }

@@ -347,3 +347,29 @@ func TestRefusalFromBelowStopsNoEviction(t *testing.T) {
 		t.Errorf("refused from above: %v", err)
 	}
 }
+
+// standing makes a standing token of a node.
+func (a *actor) standing(life time.Duration) (token pki.Token) {
+	a.do(func() {
+		token = value2(a.Nominate(a.w.now, NominateRequest{Mode: pki.Server, Life: life, Standing: true}))
+	})
+	a.w.run(time.Second)
+	return token
+}
+
+// The attack: a member seals a ruling that gives a token an end long past. An eviction of that token still lasts as long as the token does.
+func TestEvictedTokenStaysOut(t *testing.T) {
+	const day = 24 * time.Hour
+	for _, founder := range []bool{false, true} {
+		w, a, rogue := pair(t)
+		token := a.standing(90 * day)
+		pod := a.pods(token, 0, 1)[0]
+		a.hears(rogue, rogue.seals(pki.Ruling{Token: token.ID(), Version: 1 << 60, Until: w.now.Add(-29 * day).Unix()}))
+		a.rules(RuleRequest{Token: token.ID().String(), Founder: founder})
+		later := w.now.Add(2 * day)
+		a.pruneRulings(later)
+		if a.cut(later, pod.Chain) == nil {
+			t.Errorf("founder key %t: two days later the token is good again", founder)
+		}
+	}
+}
