@@ -229,11 +229,8 @@ func (p *planner) finish(out Ruled, r pki.Ruling, place func(pki.Chain) (int, bo
 			out.Below = append(out.Below, k.name)
 			continue
 		}
-		if i == k.chain.Depth()-1 {
-			continue // it came by the token itself
-		}
 		out.Below = append(out.Below, k.name)
-		if pin := k.chain.Until(i + 1).Pin(); !slices.Contains(r.Kept, pin) {
+		if pin := p.branch(r, k.chain, i).Pin(); !slices.Contains(r.Kept, pin) {
 			r.Kept, r.Until = append(r.Kept, pin), 0
 		}
 	}
@@ -242,6 +239,17 @@ func (p *planner) finish(out Ruled, r pki.Ruling, place func(pki.Chain) (int, bo
 		return out, fmt.Errorf("%d chains are to be kept, over the bound of %d", len(r.Kept), pki.MaxKept)
 	}
 	return p.versioned(out, r)
+}
+
+// branch returns the beginning of a chain that a ruling on link i has to keep.
+func (p *planner) branch(r pki.Ruling, c pki.Chain, i int) pki.Chain {
+	if standing, _ := c.StandingToken(); r.Token.IsZero() || r.Token == standing {
+		return c.Until(i + 1)
+	}
+	for i < c.Depth()-1 && p.m.cut(p.now, c.Until(i)) != nil { // link i is a member's own, and that member may be out
+		i++
+	}
+	return c.Until(i)
 }
 
 func (p *planner) versioned(out Ruled, r pki.Ruling) (Ruled, error) {

@@ -373,3 +373,28 @@ func TestEvictedTokenStaysOut(t *testing.T) {
 		}
 	}
 }
+
+// The mistake: the founder key revokes a token that is not a standing one. Its members stay, and one that was evicted stays out.
+func TestRevokedPlainTokenKeepsItsMembers(t *testing.T) {
+	w, a, _ := pair(t)
+	_, n, err := a.Nominate(w.now, NominateRequest{Mode: pki.Server, Life: time.Hour, Uses: 3})
+	if err != nil {
+		t.Fatal(err)
+	}
+	by := func(name string) pki.Chain { return value(a.chain.Admit(a.identity, identity(name).Key(), n, w.now)) }
+	good, stolen, late := by("good"), by("stolen"), by("late")
+	kept := value(stolen.Admit(identity("stolen"), identity("kept").Key(), pki.Nomination{Mode: pki.Server}, w.now))
+	for i, chain := range []pki.Chain{good, stolen, kept} {
+		c := a.invented(i)
+		c.Chain, c.ID = chain, chain.Subject().ID()
+		a.hold(c, view.Alive)
+	}
+	a.rules(RuleRequest{Peer: stolen.Subject().ID(), KeepOthers: true})
+	a.rules(RuleRequest{Token: n.TokenID().String(), KeepOthers: true, Founder: true})
+	if err := errors.Join(a.cut(w.now, good), a.cut(w.now, kept)); err != nil {
+		t.Errorf("a member is out: %v", err)
+	}
+	if a.cut(w.now, stolen) == nil || a.cut(w.now, late) == nil {
+		t.Errorf("the evicted one: %v; a new one: %v", a.cut(w.now, stolen), a.cut(w.now, late))
+	}
+}
