@@ -191,6 +191,13 @@ func (p *planner) evictToken() (Ruled, error) {
 		r.Until = 0 // another member's word must not end this ruling
 	}
 	r.Sealer, r.Out, r.Reason, r.Kept = p.sealer, true, p.req.Reason, nil
+	if after := p.with(r); !p.req.KeepOthers {
+		for _, k := range p.members {
+			if _, by := k.chain.PlaceOfToken(r.Token); by && p.above(k.chain) && cutBy(after, p.now, k.chain) == nil {
+				return out, notAbove(fmt.Sprintf("evict token %s: a ruling from above this node keeps %s%s", r.Token, k.name, p.whoCan(p.m.cfg.Chain)))
+			}
+		}
+	}
 	return p.finish(out, r, func(c pki.Chain) (int, bool) { return c.PlaceOfToken(r.Token) })
 }
 
@@ -301,13 +308,15 @@ func (p *planner) vouch() (Ruled, error) {
 		r.Out, r.Kept = false, nil
 		return p.versioned(out, r)
 	}
-	_, err := p.m.rulings.Set().Judge(who.chain)
+	err := p.m.cut(p.now, who.chain)
 	why, evicted := errors.AsType[*pki.Eviction](err)
 	if !evicted {
 		return out, nil
 	}
 	r := why.Ruling
 	switch {
+	case why.Ended != 0:
+		return out, notAbove(fmt.Sprintf("vouch: %s: %v: start it with a newer one", out.Name, why))
 	case r.Sealer == p.sealer && r.Node == p.req.Peer:
 		r.Out, r.Kept = false, nil
 	case r.Sealer == p.sealer || p.outranks(who.chain, r.Sealer):

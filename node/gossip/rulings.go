@@ -46,8 +46,10 @@ func (s *synced) due(now time.Time, theirs, ours uint64) bool {
 }
 
 // cut reports why a chain makes nobody a member now.
-func (m *Machine) cut(now time.Time, c pki.Chain) error {
-	ends, err := m.rulings.Set().Judge(c)
+func (m *Machine) cut(now time.Time, c pki.Chain) error { return cutBy(m.rulings.Set(), now, c) }
+
+func cutBy(set *pki.Rulings, now time.Time, c pki.Chain) error {
+	ends, err := set.Judge(c)
 	if err == nil {
 		err = pki.Over(ends, now)
 	}
@@ -231,6 +233,9 @@ func (m *Machine) broughtRulings(now time.Time, from pki.ID, list []rulings.Seal
 
 // Rule takes a ruling that the founder key made, or this node.
 func (m *Machine) Rule(now time.Time, sealed pki.Envelope) (pki.Ruling, error) {
+	if m.mode() == pki.Client {
+		return pki.Ruling{}, errors.New("a client-mode member passes no ruling on: use the founder key at a server-mode one")
+	}
 	r, err := pki.OpenRuling(sealed, m.cfg.Genesis.Network())
 	if err != nil {
 		return r, err

@@ -398,3 +398,34 @@ func TestRevokedPlainTokenKeepsItsMembers(t *testing.T) {
 		t.Errorf("the evicted one: %v; a new one: %v", a.cut(w.now, stolen), a.cut(w.now, late))
 	}
 }
+
+// The mistake: a request cannot have its effect. It is refused, not reported as done.
+func TestVainRulingsAreRefused(t *testing.T) {
+	t.Run("a token whose members are kept from above", func(t *testing.T) {
+		w, a, _ := pair(t)
+		token := a.standing(time.Hour)
+		a.pods(token, 0, 2)
+		a.rules(RuleRequest{Token: token.ID().String(), KeepOthers: true, Founder: true})
+		if planned, err := a.Plan(w.now, RuleRequest{Token: token.ID().String()}); !errors.Is(err, ErrNotAbove) {
+			t.Errorf("it says that %v go: %v", planned.Below, err)
+		}
+	})
+	t.Run("the founder key at a client", func(t *testing.T) {
+		w, a, b := pair(t)
+		client := a.admits("client", pki.Client)
+		r := pki.Ruling{Node: b.ID(), Out: true, Version: 1}
+		var err error
+		client.do(func() { _, err = client.Rule(w.now, value(r.Seal(w.founder, w.genesis.Network()))) })
+		w.run(time.Minute)
+		if err == nil && a.stateOf(b.ID()) != view.Evicted {
+			t.Error("it is done, and no other member hears of it")
+		}
+	})
+	t.Run("a membership that has ended", func(t *testing.T) {
+		w, a, _ := pair(t)
+		pod := a.pods(a.standing(time.Hour), 0, 1)[0]
+		if _, err := a.Plan(w.now.Add(2*time.Hour), RuleRequest{Peer: pod.ID, Vouch: true}); err == nil {
+			t.Error("it says that the pod stays")
+		}
+	})
+}
