@@ -175,7 +175,7 @@ func (m *Machine) Membership() (from, until int64) {
 // Prolongs tells whether this node stays a member for longer with another chain. It fails where that is cut.
 func (m *Machine) Prolongs(c pki.Chain) (bool, error) {
 	ends, err := m.rulings.Set().Judge(c)
-	_, until := m.Membership()
+	until, _ := pki.NewRulings(nil).Judge(m.cfg.Chain) // its token's end, also where a revocation lifts it: that token may be evicted next
 	if m.rulings.self != "" {
 		until = 1
 	}

@@ -429,3 +429,19 @@ func TestVainRulingsAreRefused(t *testing.T) {
 		}
 	})
 }
+
+// The fault: a pod's token is revoked, replaced, and then evicted. The pod must take the new token, although the revocation has lifted its end.
+func TestKeptPodTakesANewerToken(t *testing.T) {
+	w, a, _ := pair(t)
+	old, newer := a.standing(time.Hour), a.standing(2*time.Hour)
+	pod := a.admits("pod", pki.Server)
+	by := func(token pki.Token) pki.Chain { return value(token.Admit(w.genesis, pod.identity.Key(), w.now)) }
+	if takes, _ := pod.Prolongs(by(newer)); takes {
+		t.Error("a member for good takes a membership that ends")
+	}
+	pod.Prolong(by(old))
+	pod.hears(a, a.seals(pki.Ruling{Token: old.ID(), Out: true, Version: 1 << 60, Kept: []pki.ChainPin{pod.cfg.Chain.Pin()}}))
+	if takes, err := pod.Prolongs(by(newer)); !takes {
+		t.Errorf("it stays with the revoked token: %v", err)
+	}
+}
