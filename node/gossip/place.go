@@ -43,11 +43,11 @@ func (m *Machine) resurrect(now time.Time, e *view.Entry) (was view.State, ok bo
 	return was, ok
 }
 
-// welcome takes the contact of a peer that is back after a goodbye, and found no place. A contact costs its owner less than beats do, so
+// welcome takes the contact of a peer that is back after a goodbye or an eviction, and found no place. A contact costs its owner less than beats do, so
 // only now and then somebody gives way for it; else the peer is forgotten, and comes like any other.
 func (m *Machine) welcome(now time.Time, c *view.Contact) view.Verdict {
 	e := m.view.Get(c.ID)
-	if e == nil || e.State != view.Left || c.Sequence == e.Sequence {
+	if e == nil || e.State != view.Left && e.State != view.Evicted || c.Sequence == e.Sequence {
 		return view.Full
 	}
 	if now.Before(m.active.nextSqueeze) || !m.makePlace(now, c) {

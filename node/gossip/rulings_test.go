@@ -445,3 +445,26 @@ func TestKeptPodTakesANewerToken(t *testing.T) {
 		t.Errorf("it stays with the revoked token: %v", err)
 	}
 }
+
+// The attack: a member evicts nodes of its own, fills their places, and admits them again by other chains. The view keeps its bound.
+func TestEvictedNeedsAPlaceToReturn(t *testing.T) {
+	w, a, b := pair(t)
+	token := a.standing(time.Hour)
+	pods := a.pods(token, 0, 10)
+	a.rules(RuleRequest{Token: token.ID().String()})
+	for i := 0; !a.view.Full(); i++ {
+		a.hold(b.invented(i), view.Alive)
+	}
+	for _, pod := range pods {
+		back := *pod
+		back.Sequence++
+		back.Chain = value(b.chain.Admit(b.identity, pod.Chain.Subject(), pki.Nomination{Mode: pki.Server}, w.now))
+		a.learn(w.now, b.ID(), &back)
+		if a.stateOf(pod.ID) == view.Evicted {
+			t.Errorf("%s is still listed as evicted", pod.Name)
+		}
+	}
+	if room := a.view.Room(); room < 0 {
+		t.Errorf("the view is %d over its bound", -room)
+	}
+}

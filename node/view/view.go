@@ -174,9 +174,9 @@ func (v *View) Judge(now time.Time, c *Contact) Verdict {
 	return Newer
 }
 
-// comes tells whether an entry needs another place for a contact: after a goodbye, or in the other mode.
+// comes tells whether an entry needs another place for a contact: after a goodbye or an eviction, or in the other mode.
 func (e *Entry) comes(c *Contact) bool {
-	return e.State == Left || e.State != Dead && e.Mode != c.Mode
+	return e.State == Left || e.State == Evicted || e.State != Dead && e.Mode != c.Mode
 }
 
 func (v *View) judgeUnknown(c *Contact) Verdict {
