@@ -41,7 +41,8 @@ type Sealed struct {
 	Statement pki.Envelope
 	Chain     pki.Chain
 
-	hash uint64 // of the ID, in a table
+	hash     uint64 // of the ID, in a table
+	withheld bool   // its sender is out
 }
 
 // ID names the broadcast.
@@ -155,6 +156,14 @@ func (t *Table) Forget(now time.Time) bool {
 	return true
 }
 
+// Withhold stops passing on the broadcasts of senders that are out. They keep their places, which bound the IDs that are remembered.
+func (t *Table) Withhold(out func(pki.Chain) bool) {
+	for id, s := range t.live { // the order decides nothing: each is judged alone
+		s.withheld = out(s.Chain)
+		t.live[id] = s
+	}
+}
+
 func (t *Table) rehash() {
 	t.hash = 0
 	if held := t.Held(); len(held) > 0 {
@@ -203,7 +212,7 @@ func (t *Table) batch(random *rand.Rand, wanted func(Sealed) bool) (out []Sealed
 	start, size := random.IntN(1+len(all)), 0
 	for k := range all {
 		s := all[(k+start)%len(all)]
-		if !wanted(s) {
+		if s.withheld || !wanted(s) {
 			continue
 		}
 		if size += s.Size(); size > MaxBatchBytes {

@@ -99,3 +99,26 @@ func TestBroadcastsDatedBack(t *testing.T) {
 		t.Errorf("of %d it heard %d", 6*broadcasts.MaxOfOne, n)
 	}
 }
+
+// The attack: a stolen node broadcasts, and is evicted. A member that comes later is not handed the broadcast: it may not know the ruling yet.
+func TestBroadcastOfTheEvictedIsNotPassedOn(t *testing.T) {
+	w := settled(t, 3, 3, 5*time.Second)
+	a, thief, late := w.nodes[0], w.nodes[1], w.nodes[2]
+	thief.do(func() {
+		if err := thief.Broadcast(w.now, "deploy", nil); err != nil {
+			t.Error(err)
+		}
+	})
+	w.run(time.Second)
+	handed := func() int {
+		return len(a.Receive(w.now, late.ID(), BroadcastsRequest{}).(BroadcastsResponse).Broadcasts)
+	}
+	a.rules(RuleRequest{Peer: thief.ID()})
+	if handed() != 0 {
+		t.Error("it is passed on after the eviction")
+	}
+	a.rules(RuleRequest{Peer: thief.ID(), Vouch: true})
+	if handed() != 1 {
+		t.Error("it is not passed on once its sender is back")
+	}
+}

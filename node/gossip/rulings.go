@@ -121,6 +121,7 @@ func (m *Machine) enforceRulings(now time.Time) {
 		m.view.Drop(e.ID)
 		m.forget(now, e.ID)
 	}
+	m.broadcasts.Withhold(func(c pki.Chain) bool { return m.cut(now, c) != nil })
 	m.enforceOwn(now)
 }
 
