@@ -200,6 +200,9 @@ func TestFounderKeySealsOnlyWhatWasAsked(t *testing.T) {
 		{"vouch node-c", pki.Ruling{Node: pki.ID{3}, Version: 1}, true},
 		{"vouch node-c", kept, true},
 		{"vouch node-c", other, false},
+		{"vouch node-c", pki.Ruling{Node: pki.ID{4}, Version: 1}, false},
+		{"evict node-d --yes node-d --keep-others", kept, true},
+		{"evict node-d --yes node-d", kept, false},
 	} {
 		f.payload, f.evicts, f.vouches = c.payload, nil, nil
 		got := run(t, "", nil, append(strings.Fields(c.line), "--dir", f.dir, "--founder-key", file)...)

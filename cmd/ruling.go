@@ -95,6 +95,9 @@ const maxKeyText = 4 << 10
 // Evict shuts a peer or a token out.
 func (c *client) Evict(ctx context.Context, req *adminpb.EvictRequest, founder *pki.Identity) (ruledView, error) {
 	wanted := func(r pki.Ruling) bool {
+		if len(r.Kept) > 0 && !req.GetKeepOthers() {
+			return false
+		}
 		return r.Out && (req.GetToken() == "" && r.Node.String() == req.GetPeer() || r.Token.String() == req.GetToken())
 	}
 	ruled, _, err := rule(ctx, founder, wanted, func(ctx context.Context, founder bool, sealed []byte) (*adminpb.EvictResponse, error) {
@@ -107,7 +110,7 @@ func (c *client) Evict(ctx context.Context, req *adminpb.EvictRequest, founder *
 // Vouch puts a wrong eviction right. Some rulings are about another peer, which let this one in: these name this one as kept. The founder key overrules
 // one ruling at a time, until the peer is back.
 func (c *client) Vouch(ctx context.Context, peer string, founder *pki.Identity) (ruled ruledView, err error) {
-	wanted := func(r pki.Ruling) bool { return !r.Out || len(r.Kept) > 0 }
+	wanted := func(r pki.Ruling) bool { return !r.Out && r.Node.String() == peer || r.Out && len(r.Kept) > 0 }
 	for range pki.MaxDepth {
 		var sealed bool
 		ruled, sealed, err = rule(ctx, founder, wanted, func(ctx context.Context, founder bool, sealed []byte) (*adminpb.EvictResponse, error) {
