@@ -167,6 +167,18 @@ func (p *planner) with(r pki.Ruling) *pki.Rulings {
 	return pki.NewRulings(list)
 }
 
+// without is what chains are judged by, leaving out a node's own rulings and the sealer's ruling on it. Evicting that node voids the former and
+// replaces the latter.
+func (p *planner) without(id pki.ID) *pki.Rulings {
+	var list []pki.Ruling
+	for _, s := range p.m.rulings.All() {
+		if s.Sealer.ID() != id && (s.Sealer != p.sealer || s.Node != id) {
+			list = append(list, s.Ruling)
+		}
+	}
+	return pki.NewRulings(list)
+}
+
 // evictToken rules on all that came by a token.
 func (p *planner) evictToken() (Ruled, error) {
 	about, err := p.token()
@@ -227,9 +239,13 @@ func (p *planner) finish(out Ruled, r pki.Ruling, place func(pki.Chain) (int, bo
 	if held, _ := p.m.rulings.Held(p.sealer, r); p.req.KeepOthers && len(held.Kept) > 0 {
 		r.Kept, r.Until = slices.Clone(held.Kept), 0 // some may be away, and not listed
 	}
+	set := p.m.rulings.Set()
+	if p.req.KeepOthers && r.Token.IsZero() {
+		set = p.without(r.Node)
+	}
 	for _, k := range p.members {
 		i, ok := place(k.chain)
-		if !ok || k.chain.Subject().ID() == p.req.Peer || p.m.cut(p.now, k.chain) != nil {
+		if !ok || k.chain.Subject().ID() == p.req.Peer || cutBy(set, p.now, k.chain) != nil {
 			continue
 		}
 		if !p.req.KeepOthers {

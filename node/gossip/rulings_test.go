@@ -468,3 +468,31 @@ func TestEvictedNeedsAPlaceToReturn(t *testing.T) {
 		t.Errorf("the view is %d over its bound", -room)
 	}
 }
+
+// The attack: a stolen node evicts all below it. One eviction from above that keeps the others brings them back, but for one that was evicted from above.
+func TestKeepOthersRepairs(t *testing.T) {
+	w, a, rogue := pair(t)
+	victim, stolen := rogue.admits("victim", pki.Server), rogue.admits("stolen", pki.Server)
+	a.rules(RuleRequest{Peer: stolen.ID()})
+	rogue.rules(RuleRequest{Peer: victim.ID()})
+	w.becomes(2*time.Second, everywhere(victim, view.Evicted, a))
+	repair := RuleRequest{Peer: rogue.ID(), KeepOthers: true}
+	if below := value(a.Plan(w.now, repair)).Below; !slices.Equal(below, []string{"victim"}) {
+		t.Errorf("it says that it keeps %v", below)
+	}
+	a.rules(repair)
+	if a.cut(w.now, victim.chain) != nil || a.cut(w.now, stolen.chain) == nil {
+		t.Errorf("the victim: %v; the other: %v", a.cut(w.now, victim.chain), a.cut(w.now, stolen.chain))
+	}
+}
+
+// The mistake: an eviction was to keep the others. Saying it again puts that right, and the evicted node is not let back in between.
+func TestKeepOthersAfterwards(t *testing.T) {
+	w, a, b := pair(t)
+	low := b.admits("low", pki.Server)
+	a.rules(RuleRequest{Peer: b.ID()})
+	a.rules(RuleRequest{Peer: b.ID(), KeepOthers: true})
+	if err := a.cut(w.now, low.chain); err != nil {
+		t.Error(err)
+	}
+}
