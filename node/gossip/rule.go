@@ -140,9 +140,6 @@ func (p *planner) evict() (Ruled, error) {
 		if !p.above(who.chain) {
 			return out, fmt.Errorf("evict: %s %w%s", out.Name, ErrNotAbove, p.whoCan(who.chain))
 		}
-		if ends, err := p.m.rulings.Set().Judge(who.chain); err == nil {
-			r.Until = ends // its chain is void then anyway
-		}
 	}
 	out, err := p.finish(out, r, func(c pki.Chain) (place int, ok bool) { return c.Place(p.req.Peer) })
 	if _, cut := p.with(out.Ruling).Judge(who.chain); err == nil && found && cut == nil {

@@ -496,3 +496,17 @@ func TestKeepOthersAfterwards(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// The fault: an evicted pod runs on, and takes the next token from its Secret. It stays out after the end of its first token.
+func TestEvictedPodStaysOut(t *testing.T) {
+	const day = 24 * time.Hour
+	w, a, _ := pair(t)
+	pod := a.pods(a.standing(day), 0, 1)[0]
+	a.rules(RuleRequest{Peer: pod.ID})
+	renewed := value(a.standing(90*day).Admit(w.genesis, pod.Chain.Subject(), w.now))
+	later := w.now.Add(40 * day)
+	a.pruneRulings(later)
+	if a.cut(later, renewed) == nil {
+		t.Error("it is a member again")
+	}
+}
