@@ -122,3 +122,18 @@ func TestBroadcastOfTheEvictedIsNotPassedOn(t *testing.T) {
 		t.Error("it is not passed on once its sender is back")
 	}
 }
+
+// The attack: an evicted node broadcasts through a member that has not heard of the eviction.
+func TestRelayedBroadcastOfTheEvicted(t *testing.T) {
+	w := settled(t, 3, 3, 5*time.Second)
+	a, thief, relay := w.nodes[0], w.nodes[1], w.nodes[2]
+	if err := thief.Broadcast(w.now, "deploy", nil); err != nil {
+		t.Fatal(err)
+	}
+	a.rules(RuleRequest{Peer: thief.ID()})
+	push := PushRequest{Broadcasts: thief.broadcasts.Missing(nil, thief.cfg.Random)}
+	a.do(func() { a.Receive(w.now, relay.ID(), push) })
+	if got := a.broadcasted(); len(got) > 0 {
+		t.Errorf("it hears %q", got)
+	}
+}

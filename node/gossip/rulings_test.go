@@ -510,3 +510,21 @@ func TestEvictedPodStaysOut(t *testing.T) {
 		t.Error("it is a member again")
 	}
 }
+
+// A peer of a version without rulings is named to the operator, and is sent none. .ci/upgrade runs the released binary itself.
+func TestReleasedNeighbour(t *testing.T) {
+	w, a, old := pair(t)
+	e := a.view.Get(old.ID())
+	released := *e.Contact
+	released.Features = 0
+	e.Contact = &released
+	evict := RuleRequest{Peer: nobody(1)}
+	if named := value(a.Plan(w.now, evict)).Old; !slices.Equal(named, []string{old.name}) {
+		t.Errorf("it names %v", named)
+	}
+	a.requests(0)
+	a.rules(evict)
+	if a.sent["PushRequest"] > 0 {
+		t.Error("it is sent the ruling")
+	}
+}
