@@ -128,7 +128,7 @@ func (c *Chooser) Ended(now time.Time, with Candidate, bytes, fresh int) {
 func (c *Chooser) Busy(now time.Time, with Candidate) {
 	r := c.of(with)
 	r.length = max(r.length, min(max(firstRest, 2*r.length), busyRest))
-	r.until = now.Add(r.length)
+	r.until = now.Add(min(r.length, busyRest))
 }
 
 // Misbehaved has a peer rest for as long as any does.

@@ -41,6 +41,12 @@ func TestRests(t *testing.T) {
 				c.Busy(now, peer)
 			}
 		}, 8 * time.Second},
+		{"it is busy after a long time without news", func(c *Chooser) {
+			for range 100 {
+				c.Ended(now, peer, 100, 0)
+			}
+			c.Busy(now, peer)
+		}, 8 * time.Second},
 		{"it misbehaved", func(c *Chooser) { c.Misbehaved(now, peer) }, time.Hour},
 		{"there is more to come", func(c *Chooser) {
 			for range 100 {
