@@ -541,3 +541,25 @@ func TestSmallCorrectionSpreads(t *testing.T) {
 		haltAll(nodes)
 	})
 }
+
+// The fault: samples are replaced by those of another model, with another dimension. Peers can no longer compare their copies with the owner's data.
+func TestReplaceWithAnotherDimensionSpreads(t *testing.T) {
+	inWorld(t, 5*time.Millisecond, func(w *world) {
+		f := w.founder()
+		nodes := []*actor{f, w.joiner(1, f), w.joiner(2, f)}
+		w.allAlive(time.Minute, nodes, 2)
+		f.load(1, 1500, 0)
+		w.allHave(time.Minute, nodes, 1500)
+		w.pass(10 * time.Second)
+		if _, err := f.ReplaceData(context.Background(), func() ([][]float32, bool, error) { return [][]float32{{1, 2}, {3, 4}}, false, nil }); err != nil {
+			t.Fatal(err)
+		}
+		t.Log(w.allHave(time.Minute, nodes, 2))
+		for _, n := range nodes {
+			if got := n.notices(gossip.KindMisbehaved); len(got) > 0 {
+				t.Errorf("%s: %q", n.name, got)
+			}
+		}
+		haltAll(nodes)
+	})
+}

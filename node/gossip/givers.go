@@ -30,7 +30,7 @@ func (m *Machine) Give(gives bool) { m.cfg.Gives = gives }
 func (m *Machine) Hold(hash uint64) { m.held = hash }
 
 // giver compares a peer's data with this node's. Those of which one has none are as far apart as data can be: a new node gets all, and one that was
-// cleared tells what it deleted.
+// cleared tells what it deleted. So does one whose samples have another dimension: they may have replaced those held here.
 func (m *Machine) giver(e *view.Entry) (c transfers.Candidate, ok bool) {
 	own := m.said.Full()
 	if own == nil || e.Summary == nil {
@@ -42,6 +42,10 @@ func (m *Machine) giver(e *view.Entry) (c transfers.Candidate, ok bool) {
 	}
 	c.Distance, ok = m.said.Distance(e)
 	held := m.attempt(e.ID).held
+	if own.Dimension != e.Summary.Dimension && held != 0 && m.held != 0 { // only samples have a hash, a program's data have none
+		c.Distance = 0.25 // below a half, so that the peer's rest ends when one of the two sets becomes empty
+		return c, true
+	}
 	c.Same = own.Count == e.Summary.Count && slices.Equal(own.Histogram, e.Summary.Histogram) && (held == m.held || held == 0 || m.held == 0)
 	return c, ok
 }

@@ -176,15 +176,16 @@ func (s *Samples) Answer(asked []byte, room int) (items [][]byte, err error) {
 	err = s.use("give data", func(d *Dir) error {
 		return d.view(func(tx *bbolt.Tx) error {
 			stat, load, err := readState(tx)
-			if err != nil || q.dimension != 0 && stat.Dimension != 0 && int(q.dimension) != stat.Dimension {
+			if err != nil {
 				return err
 			}
+			onlyDeletions := q.dimension != 0 && int(q.dimension) != stat.Dimension
 			room -= 1 + 8 + ItemFrame
 			end := along(tx, load, q.from, maxWalk, func(k known) bool {
 				if q.to != 0 && k.prefix() >= q.to {
 					return false
 				}
-				if !q.lacks(k) {
+				if onlyDeletions && k.values != nil || !q.lacks(k) {
 					return true
 				}
 				item := itemOf(k)

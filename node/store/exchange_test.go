@@ -449,7 +449,7 @@ func TestAnswersAreBounded(t *testing.T) {
 	if parts != 2 {
 		t.Errorf("it looked at all in %d parts", parts)
 	}
-	if items, err := s.Answer(value(loaded(t, 1, 1).Question(0)), 56<<10); err != nil || len(items) > 0 {
+	if items, err := s.Answer(value(loaded(t, 1, 1).Question(0)), 56<<10); err != nil || len(items) != 1 || items[0][0] != itemEnd {
 		t.Errorf("%d items of another dimension, %v", len(items), err)
 	}
 }
