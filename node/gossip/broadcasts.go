@@ -37,6 +37,9 @@ func (m *Machine) forgetBroadcasts(now time.Time) {
 
 // takeBroadcasts tells what is new of broadcasts that a member passed on, here and to others.
 func (m *Machine) takeBroadcasts(now time.Time, from pki.ID, list []broadcasts.Sealed) (changed bool) {
+	if m.left && from != m.ID() {
+		return false // handlers have ended: they get these after a restart
+	}
 	var good []broadcasts.Sealed
 	for _, b := range list {
 		if m.cut(now, b.Chain) == nil {

@@ -137,3 +137,14 @@ func TestRelayedBroadcastOfTheEvicted(t *testing.T) {
 		t.Errorf("it hears %q", got)
 	}
 }
+
+// The fault: a broadcast reaches a node that has said goodbye. Its handlers have ended, so it must still be news after the restart.
+func TestBroadcastAfterGoodbye(t *testing.T) {
+	w, a, b := pair(t)
+	b.do(func() { b.Leave(w.now) })
+	deploy := broadcasts.Sealed{Broadcast: pki.Broadcast{Sender: a.identity.Key(), Number: uint64(w.now.UnixMilli()), Name: "deploy"}, Chain: a.chain}
+	b.do(func() { b.Receive(w.now, a.ID(), PushRequest{Broadcasts: []broadcasts.Sealed{deploy}}) })
+	if got := b.broadcasts.Heard(); len(got) > 0 {
+		t.Errorf("%d count as heard", len(got))
+	}
+}
