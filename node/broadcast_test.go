@@ -95,6 +95,9 @@ func TestTags(t *testing.T) {
 		if err := n1.SetTags(context.Background(), map[string]string{"zone": "eu", "role": "web"}); err != nil {
 			t.Fatal(err)
 		}
+		if err := n1.SetTags(context.Background(), map[string]string{"rack=7": ""}); err == nil {
+			t.Error("a key with = is taken: peers see another tag than the node")
+		}
 		w.until(time.Second, "the other sees them", func() bool { return len(f.peer(n1.ID()).Tags) == 2 })
 		if err := n1.RemoveTags(context.Background(), "role"); err != nil {
 			t.Fatal(err)

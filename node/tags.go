@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -97,7 +98,13 @@ func (n *Node) changeTags(ctx context.Context, change func(set map[string]string
 }
 
 func (n *Node) tellTags(now time.Time, machine *gossip.Machine) error {
-	if err := pki.CheckTags(pki.TagList(n.Tags())); err != nil {
+	tags := n.Tags()
+	for key := range tags { // the order decides only which fault is told
+		if strings.Contains(key, "=") {
+			return fmt.Errorf("change tags: %w: key %.80q contains =", ErrInvalid, key)
+		}
+	}
+	if err := pki.CheckTags(pki.TagList(tags)); err != nil {
 		return fmt.Errorf("change tags: %w: %w", ErrInvalid, err)
 	}
 	m := n.member.Load()
