@@ -80,7 +80,7 @@ func (h *handlers) stop() {
 }
 
 // listen gives each program its events. Where a late peer recovers, only a program that is told of late ones hears of it: others, such as those
-// written for Serf, would take it for one that joins.
+// written for Serf, would take it for one that joins. An evicted peer is never told as dead or left, so programs for left run for it, too.
 func (h *handlers) listen(queues []*handlerQueue) {
 	late := map[pki.ID]bool{}
 	for e := range h.node.EventsAfter(h.ctx, 0) {
@@ -95,12 +95,16 @@ func (h *handlers) listen(queues []*handlerQueue) {
 			delete(late, e.Peer)
 		}
 		for _, q := range queues {
-			if q.Matches(e.Kind, e.Broadcast, e.Peer.String()) && (!recovered || slices.Contains(q.Event, node.EventLate)) {
+			wanted := q.Matches(e.Kind, e.Broadcast, e.Peer.String()) || evictsPeer(e) && q.Matches(node.EventLeft, "", e.Peer.String())
+			if wanted && (!recovered || slices.Contains(q.Event, node.EventLate)) {
 				q.add(e)
 			}
 		}
 	}
 }
+
+// evictsPeer tells whether a peer was evicted. The event is an error where this node was, and then names at most the peer that said so.
+func evictsPeer(e node.Event) bool { return e.Kind == node.EventEvicted && e.Severity != "error" }
 
 // A handlerQueue is one [[on]], and what waits for its program.
 type handlerQueue struct {
@@ -145,7 +149,7 @@ func (q *handlerQueue) gather(first node.Event) (batch []node.Event, next *node.
 	for first.Broadcast == "" && len(batch) < waitingEvents {
 		select {
 		case e := <-q.events:
-			if e.Kind != first.Kind {
+			if e.Kind != first.Kind || evictsPeer(e) != evictsPeer(first) {
 				return batch, &e
 			}
 			batch = append(batch, e)
@@ -160,6 +164,9 @@ func (q *handlerQueue) gather(first node.Event) (batch []node.Event, next *node.
 func (q *handlerQueue) react(batch []node.Event) {
 	e := batch[0]
 	p := program{run: q.Run, environ: append(q.about(e.Kind), "G2G_EVENT="+e.Kind)}
+	if evictsPeer(e) {
+		p.environ = append(p.environ, "SERF_EVENT="+serfEvents[node.EventLeft])
+	}
 	if e.Broadcast != "" {
 		p.in = ended(e.Payload)
 		p.environ = append(p.environ, "SERF_USER_EVENT="+e.Broadcast, fmt.Sprintf("SERF_USER_LTIME=%d", e.Number),

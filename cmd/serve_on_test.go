@@ -341,3 +341,26 @@ func TestQueriesToPrograms(t *testing.T) {
 		t.Errorf("afterwards: %v", err)
 	}
 }
+
+// The fault: a stolen node is evicted. It is never dead and never leaves, yet a load balancer must drop it.
+func TestEvictedMembersLeave(t *testing.T) {
+	h := handle(t,
+		config.Handler{Event: []string{"alive", "dead", "left"}, Run: script(serfScript)},
+		config.Handler{Event: []string{"left", "evicted", "dead"}, From: []string{pki.ID{1, 0}.String(), pki.ID{1, 2}.String()}, Run: script(
+			`while read -r name rest; do echo "$G2G_EVENT $SERF_EVENT $name"; done >>"$OUT/both"`)})
+	for i := range 3 {
+		h.tell("alive", i)
+	}
+	h.events <- node.Event{Kind: node.EventEvicted, Severity: "warning", Peer: h.peers[0].ID, Name: "node-0"}
+	h.events <- node.Event{Kind: node.EventEvicted, Severity: "error", Peer: h.peers[1].ID, Name: "node-1"} // it refuses this node
+	h.tell("dead", 2)
+	h.until("the last event", func() bool {
+		return strings.Contains(h.read("done"), "member-failed") && strings.Contains(h.read("both"), "dead")
+	})
+	if got := h.read("backends"); got != "server node-1 192.0.2.1:80 # n=1,role=web\n" {
+		t.Errorf("backends: %q", got)
+	}
+	if got := h.read("both"); got != "evicted member-leave node-0\ndead member-failed node-2\n" {
+		t.Errorf("a program for both kinds was told %q", got)
+	}
+}
