@@ -159,6 +159,24 @@ func (m *Machine) toldFromAbove(now time.Time) string {
 	return m.rulings.told
 }
 
+// toldWhileCutOff returns why any peer refuses this node, if the node cannot call most of its peers. One liar must not make all members unready.
+func (m *Machine) toldWhileCutOff() string {
+	balance := 0
+	for _, e := range m.view.Entries() {
+		switch {
+		case !e.Server() || e.State == view.Left || e.State == view.Evicted:
+		case e.State == view.Alive && !e.Unreachable:
+			balance++
+		default:
+			balance--
+		}
+	}
+	if balance >= 0 && len(m.active.ids) > 0 {
+		return ""
+	}
+	return m.rulings.told
+}
+
 // welcomed ends a refusal, where the peer that refused takes calls again, or none has refused one for long. Others may be out themselves.
 func (m *Machine) welcomed(now time.Time, by pki.ID) {
 	if m.rulings.told != "" && (by == m.rulings.by || now.Sub(m.rulings.at) > shunnedFor) {

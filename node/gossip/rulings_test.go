@@ -528,3 +528,17 @@ func TestReleasedNeighbour(t *testing.T) {
 		t.Error("it is sent the ruling")
 	}
 }
+
+// The attack: one member refuses all others as evicted, so that they report themselves as not ready.
+func TestOneRefusalMakesNoNodeEvicted(t *testing.T) {
+	w := settled(t, 3, 4, 5*time.Second)
+	a := w.nodes[0]
+	for i, want := range []bool{false, true} { // two of its three peers are most
+		peer := w.nodes[1+i].ID()
+		a.unreached(w.now, peer)
+		a.Shunned(w.now, peer, "evicted by the founder key")
+		if got := a.Snapshot(w.now).Evicted; (got != "") != want {
+			t.Errorf("refused by %d: evicted is %q", i+1, got)
+		}
+	}
+}

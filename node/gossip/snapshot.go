@@ -65,7 +65,7 @@ func (m *Machine) Snapshot(now time.Time) Snapshot {
 		Nominations: m.tokens.Nominations(), Rulings: m.rulings.All(),
 	}
 	s.MemberFrom, s.MemberUntil = m.Membership()
-	s.Evicted = cmp.Or(m.rulings.self, m.rulings.told)
+	s.Evicted = cmp.Or(m.rulings.self, m.toldFromAbove(now), m.toldWhileCutOff())
 	if said := m.said.Full(); said != nil {
 		s.Signature, s.Published = said.Signature, true
 	}
