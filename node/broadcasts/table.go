@@ -82,7 +82,7 @@ func lives(id ID, now time.Time) bool {
 	return age < Life && age > -pki.Tolerance
 }
 
-// Take keeps those that live and were not held, and returns those that were never heard here.
+// Take keeps those that live and were not held, and returns those that were never heard here, the oldest first.
 func (t *Table) Take(now time.Time, list []Sealed) (news []Sealed, changed bool) {
 	heard := map[pki.Key]int{}
 	if len(list) > 0 {
@@ -108,6 +108,7 @@ func (t *Table) Take(now time.Time, list []Sealed) (news []Sealed, changed bool)
 	if changed {
 		t.rehash()
 	}
+	slices.SortStableFunc(news, func(a, b Sealed) int { return cmp.Compare(a.Number, b.Number) })
 	return news, changed
 }
 

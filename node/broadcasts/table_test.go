@@ -115,3 +115,11 @@ func TestTablesBecomeAlike(t *testing.T) {
 		t.Errorf("%d are held", len(a.Held()))
 	}
 }
+
+// A node that was away gets broadcasts in any order. It tells the older one first.
+func TestMissedBroadcastsAreToldInOrder(t *testing.T) {
+	older, newer := from(1, start), from(1, start.Add(time.Second))
+	if news, _ := New(nil).Take(start, []Sealed{newer, older}); len(news) != 2 || news[0].ID() != older.ID() {
+		t.Errorf("told: %v", news)
+	}
+}
