@@ -246,9 +246,7 @@ func TestProgramThatTakesTooLong(t *testing.T) {
 	for _, line := range strings.Fields(h.read("pids")) {
 		pid := 0
 		_, _ = fmt.Sscan(line, &pid)
-		if state := processState(pid); syscall.Kill(pid, 0) == nil && state != "Z" {
-			t.Errorf("process %d lives on: %s", pid, state)
-		}
+		h.until("the end of process "+line, func() bool { return syscall.Kill(pid, 0) != nil || processState(pid) == "Z" })
 	}
 	if got := h.failed(); got != "/bin/sh, run for dead: it took more than 300ms" {
 		t.Errorf("failures: %s", got)
