@@ -30,13 +30,11 @@ func kindOf(cell string) kind {
 	if _, err := parseNumber(cell, true); err == nil {
 		return number
 	}
-	if slices.Contains(missing, strings.ToLower(cell)) {
+	if isMissing(cell) {
 		return nothing
 	}
-	if texts, err := elements(cell); err == nil {
-		if _, err := parseNumber(texts[0], false); err == nil {
-			return vector
-		}
+	if isVector(cell) {
+		return vector
 	}
 	if len(cell) > maxQuoted {
 		return words
@@ -45,6 +43,23 @@ func kindOf(cell string) kind {
 		return number
 	}
 	return words
+}
+
+func isMissing(cell string) bool { return slices.Contains(missing, strings.ToLower(cell)) }
+
+// isVector tells whether a cell is a list whose first proper value is a number. Values before it may be missing or NaN: these are faults to name.
+func isVector(cell string) bool {
+	texts, _ := elements(cell)
+	for _, text := range texts {
+		text = strings.TrimSpace(text)
+		if _, err := parseNumber(text, false); err == nil {
+			return true
+		}
+		if _, err := strconv.ParseFloat(text, 64); err != nil && !isMissing(text) {
+			return false
+		}
+	}
+	return false
 }
 
 // isWhole tells whether a cell is a whole number, as IDs are.

@@ -135,6 +135,7 @@ func TestReadNamesEveryBadValue(t *testing.T) {
 			"line 10: over 1048576 bytes", "line 12, column 3 (b): no value",
 		},
 		"1;2,5\n3;1.5\n":                              {`line 2, column 2: "1.5": other numbers have their decimals behind another sign`},
+		"id;v\na;[null,1]\nb;[NaN,2]\n":               {`line 2, column 2 (v): value 1: "null" is no number`, `line 3, column 2 (v): value 1: "NaN" is not finite`},
 		"x;y\n1.234,5;2\n2.345,6;3\n":                 {`line 2, column 1 (x): "1.234,5" is no number`, `line 3, column 1 (x): "2.345,6" is no number`},
 		"1,2.5\n" + strings.Repeat("1", MaxRecord):    {"line 2: over 1048576 bytes"},
 		"the,1,2\n\"of,3,4\nand,1,2\n":                {"line 2: a quote opens here and is not closed"},
