@@ -17,7 +17,10 @@ func TestCollectorWaitsForTheHeap(t *testing.T) {
 		{64, 256, 240, 280},
 		{256, 64, 350, 420},
 	} {
-		held := make([]byte, c.lives<<20)
+		runtime.GC()
+		others := []metrics.Sample{{Name: "/gc/heap/live:bytes"}} // what earlier tests left counts, too
+		metrics.Read(others)
+		held := make([]byte, c.lives<<20-min(c.lives<<20, others[0].Value.Uint64()))
 		runtime.GC()
 		collectFrom(int64(c.size << 20))
 		goal := []metrics.Sample{{Name: "/gc/heap/goal:bytes"}}
