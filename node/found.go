@@ -73,11 +73,10 @@ func foundIn(d *store.Dir, cfg config.Config, network string, addresses []string
 
 // Found founds a network in the folder of a node that runs and has none.
 func (n doors) Found(ctx context.Context, network string) (admin.Founded, error) {
-	n.joining.Lock()
-	defer n.joining.Unlock()
-	if err := ctx.Err(); err != nil { // it waited for a join, and the caller was told that nothing came of it
+	if err := n.beginJoin(ctx); err != nil {
 		return admin.Founded{}, fmt.Errorf("found: %w", err)
 	}
+	defer n.endJoin()
 	if n.member.Load() != nil {
 		return admin.Founded{}, fmt.Errorf("found: %w", ErrHasNetwork)
 	}

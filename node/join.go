@@ -30,8 +30,10 @@ const crowdedPause = time.Second
 // Join registers this node with the network of the token, at the address if one is given. The node must run and belong to
 // no network. A token that was used by this very node before admits it again.
 func (n *Node) Join(ctx context.Context, token pki.Token, at string) (Joined, error) {
-	n.joining.Lock()
-	defer n.joining.Unlock()
+	if err := n.beginJoin(ctx); err != nil {
+		return Joined{}, fmt.Errorf("join: %w", err)
+	}
+	defer n.endJoin()
 	switch _, err := n.membership(); {
 	case err == nil:
 		return Joined{}, fmt.Errorf("join: %w", ErrHasNetwork)
@@ -66,6 +68,21 @@ func (n *Node) Join(ctx context.Context, token pki.Token, at string) (Joined, er
 	}
 	return joined, err
 }
+
+// beginJoin waits until no other call joins or founds a network. It fails once ctx has ended: the caller has been told that nothing was done.
+func (n *Node) beginJoin(ctx context.Context) error {
+	select {
+	case n.joining <- struct{}{}:
+		if ctx.Err() == nil {
+			return nil
+		}
+		n.endJoin()
+	case <-ctx.Done():
+	}
+	return ctx.Err()
+}
+
+func (n *Node) endJoin() { <-n.joining }
 
 // remember keeps the Registration addresses of a token at once, since g2g join ends then: they may lead back to the network.
 func (n *Node) remember(ctx context.Context, addresses []string) error {

@@ -118,7 +118,7 @@ type Node struct {
 	inbox    chan *job
 	waiting  shares // places in it
 	life     *life
-	joining  sync.Mutex
+	joining  chan struct{} // holds one while the node joins or founds
 	tasks    sync.WaitGroup
 	workers  workers
 	reaching chan struct{} // a place a dial on behalf of a member
@@ -193,7 +193,7 @@ func OpenWith(dir string, cfg config.Config, opt Options) (*Node, error) {
 		dir: d, opt: opt, log: opt.Log, panics: caught, identity: identity, started: time.Now(),
 		inbox: make(chan *job, inboxSize), life: newLife(), workers: newWorkers(), reaching: make(chan struct{}, maxReaching),
 		events: newEventLog(opt.Log), past: admin.NewHistory(), programs: programs,
-		names: newNames(opt.Resolve), strange: newNames(opt.Resolve),
+		names: newNames(opt.Resolve), strange: newNames(opt.Resolve), joining: make(chan struct{}, 1),
 	}
 	for _, note := range d.Notes() {
 		n.log.Warn(note)

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -162,17 +163,14 @@ func TestEndOfAStartThatWaits(t *testing.T) {
 		}()
 		n := <-opened
 		<-n.Ready()
-		w.until(time.Minute, "it waits between two tries", func() bool {
-			free := n.joining.TryLock()
-			if free {
-				n.joining.Unlock()
-			}
-			return free
-		})
+		synctest.Wait() // its first try is under way
 		given, cancel := context.WithCancel(context.Background())
 		cancel()
 		if _, err := (doors{n}).Found(given, "late"); !errors.Is(err, context.Canceled) || n.Info().Member {
 			t.Errorf("Found for an asker that has gone: %v", err)
+		}
+		if _, err := n.Join(given, Token{}, ""); !errors.Is(err, context.Canceled) {
+			t.Errorf("Join for an asker that has gone: %v", err)
 		}
 		if err := n.Close(); err != nil {
 			t.Error(err)
