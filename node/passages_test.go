@@ -319,7 +319,7 @@ func TestPassageStripsForgedIdentity(t *testing.T) {
 	inPassage(t, func(p *passage) {
 		forged := metadata.Pairs("g2g-peer-id", "forged", "G2G-Peer-Mode", "forged", "g2g-peer-id-bin", "forged", "g2g-peer-name", "forged",
 			"g2g_peer_id", "forged", "g2g-peer_id", "forged", "g2g-", "forged", "grpc-internal-x", "forged",
-			"other", "kept", "other-bin", "\x00kept", "xg2g-peer-id", "kept")
+			"other", "KEPT", "other-bin", "\x00KEPT", "xg2g-peer-id", "KEPT")
 		direct := p.own.program("n0")
 		for name, conn := range map[string]grpc.ClientConnInterface{"over a forward": p.conn, "as a member": direct} {
 			ctx := metadata.NewOutgoingContext(context.Background(), forged)
@@ -333,13 +333,13 @@ func TestPassageStripsForgedIdentity(t *testing.T) {
 					if strings.Contains(value, "forged") {
 						t.Errorf("%s: %s: %q came through", name, key, value)
 					}
-					if strings.Contains(value, "kept") {
+					if strings.Contains(value, "KEPT") {
 						kept++
 					}
 				}
 			}
 			if kept != 3 || !slices.Equal(md.Get("g2g-peer-id"), []string{p.own.ID().String()}) || !slices.Equal(md.Get("g2g-peer-mode"), []string{"server"}) {
-				t.Errorf("%s: %v", name, md)
+				t.Errorf("%s: %q", name, map[string][]string(md))
 			}
 		}
 	})
