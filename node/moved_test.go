@@ -33,7 +33,7 @@ func TestAllOthersMoved(t *testing.T) {
 	}{
 		{name: "killed", away: time.Minute},
 		{name: "said goodbye", goodbye: true, away: time.Minute},
-		{name: "was away for long", away: time.Hour},
+		{name: "was away for long", away: shorter(time.Hour)},
 		{name: "moved as well", moves: true, away: time.Minute},
 	} {
 		t.Run(c.name, func(t *testing.T) { allOthersMoved(t, c.goodbye, c.moves, c.away) })
