@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -138,17 +139,19 @@ func TestMembershipByAStandingTokenEnds(t *testing.T) {
 	inWorld(t, 5*time.Millisecond, func(w *world) {
 		f := w.founder(withEcho)
 		text := f.standing(3 * time.Minute)
-		secret := text
+		var mounted atomic.Pointer[string]
+		mounted.Store(&text)
 		forgotten := w.pods(1, 1, text, f)[0]
 		renewed := w.pods(2, 1, text, f, func(a *actor) {
-			a.options = func(o *Options) { o.Renew = func() (string, error) { return secret, nil } }
+			a.options = func(o *Options) { o.Renew = func() (string, error) { return *mounted.Load(), nil } }
 		})[0]
 		nodes := []*actor{f, forgotten, renewed}
 		w.allAlive(time.Minute, nodes, 2)
 		ends, goes := forgotten.talk(f), renewed.talk(f)
 		id := renewed.ID()
 		w.pass(2 * time.Minute)
-		secret = f.standing(time.Hour)
+		secret := f.standing(time.Hour)
+		mounted.Store(&secret)
 		w.pass(90 * time.Second)
 		if _, until := renewed.ends(); until < time.Now().Add(time.Hour).Unix() {
 			t.Errorf("the membership still ends at %s", time.Unix(until, 0))

@@ -3,6 +3,7 @@ package transport
 import (
 	"context"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -158,35 +159,36 @@ func TestChannelFollowsThePeer(t *testing.T) {
 		w := newWorld(t)
 		w.root.serves(&echo{})
 		n := w.member("10.0.0.2", pki.Server)
-		asked := 0
-		var at []string
+		var asked atomic.Int32
+		var at atomic.Pointer[[]string]
+		at.Store(new([]string))
 		channel := n.pool.Channel(w.root.ID(), nil, func(context.Context) []string {
-			asked++
-			return at
+			asked.Add(1)
+			return *at.Load()
 		})
 		expect(t, shout(channel, 1), codes.Unavailable, "connect to node "+w.root.ID().String()+": no address is known")
-		at = []string{"10.0.0.1:1"}
+		at.Store(&[]string{"10.0.0.1:1"})
 		for range 30 { // until the backoff is long
 			if err := shout(channel, 1); status.Code(err) != codes.Unavailable {
 				t.Error(err)
 			}
 			later()
 		}
-		at = []string{w.root.address}
-		start, before := time.Now(), asked
+		at.Store(&[]string{w.root.address})
+		start, before := time.Now(), asked.Load()
 		for shout(channel, 1) != nil {
 			time.Sleep(time.Millisecond)
 		}
-		if took := time.Since(start); took > 100*time.Millisecond || asked != before+1 {
-			t.Errorf("reached after %s, asked for addresses %d times", took, asked-before)
+		if took := time.Since(start); took > 100*time.Millisecond || asked.Load() != before+1 {
+			t.Errorf("reached after %s, asked for addresses %d times", took, asked.Load()-before)
 		}
 		for range 1000 {
 			expect(t, shout(channel, 1), codes.OK, "")
 		}
-		if asked != before+1 {
-			t.Errorf("asked for addresses %d times", asked-before)
+		if asked.Load() != before+1 {
+			t.Errorf("asked for addresses %d times", asked.Load()-before)
 		}
-		at = nil // forgotten meanwhile: the pool's stand
+		at.Store(new([]string)) // forgotten meanwhile: the pool's stand
 		w.root.registry.Close(n.ID())
 		later()
 		expect(t, shout(channel, 1), codes.OK, "")

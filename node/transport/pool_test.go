@@ -322,9 +322,9 @@ func TestFreshenMakesAConnection(t *testing.T) {
 		w := newWorld(t)
 		w.root.gossip(gossipServer{})
 		n := w.member("10.0.0.2", pki.Server)
-		down := true
+		var up atomic.Bool
 		pool := NewPool(PoolConfig{Source: n, Registry: n.registry, Dial: func(ctx context.Context, address string) (net.Conn, error) {
-			if down {
+			if !up.Load() {
 				return nil, errors.New("the network is down")
 			}
 			return n.host.Dial(ctx, address)
@@ -341,7 +341,7 @@ func TestFreshenMakesAConnection(t *testing.T) {
 		if err := ask(); status.Code(err) != codes.Unavailable {
 			t.Fatalf("while the network is down: %v", err)
 		}
-		down = false
+		up.Store(true)
 		if err := ask(); status.Code(err) != codes.Unavailable {
 			t.Errorf("by what failed before: %v", err)
 		}
@@ -367,9 +367,10 @@ func TestFreshenEndsADialThatHangs(t *testing.T) {
 		w := newWorld(t)
 		w.root.gossip(gossipServer{})
 		n := w.member("10.0.0.2", pki.Server)
-		cut, dials := true, 0
+		var healed atomic.Bool
+		var dials atomic.Int32
 		pool := NewPool(PoolConfig{Source: n, Registry: n.registry, Dial: func(ctx context.Context, address string) (net.Conn, error) {
-			if dials++; cut {
+			if dials.Add(1); !healed.Load() {
 				<-ctx.Done()
 				return nil, ctx.Err()
 			}
@@ -391,16 +392,16 @@ func TestFreshenEndsADialThatHangs(t *testing.T) {
 		}
 		pool.Freshen(w.root.ID())
 		synctest.Wait()
-		if dials != 1 {
-			t.Errorf("%d dials within %s", dials, hangTimeout)
+		if dials.Load() != 1 {
+			t.Errorf("%d dials within %s", dials.Load(), hangTimeout)
 		}
-		cut = false
+		healed.Store(true)
 		time.Sleep(time.Millisecond)
 		began := time.Now()
 		pool.Freshen(w.root.ID())
 		expect(t, ask(connectTimeout), codes.OK, "")
 		if took := time.Since(began); took > 100*time.Millisecond {
-			t.Errorf("it was answered after %s, %d dials", took, dials)
+			t.Errorf("it was answered after %s, %d dials", took, dials.Load())
 		}
 	})
 }
