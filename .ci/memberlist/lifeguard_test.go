@@ -108,8 +108,9 @@ func TestLifeguard(t *testing.T) {
 	if len(ours.Full) != 4 {
 		t.Fatal("not all were found by all")
 	}
-	if len(theirs.First) < 3 || ours.First[2]*2 > theirs.First[2] {
-		t.Error("not found in half of the time")
+	// memberlist takes no seed, so its times differ from run to run. Its shortest suspicion bounds them from below.
+	if len(theirs.First) == 0 || slices.Max(ours.Full) >= slices.Min(theirs.First) {
+		t.Error("not all knew of all before memberlist had found one")
 	}
 	if ours.FalseHealthy > 0 || ours.False > 0 {
 		t.Errorf("%d false verdicts, %d by healthy nodes", ours.False, ours.FalseHealthy)
