@@ -233,6 +233,19 @@ func TestFounderKeySealsOnlyWhatWasAsked(t *testing.T) {
 	}
 }
 
+// The fault: a ruling of the founder key at an evicted node looks done, and reaches no member.
+func TestFounderKeyAtAnEvictedNode(t *testing.T) {
+	for why, warned := range map[string]bool{"": false, "evicted by node-a": true} {
+		f := serveRuler(t, &adminpb.EvictResponse{})
+		file, _ := f.founderKey(t)
+		f.shows[0].Self.Evicted = why
+		got := run(t, "", nil, "nominate", "--standing", "--founder-key", file, "--dir", f.dir)
+		if got.code != exitDone || strings.Contains(got.err, "this node was out itself") != warned {
+			t.Errorf("%q: %+v", why, got)
+		}
+	}
+}
+
 func TestStandingTokenOfTheFounderKey(t *testing.T) {
 	f := serveRuler(t, &adminpb.EvictResponse{Old: []string{"node-d"}})
 	file, key := f.founderKey(t)

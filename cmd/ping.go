@@ -5,8 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
+
+	"github.com/g2g-net/g2g/pki"
 )
 
 // A tripView is one round trip to a peer.
@@ -92,6 +95,9 @@ func unreached(peer peerView, err error) error {
 	f := explain(err)
 	if f.code == exitUnreachable && peer.Mode != modeServer {
 		f.why, f.hint = fmt.Errorf("%s is a %s-mode node: it listens nowhere, so nobody can call it", cmp.Or(peer.Name, peer.ID), peer.Mode), "ping from there"
+	}
+	if f.code == exitUnreachable && strings.Contains(f.why.Error(), pki.ErrStranger.Error()) {
+		f.hint = "one of the two is no member for the other: g2g status, g2g peers --evicted"
 	}
 	if f.hint == "" && f.code == exitUnreachable {
 		f.hint = fmt.Sprintf("it was last seen %s, at %s: can this machine connect there?", describe(peer), cmp.Or(list(peer.Addresses), "no address"))

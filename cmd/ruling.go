@@ -66,7 +66,13 @@ func (a *app) askAs(ctx context.Context, keyFile string, call func(*client, *pki
 				return &failure{why: fmt.Errorf("%s is not the founder key of this node's network", keyFile), hint: "g2g init wrote that to founder.key", code: exitRefused}
 			}
 		}
-		return call(node, key)
+		if err := call(node, key); err != nil {
+			return err
+		}
+		if p.self.status.Evicted != "" { // no reason to refuse: where all are out, the repair has to begin at one of them
+			a.Hint("this node was out itself, and members that still refuse it hear nothing of this: run the command at one of them")
+		}
+		return nil
 	})
 }
 
