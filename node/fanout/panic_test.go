@@ -33,13 +33,14 @@ func TestHandlersThatPanic(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var log bytes.Buffer
+			logger := slog.New(slog.NewTextHandler(&log, nil))
 			inWorld(t, 4, 3, 1, time.Millisecond, func(w *world) {
 				for i, id := range w.ids {
 					e := w.nodes[id].engine
 					h := Handler(func(context.Context, []byte) ([]byte, error) { return []byte("well"), nil })
 					if i < 2 {
 						h = c.handler
-						e.panics = panics.New(slog.New(slog.NewTextHandler(&log, nil)))
+						e.panics = panics.New(logger)
 					}
 					if err := e.Handle("first", h); err != nil {
 						t.Fatal(err)
