@@ -169,7 +169,8 @@ func TestStrangersAreBoundedBesideServices(t *testing.T) {
 		w.root.serves(&echo{})
 		stranger := w.node("10.0.0.2")
 		conn := stranger.attack(w.root)
-		if err := shout(conn, programMessage-100); status.Code(err) != codes.Unavailable {
+		// The call is refused by its headers, and that answer may get out before the cut.
+		if err := shout(conn, programMessage-100); status.Code(err) != codes.Unavailable && status.Code(err) != codes.PermissionDenied {
 			t.Errorf("got %v", err)
 		}
 		later()
