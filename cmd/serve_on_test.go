@@ -268,10 +268,13 @@ func TestProgramsThatFail(t *testing.T) {
 	h := handle(t,
 		config.Handler{Event: []string{"dead"}, Run: []string{filepath.Join(t.TempDir(), "missing")}},
 		config.Handler{Event: []string{"dead"}, Run: script("exit 3")},
-		config.Handler{Event: []string{"dead"}, Run: script(`sleep 1000 >/dev/null 2>&1 & echo $! >"$OUT/left"`)},
+		config.Handler{Event: []string{"dead", "alive"}, Run: script(`cd "$OUT"
+			if [ -e left ]; then echo >again; exit; fi
+			sleep 1000 >/dev/null 2>&1 & echo $! >left`)},
 	)
 	h.tell("dead", 1)
-	h.until("all", func() bool { return h.read("left") != "" && strings.Count(h.failed(), "\n") == 1 })
+	h.tell("alive", 1) // its run shows that the first is over: the node's end would take one that is not, with all that it started
+	h.until("all", func() bool { return h.read("again") != "" && strings.Count(h.failed(), "\n") == 1 })
 	for _, want := range []string{"missing, run for dead: ", "/bin/sh, run for dead: exit status 3"} {
 		if !strings.Contains(h.failed(), want) {
 			t.Errorf("failures: %s", h.failed())
@@ -286,9 +289,10 @@ func TestProgramsThatFail(t *testing.T) {
 
 // A slow program has 256 events waiting; that more came is told once.
 func TestFullQueue(t *testing.T) {
-	h := handle(t, config.Handler{Event: []string{"broadcast"}, Run: script(`while [ ! -e "$OUT/go" ]; do sleep 0.01; done; cat >>"$OUT/payloads"`)})
+	h := handle(t, config.Handler{Event: []string{"broadcast"}, Run: script(`echo >>"$OUT/runs"; while [ ! -e "$OUT/go" ]; do sleep 0.01; done; cat >>"$OUT/payloads"`)})
 	for i := range 300 {
 		h.events <- node.Event{Kind: node.EventBroadcast, Broadcast: "a", Payload: []byte(fmt.Sprint(i))}
+		h.until("the first run", func() bool { return h.read("runs") != "" })
 	}
 	if err := os.WriteFile(filepath.Join(h.folder, "go"), nil, 0o600); err != nil {
 		t.Fatal(err)
