@@ -3,6 +3,7 @@
 package memberlist_test
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"os"
@@ -103,18 +104,33 @@ func TestLifeguard(t *testing.T) {
 		return
 	}
 	e := sim.Experiment{Nodes: 16, Quiet: 16 * time.Second, Anomalous: 4, Blocked: 20 * time.Second, Lasts: 20 * time.Second, Interval: "1s"}
-	theirs, ours := playMemberlist(t, e, 1), playG2G(t, e, 1)
+	theirs, ours := medianMemberlist(t, e), playG2G(t, e, 1)
 	t.Logf("\n%s\n%s memberlist\n%s g2g", header, row(theirs, 1), row(ours, 1))
 	if len(ours.Full) != 4 {
 		t.Fatal("not all were found by all")
 	}
-	// memberlist takes no seed, so its times differ from run to run. Its shortest suspicion bounds them from below.
-	if len(theirs.First) == 0 || slices.Max(ours.Full) >= slices.Min(theirs.First) {
+	if ours.First[2]*2 > theirs.First[2] {
+		t.Error("not found in half of the time")
+	}
+	if slices.Max(ours.Full) >= slices.Min(theirs.First) {
 		t.Error("not all knew of all before memberlist had found one")
 	}
 	if ours.FalseHealthy > 0 || ours.False > 0 {
 		t.Errorf("%d false verdicts, %d by healthy nodes", ours.False, ours.FalseHealthy)
 	}
+}
+
+// medianMemberlist is the middle one of many runs, by when the third member was found. memberlist takes no seed, so its times differ by seconds.
+func medianMemberlist(t *testing.T, e sim.Experiment) sim.Outcome {
+	t.Helper()
+	runs := make([]sim.Outcome, 31)
+	for i := range runs {
+		if runs[i] = playMemberlist(t, e, 1); len(runs[i].First) < 3 {
+			t.Fatalf("memberlist found only %d", len(runs[i].First))
+		}
+	}
+	slices.SortFunc(runs, func(a, b sim.Outcome) int { return cmp.Compare(a.First[2], b.First[2]) })
+	return runs[len(runs)/2]
 }
 
 // number reads a variable of the environment.
