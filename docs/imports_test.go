@@ -16,6 +16,7 @@ var floors = map[string]int{
 	"node/config":           1,
 	"node/internal/panics":  0,
 	"node/spelling":         0,
+	"node/testenv":          0,
 	"node/text":             0,
 	"node/signature":        1,
 	"node/latency":          1,
