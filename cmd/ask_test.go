@@ -3,41 +3,41 @@ package cmd
 import (
 	"context"
 	"encoding/json"
-	"errors"
-	"net"
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/clitest"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
 func TestPeersFromANode(t *testing.T) {
-	f := serveFake(t, &fakeNode{shows: []*adminpb.Snapshot{fakePicture()}})
+	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakePicture()}})
 	for _, c := range []struct {
 		args []string
 		code int
 		out  string
 	}{
-		{[]string{"-o", "name"}, exitDone, "node-b\nnode-c\nnode-d\n"},
-		{[]string{"-o", "name", "--filter", "state:dead"}, exitDone, "node-c\n"},
-		{[]string{"-o", "name", "--filter", "mode:server", "--filter", "unreachable:true"}, exitDone, "node-d\n"},
-		{[]string{"-o", "name", "--sort", "-age"}, exitDone, "node-c\nnode-d\nnode-b\n"},
-		{[]string{"-o", "name", "--filter", "state:left"}, exitNobody, ""},
-		{[]string{"-o", "json", "--filter", "state:left"}, exitNobody, "[]\n"},
+		{[]string{"-o", "name"}, cli.ExitDone, "node-b\nnode-c\nnode-d\n"},
+		{[]string{"-o", "name", "--filter", "state:dead"}, cli.ExitDone, "node-c\n"},
+		{[]string{"-o", "name", "--filter", "mode:server", "--filter", "unreachable:true"}, cli.ExitDone, "node-d\n"},
+		{[]string{"-o", "name", "--sort", "-age"}, cli.ExitDone, "node-c\nnode-d\nnode-b\n"},
+		{[]string{"-o", "name", "--filter", "state:left"}, cli.ExitNobody, ""},
+		{[]string{"-o", "json", "--filter", "state:left"}, cli.ExitNobody, "[]\n"},
 	} {
-		got := run(t, "", nil, append([]string{"peers", "--dir", f.dir}, c.args...)...)
+		got := run(t, "", nil, append([]string{"peers", "--dir", f.Dir}, c.args...)...)
 		if got.code != c.code || got.out != c.out {
 			t.Errorf("%q: exit %d, %q, %s; want %d, %q", c.args, got.code, got.out, got.err, c.code, c.out)
 		}
 	}
-	got := run(t, "", []string{"G2G_DIR=" + f.dir}, "peers", "-o", "json")
+	got := run(t, "", []string{"G2G_DIR=" + f.Dir}, "peers", "-o", "json")
 	var peers []map[string]any
 	if err := json.Unmarshal([]byte(got.out), &peers); err != nil || len(peers) != 3 || peers[0]["name"] != "node-b" {
 		t.Errorf("by G2G_DIR: %v, %s%s", err, got.out, got.err)
@@ -45,30 +45,30 @@ func TestPeersFromANode(t *testing.T) {
 }
 
 func TestPeersWatchPrintsEveryPicture(t *testing.T) {
-	second := fakePicture()
+	second := clitest.FakePicture()
 	second.Peers = second.Peers[:1]
 	for format, want := range map[string]string{
-		asName:  "node-b\nnode-c\nnode-d\nnode-b\n",
-		asJSON:  "",
-		asTable: "",
+		cli.AsName:  "node-b\nnode-c\nnode-d\nnode-b\n",
+		cli.AsJSON:  "",
+		cli.AsTable: "",
 	} {
 		ctx, cancel := context.WithCancelCause(t.Context())
-		f := serveFake(t, &fakeNode{shows: []*adminpb.Snapshot{fakePicture(), second}})
-		f.ended = func() {
-			if f.shows == nil { // it has come back
-				cancel(errInterrupted)
+		f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakePicture(), second}})
+		f.Ended = func() {
+			if f.Shows == nil { // it has come back
+				cancel(cli.ErrInterrupted)
 			}
-			f.shows = nil
+			f.Shows = nil
 		}
-		got := runUntil(ctx, "", nil, "peers", "--watch", "--dir", f.dir, "-o", format)
-		if got.code != exitInterrupted || want != "" && got.out != want {
+		got := runUntil(ctx, "", nil, "peers", "--watch", "--dir", f.Dir, "-o", format)
+		if got.code != cli.ExitInterrupted || want != "" && got.out != want {
 			t.Errorf("-o %s: exit %d, %q, %q", format, got.code, got.out, got.err)
 		}
 		lines := strings.Split(got.out, "\n")
-		if format == asJSON && (len(lines) != 3 || !json.Valid([]byte(lines[0])) || !json.Valid([]byte(lines[1]))) {
+		if format == cli.AsJSON && (len(lines) != 3 || !json.Valid([]byte(lines[0])) || !json.Valid([]byte(lines[1]))) {
 			t.Errorf("-o json: %q; want an array a line", got.out)
 		}
-		if format == asTable && (strings.Contains(got.out, "\x1b") || strings.Count(got.out, "NAME ") != 2) {
+		if format == cli.AsTable && (strings.Contains(got.out, "\x1b") || strings.Count(got.out, "NAME ") != 2) {
 			t.Errorf("a pipe gets %q", got.out)
 		}
 	}
@@ -76,39 +76,39 @@ func TestPeersWatchPrintsEveryPicture(t *testing.T) {
 
 // The connection to the node breaks, then the node is started again, with a clock that was set back. Each event is shown once.
 func TestEventsFollowARestart(t *testing.T) {
-	f := serveFake(t, &fakeNode{events: []*adminpb.Event{{Seq: 1, TimeMs: 11, Kind: "one"}, {Seq: 2, TimeMs: 12, Kind: "two"}}})
+	f := clitest.ServeFake(t, &clitest.FakeNode{EventLog: []*adminpb.Event{{Seq: 1, TimeMs: 11, Kind: "one"}, {Seq: 2, TimeMs: 12, Kind: "two"}}})
 	ctx, cancel := context.WithCancelCause(t.Context())
 	streams := 0
-	f.ended = func() {
+	f.Ended = func() {
 		switch streams++; streams {
 		case 1:
-			f.events = append(f.events, &adminpb.Event{Seq: 3, TimeMs: 12, Kind: "three"})
+			f.EventLog = append(f.EventLog, &adminpb.Event{Seq: 3, TimeMs: 12, Kind: "three"})
 		case 2:
-			f.events = []*adminpb.Event{{Seq: 1, TimeMs: 5, Kind: "four"}}
+			f.EventLog = []*adminpb.Event{{Seq: 1, TimeMs: 5, Kind: "four"}}
 		case 3:
-			f.events = nil
+			f.EventLog = nil
 		case 4:
-			cancel(errInterrupted)
+			cancel(cli.ErrInterrupted)
 		}
 	}
-	got := runUntil(ctx, "", nil, "events", "--follow", "--dir", f.dir, "-o", "name")
-	if got.code != exitInterrupted || got.out != "one\ntwo\nthree\nfour\n" || strings.Count(got.err, "waiting for it to come back") != 3 {
+	got := runUntil(ctx, "", nil, "events", "--follow", "--dir", f.Dir, "-o", "name")
+	if got.code != cli.ExitInterrupted || got.out != "one\ntwo\nthree\nfour\n" || strings.Count(got.err, "waiting for it to come back") != 3 {
 		t.Errorf("exit %d, %q, %q", got.code, got.out, got.err)
 	}
 }
 
 func TestInterruptedStreamsSayNothing(t *testing.T) {
-	f := serveFake(t, &fakeNode{shows: []*adminpb.Snapshot{fakePicture()}})
+	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakePicture()}})
 	ctx, cancel := context.WithCancelCause(t.Context())
-	cancel(errInterrupted)
+	cancel(cli.ErrInterrupted)
 	for _, words := range []string{"peers --watch", "events --follow"} {
-		got := runUntil(ctx, "", nil, append(strings.Fields(words), "--dir", f.dir)...)
-		if got.code != exitInterrupted || got.err != "" {
+		got := runUntil(ctx, "", nil, append(strings.Fields(words), "--dir", f.Dir)...)
+		if got.code != cli.ExitInterrupted || got.err != "" {
 			t.Errorf("%s: exit %d, %q", words, got.code, got.err)
 		}
 	}
-	got := runUntil(ctx, "", nil, "wait", "--for", "joined", "--dir", f.dir)
-	if got.code != exitInterrupted || !strings.Contains(got.err, "wait: interrupted") {
+	got := runUntil(ctx, "", nil, "wait", "--for", "joined", "--dir", f.Dir)
+	if got.code != cli.ExitInterrupted || !strings.Contains(got.err, "wait: interrupted") {
 		t.Errorf("wait: exit %d, %q", got.code, got.err)
 	}
 }
@@ -118,7 +118,7 @@ func TestNodeThatIsNotThere(t *testing.T) {
 	for _, words := range []string{"peers", "status", "events", "nominate", "token list", "token revoke 00aa", "cert list", "cert show", "leave"} {
 		got := run(t, "", nil, append(strings.Fields(words), "--dir", dir)...)
 		want := "g2g: error: " + strings.TrimSuffix(words, " 00aa") + ": no node runs in " + dir + "\ng2g: hint: start it: g2g serve --dir " + dir + "\n"
-		if got.code != exitUnreachable || got.err != want || got.out != "" {
+		if got.code != cli.ExitUnreachable || got.err != want || got.out != "" {
 			t.Errorf("%s: exit %d, %q, want %q", words, got.code, got.err, want)
 		}
 	}
@@ -126,34 +126,34 @@ func TestNodeThatIsNotThere(t *testing.T) {
 
 // A socket file that a killed node has left behind is no node.
 func TestNodeThatWasKilled(t *testing.T) {
-	f := serveFake(t, &fakeNode{})
+	f := clitest.ServeFake(t, &clitest.FakeNode{})
 	leftover := filepath.Join(t.TempDir(), "admin.sock")
 	if err := os.WriteFile(leftover, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if got := run(t, "", nil, "status", "--dir", filepath.Dir(leftover)); got.code != exitUnreachable || !strings.Contains(got.err, "no node runs in") {
+	if got := run(t, "", nil, "status", "--dir", filepath.Dir(leftover)); got.code != cli.ExitUnreachable || !strings.Contains(got.err, "no node runs in") {
 		t.Errorf("exit %d, %q", got.code, got.err)
 	}
-	f.refuse = status.Error(codes.FailedPrecondition, "this node has no network")
-	if got := run(t, "", nil, "status", "--dir", f.dir); got.code != exitFailed || got.err != "g2g: error: status: this node has no network\n" {
+	f.Refuse = status.Error(codes.FailedPrecondition, "this node has no network")
+	if got := run(t, "", nil, "status", "--dir", f.Dir); got.code != cli.ExitFailed || got.err != "g2g: error: status: this node has no network\n" {
 		t.Errorf("exit %d, %q", got.code, got.err)
 	}
 }
 
 func TestNominatePrintsTheTokenAlone(t *testing.T) {
-	f := serveFake(t, &fakeNode{})
-	got := run(t, "", nil, "nominate", "--dir", f.dir, "--ttl", "1h", "--uses", "2", "--label", "x", "--no-nominate", "--at", "192.0.2.1:1", "--at", "b.example:2", "--for", fakeID(7))
-	if got.code != exitDone || got.out != "g2gs1_secret\n" || got.err != "g2g: nominated a server-mode node: 2 uses, holds 1h\n" {
+	f := clitest.ServeFake(t, &clitest.FakeNode{})
+	got := run(t, "", nil, "nominate", "--dir", f.Dir, "--ttl", "1h", "--uses", "2", "--label", "x", "--no-nominate", "--at", "192.0.2.1:1", "--at", "b.example:2", "--for", clitest.FakeID(7))
+	if got.code != cli.ExitDone || got.out != "g2gs1_secret\n" || got.err != "g2g: nominated a server-mode node: 2 uses, holds 1h\n" {
 		t.Errorf("exit %d, %q, %q", got.code, got.out, got.err)
 	}
-	a := f.asked
-	if a.GetMode() != modeServer || a.GetTtlS() != 3600 || a.GetUses() != 2 || a.GetLabel() != "x" || !a.GetNoNominate() || len(a.GetAt()) != 2 || a.GetFor() != fakeID(7) {
+	a := f.Asked
+	if a.GetMode() != api.ModeServer || a.GetTtlS() != 3600 || a.GetUses() != 2 || a.GetLabel() != "x" || !a.GetNoNominate() || len(a.GetAt()) != 2 || a.GetFor() != clitest.FakeID(7) {
 		t.Errorf("asked %v", a)
 	}
-	if got := run(t, "", nil, "nominate", "-q", "--dir", f.dir); got.out != "g2gs1_secret\n" || got.err != "" || f.asked.GetTtlS() != 1800 || f.asked.GetUses() != 1 {
-		t.Errorf("-q: %q, %q, asked %v", got.out, got.err, f.asked)
+	if got := run(t, "", nil, "nominate", "-q", "--dir", f.Dir); got.out != "g2gs1_secret\n" || got.err != "" || f.Asked.GetTtlS() != 1800 || f.Asked.GetUses() != 1 {
+		t.Errorf("-q: %q, %q, asked %v", got.out, got.err, f.Asked)
 	}
-	got = run(t, "", nil, "nominate", "--dir", f.dir, "-o", "json")
+	got = run(t, "", nil, "nominate", "--dir", f.Dir, "-o", "json")
 	var view map[string]any
 	if err := json.Unmarshal([]byte(got.out), &view); err != nil || view["token"] != "g2gs1_secret" || view["token_id"] != "00000000000000aa" {
 		t.Errorf("-o json: %v, %q", err, got.out)
@@ -176,62 +176,62 @@ func TestNominateRefuses(t *testing.T) {
 		"me":                 `unexpected argument "me"`,
 	} {
 		got := run(t, "", nil, append([]string{"nominate"}, strings.Fields(line)...)...)
-		if got.code != exitUsage || !strings.Contains(got.err, want) {
+		if got.code != cli.ExitUsage || !strings.Contains(got.err, want) {
 			t.Errorf("%s: exit %d, %s", line, got.code, got.err)
 		}
 	}
 }
 
 func TestTokenRevoke(t *testing.T) {
-	f := serveFake(t, &fakeNode{})
-	if got := run(t, "", nil, "token", "revoke", "0000", "--dir", f.dir); got.code != exitDone || f.revoked != "00000000000000aa" || !strings.Contains(got.err, "1 of 2 uses were used") {
+	f := clitest.ServeFake(t, &clitest.FakeNode{})
+	if got := run(t, "", nil, "token", "revoke", "0000", "--dir", f.Dir); got.code != cli.ExitDone || f.Revoked != "00000000000000aa" || !strings.Contains(got.err, "1 of 2 uses were used") {
 		t.Errorf("exit %d, %q", got.code, got.err)
 	}
-	if got := run(t, "", nil, "token", "revoke", "ff", "--dir", f.dir); got.code != exitNobody || !strings.Contains(got.err, `token revoke: no token "ff"`) {
+	if got := run(t, "", nil, "token", "revoke", "ff", "--dir", f.Dir); got.code != cli.ExitNobody || !strings.Contains(got.err, `token revoke: no token "ff"`) {
 		t.Errorf("exit %d, %q", got.code, got.err)
 	}
-	if got := run(t, "", nil, "token", "revoke", "g2gs1_secret", "--dir", f.dir); got.code != exitUsage || strings.Contains(got.err, "secret") {
+	if got := run(t, "", nil, "token", "revoke", "g2gs1_secret", "--dir", f.Dir); got.code != cli.ExitUsage || strings.Contains(got.err, "secret") {
 		t.Errorf("a token instead of its ID: exit %d, %q", got.code, got.err)
 	}
 }
 
 func TestEvents(t *testing.T) {
-	f := serveFake(t, &fakeNode{events: []*adminpb.Event{{Seq: 1, TimeMs: 1, Kind: "joined"}, {Seq: 2, TimeMs: 2, Kind: "left"}}})
-	if got := run(t, "", nil, "events", "--dir", f.dir, "-o", "jsonl"); got.code != exitDone || strings.Count(got.out, "\n") != 2 {
+	f := clitest.ServeFake(t, &clitest.FakeNode{EventLog: []*adminpb.Event{{Seq: 1, TimeMs: 1, Kind: "joined"}, {Seq: 2, TimeMs: 2, Kind: "left"}}})
+	if got := run(t, "", nil, "events", "--dir", f.Dir, "-o", "jsonl"); got.code != cli.ExitDone || strings.Count(got.out, "\n") != 2 {
 		t.Errorf("exit %d, %q", got.code, got.out)
 	}
-	if got := run(t, "", nil, "events", "--follow", "--dir", f.dir, "-o", "json"); got.code != exitUsage {
+	if got := run(t, "", nil, "events", "--follow", "--dir", f.Dir, "-o", "json"); got.code != cli.ExitUsage {
 		t.Errorf("an array that follows: exit %d, %q", got.code, got.err)
 	}
 }
 
 // A node that is gone for good ends what followed it, as scripts rely on.
 func TestANodeThatStaysAway(t *testing.T) {
-	if _, err := awaited(t.Context(), t.TempDir(), 0); codeOf(err) != exitUnreachable {
-		t.Errorf("exit %d, %v", codeOf(err), err)
+	if _, err := awaited(t.Context(), t.TempDir(), 0); cli.CodeOf(err) != cli.ExitUnreachable {
+		t.Errorf("exit %d, %v", cli.CodeOf(err), err)
 	}
 }
 
 func TestWaitAgainstANode(t *testing.T) {
-	before := fakePicture()
+	before := clitest.FakePicture()
 	before.Self.Network = ""
-	f := serveFake(t, &fakeNode{shows: []*adminpb.Snapshot{before, fakePicture()}})
-	got := run(t, "", nil, "wait", "--dir", f.dir, "--for", "joined", "--for", "alive==1", "--timeout", "20s")
-	if got.code != exitDone || got.out != "" || !strings.Contains(got.err, ": joined, alive==1\n") {
+	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{before, clitest.FakePicture()}})
+	got := run(t, "", nil, "wait", "--dir", f.Dir, "--for", "joined", "--for", "alive==1", "--timeout", "20s")
+	if got.code != cli.ExitDone || got.out != "" || !strings.Contains(got.err, ": joined, alive==1\n") {
 		t.Errorf("exit %d, %q, %q", got.code, got.out, got.err)
 	}
-	got, limit := ranOut(t, "saw in network", "wait", "--dir", f.dir, "--for", "joined", "--for", "alive==3", "--for", "peer:node-x=dead")
+	got, limit := ranOut(t, "saw in network", "wait", "--dir", f.Dir, "--for", "joined", "--for", "alive==3", "--for", "peer:node-x=dead")
 	want := `g2g: error: wait: not reached in ` + limit.String() + ` (2 of 3 conditions missed)
-  joined            yes  saw in network ` + fakePicture().GetSelf().GetNetwork() + `
+  joined            yes  saw in network ` + clitest.FakePicture().GetSelf().GetNetwork() + `
   alive==3          no   saw 1: node-c dead (silent), node-d late, unreachable
   peer:node-x=dead  no   saw no peer "node-x"
 g2g: hint: see g2g peers and g2g events
 `
-	if got.code != exitTimeout || got.err != want || got.out != "" {
+	if got.code != cli.ExitTimeout || got.err != want || got.out != "" {
 		t.Errorf("exit %d, %s; want %s", got.code, got.err, want)
 	}
-	got = run(t, "", nil, "wait", "--dir", f.dir, "--any", "--for", "alive==3", "--for", "dead==1", "--timeout", "20s", "-o", "jsonl", "-q")
-	if got.code != exitDone || got.err != "" || strings.Count(got.out, `"met":true`) != 1 || strings.Count(got.out, "\n") != 2 {
+	got = run(t, "", nil, "wait", "--dir", f.Dir, "--any", "--for", "alive==3", "--for", "dead==1", "--timeout", "20s", "-o", "jsonl", "-q")
+	if got.code != cli.ExitDone || got.err != "" || strings.Count(got.out, `"met":true`) != 1 || strings.Count(got.out, "\n") != 2 {
 		t.Errorf("--any: exit %d, %q, %q", got.code, got.out, got.err)
 	}
 }
@@ -241,7 +241,7 @@ func ranOut(t *testing.T, seen string, args ...string) (got call, limit time.Dur
 	t.Helper()
 	for limit = 50 * time.Millisecond; ; limit *= 2 {
 		got = run(t, "", nil, append(args, "--timeout", limit.String())...)
-		if strings.Contains(got.err, seen) || limit > siteTime/5 {
+		if strings.Contains(got.err, seen) || limit > clitest.Timeout/5 {
 			return got, limit
 		}
 	}
@@ -250,47 +250,47 @@ func ranOut(t *testing.T, seen string, args ...string) (got call, limit time.Dur
 func TestWaitForANodeThatIsNotUpYet(t *testing.T) {
 	dir := t.TempDir()
 	got, _ := ranOut(t, "no node runs", "wait", "--dir", dir, "--for", "joined")
-	if got.code != exitTimeout || !strings.Contains(got.err, "  joined  no   saw node unreachable: no node runs in "+dir) {
+	if got.code != cli.ExitTimeout || !strings.Contains(got.err, "  joined  no   saw node unreachable: no node runs in "+dir) {
 		t.Errorf("exit %d, %s", got.code, got.err)
 	}
-	f := serveFake(t, &fakeNode{shows: []*adminpb.Snapshot{fakePicture()}})
+	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakePicture()}})
 	later := filepath.Join(t.TempDir(), "later")
 	done := make(chan call)
 	go func() { done <- run(t, "", nil, "wait", "--dir", later, "--for", "joined", "--timeout", "20s") }()
-	if err := os.Symlink(f.dir, later); err != nil {
+	if err := os.Symlink(f.Dir, later); err != nil {
 		t.Fatal(err)
 	}
-	if got := <-done; got.code != exitDone {
+	if got := <-done; got.code != cli.ExitDone {
 		t.Errorf("exit %d, %s", got.code, got.err)
 	}
 }
 
 func TestWaitRefuses(t *testing.T) {
 	for _, line := range []string{"", "--for joined --timeout 0s", "--for joined --timeout -1s", "--for ''", "--for alive"} {
-		if got := run(t, "", nil, append([]string{"wait"}, strings.Fields(line)...)...); got.code != exitUsage {
+		if got := run(t, "", nil, append([]string{"wait"}, strings.Fields(line)...)...); got.code != cli.ExitUsage {
 			t.Errorf("wait %s: exit %d, %s", line, got.code, got.err)
 		}
 	}
 }
 
 func TestCertShowFindsTheOne(t *testing.T) {
-	f := serveFake(t, &fakeNode{shows: []*adminpb.Snapshot{fakePicture()}})
-	for arg, want := range map[string]string{"": "node-a", "node-a": "node-a", "node-b": "node-b", fakeID(3)[:12]: "node-c"} {
-		args := []string{"cert", "show", "--dir", f.dir, "-o", "name"}
+	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakePicture()}})
+	for arg, want := range map[string]string{"": "node-a", "node-a": "node-a", "node-b": "node-b", clitest.FakeID(3)[:12]: "node-c"} {
+		args := []string{"cert", "show", "--dir", f.Dir, "-o", "name"}
 		if arg != "" {
 			args = append(args, arg)
 		}
-		if got := run(t, "", nil, args...); got.code != exitDone || got.out != want+"\n" {
+		if got := run(t, "", nil, args...); got.code != cli.ExitDone || got.out != want+"\n" {
 			t.Errorf("%q: exit %d, %q, %s", arg, got.code, got.out, got.err)
 		}
 	}
-	if got := run(t, "", nil, "cert", "show", "node-bb", "--dir", f.dir); got.code != exitNobody || !strings.Contains(got.err, "did you mean node-b") {
+	if got := run(t, "", nil, "cert", "show", "node-bb", "--dir", f.Dir); got.code != cli.ExitNobody || !strings.Contains(got.err, "did you mean node-b") {
 		t.Errorf("exit %d, %s", got.code, got.err)
 	}
 }
 
 func TestCompletionIsLive(t *testing.T) {
-	f := serveFake(t, &fakeNode{shows: []*adminpb.Snapshot{fakePicture()}, shared: fakeServices()})
+	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakePicture()}, Shared: clitest.FakeServices()})
 	// The shells' scripts keep what begins as the word typed; here all of it is seen.
 	for line, want := range map[string]string{
 		"cert show --dir DIR _":              "node-b\talive server\nnode-c\tdead server\nnode-d\tlate server\n:4",
@@ -308,12 +308,12 @@ func TestCompletionIsLive(t *testing.T) {
 		"serve --log-format _":               "text\njson\n:4",
 		"help token re":                      "\nrevoke\tVoid a token before its time\n:4",
 	} {
-		words := strings.Fields(strings.ReplaceAll(line, "DIR", f.dir))
+		words := strings.Fields(strings.ReplaceAll(line, "DIR", f.Dir))
 		if last := len(words) - 1; words[last] == "_" {
 			words[last] = ""
 		}
 		var got call // a completion gives up soon, and a busy machine may not be so quick
-		for end := time.Now().Add(siteTime / 3); !strings.Contains(got.out, want) && time.Now().Before(end); {
+		for end := time.Now().Add(clitest.Timeout / 3); !strings.Contains(got.out, want) && time.Now().Before(end); {
 			got = run(t, "", nil, append([]string{"__complete"}, words...)...)
 		}
 		if !strings.Contains(got.out, want) {
@@ -324,34 +324,12 @@ func TestCompletionIsLive(t *testing.T) {
 
 // A node that hangs, and none at all, cost a completion its deadline and no word. A busy machine may end it late.
 func TestCompletionIsSilentOnFailure(t *testing.T) {
-	hung := serveFake(t, &fakeNode{hangs: true})
-	for _, dir := range []string{hung.dir, t.TempDir()} {
+	hung := clitest.ServeFake(t, &clitest.FakeNode{Hangs: true})
+	for _, dir := range []string{hung.Dir, t.TempDir()} {
 		started := time.Now()
 		got := run(t, "", nil, "__complete", "cert", "show", "--dir", dir, "")
-		if took := time.Since(started); got.code != exitDone || got.out != ":4\n" || took > siteTime/3 {
+		if took := time.Since(started); got.code != cli.ExitDone || got.out != ":4\n" || took > clitest.Timeout/3 {
 			t.Errorf("exit %d, %q after %s", got.code, got.out, took)
 		}
-	}
-}
-
-// A node that is there and does not answer is told from one that is not there.
-func TestNodeThatDoesNotAnswer(t *testing.T) {
-	f := serveFake(t, &fakeNode{hangs: true})
-	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-	defer cancel()
-	node, err := dial(t.Context(), f.dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer node.Close()
-	_, err = node.Picture(ctx)
-	if told := explain(err); told.code != exitUnreachable || !strings.Contains(told.Error(), "is there, but does not answer in time") || told.hint == "" {
-		t.Errorf("told: %v, exit %d, hint %q", err, told.code, told.hint)
-	}
-	if told := explain(noNode(t.Context(), "d", &net.OpError{Op: "dial", Err: os.ErrDeadlineExceeded})); !strings.Contains(told.Error(), "is there") {
-		t.Errorf("of a socket that does not open in time: %v", &told)
-	}
-	if told := explain(noNode(t.Context(), "d", &net.OpError{Op: "dial", Err: syscall.ENOENT})); !errors.Is(told.why, errNoNode) {
-		t.Errorf("of no socket: %v", &told)
 	}
 }

@@ -1,12 +1,11 @@
 package cmd
 
 import (
-	"context"
-
 	"github.com/spf13/cobra"
 
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/pki"
-	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
 func (a *app) broadcastCommand() *cobra.Command {
@@ -21,7 +20,7 @@ Members see it in "g2g events" and in their programs, and run what [[on]] in g2g
 		Example: `  g2g broadcast deploy v2
   g2g broadcast reload
   sha256sum app.tar | g2g broadcast fetch -`,
-		Args:              exactly(1, "NAME", "PAYLOAD"),
+		Args:              cli.ExactArgs(1, "NAME", "PAYLOAD"),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
 	c.RunE = func(c *cobra.Command, args []string) error {
@@ -30,16 +29,16 @@ Members see it in "g2g events" and in their programs, and run what [[on]] in g2g
 			b.Payload = []byte(args[1])
 		}
 		if len(args) > 1 && args[1] == "-" {
-			text, err := readAll(c.Context(), a.in, "payload", pki.MaxBroadcast)
+			text, err := cli.ReadAll(c.Context(), a.In, "payload", pki.MaxBroadcast)
 			if err != nil {
 				return err
 			}
 			b.Payload = []byte(text)
 		}
 		if err := b.Check(); err != nil {
-			return wrongUsage(err.Error(), "")
+			return cli.WrongUsage(err.Error(), "")
 		}
-		return a.ask(c.Context(), func(node *client) error {
+		return a.ask(c.Context(), func(node *api.Client) error {
 			if err := node.Broadcast(c.Context(), b.Name, b.Payload); err != nil {
 				return err
 			}
@@ -48,12 +47,4 @@ Members see it in "g2g events" and in their programs, and run what [[on]] in g2g
 		})
 	}
 	return c
-}
-
-// Broadcast tells a small named message to all members.
-func (c *client) Broadcast(ctx context.Context, name string, payload []byte) error {
-	ctx, cancel := context.WithTimeout(ctx, callTime)
-	defer cancel()
-	_, err := c.rpc.Broadcast(ctx, &adminpb.BroadcastRequest{Name: name, Payload: payload})
-	return err
 }

@@ -8,13 +8,18 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
-	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/bench"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/demo"
+	"github.com/g2g-net/g2g/cmd/internal/doctor"
+	"github.com/g2g-net/g2g/cmd/internal/serve"
+	"github.com/g2g-net/g2g/cmd/internal/sim"
 	"github.com/g2g-net/g2g/node/config"
 )
 
@@ -34,82 +39,66 @@ func Main() int {
 	case code := <-done:
 		return code
 	case <-signals:
-		cancel(errInterrupted)
+		cancel(cli.ErrInterrupted)
 	}
-	return outlast(done, signals)
+	return cli.AwaitExit(done, signals)
 }
 
-// An app is one call of g2g.
-type app struct {
-	*terminal
-	environ []string
-	dirFlag string
-}
+// app adds this package's commands to cli.App.
+type app struct{ *cli.App }
 
 func newApp(in io.Reader, out, err io.Writer, environ []string) *app {
-	a := &app{environ: environ}
-	a.terminal = newTerminal(in, out, err, a.getenv)
-	return a
-}
-
-// getenv finds a variable in what the process was given; the last one of a name counts.
-func (a *app) getenv(name string) string {
-	for _, entry := range slices.Backward(a.environ) {
-		if key, value, _ := strings.Cut(entry, "="); key == name {
-			return value
-		}
-	}
-	return ""
+	return &app{cli.NewApp(in, out, err, environ)}
 }
 
 // run executes one command line and returns the exit code.
 func (a *app) run(ctx context.Context, args []string) int {
-	defer func() { a.outlet.flush() }()
+	defer func() { a.Async.Flush() }()
 	root := a.rootFor(args)
 	root.SetArgs(args)
 	c, err := root.ExecuteContextC(ctx)
 	if err == nil {
-		return exitDone
+		return cli.ExitDone
 	}
-	f := explain(err)
-	if !f.mute {
-		if f.what == "" {
-			f.what = strings.TrimPrefix(strings.TrimPrefix(c.CommandPath(), root.Name()), " ")
-			if strings.HasPrefix(f.Error(), f.what+": "+f.what+": ") {
-				f.what = "" // the node has said what was being done
+	f := cli.Explain(err)
+	if !f.Mute {
+		if f.What == "" {
+			f.What = strings.TrimPrefix(strings.TrimPrefix(c.CommandPath(), root.Name()), " ")
+			if strings.HasPrefix(f.Error(), f.What+": "+f.What+": ") {
+				f.What = "" // the node has said what was being done
 			}
 		}
-		if a.log == nil && c.Name() == serveName && a.wantsLines(c, args) {
-			a.log = jsonLog(a.err)
+		if a.Log == nil && c.Name() == serve.Name && a.wantsLines(c, args) {
+			a.Log = cli.JSONLog(a.Err)
 		}
 		a.Failed(f, c.UseLine(), wantsJSON(c, args))
 	}
-	return f.code
+	return f.Code
 }
 
 // wantsJSON says whether -o asks for JSON, even if the command line broke off before it was parsed.
 func wantsJSON(c *cobra.Command, args []string) bool {
 	if f := c.Flags().Lookup("output"); f != nil && f.Changed {
-		return f.Value.String() == asJSON || f.Value.String() == asLines
+		return f.Value.String() == cli.AsJSON || f.Value.String() == cli.AsLines
 	}
 	value := typed(args, "--output", "-o")
-	return value == asJSON || value == asLines
+	return value == cli.AsJSON || value == cli.AsLines
 }
 
 // wantsLines says whether the log of a node that did not come so far was to be lines of JSON.
 func (a *app) wantsLines(c *cobra.Command, args []string) bool {
 	if f := c.Flags().Lookup("log-format"); f != nil && f.Changed {
-		return f.Value.String() == asJSON
+		return f.Value.String() == cli.AsJSON
 	}
-	if value := cmp.Or(typed(args, "--log-format", ""), a.getenv("G2G_LOG_FORMAT")); value != "" {
-		return value == asJSON
+	if value := cmp.Or(typed(args, "--log-format", ""), a.Getenv("G2G_LOG_FORMAT")); value != "" {
+		return value == cli.AsJSON
 	}
-	dir, err := a.dir()
+	dir, err := a.Dir()
 	if err != nil {
 		return false
 	}
 	file, err := config.LoadFile(filepath.Join(dir, config.FileName))
-	return err == nil && file.Config.Log.Format == asJSON
+	return err == nil && file.Config.Log.Format == cli.AsJSON
 }
 
 // typed is the value of a flag in a command line that may have broken off before it was parsed.
@@ -146,10 +135,10 @@ func (a *app) root() *cobra.Command {
 
 // rootFor is the tree as far as a command line needs it. Of a network of processes that start at once each would make all commands, and use one.
 func (a *app) rootFor(args []string) *cobra.Command {
-	if len(args) == 0 || args[0] != serveName {
+	if len(args) == 0 || args[0] != serve.Name {
 		return a.root()
 	}
-	root, c := a.bare(), a.serveCommand()
+	root, c := a.bare(), serve.NewCommand(a.App)
 	c.GroupID = groupSetUp
 	root.AddCommand(c)
 	return root
@@ -169,20 +158,20 @@ and lists the others and how they are.`,
 		SilenceUsage:          true,
 		SilenceErrors:         true,
 		DisableFlagsInUseLine: true,
-		Version:               buildVersion().Version,
+		Version:               cli.BuildVersion().Version,
 	}
 	root.SetVersionTemplate("g2g {{.Version}}\n")
-	root.SetIn(a.in)
-	root.SetOut(a.out)
-	root.SetErr(a.err)
-	root.SetFlagErrorFunc(flagError)
+	root.SetIn(a.In)
+	root.SetOut(a.Out)
+	root.SetErr(a.Err)
+	root.SetFlagErrorFunc(cli.FlagError)
 	// Commands that only hold others can be run too, to say so; the template would show them twice.
 	root.SetUsageTemplate(strings.Replace(root.UsageTemplate(),
 		"{{if .Runnable}}\n  {{.UseLine}}{{end}}{{if .HasAvailableSubCommands}}\n  {{.CommandPath}} [command]{{end}}", "\n  {{.UseLine}}", 1))
 	root.CompletionOptions.DisableDefaultCmd = true
-	root.PersistentFlags().StringVar(&a.dirFlag, "dir", "", "folder of the node (default $G2G_DIR, else ~/.g2g)")
-	root.PersistentFlags().BoolVarP(&a.quiet, "quiet", "q", false, "no success line and no progress on stderr")
-	mustComplete(root, "dir", func(*cobra.Command, []string, string) ([]cobra.Completion, cobra.ShellCompDirective) {
+	root.PersistentFlags().StringVar(&a.DirFlag, "dir", "", "folder of the node (default $G2G_DIR, else ~/.g2g)")
+	root.PersistentFlags().BoolVarP(&a.Quiet, "quiet", "q", false, "no success line and no progress on stderr")
+	cli.MustComplete(root, "dir", func(*cobra.Command, []string, string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		return nil, cobra.ShellCompDirectiveFilterDirs
 	})
 	root.AddGroup(&cobra.Group{ID: groupSetUp, Title: "Set up and join:"}, &cobra.Group{ID: groupLook, Title: "Look:"},
@@ -197,39 +186,32 @@ func (a *app) addCommands(root *cobra.Command) {
 			root.AddCommand(c)
 		}
 	}
-	add(groupSetUp, a.initCommand(), a.serveCommand(), a.nominateCommand(), a.joinCommand(), a.tokenCommand(), a.leaveCommand(), a.evictCommand(),
+	add(groupSetUp, a.initCommand(), serve.NewCommand(a.App), a.nominateCommand(), a.joinCommand(), a.tokenCommand(), a.leaveCommand(), a.evictCommand(),
 		a.vouchCommand(), a.certCommand(), a.tagsCommand(), a.dataCommand())
 	add(groupLook, a.topCommand(), a.statusCommand(), a.peersCommand(), a.groupsCommand(), a.orderCommand(), a.whyCommand(), a.stalenessCommand(),
 		a.eventsCommand(), a.waitCommand(), a.servicesCommand(), a.signatureCommand(), a.pingCommand(), a.queryCommand(), a.broadcastCommand(),
-		a.doctorCommand())
-	add(groupOther, a.configCommand(), a.demoCommand(), a.benchCommand(), a.simCommand(), a.generateCommand(), a.versionCommand(),
+		doctor.NewCommand(a.App))
+	add(groupOther, a.configCommand(), demo.NewCommand(a.App), bench.NewCommand(a.App), sim.NewCommand(a.App), a.generateCommand(), a.versionCommand(),
 		a.completionCommand(), a.docsCommand())
 	root.AddCommand(helpTopics()...)
 	root.SetHelpCommand(helpCommand())
 	root.SetHelpCommandGroupID(groupOther)
 	root.Args = func(c *cobra.Command, args []string) error {
 		if len(args) > 0 {
-			return unknownCommand(c, c.CommandPath(), args[0])
+			return cli.UnknownCommand(c, c.CommandPath(), args[0])
 		}
 		return nil
 	}
 	root.RunE = func(c *cobra.Command, _ []string) error { return c.Help() }
 }
 
-// mustComplete sets the completion of a flag that exists.
-func mustComplete(c *cobra.Command, flag string, f cobra.CompletionFunc) {
-	if err := c.RegisterFlagCompletionFunc(flag, f); err != nil {
-		panic(err) // no such flag, or done twice: our own mistake
-	}
-}
-
 // ask reaches the node in the folder for the time of one call.
-func (a *app) ask(ctx context.Context, call func(*client) error) error {
-	dir, err := a.dir()
+func (a *app) ask(ctx context.Context, call func(*api.Client) error) error {
+	dir, err := a.Dir()
 	if err != nil {
 		return err
 	}
-	c, err := dial(ctx, dir)
+	c, err := api.Dial(ctx, dir)
 	if err != nil {
 		return err
 	}
@@ -238,43 +220,21 @@ func (a *app) ask(ctx context.Context, call func(*client) error) error {
 }
 
 // picture asks the node what it shows now.
-func (a *app) picture(ctx context.Context) (p picture, err error) {
-	err = a.ask(ctx, func(c *client) error {
+func (a *app) picture(ctx context.Context) (p api.Picture, err error) {
+	err = a.ask(ctx, func(c *api.Client) error {
 		p, err = c.Picture(ctx)
 		return err
 	})
 	return p, err
 }
 
-// completionTime bounds what a completion may wait for: longer and the shell feels stuck.
-const completionTime = 300 * time.Millisecond
-
 // completionPicture is the picture, or an empty one when the node does not show it in time.
-func (a *app) completionPicture(ctx context.Context) picture {
-	ctx, cancel := context.WithTimeout(ctx, completionTime)
+func (a *app) completionPicture(ctx context.Context) api.Picture {
+	ctx, cancel := context.WithTimeout(ctx, cli.CompletionTimeout)
 	defer cancel()
 	p, err := a.picture(ctx)
 	if err != nil {
-		return picture{}
+		return api.Picture{}
 	}
 	return p
-}
-
-// shellWord quotes a word so that a shell reads it back as one.
-func shellWord(word string) string {
-	safe := func(r rune) bool {
-		return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("/._-+:@=,%", r)
-	}
-	if word != "" && strings.IndexFunc(word, func(r rune) bool { return !safe(r) }) < 0 {
-		return word
-	}
-	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
-}
-
-// atDir is the words that point another command at this node's folder; none when it is the default one.
-func (a *app) atDir(dir string) string {
-	if a.dirFlag == "" {
-		return ""
-	}
-	return " --dir " + shellWord(dir)
 }

@@ -4,6 +4,8 @@ import (
 	"io"
 
 	"github.com/spf13/cobra"
+
+	"github.com/g2g-net/g2g/cmd/internal/cli"
 )
 
 func (a *app) completionCommand() *cobra.Command {
@@ -23,11 +25,11 @@ func (a *app) completionCommand() *cobra.Command {
 			Short:   "Print the completion script for " + shell.name,
 			Long:    "Prints the script that makes " + shell.name + " complete commands, flags, and live the names of peers and states.",
 			Example: "  " + shell.load,
-			Args:    exactly(0),
-			RunE:    func(c *cobra.Command, _ []string) error { return shell.write(c.Root(), a.out) },
+			Args:    cli.ExactArgs(0),
+			RunE:    func(c *cobra.Command, _ []string) error { return shell.write(c.Root(), a.Out) },
 		})
 	}
-	return group(&cobra.Command{
+	return cli.Group(&cobra.Command{
 		Use:   "completion",
 		Short: "Print the completion script for a shell",
 	}, subs...)

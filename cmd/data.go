@@ -12,6 +12,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node/dataset"
 )
 
@@ -42,7 +44,7 @@ type loadedView struct {
 }
 
 func (a *app) dataCommand() *cobra.Command {
-	return group(&cobra.Command{
+	return cli.Group(&cobra.Command{
 		Use:     "data",
 		Short:   "Load and look at the node's data",
 		Long:    dataLong,
@@ -65,7 +67,7 @@ The file is a table (CSV, or with tabs, semicolons or blanks between its columns
 is left out and named: headers, comments, columns of text, numbers of rows. A column of vectors is taken alone. One bad
 value refuses the file, and all bad ones are named. Samples that are there already are counted and left out.`,
 		Example: "  g2g data load vectors.csv\n  g2g data load --sep ';' --columns 2-4,x export.txt\n  g2g data load --replace vectors.csv\n  zcat vectors.jsonl.gz | g2g data load -",
-		Args:    exactly(1, "FILE"),
+		Args:    cli.ExactArgs(1, "FILE"),
 	}
 	var o loadOptions
 	c.Flags().BoolVar(&o.replace, "replace", false, "delete the samples of earlier loads that the file lacks")
@@ -73,23 +75,23 @@ value refuses the file, and all bad ones are named. Samples that are there alrea
 	c.Flags().BoolVar(&o.Header, "header", false, "the first line is a header")
 	c.Flags().BoolVar(&o.NoHeader, "no-header", false, "the first line is a sample")
 	c.Flags().StringVar(&o.Columns, "columns", "", "columns that make a sample, in this order: numbers from 1, ranges, names, as in 2-4,x")
-	f := output(c, asTable, asJSON, asLines)
+	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if word, ok := map[string]string{"tab": "\t", `\t`: "\t", "space": " "}[o.Separator]; ok {
 			o.Separator = word
 		}
 		if c.Flags().Changed("sep") && utf8.RuneCountInString(o.Separator) != 1 {
-			return wrongUsage(fmt.Sprintf("--sep %q is not one character", o.Separator), "as in --sep ';' or --sep tab")
+			return cli.WrongUsage(fmt.Sprintf("--sep %q is not one character", o.Separator), "as in --sep ';' or --sep tab")
 		}
 		if o.Header && o.NoHeader {
-			return wrongUsage("--header and --no-header exclude each other", "")
+			return cli.WrongUsage("--header and --no-header exclude each other", "")
 		}
 		text, err := a.open(args[0])
 		if err != nil {
 			return err
 		}
 		defer func() { _ = text.Close() }()
-		return a.withData(c.Context(), func(d dataFolder) error { return a.loadData(c.Context(), d, text, o, f.value) })
+		return a.withData(c.Context(), func(d dataFolder) error { return a.loadData(c.Context(), d, text, o, f.Value) })
 	}
 	return c
 }
@@ -97,7 +99,7 @@ value refuses the file, and all bad ones are named. Samples that are there alrea
 // open opens a file, or stdin for -.
 func (a *app) open(name string) (io.ReadCloser, error) {
 	if name == "-" {
-		return io.NopCloser(a.in), nil
+		return io.NopCloser(a.In), nil
 	}
 	file, err := os.Open(name)
 	if err != nil {
@@ -124,16 +126,16 @@ type dataLoad interface {
 
 // withData uses the data of the folder: the running node's, else the folder's itself.
 func (a *app) withData(ctx context.Context, use func(dataFolder) error) error {
-	dir, err := a.dir()
+	dir, err := a.Dir()
 	if err != nil {
 		return err
 	}
-	node, err := dial(ctx, dir)
+	node, err := api.Dial(ctx, dir)
 	switch {
 	case err == nil:
 		defer node.Close()
 		return use(nodeData{node})
-	case !errors.Is(err, errNoNode):
+	case !errors.Is(err, api.ErrNoNode):
 		return err
 	}
 	return withStoppedData(dir, err, use)
@@ -173,21 +175,21 @@ func (a *app) loadData(ctx context.Context, d dataFolder, text io.Reader, o load
 		return err
 	}
 	loaded.Header, loaded.Labels, loaded.Faults = report.Header, report.Labels, []string{}
-	loaded.LeftOut = nonNil(report.LeftOut)
+	loaded.LeftOut = cli.NonNil(report.LeftOut)
 	removed := ""
 	if o.replace {
 		removed = fmt.Sprintf(", %d removed", loaded.Removed)
 	}
 	a.Note("%s added, %d there already%s; the set has %s of %d values",
-		count(loaded.Added, "sample"), loaded.Duplicates, removed, count(loaded.Count, "sample"), loaded.Dimension)
+		cli.Count(loaded.Added, "sample"), loaded.Duplicates, removed, cli.Count(loaded.Count, "sample"), loaded.Dimension)
 	a.Note("peers get them, unless g2g.toml says data.rate = \"0\"")
 	if len(report.LeftOut) > 0 {
 		a.Note("left out: %s", strings.Join(report.LeftOut, ", "))
 	}
-	if f == asTable {
+	if f == cli.AsTable {
 		return nil
 	}
-	return writeObject(a.out, f, loaded, "", nil)
+	return cli.WriteObject(a.Out, f, loaded, "", nil)
 }
 
 // refused gives a text that is none of samples its hint.
@@ -196,7 +198,7 @@ func refused(err error) error {
 	if !errors.As(err, &refusal) {
 		return err
 	}
-	return &failure{why: fmt.Errorf("nothing was loaded: %w", err), hint: refusal.Hint, code: exitFailed}
+	return &cli.Failure{Why: fmt.Errorf("nothing was loaded: %w", err), Hint: refusal.Hint, Code: cli.ExitFailed}
 }
 
 // badLines is the failure that names them.
@@ -215,7 +217,7 @@ func badLines(r dataset.Report, before dataView) error {
 	if before.Dimension > 0 {
 		hint += fmt.Sprintf("; the samples that are there have %d values", before.Dimension)
 	}
-	return &failure{why: fmt.Errorf("%s; nothing was loaded%s", count(r.Bad, "bad line"), lines.String()), hint: hint, code: exitFailed}
+	return &cli.Failure{Why: fmt.Errorf("%s; nothing was loaded%s", cli.Count(r.Bad, "bad line"), lines.String()), Hint: hint, Code: cli.ExitFailed}
 }
 
 func (a *app) dataStatCommand() *cobra.Command {
@@ -224,17 +226,17 @@ func (a *app) dataStatCommand() *cobra.Command {
 		Short:   "Tell how much data there is",
 		Long:    dataLong + "\n\nBytes are those of the values. The file is larger: its pages are partly full, and those that became free stay in it.",
 		Example: "  g2g data stat -o json",
-		Args:    exactly(0),
+		Args:    cli.ExactArgs(0),
 	}
-	f := output(c, asTable, asJSON, asLines)
+	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		return a.withData(c.Context(), func(d dataFolder) error {
 			stat, err := d.Stat(c.Context())
 			if err != nil {
 				return err
 			}
-			return writeObject(a.out, f.value, stat, "", []field{
-				{"samples", strconv.Itoa(stat.Count)}, {"received", strconv.Itoa(stat.Received)}, {"dimension", strconv.Itoa(stat.Dimension)}, {"bytes", strconv.FormatInt(stat.Bytes, 10)},
+			return cli.WriteObject(a.Out, f.Value, stat, "", []cli.Field{
+				{Label: "samples", Value: strconv.Itoa(stat.Count)}, {Label: "received", Value: strconv.Itoa(stat.Received)}, {Label: "dimension", Value: strconv.Itoa(stat.Dimension)}, {Label: "bytes", Value: strconv.FormatInt(stat.Bytes, 10)},
 			})
 		})
 	}
@@ -248,21 +250,21 @@ func (a *app) dataClearCommand() *cobra.Command {
 		Long: `Deletes the samples that were loaded into the folder, also at peers that have them from here. What a peer has loaded itself
 stays. Samples that came from peers are kept.`,
 		Example: "  g2g data clear\n  g2g data clear --received",
-		Args:    exactly(0),
+		Args:    cli.ExactArgs(0),
 	}
 	received := c.Flags().Bool("received", false, "remove the samples that came from peers instead, here alone; they come back unless data.rate = \"0\"")
-	f := output(c, asTable, asJSON, asLines)
+	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		return a.withData(c.Context(), func(d dataFolder) error {
 			removed, err := d.Clear(c.Context(), *received)
 			if err != nil {
 				return err
 			}
-			a.Note("%s removed", count(removed, "sample"))
-			if f.value == asTable {
+			a.Note("%s removed", cli.Count(removed, "sample"))
+			if f.Value == cli.AsTable {
 				return nil
 			}
-			return writeObject(a.out, f.value, struct {
+			return cli.WriteObject(a.Out, f.Value, struct {
 				Removed int `json:"removed"`
 			}{removed}, "", nil)
 		})
@@ -279,20 +281,20 @@ func (a *app) dataSampleCommand() *cobra.Command {
 		Short:   "Draw samples at random",
 		Long:    "Draws different samples at random, and prints each as a line of CSV (json: one array of arrays; jsonl: an array a line).",
 		Example: "  g2g data sample -n 10\n  g2g data sample -n 100 -o jsonl > some.jsonl",
-		Args:    exactly(0),
+		Args:    cli.ExactArgs(0),
 	}
 	n := c.Flags().IntP("number", "n", 10, fmt.Sprintf("how many, 1 to %d", maxDrawn))
-	f := output(c, asTable, asJSON, asLines)
+	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if *n < 1 || *n > maxDrawn {
-			return wrongUsage(fmt.Sprintf("-n %d is not within 1 to %d", *n, maxDrawn), "")
+			return cli.WrongUsage(fmt.Sprintf("-n %d is not within 1 to %d", *n, maxDrawn), "")
 		}
 		return a.withData(c.Context(), func(d dataFolder) error {
 			samples, err := d.Draw(c.Context(), *n)
 			if err != nil {
 				return err
 			}
-			return a.printSamples(f.value, samples)
+			return a.printSamples(f.Value, samples)
 		})
 	}
 	return c
@@ -300,10 +302,10 @@ func (a *app) dataSampleCommand() *cobra.Command {
 
 func (a *app) printSamples(f string, samples [][]float32) error {
 	switch f {
-	case asJSON:
-		return writeJSON(a.out, nonNil(samples))
-	case asLines:
-		return writeLines(a.out, samples)
+	case cli.AsJSON:
+		return cli.WriteJSON(a.Out, cli.NonNil(samples))
+	case cli.AsLines:
+		return cli.WriteLines(a.Out, samples)
 	}
 	var b strings.Builder
 	for _, sample := range samples {
@@ -315,6 +317,6 @@ func (a *app) printSamples(f string, samples [][]float32) error {
 		}
 		b.WriteByte('\n')
 	}
-	_, err := io.WriteString(a.out, b.String())
+	_, err := io.WriteString(a.Out, b.String())
 	return err
 }

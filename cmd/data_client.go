@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
@@ -14,12 +15,12 @@ import (
 const chunkBytes = 1 << 20
 
 // nodeData is the data of a node that runs.
-type nodeData struct{ *client }
+type nodeData struct{ *api.Client }
 
 func (c nodeData) Stat(ctx context.Context) (dataView, error) {
-	ctx, cancel := context.WithTimeout(ctx, callTime)
+	ctx, cancel := context.WithTimeout(ctx, api.CallTimeout)
 	defer cancel()
-	stat, err := c.rpc.DataStat(ctx, &adminpb.DataStatRequest{})
+	stat, err := c.RPC.DataStat(ctx, &adminpb.DataStatRequest{})
 	return dataOf(stat), err
 }
 
@@ -28,7 +29,7 @@ func dataOf(s *adminpb.DataStatResponse) dataView {
 }
 
 func (c nodeData) Draw(ctx context.Context, n int) ([][]float32, error) {
-	stream, err := c.rpc.DrawData(ctx, &adminpb.DrawDataRequest{Count: uint32(n)}) //nolint:gosec // at most maxDrawn
+	stream, err := c.RPC.DrawData(ctx, &adminpb.DrawDataRequest{Count: uint32(n)}) //nolint:gosec // at most maxDrawn
 	if err != nil {
 		return nil, err
 	}
@@ -46,13 +47,13 @@ func (c nodeData) Draw(ctx context.Context, n int) ([][]float32, error) {
 }
 
 func (c nodeData) Clear(ctx context.Context, received bool) (int, error) {
-	reply, err := c.rpc.ClearData(ctx, &adminpb.ClearDataRequest{Received: received})
+	reply, err := c.RPC.ClearData(ctx, &adminpb.ClearDataRequest{Received: received})
 	return int(reply.GetRemoved()), err
 }
 
 func (c nodeData) Begin(ctx context.Context, replace bool) (dataLoad, error) {
 	ctx, cancel := context.WithCancel(ctx)
-	stream, err := c.rpc.LoadData(ctx)
+	stream, err := c.RPC.LoadData(ctx)
 	if err != nil {
 		cancel()
 		return nil, err

@@ -9,18 +9,19 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/g2g-net/g2g/cmd/internal/local"
 	"github.com/g2g-net/g2g/node/store"
 )
 
 // withStoppedData uses the data of a folder in which no node runs. A folder that is none of a node's is left alone: then it is
 // said that no node runs.
 func withStoppedData(dir string, noNode error, use func(dataFolder) error) error {
-	if _, err := os.Lstat(filepath.Join(dir, stateFile)); errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Lstat(filepath.Join(dir, store.StateFile)); errors.Is(err, fs.ErrNotExist) {
 		return noNode
 	}
 	d, err := store.Open(dir)
 	if err != nil {
-		return busyHint(err)
+		return local.BusyHint(err)
 	}
 	return errors.Join(use(stoppedData{d.Samples()}), d.Close())
 }

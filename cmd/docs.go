@@ -9,10 +9,12 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/cobra/doc"
 	"github.com/spf13/pflag"
+
+	"github.com/g2g-net/g2g/cmd/internal/cli"
 )
 
 func (a *app) docsCommand() *cobra.Command {
-	return group(&cobra.Command{
+	return cli.Group(&cobra.Command{
 		Use:   "docs",
 		Short: "Write this help as files",
 	}, a.docsManCommand())
@@ -25,13 +27,13 @@ func (a *app) docsManCommand() *cobra.Command {
 		Long: `Writes a man page for each command (section 1) and help topic (section 7) into DIR. Below a DIR called man, or man1,
 each goes to the folder of its section. SOURCE_DATE_EPOCH gives their date, so that a build can be repeated.`,
 		Example: "  g2g docs man ~/.local/share/man\n  man g2g-nominate\n  man g2g-exit-codes",
-		Args:    exactly(1, "DIR"),
+		Args:    cli.ExactArgs(1, "DIR"),
 		ValidArgsFunction: func(*cobra.Command, []string, string) ([]cobra.Completion, cobra.ShellCompDirective) {
 			return nil, cobra.ShellCompDirectiveFilterDirs
 		},
 	}
 	c.RunE = func(_ *cobra.Command, args []string) error {
-		dir, err := folder(args[0], "DIR")
+		dir, err := cli.ResolveDir(args[0], "DIR")
 		if err != nil {
 			return err
 		}
@@ -40,13 +42,13 @@ each goes to the folder of its section. SOURCE_DATE_EPOCH gives their date, so t
 				return fmt.Errorf("make the folder: %w", err)
 			}
 		}
-		root := newApp(a.in, a.out, a.err, a.environ).root() // a tree of its own, whose texts can be changed
+		root := newApp(a.In, a.Out, a.Err, a.Environ).root() // a tree of its own, whose texts can be changed
 		root.DisableAutoGenTag = true
 		n, err := writePages(root, dir)
 		if err != nil {
 			return err
 		}
-		a.Note("wrote %s to %s", count(n, "page"), args[0])
+		a.Note("wrote %s to %s", cli.Count(n, "page"), args[0])
 		return nil
 	}
 	return c
@@ -98,7 +100,7 @@ func writePage(c *cobra.Command, section, path string) error {
 	if err != nil {
 		return err
 	}
-	header := &doc.GenManHeader{Section: section, Source: "g2g " + buildVersion().Version, Manual: "g2g"}
+	header := &doc.GenManHeader{Section: section, Source: "g2g " + cli.BuildVersion().Version, Manual: "g2g"}
 	err = doc.GenMan(c, header, file)
 	if closing := file.Close(); err == nil {
 		err = closing

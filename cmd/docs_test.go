@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/clitest"
 	"github.com/g2g-net/g2g/node/config"
 )
 
@@ -29,7 +31,7 @@ func TestEveryCommandHasAPage(t *testing.T) {
 	t.Setenv("SOURCE_DATE_EPOCH", "1700000000")
 	dir := filepath.Join(t.TempDir(), "pages")
 	got := run(t, "", nil, "docs", "man", dir)
-	if got.code != exitDone || got.out != "" || !strings.Contains(got.err, "pages to "+dir) {
+	if got.code != cli.ExitDone || got.out != "" || !strings.Contains(got.err, "pages to "+dir) {
 		t.Fatalf("exit %d, %q, %q", got.code, got.out, got.err)
 	}
 	entries, err := os.ReadDir(dir)
@@ -49,7 +51,7 @@ func TestEveryCommandHasAPage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	wantFound(t, string(page), ".TH \"G2G-WAIT\" \"1\" \"Nov 2023\"", "alive==N         so many", "g2g wait --for 'alive==4'")
+	clitest.WantContains(t, string(page), ".TH \"G2G-WAIT\" \"1\" \"Nov 2023\"", "alive==N         so many", "g2g wait --for 'alive==4'")
 	if strings.Contains(string(page), "cobra") {
 		t.Errorf("%s", page)
 	}
@@ -60,10 +62,10 @@ func TestPagesNeedAFolder(t *testing.T) {
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if got := run(t, "", nil, "docs", "man", file); got.code != exitFailed || !strings.Contains(got.err, "docs man: make the folder: ") {
+	if got := run(t, "", nil, "docs", "man", file); got.code != cli.ExitFailed || !strings.Contains(got.err, "docs man: make the folder: ") {
 		t.Errorf("exit %d, %q", got.code, got.err)
 	}
-	if got := run(t, "", nil, "docs", "man"); got.code != exitUsage {
+	if got := run(t, "", nil, "docs", "man"); got.code != cli.ExitUsage {
 		t.Errorf("exit %d, %q", got.code, got.err)
 	}
 }

@@ -7,12 +7,17 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/clitest"
+	"github.com/g2g-net/g2g/cmd/internal/doctor"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
@@ -22,11 +27,11 @@ func examined(t *testing.T, dir string) (found string, code int) {
 	got := run(t, "", nil, "doctor", "--dir", dir, "-o", "jsonl")
 	var b strings.Builder
 	for line := range strings.Lines(got.out) {
-		var f finding
+		var f doctor.Finding
 		if err := json.Unmarshal([]byte(line), &f); err != nil {
 			t.Fatalf("%q: %v", line, err)
 		}
-		if f.Level != levelOK && f.Hint == "" {
+		if f.Level != doctor.LevelOK && f.Hint == "" {
 			t.Errorf("%s %s: %s: no hint", f.Level, f.Check, f.What)
 		}
 		fmt.Fprintf(&b, "%s %s %s\n", f.Level, f.Check, f.What)
@@ -34,21 +39,12 @@ func examined(t *testing.T, dir string) (found string, code int) {
 	return b.String(), got.code
 }
 
-func wantFound(t *testing.T, found string, want ...string) {
-	t.Helper()
-	for _, line := range want {
-		if !strings.Contains(found, line) {
-			t.Errorf("no %q in\n%s", line, found)
-		}
-	}
-}
-
 // foundedIn makes the folder of a founder with ports of the system's choice.
 func foundedIn(t *testing.T) string {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "a")
 	got := run(t, "", nil, "init", "-q", "--dir", dir, "--name", "a", "--listen", "127.0.0.1:0", "--register", "127.0.0.1:0")
-	if got.code != exitDone {
+	if got.code != cli.ExitDone {
 		t.Fatal(got.err)
 	}
 	return dir
@@ -56,8 +52,8 @@ func foundedIn(t *testing.T) string {
 
 func TestDoctorOfAFolder(t *testing.T) {
 	found, code := examined(t, filepath.Join(t.TempDir(), "none"))
-	wantFound(t, found, "problem folder there is no folder ")
-	if code != exitUnhealthy || strings.Count(found, "\n") != 1 {
+	clitest.WantContains(t, found, "problem folder there is no folder ")
+	if code != cli.ExitUnhealthy || strings.Count(found, "\n") != 1 {
 		t.Errorf("exit %d, %s", code, found)
 	}
 	empty := t.TempDir()
@@ -65,8 +61,8 @@ func TestDoctorOfAFolder(t *testing.T) {
 		t.Fatal(err)
 	}
 	found, code = examined(t, empty)
-	wantFound(t, found, "warning identity there is no identity.key yet", "warning node no node runs", "ok state there is no state.db yet", "all settings have their defaults")
-	if code != exitDone && !strings.Contains(found, "problem ports") { // the default ports may be somebody's
+	clitest.WantContains(t, found, "warning identity there is no identity.key yet", "warning node no node runs", "ok state there is no state.db yet", "all settings have their defaults")
+	if code != cli.ExitDone && !strings.Contains(found, "problem ports") { // the default ports may be somebody's
 		t.Errorf("exit %d, %s", code, found)
 	}
 	if files, err := os.ReadDir(empty); err != nil || len(files) > 0 {
@@ -77,12 +73,12 @@ func TestDoctorOfAFolder(t *testing.T) {
 func TestDoctorOfAFounder(t *testing.T) {
 	dir := foundedIn(t)
 	found, code := examined(t, dir)
-	wantFound(t, found, "ok identity g2gn1_", "warning founder founder.key is in the folder", "ok config ", "ok clock ", "warning node no node runs",
+	clitest.WantContains(t, found, "ok identity g2gn1_", "warning founder founder.key is in the folder", "ok config ", "ok clock ", "warning node no node runs",
 		"ok state a member of g2gw1_", "ok ports gossip.listen 127.0.0.1:0 is free", "ok ports register.listen 127.0.0.1:0 is free")
-	if code != exitDone {
+	if code != cli.ExitDone {
 		t.Errorf("exit %d, %s", code, found)
 	}
-	if err := os.Remove(filepath.Join(dir, founderFile)); err != nil {
+	if err := os.Remove(filepath.Join(dir, store.FounderFile)); err != nil {
 		t.Fatal(err)
 	}
 	if found, _ = examined(t, dir); strings.Contains(found, "founder") {
@@ -97,18 +93,18 @@ func TestDoctorFinds(t *testing.T) {
 		want  string
 	}{
 		"an open folder":       {func(_ *testing.T, dir string) error { return os.Chmod(dir, 0o755) }, "problem folder "},
-		"an open identity":     {func(_ *testing.T, dir string) error { return os.Chmod(filepath.Join(dir, identityFile), 0o644) }, "problem files identity.key has mode 0644"},
-		"an open founder key":  {func(_ *testing.T, dir string) error { return os.Chmod(filepath.Join(dir, founderFile), 0o604) }, "problem files founder.key has mode 0604"},
-		"an open state":        {func(_ *testing.T, dir string) error { return os.Chmod(filepath.Join(dir, stateFile), 0o644) }, "problem files state.db has mode 0644"},
+		"an open identity":     {func(_ *testing.T, dir string) error { return os.Chmod(filepath.Join(dir, store.IdentityFile), 0o644) }, "problem files identity.key has mode 0644"},
+		"an open founder key":  {func(_ *testing.T, dir string) error { return os.Chmod(filepath.Join(dir, store.FounderFile), 0o604) }, "problem files founder.key has mode 0604"},
+		"an open state":        {func(_ *testing.T, dir string) error { return os.Chmod(filepath.Join(dir, store.StateFile), 0o644) }, "problem files state.db has mode 0644"},
 		"a writable file":      {func(_ *testing.T, dir string) error { return os.Chmod(filepath.Join(dir, config.FileName), 0o666) }, "problem config g2g.toml has mode 0666"},
-		"a lost identity":      {func(_ *testing.T, dir string) error { return os.Remove(filepath.Join(dir, identityFile)) }, "problem identity identity.key is missing, but state.db is that of an identity"},
-		"a damaged identity":   {func(_ *testing.T, dir string) error { return overwrite(dir, identityFile, "-----BEGIN") }, "problem identity read key "},
-		"another's identity":   {func(t *testing.T, dir string) error { return moveIn(foundedIn(t), dir, identityFile) }, "problem state read membership: identity.key is g2gn1_"},
-		"an empty state":       {func(_ *testing.T, dir string) error { return overwrite(dir, stateFile, "") }, "problem state open folder "},
-		"a cut state":          {func(_ *testing.T, dir string) error { return os.Truncate(filepath.Join(dir, stateFile), 8192) }, "state.db is damaged: it was cut short"},
-		"a stump of a state":   {func(_ *testing.T, dir string) error { return os.Truncate(filepath.Join(dir, stateFile), 5000) }, "state.db is damaged: file size too small"},
-		"a wrong setting":      {func(_ *testing.T, dir string) error { return overwrite(dir, config.FileName, "nam = 1") }, "problem config configuration: "},
-		"a clock gone back":    {func(_ *testing.T, dir string) error { return later(dir, config.FileName, time.Hour) }, "problem clock g2g.toml was written 59m"},
+		"a lost identity":      {func(_ *testing.T, dir string) error { return os.Remove(filepath.Join(dir, store.IdentityFile)) }, "problem identity identity.key is missing, but state.db is that of an identity"},
+		"a damaged identity":   {func(_ *testing.T, dir string) error { return clitest.WriteFile(dir, store.IdentityFile, "-----BEGIN") }, "problem identity read key "},
+		"another's identity":   {func(t *testing.T, dir string) error { return moveIn(foundedIn(t), dir, store.IdentityFile) }, "problem state read membership: identity.key is g2gn1_"},
+		"an empty state":       {func(_ *testing.T, dir string) error { return clitest.WriteFile(dir, store.StateFile, "") }, "problem state open folder "},
+		"a cut state":          {func(_ *testing.T, dir string) error { return os.Truncate(filepath.Join(dir, store.StateFile), 8192) }, "state.db is damaged: it was cut short"},
+		"a stump of a state":   {func(_ *testing.T, dir string) error { return os.Truncate(filepath.Join(dir, store.StateFile), 5000) }, "state.db is damaged: file size too small"},
+		"a wrong setting":      {func(_ *testing.T, dir string) error { return clitest.WriteFile(dir, config.FileName, "nam = 1") }, "problem config configuration: "},
+		"a clock gone back":    {func(_ *testing.T, dir string) error { return clitest.SetModTime(dir, config.FileName, time.Hour) }, "problem clock g2g.toml was written 59m"},
 		"a port that is taken": {takePort, "problem ports gossip.listen: listen tcp 127.0.0.1:"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -116,28 +112,20 @@ func TestDoctorFinds(t *testing.T) {
 			if err := c.spoil(t, dir); err != nil {
 				t.Fatal(err)
 			}
-			if !modes && strings.Contains(c.want, "mode") {
-				t.Skip("no modes here")
+			if runtime.GOOS == "windows" && strings.Contains(c.want, "mode") {
+				t.Skip("Windows has no file modes")
 			}
 			found, code := examined(t, dir)
-			wantFound(t, found, c.want)
-			if code != exitUnhealthy {
+			clitest.WantContains(t, found, c.want)
+			if code != cli.ExitUnhealthy {
 				t.Errorf("exit %d", code)
 			}
 		})
 	}
 }
 
-func overwrite(dir, name, text string) error {
-	return os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600)
-}
-
 func moveIn(from, to, name string) error {
 	return os.Rename(filepath.Join(from, name), filepath.Join(to, name))
-}
-
-func later(dir, name string, by time.Duration) error {
-	return os.Chtimes(filepath.Join(dir, name), time.Time{}, time.Now().Add(by))
 }
 
 func takePort(t *testing.T, dir string) error {
@@ -146,7 +134,7 @@ func takePort(t *testing.T, dir string) error {
 		return err
 	}
 	t.Cleanup(func() { _ = l.Close() })
-	return overwrite(dir, config.FileName, fmt.Sprintf("name = \"a\"\n[gossip]\nlisten = %q\n", l.Addr()))
+	return clitest.WriteFile(dir, config.FileName, fmt.Sprintf("name = \"a\"\n[gossip]\nlisten = %q\n", l.Addr()))
 }
 
 // ownPorts gives the node of a picture ports of this test, which doctor connects to.
@@ -180,12 +168,12 @@ func closedPort(t *testing.T) string {
 }
 
 func TestDoctorOfARunningNode(t *testing.T) {
-	p := ownPorts(t, fakePicture())
-	p.Self.Version = buildVersion().Version
+	p := ownPorts(t, clitest.FakePicture())
+	p.Self.Version = cli.BuildVersion().Version
 	p.Self.Observed = []string{"198.51.100.7", "192.0.2.1", "127.0.0.1"}
-	f := serveFake(t, &fakeNode{
-		shows: []*adminpb.Snapshot{p}, shared: fakeServices(), trips: trips(0),
-		events: []*adminpb.Event{
+	f := clitest.ServeFake(t, &clitest.FakeNode{
+		Shows: []*adminpb.Snapshot{p}, Shared: clitest.FakeServices(), Trips: trips(0),
+		EventLog: []*adminpb.Event{
 			{Kind: "clone", Severity: "error", Detail: "another node uses this node's identity"},
 			{Kind: "refused", Severity: "warning", Name: "node-x", Detail: "token aa: used up"},
 			{Kind: "refused", Severity: "warning", Name: "node-x", Detail: "token bb: expired"},
@@ -198,14 +186,14 @@ func TestDoctorOfARunningNode(t *testing.T) {
 	l := ownListener(t)
 	passages := "[[route]]\nservice = \"a.A\"\nbackend = \"" + l.Addr().String() + "\"\n[[route]]\nservice = \"a.B\"\nbackend = \"" + closedPort(t) + "\"\n" +
 		"[[forward]]\nservice = \"a.C\"\nlisten = \"127.0.0.1:0\"\n[[forward]]\nservice = \"a.D\"\nlisten = \"127.0.0.1:0\"\n"
-	if err := overwrite(f.dir, config.FileName, "name = \"other\"\nservices = [\"x.example:1\"]\n[gossip]\nlisten = \":7401\"\nadvertise = [\"192.0.2.9:7401\"]\n[register]\nlisten = \":0\"\n"+passages); err != nil {
+	if err := clitest.WriteFile(f.Dir, config.FileName, "name = \"other\"\nservices = [\"x.example:1\"]\n[gossip]\nlisten = \":7401\"\nadvertise = [\"192.0.2.9:7401\"]\n[register]\nlisten = \":0\"\n"+passages); err != nil {
 		t.Fatal(err)
 	}
-	if err := later(f.dir, config.FileName, time.Second); err != nil {
+	if err := clitest.SetModTime(f.Dir, config.FileName, time.Second); err != nil {
 		t.Fatal(err)
 	}
-	found, code := examined(t, f.dir)
-	wantFound(t, found,
+	found, code := examined(t, f.Dir)
+	clitest.WantContains(t, found,
 		"ok route a program listens at "+l.Addr().String()+" for a.A; a route that is new in g2g.toml counts after a restart of the node",
 		"warning route no program listens where a.B is routed to: ",
 		"ok forward 1 peer in the order: a.C",
@@ -231,21 +219,21 @@ func TestDoctorOfARunningNode(t *testing.T) {
 			t.Errorf("%q in\n%s", not, found)
 		}
 	}
-	if code != exitUnhealthy {
+	if code != cli.ExitUnhealthy {
 		t.Errorf("exit %d", code)
 	}
 }
 
 // What the node cannot be asked is not said to be as the file wants it; and SIGHUP is no help against a flag.
 func TestDoctorOfSettings(t *testing.T) {
-	f := serveFake(t, &fakeNode{shows: []*adminpb.Snapshot{ownPorts(t, fakePicture())}})
+	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{ownPorts(t, clitest.FakePicture())}})
 	settings := func(text string, age time.Duration) string {
 		t.Helper()
-		if err := errors.Join(overwrite(f.dir, config.FileName, text), later(f.dir, config.FileName, -age)); err != nil {
+		if err := errors.Join(clitest.WriteFile(f.Dir, config.FileName, text), clitest.SetModTime(f.Dir, config.FileName, -age)); err != nil {
 			t.Fatal(err)
 		}
 		var found strings.Builder
-		for line := range strings.Lines(run(t, "", nil, "doctor", "--dir", f.dir, "-o", "jsonl").out) {
+		for line := range strings.Lines(run(t, "", nil, "doctor", "--dir", f.Dir, "-o", "jsonl").out) {
 			if strings.Contains(line, `"check":"config"`) {
 				found.WriteString(line)
 			}
@@ -268,171 +256,47 @@ func TestDoctorOfSettings(t *testing.T) {
 	}
 }
 
-// A program for events that is missing, or that others can change, is found before it matters.
-func TestDoctorOfPrograms(t *testing.T) {
-	top := t.TempDir()
-	file := func(name string, mode os.FileMode) string {
-		path := filepath.Join(top, name)
-		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte("#!/bin/sh\n"), 0o600), os.Chmod(path, mode)); err != nil {
-			t.Fatal(err)
-		}
-		return path
-	}
-	fine, plain, open, group := file("fine", 0o700), file("plain", 0o600), file("open", 0o777), file("group", 0o770)
-	moved := file("shared/moved", 0o700)
-	if err := errors.Join(os.Chmod(filepath.Dir(moved), 0o777), os.Symlink(open, filepath.Join(top, "link"))); err != nil {
-		t.Fatal(err)
-	}
-	for _, c := range []struct {
-		run  []string
-		want string
-	}{
-		{[]string{fine, "/dev/null", "word"}, "ok on 1 program can run\n"},
-		{[]string{"/bin/sh", plain}, "ok on 1 program can run\n"},
-		{[]string{filepath.Join(top, "none")}, "problem on nothing can run for dead: "},
-		{[]string{plain}, "problem on nothing can run for dead: "},
-		{[]string{open}, "problem on " + open + " has mode 0777: other users can change what the node runs\n"},
-		{[]string{"/bin/sh", filepath.Join(top, "link")}, "problem on " + open + " has mode 0777: "},
-		{[]string{group}, "warning on " + group + " has mode 0770: its group can change"},
-		{[]string{moved}, "problem on " + filepath.Dir(moved) + " has mode 0777: other users"},
-	} {
-		d := &doctor{dir: top}
-		d.programs(config.Config{On: []config.Handler{{Event: []string{"dead"}, Run: c.run}}})
-		if len(d.found) != 1 || !strings.HasPrefix(d.found[0].Level+" on "+d.found[0].What+"\n", c.want) {
-			t.Errorf("%q: %+v, want %s", c.run, d.found, c.want)
-		}
-	}
-}
-
-func TestDoctorJudgesLeafAndClock(t *testing.T) {
-	for want, change := range map[string]func(*adminpb.Snapshot){
-		"ok leaf epoch 6": func(*adminpb.Snapshot) {},
-		"problem clock the leaf begins 2m00s from now":              func(s *adminpb.Snapshot) { s.TimeMs = 1_699_999_880_000 },
-		"problem leaf the leaf ended 2.0s ago":                      func(s *adminpb.Snapshot) { s.TimeMs = 1_700_086_402_000 },
-		"warning leaf the leaf should have been renewed":            func(s *adminpb.Snapshot) { s.TimeMs = 1_700_080_000_000 },
-		"problem leaf the node has no leaf":                         func(s *adminpb.Snapshot) { s.Self.Leaf = nil },
-		"warning clock the leaf of node-b was made 16m38s from now": func(s *adminpb.Snapshot) { s.Peers[0].Leaf.NotBefore = 1_700_000_000 - 2600 },
-	} {
-		s := fakePicture()
-		change(s)
-		d := &doctor{a: &app{}}
-		d.leaf(pictureOf(s))
-		var found strings.Builder
-		for _, f := range d.found {
-			fmt.Fprintf(&found, "%s %s %s\n", f.Level, f.Check, f.What)
-		}
-		wantFound(t, found.String(), want)
-	}
-}
-
-func TestDoctorJudgesTheDisk(t *testing.T) {
-	for want, err := range map[string]error{
-		"ok disk it takes writes": nil,
-		"problem disk nothing can be saved, so a node neither nominates, admits nor revokes: no space left on device": syscall.ENOSPC,
-		"problem disk this user cannot write in the folder: permission denied":                                        syscall.EACCES,
-	} {
-		d := &doctor{a: &app{}}
-		d.disk(err)
-		if got := d.found[0].Level + " disk " + d.found[0].What; got != want {
-			t.Errorf("%q, want %q", got, want)
-		}
-	}
-	if err := tryWrite(filepath.Join(t.TempDir(), "none")); err == nil {
-		t.Error("it wrote in no folder")
-	}
-}
-
-func TestDoctorFindsPeersOfOneName(t *testing.T) {
-	s := fakePicture()
-	for _, p := range s.Peers {
-		p.Name = "twin"
-	}
-	d := &doctor{a: &app{}}
-	d.names(pictureOf(s))
-	if len(d.found) != 1 || d.found[0].What != "2 peers are called twin" { // the third is dead
-		t.Errorf("%+v", d.found)
-	}
-}
-
 func TestDoctorOfANodeThatHearsNobody(t *testing.T) {
-	alone := ownPorts(t, fakePicture())
+	alone := ownPorts(t, clitest.FakePicture())
 	alone.Peers = nil
-	isolated := ownPorts(t, fakePicture())
+	isolated := ownPorts(t, clitest.FakePicture())
 	isolated.Peers, isolated.Self.Isolated = nil, true
-	deserted := ownPorts(t, fakePicture())
+	deserted := ownPorts(t, clitest.FakePicture())
 	deserted.Peers, deserted.Self.Isolated = deserted.Peers[:1], true
-	deserted.Peers[0].State = stateLeft
-	lost := ownPorts(t, fakePicture())
+	deserted.Peers[0].State = api.StateLeft
+	lost := ownPorts(t, clitest.FakePicture())
 	lost.Peers = lost.Peers[1:2]
 	for want, s := range map[string]*adminpb.Snapshot{
 		"ok peers the node knows no others":                                                  alone,
 		"problem peers the node hears no peer: 0 others listed, 0 alive: the link is down\n": isolated,
 		"warning peers the node is the only one: 1 other left":                               deserted,
 		"problem peers the node hears no peer: 1 other listed, 0 alive":                      lost,
-		"warning network the node belongs to no network yet":                                 {Self: &adminpb.Self{Id: fakeID(1), Name: "node-a"}},
+		"warning network the node belongs to no network yet":                                 {Self: &adminpb.Self{Id: clitest.FakeID(1), Name: "node-a"}},
 	} {
-		f := serveFake(t, &fakeNode{shows: []*adminpb.Snapshot{s}, events: []*adminpb.Event{
+		f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{s}, EventLog: []*adminpb.Event{
 			{Kind: "isolated", Severity: "info", Detail: "a peer is reached again"},
 			{Kind: "isolated", Severity: "warning", Detail: "no peer is reached: the link is down; mend it"},
 		}})
-		found, _ := examined(t, f.dir)
-		wantFound(t, found, want)
+		found, _ := examined(t, f.Dir)
+		clitest.WantContains(t, found, want)
 	}
 }
 
 // A stalled peer answers: it would not help to ask whether it is up.
 func TestDoctorOfAStalledPeer(t *testing.T) {
-	s := ownPorts(t, fakePicture())
+	s := ownPorts(t, clitest.FakePicture())
 	s.Peers[1].Reason = "stalled"
-	f := serveFake(t, &fakeNode{shows: []*adminpb.Snapshot{s}})
-	if got := run(t, "", nil, "doctor", "--dir", f.dir); !strings.Contains(got.out, "its process answers and does no work") {
+	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{s}})
+	if got := run(t, "", nil, "doctor", "--dir", f.Dir); !strings.Contains(got.out, "its process answers and does no work") {
 		t.Errorf("%s", got.out)
 	}
 }
 
 func TestDoctorOfANodeThatHangs(t *testing.T) {
-	f := serveFake(t, &fakeNode{hangs: true})
-	found, code := examined(t, f.dir)
-	wantFound(t, found, "problem node it does not answer at its socket")
-	if code != exitUnhealthy {
+	f := clitest.ServeFake(t, &clitest.FakeNode{Hangs: true})
+	found, code := examined(t, f.Dir)
+	clitest.WantContains(t, found, "problem node it does not answer at its socket")
+	if code != cli.ExitUnhealthy {
 		t.Errorf("exit %d", code)
-	}
-}
-
-func TestBoundAs(t *testing.T) {
-	for _, c := range []struct {
-		wanted, bound string
-		fits          bool
-	}{
-		{":7401", "[::]:7401", true}, {":7401", "0.0.0.0:7401", true}, {":7401", "127.0.0.1:7401", false}, {":7401", "[::]:7402", false},
-		{":0", "[::]:31234", true}, {"127.0.0.1:0", "127.0.0.1:9", true}, {"127.0.0.1:0", "[::]:9", false}, {"0.0.0.0:1", "[::]:1", true},
-		{"localhost:1", "127.0.0.1:1", true}, {"localhost:1", "127.0.0.1:2", false}, {"nonsense", "127.0.0.1:2", false},
-	} {
-		if boundAs(c.wanted, c.bound) != c.fits {
-			t.Errorf("%s as %s: want %v", c.wanted, c.bound, c.fits)
-		}
-	}
-}
-
-func TestKindsOfAddresses(t *testing.T) {
-	for address, want := range map[string]string{
-		"127.0.0.1:1": "loopback", "[::1]:1": "loopback", "10.1.2.3:1": "private", "192.168.0.1:1": "private", "[fd00::1]:1": "private",
-		"[fe80::1]:1": "private", "192.0.2.1:1": "public", "[2001:db8::1]:1": "public", "localhost:1": "name",
-	} {
-		if got, err := kindOf(t.Context(), address); got != want || err != nil {
-			t.Errorf("%s: %s, %v", address, got, err)
-		}
-	}
-	if _, err := kindOf(t.Context(), "does-not-exist.invalid:1"); err == nil {
-		t.Error("a name that nobody has was resolved")
-	}
-	told := []string{"192.0.2.1:7401", "[2001:db8::1]:7401"}
-	for host, want := range map[string]bool{"192.0.2.1": false, "2001:db8::1": false, "192.0.2.2": true, "127.0.0.1": false, "": false} {
-		if got := seenElsewhere(host, told); got != want {
-			t.Errorf("%q: %v", host, got)
-		}
-	}
-	if seenElsewhere("192.0.2.2", []string{"g2g.example:7401"}) {
-		t.Error("a name may stand for any host")
 	}
 }

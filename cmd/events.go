@@ -5,6 +5,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/tui"
 )
 
@@ -17,25 +19,25 @@ func (a *app) eventsCommand() *cobra.Command {
 a minute.`,
 		Example: `  g2g events --since 10m
   g2g events --follow -o jsonl | jq -r 'select(.severity == "warning") | .detail'`,
-		Args: exactly(0),
+		Args: cli.ExactArgs(0),
 	}
 	var since time.Duration
-	durationFlag(c, &since, "since", 0, "only those younger than this")
+	cli.DurationFlag(c, &since, "since", 0, "only those younger than this")
 	follow := c.Flags().Bool("follow", false, "go on with those to come")
-	f := output(c)
+	f := cli.Output(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if since < 0 {
-			return wrongUsage("--since is negative", "try --since 10m")
+			return cli.WrongUsage("--since is negative", "try --since 10m")
 		}
-		if *follow && f.value == asJSON {
-			return wrongUsage("-o json cannot follow: an array has an end", "one object a line: -o jsonl")
+		if *follow && f.Value == cli.AsJSON {
+			return cli.WrongUsage("-o json cannot follow: an array has an end", "one object a line: -o jsonl")
 		}
 		if *follow {
-			return a.followEvents(c, f.value, since)
+			return a.followEvents(c, f.Value, since)
 		}
-		var events []eventView
-		err := a.ask(c.Context(), func(node *client) error {
-			return node.Events(c.Context(), since, false, func(e eventView) error {
+		var events []api.EventView
+		err := a.ask(c.Context(), func(node *api.Client) error {
+			return node.Events(c.Context(), since, false, func(e api.EventView) error {
 				events = append(events, e)
 				return nil
 			})
@@ -43,7 +45,7 @@ a minute.`,
 		if err != nil {
 			return err
 		}
-		return eventListing.write(a.out, f.value, events)
+		return eventListing.Write(a.Out, f.Value, events)
 	}
 	return c
 }
@@ -52,16 +54,16 @@ a minute.`,
 func (a *app) followEvents(c *cobra.Command, f string, since time.Duration) error {
 	started := time.Now()
 	var told tui.Told
-	see := func(e eventView) error {
+	see := func(e api.EventView) error {
 		if e.Time != nil && told.Again(e.Seq, e.Time.UnixMilli()) {
 			return nil // from before the connection broke
 		}
-		if f == asTable {
-			return table(a.out, nil, eventListing.cells([]eventView{e}))
+		if f == cli.AsTable {
+			return cli.Table(a.Out, nil, eventListing.Cells([]api.EventView{e}))
 		}
-		return eventListing.write(a.out, f, []eventView{e})
+		return eventListing.Write(a.Out, f, []api.EventView{e})
 	}
-	err := a.follow(c.Context(), func(node *client) error {
+	err := a.follow(c.Context(), func(node *api.Client) error {
 		age := since
 		if age > 0 {
 			age += time.Since(started)
@@ -71,20 +73,20 @@ func (a *app) followEvents(c *cobra.Command, f string, since time.Duration) erro
 	return muteInterrupt(c, err)
 }
 
-var eventListing = listing[eventView]{
-	name: func(e eventView) string { return e.Kind },
-	columns: []column[eventView]{
-		{"TIME", func(e eventView) string { return moment(e.Time) }},
-		{"SEVERITY", func(e eventView) string { return e.Severity }},
-		{"KIND", func(e eventView) string { return e.Kind }},
-		{"PEER", eventPeer},
-		{"DETAIL", func(e eventView) string { return e.Detail }},
+var eventListing = cli.Listing[api.EventView]{
+	Name: func(e api.EventView) string { return e.Kind },
+	Columns: []cli.Column[api.EventView]{
+		{Title: "TIME", Cell: func(e api.EventView) string { return cli.Moment(e.Time) }},
+		{Title: "SEVERITY", Cell: func(e api.EventView) string { return e.Severity }},
+		{Title: "KIND", Cell: func(e api.EventView) string { return e.Kind }},
+		{Title: "PEER", Cell: eventPeer},
+		{Title: "DETAIL", Cell: func(e api.EventView) string { return e.Detail }},
 	},
 }
 
-func eventPeer(e eventView) string {
+func eventPeer(e api.EventView) string {
 	if e.Name != "" {
 		return e.Name
 	}
-	return shortID(e.Peer)
+	return cli.ShortID(e.Peer)
 }

@@ -9,6 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
@@ -38,7 +40,7 @@ retires needs g2g leave, no eviction.`,
   g2g evict node-c --keep-others --yes node-c
   g2g evict --token 93f43563e7f08a56 --reason leaked --yes 93f43563e7f08a56
   g2g evict node-a --founder-key /media/key/founder.key`,
-		Args:              exactly(0, "PEER"),
+		Args:              cli.ExactArgs(0, "PEER"),
 		ValidArgsFunction: a.completePeers,
 	}
 	var e eviction
@@ -47,15 +49,15 @@ retires needs g2g leave, no eviction.`,
 	c.Flags().StringVar(&e.yes, "yes", "", "the name of the peer, or the ID of the token: yes, evict it")
 	c.Flags().BoolVar(&e.keepOthers, "keep-others", false, "the members that it let in stay")
 	key := founderFlag(c)
-	f := output(c, asTable, asJSON, asLines)
-	mustComplete(c, "token", a.completeTokens)
+	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
+	cli.MustComplete(c, "token", a.completeTokens)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		e.peer = first(args)
-		if err := e.check(isTerminal(a.in) && isTerminal(a.err)); err != nil {
+		if err := e.check(cli.IsTerminal(a.In) && cli.IsTerminal(a.Err)); err != nil {
 			return err
 		}
-		var ruled ruledView
-		err := a.askAs(c.Context(), *key, func(node *client, founder *pki.Identity) (err error) {
+		var ruled api.RuledView
+		err := a.askAs(c.Context(), *key, func(node *api.Client, founder *pki.Identity) (err error) {
 			ruled, err = a.evict(c.Context(), node, e, founder)
 			return err
 		})
@@ -63,10 +65,10 @@ retires needs g2g leave, no eviction.`,
 			return err
 		}
 		a.tellEvicted(ruled, e.keepOthers)
-		if f.value == asTable {
+		if f.Value == cli.AsTable {
 			return nil
 		}
-		return writeObject(a.out, f.value, ruled, "", nil)
+		return cli.WriteObject(a.Out, f.Value, ruled, "", nil)
 	}
 	return c
 }
@@ -75,36 +77,36 @@ retires needs g2g leave, no eviction.`,
 func (e eviction) check(person bool) error {
 	switch {
 	case (e.peer == "") == (e.token == ""):
-		return wrongUsage("one PEER or one --token is needed", "see who is known: g2g peers, g2g token list")
-	case isToken(e.token):
-		return wrongUsage("this is a token, not a token ID", "g2g token inspect - shows the ID of a token")
+		return cli.WrongUsage("one PEER or one --token is needed", "see who is known: g2g peers, g2g token list")
+	case cli.IsToken(e.token):
+		return cli.WrongUsage("this is a token, not a token ID", "g2g token inspect - shows the ID of a token")
 	case len(e.reason) > pki.MaxReason:
-		return wrongUsage(fmt.Sprintf("--reason has %d bytes, over the bound of %d", len(e.reason), pki.MaxReason), "")
+		return cli.WrongUsage(fmt.Sprintf("--reason has %d bytes, over the bound of %d", len(e.reason), pki.MaxReason), "")
 	case e.yes == "" && !person:
-		return wrongUsage("an eviction is for good, and --yes is missing", "if that is meant, name it again: --yes "+shellWord(e.peer+e.token))
+		return cli.WrongUsage("an eviction is for good, and --yes is missing", "if that is meant, name it again: --yes "+cli.ShellWord(e.peer+e.token))
 	}
 	return nil
 }
 
-func (a *app) evict(ctx context.Context, node *client, e eviction, founder *pki.Identity) (ruledView, error) {
+func (a *app) evict(ctx context.Context, node *api.Client, e eviction, founder *pki.Identity) (api.RuledView, error) {
 	req := &adminpb.EvictRequest{Reason: e.reason, KeepOthers: e.keepOthers}
 	if e.token != "" {
-		id, err := node.tokenID(ctx, e.token)
+		id, err := node.TokenID(ctx, e.token)
 		if err == nil {
 			err = a.confirm(ctx, e.yes, id)
 		}
 		if err != nil {
-			return ruledView{}, err
+			return api.RuledView{}, err
 		}
 		req.Token = id
 		return node.Evict(ctx, req, founder)
 	}
-	peer, err := node.member(ctx, e.peer, false)
+	peer, err := node.Member(ctx, e.peer, false)
 	if err == nil {
 		err = a.confirm(ctx, e.yes, peer.Name, peer.ID)
 	}
 	if err != nil {
-		return ruledView{}, err
+		return api.RuledView{}, err
 	}
 	req.Peer = peer.ID
 	ruled, err := node.Evict(ctx, req, founder)
@@ -115,10 +117,10 @@ func (a *app) evict(ctx context.Context, node *client, e eviction, founder *pki.
 // confirm holds what --yes says, or a person types, against the names of what is to go.
 func (a *app) confirm(ctx context.Context, yes string, names ...string) error {
 	if yes == "" {
-		fmt.Fprintf(a.err, "g2g: %s goes for good. To evict it, type that name: ", plain(names[0]))
+		fmt.Fprintf(a.Err, "g2g: %s goes for good. To evict it, type that name: ", cli.Printable(names[0]))
 		typed := make(chan string, 1)
 		go func() {
-			line, _ := bufio.NewReader(io.LimitReader(a.in, 1<<10)).ReadString('\n')
+			line, _ := bufio.NewReader(io.LimitReader(a.In, 1<<10)).ReadString('\n')
 			typed <- strings.TrimSpace(line)
 		}()
 		select {
@@ -132,11 +134,11 @@ func (a *app) confirm(ctx context.Context, yes string, names ...string) error {
 			return nil
 		}
 	}
-	return wrongUsage(fmt.Sprintf("%q is not %q, which this would evict: nothing was changed", yes, names[0]), "")
+	return cli.WrongUsage(fmt.Sprintf("%q is not %q, which this would evict: nothing was changed", yes, names[0]), "")
 }
 
-func (a *app) tellEvicted(r ruledView, keepOthers bool) {
-	what, below, names := r.Name, "below it", ": "+some(r.Below)
+func (a *app) tellEvicted(r api.RuledView, keepOthers bool) {
+	what, below, names := r.Name, "below it", ": "+cli.ListFirst(r.Below)
 	if r.ID == "" {
 		what, below, names = "token "+r.TokenID, "that came by it", ""
 	}
@@ -157,6 +159,6 @@ func (a *app) tellEvicted(r ruledView, keepOthers bool) {
 // warnOld names the peers that a ruling does not reach.
 func (a *app) warnOld(old []string) {
 	if len(old) > 0 {
-		a.Hint("these run a version that does not know evictions, and go on with it: %s", some(old))
+		a.Hint("these run a version that does not know evictions, and go on with it: %s", cli.ListFirst(old))
 	}
 }

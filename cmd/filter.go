@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -16,43 +18,34 @@ type filter struct{ key, value string }
 
 // filterKeys are what peers can be filtered by, with the values that are possible (none: free text, * stands for any).
 var filterKeys = map[string][]string{
-	"state":     states,
-	"mode":      {modeServer, modeClient},
-	"reason":    {"stalled", "silent"},
-	"name":      nil,
-	"serves":    nil,
-	tagKey:      nil,
-	"group":     {"A", "B", "C", "D", "E", "F", "G", "H"},
-	unreachable: {"true", "false"},
-}
-
-func keysOf[V any](m map[string]V) []string {
-	keys := make([]string, 0, len(m))
-	for key := range m {
-		keys = append(keys, key)
-	}
-	slices.Sort(keys)
-	return keys
+	"state":         api.States,
+	"mode":          {api.ModeServer, api.ModeClient},
+	"reason":        {"stalled", "silent"},
+	"name":          nil,
+	"serves":        nil,
+	tagKey:          nil,
+	"group":         {"A", "B", "C", "D", "E", "F", "G", "H"},
+	api.Unreachable: {"true", "false"},
 }
 
 // parseFilter reads KEY:VALUE.
 func parseFilter(text string) (filter, error) {
 	key, value, ok := strings.Cut(text, ":")
 	if !ok || value == "" {
-		return filter{}, wrongUsage(fmt.Sprintf("filter %q is not KEY:VALUE", text), "try --filter state:alive")
+		return filter{}, cli.WrongUsage(fmt.Sprintf("filter %q is not KEY:VALUE", text), "try --filter state:alive")
 	}
 	values, known := filterKeys[key]
 	if !known {
-		return filter{}, wrongChoice("filter key", key, keysOf(filterKeys))
+		return filter{}, cli.WrongChoice("filter key", key, cli.KeysOf(filterKeys))
 	}
 	if values != nil && !slices.Contains(values, value) {
-		return filter{}, wrongChoice("value of "+key, value, values)
+		return filter{}, cli.WrongChoice("value of "+key, value, values)
 	}
 	if key == tagKey {
 		return filter{key, value}, checkTagFilter(value)
 	}
 	if _, err := path.Match(value, ""); err != nil {
-		return filter{}, wrongUsage(fmt.Sprintf("filter %q: malformed pattern", text), "")
+		return filter{}, cli.WrongUsage(fmt.Sprintf("filter %q: malformed pattern", text), "")
 	}
 	return filter{key, value}, nil
 }
@@ -65,7 +58,7 @@ func checkTagFilter(text string) error {
 		text += "="
 	}
 	if err := pki.CheckTag(text); err != nil {
-		return wrongUsage(err.Error(), "try --filter tag:zone=eu, or tag:zone for any value")
+		return cli.WrongUsage(err.Error(), "try --filter tag:zone=eu, or tag:zone for any value")
 	}
 	return nil
 }
@@ -75,7 +68,7 @@ func parseTagFilters(texts []string) ([]filter, error) {
 	var filters []filter
 	for _, text := range texts {
 		if key, _, _ := strings.Cut(text, ":"); key != tagKey {
-			return nil, wrongUsage(fmt.Sprintf("filter %q is not tag:KEY=VALUE", text), "try --filter tag:zone=eu")
+			return nil, cli.WrongUsage(fmt.Sprintf("filter %q is not tag:KEY=VALUE", text), "try --filter tag:zone=eu")
 		}
 		f, err := parseFilter(text)
 		if err != nil {
@@ -86,16 +79,7 @@ func parseTagFilters(texts []string) ([]filter, error) {
 	return filters, nil
 }
 
-// wrongChoice is the usage error for a word that is not among those allowed.
-func wrongChoice(what, typed string, allowed []string) error {
-	hint := "one of " + strings.Join(allowed, ", ")
-	if near := nearest(typed, allowed); len(near) > 0 {
-		hint = didYouMean(near)
-	}
-	return wrongUsage(fmt.Sprintf("unknown %s %q", what, typed), hint)
-}
-
-func (f filter) fits(p peerView) bool {
+func (f filter) fits(p api.PeerView) bool {
 	switch f.key {
 	case "state":
 		return p.State == f.value
@@ -105,7 +89,7 @@ func (f filter) fits(p peerView) bool {
 		return p.Reason == f.value
 	case "group":
 		return p.Group == f.value
-	case unreachable:
+	case api.Unreachable:
 		return fmt.Sprint(p.Unreachable) == f.value
 	case tagKey:
 		key, value, exact := strings.Cut(f.value, "=")
@@ -125,30 +109,32 @@ func (f filter) matches(text string) bool {
 }
 
 // choose keeps the peers that fit every filter.
-func choose(peers []peerView, filters []filter) []peerView {
-	return matching(peers, func(p peerView) bool {
+func choose(peers []api.PeerView, filters []filter) []api.PeerView {
+	return api.Matching(peers, func(p api.PeerView) bool {
 		return !slices.ContainsFunc(filters, func(f filter) bool { return !f.fits(p) })
 	})
 }
 
 // comparers are what peers can be sorted by.
-var comparers = map[string]func(a, b peerView) int{
-	"name":          func(a, b peerView) int { return cmp.Compare(a.Name, b.Name) },
-	"id":            func(a, b peerView) int { return cmp.Compare(a.ID, b.ID) },
-	"mode":          func(a, b peerView) int { return cmp.Compare(a.Mode, b.Mode) },
-	"state":         func(a, b peerView) int { return slices.Index(states, a.State) - slices.Index(states, b.State) },
-	"age":           func(a, b peerView) int { return cmp.Compare(a.AgeMS, b.AgeMS) },
-	"sequence":      func(a, b peerView) int { return cmp.Compare(a.Sequence, b.Sequence) },
-	"distance":      func(a, b peerView) int { return compareKnown(a.Distance, b.Distance) },
-	"epoch":         func(a, b peerView) int { return cmp.Compare(a.Epoch, b.Epoch) },
-	"group":         func(a, b peerView) int { return cmp.Compare(a.Group, b.Group) },
-	"position":      func(a, b peerView) int { return cmp.Compare(a.Position-1, b.Position-1) }, // 0, out of the order, comes last
-	"latency":       func(a, b peerView) int { return compareKnown(a.LatencyMS, b.LatencyMS) },
-	"median":        func(a, b peerView) int { return compareKnown(a.MedianMS, b.MedianMS) },
-	"p99":           func(a, b peerView) int { return compareKnown(a.P99MS, b.P99MS) },
-	"depth":         func(a, b peerView) int { return cmp.Compare(a.Depth, b.Depth) },
-	"first_seen":    func(a, b peerView) int { return compareTimes(a.FirstSeen, b.FirstSeen) },
-	"last_exchange": func(a, b peerView) int { return compareTimes(a.LastExchange, b.LastExchange) },
+var comparers = map[string]func(a, b api.PeerView) int{
+	"name": func(a, b api.PeerView) int { return cmp.Compare(a.Name, b.Name) },
+	"id":   func(a, b api.PeerView) int { return cmp.Compare(a.ID, b.ID) },
+	"mode": func(a, b api.PeerView) int { return cmp.Compare(a.Mode, b.Mode) },
+	"state": func(a, b api.PeerView) int {
+		return slices.Index(api.States, a.State) - slices.Index(api.States, b.State)
+	},
+	"age":           func(a, b api.PeerView) int { return cmp.Compare(a.AgeMS, b.AgeMS) },
+	"sequence":      func(a, b api.PeerView) int { return cmp.Compare(a.Sequence, b.Sequence) },
+	"distance":      func(a, b api.PeerView) int { return compareKnown(a.Distance, b.Distance) },
+	"epoch":         func(a, b api.PeerView) int { return cmp.Compare(a.Epoch, b.Epoch) },
+	"group":         func(a, b api.PeerView) int { return cmp.Compare(a.Group, b.Group) },
+	"position":      func(a, b api.PeerView) int { return cmp.Compare(a.Position-1, b.Position-1) }, // 0, out of the order, comes last
+	"latency":       func(a, b api.PeerView) int { return compareKnown(a.LatencyMS, b.LatencyMS) },
+	"median":        func(a, b api.PeerView) int { return compareKnown(a.MedianMS, b.MedianMS) },
+	"p99":           func(a, b api.PeerView) int { return compareKnown(a.P99MS, b.P99MS) },
+	"depth":         func(a, b api.PeerView) int { return cmp.Compare(a.Depth, b.Depth) },
+	"first_seen":    func(a, b api.PeerView) int { return compareTimes(a.FirstSeen, b.FirstSeen) },
+	"last_exchange": func(a, b api.PeerView) int { return compareTimes(a.LastExchange, b.LastExchange) },
 }
 
 // compareKnown puts what is not known last.
@@ -178,22 +164,22 @@ func compareTimes(a, b *time.Time) int {
 
 // parseSort reads keys apart by commas, each with a minus before it to turn it round; what they leave equal is ordered
 // by name, then ID.
-func parseSort(text string) (func(a, b peerView) int, error) {
-	order := make([]func(a, b peerView) int, 0, 4)
+func parseSort(text string) (func(a, b api.PeerView) int, error) {
+	order := make([]func(a, b api.PeerView) int, 0, 4)
 	for word := range strings.SplitSeq(text, ",") {
 		key, reverse := strings.CutPrefix(strings.TrimSpace(word), "-")
 		compare, known := comparers[strings.ReplaceAll(key, "-", "_")]
 		if !known {
-			return nil, wrongChoice("sort key", key, keysOf(comparers))
+			return nil, cli.WrongChoice("sort key", key, cli.KeysOf(comparers))
 		}
 		if reverse {
-			order = append(order, func(a, b peerView) int { return compare(b, a) })
+			order = append(order, func(a, b api.PeerView) int { return compare(b, a) })
 			continue
 		}
 		order = append(order, compare)
 	}
 	order = append(order, comparers["name"], comparers["id"])
-	return func(a, b peerView) int {
+	return func(a, b api.PeerView) int {
 		for _, compare := range order {
 			if c := compare(a, b); c != 0 {
 				return c

@@ -3,6 +3,9 @@ package cmd
 import (
 	"context"
 	"time"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
 )
 
 // awayTime is how long a node may be away while its stream is followed: an upgrade or a crash is over by then.
@@ -10,19 +13,19 @@ const awayTime = time.Minute
 
 // follow calls again when the node went away and is back: a stream outlives a restart. A node that is not there at first, or stays away,
 // is an error.
-func (a *app) follow(ctx context.Context, call func(*client) error) error {
-	dir, err := a.dir()
+func (a *app) follow(ctx context.Context, call func(*api.Client) error) error {
+	dir, err := a.Dir()
 	if err != nil {
 		return err
 	}
-	node, err := dial(ctx, dir)
+	node, err := api.Dial(ctx, dir)
 	for err == nil {
 		err = call(node)
 		node.Close()
-		if ctx.Err() != nil || codeOf(err) != exitUnreachable {
+		if ctx.Err() != nil || cli.CodeOf(err) != cli.ExitUnreachable {
 			return err
 		}
-		a.Note("%s: waiting for it to come back", reason(err))
+		a.Note("%s: waiting for it to come back", cli.Reason(err))
 		if node, err = awaited(ctx, dir, awayTime); err == nil {
 			a.Note("the node in %s is back", dir)
 		}
@@ -31,11 +34,11 @@ func (a *app) follow(ctx context.Context, call func(*client) error) error {
 }
 
 // awaited reaches the node in a folder once one runs there, and for some time tries again.
-func awaited(ctx context.Context, dir string, within time.Duration) (*client, error) {
+func awaited(ctx context.Context, dir string, within time.Duration) (*api.Client, error) {
 	for end := time.Now().Add(within); ; {
-		pause(ctx, again)
-		node, err := dial(ctx, dir)
-		if err == nil || codeOf(err) != exitUnreachable || !time.Now().Before(end) {
+		cli.Pause(ctx, cli.RetryInterval)
+		node, err := api.Dial(ctx, dir)
+		if err == nil || cli.CodeOf(err) != cli.ExitUnreachable || !time.Now().Before(end) {
 			return node, err
 		}
 	}

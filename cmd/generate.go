@@ -10,6 +10,8 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+
+	"github.com/g2g-net/g2g/cmd/internal/cli"
 )
 
 //go:embed generate
@@ -26,11 +28,11 @@ const (
 func (a *app) generateCommand() *cobra.Command {
 	plain := func(use, file, short, long, example string) *cobra.Command {
 		return &cobra.Command{
-			Use: use, Short: short, Long: long, Example: example, Args: exactly(0),
+			Use: use, Short: short, Long: long, Example: example, Args: cli.ExactArgs(0),
 			RunE: func(*cobra.Command, []string) error { return a.print(template(file)) },
 		}
 	}
-	return group(&cobra.Command{
+	return cli.Group(&cobra.Command{
 		Use:   "generate",
 		Short: "Print files for a deployment",
 	},
@@ -55,7 +57,7 @@ key token. Whichever of them is told g2g init first founds the network.`,
 }
 
 func (a *app) print(text string) error {
-	_, err := fmt.Fprint(a.out, text)
+	_, err := fmt.Fprint(a.Out, text)
 	return err
 }
 
@@ -72,12 +74,12 @@ func template(file string) string {
 var imageName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._/:@-]*$`)
 
 func (a *app) generateWithImage(use, file, short, long, example string) *cobra.Command {
-	c := &cobra.Command{Use: use, Short: short, Long: long, Example: example, Args: exactly(0)}
+	c := &cobra.Command{Use: use, Short: short, Long: long, Example: example, Args: cli.ExactArgs(0)}
 	image := c.Flags().String("image", "", "image with g2g as its entry point; g2g generate container prints how to make one")
-	mustComplete(c, "image", cobra.NoFileCompletions)
+	cli.MustComplete(c, "image", cobra.NoFileCompletions)
 	c.RunE = func(*cobra.Command, []string) error {
 		if !imageName.MatchString(*image) {
-			return wrongUsage(fmt.Sprintf("--image is %q, which is no image", *image), "such as --image registry.example/g2g:v1")
+			return cli.WrongUsage(fmt.Sprintf("--image is %q, which is no image", *image), "such as --image registry.example/g2g:v1")
 		}
 		return a.print(strings.ReplaceAll(template(file), anImage, *image))
 	}
@@ -93,7 +95,7 @@ itself: the node needs a network first.`,
 		Example: `  g2g generate systemd > /etc/systemd/system/g2g.service
   systemctl daemon-reload
   systemctl enable --now g2g`,
-		Args: exactly(0),
+		Args: cli.ExactArgs(0),
 	}
 	c.RunE = func(*cobra.Command, []string) error {
 		binary, err := os.Executable()
@@ -101,8 +103,8 @@ itself: the node needs a network first.`,
 			return fmt.Errorf("find this binary: %w", err)
 		}
 		dir := unitDir
-		if a.dirFlag != "" {
-			if dir, err = folder(a.dirFlag, "--dir"); err != nil {
+		if a.DirFlag != "" {
+			if dir, err = cli.ResolveDir(a.DirFlag, "--dir"); err != nil {
 				return err
 			}
 		}
@@ -119,7 +121,7 @@ itself: the node needs a network first.`,
 func unitFor(binary, dir string) (string, error) {
 	for _, path := range []string{binary, dir} {
 		if !filepath.IsAbs(path) || strings.ContainsFunc(path, func(r rune) bool { return r <= ' ' || strings.ContainsRune("\"'\\$%", r) }) {
-			return "", wrongUsage(fmt.Sprintf("%q cannot stand in a unit", path), "take a folder without spaces, quotes, $ and %")
+			return "", cli.WrongUsage(fmt.Sprintf("%q cannot stand in a unit", path), "take a folder without spaces, quotes, $ and %")
 		}
 	}
 	state := unitState // systemd makes the folder

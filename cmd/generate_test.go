@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/g2g-net/g2g/cmd/internal/cli"
 )
 
 // fileBlock finds the files on a page of the manual.
@@ -39,21 +41,21 @@ func TestPagesShowTheGeneratedFiles(t *testing.T) {
 func TestGenerate(t *testing.T) {
 	for _, kind := range []string{"kubernetes", "compose"} {
 		got := run(t, "", nil, "generate", kind, "--image", "registry.example:5000/g2g:v1")
-		if got.code != exitDone || strings.Contains(got.out, anImage) || strings.Count(got.out, "image: registry.example:5000/g2g:v1\n") != 1 {
+		if got.code != cli.ExitDone || strings.Contains(got.out, anImage) || strings.Count(got.out, "image: registry.example:5000/g2g:v1\n") != 1 {
 			t.Errorf("%s: exit %d, %s%s", kind, got.code, got.out, got.err)
 		}
 		for _, image := range []string{"", "g2g\n    privileged: true", "a b", "--flag"} {
-			if got := run(t, "", nil, "generate", kind, "--image="+image); got.code != exitUsage || got.out != "" {
+			if got := run(t, "", nil, "generate", kind, "--image="+image); got.code != cli.ExitUsage || got.out != "" {
 				t.Errorf("%s, image %q: exit %d", kind, image, got.code)
 			}
 		}
 	}
 	for _, kind := range []string{"container", "alerts"} {
-		if got := run(t, "", nil, "generate", kind); got.code != exitDone || got.out == "" {
+		if got := run(t, "", nil, "generate", kind); got.code != cli.ExitDone || got.out == "" {
 			t.Errorf("%s: exit %d, %s", kind, got.code, got.err)
 		}
 	}
-	if got := run(t, "", nil, "generate", "helm"); got.code != exitUsage {
+	if got := run(t, "", nil, "generate", "helm"); got.code != cli.ExitUsage {
 		t.Errorf("an unknown kind: exit %d", got.code)
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node/config"
 )
 
@@ -23,8 +24,8 @@ func helpTopics() []*cobra.Command {
 func exitCodesText() string {
 	var b strings.Builder
 	b.WriteString("Every command ends with one of these:\n\n")
-	for _, e := range exitMeanings {
-		fmt.Fprintf(&b, "%5d  %s\n", e.code, e.meaning)
+	for _, e := range cli.ExitMeanings {
+		fmt.Fprintf(&b, "%5d  %s\n", e.Code, e.Meaning)
 	}
 	return strings.TrimSuffix(b.String(), "\n")
 }
@@ -89,7 +90,7 @@ func helpCommand() *cobra.Command {
 			at, rest, err := c.Root().Find(args)
 			if err != nil || len(rest) > 0 {
 				before := strings.Replace(at.CommandPath(), "g2g", "g2g help", 1)
-				return unknownCommand(at, before, slices.Concat(rest, args)[0])
+				return cli.UnknownCommand(at, before, slices.Concat(rest, args)[0])
 			}
 			at.InitDefaultHelpFlag()
 			return at.Help()

@@ -7,36 +7,40 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/local"
+	"github.com/g2g-net/g2g/node/store"
 )
 
 // keyKeeper makes room for the founder key where a person wants it, before there is one. The function that it returns takes the key out of
 // the folder of a network that was founded, or tidies up if none was.
-func (a *app) keyKeeper(o foundOptions) (keep func(made *foundedView, err error) error, err error) {
-	if o.keyOut == "" || o.dryRun {
-		return func(_ *foundedView, err error) error { return err }, nil
+func (a *app) keyKeeper(o local.FoundOptions) (keep func(made *api.FoundedView, err error) error, err error) {
+	if o.KeyOut == "" || o.DryRun {
+		return func(_ *api.FoundedView, err error) error { return err }, nil
 	}
-	to, end := a.out, func() error { return nil }
+	to, end := a.Out, func() error { return nil }
 	discard := func() error { return nil }
-	if o.keyOut != "-" {
-		file, err := os.OpenFile(o.keyOut, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+	if o.KeyOut != "-" {
+		file, err := os.OpenFile(o.KeyOut, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 		if err != nil {
 			return nil, fmt.Errorf("make a file for the founder key: %w", err)
 		}
 		to, end = file, func() error { return errors.Join(file.Sync(), file.Close()) }
-		discard = func() error { return errors.Join(file.Close(), os.Remove(o.keyOut)) }
+		discard = func() error { return errors.Join(file.Close(), os.Remove(o.KeyOut)) }
 	}
-	return func(made *foundedView, err error) error {
+	return func(made *api.FoundedView, err error) error {
 		if err != nil {
 			return errors.Join(err, discard())
 		}
-		made.keyOut = o.keyOut
-		return made.moveKey(to, end)
+		made.KeyOut = o.KeyOut
+		return moveKey(made, to, end)
 	}, nil
 }
 
 // moveKey takes the founder key out of the folder once it is safe elsewhere.
-func (m *foundedView) moveKey(to io.Writer, end func() error) error {
-	i := slices.IndexFunc(m.Files, func(file string) bool { return filepath.Base(file) == founderFile })
+func moveKey(m *api.FoundedView, to io.Writer, end func() error) error {
+	i := slices.IndexFunc(m.Files, func(file string) bool { return filepath.Base(file) == store.FounderFile })
 	if i < 0 {
 		return errors.New("the network is founded, and the node does not tell where its founder key is")
 	}
@@ -50,8 +54,8 @@ func (m *foundedView) moveKey(to io.Writer, end func() error) error {
 	if err != nil {
 		return fmt.Errorf("the network is founded, and its founder key stays in %s: %w", m.Files[i], err)
 	}
-	if m.Files = slices.Delete(m.Files, i, i+1); m.keyOut != "-" {
-		m.Files = append(m.Files, m.keyOut)
+	if m.Files = slices.Delete(m.Files, i, i+1); m.KeyOut != "-" {
+		m.Files = append(m.Files, m.KeyOut)
 	}
 	return nil
 }

@@ -11,7 +11,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/g2g-net/g2g/node"
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/local"
 	"github.com/g2g-net/g2g/node/config"
 )
 
@@ -30,34 +32,34 @@ unless --leave-network gives that one up for good: its founder key is put away a
 		Example: `  g2g join @token.txt
   ssh member g2g nominate | g2g join - --name node-b
   g2g join - --at 192.0.2.7:7402 < token.txt`,
-		Args: exactly(0, "TOKEN"),
+		Args: cli.ExactArgs(0, "TOKEN"),
 	}
 	var o joinOptions
 	c.Flags().StringVar(&o.at, "at", "", "Registration address of another member than the token's")
 	c.Flags().BoolVar(&o.leaveNetwork, "leave-network", false, "give up the network that the folder belongs to")
-	f := output(c)
-	flags := withNodeFlags(c, "log-format")
-	mustComplete(c, "at", cobra.NoFileCompletions)
+	f := cli.Output(c)
+	flags := cli.WithNodeFlags(c, "log-format")
+	cli.MustComplete(c, "at", cobra.NoFileCompletions)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		var err error
-		if o.dir, err = a.dir(); err != nil {
+		if o.dir, err = a.Dir(); err != nil {
 			return err
 		}
-		if o.token, err = a.joinToken(c.Context(), first(args)); err != nil {
+		if o.token, err = local.JoinToken(c.Context(), a.App, first(args)); err != nil {
 			if done, ok := a.tokenGone(c.Context(), o, args, err); ok {
-				return a.tellJoined(done, o, f.value)
+				return a.tellJoined(done, o, f.Value)
 			}
 			return err
 		}
-		if err := checkAt(&o.at); err != nil {
+		if err := local.CheckAt(&o.at); err != nil {
 			return err
 		}
-		o.flags = flags.values()
+		o.flags = flags.Values()
 		joined, err := a.join(c.Context(), o)
 		if err != nil {
-			return joinFailure(err)
+			return local.JoinFailure(err)
 		}
-		return a.tellJoined(joined, o, f.value)
+		return a.tellJoined(joined, o, f.Value)
 	}
 	return c
 }
@@ -69,19 +71,6 @@ type joinOptions struct {
 	flags          config.Values
 }
 
-type joinedView struct {
-	Network   string `json:"network"`
-	Acceptor  string `json:"acceptor"`
-	Nominator string `json:"nominator"`
-	Mode      string `json:"mode"`
-	Depth     int    `json:"depth"`
-	Observed  string `json:"observed"` // this node's host as the acceptor saw it
-	Warning   string `json:"warning"`  // why the acceptor could not call back; empty when it could
-
-	running bool // a node that goes on running has joined
-	already bool // before
-}
-
 func first(args []string) string {
 	if len(args) == 0 {
 		return ""
@@ -89,99 +78,87 @@ func first(args []string) string {
 	return args[0]
 }
 
-// joinToken finds a token and refuses what is none, before anybody is asked.
-func (a *app) joinToken(ctx context.Context, given string) (string, error) {
-	text, err := a.tokenText(ctx, given)
-	if err != nil {
-		return "", err
-	}
-	if _, err := parseToken(text); err != nil {
-		return "", err
-	}
-	return text, nil
-}
-
 // join lets the node that runs in the folder join; without one it runs a node for as long as that takes.
-func (a *app) join(ctx context.Context, o joinOptions) (joinedView, error) {
+func (a *app) join(ctx context.Context, o joinOptions) (api.JoinedView, error) {
 	progress := a.Progress("joining")
 	defer progress.End()
-	if done, err := a.joinedBefore(ctx, o); done.already || err != nil {
+	if done, err := a.joinedBefore(ctx, o); done.Already || err != nil {
 		return done, err
 	}
-	running, err := dial(ctx, o.dir)
+	running, err := api.Dial(ctx, o.dir)
 	switch {
 	case err == nil:
 		defer running.Close()
 		return a.joinRunning(ctx, running, o)
-	case !errors.Is(err, errNoNode):
-		return joinedView{}, err
+	case !errors.Is(err, api.ErrNoNode):
+		return api.JoinedView{}, err
 	}
 	if o.leaveNetwork {
 		progress.Step("giving up the old network")
-		if err := giveUpNetwork(o.dir); err != nil {
-			return joinedView{}, err
+		if err := local.GiveUpNetwork(o.dir); err != nil {
+			return api.JoinedView{}, err
 		}
 	}
 	return a.joinAlone(ctx, o, progress)
 }
 
 // joinedBefore tells of a join that is done already: a second one with the same token, or one after it was killed late.
-func (a *app) joinedBefore(ctx context.Context, o joinOptions) (joinedView, error) {
-	token, err := parseToken(o.token)
+func (a *app) joinedBefore(ctx context.Context, o joinOptions) (api.JoinedView, error) {
+	token, err := local.ParseToken(o.token)
 	if err != nil {
-		return joinedView{}, err
+		return api.JoinedView{}, err
 	}
-	held, running, err := standing(ctx, o.dir)
-	if err != nil || !held.holds(token) {
-		return joinedView{}, busyHint(err)
+	held, running, err := local.CurrentMembership(ctx, o.dir)
+	if err != nil || !held.Holds(token) {
+		return api.JoinedView{}, local.BusyHint(err)
 	}
-	joined := held.joined()
-	joined.running = running
+	joined := held.Joined()
+	joined.Running = running
 	return joined, nil
 }
 
 // tokenGone tells of a join that is done already, and whose token was taken away since: scripts join before each start.
-func (a *app) tokenGone(ctx context.Context, o joinOptions, args []string, fault error) (joinedView, bool) {
-	gone := (len(args) > 0 || a.getenv("G2G_TOKEN") != "") && (errors.Is(fault, fs.ErrNotExist) || codeOf(fault) == exitUsage)
+func (a *app) tokenGone(ctx context.Context, o joinOptions, args []string, fault error) (api.JoinedView, bool) {
+	gone := (len(args) > 0 || a.Getenv("G2G_TOKEN") != "") && (errors.Is(fault, fs.ErrNotExist) || cli.CodeOf(fault) == cli.ExitUsage)
 	if !gone || o.leaveNetwork {
-		return joinedView{}, false
+		return api.JoinedView{}, false
 	}
-	held, running, err := standing(ctx, o.dir)
-	joined := held.joined()
-	joined.running = running
-	return joined, err == nil && held.id != ""
+	held, running, err := local.CurrentMembership(ctx, o.dir)
+	joined := held.Joined()
+	joined.Running = running
+	return joined, err == nil && held.ID != ""
 }
 
-func (a *app) joinRunning(ctx context.Context, running *client, o joinOptions) (joinedView, error) {
+func (a *app) joinRunning(ctx context.Context, running *api.Client, o joinOptions) (api.JoinedView, error) {
 	if o.leaveNetwork {
-		return joinedView{}, &failure{
-			why:  fmt.Errorf("a node runs in %s: it cannot give up its network while it does", o.dir),
-			hint: "stop it first: g2g leave" + a.atDir(o.dir), code: exitFailed,
+		return api.JoinedView{}, &cli.Failure{
+			Why:  fmt.Errorf("a node runs in %s: it cannot give up its network while it does", o.dir),
+			Hint: "stop it first: g2g leave" + a.AtDir(o.dir), Code: cli.ExitFailed,
 		}
 	}
 	if len(o.flags) > 0 {
-		return joinedView{}, settledBefore(o.dir)
+		return api.JoinedView{}, settledBefore(o.dir)
 	}
 	joined, err := running.Join(ctx, o.token, o.at)
-	joined.running = true
+	joined.Running = true
 	return joined, err
 }
 
 // settledBefore is the refusal of flags for a node that runs.
 func settledBefore(dir string) error {
-	return wrongUsage("a node runs in "+dir+": its settings are those it was started with", "leave out the node's flags, or stop it first")
+	return cli.WrongUsage("a node runs in "+dir+": its settings are those it was started with", "leave out the node's flags, or stop it first")
 }
 
 // joinAlone brings a node up, joins, and takes it down again.
-func (a *app) joinAlone(ctx context.Context, o joinOptions, progress *progress) (joinedView, error) {
-	loaded, err := a.load(o.dir, o.flags)
+func (a *app) joinAlone(ctx context.Context, o joinOptions, progress *cli.Progress) (api.JoinedView, error) {
+	loaded, err := a.Load(o.dir, o.flags)
 	if err != nil {
-		return joinedView{}, err
+		return api.JoinedView{}, err
 	}
 	progress.Step("starting a node in %s", o.dir)
-	r, err := start(ctx, o.dir, loaded.Config, quietLog())
+	r, err := local.Start(ctx, o.dir, loaded.Config, local.QuietLog())
 	if err != nil {
-		return joinedView{}, err
+		return api.JoinedView{}, err
 	}
 	progress.Step("joining")
 	joined, err := a.joinKept(ctx, r, o, loaded.Config)
@@ -193,14 +170,14 @@ func (a *app) joinAlone(ctx context.Context, o joinOptions, progress *progress) 
 
 // joinKept joins with the settings kept in the folder, so that the next serve is the same node. They are there before the
 // join: a node that is killed in the middle comes back as it was. A join that is refused leaves none behind.
-func (a *app) joinKept(ctx context.Context, r *running, o joinOptions, c config.Config) (joinedView, error) {
+func (a *app) joinKept(ctx context.Context, r *local.Running, o joinOptions, c config.Config) (api.JoinedView, error) {
 	made, err := keepConfig(o.dir, c)
 	if err != nil {
-		return joinedView{}, err
+		return api.JoinedView{}, err
 	}
-	joined, err := r.join(ctx, o.token, o.at)
+	joined, err := r.Join(ctx, o.token, o.at)
 	switch {
-	case made && err != nil && !r.info().member:
+	case made && err != nil && !r.Info().Member:
 		err = errors.Join(err, os.Remove(filepath.Join(o.dir, config.FileName)))
 	case !made && err == nil && len(o.flags) > 0:
 		a.Hint("%s was there and stays as it is: put what the flags say into it, they held for this join only", config.FileName)
@@ -238,55 +215,30 @@ func writeWhole(path string, data []byte) error {
 	return err
 }
 
-// startFailure is joinFailure for a node that was to join when it started.
-func startFailure(err error) error {
-	if errors.Is(err, node.ErrRefused) {
-		return joinFailure(err)
-	}
-	return err
-}
-
-// joinFailure adds what a person can do about it.
-func joinFailure(err error) error {
-	f := explain(err)
-	if f.hint != "" {
-		return err
-	}
-	switch {
-	case f.code == exitUnreachable:
-		f.hint = "is that member up, and its Registration port open? another one may do: --at HOST:PORT"
-	case f.code == exitRefused:
-		f.hint = "mint a new token on a member: g2g nominate"
-	case hasNetwork(err):
-		f.hint = "to give that network up for good: --leave-network, with the node stopped"
-	}
-	return &f
-}
-
 // tellWarning says that a join stands though the acceptor could not reach the node.
-func (a *app) tellWarning(j joinedView) {
+func (a *app) tellWarning(j api.JoinedView) {
 	if j.Warning != "" {
 		a.Hint("the acceptor could not call back (%s): are the gossip port and --advertise right?", j.Warning)
 	}
 }
 
-func (a *app) tellJoined(j joinedView, o joinOptions, f string) error {
+func (a *app) tellJoined(j api.JoinedView, o joinOptions, f string) error {
 	a.tellWarning(j)
-	next := "next: g2g serve" + a.atDir(o.dir)
-	if j.running {
-		next = "next: g2g peers" + a.atDir(o.dir)
+	next := "next: g2g serve" + a.AtDir(o.dir)
+	if j.Running {
+		next = "next: g2g peers" + a.AtDir(o.dir)
 	}
-	if j.already {
+	if j.Already {
 		a.Note("already a member, as %s; %s", j.Mode, next)
 	} else {
 		a.Note("joined as %s; %s", j.Mode, next)
 	}
-	return writeObject(a.out, f, j, j.Network, []field{
-		{"network", j.Network},
-		{"mode", j.Mode},
-		{"depth", fmt.Sprint(j.Depth)},
-		{"nominator", j.Nominator},
-		{"acceptor", j.Acceptor},
-		{"observed", j.Observed},
+	return cli.WriteObject(a.Out, f, j, j.Network, []cli.Field{
+		{Label: "network", Value: j.Network},
+		{Label: "mode", Value: j.Mode},
+		{Label: "depth", Value: fmt.Sprint(j.Depth)},
+		{Label: "nominator", Value: j.Nominator},
+		{Label: "acceptor", Value: j.Acceptor},
+		{Label: "observed", Value: j.Observed},
 	})
 }

@@ -8,6 +8,8 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc/connectivity"
 
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node/store"
 )
 
@@ -16,19 +18,19 @@ const goneTime = 15 * time.Second
 
 // gone waits until the node that was told to leave has ended and its folder is free. It asks no new one: whoever looks after the node may have started
 // it again.
-func (a *app) gone(ctx context.Context, node *client) error {
+func (a *app) gone(ctx context.Context, node *api.Client) error {
 	limit := goneTime
-	if loaded, err := a.load(node.dir, nil); err == nil {
+	if loaded, err := a.Load(node.Dir, nil); err == nil {
 		limit += loaded.Config.Stop.Timeout
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	for node.conn.GetState() == connectivity.Ready {
-		if !node.conn.WaitForStateChange(ctx, connectivity.Ready) {
-			return fmt.Errorf("the node in %s said goodbye but has not stopped within %s", node.dir, limit)
+	for node.Conn.GetState() == connectivity.Ready {
+		if !node.Conn.WaitForStateChange(ctx, connectivity.Ready) {
+			return fmt.Errorf("the node in %s said goodbye but has not stopped within %s", node.Dir, limit)
 		}
 	}
-	if free, err := store.Open(node.dir); err == nil { // it waits for a process that is just ending
+	if free, err := store.Open(node.Dir); err == nil { // it waits for a process that is just ending
 		return free.Close()
 	}
 	return nil
@@ -41,14 +43,14 @@ func (a *app) leaveCommand() *cobra.Command {
 		Long: `Tells the peers that the node in the folder goes, and stops it once calls under way have ended (stop.timeout). It
 stays a member: "g2g serve" brings it back.`,
 		Example: "  g2g leave",
-		Args:    exactly(0),
+		Args:    cli.ExactArgs(0),
 	}
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		dir, err := a.dir()
+		dir, err := a.Dir()
 		if err != nil {
 			return err
 		}
-		err = a.ask(c.Context(), func(node *client) error {
+		err = a.ask(c.Context(), func(node *api.Client) error {
 			if err := node.Leave(c.Context()); err != nil {
 				return err
 			}
@@ -57,7 +59,7 @@ stays a member: "g2g serve" brings it back.`,
 		if err != nil {
 			return err
 		}
-		a.Note("the node in %s has left; it comes back with g2g serve%s", dir, a.atDir(dir))
+		a.Note("the node in %s has left; it comes back with g2g serve%s", dir, a.AtDir(dir))
 		return nil
 	}
 	return c

@@ -9,55 +9,57 @@ import (
 	"slices"
 	"time"
 
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
 // standingLife is how long a standing token admits where nothing else is said.
-const standingLife = 90 * day
+const standingLife = 90 * cli.Day
 
 // settleStanding refuses what does not go with --standing, or only with it, and gives what is left to it its own defaults.
-func (n *nomination) settleStanding(given func(flag string) bool, founderKey string) error {
-	if !n.standing {
+func settleStanding(n *api.Nomination, given func(flag string) bool, founderKey string) error {
+	if !n.Standing {
 		if founderKey != "" {
-			return wrongUsage("--founder-key is for --standing: another token needs a node that answers for it", "")
+			return cli.WrongUsage("--founder-key is for --standing: another token needs a node that answers for it", "")
 		}
 		return nil
 	}
 	for _, flag := range []string{"uses", "for", "no-nominate"} {
 		if given(flag) {
-			return wrongUsage(fmt.Sprintf("--%s does not go with --standing: any node may join with it, and none of these nominates", flag), "")
+			return cli.WrongUsage(fmt.Sprintf("--%s does not go with --standing: any node may join with it, and none of these nominates", flag), "")
 		}
 	}
 	if !given("ttl") {
-		n.ttl = standingLife
+		n.TTL = standingLife
 	}
-	n.uses = 0
+	n.Uses = 0
 	return nil
 }
 
-// NominateAs makes a standing token in the name of the founder key, here, and has the node make it known.
-func (c *client) NominateAs(ctx context.Context, n nomination, founder *pki.Identity) (mintedView, error) {
-	fail := func(err error) (mintedView, error) { return mintedView{}, err }
+// nominateAs makes a standing token in the name of the founder key, here, and has the node make it known.
+func nominateAs(ctx context.Context, c *api.Client, n api.Nomination, founder *pki.Identity) (api.MintedView, error) {
+	fail := func(err error) (api.MintedView, error) { return api.MintedView{}, err }
 	p, err := c.Picture(ctx)
 	if err != nil {
 		return fail(err)
 	}
-	network, err := pki.ParseNetworkID(p.self.Network)
+	network, err := pki.ParseNetworkID(p.Self.Network)
 	if err != nil {
-		return fail(&failure{why: errors.New("this node has no network"), hint: "join one: g2g join", code: exitFailed})
+		return fail(&cli.Failure{Why: errors.New("this node has no network"), Hint: "join one: g2g join", Code: cli.ExitFailed})
 	}
-	mode, err := pki.ParseMode(n.mode)
+	mode, err := pki.ParseMode(n.Mode)
 	if err != nil {
 		return fail(err)
 	}
-	if len(n.at) == 0 {
-		n.at = registerAddresses(p.self.status)
+	if len(n.At) == 0 {
+		n.At = registerAddresses(p.Self.Status)
 	}
-	if len(n.at) == 0 {
-		return fail(wrongUsage("this node has no Registration address that the token could name", "give one: --at HOST:PORT"))
+	if len(n.At) == 0 {
+		return fail(cli.WrongUsage("this node has no Registration address that the token could name", "give one: --at HOST:PORT"))
 	}
-	token, ruling, err := pki.NewStanding(rand.Reader, founder, pki.Chain{}, network, mode, time.Now(), n.ttl, n.label, n.at)
+	token, ruling, err := pki.NewStanding(rand.Reader, founder, pki.Chain{}, network, mode, time.Now(), n.TTL, n.Label, n.At)
 	if err != nil {
 		return fail(err)
 	}
@@ -65,20 +67,20 @@ func (c *client) NominateAs(ctx context.Context, n nomination, founder *pki.Iden
 	if err != nil {
 		return fail(err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, callTime)
+	ctx, cancel := context.WithTimeout(ctx, api.CallTimeout)
 	defer cancel()
-	reply, err := c.rpc.Evict(ctx, &adminpb.EvictRequest{Sealed: sealed.AppendBinary(nil)})
+	reply, err := c.RPC.Evict(ctx, &adminpb.EvictRequest{Sealed: sealed.AppendBinary(nil)})
 	if err != nil {
 		return fail(err)
 	}
-	return mintedView{Token: token.Reveal(), old: reply.GetOld(), nominationView: nominationView{
-		TokenID: token.ID().String(), Nominator: founder.ID().String(), Mode: n.mode, Label: n.label, Users: []useView{}, Standing: true,
-		NotBefore: atSecond(time.Now().Unix()), NotAfter: atSecond(token.NotAfter), Ends: atSecond(token.Ends()),
+	return api.MintedView{Token: token.Reveal(), Old: reply.GetOld(), NominationView: api.NominationView{
+		TokenID: token.ID().String(), Nominator: founder.ID().String(), Mode: n.Mode, Label: n.Label, Users: []api.UseView{}, Standing: true,
+		NotBefore: api.AtSecond(time.Now().Unix()), NotAfter: api.AtSecond(token.NotAfter), Ends: api.AtSecond(token.Ends()),
 	}}, nil
 }
 
 // registerAddresses are the hosts that a node tells with its Registration port, as it writes them into its own tokens.
-func registerAddresses(s statusView) (out []string) {
+func registerAddresses(s api.StatusView) (out []string) {
 	_, port, err := net.SplitHostPort(s.RegisterAddress)
 	if err != nil {
 		return nil

@@ -6,15 +6,18 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/clitest"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
 // nearAndFar is the picture of a node with two near and two far peers, one that was never measured, and node-c, which is dead.
 func nearAndFar() *adminpb.Snapshot {
-	s := fakePicture()
-	s.Peers[2].State, s.Peers[2].Unreachable = stateAlive, false
+	s := clitest.FakePicture()
+	s.Peers[2].State, s.Peers[2].Unreachable = api.StateAlive, false
 	for n, name := range map[byte]string{5: "node-e", 6: "node-f", 7: "node-g"} {
-		s.Peers = append(s.Peers, &adminpb.Peer{Id: fakeID(n), Name: name, Mode: modeServer, State: stateAlive, Services: []string{"s.example:1"}, Serves: []string{"pkg." + name[5:]}})
+		s.Peers = append(s.Peers, &adminpb.Peer{Id: clitest.FakeID(n), Name: name, Mode: api.ModeServer, State: api.StateAlive, Services: []string{"s.example:1"}, Serves: []string{"pkg." + name[5:]}})
 	}
 	slices.SortFunc(s.Peers, func(a, b *adminpb.Peer) int { return strings.Compare(a.GetName(), b.GetName()) })
 	group := func(letter string, label float64, members ...string) *adminpb.Group {
@@ -41,7 +44,7 @@ func nearAndFar() *adminpb.Snapshot {
 }
 
 func TestOrderCommand(t *testing.T) {
-	f := serveFake(t, &fakeNode{shows: []*adminpb.Snapshot{nearAndFar()}})
+	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{nearAndFar()}})
 	for _, c := range []struct {
 		args string
 		want string
@@ -54,24 +57,24 @@ func TestOrderCommand(t *testing.T) {
 		{"order -o name --service pkg.f", "node-f", 0},
 		{"order -o name --pick near", "node-e node-f node-b node-d node-g", 0},
 		{"order -o name --pick near --service s.example:1 --limit 2", "node-e node-f", 0},
-		{"order --pick far", "", exitUsage},
-		{"order -o name --service none.example:1", "", exitNobody},
-		{"order --limit -1", "", exitUsage},
+		{"order --pick far", "", cli.ExitUsage},
+		{"order -o name --service none.example:1", "", cli.ExitNobody},
+		{"order --limit -1", "", cli.ExitUsage},
 		{"groups -o name", "B A", 0},
 		{"peers -o name --sort position", "node-b node-e node-d node-f node-g node-c", 0},
 		{"peers -o name --sort latency", "node-e node-f node-b node-d node-c node-g", 0},
 		{"peers -o name --filter group:A", "node-e node-f", 0},
 		{"wait --for order>=5 --timeout 5s", "", 0},
 		{"wait --for groups==2 --timeout 5s", "", 0},
-		{"why node-z", "", exitNobody},
+		{"why node-z", "", cli.ExitNobody},
 	} {
-		got := run(t, "", nil, append(strings.Fields(c.args), "--dir", f.dir)...)
+		got := run(t, "", nil, append(strings.Fields(c.args), "--dir", f.Dir)...)
 		if got.code != c.code || c.want != "" && strings.Join(strings.Fields(got.out), " ") != c.want {
 			t.Errorf("%s: exit %d, %q %q; want %d, %q", c.args, got.code, got.out, got.err, c.code, c.want)
 		}
 	}
 	var places []map[string]any
-	got := run(t, "", nil, "order", "-o", "json", "--dir", f.dir)
+	got := run(t, "", nil, "order", "-o", "json", "--dir", f.Dir)
 	if err := json.Unmarshal([]byte(got.out), &places); err != nil || len(places) != 5 {
 		t.Fatalf("%v: %s", err, got.out)
 	}
@@ -84,14 +87,14 @@ func TestOrderCommand(t *testing.T) {
 }
 
 func TestWhy(t *testing.T) {
-	f := serveFake(t, &fakeNode{shows: []*adminpb.Snapshot{nearAndFar()}})
+	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{nearAndFar()}})
 	for peer, want := range map[string][]string{
 		"node-d": {"80.1ms", "3 samples", "80ms 80.1ms 90ms", "A ends at 0.4ms", "3 of 5", "number 2 of its group", "B A B"},
 		"node-e": {"2 of 5", "number 1 of its group", "B begins at 80ms"},
 		"node-g": {"5 of 5", "at the end", "never measured"},
 		"node-c": {"none of 5", "out of the order: it is dead (silent)"},
 	} {
-		got := run(t, "", nil, "why", peer, "--dir", f.dir)
+		got := run(t, "", nil, "why", peer, "--dir", f.Dir)
 		for _, text := range want {
 			if got.code != 0 || !strings.Contains(got.out, text) {
 				t.Errorf("%s: exit %d %s, no %q in\n%s", peer, got.code, got.err, text, got.out)

@@ -1,6 +1,7 @@
 package cmd
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -8,6 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -27,36 +30,36 @@ there too.`,
   g2g peers --filter serves:pkg.Search --filter tag:zone=eu
   g2g peers --sort -age,name --watch
   g2g peers --evicted`,
-		Args: exactly(0),
+		Args: cli.ExactArgs(0),
 	}
-	filters := c.Flags().StringArrayP("filter", "f", nil, "KEY:VALUE, all of them must fit: "+strings.Join(keysOf(filterKeys), ", "))
-	sort := c.Flags().StringP("sort", "s", "name", "KEY or -KEY, with commas: "+strings.Join(keysOf(comparers), ", "))
+	filters := c.Flags().StringArrayP("filter", "f", nil, "KEY:VALUE, all of them must fit: "+strings.Join(cli.KeysOf(filterKeys), ", "))
+	sort := c.Flags().StringP("sort", "s", "name", "KEY or -KEY, with commas: "+strings.Join(cli.KeysOf(comparers), ", "))
 	watch := c.Flags().BoolP("watch", "w", false, "print again at every change")
 	evicted := c.Flags().Bool("evicted", false, "list the evictions that hold")
-	f := output(c)
-	mustComplete(c, "filter", a.completeFilter)
-	mustComplete(c, "sort", cobra.FixedCompletions(keysOf(comparers), cobra.ShellCompDirectiveNoFileComp))
+	f := cli.Output(c)
+	cli.MustComplete(c, "filter", a.completeFilter)
+	cli.MustComplete(c, "sort", cobra.FixedCompletions(cli.KeysOf(comparers), cobra.ShellCompDirectiveNoFileComp))
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if *evicted {
 			for _, flag := range []string{"filter", "sort", "watch"} {
 				if c.Flags().Changed(flag) {
-					return wrongUsage(fmt.Sprintf("--%s does not go with --evicted", flag), "the peers that are listed as evicted: g2g peers --filter state:evicted")
+					return cli.WrongUsage(fmt.Sprintf("--%s does not go with --evicted", flag), "the peers that are listed as evicted: g2g peers --filter state:evicted")
 				}
 			}
-			return a.printEvicted(c.Context(), f.value)
+			return a.printEvicted(c.Context(), f.Value)
 		}
 		choice, err := parseChoice(*filters, *sort)
 		if err != nil {
 			return err
 		}
 		if *watch {
-			return a.watchPeers(c, f.value, choice)
+			return a.watchPeers(c, f.Value, choice)
 		}
 		p, err := a.picture(c.Context())
 		if err != nil {
 			return err
 		}
-		return a.printPeers(p, f.value, choice)
+		return a.printPeers(p, f.Value, choice)
 	}
 	return c
 }
@@ -64,7 +67,7 @@ there too.`,
 // A peerChoice says which peers are printed, and in which order.
 type peerChoice struct {
 	filters []filter
-	compare func(a, b peerView) int
+	compare func(a, b api.PeerView) int
 }
 
 func parseChoice(filters []string, sort string) (peerChoice, error) {
@@ -81,24 +84,24 @@ func parseChoice(filters []string, sort string) (peerChoice, error) {
 	return choice, err
 }
 
-func (c peerChoice) of(peers []peerView) []peerView {
+func (c peerChoice) of(peers []api.PeerView) []api.PeerView {
 	chosen := choose(peers, c.filters)
 	slices.SortStableFunc(chosen, c.compare)
 	return chosen
 }
 
-func (a *app) printPeers(p picture, f string, choice peerChoice) error {
-	peers := choice.of(p.peers)
-	if err := peerListing.write(a.out, f, peers); err != nil {
+func (a *app) printPeers(p api.Picture, f string, choice peerChoice) error {
+	peers := choice.of(p.Peers)
+	if err := peerListing.Write(a.Out, f, peers); err != nil {
 		return err
 	}
 	if len(peers) > 0 {
 		return nil
 	}
 	if len(choice.filters) > 0 {
-		return &failure{why: errors.New("the filter matched nobody"), hint: fmt.Sprintf("%s known: g2g peers", count(len(p.peers), "peer")), code: exitNobody}
+		return &cli.Failure{Why: errors.New("the filter matched nobody"), Hint: fmt.Sprintf("%s known: g2g peers", cli.Count(len(p.Peers), "peer")), Code: cli.ExitNobody}
 	}
-	if p.self.Network == "" {
+	if p.Self.Network == "" {
 		a.Note("this node has no network: join one with g2g join")
 	}
 	return nil
@@ -107,23 +110,23 @@ func (a *app) printPeers(p picture, f string, choice peerChoice) error {
 // watchPeers prints every picture: on a terminal over the last one, elsewhere one after another.
 func (a *app) watchPeers(c *cobra.Command, f string, choice peerChoice) error {
 	first := true
-	err := a.follow(c.Context(), func(node *client) error {
-		return node.Watch(c.Context(), func(p picture) error {
+	err := a.follow(c.Context(), func(node *api.Client) error {
+		return node.Watch(c.Context(), func(p api.Picture) error {
 			before := ""
 			switch {
-			case f == asTable && a.screen:
-				before = clearScreen
-			case f == asTable && !first:
+			case f == cli.AsTable && a.Screen:
+				before = cli.ClearScreen
+			case f == cli.AsTable && !first:
 				before = "\n"
 			}
 			first = false
-			if f == asJSON {
-				return writeLines(a.out, [][]peerView{nonNil(choice.of(p.peers))})
+			if f == cli.AsJSON {
+				return cli.WriteLines(a.Out, [][]api.PeerView{cli.NonNil(choice.of(p.Peers))})
 			}
-			if _, err := fmt.Fprint(a.out, before); err != nil {
+			if _, err := fmt.Fprint(a.Out, before); err != nil {
 				return err
 			}
-			return peerListing.write(a.out, f, choice.of(p.peers))
+			return peerListing.Write(a.Out, f, choice.of(p.Peers))
 		})
 	})
 	return muteInterrupt(c, err)
@@ -132,51 +135,46 @@ func (a *app) watchPeers(c *cobra.Command, f string, choice peerChoice) error {
 // muteInterrupt lets a stream that a person ended go without words.
 func muteInterrupt(c *cobra.Command, err error) error {
 	if err != nil && c.Context().Err() != nil {
-		return &failure{why: errInterrupted, code: exitInterrupted, mute: true}
+		return &cli.Failure{Why: cli.ErrInterrupted, Code: cli.ExitInterrupted, Mute: true}
 	}
 	return err
 }
 
-var peerListing = listing[peerView]{
-	name: func(p peerView) string { return p.Name },
-	columns: []column[peerView]{
-		{"NAME", func(p peerView) string { return p.Name }},
-		{"STATE", describe},
-		{"MODE", func(p peerView) string { return p.Mode }},
-		{"AGE", func(p peerView) string { return milliseconds(p.AgeMS) }},
-		{"DISTANCE", func(p peerView) string { return distanceText(p.Distance) }},
-		{"GROUP", func(p peerView) string { return p.Group }},
-		{"POS", func(p peerView) string { return positionText(p.Position) }},
-		{"LATENCY", func(p peerView) string { return latencyText(p.LatencyMS) }},
-		{"P99", func(p peerView) string { return latencyText(p.P99MS) }},
-		{"ADDRESSES", func(p peerView) string { return list(p.Addresses) }},
-		{"SERVICES", func(p peerView) string { return list(p.Services) }},
-		{"TAGS", func(p peerView) string { return list(pki.TagList(p.Tags)) }},
-		{"DEPTH", func(p peerView) string { return fmt.Sprint(p.Depth) }},
-		{"ID", func(p peerView) string { return shortID(p.ID) }},
+var peerListing = cli.Listing[api.PeerView]{
+	Name: func(p api.PeerView) string { return p.Name },
+	Columns: []cli.Column[api.PeerView]{
+		{Title: "NAME", Cell: func(p api.PeerView) string { return p.Name }},
+		{Title: "STATE", Cell: api.Describe},
+		{Title: "MODE", Cell: func(p api.PeerView) string { return p.Mode }},
+		{Title: "AGE", Cell: func(p api.PeerView) string { return cli.Milliseconds(p.AgeMS) }},
+		{Title: "DISTANCE", Cell: func(p api.PeerView) string { return api.DistanceText(p.Distance) }},
+		{Title: "GROUP", Cell: func(p api.PeerView) string { return p.Group }},
+		{Title: "POS", Cell: func(p api.PeerView) string { return positionText(p.Position) }},
+		{Title: "LATENCY", Cell: func(p api.PeerView) string { return latencyText(p.LatencyMS) }},
+		{Title: "P99", Cell: func(p api.PeerView) string { return latencyText(p.P99MS) }},
+		{Title: "ADDRESSES", Cell: func(p api.PeerView) string { return cli.List(p.Addresses) }},
+		{Title: "SERVICES", Cell: func(p api.PeerView) string { return cli.List(p.Services) }},
+		{Title: "TAGS", Cell: func(p api.PeerView) string { return cli.List(pki.TagList(p.Tags)) }},
+		{Title: "DEPTH", Cell: func(p api.PeerView) string { return fmt.Sprint(p.Depth) }},
+		{Title: "ID", Cell: func(p api.PeerView) string { return cli.ShortID(p.ID) }},
 	},
 }
-
-// shortIDLength is enough of an ID to be unambiguous in any network that fits on a screen; PEER takes it as a prefix.
-const shortIDLength = 14
-
-func shortID(id string) string { return id[:min(len(id), shortIDLength)] }
 
 // completeFilter offers keys, then the values of a key.
 func (a *app) completeFilter(c *cobra.Command, _ []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
 	key, _, ok := strings.Cut(typed, ":")
 	switch {
 	case !ok:
-		return withSuffix(keysOf(filterKeys), ":"), cobra.ShellCompDirectiveNoSpace | cobra.ShellCompDirectiveNoFileComp
+		return withSuffix(cli.KeysOf(filterKeys), ":"), cobra.ShellCompDirectiveNoSpace | cobra.ShellCompDirectiveNoFileComp
 	case key == "name":
 		return a.peerNames(c.Context(), "name:"), cobra.ShellCompDirectiveNoFileComp
 	case key == "serves":
-		serves := a.servicesOfPeers(c.Context(), func(p peerView) []string { return p.Serves })
-		return withPrefix("serves:", serves), cobra.ShellCompDirectiveNoFileComp
+		serves := a.servicesOfPeers(c.Context(), func(p api.PeerView) []string { return p.Serves })
+		return cli.WithPrefix("serves:", serves), cobra.ShellCompDirectiveNoFileComp
 	case key == tagKey:
-		return withPrefix("tag:", a.tagsOfPeers(c.Context())), cobra.ShellCompDirectiveNoFileComp
+		return cli.WithPrefix("tag:", a.tagsOfPeers(c.Context())), cobra.ShellCompDirectiveNoFileComp
 	}
-	return withPrefix(key+":", filterKeys[key]), cobra.ShellCompDirectiveNoFileComp
+	return cli.WithPrefix(key+":", filterKeys[key]), cobra.ShellCompDirectiveNoFileComp
 }
 
 func withSuffix(words []string, suffix string) []string {
@@ -185,4 +183,23 @@ func withSuffix(words []string, suffix string) []string {
 		all[i] = word + suffix
 	}
 	return all
+}
+
+// completePeers offers the names of the peers that the node shows, silently nothing when there is none in time.
+func (a *app) completePeers(c *cobra.Command, _ []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
+	return a.peerNames(c.Context(), ""), cobra.ShellCompDirectiveNoFileComp
+}
+
+// peerNames are completions made of the peers' names, or of their IDs where the name means another one or several.
+func (a *app) peerNames(ctx context.Context, before string) []cobra.Completion {
+	var names []cobra.Completion
+	peers := a.completionPicture(ctx).Peers
+	for _, p := range peers {
+		word := p.Name
+		if meant, err := api.Resolve(peers, p.Name); err != nil || meant.ID != p.ID {
+			word = p.ID
+		}
+		names = append(names, cobra.CompletionWithDesc(before+word, p.State+" "+p.Mode))
+	}
+	return names
 }

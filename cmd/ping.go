@@ -9,26 +9,21 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/pki"
 )
 
-// A tripView is one round trip to a peer.
-type tripView struct {
-	Seq   uint32   `json:"seq"`
-	RttMS *float64 `json:"rtt_ms"` // null where no answer came
-	Error string   `json:"error"`
-}
-
 // A pingView is what -o json prints: all round trips and their summary.
 type pingView struct {
-	ID         string     `json:"id"`
-	Name       string     `json:"name"`
-	Sent       int        `json:"sent"`
-	Answered   int        `json:"answered"`
-	MinMS      *float64   `json:"min_ms"` // null where no answer came
-	MedianMS   *float64   `json:"median_ms"`
-	MaxMS      *float64   `json:"max_ms"`
-	RoundTrips []tripView `json:"round_trips"`
+	ID         string         `json:"id"`
+	Name       string         `json:"name"`
+	Sent       int            `json:"sent"`
+	Answered   int            `json:"answered"`
+	MinMS      *float64       `json:"min_ms"` // null where no answer came
+	MedianMS   *float64       `json:"median_ms"`
+	MaxMS      *float64       `json:"max_ms"`
+	RoundTrips []api.TripView `json:"round_trips"`
 }
 
 // maxPings bounds one ping, as the node does.
@@ -43,36 +38,36 @@ open before, so no handshake is in it. Exit code 3 says that the peer cannot be 
 
 PEER is a name, an ID or a unique ID prefix.`,
 		Example:           "  g2g ping node-b\n  g2g ping node-b -c 100 -o json | jq .median_ms",
-		Args:              exactly(1, "PEER"),
+		Args:              cli.ExactArgs(1, "PEER"),
 		ValidArgsFunction: a.completePeers,
 	}
 	times := c.Flags().IntP("count", "c", 4, fmt.Sprintf("how many round trips, 1 to %d", maxPings))
-	f := output(c, asTable, asJSON, asLines)
+	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if *times < 1 || *times > maxPings {
-			return wrongUsage(fmt.Sprintf("--count %d is not 1 to %d", *times, maxPings), "")
+			return cli.WrongUsage(fmt.Sprintf("--count %d is not 1 to %d", *times, maxPings), "")
 		}
 		p, err := a.picture(c.Context())
 		if err != nil {
 			return err
 		}
-		peer, err := resolve(p.peers, args[0])
-		if codeOf(err) == exitNobody && (args[0] == p.self.Name || args[0] == p.self.ID) {
-			return wrongUsage(fmt.Sprintf("%q is this node itself", args[0]), "see the others: g2g peers")
+		peer, err := api.Resolve(p.Peers, args[0])
+		if cli.CodeOf(err) == cli.ExitNobody && (args[0] == p.Self.Name || args[0] == p.Self.ID) {
+			return cli.WrongUsage(fmt.Sprintf("%q is this node itself", args[0]), "see the others: g2g peers")
 		}
 		if err != nil {
 			return err
 		}
-		return a.ping(c, peer, *times, f.value)
+		return a.ping(c, peer, *times, f.Value)
 	}
 	return c
 }
 
 // ping prints each round trip as it comes, and what they come to.
-func (a *app) ping(c *cobra.Command, peer peerView, times int, f string) error {
-	done := pingView{ID: peer.ID, Name: peer.Name, RoundTrips: []tripView{}}
-	err := a.ask(c.Context(), func(node *client) error {
-		return node.Ping(c.Context(), peer.ID, uint32(times), func(t tripView) error { //nolint:gosec // at most maxPings
+func (a *app) ping(c *cobra.Command, peer api.PeerView, times int, f string) error {
+	done := pingView{ID: peer.ID, Name: peer.Name, RoundTrips: []api.TripView{}}
+	err := a.ask(c.Context(), func(node *api.Client) error {
+		return node.Ping(c.Context(), peer.ID, uint32(times), func(t api.TripView) error { //nolint:gosec // at most maxPings
 			done.RoundTrips = append(done.RoundTrips, t)
 			return a.tellTrip(peer, t, f)
 		})
@@ -85,36 +80,36 @@ func (a *app) ping(c *cobra.Command, peer peerView, times int, f string) error {
 		return telling
 	}
 	if err == nil && done.Answered == 0 {
-		err = unreached(peer, &failure{why: errors.New(done.RoundTrips[0].Error), code: exitUnreachable})
+		err = unreached(peer, &cli.Failure{Why: errors.New(done.RoundTrips[0].Error), Code: cli.ExitUnreachable})
 	}
 	return muteInterrupt(c, err)
 }
 
 // unreached adds what a person can do about a peer that does not answer.
-func unreached(peer peerView, err error) error {
-	f := explain(err)
-	if f.code == exitUnreachable && peer.Mode != modeServer {
-		f.why, f.hint = fmt.Errorf("%s is a %s-mode node: it listens nowhere, so nobody can call it", cmp.Or(peer.Name, peer.ID), peer.Mode), "ping from there"
+func unreached(peer api.PeerView, err error) error {
+	f := cli.Explain(err)
+	if f.Code == cli.ExitUnreachable && peer.Mode != api.ModeServer {
+		f.Why, f.Hint = fmt.Errorf("%s is a %s-mode node: it listens nowhere, so nobody can call it", cmp.Or(peer.Name, peer.ID), peer.Mode), "ping from there"
 	}
-	if f.code == exitUnreachable && strings.Contains(f.why.Error(), pki.ErrStranger.Error()) {
-		f.hint = "one of the two is no member for the other: g2g status, g2g peers --evicted"
+	if f.Code == cli.ExitUnreachable && strings.Contains(f.Why.Error(), pki.ErrStranger.Error()) {
+		f.Hint = "one of the two is no member for the other: g2g status, g2g peers --evicted"
 	}
-	if f.hint == "" && f.code == exitUnreachable {
-		f.hint = fmt.Sprintf("it was last seen %s, at %s: can this machine connect there?", describe(peer), cmp.Or(list(peer.Addresses), "no address"))
+	if f.Hint == "" && f.Code == cli.ExitUnreachable {
+		f.Hint = fmt.Sprintf("it was last seen %s, at %s: can this machine connect there?", api.Describe(peer), cmp.Or(cli.List(peer.Addresses), "no address"))
 	}
 	return &f
 }
 
-func (a *app) tellTrip(peer peerView, t tripView, f string) error {
+func (a *app) tellTrip(peer api.PeerView, t api.TripView, f string) error {
 	var err error
 	switch {
-	case f == asLines:
-		return writeLines(a.out, []tripView{t})
-	case f == asJSON: // at the end
+	case f == cli.AsLines:
+		return cli.WriteLines(a.Out, []api.TripView{t})
+	case f == cli.AsJSON: // at the end
 	case t.RttMS == nil:
-		_, err = fmt.Fprintf(a.out, "%s seq=%d %s\n", plain(peer.Name), t.Seq, plain(t.Error))
+		_, err = fmt.Fprintf(a.Out, "%s seq=%d %s\n", cli.Printable(peer.Name), t.Seq, cli.Printable(t.Error))
 	default:
-		_, err = fmt.Fprintf(a.out, "%s seq=%d rtt=%.3fms\n", plain(peer.Name), t.Seq, *t.RttMS)
+		_, err = fmt.Fprintf(a.Out, "%s seq=%d rtt=%.3fms\n", cli.Printable(peer.Name), t.Seq, *t.RttMS)
 	}
 	return err
 }
@@ -147,11 +142,11 @@ func median(sorted []float64) float64 {
 
 func (a *app) tellPing(p pingView, f string) error {
 	switch {
-	case f == asJSON:
-		return writeJSON(a.out, p)
-	case f == asLines || p.Answered == 0:
+	case f == cli.AsJSON:
+		return cli.WriteJSON(a.Out, p)
+	case f == cli.AsLines || p.Answered == 0:
 		return nil
 	}
-	_, err := fmt.Fprintf(a.out, "%d of %d answered: min %.3fms, median %.3fms, max %.3fms\n", p.Answered, p.Sent, *p.MinMS, *p.MedianMS, *p.MaxMS)
+	_, err := fmt.Fprintf(a.Out, "%d of %d answered: min %.3fms, median %.3fms, max %.3fms\n", p.Answered, p.Sent, *p.MinMS, *p.MedianMS, *p.MaxMS)
 	return err
 }

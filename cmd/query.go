@@ -9,41 +9,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
-)
-
-// An answerView is what one node answered.
-type answerView struct {
-	ID        string  `json:"id"`
-	Name      string  `json:"name"`
-	Hops      uint32  `json:"hops"`
-	ElapsedMS float64 `json:"elapsed_ms"`
-	Answer    *string `json:"answer"`        // null where it is no text
-	Base64    string  `json:"answer_base64"` // then it stands here
-	Error     string  `json:"error"`
-	Unknown   bool    `json:"unknown"`   // it has no handler of that name; listed with --map alone
-	Component int     `json:"component"` // from 1; 0 without --map
-
-	links []*adminpb.QueryLink
-}
-
-// A queryView is what a query came to. Without --map only the answers are printed.
-type queryView struct {
-	Answers    []answerView    `json:"answers"`
-	Links      []graphLink     `json:"links"`
-	Components []componentView `json:"components"`
-	LeftOut    uint32          `json:"left_out"` // answers for which there was no room
-
-	asked, seen, failed, instead, short uint32
-}
-
-const (
-	// maxFanout and maxQueryTime bound one query, as the node does.
-	maxFanout    = 16
-	maxQueryTime = 30 * time.Second
-	// queryGrace is how much longer the node may take than the time that a query has.
-	queryGrace = 5 * time.Second
 )
 
 func (a *app) queryCommand() *cobra.Command {
@@ -65,23 +34,23 @@ in which part of the network each node is.`,
   g2g query inventory --question apples --fanout 5 --timeout 5s
   g2g query load --filter tag:zone=eu
   g2g query --map -o json | jq '.components | length'`,
-		Args: exactly(0, "NAME"),
+		Args: cli.ExactArgs(0, "NAME"),
 	}
 	var q adminpb.QueryRequest
-	fanout := c.Flags().Int("fanout", 3, fmt.Sprintf("how many peers each node asks, 1 to %d", maxFanout))
+	fanout := c.Flags().Int("fanout", 3, fmt.Sprintf("how many peers each node asks, 1 to %d", api.MaxFanout))
 	var timeout time.Duration
-	durationFlag(c, &timeout, "timeout", 2*time.Second, fmt.Sprintf("until the last answer, at most %s", maxQueryTime))
+	cli.DurationFlag(c, &timeout, "timeout", 2*time.Second, fmt.Sprintf("until the last answer, at most %s", api.MaxQueryTime))
 	question := c.Flags().String("question", "", "what to ask, for NAME to make sense of, at most 64 KiB")
 	c.Flags().BoolVar(&q.Links, "map", false, "add the connections between the nodes, and the parts that these make")
 	tags := c.Flags().StringArrayP("filter", "f", nil, "tag:KEY=VALUE, all of them must fit: only nodes with these tags answer")
-	f := output(c)
-	mustComplete(c, "filter", a.completeTagFilter)
+	f := cli.Output(c)
+	cli.MustComplete(c, "filter", a.completeTagFilter)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		switch {
-		case *fanout < 1 || *fanout > maxFanout:
-			return wrongUsage(fmt.Sprintf("--fanout %d is not 1 to %d", *fanout, maxFanout), "")
-		case timeout < time.Millisecond || timeout > maxQueryTime:
-			return wrongUsage(fmt.Sprintf("--timeout %s is not 1ms to %s", timeout, maxQueryTime), "")
+		case *fanout < 1 || *fanout > api.MaxFanout:
+			return cli.WrongUsage(fmt.Sprintf("--fanout %d is not 1 to %d", *fanout, api.MaxFanout), "")
+		case timeout < time.Millisecond || timeout > api.MaxQueryTime:
+			return cli.WrongUsage(fmt.Sprintf("--timeout %s is not 1ms to %s", timeout, api.MaxQueryTime), "")
 		}
 		filters, err := parseTagFilters(*tags)
 		if err != nil {
@@ -94,7 +63,7 @@ in which part of the network each node is.`,
 			q.Name = args[0]
 		}
 		q.Question, q.Fanout, q.TimeoutMs = []byte(*question), uint32(*fanout), timeout.Milliseconds()
-		return a.query(c, &q, f.value)
+		return a.query(c, &q, f.Value)
 	}
 	return c
 }
@@ -105,10 +74,10 @@ func exactTags(filters []filter) (map[string]string, error) {
 	for _, f := range filters {
 		key, value, ok := strings.Cut(f.value, "=")
 		if !ok {
-			return nil, wrongUsage(fmt.Sprintf("filter tag:%s has no value", key), "nodes compare it with their own: tag:"+key+"=VALUE")
+			return nil, cli.WrongUsage(fmt.Sprintf("filter tag:%s has no value", key), "nodes compare it with their own: tag:"+key+"=VALUE")
 		}
 		if other, twice := tags[key]; twice && other != value {
-			return nil, wrongUsage(fmt.Sprintf("no node has both %s=%s and %s=%s", key, other, key, value), "")
+			return nil, cli.WrongUsage(fmt.Sprintf("no node has both %s=%s and %s=%s", key, other, key, value), "")
 		}
 		tags[key] = value
 	}
@@ -116,24 +85,24 @@ func exactTags(filters []filter) (map[string]string, error) {
 }
 
 func (a *app) query(c *cobra.Command, q *adminpb.QueryRequest, f string) error {
-	var v queryView
-	err := a.ask(c.Context(), func(node *client) (err error) {
+	var v api.QueryView
+	err := a.ask(c.Context(), func(node *api.Client) (err error) {
 		v, err = node.Query(c.Context(), q)
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	if v.answered() == 0 {
-		return &failure{why: fmt.Errorf("nobody%s answers to %q within %dms", withTags(q.GetTags()), q.GetName(), q.GetTimeoutMs()), hint: "programs choose what they answer to; g2g query without a NAME asks who is there", code: exitNobody}
+	if v.Answered() == 0 {
+		return &cli.Failure{Why: fmt.Errorf("nobody%s answers to %q within %dms", withTags(q.GetTags()), q.GetName(), q.GetTimeoutMs()), Hint: "programs choose what they answer to; g2g query without a NAME asks who is there", Code: cli.ExitNobody}
 	}
 	if q.GetLinks() {
-		v.chart()
+		chartQuery(&v)
 	}
-	if f == asJSON && q.GetLinks() {
-		err = writeJSON(a.out, v)
+	if f == cli.AsJSON && q.GetLinks() {
+		err = cli.WriteJSON(a.Out, v)
 	} else {
-		err = answerListing(q.GetLinks()).write(a.out, f, v.Answers)
+		err = answerListing(q.GetLinks()).Write(a.Out, f, v.Answers)
 	}
 	return errors.Join(err, a.tellQuery(v, q.GetLinks()))
 }
@@ -142,54 +111,44 @@ func withTags(tags map[string]string) string {
 	if len(tags) == 0 {
 		return ""
 	}
-	return " with " + list(pki.TagList(tags))
-}
-
-// answered is how many nodes had something to say.
-func (v queryView) answered() (n int) {
-	for _, one := range v.Answers {
-		if !one.Unknown {
-			n++
-		}
-	}
-	return n
+	return " with " + cli.List(pki.TagList(tags))
 }
 
 // tellQuery says on stderr how it went.
-func (a *app) tellQuery(v queryView, links bool) error {
-	text := fmt.Sprintf("%s; asked %d from here: %d had it already, %d brought nothing, %d stood in for others", count(v.answered(), "answer"), v.asked, v.seen, v.failed, v.instead)
+func (a *app) tellQuery(v api.QueryView, links bool) error {
+	text := fmt.Sprintf("%s; asked %d from here: %d had it already, %d brought nothing, %d stood in for others", cli.Count(v.Answered(), "answer"), v.Asked, v.Seen, v.Failed, v.Instead)
 	if v.LeftOut > 0 {
-		text += fmt.Sprintf("; %s found no room", count(int(v.LeftOut), "answer"))
+		text += fmt.Sprintf("; %s found no room", cli.Count(int(v.LeftOut), "answer"))
 	}
-	if v.short > 0 {
-		text += fmt.Sprintf("; %s took no question of more than 4 KiB", count(int(v.short), "older peer"))
+	if v.Short > 0 {
+		text += fmt.Sprintf("; %s took no question of more than 4 KiB", cli.Count(int(v.Short), "older peer"))
 	}
 	if links {
-		text += fmt.Sprintf("; %s, %s", count(len(v.Links), "link"), count(len(v.Components), "component"))
+		text += fmt.Sprintf("; %s, %s", cli.Count(len(v.Links), "link"), cli.Count(len(v.Components), "component"))
 	}
 	a.Note("%s", text)
 	return nil
 }
 
-func answerListing(links bool) listing[answerView] {
-	l := listing[answerView]{
-		name: func(v answerView) string { return v.Name },
-		columns: []column[answerView]{
-			{"NAME", func(v answerView) string { return v.Name }},
-			{"HOPS", func(v answerView) string { return strconv.Itoa(int(v.Hops)) }},
-			{"ELAPSED", func(v answerView) string { return fractional(v.ElapsedMS) }},
-			{"ANSWER", answerText},
+func answerListing(links bool) cli.Listing[api.AnswerView] {
+	l := cli.Listing[api.AnswerView]{
+		Name: func(v api.AnswerView) string { return v.Name },
+		Columns: []cli.Column[api.AnswerView]{
+			{Title: "NAME", Cell: func(v api.AnswerView) string { return v.Name }},
+			{Title: "HOPS", Cell: func(v api.AnswerView) string { return strconv.Itoa(int(v.Hops)) }},
+			{Title: "ELAPSED", Cell: func(v api.AnswerView) string { return cli.Fractional(v.ElapsedMS) }},
+			{Title: "ANSWER", Cell: answerText},
 		},
 	}
 	if links {
-		l.columns = append(l.columns, column[answerView]{"LINKS", func(v answerView) string { return strconv.Itoa(len(v.links)) }},
-			column[answerView]{"COMPONENT", func(v answerView) string { return strconv.Itoa(v.Component) }})
+		l.Columns = append(l.Columns, cli.Column[api.AnswerView]{Title: "LINKS", Cell: func(v api.AnswerView) string { return strconv.Itoa(len(v.Links)) }},
+			cli.Column[api.AnswerView]{Title: "COMPONENT", Cell: func(v api.AnswerView) string { return strconv.Itoa(v.Component) }})
 	}
-	l.columns = append(l.columns, column[answerView]{"ID", func(v answerView) string { return shortID(v.ID) }})
+	l.Columns = append(l.Columns, cli.Column[api.AnswerView]{Title: "ID", Cell: func(v api.AnswerView) string { return cli.ShortID(v.ID) }})
 	return l
 }
 
-func answerText(v answerView) string {
+func answerText(v api.AnswerView) string {
 	switch {
 	case v.Error != "":
 		return "error: " + v.Error
@@ -199,12 +158,4 @@ func answerText(v answerView) string {
 		return "base64 " + v.Base64
 	}
 	return strings.TrimSuffix(*v.Answer, "\n") // as programs end what they print
-}
-
-func answerOf(a *adminpb.QueryAnswer) answerView {
-	v := answerView{
-		ID: a.GetId(), Name: a.GetName(), Hops: a.GetHops(), ElapsedMS: float64(a.GetElapsedUs()) / 1000, Error: a.GetError(), Unknown: a.GetUnknown(), links: a.GetLinks(),
-	}
-	v.Answer, v.Base64 = textOrBase64(a.GetBody())
-	return v
 }

@@ -6,28 +6,12 @@ import (
 	"encoding/hex"
 	"slices"
 
+	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/pki"
 )
 
-// A graphLink is a connection that one node keeps to another.
-type graphLink struct {
-	From      string   `json:"from"`
-	FromName  string   `json:"from_name"`
-	To        string   `json:"to"` // empty where that node did not answer
-	ToName    string   `json:"to_name"`
-	ToBegins  string   `json:"to_begins"`  // the first bytes of its ID's hash, in hex
-	LatencyMS *float64 `json:"latency_ms"` // null where it was not measured
-}
-
-// A componentView is nodes that are connected with each other, over any number of links between nodes that answered.
-type componentView struct {
-	Component int      `json:"component"` // from 1, the largest first
-	Size      int      `json:"size"`
-	Members   []string `json:"members"` // names
-}
-
-// chart makes links and components of what the nodes said.
-func (v *queryView) chart() {
+// chartQuery makes links and components of what the nodes said.
+func chartQuery(v *api.QueryView) {
 	at := map[string]int{} // by the beginning of an ID, which stands for the whole
 	for i, a := range v.Answers {
 		if id, err := pki.ParseID(a.ID); err == nil {
@@ -35,10 +19,10 @@ func (v *queryView) chart() {
 		}
 	}
 	parts := newParts(len(v.Answers))
-	v.Links = []graphLink{}
+	v.Links = []api.GraphLink{}
 	for i, a := range v.Answers {
-		for _, l := range a.links {
-			g := graphLink{From: a.ID, FromName: a.Name, ToBegins: hex.EncodeToString(l.GetIdBegins())}
+		for _, l := range a.Links {
+			g := api.GraphLink{From: a.ID, FromName: a.Name, ToBegins: hex.EncodeToString(l.GetIdBegins())}
 			if ms := l.GetLatencyMs(); ms > 0 {
 				g.LatencyMS = &ms
 			}
@@ -49,11 +33,11 @@ func (v *queryView) chart() {
 			v.Links = append(v.Links, g)
 		}
 	}
-	v.components(parts)
+	findComponents(v, parts)
 }
 
-// components numbers the parts, the largest first, among equals by the name that comes first.
-func (v *queryView) components(p parts) {
+// findComponents numbers the parts, the largest first, among equals by the name that comes first.
+func findComponents(v *api.QueryView, p parts) {
 	members := map[int][]int{}
 	for i := range v.Answers {
 		members[p.of(i)] = append(members[p.of(i)], i)
@@ -66,9 +50,9 @@ func (v *queryView) components(p parts) {
 	slices.SortFunc(groups, func(a, b []int) int {
 		return cmp.Or(cmp.Compare(len(b), len(a)), cmp.Compare(v.Answers[a[0]].Name, v.Answers[b[0]].Name), cmp.Compare(a[0], b[0]))
 	})
-	v.Components = []componentView{}
+	v.Components = []api.ComponentView{}
 	for n, group := range groups {
-		c := componentView{Component: n + 1, Size: len(group)}
+		c := api.ComponentView{Component: n + 1, Size: len(group)}
 		for _, i := range group {
 			v.Answers[i].Component = n + 1
 			c.Members = append(c.Members, v.Answers[i].Name)

@@ -11,30 +11,17 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node/text"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
-
-// A shownSignature is a node's signature in full.
-type shownSignature struct {
-	ID        string    `json:"id"`
-	Name      string    `json:"name"`
-	Sequence  uint64    `json:"sequence"`
-	AgeMS     int64     `json:"age_ms"`
-	Count     uint64    `json:"count"`
-	Dimension int       `json:"dimension"`
-	Mean      []float32 `json:"mean"`
-	Histogram []float32 `json:"histogram"`
-	Distance  *float64  `json:"distance"` // to this node's; null where they cannot be compared
-	Short     bool      `json:"short"`    // the mean is projected: the peer could not be asked
-	Published bool      `json:"published"`
-}
 
 // maxSignatureFile bounds what is read of a file, in bytes.
 const maxSignatureFile = 1 << 20
 
 func (a *app) signatureCommand() *cobra.Command {
-	return group(&cobra.Command{
+	return cli.Group(&cobra.Command{
 		Use:     "signature",
 		Short:   "Show and publish what nodes say of their data",
 		Long:    "A signature is the summary of a node's data: mean, histogram and count. Publishing it is a node's sign of life.",
@@ -53,17 +40,17 @@ none to signatures of other dimensions or bins, or of no samples.`,
 		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: a.completePeers,
 	}
-	f := output(c, asTable, asJSON, asLines)
+	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
 	c.RunE = func(c *cobra.Command, args []string) error {
-		return a.ask(c.Context(), func(node *client) error {
+		return a.ask(c.Context(), func(node *api.Client) error {
 			id := ""
 			if len(args) == 1 {
 				p, err := node.Picture(c.Context())
 				if err != nil {
 					return err
 				}
-				if args[0] != p.self.Name && args[0] != p.self.ID {
-					peer, err := resolve(p.peers, args[0])
+				if args[0] != p.Self.Name && args[0] != p.Self.ID {
+					peer, err := api.Resolve(p.Peers, args[0])
 					if err != nil {
 						return err
 					}
@@ -74,24 +61,24 @@ none to signatures of other dimensions or bins, or of no samples.`,
 			if err != nil {
 				return err
 			}
-			return writeObject(a.out, f.value, s, s.Name, signatureFields(s))
+			return cli.WriteObject(a.Out, f.Value, s, s.Name, signatureFields(s))
 		})
 	}
 	return c
 }
 
-func signatureFields(s shownSignature) []field {
-	fields := []field{{"name", s.Name}, {"id", s.ID}}
+func signatureFields(s api.ShownSignature) []cli.Field {
+	fields := []cli.Field{{Label: "name", Value: s.Name}, {Label: "id", Value: s.ID}}
 	if !s.Published {
-		return append(fields, field{"signature", "not known"})
+		return append(fields, cli.Field{Label: "signature", Value: "not known"})
 	}
 	mean := fmt.Sprintf("%d coordinates: %s", s.Dimension, someOf(s.Mean))
 	if s.Short {
 		mean = fmt.Sprintf("%d coordinates, projected onto %d: %s", s.Dimension, len(s.Mean), someOf(s.Mean))
 	}
 	return append(fields,
-		field{"sequence", strconv.FormatUint(s.Sequence, 10)}, field{"age", milliseconds(s.AgeMS)}, field{"count", strconv.FormatUint(s.Count, 10)},
-		field{"mean", mean}, field{"histogram", fmt.Sprintf("%d bins", len(s.Histogram))}, field{"distance", distanceText(s.Distance)})
+		cli.Field{Label: "sequence", Value: strconv.FormatUint(s.Sequence, 10)}, cli.Field{Label: "age", Value: cli.Milliseconds(s.AgeMS)}, cli.Field{Label: "count", Value: strconv.FormatUint(s.Count, 10)},
+		cli.Field{Label: "mean", Value: mean}, cli.Field{Label: "histogram", Value: fmt.Sprintf("%d bins", len(s.Histogram))}, cli.Field{Label: "distance", Value: api.DistanceText(s.Distance)})
 }
 
 // someOf are the first of many numbers.
@@ -109,14 +96,6 @@ func someOf(numbers []float32) string {
 	return text
 }
 
-// distanceText is a distance in a table.
-func distanceText(d *float64) string {
-	if d == nil {
-		return "-"
-	}
-	return strconv.FormatFloat(*d, 'f', 4, 64)
-}
-
 // A publication is what a file says that is published.
 type publication struct {
 	Mean      []float64 `json:"mean"`
@@ -132,9 +111,9 @@ func (a *app) signaturePublishCommand() *cobra.Command {
 = "application", which it needs, nothing else is the node's sign of life. Publish at least once each signature.period,
 also when nothing has changed, from where the application does its work.`,
 		Example: `  echo '{"mean": [0.5, 2], "histogram": [3, 9, 1], "count": 13}' | g2g signature publish -`,
-		Args:    exactly(1, "FILE"),
+		Args:    cli.ExactArgs(1, "FILE"),
 	}
-	f := output(c, asTable, asJSON, asLines)
+	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		text, err := a.open(args[0])
 		if err != nil {
@@ -145,16 +124,16 @@ also when nothing has changed, from where the application does its work.`,
 		if err != nil {
 			return err
 		}
-		return a.ask(c.Context(), func(node *client) error {
-			reply, err := node.rpc.PublishSignature(c.Context(), &adminpb.PublishSignatureRequest{Mean: p.Mean, Histogram: p.Histogram, Count: p.Count})
+		return a.ask(c.Context(), func(node *api.Client) error {
+			reply, err := node.RPC.PublishSignature(c.Context(), &adminpb.PublishSignatureRequest{Mean: p.Mean, Histogram: p.Histogram, Count: p.Count})
 			if err != nil {
 				return err
 			}
 			a.Note("published signature %d", reply.GetSequence())
-			if f.value == asTable {
+			if f.Value == cli.AsTable {
 				return nil
 			}
-			return writeObject(a.out, f.value, struct {
+			return cli.WriteObject(a.Out, f.Value, struct {
 				Sequence uint64 `json:"sequence"`
 			}{reply.GetSequence()}, "", nil)
 		})
@@ -171,8 +150,8 @@ func readPublication(from io.Reader) (p publication, err error) {
 		return p, fmt.Errorf("read signature: over %d bytes", maxSignatureFile)
 	}
 	if err := strictJSON(b, &p); err != nil {
-		return publication{}, &failure{
-			why: fmt.Errorf("read signature: %w", err), hint: `it looks like {"mean": [0.5, 2], "histogram": [3, 9, 1], "count": 13}`, code: exitUsage,
+		return publication{}, &cli.Failure{
+			Why: fmt.Errorf("read signature: %w", err), Hint: `it looks like {"mean": [0.5, 2], "histogram": [3, 9, 1], "count": 13}`, Code: cli.ExitUsage,
 		}
 	}
 	return p, nil

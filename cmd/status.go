@@ -5,6 +5,9 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
 )
 
 func (a *app) statusCommand() *cobra.Command {
@@ -13,75 +16,67 @@ func (a *app) statusCommand() *cobra.Command {
 		Short:   "Show how this node is",
 		Long:    "Shows the node in the folder: who it is, where it can be reached, how many others it sees in which state.",
 		Example: "  g2g status\n  g2g status -o json | jq .peers.alive",
-		Args:    exactly(0),
+		Args:    cli.ExactArgs(0),
 	}
-	f := output(c)
+	f := cli.Output(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		p, err := a.picture(c.Context())
 		if err != nil {
 			return err
 		}
-		return writeObject(a.out, f.value, p.self.status, p.self.Name, statusFields(p.self.status, p.taken))
+		return cli.WriteObject(a.Out, f.Value, p.Self.Status, p.Self.Name, statusFields(p.Self.Status, p.Taken))
 	}
 	return c
 }
 
-func statusFields(s statusView, now time.Time) []field {
-	fields := []field{
-		{"name", s.Name},
-		{"id", s.ID},
-		{"network", named(s.Network, s.NetworkName)},
-		{"mode", statusMode(s)},
-		{"version", s.Version},
-		{"uptime", span(max(time.Duration(s.UptimeS)*time.Second, time.Second))},
-		{"gossip", s.GossipAddress},
-		{"register", s.RegisterAddress},
-		{"advertised", list(s.Advertised)},
-		{"observed", list(s.Observed)},
-		{"peers", statusPeers(s.Peers)},
-		{"clients", fmt.Sprint(s.Clients)},
-		{"connected", count(int(s.Active), "peer")},
-		{"order", fmt.Sprintf("%s in %s", count(s.OrderLength, "place"), count(s.Groups, "group"))},
-		{"limit", fmt.Sprintf("%s (over %d ages)", milliseconds(s.LimitMS), s.LimitN)},
-		{"signature", signatureText(s.Signature)},
-		{"data", dataText(s.Data)},
-		{"leaf", leafText(s.Leaf, now)},
-		{"converged", yes(s.Converged)},
-		{"isolated", yes(s.Isolated)},
+func statusFields(s api.StatusView, now time.Time) []cli.Field {
+	fields := []cli.Field{
+		{Label: "name", Value: s.Name},
+		{Label: "id", Value: s.ID},
+		{Label: "network", Value: cli.Named(s.Network, s.NetworkName)},
+		{Label: "mode", Value: statusMode(s)},
+		{Label: "version", Value: s.Version},
+		{Label: "uptime", Value: cli.Span(max(time.Duration(s.UptimeS)*time.Second, time.Second))},
+		{Label: "gossip", Value: s.GossipAddress},
+		{Label: "register", Value: s.RegisterAddress},
+		{Label: "advertised", Value: cli.List(s.Advertised)},
+		{Label: "observed", Value: cli.List(s.Observed)},
+		{Label: "peers", Value: statusPeers(s.Peers)},
+		{Label: "clients", Value: fmt.Sprint(s.Clients)},
+		{Label: "connected", Value: cli.Count(int(s.Active), "peer")},
+		{Label: "order", Value: fmt.Sprintf("%s in %s", cli.Count(s.OrderLength, "place"), cli.Count(s.Groups, "group"))},
+		{Label: "limit", Value: fmt.Sprintf("%s (over %d ages)", cli.Milliseconds(s.LimitMS), s.LimitN)},
+		{Label: "signature", Value: signatureText(s.Signature)},
+		{Label: "data", Value: dataText(s.Data)},
+		{Label: "leaf", Value: api.LeafText(s.Leaf, now)},
+		{Label: "converged", Value: cli.YesNo(s.Converged)},
+		{Label: "isolated", Value: cli.YesNo(s.Isolated)},
 	}
 	if s.Evicted != "" {
-		fields = append(fields, field{"evicted", s.Evicted})
+		fields = append(fields, cli.Field{Label: "evicted", Value: s.Evicted})
 	}
 	if s.MemberUntil != nil {
-		fields = append(fields, field{"member until", fmt.Sprintf("%s, by standing token %s", until(s.MemberUntil, now), s.StandingToken)})
+		fields = append(fields, cli.Field{Label: "member until", Value: fmt.Sprintf("%s, by standing token %s", cli.Until(s.MemberUntil, now), s.StandingToken)})
 	}
 	if s.DiskError != "" {
-		fields = append(fields, field{"disk", s.DiskError})
+		fields = append(fields, cli.Field{Label: "disk", Value: s.DiskError})
 	}
 	return fields
 }
 
-// named is an ID with the name that people gave it.
-func named(id, name string) string {
-	if name == "" {
-		return id
-	}
-	return fmt.Sprintf("%s (%s)", id, name)
-}
-
-func statusMode(s statusView) string {
+func statusMode(s api.StatusView) string {
 	if s.Mode == "" {
 		return "no member yet"
 	}
 	return fmt.Sprintf("%s, depth %d", s.Mode, s.Depth)
 }
 
-func statusPeers(n peerCounts) string {
+func statusPeers(n api.PeerCounts) string {
 	return fmt.Sprintf("%d alive, %d late, %d dead, %d left, %d evicted, %d unreachable",
 		n.Alive, n.Late, n.Dead, n.Left, n.Evicted, n.Unreachable)
 }
 
-func dataText(d tradeView) string {
+func dataText(d api.TransferView) string {
 	return fmt.Sprintf("%d own, %d received; takes %s, gives %s", d.Own, d.Received, rateText(d.TakeRate), rateText(d.GiveRate))
 }
 
@@ -92,36 +87,10 @@ func rateText(bytes uint64) string {
 	return fmt.Sprintf("%d KB/s", bytes/1000)
 }
 
-func leafText(l leafView, now time.Time) string {
-	if l.NotAfter == nil {
-		return ""
-	}
-	return fmt.Sprintf("epoch %d, until %s", l.Epoch, until(l.NotAfter, now))
-}
-
-// until is a moment for people, with how far away it is.
-func until(t *time.Time, now time.Time) string {
-	if t == nil {
-		return ""
-	}
-	if left := t.Sub(now); left > 0 {
-		return fmt.Sprintf("%s (in %s)", moment(t), span(left))
-	}
-	return fmt.Sprintf("%s (%s ago)", moment(t), span(now.Sub(*t)))
-}
-
-// moment is a time in a table.
-func moment(t *time.Time) string {
-	if t == nil {
-		return ""
-	}
-	return t.Format(time.RFC3339)
-}
-
-func signatureText(s signatureView) string {
-	text := fmt.Sprintf("%d, %s old, of %s", s.Sequence, milliseconds(s.AgeMS), countOf(s.Count))
+func signatureText(s api.SignatureView) string {
+	text := fmt.Sprintf("%d, %s old, of %s", s.Sequence, cli.Milliseconds(s.AgeMS), countOf(s.Count))
 	if s.MeanDistance != nil {
-		text += ", mean distance " + distanceText(s.MeanDistance)
+		text += ", mean distance " + api.DistanceText(s.MeanDistance)
 	}
 	return text
 }

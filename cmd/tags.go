@@ -11,22 +11,16 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/pki"
-	"github.com/g2g-net/g2g/proto/adminpb"
 )
-
-// A tagView is what the node in the folder says of itself.
-type tagView struct {
-	Key    string `json:"key"`
-	Value  string `json:"value"`
-	Origin string `json:"origin"` // config or set
-}
 
 // originSet is the origin of a tag that was set while the node runs.
 const originSet = "set"
 
 func (a *app) tagsCommand() *cobra.Command {
-	c := group(&cobra.Command{
+	c := cli.Group(&cobra.Command{
 		Use:   "tags",
 		Short: "List and change what this node says of itself",
 		Long: `Lists the tags of the node in the folder. A tag is a KEY=VALUE that a node says of itself; its peers see it and can
@@ -38,10 +32,10 @@ Origins: config, from g2g.toml, the environment or the flags of serve; set, with
   g2g peers --filter tag:zone=us`,
 	}, a.tagsSetCommand(), a.tagsRemoveCommand())
 	c.Use = "tags [COMMAND]"
-	f := output(c)
+	f := cli.Output(c)
 	c.Args = func(c *cobra.Command, args []string) error {
 		if len(args) > 0 {
-			return unknownCommand(c, c.CommandPath(), args[0])
+			return cli.UnknownCommand(c, c.CommandPath(), args[0])
 		}
 		return nil
 	}
@@ -50,7 +44,7 @@ Origins: config, from g2g.toml, the environment or the flags of serve; set, with
 		if err != nil {
 			return err
 		}
-		return tagListing.write(a.out, f.value, tags)
+		return tagListing.Write(a.Out, f.Value, tags)
 	}
 	return c
 }
@@ -65,20 +59,20 @@ node ends. A node has at most 64, of 1,024 bytes together.`,
 		Args:              oneOrMore("KEY=VALUE"),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
-	f := output(c)
+	f := cli.Output(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		set := map[string]string{}
 		for _, tag := range args {
 			if err := pki.CheckTag(tag); err != nil {
-				return wrongUsage(err.Error(), "try zone=eu")
+				return cli.WrongUsage(err.Error(), "try zone=eu")
 			}
 			key, value, _ := strings.Cut(tag, "=")
 			if _, twice := set[key]; twice {
-				return wrongUsage(fmt.Sprintf("tag %s is given twice", key), "")
+				return cli.WrongUsage(fmt.Sprintf("tag %s is given twice", key), "")
 			}
 			set[key] = value
 		}
-		return a.tellTags(c, f.value, set, nil)
+		return a.tellTags(c, f.Value, set, nil)
 	}
 	return c
 }
@@ -92,14 +86,14 @@ func (a *app) tagsRemoveCommand() *cobra.Command {
 		Args:              oneOrMore("KEY"),
 		ValidArgsFunction: a.completeTags,
 	}
-	f := output(c)
+	f := cli.Output(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		for _, key := range args {
 			if err := pki.CheckTag(key + "="); err != nil || strings.Contains(key, "=") {
-				return wrongUsage(fmt.Sprintf("%q is no key of a tag", key), "give the key alone, such as zone")
+				return cli.WrongUsage(fmt.Sprintf("%q is no key of a tag", key), "give the key alone, such as zone")
 			}
 		}
-		return a.tellTags(c, f.value, nil, args)
+		return a.tellTags(c, f.Value, nil, args)
 	}
 	return c
 }
@@ -107,7 +101,7 @@ func (a *app) tagsRemoveCommand() *cobra.Command {
 // oneOrMore takes one argument or more.
 func oneOrMore(name string) cobra.PositionalArgs {
 	return func(c *cobra.Command, args []string) error {
-		return exactly(1, slices.Repeat([]string{name}, max(1, len(args)))...)(c, args)
+		return cli.ExactArgs(1, slices.Repeat([]string{name}, max(1, len(args)))...)(c, args)
 	}
 }
 
@@ -123,14 +117,14 @@ func (a *app) tellTags(c *cobra.Command, f string, set map[string]string, remove
 	for _, key := range remove {
 		a.Note("removed %s%s", key, stillThere(tags, key))
 	}
-	if f == asTable {
+	if f == cli.AsTable {
 		return nil
 	}
-	return tagListing.write(a.out, f, tags)
+	return tagListing.Write(a.Out, f, tags)
 }
 
 // stillThere says of a key that was removed what the configuration has for it.
-func stillThere(tags []tagView, key string) string {
+func stillThere(tags []api.TagView, key string) string {
 	for _, t := range tags {
 		if t.Key == key {
 			return fmt.Sprintf("; %s=%s of the configuration counts again", t.Key, t.Value)
@@ -139,47 +133,32 @@ func stillThere(tags []tagView, key string) string {
 	return ""
 }
 
-func (a *app) changeTags(ctx context.Context, set map[string]string, remove []string) (tags []tagView, err error) {
-	err = a.ask(ctx, func(c *client) error {
+func (a *app) changeTags(ctx context.Context, set map[string]string, remove []string) (tags []api.TagView, err error) {
+	err = a.ask(ctx, func(c *api.Client) error {
 		tags, err = c.ChangeTags(ctx, set, remove)
 		return err
 	})
 	switch status.Code(err) {
 	case codes.InvalidArgument: // each of them is right
-		return nil, &failure{why: err, hint: "make room: g2g tags remove KEY", code: exitFailed}
+		return nil, &cli.Failure{Why: err, Hint: "make room: g2g tags remove KEY", Code: cli.ExitFailed}
 	case codes.NotFound:
-		return nil, &failure{why: err, hint: "see them: g2g tags", code: exitNobody}
+		return nil, &cli.Failure{Why: err, Hint: "see them: g2g tags", Code: cli.ExitNobody}
 	}
 	return tags, err
 }
 
-// ChangeTags sets and removes tags in one change, and gives all that the node has then.
-func (c *client) ChangeTags(ctx context.Context, set map[string]string, remove []string) ([]tagView, error) {
-	ctx, cancel := context.WithTimeout(ctx, callTime)
-	defer cancel()
-	reply, err := c.rpc.SetTags(ctx, &adminpb.SetTagsRequest{Set: set, Remove: remove})
-	if err != nil {
-		return nil, err
-	}
-	tags := make([]tagView, len(reply.GetTags()))
-	for i, t := range reply.GetTags() {
-		tags[i] = tagView{Key: t.GetKey(), Value: t.GetValue(), Origin: t.GetOrigin()}
-	}
-	return tags, nil
-}
-
-var tagListing = listing[tagView]{
-	name: func(t tagView) string { return t.Key },
-	columns: []column[tagView]{
-		{"KEY", func(t tagView) string { return t.Key }},
-		{"VALUE", func(t tagView) string { return t.Value }},
-		{"ORIGIN", func(t tagView) string { return t.Origin }},
+var tagListing = cli.Listing[api.TagView]{
+	Name: func(t api.TagView) string { return t.Key },
+	Columns: []cli.Column[api.TagView]{
+		{Title: "KEY", Cell: func(t api.TagView) string { return t.Key }},
+		{Title: "VALUE", Cell: func(t api.TagView) string { return t.Value }},
+		{Title: "ORIGIN", Cell: func(t api.TagView) string { return t.Origin }},
 	},
 }
 
 // completeTags offers the keys that can be removed.
 func (a *app) completeTags(c *cobra.Command, _ []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
-	ctx, cancel := context.WithTimeout(c.Context(), completionTime)
+	ctx, cancel := context.WithTimeout(c.Context(), cli.CompletionTimeout)
 	defer cancel()
 	tags, err := a.changeTags(ctx, nil, nil)
 	if err != nil {
@@ -197,7 +176,7 @@ func (a *app) completeTags(c *cobra.Command, _ []string, _ string) ([]cobra.Comp
 // tagsOfPeers are the tags that peers have, each once, ordered.
 func (a *app) tagsOfPeers(ctx context.Context) []string {
 	tags := map[string]bool{}
-	for _, p := range a.completionPicture(ctx).peers {
+	for _, p := range a.completionPicture(ctx).Peers {
 		for _, tag := range pki.TagList(p.Tags) {
 			tags[tag] = true
 		}

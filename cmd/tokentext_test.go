@@ -12,6 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/local"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -45,7 +47,7 @@ func TestTokenIsTakenFromEverywhere(t *testing.T) {
 		{"argument", "", nil, []string{text}, true},
 	} {
 		got := run(t, c.in, c.environ, append([]string{"token", "inspect", "-o", "name"}, c.args...)...)
-		if got.code != exitDone || got.out != token.ID().String()+"\n" {
+		if got.code != cli.ExitDone || got.out != token.ID().String()+"\n" {
 			t.Errorf("%s: exit %d, %q, %q", c.name, got.code, got.out, got.err)
 		}
 		if hinted := strings.Contains(got.err, "list of processes"); hinted != c.hints {
@@ -67,7 +69,7 @@ func TestPastedTokensAreGood(t *testing.T) {
 		"full stop": text + ".\n", "PowerShell": utf16 + "\r\x00\n\x00",
 	} {
 		got := run(t, in, nil, "token", "inspect", "-", "-o", "name")
-		if got.code != exitDone || got.out != token.ID().String()+"\n" {
+		if got.code != cli.ExitDone || got.out != token.ID().String()+"\n" {
 			t.Errorf("%s: exit %d, %q, %q", name, got.code, got.out, got.err)
 		}
 	}
@@ -83,17 +85,17 @@ func TestBadTokensAreRefused(t *testing.T) {
 		code     int
 		why      string
 	}{
-		{"empty", "", exitUsage, "no token in standard input"},
-		{"white space", " \n\t", exitUsage, "no token in standard input"},
-		{"1 MB long", strings.Repeat("a", 1<<20), exitRefused, "parse token: standard input holds more than 8192 bytes, no token is that long"},
-		{"1 MB behind a token", text + strings.Repeat("a", 1<<20), exitRefused, "parse token: standard input holds more than 8192 bytes, no token is that long"},
-		{"two tokens", text + "\n" + text, exitRefused, "parse token: standard input holds more than one word"},
-		{"two words", text + " " + text, exitRefused, "parse token: standard input holds more than one word"},
-		{"no text", "g2gs1_\xff\xfe", exitRefused, "parse token: standard input holds no text"},
-		{"another kind of text", "hello", exitRefused, `parse token: it begins neither with "g2gs1_" nor with "g2gc1_"`},
-		{"one character changed", changed, exitRefused, "parse token: the checksum does not fit: a character is wrong or missing"},
-		{"truncated", text[:len(text)-3], exitRefused, "parse token: "},
-		{"the other mode", "g2gc1_" + text[6:], exitRefused, "parse token: the checksum does not fit: a character is wrong or missing"},
+		{"empty", "", cli.ExitUsage, "no token in standard input"},
+		{"white space", " \n\t", cli.ExitUsage, "no token in standard input"},
+		{"1 MB long", strings.Repeat("a", 1<<20), cli.ExitRefused, "parse token: standard input holds more than 8192 bytes, no token is that long"},
+		{"1 MB behind a token", text + strings.Repeat("a", 1<<20), cli.ExitRefused, "parse token: standard input holds more than 8192 bytes, no token is that long"},
+		{"two tokens", text + "\n" + text, cli.ExitRefused, "parse token: standard input holds more than one word"},
+		{"two words", text + " " + text, cli.ExitRefused, "parse token: standard input holds more than one word"},
+		{"no text", "g2gs1_\xff\xfe", cli.ExitRefused, "parse token: standard input holds no text"},
+		{"another kind of text", "hello", cli.ExitRefused, `parse token: it begins neither with "g2gs1_" nor with "g2gc1_"`},
+		{"one character changed", changed, cli.ExitRefused, "parse token: the checksum does not fit: a character is wrong or missing"},
+		{"truncated", text[:len(text)-3], cli.ExitRefused, "parse token: "},
+		{"the other mode", "g2gc1_" + text[6:], cli.ExitRefused, "parse token: the checksum does not fit: a character is wrong or missing"},
 	} {
 		for _, command := range [][]string{{"token", "inspect", "-"}, {"join", "-", "--dir", t.TempDir()}} {
 			got := run(t, c.in, nil, command...)
@@ -118,9 +120,9 @@ func flip(text string) string {
 func TestInspectNeverPrintsTheSecret(t *testing.T) {
 	token, network := realToken(t, time.Now().Add(-time.Hour))
 	text := token.Reveal()
-	for _, f := range []string{asTable, asJSON, asLines, asName} {
+	for _, f := range []string{cli.AsTable, cli.AsJSON, cli.AsLines, cli.AsName} {
 		got := run(t, text, nil, "token", "inspect", "-", "-o", f)
-		if got.code != exitDone {
+		if got.code != cli.ExitDone {
 			t.Fatalf("exit %d: %s", got.code, got.err)
 		}
 		// The seed stands behind expiry and pins, and fills 25 characters; any eight of them would be a leak.
@@ -130,7 +132,7 @@ func TestInspectNeverPrintsTheSecret(t *testing.T) {
 			}
 		}
 	}
-	var view tokenView
+	var view local.TokenView
 	got := run(t, text, nil, "token", "inspect", "-", "-o", "json")
 	if err := json.Unmarshal([]byte(got.out), &view); err != nil {
 		t.Fatal(err)
@@ -139,7 +141,7 @@ func TestInspectNeverPrintsTheSecret(t *testing.T) {
 		!strings.HasPrefix(pki.ID{4, 5, 6}.String(), view.NominatorPrefix) || len(view.Addresses) != 1 {
 		t.Errorf("%+v", view)
 	}
-	if parsed, err := parseToken(text); err != nil || !parsed.fits(network.String()) || parsed.fits(pki.NetworkID{9}.String()) || parsed.fits("") {
+	if parsed, err := local.ParseToken(text); err != nil || !parsed.Fits(network.String()) || parsed.Fits(pki.NetworkID{9}.String()) || parsed.Fits("") {
 		t.Errorf("fits is wrong: %+v, %v", parsed, err)
 	}
 }
@@ -151,15 +153,15 @@ func TestReadingATokenCanBeInterrupted(t *testing.T) {
 	var stdout, stderr bytes.Buffer
 	done := make(chan int)
 	go func() { done <- newApp(in, &stdout, &stderr, nil).run(ctx, []string{"token", "inspect", "-"}) }()
-	cancel(errInterrupted)
-	if code := <-done; code != exitInterrupted {
-		t.Errorf("exit %d, want %d: %s", code, exitInterrupted, stderr.String())
+	cancel(cli.ErrInterrupted)
+	if code := <-done; code != cli.ExitInterrupted {
+		t.Errorf("exit %d, want %d: %s", code, cli.ExitInterrupted, stderr.String())
 	}
 }
 
 func TestTokenFileThatIsMissing(t *testing.T) {
 	got := run(t, "", nil, "token", "inspect", "@"+filepath.Join(t.TempDir(), "none"))
-	if got.code != exitFailed || !strings.Contains(got.err, "read the token: open ") {
+	if got.code != cli.ExitFailed || !strings.Contains(got.err, "read the token: open ") {
 		t.Errorf("exit %d, %q", got.code, got.err)
 	}
 }

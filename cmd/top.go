@@ -1,7 +1,6 @@
 package cmd
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,6 +16,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node/text"
 	"github.com/g2g-net/g2g/tui"
 )
@@ -48,7 +49,7 @@ equals. A recording is a file that --replay shows again, without a node.`,
   g2g top --once                          # the same screen as text
   g2g top --record trouble.jsonl          # keep what is seen
   g2g top --replay trouble.jsonl`,
-		Args: exactly(0),
+		Args: cli.ExactArgs(0),
 	}
 	f := &topFlags{}
 	c.Flags().BoolVar(&f.once, "once", false, "print one screen as text and end")
@@ -57,12 +58,12 @@ equals. A recording is a file that --replay shows again, without a node.`,
 	c.Flags().StringVar(&f.record, "record", "", "keep what is seen in a new file")
 	c.Flags().StringVar(&f.replay, "replay", "", "show a recording instead of a node")
 	c.Flags().BoolVar(&f.actions, "allow-actions", false, "let keys ping, rotate and nominate")
-	durationFlag(c, &f.interval, "interval", time.Second, "least time between two pictures, from 200ms")
+	cli.DurationFlag(c, &f.interval, "interval", time.Second, "least time between two pictures, from 200ms")
 	c.Flags().StringVar(&f.theme, "theme", "auto", strings.Join(tui.Themes, "|"))
 	c.Flags().BoolVar(&f.ascii, "ascii", false, "draw with ASCII characters only")
 	c.Flags().BoolVar(&f.mouse, "mouse", false, "take clicks and the wheel")
 	c.Flags().StringVar(&f.size, "size", "", "WIDTHxHEIGHT of a screen as text (default the terminal's, else 120x36)")
-	mustComplete(c, "theme", cobra.FixedCompletions(tui.Themes, cobra.ShellCompDirectiveNoFileComp))
+	cli.MustComplete(c, "theme", cobra.FixedCompletions(tui.Themes, cobra.ShellCompDirectiveNoFileComp))
 	c.RunE = func(c *cobra.Command, _ []string) error { return a.top(c.Context(), f) }
 	return c
 }
@@ -71,17 +72,17 @@ equals. A recording is a file that --replay shows again, without a node.`,
 func (f *topFlags) check() error {
 	switch {
 	case f.n < 1:
-		return wrongUsage(fmt.Sprintf("-n %d is less than 1", f.n), "")
+		return cli.WrongUsage(fmt.Sprintf("-n %d is less than 1", f.n), "")
 	case f.n > 1 && !f.batch:
-		return wrongUsage("-n is for --batch", fmt.Sprintf("g2g top --batch -n %d", f.n))
+		return cli.WrongUsage("-n is for --batch", fmt.Sprintf("g2g top --batch -n %d", f.n))
 	case f.interval < 200*time.Millisecond:
-		return wrongUsage(fmt.Sprintf("--interval %s is less than 200ms", f.interval), "")
+		return cli.WrongUsage(fmt.Sprintf("--interval %s is less than 200ms", f.interval), "")
 	case f.record != "" && f.replay != "":
-		return wrongUsage("--record and --replay exclude each other: a recording is there already", "")
+		return cli.WrongUsage("--record and --replay exclude each other: a recording is there already", "")
 	case !slices.Contains(tui.Themes, f.theme):
-		return wrongUsage(fmt.Sprintf("no theme %q", f.theme), "there are "+strings.Join(tui.Themes, ", "))
+		return cli.WrongUsage(fmt.Sprintf("no theme %q", f.theme), "there are "+strings.Join(tui.Themes, ", "))
 	case f.actions && (f.replay != "" || f.once || f.batch):
-		return wrongUsage("--allow-actions is for the dashboard of a node", "")
+		return cli.WrongUsage("--allow-actions is for the dashboard of a node", "")
 	}
 	return nil
 }
@@ -91,11 +92,11 @@ func (a *app) top(ctx context.Context, f *topFlags) error {
 		return err
 	}
 	text := f.once || f.batch
-	if !text && !a.interactive() {
-		return wrongUsage("the dashboard needs a terminal", "one screen as text: g2g top --once; for scripts: g2g peers -o json, g2g status -o json")
+	if !text && !a.Interactive() {
+		return cli.WrongUsage("the dashboard needs a terminal", "one screen as text: g2g top --once; for scripts: g2g peers -o json, g2g status -o json")
 	}
 	opt := tui.Options{
-		In: a.in, Out: a.out, Interval: f.interval, Theme: f.theme, ASCII: f.ascii || a.ascii(), Mouse: f.mouse, AllowActions: f.actions,
+		In: a.In, Out: a.Out, Interval: f.interval, Theme: f.theme, ASCII: f.ascii || a.ASCII(), Mouse: f.mouse, AllowActions: f.actions,
 	}
 	if err := a.topSource(&opt, f); err != nil {
 		return err
@@ -115,12 +116,12 @@ func (a *app) top(ctx context.Context, f *topFlags) error {
 	if err != nil {
 		return err
 	}
-	if !a.screen && f.theme == "auto" {
+	if !a.Screen && f.theme == "auto" {
 		opt.Theme = "none"
 	}
 	err = tui.Batch(ctx, opt, size, f.n)
 	if ctx.Err() == nil && (status.Code(err) == codes.DeadlineExceeded || errors.Is(err, context.DeadlineExceeded)) {
-		return silent(opt.Name)
+		return api.TimeoutError(opt.Name)
 	}
 	return err
 }
@@ -135,15 +136,15 @@ func (a *app) topSource(opt *tui.Options, f *topFlags) error {
 		}
 		return err
 	}
-	dir, err := a.dir()
+	dir, err := a.Dir()
 	if err != nil {
 		return err
 	}
 	opt.Name = dir
-	if a.dirFlag != "" {
-		opt.Dir = shellWord(dir)
+	if a.DirFlag != "" {
+		opt.Dir = cli.ShellWord(dir)
 	}
-	opt.Dial = topDial(dir)
+	opt.Dial = api.TopDial(dir)
 	return nil
 }
 
@@ -161,31 +162,11 @@ func openText(path string) func() (io.ReadCloser, error) {
 	}
 }
 
-// topDial reaches the node in a folder for a dashboard.
-func topDial(dir string) tui.Dial {
-	return func(ctx context.Context) (tui.Conn, error) {
-		c, err := dial(ctx, dir)
-		if err != nil {
-			return tui.Conn{}, err
-		}
-		return tui.Conn{AdminClient: c.rpc, Close: c.Close}, nil
-	}
-}
-
-// interactive says whether a person sits at both ends.
-func (a *app) interactive() bool { return a.screen && isTerminal(a.in) }
-
-// ascii says whether the locale has no other characters. Without one, as in containers, terminals show them all.
-func (a *app) ascii() bool {
-	locale := strings.ToLower(cmp.Or(a.getenv("LC_ALL"), a.getenv("LC_CTYPE"), a.getenv("LANG")))
-	return locale != "" && !strings.Contains(locale, "utf-8") && !strings.Contains(locale, "utf8")
-}
-
 // textSize is that of a screen which is printed.
 func (a *app) textSize(asked string) (tui.Size, error) {
 	const usual, most = "120x36", 1000
 	if asked == "" {
-		if w, h, ok := screenSize(a.out); ok && a.screen {
+		if w, h, ok := screenSize(a.Out); ok && a.Screen {
 			return tui.Size{Width: w, Height: h - 1}, nil // the prompt has a line
 		}
 		asked = usual
@@ -194,7 +175,7 @@ func (a *app) textSize(asked string) (tui.Size, error) {
 	width, err1 := strconv.Atoi(w)
 	height, err2 := strconv.Atoi(h)
 	if !ok || err1 != nil || err2 != nil || width < 1 || height < 1 || width > most || height > most {
-		return tui.Size{}, wrongUsage(fmt.Sprintf("--size %q is not WIDTHxHEIGHT", asked), "try --size "+usual)
+		return tui.Size{}, cli.WrongUsage(fmt.Sprintf("--size %q is not WIDTHxHEIGHT", asked), "try --size "+usual)
 	}
 	return tui.Size{Width: width, Height: height}, nil
 }

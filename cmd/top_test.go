@@ -4,51 +4,33 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
-	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/clitest"
 	"github.com/g2g-net/g2g/proto/adminpb"
 	"github.com/g2g-net/g2g/tui"
 )
 
-// recorded is the last picture of a recording of the dashboard.
-func recorded(t testing.TB, name string) *adminpb.Snapshot {
-	t.Helper()
-	data, err := os.ReadFile(filepath.Join("..", "tui", "testdata", name+".jsonl"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	lines := strings.Split(strings.TrimSpace(string(data)), "\n")
-	var of struct{ Snapshot json.RawMessage }
-	if err := json.Unmarshal([]byte(lines[len(lines)-1]), &of); err != nil {
-		t.Fatal(err)
-	}
-	s := &adminpb.Snapshot{}
-	if err := protojson.Unmarshal(of.Snapshot, s); err != nil {
-		t.Fatal(err)
-	}
-	return s
-}
-
 // The numbers on the screen are those of `g2g status` and `g2g peers`, of the same snapshot.
 func TestTopShowsTheNumbersOfTheCommands(t *testing.T) {
 	for _, name := range []string{"well", "late-and-dead", "region-cut"} {
-		s := recorded(t, name)
-		f := serveFake(t, &fakeNode{shows: []*adminpb.Snapshot{s}})
-		screen := run(t, "", nil, "top", "--once", "--dir", f.dir, "--size", "160x48")
-		status := run(t, "", nil, "status", "-o", "json", "--dir", f.dir)
-		var told statusView
-		if err := json.Unmarshal([]byte(status.out), &told); err != nil || screen.code != exitDone {
+		s := clitest.LastSnapshot(t, "../tui/testdata/"+name+".jsonl")
+		f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{s}})
+		screen := run(t, "", nil, "top", "--once", "--dir", f.Dir, "--size", "160x48")
+		status := run(t, "", nil, "status", "-o", "json", "--dir", f.Dir)
+		var told api.StatusView
+		if err := json.Unmarshal([]byte(status.out), &told); err != nil || screen.code != cli.ExitDone {
 			t.Fatalf("%s: %v, exit %d %s", name, err, screen.code, screen.err)
 		}
 		want := []string{fmt.Sprintf("%d alive", told.Peers.Alive), fmt.Sprintf("(n %d)", told.LimitN), fmt.Sprintf("allowed %.1fs", float64(told.LimitMS)/1000)}
-		peers := run(t, "", nil, "peers", "-o", "json", "--dir", f.dir)
-		var views []peerView
+		peers := run(t, "", nil, "peers", "-o", "json", "--dir", f.Dir)
+		var views []api.PeerView
 		if err := json.Unmarshal([]byte(peers.out), &views); err != nil {
 			t.Fatal(err)
 		}
@@ -70,14 +52,14 @@ func TestTopShowsTheNumbersOfTheCommands(t *testing.T) {
 }
 
 func TestTopAsText(t *testing.T) {
-	f := serveFake(t, &fakeNode{shows: []*adminpb.Snapshot{recorded(t, "well")}, events: []*adminpb.Event{{Seq: 1, TimeMs: 1, Kind: "late", Name: "b", Severity: "warning"}}})
+	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.LastSnapshot(t, "../tui/testdata/well.jsonl")}, EventLog: []*adminpb.Event{{Seq: 1, TimeMs: 1, Kind: "late", Name: "b", Severity: "warning"}}})
 	kept := filepath.Join(t.TempDir(), "kept.jsonl")
-	got := run(t, "", nil, "top", "--batch", "-n", "2", "--interval", "200ms", "--record", kept, "--dir", f.dir)
-	if got.code != exitDone || strings.Count(got.out, "g2g top") != 2 {
+	got := run(t, "", nil, "top", "--batch", "-n", "2", "--interval", "200ms", "--record", kept, "--dir", f.Dir)
+	if got.code != cli.ExitDone || strings.Count(got.out, "g2g top") != 2 {
 		t.Errorf("exit %d: %s\n%s", got.code, got.err, got.out)
 	}
 	again := run(t, "", nil, "top", "--once", "--replay", kept)
-	if again.code != exitDone || !strings.Contains(again.out, fmt.Sprintf("● %d alive", len(recorded(t, "well").Peers))) || !strings.Contains(again.out, "1 event") {
+	if again.code != cli.ExitDone || !strings.Contains(again.out, fmt.Sprintf("● %d alive", len(clitest.LastSnapshot(t, "../tui/testdata/well.jsonl").Peers))) || !strings.Contains(again.out, "1 event") {
 		t.Errorf("the recording shows, exit %d: %s\n%s", again.code, again.err, again.out)
 	}
 	for _, c := range []struct {
@@ -85,15 +67,15 @@ func TestTopAsText(t *testing.T) {
 		code int
 		why  string
 	}{
-		{"top", exitUsage, "the dashboard needs a terminal"},
-		{"top --once --dir " + t.TempDir(), exitUnreachable, "no node runs"},
-		{"top --once --size 80", exitUsage, "is not WIDTHxHEIGHT"},
-		{"top --once --theme pink --dir " + f.dir, exitUsage, "no theme"},
-		{"top --once -n 3", exitUsage, "-n is for --batch"},
-		{"top --once --interval 1ms", exitUsage, "less than 200ms"},
-		{"top --once --allow-actions", exitUsage, "--allow-actions is for the dashboard"},
-		{"top --replay a --record b", exitUsage, "exclude each other"},
-		{"top --once --record " + kept + " --dir " + f.dir, exitFailed, "exists"},
+		{"top", cli.ExitUsage, "the dashboard needs a terminal"},
+		{"top --once --dir " + t.TempDir(), cli.ExitUnreachable, "no node runs"},
+		{"top --once --size 80", cli.ExitUsage, "is not WIDTHxHEIGHT"},
+		{"top --once --theme pink --dir " + f.Dir, cli.ExitUsage, "no theme"},
+		{"top --once -n 3", cli.ExitUsage, "-n is for --batch"},
+		{"top --once --interval 1ms", cli.ExitUsage, "less than 200ms"},
+		{"top --once --allow-actions", cli.ExitUsage, "--allow-actions is for the dashboard"},
+		{"top --replay a --record b", cli.ExitUsage, "exclude each other"},
+		{"top --once --record " + kept + " --dir " + f.Dir, cli.ExitFailed, "exists"},
 	} {
 		if got := run(t, "", nil, strings.Fields(c.args)...); got.code != c.code || !strings.Contains(got.err, c.why) {
 			t.Errorf("%s: exit %d, %s; want %d, %s", c.args, got.code, got.err, c.code, c.why)
@@ -103,10 +85,10 @@ func TestTopAsText(t *testing.T) {
 
 // Colours are for terminals, unless a theme is named.
 func TestTopColours(t *testing.T) {
-	f := serveFake(t, &fakeNode{shows: []*adminpb.Snapshot{proto.Clone(recorded(t, "well")).(*adminpb.Snapshot)}})
+	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{proto.Clone(clitest.LastSnapshot(t, "../tui/testdata/well.jsonl")).(*adminpb.Snapshot)}})
 	for theme, coloured := range map[string]bool{"auto": false, "none": false, "dark": true, "light": true, "16": true} {
-		got := run(t, "", nil, "top", "--once", "--theme", theme, "--dir", f.dir)
-		if got.code != exitDone || strings.Contains(got.out, "\x1b[") != coloured {
+		got := run(t, "", nil, "top", "--once", "--theme", theme, "--dir", f.Dir)
+		if got.code != cli.ExitDone || strings.Contains(got.out, "\x1b[") != coloured {
 			t.Errorf("--theme %s: exit %d, colours %v", theme, got.code, !coloured)
 		}
 	}
@@ -117,13 +99,13 @@ func TestTopColours(t *testing.T) {
 
 // A locale without UTF-8 gets ASCII. Where none is set, as in containers, terminals show all characters.
 func TestTopInALocale(t *testing.T) {
-	f := serveFake(t, &fakeNode{shows: []*adminpb.Snapshot{recorded(t, "well")}})
+	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.LastSnapshot(t, "../tui/testdata/well.jsonl")}})
 	for environ, ascii := range map[string]bool{
 		"": false, "LANG=C": true, "LANG=en_US.UTF-8": false, "LANG=de_DE.iso88591": true, "LANG=C.UTF-8 LC_ALL=POSIX": true,
 		"LANG=C LC_CTYPE=C.utf8": false, "LANG=C.UTF-8 LC_ALL=": false,
 	} {
-		got := run(t, "", strings.Fields(environ), "top", "--once", "--dir", f.dir)
-		if got.code != exitDone || strings.ContainsFunc(got.out, func(r rune) bool { return r > 0x7f }) == ascii {
+		got := run(t, "", strings.Fields(environ), "top", "--once", "--dir", f.Dir)
+		if got.code != cli.ExitDone || strings.ContainsFunc(got.out, func(r rune) bool { return r > 0x7f }) == ascii {
 			t.Errorf("%q: exit %d\n%s", environ, got.code, got.out)
 		}
 	}

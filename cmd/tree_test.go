@@ -2,12 +2,16 @@ package cmd
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/serve"
 )
 
 // walkTree visits every command, the ones inside groups too.
@@ -70,7 +74,7 @@ func TestEveryCommandRefusesAWrongFormat(t *testing.T) {
 		}
 		words := slices.Concat(strings.Fields(c.CommandPath())[1:], []string{"-o", "yaml"})
 		got := run(t, "", nil, words...)
-		if got.code != exitUsage || !strings.Contains(got.err, `invalid argument "yaml" for "-o, --output"`) {
+		if got.code != cli.ExitUsage || !strings.Contains(got.err, `invalid argument "yaml" for "-o, --output"`) {
 			t.Errorf("%q: exit %d, %s", words, got.code, got.err)
 		}
 	})
@@ -83,7 +87,7 @@ func TestEveryHelpPagePrints(t *testing.T) {
 		}
 		words := append([]string{"help"}, strings.Fields(c.CommandPath())[1:]...)
 		got := run(t, "", nil, words...)
-		if got.code != exitDone || got.err != "" || !strings.Contains(got.out, firstLine(cmp.Or(c.Long, c.Short))) {
+		if got.code != cli.ExitDone || got.err != "" || !strings.Contains(got.out, firstLine(cmp.Or(c.Long, c.Short))) {
 			t.Errorf("%q: exit %d, stdout %q, stderr %q", words, got.code, got.out, got.err)
 		}
 	})
@@ -121,7 +125,7 @@ func TestDidYouMean(t *testing.T) {
 		"cert check --withn 1h": "--within",
 	} {
 		got := run(t, "", nil, strings.Fields(line)...)
-		if got.code != exitUsage || !strings.Contains(got.err, "\ng2g: hint: did you mean "+want) || !strings.Contains(got.err, "\nusage: g2g") {
+		if got.code != cli.ExitUsage || !strings.Contains(got.err, "\ng2g: hint: did you mean "+want) || !strings.Contains(got.err, "\nusage: g2g") {
 			t.Errorf("g2g %s: exit %d\n%s", line, got.code, got.err)
 		}
 		if got.out != "" {
@@ -133,7 +137,7 @@ func TestDidYouMean(t *testing.T) {
 func TestGroupsWantASubcommand(t *testing.T) {
 	for _, name := range []string{"token", "cert", "config", "completion", "docs", "generate"} {
 		got := run(t, "", nil, name)
-		if got.code != exitUsage || !strings.Contains(got.err, "g2g: error: "+name+": needs a subcommand: ") {
+		if got.code != cli.ExitUsage || !strings.Contains(got.err, "g2g: error: "+name+": needs a subcommand: ") {
 			t.Errorf("g2g %s: exit %d\n%s", name, got.code, got.err)
 		}
 	}
@@ -141,7 +145,7 @@ func TestGroupsWantASubcommand(t *testing.T) {
 
 func TestCompletionScripts(t *testing.T) {
 	for _, shell := range []string{"bash", "zsh", "fish", "powershell"} {
-		if got := run(t, "", nil, "completion", shell); got.code != exitDone || !strings.Contains(got.out, "__complete") || got.err != "" {
+		if got := run(t, "", nil, "completion", shell); got.code != cli.ExitDone || !strings.Contains(got.out, "__complete") || got.err != "" {
 			t.Errorf("%s: exit %d, %d bytes, stderr %q", shell, got.code, len(got.out), got.err)
 		}
 	}
@@ -150,15 +154,24 @@ func TestCompletionScripts(t *testing.T) {
 // A command line of serve gets the same from a tree that has no other command.
 func TestServeAlone(t *testing.T) {
 	a := newApp(strings.NewReader(""), &strings.Builder{}, &strings.Builder{}, nil)
-	alone, _, err := a.rootFor([]string{serveName}).Find([]string{serveName})
+	alone, _, err := a.rootFor([]string{serve.Name}).Find([]string{serve.Name})
 	if err != nil {
 		t.Fatal(err)
 	}
-	whole, _, err := testRoot().Find([]string{serveName})
+	whole, _, err := testRoot().Find([]string{serve.Name})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if alone.Name() != serveName || alone.UsageString() != whole.UsageString() || alone.CommandPath() != whole.CommandPath() {
+	if alone.Name() != serve.Name || alone.UsageString() != whole.UsageString() || alone.CommandPath() != whole.CommandPath() {
 		t.Errorf("%s:\n%s\nin the whole tree:\n%s", alone.CommandPath(), alone.UsageString(), whole.UsageString())
+	}
+}
+
+func TestEveryExitCodeHasAMeaning(t *testing.T) {
+	text := exitCodesText()
+	for _, code := range []int{cli.ExitDone, cli.ExitFailed, cli.ExitUsage, cli.ExitUnreachable, cli.ExitRefused, cli.ExitNobody, cli.ExitTimeout, cli.ExitInterrupted} {
+		if !strings.Contains(text, fmt.Sprintf("\n%5d  ", code)) {
+			t.Errorf("g2g help exit-codes says nothing of %d", code)
+		}
 	}
 }

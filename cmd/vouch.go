@@ -5,6 +5,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -18,15 +20,15 @@ itself. PEER is a name, an ID or a unique ID prefix; "g2g peers --evicted" lists
 The node that evicted it can do so, and each above that one; the founder key always can.`,
 		Example: `  g2g vouch node-d
   g2g vouch node-d --founder-key /media/key/founder.key`,
-		Args:              exactly(1, "PEER"),
+		Args:              cli.ExactArgs(1, "PEER"),
 		ValidArgsFunction: a.completeEvicted,
 	}
 	key := founderFlag(c)
-	f := output(c, asTable, asJSON, asLines)
+	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
 	c.RunE = func(c *cobra.Command, args []string) error {
-		var ruled ruledView
-		err := a.askAs(c.Context(), *key, func(node *client, founder *pki.Identity) error {
-			peer, err := node.member(c.Context(), args[0], true)
+		var ruled api.RuledView
+		err := a.askAs(c.Context(), *key, func(node *api.Client, founder *pki.Identity) error {
+			peer, err := node.Member(c.Context(), args[0], true)
 			if err != nil {
 				return err
 			}
@@ -38,10 +40,10 @@ The node that evicted it can do so, and each above that one; the founder key alw
 			return err
 		}
 		a.Note("%s stays", ruled.Name)
-		if f.value == asTable {
+		if f.Value == cli.AsTable {
 			return nil
 		}
-		return writeObject(a.out, f.value, ruled, "", nil)
+		return cli.WriteObject(a.Out, f.Value, ruled, "", nil)
 	}
 	return c
 }
@@ -51,14 +53,14 @@ func (a *app) completeEvicted(c *cobra.Command, args []string, _ string) ([]cobr
 	if len(args) > 0 {
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
-	ctx, cancel := context.WithTimeout(c.Context(), completionTime)
+	ctx, cancel := context.WithTimeout(c.Context(), cli.CompletionTimeout)
 	defer cancel()
 	var names []cobra.Completion
-	_ = a.ask(ctx, func(node *client) error {
+	_ = a.ask(ctx, func(node *api.Client) error {
 		rulings, err := node.Rulings(ctx)
 		for _, r := range rulings {
-			if r.out && r.ID != "" {
-				names = append(names, cobra.CompletionWithDesc(rulingListing.name(r), r.Reason))
+			if r.Out && r.ID != "" {
+				names = append(names, cobra.CompletionWithDesc(rulingListing.Name(r), r.Reason))
 			}
 		}
 		return err

@@ -9,6 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
@@ -25,7 +27,7 @@ type whyView struct {
 
 // A whyAgeView is what stands behind the peer's state.
 type whyAgeView struct {
-	ageView
+	api.AgeView
 	LimitMS     int64   `json:"limit_ms"`
 	Stretch     float64 `json:"stretch"`
 	Unreachable bool    `json:"unreachable"`
@@ -72,50 +74,50 @@ func (a *app) whyCommand() *cobra.Command {
 behind its place in the query order: the round trips, the distance that follows from them, the bounds of its group,
 and why it is in the order or not.`,
 		Example:           "  g2g why node-b\n  g2g why node-b -o json | jq .latency.samples",
-		Args:              exactly(1, "PEER"),
+		Args:              cli.ExactArgs(1, "PEER"),
 		ValidArgsFunction: a.completePeers,
 	}
-	f := output(c, asTable, asJSON, asLines)
+	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
 	c.RunE = func(c *cobra.Command, args []string) error {
-		return a.ask(c.Context(), func(node *client) error {
+		return a.ask(c.Context(), func(node *api.Client) error {
 			p, err := node.Picture(c.Context())
 			if err != nil {
 				return err
 			}
-			peer, err := resolve(p.peers, args[0])
+			peer, err := api.Resolve(p.Peers, args[0])
 			if err != nil {
 				return err
 			}
-			view, err := node.Why(c.Context(), p, peer)
+			view, err := askWhy(c.Context(), node, p, peer)
 			if err != nil {
 				return err
 			}
-			return writeObject(a.out, f.value, view, peer.Name, whyFields(view))
+			return cli.WriteObject(a.Out, f.Value, view, peer.Name, whyFields(view))
 		})
 	}
 	return c
 }
 
-// Why asks for what stands behind a peer's place in a picture.
-func (c *client) Why(ctx context.Context, p picture, peer peerView) (whyView, error) {
-	ctx, cancel := context.WithTimeout(ctx, callTime)
+// askWhy asks for what stands behind a peer's place in a picture.
+func askWhy(ctx context.Context, c *api.Client, p api.Picture, peer api.PeerView) (whyView, error) {
+	ctx, cancel := context.WithTimeout(ctx, api.CallTimeout)
 	defer cancel()
-	reply, err := c.rpc.Why(ctx, &adminpb.WhyRequest{Peer: peer.ID})
+	reply, err := c.RPC.Why(ctx, &adminpb.WhyRequest{Peer: peer.ID})
 	if err != nil {
 		return whyView{}, err
 	}
-	return p.why(peer, reply), nil
+	return whyOf(p, peer, reply), nil
 }
 
-func (p picture) why(peer peerView, reply *adminpb.WhyResponse) whyView {
+func whyOf(p api.Picture, peer api.PeerView, reply *adminpb.WhyResponse) whyView {
 	view := whyView{
-		ID: peer.ID, Name: peer.Name, State: describe(peer), Age: p.whyAge(peer),
+		ID: peer.ID, Name: peer.Name, State: api.Describe(peer), Age: whyAge(p, peer),
 		Distance: distanceView{
 			Samples: []sampleView{}, CountS: reply.GetCountsMs() / 1000,
 			LatencyMS: peer.LatencyMS, MedianMS: peer.MedianMS, P99MS: peer.P99MS,
 		},
-		Group:    p.whyGroup(peer, reply.GetFloor()),
-		Position: whyPlaceView{Position: peer.Position, Of: len(p.order), Why: p.whyPlace(peer)},
+		Group:    whyGroup(p, peer, reply.GetFloor()),
+		Position: whyPlaceView{Position: peer.Position, Of: len(p.Order), Why: whyPlace(p, peer)},
 	}
 	for _, s := range reply.GetRoundTrips() {
 		view.Distance.Samples = append(view.Distance.Samples, sampleView{
@@ -125,18 +127,18 @@ func (p picture) why(peer peerView, reply *adminpb.WhyResponse) whyView {
 	return view
 }
 
-func (p picture) whyAge(peer peerView) whyAgeView {
-	s := p.staleness
+func whyAge(p api.Picture, peer api.PeerView) whyAgeView {
+	s := p.Staleness
 	view := whyAgeView{LimitMS: s.LimitMS, Stretch: s.Stretch, Unreachable: peer.Unreachable, Why: "judged by its silence alone: it is in client mode"}
-	i := slices.IndexFunc(s.Peers, func(a ageView) bool { return a.ID == peer.ID })
+	i := slices.IndexFunc(s.Peers, func(a api.AgeView) bool { return a.ID == peer.ID })
 	if i < 0 {
-		view.ageView = ageView{ID: peer.ID, Name: peer.Name, AgeMS: peer.AgeMS, State: peer.State, Reason: peer.Reason}
+		view.AgeView = api.AgeView{ID: peer.ID, Name: peer.Name, AgeMS: peer.AgeMS, State: peer.State, Reason: peer.Reason}
 		return view
 	}
-	view.ageView = s.Peers[i]
-	limit, own := milliseconds(s.LimitMS), milliseconds(int64(s.Stretch*float64(view.OwnMS)))
+	view.AgeView = s.Peers[i]
+	limit, own := cli.Milliseconds(s.LimitMS), cli.Milliseconds(int64(s.Stretch*float64(view.OwnMS)))
 	switch {
-	case peer.State == stateDead || peer.State == stateLeft:
+	case peer.State == api.StateDead || peer.State == api.StateLeft:
 		view.Why = "no longer judged; a newer beat or contact brings it back"
 	case view.OwnMS == 0:
 		view.Why = "in no list: the node has just started, or its view is full and the peer is not active"
@@ -153,11 +155,11 @@ func (p picture) whyAge(peer peerView) whyAgeView {
 // enoughSamples is how many an estimate needs to found or move groups (docs/latency.md).
 const enoughSamples = 3
 
-func (p picture) whyGroup(peer peerView, floor float64) whyGroupView {
+func whyGroup(p api.Picture, peer api.PeerView, floor float64) whyGroupView {
 	view := whyGroupView{Letter: peer.Group, Floor: floor, Why: "never measured: it is in no group, and comes last in the order"}
-	i := slices.IndexFunc(p.groups, func(g groupView) bool { return g.Letter == peer.Group })
+	i := slices.IndexFunc(p.Groups, func(g api.GroupView) bool { return g.Letter == peer.Group })
 	switch {
-	case i < 0 && peer.Mode == modeClient:
+	case i < 0 && peer.Mode == api.ModeClient:
 		view.Why = "a client-mode member has no port to be measured at"
 		return view
 	case i < 0 && peer.LatencyMS != nil:
@@ -166,31 +168,31 @@ func (p picture) whyGroup(peer peerView, floor float64) whyGroupView {
 	case i < 0:
 		return view
 	}
-	g := p.groups[i]
+	g := p.Groups[i]
 	first, last := g.Members[0].LatencyMS, g.Members[len(g.Members)-1].LatencyMS
 	view.LabelMS, view.FromMS, view.ToMS = &g.LabelMS, &first, &last
-	view.Why = fmt.Sprintf("%s is the mean of %s, from %s to %s", fractional(g.LabelMS), count(len(g.Members), "member"), fractional(first), fractional(last))
+	view.Why = fmt.Sprintf("%s is the mean of %s, from %s to %s", cli.Fractional(g.LabelMS), cli.Count(len(g.Members), "member"), cli.Fractional(first), cli.Fractional(last))
 	if i > 0 {
-		far := p.groups[i-1].Members[0].LatencyMS
+		far := p.Groups[i-1].Members[0].LatencyMS
 		view.FarMS = &far
-		view.Why += fmt.Sprintf("; %s begins at %s", p.groups[i-1].Letter, fractional(far))
+		view.Why += fmt.Sprintf("; %s begins at %s", p.Groups[i-1].Letter, cli.Fractional(far))
 	}
-	if i < len(p.groups)-1 {
-		members := p.groups[i+1].Members
+	if i < len(p.Groups)-1 {
+		members := p.Groups[i+1].Members
 		near := members[len(members)-1].LatencyMS
 		view.NearMS = &near
-		view.Why += fmt.Sprintf("; %s ends at %s", p.groups[i+1].Letter, fractional(near))
+		view.Why += fmt.Sprintf("; %s ends at %s", p.Groups[i+1].Letter, cli.Fractional(near))
 	}
 	return view
 }
 
 // whyPlace says why a peer has its place in the order, or none.
-func (p picture) whyPlace(peer peerView) string {
+func whyPlace(p api.Picture, peer api.PeerView) string {
 	switch {
-	case peer.Mode == modeClient:
+	case peer.Mode == api.ModeClient:
 		return "out of the order: a client-mode member cannot be asked"
-	case peer.State != stateAlive:
-		return "out of the order: it is " + describe(peer)
+	case peer.State != api.StateAlive:
+		return "out of the order: it is " + api.Describe(peer)
 	case peer.Unreachable:
 		return "out of the order: this node has no working connection to it"
 	case peer.Position == 0:
@@ -200,7 +202,7 @@ func (p picture) whyPlace(peer peerView) string {
 	}
 	var letters []string
 	turn := 0
-	for _, place := range p.order[:peer.Position] {
+	for _, place := range p.Order[:peer.Position] {
 		letters = append(letters, place.Group)
 		if place.Group == peer.Group {
 			turn++
@@ -213,24 +215,24 @@ func (p picture) whyPlace(peer peerView) string {
 	return fmt.Sprintf("number %d of its group in this rebuild; groups up to here: %s", turn, strings.Join(letters, " "))
 }
 
-func whyFields(v whyView) []field {
-	fields := []field{
-		{"name", v.Name}, {"id", v.ID}, {"state", v.State},
-		{"age", fmt.Sprintf("%s, its own pace is %s", milliseconds(v.Age.AgeMS), milliseconds(v.Age.OwnMS))},
-		{"", v.Age.Why},
-		{"against it", fmt.Sprintf("%s without answer, suspected by %d more, reachable %s", count(int(v.Age.Failures), "call"), v.Age.Witnesses, yes(!v.Age.Unreachable))},
-		{"latency", latencyText(v.Distance.LatencyMS)},
-		{"", fmt.Sprintf("20th percentile of %s of the last %s", count(len(v.Distance.Samples), "sample"), span(time.Duration(v.Distance.CountS)*time.Second))},
-		{"median, p99", latencyText(v.Distance.MedianMS) + ", " + latencyText(v.Distance.P99MS)},
-		{"samples", samplesText(v.Distance.Samples)},
-		{"group", strings.TrimSpace(v.Group.Letter + " " + latencyText(v.Group.LabelMS))},
-		{"", v.Group.Why},
-		{"floor", fmt.Sprintf("%.2f: groups closer than about %.0f%% are one", v.Group.Floor, 100*v.Group.Floor)},
-		{"position", fmt.Sprintf("%s of %d", zeroText(v.Position.Position), v.Position.Of)},
-		{"", v.Position.Why},
+func whyFields(v whyView) []cli.Field {
+	fields := []cli.Field{
+		{Label: "name", Value: v.Name}, {Label: "id", Value: v.ID}, {Label: "state", Value: v.State},
+		{Label: "age", Value: fmt.Sprintf("%s, its own pace is %s", cli.Milliseconds(v.Age.AgeMS), cli.Milliseconds(v.Age.OwnMS))},
+		{Label: "", Value: v.Age.Why},
+		{Label: "against it", Value: fmt.Sprintf("%s without answer, suspected by %d more, reachable %s", cli.Count(int(v.Age.Failures), "call"), v.Age.Witnesses, cli.YesNo(!v.Age.Unreachable))},
+		{Label: "latency", Value: latencyText(v.Distance.LatencyMS)},
+		{Label: "", Value: fmt.Sprintf("20th percentile of %s of the last %s", cli.Count(len(v.Distance.Samples), "sample"), cli.Span(time.Duration(v.Distance.CountS)*time.Second))},
+		{Label: "median, p99", Value: latencyText(v.Distance.MedianMS) + ", " + latencyText(v.Distance.P99MS)},
+		{Label: "samples", Value: samplesText(v.Distance.Samples)},
+		{Label: "group", Value: strings.TrimSpace(v.Group.Letter + " " + latencyText(v.Group.LabelMS))},
+		{Label: "", Value: v.Group.Why},
+		{Label: "floor", Value: fmt.Sprintf("%.2f: groups closer than about %.0f%% are one", v.Group.Floor, 100*v.Group.Floor)},
+		{Label: "position", Value: fmt.Sprintf("%s of %d", zeroText(v.Position.Position), v.Position.Of)},
+		{Label: "", Value: v.Position.Why},
 	}
 	if len(v.Distance.Samples) == 0 {
-		return slices.DeleteFunc(fields, func(f field) bool { return f.label == "median, p99" || f.label == "floor" })
+		return slices.DeleteFunc(fields, func(f cli.Field) bool { return f.Label == "median, p99" || f.Label == "floor" })
 	}
 	return fields
 }
@@ -251,7 +253,7 @@ func samplesText(samples []sampleView) string {
 	slices.Sort(rtts)
 	texts := make([]string, len(rtts))
 	for i, rtt := range rtts {
-		texts[i] = fractional(rtt)
+		texts[i] = cli.Fractional(rtt)
 	}
 	return strings.Join(texts, " ")
 }

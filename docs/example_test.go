@@ -12,11 +12,11 @@ func TestPagesShowTheExamples(t *testing.T) {
 	for _, example := range []struct{ page, language, program string }{
 		{"programs.md", "go", "node/example/main.go"},
 		{"api.md", "go", "node/example/admin/main.go"},
-		{"api.md", "python", "cmd/testdata/python/watch.py"},
+		{"api.md", "python", "cmd/e2e/testdata/python/watch.py"},
 		{"programs.md", "go", "node/example/items/main.go"},
 		{"programs.md", "go", "node/example/ring/main.go"},
-		{"programs.md", "python", "cmd/testdata/python/items.py"},
-		{"services.md", "python", "cmd/testdata/python/hello.py"},
+		{"programs.md", "python", "cmd/e2e/testdata/python/items.py"},
+		{"services.md", "python", "cmd/e2e/testdata/python/hello.py"},
 	} {
 		page, err := os.ReadFile(example.page)
 		if err != nil {

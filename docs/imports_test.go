@@ -43,8 +43,13 @@ var floors = map[string]int{
 	"node/nodetest":         edge + 2,
 	"node/example":          edge + 2,
 	"tui":                   edge + 1,
-	"cmd":                   edge + 2,
-	"":                      edge + 3, // main
+	"cmd/internal/clitest":  edge + 2,
+	"cmd/internal/cli":      edge + 2,
+	"cmd/internal/api":      edge + 3,
+	"cmd/internal/local":    edge + 4,
+	"cmd/internal":          edge + 5, // the command packages, which therefore cannot import each other
+	"cmd":                   edge + 6,
+	"":                      edge + 7, // main
 }
 
 const (
@@ -56,25 +61,29 @@ const (
 // in a slash stands for all rooms below it.
 var readers = map[string][]string{
 	// Protobuf types stop at the gate and at the admin socket, whose clients are tui and cmd.
-	protobuf:         {"proto/", "node/wire", "node/transport", "node/admin", "node/example/admin", "tui", "tui/", "cmd"},
+	protobuf:         {"proto/", "node/wire", "node/transport", "node/admin", "node/example/admin", "tui", "tui/", "cmd", "cmd/"},
 	"proto/gossippb": {"node/wire", "node/transport"},
-	"proto/adminpb":  {"node/admin", "node/example/admin", "tui", "tui/", "cmd"},
-	// The simulator is no part of a node, and only some files of cmd run one.
-	"node/sim": {"cmd"},
-	"node":     {"cmd", "node/nodetest", "node/example", "node/example/"},
+	"proto/adminpb":  {"node/admin", "node/example/admin", "tui", "tui/", "cmd", "cmd/"},
+	// The simulator is not part of a node.
+	"node/sim": {"cmd/internal/sim"},
+	// cli needs only node's error values. Commands that do not run a node use the admin socket.
+	"node": {
+		"cmd/internal/cli", "cmd/internal/local", "cmd/internal/serve", "cmd/internal/demo",
+		"node/nodetest", "node/example", "node/example/",
+	},
 	// A program that embeds a node does not get what this one needs, unless it asks for it.
-	"node/monitor": {"cmd"},
+	"node/monitor": {"cmd/internal/serve"},
 }
 
 // guests are modules of others that only these rooms may import: they would come into every program that embeds a node.
 var guests = map[string][]string{
 	"github.com/prometheus":    {"node/monitor"},
 	"github.com/charmbracelet": {"tui", "tui/", "cmd"},
-	"github.com/spf13":         {"cmd"},
+	"github.com/spf13":         {"cmd", "cmd/"},
 }
 
-// runners are the files of cmd that run a node or work on a stopped node's folder; the others talk to the admin socket.
-var runners = []string{"init", "serve", "join", "leave", "demo"}
+// testOnly lists helper packages that must stay out of the product.
+var testOnly = []string{"cmd/internal/clitest", "node/internal/testutil", "node/testenv", "tui/ptytest"}
 
 // floor is the height of a room; a sub-package stands where its nearest named parent does.
 func floor(room string) int {
@@ -137,20 +146,16 @@ func refuse(s source, target string) string {
 		return "tui imports neither node nor pki"
 	case readers[ours] != nil && !mayRead(readers[ours], room):
 		return "only these may: " + strings.Join(readers[ours], ", ")
-	case ours == "node" && inside(room, "cmd") && !runner(s.path):
-		return "only the files of " + strings.Join(runners, ", ") + " may"
+	case slices.Contains(testOnly, ours) && !slices.Contains(testOnly, room):
+		return "only tests may"
+	case ours == "cmd" && room != "":
+		return "only main may"
 	case inside(ours, room) || inside(room, ours):
 		return ""
 	case floor(ours) >= floor(room):
 		return "imports point from cmd down to pki"
 	}
 	return ""
-}
-
-// runner says whether a file belongs to one of the subcommands that run a node: serve.go, serve_linux.go.
-func runner(file string) bool {
-	name, _, _ := strings.Cut(strings.TrimSuffix(path.Base(file), ".go"), "_")
-	return slices.Contains(runners, name)
 }
 
 func TestImportsPointOneWay(t *testing.T) { keep(t, imports) }
@@ -160,6 +165,7 @@ func TestImportsRuleBites(t *testing.T) {
 		return "package " + pkg + "\nimport \"" + strings.Join(imports, "\"\nimport \"") + "\"\n"
 	}
 	ours := module + "/"
+	nodeReaders := "only these may: " + strings.Join(readers["node"], ", ")
 	bites(t, imports, []sample{
 		{"pki/id.go", file("pki", "crypto/sha256"), nil},
 		{"pki/id.go", file("pki", ours+"proto/gossippb"), []string{"pki/id.go:2: pki imports " + ours + "proto/gossippb: pki imports nothing of ours"}},
@@ -170,19 +176,23 @@ func TestImportsRuleBites(t *testing.T) {
 		{"node/transport/t.go", file("transport", ours+"node/wire", ours+"proto/gossippb"), nil},
 		{"node/transport/t.go", file("transport", ours+"node/store"), []string{"node/transport/t.go:2: node/transport imports " + ours + "node/store: imports point from cmd down to pki"}},
 		{"node/metrics/m.go", file("metrics", ours+"node/transport"), []string{"node/metrics/m.go:2: node/metrics imports " + ours + "node/transport: imports point from cmd down to pki"}},
-		{"node/admin/a.go", file("admin", ours+"node"), []string{"node/admin/a.go:2: node/admin imports " + ours + "node: only these may: cmd, node/nodetest, node/example, node/example/"}},
+		{"node/admin/a.go", file("admin", ours+"node"), []string{"node/admin/a.go:2: node/admin imports " + ours + "node: " + nodeReaders}},
 		{"node/node.go", file("node", ours+"node/transport", ours+"node/admin", ours+"node/store"), nil},
-		{"node/node.go", file("node", ours+"node/sim"), []string{"node/node.go:2: node imports " + ours + "node/sim: only these may: cmd"}},
+		{"node/node.go", file("node", ours+"node/sim"), []string{"node/node.go:2: node imports " + ours + "node/sim: only these may: cmd/internal/sim"}},
 		{"node/node_test.go", file("node", ours+"node/sim"), nil},
-		{"node/node.go", file("node", ours+"node/monitor"), []string{"node/node.go:2: node imports " + ours + "node/monitor: only these may: cmd"}},
+		{"node/node.go", file("node", ours+"node/monitor"), []string{"node/node.go:2: node imports " + ours + "node/monitor: only these may: cmd/internal/serve"}},
 		{"node/a.go", file("node", "github.com/prometheus/client_golang/prometheus"), []string{"node/a.go:2: node imports github.com/prometheus/client_golang/prometheus: only these may: node/monitor"}},
 		{"tui/peers.go", file("tui", ours+"proto/adminpb"), nil},
 		{"tui/peers.go", file("tui", ours+"node/admin"), []string{"tui/peers.go:2: tui imports " + ours + "node/admin: tui imports neither node nor pki"}},
-		{"cmd/serve.go", file("cmd", ours+"node", ours+"node/config"), nil},
-		{"cmd/serve_unix.go", file("cmd", ours+"node"), nil},
-		{"cmd/peers.go", file("cmd", ours+"node", ours+"tui"), []string{"cmd/peers.go:2: cmd imports " + ours + "node: only the files of init, serve, join, leave, demo may"}},
+		{"cmd/internal/serve/a.go", file("serve", ours+"node", ours+"cmd/internal/local"), nil},
+		{"cmd/peers.go", file("cmd", ours+"node", ours+"tui"), []string{"cmd/peers.go:2: cmd imports " + ours + "node: " + nodeReaders}},
+		{"cmd/internal/api/a.go", file("api", ours+"node"), []string{"cmd/internal/api/a.go:2: cmd/internal/api imports " + ours + "node: " + nodeReaders}},
+		{"cmd/internal/cli/a.go", file("cli", ours+"cmd/internal/api"), []string{"cmd/internal/cli/a.go:2: cmd/internal/cli imports " + ours + "cmd/internal/api: imports point from cmd down to pki"}},
+		{"cmd/internal/demo/a.go", file("demo", ours+"cmd/internal/serve"), []string{"cmd/internal/demo/a.go:2: cmd/internal/demo imports " + ours + "cmd/internal/serve: imports point from cmd down to pki"}},
+		{"cmd/internal/clitest/a.go", file("clitest", ours+"cmd"), []string{"cmd/internal/clitest/a.go:2: cmd/internal/clitest imports " + ours + "cmd: only main may"}},
+		{"cmd/a.go", file("cmd", ours+"cmd/internal/clitest"), []string{"cmd/a.go:2: cmd imports " + ours + "cmd/internal/clitest: only tests may"}},
 		{"main.go", file("main", ours+"cmd"), nil},
-		{"main.go", file("main", ours+"node"), []string{"main.go:2: main imports " + ours + "node: only these may: cmd, node/nodetest, node/example, node/example/"}},
+		{"main.go", file("main", ours+"node"), []string{"main.go:2: main imports " + ours + "node: " + nodeReaders}},
 		{"node/order/o.go", file("order", ours+"node/latency", ours+"node/order/internal/ring"), nil},
 	})
 }

@@ -9,6 +9,9 @@ import (
 	"testing"
 )
 
+// listeningCommands are the commands that may open a node's ports.
+var listeningCommands = []string{"init", "serve", "join", "leave", "demo"}
+
 // scriptFault says what is wrong with one line of a test script.
 func scriptFault(line string) string {
 	words := strings.Fields(line)
@@ -18,7 +21,7 @@ func scriptFault(line string) string {
 	if slices.Contains(words, "sleep") {
 		return "sleeps on the wall clock: wait for the thing itself"
 	}
-	runs := slices.ContainsFunc(words, func(w string) bool { return slices.Contains(runners, w) })
+	runs := slices.ContainsFunc(words, func(w string) bool { return slices.Contains(listeningCommands, w) })
 	for i, word := range words {
 		flag, joined, _ := strings.Cut(word, "=")
 		if runs && (flagListens(flag) && fixed.MatchString(joined) || i > 0 && flagListens(words[i-1]) && fixed.MatchString(word)) {
@@ -29,10 +32,12 @@ func scriptFault(line string) string {
 }
 
 func TestScriptsNeitherSleepNorUseAFixedPort(t *testing.T) {
+	scripts := 0
 	err := walk(func(name string) error {
-		if !strings.HasPrefix(name, "cmd/testdata/") || !slices.Contains([]string{".txt", ".txtar", ".sh"}, path.Ext(name)) {
+		if !strings.HasPrefix(name, "cmd/e2e/testdata/") || !slices.Contains([]string{".txt", ".txtar", ".sh"}, path.Ext(name)) {
 			return nil
 		}
+		scripts++
 		data, err := os.ReadFile(filepath.Join(root, filepath.FromSlash(name)))
 		if err != nil {
 			return err
@@ -46,6 +51,9 @@ func TestScriptsNeitherSleepNorUseAFixedPort(t *testing.T) {
 	})
 	if err != nil {
 		t.Fatal(err)
+	}
+	if scripts == 0 {
+		t.Fatal("found no scripts to check")
 	}
 }
 

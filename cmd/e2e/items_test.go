@@ -1,0 +1,92 @@
+package e2e
+
+import (
+	"bufio"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/g2g-net/g2g/cmd/internal/bench"
+)
+
+// adminInPython is an interpreter, and the folder with the messages of the admin API for it.
+func adminInPython(t *testing.T) (interpreter, modules string) {
+	t.Helper()
+	interpreter, modules = python(t), t.TempDir()
+	if err := exec.Command(interpreter, "-c", "import google.protobuf").Run(); err != nil {
+		absent(t, "there is no google.protobuf for python3 (Debian's python3-protobuf)")
+	}
+	if out, err := exec.Command("protoc", "-I", "../../proto/adminpb", "--python_out="+modules, "admin.proto").CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	return interpreter, modules
+}
+
+// The program in Python that docs/api.md prints sees a peer, and what all are told.
+func TestAdminAPIInPython(t *testing.T) {
+	interpreter, modules := adminInPython(t)
+	sites := []*site{newSite(t, "far"), newSite(t, "near")}
+	network(t, sites)
+	c := exec.Command(interpreter, "testdata/python/watch.py", sites[0].dir)
+	bench.KillWithParent(c)
+	c.Env, c.Stderr = append(os.Environ(), "PYTHONPATH="+modules), os.Stderr
+	out, err := c.StdoutPipe()
+	if err == nil {
+		err = c.Start()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() {
+		_ = c.Process.Kill() // it follows the events for ever
+		_ = c.Wait()
+	}()
+	lines := bufio.NewScanner(out)
+	if !lines.Scan() || !strings.HasPrefix(lines.Text(), "near alive 127.0.0.1:") {
+		t.Fatalf("it lists %q", lines.Text())
+	}
+	sites[1].run("broadcast", "deploy", "v2")
+	for lines.Scan() {
+		if lines.Text() == "broadcast near deploy, 2 bytes b'v2'" {
+			return
+		}
+	}
+	t.Error("it did not hear the broadcast")
+}
+
+// TestItemsOfPrograms has the two programs that docs/programs.md prints, one in Go and one in Python, exchange their words.
+func TestItemsOfPrograms(t *testing.T) {
+	interpreter, modules := adminInPython(t)
+	binary := filepath.Join(modules, "items")
+	if out, err := exec.Command("go", "build", "-o", binary, "../../node/example/items").CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	far := newSite(t, "far")
+	far.env = []string{"G2G_SIGNATURE_SOURCE=application"}
+	far.found()
+	far.start()
+	near := newSite(t, "near")
+	start := func(env string, command ...string) {
+		c := exec.Command(command[0], command[1:]...)
+		bench.KillWithParent(c)
+		c.Env, c.Stderr = append(os.Environ(), env), os.Stderr
+		if err := c.Start(); err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() {
+			_ = c.Process.Kill() // nobody asks how it ends
+			_ = c.Wait()
+		})
+	}
+	start("PYTHONPATH="+modules, interpreter, "testdata/python/items.py", far.dir, "ash", "oak", "elm")
+	far.run("wait", "--for", "joined", "--timeout", "60s")
+	start("TOKEN="+far.run("nominate"), binary, near.dir, "birch", "oak")
+	for _, s := range []*site{far, near} {
+		s.run("wait", "--for", "alive==1", "--for", "signatures<0.0001", "--timeout", "60s")
+		if out := s.run("status", "-o", "json"); !strings.Contains(out, `"count": 4`) {
+			t.Errorf("%s has other words: %s", s.name, out)
+		}
+	}
+}

@@ -1,0 +1,466 @@
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"github.com/g2g-net/g2g/cmd/internal/clitest"
+)
+
+// TestPods plays the life of the pods that g2g generate kubernetes prints, by processes on hosts of a lab. Three start without a token, are alive and not
+// ready. One of them founds the network, and the standing token that it makes comes to the others while they run. Two more join. Then all restart, one
+// after the other and each at another address, while a caller with a retry policy calls a service that they have: no call fails. Last, all restart at once.
+func TestPods(t *testing.T) {
+	s := newPods(t)
+	first, second := s.start(), s.start()
+	s.start()
+	for _, p := range s.pods {
+		p.until("/healthz", http.StatusOK)
+		p.until("/readyz", http.StatusServiceUnavailable)
+	}
+	if key := first.exec("init"); !strings.Contains(key, "PRIVATE KEY") {
+		t.Errorf("no founder key: %q", key)
+	}
+	first.until("/readyz", http.StatusOK)
+	s.token = first.exec("nominate")
+	if code, why := second.probe("/readyz"); code != http.StatusServiceUnavailable || !strings.Contains(why, "not a member") {
+		t.Errorf("without a token it is ready: %d %s", code, why)
+	}
+	s.tell()
+	s.start()
+	s.start()
+	s.settled()
+
+	calls := s.call()
+	for i, p := range slices.Backward(s.pods) {
+		if i == 0 {
+			s.leave(p)
+		}
+		s.restart(p)
+	}
+	if n := calls(); n < 100 {
+		t.Errorf("only %d calls were made", n)
+	}
+
+	for _, p := range s.pods {
+		p.stop()
+	}
+	for _, p := range s.pods {
+		s.move(p)
+	}
+	for _, p := range s.pods {
+		p.launch()
+	}
+	s.settled()
+	if log, err := os.ReadFile(first.log); err != nil || strings.Contains(string(log), "standing token does not") {
+		t.Errorf("the maker of the token minds it: %v\n%s", err, log)
+	}
+}
+
+// pods are a StatefulSet.
+type pods struct {
+	t       *testing.T
+	lab     *lab
+	dir     string
+	token   string // in the Secret; empty while there is none
+	pods    []*pod
+	caller  *site // a member that is no pod; nil for none
+	backend *grpc.Server
+	held    chan chan struct{} // calls that are to last: each ends when its channel is closed
+}
+
+// A pod is a node on a host of its own. Its volume outlives that.
+type pod struct {
+	*site
+	host          *host
+	volume, token string // folders
+}
+
+const (
+	podUser    = 65532
+	podProbe   = "7403"
+	podForward = "127.0.0.1:9100"
+)
+
+func newPods(t *testing.T) *pods {
+	t.Helper()
+	s := &pods{t: t, lab: newLab(t, 0), dir: t.TempDir(), backend: grpc.NewServer(), held: make(chan chan struct{})}
+	s.backend.RegisterService(&grpc.ServiceDesc{ServiceName: "lab.Tallied", Streams: []grpc.StreamDesc{{StreamName: "Call", Handler: s.answer}}}, nil)
+	t.Cleanup(s.backend.Stop)
+	return s
+}
+
+// podRoot makes the file system that a container has: all of it read-only, but for the node's volume. What a pod may know of the outside is the names of
+// the others. Then it runs a program as the pod's user, without rights.
+const podRoot = `
+volume=$1 token=$2 names=$3 program=$4
+shift 4
+mount --make-rprivate /
+mount -t tmpfs tmpfs /run
+mount -t tmpfs tmpfs /var/lib
+mount -t tmpfs tmpfs /dev/shm
+mkdir /run/g2g /run/bin /var/lib/g2g
+touch /run/bin/g2g
+mount --bind "$program" /run/bin/g2g
+mount --bind "$token" /run/g2g
+mount --bind "$names" /etc/hosts
+mount --bind /dev/null /etc/resolv.conf
+mount --bind "$volume" /var/lib/g2g
+for at in / /run /run/g2g /var/lib /dev/shm; do mount -o remount,bind,ro $at; done
+exec setpriv --reuid 65532 --regid 65532 --groups 65532 --no-new-privs --bounding-set -all --inh-caps -all --pdeathsig KILL /run/bin/g2g "$@"
+`
+
+// start makes one more pod, with an empty volume.
+func (s *pods) start() *pod {
+	s.t.Helper()
+	name := fmt.Sprint("g2g-", len(s.pods))
+	p := &pod{site: newSite(s.t, name), volume: filepath.Join(s.dir, name), token: filepath.Join(s.dir, name+"-token")}
+	for _, dir := range []string{p.volume, p.token} {
+		if err := os.Mkdir(dir, 0o755); err != nil {
+			s.t.Fatal(err)
+		}
+	}
+	p.dir = "/var/lib/g2g/node"
+	p.env = []string{
+		"G2G_DIR=" + p.dir, "G2G_NAME=" + name, "G2G_GOSSIP_ADVERTISE=" + name + ".g2g:7401", "G2G_MONITOR_LISTEN=:" + podProbe,
+		"G2G_ROUTE=lab.Tallied=127.0.0.1:9000", "G2G_FORWARD=lab.Tallied=" + podForward, "HOME=/",
+		// What Kubernetes says of a Service called g2g where enableServiceLinks is on.
+		"G2G_SERVICE_HOST=10.96.0.1", "G2G_SERVICE_PORT=7401", "G2G_SERVICE_PORT_GOSSIP=7401", "G2G_PORT=tcp://10.96.0.1:7401",
+		"G2G_PORT_7401_TCP=tcp://10.96.0.1:7401", "G2G_PORT_7401_TCP_PROTO=tcp", "G2G_PORT_7401_TCP_PORT=7401", "G2G_PORT_7401_TCP_ADDR=10.96.0.1",
+	}
+	s.pods = append(s.pods, p)
+	s.move(p)
+	p.launch()
+	return p
+}
+
+// move gives a pod that does not run a new host, and its volume to the pod's group: kubelet does that at the first mount, and without
+// fsGroupChangePolicy each time.
+func (s *pods) move(p *pod) {
+	s.t.Helper()
+	p.host = s.lab.add()
+	s.name()
+	p.enter = append(p.host.enter(), "unshare", "--mount", "sh", "-ec", podRoot, "sh", p.volume, p.token, filepath.Join(s.dir, "hosts"))
+	err := filepath.WalkDir(p.volume, func(path string, d os.DirEntry, err error) error {
+		if err != nil || d.Type()&os.ModeSocket != 0 {
+			return err
+		}
+		i, err := d.Info()
+		if err == nil {
+			err = os.Lchown(path, -1, podUser)
+		}
+		mode := i.Mode().Perm() | 0o660
+		if d.IsDir() {
+			mode |= os.ModeSetgid | 0o110
+		}
+		if err == nil {
+			err = os.Chmod(path, mode)
+		}
+		return err
+	})
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	s.tell()
+	l, err := listenOn(p.host, "127.0.0.1:9000")
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	go func() { _ = s.backend.Serve(l) }()
+}
+
+// name brings the names of all pods up to date, as the cluster's DNS has them.
+func (s *pods) name() {
+	s.t.Helper()
+	var names strings.Builder
+	for _, p := range s.pods {
+		if p.host != nil {
+			fmt.Fprintf(&names, "%s g2g %s.g2g\n", p.host.ip, p.name)
+		}
+	}
+	if err := os.WriteFile(filepath.Join(s.dir, "hosts"), []byte(names.String()), 0o644); err != nil { // in place: it is mounted
+		s.t.Fatal(err)
+	}
+}
+
+// tell brings the Secret to the pods as kubelet does: as a file for their group, behind a link that leads to the newest version.
+func (s *pods) tell() {
+	s.t.Helper()
+	if s.token == "" {
+		return
+	}
+	for _, p := range s.pods {
+		version, err := os.MkdirTemp(p.token, "..")
+		if err != nil {
+			s.t.Fatal(err)
+		}
+		file, newest := filepath.Join(version, "token"), filepath.Join(p.token, "..data")
+		for _, step := range []error{
+			os.Chmod(version, 0o755), os.WriteFile(file, []byte(s.token), 0o440), os.Chown(file, 0, podUser),
+			os.Symlink(filepath.Base(version), newest+"_tmp"), os.Rename(newest+"_tmp", newest),
+		} {
+			if step != nil {
+				s.t.Fatal(step)
+			}
+		}
+		if err := os.Symlink("..data/token", filepath.Join(p.token, "token")); err != nil && !os.IsExist(err) {
+			s.t.Fatal(err)
+		}
+	}
+}
+
+// launch runs the container, and returns at once.
+func (p *pod) launch() {
+	p.t.Helper()
+	c := p.command("g2g", "serve", "--join", "@/run/g2g/token")
+	log, err := os.OpenFile(p.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	defer log.Close()
+	c.Stdout, c.Stderr = log, log
+	if p.in, err = c.StdinPipe(); err == nil {
+		err = c.Start()
+	}
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	p.process = c
+}
+
+// exec performs a command of the node as docs/deploy.md has it for kubectl.
+func (p *pod) exec(command string) string {
+	p.t.Helper()
+	page, err := os.ReadFile(filepath.Join("..", "..", "docs", "deploy.md"))
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	_, args, there := strings.Cut(string(page), "kubectl exec "+p.name+" -- /g2g "+command)
+	if !there {
+		p.t.Fatalf("docs/deploy.md does not have %s run g2g %s", p.name, command)
+	}
+	return p.run(command, strings.Fields(args[:strings.IndexAny(args, ">|\n")])...)
+}
+
+// probe asks as kubelet does. The code is 0 where nobody answers.
+func (p *pod) probe(path string) (code int, body string) {
+	client := http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DisableKeepAlives: true, DialContext: dialOn(p.host)}}
+	answer, err := client.Get("http://" + net.JoinHostPort(p.host.ip, podProbe) + path)
+	if err != nil {
+		return 0, err.Error()
+	}
+	defer answer.Body.Close()
+	text, _ := io.ReadAll(answer.Body)
+	return answer.StatusCode, string(text)
+}
+
+func (p *pod) until(path string, want int) {
+	p.t.Helper()
+	looks := time.NewTicker(50 * time.Millisecond)
+	defer looks.Stop()
+	for end := time.Now().Add(clitest.Timeout); ; <-looks.C {
+		code, body := p.probe(path)
+		if code == want {
+			return
+		}
+		if time.Now().After(end) {
+			p.t.Fatalf("%s: %s gives %d, %s", p.name, path, code, body)
+		}
+	}
+}
+
+// settled waits until every pod is ready and lists all others.
+func (s *pods) settled() {
+	s.t.Helper()
+	for _, p := range s.pods {
+		p.until("/readyz", http.StatusOK)
+	}
+	sites := s.sites()
+	await(s.t, sites, fmt.Sprintf("alive==%d", len(sites)-1))
+}
+
+func (s *pods) sites() (all []*site) {
+	for _, p := range s.pods {
+		all = append(all, p.site)
+	}
+	if s.caller != nil {
+		all = append(all, s.caller)
+	}
+	return all
+}
+
+// restart replaces a pod as a StatefulSet does. The next one may go when all know where this one is, for which minReadySeconds gives them the time: a
+// name may lead to the old address for some seconds.
+func (s *pods) restart(p *pod) {
+	s.t.Helper()
+	p.stop()
+	s.move(p)
+	p.launch()
+	s.settled()
+	sites := s.sites()
+	for _, other := range sites {
+		if other != p.site {
+			other.reaches(p.name)
+		}
+	}
+	await(s.t, sites, fmt.Sprintf("order==%d", len(sites)-1))
+}
+
+// leave has a pod stop while a call of its own program lasts: it is alive until that has ended, and not ready.
+func (s *pods) leave(p *pod) {
+	s.t.Helper()
+	ctx, cancel := context.WithTimeout(metadata.AppendToOutgoingContext(context.Background(), "hold", "yes"), clitest.Timeout)
+	defer cancel()
+	called := make(chan error, 1)
+	conn := s.dial(p.host)
+	go func() { called <- conn.Invoke(ctx, countMethod, wrapperspb.UInt64(0), &wrapperspb.UInt64Value{}) }()
+	var call chan struct{}
+	select {
+	case call = <-s.held:
+	case err := <-called:
+		s.t.Fatalf("%s: a call through its forward: %v", p.name, err)
+	}
+	if err := p.process.Process.Signal(syscall.SIGTERM); err != nil {
+		s.t.Fatal(err)
+	}
+	p.until("/readyz", http.StatusServiceUnavailable)
+	if code, why := p.probe("/readyz"); code != http.StatusServiceUnavailable || !strings.Contains(why, "stops") {
+		s.t.Errorf("while it stops: %d %s", code, why)
+	}
+	if code, why := p.probe("/healthz"); code != http.StatusOK {
+		s.t.Errorf("while it stops: %d %s", code, why)
+	}
+	close(call)
+	if err := <-called; err != nil {
+		s.t.Errorf("%s: the call that it had when it stopped: %v", p.name, err)
+	}
+	p.end(syscall.Signal(0)) // it was told already
+}
+
+// answer is the service of the pods.
+func (s *pods) answer(_ any, stream grpc.ServerStream) error {
+	in := &wrapperspb.UInt64Value{}
+	if err := stream.RecvMsg(in); err != nil {
+		return err
+	}
+	if head, _ := metadata.FromIncomingContext(stream.Context()); len(head.Get("hold")) > 0 {
+		call := make(chan struct{})
+		s.held <- call
+		<-call
+	}
+	return stream.SendMsg(in)
+}
+
+// dial connects to the forward on a host, for calls with a retry policy.
+func (s *pods) dial(h *host) *grpc.ClientConn {
+	s.t.Helper()
+	conn, err := grpc.NewClient("passthrough:///"+podForward, grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) { return dialOn(h)(ctx, "tcp", address) }),
+		grpc.WithDefaultServiceConfig(`{"methodConfig":[{"name":[{"service":"lab.Tallied"}],"retryPolicy":{
+			"maxAttempts":5,"initialBackoff":"0.1s","maxBackoff":"1s","backoffMultiplier":2,"retryableStatusCodes":["UNAVAILABLE"]}}]}`))
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	s.t.Cleanup(func() { _ = conn.Close() })
+	return conn
+}
+
+// call has one more node, which is no pod of the set, call the service of the others until the end, with a retry policy. It then says how many calls
+// there were.
+func (s *pods) call() (end func() int) {
+	s.t.Helper()
+	h := s.lab.add()
+	caller := h.site("caller")
+	caller.enter = append(h.enter(), "unshare", "--mount", "sh", "-ec", `mount --make-rprivate /; mount --bind "$0" /etc/hosts; mount --bind /dev/null /etc/resolv.conf; exec "$@"`,
+		filepath.Join(s.dir, "hosts"))
+	caller.env = append(caller.env, "G2G_FORWARD=lab.Tallied="+podForward)
+	caller.run("join", s.token, "-q", "--name", "caller")
+	caller.start()
+	s.caller = caller
+	s.settled()
+	conn := s.dial(h)
+	ctx, stop := context.WithCancel(context.Background())
+	v := &volley{}
+	var all sync.WaitGroup
+	all.Go(func() {
+		ticks := time.NewTicker(10 * time.Millisecond)
+		defer ticks.Stop()
+		for ctx.Err() == nil {
+			v.call(conn)
+			<-ticks.C
+		}
+	})
+	return func() int {
+		stop()
+		all.Wait()
+		v.all.Wait()
+		caller.stop()
+		s.caller = nil
+		for i, err := range v.errs {
+			if err != nil {
+				s.t.Errorf("call %d: %v", i, err)
+			}
+		}
+		return len(v.errs)
+	}
+}
+
+// onHost does something on a thread that is on the host for so long. Sockets that are made there stay there.
+func onHost(h *host, do func() error) error {
+	runtime.LockOSThread()
+	home, err := os.Open("/proc/thread-self/ns/net")
+	if err != nil {
+		return err
+	}
+	defer home.Close()
+	away, err := os.Open(h.at)
+	if err != nil {
+		return err
+	}
+	defer away.Close()
+	if err := unix.Setns(int(away.Fd()), unix.CLONE_NEWNET); err != nil {
+		return err
+	}
+	err = do()
+	if back := unix.Setns(int(home.Fd()), unix.CLONE_NEWNET); back != nil {
+		panic(back) // no other goroutine may run here
+	}
+	runtime.UnlockOSThread()
+	return err
+}
+
+func dialOn(h *host) func(ctx context.Context, network, address string) (net.Conn, error) {
+	return func(ctx context.Context, network, address string) (conn net.Conn, err error) {
+		err = onHost(h, func() error {
+			conn, err = (&net.Dialer{}).DialContext(ctx, network, address)
+			return err
+		})
+		return conn, err
+	}
+}
+
+func listenOn(h *host, address string) (l net.Listener, err error) {
+	err = onHost(h, func() error {
+		l, err = net.Listen("tcp", address)
+		return err
+	})
+	return l, err
+}

@@ -1,0 +1,221 @@
+package e2e
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/clitest"
+	"github.com/g2g-net/g2g/node"
+	balancer "github.com/g2g-net/g2g/node/client"
+	"github.com/g2g-net/g2g/node/config"
+)
+
+// TestCallsSurviveReplicas has eight callers with gRPC's retry policy, and eight without, call a service that six processes serve. Leaves rotate all the
+// time, after a while with revoke, too. The process that is called most is killed, then another is stopped (SIGSTOP), then a third leaves. It prints how many
+// calls failed; with the policy none may. REPLICAS_SECONDS sets for how long.
+func TestCallsSurviveReplicas(t *testing.T) {
+	quarter := time.Duration(envInt(t, "REPLICAS_SECONDS", 6)) * time.Second / 4
+	r := newReplicas(t, 6)
+	plain, retrying := r.callers(balancer.ServiceConfig), r.callers(retryUnavailable)
+	r.rotate(time.Now().Add(quarter / 2))
+	r.next("with revoke")
+	r.revoke = true
+	r.rotate(time.Now().Add(quarter / 2))
+	for _, harm := range []struct {
+		what string
+		do   func(*site)
+	}{
+		{"killed", func(s *site) { s.end(syscall.SIGKILL) }},
+		{"stopped", func(s *site) { _ = s.process.Process.Signal(syscall.SIGSTOP) }},
+		{"left", func(s *site) { s.stop() }},
+	} {
+		s, end := r.mostCalled(plain, retrying), time.Now().Add(quarter)
+		r.next(s.name + " is " + harm.what)
+		harm.do(s)
+		r.sites = slices.DeleteFunc(r.sites, func(l *site) bool { return l == s })
+		r.rotate(end)
+	}
+	plain.end()
+	retrying.end()
+	t.Logf("%-16s %-48s %s", "", "without a retry policy", "with one")
+	for i, what := range r.phases {
+		t.Logf("%-16s %-48s %s", what, plain.told(i), retrying.told(i))
+	}
+	for _, c := range retrying.calls {
+		if c.err != nil {
+			t.Errorf("%s: %v after %s", r.phases[c.phase], c.err, c.took)
+		}
+	}
+	if !slices.ContainsFunc(plain.calls, func(c endedCall) bool { return c.err != nil }) {
+		t.Error("no call was under way on a peer that went: the test has shown nothing")
+	}
+}
+
+const retryUnavailable = `{"loadBalancingConfig":[{"` + balancer.Policy + `":{}}],"methodConfig":[{"name":[{"service":"test.Echo"}],"retryPolicy":{
+	"maxAttempts":5,"initialBackoff":"0.01s","maxBackoff":"0.1s","backoffMultiplier":2,"retryableStatusCodes":["UNAVAILABLE"]}}]}`
+
+// replicas are processes that serve test.Echo, and a node in this process that calls it.
+type replicas struct {
+	t      *testing.T
+	own    *node.Node
+	sites  []*site // that are well
+	turn   int     // of the rotations
+	revoke bool    // each second one
+	phases []string
+	phase  atomic.Int32
+}
+
+func newReplicas(t *testing.T, n int) *replicas {
+	t.Helper()
+	r := &replicas{t: t, phases: []string{"leaves rotate"}}
+	for i := range n {
+		s := newSite(t, fmt.Sprint("n", i))
+		s.program = "g2g-echo"
+		r.sites = append(r.sites, s)
+	}
+	network(t, r.sites)
+	ctx, cancel := context.WithTimeout(context.Background(), clitest.Timeout)
+	defer cancel()
+	cfg := config.Default()
+	cfg.Name, cfg.Gossip.Listen, cfg.Register.Listen = "own", "127.0.0.1:0", "127.0.0.1:0"
+	var err error
+	r.own, err = node.Start(ctx, filepath.Join(t.TempDir(), "own"), cfg, node.Options{Token: r.sites[0].run("nominate", "-q")})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := r.own.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	for len(r.own.Near("test.Echo")) < n {
+		select {
+		case <-r.own.OrderReplaced():
+		case <-ctx.Done():
+			t.Fatalf("only %d serve it", len(r.own.Near("test.Echo")))
+		}
+	}
+	return r
+}
+
+func (r *replicas) next(phase string) {
+	r.phases = append(r.phases, phase)
+	r.phase.Add(1)
+}
+
+// mostCalled is the process that most of the latest calls went to.
+func (r *replicas) mostCalled(callers ...*callers) *site {
+	calls := map[node.ID]int{}
+	for _, c := range callers {
+		c.mu.Lock()
+		for _, e := range c.calls[max(0, len(c.calls)-40):] {
+			calls[e.peer]++
+		}
+		c.mu.Unlock()
+	}
+	called := map[string]int{}
+	for _, p := range r.own.Near("test.Echo") {
+		called[p.Name] = calls[p.ID]
+	}
+	return slices.MaxFunc(r.sites, func(a, b *site) int { return cmp.Compare(called[a.name], called[b.name]) })
+}
+
+// rotate has one node after the other take a new leaf, until the end.
+func (r *replicas) rotate(end time.Time) {
+	r.t.Helper()
+	ticks := time.NewTicker(250 * time.Millisecond)
+	defer ticks.Stop()
+	for ; time.Now().Before(end); <-ticks.C {
+		r.turn++
+		revoke := r.revoke && r.turn%2 == 0
+		if i := r.turn % (len(r.sites) + 1); i < len(r.sites) {
+			r.sites[i].ask(func(ctx context.Context, c *api.Client) error {
+				_, err := c.Rotate(ctx, revoke)
+				return err
+			})
+		} else if _, err := r.own.Rotate(context.Background(), revoke); err != nil {
+			r.t.Error(err)
+		}
+	}
+}
+
+// callers make one call after the other, each of 20 ms at the other end, without a deadline.
+type callers struct {
+	conn *grpc.ClientConn
+	stop context.CancelFunc
+	all  sync.WaitGroup
+
+	mu    sync.Mutex
+	calls []endedCall
+}
+
+type endedCall struct {
+	peer  node.ID // that it went to last
+	phase int32   // in which it ended
+	took  time.Duration
+	err   error
+}
+
+func (r *replicas) callers(service string) *callers {
+	r.t.Helper()
+	conn, err := r.own.NewClient("g2g:///test.Echo", grpc.WithDefaultServiceConfig(service))
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	ctx, stop := context.WithCancel(context.Background())
+	c := &callers{conn: conn, stop: stop}
+	for range 8 {
+		c.all.Go(func() {
+			for ctx.Err() == nil {
+				c.call(&r.phase)
+			}
+		})
+	}
+	r.t.Cleanup(c.end)
+	return c
+}
+
+func (c *callers) call(phase *atomic.Int32) {
+	var e endedCall
+	ctx := balancer.WithPicked(context.Background(), func(peer node.ID) { e.peer = peer })
+	began := time.Now()
+	e.err = c.conn.Invoke(ctx, echoUnary, durationpb.New(20*time.Millisecond), new(durationpb.Duration))
+	e.phase, e.took = phase.Load(), time.Since(began)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.calls = append(c.calls, e)
+}
+
+func (c *callers) end() {
+	c.stop()
+	c.all.Wait()
+	_ = c.conn.Close()
+}
+
+// told is what became of the calls that ended in a phase.
+func (c *callers) told(phase int) string {
+	calls, failed, longest := 0, 0, time.Duration(0)
+	for _, e := range c.calls {
+		if int(e.phase) != phase {
+			continue
+		}
+		calls++
+		longest = max(longest, e.took)
+		if e.err != nil {
+			failed++
+		}
+	}
+	return fmt.Sprintf("%d of %d calls failed, the longest took %s", failed, calls, longest.Round(time.Millisecond))
+}

@@ -1,0 +1,130 @@
+package e2e
+
+import (
+	"errors"
+	"flag"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/rogpeppe/go-internal/testscript"
+
+	"github.com/g2g-net/g2g/cmd"
+)
+
+var update = flag.Bool("update", false, "rewrite the expected output in the scripts")
+
+func TestMain(m *testing.M) {
+	if os.Getenv("GORACE") == "" {
+		_ = os.Setenv("GORACE", "atexit_sleep_ms=10") // else every process of a script lingers for a second under -race
+	}
+	testscript.Main(m, map[string]func(){"g2g": func() { os.Exit(cmd.Main()) }, "g2g-echo": echoMain})
+}
+
+// The scripts run real processes on loopback: this test binary, called g2g.
+func TestScripts(t *testing.T) {
+	testscript.Run(t, testscript.Params{
+		Dir:                 "testdata/script",
+		RequireExplicitExec: true,
+		UpdateScripts:       *update,
+		Cmds: map[string]func(*testscript.TestScript, bool, []string){
+			"block":  scriptBlock,
+			"exits":  scriptExits,
+			"define": scriptDefine,
+			"until":  scriptUntil,
+			"term":   signalAll(syscall.SIGTERM),
+			"hangup": signalAll(syscall.SIGHUP),
+		},
+	})
+}
+
+// exits CODE PROGRAM ARG...: the program must end with that code.
+func scriptExits(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) < 2 {
+		ts.Fatalf("usage: exits CODE PROGRAM ARG...")
+	}
+	err := ts.Exec(args[1], args[2:]...)
+	code := 0
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
+		code = exit.ExitCode()
+	} else if err != nil {
+		ts.Fatalf("%v", err)
+	}
+	if want := args[0]; strconv.Itoa(code) != want {
+		ts.Fatalf("exit code %d, want %s", code, want)
+	}
+}
+
+// define NAME: what the last program printed becomes a variable.
+func scriptDefine(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) != 1 {
+		ts.Fatalf("usage: define NAME")
+	}
+	ts.Setenv(args[0], strings.TrimSpace(ts.ReadFile("stdout")))
+}
+
+// untilTime bounds how long a script looks for something that it cannot wait for in another way.
+const untilTime = 5 * time.Minute
+
+// until REGEX PROGRAM ARG...: the program is run until what it prints matches.
+func scriptUntil(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) < 2 {
+		ts.Fatalf("usage: until REGEX PROGRAM ARG...")
+	}
+	want := regexp.MustCompile(args[0])
+	ticks := time.NewTicker(50 * time.Millisecond)
+	defer ticks.Stop()
+	for end := time.Now().Add(untilTime); time.Now().Before(end); <-ticks.C {
+		_ = ts.Exec(args[1], args[2:]...) // a failure is a reason to try again
+		if want.MatchString(ts.ReadFile("stdout") + ts.ReadFile("stderr")) {
+			return
+		}
+	}
+	ts.Fatalf("%q not seen within %s", args[0], untilTime)
+}
+
+// signalAll makes a command: every background process gets the signal.
+func signalAll(sig os.Signal) func(*testscript.TestScript, bool, []string) {
+	return func(ts *testscript.TestScript, neg bool, args []string) {
+		if neg || len(args) != 0 {
+			ts.Fatalf("no arguments are wanted")
+		}
+		for _, c := range ts.BackgroundCmds() {
+			ts.Check(c.Process.Signal(sig))
+		}
+	}
+}
+
+// commandBlock finds the commands on a page of the manual.
+var commandBlock = regexp.MustCompile("(?s)```sh\n(.*?)```\n")
+
+// block PAGE TEXT: sh runs the first commands of the page in which the text stands, with what prelude.sh defines. They are taken out of the
+// script's copy of the page, so that it tells in the end what was not run.
+func scriptBlock(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) != 2 {
+		ts.Fatalf("usage: block PAGE TEXT")
+	}
+	copied := ts.MkAbs(filepath.Base(args[0]))
+	page, err := os.ReadFile(copied)
+	if errors.Is(err, os.ErrNotExist) {
+		page, err = os.ReadFile(filepath.Join("..", "..", args[0]))
+	}
+	ts.Check(err)
+	for _, at := range commandBlock.FindAllSubmatchIndex(page, -1) {
+		commands := string(page[at[2]:at[3]])
+		if !strings.Contains(commands, args[1]) {
+			continue
+		}
+		ts.Check(os.WriteFile(copied, slices.Delete(page, at[0], at[1]), 0o600))
+		ts.Check(ts.Exec("sh", "-ec", ". $WORK/prelude.sh\n"+commands))
+		return
+	}
+	ts.Fatalf("%s has no commands with %q that were not run yet", args[0], args[1])
+}

@@ -1,0 +1,95 @@
+package cmd
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/clitest"
+)
+
+func TestFilter(t *testing.T) {
+	peers := api.PictureOf(clitest.FakePicture()).Peers
+	peers[0].Serves, peers[1].Serves = []string{"a.B", "pkg.Search"}, []string{"pkg.Other"}
+	for text, want := range map[string][]string{
+		"serves:pkg.Search": {"node-b"},
+		"serves:pkg.*":      {"node-b", "node-c"},
+		"serves:Search":     nil,
+		"state:alive":       {"node-b"},
+		"state:dead":        {"node-c"},
+		"state:left":        nil,
+		"mode:server":       {"node-b", "node-c", "node-d"},
+		"mode:client":       nil,
+		"reason:silent":     {"node-c"},
+		"unreachable:true":  {"node-d"},
+		"unreachable:false": {"node-b", "node-c"},
+		"name:node-c":       {"node-c"},
+		"name:*-[cd]":       {"node-c", "node-d"},
+	} {
+		f, err := parseFilter(text)
+		if err != nil {
+			t.Errorf("%s: %v", text, err)
+			continue
+		}
+		if got := names(choose(peers, []filter{f})); !slices.Equal(got, want) {
+			t.Errorf("%s: %q, want %q", text, got, want)
+		}
+	}
+	both := []filter{{"mode", api.ModeServer}, {api.Unreachable, "true"}}
+	if got := names(choose(peers, both)); !slices.Equal(got, []string{"node-d"}) {
+		t.Errorf("two filters: %q", got)
+	}
+}
+
+func TestFilterRefuses(t *testing.T) {
+	for text, want := range map[string]string{
+		"alive":        `filter "alive" is not KEY:VALUE; try --filter state:alive`,
+		"state:":       `filter "state:" is not KEY:VALUE; try --filter state:alive`,
+		"stat:alive":   `unknown filter key "stat"; did you mean state or tag?`,
+		"state:deaf":   `unknown value of state "deaf"; did you mean dead?`,
+		"mode:x":       `unknown value of mode "x"; one of server, client`,
+		"name:[":       `filter "name:[": malformed pattern; `,
+		"reason:quiet": `unknown value of reason "quiet"; one of stalled, silent`,
+	} {
+		_, err := parseFilter(text)
+		if f := cli.Explain(err); err == nil || f.Error()+"; "+f.Hint != want || f.Code != cli.ExitUsage {
+			t.Errorf("%s: %q, code %d; want %q", text, f.Error()+"; "+f.Hint, f.Code, want)
+		}
+	}
+}
+
+func TestSort(t *testing.T) {
+	for text, want := range map[string][]string{
+		"name":            {"node-b", "node-c", "node-d"},
+		"-name":           {"node-d", "node-c", "node-b"},
+		"age":             {"node-b", "node-d", "node-c"},
+		"-age":            {"node-c", "node-d", "node-b"},
+		"state":           {"node-b", "node-d", "node-c"},
+		"depth,-sequence": {"node-d", "node-c", "node-b"},
+		"last_exchange":   {"node-d", "node-b", "node-c"},
+		"-last-exchange":  {"node-b", "node-c", "node-d"},
+	} {
+		choice, err := parseChoice(nil, text)
+		if err != nil {
+			t.Errorf("%s: %v", text, err)
+			continue
+		}
+		if got := names(choice.of(api.PictureOf(clitest.FakePicture()).Peers)); !slices.Equal(got, want) {
+			t.Errorf("%s: %q, want %q", text, got, want)
+		}
+	}
+	for _, text := range []string{"", "agee", "name,", "--age"} {
+		if _, err := parseSort(text); err == nil || cli.CodeOf(err) != cli.ExitUsage {
+			t.Errorf("sort %q: %v, want a usage error", text, err)
+		}
+	}
+}
+
+func names(peers []api.PeerView) []string {
+	var all []string
+	for _, p := range peers {
+		all = append(all, p.Name)
+	}
+	return all
+}

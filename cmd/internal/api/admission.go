@@ -1,0 +1,177 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+// FoundedView is the result of creating a network.
+type FoundedView struct {
+	ID          string   `json:"id"`
+	Name        string   `json:"name"`
+	Network     string   `json:"network"`
+	NetworkName string   `json:"network_name"`
+	Dir         string   `json:"dir"`
+	Files       []string `json:"files"`
+	ServerToken string   `json:"server_token"` // empty where the node's addresses are not known yet
+	ClientToken string   `json:"client_token"`
+	TokenTTLS   int64    `json:"token_ttl_s"`
+	DryRun      bool     `json:"dry_run"`
+
+	Running bool   `json:"-"` // a node that goes on running has founded it
+	KeyOut  string `json:"-"` // where the founder key is, if not in the folder
+}
+
+// Found has the node found a network.
+func (c *Client) Found(ctx context.Context, network string) (FoundedView, error) {
+	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
+	defer cancel()
+	f, err := c.RPC.Found(ctx, &adminpb.FoundRequest{Network: network})
+	if err != nil {
+		return FoundedView{}, err
+	}
+	return FoundedView{
+		ID: f.GetId(), Name: f.GetName(), Network: f.GetNetwork(), NetworkName: cmp.Or(network, f.GetName()), Files: f.GetFiles(),
+		ServerToken: f.GetServerToken(), ClientToken: f.GetClientToken(), TokenTTLS: f.GetTokenTtlS(), Running: true,
+	}, nil
+}
+
+// JoinedView is the result of joining a network.
+type JoinedView struct {
+	Network   string `json:"network"`
+	Acceptor  string `json:"acceptor"`
+	Nominator string `json:"nominator"`
+	Mode      string `json:"mode"`
+	Depth     int    `json:"depth"`
+	Observed  string `json:"observed"` // this node's host as the acceptor saw it
+	Warning   string `json:"warning"`  // why the acceptor could not call back; empty when it could
+
+	Running bool `json:"-"` // a node that goes on running has joined
+	Already bool `json:"-"` // before
+}
+
+// Join lets the node register.
+func (c *Client) Join(ctx context.Context, token, at string) (JoinedView, error) {
+	ctx, cancel := context.WithTimeout(ctx, joinTime)
+	defer cancel()
+	reply, err := c.RPC.Join(ctx, &adminpb.JoinRequest{Token: token, At: at})
+	if err != nil {
+		return JoinedView{}, err
+	}
+	return JoinedView{
+		Network: reply.GetNetwork(), Acceptor: reply.GetAcceptor(), Nominator: reply.GetNominator(), Mode: reply.GetMode(),
+		Depth: int(reply.GetDepth()), Warning: reply.GetWarning(), Observed: reply.GetObservedAddress(),
+	}, nil
+}
+
+// Leave says goodbye and stops the node.
+func (c *Client) Leave(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
+	defer cancel()
+	_, err := c.RPC.Leave(ctx, &adminpb.LeaveRequest{})
+	return err
+}
+
+// Nomination is what the operator asks of Nominate.
+type Nomination struct {
+	Mode       string
+	TTL        time.Duration
+	Uses       uint32
+	ForID      string
+	Label      string
+	NoNominate bool
+	At         []string
+	Standing   bool
+}
+
+// MintedView is a new token with its nomination.
+type MintedView struct {
+	Token string `json:"token"`
+	NominationView
+
+	Old []string `json:"-"` // names of peers that do not hold the members by a standing token to their end
+}
+
+// Nominate mints a token, which is shown this once and kept nowhere.
+func (c *Client) Nominate(ctx context.Context, n Nomination) (MintedView, error) {
+	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
+	defer cancel()
+	reply, err := c.RPC.Nominate(ctx, &adminpb.NominateRequest{
+		Mode: n.Mode, TtlS: int64(n.TTL / time.Second), Uses: n.Uses, For: n.ForID, Label: n.Label,
+		NoNominate: n.NoNominate, At: n.At, Standing: n.Standing,
+	})
+	if err != nil {
+		return MintedView{}, err
+	}
+	return MintedView{Token: reply.GetToken(), NominationView: NominationOf(reply.GetNomination()), Old: reply.GetOld()}, nil
+}
+
+// Nominations lists those known to the node.
+func (c *Client) Nominations(ctx context.Context) ([]NominationView, error) {
+	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
+	defer cancel()
+	reply, err := c.RPC.Tokens(ctx, &adminpb.TokensRequest{})
+	if err != nil {
+		return nil, err
+	}
+	views := make([]NominationView, len(reply.GetNominations()))
+	for i, n := range reply.GetNominations() {
+		views[i] = NominationOf(n)
+	}
+	return views, nil
+}
+
+// Revoke voids a token, by its ID or a prefix of it. The founder key does so by an eviction that keeps the members by the token.
+func (c *Client) Revoke(ctx context.Context, text string, founder *pki.Identity) (NominationView, error) {
+	id, err := c.TokenID(ctx, text)
+	if err != nil {
+		return NominationView{}, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
+	defer cancel()
+	if founder != nil {
+		_, err = c.Evict(ctx, &adminpb.EvictRequest{Token: id, KeepOthers: true}, founder)
+	} else {
+		_, err = c.RPC.RevokeToken(ctx, &adminpb.RevokeTokenRequest{TokenId: id})
+	}
+	if err != nil {
+		return NominationView{}, err
+	}
+	all, err := c.Nominations(ctx)
+	for _, n := range all {
+		if n.TokenID == id {
+			return n, nil
+		}
+	}
+	return NominationView{TokenID: id, Users: []UseView{}}, err
+}
+
+// TokenID completes the ID of a token. Of one that the node does not know all of it is needed.
+func (c *Client) TokenID(ctx context.Context, text string) (string, error) {
+	all, err := c.Nominations(ctx)
+	if err != nil {
+		return "", err
+	}
+	var fit []string
+	for _, n := range all {
+		if strings.HasPrefix(n.TokenID, text) {
+			fit = append(fit, n.TokenID)
+		}
+	}
+	switch {
+	case len(fit) == 1:
+		return fit[0], nil
+	case len(fit) > 1:
+		return "", cli.WrongUsage(fmt.Sprintf("%q fits %d tokens: %s", text, len(fit), cli.ListFirst(fit)), "give more of the ID")
+	case len(text) == len(pki.TokenID{}.String()):
+		return text, nil
+	}
+	return "", &cli.Failure{Why: fmt.Errorf("no token %q", text), Hint: "see which are known: g2g token list", Code: cli.ExitNobody}
+}

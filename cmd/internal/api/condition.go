@@ -1,0 +1,240 @@
+package api
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+)
+
+// Condition is something that `g2g wait` waits for.
+type Condition struct {
+	text    string
+	subject string // joined, converged, peer, or what is counted
+	op      string // of a count
+	n       int
+	peer    string // of peer:NAME=STATE
+	state   string
+	bound   float64 // of signatures<D
+}
+
+// Subjects of a wait condition.
+const (
+	SubjectJoined    = "joined"
+	SubjectConverged = "converged"
+	SubjectPeer      = "peer"
+	subjectPeers     = "peers"
+	subjectClients   = "clients"
+
+	SubjectSignatures = "signatures"
+	subjectOrder      = "order"
+	subjectGroups     = "groups"
+)
+
+// Counted are the subjects that can be compared with a number.
+var Counted = []string{subjectPeers, StateAlive, StateLate, StateDead, StateLeft, StateEvicted, Unreachable, subjectClients, subjectOrder, subjectGroups}
+
+var comparison = regexp.MustCompile(`^([a-z]+)\s*([<>=!]+)\s*([0-9]+)$`)
+
+var operators = map[string]func(a, b int) bool{
+	">=": func(a, b int) bool { return a >= b },
+	"<=": func(a, b int) bool { return a <= b },
+	"==": func(a, b int) bool { return a == b },
+	"!=": func(a, b int) bool { return a != b },
+	">":  func(a, b int) bool { return a > b },
+	"<":  func(a, b int) bool { return a < b },
+}
+
+// maxCount bounds the number in a condition: far above what a view can hold.
+const maxCount = 1_000_000
+
+// ParseCondition reads joined, converged, SUBJECT OP N or peer:NAME=STATE.
+func ParseCondition(text string) (Condition, error) {
+	text = strings.TrimSpace(text)
+	switch {
+	case text == SubjectJoined, text == SubjectConverged:
+		return Condition{text: text, subject: text}, nil
+	case strings.HasPrefix(text, SubjectPeer+":"):
+		return parsePeerCondition(text)
+	case strings.HasPrefix(text, SubjectSignatures):
+		return parseSignatures(text)
+	}
+	parts := comparison.FindStringSubmatch(text)
+	if parts == nil {
+		return Condition{}, unknownCondition(text)
+	}
+	subject, op := parts[1], parts[2]
+	if !slices.Contains(Counted, subject) {
+		return Condition{}, cli.WrongChoice("condition", subject, Counted)
+	}
+	if operators[op] == nil {
+		return Condition{}, cli.WrongUsage(fmt.Sprintf("condition %q: %q compares nothing", text, op), "one of >=, <=, ==, !=, >, <")
+	}
+	n, err := strconv.Atoi(parts[3])
+	if err != nil || n > maxCount {
+		return Condition{}, cli.WrongUsage(fmt.Sprintf("condition %q: the number is over %d", text, maxCount), "")
+	}
+	return Condition{text: text, subject: subject, op: op, n: n}, nil
+}
+
+var signatures = regexp.MustCompile(`^signatures\s*<\s*([0-9]*\.?[0-9]+)$`)
+
+// parseSignatures reads signatures<D.
+func parseSignatures(text string) (Condition, error) {
+	parts := signatures.FindStringSubmatch(text)
+	if parts == nil {
+		return Condition{}, cli.WrongUsage(fmt.Sprintf("condition %q is not signatures<D", text), "D is a distance from 0 to 1: try 'signatures<0.05'")
+	}
+	bound, err := strconv.ParseFloat(parts[1], 64)
+	if err != nil || bound > 1 {
+		return Condition{}, cli.WrongUsage(fmt.Sprintf("condition %q: a distance is at most 1", text), "")
+	}
+	return Condition{text: text, subject: SubjectSignatures, op: "<", bound: bound}, nil
+}
+
+func unknownCondition(text string) error {
+	words := append([]string{SubjectJoined, SubjectConverged, SubjectSignatures}, Counted...)
+	name, _, _ := strings.Cut(strings.NewReplacer(">", " ", "<", " ", "=", " ", "!", " ").Replace(text), " ")
+	hint := "conditions: joined, converged, 'alive==4', 'peers>=4', peer:NAME=STATE"
+	if near := cli.Nearest(name, words); len(near) > 0 && near[0] != name {
+		hint = cli.DidYouMean(near)
+	}
+	return cli.WrongUsage(fmt.Sprintf("unknown condition %q", text), hint)
+}
+
+func parsePeerCondition(text string) (Condition, error) {
+	rest := strings.TrimPrefix(text, SubjectPeer+":")
+	at := strings.LastIndex(rest, "=")
+	if at <= 0 || at == len(rest)-1 {
+		return Condition{}, cli.WrongUsage(fmt.Sprintf("condition %q is not peer:NAME=STATE", text), "try peer:node-b=alive")
+	}
+	name, state := rest[:at], rest[at+1:]
+	if allowed := append(slices.Clone(States), Unreachable); !slices.Contains(allowed, state) {
+		return Condition{}, cli.WrongChoice("state", state, allowed)
+	}
+	return Condition{text: text, subject: SubjectPeer, peer: name, state: state}, nil
+}
+
+// An outcome is what a condition came to against one picture.
+type outcome struct {
+	Condition string   `json:"condition"`
+	Met       bool     `json:"met"`
+	Seen      string   `json:"seen"`
+	Who       []string `json:"who"` // the nodes that the condition failed on
+}
+
+// judge holds a condition against what the node shows.
+func (c Condition) judge(p Picture) outcome {
+	o := outcome{Condition: c.text, Who: []string{}}
+	switch c.subject {
+	case SubjectJoined:
+		o.Met, o.Seen = p.Self.Network != "", "not in a network"
+		if o.Met {
+			o.Seen = "in network " + p.Self.Network
+		}
+	case SubjectConverged:
+		o.Met, o.Seen = p.Self.Converged, "converged"
+		if !o.Met {
+			o.Seen, o.Who = "others list another alive set", cli.NonNil(p.Self.Disagree)
+		}
+	case SubjectPeer:
+		c.judgePeer(p, &o)
+	case SubjectSignatures:
+		c.judgeSignatures(p, &o)
+	default:
+		c.judgeCount(p, &o)
+	}
+	return o
+}
+
+func (c Condition) judgePeer(p Picture, o *outcome) {
+	peer, err := Resolve(p.Peers, c.peer)
+	if err != nil {
+		o.Seen = cli.Reason(err)
+		return
+	}
+	o.Seen = Describe(peer)
+	o.Met = peer.State == c.state || c.state == Unreachable && peer.Unreachable
+	if !o.Met {
+		o.Who = []string{peer.Name}
+	}
+}
+
+// judgeSignatures holds the largest distance to a peer that is alive against the bound. A peer that this node talks to must have
+// one: its signature has come, and can be compared. Of others only what is known counts.
+func (c Condition) judgeSignatures(p Picture, o *outcome) {
+	largest, compared := 0.0, 0
+	for _, peer := range peersIn(p.Peers, StateAlive) {
+		switch {
+		case peer.Distance != nil && *peer.Distance < c.bound:
+			compared++
+			largest = max(largest, *peer.Distance)
+		case peer.Distance != nil:
+			compared++
+			largest = max(largest, *peer.Distance)
+			o.Who = append(o.Who, peer.Name+" at "+DistanceText(peer.Distance))
+		case peer.Active:
+			o.Who = append(o.Who, peer.Name+" has none")
+		}
+	}
+	o.Met = compared > 0 && len(o.Who) == 0
+	o.Seen = "no distance"
+	if compared > 0 {
+		o.Seen = fmt.Sprintf("%.4f at most among %s", largest, cli.Count(compared, "peer"))
+	}
+}
+
+func (c Condition) judgeCount(p Picture, o *outcome) {
+	in, out := c.split(p.Peers)
+	seen := len(in)
+	switch c.subject {
+	case subjectClients:
+		seen = int(p.Self.Status.Clients)
+	case subjectGroups:
+		seen = len(p.Groups)
+	}
+	o.Met, o.Seen = operators[c.op](seen, c.n), strconv.Itoa(seen)
+	if o.Met {
+		return
+	}
+	wrong := in // too many
+	if seen < c.n {
+		wrong = out // too few: those that could have counted
+	}
+	for _, peer := range wrong {
+		o.Who = append(o.Who, peer.Name+" "+Describe(peer))
+	}
+}
+
+// split parts the peers into those that the condition counts and those that it might have.
+func (c Condition) split(peers []PeerView) (in, out []PeerView) {
+	switch c.subject {
+	case subjectPeers:
+		return peers, nil
+	case subjectClients, subjectGroups:
+		return nil, nil
+	case subjectOrder:
+		in = Matching(peers, func(p PeerView) bool { return p.Position > 0 })
+	default:
+		in = peersIn(peers, c.subject)
+	}
+	out = Matching(peers, func(p PeerView) bool {
+		return p.Mode != ModeClient && !slices.ContainsFunc(in, func(q PeerView) bool { return q.ID == p.ID })
+	})
+	return in, out
+}
+
+// Describe is a peer's state in words.
+func Describe(p PeerView) string {
+	words := p.State
+	if p.Reason != "" {
+		words += " (" + p.Reason + ")"
+	}
+	if p.Unreachable {
+		words += ", unreachable"
+	}
+	return words
+}

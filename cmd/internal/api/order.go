@@ -1,0 +1,104 @@
+package api
+
+import (
+	"slices"
+
+	"github.com/g2g-net/g2g/node/order"
+	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+// GroupView is one latency group.
+type GroupView struct {
+	Letter  string       `json:"letter"`
+	LabelMS float64      `json:"label_ms"`
+	Members []memberView `json:"members"`
+}
+
+type memberView struct {
+	ID        string  `json:"id"`
+	Name      string  `json:"name"`
+	LatencyMS float64 `json:"latency_ms"`
+}
+
+// PlaceView is one position in the virtual query order.
+type PlaceView struct {
+	Position     int      `json:"position"`
+	ID           string   `json:"id"`
+	Name         string   `json:"name"`
+	Group        string   `json:"group"`
+	GroupLabelMS *float64 `json:"group_label_ms"` // missing where the peer was never measured
+	LatencyMS    *float64 `json:"latency_ms"`
+	Address      string   `json:"address"`
+}
+
+func groupsOf(groups []*adminpb.Group) []GroupView {
+	views := make([]GroupView, len(groups))
+	for i, g := range groups {
+		views[i] = GroupView{Letter: g.GetLetter(), LabelMS: g.GetLabelMs(), Members: []memberView{}}
+		for _, m := range g.GetMembers() {
+			views[i].Members = append(views[i].Members, memberView{ID: m.GetId(), Name: m.GetName(), LatencyMS: m.GetLatencyMs()})
+		}
+	}
+	return views
+}
+
+func orderOf(places []*adminpb.Place) []PlaceView {
+	views := make([]PlaceView, len(places))
+	for i, p := range places {
+		views[i] = PlaceView{Position: int(p.GetPosition()), ID: p.GetId(), Name: p.GetName(), Group: p.GetGroup(), Address: p.GetAddress()}
+		if p.GetGroup() != "" {
+			label, latency := p.GetGroupLabelMs(), p.GetLatencyMs()
+			views[i].GroupLabelMS, views[i].LatencyMS = &label, &latency
+		}
+	}
+	return views
+}
+
+// Serving is the order as it would be if only the peers were there that serve or name a service.
+func (p Picture) Serving(service string) []PlaceView {
+	want, err := pki.ParseSelector(service)
+	if err != nil {
+		want.Service = service // a shared address
+	}
+	return p.Only(func(peer PeerView) bool {
+		return (slices.Contains(peer.Serves, want.Service) || slices.Contains(peer.Services, want.Service)) && pki.HasTags(peer.Tags, want.Tags)
+	})
+}
+
+// Only is the order as it would be if only the peers were there that fit.
+func (p Picture) Only(fits func(PeerView) bool) []PlaceView {
+	chosen := map[string]bool{}
+	for _, peer := range p.Peers {
+		chosen[peer.ID] = fits(peer)
+	}
+	group := p.ranks()
+	places := make([]order.Place[PlaceView], len(p.Order))
+	for i, place := range p.Order {
+		places[i] = order.Place[PlaceView]{Peer: place, Group: group(place)}
+	}
+	var out []PlaceView
+	for i, place := range order.Only(places, func(p PlaceView) bool { return chosen[p.ID] }) {
+		place.Peer.Position = i + 1
+		out = append(out, place.Peer)
+	}
+	return out
+}
+
+// ranks gives the group of a place by its number, the farthest being 0.
+func (p Picture) ranks() func(PlaceView) int {
+	number := map[string]int{"": order.Unmeasured}
+	for i, g := range p.Groups {
+		number[g.Letter] = i
+	}
+	return func(p PlaceView) int { return number[p.Group] }
+}
+
+// Nearest is in which order a call looks for a peer.
+func (p Picture) Nearest(places []PlaceView) []PlaceView {
+	near := order.Nearest(places, p.ranks())
+	for i := range near {
+		near[i].Position = i + 1
+	}
+	return near
+}

@@ -1,0 +1,119 @@
+package api
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// Peer states, and the flag beside them.
+const (
+	StateAlive   = "alive"
+	StateLate    = "late"
+	StateDead    = "dead"
+	StateLeft    = "left"
+	StateEvicted = "evicted"
+	Unreachable  = "unreachable"
+)
+
+// States lists the states that a peer can be in.
+var States = []string{StateAlive, StateLate, StateDead, StateLeft, StateEvicted}
+
+// Modes of a member.
+const (
+	ModeServer = "server"
+	ModeClient = "client"
+)
+
+// Resolve finds the one peer that a person means: by name, by ID, or by a prefix that only one ID has. A name goes
+// before a prefix, a whole ID before both. A replaced node comes back under its old name, so a name means the living peer that has it.
+func Resolve(peers []PeerView, text string) (PeerView, error) {
+	if text == "" {
+		return PeerView{}, cli.WrongUsage("the peer's name is empty", "")
+	}
+	found := Matching(peers, func(p PeerView) bool { return p.ID == text })
+	if len(found) == 0 {
+		found = holders(Matching(peers, func(p PeerView) bool { return p.Name == text }))
+	}
+	if len(found) == 0 {
+		found = Matching(peers, func(p PeerView) bool { return beginsWith(p.ID, text) })
+	}
+	switch len(found) {
+	case 0:
+		return PeerView{}, NoSuchPeer(peers, text)
+	case 1:
+		return found[0], nil
+	}
+	return PeerView{}, ambiguous(found, text)
+}
+
+// holders are those that a name means, of all that have it: the living, or where none is left the one that was heard of last.
+func holders(named []PeerView) []PeerView {
+	if living := Matching(named, func(p PeerView) bool { return !p.gone() }); len(living) > 0 || len(named) == 0 {
+		return living
+	}
+	return []PeerView{slices.MinFunc(named, func(a, b PeerView) int { return cmp.Compare(a.AgeMS, b.AgeMS) })}
+}
+
+// gone tells whether the peer has died, left or was evicted.
+func (p PeerView) gone() bool {
+	return p.State == StateDead || p.State == StateLeft || p.State == StateEvicted
+}
+
+// beginsWith says whether a printed ID has a prefix that people may mean: one with more than all IDs share.
+func beginsWith(id, text string) bool {
+	parsed, err := pki.ParseID(id)
+	return err == nil && parsed.HasPrefix(text)
+}
+
+// Matching returns the peers for which fits is true.
+func Matching(peers []PeerView, fits func(PeerView) bool) []PeerView {
+	var found []PeerView
+	for _, p := range peers {
+		if fits(p) {
+			found = append(found, p)
+		}
+	}
+	return found
+}
+
+// NoSuchPeer returns the error for text that matches no peer, with suggestions.
+func NoSuchPeer(peers []PeerView, text string) error {
+	names := make([]string, len(peers))
+	for i, p := range peers {
+		names[i] = p.Name
+	}
+	hint := "see who is known: g2g peers"
+	if near := cli.Nearest(text, names); len(near) > 0 {
+		hint = cli.DidYouMean(near)
+	}
+	return &cli.Failure{Why: fmt.Errorf("no peer %q", text), Hint: hint, Code: cli.ExitNobody}
+}
+
+func ambiguous(found []PeerView, text string) error {
+	ids := make([]string, 0, cli.MaxNamed)
+	for _, p := range found[:min(len(found), cli.MaxNamed)] {
+		ids = append(ids, fmt.Sprintf("%s (%s)", p.ID, p.Name))
+	}
+	slices.Sort(ids)
+	if more := len(found) - cli.MaxNamed; more > 0 {
+		ids = append(ids, fmt.Sprintf("%d more", more))
+	}
+	return &cli.Failure{
+		Why:  fmt.Errorf("%q fits %d peers: %s", text, len(found), strings.Join(ids, ", ")),
+		Hint: "give the ID, or more of it", Code: cli.ExitUsage,
+	}
+}
+
+// InState counts the server-mode peers in a state, or those flagged unreachable.
+func InState(peers []PeerView, state string) int { return len(peersIn(peers, state)) }
+
+func peersIn(peers []PeerView, state string) []PeerView {
+	return Matching(peers, func(p PeerView) bool {
+		return p.Mode != ModeClient && (p.State == state || state == Unreachable && p.Unreachable)
+	})
+}

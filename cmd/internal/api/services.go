@@ -1,0 +1,75 @@
+package api
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+// ServiceView is a shared address and what answered there last.
+type ServiceView struct {
+	Address   string     `json:"address"`
+	Origin    string     `json:"origin"` // config, added, peers
+	LastVisit *time.Time `json:"last_visit"`
+	LastID    string     `json:"last_id"` // this node's own where the visit came home
+	LastName  string     `json:"last_name"`
+	Self      bool       `json:"self"`
+	Error     string     `json:"error"` // of the last visit
+	Visits    uint32     `json:"visits"`
+	ToldBy    []string   `json:"told_by"`
+}
+
+// Origins of a service that cmd tells apart.
+const (
+	OriginConfig = "config"
+	OriginAdded  = "added"
+	OriginPeers  = "peers"
+)
+
+// Services lists the shared addresses that the node knows.
+func (c *Client) Services(ctx context.Context) ([]ServiceView, error) {
+	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
+	defer cancel()
+	reply, err := c.RPC.Services(ctx, &adminpb.ServicesRequest{})
+	return ServicesOf(reply), err
+}
+
+// AddService makes an address one of the node's services, and lists them.
+func (c *Client) AddService(ctx context.Context, address string) ([]ServiceView, error) {
+	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
+	defer cancel()
+	reply, err := c.RPC.AddService(ctx, &adminpb.AddServiceRequest{Address: address})
+	return ServicesOf(reply), err
+}
+
+// RemoveService undoes AddService.
+func (c *Client) RemoveService(ctx context.Context, address string) ([]ServiceView, error) {
+	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
+	defer cancel()
+	reply, err := c.RPC.RemoveService(ctx, &adminpb.RemoveServiceRequest{Address: address})
+	return ServicesOf(reply), err
+}
+
+// ServicesOf converts the node's list of seed addresses.
+func ServicesOf(reply *adminpb.ServicesResponse) []ServiceView {
+	views := make([]ServiceView, len(reply.GetServices()))
+	for i, s := range reply.GetServices() {
+		views[i] = ServiceView{
+			Address: s.GetAddress(), Origin: s.GetOrigin(), LastVisit: atMilli(s.GetLastVisitMs()), LastID: s.GetLastId(),
+			LastName: s.GetLastName(), Self: s.GetSelf(), Error: s.GetError(), Visits: s.GetVisits(), ToldBy: cli.NonNil(s.GetToldBy()),
+		}
+	}
+	return views
+}
+
+// ServiceAt looks up a seed address.
+func ServiceAt(services []ServiceView, address string) (ServiceView, bool) {
+	i := slices.IndexFunc(services, func(s ServiceView) bool { return s.Address == address })
+	if i < 0 {
+		return ServiceView{}, false
+	}
+	return services[i], true
+}

@@ -1,0 +1,29 @@
+package api
+
+import (
+	"context"
+
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+// TagView is what the node in the folder says of itself.
+type TagView struct {
+	Key    string `json:"key"`
+	Value  string `json:"value"`
+	Origin string `json:"origin"` // config or set
+}
+
+// ChangeTags sets and removes tags in one change, and gives all that the node has then.
+func (c *Client) ChangeTags(ctx context.Context, set map[string]string, remove []string) ([]TagView, error) {
+	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
+	defer cancel()
+	reply, err := c.RPC.SetTags(ctx, &adminpb.SetTagsRequest{Set: set, Remove: remove})
+	if err != nil {
+		return nil, err
+	}
+	tags := make([]TagView, len(reply.GetTags()))
+	for i, t := range reply.GetTags() {
+		tags[i] = TagView{Key: t.GetKey(), Value: t.GetValue(), Origin: t.GetOrigin()}
+	}
+	return tags, nil
+}

@@ -1,0 +1,328 @@
+package api
+
+import (
+	"encoding/base64"
+	"time"
+	"unicode/utf8"
+
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+// What g2g prints as JSON. Field names and units are a contract with scripts.
+
+// Picture is what a node shows of itself and of others at one moment.
+type Picture struct {
+	Taken time.Time
+	Self  selfView
+	Peers []PeerView
+
+	Staleness StalenessView
+	Groups    []GroupView // farthest first
+	Order     []PlaceView
+}
+
+type selfView struct {
+	ID          string
+	Name        string
+	Network     string
+	NetworkName string
+	Mode        string
+	Leaf        LeafView
+	Chain       []linkView
+	Converged   bool
+	Disagree    []string
+	Status      StatusView
+}
+
+// StatusView is what g2g status prints.
+type StatusView struct {
+	ID              string        `json:"id"`
+	Name            string        `json:"name"`
+	Network         string        `json:"network"`
+	NetworkName     string        `json:"network_name"`
+	Mode            string        `json:"mode"`
+	Version         string        `json:"version"`
+	UptimeS         int64         `json:"uptime_s"`
+	GossipAddress   string        `json:"gossip_address"`
+	RegisterAddress string        `json:"register_address"`
+	AdminAddress    string        `json:"admin_address"`
+	Advertised      []string      `json:"advertised"`
+	Observed        []string      `json:"observed"`
+	Peers           PeerCounts    `json:"peers"`
+	Clients         uint32        `json:"clients"`
+	Active          uint32        `json:"active"`
+	Depth           uint32        `json:"depth"`
+	LimitMS         int64         `json:"limit_ms"`
+	LimitN          uint32        `json:"limit_n"`
+	MeanMS          float64       `json:"mean_ms"`
+	SdMS            float64       `json:"sd_ms"`
+	Groups          int           `json:"groups"`
+	OrderLength     int           `json:"order_length"`
+	Signature       SignatureView `json:"signature"`
+	Data            TransferView  `json:"data"`
+	Leaf            LeafView      `json:"leaf"`
+	Isolated        bool          `json:"isolated"`
+	Converged       bool          `json:"converged"`
+	DiskError       string        `json:"disk_error"` // why the node cannot save; empty while it can
+	Evicted         string        `json:"evicted"`    // why the node is no member any more; empty while it is
+	MemberFrom      *time.Time    `json:"member_from"`
+	MemberUntil     *time.Time    `json:"member_until"`   // null where the membership does not end
+	StandingToken   string        `json:"standing_token"` // the ID of the token that the membership ends with; empty where it does not end
+}
+
+// PeerCounts counts the others that are in server mode.
+type PeerCounts struct {
+	Alive       int `json:"alive"`
+	Late        int `json:"late"`
+	Dead        int `json:"dead"`
+	Left        int `json:"left"`
+	Evicted     int `json:"evicted"`
+	Unreachable int `json:"unreachable"`
+}
+
+// TransferView is what a node has of the data that its signature counts, and what it exchanges.
+type TransferView struct {
+	Own      uint64 `json:"own"`
+	Received uint64 `json:"received"`  // from peers
+	TakeRate uint64 `json:"take_rate"` // bytes a second, lately
+	GiveRate uint64 `json:"give_rate"`
+}
+
+// SignatureView summarizes a node's data signature.
+type SignatureView struct {
+	Sequence     uint64   `json:"sequence"`
+	AgeMS        int64    `json:"age_ms"`
+	Count        uint64   `json:"count"`
+	MeanDistance *float64 `json:"mean_distance"` // to the peers whose signature can be compared; null without any
+}
+
+// LeafView describes a TLS certificate.
+type LeafView struct {
+	Epoch       uint64     `json:"epoch"`
+	NotBefore   *time.Time `json:"not_before"`
+	NotAfter    *time.Time `json:"not_after"`
+	Fingerprint string     `json:"fingerprint"`
+}
+
+// PeerView is one row of g2g peers.
+type PeerView struct {
+	ID           string            `json:"id"`
+	Name         string            `json:"name"`
+	Mode         string            `json:"mode"`
+	State        string            `json:"state"`
+	Reason       string            `json:"reason"`
+	Unreachable  bool              `json:"unreachable"`
+	Addresses    []string          `json:"addresses"`
+	AgeMS        int64             `json:"age_ms"`
+	LimitMS      int64             `json:"limit_ms"`
+	Distance     *float64          `json:"distance"` // between its signature and this node's; null where they cannot be compared
+	Sequence     uint64            `json:"sequence"`
+	Epoch        uint64            `json:"epoch"`
+	LeafNotAfter *time.Time        `json:"leaf_not_after"`
+	Services     []string          `json:"services"`
+	Serves       []string          `json:"serves"`
+	Tags         map[string]string `json:"tags"` // its own claims
+	Depth        uint32            `json:"depth"`
+	NominatedBy  string            `json:"nominated_by"`
+	FirstSeen    *time.Time        `json:"first_seen"`
+	LastExchange *time.Time        `json:"last_exchange"`
+	Active       bool              `json:"active"`
+	Group        string            `json:"group"`
+	Position     uint32            `json:"position"`
+	LatencyMS    *float64          `json:"latency_ms"`
+	MedianMS     *float64          `json:"median_ms"`
+	P99MS        *float64          `json:"p99_ms"`
+
+	Leaf  LeafView `json:"-"`
+	chain []linkView
+}
+
+type linkView struct {
+	Subject     string     `json:"subject"`
+	Nominator   string     `json:"nominator"`
+	Mode        string     `json:"mode"`
+	Depth       uint32     `json:"depth"`
+	IssuedAt    *time.Time `json:"issued_at"`
+	TokenID     string     `json:"token_id"`
+	MayNominate bool       `json:"may_nominate"`
+}
+
+// EventView is one row of g2g events.
+type EventView struct {
+	Seq      uint64     `json:"seq"`
+	Time     *time.Time `json:"time"`
+	Kind     string     `json:"kind"`
+	Severity string     `json:"severity"`
+	Peer     string     `json:"peer"`
+	Name     string     `json:"name"`
+	Detail   string     `json:"detail"`
+
+	Broadcast string  `json:"broadcast"` // its name, where the event is one; the peer sent it
+	Payload   *string `json:"payload"`   // null where it is no text
+	Base64    string  `json:"base64"`    // then it stands here
+}
+
+// NominationView is one row of g2g token list.
+type NominationView struct {
+	TokenID       string     `json:"token_id"`
+	Nominator     string     `json:"nominator"`
+	NominatorName string     `json:"nominator_name"`
+	Mode          string     `json:"mode"`
+	Uses          uint32     `json:"uses"`
+	Used          uint32     `json:"used"`
+	UsesLeft      uint32     `json:"uses_left"`
+	NotBefore     *time.Time `json:"not_before"`
+	NotAfter      *time.Time `json:"not_after"`
+	RevokedAt     *time.Time `json:"revoked_at"`
+	For           string     `json:"for"`
+	Label         string     `json:"label"`
+	MayNominate   bool       `json:"may_nominate"`
+	Users         []UseView  `json:"users"`
+	Standing      bool       `json:"standing"` // admits any number of nodes
+	Ends          *time.Time `json:"ends"`     // when the memberships by a standing token end
+}
+
+// UseView records that a node joined with a token.
+type UseView struct {
+	ID   string     `json:"id"`
+	Name string     `json:"name"`
+	Time *time.Time `json:"time"`
+}
+
+// PictureOf converts a snapshot from the admin API.
+func PictureOf(s *adminpb.Snapshot) Picture {
+	p := Picture{Taken: time.UnixMilli(s.GetTimeMs()).UTC(), Peers: make([]PeerView, len(s.GetPeers()))}
+	for i, peer := range s.GetPeers() {
+		p.Peers[i] = peerOf(peer)
+	}
+	p.Self = selfOf(s.GetSelf(), p.Peers)
+	p.Staleness = stalenessOf(s)
+	p.Groups, p.Order = groupsOf(s.GetSelf().GetGroups()), orderOf(s.GetSelf().GetOrder())
+	return p
+}
+
+func selfOf(s *adminpb.Self, peers []PeerView) selfView {
+	leaf := leafOf(s.GetLeaf())
+	standing := ""
+	for _, link := range s.GetChain() {
+		if link.GetSubject() == s.GetId() && s.GetMemberUntil() != 0 {
+			standing = link.GetTokenId()
+		}
+	}
+	return selfView{
+		ID: s.GetId(), Name: s.GetName(), Network: s.GetNetwork(), NetworkName: s.GetNetworkName(), Mode: s.GetMode(),
+		Leaf: leaf, Chain: linksOf(s.GetChain()), Converged: s.GetConverged(), Disagree: s.GetDisagree(),
+		Status: StatusView{
+			ID: s.GetId(), Name: s.GetName(), Network: s.GetNetwork(), NetworkName: s.GetNetworkName(), Mode: s.GetMode(),
+			Version: s.GetVersion(), UptimeS: s.GetUptimeMs() / 1000,
+			GossipAddress: s.GetGossipAddress(), RegisterAddress: s.GetRegisterAddress(), AdminAddress: s.GetAdminAddress(),
+			Advertised: cli.NonNil(s.GetAdvertised()), Observed: cli.NonNil(s.GetObserved()),
+			Peers: countsOf(peers), Clients: s.GetClients(), Active: s.GetActive(), Depth: s.GetDepth(),
+			Groups: len(s.GetGroups()), OrderLength: len(s.GetOrder()),
+			LimitMS: s.GetLimitMs(), LimitN: s.GetLimitN(), MeanMS: s.GetMeanMs(), SdMS: s.GetSdMs(),
+			Signature: signatureOf(s.GetSignature()),
+			Data: TransferView{
+				Own: s.GetSignature().GetCount() - min(s.GetDataReceived(), s.GetSignature().GetCount()), Received: s.GetDataReceived(),
+				TakeRate: s.GetTakeRate(), GiveRate: s.GetGiveRate(),
+			},
+			Leaf: leaf, Isolated: s.GetIsolated(), Converged: s.GetConverged(), DiskError: s.GetDiskError(), Evicted: s.GetEvicted(),
+			MemberFrom: AtSecond(s.GetMemberFrom()), MemberUntil: AtSecond(s.GetMemberUntil()), StandingToken: standing,
+		},
+	}
+}
+
+func signatureOf(s *adminpb.Signature) SignatureView {
+	view := SignatureView{Sequence: s.GetSequence(), AgeMS: s.GetAgeMs(), Count: s.GetCount()}
+	if s != nil {
+		view.MeanDistance = s.MeanDistance
+	}
+	return view
+}
+
+func countsOf(peers []PeerView) PeerCounts {
+	return PeerCounts{
+		Alive: InState(peers, StateAlive), Late: InState(peers, StateLate), Dead: InState(peers, StateDead),
+		Left: InState(peers, StateLeft), Evicted: InState(peers, StateEvicted), Unreachable: InState(peers, Unreachable),
+	}
+}
+
+func peerOf(p *adminpb.Peer) PeerView {
+	leaf, tags := leafOf(p.GetLeaf()), p.GetTags()
+	if tags == nil {
+		tags = map[string]string{}
+	}
+	return PeerView{
+		ID: p.GetId(), Name: p.GetName(), Mode: p.GetMode(), State: p.GetState(), Reason: p.GetReason(),
+		Unreachable: p.GetUnreachable(), Addresses: cli.NonNil(p.GetAddresses()), AgeMS: p.GetAgeMs(), LimitMS: p.GetLimitMs(), Distance: p.Distance,
+		Sequence: p.GetSequence(), Epoch: leaf.Epoch, LeafNotAfter: leaf.NotAfter, Services: cli.NonNil(p.GetServices()), Serves: cli.NonNil(p.GetServes()), Tags: tags,
+		Depth: p.GetDepth(), NominatedBy: p.GetNominatedBy(), Active: p.GetActive(),
+		Group: p.GetGroup(), Position: p.GetPosition(), LatencyMS: p.LatencyMs, MedianMS: p.MedianMs, P99MS: p.P99Ms,
+		FirstSeen: atMilli(p.GetFirstSeenMs()), LastExchange: atMilli(p.GetLastExchangeMs()),
+		Leaf: leaf, chain: linksOf(p.GetChain()),
+	}
+}
+
+func leafOf(l *adminpb.Leaf) LeafView {
+	return LeafView{
+		Epoch: l.GetEpoch(), NotBefore: AtSecond(l.GetNotBefore()), NotAfter: AtSecond(l.GetNotAfter()),
+		Fingerprint: l.GetFingerprint(),
+	}
+}
+
+func linksOf(links []*adminpb.ChainLink) []linkView {
+	views := make([]linkView, len(links))
+	for i, l := range links {
+		views[i] = linkView{
+			Subject: l.GetSubject(), Nominator: l.GetNominator(), Mode: l.GetMode(), Depth: l.GetDepth(),
+			IssuedAt: AtSecond(l.GetIssuedAt()), TokenID: l.GetTokenId(), MayNominate: l.GetMayNominate(),
+		}
+	}
+	return views
+}
+
+// EventOf converts an event from the admin API.
+func EventOf(e *adminpb.Event) EventView {
+	v := EventView{
+		Seq: e.GetSeq(), Time: atMilli(e.GetTimeMs()), Kind: e.GetKind(), Severity: e.GetSeverity(),
+		Peer: e.GetPeer(), Name: e.GetName(), Detail: e.GetDetail(), Broadcast: e.GetBroadcast(),
+	}
+	v.Payload, v.Base64 = textOrBase64(e.GetPayload())
+	return v
+}
+
+// NominationOf converts a nomination from the admin API.
+func NominationOf(n *adminpb.Nomination) NominationView {
+	view := NominationView{
+		TokenID: n.GetTokenId(), Nominator: n.GetNominator(), NominatorName: n.GetNominatorName(), Mode: n.GetMode(),
+		Uses: n.GetUses(), Used: n.GetUsed(), UsesLeft: n.GetUses() - min(n.GetUses(), n.GetUsed()),
+		NotBefore: AtSecond(n.GetNotBefore()), NotAfter: AtSecond(n.GetNotAfter()), RevokedAt: AtSecond(n.GetRevokedAt()),
+		For: n.GetFor(), Label: n.GetLabel(), MayNominate: n.GetMayNominate(), Users: make([]UseView, len(n.GetUsers())),
+		Standing: n.GetStanding(), Ends: AtSecond(n.GetEnds()),
+	}
+	for i, u := range n.GetUsers() {
+		view.Users[i] = UseView{ID: u.GetId(), Name: u.GetName(), Time: AtSecond(u.GetTime())}
+	}
+	return view
+}
+
+// textOrBase64 is how bytes that are text for the most part stand in JSON: as text, or null and in base64.
+func textOrBase64(b []byte) (text *string, encoded string) {
+	if utf8.Valid(b) {
+		all := string(b)
+		return &all, ""
+	}
+	return nil, base64.StdEncoding.EncodeToString(b)
+}
+
+// atMilli is a moment in Unix milliseconds; none for 0, which means never or unknown.
+func atMilli(ms int64) *time.Time {
+	if ms == 0 {
+		return nil
+	}
+	t := time.UnixMilli(ms).UTC()
+	return &t
+}
+
+// AtSecond is atMilli for Unix seconds.
+func AtSecond(s int64) *time.Time { return atMilli(s * 1000) }

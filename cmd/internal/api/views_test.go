@@ -1,0 +1,16 @@
+package api
+
+import (
+	"encoding/json"
+	"strings"
+	"testing"
+
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+func TestEmptyListsAreNotNull(t *testing.T) {
+	b, err := json.Marshal(PictureOf(&adminpb.Snapshot{Self: &adminpb.Self{}, Peers: []*adminpb.Peer{{}}}).Peers[0])
+	if err != nil || strings.Contains(string(b), `"addresses":null`) || !strings.Contains(string(b), `"last_exchange":null`) {
+		t.Errorf("%s, %v", b, err)
+	}
+}

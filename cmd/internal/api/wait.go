@@ -1,0 +1,158 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+)
+
+// Waiter holds the pictures of one node against conditions, and remembers what it saw last.
+type Waiter struct {
+	App        *cli.App
+	Conditions []Condition
+	Any        bool
+	outcomes   []outcome
+}
+
+// ErrMet ends the watch: nothing is left to wait for.
+var ErrMet = errors.New("met")
+
+// Run waits, then reports.
+func (w *Waiter) Run(ctx context.Context, dir string, timeout time.Duration, f string) error {
+	started := time.Now()
+	err := w.Wait(ctx, dir, timeout)
+	if f != cli.AsTable && (err == nil || cli.CodeOf(err) == cli.ExitTimeout) {
+		if werr := w.print(w.App.Out, f); werr != nil {
+			return werr
+		}
+	}
+	if err != nil {
+		return err
+	}
+	w.App.Note("reached after %s: %s", cli.Span(time.Since(started)), w.texts(true))
+	return nil
+}
+
+func (w *Waiter) print(out io.Writer, f string) error {
+	if f == cli.AsLines {
+		return cli.WriteLines(out, w.outcomes)
+	}
+	return cli.WriteJSON(out, w.outcomes)
+}
+
+// Wait returns nil once the conditions are met, and a failure with ExitTimeout when time ran out.
+func (w *Waiter) Wait(ctx context.Context, dir string, timeout time.Duration) error {
+	w.away(errors.New("not asked yet"))
+	limited, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	p := w.App.Progress("waiting for " + w.texts(false))
+	defer p.End()
+	for {
+		err := w.watch(limited, dir, p)
+		switch {
+		case errors.Is(err, ErrMet):
+			return nil
+		case ctx.Err() != nil:
+			return context.Cause(ctx)
+		case cli.CodeOf(err) == cli.ExitRefused:
+			return err // no time will mend it
+		}
+		if limited.Err() == nil {
+			w.away(err)
+		}
+		p.Step("waiting for %s", w.texts(false))
+		cli.Pause(limited, cli.RetryInterval)
+		if limited.Err() != nil {
+			p.End()
+			return w.ranOut(timeout)
+		}
+	}
+}
+
+// watch follows the node's pictures until the conditions are met or the node is gone.
+func (w *Waiter) watch(ctx context.Context, dir string, p *cli.Progress) error {
+	node, err := Dial(ctx, dir)
+	if err != nil {
+		return err
+	}
+	defer node.Close()
+	return node.Watch(ctx, func(seen Picture) error {
+		if w.judge(seen) {
+			return ErrMet
+		}
+		p.Step("waiting for %s", w.texts(false))
+		return nil
+	})
+}
+
+// judge holds every condition against a picture; true when that is enough.
+func (w *Waiter) judge(p Picture) bool {
+	w.outcomes = w.outcomes[:0]
+	for _, c := range w.Conditions {
+		w.outcomes = append(w.outcomes, c.judge(p))
+	}
+	met := func(o outcome) bool { return o.Met }
+	if w.Any {
+		return slices.ContainsFunc(w.outcomes, met)
+	}
+	return !slices.ContainsFunc(w.outcomes, func(o outcome) bool { return !o.Met })
+}
+
+// away notes for every condition that the node cannot be asked.
+func (w *Waiter) away(err error) {
+	w.outcomes = w.outcomes[:0]
+	for _, c := range w.Conditions {
+		w.outcomes = append(w.outcomes, outcome{Condition: c.text, Seen: "node unreachable: " + cli.Reason(err), Who: []string{}})
+	}
+}
+
+// texts are the conditions that are met, or those that are not with what was seen.
+func (w *Waiter) texts(met bool) string {
+	var texts []string
+	for _, o := range w.outcomes {
+		switch {
+		case o.Met && met:
+			texts = append(texts, o.Condition)
+		case !o.Met && !met:
+			texts = append(texts, o.Condition+" (saw "+o.Seen+")")
+		}
+	}
+	return strings.Join(texts, ", ")
+}
+
+// ranOut is the failure with a line for each condition.
+func (w *Waiter) ranOut(timeout time.Duration) error {
+	missed, widest := 0, 0
+	for _, o := range w.outcomes {
+		if !o.Met {
+			missed++
+		}
+		widest = max(widest, len(o.Condition))
+	}
+	var lines strings.Builder
+	for _, o := range w.outcomes {
+		lines.WriteString("\n" + outcomeLine(o, widest))
+	}
+	return &cli.Failure{
+		Why:  fmt.Errorf("not reached in %s (%d of %s missed)%s", timeout, missed, cli.Count(len(w.outcomes), "condition"), lines.String()),
+		Hint: "see g2g peers and g2g events", Code: cli.ExitTimeout,
+	}
+}
+
+func outcomeLine(o outcome, widest int) string {
+	line := fmt.Sprintf("%-*s  %-3s  saw %s", widest, o.Condition, cli.YesNo(o.Met), o.Seen)
+	who := o.Who[:min(len(o.Who), cli.MaxNamed)]
+	if len(who) > 0 {
+		line += ": " + strings.Join(who, ", ")
+	}
+	if more := len(o.Who) - len(who); more > 0 {
+		line += fmt.Sprintf(" and %d more", more)
+	}
+	return line
+}

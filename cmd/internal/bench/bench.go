@@ -1,0 +1,199 @@
+// Package bench implements g2g bench, which measures a network of real processes.
+package bench
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+)
+
+const (
+	// maxBenchNodes stays below what the view of a node holds: each must be able to list all others.
+	maxBenchNodes = 200
+	// maxBenchTime bounds the window, in seconds.
+	maxBenchTime = 3600
+)
+
+// NewCommand returns the bench command.
+func NewCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "bench",
+		Short: "Measure what a network of processes costs",
+		Long: `Runs a network of processes of this program on loopback, in temporary folders. It prints the time from the first serve until
+each node lists all others as alive, and what a node costs after that:
+
+  sent       bytes a second at link level, by the counters of the loopback interface; as much is received. Whatever else uses
+             loopback counts too, unless the run has a network namespace of its own, see below
+  processor  milliseconds a second, of user and system time
+  wake-ups   a second: how often a thread went to sleep by itself
+  memory     proportional set size: its own pages, and its share of common ones
+
+Then the nodes' own counters say what the bytes and wake-ups went to, which calls were made, and what the start of a node took.
+
+All nodes are members before, and start at once. No node is asked anything while costs are measured. Nothing is left behind, also after
+Ctrl-C. It needs Linux.`,
+		Example: `  g2g bench --nodes 32
+  g2g bench --nodes 8 --seconds 10 -o json | jq .cpu_ms_s
+  sudo unshare --net sh -c 'ip link set lo up && g2g bench --nodes 64'`,
+		Args: cli.ExactArgs(0),
+	}
+	var o benchOptions
+	c.Flags().IntVar(&o.nodes, "nodes", 16, fmt.Sprintf("how many nodes, 2 to %d", maxBenchNodes))
+	c.Flags().IntVar(&o.seconds, "seconds", 60, fmt.Sprintf("how long costs are measured, 1 to %d", maxBenchTime))
+	cli.DurationFlag(c, &o.settle, "settle", 5*time.Second, "how long to wait before that")
+	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
+	c.AddCommand(benchDetectCommand(a))
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		if err := o.check(); err != nil {
+			return err
+		}
+		seen, err := run(c.Context(), a, o)
+		if err != nil {
+			return err
+		}
+		return cli.WriteObject(a.Out, f.Value, seen, "", Fields(seen))
+	}
+	return c
+}
+
+type benchOptions struct {
+	nodes, seconds int
+	settle         time.Duration
+}
+
+func (o benchOptions) check() error {
+	switch {
+	case o.nodes < 2 || o.nodes > maxBenchNodes:
+		return cli.WrongUsage(fmt.Sprintf("--nodes %d is not 2 to %d", o.nodes, maxBenchNodes), "")
+	case o.seconds < 1 || o.seconds > maxBenchTime:
+		return cli.WrongUsage(fmt.Sprintf("--seconds %d is not 1 to %d", o.seconds, maxBenchTime), "")
+	case o.settle < 0 || o.settle > maxBenchTime*time.Second:
+		return cli.WrongUsage(fmt.Sprintf("--settle %s is not 0s to %s", o.settle, maxBenchTime*time.Second), "")
+	}
+	return nil
+}
+
+// View is what was measured. Costs are those of one node, on average.
+type View struct {
+	Version      string  `json:"version"`
+	Nodes        int     `json:"nodes"`
+	CompleteMS   int64   `json:"complete_ms"`        // from the first serve until the last list was complete
+	HalfMS       int64   `json:"complete_median_ms"` // until half of the lists were
+	SettleS      float64 `json:"settle_s"`
+	WindowS      float64 `json:"window_s"`
+	SentBytesS   float64 `json:"sent_bytes_s"`
+	SentPacketsS float64 `json:"sent_packets_s"`
+	CPUMSS       float64 `json:"cpu_ms_s"`
+	WakeupsS     float64 `json:"wakeups_s"`
+	PSSKiB       int64   `json:"pss_kib"`
+	PSSMaxKiB    int64   `json:"pss_max_kib"` // of the largest node
+	// What the nodes counted themselves, by counter and method: a node's sum until the last list was complete, and a second's.
+	StartCPUMS float64            `json:"start_cpu_ms"`
+	Start      map[string]float64 `json:"start"`
+	Account    map[string]float64 `json:"account"`
+	Share      shareView          `json:"share"`
+}
+
+// Fields returns the table rows for a result.
+func Fields(b View) []cli.Field {
+	fields := []cli.Field{
+		{Label: "version", Value: b.Version},
+		{Label: "nodes", Value: fmt.Sprint(b.Nodes)},
+		{Label: "complete", Value: fmt.Sprintf("after %.2f s, half of the nodes after %.2f s", float64(b.CompleteMS)/1000, float64(b.HalfMS)/1000)},
+		{Label: "measured for", Value: fmt.Sprintf("%.1f s, %.1f s after that", b.WindowS, b.SettleS)},
+		{Label: "sent", Value: fmt.Sprintf("%.2f KB/s, %.1f packets/s a node", b.SentBytesS/1000, b.SentPacketsS)},
+		{Label: "processor", Value: fmt.Sprintf("%.2f ms/s a node", b.CPUMSS)},
+		{Label: "wake-ups", Value: fmt.Sprintf("%.0f/s a node", b.WakeupsS)},
+		{Label: "memory", Value: fmt.Sprintf("%.1f MB a node, the largest %.1f MB", float64(b.PSSKiB)*1024/1e6, float64(b.PSSMaxKiB)*1024/1e6)},
+	}
+	return slices.Concat(fields, accountFields(b), startFields(b))
+}
+
+// run measures, and takes away all that it made.
+func run(ctx context.Context, a *cli.App, o benchOptions) (view View, err error) {
+	if err := benchable(); err != nil {
+		return View{}, err
+	}
+	b := &fleet{a: a}
+	if b.dir, err = os.MkdirTemp("", "g2g-bench-"); err != nil {
+		return View{}, fmt.Errorf("make the folders: %w", err)
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(b.dir)) }()
+	defer b.stop()
+	p := a.Progress("founding")
+	defer p.End()
+	if err := b.found(ctx, o.nodes, p); err != nil {
+		return View{}, cli.PreferCause(ctx, err)
+	}
+	view = View{Version: cli.BuildVersion().Version, Nodes: o.nodes}
+	p.Step("serving %d nodes", o.nodes)
+	if view.HalfMS, view.CompleteMS, err = b.complete(ctx); err != nil {
+		return View{}, cli.PreferCause(ctx, err)
+	}
+	started, err := b.counters()
+	if err != nil {
+		return View{}, err
+	}
+	view.StartCPUMS = started.processor.Seconds() * 1000 / float64(o.nodes)
+	tally, err := b.tally(ctx)
+	if err != nil {
+		return View{}, cli.PreferCause(ctx, err)
+	}
+	view.Start = tally.each(o.nodes)
+	p.Step("letting it settle for %s", o.settle)
+	if err := b.rest(ctx, o.settle); err != nil {
+		return View{}, cli.PreferCause(ctx, err)
+	}
+	p.Step("measuring for %d s", o.seconds)
+	return b.measure(ctx, o, view)
+}
+
+// measure reads the counters before and after the window. Those of the nodes are asked for outside of it, since that costs them
+// something.
+func (b *fleet) measure(ctx context.Context, o benchOptions, view View) (View, error) {
+	first, err := b.tally(ctx)
+	if err != nil {
+		return View{}, cli.PreferCause(ctx, err)
+	}
+	before, err := b.counters()
+	if err != nil {
+		return View{}, err
+	}
+	if err := b.rest(ctx, time.Duration(o.seconds)*time.Second); err != nil {
+		return View{}, cli.PreferCause(ctx, err)
+	}
+	after, err := b.counters()
+	if err != nil {
+		return View{}, err
+	}
+	window := after.at.Sub(before.at).Seconds()
+	each := func(amount float64) float64 { return amount / window / float64(o.nodes) }
+	view.SettleS, view.WindowS = o.settle.Seconds(), window
+	view.SentBytesS, view.SentPacketsS = each(float64(after.bytes-before.bytes)), each(float64(after.packets-before.packets))
+	view.CPUMSS, view.WakeupsS = each((after.processor-before.processor).Seconds()*1000), each(float64(after.wakeups-before.wakeups))
+	if view.PSSKiB, view.PSSMaxKiB, err = b.memory(); err != nil {
+		return View{}, err
+	}
+	last, err := b.tally(ctx)
+	if err != nil {
+		return View{}, cli.PreferCause(ctx, err)
+	}
+	view.Account = last.since(first, last.at.Sub(first.at).Seconds()*float64(o.nodes))
+	view.Share = view.share()
+	return view, nil
+}
+
+// A reading is the counters of all nodes together at one moment.
+type reading struct {
+	at             time.Time
+	bytes, packets uint64 // one way on loopback
+	processor      time.Duration
+	wakeups        uint64
+}

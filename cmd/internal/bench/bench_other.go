@@ -1,0 +1,33 @@
+//go:build !linux
+
+package bench
+
+import (
+	"fmt"
+	"os/exec"
+	"runtime"
+
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+)
+
+// benchable says why nothing can be measured here.
+func benchable() error {
+	return &cli.Failure{
+		Why:  fmt.Errorf("it reads Linux's counters of processes and interfaces, and this is %s", runtime.GOOS),
+		Hint: "a network to try, without figures: g2g demo --headless", Code: cli.ExitFailed,
+	}
+}
+
+// KillWithParent does nothing outside Linux.
+func KillWithParent(*exec.Cmd) {}
+
+func (b *fleet) counters() (reading, error) { return reading{}, benchable() }
+
+func (b *fleet) memory() (mean, largest int64, err error) { return 0, 0, benchable() }
+
+func (v *vessel) pause() error { return benchable() }
+
+func (v *vessel) resume() error { return benchable() }
+
+// LoadAverage returns 0 outside Linux.
+func LoadAverage() float64 { return 0 }

@@ -1,0 +1,28 @@
+package cli
+
+import (
+	"io"
+	"strings"
+	"testing"
+
+	"github.com/g2g-net/g2g/node/config"
+)
+
+// A reader that stands still, such as a terminal after Ctrl-S, holds up no writer. When it goes on it learns that lines are missing.
+func TestOutletNeverWaits(t *testing.T) {
+	r, w := io.Pipe()
+	o := NewAsyncWriter(w)
+	log, err := NewNodeLog(o, config.Log{Format: "text", Level: "info"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	o.Log.Store(log.To(w))
+	for range outletLines + 10 {
+		log.Info("a line")
+	}
+	go func() { o.Flush(); _ = w.Close() }()
+	all, err := io.ReadAll(r)
+	if err != nil || strings.Count(string(all), "a line") < outletLines || !strings.Contains(string(all), "lines of the log were lost") {
+		t.Errorf("%d lines, %v, the last: %q", strings.Count(string(all), "\n"), err, all[max(0, len(all)-200):])
+	}
+}

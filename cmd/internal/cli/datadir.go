@@ -1,0 +1,88 @@
+package cli
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"unicode"
+
+	"github.com/g2g-net/g2g/node/config"
+)
+
+// Dir is the node's folder, as an absolute path: how long it is decides where the socket stands.
+func (a *App) Dir() (string, error) {
+	given, from := a.DirFlag, "--dir"
+	if given == "" {
+		given, from = a.Getenv("G2G_DIR"), "G2G_DIR"
+	}
+	if given == "" {
+		if name := config.Mistyped(a.Environ, "G2G_DIR"); name != "" {
+			return "", &Failure{Why: fmt.Errorf("unknown variable %q", name), Hint: "did you mean G2G_DIR?", Code: ExitUsage}
+		}
+		return ExpandHome(filepath.Join("~", ".g2g"))
+	}
+	return ResolveDir(given, from)
+}
+
+// ResolveDir is the absolute path of a folder that a person has named. A name that is there is taken as it is. Else ~ is the home, and
+// a name that a shell or a file with settings was to change is refused: it would be a new folder, with a new identity.
+func ResolveDir(given, from string) (string, error) {
+	path := given
+	if _, err := os.Lstat(given); err != nil {
+		if why := unfinished(given); why != "" {
+			return "", &Failure{Why: fmt.Errorf("%s %q: %s", from, given, why), Hint: "write the folder's plain path; one that is really called so has to be there", Code: ExitUsage}
+		}
+		if path, err = ExpandHome(given); err != nil {
+			return "", err
+		}
+	}
+	path, err := filepath.Abs(path)
+	if err != nil {
+		return "", fmt.Errorf("find the node's folder: %w", err)
+	}
+	return path, nil
+}
+
+// ExpandHome puts the home of the user for a ~ at the beginning.
+func ExpandHome(path string) (string, error) {
+	rest, ok := strings.CutPrefix(path, "~")
+	if !ok || rest != "" && !os.IsPathSeparator(rest[0]) {
+		return path, nil
+	}
+	home, err := os.UserHomeDir()
+	if err != nil {
+		return "", &Failure{Why: fmt.Errorf("find the node's folder: %w", err), Hint: "give it: --dir DIR", Code: ExitUsage}
+	}
+	return filepath.Join(home, rest), nil
+}
+
+// unfinished says why a path was not meant to be taken as it stands; empty when it may be.
+func unfinished(path string) string {
+	if path == "" {
+		return "it is empty"
+	}
+	first, last := path[0], path[len(path)-1]
+	_, variable, dollar := strings.Cut(path, "$")
+	switch {
+	case strings.ContainsFunc(path, unicode.IsControl):
+		return "it has a control character in it, such as the end of a line from Windows"
+	case strings.TrimSpace(path) != path:
+		return "it has white space at an end"
+	case strings.ContainsRune(`"'`, rune(first)) || strings.ContainsRune(`"'`, rune(last)):
+		return "it has quotes round it"
+	case dollar && variable != "" && (strings.ContainsRune("{(_", rune(variable[0])) || unicode.IsLetter(rune(variable[0]))):
+		return "it has a variable in it that nothing has filled in"
+	case first == '~' && len(path) > 1 && !os.IsPathSeparator(path[1]):
+		return "only ~/ is known as a home"
+	}
+	return ""
+}
+
+// AtDir is the words that point another command at this node's folder; none when it is the default one.
+func (a *App) AtDir(dir string) string {
+	if a.DirFlag == "" {
+		return ""
+	}
+	return " --dir " + ShellWord(dir)
+}

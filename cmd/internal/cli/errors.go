@@ -1,0 +1,193 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"strings"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/node"
+	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/store"
+)
+
+// Exit codes. They are a contract with scripts: `g2g help exit-codes` is written from ExitMeanings.
+const (
+	ExitDone        = 0
+	ExitFailed      = 1
+	ExitUsage       = 2
+	ExitUnreachable = 3
+	ExitRefused     = 4
+	ExitNobody      = 5
+	ExitTimeout     = 6
+	ExitUnhealthy   = 7
+	ExitInterrupted = 130
+)
+
+// ExitMeanings describes each exit code for the help text.
+var ExitMeanings = []struct {
+	Code    int
+	Meaning string
+}{
+	{ExitDone, "done, or the condition holds"},
+	{ExitFailed, "failed"},
+	{ExitUsage, "wrong usage, or no terminal where one is needed"},
+	{ExitUnreachable, "a node could not be reached: none runs in the folder, it does not answer in time, or the acceptor of a join does not"},
+	{ExitRefused, "refused: TLS, token or permission"},
+	{ExitNobody, "no such peer or token, or a filter matched nobody"},
+	{ExitTimeout, "`g2g wait` ran out of time"},
+	{ExitUnhealthy, "`g2g cert check` found a leaf or a membership that ends soon, or `g2g doctor` a problem"},
+	{ExitInterrupted, "interrupted"},
+}
+
+// ErrInterrupted is the cause that Main cancels with when a signal asks to stop.
+var ErrInterrupted = errors.New("interrupted")
+
+// Failure is an error with what a person should read about it.
+type Failure struct {
+	What  string // what was being done; empty for the command's own name
+	Why   error
+	Hint  string // the next thing to try; may be empty
+	Code  int    // 0: as CodeOf judges why
+	Usage bool   // the usage line is shown too
+	Mute  bool   // only the exit code speaks
+}
+
+func (f *Failure) Error() string {
+	if f.What == "" {
+		return Reason(f.Why)
+	}
+	return f.What + ": " + Reason(f.Why)
+}
+
+func (f *Failure) Unwrap() error { return f.Why }
+
+// WrongUsage is an error in how g2g was called.
+func WrongUsage(why string, hint string) error {
+	return &Failure{Why: errors.New(why), Hint: hint, Code: ExitUsage, Usage: true}
+}
+
+// Explain makes a failure of any error. What is wrapped round a failure stays in the text, and the failure's hint holds.
+func Explain(err error) Failure {
+	told := Failure{Why: err}
+	if f, ok := errors.AsType[*Failure](err); ok {
+		told = *f
+		if err.Error() != f.Error() {
+			told.What, told.Why = "", err
+		}
+	}
+	if told.Code == 0 {
+		told.Code = CodeOf(told.Why)
+	}
+	return told
+}
+
+// CodeOf is the one place where errors become exit codes.
+func CodeOf(err error) int {
+	if f, ok := errors.AsType[*Failure](err); ok && f.Code != 0 {
+		return f.Code
+	}
+	if code, known := nodeCode(err); known {
+		return code
+	}
+	if reply, ok := errors.AsType[interface {
+		error
+		GRPCStatus() *status.Status
+	}](err); ok {
+		return statusCode(reply.GRPCStatus().Code())
+	}
+	switch {
+	case errors.Is(err, ErrInterrupted), errors.Is(err, context.Canceled):
+		return ExitInterrupted
+	case errors.Is(err, context.DeadlineExceeded):
+		return ExitUnreachable
+	case errors.Is(err, fs.ErrPermission):
+		return ExitRefused
+	}
+	return ExitFailed
+}
+
+// statusCode is the exit code for what the node answered over the admin socket.
+func statusCode(code codes.Code) int {
+	switch code {
+	case codes.OK:
+		return ExitDone
+	case codes.InvalidArgument:
+		return ExitUsage
+	case codes.Unavailable, codes.DeadlineExceeded:
+		return ExitUnreachable
+	case codes.PermissionDenied, codes.Unauthenticated:
+		return ExitRefused
+	case codes.NotFound:
+		return ExitNobody
+	case codes.Canceled:
+		return ExitInterrupted
+	}
+	return ExitFailed
+}
+
+// Reason is an error's text without the wrapping that gRPC puts round it.
+func Reason(err error) string {
+	text := err.Error()
+	reply, ok := errors.AsType[interface {
+		error
+		GRPCStatus() *status.Status
+	}](err)
+	if ok {
+		text = strings.Replace(text, reply.Error(), reply.GRPCStatus().Message(), 1)
+	}
+	if errors.Is(err, context.Canceled) && text == context.Canceled.Error() {
+		return ErrInterrupted.Error()
+	}
+	return text
+}
+
+// nodeCode is the exit code for what a node in this process answered.
+func nodeCode(err error) (int, bool) {
+	switch {
+	case errors.Is(err, node.ErrRefused):
+		return ExitRefused, true
+	case errors.Is(err, node.ErrUnreachable):
+		return ExitUnreachable, true
+	case errors.Is(err, admin.ErrInvalid):
+		return ExitUsage, true
+	case HasNetwork(err), errors.Is(err, node.ErrNoNetwork), errors.Is(err, node.ErrFolderBusy):
+		return ExitFailed, true
+	}
+	return 0, false
+}
+
+// HasNetwork says whether something failed because the folder belongs to a network.
+func HasNetwork(err error) bool {
+	return errors.Is(err, node.ErrHasNetwork) || errors.Is(err, store.ErrHasNetwork)
+}
+
+// WrongChoice is the usage error for a word that is not among those allowed.
+func WrongChoice(what, typed string, allowed []string) error {
+	hint := "one of " + strings.Join(allowed, ", ")
+	if near := Nearest(typed, allowed); len(near) > 0 {
+		hint = DidYouMean(near)
+	}
+	return WrongUsage(fmt.Sprintf("unknown %s %q", what, typed), hint)
+}
+
+// IgnoreInterrupt returns nil if a signal ended ctx, which is how a node normally stops.
+// Otherwise it returns err.
+func IgnoreInterrupt(ctx context.Context, err error) error {
+	if errors.Is(context.Cause(ctx), ErrInterrupted) {
+		return nil
+	}
+	return err
+}
+
+// PreferCause returns the cause of ctx if it has ended, and otherwise err.
+func PreferCause(ctx context.Context, err error) error {
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	return err
+}

@@ -1,0 +1,113 @@
+package cli
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// NodeFlags are the flags of a command that stand for keys of the configuration.
+type NodeFlags struct {
+	set  *pflag.FlagSet
+	Keys []config.Key
+}
+
+// WithNodeFlags gives a command the flags that the table of keys has for it, except some.
+func WithNodeFlags(c *cobra.Command, except ...string) NodeFlags {
+	flags := NodeFlags{set: c.Flags()}
+	for _, key := range config.Keys() {
+		if key.Flag == "" || slices.Contains(except, key.Flag) {
+			continue
+		}
+		flags.Keys = append(flags.Keys, key)
+		usage := flagUsage[key.Flag]
+		if usage == "" {
+			usage = "sets " + key.Path
+		}
+		if key.Type == config.Addresses || key.Type == config.Tags {
+			flags.set.StringSlice(key.Flag, nil, usage+" (repeatable)")
+		} else {
+			flags.set.String(key.Flag, "", usage+" (default "+cmp.Or(key.Default, "none")+")")
+		}
+		MustComplete(c, key.Flag, cobra.FixedCompletions(flagChoices[key.Flag], cobra.ShellCompDirectiveNoFileComp))
+	}
+	return flags
+}
+
+// flagUsage is a line for each flag; the long text is in `g2g help config`.
+var flagUsage = map[string]string{
+	"name":       "name of the node",
+	"listen":     "address that members reach it at",
+	"register":   "address that strangers with a token reach it at",
+	"advertise":  "address to tell members, where it differs",
+	"service":    "shared address behind which some member answers",
+	"monitor":    "address for metrics and health checks, in plain HTTP",
+	"log-format": "text or json",
+}
+
+var flagChoices = map[string][]string{"log-format": {"text", "json"}}
+
+// Values are the flags that were given.
+func (f NodeFlags) Values() config.Values {
+	values := config.Values{}
+	for _, key := range f.Keys {
+		flag := f.set.Lookup(key.Flag)
+		if !flag.Changed {
+			continue
+		}
+		if many, ok := flag.Value.(pflag.SliceValue); ok {
+			values[key.Path] = many.GetSlice()
+			continue
+		}
+		values[key.Path] = []string{flag.Value.String()}
+	}
+	return values
+}
+
+// Load settles the configuration of the node in a folder.
+func (a *App) Load(dir string, flags config.Values) (config.Loaded, error) {
+	if err := config.CheckEnvironment(a.Environ); err != nil {
+		return config.Loaded{}, &Failure{Why: err, Hint: "see the variables: g2g help environment", Code: ExitUsage}
+	}
+	loaded, err := config.Load(dir, a.Getenv, flags)
+	if err == nil {
+		return loaded, nil
+	}
+	f := &Failure{What: "configuration", Why: err, Hint: "see the settings: g2g help config", Code: ExitFailed}
+	if _, without := config.Load(dir, a.Getenv, nil); without == nil {
+		f.Code = ExitUsage // the flags are to blame
+	}
+	return config.Loaded{}, f
+}
+
+// CheckID refuses what is no node ID.
+func CheckID(text string) error {
+	_, err := pki.ParseID(text)
+	return err
+}
+
+// MustComplete sets the completion of a flag that exists.
+func MustComplete(c *cobra.Command, flag string, f cobra.CompletionFunc) {
+	if err := c.RegisterFlagCompletionFunc(flag, f); err != nil {
+		panic(err) // no such flag, or done twice: our own mistake
+	}
+}
+
+// CompletionTimeout bounds what a completion may wait for: longer and the shell feels stuck.
+const CompletionTimeout = 300 * time.Millisecond
+
+// KeysOf returns the keys of m in sorted order.
+func KeysOf[V any](m map[string]V) []string {
+	keys := make([]string, 0, len(m))
+	for key := range m {
+		keys = append(keys, key)
+	}
+	slices.Sort(keys)
+	return keys
+}

@@ -1,0 +1,114 @@
+package cli
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// List joins words for a table's cell.
+func List(words []string) string { return strings.Join(words, ",") }
+
+// YesNo is a flag in a table.
+func YesNo(b bool) string {
+	if b {
+		return "yes"
+	}
+	return "no"
+}
+
+// Span is a duration for people, with at most two units.
+func Span(d time.Duration) string {
+	switch {
+	case d < 0:
+		return "-" + Span(-d)
+	case d < time.Second:
+		return fmt.Sprintf("%dms", d.Milliseconds())
+	case d < 10*time.Second:
+		return fmt.Sprintf("%.1fs", d.Truncate(100*time.Millisecond).Seconds())
+	case d < time.Minute:
+		return fmt.Sprintf("%ds", int(d.Seconds()))
+	case d < time.Hour:
+		return fmt.Sprintf("%dm%02ds", int(d.Minutes()), int(d.Seconds())%60)
+	case d < 48*time.Hour:
+		return fmt.Sprintf("%dh%02dm", int(d.Hours()), int(d.Minutes())%60)
+	}
+	return fmt.Sprintf("%dd%02dh", int(d.Hours())/24, int(d.Hours())%24)
+}
+
+// Milliseconds is span for a count of them.
+func Milliseconds(ms int64) string { return Span(time.Duration(ms) * time.Millisecond) }
+
+// Count says how many of a thing there are.
+func Count(n int, thing string) string {
+	if n == 1 {
+		return "1 " + thing
+	}
+	return fmt.Sprintf("%d %ss", n, thing)
+}
+
+// Until is a moment for people, with how far away it is.
+func Until(t *time.Time, now time.Time) string {
+	if t == nil {
+		return ""
+	}
+	if left := t.Sub(now); left > 0 {
+		return fmt.Sprintf("%s (in %s)", Moment(t), Span(left))
+	}
+	return fmt.Sprintf("%s (%s ago)", Moment(t), Span(now.Sub(*t)))
+}
+
+// Moment is a time in a table.
+func Moment(t *time.Time) string {
+	if t == nil {
+		return ""
+	}
+	return t.Format(time.RFC3339)
+}
+
+// shortIDLength is enough of an ID to be unambiguous in any network that fits on a screen; PEER takes it as a prefix.
+const shortIDLength = 14
+
+// ShortID abbreviates an ID for display.
+func ShortID(id string) string { return id[:min(len(id), shortIDLength)] }
+
+// Named is an ID with the name that people gave it.
+func Named(id, name string) string {
+	if name == "" {
+		return id
+	}
+	return fmt.Sprintf("%s (%s)", id, name)
+}
+
+// MaxNamed bounds how many peers an error names.
+const MaxNamed = 8
+
+// ListFirst joins names for a sentence, not more than fit there.
+func ListFirst(names []string) string {
+	text := strings.Join(names[:min(len(names), MaxNamed)], ", ")
+	if more := len(names) - MaxNamed; more > 0 {
+		text += fmt.Sprintf(" and %d more", more)
+	}
+	return text
+}
+
+// ShellWord quotes a word so that a shell reads it back as one.
+func ShellWord(word string) string {
+	safe := func(r rune) bool {
+		return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("/._-+:@=,%", r)
+	}
+	if word != "" && strings.IndexFunc(word, func(r rune) bool { return !safe(r) }) < 0 {
+		return word
+	}
+	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+}
+
+// Fractional is milliseconds for people, with three digits that count.
+func Fractional(ms float64) string {
+	text := strconv.FormatFloat(ms, 'g', 3, 64)
+	if strings.Contains(text, "e") {
+		text = strconv.FormatFloat(ms, 'f', 0, 64)
+	}
+	return text + "ms"
+}

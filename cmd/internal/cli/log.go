@@ -1,0 +1,108 @@
+package cli
+
+import (
+	"context"
+	"io"
+	"log/slog"
+	"strconv"
+	"strings"
+	"sync/atomic"
+
+	"google.golang.org/grpc/grpclog"
+
+	"github.com/g2g-net/g2g/node/config"
+)
+
+// NodeLog is the log of a node, whose level and format can change while it is written.
+type NodeLog struct {
+	*slog.Logger
+	level *slog.LevelVar
+	json  *atomic.Bool
+}
+
+// NewNodeLog returns a log that writes to w with the configured format and level.
+func NewNodeLog(w io.Writer, c config.Log) (NodeLog, error) {
+	l := NodeLog{level: new(slog.LevelVar), json: new(atomic.Bool)}
+	l.Logger = l.To(w)
+	return l, l.Set(c)
+}
+
+// JSONLog is the log of a node that did not get as far as its configuration.
+func JSONLog(w io.Writer) *NodeLog {
+	l, err := NewNodeLog(w, config.Log{Format: AsJSON, Level: "info"})
+	if err != nil {
+		panic(err) // it is a level
+	}
+	return &l
+}
+
+// TakeAll has what else writes to stderr, the log packages of Go and of gRPC, write to this log.
+func (l NodeLog) TakeAll(getenv func(string) string) {
+	slog.SetDefault(l.Logger)
+	verbosity, _ := strconv.Atoi(getenv("GRPC_GO_LOG_VERBOSITY_LEVEL"))
+	to := map[string]io.Writer{"info": io.Discard, "warning": io.Discard, "error": io.Discard}
+	level := strings.ToLower(getenv("GRPC_GO_LOG_SEVERITY_LEVEL")) // each writer gets what is worse, too
+	if to[level] == nil {
+		level = "error"
+	}
+	to[level] = grpcLines{l.Logger}
+	grpclog.SetLoggerV2(grpclog.NewLoggerV2WithVerbosity(to["info"], to["warning"], to["error"], verbosity))
+}
+
+// grpcLines makes records of gRPC's lines, each a time and a severity, then ": " and the text.
+type grpcLines struct{ log *slog.Logger }
+
+func (g grpcLines) Write(line []byte) (int, error) {
+	before, text, _ := strings.Cut(strings.TrimSpace(string(line)), ": ")
+	level := slog.LevelWarn
+	if strings.HasSuffix(before, "INFO") {
+		level = slog.LevelInfo
+	}
+	g.log.Log(context.Background(), level, text, "from", "grpc")
+	return len(line), nil
+}
+
+// To is the same log on another writer.
+func (l NodeLog) To(w io.Writer) *slog.Logger {
+	options := &slog.HandlerOptions{Level: l.level}
+	return slog.New(eitherHandler{json: l.json, lines: slog.NewJSONHandler(w, options), text: slog.NewTextHandler(w, options)})
+}
+
+// Set makes another level and format count from the next line on. It changes nothing where it fails.
+func (l NodeLog) Set(c config.Log) error {
+	if err := l.level.UnmarshalText([]byte(c.Level)); err != nil {
+		return err
+	}
+	l.json.Store(c.Format == "json")
+	return nil
+}
+
+// An eitherHandler writes each record in the format of the moment.
+type eitherHandler struct {
+	json        *atomic.Bool
+	lines, text slog.Handler
+}
+
+func (h eitherHandler) current() slog.Handler {
+	if h.json.Load() {
+		return h.lines
+	}
+	return h.text
+}
+
+// Enabled is the same for both: they share the level.
+func (h eitherHandler) Enabled(ctx context.Context, level slog.Level) bool {
+	return h.current().Enabled(ctx, level)
+}
+
+func (h eitherHandler) Handle(ctx context.Context, r slog.Record) error {
+	return h.current().Handle(ctx, r)
+}
+
+func (h eitherHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return eitherHandler{h.json, h.lines.WithAttrs(attrs), h.text.WithAttrs(attrs)}
+}
+
+func (h eitherHandler) WithGroup(name string) slog.Handler {
+	return eitherHandler{h.json, h.lines.WithGroup(name), h.text.WithGroup(name)}
+}

@@ -1,0 +1,150 @@
+package cli
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+)
+
+// Formats of -o.
+const (
+	AsTable = "table"
+	AsJSON  = "json"
+	AsLines = "jsonl"
+	AsName  = "name"
+)
+
+// Format is the value of -o: it refuses what its command does not print.
+type Format struct {
+	Value   string
+	allowed []string
+}
+
+func (f *Format) String() string { return f.Value }
+
+// Type implements pflag.Value.
+func (f *Format) Type() string { return "format" }
+
+// Set implements pflag.Value.
+func (f *Format) Set(value string) error {
+	if !slices.Contains(f.allowed, value) {
+		return fmt.Errorf("must be one of %s", strings.Join(f.allowed, ", "))
+	}
+	f.Value = value
+	return nil
+}
+
+// Output gives a command its -o, with table as the default.
+func Output(c *cobra.Command, allowed ...string) *Format {
+	if len(allowed) == 0 {
+		allowed = []string{AsTable, AsJSON, AsLines, AsName}
+	}
+	f := &Format{Value: AsTable, allowed: allowed}
+	c.Flags().VarP(f, "output", "o", strings.Join(allowed, "|"))
+	MustComplete(c, "output", cobra.FixedCompletions(allowed, cobra.ShellCompDirectiveNoFileComp))
+	return f
+}
+
+// Listing knows how rows of one kind are printed.
+type Listing[T any] struct {
+	Columns []Column[T]
+	Name    func(T) string // for -o name
+}
+
+// Column is one column of a Listing.
+type Column[T any] struct {
+	Title string
+	Cell  func(T) string
+}
+
+// Write prints rows: an array for json, an object a line for jsonl, a name a line for name.
+func (l Listing[T]) Write(w io.Writer, f string, rows []T) error {
+	switch f {
+	case AsJSON:
+		return WriteJSON(w, NonNil(rows))
+	case AsLines:
+		return WriteLines(w, rows)
+	case AsName:
+		names := make([][]string, len(rows))
+		for i, row := range rows {
+			names[i] = []string{l.Name(row)}
+		}
+		return Table(w, nil, names)
+	}
+	header := make([]string, len(l.Columns))
+	for i, c := range l.Columns {
+		header[i] = c.Title
+	}
+	return Table(w, header, l.Cells(rows))
+}
+
+// Cells returns the table cells for rows, without a header.
+func (l Listing[T]) Cells(rows []T) [][]string {
+	cells := make([][]string, len(rows))
+	for i, row := range rows {
+		for _, c := range l.Columns {
+			cells[i] = append(cells[i], c.Cell(row))
+		}
+	}
+	return cells
+}
+
+// Field is one line of an object's table.
+type Field struct{ Label, Value string }
+
+// WriteObject prints one thing: its fields, one a line, or the whole of it as JSON.
+func WriteObject(w io.Writer, f string, object any, name string, fields []Field) error {
+	switch f {
+	case AsJSON:
+		return WriteJSON(w, object)
+	case AsLines:
+		return WriteLines(w, []any{object})
+	case AsName:
+		return Table(w, nil, [][]string{{name}})
+	}
+	rows := make([][]string, len(fields))
+	for i, one := range fields {
+		rows[i] = []string{one.Label, one.Value}
+	}
+	return Table(w, nil, rows)
+}
+
+// WriteJSON prints value as indented JSON.
+func WriteJSON(w io.Writer, value any) error {
+	var b bytes.Buffer
+	e := json.NewEncoder(&b)
+	e.SetEscapeHTML(false)
+	e.SetIndent("", "  ")
+	if err := e.Encode(value); err != nil {
+		return fmt.Errorf("write json: %w", err)
+	}
+	_, err := w.Write(b.Bytes())
+	return err
+}
+
+// WriteLines prints each row as one line of JSON.
+func WriteLines[T any](w io.Writer, rows []T) error {
+	var b bytes.Buffer
+	e := json.NewEncoder(&b)
+	e.SetEscapeHTML(false)
+	for _, row := range rows {
+		if err := e.Encode(row); err != nil {
+			return fmt.Errorf("write json: %w", err)
+		}
+	}
+	_, err := w.Write(b.Bytes())
+	return err
+}
+
+// NonNil keeps null out of JSON arrays.
+func NonNil[T any](rows []T) []T {
+	if rows == nil {
+		return []T{}
+	}
+	return rows
+}

@@ -1,0 +1,19 @@
+package cli
+
+import (
+	"context"
+	"time"
+)
+
+// RetryInterval is the delay between attempts to reach a node that is not running.
+const RetryInterval = 200 * time.Millisecond
+
+// Pause lets time pass unless ctx ends first.
+func Pause(ctx context.Context, d time.Duration) {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-ctx.Done():
+	case <-timer.C:
+	}
+}

@@ -1,0 +1,119 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/g2g-net/g2g/node/spelling"
+)
+
+// Nearest are the words that somebody may have meant: at most two edits away (one for short words), or longer ones
+// with the same beginning.
+func Nearest(typed string, words []string) []string {
+	type near struct {
+		word  string
+		edits int
+	}
+	typed = strings.ToLower(typed)
+	if len(typed) < 2 || len(typed) > 64 {
+		return nil
+	}
+	var found []near
+	for _, word := range words {
+		edits := spelling.Distance(typed, strings.ToLower(word))
+		if edits <= min(2, len(typed)/2) || strings.HasPrefix(strings.ToLower(word), typed) {
+			found = append(found, near{word, edits})
+		}
+	}
+	slices.SortStableFunc(found, func(a, b near) int { return a.edits - b.edits })
+	best := make([]string, 0, 3)
+	for _, f := range found[:min(len(found), 3)] {
+		best = append(best, f.word)
+	}
+	return best
+}
+
+// DidYouMean returns a hint that suggests the words.
+func DidYouMean(words []string) string {
+	return "did you mean " + strings.Join(words, " or ") + "?"
+}
+
+// UnknownCommand is the error for a word that is no subcommand of c; before is what stands in front of it in a call.
+func UnknownCommand(c *cobra.Command, before, typed string) error {
+	names := make([]string, 0, len(c.Commands()))
+	for _, sub := range c.Commands() {
+		if sub.IsAvailableCommand() || sub.IsAdditionalHelpTopicCommand() || sub.Name() == "help" {
+			names = append(names, sub.Name())
+		}
+	}
+	near := Nearest(typed, names)
+	hint := "see the commands: " + c.CommandPath() + " --help"
+	if len(near) > 0 {
+		hint = DidYouMean(WithPrefix(before+" ", near))
+	}
+	return WrongUsage(fmt.Sprintf("unknown command %q", typed), hint)
+}
+
+// FlagError makes what pflag complains of a usage error, with a guess at the flag that was meant.
+func FlagError(c *cobra.Command, err error) error {
+	hint := "see " + c.CommandPath() + " --help"
+	unknown, ok := errors.AsType[*pflag.NotExistError](err)
+	if !ok {
+		return WrongUsage(err.Error(), hint)
+	}
+	if unknown.GetSpecifiedShortnames() != "" {
+		return WrongUsage(err.Error(), hint)
+	}
+	var names []string
+	c.Flags().VisitAll(func(f *pflag.Flag) { names = append(names, f.Name) })
+	if near := Nearest(unknown.GetSpecifiedName(), names); len(near) > 0 {
+		hint = DidYouMean(WithPrefix("--", near))
+	}
+	return WrongUsage(fmt.Sprintf("unknown flag --%s", unknown.GetSpecifiedName()), hint)
+}
+
+// WithPrefix returns the words with prefix prepended to each.
+func WithPrefix(prefix string, words []string) []string {
+	all := make([]string, len(words))
+	for i, word := range words {
+		all[i] = prefix + word
+	}
+	return all
+}
+
+// Group makes a command that only holds others: without one of their names it is a usage error.
+func Group(c *cobra.Command, subs ...*cobra.Command) *cobra.Command {
+	c.AddCommand(subs...)
+	c.Use += " COMMAND"
+	c.DisableFlagsInUseLine = true
+	c.Args = func(c *cobra.Command, args []string) error {
+		if len(args) > 0 {
+			return UnknownCommand(c, c.CommandPath(), args[0])
+		}
+		names := make([]string, len(subs))
+		for i, sub := range subs {
+			names[i] = sub.Name()
+		}
+		return WrongUsage("needs a subcommand: "+strings.Join(names, ", "), "see "+c.CommandPath()+" --help")
+	}
+	c.RunE = func(*cobra.Command, []string) error { return nil }
+	return c
+}
+
+// ExactArgs takes as many arguments as have names, the optional ones last.
+func ExactArgs(required int, names ...string) cobra.PositionalArgs {
+	return func(c *cobra.Command, args []string) error {
+		if len(args) < required {
+			return WrongUsage(names[len(args)]+" is missing", "see "+c.CommandPath()+" --help")
+		}
+		if len(args) > len(names) {
+			return WrongUsage(fmt.Sprintf("unexpected argument %q", args[len(names)]), "see "+c.CommandPath()+" --help")
+		}
+		return nil
+	}
+}

@@ -1,0 +1,175 @@
+package cli
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"strconv"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"golang.org/x/term"
+)
+
+// Terminal shapes the words that g2g speaks to people. Data goes to out and nothing else does; errors, hints, notes
+// and progress go to err.
+type Terminal struct {
+	In       io.Reader
+	Out, Err io.Writer
+	Quiet    bool         // no notes and no progress
+	Live     bool         // err is a terminal: lines can be rewritten
+	Screen   bool         // out is a terminal
+	colour   bool         // err may be coloured
+	Async    *AsyncWriter // err, in a process that serves others; else nil
+	Log      *NodeLog     // of a node that this process runs for others; else nil
+}
+
+// lines is the log where all that goes to err is to be a line of JSON, or nil.
+func (t *Terminal) lines() *slog.Logger {
+	if t.Log == nil || !t.Log.json.Load() {
+		return nil
+	}
+	return t.Log.Logger
+}
+
+func newTerminal(in io.Reader, out, err io.Writer, getenv func(string) string) *Terminal {
+	dumb := getenv("TERM") == "dumb"
+	t := &Terminal{In: in, Out: out, Err: err, Screen: IsTerminal(out) && !dumb, Live: IsTerminal(err) && !dumb}
+	t.colour = t.Live && getenv("NO_COLOR") == ""
+	return t
+}
+
+// IsTerminal reports whether a reader or writer is a terminal.
+func IsTerminal(stream any) bool {
+	file, ok := stream.(*os.File)
+	return ok && term.IsTerminal(int(file.Fd()))
+}
+
+// Failed writes an error: the line, what belongs to it, the hint, and with asJSON one object more.
+func (t *Terminal) Failed(f Failure, usage string, asJSON bool) {
+	what := f.Error()
+	if log := t.lines(); log != nil {
+		log.Error(what, "hint", f.Hint, "code", f.Code)
+		return
+	}
+	line := "g2g: " + t.paint(red, "error:") + " " + tidy(what)
+	if f.Hint != "" {
+		line += "\ng2g: " + t.paint(bold, "hint:") + " " + tidy(f.Hint)
+	}
+	if f.Usage && usage != "" {
+		line += "\nusage: " + usage
+	}
+	fmt.Fprintln(t.Err, line)
+	if asJSON {
+		_ = json.NewEncoder(t.Err).Encode(ErrorView{Error: what, Hint: f.Hint, Code: f.Code})
+	}
+}
+
+// ErrorView is the JSON form of an error.
+type ErrorView struct {
+	Error string `json:"error"`
+	Hint  string `json:"hint"`
+	Code  int    `json:"code"`
+}
+
+// Note writes a line on what has changed, or what comes next.
+func (t *Terminal) Note(format string, args ...any) {
+	if log := t.lines(); log != nil {
+		log.Info(fmt.Sprintf(format, args...))
+	} else if !t.Quiet {
+		fmt.Fprintln(t.Err, "g2g: "+tidy(fmt.Sprintf(format, args...)))
+	}
+}
+
+// Hint writes advice that no error came with.
+func (t *Terminal) Hint(format string, args ...any) {
+	if log := t.lines(); log != nil {
+		log.Warn(fmt.Sprintf(format, args...))
+		return
+	}
+	fmt.Fprintln(t.Err, "g2g: "+t.paint(bold, "hint:")+" "+tidy(fmt.Sprintf(format, args...)))
+}
+
+const (
+	red  = "31"
+	bold = "1"
+	// clearLine goes to the start of the line and empties it.
+	clearLine = "\r\x1b[2K"
+	// ClearScreen empties the screen.
+	ClearScreen = "\x1b[H\x1b[2J"
+)
+
+func (t *Terminal) paint(colour, text string) string {
+	if !t.colour {
+		return text
+	}
+	return "\x1b[" + colour + "m" + text + "\x1b[0m"
+}
+
+// tidy shows what a terminal would obey instead of showing: other nodes' words reach the screen through here. Line
+// breaks stay, indented, for errors of several lines.
+func tidy(text string) string {
+	lines := strings.Split(text, "\n")
+	for i, line := range lines {
+		lines[i] = Printable(line)
+	}
+	return strings.Join(lines, "\n  ")
+}
+
+// Printable makes one line of printable text of any text.
+func Printable(text string) string {
+	if strings.IndexFunc(text, unprintable) < 0 {
+		return text
+	}
+	var b strings.Builder
+	for _, r := range text {
+		if unprintable(r) {
+			b.WriteString(strings.Trim(strconv.QuoteRuneToASCII(r), "'"))
+			continue
+		}
+		b.WriteRune(r)
+	}
+	return b.String()
+}
+
+func unprintable(r rune) bool { return r == utf8.RuneError || !unicode.IsPrint(r) }
+
+// Table aligns cells in columns two spaces apart. Plain text: the same on a terminal and in a pipe.
+func Table(w io.Writer, header []string, rows [][]string) error {
+	all := rows
+	if header != nil {
+		all = append([][]string{header}, rows...)
+	}
+	widths := make([]int, 0, 8)
+	for _, row := range all {
+		for i, cell := range row {
+			if i == len(widths) {
+				widths = append(widths, 0)
+			}
+			widths[i] = max(widths[i], utf8.RuneCountInString(Cell(cell)))
+		}
+	}
+	var b strings.Builder
+	for _, row := range all {
+		var line strings.Builder
+		for i, cell := range row {
+			cell = Cell(cell)
+			line.WriteString(cell)
+			line.WriteString(strings.Repeat(" ", widths[i]-utf8.RuneCountInString(cell)+2))
+		}
+		b.WriteString(strings.TrimRight(line.String(), " ") + "\n")
+	}
+	_, err := io.WriteString(w, b.String())
+	return err
+}
+
+// Cell is a cell as it stands in a table: never empty, so that columns can be cut by a script.
+func Cell(cell string) string {
+	if cell == "" {
+		return "-"
+	}
+	return Printable(cell)
+}

@@ -1,0 +1,21 @@
+// Package clitest provides a fake admin server and fixtures for tests of the command line.
+package clitest
+
+import (
+	"strings"
+	"testing"
+	"time"
+)
+
+// Timeout is the default deadline for tests. It is generous because a busy machine is slow.
+const Timeout = 60 * time.Second
+
+// WantContains reports an error for each wanted string that found does not contain.
+func WantContains(t *testing.T, found string, want ...string) {
+	t.Helper()
+	for _, line := range want {
+		if !strings.Contains(found, line) {
+			t.Errorf("no %q in\n%s", line, found)
+		}
+	}
+}

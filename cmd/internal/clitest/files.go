@@ -1,0 +1,44 @@
+package clitest
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/testenv"
+)
+
+// ShortTempDir returns a temporary directory whose path is short enough for Unix sockets.
+func ShortTempDir(t testing.TB) string {
+	t.Helper()
+	dir, err := os.MkdirTemp("", "g2g-t-") //nolint:usetesting // a socket's path must be short
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+	return dir
+}
+
+// WriteFile creates or replaces a file in dir.
+func WriteFile(dir, name, text string) error {
+	return os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600)
+}
+
+// SetModTime sets a file's modification time to now plus by.
+func SetModTime(dir, name string, by time.Duration) error {
+	return os.Chtimes(filepath.Join(dir, name), time.Time{}, time.Now().Add(by))
+}
+
+// OtherUser is a user ID other than root's.
+const OtherUser = 4242
+
+// NeedOtherUser ends the test unless it can give files to OtherUser. Root in a user namespace or
+// without CAP_CHOWN cannot.
+func NeedOtherUser(t *testing.T) {
+	t.Helper()
+	testenv.NeedRoot(t, "act as another user")
+	if err := os.Chown(t.TempDir(), OtherUser, OtherUser); err != nil {
+		testenv.Missing(t, "cannot give files to another user: %v", err)
+	}
+}

@@ -1,0 +1,187 @@
+package clitest
+
+import (
+	"context"
+	"net"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+// FakeNode is an admin server with preset answers.
+type FakeNode struct {
+	adminpb.UnimplementedAdminServer
+	Dir        string
+	Shows      []*adminpb.Snapshot // Show gives the first, Watch all of them, then it stays open
+	EventLog   []*adminpb.Event
+	Ended      func() // at the end of each stream that would go on; nil where it does
+	Refuse     error
+	Hangs      bool
+	Asked      *adminpb.NominateRequest
+	Revoked    string
+	LastRotate *adminpb.RotateRequest
+	Trips      []*adminpb.PingResponse
+	Unheard    error // what Ping ends with
+	Shared     []*adminpb.Service
+	LastQuery  *adminpb.QueryRequest
+	Answers    *adminpb.QueryResponse
+	Full       bool // takes no more services
+}
+
+// ServeFake puts the fake behind a socket until the test ends.
+func ServeFake(t *testing.T, f *FakeNode) *FakeNode {
+	t.Helper()
+	ServeAdmin(t, f, f)
+	return f
+}
+
+// ServeAdmin puts what answers behind the socket of a fake's folder.
+func ServeAdmin(t testing.TB, f *FakeNode, answers adminpb.AdminServer) {
+	t.Helper()
+	f.Dir = ShortTempDir(t)
+	socket, err := net.Listen("unix", filepath.Join(f.Dir, "admin.sock"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	server := grpc.NewServer()
+	adminpb.RegisterAdminServer(server, answers)
+	go func() { _ = server.Serve(socket) }()
+	t.Cleanup(server.Stop)
+}
+
+func (f *FakeNode) wait(ctx context.Context) error {
+	if f.Hangs {
+		<-ctx.Done()
+		return status.FromContextError(ctx.Err()).Err()
+	}
+	return f.Refuse
+}
+
+// Show returns the first of Shows.
+func (f *FakeNode) Show(ctx context.Context, _ *adminpb.ShowRequest) (*adminpb.Snapshot, error) {
+	if err := f.wait(ctx); err != nil {
+		return nil, err
+	}
+	return f.Shows[0], nil
+}
+
+// Watch sends all of Shows.
+func (f *FakeNode) Watch(_ *adminpb.WatchRequest, stream grpc.ServerStreamingServer[adminpb.Snapshot]) error {
+	for _, s := range f.Shows {
+		if err := stream.Send(s); err != nil {
+			return err
+		}
+	}
+	f.endStream(stream.Context())
+	return nil
+}
+
+// endStream goes on while a real node would.
+func (f *FakeNode) endStream(ctx context.Context) {
+	if f.Ended == nil {
+		<-ctx.Done()
+		return
+	}
+	f.Ended()
+}
+
+// Events sends EventLog.
+func (f *FakeNode) Events(r *adminpb.EventsRequest, stream grpc.ServerStreamingServer[adminpb.Event]) error {
+	for _, e := range f.EventLog {
+		if err := stream.Send(e); err != nil {
+			return err
+		}
+	}
+	if r.GetFollow() {
+		f.endStream(stream.Context())
+	}
+	return nil
+}
+
+// Nominate records the request and returns a fixed token.
+func (f *FakeNode) Nominate(ctx context.Context, r *adminpb.NominateRequest) (*adminpb.NominateResponse, error) {
+	f.Asked = r
+	if err := f.wait(ctx); err != nil {
+		return nil, err
+	}
+	return &adminpb.NominateResponse{Token: "g2gs1_secret", Nomination: FakeNomination()}, nil
+}
+
+// Tokens lists FakeNomination.
+func (f *FakeNode) Tokens(context.Context, *adminpb.TokensRequest) (*adminpb.TokensResponse, error) {
+	return &adminpb.TokensResponse{Nominations: []*adminpb.Nomination{FakeNomination()}}, nil
+}
+
+// RevokeToken records the ID, and succeeds only for FakeNomination.
+func (f *FakeNode) RevokeToken(_ context.Context, r *adminpb.RevokeTokenRequest) (*adminpb.RevokeTokenResponse, error) {
+	f.Revoked = r.GetTokenId()
+	if r.GetTokenId() != FakeNomination().GetTokenId() {
+		return nil, status.Errorf(codes.NotFound, "no token %q", r.GetTokenId())
+	}
+	n := FakeNomination()
+	n.RevokedAt = 1_800_000_000
+	return &adminpb.RevokeTokenResponse{Nomination: n}, nil
+}
+
+// Rotate records the request and returns a fixed certificate.
+func (f *FakeNode) Rotate(ctx context.Context, r *adminpb.RotateRequest) (*adminpb.RotateResponse, error) {
+	f.LastRotate = r
+	if err := f.wait(ctx); err != nil {
+		return nil, err
+	}
+	reply := &adminpb.RotateResponse{Leaf: &adminpb.Leaf{Epoch: 8, NotBefore: 1_700_000_000, NotAfter: 4_000_000_000, Fingerprint: "aabb"}, MinEpoch: 5}
+	if r.GetRevoke() {
+		reply.MinEpoch, reply.Redialled = 8, 2
+	}
+	return reply, nil
+}
+
+// Ping sends the requested number of Trips.
+func (f *FakeNode) Ping(r *adminpb.PingRequest, stream grpc.ServerStreamingServer[adminpb.PingResponse]) error {
+	for _, trip := range f.Trips[:min(len(f.Trips), int(r.GetCount()))] {
+		if err := stream.Send(trip); err != nil {
+			return err
+		}
+	}
+	return f.Unheard
+}
+
+// Why returns RTT samples for node-d and none for other peers.
+func (f *FakeNode) Why(_ context.Context, r *adminpb.WhyRequest) (*adminpb.WhyResponse, error) {
+	reply := &adminpb.WhyResponse{CountsMs: 300_000, Floor: 0.1}
+	if r.GetPeer() == FakeID(4) {
+		reply.RoundTrips = []*adminpb.RoundTrip{{AgeMs: 3000, RttUs: 90_000}, {AgeMs: 2000, RttUs: 80_100}, {AgeMs: 1000, RttUs: 80_000}}
+	}
+	return reply, nil
+}
+
+// Query records the request and returns Answers.
+func (f *FakeNode) Query(ctx context.Context, r *adminpb.QueryRequest) (*adminpb.QueryResponse, error) {
+	f.LastQuery = r
+	return f.Answers, f.wait(ctx)
+}
+
+// Services lists Shared.
+func (f *FakeNode) Services(ctx context.Context, _ *adminpb.ServicesRequest) (*adminpb.ServicesResponse, error) {
+	return &adminpb.ServicesResponse{Services: f.Shared}, f.wait(ctx)
+}
+
+// AddService adds to Shared unless Full is set.
+func (f *FakeNode) AddService(ctx context.Context, r *adminpb.AddServiceRequest) (*adminpb.ServicesResponse, error) {
+	if !f.Full {
+		f.Shared = append(f.Shared, &adminpb.Service{Address: r.GetAddress(), Origin: "added"})
+	}
+	return f.Services(ctx, nil)
+}
+
+// RemoveService removes from Shared.
+func (f *FakeNode) RemoveService(ctx context.Context, r *adminpb.RemoveServiceRequest) (*adminpb.ServicesResponse, error) {
+	f.Shared = slices.DeleteFunc(f.Shared, func(s *adminpb.Service) bool { return s.GetAddress() == r.GetAddress() })
+	return f.Services(ctx, nil)
+}

@@ -1,0 +1,79 @@
+package clitest
+
+import (
+	"context"
+	"crypto/rand"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+// FakeRuler is a FakeNode that also answers eviction calls.
+type FakeRuler struct {
+	FakeNode
+	RulingList []*adminpb.Ruling
+	Evicts     []*adminpb.EvictRequest
+	Vouches    []*adminpb.VouchRequest
+	Answer     *adminpb.EvictResponse
+	Payload    pki.Ruling
+}
+
+// ServeRuler serves a FakeRuler with three revocation records until the test ends.
+func ServeRuler(t *testing.T, answer *adminpb.EvictResponse) *FakeRuler {
+	t.Helper()
+	f := &FakeRuler{Answer: answer}
+	f.Shows = []*adminpb.Snapshot{FakePicture()}
+	f.RulingList = []*adminpb.Ruling{
+		{Peer: FakeID(8), Name: "node-h", By: FakeID(1), ByName: "node-a", Reason: "laptop stolen", TimeMs: 1_700_000_001_000, Out: true},
+		{TokenId: "00000000000000bb", Name: "web", Reason: "leaked", TimeMs: 1_700_000_000_500, Out: true},
+		{Peer: FakeID(3), Name: "node-c", By: FakeID(9), TimeMs: 1_700_000_000_000},
+	}
+	ServeAdmin(t, &f.FakeNode, f)
+	return f
+}
+
+// Rulings lists RulingList.
+func (f *FakeRuler) Rulings(context.Context, *adminpb.RulingsRequest) (*adminpb.RulingsResponse, error) {
+	return &adminpb.RulingsResponse{Rulings: f.RulingList}, nil
+}
+
+// Evict records the request and returns Answer, or Payload for the founder key to sign.
+func (f *FakeRuler) Evict(_ context.Context, r *adminpb.EvictRequest) (*adminpb.EvictResponse, error) {
+	f.Evicts = append(f.Evicts, r)
+	return f.reply(r.GetFounder())
+}
+
+// Vouch records the request and replies as Evict does.
+func (f *FakeRuler) Vouch(_ context.Context, r *adminpb.VouchRequest) (*adminpb.EvictResponse, error) {
+	f.Vouches = append(f.Vouches, r)
+	return f.reply(r.GetFounder())
+}
+
+func (f *FakeRuler) reply(founder bool) (*adminpb.EvictResponse, error) {
+	if founder {
+		return &adminpb.EvictResponse{Payload: f.Payload.Payload(), Network: pki.NetworkID{9}.String()}, nil
+	}
+	return f.Answer, f.Refuse
+}
+
+// FounderKey writes the key file of the fake's founder as g2g init does.
+func (f *FakeRuler) FounderKey(t *testing.T) (file string, key *pki.Identity) {
+	t.Helper()
+	key, err := pki.NewIdentity(rand.Reader)
+	if err != nil {
+		t.Fatal(err)
+	}
+	data, err := key.MarshalPEM()
+	if err != nil {
+		t.Fatal(err)
+	}
+	file = filepath.Join(t.TempDir(), "founder.key")
+	if err := os.WriteFile(file, data, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	f.Shows[0].Self.Chain = []*adminpb.ChainLink{{Subject: FakeID(1), Nominator: key.ID().String(), Depth: 1}}
+	return file, key
+}

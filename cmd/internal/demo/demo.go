@@ -1,0 +1,292 @@
+// Package demo implements g2g demo, a network of nodes in one process with fault injection.
+package demo
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/local"
+	"github.com/g2g-net/g2g/node/config"
+)
+
+// maxDemoNodes keeps a demo within what one process and the view of one node hold.
+const maxDemoNodes = 64
+
+// NewCommand returns the demo command.
+func NewCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "demo",
+		Short: "Run a whole network in one process",
+		Long: `Founds a network of real nodes on loopback, each with its own folder, and waits until each lists all others as alive.
+Then it opens the dashboard of the first node, with keys that act on the selected one:
+` + demoKeys() + `; K cuts its whole region off, L ends all stalls and cuts, A rotates all.
+All end with the dashboard.
+
+With --headless it prints a line for each node instead, and runs until a signal:
+
+  node NAME --dir DIR
+
+The folders are temporary. With --dir they stay there, and the same demo can be started again.
+
+Nodes lie in regions by turns: node-1 in the first, node-2 in the second. Messages between regions take as long as
+these are apart, within one a millisecond. The commands below act on a node of a demo that runs.`,
+		Example: "  g2g demo\n  g2g demo --headless --nodes 8 --regions 3 --seed 7\n  g2g peers --dir DIR      # in another terminal\n  g2g demo cut node-2",
+		Args:    cli.ExactArgs(0),
+	}
+	headless := c.Flags().Bool("headless", false, "no dashboard: print the nodes' folders")
+	nodes := c.Flags().Int("nodes", 12, fmt.Sprintf("how many nodes, 1 to %d", maxDemoNodes))
+	regions := c.Flags().Int("regions", 4, fmt.Sprintf("into how many regions, far from each other, the nodes fall, 1 to %d", maxRegions))
+	seed := c.Flags().Uint64("seed", 1, "draws where the regions lie, and the jitter")
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		if !*headless && !a.Interactive() {
+			return cli.WrongUsage("the dashboard needs a terminal", "g2g demo --headless, then g2g peers --dir DIR --watch in another terminal")
+		}
+		if *nodes < 1 || *nodes > maxDemoNodes {
+			return cli.WrongUsage(fmt.Sprintf("--nodes %d is not 1 to %d", *nodes, maxDemoNodes), "")
+		}
+		if *regions < 1 || *regions > maxRegions {
+			return cli.WrongUsage(fmt.Sprintf("--regions %d is not 1 to %d", *regions, maxRegions), "")
+		}
+		return run(c.Context(), a, *nodes, *headless, newDemoNet(*regions, *seed))
+	}
+	for _, act := range demoActs {
+		c.AddCommand(demoActCommand(a, act))
+	}
+	return c
+}
+
+// A demo is the nodes of one process, the founder first.
+type demo struct {
+	a      *cli.App
+	net    *demoNet
+	dir    string
+	nodes  []*demoNode
+	acting sync.Mutex // one act at a time; it guards what runs of each node
+	over   bool       // nothing is done any more
+}
+
+type demoNode struct {
+	name, dir string
+	index     int
+	stalled   atomic.Bool
+	*local.Running
+}
+
+// run runs a network until ctx ends.
+func run(ctx context.Context, a *cli.App, n int, headless bool, net *demoNet) (err error) {
+	ctx, stop := signal.NotifyContext(ctx, syscall.SIGHUP) // a terminal that is closed leaves nothing behind either
+	defer stop()
+	d := &demo{a: a, net: net}
+	if a.DirFlag != "" {
+		if d.dir, err = a.Dir(); err != nil {
+			return err
+		}
+	} else {
+		if d.dir, err = os.MkdirTemp("", "g2g-demo-"); err != nil {
+			return fmt.Errorf("make the folders: %w", err)
+		}
+		defer func() { err = errors.Join(err, os.RemoveAll(d.dir)) }()
+	}
+	defer func() { err = cli.IgnoreInterrupt(ctx, errors.Join(err, d.stop())) }()
+	if err := d.start(ctx, n, headless); err != nil {
+		return err
+	}
+	stopListening, err := d.listen(ctx)
+	if err != nil {
+		return err
+	}
+	defer stopListening()
+	if !headless {
+		return d.dashboard(ctx)
+	}
+	cli.IgnoreSIGPIPE()
+	for _, node := range d.nodes {
+		_, _ = fmt.Fprintf(a.Out, "node %s --dir %s\n", node.name, cli.ShellWord(node.dir)) // its reader may have what it wanted
+	}
+	a.Note("%s up; Ctrl-C ends them", cli.Count(n, "node"))
+	return d.watch(ctx)
+}
+
+// start brings all nodes up and waits until they know each other.
+func (d *demo) start(ctx context.Context, n int, headless bool) error {
+	p := d.a.Progress("starting")
+	defer p.End()
+	for i := range n {
+		p.Step("node %d of %d", i+1, n)
+		if err := d.add(ctx, fmt.Sprintf("node-%d", i+1)); err != nil {
+			return fmt.Errorf("node-%d: %w", i+1, err)
+		}
+	}
+	for _, node := range d.nodes {
+		p.Step("waiting until %s lists all others", node.name)
+		if err := d.complete(ctx, node); err != nil {
+			return err
+		}
+	}
+	if headless {
+		return nil
+	}
+	p.Step("waiting until %s has measured the others", d.nodes[0].name)
+	return d.measured(ctx)
+}
+
+// measureTime is how long a demo waits for that. The dashboard shows what there is in any case.
+const measureTime = 15 * time.Second
+
+// measured waits until the first node knows how far the others are, so that its map has something to show.
+func (d *demo) measured(ctx context.Context) error {
+	if len(d.nodes) == 1 {
+		return nil
+	}
+	_ = d.wait(ctx, d.nodes[0], "groups>=1", measureTime)
+	return ctx.Err()
+}
+
+// add brings one more node up; unless its folder is a member from before, it founds or joins.
+func (d *demo) add(ctx context.Context, name string) error {
+	c := demoConfig(name)
+	node := &demoNode{name: name, dir: filepath.Join(d.dir, name), index: len(d.nodes)}
+	if len(d.nodes) == 0 {
+		if _, err := local.Found(node.dir, c, local.FoundOptions{Network: "demo"}); err != nil && !cli.HasNetwork(err) {
+			return err
+		}
+	}
+	var err error
+	if node.Running, err = local.StartWith(ctx, node.dir, c, d.options(node)); err != nil {
+		return err
+	}
+	d.nodes = append(d.nodes, node)
+	if err := d.fill(ctx, node); err != nil {
+		return err
+	}
+	if node.Info().Member {
+		return nil
+	}
+	for try := 1; ; try++ { // a machine with much else to do may be too slow for one
+		err := d.join(ctx, node)
+		if err == nil || try == demoTries || ctx.Err() != nil {
+			return err
+		}
+	}
+}
+
+// demoTries is how often a node of a demo tries to join.
+const demoTries = 3
+
+func (d *demo) join(ctx context.Context, node *demoNode) error {
+	token, err := d.nominate(ctx)
+	if err != nil {
+		return err
+	}
+	_, err = node.Join(ctx, token, "")
+	return err
+}
+
+// demoConfig is that of one of the nodes.
+func demoConfig(name string) config.Config {
+	c := config.Default()
+	c.Name, c.Gossip.Listen, c.Register.Listen = name, "127.0.0.1:0", "127.0.0.1:0"
+	return c
+}
+
+// nominate mints a token on the founder, as a person would.
+func (d *demo) nominate(ctx context.Context) (string, error) {
+	founder, err := api.Dial(ctx, d.nodes[0].dir)
+	if err != nil {
+		return "", err
+	}
+	defer founder.Close()
+	minted, err := founder.Nominate(ctx, api.Nomination{Mode: api.ModeServer, TTL: 5 * time.Minute, Uses: 1})
+	return minted.Token, err
+}
+
+// completeTime is how long the nodes of a demo may take to know each other.
+const completeTime = 60 * time.Second
+
+// complete waits until a node lists all others as alive.
+func (d *demo) complete(ctx context.Context, node *demoNode) error {
+	return d.wait(ctx, node, fmt.Sprintf("alive==%d", len(d.nodes)-1), completeTime)
+}
+
+func (d *demo) wait(ctx context.Context, node *demoNode, text string, most time.Duration) error {
+	c, err := api.ParseCondition(text)
+	if err != nil {
+		return err
+	}
+	quiet := *d.a.Terminal
+	quiet.Quiet = true
+	w := api.Waiter{App: &cli.App{Terminal: &quiet}, Conditions: []api.Condition{c}}
+	if err := w.Wait(ctx, node.dir, most); err != nil {
+		return fmt.Errorf("%s: %w", node.name, err)
+	}
+	return nil
+}
+
+// watch returns when ctx ends, or a node by itself.
+func (d *demo) watch(ctx context.Context) error {
+	d.acting.Lock()
+	ended := make(chan error, len(d.nodes))
+	for _, node := range d.nodes {
+		r := node.Running // what runs now: a restart puts another in its place
+		go func() {
+			<-r.Node.Done() // at the latest when stop has been called
+			ended <- node.failure(r.Stop())
+		}()
+	}
+	d.acting.Unlock()
+	for range d.nodes {
+		select {
+		case <-ctx.Done():
+			return nil
+		case err := <-ended:
+			if err != nil {
+				return err
+			}
+		}
+	}
+	if d.anyRuns() {
+		<-ctx.Done() // they were stopped and brought back
+	}
+	return nil
+}
+
+func (d *demo) anyRuns() bool {
+	d.acting.Lock()
+	defer d.acting.Unlock()
+	return slices.ContainsFunc(d.nodes, func(n *demoNode) bool { return !n.Ended() })
+}
+
+// stop ends all nodes at once: who is told goodbye by everybody need not be told by each in turn.
+func (d *demo) stop() error {
+	d.acting.Lock()
+	defer d.acting.Unlock()
+	d.over = true
+	errs := make([]error, len(d.nodes))
+	var all sync.WaitGroup
+	for i, node := range d.nodes {
+		all.Go(func() { errs[i] = node.failure(node.Stop()) })
+	}
+	all.Wait()
+	return errors.Join(errs...)
+}
+
+// failure says which node an error is of.
+func (n *demoNode) failure(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%s: %w", n.name, err)
+}

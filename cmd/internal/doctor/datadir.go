@@ -1,0 +1,193 @@
+package doctor
+
+import (
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"runtime"
+	"time"
+
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/local"
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// folder looks at the folder itself, and says whether there is one to look into.
+func (d *doctor) folder() bool {
+	info, err := os.Stat(d.dir)
+	if err == nil && info.IsDir() {
+		_, err = os.ReadDir(d.dir)
+	}
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		d.problem("folder", fmt.Sprintf("found a network: g2g init%s; or join one: g2g join%[1]s", d.a.AtDir(d.dir)), "there is no folder %s", d.dir)
+		return false
+	case err != nil:
+		d.problem("folder", "run this as the user that the node runs as: runuser -u USER -- g2g doctor"+d.a.AtDir(d.dir), "%v", err)
+		return false
+	case !info.IsDir():
+		d.problem("folder", "choose another: --dir DIR", "%s is no folder", d.dir)
+		return false
+	}
+	if mode := info.Mode().Perm(); modes && mode&0o077 != 0 {
+		d.exposed("folder", "chmod 700 "+cli.ShellWord(d.dir), d.dir, mode, mode&0o007, "look into it")
+		return true
+	}
+	d.ok("folder", "%s", d.dir)
+	return true
+}
+
+// disk tells whether a node could save in the folder now, by what came of a write.
+func (d *doctor) disk(err error) {
+	switch {
+	case err == nil:
+		d.ok("disk", "it takes writes")
+	case errors.Is(err, fs.ErrPermission):
+		d.problem("disk", "run this as the user that the node runs as", "this user cannot write in the folder: %v", err)
+	default:
+		d.problem("disk", "make room on the disk of "+cli.ShellWord(d.dir)+", or mount it writable: a node that runs goes on by itself",
+			"nothing can be saved, so a node neither nominates, admits nor revokes: %v", err)
+	}
+}
+
+// tryWrite writes more than a node's usual save, and removes it. Should that fail the next start of a node does: it knows such names.
+func tryWrite(dir string) error {
+	path := filepath.Join(dir, "doctor."+rand.Text()+".new")
+	err := os.WriteFile(path, make([]byte, 64<<10), 0o600)
+	if removed := os.Remove(path); err == nil {
+		err = removed
+	}
+	return err
+}
+
+// exposed tells of a file or folder that others than its owner can use: a warning where that is its group alone, which may be meant.
+func (d *doctor) exposed(check, hint, name string, mode, others fs.FileMode, use string) {
+	if others != 0 {
+		d.problem(check, hint, "%s has mode %04o: other users can %s", name, mode, use)
+		return
+	}
+	d.warn(check, hint, "%s has mode %04o: its group can %s", name, mode, use)
+}
+
+// modes: Windows has no modes that would say who may read.
+const modes = runtime.GOOS != "windows"
+
+// files looks at what a node keeps.
+func (d *doctor) files() {
+	state, _ := d.private(store.StateFile)
+	switch there := d.key(store.IdentityFile); {
+	case !there && state:
+		d.problem("identity", "put it back from a backup, or begin with a new folder", "%s is missing, but %s is that of an identity", store.IdentityFile, store.StateFile)
+	case !there:
+		d.warn("identity", fmt.Sprintf("found a network: g2g init%s; or join one: g2g join%[1]s", d.a.AtDir(d.dir)), "there is no %s yet: the folder is new", store.IdentityFile)
+	}
+	if d.key(store.FounderFile) {
+		d.warn("founder", "move it to a safe place that is not on this machine", "%s is in the folder: the node does not need it, and who has it can admit anybody", store.FounderFile)
+	}
+}
+
+// key looks at a key file, and says whether there is one.
+func (d *doctor) key(name string) bool {
+	check := map[string]string{store.IdentityFile: "identity", store.FounderFile: "founder"}[name]
+	there, fine := d.private(name)
+	d.locked = d.locked || !fine && name == store.IdentityFile
+	if !there || !fine {
+		return there
+	}
+	id, err := local.KeyID(filepath.Join(d.dir, name))
+	switch {
+	case err != nil:
+		d.locked = d.locked || name == store.IdentityFile
+		d.problem(check, "put it back from a backup", "%v", err)
+	case name == store.IdentityFile:
+		d.ok(check, "%s", id)
+	}
+	return true
+}
+
+// private says whether a file is there, and whether nobody else can get at it, as its reader wants it.
+func (d *doctor) private(name string) (there, fine bool) {
+	path := filepath.Join(d.dir, name)
+	info, err := os.Lstat(path)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return false, true
+	case err != nil:
+		d.problem("files", "run this as the user that the node runs as", "%v", err)
+		return true, false
+	}
+	if owner, user, ok := d.stranger(info); ok {
+		d.problem("files", fmt.Sprintf("chown %d %s", owner, cli.ShellWord(path)), "%s belongs to user %d, the folder to user %d: a node of that user cannot use it", name, user, owner)
+		return true, false
+	}
+	if mode := info.Mode().Perm(); modes && info.Mode().IsRegular() && mode&0o077 != 0 {
+		d.exposed("files", "chmod 600 "+cli.ShellWord(path), name, mode, mode&0o007, "get at it")
+		return true, mode&0o007 == 0
+	}
+	return true, true
+}
+
+// stranger tells of a file that belongs to another user than the folder, where only the folder's owner can get at both: a command that was run
+// as root leaves such files.
+func (d *doctor) stranger(file fs.FileInfo) (owner, user uint32, ok bool) {
+	folder, err := os.Stat(d.dir)
+	if err != nil || folder.Mode().Perm()&0o077 != 0 {
+		return 0, 0, false
+	}
+	owner, known := ownerOf(folder)
+	user, _ = ownerOf(file)
+	return owner, user, known && owner != user && owner != 0
+}
+
+// config settles the configuration as a start would, and says whether that worked.
+func (d *doctor) config() (config.Loaded, bool) {
+	path := filepath.Join(d.dir, config.FileName)
+	info, err := os.Stat(path)
+	if mode := fileMode(info, err); modes && mode&0o022 != 0 {
+		d.exposed("config", "chmod 600 "+cli.ShellWord(path), config.FileName, mode, mode&0o002, "change it")
+	}
+	loaded, failed := d.a.Load(d.dir, nil)
+	switch {
+	case failed != nil:
+		d.problem("config", "see the settings: g2g help config", "%s", failed)
+		return loaded, false
+	case errors.Is(err, fs.ErrNotExist):
+		d.ok("config", "there is no %s: all settings have their defaults", config.FileName)
+	default:
+		d.ok("config", "%s is valid", path)
+	}
+	return loaded, true
+}
+
+func fileMode(info fs.FileInfo, err error) fs.FileMode {
+	if err != nil {
+		return 0
+	}
+	return info.Mode().Perm()
+}
+
+// firstDay is before the first g2g was built: no right clock shows an earlier one.
+var firstDay = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+
+const clockHint = "set the clock, and keep it right: NTP, chrony or systemd-timesyncd"
+
+// clock looks whether this machine's clock can be right: nothing here has been written after now.
+func (d *doctor) clock() {
+	if d.now.Before(firstDay) {
+		d.problem("clock", clockHint, "this machine's clock says %s", d.now.UTC().Format(time.RFC3339))
+		return
+	}
+	for _, name := range []string{store.IdentityFile, config.FileName, store.StateFile} {
+		info, err := os.Stat(filepath.Join(d.dir, name))
+		if err == nil && info.ModTime().Sub(d.now) > pki.Tolerance {
+			d.problem("clock", clockHint, "%s was written %s from now: this machine's clock has gone back", name, cli.Span(info.ModTime().Sub(d.now)))
+			return
+		}
+	}
+	d.ok("clock", "%s", d.now.UTC().Format(time.RFC3339))
+}

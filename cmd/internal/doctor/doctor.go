@@ -1,0 +1,152 @@
+// Package doctor implements g2g doctor, which diagnoses a node and its data directory.
+package doctor
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+)
+
+// Levels of a finding.
+const (
+	LevelOK      = "ok"
+	LevelWarning = "warning"
+	LevelProblem = "problem"
+)
+
+// Finding is one thing that doctor looked at.
+type Finding struct {
+	Level string `json:"level"`
+	Check string `json:"check"` // what it is about, one word
+	What  string `json:"what"`
+	Hint  string `json:"hint"` // how to mend it; empty where there is nothing to mend
+}
+
+// NewCommand returns the doctor command.
+func NewCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "doctor",
+		Short: "Find what is wrong with this set-up, and how to mend it",
+		Long: `Looks at the folder, the configuration, the clock, and the node that runs there: its ports, leaf and addresses,
+whether it reaches the others, and what it has warned of lately. Without a node it checks whether one could start.
+
+A finding is ok, a warning (it works, but may be other than meant) or a problem (it does not work, or is not safe).
+With a problem the exit code is 7.`,
+		Example: "  g2g doctor\n  g2g doctor -o json | jq '.[] | select(.level != \"ok\")'",
+		Args:    cli.ExactArgs(0),
+	}
+	f := cli.Output(c)
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		dir, err := a.Dir()
+		if err != nil {
+			return err
+		}
+		d := &doctor{a: a, dir: dir, now: time.Now()}
+		progress := a.Progress("looking")
+		d.examine(c.Context())
+		progress.End()
+		if c.Context().Err() != nil {
+			return context.Cause(c.Context())
+		}
+		if err := WriteFindings(a.Out, f.Value, d.found); err != nil {
+			return err
+		}
+		return d.verdict()
+	}
+	return c
+}
+
+// A doctor looks at one folder and the node in it, and keeps what it finds.
+type doctor struct {
+	a     *cli.App
+	dir   string
+	now   time.Time
+	found []Finding
+
+	locked bool // the identity cannot be read, so that nothing that rests on it can be judged
+}
+
+func (d *doctor) ok(check, format string, args ...any) {
+	d.found = append(d.found, Finding{LevelOK, check, fmt.Sprintf(format, args...), ""})
+}
+
+func (d *doctor) warn(check, hint, format string, args ...any) {
+	d.found = append(d.found, Finding{LevelWarning, check, fmt.Sprintf(format, args...), hint})
+}
+
+func (d *doctor) problem(check, hint, format string, args ...any) {
+	d.found = append(d.found, Finding{LevelProblem, check, fmt.Sprintf(format, args...), hint})
+}
+
+// examine goes from the folder outward; without a folder there is nothing more to see.
+func (d *doctor) examine(ctx context.Context) {
+	if !d.folder() {
+		return
+	}
+	d.disk(tryWrite(d.dir))
+	d.files()
+	loaded, ok := d.config()
+	if ok {
+		d.programs(loaded.Config)
+	}
+	d.clock()
+	d.node(ctx, loaded, ok)
+}
+
+func (d *doctor) count(level string) (n int) {
+	for _, f := range d.found {
+		if f.Level == level {
+			n++
+		}
+	}
+	return n
+}
+
+func (d *doctor) verdict() error {
+	problems := d.count(LevelProblem)
+	said := fmt.Sprintf("%s, %s", cli.Count(problems, "problem"), cli.Count(d.count(LevelWarning), "warning"))
+	if problems == 0 {
+		d.a.Note("%s", said)
+		return nil
+	}
+	return &cli.Failure{Why: fmt.Errorf("%s", said), Hint: "mend the first problem first: others may follow from it", Code: cli.ExitUnhealthy}
+}
+
+var findingListing = cli.Listing[Finding]{
+	Name: func(f Finding) string { return f.Check },
+	Columns: []cli.Column[Finding]{
+		{Title: "LEVEL", Cell: func(f Finding) string { return f.Level }},
+		{Title: "CHECK", Cell: func(f Finding) string { return f.Check }},
+		{Title: "WHAT", Cell: func(f Finding) string { return f.What }},
+	},
+}
+
+// WriteFindings prints findings in format f. In a table each hint goes below its finding, because
+// the two together are wider than a screen.
+func WriteFindings(w io.Writer, f string, findings []Finding) error {
+	if f != cli.AsTable {
+		return findingListing.Write(w, f, findings)
+	}
+	var b bytes.Buffer
+	if err := findingListing.Write(&b, f, findings); err != nil {
+		return err
+	}
+	var text strings.Builder
+	row := -1 // the header
+	for line := range strings.Lines(b.String()) {
+		text.WriteString(line)
+		if row >= 0 && findings[row].Hint != "" {
+			text.WriteString("         hint: " + cli.Printable(findings[row].Hint) + "\n")
+		}
+		row++
+	}
+	_, err := w.Write([]byte(text.String()))
+	return err
+}

@@ -1,0 +1,141 @@
+package doctor
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/clitest"
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+// A program for events that is missing, or that others can change, is found before it matters.
+func TestDoctorOfPrograms(t *testing.T) {
+	top := t.TempDir()
+	file := func(name string, mode os.FileMode) string {
+		path := filepath.Join(top, name)
+		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte("#!/bin/sh\n"), 0o600), os.Chmod(path, mode)); err != nil {
+			t.Fatal(err)
+		}
+		return path
+	}
+	fine, plain, open, group := file("fine", 0o700), file("plain", 0o600), file("open", 0o777), file("group", 0o770)
+	moved := file("shared/moved", 0o700)
+	if err := errors.Join(os.Chmod(filepath.Dir(moved), 0o777), os.Symlink(open, filepath.Join(top, "link"))); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct {
+		run  []string
+		want string
+	}{
+		{[]string{fine, "/dev/null", "word"}, "ok on 1 program can run\n"},
+		{[]string{"/bin/sh", plain}, "ok on 1 program can run\n"},
+		{[]string{filepath.Join(top, "none")}, "problem on nothing can run for dead: "},
+		{[]string{plain}, "problem on nothing can run for dead: "},
+		{[]string{open}, "problem on " + open + " has mode 0777: other users can change what the node runs\n"},
+		{[]string{"/bin/sh", filepath.Join(top, "link")}, "problem on " + open + " has mode 0777: "},
+		{[]string{group}, "warning on " + group + " has mode 0770: its group can change"},
+		{[]string{moved}, "problem on " + filepath.Dir(moved) + " has mode 0777: other users"},
+	} {
+		d := &doctor{dir: top}
+		d.programs(config.Config{On: []config.Handler{{Event: []string{"dead"}, Run: c.run}}})
+		if len(d.found) != 1 || !strings.HasPrefix(d.found[0].Level+" on "+d.found[0].What+"\n", c.want) {
+			t.Errorf("%q: %+v, want %s", c.run, d.found, c.want)
+		}
+	}
+}
+
+func TestDoctorJudgesLeafAndClock(t *testing.T) {
+	for want, change := range map[string]func(*adminpb.Snapshot){
+		"ok leaf epoch 6": func(*adminpb.Snapshot) {},
+		"problem clock the leaf begins 2m00s from now":              func(s *adminpb.Snapshot) { s.TimeMs = 1_699_999_880_000 },
+		"problem leaf the leaf ended 2.0s ago":                      func(s *adminpb.Snapshot) { s.TimeMs = 1_700_086_402_000 },
+		"warning leaf the leaf should have been renewed":            func(s *adminpb.Snapshot) { s.TimeMs = 1_700_080_000_000 },
+		"problem leaf the node has no leaf":                         func(s *adminpb.Snapshot) { s.Self.Leaf = nil },
+		"warning clock the leaf of node-b was made 16m38s from now": func(s *adminpb.Snapshot) { s.Peers[0].Leaf.NotBefore = 1_700_000_000 - 2600 },
+	} {
+		s := clitest.FakePicture()
+		change(s)
+		d := &doctor{a: &cli.App{}}
+		d.leaf(api.PictureOf(s))
+		var found strings.Builder
+		for _, f := range d.found {
+			fmt.Fprintf(&found, "%s %s %s\n", f.Level, f.Check, f.What)
+		}
+		clitest.WantContains(t, found.String(), want)
+	}
+}
+
+func TestDoctorJudgesTheDisk(t *testing.T) {
+	for want, err := range map[string]error{
+		"ok disk it takes writes": nil,
+		"problem disk nothing can be saved, so a node neither nominates, admits nor revokes: no space left on device": syscall.ENOSPC,
+		"problem disk this user cannot write in the folder: permission denied":                                        syscall.EACCES,
+	} {
+		d := &doctor{a: &cli.App{}}
+		d.disk(err)
+		if got := d.found[0].Level + " disk " + d.found[0].What; got != want {
+			t.Errorf("%q, want %q", got, want)
+		}
+	}
+	if err := tryWrite(filepath.Join(t.TempDir(), "none")); err == nil {
+		t.Error("it wrote in no folder")
+	}
+}
+
+func TestDoctorFindsPeersOfOneName(t *testing.T) {
+	s := clitest.FakePicture()
+	for _, p := range s.Peers {
+		p.Name = "twin"
+	}
+	d := &doctor{a: &cli.App{}}
+	d.names(api.PictureOf(s))
+	if len(d.found) != 1 || d.found[0].What != "2 peers are called twin" { // the third is dead
+		t.Errorf("%+v", d.found)
+	}
+}
+
+func TestBoundAs(t *testing.T) {
+	for _, c := range []struct {
+		wanted, bound string
+		fits          bool
+	}{
+		{":7401", "[::]:7401", true}, {":7401", "0.0.0.0:7401", true}, {":7401", "127.0.0.1:7401", false}, {":7401", "[::]:7402", false},
+		{":0", "[::]:31234", true}, {"127.0.0.1:0", "127.0.0.1:9", true}, {"127.0.0.1:0", "[::]:9", false}, {"0.0.0.0:1", "[::]:1", true},
+		{"localhost:1", "127.0.0.1:1", true}, {"localhost:1", "127.0.0.1:2", false}, {"nonsense", "127.0.0.1:2", false},
+	} {
+		if boundAs(c.wanted, c.bound) != c.fits {
+			t.Errorf("%s as %s: want %v", c.wanted, c.bound, c.fits)
+		}
+	}
+}
+
+func TestKindsOfAddresses(t *testing.T) {
+	for address, want := range map[string]string{
+		"127.0.0.1:1": "loopback", "[::1]:1": "loopback", "10.1.2.3:1": "private", "192.168.0.1:1": "private", "[fd00::1]:1": "private",
+		"[fe80::1]:1": "private", "192.0.2.1:1": "public", "[2001:db8::1]:1": "public", "localhost:1": "name",
+	} {
+		if got, err := kindOf(t.Context(), address); got != want || err != nil {
+			t.Errorf("%s: %s, %v", address, got, err)
+		}
+	}
+	if _, err := kindOf(t.Context(), "does-not-exist.invalid:1"); err == nil {
+		t.Error("a name that nobody has was resolved")
+	}
+	told := []string{"192.0.2.1:7401", "[2001:db8::1]:7401"}
+	for host, want := range map[string]bool{"192.0.2.1": false, "2001:db8::1": false, "192.0.2.2": true, "127.0.0.1": false, "": false} {
+		if got := seenElsewhere(host, told); got != want {
+			t.Errorf("%q: %v", host, got)
+		}
+	}
+	if seenElsewhere("192.0.2.2", []string{"g2g.example:7401"}) {
+		t.Error("a name may stand for any host")
+	}
+}

@@ -1,0 +1,66 @@
+package doctor
+
+import (
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/node/config"
+)
+
+// programs looks at what [[on]] runs. A user who can change it can do all that the node's user can.
+func (d *doctor) programs(c config.Config) {
+	sound := 0
+	for _, h := range c.On {
+		if _, err := exec.LookPath(h.Run[0]); err != nil {
+			d.problem("on", "install the program, or correct run in "+config.FileName, "nothing can run for %s: %v", cli.List(h.Event), err)
+			continue
+		}
+		before := len(d.found)
+		for _, word := range h.Run { // also the script that an interpreter is given
+			if info, err := os.Stat(word); err == nil && filepath.IsAbs(word) && info.Mode().IsRegular() {
+				d.changeable(word)
+			}
+		}
+		if len(d.found) == before {
+			sound++
+		}
+	}
+	if sound > 0 {
+		d.ok("on", "%s can run", cli.Count(sound, "program"))
+	}
+}
+
+// changeable finds what lets other users change a program: the file, or a folder above it in which they could put another in its place.
+func (d *doctor) changeable(program string) {
+	path, err := filepath.EvalSymlinks(program)
+	if err != nil || !modes {
+		return
+	}
+	folder, err := os.Stat(d.dir)
+	if err != nil {
+		return
+	}
+	user, _ := ownerOf(folder)
+	for last := ""; path != last; path, last = filepath.Dir(path), path {
+		info, err := os.Stat(path)
+		if err != nil {
+			return
+		}
+		owner, _ := ownerOf(info)
+		others := info.Mode().Perm() & 0o022
+		if info.IsDir() {
+			others &= 0o002 // groups of the system have folders
+		}
+		switch {
+		case owner != 0 && owner != user:
+			d.problem("on", "chown root "+cli.ShellWord(path), "user %d can change %s, which the node runs", owner, program)
+			return
+		case others != 0 && info.Mode()&fs.ModeSticky == 0:
+			d.exposed("on", "chmod go-w "+cli.ShellWord(path), path, info.Mode().Perm(), others&0o002, "change what the node runs")
+			return
+		}
+	}
+}

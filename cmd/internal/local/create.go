@@ -1,0 +1,84 @@
+package local
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/node"
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/store"
+)
+
+// FoundOptions is what a person asked of init beside the node's settings.
+type FoundOptions struct {
+	Network       string
+	KeyOut        string // where the founder key goes; empty for the folder
+	Force, DryRun bool
+}
+
+// Found makes a network's first folder, or says what it would make.
+func Found(dir string, c config.Config, o FoundOptions) (api.FoundedView, error) {
+	if o.DryRun {
+		return foundDry(dir, c, o)
+	}
+	if o.Force {
+		if err := GiveUpNetwork(dir); err != nil {
+			return api.FoundedView{}, err
+		}
+		if err := dropConfig(dir); err != nil {
+			return api.FoundedView{}, err
+		}
+	}
+	f, err := node.Found(dir, c, o.Network)
+	if err != nil {
+		return api.FoundedView{}, BusyHint(err)
+	}
+	return api.FoundedView{
+		ID: f.ID, Name: f.Name, Network: f.Network, NetworkName: cmp.Or(o.Network, f.Name), Files: f.Files,
+		ServerToken: f.ServerToken, ClientToken: f.ClientToken, TokenTTLS: int64(f.TokenLife / time.Second),
+	}, nil
+}
+
+// foundDry refuses as found would, and makes nothing.
+func foundDry(dir string, c config.Config, o FoundOptions) (api.FoundedView, error) {
+	v := api.FoundedView{Name: c.Name, NetworkName: cmp.Or(o.Network, c.Name), TokenTTLS: int64(node.FirstTokenLife / time.Second)}
+	for _, name := range []string{store.IdentityFile, store.FounderFile, store.ConfigFile, store.StateFile} {
+		v.Files = append(v.Files, filepath.Join(dir, name))
+	}
+	if _, err := os.Lstat(filepath.Join(dir, store.StateFile)); o.Force || errors.Is(err, fs.ErrNotExist) {
+		return v, nil
+	}
+	d, err := store.Open(dir)
+	if err != nil {
+		return api.FoundedView{}, BusyHint(err)
+	}
+	_, _, member, err := d.Membership()
+	if err == nil && member {
+		err = fmt.Errorf("found network: %w", store.ErrHasNetwork)
+	}
+	return v, errors.Join(err, d.Close())
+}
+
+// dropConfig makes room for the settings of a new node, keeping the old ones under another name.
+func dropConfig(dir string) error {
+	file := filepath.Join(dir, config.FileName)
+	if err := os.Rename(file, file+".old"); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("put the old configuration away: %w", err)
+	}
+	return nil
+}
+
+// GiveUpNetwork archives the membership of a node that does not run. A folder without one is as it should be.
+func GiveUpNetwork(dir string) error {
+	_, err := node.LeaveNetwork(dir)
+	if err == nil || errors.Is(err, node.ErrNoNetwork) || errors.Is(err, store.ErrNoNetwork) || errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return BusyHint(err)
+}

@@ -1,0 +1,89 @@
+package local
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/node/store"
+)
+
+// Membership is what the folder of a node says of its network; empty without one.
+type Membership struct {
+	ID, name, Mode, nominator string
+	depth                     int
+}
+
+// Network is how people know the network; empty without one.
+func (m Membership) Network() string {
+	if m.ID == "" {
+		return ""
+	}
+	return cli.Named(m.ID, m.name)
+}
+
+// MembershipIn reads what the state of a stopped node says.
+func MembershipIn(dir string) (Membership, error) {
+	if _, err := os.Lstat(filepath.Join(dir, store.StateFile)); errors.Is(err, fs.ErrNotExist) {
+		return Membership{}, nil // to open it would make one
+	}
+	d, err := store.Open(dir)
+	if err != nil {
+		return Membership{}, err
+	}
+	genesis, chain, member, err := d.Membership()
+	err = errors.Join(err, d.Close())
+	if err != nil || !member {
+		return Membership{}, err
+	}
+	return Membership{
+		ID: genesis.Network().String(), name: genesis.Name, Mode: chain.Mode().String(), nominator: chain.Nominator().String(), depth: chain.Depth(),
+	}, nil
+}
+
+// membershipOf is that of a node that runs.
+func membershipOf(p api.Picture) Membership {
+	m := Membership{ID: p.Self.Network, name: p.Self.NetworkName, Mode: p.Self.Mode, depth: int(p.Self.Status.Depth)}
+	for _, link := range p.Self.Chain {
+		if link.Subject == p.Self.ID {
+			m.nominator = link.Nominator
+		}
+	}
+	return m
+}
+
+// Holds says whether a join with the token would bring no more than there is.
+func (m Membership) Holds(t TokenView) bool { return t.Fits(m.ID) && t.Mode == m.Mode }
+
+// Joined is what a join that is done already tells.
+func (m Membership) Joined() api.JoinedView {
+	return api.JoinedView{Network: m.ID, Nominator: m.nominator, Mode: m.Mode, Depth: m.depth, Already: true}
+}
+
+// CurrentMembership is the membership of the node in a folder, which may run or not.
+func CurrentMembership(ctx context.Context, dir string) (m Membership, running bool, err error) {
+	node, err := api.Dial(ctx, dir)
+	if errors.Is(err, api.ErrNoNode) {
+		m, err = MembershipIn(dir)
+		return m, false, err
+	}
+	if err != nil {
+		return Membership{}, false, err
+	}
+	defer node.Close()
+	p, err := node.Picture(ctx)
+	return membershipOf(p), true, err
+}
+
+// OtherNetwork is the refusal of a token that is not for the node's network.
+func OtherNetwork(m Membership) error {
+	return &cli.Failure{
+		Why:  fmt.Errorf("the node is a member of %s, the token is for another network", m.Network()),
+		Hint: "to give that network up for good: g2g join --leave-network, with the node stopped", Code: cli.ExitFailed,
+	}
+}

@@ -1,0 +1,128 @@
+// Package local opens a node, or its data directory, in this process.
+package local
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/node"
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/pki"
+)
+
+func init() { node.Version = cli.BuildVersion().Version }
+
+// Running is a node in this process.
+type Running struct{ Node *node.Node }
+
+// Start opens the folder and runs its node until Stop, or until it ends by itself. It returns once the ports are up; ctx
+// bounds only that.
+func Start(ctx context.Context, dir string, c config.Config, log *slog.Logger) (*Running, error) {
+	return StartWith(ctx, dir, c, node.Options{Log: log})
+}
+
+// StartWith is like Start but takes node options.
+func StartWith(ctx context.Context, dir string, c config.Config, o node.Options) (*Running, error) {
+	o.Unjoined = true
+	n, err := node.Start(ctx, dir, c, o)
+	if err != nil {
+		return nil, BusyHint(err)
+	}
+	return &Running{n}, nil
+}
+
+// Stop says goodbye and waits for the node's end.
+func (r *Running) Stop() error { return r.Node.Close() }
+
+// Info says where the node can be reached.
+func (r *Running) Info() NodeInfo {
+	i := r.Node.Info()
+	return NodeInfo{Name: i.Name, ID: i.ID, Gossip: i.Gossip, Register: i.Register, Admin: i.Admin, Member: i.Member}
+}
+
+// Join registers with the network of a token, at the address if one is given.
+func (r *Running) Join(ctx context.Context, text, at string) (api.JoinedView, error) {
+	token, err := pki.ParseToken(text)
+	if err != nil {
+		return api.JoinedView{}, err
+	}
+	j, err := r.Node.Join(ctx, token, at)
+	if err != nil && ctx.Err() != nil {
+		return api.JoinedView{}, context.Cause(ctx)
+	}
+	if err != nil {
+		return api.JoinedView{}, err
+	}
+	return api.JoinedView{
+		Network: j.Network.String(), Acceptor: j.Acceptor.String(), Nominator: j.Nominator.String(),
+		Mode: j.Mode.String(), Depth: j.Depth, Observed: j.Observed, Warning: j.Warning,
+	}, nil
+}
+
+// JoinUntil joins, and tries again while no member can be reached.
+func (r *Running) JoinUntil(ctx context.Context, text, at string) error {
+	token, err := pki.ParseToken(text)
+	if err != nil {
+		return err
+	}
+	return r.Node.JoinUntil(ctx, token, at)
+}
+
+// Entered tells whether the node is a member.
+func (r *Running) Entered() bool {
+	select {
+	case <-r.Node.Entered():
+		return true
+	default:
+		return false
+	}
+}
+
+// BusyHint explains a folder that another process has.
+func BusyHint(err error) error {
+	if errors.Is(err, node.ErrFolderBusy) {
+		return &cli.Failure{Why: err, Hint: "another g2g runs in this folder; give each node its own --dir", Code: cli.ExitFailed}
+	}
+	return err
+}
+
+// Reload makes the settings count that can change while the node runs.
+func (r *Running) Reload(ctx context.Context, c config.Config) error { return r.Node.Reload(ctx, c) }
+
+// Alive asks the node's loop for a sign of life.
+func (r *Running) Alive(ctx context.Context) error {
+	_, err := r.Node.Picture(ctx)
+	return err
+}
+
+// QuietLog returns a logger that discards everything.
+func QuietLog() *slog.Logger { return slog.New(slog.DiscardHandler) }
+
+// KeyID is the ID of a key file that a node would accept.
+func KeyID(path string) (string, error) {
+	key, err := store.ReadKey(path)
+	if err != nil {
+		return "", err
+	}
+	return key.ID().String(), nil
+}
+
+// NodeInfo is where a node in this process can be reached; empty what it has not.
+type NodeInfo struct {
+	Name, ID, Gossip, Register, Admin string
+	Member                            bool
+}
+
+// Ended says whether a node has stopped.
+func (r *Running) Ended() bool {
+	select {
+	case <-r.Node.Done():
+		return true
+	default:
+		return false
+	}
+}

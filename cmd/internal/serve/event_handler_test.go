@@ -1,0 +1,369 @@
+//go:build unix
+
+package serve
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"iter"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/cmd/internal/clitest"
+	"github.com/g2g-net/g2g/node"
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// eventfulNode tells what a test gives it.
+type eventfulNode struct {
+	events chan node.Event
+	peers  []node.Peer
+
+	mu       sync.Mutex
+	answers  map[string]fanout.Handler
+	failures []string
+	printed  string // by the last that failed
+}
+
+func (n *eventfulNode) EventsAfter(ctx context.Context, _ uint64) iter.Seq[node.Event] {
+	return func(yield func(node.Event) bool) {
+		for {
+			select {
+			case e := <-n.events:
+				if !yield(e) {
+					return
+				}
+			case <-ctx.Done():
+				return
+			}
+		}
+	}
+}
+
+func (n *eventfulNode) Peers(context.Context) ([]node.Peer, error) { return n.peers, nil }
+func (n *eventfulNode) Tags() map[string]string {
+	return map[string]string{"role": "lb", "data-center": "$(id) 1"}
+}
+func (n *eventfulNode) Info() node.Info { return node.Info{Name: "self"} }
+
+func (n *eventfulNode) HandleQuery(name string, h fanout.Handler) error {
+	n.answers[name] = h
+	return nil
+}
+
+func (n *eventfulNode) HandlerFailed(detail string, more ...any) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.failures = append(n.failures, detail)
+	n.printed = fmt.Sprint(more...)
+}
+
+func (n *eventfulNode) failed() string {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return strings.Join(n.failures, "\n")
+}
+
+// A handlerTest runs scripts in a folder of its own.
+type handlerTest struct {
+	*testing.T
+	*eventfulNode
+	*handlers
+	folder string
+	log    bytes.Buffer // to be read after end
+	end    func()       // which ends all programs
+}
+
+// handle runs handlers for a node whose peers are node-0 to node-99. Each has a script that can write files in $OUT.
+func handle(t *testing.T, list ...config.Handler) *handlerTest {
+	t.Helper()
+	h := &handlerTest{T: t, eventfulNode: &eventfulNode{events: make(chan node.Event), answers: map[string]fanout.Handler{}}, folder: t.TempDir()}
+	for i := range 100 {
+		h.peers = append(h.peers, node.Peer{
+			ID: pki.ID{1, byte(i)}, Name: fmt.Sprint("node-", i), Addresses: []string{fmt.Sprintf("192.0.2.%d:7401", i)},
+			Tags: map[string]string{"role": "web", "n": fmt.Sprint(i)},
+		})
+	}
+	for i := range list {
+		if list[i].Timeout == 0 {
+			list[i].Timeout = time.Minute
+		}
+	}
+	environ := []string{"PATH=" + os.Getenv("PATH"), "OUT=" + h.folder, "G2G_TOKEN=secret", "NOTIFY_SOCKET=/x", "WATCHDOG_USEC=1", "SERF_EVENT=old"}
+	h.handlers = startHandlers(h, list, "/var/lib/g2g", environ, slog.New(slog.NewTextHandler(&h.log, &slog.HandlerOptions{Level: slog.LevelDebug})))
+	h.end = sync.OnceFunc(h.stop)
+	t.Cleanup(h.end)
+	return h
+}
+
+func script(text string) []string { return []string{"/bin/sh", "-c", text} }
+
+func (h *handlerTest) tell(kind string, peer int) {
+	h.events <- node.Event{Kind: kind, Peer: h.peers[peer].ID, Name: h.peers[peer].Name}
+}
+
+func (h *handlerTest) read(name string) string {
+	text, _ := os.ReadFile(filepath.Join(h.folder, name))
+	return string(text)
+}
+
+// until waits for something that a program does.
+func (h *handlerTest) until(what string, ok func() bool) {
+	h.Helper()
+	tick := time.NewTicker(5 * time.Millisecond)
+	defer tick.Stop()
+	for end := time.Now().Add(clitest.Timeout); !ok(); <-tick.C {
+		if time.Now().After(end) {
+			h.Fatalf("%s: not seen; failures: %s", what, h.failed())
+		}
+	}
+}
+
+// A script in the way of those that people have for Serf: it keeps the list of backends of a load balancer.
+const serfScript = `
+[ "$SERF_SELF_ROLE" = lb ] && [ "$SERF_TAG_ROLE" = lb ] || exit 0
+cd "$OUT"
+touch backends
+while read -r name address role tags; do
+	[ "$role" = web ] || continue
+	case $SERF_EVENT in
+	member-join) echo "server $name $address:80 # $tags" >>backends ;;
+	member-leave | member-failed)
+		grep -v "^server $name " backends >new
+		mv new backends
+		;;
+	esac
+done
+echo "$SERF_EVENT" >>done
+`
+
+func TestScriptForSerf(t *testing.T) {
+	h := handle(t, config.Handler{Event: []string{"alive", "dead", "left"}, Run: script(serfScript)})
+	for i := range 3 {
+		h.tell("alive", i)
+	}
+	h.tell("late", 2)
+	h.tell("alive", 2) // it was there all the time
+	h.tell("dead", 1)
+	h.tell("left", 0)
+	h.until("the last event", func() bool { return strings.Contains(h.read("done"), "member-leave") })
+	if got := h.read("backends"); got != "server node-2 192.0.2.2:80 # n=2,role=web\n" {
+		t.Errorf("backends: %q", got)
+	}
+}
+
+// What others send is data: no shell reads it. A program gets no secret of the node.
+func TestPayloadsAreNotRun(t *testing.T) {
+	h := handle(t, config.Handler{Event: []string{"broadcast:deploy"}, Run: script(`cd "$OUT"; cat >payload; env >env; echo >done`)})
+	payload := "$(touch $OUT/bad); `touch $OUT/bad` '\"; touch $OUT/bad\n& touch $OUT/bad"
+	h.events <- node.Event{Kind: node.EventBroadcast, Broadcast: "other", Peer: pki.ID{7}}
+	h.events <- node.Event{Kind: node.EventBroadcast, Broadcast: "deploy", Peer: pki.ID{7}, Payload: []byte(payload), Number: 42}
+	h.until("the program", func() bool { return h.read("done") != "" })
+	if got := h.read("payload"); got != payload+"\n" {
+		t.Errorf("payload: %q", got)
+	}
+	if _, err := os.Stat(filepath.Join(h.folder, "bad")); err == nil {
+		t.Error("a payload was run")
+	}
+	env := "\n" + h.read("env")
+	for _, want := range []string{
+		"SERF_EVENT=user", "SERF_USER_EVENT=deploy", "SERF_USER_LTIME=42", "SERF_SELF_NAME=self", "SERF_SELF_ROLE=lb", "SERF_TAG_DATA_CENTER=$(id) 1",
+		"G2G_EVENT=broadcast", "G2G_EVENT_NAME=deploy", "G2G_EVENT_FROM=" + pki.ID{7}.String(), "G2G_DIR=/var/lib/g2g",
+	} {
+		if !strings.Contains(env, "\n"+want+"\n") {
+			t.Errorf("the environment lacks %s", want)
+		}
+	}
+	for _, not := range []string{"secret", "NOTIFY_", "WATCHDOG_", "=old"} {
+		if strings.Contains(env, not) {
+			t.Errorf("the environment has %s", not)
+		}
+	}
+}
+
+// A program that hears of late peers hears of their recovery, too. One that was dead in between has come back for all.
+func TestRecoveryOfLatePeers(t *testing.T) {
+	h := handle(t, config.Handler{Event: []string{"alive", "late"}, Run: script(`cat >>"$OUT/both"`)}, config.Handler{Event: []string{"alive"}, Run: script(`cat >>"$OUT/alive"`)})
+	for _, kind := range []string{"alive", "late", "alive", "late", "dead", "alive"} {
+		h.tell(kind, 1)
+	}
+	h.until("all", func() bool {
+		return strings.Count(h.read("both"), "\n") == 5 && strings.Count(h.read("alive"), "\n") >= 2
+	})
+	if h.end(); strings.Count(h.read("alive"), "\n") != 2 {
+		t.Errorf("told of %q", h.read("alive"))
+	}
+}
+
+// Many deaths are told in few runs, each once. Broadcasts come one by one.
+func TestNeighboursGoTogether(t *testing.T) {
+	h := handle(t, config.Handler{Event: []string{"dead", "broadcast"}, Run: script(`cd "$OUT"; cat >>lines; echo "$G2G_EVENT" >>runs`)})
+	for i := range 100 {
+		h.tell("dead", i)
+	}
+	h.events <- node.Event{Kind: node.EventBroadcast, Broadcast: "a", Payload: []byte("first")}
+	h.events <- node.Event{Kind: node.EventBroadcast, Broadcast: "b", Payload: []byte("second\n")}
+	h.until("the last", func() bool { return strings.Count(h.read("runs"), "broadcast") == 2 })
+	if runs := strings.Count(h.read("runs"), "dead"); runs > 20 {
+		t.Errorf("100 deaths in %d runs", runs)
+	}
+	lines := strings.Split(h.read("lines"), "\n")
+	if len(lines) != 103 || !strings.HasPrefix(lines[99], "node-99\t192.0.2.99\tweb\t") || lines[100] != "first" || lines[101] != "second" {
+		t.Errorf("%d lines: %q", len(lines), lines[max(0, len(lines)-5):])
+	}
+}
+
+func TestHandlersObeyWhomTheyAreTold(t *testing.T) {
+	h := handle(t, config.Handler{Event: []string{"broadcast:deploy"}, Run: script(`cat >>"$OUT/payloads"`), From: []string{pki.ID{7}.String()}})
+	for i, sender := range []byte{8, 7, 9, 7} {
+		h.events <- node.Event{Kind: node.EventBroadcast, Broadcast: "deploy", Peer: pki.ID{sender}, Payload: []byte(fmt.Sprint(i))}
+	}
+	h.until("the last", func() bool { return strings.Contains(h.read("payloads"), "3") })
+	if got := h.read("payloads"); got != "1\n3\n" {
+		t.Errorf("it obeyed %q", got)
+	}
+}
+
+// A program that takes too long ends, with all that it started, also what does not want to. The next event is for the next run.
+func TestProgramThatTakesTooLong(t *testing.T) {
+	h := handle(t, config.Handler{Event: []string{"dead"}, Timeout: 300 * time.Millisecond, Run: script(`cd "$OUT"
+		if [ -e pids ]; then echo >again; exit; fi
+		sh -c 'trap "" TERM; echo $$ >>pids; while :; do sleep 1; done' &
+		sh -c 'echo $$ >>pids; exec sleep 1000' &
+		echo said; wait`)})
+	h.tell("dead", 1)
+	h.until("both", func() bool { return strings.Count(h.read("pids"), "\n") == 2 })
+	h.tell("dead", 2)
+	h.until("the next run", func() bool { return h.read("again") != "" })
+	for _, line := range strings.Fields(h.read("pids")) {
+		pid := 0
+		_, _ = fmt.Sscan(line, &pid)
+		h.until("the end of process "+line, func() bool { return syscall.Kill(pid, 0) != nil || processState(pid) == "Z" })
+	}
+	if got := h.failed(); got != "/bin/sh, run for dead: it took more than 300ms" {
+		t.Errorf("failures: %s", got)
+	}
+	if h.printed != "output=said\n" {
+		t.Errorf("printed: %q", h.printed)
+	}
+}
+
+// processState is the letter that the system has for it, or empty.
+func processState(pid int) string {
+	stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	_, rest, _ := strings.Cut(string(stat), ") ")
+	return rest[:min(1, len(rest))]
+}
+
+// What fails is told, and nothing else suffers. A program may leave something running.
+func TestProgramsThatFail(t *testing.T) {
+	h := handle(t,
+		config.Handler{Event: []string{"dead"}, Run: []string{filepath.Join(t.TempDir(), "missing")}},
+		config.Handler{Event: []string{"dead"}, Run: script("exit 3")},
+		config.Handler{Event: []string{"dead", "alive"}, Run: script(`cd "$OUT"
+			if [ -e left ]; then echo >again; exit; fi
+			sleep 1000 >/dev/null 2>&1 & echo $! >left`)},
+	)
+	h.tell("dead", 1)
+	h.tell("alive", 1) // its run shows that the first is over: the node's end would take one that is not, with all that it started
+	h.until("all", func() bool { return h.read("again") != "" && strings.Count(h.failed(), "\n") == 1 })
+	for _, want := range []string{"missing, run for dead: ", "/bin/sh, run for dead: exit status 3"} {
+		if !strings.Contains(h.failed(), want) {
+			t.Errorf("failures: %s", h.failed())
+		}
+	}
+	h.end()
+	pid := 0
+	if _, err := fmt.Sscan(h.read("left"), &pid); err != nil || syscall.Kill(pid, syscall.SIGKILL) != nil {
+		t.Error("what the program left behind is gone")
+	}
+}
+
+// A slow program has 256 events waiting; that more came is told once.
+func TestFullQueue(t *testing.T) {
+	h := handle(t, config.Handler{Event: []string{"broadcast"}, Run: script(`echo >>"$OUT/runs"; while [ ! -e "$OUT/go" ]; do sleep 0.01; done; cat >>"$OUT/payloads"`)})
+	for i := range 300 {
+		h.events <- node.Event{Kind: node.EventBroadcast, Broadcast: "a", Payload: []byte(fmt.Sprint(i))}
+		h.until("the first run", func() bool { return h.read("runs") != "" })
+	}
+	if err := os.WriteFile(filepath.Join(h.folder, "go"), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	h.until("the last", func() bool { return strings.Count(h.read("payloads"), "\n") >= waitingEvents })
+	if got := h.failed(); got != "/bin/sh is too slow: 256 events wait for it, and it does not run for further ones" {
+		t.Errorf("failures: %s", got)
+	}
+	if got := h.read("payloads"); !strings.HasPrefix(got, "0\n1\n2\n") {
+		t.Errorf("order: %.20q", got)
+	}
+}
+
+func TestQueriesToPrograms(t *testing.T) {
+	h := handle(t,
+		config.Handler{Event: []string{"query:load"}, Run: script(`read -r q; echo "$SERF_QUERY_NAME $G2G_EVENT_NAME $SERF_EVENT: $q"; echo aside >&2`)},
+		config.Handler{Event: []string{"query:bad"}, Run: script("echo secret; exit 4")},
+		config.Handler{Event: []string{"query:silent"}, Run: script("exit 0")},
+		config.Handler{Event: []string{"query:long"}, Run: script("head -c 2000000 /dev/zero")},
+		config.Handler{Event: []string{"query:slow"}, Run: script(`echo >>"$OUT/running"; sleep 1000`)},
+	)
+	for name, want := range map[string]string{
+		"load": "load load query: $(id)\n", "bad": "the program failed: exit status 4", "silent": "",
+	} {
+		answer, err := h.answers[name](t.Context(), []byte("$(id)"))
+		if err != nil {
+			answer = []byte(err.Error())
+		}
+		if string(answer) != want {
+			t.Errorf("%s: %q, want %q", name, answer, want)
+		}
+	}
+	if answer, err := h.answers["long"](t.Context(), nil); err != nil || len(answer) != fanout.MaxAnswer+1 {
+		t.Errorf("%d bytes, %v: fanout must see that this is too long", len(answer), err)
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	var all sync.WaitGroup
+	for range queriesAtOnce {
+		all.Go(func() { _, _ = h.answers["slow"](ctx, nil) })
+	}
+	h.until("all places are taken", func() bool { return strings.Count(h.read("running"), "\n") == queriesAtOnce })
+	if _, err := h.answers["load"](t.Context(), nil); err == nil || err.Error() != "busy" {
+		t.Errorf("one too many: %v", err)
+	}
+	cancel()
+	all.Wait()
+	if _, err := h.answers["load"](t.Context(), nil); err != nil {
+		t.Errorf("afterwards: %v", err)
+	}
+}
+
+// The fault: a stolen node is evicted. It is never dead and never leaves, yet a load balancer must drop it.
+func TestEvictedMembersLeave(t *testing.T) {
+	h := handle(t,
+		config.Handler{Event: []string{"alive", "dead", "left"}, Run: script(serfScript)},
+		config.Handler{Event: []string{"left", "evicted", "dead"}, From: []string{pki.ID{1, 0}.String(), pki.ID{1, 2}.String()}, Run: script(
+			`while read -r name rest; do echo "$G2G_EVENT $SERF_EVENT $name"; done >>"$OUT/both"`)})
+	for i := range 3 {
+		h.tell("alive", i)
+	}
+	h.events <- node.Event{Kind: node.EventEvicted, Severity: "warning", Peer: h.peers[0].ID, Name: "node-0"}
+	h.events <- node.Event{Kind: node.EventEvicted, Severity: "error", Peer: h.peers[1].ID, Name: "node-1"} // it refuses this node
+	h.tell("dead", 2)
+	h.until("the last event", func() bool {
+		return strings.Contains(h.read("done"), "member-failed") && strings.Contains(h.read("both"), "dead")
+	})
+	if got := h.read("backends"); got != "server node-1 192.0.2.1:80 # n=1,role=web\n" {
+		t.Errorf("backends: %q", got)
+	}
+	if got := h.read("both"); got != "evicted member-leave node-0\ndead member-failed node-2\n" {
+		t.Errorf("a program for both kinds was told %q", got)
+	}
+}

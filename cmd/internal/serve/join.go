@@ -1,0 +1,112 @@
+package serve
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"strings"
+	"time"
+
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/local"
+	"github.com/g2g-net/g2g/node"
+)
+
+// startToken is the token that a node joins with when it starts, or empty. A member needs none, so that its token may be gone by now; it
+// remembers the addresses of one that is there.
+func startToken(ctx context.Context, a *cli.App, o serveOptions, log *slog.Logger) (string, error) {
+	if !o.join && a.Getenv("G2G_TOKEN") == "" {
+		return "", nil
+	}
+	held, err := local.MembershipIn(o.dir)
+	if err != nil {
+		return "", local.BusyHint(err)
+	}
+	text, err := local.JoinToken(ctx, a, o.given)
+	switch {
+	case held.ID == "" && errors.Is(err, fs.ErrNotExist):
+		log.Warn("the token's file is not there yet: waiting for it", "error", cli.Reason(err))
+		return "", errNoTokenYet
+	case held.ID == "" || ctx.Err() != nil:
+		return text, err
+	case err != nil:
+		log.Info("the node is a member already, and starts without its token", "token", cli.Reason(err))
+		return "", nil
+	}
+	if token, err := local.ParseToken(text); err == nil && !token.Fits(held.ID) {
+		if o.join {
+			return "", local.OtherNetwork(held)
+		}
+		log.Warn("G2G_TOKEN is for another network than the node's", "network", held.Network())
+		return "", nil
+	}
+	return text, nil
+}
+
+// errNoTokenYet is a token whose file does not exist.
+var errNoTokenYet = errors.New("the token's file is not there yet")
+
+// tokenEvery is the time between two looks for a token's file.
+const tokenEvery = time.Second
+
+// joinLater joins once the token's file is there: Kubernetes brings it to a running pod. The node serves its folder before, so that g2g init
+// or g2g join may be sooner.
+func joinLater(ctx context.Context, a *cli.App, r *local.Running, o serveOptions) <-chan error {
+	joined := make(chan error, 1)
+	go func() {
+		text, err := local.JoinToken(ctx, a, o.given)
+		for errors.Is(err, fs.ErrNotExist) && !r.Entered() {
+			cli.Pause(ctx, tokenEvery)
+			if ctx.Err() != nil {
+				return
+			}
+			text, err = local.JoinToken(ctx, a, o.given)
+		}
+		if err == nil {
+			err = r.JoinUntil(ctx, text, o.at)
+		}
+		if err != nil && ctx.Err() == nil && !r.Entered() && !errors.Is(err, node.ErrStopped) {
+			joined <- local.StartFailure(err)
+		}
+	}()
+	return joined
+}
+
+// newestToken reads the token's file again, for a node whose standing token is to be renewed. It is nil where the token came from no file.
+func newestToken(a *cli.App, given string) func() (string, error) {
+	if !strings.HasPrefix(given, "@") && (given != "" || !strings.HasPrefix(a.Getenv("G2G_TOKEN"), "@")) {
+		return nil
+	}
+	return func() (string, error) {
+		ctx, cancel := context.WithTimeout(context.Background(), readTime)
+		defer cancel()
+		return a.TokenText(ctx, given)
+	}
+}
+
+// readTime is how long a token's file may take.
+const readTime = 10 * time.Second
+
+const (
+	standByTime   = 30 * time.Second // that the service manager is asked to wait on, again and again
+	standByPeriod = standByTime / 3
+)
+
+// standBy tells the service manager what the node waits for before it is ready, and to be as patient, until end is called.
+func standBy(a *cli.App, what string) (end func()) {
+	if a.Getenv("NOTIFY_SOCKET") == "" {
+		return func() {}
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	gone := make(chan struct{})
+	go func() {
+		defer close(gone)
+		for ctx.Err() == nil {
+			notifySystemd(a, fmt.Sprintf("STATUS=%s\nEXTEND_TIMEOUT_USEC=%d", what, standByTime.Microseconds()))
+			cli.Pause(ctx, standByPeriod)
+		}
+	}()
+	return func() { cancel(); <-gone }
+}

@@ -1,0 +1,99 @@
+package serve
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/g2g-net/g2g/node"
+	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/monitor"
+)
+
+// Bounds of the port for monitoring systems, which anybody may reach who reaches its network.
+const (
+	monitorConns   = 64
+	monitorHeaders = 8 << 10
+	monitorRead    = 5 * time.Second // for the head of a request
+	monitorIdle    = 2 * time.Minute
+)
+
+// A monitored is the node that monitoring systems see. Before there is one, the process is well and not ready: it may wait for its folder's
+// token, and must not be killed for that.
+type monitored struct{ node atomic.Pointer[node.Node] }
+
+// set is for node.Options.Setup.
+func (m *monitored) set(n *node.Node) error {
+	m.node.Store(n)
+	return nil
+}
+
+// Picture implements monitor.Source.
+func (m *monitored) Picture(ctx context.Context) (admin.Picture, error) {
+	if n := m.node.Load(); n != nil {
+		return n.Picture(ctx)
+	}
+	return admin.Picture{Version: node.Version}, nil
+}
+
+// Counters implements monitor.Source.
+func (m *monitored) Counters() []admin.Counter {
+	if n := m.node.Load(); n != nil {
+		return n.Counters()
+	}
+	return nil
+}
+
+// open answers monitoring systems at an address, or none where that is empty.
+func (m *monitored) open(address string, log *slog.Logger) (end func(), err error) {
+	if address == "" {
+		return func() {}, nil
+	}
+	l, err := net.Listen("tcp", address)
+	if err != nil {
+		return nil, fmt.Errorf("listen for monitoring: %w", err)
+	}
+	server := m.server(log)
+	go func() { _ = server.Serve(l) }() // until end
+	log.Info("metrics and health checks are served", "address", l.Addr().String())
+	return func() { _ = server.Close() }, nil
+}
+
+func (m *monitored) server(log *slog.Logger) *http.Server {
+	server := &http.Server{
+		Handler: monitor.Handler(m), Protocols: new(http.Protocols), MaxHeaderBytes: monitorHeaders, ReadHeaderTimeout: monitorRead, IdleTimeout: monitorIdle,
+		ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug), ConnState: (&visitors{conns: map[net.Conn]bool{}}).changed,
+	}
+	server.Protocols.SetHTTP1(true)
+	server.Protocols.SetUnencryptedHTTP2(true)
+	return server
+}
+
+// visitors are who is connected. Where they are too many a random one makes way, so that nobody keeps health checks out: a node that they miss is restarted.
+type visitors struct {
+	mu    sync.Mutex
+	conns map[net.Conn]bool
+}
+
+func (v *visitors) changed(conn net.Conn, state http.ConnState) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	switch state {
+	case http.StateNew:
+		for other := range v.conns {
+			if len(v.conns) < monitorConns {
+				break
+			}
+			_ = other.Close()
+			delete(v.conns, other)
+		}
+		v.conns[conn] = true
+	case http.StateClosed, http.StateHijacked:
+		delete(v.conns, conn)
+	}
+}

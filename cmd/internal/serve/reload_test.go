@@ -1,0 +1,124 @@
+package serve
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/clitest"
+	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/config"
+)
+
+func TestReload(t *testing.T) {
+	socket, path := clitest.ListenNotify(t)
+	dir := t.TempDir()
+	var log bytes.Buffer
+	a := cli.NewApp(nil, nil, nil, []string{"NOTIFY_SOCKET=" + path})
+	loaded, err := a.Load(dir, config.Values{"name": {"flagged"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	lines, err := cli.NewNodeLog(&log, loaded.Config.Log)
+	if err != nil {
+		t.Fatal(err)
+	}
+	node := &configured{}
+	r := &reloading{a: a, dir: dir, flags: config.Values{"name": {"flagged"}}, log: lines, node: node, current: loaded.Config, ready: true}
+	again := func(text string) string {
+		t.Helper()
+		if err := clitest.WriteFile(dir, config.FileName, text); err != nil {
+			t.Fatal(err)
+		}
+		log.Reset()
+		r.run(t.Context())
+		reloading, ready := clitest.ReadNotification(t, socket), clitest.ReadNotification(t, socket)
+		if runtime.GOOS == "linux" && !strings.HasPrefix(reloading, "RELOADING=1\nMONOTONIC_USEC=") || ready != "READY=1" {
+			t.Errorf("told %q, then %q", reloading, ready)
+		}
+		return log.String()
+	}
+	clitest.WantContains(t, again("name = \"other\"\nservices = [\"mesh:1\"]\n[register]\nlisten = \":1\"\n[leaf]\nlife = \"2h\"\n[log]\nlevel = \"debug\"\n"),
+		`level=WARN msg="settings count only after a restart" keys="register.listen, leaf.life"`,
+		`level=INFO msg="a setting waits for a restart" key=leaf.life running=24h wanted=2h origin="file `,
+		`level=INFO msg="a setting has changed" key=services was="" is=mesh:1 origin="file `,
+		`level=INFO msg="a setting has changed" key=log.level was=info is=debug origin="file `,
+		`msg="configuration reloaded"`)
+	if node.last.Name != "flagged" || !slices.Equal(node.last.Services, []string{"mesh:1"}) {
+		t.Errorf("the node was told %+v", node.last)
+	}
+	if strings.Contains(log.String(), "key=name") {
+		t.Errorf("a flag goes before the file: %s", log.String())
+	}
+	log.Reset()
+	if lines.Debug("fine"); !strings.Contains(log.String(), "fine") {
+		t.Error("level debug does not count")
+	}
+	// A file that is wrong changes nothing, whatever else stands in it.
+	if got := again("[log]\nlevel = \"error\"\nlevl = 1\n"); !strings.Contains(got, "level=ERROR") || !strings.Contains(got, "nothing was changed") || !lines.Enabled(t.Context(), -4) {
+		t.Error(got)
+	}
+	// So does one that the node cannot take: the log stays as it was, too.
+	node.fault = errors.New("it does not fit")
+	clitest.WantContains(t, again("[log]\nlevel = \"error\"\n"), `level=ERROR msg="configuration not reloaded: nothing was changed" error="it does not fit"`)
+	if !lines.Enabled(t.Context(), -4) || r.current.Services == nil {
+		t.Error("something was changed")
+	}
+	node.fault = nil
+	with := lines.With("node", "a").WithGroup("g")
+	clitest.WantContains(t, again("[leaf]\nlife = \"2h\"\n[log]\nformat = \"json\"\nlevel = \"debug\"\n"), `"msg":"a setting has changed","key":"log.format","was":"text","is":"json"`)
+	log.Reset()
+	with.Info("both", "k", 1)
+	if got := log.String(); !strings.Contains(got, `"node":"a","g":{"k":1}`) {
+		t.Error(got)
+	}
+	// What needs a restart is said every time, until it is undone.
+	if got := again(""); strings.Contains(got, "restart") || !strings.Contains(got, "key=log.format was=json is=text") {
+		t.Error(got)
+	}
+	clitest.WantContains(t, again("[[route]]\nservice = \"a.B\"\nbackend = \"127.0.0.1:1\"\n[[forward]]\nservice = \"a.C\"\nlisten = \"127.0.0.1:0\"\n"),
+		`level=WARN msg="settings count only after a restart" keys="route, forward"`,
+		`level=INFO msg="a setting waits for a restart" key=forward running="" wanted="a.C=127.0.0.1:0" origin="file `)
+	// A complete reload touches the socket. Doctor warns if g2g.toml is newer (TestDoctorOfSettings).
+	modified := func(path string) time.Time {
+		t.Helper()
+		info, err := os.Stat(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return info.ModTime()
+	}
+	if err := errors.Join(clitest.WriteFile(dir, filepath.Base(admin.SocketPath(dir)), ""), clitest.SetModTime(dir, filepath.Base(admin.SocketPath(dir)), -time.Hour)); err != nil {
+		t.Fatal(err)
+	}
+	for text, unread := range map[string]bool{"[leaf]\nlife = \"2h\"\n": true, "[log]\nlevel = \"warn\"\n": false} {
+		again(text)
+		if modified(filepath.Join(dir, config.FileName)).After(modified(admin.SocketPath(dir))) != unread {
+			t.Errorf("%q: unread is %v", text, !unread)
+		}
+		if err := clitest.SetModTime(dir, filepath.Base(admin.SocketPath(dir)), -time.Hour); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// A configured node takes every configuration, unless it has a fault.
+type configured struct {
+	last  config.Config
+	fault error
+}
+
+func (c *configured) Reload(_ context.Context, next config.Config) error {
+	if c.fault == nil {
+		c.last = next
+	}
+	return c.fault
+}

@@ -1,0 +1,198 @@
+// Package serve implements g2g serve: the daemon, with configuration reload, monitoring, systemd
+// notifications and event handlers.
+package serve
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/signal"
+	"runtime/debug"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/local"
+	"github.com/g2g-net/g2g/node"
+	"github.com/g2g-net/g2g/node/config"
+)
+
+// Name is the name of the command that runs a node.
+const Name = "serve"
+
+// NewCommand returns the serve command.
+func NewCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:   Name,
+		Short: "Run the node",
+		Long: `Runs the node in the folder until a signal; then it says goodbye to its peers and ends with 0. A second signal, half a
+second later or more, ends it at once.
+
+A member whose ports are up prints one line to stdout, with - for what it has not, and logs to stderr:
+
+  ready name=NAME id=ID gossip=ADDRESS register=ADDRESS admin=SOCKET
+
+A node without a network waits for g2g join or g2g init in its folder. With --join or G2G_TOKEN it joins by itself,
+and tries until a member lets it in or refuses. The file of --join @FILE may come later. A member needs no token.
+
+SIGHUP makes it read its configuration again. "g2g help config" says which settings need a restart; a wrong
+configuration is logged and changes nothing. systemd is told of start, reload and stop, and its watchdog is answered.`,
+		Example: `  g2g serve
+  g2g serve --dir /var/lib/g2g --log-format json
+  g2g serve --join @/run/secrets/g2g-token --advertise 192.0.2.7:7401`,
+		Args: cli.ExactArgs(0),
+	}
+	token := c.Flags().String("join", "", "first join with a token: TOKEN, - or @FILE")
+	at := c.Flags().String("at", "", "with --join: Registration address of another member than the token's")
+	flags := cli.WithNodeFlags(c)
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		o := serveOptions{given: *token, join: c.Flags().Changed("join"), at: *at, flags: flags.Values()}
+		var err error
+		if o.dir, err = a.Dir(); err != nil {
+			return err
+		}
+		if err := local.CheckAt(&o.at); err != nil {
+			return err
+		}
+		return serve(c.Context(), a, o)
+	}
+	return c
+}
+
+// A serveOptions is what a person asked of serve.
+type serveOptions struct {
+	dir       string
+	join      bool   // the flag was there
+	given, at string // with it
+	flags     config.Values
+}
+
+// serve runs the node until ctx ends, which is how it is meant to end.
+func serve(ctx context.Context, a *cli.App, o serveOptions) error {
+	cli.IgnoreSIGPIPE()
+	hangups := make(chan os.Signal, 1)
+	signal.Notify(hangups, syscall.SIGHUP) // from here on it is a wish, not the end
+	defer signal.Stop(hangups)
+	loaded, err := a.Load(o.dir, o.flags)
+	if err != nil {
+		return err
+	}
+	a.Async = cli.NewAsyncWriter(a.Err)
+	a.Err = a.Async
+	log, err := cli.NewNodeLog(a.Err, loaded.Config.Log)
+	if err != nil {
+		return err
+	}
+	a.Async.Log.Store(log.To(a.Async.To))
+	a.Log = &log
+	log.TakeAll(a.Getenv)
+	if names := config.ForeignVariables(a.Environ); len(names) > 0 {
+		log.Debug("environment variables are ignored: they are not g2g's", "names", cli.List(names))
+	}
+	var shown monitored
+	endMonitor, err := shown.open(loaded.Config.Monitor.Listen, log.Logger)
+	if err != nil {
+		return err
+	}
+	defer endMonitor()
+	token, err := startToken(ctx, a, o, log.Logger)
+	later := errors.Is(err, errNoTokenYet)
+	if err != nil && !later {
+		return cli.IgnoreInterrupt(ctx, err)
+	}
+	defer spareGarbage()()
+	ready := func() {}
+	if token != "" {
+		ready = standBy(a, "joining a network")
+	}
+	options := node.Options{Log: log.Logger, Token: token, Renew: newestToken(a, o.given), At: o.at, Setup: shown.set}
+	r, err := local.StartWith(ctx, o.dir, loaded.Config, options)
+	ready()
+	if errors.Is(err, node.ErrStopped) {
+		return nil // by g2g leave, before it was a member
+	}
+	if err != nil {
+		return cli.IgnoreInterrupt(ctx, local.StartFailure(err))
+	}
+	on := startHandlers(r.Node, loaded.Config.On, o.dir, a.Environ, log.Logger)
+	defer on.stop()
+	defer context.AfterFunc(ctx, on.cancel)()
+	var joined <-chan error
+	if later {
+		joined = joinLater(ctx, a, r, o)
+	}
+	return attend(ctx, a, r, &reloading{a: a, dir: o.dir, flags: o.flags, log: log, node: r, current: loaded.Config}, hangups, joined)
+}
+
+// attend looks after a node that runs until it ends, or ctx. It is ready once it is a member. joined tells how a join ended that goes on beside.
+func attend(ctx context.Context, a *cli.App, r *local.Running, reload *reloading, hangups <-chan os.Signal, joined <-chan error) error {
+	defer watchdog(a, r)()
+	ready := func() {}
+	if !r.Info().Member {
+		reload.log.Info("the folder belongs to no network yet: waiting", "for", "g2g join"+a.AtDir(reload.dir)+" or g2g init"+a.AtDir(reload.dir))
+		ready = standBy(a, "waiting for g2g join or g2g init in "+reload.dir)
+	}
+	defer func() { ready() }()
+	entered := r.Node.Entered()
+	for {
+		select {
+		case <-entered:
+			entered = nil
+			ready()
+			reload.mark() // a node that has founded its network wrote the file itself
+			tellReady(a, r, reload.log)
+			reload.ready = true
+		case err := <-joined:
+			if joined = nil; err != nil {
+				return errors.Join(err, r.Stop())
+			}
+		case <-r.Node.Done():
+			notifySystemd(a, "STOPPING=1")
+			return r.Stop()
+		case <-ctx.Done():
+			notifySystemd(a, "STOPPING=1")
+			return r.Stop()
+		case <-hangups:
+			reload.run(ctx)
+		}
+	}
+}
+
+// tellReady tells scripts and the service manager that the node is up.
+func tellReady(a *cli.App, r *local.Running, log cli.NodeLog) {
+	if _, err := fmt.Fprintln(a.Out, readyLine(r.Info())); err != nil {
+		log.Warn("the ready line could not be written", "error", err) // its reader is gone; the node's peers are not
+	}
+	notifySystemd(a, "STATUS=a member")
+	notifySystemd(a, "READY=1")
+}
+
+const (
+	startGarbage = 200              // percent of what is in use, as GOGC has it: with the 100 of Go the first collection falls into the start
+	spareTime    = 20 * time.Second // a node that starts has settled by then
+)
+
+// spareGarbage has a node that starts, perhaps with many others on its machine, leave garbage where it is for so long. What GOGC in the
+// environment says counts.
+func spareGarbage() (end func()) {
+	if os.Getenv("GOGC") != "" {
+		return func() {}
+	}
+	usual := debug.SetGCPercent(startGarbage)
+	back := func() { debug.SetGCPercent(usual) }
+	timer := time.AfterFunc(spareTime, back)
+	return func() {
+		if timer.Stop() {
+			back()
+		}
+	}
+}
+
+// readyLine is a contract with scripts: they take the addresses from it.
+func readyLine(i local.NodeInfo) string {
+	return fmt.Sprintf("ready name=%s id=%s gossip=%s register=%s admin=%s",
+		cli.Cell(i.Name), cli.Cell(i.ID), cli.Cell(i.Gossip), cli.Cell(i.Register), cli.Cell(i.Admin))
+}

@@ -1,0 +1,78 @@
+package serve
+
+import (
+	"context"
+	"errors"
+	"os"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/clitest"
+)
+
+func TestSystemdIsNotified(t *testing.T) {
+	socket, path := clitest.ListenNotify(t)
+	notifySystemd(cli.NewApp(nil, nil, nil, []string{"NOTIFY_SOCKET=" + path}), "READY=1")
+	if got := clitest.ReadNotification(t, socket); got != "READY=1" {
+		t.Errorf("got %q", got)
+	}
+	// No manager, and one that is gone, are no reason not to run.
+	notifySystemd(cli.NewApp(nil, nil, nil, nil), "READY=1")
+	notifySystemd(cli.NewApp(nil, nil, nil, []string{"NOTIFY_SOCKET=" + path + "-none"}), "READY=1")
+}
+
+type sick struct{ atomic.Bool }
+
+func (s *sick) Alive(context.Context) error {
+	if s.Load() {
+		return errors.New("it hangs")
+	}
+	return nil
+}
+
+func TestWatchdog(t *testing.T) {
+	socket, path := clitest.ListenNotify(t)
+	node := &sick{}
+	stop := watchdog(cli.NewApp(nil, nil, nil, []string{"NOTIFY_SOCKET=" + path, "WATCHDOG_USEC=2000"}), node)
+	for range 3 {
+		if got := clitest.ReadNotification(t, socket); got != "WATCHDOG=1" {
+			t.Fatalf("%q", got)
+		}
+	}
+	node.Store(true)
+	stop()
+	for { // what was said before it fell ill
+		_ = socket.SetReadDeadline(time.Now().Add(20 * time.Millisecond))
+		if _, err := socket.Read(make([]byte, 64)); err != nil {
+			break
+		}
+	}
+	stop = watchdog(cli.NewApp(nil, nil, nil, []string{"NOTIFY_SOCKET=" + path, "WATCHDOG_USEC=2000"}), node)
+	_ = socket.SetReadDeadline(time.Now().Add(50 * time.Millisecond))
+	if n, err := socket.Read(make([]byte, 64)); err == nil {
+		t.Errorf("a node that hangs was called alive (%d bytes)", n)
+	}
+	stop()
+}
+
+func TestWatchdogPeriod(t *testing.T) {
+	own := strconv.Itoa(os.Getpid())
+	for environ, want := range map[string]time.Duration{
+		"":                                         0,
+		"WATCHDOG_USEC=0":                          0,
+		"WATCHDOG_USEC=-5":                         0,
+		"WATCHDOG_USEC=soon":                       0,
+		"WATCHDOG_USEC=9223372036854775807":        0,
+		"WATCHDOG_USEC=30000000":                   30 * time.Second,
+		"WATCHDOG_USEC=30000000 WATCHDOG_PID=1":    0,
+		"WATCHDOG_USEC=500000 WATCHDOG_PID=" + own: 500 * time.Millisecond,
+	} {
+		if got := watchdogPeriod(cli.NewApp(nil, nil, nil, strings.Fields(environ))); got != want {
+			t.Errorf("%q: %s, want %s", environ, got, want)
+		}
+	}
+}

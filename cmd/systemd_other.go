@@ -1,6 +1,0 @@
-//go:build !linux
-
-package cmd
-
-// monotonicLine is empty where there is no systemd.
-func monotonicLine() string { return "" }
