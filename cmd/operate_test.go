@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -160,6 +161,26 @@ func TestPing(t *testing.T) {
 	f.Unheard = status.Error(codes.ResourceExhausted, "the node is busy")
 	if got = run(t, "", nil, "ping", "node-b", "--dir", f.Dir); got.code != cli.ExitFailed || strings.Contains(got.err, "last seen") {
 		t.Errorf("busy: exit %d, %q", got.code, got.err)
+	}
+}
+
+func TestPingExplainsAMembershipRefusal(t *testing.T) {
+	const released = "refused /g2g.gossip.v1.Gossip/Ping: not a member of this network: evicted by the founder key"
+	detailed, err := status.New(codes.Unavailable, "reworded").WithDetails(&errdetails.ErrorInfo{Domain: "g2g", Reason: "EVICTED"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, f := range map[string]*clitest.FakeNode{
+		"status":              {Unheard: detailed.Err()},
+		"round trip":          {Trips: []*adminpb.PingResponse{{Error: "reworded", NotMember: true}}},
+		"released status":     {Unheard: status.Error(codes.Unavailable, released)},
+		"released round trip": {Trips: []*adminpb.PingResponse{{Error: released}}},
+	} {
+		f.Shows = []*adminpb.Snapshot{clitest.FakePicture()}
+		got := run(t, "", nil, "ping", "node-b", "--dir", clitest.ServeFake(t, f).Dir)
+		if got.code != cli.ExitUnreachable || !strings.Contains(got.err, "g2g peers --evicted") {
+			t.Errorf("%s: exit %d, %s", name, got.code, got.err)
+		}
 	}
 }
 

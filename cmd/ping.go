@@ -5,13 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/node/admin"
 )
 
 // A pingView is what -o json prints: all round trips and their summary.
@@ -73,25 +72,25 @@ func (a *app) ping(c *cobra.Command, peer api.PeerView, times int, f string) err
 		})
 	})
 	if err != nil && len(done.RoundTrips) == 0 {
-		return unreached(peer, err)
+		return unreached(peer, err, admin.NotMember(err))
 	}
 	done.sum()
 	if telling := a.tellPing(done, f); telling != nil {
 		return telling
 	}
 	if err == nil && done.Answered == 0 {
-		err = unreached(peer, &cli.Failure{Why: errors.New(done.RoundTrips[0].Error), Code: cli.ExitUnreachable})
+		trip := done.RoundTrips[0]
+		err = unreached(peer, &cli.Failure{Why: errors.New(trip.Error), Code: cli.ExitUnreachable}, trip.NotMember)
 	}
 	return muteInterrupt(c, err)
 }
 
 // unreached adds what a person can do about a peer that does not answer.
-func unreached(peer api.PeerView, err error) error {
+func unreached(peer api.PeerView, err error, notMember bool) error {
 	f := cli.Explain(err)
 	if f.Code == cli.ExitUnreachable && peer.Mode != api.ModeServer {
 		f.Why, f.Hint = fmt.Errorf("%s is a %s-mode node: it listens nowhere, so nobody can call it", cmp.Or(peer.Name, peer.ID), peer.Mode), "ping from there"
-	}
-	if f.Code == cli.ExitUnreachable && strings.Contains(f.Why.Error(), pki.ErrStranger.Error()) {
+	} else if f.Code == cli.ExitUnreachable && notMember {
 		f.Hint = "one of the two is no member for the other: g2g status, g2g peers --evicted"
 	}
 	if f.Hint == "" && f.Code == cli.ExitUnreachable {

@@ -1,40 +1,53 @@
 package node
 
 import (
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/refusal"
+	"github.com/g2g-net/g2g/pki"
 )
 
 // isolatedFor is how long no peer is reached before the operator is told: peers that all start again take less.
 const isolatedFor = 15 * time.Second
 
-// remedies are what to do about errors in which a text stands, the surest sign first.
-var remedies = []struct{ sign, what string }{
-	{"evicted by", "a mistake? g2g vouch, where it was evicted, makes it a member again"},
-	{"its membership ended", "start it with a newer standing token: g2g serve --join @FILE"},
-	{"this clock says", clockRemedy},
-	{"remote error: tls:", clockRemedy}, // the peers judge this node's leaf by their clocks
-	{"network is unreachable", networkRemedy},
-	{"no route to host", networkRemedy},
-	{"network is down", networkRemedy},
-	{"", "is a firewall between, or have the peers moved? Then name one's gossip port: g2g services add HOST:PORT"},
-}
+// A remedy is advice for a node that reaches no peer. Lower values rest on stronger evidence.
+type remedy int
 
 const (
-	clockRemedy   = "is this machine's clock right? Set it, and keep it right with NTP"
-	networkRemedy = "is this machine's network up?"
+	remedyEvicted remedy = iota
+	remedyExpired
+	remedyValidity
+	remedyTLSAlert
+	remedyNetwork
+	remedyFirewall
+	remedyCount
 )
+
+const clockAdvice = "is this machine's clock right? Set it, and keep it right with NTP"
+
+// advice is the text of each remedy. g2g doctor splits the event's detail as "summary: cause;
+// advice", so the text must not contain a semicolon.
+var advice = [remedyCount]string{
+	remedyEvicted:  "a mistake? g2g vouch, where it was evicted, makes it a member again",
+	remedyExpired:  "start it with a newer standing token: g2g serve --join @FILE",
+	remedyValidity: clockAdvice,
+	remedyTLSAlert: clockAdvice, // peers check this node's certificate against their own clocks
+	remedyNetwork:  "is this machine's network up?",
+	remedyFirewall: "is a firewall between, or have the peers moved? Then name one's gossip port: g2g services add HOST:PORT",
+}
 
 // An isolation is what the loop knows of a time in which this node reaches no peer. It is zero while one is reached.
 type isolation struct {
 	tell   time.Time // when the operator is told, unless he knows
-	remedy int       // for the surest of the errors since the last time
+	remedy remedy    // for the surest of the errors since the last time
 	why    string    // that error
 	told   string    // the remedy that the operator knows
 }
@@ -53,7 +66,7 @@ func (n *Node) reached(now time.Time, err error) {
 		return
 	}
 	if i.why == "" {
-		i.tell, i.remedy = now.Add(isolatedFor), len(remedies)
+		i.tell, i.remedy = now.Add(isolatedFor), remedyCount
 	}
 	if r := remedyFor(err); r < i.remedy {
 		i.remedy, i.why = r, plain(err)
@@ -61,21 +74,29 @@ func (n *Node) reached(now time.Time, err error) {
 	if now.Before(i.tell) {
 		return
 	}
-	if what := remedies[i.remedy].what; what != i.told {
+	if what := advice[i.remedy]; what != i.told {
 		i.told = what
 		n.events.tell(gossip.Notice{Kind: gossip.KindIsolated, Severity: gossip.Warning, Detail: fmt.Sprintf("no peer is reached: %s; %s", i.why, what)})
 	}
 	i.why = ""
 }
 
-func remedyFor(err error) int {
-	text := err.Error()
-	for i, r := range remedies {
-		if strings.Contains(text, r.sign) {
-			return i
-		}
+func remedyFor(err error) remedy {
+	// gRPC keeps only the text of errors from the socket and from crypto/tls.
+	mentions := func(errno syscall.Errno) bool { return strings.Contains(err.Error(), errno.Error()) }
+	switch reason, _ := refusal.Of(err); {
+	case reason == refusal.Evicted:
+		return remedyEvicted
+	case reason == refusal.Expired:
+		return remedyExpired
+	case errors.Is(err, pki.ErrValidity):
+		return remedyValidity
+	case strings.Contains(err.Error(), "remote error: tls:"):
+		return remedyTLSAlert
+	case mentions(syscall.ENETUNREACH), mentions(syscall.EHOSTUNREACH), mentions(syscall.ENETDOWN):
+		return remedyNetwork
 	}
-	return len(remedies) - 1
+	return remedyFirewall
 }
 
 // plain is an error of a call without what gRPC puts around it.

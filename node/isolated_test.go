@@ -10,7 +10,12 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/refusal"
+	"github.com/g2g-net/g2g/pki"
 )
 
 // The fault: the link of a node goes down, or all others have moved, and its log says nothing. It says so once, and why, and once that it is over.
@@ -45,15 +50,22 @@ func TestIsolatedNodeSaysWhy(t *testing.T) {
 	})
 }
 
-// The errors are those that nodes with clocks 48 h and 12 h ahead logged.
 func TestRemedies(t *testing.T) {
-	for text, want := range map[string]string{
-		`rpc error: code = Unavailable desc = connection error: desc = "transport: authentication handshake failed: leaf: expired at 2026-12-19 17:27:13 UTC, this clock says 2026-12-20 17:27:14 UTC"`: clockRemedy,
-		`rpc error: code = Unavailable desc = connection error: desc = "error reading server preface: remote error: tls: bad certificate"`:                                                              clockRemedy,
-		`rpc error: code = Unavailable desc = write tcp 127.0.0.1:53286->127.0.0.1:38207: write: broken pipe`:                                                                                           "g2g services add",
+	for err, want := range map[error]remedy{
+		refusal.Status(codes.PermissionDenied, "reworded", &pki.Eviction{}):                                 remedyEvicted,
+		refusal.Status(codes.PermissionDenied, "reworded", &pki.Eviction{Ended: 1}):                         remedyExpired,
+		pki.LeafClaims{}.VerifyLife(time.Now()):                                                             remedyValidity,
+		status.Error(codes.Unavailable, "error reading server preface: remote error: tls: bad certificate"): remedyTLSAlert,
+		status.Errorf(codes.Unavailable, "read: %v", syscall.EHOSTUNREACH):                                  remedyNetwork,
+		status.Errorf(codes.Unavailable, "write: %v", syscall.EPIPE):                                        remedyFirewall,
 	} {
-		if got := remedies[remedyFor(errors.New(text))].what; !strings.Contains(got, want) {
-			t.Errorf("%s: %s", text, got)
+		if got := remedyFor(err); got != want {
+			t.Errorf("%v: got %q, want %q", err, advice[got], advice[want])
+		}
+	}
+	for r, text := range advice {
+		if text == "" || strings.Contains(text, ";") {
+			t.Errorf("g2g doctor cannot extract the advice for remedy %d: %q", r, text)
 		}
 	}
 }

@@ -251,6 +251,7 @@ func (n *Node) run(s gossip.Send) {
 func (n *Node) call(s gossip.Send) {
 	m, begun := n.member.Load(), time.Now()
 	resp, err := m.ask(s)
+	err = m.pool.WithHandshakeError(s.To, err)
 	n.workers.end()
 	n.post(func(now time.Time, machine *gossip.Machine) {
 		if err != nil {

@@ -138,7 +138,8 @@ func (n *Node) pingOnce(ctx context.Context, m *member, id pki.ID) (time.Duratio
 	if err != nil {
 		return 0, err
 	}
-	return transport.Ping(ctx, conn)
+	rtt, err := transport.Ping(ctx, conn)
+	return rtt, m.pool.WithHandshakeError(id, err)
 }
 
 // Ping measures the round trip to a peer count times. The first call makes the connection warm and is not told.

@@ -141,10 +141,18 @@ func VerifyLeaf(now time.Time, certificates [][]byte) (LeafClaims, error) {
 	return claims, nil
 }
 
+// ErrValidity matches, with errors.Is, the error for a certificate that has expired or is not yet
+// valid. The usual cause is a wrong clock.
+var ErrValidity = errors.New("certificate is outside its validity period")
+
+type validityError struct{ error }
+
+func (validityError) Unwrap() error { return ErrValidity }
+
 // VerifyLife is what VerifyLeaf asks of the clock: the rest of its verdict holds for ever.
 func (c LeafClaims) VerifyLife(now time.Time) error {
 	if err := c.checkLife(now); err != nil {
-		return fmt.Errorf("leaf: %w", err)
+		return fmt.Errorf("leaf: %w", validityError{err})
 	}
 	return nil
 }

@@ -38,7 +38,7 @@ func (s *service) Ping(pb *adminpb.PingRequest, stream grpc.ServerStreamingServe
 		seq++
 		resp := &adminpb.PingResponse{Seq: seq, RttUs: rtt.Microseconds()}
 		if fault != nil {
-			resp.RttUs, resp.Error = 0, utf8Of(fault.Error())
+			resp.RttUs, resp.Error, resp.NotMember = 0, utf8Of(fault.Error()), NotMember(fault)
 		}
 		return stream.Send(resp)
 	})

@@ -12,6 +12,7 @@ import (
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/panics"
+	"github.com/g2g-net/g2g/node/internal/refusal"
 	"github.com/g2g-net/g2g/node/tokens"
 )
 
@@ -44,10 +45,17 @@ func statusOf(err error) error {
 	}
 	for _, s := range statusCodes {
 		if errors.Is(err, s.is) {
-			return status.Error(s.code, err.Error())
+			return refusal.Status(s.code, err.Error(), err)
 		}
 	}
 	return status.Error(codes.Unknown, err.Error())
+}
+
+// NotMember reports whether a call failed because one node does not accept the other as a member.
+// It also works on the status errors that clients of the admin API receive.
+func NotMember(err error) bool {
+	reason, _ := refusal.Of(err)
+	return reason != refusal.None
 }
 
 // An invalid is an ErrInvalid with a text of its own.

@@ -113,7 +113,7 @@ func (r *registering) claim() (wire.Registration, error) {
 func (r *registering) decide(ctx context.Context, reg wire.Registration) error {
 	chain, proven, err := r.Acceptor.Accept(ctx, reg, r.observed)
 	if err != nil {
-		return refusal(err, proven)
+		return registrationRefusal(err, proven)
 	}
 	if err := Proven(ctx); err != nil {
 		return status.Error(codes.ResourceExhausted, err.Error())
@@ -125,8 +125,8 @@ func (r *registering) decide(ctx context.Context, reg wire.Registration) error {
 	return r.stream.Send(&gossippb.RegisterResponse{Step: &gossippb.RegisterResponse_Admitted{Admitted: admitted}})
 }
 
-// refusal is what the joiner is told.
-func refusal(err error, proven bool) error {
+// registrationRefusal is what the joiner is told.
+func registrationRefusal(err error, proven bool) error {
 	if refusal, ok := errors.AsType[*pki.Refusal](err); ok {
 		proven = proven || refusal.Proven
 		if proven {

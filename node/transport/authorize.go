@@ -5,11 +5,13 @@ import (
 	"errors"
 	"time"
 
-	"github.com/g2g-net/g2g/pki"
-	"github.com/g2g-net/g2g/proto/gossippb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/node/internal/refusal"
+	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
 // A Rule says who may call a method. What no rule allows is refused.
@@ -124,13 +126,13 @@ func (a *authorizer) rule(method string) Rule {
 func (a *authorizer) admitMember(ctx context.Context, rule Rule, open *connection) (context.Context, error) {
 	member, err := open.judge(a.source.Trust(), time.Now())
 	if _, revoked := errors.AsType[*pki.RevokedLeaf](err); revoked {
-		return nil, status.Error(codes.Unauthenticated, "refused "+rule.Method+": "+err.Error()) // another leaf would do
+		return nil, refusal.Status(codes.Unauthenticated, "refused "+rule.Method+": "+err.Error(), err) // another leaf would do
 	}
 	if err != nil {
 		if out(err) && a.evicted != nil {
 			a.evicted(open.claims.ID)
 		}
-		return nil, refuse(rule.Method, err.Error())
+		return nil, refusal.Status(codes.PermissionDenied, "refused "+rule.Method+": "+err.Error(), err)
 	}
 	if !rule.allows(member.Mode()) {
 		return nil, refuse(rule.Method, "not allowed in "+member.Mode().String()+" mode")

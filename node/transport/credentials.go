@@ -8,8 +8,9 @@ import (
 	"net"
 	"time"
 
-	"github.com/g2g-net/g2g/pki"
 	"google.golang.org/grpc/credentials"
+
+	"github.com/g2g-net/g2g/pki"
 )
 
 // http2 is the protocol that every connection agrees on (RFC 7301, RFC 9113).
@@ -185,6 +186,8 @@ type peerCredentials struct {
 	registry *Registry
 	expected pki.ID // zero for any member: a service is visited, whoever answers
 	programs bool   // the connection is for their calls
+
+	result *handshakeResult // receives the outcome of each handshake; may be nil
 }
 
 func (c peerCredentials) Clone() credentials.TransportCredentials { return c }
@@ -192,6 +195,9 @@ func (c peerCredentials) Clone() credentials.TransportCredentials { return c }
 // ClientHandshake refuses everybody but the expected node, before this node has shown its own leaf.
 func (c peerCredentials) ClientHandshake(ctx context.Context, _ string, dialled net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	conn, _, err := c.greet(ctx, dialled)
+	if c.result != nil {
+		c.result.set(err)
+	}
 	if err != nil {
 		return nil, nil, err
 	}

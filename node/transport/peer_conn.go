@@ -36,6 +36,7 @@ type line struct {
 
 	freshened time.Time
 
+	handshake handshakeResult
 	tally
 }
 

@@ -10,13 +10,14 @@ import (
 	"sync"
 	"time"
 
-	"github.com/g2g-net/g2g/node/latency"
-	"github.com/g2g-net/g2g/pki"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/resolver/manual"
 	"google.golang.org/grpc/stats"
+
+	"github.com/g2g-net/g2g/node/latency"
+	"github.com/g2g-net/g2g/pki"
 )
 
 const (
@@ -218,6 +219,7 @@ func (p *Pool) open(id pki.ID, u use, peer *pooled) (err error) {
 	l.resolver = manual.NewBuilderWithScheme(scheme)
 	l.resolver.InitialState(l.state(peer.addresses))
 	creds := peerCredentials{source: p.config.Source, registry: p.config.Registry, expected: id, programs: u != forGossip}
+	creds.result = &l.handshake
 	options := dialOptions()
 	if u == forPrograms {
 		options = append(options, programOptions()...)
@@ -258,6 +260,7 @@ func (p *Pool) dial(ctx context.Context, id pki.ID, u use, l *line, address stri
 	conn, err := p.connect(ctx, address)
 	l.dialled(began, address, isRefused(err))
 	if err != nil {
+		l.handshake.set(nil)
 		return nil, err
 	}
 	c := hook(conn)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"google.golang.org/grpc"
@@ -13,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/refusal"
 	"github.com/g2g-net/g2g/node/wire"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
@@ -216,13 +216,14 @@ func Refused(err error) bool {
 	return false
 }
 
-// Shunned tells that a peer refused a call because it takes this node for no member, and gives its reason.
+// Shunned reports whether a peer refused a call because this node was evicted or its membership
+// expired, and returns the peer's explanation.
 func Shunned(err error) (why string, shunned bool) {
 	if status.Code(err) != codes.PermissionDenied {
 		return "", false
 	}
-	_, why, shunned = strings.Cut(status.Convert(err).Message(), pki.ErrStranger.Error()+": ")
-	return why, shunned && (strings.Contains(why, "evicted") || strings.Contains(why, "membership ended"))
+	reason, why := refusal.Of(err)
+	return why, reason == refusal.Evicted || reason == refusal.Expired
 }
 
 // Unreached tells whether a call failed for want of a connection.

@@ -2948,6 +2948,7 @@ type PingResponse struct {
 	Seq           uint32                 `protobuf:"varint,1,opt,name=seq,proto3" json:"seq,omitempty"`                  // from 1
 	RttUs         int64                  `protobuf:"varint,2,opt,name=rtt_us,json=rttUs,proto3" json:"rtt_us,omitempty"` // of a call on a warm connection, handshake excluded
 	Error         string                 `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
+	NotMember     bool                   `protobuf:"varint,4,opt,name=not_member,json=notMember,proto3" json:"not_member,omitempty"` // the error is that one node does not accept the other as a member
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3001,6 +3002,13 @@ func (x *PingResponse) GetError() string {
 		return x.Error
 	}
 	return ""
+}
+
+func (x *PingResponse) GetNotMember() bool {
+	if x != nil {
+		return x.NotMember
+	}
+	return false
 }
 
 type ServicesRequest struct {
@@ -5343,11 +5351,13 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\tredialled\x18\x03 \x01(\rR\tredialled\"7\n" +
 	"\vPingRequest\x12\x12\n" +
 	"\x04peer\x18\x01 \x01(\tR\x04peer\x12\x14\n" +
-	"\x05count\x18\x02 \x01(\rR\x05count\"M\n" +
+	"\x05count\x18\x02 \x01(\rR\x05count\"l\n" +
 	"\fPingResponse\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\rR\x03seq\x12\x15\n" +
 	"\x06rtt_us\x18\x02 \x01(\x03R\x05rttUs\x12\x14\n" +
-	"\x05error\x18\x03 \x01(\tR\x05error\"\x11\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\x12\x1d\n" +
+	"\n" +
+	"not_member\x18\x04 \x01(\bR\tnotMember\"\x11\n" +
 	"\x0fServicesRequest\"E\n" +
 	"\x10ServicesResponse\x121\n" +
 	"\bservices\x18\x01 \x03(\v2\x15.g2g.admin.v1.ServiceR\bservices\"\xf0\x01\n" +

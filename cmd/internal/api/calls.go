@@ -6,6 +6,10 @@ import (
 	"io"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
@@ -67,6 +71,8 @@ func (c *Client) Counters(ctx context.Context) ([]CounterView, error) {
 
 func tripOf(p *adminpb.PingResponse) TripView {
 	t := TripView{Seq: p.GetSeq(), Error: p.GetError()}
+	// Released nodes send only the text.
+	t.NotMember = p.GetNotMember() || admin.NotMember(status.Error(codes.Unavailable, t.Error))
 	if t.Error == "" {
 		rtt := float64(p.GetRttUs()) / 1000
 		t.RttMS = &rtt
@@ -87,6 +93,8 @@ type TripView struct {
 	Seq   uint32   `json:"seq"`
 	RttMS *float64 `json:"rtt_ms"` // null where no answer came
 	Error string   `json:"error"`
+
+	NotMember bool `json:"-"` // Error is that one node does not accept the other as a member
 }
 
 // CounterView is a number that only grows while the node runs.

@@ -22,7 +22,6 @@ const (
 	readyTime = 60 * time.Second  // for a process to be ready
 	listTime  = 120 * time.Second // for all lists to be complete
 	stopTime  = 10 * time.Second  // for goodbyes; who takes longer is killed
-	joinTries = 20                // an acceptor lets a machine register only so often
 )
 
 // A fleet is nodes as processes of this program.
@@ -111,17 +110,10 @@ func (b *fleet) found(ctx context.Context, n int, p *cli.Progress) error {
 	return nil
 }
 
-// join makes the folder of one more member.
-func (b *fleet) join(ctx context.Context, i int, token string) (err error) {
+// join adds one member. g2g join itself retries when it hits the founder's rate limit.
+func (b *fleet) join(ctx context.Context, i int, token string) error {
 	name, dir := b.folder(i)
-	for range joinTries {
-		err = b.call(ctx, token, append([]string{"join", "-", "-q", "--dir", dir, "--name", name}, loopback...)...)
-		if err == nil || ctx.Err() != nil || !strings.Contains(err.Error(), "too many registrations") {
-			return err
-		}
-		cli.Pause(ctx, cli.RetryInterval)
-	}
-	return err
+	return b.call(ctx, token, append([]string{"join", "-", "-q", "--dir", dir, "--name", name}, loopback...)...)
 }
 
 // launch starts the process of a node, with some settings in its environment.

@@ -56,7 +56,7 @@ func (d *demo) targets(word string) (nodes []*demoNode, regions []int, err error
 	if number, is := strings.CutPrefix(word, demoRegion); is {
 		n, err := strconv.Atoi(number)
 		if err != nil || n < 1 || n > len(d.net.rtt) {
-			return nil, nil, fmt.Errorf("no node in %q: the regions are %s1 to %s%d", word, demoRegion, demoRegion, len(d.net.rtt))
+			return nil, nil, fmt.Errorf("%w in %q: the regions are %s1 to %s%d", errNoTarget, word, demoRegion, demoRegion, len(d.net.rtt))
 		}
 		regions = []int{n - 1}
 	}
@@ -71,7 +71,7 @@ func (d *demo) targets(word string) (nodes []*demoNode, regions []int, err error
 		}
 	}
 	if len(nodes) == 0 && len(regions) == 0 {
-		return nil, nil, fmt.Errorf("no node %q", word)
+		return nil, nil, fmt.Errorf("%w %q", errNoTarget, word)
 	}
 	return nodes, regions, nil
 }

@@ -2,6 +2,7 @@ package demo
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -95,7 +96,7 @@ func TestDemoTargets(t *testing.T) {
 		}
 	}
 	for _, word := range []string{"node-9", "region-0", "region-4", "region-x", ""} {
-		if err := d.act(t.Context(), demoActs[2], word); err == nil || !strings.HasPrefix(err.Error(), "no node") || held() != "" {
+		if err := d.act(t.Context(), demoActs[2], word); !errors.Is(err, errNoTarget) || !strings.HasPrefix(err.Error(), "no node") || held() != "" {
 			t.Errorf("cut %q: %v, held between %q", word, err, held())
 		}
 	}

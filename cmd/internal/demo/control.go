@@ -94,6 +94,16 @@ func controlSocket(a *cli.App) (string, error) {
 	return found[0], nil
 }
 
+// errNoTarget means that a name matches no node of the demo.
+var errNoTarget = errors.New("no node")
+
+// The control socket answers "ok" or "error MESSAGE". For errNoTarget, a line with noTargetCode
+// follows. Released binaries know no such line, and expect the message to start with legacyNoTarget.
+const (
+	noTargetCode   = "NOT_FOUND"
+	legacyNoTarget = "no node"
+)
+
 // actOn has a demo do something to one of its nodes.
 func actOn(ctx context.Context, path, verb, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, demoActTime)
@@ -108,12 +118,14 @@ func actOn(ctx context.Context, path, verb, name string) error {
 	if _, err := fmt.Fprintf(c, "%s %s\n", verb, name); err != nil {
 		return fmt.Errorf("reach the demo: %w", err)
 	}
-	answer, err := bufio.NewReader(io.LimitReader(c, 1<<12)).ReadString('\n')
+	lines := bufio.NewReader(io.LimitReader(c, 1<<12))
+	answer, err := lines.ReadString('\n')
+	code, _ := lines.ReadString('\n') // optional
 	answer = strings.TrimSpace(answer)
 	switch text, failed := strings.CutPrefix(answer, "error "); {
 	case answer == "ok":
 		return nil
-	case failed && strings.HasPrefix(text, "no node"):
+	case failed && (strings.TrimSpace(code) == noTargetCode || strings.HasPrefix(text, legacyNoTarget)):
 		return &cli.Failure{Why: errors.New(text), Hint: "the demo printed its nodes' names", Code: cli.ExitNobody}
 	case failed:
 		return fmt.Errorf("%s %s: %s", verb, name, text)
@@ -163,6 +175,9 @@ func (d *demo) answer(ctx context.Context, c net.Conn) {
 	}
 	if err != nil {
 		fmt.Fprintf(c, "error %s\n", strings.ReplaceAll(err.Error(), "\n", "; "))
+		if errors.Is(err, errNoTarget) {
+			fmt.Fprintln(c, noTargetCode)
+		}
 		return
 	}
 	fmt.Fprintln(c, "ok")

@@ -145,7 +145,8 @@ func (d *doctor) isolated(ctx context.Context, node *api.Client) (why, hint stri
 		}
 		why, hint = "", soon // a peer was reached again
 		if i := strings.LastIndex(e.Detail, "; "); i >= 0 {
-			why, hint = ": "+strings.TrimPrefix(e.Detail[:i], "no peer is reached: "), e.Detail[i+2:]
+			_, cause, _ := strings.Cut(e.Detail[:i], ": ") // the detail is "summary: cause; advice"
+			why, hint = ": "+cause, e.Detail[i+2:]
 		}
 		return nil
 	})

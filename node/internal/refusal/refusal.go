@@ -1,0 +1,85 @@
+// Package refusal carries the reason for a membership refusal in a gRPC status, so that no
+// behaviour depends on the wording of the message.
+package refusal
+
+import (
+	"cmp"
+	"errors"
+	"strings"
+
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/pki"
+)
+
+// Reason says why a node is not accepted as a member. Its values are wire format.
+type Reason string
+
+// The reasons that this version sends. A newer peer may send others.
+const (
+	None      Reason = ""                   // the error is not a membership refusal
+	NotMember Reason = "NOT_MEMBER"         // no valid chain for this network, or a revoked certificate
+	Evicted   Reason = "EVICTED"            // the node, its token or an ancestor was evicted
+	Expired   Reason = "MEMBERSHIP_EXPIRED" // the membership from a standing token has expired
+)
+
+// The domain and the metadata key in google.rpc.ErrorInfo.
+const (
+	domain    = "g2g"
+	detailKey = "detail"
+)
+
+// Status returns a status error. If cause is a membership refusal, the status carries its reason.
+func Status(code codes.Code, message string, cause error) error {
+	s := status.New(code, message)
+	reason, detail := Of(cause)
+	if reason == None {
+		return s.Err()
+	}
+	info := &errdetails.ErrorInfo{Domain: domain, Reason: string(reason), Metadata: map[string]string{detailKey: detail}}
+	if detailed, err := s.WithDetails(info); err == nil { // fails for invalid UTF-8
+		s = detailed
+	}
+	return s.Err()
+}
+
+// Of returns the reason for a membership refusal and an explanation for people. The error may be
+// local, or a status from another node, and it may be wrapped.
+func Of(err error) (reason Reason, detail string) {
+	if e, ok := errors.AsType[*pki.Eviction](err); ok {
+		if e.Ended != 0 {
+			return Expired, e.Error()
+		}
+		return Evicted, e.Error()
+	}
+	if errors.Is(err, pki.ErrStranger) {
+		return NotMember, err.Error()
+	}
+	s, ok := status.FromError(err)
+	if !ok {
+		return None, ""
+	}
+	for _, d := range s.Details() {
+		if info, ok := d.(*errdetails.ErrorInfo); ok && info.GetDomain() == domain {
+			return Reason(info.GetReason()), cmp.Or(info.GetMetadata()[detailKey], s.Message())
+		}
+	}
+	return ofLegacyMessage(s.Message())
+}
+
+// ofLegacyMessage recognises the refusals of released nodes, which send no status details. Those
+// nodes look for the same strings in the refusals they receive, so the strings are wire format.
+func ofLegacyMessage(message string) (Reason, string) {
+	_, detail, found := strings.Cut(message, "not a member of this network: ")
+	switch {
+	case !found:
+		return None, ""
+	case strings.Contains(detail, "evicted"):
+		return Evicted, detail
+	case strings.Contains(detail, "membership ended"):
+		return Expired, detail
+	}
+	return NotMember, detail
+}

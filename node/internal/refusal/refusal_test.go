@@ -1,0 +1,73 @@
+package refusal
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/pki"
+)
+
+func TestReasonDoesNotDependOnWording(t *testing.T) {
+	for want, cause := range map[Reason]error{
+		"EVICTED":            &pki.Eviction{Founder: true},
+		"MEMBERSHIP_EXPIRED": &pki.Eviction{Ended: 1},
+		"NOT_MEMBER":         pki.ErrStranger,
+	} {
+		for _, message := range []string{"reworded", "not a member of this network: evicted"} {
+			received := Status(codes.PermissionDenied, message, cause)
+			relayed := Status(codes.Unavailable, message, fmt.Errorf("ping: %w", received))
+			for _, err := range []error{cause, received, relayed} {
+				if reason, detail := Of(err); reason != want || detail != cause.Error() {
+					t.Errorf("Of(%v) = %q, %q; want %q, %q", err, reason, detail, want, cause)
+				}
+			}
+		}
+	}
+}
+
+func TestOtherErrorsHaveNoReason(t *testing.T) {
+	local := errors.New("no peer named not a member of this network: evicted")
+	for _, err := range []error{nil, local, Status(codes.PermissionDenied, "evicted", local)} {
+		if reason, _ := Of(err); reason != None {
+			t.Errorf("Of(%v) = %q", err, reason)
+		}
+	}
+}
+
+// The messages are those of 3a0db46. Do not reword them.
+func TestRefusalsFromReleasedNodes(t *testing.T) {
+	const prefix = "refused /g2g.gossip.v1.Gossip/Exchange: not a member of this network: "
+	for text, want := range map[string]Reason{
+		"evicted by the founder key":                                               Evicted,
+		"evicted by g2gn1_bjm53xcy: membership ended":                              Evicted,
+		"c, which stands above it, was evicted by the founder key":                 Evicted,
+		"its membership ended at 2026-01-01 00:00:00 UTC, with its standing token": Expired,
+		"its leaf is for another network":                                          NotMember,
+	} {
+		if reason, detail := Of(status.Error(codes.PermissionDenied, prefix+text)); reason != want || detail != text {
+			t.Errorf("%s: got %q, %q; want %q", text, reason, detail, want)
+		}
+	}
+}
+
+// Released nodes search refusals for these strings. Do not reword them.
+func TestRefusalsKeepTheStringsThatReleasedNodesMatch(t *testing.T) {
+	byToken := pki.Ruling{Token: pki.TokenID{1}}
+	for err, want := range map[error]string{
+		pki.ErrStranger:                            "not a member of this network",
+		&pki.Eviction{Ended: 1}:                    "its membership ended",
+		&pki.Eviction{Founder: true}:               "evicted by",
+		&pki.Eviction{Above: "c"}:                  "evicted by",
+		&pki.Eviction{Ruling: byToken}:             "evicted by",
+		&pki.Eviction{Ruling: byToken, Above: "c"}: "evicted by",
+	} {
+		if !strings.Contains(err.Error(), want) {
+			t.Errorf("%q does not contain %q", err, want)
+		}
+	}
+}
