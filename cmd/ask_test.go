@@ -324,6 +324,7 @@ func TestCompletionIsLive(t *testing.T) {
 
 // A node that hangs, and none at all, cost a completion its deadline and no word. A busy machine may end it late.
 func TestCompletionIsSilentOnFailure(t *testing.T) {
+	t.Parallel()
 	hung := clitest.ServeFake(t, &clitest.FakeNode{Hangs: true})
 	for _, dir := range []string{hung.Dir, t.TempDir()} {
 		started := time.Now()

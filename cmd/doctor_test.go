@@ -293,6 +293,7 @@ func TestDoctorOfAStalledPeer(t *testing.T) {
 }
 
 func TestDoctorOfANodeThatHangs(t *testing.T) {
+	t.Parallel()
 	f := clitest.ServeFake(t, &clitest.FakeNode{Hangs: true})
 	found, code := examined(t, f.Dir)
 	clitest.WantContains(t, found, "problem node it does not answer at its socket")

@@ -17,16 +17,15 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/node/testenv"
 )
 
 // TestHAProxy starts six nodes that know nothing but their own admission and one shared address, at which HAProxy leads each connection
 // to the next of their six gossip ports: they find each other, none lists itself, and nobody advertises the balancer's address,
 // though every visit comes from there. It leads to ready nodes alone: it asks their monitoring ports.
 func TestHAProxy(t *testing.T) {
-	program, err := exec.LookPath("haproxy")
-	if err != nil {
-		absent(t, "haproxy is not installed")
-	}
+	t.Parallel()
+	testenv.NeedPrograms(t, "bash", "haproxy", "sleep", "timeout")
 	l := newLab(t, 6)
 	sites := l.sites()
 	network(t, sites)
@@ -38,7 +37,7 @@ func TestHAProxy(t *testing.T) {
 		forget(t, s.dir)
 		backends = append(backends, fmt.Sprintf("server %s %s:7401 check port 7403 inter 200ms", s.name, l.hosts[len(backends)].ip))
 	}
-	balancer.haproxy(program, shared, backends)
+	balancer.haproxy(shared, backends)
 	began := time.Now()
 	for _, s := range sites {
 		s.start("--service", shared, "--monitor", ":7403")
@@ -67,7 +66,7 @@ func forget(t *testing.T, dir string) {
 }
 
 // haproxy balances on a host, until the test ends.
-func (h *host) haproxy(program, bind string, servers []string) {
+func (h *host) haproxy(bind string, servers []string) {
 	h.t.Helper()
 	file := filepath.Join(h.t.TempDir(), "haproxy.cfg")
 	config := "global\n\tmaxconn 1000\ndefaults\n\tmode tcp\n\ttimeout connect 1s\n\ttimeout client 1m\n\ttimeout server 1m\n" +
@@ -75,7 +74,7 @@ func (h *host) haproxy(program, bind string, servers []string) {
 	if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
 		h.t.Fatal(err)
 	}
-	words := append(h.enter(), program, "-db", "-f", file)
+	words := append(h.enter(), "haproxy", "-db", "-f", file)
 	c := exec.Command(words[0], words[1:]...)
 	bench.KillWithParent(c)
 	var said strings.Builder

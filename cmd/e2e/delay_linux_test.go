@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/g2g-net/g2g/node/testenv"
 )
 
 // A delayer stands between the hosts of a lab. What one sends another the router hands to a device of it, which is read here, and
@@ -87,7 +89,7 @@ func newDevice(t *testing.T, h *host, name string) *os.File {
 		t.Fatalf("come back from %s: %v", h.at, err)
 	}
 	if err != nil {
-		absent(t, fmt.Sprintf("no network device can be made: %v", err))
+		testenv.Missing(t, "cannot create a network device: %v", err)
 	}
 	return device
 }

@@ -9,23 +9,12 @@ import (
 	"testing"
 
 	"github.com/g2g-net/g2g/cmd/internal/bench"
+	"github.com/g2g-net/g2g/node/testenv"
 )
-
-// adminInPython is an interpreter, and the folder with the messages of the admin API for it.
-func adminInPython(t *testing.T) (interpreter, modules string) {
-	t.Helper()
-	interpreter, modules = python(t), t.TempDir()
-	if err := exec.Command(interpreter, "-c", "import google.protobuf").Run(); err != nil {
-		absent(t, "there is no google.protobuf for python3 (Debian's python3-protobuf)")
-	}
-	if out, err := exec.Command("protoc", "-I", "../../proto/adminpb", "--python_out="+modules, "admin.proto").CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
-	return interpreter, modules
-}
 
 // The program in Python that docs/api.md prints sees a peer, and what all are told.
 func TestAdminAPIInPython(t *testing.T) {
+	t.Parallel()
 	interpreter, modules := adminInPython(t)
 	sites := []*site{newSite(t, "far"), newSite(t, "near")}
 	network(t, sites)
@@ -58,9 +47,11 @@ func TestAdminAPIInPython(t *testing.T) {
 
 // TestItemsOfPrograms has the two programs that docs/programs.md prints, one in Go and one in Python, exchange their words.
 func TestItemsOfPrograms(t *testing.T) {
+	t.Parallel()
+	testenv.NeedPrograms(t, "go")
 	interpreter, modules := adminInPython(t)
 	binary := filepath.Join(modules, "items")
-	if out, err := exec.Command("go", "build", "-o", binary, "../../node/example/items").CombinedOutput(); err != nil {
+	if out, err := exec.Command("go", "build", "-buildvcs=false", "-o", binary, "../../node/example/items").CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 	far := newSite(t, "far")

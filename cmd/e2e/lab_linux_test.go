@@ -2,11 +2,12 @@ package e2e
 
 import (
 	"fmt"
-	"os"
 	"os/exec"
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/g2g-net/g2g/node/testenv"
 )
 
 // A lab is hosts with networks of their own on this machine, all behind one router: each is a network namespace that lives as long as
@@ -30,16 +31,11 @@ type host struct {
 // newLab makes the router and n hosts.
 func newLab(t *testing.T, n int) *lab {
 	t.Helper()
-	if os.Geteuid() != 0 {
-		absent(t, "network namespaces need root")
-	}
-	for _, program := range []string{"ip", "nft", "nsenter"} {
-		if _, err := exec.LookPath(program); err != nil {
-			absent(t, program+" is not installed")
-		}
-	}
+	testenv.NeedRoot(t, "create network namespaces")
+	testenv.NeedPrograms(t, "cat", "ip", "nft", "nsenter", "sh")
 	l := &lab{t: t, router: newHost(t)}
-	l.router.sh(`
+	l.router.need("create veth devices", "ip link add probe0 type veth peer name probe1; ip link delete probe0")
+	l.router.need("route and filter packets", `
 		echo 1 >/proc/sys/net/ipv4/ip_forward
 		for all in all default; do echo 0 >/proc/sys/net/ipv4/conf/$all/rp_filter; done
 		nft -f - <<-END
@@ -108,26 +104,40 @@ func newHost(t *testing.T) *host {
 		err = holder.Start()
 	}
 	if err != nil {
-		absent(t, fmt.Sprintf("no network namespace can be made: %v", err))
+		testenv.Missing(t, "cannot create a network namespace: %v", err)
 	}
 	t.Cleanup(func() {
 		_ = in.Close()
 		_ = holder.Wait() // cat's own end is of no interest
 	})
 	h := &host{t: t, id: holder.Process.Pid, at: fmt.Sprintf("/proc/%d/ns/net", holder.Process.Pid)}
-	h.sh("ip link set lo up")
+	h.need("configure a network namespace", "ip link set lo up")
 	return h
 }
 
 // enter is what stands before a program to have it run on the host.
 func (h *host) enter() []string { return []string{"nsenter", "--net=" + h.at, "--"} }
 
+// sh runs a script on the host, and fails the test if the script fails.
 func (h *host) sh(script string) {
 	h.t.Helper()
-	words := append(h.enter(), "sh", "-ec", script)
-	if out, err := exec.Command(words[0], words[1:]...).CombinedOutput(); err != nil {
+	if out, err := h.shell(script).CombinedOutput(); err != nil {
 		h.t.Fatalf("%s: %v: %s", script, err, out)
 	}
+}
+
+// need is like sh, for a script that depends on a privilege or a kernel feature. If the script
+// fails, the prerequisite counts as missing.
+func (h *host) need(purpose, script string) {
+	h.t.Helper()
+	if out, err := h.shell(script).CombinedOutput(); err != nil {
+		testenv.Missing(h.t, "cannot %s: %v: %s", purpose, err, out)
+	}
+}
+
+func (h *host) shell(script string) *exec.Cmd {
+	words := append(h.enter(), "sh", "-ec", script)
+	return exec.Command(words[0], words[1:]...)
 }
 
 // site is a node on the host, with the ports and the addresses that it has by default.

@@ -17,6 +17,7 @@ import (
 // it dialled back, advertises it, and is reached at it from the other side. A second one, to which no port is led, advertises
 // nothing that nobody can reach.
 func TestAddressTranslation(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, 2)
 	sites := l.sites()
 	network(t, sites)
@@ -54,7 +55,7 @@ func (h *host) behind(i int, forwarded bool) *host {
 	if forwarded {
 		forward = "iifname wan0 tcp dport 7401 dnat to " + inner.ip
 	}
-	h.sh(fmt.Sprintf(`
+	h.need("set up NAT", fmt.Sprintf(`
 		echo 1 >/proc/sys/net/ipv4/ip_forward
 		ip link add lan0 type veth peer name wan0 netns %[2]d
 		ip addr add 192.168.%[1]d.1/24 dev lan0

@@ -23,6 +23,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
+	"github.com/g2g-net/g2g/node/testenv"
 )
 
 // TestPods plays the life of the pods that g2g generate kubernetes prints, by processes on hosts of a lab. Three start without a token, are alive and not
@@ -102,7 +103,10 @@ const (
 
 func newPods(t *testing.T) *pods {
 	t.Helper()
+	testenv.NeedPrograms(t, "mkdir", "mount", "setpriv", "touch", "unshare")
+	clitest.NeedOtherUser(t)
 	s := &pods{t: t, lab: newLab(t, 0), dir: t.TempDir(), backend: grpc.NewServer(), held: make(chan chan struct{})}
+	s.lab.router.need("mount in a namespace", "unshare --mount mount -t tmpfs tmpfs /run")
 	s.backend.RegisterService(&grpc.ServiceDesc{ServiceName: "lab.Tallied", Streams: []grpc.StreamDesc{{StreamName: "Call", Handler: s.answer}}}, nil)
 	t.Cleanup(s.backend.Stop)
 	return s

@@ -16,18 +16,6 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/bench"
 )
 
-// python finds an interpreter that has gRPC. The system's is asked first: it has what the package manager installed.
-func python(t *testing.T) string {
-	t.Helper()
-	for _, program := range []string{"/usr/bin/python3", "python3"} {
-		if exec.Command(program, "-c", "import grpc").Run() == nil {
-			return program
-		}
-	}
-	absent(t, "there is no python3 with grpc (Debian's python3-grpcio)")
-	return ""
-}
-
 // pythonServes starts a script that serves on a free port, and tells its address.
 func pythonServes(t *testing.T, program string, script ...string) string {
 	t.Helper()
@@ -137,6 +125,7 @@ func TestPassageBetweenPrograms(t *testing.T) {
 
 // TestServicesPageInPython runs the program that docs/services.md prints, on both sides of two nodes.
 func TestServicesPageInPython(t *testing.T) {
+	t.Parallel()
 	program, script := python(t), "testdata/python/hello.py"
 	far, near := newSite(t, "far"), newSite(t, "near")
 	far.found()

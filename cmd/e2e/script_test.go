@@ -15,23 +15,16 @@ import (
 	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
-
-	"github.com/g2g-net/g2g/cmd"
 )
 
 var update = flag.Bool("update", false, "rewrite the expected output in the scripts")
 
-func TestMain(m *testing.M) {
-	if os.Getenv("GORACE") == "" {
-		_ = os.Setenv("GORACE", "atexit_sleep_ms=10") // else every process of a script lingers for a second under -race
-	}
-	testscript.Main(m, map[string]func(){"g2g": func() { os.Exit(cmd.Main()) }, "g2g-echo": echoMain})
-}
-
 // The scripts run real processes on loopback: this test binary, called g2g.
 func TestScripts(t *testing.T) {
+	t.Parallel()
 	testscript.Run(t, testscript.Params{
-		Dir:                 "testdata/script",
+		Dir:                 scriptDir,
+		Setup:               provideTools,
 		RequireExplicitExec: true,
 		UpdateScripts:       *update,
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){

@@ -16,6 +16,7 @@ import (
 // A node without a network is not ready, and systemd knows what it waits for. To found one in its folder is enough; scripts find the
 // admin socket open before.
 func TestServeWaitsForANetwork(t *testing.T) {
+	t.Parallel()
 	socket, path := clitest.ListenNotify(t)
 	k := &killer{t: t}
 	dir := filepath.Join(clitest.ShortTempDir(t), "n")

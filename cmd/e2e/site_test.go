@@ -239,15 +239,6 @@ func awaiting(t *testing.T, sites []*site, condition string, limit time.Duration
 	}
 }
 
-// absent ends a test that this machine cannot run: as a failure where everything must be there, as a skip elsewhere.
-func absent(t *testing.T, why string) {
-	t.Helper()
-	if os.Getenv("CI") == "true" {
-		t.Fatalf("%s, and CI is true", why)
-	}
-	t.Skip(why)
-}
-
 // network makes the members of one network, all of which run and list each other.
 func network(t *testing.T, sites []*site) {
 	t.Helper()

@@ -144,7 +144,7 @@ func writeLong(b *testing.B, path string, size int) {
 func built(b *testing.B) string {
 	b.Helper()
 	g2g := filepath.Join(b.TempDir(), "g2g")
-	if out, err := exec.Command("go", "build", "-o", g2g, "../..").CombinedOutput(); err != nil {
+	if out, err := exec.Command("go", "build", "-buildvcs=false", "-o", g2g, "../..").CombinedOutput(); err != nil {
 		b.Fatalf("%v: %s", err, out)
 	}
 	return g2g

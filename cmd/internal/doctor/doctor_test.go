@@ -13,11 +13,13 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
 // A program for events that is missing, or that others can change, is found before it matters.
 func TestDoctorOfPrograms(t *testing.T) {
+	testenv.NeedPrograms(t, "/bin/sh")
 	top := t.TempDir()
 	file := func(name string, mode os.FileMode) string {
 		path := filepath.Join(top, name)

@@ -20,6 +20,7 @@ import (
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -86,6 +87,7 @@ type handlerTest struct {
 // handle runs handlers for a node whose peers are node-0 to node-99. Each has a script that can write files in $OUT.
 func handle(t *testing.T, list ...config.Handler) *handlerTest {
 	t.Helper()
+	testenv.NeedPrograms(t, "/bin/sh", "cat", "env", "grep", "head", "mv", "sh", "sleep", "touch")
 	h := &handlerTest{T: t, eventfulNode: &eventfulNode{events: make(chan node.Event), answers: map[string]fanout.Handler{}}, folder: t.TempDir()}
 	for i := range 100 {
 		h.peers = append(h.peers, node.Peer{
@@ -290,6 +292,7 @@ func TestProgramsThatFail(t *testing.T) {
 
 // A slow program has 256 events waiting; that more came is told once.
 func TestFullQueue(t *testing.T) {
+	t.Parallel()
 	h := handle(t, config.Handler{Event: []string{"broadcast"}, Run: script(`echo >>"$OUT/runs"; while [ ! -e "$OUT/go" ]; do sleep 0.01; done; cat >>"$OUT/payloads"`)})
 	for i := range 300 {
 		h.events <- node.Event{Kind: node.EventBroadcast, Broadcast: "a", Payload: []byte(fmt.Sprint(i))}
@@ -308,6 +311,7 @@ func TestFullQueue(t *testing.T) {
 }
 
 func TestQueriesToPrograms(t *testing.T) {
+	t.Parallel()
 	h := handle(t,
 		config.Handler{Event: []string{"query:load"}, Run: script(`read -r q; echo "$SERF_QUERY_NAME $G2G_EVENT_NAME $SERF_EVENT: $q"; echo aside >&2`)},
 		config.Handler{Event: []string{"query:bad"}, Run: script("echo secret; exit 4")},

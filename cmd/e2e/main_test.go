@@ -1,0 +1,33 @@
+// Package e2e tests g2g as real processes: scripts, terminals, programs in other languages and
+// network namespaces. go test -short skips the whole package.
+package e2e
+
+import (
+	"flag"
+	"os"
+	"testing"
+
+	"github.com/rogpeppe/go-internal/testscript"
+
+	"github.com/g2g-net/g2g/cmd"
+)
+
+// TestMain puts this test binary in PATH under the names g2g and g2g-echo.
+func TestMain(m *testing.M) {
+	if os.Getenv("GORACE") == "" {
+		_ = os.Setenv("GORACE", "atexit_sleep_ms=10") // by default every process lingers for a second under -race
+	}
+	testscript.Main(skipIfShort{m}, map[string]func(){"g2g": func() { os.Exit(cmd.Main()) }, "g2g-echo": echoMain})
+}
+
+// skipIfShort selects no test under -short, which go test reports as "no tests to run".
+type skipIfShort struct{ *testing.M }
+
+func (m skipIfShort) Run() int {
+	if flag.Parse(); testing.Short() {
+		if err := flag.Set("test.skip", "."); err != nil {
+			panic(err)
+		}
+	}
+	return m.M.Run()
+}

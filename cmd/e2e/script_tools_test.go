@@ -1,0 +1,55 @@
+package e2e
+
+import (
+	"os"
+	"os/exec"
+	"path"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/rogpeppe/go-internal/testscript"
+
+	"github.com/g2g-net/g2g/node/testenv"
+)
+
+const scriptDir = "testdata/script"
+
+// scriptTools lists the programs that scripts may run. No other program is in a script's PATH, so
+// a missing entry shows on every machine, not only on one that lacks the program.
+var scriptTools = strings.Fields(`g2g awk cat chmod cp cut diff env find grep gzip head ls mkdir mv
+	paste rm sed seq sh sort split tail tar timeout touch tr wc`)
+
+// programLine matches the lines of a script that run a program, and the files at its end.
+var programLine = regexp.MustCompile(`(?m)^(\[\S+\] )?(! )?(exec|exits|until) .*|^-- (?s:.*)`)
+
+// provideTools gives a script the tools that it mentions, or skips it if one is missing.
+func provideTools(env *testscript.Env) error {
+	t := env.T().(testing.TB)
+	script, err := os.ReadFile(filepath.Join(scriptDir, path.Base(t.Name())+".txtar"))
+	if err != nil {
+		return err
+	}
+	commands := strings.Join(programLine.FindAllString(string(script), -1), "\n")
+	runsManual := strings.Contains(string(script), "\nblock ") // whose commands may use any tool
+	bin := t.TempDir()
+	for _, tool := range scriptTools {
+		if !runsManual && !regexp.MustCompile(`[^-\w]`+tool+`\b`).MatchString(commands) {
+			continue
+		}
+		testenv.NeedPrograms(t, tool)
+		program, err := exec.LookPath(tool)
+		if err != nil {
+			return err
+		}
+		if err := os.Symlink(program, filepath.Join(bin, filepath.Base(program))); err != nil {
+			testenv.Missing(t, "cannot create symbolic links: %v", err)
+		}
+	}
+	if strings.Contains(commands, "sed -i") && exec.Command("sed", "--version").Run() != nil {
+		testenv.Missing(t, "the script needs GNU sed")
+	}
+	env.Setenv("PATH", bin)
+	return nil
+}
