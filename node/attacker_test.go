@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/node/transport/memnet"
 	"github.com/g2g-net/g2g/node/view"
@@ -37,10 +38,7 @@ func (a *attacker) ID() pki.ID        { return a.identity.ID() }
 // stranger has an identity, knows the network, and is no member. His leaf says that he is of the network, which anybody's can.
 func (w *world) stranger(ip string, of *actor) *attacker {
 	w.t.Helper()
-	identity, err := pki.NewIdentity(rand.Reader)
-	if err != nil {
-		w.t.Fatal(err)
-	}
+	identity := testutil.RandomIdentity()
 	a := &attacker{w: w, identity: identity, genesis: of.genesis(), host: w.net.Host(ip), registry: transport.NewRegistry()}
 	a.pool = transport.NewPool(transport.PoolConfig{Source: a, Registry: a.registry, Dial: a.host.Dial})
 	w.t.Cleanup(a.pool.Close)

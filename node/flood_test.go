@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"crypto/rand"
 	"crypto/tls"
 	"fmt"
 	"net"
@@ -19,6 +18,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/node/wire"
 	"github.com/g2g-net/g2g/pki"
@@ -58,10 +58,7 @@ func (f *flooded) done(what string) {
 // invented are contacts, each newer than the one before, of a member that does not exist: the attacker may nominate, and so
 // makes as many as it likes. The newest is about as large as one may be.
 func (a *attacker) invented(n int) (contacts []*gossippb.Envelope) {
-	identity, err := pki.NewIdentity(rand.Reader)
-	if err != nil {
-		panic(err)
-	}
+	identity := testutil.RandomIdentity()
 	chain, err := a.chain.Admit(a.identity, identity.Key(), pki.Nomination{Mode: pki.Server, MayNominate: true}, time.Now())
 	if err != nil {
 		panic(err)

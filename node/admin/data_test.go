@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
@@ -15,12 +16,12 @@ func TestSignaturesAreShown(t *testing.T) {
 	w := newWorld(t)
 	api, _ := serve(t, &fakeNode{})
 	own, err := api.ShowSignature(t.Context(), &adminpb.ShowSignatureRequest{})
-	must(t, err)
+	testutil.NoError(t, err)
 	if own.GetSequence() != 3 || own.Distance != nil || own.GetPublished() {
 		t.Errorf("%v", own)
 	}
 	bob, err := api.ShowSignature(t.Context(), &adminpb.ShowSignatureRequest{Peer: w.bob.ID().String()})
-	must(t, err)
+	testutil.NoError(t, err)
 	wantMessage(t, bob, &adminpb.ShowSignatureResponse{
 		Id: w.bob.ID().String(), Name: "bob", Sequence: 4, AgeMs: 1000, Count: 5, Dimension: 200, Mean: []float32{1}, Histogram: []float32{2},
 		Distance: new(0.5), Short: true, Published: true,
@@ -34,7 +35,7 @@ func TestSignatureIsPublished(t *testing.T) {
 	node := &fakeNode{}
 	api, _ := serve(t, node)
 	reply, err := api.PublishSignature(t.Context(), &adminpb.PublishSignatureRequest{Mean: []float64{1}, Histogram: []float64{2, 3}, Count: 4})
-	must(t, err)
+	testutil.NoError(t, err)
 	if reply.GetSequence() != 8 || node.text != "[1] [2 3] 4" {
 		t.Errorf("%v, %s", reply, node.text)
 	}
@@ -46,9 +47,9 @@ func TestDataIsLoadedWhole(t *testing.T) {
 	sample := func(x float32) *adminpb.Sample { return &adminpb.Sample{Values: []float32{x, x}} }
 	for _, commit := range []bool{true, false} {
 		stream, err := api.LoadData(t.Context())
-		must(t, err)
-		must(t, stream.Send(&adminpb.LoadDataRequest{Samples: []*adminpb.Sample{sample(1), sample(2)}}))
-		must(t, stream.Send(&adminpb.LoadDataRequest{Samples: []*adminpb.Sample{sample(3)}, Commit: commit}))
+		testutil.NoError(t, err)
+		testutil.NoError(t, stream.Send(&adminpb.LoadDataRequest{Samples: []*adminpb.Sample{sample(1), sample(2)}}))
+		testutil.NoError(t, stream.Send(&adminpb.LoadDataRequest{Samples: []*adminpb.Sample{sample(3)}, Commit: commit}))
 		reply, err := stream.CloseAndRecv()
 		if !commit {
 			if status.Code(err) != codes.InvalidArgument || node.text != "given up" {
@@ -56,7 +57,7 @@ func TestDataIsLoadedWhole(t *testing.T) {
 			}
 			continue
 		}
-		must(t, err)
+		testutil.NoError(t, err)
 		want := &adminpb.LoadDataResponse{Added: 2, Duplicates: 1, Stat: &adminpb.DataStatResponse{Count: 9, Dimension: 2, Bytes: 72}}
 		wantMessage(t, reply, want)
 		if node.text != "[[1 1] [2 2]][[3 3]]" {
@@ -68,15 +69,15 @@ func TestDataIsLoadedWhole(t *testing.T) {
 func TestDataIsReplacedAndCleared(t *testing.T) {
 	api, _ := serve(t, &fakeNode{})
 	stream, err := api.LoadData(t.Context())
-	must(t, err)
-	must(t, stream.Send(&adminpb.LoadDataRequest{Replace: true}))
-	must(t, stream.Send(&adminpb.LoadDataRequest{Commit: true}))
+	testutil.NoError(t, err)
+	testutil.NoError(t, stream.Send(&adminpb.LoadDataRequest{Replace: true}))
+	testutil.NoError(t, stream.Send(&adminpb.LoadDataRequest{Commit: true}))
 	loaded, err := stream.CloseAndRecv()
-	must(t, err)
+	testutil.NoError(t, err)
 	cleared, err := api.ClearData(t.Context(), &adminpb.ClearDataRequest{})
-	must(t, err)
+	testutil.NoError(t, err)
 	copies, err := api.ClearData(t.Context(), &adminpb.ClearDataRequest{Received: true})
-	must(t, err)
+	testutil.NoError(t, err)
 	if loaded.GetRemoved() != 5 || cleared.GetRemoved() != 9 || copies.GetRemoved() != 4 {
 		t.Errorf("%v, %v, %v", loaded, cleared, copies)
 	}
@@ -86,7 +87,7 @@ func TestDataIsDrawn(t *testing.T) {
 	api, _ := serve(t, &fakeNode{})
 	for asked, want := range map[uint32]int{0: 1, 7: 7, 1000: 1000} {
 		stream, err := api.DrawData(t.Context(), &adminpb.DrawDataRequest{Count: asked})
-		must(t, err)
+		testutil.NoError(t, err)
 		n := 0
 		for ; err == nil; n++ {
 			_, err = stream.Recv()
@@ -96,12 +97,12 @@ func TestDataIsDrawn(t *testing.T) {
 		}
 	}
 	stream, err := api.DrawData(t.Context(), &adminpb.DrawDataRequest{Count: 1001})
-	must(t, err)
+	testutil.NoError(t, err)
 	if _, err := stream.Recv(); status.Code(err) != codes.InvalidArgument {
 		t.Errorf("over the bound: %v", err)
 	}
 	stat, err := api.DataStat(t.Context(), &adminpb.DataStatRequest{})
-	must(t, err)
+	testutil.NoError(t, err)
 	if stat.GetCount() != 9 {
 		t.Errorf("%v", stat)
 	}

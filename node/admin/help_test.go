@@ -20,6 +20,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/signature"
 	"github.com/g2g-net/g2g/node/stale"
 	"github.com/g2g-net/g2g/node/tokens"
@@ -36,15 +37,8 @@ func chance(label string) *rand.ChaCha8 { return rand.NewChaCha8(sha256.Sum256([
 func someone(t testing.TB, name string) *pki.Identity {
 	t.Helper()
 	i, err := pki.NewIdentity(chance(name))
-	must(t, err)
+	testutil.NoError(t, err)
 	return i
-}
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 // A world is a network of ada, whom the founder admitted, bob and carol, whom ada did, and a client, dan.
@@ -63,9 +57,9 @@ func newWorld(t testing.TB) world {
 	}
 	var err error
 	w.genesis, err = pki.Found(chance("nonce"), w.founder, "testnet", noon)
-	must(t, err)
+	testutil.NoError(t, err)
 	w.adaChain, err = pki.AdmitRoot(w.founder, w.genesis, w.ada.Key(), noon)
-	must(t, err)
+	testutil.NoError(t, err)
 	w.serverToken = w.token(t, pki.Server)
 	w.danToken = w.token(t, pki.Client)
 	return w
@@ -74,7 +68,7 @@ func newWorld(t testing.TB) world {
 func (w world) token(t testing.TB, mode pki.Mode) pki.Token {
 	t.Helper()
 	token, err := pki.NewToken(chance("token "+mode.String()), mode, noon.Add(time.Hour), w.genesis.Network(), w.ada.ID(), []string{"10.0.0.1:7402"})
-	must(t, err)
+	testutil.NoError(t, err)
 	return token
 }
 
@@ -89,7 +83,7 @@ func (w world) nomination(token pki.Token) pki.Nomination {
 func (w world) peer(t testing.TB, who *pki.Identity, name string, token pki.Token, state view.State) gossip.Peer {
 	t.Helper()
 	chain, err := w.adaChain.Admit(w.ada, who.Key(), w.nomination(token), noon)
-	must(t, err)
+	testutil.NoError(t, err)
 	return gossip.Peer{
 		Entry: view.Entry{
 			Contact: &view.Contact{
@@ -198,7 +192,7 @@ func serve(t *testing.T, node Node) (adminpb.AdminClient, *Ring) {
 	t.Helper()
 	dir := t.TempDir()
 	l, path, err := Listen(dir)
-	must(t, err)
+	testutil.NoError(t, err)
 	if path != SocketPath(dir) {
 		t.Errorf("Listen says %q, SocketPath %q", path, SocketPath(dir))
 	}
@@ -210,7 +204,7 @@ func serve(t *testing.T, node Node) (adminpb.AdminClient, *Ring) {
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
 			return (&net.Dialer{}).DialContext(ctx, "unix", path)
 		}))
-	must(t, err)
+	testutil.NoError(t, err)
 	t.Cleanup(func() {
 		ring.Close()
 		server.GracefulStop() // would wait for ever for a stream that does not end with the ring

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -120,7 +121,7 @@ func (w world) full(t *testing.T) Picture {
 		next := someone(t, fmt.Sprint("link ", chain.Depth()))
 		var err error
 		chain, err = chain.Admit(last, next.Key(), w.nomination(w.serverToken), noon)
-		must(t, err)
+		testutil.NoError(t, err)
 		last = next
 	}
 	long := func(n int) (list []string) {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
@@ -37,7 +38,7 @@ func TestNominateRequest(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			got, err := nominateRequest(c.in)
-			must(t, err)
+			testutil.NoError(t, err)
 			if !reflect.DeepEqual(got, c.want) {
 				t.Errorf("got  %+v\nwant %+v", got, c.want)
 			}

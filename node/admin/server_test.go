@@ -15,6 +15,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
@@ -24,14 +25,14 @@ func TestShow(t *testing.T) {
 	p := newWorld(t).picture(t)
 	client, _ := serve(t, &fakeNode{picture: p})
 	got, err := client.Show(t.Context(), &adminpb.ShowRequest{})
-	must(t, err)
+	testutil.NoError(t, err)
 	wantMessage(t, got, snapshotOf(p))
 }
 
 func TestShowFull(t *testing.T) {
 	client, _ := serve(t, &fakeNode{picture: newWorld(t).full(t)})
 	got, err := client.Show(t.Context(), &adminpb.ShowRequest{})
-	must(t, err)
+	testutil.NoError(t, err)
 	if len(got.GetPeers()) != 1536 {
 		t.Errorf("%d peers came", len(got.GetPeers()))
 	}
@@ -42,7 +43,7 @@ func TestNominate(t *testing.T) {
 	node := &fakeNode{picture: w.picture(t), token: w.serverToken, result: w.nomination(w.serverToken)}
 	client, _ := serve(t, node)
 	got, err := client.Nominate(t.Context(), &adminpb.NominateRequest{TtlS: 60, Uses: 2, Label: "shelf"})
-	must(t, err)
+	testutil.NoError(t, err)
 	if want := (gossip.NominateRequest{Mode: pki.Server, Life: time.Minute, Uses: 2, Label: "shelf"}); !reflect.DeepEqual(node.asked, want) {
 		t.Errorf("the node was asked for %+v, want %+v", node.asked, want)
 	}
@@ -57,7 +58,7 @@ func TestTokens(t *testing.T) {
 	p := w.picture(t)
 	client, _ := serve(t, &fakeNode{picture: p})
 	got, err := client.Tokens(t.Context(), &adminpb.TokensRequest{})
-	must(t, err)
+	testutil.NoError(t, err)
 	wantMessage(t, got, &adminpb.TokensResponse{Nominations: []*adminpb.Nomination{
 		nominationOf(w.nomination(w.serverToken), namesOf(p)), nominationOf(w.nomination(w.danToken), namesOf(p)),
 	}})
@@ -74,7 +75,7 @@ func TestRevokeToken(t *testing.T) {
 	node := &fakeNode{picture: w.picture(t), result: w.nomination(w.serverToken).Revoked(noon)}
 	client, _ := serve(t, node)
 	got, err := client.RevokeToken(t.Context(), &adminpb.RevokeTokenRequest{TokenId: "0a1b"})
-	must(t, err)
+	testutil.NoError(t, err)
 	if node.text != "0a1b" || got.GetNomination().GetRevokedAt() != noon.Unix() || got.GetNomination().GetNominatorName() != "ada" {
 		t.Errorf("revoked %q: %v", node.text, got)
 	}
@@ -90,7 +91,7 @@ func TestJoin(t *testing.T) {
 	}}
 	client, _ := serve(t, node)
 	got, err := client.Join(t.Context(), &adminpb.JoinRequest{Token: w.danToken.Reveal(), At: "10.0.0.2:7402"})
-	must(t, err)
+	testutil.NoError(t, err)
 	if want := w.danToken.ID().String() + " at 10.0.0.2:7402"; node.text != want {
 		t.Errorf("the node was asked to join by %q, want %q", node.text, want)
 	}
@@ -103,7 +104,7 @@ func TestJoin(t *testing.T) {
 func TestFound(t *testing.T) {
 	client, _ := serve(t, &fakeNode{})
 	got, err := client.Found(t.Context(), &adminpb.FoundRequest{Network: "home"})
-	must(t, err)
+	testutil.NoError(t, err)
 	wantMessage(t, got, &adminpb.FoundResponse{Network: "a home", TokenTtlS: 60})
 }
 
@@ -111,7 +112,7 @@ func TestLeave(t *testing.T) {
 	node := &fakeNode{}
 	client, _ := serve(t, node)
 	_, err := client.Leave(t.Context(), &adminpb.LeaveRequest{})
-	must(t, err)
+	testutil.NoError(t, err)
 	if !node.left {
 		t.Error("the node was not asked")
 	}
@@ -132,10 +133,10 @@ func TestEvents(t *testing.T) {
 		want  []*adminpb.Event
 	}{{0, want}, {60_000, want[1:]}} {
 		stream, err := client.Events(t.Context(), &adminpb.EventsRequest{SinceMs: c.since})
-		must(t, err)
+		testutil.NoError(t, err)
 		for _, e := range c.want {
 			got, err := stream.Recv()
-			must(t, err)
+			testutil.NoError(t, err)
 			if e.Seq == 2 {
 				wantMessage(t, got, e)
 			}
@@ -152,14 +153,14 @@ func TestEvents(t *testing.T) {
 func TestStreamsEndWithTheRing(t *testing.T) {
 	client, ring := serve(t, &fakeNode{picture: newWorld(t).bare()})
 	events, err := client.Events(t.Context(), &adminpb.EventsRequest{Follow: true})
-	must(t, err)
+	testutil.NoError(t, err)
 	watch, err := client.Watch(t.Context(), &adminpb.WatchRequest{})
-	must(t, err)
+	testutil.NoError(t, err)
 	_, err = watch.Recv()
-	must(t, err)
+	testutil.NoError(t, err)
 	ring.Add(noon, notice("first"))
 	got, err := events.Recv()
-	must(t, err)
+	testutil.NoError(t, err)
 	if got.GetDetail() != "first" {
 		t.Errorf("got %v", got)
 	}
@@ -167,7 +168,7 @@ func TestStreamsEndWithTheRing(t *testing.T) {
 	ring.Close()
 	ring.Close()
 	got, err = events.Recv()
-	must(t, err)
+	testutil.NoError(t, err)
 	if got.GetDetail() != "last" {
 		t.Errorf("got %v", got)
 	}
@@ -183,15 +184,15 @@ func TestWatch(t *testing.T) {
 	node := &fakeNode{picture: newWorld(t).bare()}
 	client, _ := serve(t, node)
 	stream, err := client.Watch(t.Context(), &adminpb.WatchRequest{})
-	must(t, err)
+	testutil.NoError(t, err)
 	_, err = stream.Recv()
-	must(t, err)
+	testutil.NoError(t, err)
 	node.mu.Lock()
 	node.picture.Name = "renamed"
 	node.mu.Unlock()
 	node.turn.Add(1)
 	got, err := stream.Recv()
-	must(t, err)
+	testutil.NoError(t, err)
 	if got.GetSelf().GetName() != "renamed" {
 		t.Errorf("got %v", got)
 	}
@@ -260,7 +261,7 @@ func TestRequestsAreJudged(t *testing.T) {
 	_, err = client.Join(t.Context(), &adminpb.JoinRequest{Token: "x"})
 	wantStatus(t, err, codes.InvalidArgument, `join: parse token: it begins neither with "g2gs1_" nor with "g2gc1_"`)
 	stream, err := client.Events(t.Context(), &adminpb.EventsRequest{SinceMs: -5})
-	must(t, err)
+	testutil.NoError(t, err)
 	_, err = stream.Recv()
 	wantStatus(t, err, codes.InvalidArgument, "events: an age of -5 ms is negative")
 	if node.asked.Uses != 0 || node.text != "" {
@@ -286,7 +287,7 @@ func TestNamesMayFail(t *testing.T) {
 	node := &nameless{&fakeNode{token: w.serverToken, result: w.nomination(w.serverToken)}}
 	client, _ := serve(t, node)
 	got, err := client.Nominate(t.Context(), &adminpb.NominateRequest{})
-	must(t, err)
+	testutil.NoError(t, err)
 	if got.GetToken() == "" || got.GetNomination().GetNominatorName() != "" {
 		t.Errorf("got %v", got.GetNomination())
 	}
@@ -300,7 +301,7 @@ func (nameless) Picture(context.Context) (Picture, error) { return Picture{}, Er
 func TestCounters(t *testing.T) {
 	client, _ := serve(t, &fakeNode{picture: newWorld(t).picture(t)})
 	got, err := client.Counters(t.Context(), &adminpb.CountersRequest{})
-	must(t, err)
+	testutil.NoError(t, err)
 	if c := got.GetCounters(); len(c) != 2 || c[1].GetName() != "asked" || c[1].GetMethod() != "/g2g.v1.Gossip/Ping" || c[1].GetValue() != 5 {
 		t.Errorf("%v", c)
 	}

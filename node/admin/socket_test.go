@@ -9,12 +9,14 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+
+	"github.com/g2g-net/g2g/node/internal/testutil"
 )
 
 func wantMode(t *testing.T, path string, want fs.FileMode) {
 	t.Helper()
 	info, err := os.Lstat(path)
-	must(t, err)
+	testutil.NoError(t, err)
 	if runtime.GOOS != "windows" && info.Mode().Perm() != want {
 		t.Errorf("%s has mode %o, want %o", path, info.Mode().Perm(), want)
 	}
@@ -55,25 +57,25 @@ func TestListen(t *testing.T) {
 		t.Errorf("before: %q, want %q", got, path)
 	}
 	l, got, err := Listen(dir)
-	must(t, err)
+	testutil.NoError(t, err)
 	if got != path || SocketPath(dir) != path || !answers(path) {
 		t.Errorf("listens at %q, SocketPath %q, want %q", got, SocketPath(dir), path)
 	}
 	wantMode(t, path, 0o600)
-	must(t, l.Close())
+	testutil.NoError(t, l.Close())
 	wantGone(t, path, filepath.Join(dir, "admin.path"))
 }
 
 func TestListenTwice(t *testing.T) {
 	for _, dir := range []string{t.TempDir(), longDir(t)} {
 		l, path, err := Listen(dir)
-		must(t, err)
+		testutil.NoError(t, err)
 		second, none, err := Listen(dir)
 		wantError(t, second, none, err, fmt.Sprintf("open the admin socket: another process serves %q", path))
 		if !answers(path) || SocketPath(dir) != path {
 			t.Error("the first does not answer any more")
 		}
-		must(t, l.Close())
+		testutil.NoError(t, l.Close())
 	}
 }
 
@@ -84,33 +86,33 @@ func abandon(t *testing.T, l net.Listener) {
 		l = short.Listener
 	}
 	l.(*net.UnixListener).SetUnlinkOnClose(false)
-	must(t, l.Close())
+	testutil.NoError(t, l.Close())
 }
 
 func TestListenAfterADeadProcess(t *testing.T) {
 	for _, dir := range []string{t.TempDir(), longDir(t)} {
 		l, old, err := Listen(dir)
-		must(t, err)
+		testutil.NoError(t, err)
 		abandon(t, l)
 		if _, err := os.Lstat(old); err != nil || answers(old) {
 			t.Fatalf("no stale socket: %v", err)
 		}
 		l, path, err := Listen(dir)
-		must(t, err)
+		testutil.NoError(t, err)
 		if !answers(path) || SocketPath(dir) != path {
 			t.Errorf("%q does not answer", path)
 		}
 		if path != old {
 			wantGone(t, old, filepath.Dir(old))
 		}
-		must(t, l.Close())
+		testutil.NoError(t, l.Close())
 	}
 }
 
 func TestListenKeepsWhatIsNoSocket(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "admin.sock")
-	must(t, os.WriteFile(path, []byte("precious"), 0o600))
+	testutil.NoError(t, os.WriteFile(path, []byte("precious"), 0o600))
 	l, none, err := Listen(dir)
 	wantError(t, l, none, err, fmt.Sprintf("open the admin socket: %q is in the way: it is no socket", path))
 	if b, _ := os.ReadFile(path); string(b) != "precious" {
@@ -131,7 +133,7 @@ func longDir(t *testing.T) string {
 	t.Setenv("TMP", os.Getenv("TMPDIR"))
 	base := t.TempDir()
 	dir := filepath.Join(base, strings.Repeat("x", maxSocketPath+1-len(base)-len("//admin.sock")))
-	must(t, os.Mkdir(dir, 0o700))
+	testutil.NoError(t, os.Mkdir(dir, 0o700))
 	if got := len(filepath.Join(dir, socketFile)); got != maxSocketPath+1 {
 		t.Fatalf("the path has %d bytes", got)
 	}
@@ -141,7 +143,7 @@ func longDir(t *testing.T) string {
 func TestListenInALongFolder(t *testing.T) {
 	dir := longDir(t)
 	l, path, err := Listen(dir)
-	must(t, err)
+	testutil.NoError(t, err)
 	if len(path) > maxSocketPath || !strings.HasPrefix(path, os.Getenv("TMPDIR")) || SocketPath(dir) != path || !answers(path) {
 		t.Errorf("listens at %q, SocketPath %q", path, SocketPath(dir))
 	}
@@ -152,7 +154,7 @@ func TestListenInALongFolder(t *testing.T) {
 	if got := SocketPath(filepath.Base(dir)); got != path {
 		t.Errorf("from the folder above it is %q", got)
 	}
-	must(t, l.Close())
+	testutil.NoError(t, l.Close())
 	_ = l.Close()
 	wantGone(t, path, filepath.Dir(path), filepath.Join(dir, "admin.path"))
 	if got := SocketPath(dir); got != filepath.Join(dir, "admin.sock") {
@@ -163,13 +165,13 @@ func TestListenInALongFolder(t *testing.T) {
 func TestPathOfExactlyTheBound(t *testing.T) {
 	dir := longDir(t)
 	shorter := dir[:len(dir)-1]
-	must(t, os.Rename(dir, shorter))
+	testutil.NoError(t, os.Rename(dir, shorter))
 	l, path, err := Listen(shorter)
-	must(t, err)
+	testutil.NoError(t, err)
 	if path != filepath.Join(shorter, "admin.sock") || !answers(path) {
 		t.Errorf("listens at %q", path)
 	}
-	must(t, l.Close())
+	testutil.NoError(t, l.Close())
 }
 
 func TestListenInALongFolderWithALongTempFolder(t *testing.T) {
@@ -181,7 +183,7 @@ func TestListenInALongFolderWithALongTempFolder(t *testing.T) {
 		t.Errorf("listens at %q: %v", path, err)
 	}
 	entries, err := os.ReadDir(dir)
-	must(t, err)
+	testutil.NoError(t, err)
 	if len(entries) > 0 {
 		t.Errorf("it left %v", entries)
 	}
@@ -190,17 +192,17 @@ func TestListenInALongFolderWithALongTempFolder(t *testing.T) {
 func TestMovedFolder(t *testing.T) {
 	dir := longDir(t)
 	l, old, err := Listen(dir)
-	must(t, err)
+	testutil.NoError(t, err)
 	abandon(t, l)
 	moved := filepath.Join(t.TempDir(), "m")
-	must(t, os.Rename(dir, moved))
+	testutil.NoError(t, os.Rename(dir, moved))
 	l, path, err := Listen(moved)
-	must(t, err)
+	testutil.NoError(t, err)
 	if path != filepath.Join(moved, "admin.sock") || SocketPath(moved) != path {
 		t.Errorf("listens at %q, SocketPath %q", path, SocketPath(moved))
 	}
 	wantGone(t, old, filepath.Join(moved, "admin.path"))
-	must(t, l.Close())
+	testutil.NoError(t, l.Close())
 }
 
 // A pointer counts only to a place that nobody else can have made: whoever listens there is given tokens.
@@ -211,12 +213,12 @@ func TestPointersThatDoNotCount(t *testing.T) {
 	dir, elsewhere := t.TempDir(), t.TempDir()
 	mine, open, file := filepath.Join(elsewhere, "g2g-1"), filepath.Join(elsewhere, "g2g-2"), filepath.Join(elsewhere, "g2g-3")
 	link, other := filepath.Join(elsewhere, "g2g-4"), filepath.Join(elsewhere, "other")
-	must(t, os.Mkdir(mine, 0o700))
-	must(t, os.Mkdir(other, 0o700))
-	must(t, os.Mkdir(open, 0o700))
-	must(t, os.Chmod(open, 0o755))
-	must(t, os.WriteFile(file, nil, 0o600))
-	must(t, os.Symlink(mine, link))
+	testutil.NoError(t, os.Mkdir(mine, 0o700))
+	testutil.NoError(t, os.Mkdir(other, 0o700))
+	testutil.NoError(t, os.Mkdir(open, 0o700))
+	testutil.NoError(t, os.Chmod(open, 0o755))
+	testutil.NoError(t, os.WriteFile(file, nil, 0o600))
+	testutil.NoError(t, os.Symlink(mine, link))
 	at := func(folder string) string { return filepath.Join(folder, "admin.sock") + "\n" }
 	for _, c := range []struct {
 		name, text string
@@ -235,7 +237,7 @@ func TestPointersThatDoNotCount(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			pointer := filepath.Join(dir, "admin.path")
-			must(t, os.WriteFile(pointer, []byte(c.text), 0o600))
+			testutil.NoError(t, os.WriteFile(pointer, []byte(c.text), 0o600))
 			want := filepath.Join(dir, "admin.sock")
 			if c.counts {
 				want = strings.TrimSpace(c.text)
@@ -244,9 +246,9 @@ func TestPointersThatDoNotCount(t *testing.T) {
 				t.Errorf("got %q, want %q", got, want)
 			}
 			l, _, err := Listen(dir) // which clears it
-			must(t, err)
+			testutil.NoError(t, err)
 			wantGone(t, pointer)
-			must(t, l.Close())
+			testutil.NoError(t, l.Close())
 		})
 	}
 	if _, err := os.Lstat(open); err != nil {

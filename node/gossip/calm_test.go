@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -58,7 +59,7 @@ func TestExchangesOfACalmView(t *testing.T) {
 				t.Fatal(err)
 			}
 			a.send(w.now, a.active.ids[0], NominationsRequest{})
-			a.Reply(w.now, a.calls.last, NominationsResponse{[]tokens.Sealed{{Nomination: n, Sealed: value(n.Seal(a.identity))}}})
+			a.Reply(w.now, a.calls.last, NominationsResponse{[]tokens.Sealed{{Nomination: n, Sealed: testutil.Must(n.Seal(a.identity))}}})
 		},
 	} {
 		w, a := calm(true)

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -120,7 +121,7 @@ func twinCommand(s *script, a *actor, args []string) {
 	c := *a.Contact()
 	c.Sequence += uint64(number(option(args, "later", "0")))
 	c.Anchor[0] ^= 1
-	s.kept[args[0]] = value(a.seal(c))
+	s.kept[args[0]] = testutil.Must(a.seal(c))
 }
 
 // pushCommand: push a b CONTACT: b is told a kept contact by a.
@@ -167,7 +168,7 @@ func joinCommand(s *script, a *actor, args []string) {
 func nominateCommand(s *script, a *actor, args []string) {
 	req := NominateRequest{Mode: mode(args), Life: s.duration(option(args, "life", "30m")), Uses: uint32(number(option(args, "uses", "1")))}
 	if who := option(args, "for", ""); who != "" {
-		req.For, s.people = identity(who).ID(), append(s.people, who)
+		req.For, s.people = testutil.Identity(who).ID(), append(s.people, who)
 	}
 	a.do(func() {
 		token, _, err := a.Nominate(s.w.now, req)
@@ -183,7 +184,7 @@ func nominateCommand(s *script, a *actor, args []string) {
 func admitCommand(s *script, a *actor, args []string) {
 	token, ok := s.tokens[args[0]]
 	if !ok {
-		token = value(pki.NewToken(secrets{s.w.r}, mode(args), s.w.now.Add(time.Hour), s.w.genesis.Network(), a.ID(), nil))
+		token = testutil.Must(pki.NewToken(secrets{s.w.r}, mode(args), s.w.now.Add(time.Hour), s.w.genesis.Network(), a.ID(), nil))
 	}
 	a.do(func() {
 		chain, err := a.Admit(s.w.now, s.claim(a, token, args[1], args[2:]))

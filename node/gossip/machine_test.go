@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/liveness"
 	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/node/view"
@@ -105,13 +106,13 @@ func TestVainDigests(t *testing.T) {
 // that it wants.
 func TestVainNominations(t *testing.T) {
 	w, a, b := pair(t)
-	gone := identity("gone")
+	gone := testutil.Identity("gone")
 	for range 300 {
 		_, n, err := tokens.NewNomination(secrets{w.r}, gone, w.genesis.Network(), w.now, NominateRequest{Mode: pki.Server, Life: time.Hour, Uses: 1})
 		if err != nil {
 			t.Fatal(err)
 		}
-		a.disk.Nominations = append(a.disk.Nominations, tokens.Sealed{Nomination: n, Sealed: value(n.Seal(gone))})
+		a.disk.Nominations = append(a.disk.Nominations, tokens.Sealed{Nomination: n, Sealed: testutil.Must(n.Seal(gone))})
 	}
 	a.kill()
 	a.start()
@@ -133,7 +134,7 @@ func TestVainNominations(t *testing.T) {
 	t.Error("within an hour a nomination did not come through")
 }
 
-func value2[T, U any](v T, _ U, err error) T { return value(v, err) }
+func value2[T, U any](v T, _ U, err error) T { return testutil.Must(v, err) }
 
 // TestFloodOfContacts: a member that invents peers makes a node forget no address at which somebody lives, nor grow.
 func TestFloodOfContacts(t *testing.T) {
@@ -334,7 +335,7 @@ func TestDeclinedWaits(t *testing.T) {
 func TestPeersKnowWhenALeafEnds(t *testing.T) {
 	w, a, b := pair(t)
 	w.run(5 * time.Second)
-	a.do(func() { value(a.Rotate(w.now)) })
+	a.do(func() { testutil.Must(a.Rotate(w.now)) })
 	ends := w.now.Add(24 * time.Hour).Unix()
 	w.run(5 * time.Second)
 	a.do(func() { a.Leave(w.now) }) // another contact with the same leaf
@@ -355,7 +356,7 @@ func TestLeafRefused(t *testing.T) {
 		t.Fatal("peers answer, and a refusal began an epoch")
 	}
 	w.run(5 * time.Second)
-	a.do(func() { value(a.Rotate(w.now)) })
+	a.do(func() { testutil.Must(a.Rotate(w.now)) })
 	epoch = a.Epoch()
 	for range 100 {
 		refuse()

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -27,7 +28,7 @@ func (a *actor) rules(req RuleRequest) rulings.Sealed {
 		if err != nil || !planned.Needed {
 			a.w.t.Fatalf("%s plans %+v: %+v, %v", a.name, req, planned, err)
 		}
-		sealed := value(planned.Ruling.Seal(by, a.w.genesis.Network()))
+		sealed := testutil.Must(planned.Ruling.Seal(by, a.w.genesis.Network()))
 		if _, err := a.Rule(a.w.now, sealed); err != nil {
 			a.w.t.Fatal(err)
 		}
@@ -49,7 +50,7 @@ func (a *actor) heldRuling(r pki.Ruling) (rulings.Sealed, bool) {
 // seals makes a ruling by hand, as a member that follows no rule can.
 func (a *actor) seals(r pki.Ruling) rulings.Sealed {
 	r.Sealer = a.identity.Key()
-	return rulings.Sealed{Ruling: r, Statement: value(r.Seal(a.identity, a.w.genesis.Network())), Chain: a.chain}
+	return rulings.Sealed{Ruling: r, Statement: testutil.Must(r.Seal(a.identity, a.w.genesis.Network())), Chain: a.chain}
 }
 
 // hears has a node take rulings that a member pushes.
@@ -272,7 +273,7 @@ func TestFloodOfRulings(t *testing.T) {
 func (a *actor) pods(token pki.Token, from, n int) (list []*view.Contact) {
 	for i := range n {
 		pod := a.invented(from + i)
-		pod.Chain = value(token.Admit(a.w.genesis, identity(pod.Name).Key(), a.w.now))
+		pod.Chain = testutil.Must(token.Admit(a.w.genesis, testutil.Identity(pod.Name).Key(), a.w.now))
 		pod.ID = pod.Chain.Subject().ID()
 		a.hold(pod, view.Alive)
 		list = append(list, pod)
@@ -381,9 +382,11 @@ func TestRevokedPlainTokenKeepsItsMembers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	by := func(name string) pki.Chain { return value(a.chain.Admit(a.identity, identity(name).Key(), n, w.now)) }
+	by := func(name string) pki.Chain {
+		return testutil.Must(a.chain.Admit(a.identity, testutil.Identity(name).Key(), n, w.now))
+	}
 	good, stolen, late := by("good"), by("stolen"), by("late")
-	kept := value(stolen.Admit(identity("stolen"), identity("kept").Key(), pki.Nomination{Mode: pki.Server}, w.now))
+	kept := testutil.Must(stolen.Admit(testutil.Identity("stolen"), testutil.Identity("kept").Key(), pki.Nomination{Mode: pki.Server}, w.now))
 	for i, chain := range []pki.Chain{good, stolen, kept} {
 		c := a.invented(i)
 		c.Chain, c.ID = chain, chain.Subject().ID()
@@ -415,7 +418,7 @@ func TestVainRulingsAreRefused(t *testing.T) {
 		client := a.admits("client", pki.Client)
 		r := pki.Ruling{Node: b.ID(), Out: true, Version: 1}
 		var err error
-		client.do(func() { _, err = client.Rule(w.now, value(r.Seal(w.founder, w.genesis.Network()))) })
+		client.do(func() { _, err = client.Rule(w.now, testutil.Must(r.Seal(w.founder, w.genesis.Network()))) })
 		w.run(time.Minute)
 		if err == nil && a.stateOf(b.ID()) != view.Evicted {
 			t.Error("it is done, and no other member hears of it")
@@ -435,7 +438,9 @@ func TestKeptPodTakesANewerToken(t *testing.T) {
 	w, a, _ := pair(t)
 	old, newer := a.standing(time.Hour), a.standing(2*time.Hour)
 	pod := a.admits("pod", pki.Server)
-	by := func(token pki.Token) pki.Chain { return value(token.Admit(w.genesis, pod.identity.Key(), w.now)) }
+	by := func(token pki.Token) pki.Chain {
+		return testutil.Must(token.Admit(w.genesis, pod.identity.Key(), w.now))
+	}
 	if takes, _ := pod.Prolongs(by(newer)); takes {
 		t.Error("a member for good takes a membership that ends")
 	}
@@ -458,7 +463,7 @@ func TestEvictedNeedsAPlaceToReturn(t *testing.T) {
 	for _, pod := range pods {
 		back := *pod
 		back.Sequence++
-		back.Chain = value(b.chain.Admit(b.identity, pod.Chain.Subject(), pki.Nomination{Mode: pki.Server}, w.now))
+		back.Chain = testutil.Must(b.chain.Admit(b.identity, pod.Chain.Subject(), pki.Nomination{Mode: pki.Server}, w.now))
 		a.learn(w.now, b.ID(), &back)
 		if a.stateOf(pod.ID) == view.Evicted {
 			t.Errorf("%s is still listed as evicted", pod.Name)
@@ -477,7 +482,7 @@ func TestKeepOthersRepairs(t *testing.T) {
 	rogue.rules(RuleRequest{Peer: victim.ID()})
 	w.becomes(2*time.Second, everywhere(victim, view.Evicted, a))
 	repair := RuleRequest{Peer: rogue.ID(), KeepOthers: true}
-	if below := value(a.Plan(w.now, repair)).Below; !slices.Equal(below, []string{"victim"}) {
+	if below := testutil.Must(a.Plan(w.now, repair)).Below; !slices.Equal(below, []string{"victim"}) {
 		t.Errorf("it says that it keeps %v", below)
 	}
 	a.rules(repair)
@@ -503,7 +508,7 @@ func TestEvictedPodStaysOut(t *testing.T) {
 	w, a, _ := pair(t)
 	pod := a.pods(a.standing(day), 0, 1)[0]
 	a.rules(RuleRequest{Peer: pod.ID})
-	renewed := value(a.standing(90*day).Admit(w.genesis, pod.Chain.Subject(), w.now))
+	renewed := testutil.Must(a.standing(90*day).Admit(w.genesis, pod.Chain.Subject(), w.now))
 	later := w.now.Add(40 * day)
 	a.pruneRulings(later)
 	if a.cut(later, renewed) == nil {
@@ -519,7 +524,7 @@ func TestReleasedNeighbour(t *testing.T) {
 	released.Features = 0
 	e.Contact = &released
 	evict := RuleRequest{Peer: nobody(1)}
-	if named := value(a.Plan(w.now, evict)).Old; !slices.Equal(named, []string{old.name}) {
+	if named := testutil.Must(a.Plan(w.now, evict)).Old; !slices.Equal(named, []string{old.name}) {
 		t.Errorf("it names %v", named)
 	}
 	a.requests(0)

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -21,13 +22,13 @@ var update = flag.Bool("update", false, "rewrite the outcomes in testdata")
 // TestScenarios plays the files in testdata: paragraphs of commands, a line of dashes, their outcome. Lines that begin with # are
 // for the reader. What watched machines told their operators stands last.
 func TestScenarios(t *testing.T) {
-	files := value(filepath.Glob("testdata/*.txt"))
+	files := testutil.Must(filepath.Glob("testdata/*.txt"))
 	if len(files) == 0 {
 		t.Fatal("no scenario found")
 	}
 	for _, file := range files {
 		t.Run(filepath.Base(file), func(t *testing.T) {
-			want := string(value(os.ReadFile(file)))
+			want := string(testutil.Must(os.ReadFile(file)))
 			got := play(t, want)
 			if *update {
 				if err := os.WriteFile(file, []byte(got), 0o600); err != nil {
@@ -95,7 +96,7 @@ func (s *script) names(text string) string {
 		people = append(people, a.name)
 	}
 	for _, name := range people {
-		id := identity(name).ID()
+		id := testutil.Identity(name).ID()
 		text = strings.ReplaceAll(strings.ReplaceAll(text, id.String(), name), id.Short(), name)
 	}
 	for name, token := range s.tokens {
@@ -141,7 +142,7 @@ func (s *script) node(name string) *actor {
 	return s.w.nodes[i]
 }
 
-func (s *script) duration(text string) time.Duration { return value(time.ParseDuration(text)) }
+func (s *script) duration(text string) time.Duration { return testutil.Must(time.ParseDuration(text)) }
 
 // option finds name=value.
 func option(args []string, name, otherwise string) string {
@@ -153,7 +154,7 @@ func option(args []string, name, otherwise string) string {
 	return otherwise
 }
 
-func number(text string) int { return value(strconv.Atoi(text)) }
+func number(text string) int { return testutil.Must(strconv.Atoi(text)) }
 
 // mode reads mode=client.
 func mode(args []string) pki.Mode {
@@ -167,7 +168,7 @@ func mode(args []string) pki.Mode {
 func (s *script) claim(a *actor, token pki.Token, joiner string, args []string) pki.Claim {
 	s.claims++
 	s.people = append(s.people, joiner)
-	who := identity(joiner)
+	who := testutil.Identity(joiner)
 	b := pki.Binding{
 		Exporter: [32]byte{byte(s.claims)}, Network: s.w.genesis.Network(), Acceptor: a.ID(), Joiner: who.ID(), Token: token.ID(), Mode: mode(args),
 	}

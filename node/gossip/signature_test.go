@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/signature"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -21,7 +22,9 @@ func (a *actor) works() {
 	a.cfg.OnlyPublish, a.cfg.SealSummary, a.nextBeat = true, a.sealSummary, time.Time{}
 }
 
-func of(mean ...float64) signature.Signature { return value(signature.Of(mean, []float64{1, 2}, 3)) }
+func of(mean ...float64) signature.Signature {
+	return testutil.Must(signature.Of(mean, []float64{1, 2}, 3))
+}
 
 // publishes has an actor publish, at a time of its own.
 func (a *actor) publishes(t *testing.T, s signature.Signature) {
@@ -93,7 +96,7 @@ func TestSignaturesSpread(t *testing.T) {
 	distances := func() bool {
 		for i, a := range w.nodes {
 			for k, b := range w.nodes {
-				d, ok := a.said.Distance(value(a.entry(b)))
+				d, ok := a.said.Distance(testutil.Must(a.entry(b)))
 				r := math.Abs(float64(i-k)) / math.Sqrt2
 				if i != k && (!ok || math.Abs(d-r/(1+r)/2) > 1e-6) {
 					return false
@@ -134,7 +137,7 @@ func TestSignaturesSpread(t *testing.T) {
 	}
 	w.nodes[1].publishes(t, signature.Signature{})
 	w.run(10 * time.Second)
-	if _, ok := w.nodes[0].said.Distance(value(w.nodes[0].entry(w.nodes[1]))); ok {
+	if _, ok := w.nodes[0].said.Distance(testutil.Must(w.nodes[0].entry(w.nodes[1]))); ok {
 		t.Error("no samples are at a distance")
 	}
 	if s := w.nodes[0].Snapshot(w.now); !s.Published || s.Signature.Count != 3 {
@@ -157,7 +160,7 @@ func TestLyingSignatures(t *testing.T) {
 	w.becomes(10*time.Second, w.whole)
 	a, liar, victim := w.nodes[0], w.nodes[1], w.nodes[2]
 	tell := func(who *actor, incarnation, version uint64, mean float64) {
-		s := value(who.sealSummary(signature.Statement{Incarnation: incarnation, Version: version, Signature: of(mean)}))
+		s := testutil.Must(who.sealSummary(signature.Statement{Incarnation: incarnation, Version: version, Signature: of(mean)}))
 		a.do(func() { a.Receive(w.now, liar.ID(), ExchangeRequest{Summary: s}) })
 	}
 	held := func(who *actor) *view.Summary { return a.view.Get(who.ID()).Summary }
@@ -178,8 +181,8 @@ func TestLyingSignatures(t *testing.T) {
 	if s := held(liar); s.Version != 1000 || len(a.attempts) > 10 {
 		t.Errorf("version %d, %d attempts", s.Version, len(a.attempts))
 	}
-	stranger := identity("stranger").ID()
-	s := value(liar.sealSummary(signature.Statement{Incarnation: 9, Version: 9, Signature: of(1)}))
+	stranger := testutil.Identity("stranger").ID()
+	s := testutil.Must(liar.sealSummary(signature.Statement{Incarnation: 9, Version: 9, Signature: of(1)}))
 	a.do(func() { a.Receive(w.now, stranger, ExchangeRequest{Summary: s}) })
 	if a.view.Get(stranger) != nil || held(liar).Incarnation != 3 {
 		t.Error("somebody who is not in the view has a signature")

@@ -3,7 +3,6 @@ package gossip
 import (
 	"bytes"
 	"container/heap"
-	"crypto/ed25519"
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
@@ -13,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/latency"
 	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/node/view"
@@ -20,18 +20,6 @@ import (
 )
 
 var start = time.Unix(1_800_000_000, 0)
-
-func value[T any](v T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return v
-}
-
-func identity(name string) *pki.Identity {
-	seed := sha256.Sum256([]byte(name))
-	return value(pki.IdentityFrom(ed25519.NewKeyFromSeed(seed[:])))
-}
 
 // A world is machines on one event heap. One seed draws everything in it; seals are left out.
 type world struct {
@@ -97,24 +85,24 @@ func (q *events) Pop() any {
 
 func newWorld(t testing.TB, seed uint64) *world {
 	w := &world{
-		t: t, r: rand.New(rand.NewPCG(seed, 1)), now: start, byID: map[pki.ID]*actor{}, founder: identity("founder"), trace: sha256.New(),
+		t: t, r: rand.New(rand.NewPCG(seed, 1)), now: start, byID: map[pki.ID]*actor{}, founder: testutil.Identity("founder"), trace: sha256.New(),
 		beats: map[beatKey]time.Time{}, strict: true,
 		latency: func(*rand.Rand) time.Duration { return 10 * time.Millisecond },
 		rtt:     func(_, _ *actor) time.Duration { return 20 * time.Millisecond },
 		cut:     func(_, _ *actor) bool { return false },
 	}
-	w.genesis = value(pki.Found(bytes.NewReader(make([]byte, 16)), w.founder, "test", start))
+	w.genesis = testutil.Must(pki.Found(bytes.NewReader(make([]byte, 16)), w.founder, "test", start))
 	return w
 }
 
 // add makes a member that was admitted by another, or by the founder, and starts it.
 func (w *world) add(name string, by *actor, mode pki.Mode) *actor {
-	a := &actor{w: w, name: name, identity: identity(name)}
+	a := &actor{w: w, name: name, identity: testutil.Identity(name)}
 	if by == nil {
-		a.chain = value(pki.AdmitRoot(w.founder, w.genesis, a.identity.Key(), start))
+		a.chain = testutil.Must(pki.AdmitRoot(w.founder, w.genesis, a.identity.Key(), start))
 	} else {
 		n := pki.Nomination{Network: w.genesis.Network(), Nominator: by.identity.Key(), Mode: mode, MayNominate: mode == pki.Server}
-		a.chain = value(by.chain.Admit(by.identity, a.identity.Key(), n, start))
+		a.chain = testutil.Must(by.chain.Admit(by.identity, a.identity.Key(), n, start))
 	}
 	w.nodes, w.byID[a.identity.ID()] = append(w.nodes, a), a
 	a.start()
@@ -148,7 +136,7 @@ func (a *actor) start() {
 	if a.chain.Mode() == pki.Server {
 		cfg.Addresses = []string{a.name + ":7401"}
 	}
-	a.Machine, a.sent, a.seen = value(New(cfg, w.now, clone(a.disk))), map[string]int{}, map[pki.ID]version{}
+	a.Machine, a.sent, a.seen = testutil.Must(New(cfg, w.now, clone(a.disk))), map[string]int{}, map[pki.ID]version{}
 	a.flush()
 }
 

@@ -3,11 +3,13 @@ package sim
 import (
 	"testing"
 	"time"
+
+	"github.com/g2g-net/g2g/node/internal/testutil"
 )
 
 // What a node holds is wrong at every look until it is right again, and what has not changed counts as what it was.
 func TestWrongAgeFailsAtEveryLook(t *testing.T) {
-	w := value(newWorld(plan("nodes 6\nlength 2m\nstart 1s"), 1))
+	w := testutil.Must(newWorld(plan("nodes 6\nlength 2m\nstart 1s"), 1))
 	at := 20 * time.Second
 	w.run(at)
 	look := func() (done, failed int) {

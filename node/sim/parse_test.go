@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/g2g-net/g2g/node/internal/testutil"
 )
 
 func TestScenarioErrors(t *testing.T) {
@@ -46,7 +48,7 @@ func TestScenarioErrors(t *testing.T) {
 }
 
 func TestScenarioIsRead(t *testing.T) {
-	plans := value(Parse("f", `
+	plans := testutil.Must(Parse("f", `
 # one run for each
 each P 10% 3
 nodes 50   # few

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/view"
 )
 
@@ -11,7 +12,7 @@ import (
 // something was done to for alive.
 func shownAlive(t *testing.T, p Plan, seed uint64, from time.Duration) float64 {
 	t.Helper()
-	w := value(newWorld(p, seed))
+	w := testutil.Must(newWorld(p, seed))
 	alive, looks := 0, 0
 	for at := look; at <= p.Length; at += look * 3 / 10 {
 		w.run(at)

@@ -11,18 +11,12 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/node/wire"
 )
 
-func value[T any](v T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return v
-}
-
-func plan(text string) Plan { return value(Parse("test", text))[0] }
+func plan(text string) Plan { return testutil.Must(Parse("test", text))[0] }
 
 // play runs a plan in which nothing wrong may happen.
 func play(t *testing.T, p Plan, seed uint64) *Report {
@@ -75,7 +69,7 @@ at 150s measure
 func TestSameSeedSameReport(t *testing.T) {
 	var reports [3][]byte
 	for i, seed := range []uint64{7, 7, 8} {
-		reports[i] = value(json.Marshal(play(t, plan(everything), seed)))
+		reports[i] = testutil.Must(json.Marshal(play(t, plan(everything), seed)))
 	}
 	reports[2] = bytes.Replace(reports[2], []byte(`"seed":8`), []byte(`"seed":7`), 1)
 	if !bytes.Equal(reports[0], reports[1]) {
@@ -99,12 +93,12 @@ func TestEverythingHeals(t *testing.T) {
 
 // What one machine sends the other keeps: nobody may write to it. Every message is compared with what it was when it left.
 func TestMessagesStayAsTheyWereSent(t *testing.T) {
-	w := value(newWorld(plan("nodes 20\nlength 1m\nstart 1s\nat 20s kill 20%\nat 40s restart all"), 1))
+	w := testutil.Must(newWorld(plan("nodes 20\nlength 1m\nstart 1s\nat 20s kill 20%\nat 40s restart all"), 1))
 	w.spare = nil // whose part it is to write to them once they are over
 	var messages []gossip.Message
 	var sent [][]byte
 	encode := func(m gossip.Message) []byte {
-		return value(proto.MarshalOptions{Deterministic: true}.Marshal(wire.Encode(m)))
+		return testutil.Must(proto.MarshalOptions{Deterministic: true}.Marshal(wire.Encode(m)))
 	}
 	w.checks.also = func(m gossip.Message) {
 		messages, sent = append(messages, m), append(sent, encode(m))
@@ -124,12 +118,12 @@ func TestMessagesStayAsTheyWereSent(t *testing.T) {
 func TestMemoryIsUsedAgain(t *testing.T) {
 	var reports [2][]byte
 	for i := range reports {
-		w := value(newWorld(plan(everything), 5))
+		w := testutil.Must(newWorld(plan(everything), 5))
 		if i == 1 {
 			w.spare = nil
 		}
 		w.run(w.plan.Length)
-		reports[i] = value(json.Marshal(w.report(5)))
+		reports[i] = testutil.Must(json.Marshal(w.report(5)))
 	}
 	if !bytes.Equal(reports[0], reports[1]) {
 		t.Errorf("with memory that was used before:\n%s\nwith new memory:\n%s", reports[0], reports[1])
@@ -198,7 +192,7 @@ func TestStalledOnesAreFound(t *testing.T) {
 
 // Every member is told a broadcast once, whatever was done to it: the world looks for that.
 func TestBroadcastsReachEachOnce(t *testing.T) {
-	text := value(scenarios.ReadFile("scenarios/broadcast.txt"))
+	text := testutil.Must(scenarios.ReadFile("scenarios/broadcast.txt"))
 	for seed := range uint64(4) {
 		play(t, plan(string(text)), seed)
 	}

@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -37,7 +38,7 @@ func child(order string) {
 	if words[0] == "write" {
 		writeForEver(strings.TrimPrefix(order, "write "))
 	}
-	last := value(strconv.Atoi(words[1]))
+	last := testutil.Must(strconv.Atoi(words[1]))
 	n := 0
 	InjectFaults(func(string, string) error {
 		if n++; n == last {
@@ -53,7 +54,7 @@ func child(order string) {
 
 func runChild(t *testing.T, order string) *exec.Cmd {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), value(os.Executable()), "-test.run=^$")
+	cmd := exec.CommandContext(t.Context(), testutil.Must(os.Executable()), "-test.run=^$")
 	cmd.Env = append(os.Environ(), childVariable+"="+order)
 	cmd.Stderr = os.Stderr
 	return cmd
@@ -119,9 +120,9 @@ func receive(d *Dir) error {
 func withData(t *testing.T, d *Dir) {
 	t.Helper()
 	_, _, err := fill(d.Samples(), series(1, 5, 1))
-	must(t, err)
+	testutil.NoError(t, err)
 	_, err = d.Samples().Accept(today0, [][]byte{itemFor(1, 100)})
-	must(t, err)
+	testutil.NoError(t, err)
 }
 
 // prepare leaves a folder as a process that was killed left it: an archive whose last steps are to be done by the next Open, and
@@ -141,7 +142,7 @@ func prepare(t *testing.T, operation, folder string) {
 		t.Fatal(err)
 	}
 	undo()
-	must(t, os.WriteFile(filepath.Join(folder, IdentityFile+"."+rand.Text()+temporarySuffix), []byte("half a key"), 0o600))
+	testutil.NoError(t, os.WriteFile(filepath.Join(folder, IdentityFile+"."+rand.Text()+temporarySuffix), []byte("half a key"), 0o600))
 }
 
 func operate(operation, path string) error {
@@ -161,14 +162,14 @@ func base(t *testing.T, operation string) (folder, before, after string) {
 		folder = d.Path()
 		withData(t, d)
 		before = state(d)
-		must(t, d.Close())
+		testutil.NoError(t, d.Close())
 	}
 	prepare(t, operation, folder)
 	done := copyFolder(t, folder)
-	must(t, operate(operation, done))
+	testutil.NoError(t, operate(operation, done))
 	d := open(t, done)
 	after = state(d)
-	must(t, d.Close())
+	testutil.NoError(t, d.Close())
 	if operation == "create" || operation == "finish" { // Open itself does the work
 		before = after
 	}
@@ -228,7 +229,7 @@ func everyStep(t *testing.T, operation string, attempt func(n int, folder string
 			t.Fatalf("step %d: %v", n, err)
 		}
 		got := state(d)
-		must(t, d.Close())
+		testutil.NoError(t, d.Close())
 		switch {
 		case got != before && got != after:
 			t.Fatalf("step %d: neither old nor new:\n%s\nold:\n%s\nnew:\n%s", n, got, before, after)
@@ -258,7 +259,7 @@ func TestInitKilledAtEveryStep(t *testing.T) {
 		d, err := Open(path)
 		if err == nil {
 			err = d.Init(rand.Reader, []byte("# config"), found)
-			must(t, d.Close())
+			testutil.NoError(t, d.Close())
 		}
 		undo()
 		if err != nil && !errors.Is(err, errFault) {
@@ -279,17 +280,17 @@ func TestInitKilledAtEveryStep(t *testing.T) {
 			t.Fatalf("step %d: %v", n, failure)
 		}
 		if !ok {
-			must(t, d.Init(rand.Reader, []byte("# config"), found))
+			testutil.NoError(t, d.Init(rand.Reader, []byte("# config"), found))
 		}
-		if len(value(d.Load()).Nominations) != 1 {
+		if len(testutil.Must(d.Load()).Nominations) != 1 {
 			t.Errorf("step %d: the network came without its nomination", n)
 		}
 		for name, data := range keys {
-			if got := value(os.ReadFile(filepath.Join(path, name))); string(got) != data {
+			if got := testutil.Must(os.ReadFile(filepath.Join(path, name))); string(got) != data {
 				t.Errorf("step %d: another %s", n, name)
 			}
 		}
-		must(t, d.Close())
+		testutil.NoError(t, d.Close())
 		if len(*steps) < n {
 			if err != nil || n < 10 {
 				t.Errorf("after %d steps: %v", n, err)
@@ -301,9 +302,9 @@ func TestInitKilledAtEveryStep(t *testing.T) {
 
 // writeForEver saves higher and higher numbers, each with as many claims, and prints each number once it is saved.
 func writeForEver(path string) {
-	d := value(Open(path))
-	own := value(d.Load()).Own
-	token := value(d.Load()).Nominations[0].TokenID()
+	d := testutil.Must(Open(path))
+	own := testutil.Must(d.Load()).Own
+	token := testutil.Must(d.Load()).Nominations[0].TokenID()
 	for {
 		own.Sequence++
 		own.Incarnation++
@@ -323,26 +324,26 @@ func writeForEver(path string) {
 // TestKilledWhileWriting opens with the attack: kill -9, 20 times, of a process that does nothing but save.
 func TestKilledWhileWriting(t *testing.T) {
 	d := founded(t)
-	start := value(d.Load()).Own
+	start := testutil.Must(d.Load()).Own
 	path := d.Path()
-	must(t, d.Close())
+	testutil.NoError(t, d.Close())
 	last := start.Sequence
 	for round := range 20 {
 		cmd := runChild(t, "write "+path)
-		out := value(cmd.StdoutPipe())
-		must(t, cmd.Start())
+		out := testutil.Must(cmd.StdoutPipe())
+		testutil.NoError(t, cmd.Start())
 		lines := bufio.NewScanner(out)
 		for n := 0; n < 3+round*5 && lines.Scan(); n++ {
-			last = value(strconv.ParseUint(lines.Text(), 10, 64))
+			last = testutil.Must(strconv.ParseUint(lines.Text(), 10, 64))
 		}
-		must(t, cmd.Process.Kill())
+		testutil.NoError(t, cmd.Process.Kill())
 		for lines.Scan() {
-			last = value(strconv.ParseUint(lines.Text(), 10, 64))
+			last = testutil.Must(strconv.ParseUint(lines.Text(), 10, 64))
 		}
 		_ = cmd.Wait() // killed
 		d := open(t, path)
-		saved := value(d.Load())
-		must(t, d.Close())
+		saved := testutil.Must(d.Load())
+		testutil.NoError(t, d.Close())
 		if saved.Own.Sequence < last || saved.Own.Sequence > last+1 {
 			t.Fatalf("round %d: sequence %d was told, %d is there", round, last, saved.Own.Sequence)
 		}

@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -42,7 +43,7 @@ func remove(bucket, key string) func(*bbolt.Tx) error {
 func TestFlippedBytes(t *testing.T) {
 	d := filled(t)
 	path := d.Path()
-	must(t, d.view(func(tx *bbolt.Tx) error {
+	testutil.NoError(t, d.view(func(tx *bbolt.Tx) error {
 		for bucket := range keys {
 			if k, _ := tx.Bucket([]byte(bucket)).Cursor().First(); k == nil {
 				t.Errorf("%s is empty", bucket)
@@ -51,7 +52,7 @@ func TestFlippedBytes(t *testing.T) {
 		return nil
 	}))
 	var values [][3]string // bucket, key, raw value
-	must(t, d.view(func(tx *bbolt.Tx) error {
+	testutil.NoError(t, d.view(func(tx *bbolt.Tx) error {
 		return tx.ForEach(func(bucket []byte, b *bbolt.Bucket) error {
 			return b.ForEach(func(k, v []byte) error {
 				values = append(values, [3]string{string(bucket), string(k), string(v)})
@@ -74,7 +75,7 @@ func TestFlippedBytes(t *testing.T) {
 		}
 	}
 	// And once through the file for each value.
-	must(t, d.Close())
+	testutil.NoError(t, d.Close())
 	for _, v := range values {
 		hurt := copyFolder(t, path)
 		edit(t, hurt, func(tx *bbolt.Tx) error {
@@ -93,16 +94,16 @@ func TestFlippedBytes(t *testing.T) {
 func TestWrongValues(t *testing.T) {
 	d := filled(t)
 	path := d.Path()
-	saved := value(d.Load())
+	saved := testutil.Must(d.Load())
 	genesis, chain, _, err := d.Membership()
-	must(t, err)
-	identity := value(d.Identity())
-	must(t, d.Close())
+	testutil.NoError(t, err)
+	identity := testutil.Must(d.Identity())
+	testutil.NoError(t, d.Close())
 	n := saved.Nominations[0]
 	token, joiner := string(saved.Claims[0].Token[:]), string(saved.Claims[0].Joiner[:])
 	first := n.TokenID()
-	other := value(found(value(pki.NewIdentity(strings.NewReader(strings.Repeat("x", 64)))), value(pki.NewIdentity(strings.NewReader(strings.Repeat("y", 64))))))
-	foreign := value(nominate(identity, other.Genesis, 1))
+	other := testutil.Must(found(testutil.Must(pki.NewIdentity(strings.NewReader(strings.Repeat("x", 64)))), testutil.Must(pki.NewIdentity(strings.NewReader(strings.Repeat("y", 64))))))
+	foreign := testutil.Must(nominate(identity, other.Genesis, 1))
 	broken := append([]byte(nil), chain.Bytes()...)
 	broken[len(broken)-1]++
 	claim, address := named(bucketClaims, token+joiner), named(bucketReserve, string(saved.Reserve[0].ID[:]))
@@ -179,10 +180,10 @@ func errorOf(_ *bbolt.Bucket, err error) error { return err }
 
 func TestNominationWithoutNetwork(t *testing.T) {
 	d := filled(t)
-	must(t, d.update("test", func(tx *bbolt.Tx) error {
+	testutil.NoError(t, d.update("test", func(tx *bbolt.Tx) error {
 		return errors.Join(clearBucket(tx, bucketNetwork), remove(bucketMeta, keyMember)(tx))
 	}))
-	n := value(func() (pki.TokenID, error) {
+	n := testutil.Must(func() (pki.TokenID, error) {
 		var id pki.TokenID
 		return id, d.view(func(tx *bbolt.Tx) error {
 			k, _ := tx.Bucket([]byte(bucketNominations)).Cursor().First()
@@ -196,13 +197,13 @@ func TestNominationWithoutNetwork(t *testing.T) {
 
 func TestNoState(t *testing.T) {
 	d := filled(t)
-	must(t, d.Close())
+	testutil.NoError(t, d.Close())
 	for content, want := range map[string]string{
 		"":                            ": state.db is damaged: it is empty",
 		"text":                        ": state.db is damaged: invalid database",
 		strings.Repeat("text", 10000): ": state.db is damaged: invalid database",
 	} {
-		must(t, os.WriteFile(filepath.Join(d.Path(), StateFile), []byte(content), 0o600))
+		testutil.NoError(t, os.WriteFile(filepath.Join(d.Path(), StateFile), []byte(content), 0o600))
 		_, err := Open(d.Path())
 		equal(t, err, "open folder "+d.Path()+want)
 	}
@@ -221,9 +222,9 @@ func TestBrokenPages(t *testing.T) {
 	d := filled(t)
 	path := d.Path()
 	want := state(d)
-	must(t, d.SavePorts(7401, 7402)) // so that the state before the last transaction is the same
-	must(t, d.Close())
-	whole := value(os.ReadFile(filepath.Join(path, StateFile)))
+	testutil.NoError(t, d.SavePorts(7401, 7402)) // so that the state before the last transaction is the same
+	testutil.NoError(t, d.Close())
+	whole := testutil.Must(os.ReadFile(filepath.Join(path, StateFile)))
 	chance := rand.New(rand.NewPCG(1, 2))
 	outcomes := map[string]int{}
 	for i := range 400 {
@@ -235,7 +236,7 @@ func TestBrokenPages(t *testing.T) {
 				b[chance.IntN(len(b))] ^= 1 << chance.IntN(8)
 			}
 		}
-		must(t, os.WriteFile(filepath.Join(path, StateFile), b, 0o600))
+		testutil.NoError(t, os.WriteFile(filepath.Join(path, StateFile), b, 0o600))
 		got, err := read(path)
 		switch {
 		case err != nil:
@@ -253,9 +254,9 @@ func TestBrokenPages(t *testing.T) {
 func TestDamageIsNotOverwritten(t *testing.T) {
 	d := filled(t)
 	genesis, chain, _, err := d.Membership()
-	must(t, err)
+	testutil.NoError(t, err)
 	spoil := func(bucket, key string) {
-		must(t, d.update("test", func(tx *bbolt.Tx) error { return tx.Bucket([]byte(bucket)).Put([]byte(key), []byte("spoilt")) }))
+		testutil.NoError(t, d.update("test", func(tx *bbolt.Tx) error { return tx.Bucket([]byte(bucket)).Put([]byte(key), []byte("spoilt")) }))
 	}
 	spoil(bucketOwn, keyNumbers)
 	equal(t, d.Save(gossip.Save{Own: &gossip.Own{Sequence: 99, Incarnation: 99, Epoch: 99, MinEpoch: 99}}), "save: state.db is damaged: own/numbers: the checksum does not fit")

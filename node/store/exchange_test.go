@@ -12,6 +12,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/signature"
 )
 
@@ -22,11 +23,11 @@ func pull(t *testing.T, asker, giver *Samples) (fresh int) {
 	t.Helper()
 	for from := uint64(0); ; {
 		asked, err := asker.Question(from)
-		must(t, err)
+		testutil.NoError(t, err)
 		items, err := giver.Answer(asked, 56<<10)
-		must(t, err)
+		testutil.NoError(t, err)
 		took, err := asker.Accept(today0, items)
-		must(t, err)
+		testutil.NoError(t, err)
 		fresh += took.Fresh
 		if from = took.End; from == 0 {
 			return fresh
@@ -38,7 +39,7 @@ func loaded(t *testing.T, seed uint64, n int) *Samples {
 	t.Helper()
 	s := open(t, t.TempDir()).Samples()
 	_, _, err := fill(s, samplesOf(seed, n))
-	must(t, err)
+	testutil.NoError(t, err)
 	return s
 }
 
@@ -56,7 +57,7 @@ func samplesOf(seed uint64, n int) [][]float32 {
 func stat(t *testing.T, s *Samples) Stat {
 	t.Helper()
 	st, err := s.Stat()
-	must(t, err)
+	testutil.NoError(t, err)
 	return st
 }
 
@@ -77,19 +78,19 @@ func TestTwoFoldersGrowAlike(t *testing.T) {
 	}
 	sameHash := func() { // a walk over all also holds them to their sum
 		t.Helper()
-		must(t, errors.Join(walk(a), walk(b)))
+		testutil.NoError(t, errors.Join(walk(a), walk(b)))
 		if a.Hash() != b.Hash() || a.Hash() == 0 {
 			t.Errorf("hashes %x and %x", a.Hash(), b.Hash())
 		}
 	}
 	sameHash()
 	n, err := a.Clear(today0, false)
-	must(t, err)
+	testutil.NoError(t, err)
 	if n != 2500 {
 		t.Errorf("cleared %d", n)
 	}
 	_, err = a.Pass()
-	must(t, err)
+	testutil.NoError(t, err)
 	if a.Hash() == b.Hash() {
 		t.Error("other samples have the same hash")
 	}
@@ -129,7 +130,7 @@ func TestDeletionReachesAll(t *testing.T) {
 	holdCount(t, 100, nodes...)
 	for _, c := range []struct{ node, left int }{{1, 60}, {3, 0}} {
 		_, err := nodes[c.node].Clear(today0, false)
-		must(t, err)
+		testutil.NoError(t, err)
 		around(t, nodes...)
 		holdCount(t, c.left, nodes...)
 	}
@@ -137,7 +138,7 @@ func TestDeletionReachesAll(t *testing.T) {
 		t.Errorf("%d old copies were taken", n)
 	}
 	_, _, err := fill(nodes[0], samplesOf(4, 60)) // who loads them again has them again
-	must(t, err)
+	testutil.NoError(t, err)
 	around(t, nodes...)
 	holdCount(t, 60, nodes...)
 }
@@ -148,7 +149,7 @@ func TestOwnersAnswerDeletions(t *testing.T) {
 	around(t, a, b, c)
 	for range 3 {
 		_, err := a.Clear(today0, false)
-		must(t, err)
+		testutil.NoError(t, err)
 		holdCount(t, 0, a)
 		around(t, a, b, c)
 		holdCount(t, 30, a, b, c)
@@ -156,12 +157,12 @@ func TestOwnersAnswerDeletions(t *testing.T) {
 			t.Errorf("%d of them came from peers", st.Received)
 		}
 		_, _, err = fill(a, samplesOf(1, 30)) // its own again
-		must(t, err)
+		testutil.NoError(t, err)
 	}
 	_, err := a.Clear(today0, false)
-	must(t, err)
+	testutil.NoError(t, err)
 	_, err = b.Clear(today0, false)
-	must(t, err)
+	testutil.NoError(t, err)
 	around(t, a, b, c)
 	holdCount(t, 0, a, b, c)
 }
@@ -172,7 +173,7 @@ func TestCopiesComeBack(t *testing.T) {
 	for range 2 {
 		around(t, a, b)
 		n, err := b.Clear(today0, true)
-		must(t, err)
+		testutil.NoError(t, err)
 		if n != 30 {
 			t.Errorf("dropped %d", n)
 		}
@@ -180,16 +181,16 @@ func TestCopiesComeBack(t *testing.T) {
 		around(t, a, b)
 		holdCount(t, 40, a, b)
 		_, err = a.Clear(today0, false)
-		must(t, err)
+		testutil.NoError(t, err)
 		_, _, err = fill(a, samplesOf(1, 30))
-		must(t, err)
+		testutil.NoError(t, err)
 	}
 }
 
 // crowd makes a set seem to hold so many samples more than it does.
 func crowd(t *testing.T, s *Samples, n int) {
 	t.Helper()
-	must(t, s.change("crowd", func(r *received) error {
+	testutil.NoError(t, s.change("crowd", func(r *received) error {
 		r.change = true
 		return r.stat.Sum.Merge(sumOf(t, series(0, n, 1)))
 	}))
@@ -202,7 +203,7 @@ func offer(t *testing.T, s *Samples, all [][]float32) (fresh int) {
 		items[i] = itemFor(1, sample...)
 	}
 	took, err := s.Accept(today0, items)
-	must(t, err)
+	testutil.NoError(t, err)
 	return took.Fresh
 }
 
@@ -218,7 +219,7 @@ func itemFor(version uint16, sample ...float32) []byte {
 func held(t *testing.T, s *Samples) map[int]bool {
 	t.Helper()
 	all := map[int]bool{}
-	must(t, s.use("list", func(d *Dir) error {
+	testutil.NoError(t, s.use("list", func(d *Dir) error {
 		return d.view(func(tx *bbolt.Tx) error {
 			along(tx, math.MaxUint64, 0, math.MaxInt, func(k known) bool {
 				all[int(math.Float32frombits(binary.BigEndian.Uint32(k.values)))] = true
@@ -237,7 +238,7 @@ func TestFullSetIsUniform(t *testing.T) {
 	for range 2 {
 		s := open(t, t.TempDir()).Samples()
 		_, _, err := fill(s, series(10_000, own, 1))
-		must(t, err)
+		testutil.NoError(t, err)
 		crowd(t, s, MaxSamples-own-places)
 		for range 5 { // the first third comes five times, and before the others
 			offer(t, s, series(1, offered/3, 1))
@@ -269,8 +270,8 @@ func TestFullSetIsUniform(t *testing.T) {
 		}
 		giver := open(t, t.TempDir()).Samples()
 		_, _, err = fill(giver, series(1, offered, 1))
-		must(t, err)
-		items, err := giver.Answer(value(s.Question(0)), 1<<20)
+		testutil.NoError(t, err)
+		items, err := giver.Answer(testutil.Must(s.Question(0)), 1<<20)
 		if err != nil || len(items) != 1 {
 			t.Errorf("a peer sends %d items for which there is no place: %v", len(items)-1, err)
 		}
@@ -288,23 +289,23 @@ func TestFullSetIsUniform(t *testing.T) {
 func TestLoadTakesPlacesOfReceived(t *testing.T) {
 	s := open(t, t.TempDir()).Samples()
 	_, _, err := fill(s, series(10_000, 10, 1))
-	must(t, err)
+	testutil.NoError(t, err)
 	offer(t, s, series(1, 50, 1))
 	crowd(t, s, MaxSamples-60)
 	l, err := s.Begin()
-	must(t, err)
+	testutil.NoError(t, err)
 	for _, sample := range append(series(20_000, 45, 1), series(1, 6, 1)...) { // 45 make place, of which six may be wanted after all
-		must(t, l.Add(sample))
+		testutil.NoError(t, l.Add(sample))
 	}
 	if err := l.flush(); !errors.Is(err, ErrFull) {
 		t.Errorf("51 samples for 50 places: %v", err)
 	}
-	must(t, l.Abort())
+	testutil.NoError(t, l.Abort())
 	if n := len(held(t, s)); n != 60 {
 		t.Errorf("after a load that was given up there are %d", n)
 	}
 	_, l, err = fill(s, append(series(20_000, 44, 1), series(1, 6, 1)...))
-	must(t, err)
+	testutil.NoError(t, err)
 	all, st := held(t, s), stat(t, s)
 	if l.Added != 44 || l.Duplicate != 6 || len(all) != 60 || st.Count != MaxSamples || st.Received != 0 {
 		t.Errorf("%d added, %d there; %d held, %+v", l.Added, l.Duplicate, len(all), st.Received)
@@ -321,18 +322,18 @@ func TestWalkDuringLoad(t *testing.T) {
 	s := open(t, t.TempDir()).Samples()
 	offer(t, s, series(0, 2500, 1))
 	_, err := s.Pass()
-	must(t, err)
+	testutil.NoError(t, err)
 	l, err := s.Begin()
-	must(t, err)
-	must(t, l.Add([]float32{1, 2})) // of another dimension: all others go
-	must(t, l.flush())
-	must(t, walk(s))
+	testutil.NoError(t, err)
+	testutil.NoError(t, l.Add([]float32{1, 2})) // of another dimension: all others go
+	testutil.NoError(t, l.flush())
+	testutil.NoError(t, walk(s))
 	if _, err := s.Accept(today0, [][]byte{itemFor(1, 5)}); !errors.Is(err, ErrLoading) {
 		t.Errorf("data of peers during a load: %v", err)
 	}
 	st, err := l.Commit()
-	must(t, err)
-	must(t, walk(s))
+	testutil.NoError(t, err)
+	testutil.NoError(t, walk(s))
 	if st.Count != 1 || st.Dimension != 2 || st.Received != 0 {
 		t.Errorf("%+v", st)
 	}
@@ -345,24 +346,24 @@ func TestWalkDuringLoad(t *testing.T) {
 func TestPassDuringLongChange(t *testing.T) {
 	s := open(t, t.TempDir()).Samples()
 	_, _, err := fill(s, series(0, 5, 1))
-	must(t, err)
+	testutil.NoError(t, err)
 	_, err = s.Pass()
-	must(t, err)
+	testutil.NoError(t, err)
 	after := make(chan signature.Sum, 1)
-	must(t, s.change("remove slowly", func(r *received) error {
+	testutil.NoError(t, s.change("remove slowly", func(r *received) error {
 		for _, key := range r.pick(func([]byte) bool { return true })[:2] {
-			must(t, r.remove(key))
-			if n := value(s.Pass()).Count(); n != 5 {
+			testutil.NoError(t, r.remove(key))
+			if n := testutil.Must(s.Pass()).Count(); n != 5 {
 				t.Errorf("half of a change is told: %d", n)
 			}
 		}
-		go func() { after <- value(s.Pass()) }()
+		go func() { after <- testutil.Must(s.Pass()) }()
 		return nil
 	}))
 	if n := (<-after).Count(); n != 3 {
 		t.Errorf("a Pass with nothing done since the last tells of %d samples", n)
 	}
-	must(t, walk(s))
+	testutil.NoError(t, walk(s))
 }
 
 // The attack: a peer gives items that are none. Nothing is taken, also not what is good among them.
@@ -398,14 +399,14 @@ func TestItemsAreRefused(t *testing.T) {
 	}
 	holdCount(t, 5, s)
 	holdCount(t, 0, empty)
-	must(t, walk(s))
+	testutil.NoError(t, walk(s))
 }
 
 // The attack: a question that is none, or whose range and names are false. What it gets has a bound, and fits into the room.
 func TestQuestionsAreRefused(t *testing.T) {
 	s := loaded(t, 1, 3000)
 	good, err := s.Question(0)
-	must(t, err)
+	testutil.NoError(t, err)
 	for _, bad := range [][]byte{nil, append(good[:questionHead:questionHead], make([]byte, 4*(maxNamed+1))...), good[:10], good[:len(good)-1], append(append([]byte{}, good...), 1, 2, 3, 4), append([]byte{2}, good[1:]...)} {
 		if _, err := s.Answer(bad, 1000); !errors.Is(err, ErrItems) {
 			t.Errorf("%d bytes: %v", len(bad), err)
@@ -417,7 +418,7 @@ func TestQuestionsAreRefused(t *testing.T) {
 	for _, room := range []int{-5, 0, 20, 1000, 56 << 10} {
 		for _, asked := range [][]byte{backwards, append([]byte{questionVersion}, make([]byte, questionHead-1)...)} {
 			items, err := s.Answer(asked, room)
-			must(t, err)
+			testutil.NoError(t, err)
 			size := 0
 			for _, item := range items {
 				size += len(item) + ItemFrame
@@ -433,13 +434,13 @@ func TestQuestionsAreRefused(t *testing.T) {
 func TestAnswersAreBounded(t *testing.T) {
 	s := open(t, t.TempDir()).Samples()
 	_, _, err := fill(s, series(0, maxWalk+2000, 1))
-	must(t, err)
+	testutil.NoError(t, err)
 	asked := make([]byte, questionHead)
 	asked[0], asked[5+2*8+7] = questionVersion, 1 // its set is full of samples of rank 0
 	parts := 0
 	for end := uint64(1); end != 0; parts++ {
 		items, err := s.Answer(asked, 56<<10)
-		must(t, err)
+		testutil.NoError(t, err)
 		if len(items) != 1 {
 			t.Fatalf("%d items", len(items))
 		}
@@ -449,7 +450,7 @@ func TestAnswersAreBounded(t *testing.T) {
 	if parts != 2 {
 		t.Errorf("it looked at all in %d parts", parts)
 	}
-	if items, err := s.Answer(value(loaded(t, 1, 1).Question(0)), 56<<10); err != nil || len(items) != 1 || items[0][0] != itemEnd {
+	if items, err := s.Answer(testutil.Must(loaded(t, 1, 1).Question(0)), 56<<10); err != nil || len(items) != 1 || items[0][0] != itemEnd {
 		t.Errorf("%d items of another dimension, %v", len(items), err)
 	}
 }
@@ -465,7 +466,7 @@ func TestInventedDeletions(t *testing.T) {
 	}
 	day := today(today0)
 	took, err := s.Accept(today0, [][]byte{deletion(-1, day-1), deletion(-2, math.MaxUint32)})
-	must(t, err)
+	testutil.NoError(t, err)
 	if took.Fresh != 0 {
 		t.Errorf("%d changed something", took.Fresh)
 	}
@@ -475,14 +476,14 @@ func TestInventedDeletions(t *testing.T) {
 			items[i] = deletion(from+i, day)
 		}
 		_, err := s.Accept(today0, items)
-		must(t, err)
+		testutil.NoError(t, err)
 	}
 	counted := func(r *received) {
 		if n := r.bucket(bucketVersions).Stats().KeyN; n > maxDeletions || uint64(n) != r.gone {
 			t.Errorf("%d deletions are kept, and %d counted", n, r.gone)
 		}
 	}
-	must(t, s.change("count", func(r *received) error {
+	testutil.NoError(t, s.change("count", func(r *received) error {
 		counted(r)
 		if r.version(deletion(-1, 0)[7:]) != 0 {
 			t.Error("the oldest is kept")
@@ -493,13 +494,13 @@ func TestInventedDeletions(t *testing.T) {
 			}
 		}
 		for i := r.gone; i < maxDeletions; i++ {
-			must(t, r.setVersion(deletion(int(i)+maxDeletions, 0)[7:], 2, day))
+			testutil.NoError(t, r.setVersion(deletion(int(i)+maxDeletions, 0)[7:], 2, day))
 		}
 		return nil
 	}))
 	_, err = s.Clear(today0, false)
-	must(t, err)
-	must(t, s.change("count", func(r *received) error { counted(r); return nil }))
+	testutil.NoError(t, err)
+	testutil.NoError(t, s.change("count", func(r *received) error { counted(r); return nil }))
 	pull(t, peer, s)
 	holdCount(t, 0, s, peer)
 }
@@ -509,21 +510,21 @@ func TestOlderLoadsDeletedSamples(t *testing.T) {
 	a, b := loaded(t, 1, 30), loaded(t, 2, 0)
 	around(t, a, b)
 	_, err := a.Clear(today0, false)
-	must(t, err)
+	testutil.NoError(t, err)
 	around(t, a, b)
 	holdCount(t, 0, a, b)
 	older := map[string][]byte{}
 	bucket := func(change func(*bbolt.Bucket) error) func(*received) error {
 		return func(r *received) error { return change(r.bucket(bucketVersions)) }
 	}
-	must(t, a.change("put aside", bucket(func(versions *bbolt.Bucket) error {
+	testutil.NoError(t, a.change("put aside", bucket(func(versions *bbolt.Bucket) error {
 		return versions.ForEach(func(k, v []byte) error { older[string(k)] = bytes.Clone(v); return nil })
 	})))
 	_, _, err = fill(a, samplesOf(1, 30))
-	must(t, err)
-	must(t, a.change("put back", bucket(func(versions *bbolt.Bucket) error {
+	testutil.NoError(t, err)
+	testutil.NoError(t, a.change("put back", bucket(func(versions *bbolt.Bucket) error {
 		for k, v := range older {
-			must(t, versions.Put([]byte(k), v))
+			testutil.NoError(t, versions.Put([]byte(k), v))
 		}
 		return nil
 	})))
@@ -543,14 +544,14 @@ func TestReplaceReachesAll(t *testing.T) {
 		{samplesOf(3, 7), 24, 13, 6, 17}, // four that b has loaded, too, come back
 	} {
 		l, err := a.Replace(today0)
-		must(t, err)
+		testutil.NoError(t, err)
 		for _, sample := range c.all {
-			must(t, l.Add(sample))
+			testutil.NoError(t, l.Add(sample))
 		}
 		st, err := l.Commit()
-		must(t, err)
+		testutil.NoError(t, err)
 		around(t, a, b)
-		must(t, walk(a))
+		testutil.NoError(t, walk(a))
 		if st.Count != c.count || st.Received != c.received || l.Removed != c.removed {
 			t.Errorf("%d samples, %d of peers, %d removed", st.Count, st.Received, l.Removed)
 		}

@@ -11,22 +11,22 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/node/internal/testutil"
 )
 
 func TestKeyFiles(t *testing.T) {
 	d := open(t, t.TempDir())
-	identity := value(d.EnsureIdentity(rand.Reader))
-	if again := value(d.EnsureIdentity(rand.Reader)); again.ID() != identity.ID() {
+	identity := testutil.Must(d.EnsureIdentity(rand.Reader))
+	if again := testutil.Must(d.EnsureIdentity(rand.Reader)); again.ID() != identity.ID() {
 		t.Error("a second identity was made")
 	}
 	path := filepath.Join(d.Path(), IdentityFile)
-	if read := value(ReadKey(path)); read.ID() != identity.ID() {
+	if read := testutil.Must(ReadKey(path)); read.ID() != identity.ID() {
 		t.Error("another identity was read")
 	}
 	if runtime.GOOS != "windows" {
 		for _, mode := range []fs.FileMode{0o604, 0o666, 0o601} {
-			must(t, os.Chmod(path, mode))
+			testutil.NoError(t, os.Chmod(path, mode))
 			_, err := d.Identity()
 			equal(t, err, fmt.Sprintf("read key identity.key: mode %04o lets others at it: chmod 600 %s", mode, path))
 			_, err = d.EnsureIdentity(rand.Reader)
@@ -34,21 +34,21 @@ func TestKeyFiles(t *testing.T) {
 			_, err = ReadKey(path)
 			equal(t, err, fmt.Sprintf("read key %s: mode %04o lets others at it: chmod 600 %s", path, mode, path))
 		}
-		must(t, os.Chmod(path, 0o400))
-		value(d.Identity())
-		must(t, os.Chmod(path, 0o600))
+		testutil.NoError(t, os.Chmod(path, 0o400))
+		testutil.Must(d.Identity())
+		testutil.NoError(t, os.Chmod(path, 0o600))
 	}
 	for text, want := range map[string]string{
 		"":                           "read key identity.key: parse identity: no PEM block of type PRIVATE KEY",
 		"secret":                     "read key identity.key: parse identity: no PEM block of type PRIVATE KEY",
 		strings.Repeat("x", 4<<10+1): "read key identity.key: it is over the bound of 4096 bytes",
 	} {
-		must(t, os.WriteFile(path, []byte(text), 0o600))
+		testutil.NoError(t, os.WriteFile(path, []byte(text), 0o600))
 		_, err := d.EnsureIdentity(rand.Reader)
 		equal(t, err, want)
 	}
-	must(t, os.Remove(path))
-	must(t, os.Mkdir(path, 0o700))
+	testutil.NoError(t, os.Remove(path))
+	testutil.NoError(t, os.Mkdir(path, 0o700))
 	_, err := d.Identity()
 	equal(t, err, "read key identity.key: it is no regular file")
 }
@@ -59,15 +59,15 @@ func TestKeysOfAGroup(t *testing.T) {
 		t.Skip("files have no group")
 	}
 	d := founded(t)
-	must(t, d.Close())
+	testutil.NoError(t, d.Close())
 	for _, name := range []string{IdentityFile, FounderFile} {
-		must(t, os.Chmod(filepath.Join(d.Path(), name), 0o660))
+		testutil.NoError(t, os.Chmod(filepath.Join(d.Path(), name), 0o660))
 	}
 	d = open(t, d.Path())
-	value(d.Identity())
-	value(d.Founder())
+	testutil.Must(d.Identity())
+	testutil.Must(d.Founder())
 	for i, name := range []string{IdentityFile, FounderFile} {
-		if mode := value(os.Stat(filepath.Join(d.Path(), name))).Mode().Perm(); mode != 0o600 {
+		if mode := testutil.Must(os.Stat(filepath.Join(d.Path(), name))).Mode().Perm(); mode != 0o600 {
 			t.Errorf("%s has mode %04o", name, mode)
 		}
 		if want := name + " had mode 0660, which let its group at it: it has 0600 now"; d.Notes()[i] != want {
@@ -76,12 +76,12 @@ func TestKeysOfAGroup(t *testing.T) {
 	}
 	// Where the mode cannot be changed the group may be one of this process's, and no other.
 	path := filepath.Join(d.Path(), IdentityFile)
-	must(t, os.Chmod(path, 0o640))
-	value(ReadKey(path))
+	testutil.NoError(t, os.Chmod(path, 0o640))
+	testutil.Must(ReadKey(path))
 	if os.Chown(path, -1, 54321) != nil {
 		t.Skip("only root can give a file to any group")
 	}
-	must(t, os.Chmod(path, 0o640))
+	testutil.NoError(t, os.Chmod(path, 0o640))
 	_, err := ReadKey(path)
 	equal(t, err, fmt.Sprintf("read key %s: mode 0640 lets others at it: chmod 600 %s", path, path))
 }
@@ -99,7 +99,7 @@ func TestKeyVolumeNotMounted(t *testing.T) {
 
 func TestLostIdentityIsNotReplaced(t *testing.T) {
 	d := founded(t)
-	must(t, os.Remove(filepath.Join(d.Path(), IdentityFile)))
+	testutil.NoError(t, os.Remove(filepath.Join(d.Path(), IdentityFile)))
 	_, err := d.EnsureIdentity(rand.Reader)
 	equal(t, err, "make identity: identity.key is missing, but state.db is that of an identity: put the key back from a backup, or begin with a new folder")
 	if _, _, ok, err := d.Membership(); ok || !errors.Is(err, fs.ErrNotExist) {
@@ -109,9 +109,9 @@ func TestLostIdentityIsNotReplaced(t *testing.T) {
 
 func TestForeignIdentity(t *testing.T) {
 	d := founded(t)
-	old := value(d.Identity())
-	other := value(pki.NewIdentity(rand.Reader))
-	must(t, os.WriteFile(filepath.Join(d.Path(), IdentityFile), value(other.MarshalPEM()), 0o600))
+	old := testutil.Must(d.Identity())
+	other := testutil.RandomIdentity()
+	testutil.NoError(t, os.WriteFile(filepath.Join(d.Path(), IdentityFile), testutil.Must(other.MarshalPEM()), 0o600))
 	_, _, ok, err := d.Membership()
 	equal(t, err, fmt.Sprintf("read membership: identity.key is %s, but the chain in state.db is %s's", other.ID(), old.ID()))
 	if ok {
@@ -123,12 +123,12 @@ func TestForeignIdentity(t *testing.T) {
 func TestUnreadableFounderKey(t *testing.T) {
 	d := open(t, t.TempDir())
 	path := filepath.Join(d.Path(), FounderFile)
-	must(t, os.Mkdir(path, 0o700))
+	testutil.NoError(t, os.Mkdir(path, 0o700))
 	equal(t, d.Init(rand.Reader, nil, found), "found network: read key founder.key: it is no regular file")
-	must(t, os.Remove(path))
-	must(t, d.Init(rand.Reader, nil, found))
-	must(t, os.Remove(path))
-	must(t, os.Mkdir(path, 0o700))
+	testutil.NoError(t, os.Remove(path))
+	testutil.NoError(t, d.Init(rand.Reader, nil, found))
+	testutil.NoError(t, os.Remove(path))
+	testutil.NoError(t, os.Mkdir(path, 0o700))
 	before := state(d)
 	if _, err := d.Archive(now); err == nil {
 		t.Error("the founder key was left behind without a word")

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/rulings"
 )
 
@@ -15,13 +16,13 @@ import (
 func TestCutRulings(t *testing.T) {
 	d := founded(t)
 	genesis, _, _, err := d.Membership()
-	must(t, err)
+	testutil.NoError(t, err)
 	want := ruled(d, 3)
-	must(t, d.Save(gossip.Save{Rulings: want, RulingsChanged: true}))
+	testutil.NoError(t, d.Save(gossip.Save{Rulings: want, RulingsChanged: true}))
 	file := filepath.Join(d.Path(), RulingsFile)
-	whole := value(os.ReadFile(file))
+	whole := testutil.Must(os.ReadFile(file))
 	for n := range len(whole) + 1 {
-		must(t, os.WriteFile(file, whole[:n], 0o600))
+		testutil.NoError(t, os.WriteFile(file, whole[:n], 0o600))
 		got, err := d.Rulings(genesis)
 		if len(got) > 0 && !reflect.DeepEqual(got, want[:len(got)]) || n == len(whole) && len(got) != len(want) {
 			t.Fatalf("of %d bytes it reads %+v", n, got)
@@ -37,8 +38,8 @@ func TestCutRulings(t *testing.T) {
 func TestFullTableOfRulings(t *testing.T) {
 	d := founded(t)
 	genesis, _, _, err := d.Membership()
-	must(t, err)
-	must(t, d.Save(gossip.Save{Rulings: ruled(d, rulings.Max), RulingsChanged: true}))
+	testutil.NoError(t, err)
+	testutil.NoError(t, d.Save(gossip.Save{Rulings: ruled(d, rulings.Max), RulingsChanged: true}))
 	if got, err := d.Rulings(genesis); err != nil || len(got) != rulings.Max {
 		t.Errorf("%d rulings, %v", len(got), err)
 	}

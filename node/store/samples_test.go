@@ -13,6 +13,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/signature"
 )
 
@@ -43,7 +44,7 @@ func fill(s *Samples, all [][]float32) (Stat, *Load, error) {
 func sumOf(t *testing.T, all [][]float32) (sum signature.Sum) {
 	t.Helper()
 	for _, sample := range all {
-		must(t, sum.Add(sample))
+		testutil.NoError(t, sum.Add(sample))
 	}
 	return sum
 }
@@ -67,27 +68,27 @@ func TestSamplesAreKept(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(path, SamplesFile)); err == nil {
 		t.Error("a folder without data has a file for it")
 	}
-	must(t, walk(s))
+	testutil.NoError(t, walk(s))
 	first := series(0, 2500, 3)
 	stat, l, err := fill(s, append(series(0, 10, 3), first...))
-	must(t, err)
+	testutil.NoError(t, err)
 	if l.Added != 2500 || l.Duplicate != 10 || stat.Count != 2500 || stat.Dimension != 3 || stat.Bytes != 2500*3*4 || !stat.Sum.SameSamples(sumOf(t, first)) {
 		t.Errorf("%+v: added %d, %d twice", stat, l.Added, l.Duplicate)
 	}
 	_, l, err = fill(s, series(2490, 20, 3))
-	must(t, err)
+	testutil.NoError(t, err)
 	if l.Added != 10 || l.Duplicate != 10 {
 		t.Errorf("added %d, %d twice", l.Added, l.Duplicate)
 	}
-	must(t, walk(s))
-	must(t, d.Close())
+	testutil.NoError(t, walk(s))
+	testutil.NoError(t, d.Close())
 	s = open(t, path).Samples()
 	stat, err = s.Stat()
-	must(t, err)
+	testutil.NoError(t, err)
 	if stat.Count != 2510 || !stat.Sum.SameSamples(sumOf(t, series(0, 2510, 3))) {
 		t.Errorf("after a restart: %+v", stat)
 	}
-	must(t, walk(s))
+	testutil.NoError(t, walk(s))
 }
 
 func TestDraw(t *testing.T) {
@@ -97,11 +98,11 @@ func TestDraw(t *testing.T) {
 		t.Errorf("%v, %v", drawn, err)
 	}
 	_, _, err := fill(s, series(0, 20, 2))
-	must(t, err)
+	testutil.NoError(t, err)
 	times := map[float32]int{}
 	for range 2000 {
 		drawn, err := s.Draw(random, 5)
-		must(t, err)
+		testutil.NoError(t, err)
 		once := map[float32]bool{}
 		for _, sample := range drawn {
 			once[sample[0]], times[sample[0]] = true, times[sample[0]]+1
@@ -123,9 +124,9 @@ func TestDraw(t *testing.T) {
 func TestLoadsAreAllOrNothing(t *testing.T) {
 	s := open(t, t.TempDir()).Samples()
 	_, _, err := fill(s, series(0, 5, 4))
-	must(t, err)
+	testutil.NoError(t, err)
 	before, err := s.Stat()
-	must(t, err)
+	testutil.NoError(t, err)
 	for want, all := range map[string][][]float32{
 		"3 values where the set has 4": append(series(10, 3000, 4), series(1, 1, 3)...),
 		"no values":                    append(series(10, 3000, 4), nil),
@@ -135,20 +136,20 @@ func TestLoadsAreAllOrNothing(t *testing.T) {
 		}
 	}
 	l, err := s.Begin()
-	must(t, err)
+	testutil.NoError(t, err)
 	if _, err := s.Begin(); !errors.Is(err, ErrLoading) {
 		t.Errorf("a second load: %v", err)
 	}
-	must(t, l.Add(series(99, 1, 4)[0]))
-	must(t, l.flush())
+	testutil.NoError(t, l.Add(series(99, 1, 4)[0]))
+	testutil.NoError(t, l.flush())
 	drawn, err := s.Draw(rand.New(rand.NewPCG(1, 2)), 100)
-	must(t, err)
+	testutil.NoError(t, err)
 	if stat, err := s.Stat(); err != nil || !reflect.DeepEqual(stat, before) || len(drawn) != 5 {
 		t.Errorf("while it is under way: %+v, %v, drew %d", stat, err, len(drawn))
 	}
-	must(t, walk(s))
-	must(t, l.Abort())
-	must(t, l.Abort())
+	testutil.NoError(t, walk(s))
+	testutil.NoError(t, l.Abort())
+	testutil.NoError(t, l.Abort())
 	if _, err := l.Commit(); err == nil {
 		t.Error("a load that was given up was committed")
 	}
@@ -165,36 +166,36 @@ func TestLoadsAreAllOrNothing(t *testing.T) {
 func TestReplace(t *testing.T) {
 	s := open(t, t.TempDir()).Samples()
 	_, _, err := fill(s, series(0, 3000, 2))
-	must(t, err)
+	testutil.NoError(t, err)
 	for _, all := range [][][]float32{append(series(2900, 200, 2), series(2900, 200, 2)...), series(0, 7, 3), nil} {
 		before, err := s.Stat()
-		must(t, err)
+		testutil.NoError(t, err)
 		for _, commit := range []bool{false, true} {
 			l, err := s.Replace(today0)
-			must(t, err)
+			testutil.NoError(t, err)
 			for _, sample := range all {
-				must(t, l.Add(sample))
+				testutil.NoError(t, l.Add(sample))
 			}
-			must(t, l.flush())
-			must(t, walk(s))
+			testutil.NoError(t, l.flush())
+			testutil.NoError(t, walk(s))
 			if !commit {
-				must(t, l.Abort())
+				testutil.NoError(t, l.Abort())
 				if stat, err := s.Stat(); err != nil || !reflect.DeepEqual(stat, before) {
 					t.Errorf("given up: %+v, %v", stat, err)
 				}
 				continue
 			}
 			stat, err := l.Commit()
-			must(t, err)
+			testutil.NoError(t, err)
 			want := sumOf(t, all[:min(len(all), 200)])
 			if !stat.Sum.SameSamples(want) || l.Removed != before.Count+l.Added-stat.Count {
 				t.Errorf("%+v, added %d, removed %d", stat, l.Added, l.Removed)
 			}
-			must(t, walk(s))
+			testutil.NoError(t, walk(s))
 		}
 	}
 	_, _, err = fill(s, series(0, 30, 2))
-	must(t, err)
+	testutil.NoError(t, err)
 	if n, err := s.Clear(today0, false); err != nil || n != 30 {
 		t.Errorf("cleared %d, %v", n, err)
 	}
@@ -207,16 +208,16 @@ func TestReplace(t *testing.T) {
 func TestLoadIsBounded(t *testing.T) {
 	s := open(t, t.TempDir()).Samples()
 	_, _, err := fill(s, series(0, 3, 1))
-	must(t, err)
+	testutil.NoError(t, err)
 	for more, want := range map[int]string{0: "", 1: "load data: over the bound of 100000 samples"} {
 		l, err := s.Begin()
-		must(t, err)
-		must(t, l.sum.Merge(sumOf(t, series(0, MaxSamples-3-5, 1)))) // as if so many were there
+		testutil.NoError(t, err)
+		testutil.NoError(t, l.sum.Merge(sumOf(t, series(0, MaxSamples-3-5, 1)))) // as if so many were there
 		for _, sample := range series(0, 3+5+more, 1) {
-			must(t, l.Add(sample))
+			testutil.NoError(t, l.Add(sample))
 		}
 		if err = l.flush(); err == nil {
-			must(t, l.Abort())
+			testutil.NoError(t, l.Abort())
 		} else {
 			_, err = l.Commit()
 		}
@@ -236,10 +237,10 @@ func TestLoadFailsAtEveryStep(t *testing.T) {
 		d := open(t, path)
 		if n%2 == 0 {
 			_, _, err := fill(d.Samples(), series(0, 5, 2))
-			must(t, err)
+			testutil.NoError(t, err)
 		}
 		before, err := d.Samples().Stat()
-		must(t, err)
+		testutil.NoError(t, err)
 		count, name := 0, ""
 		undo := InjectFaults(func(_, step string) error {
 			if count++; count >= (n+1)/2 {
@@ -252,10 +253,10 @@ func TestLoadFailsAtEveryStep(t *testing.T) {
 		})
 		after, _, err := fill(d.Samples(), series(3, 7, 2))
 		undo()
-		must(t, d.Close())
+		testutil.NoError(t, d.Close())
 		s := open(t, path).Samples()
 		got, errAfter := s.Stat()
-		must(t, errAfter)
+		testutil.NoError(t, errAfter)
 		whole := before.Count + 5
 		if before.Count == 0 {
 			whole = 7
@@ -263,9 +264,9 @@ func TestLoadFailsAtEveryStep(t *testing.T) {
 		if got.Count != before.Count && got.Count != whole || err == nil && after.Count != whole {
 			t.Fatalf("%s: %d samples, then %d (%v)", name, before.Count, got.Count, err)
 		}
-		must(t, walk(s))
+		testutil.NoError(t, walk(s))
 		stray := 0
-		must(t, s.use("count", func(d *Dir) error {
+		testutil.NoError(t, s.use("count", func(d *Dir) error {
 			return d.view(func(tx *bbolt.Tx) error {
 				return tx.Bucket([]byte(bucketSamples)).ForEach(func(_, _ []byte) error { stray++; return nil })
 			})
@@ -292,9 +293,9 @@ func TestPassNoticesDamage(t *testing.T) {
 	} {
 		s := open(t, t.TempDir()).Samples()
 		_, _, err := fill(s, series(0, 50, 2))
-		must(t, err)
-		must(t, walk(s))
-		must(t, s.inner.update("harm", func(tx *bbolt.Tx) error {
+		testutil.NoError(t, err)
+		testutil.NoError(t, walk(s))
+		testutil.NoError(t, s.inner.update("harm", func(tx *bbolt.Tx) error {
 			b := tx.Bucket([]byte(bucketSamples))
 			k, v := b.Cursor().Last()
 			return harm(b, append([]byte(nil), k...), v)
@@ -311,18 +312,18 @@ func TestPassNoticesDamage(t *testing.T) {
 
 func TestSamplesFileIsDamaged(t *testing.T) {
 	path := t.TempDir()
-	must(t, os.WriteFile(filepath.Join(path, SamplesFile), nil, 0o600))
+	testutil.NoError(t, os.WriteFile(filepath.Join(path, SamplesFile), nil, 0o600))
 	if _, err := open(t, path).Samples().Stat(); err == nil || err.Error() != "look at the data: samples.db: damaged: it is empty" {
 		t.Errorf("got %v", err)
 	}
 	path = t.TempDir()
 	d := open(t, path)
 	_, _, err := fill(d.Samples(), series(0, 5, 2))
-	must(t, err)
-	must(t, d.Samples().inner.update("harm", func(tx *bbolt.Tx) error {
+	testutil.NoError(t, err)
+	testutil.NoError(t, d.Samples().inner.update("harm", func(tx *bbolt.Tx) error {
 		return put(tx, bucketMeta, keySchema, binary.BigEndian.AppendUint32(nil, 2))
 	}))
-	must(t, d.Close())
+	testutil.NoError(t, d.Close())
 	if _, err := open(t, path).Samples().Begin(); err == nil || !strings.Contains(err.Error(), "it has schema 2, this g2g knows 1") {
 		t.Errorf("got %v", err)
 	}
@@ -338,7 +339,7 @@ func BenchmarkLoad(b *testing.B) {
 				if _, _, err := fill(d.Samples(), all); err != nil {
 					b.Fatal(err)
 				}
-				must(b, d.Close())
+				testutil.NoError(b, d.Close())
 			}
 		})
 	}

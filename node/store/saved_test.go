@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -23,47 +24,47 @@ func TestOwnNumbersNeverGoBack(t *testing.T) {
 			t.Error("a refusal changed something")
 		}
 	}
-	must(t, d.Save(gossip.Save{Own: &gossip.Own{Sequence: 10, Incarnation: 1, Epoch: 20, MinEpoch: 5}}))
+	testutil.NoError(t, d.Save(gossip.Save{Own: &gossip.Own{Sequence: 10, Incarnation: 1, Epoch: 20, MinEpoch: 5}}))
 }
 
 func TestDropNomination(t *testing.T) {
 	d := filled(t)
-	saved := value(d.Load())
+	saved := testutil.Must(d.Load())
 	claimed := saved.Claims[0].Token
-	must(t, d.Save(gossip.Save{DropNominations: []pki.TokenID{claimed, {1, 2, 3}}}))
-	after := value(d.Load())
+	testutil.NoError(t, d.Save(gossip.Save{DropNominations: []pki.TokenID{claimed, {1, 2, 3}}}))
+	after := testutil.Must(d.Load())
 	if len(after.Nominations) != 1 || after.Nominations[0].TokenID() == claimed || len(after.Claims) != 0 || len(after.Reserve) != 2 {
 		t.Errorf("%+v", after)
 	}
 	// What is put and dropped at once is gone.
-	must(t, d.Save(gossip.Save{Nominations: saved.Nominations, Claims: saved.Claims, DropNominations: []pki.TokenID{claimed}}))
-	if again := value(d.Load()); !reflect.DeepEqual(again, after) {
+	testutil.NoError(t, d.Save(gossip.Save{Nominations: saved.Nominations, Claims: saved.Claims, DropNominations: []pki.TokenID{claimed}}))
+	if again := testutil.Must(d.Load()); !reflect.DeepEqual(again, after) {
 		t.Errorf("%+v", again)
 	}
 }
 
 func TestSaveAllLeavesNothingElse(t *testing.T) {
 	d := filled(t)
-	saved := value(d.Load())
+	saved := testutil.Must(d.Load())
 	saved.Nominations, saved.Claims, saved.Reserve, saved.Services = saved.Nominations[:1], nil, saved.Reserve[:1], nil
-	must(t, d.SaveAll(saved))
-	if got := value(d.Load()); len(got.Nominations) != 1 || got.Claims != nil || len(got.Reserve) != 1 || got.Services != nil || got.Own != saved.Own {
+	testutil.NoError(t, d.SaveAll(saved))
+	if got := testutil.Must(d.Load()); len(got.Nominations) != 1 || got.Claims != nil || len(got.Reserve) != 1 || got.Services != nil || got.Own != saved.Own {
 		t.Errorf("%+v", got)
 	}
 }
 
 func TestReserveIsReplaced(t *testing.T) {
 	d := filled(t)
-	must(t, d.Save(gossip.Save{Reserve: nil, Own: ownOf(d)}))
-	if n := len(value(d.Load()).Reserve); n != 2 {
+	testutil.NoError(t, d.Save(gossip.Save{Reserve: nil, Own: ownOf(d)}))
+	if n := len(testutil.Must(d.Load()).Reserve); n != 2 {
 		t.Errorf("%d in reserve after a save that did not name it", n)
 	}
-	must(t, d.Save(gossip.Save{Reserve: []gossip.Address{reserved(pki.ID{9}, "[::1]:1")}, ReserveChanged: true}))
-	if got := value(d.Load()).Reserve; len(got) != 1 || got[0].ID != (pki.ID{9}) {
+	testutil.NoError(t, d.Save(gossip.Save{Reserve: []gossip.Address{reserved(pki.ID{9}, "[::1]:1")}, ReserveChanged: true}))
+	if got := testutil.Must(d.Load()).Reserve; len(got) != 1 || got[0].ID != (pki.ID{9}) {
 		t.Errorf("%+v", got)
 	}
-	must(t, d.Save(gossip.Save{ReserveChanged: true}))
-	if n := len(value(d.Load()).Reserve); n != 0 {
+	testutil.NoError(t, d.Save(gossip.Save{ReserveChanged: true}))
+	if n := len(testutil.Must(d.Load()).Reserve); n != 0 {
 		t.Errorf("%d in reserve", n)
 	}
 }
@@ -96,33 +97,33 @@ func TestSaveRefusals(t *testing.T) {
 
 func TestNominationsAreBounded(t *testing.T) {
 	d := filled(t)
-	n := value(d.Load()).Nominations[0]
+	n := testutil.Must(d.Load()).Nominations[0]
 	var many []tokens.Sealed
 	for i := range MaxNominations - 1 { // two are there
 		n.TokenKey = pki.Key{1, byte(i), byte(i >> 8)}
 		many = append(many, n)
 	}
 	equal(t, d.Save(gossip.Save{Nominations: many}), "save: over 2048 nominations")
-	must(t, d.Save(gossip.Save{Nominations: many[1:]}))
+	testutil.NoError(t, d.Save(gossip.Save{Nominations: many[1:]}))
 	// At the bound one may come for one that goes.
-	must(t, d.Save(gossip.Save{Nominations: many[:1], DropNominations: []pki.TokenID{many[1].TokenID()}}))
+	testutil.NoError(t, d.Save(gossip.Save{Nominations: many[:1], DropNominations: []pki.TokenID{many[1].TokenID()}}))
 }
 
 func TestServicesAreReplaced(t *testing.T) {
 	d := filled(t)
-	must(t, d.Save(gossip.Save{ReserveChanged: true}))
-	if n := len(value(d.Load()).Services); n != 2 {
+	testutil.NoError(t, d.Save(gossip.Save{ReserveChanged: true}))
+	if n := len(testutil.Must(d.Load()).Services); n != 2 {
 		t.Errorf("%d services after a save that did not name them", n)
 	}
 	equal(t, d.Save(gossip.Save{Services: []string{"a:1", "a\n:1"}, ServicesChanged: true}), `save: services: address "a\n:1": host "a\n" is no DNS name in lower case`)
 	equal(t, d.Save(gossip.Save{Services: make([]string, 65), ServicesChanged: true}), "save: services: 65 addresses are over the bound of 64")
-	must(t, d.Save(gossip.Save{ServicesChanged: true}))
-	if got := value(d.Load()).Services; got != nil {
+	testutil.NoError(t, d.Save(gossip.Save{ServicesChanged: true}))
+	if got := testutil.Must(d.Load()).Services; got != nil {
 		t.Errorf("%q", got)
 	}
 }
 
 func ownOf(d *Dir) *gossip.Own {
-	own := value(d.Load()).Own
+	own := testutil.Must(d.Load()).Own
 	return &own
 }

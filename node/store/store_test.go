@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -22,10 +23,10 @@ func TestCreate(t *testing.T) {
 	if _, err := Open(path); !errors.Is(err, fs.ErrNotExist) {
 		t.Fatalf("open of a folder that is not there: %v", err)
 	}
-	must(t, Create(path))
-	must(t, Create(path))
+	testutil.NoError(t, Create(path))
+	testutil.NoError(t, Create(path))
 	info, err := os.Stat(path)
-	must(t, err)
+	testutil.NoError(t, err)
 	if runtime.GOOS != "windows" && info.Mode().Perm() != 0o700 {
 		t.Errorf("mode %o", info.Mode().Perm())
 	}
@@ -42,7 +43,7 @@ func TestSecondOpenIsBusy(t *testing.T) {
 		t.Fatal(err)
 	}
 	equal(t, err, "open folder "+d.Path()+": another process serves this folder")
-	must(t, d.Close())
+	testutil.NoError(t, d.Close())
 	open(t, d.Path())
 }
 
@@ -68,8 +69,8 @@ func TestRaceForNewFolder(t *testing.T) {
 	if len(winners) != 1 {
 		t.Fatalf("%d opened the folder", len(winners))
 	}
-	must(t, winners[0].SavePorts(1, 2))
-	must(t, winners[0].Close())
+	testutil.NoError(t, winners[0].SavePorts(1, 2))
+	testutil.NoError(t, winners[0].Close())
 	if a, b, err := open(t, path).Ports(); a != 1 || b != 2 || err != nil {
 		t.Errorf("%d, %d, %v: the winner wrote to another file", a, b, err)
 	}
@@ -102,12 +103,12 @@ func TestNewFolderIsEmpty(t *testing.T) {
 func TestInitAndReopen(t *testing.T) {
 	d := filled(t)
 	before := state(d)
-	must(t, d.Close())
+	testutil.NoError(t, d.Close())
 	d = open(t, d.Path())
 	if after := state(d); after != before {
 		t.Errorf("\ngot  %s\nwant %s", after, before)
 	}
-	saved := value(d.Load())
+	saved := testutil.Must(d.Load())
 	want := more(d)
 	if saved.Own != *want.Own || len(saved.Nominations) != 2 || !reflect.DeepEqual(saved.Claims, want.Claims) || !reflect.DeepEqual(saved.Reserve, want.Reserve) || !slices.Equal(saved.Services, want.Services) {
 		t.Errorf("\ngot  %+v\nwant %+v", saved, want)
@@ -117,7 +118,7 @@ func TestInitAndReopen(t *testing.T) {
 	}
 	for _, name := range []string{IdentityFile, FounderFile, ConfigFile, StateFile} {
 		info, err := os.Stat(filepath.Join(d.Path(), name))
-		must(t, err)
+		testutil.NoError(t, err)
 		if runtime.GOOS != "windows" && info.Mode().Perm() != 0o600 {
 			t.Errorf("%s has mode %o", name, info.Mode().Perm())
 		}
@@ -139,9 +140,9 @@ func TestSecondInitRefuses(t *testing.T) {
 
 func TestInitKeepsConfig(t *testing.T) {
 	d := open(t, t.TempDir())
-	must(t, d.WriteFile(ConfigFile, []byte("# mine"), 0o600))
-	must(t, d.Init(rand.Reader, []byte("# other"), found))
-	if got := value(os.ReadFile(filepath.Join(d.Path(), ConfigFile))); string(got) != "# mine" {
+	testutil.NoError(t, d.WriteFile(ConfigFile, []byte("# mine"), 0o600))
+	testutil.NoError(t, d.Init(rand.Reader, []byte("# other"), found))
+	if got := testutil.Must(os.ReadFile(filepath.Join(d.Path(), ConfigFile))); string(got) != "# mine" {
 		t.Errorf("%q", got)
 	}
 }
@@ -149,8 +150,8 @@ func TestInitKeepsConfig(t *testing.T) {
 func TestWriteFile(t *testing.T) {
 	d := open(t, t.TempDir())
 	for _, data := range []string{"one", "a longer two", ""} {
-		must(t, d.WriteFile("note", []byte(data), 0o600))
-		if got := value(os.ReadFile(filepath.Join(d.Path(), "note"))); string(got) != data {
+		testutil.NoError(t, d.WriteFile("note", []byte(data), 0o600))
+		if got := testutil.Must(os.ReadFile(filepath.Join(d.Path(), "note"))); string(got) != data {
 			t.Errorf("%q", got)
 		}
 	}
@@ -161,21 +162,21 @@ func TestWriteFile(t *testing.T) {
 
 func TestSaveMembership(t *testing.T) {
 	d := open(t, t.TempDir())
-	identity := value(d.EnsureIdentity(rand.Reader))
-	founder := value(pki.NewIdentity(rand.Reader))
-	f := value(found(identity, founder))
-	must(t, d.SaveMembership(f.Genesis, f.Chain))
+	identity := testutil.Must(d.EnsureIdentity(rand.Reader))
+	founder := testutil.RandomIdentity()
+	f := testutil.Must(found(identity, founder))
+	testutil.NoError(t, d.SaveMembership(f.Genesis, f.Chain))
 	genesis, chain, ok, err := d.Membership()
 	if err != nil || !ok || genesis.Network() != f.Genesis.Network() || !bytes.Equal(chain.Bytes(), f.Chain.Bytes()) {
 		t.Errorf("%v %v %v %v", genesis, chain, ok, err)
 	}
-	renewed := value(pki.AdmitRoot(founder, f.Genesis, identity.Key(), now.Add(1e9)))
-	must(t, d.SaveMembership(f.Genesis, renewed))
+	renewed := testutil.Must(pki.AdmitRoot(founder, f.Genesis, identity.Key(), now.Add(1e9)))
+	testutil.NoError(t, d.SaveMembership(f.Genesis, renewed))
 	if _, chain, _, _ := d.Membership(); !bytes.Equal(chain.Bytes(), renewed.Bytes()) {
 		t.Error("the chain was not replaced")
 	}
 	before := state(d)
-	away := value(found(identity, value(pki.NewIdentity(rand.Reader))))
+	away := testutil.Must(found(identity, testutil.RandomIdentity()))
 	err = d.SaveMembership(away.Genesis, away.Chain)
 	if !errors.Is(err, ErrHasNetwork) {
 		t.Error(err)
@@ -190,14 +191,14 @@ func TestSaveMembership(t *testing.T) {
 
 func TestClosedFolder(t *testing.T) {
 	d := founded(t)
-	must(t, d.Close())
+	testutil.NoError(t, d.Close())
 	if _, err := d.Load(); !errors.Is(err, fs.ErrClosed) {
 		t.Error(err)
 	}
 	if err := d.SavePorts(1, 2); !errors.Is(err, fs.ErrClosed) {
 		t.Error(err)
 	}
-	must(t, d.Close())
+	testutil.NoError(t, d.Close())
 }
 
 func TestInitPassesRefusalsOn(t *testing.T) {
@@ -209,7 +210,7 @@ func TestInitPassesRefusalsOn(t *testing.T) {
 	equal(t, d.Init(rand.Reader, nil, func(i, f *pki.Identity) (Founding, error) {
 		out, err := found(f, i)
 		return out, err
-	}), "found network: identity.key is "+value(d.Identity()).ID().String()+", but the chain in state.db is "+value(d.Founder()).ID().String()+"'s")
+	}), "found network: identity.key is "+testutil.Must(d.Identity()).ID().String()+", but the chain in state.db is "+testutil.Must(d.Founder()).ID().String()+"'s")
 	equal(t, d.Init(rand.Reader, nil, func(*pki.Identity, *pki.Identity) (Founding, error) { return Founding{}, nil }), "found network: it needs a genesis and a chain")
 	if _, _, ok, err := d.Membership(); ok || err != nil {
 		t.Errorf("%v, %v", ok, err)
@@ -218,7 +219,7 @@ func TestInitPassesRefusalsOn(t *testing.T) {
 
 func TestCreateRefuses(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "file")
-	must(t, os.WriteFile(path, nil, 0o600))
+	testutil.NoError(t, os.WriteFile(path, nil, 0o600))
 	if err := Create(path); err == nil {
 		t.Error("a file was taken for a folder")
 	}

@@ -13,6 +13,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/node/view"
@@ -20,20 +21,6 @@ import (
 )
 
 var now = time.Unix(1_800_000_000, 0)
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
-func value[T any](v T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return v
-}
 
 func equal(t testing.TB, err error, want string) {
 	t.Helper()
@@ -48,7 +35,7 @@ func equal(t testing.TB, err error, want string) {
 func open(t testing.TB, path string) *Dir {
 	t.Helper()
 	d, err := Open(path)
-	must(t, err)
+	testutil.NoError(t, err)
 	t.Cleanup(func() { _ = d.Close() })
 	return d
 }
@@ -87,7 +74,7 @@ func nominate(identity *pki.Identity, genesis pki.Genesis, seed byte) (tokens.Se
 func founded(t testing.TB) *Dir {
 	t.Helper()
 	d := open(t, t.TempDir())
-	must(t, d.Init(rand.Reader, []byte("name = \"oak\"\n"), found))
+	testutil.NoError(t, d.Init(rand.Reader, []byte("name = \"oak\"\n"), found))
 	return d
 }
 
@@ -95,8 +82,8 @@ func founded(t testing.TB) *Dir {
 func filled(t testing.TB) *Dir {
 	t.Helper()
 	d := founded(t)
-	must(t, d.SavePorts(7401, 7402))
-	must(t, d.Save(more(d)))
+	testutil.NoError(t, d.SavePorts(7401, 7402))
+	testutil.NoError(t, d.Save(more(d)))
 	return d
 }
 
@@ -106,7 +93,7 @@ func more(d *Dir) gossip.Save {
 	if err != nil {
 		panic(err)
 	}
-	n := value(nominate(value(d.Identity()), genesis, 2))
+	n := testutil.Must(nominate(testutil.Must(d.Identity()), genesis, 2))
 	return gossip.Save{
 		Own:         &gossip.Own{Sequence: 11, Incarnation: 2, Epoch: 21, MinEpoch: 5},
 		Nominations: []tokens.Sealed{n},
@@ -130,10 +117,10 @@ func ruled(d *Dir, n int) (list []rulings.Sealed) {
 	if err != nil {
 		panic(err)
 	}
-	identity := value(d.Identity())
+	identity := testutil.Must(d.Identity())
 	for i := range n {
 		r := pki.Ruling{Sealer: identity.Key(), Node: pki.ID{1, byte(i), byte(i >> 8)}, Out: true, Version: 1, Reason: "stolen"}
-		list = append(list, rulings.Sealed{Ruling: r, Statement: value(r.Seal(identity, genesis.Network())), Chain: chain})
+		list = append(list, rulings.Sealed{Ruling: r, Statement: testutil.Must(r.Seal(identity, genesis.Network())), Chain: chain})
 	}
 	return list
 }
@@ -147,7 +134,7 @@ func reserved(id pki.ID, addresses ...string) gossip.Address {
 func files(t testing.TB, path string) (names []string) {
 	t.Helper()
 	entries, err := os.ReadDir(path)
-	must(t, err)
+	testutil.NoError(t, err)
 	for _, e := range entries {
 		names = append(names, e.Name())
 	}
@@ -186,9 +173,9 @@ func state(d *Dir) string {
 func edit(t testing.TB, path string, change func(*bbolt.Tx) error) {
 	t.Helper()
 	db, err := bbolt.Open(filepath.Join(path, StateFile), 0o600, nil)
-	must(t, err)
-	must(t, db.Update(change))
-	must(t, db.Close())
+	testutil.NoError(t, err)
+	testutil.NoError(t, db.Update(change))
+	testutil.NoError(t, db.Close())
 }
 
 // copyFolder makes a copy of a closed folder.
@@ -197,8 +184,8 @@ func copyFolder(t testing.TB, from string) string {
 	to := t.TempDir()
 	for _, name := range files(t, from) {
 		data, err := os.ReadFile(filepath.Join(from, name))
-		must(t, err)
-		must(t, os.WriteFile(filepath.Join(to, name), data, 0o600))
+		testutil.NoError(t, err)
+		testutil.NoError(t, os.WriteFile(filepath.Join(to, name), data, 0o600))
 	}
 	return to
 }

@@ -2,8 +2,6 @@ package tokens
 
 import (
 	"bytes"
-	"crypto/ed25519"
-	"crypto/sha256"
 	"errors"
 	"math/rand/v2"
 	"slices"
@@ -11,22 +9,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/pki"
 )
 
 var start = time.Unix(1_800_000_000, 0)
-
-func value[T any](v T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return v
-}
-
-func identity(name string) *pki.Identity {
-	seed := sha256.Sum256([]byte(name))
-	return value(pki.IdentityFrom(ed25519.NewKeyFromSeed(seed[:])))
-}
 
 // secrets is chance as an io.Reader.
 type secrets struct{ r *rand.Rand }
@@ -59,9 +46,9 @@ type member struct {
 // newWorld is a network of the members named, each admitted by the first.
 func newWorld(t *testing.T, names ...string) (*world, []*member) {
 	w := &world{t: t, r: rand.New(rand.NewPCG(1, 1)), now: start, chains: map[pki.ID]pki.Chain{}}
-	founder := identity("founder")
-	w.genesis = value(pki.Found(bytes.NewReader(make([]byte, 16)), founder, "test", start))
-	first := w.member(names[0], value(pki.AdmitRoot(founder, w.genesis, identity(names[0]).Key(), start)))
+	founder := testutil.Identity("founder")
+	w.genesis = testutil.Must(pki.Found(bytes.NewReader(make([]byte, 16)), founder, "test", start))
+	first := w.member(names[0], testutil.Must(pki.AdmitRoot(founder, w.genesis, testutil.Identity(names[0]).Key(), start)))
 	members := []*member{first}
 	for _, name := range names[1:] {
 		members = append(members, first.admits(name, pki.Nomination{Mode: pki.Server, MayNominate: true}))
@@ -70,14 +57,14 @@ func newWorld(t *testing.T, names ...string) (*world, []*member) {
 }
 
 func (w *world) member(name string, chain pki.Chain) *member {
-	m := &member{w: w, who: identity(name), chain: chain}
+	m := &member{w: w, who: testutil.Identity(name), chain: chain}
 	w.chains[m.who.ID()] = chain
 	m.start(nil, nil)
 	return m
 }
 
 func (m *member) admits(name string, n pki.Nomination) *member {
-	return m.w.member(name, value(m.chain.Admit(m.who, identity(name).Key(), n, m.w.now)))
+	return m.w.member(name, testutil.Must(m.chain.Admit(m.who, testutil.Identity(name).Key(), n, m.w.now)))
 }
 
 func (m *member) start(nominations []Sealed, claims []ClaimRecord) {
@@ -95,7 +82,7 @@ func (w *world) makes(by *pki.Identity) (pki.Token, Sealed) {
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	return token, Sealed{n, value(n.Seal(by))}
+	return token, Sealed{n, testutil.Must(n.Seal(by))}
 }
 
 // many are as many nominations by one member.
@@ -119,7 +106,7 @@ func (m *member) nominate(req Request) pki.Token {
 // claim is that of a joiner, over a connection of its own.
 func (w *world) claim(token pki.Token, joiner string, mode pki.Mode) pki.Claim {
 	w.seals++
-	return w.seal(token, identity(joiner), pki.Binding{Exporter: [32]byte{byte(w.seals)}, Network: w.genesis.Network(), Token: token.ID(), Mode: mode})
+	return w.seal(token, testutil.Identity(joiner), pki.Binding{Exporter: [32]byte{byte(w.seals)}, Network: w.genesis.Network(), Token: token.ID(), Mode: mode})
 }
 
 func (w *world) seal(token pki.Token, joiner *pki.Identity, b pki.Binding) pki.Claim {
@@ -144,7 +131,7 @@ func TestUseIsCountedOnce(t *testing.T) {
 	token := a.nominate(once)
 	a.Changes()
 	chain, first, err := a.Admit(w.now, w.claim(token, "x", pki.Server))
-	if err != nil || !first || chain.Subject() != identity("x").Key() || chain.Nominator() != a.who.ID() {
+	if err != nil || !first || chain.Subject() != testutil.Identity("x").Key() || chain.Nominator() != a.who.ID() {
 		t.Fatalf("first %t, chain of %s, error %v", first, chain.Subject().ID(), err)
 	}
 	put, drop, claims := a.Changes()
@@ -191,13 +178,13 @@ func TestRefusals(t *testing.T) {
 	}{
 		{"a broken seal of the token", "the token's seal does not fit this connection", false, brokenSeal},
 		{"a broken seal of the joiner", "the identity's seal does not fit this connection", true, brokenIdentity},
-		{"a token that nobody made", "no nomination of this node stands behind the token", false, w.claim(value(pki.NewToken(
+		{"a token that nobody made", "no nomination of this node stands behind the token", false, w.claim(testutil.Must(pki.NewToken(
 			secrets{w.r}, pki.Server, w.now.Add(time.Hour), w.genesis.Network(), a.who.ID(), nil)), "x", pki.Server)},
 		{"another member's token", "no nomination of this node stands behind the token", false, w.claim(others, "x", pki.Server)},
-		{"another network", "the claim is for another network", false, w.seal(token, identity("x"), pki.Binding{Token: token.ID(), Mode: pki.Server})},
+		{"another network", "the claim is for another network", false, w.seal(token, testutil.Identity("x"), pki.Binding{Token: token.ID(), Mode: pki.Server})},
 		{"another mode", "the token admits in server mode, client mode was asked for", true, w.claim(token, "x", pki.Client)},
 		{"another mode than before", "the token admits in server mode, client mode was asked for", true, w.claim(used, "x", pki.Client)},
-		{"a second joiner", "the token is used up: 1 of 1, last by " + identity("x").ID().String(), true, w.claim(used, "y", pki.Server)},
+		{"a second joiner", "the token is used up: 1 of 1, last by " + testutil.Identity("x").ID().String(), true, w.claim(used, "y", pki.Server)},
 		{"a revoked token", "the token was revoked 0s ago", true, w.claim(revoked, "x", pki.Server)},
 	} {
 		chain, first, err := a.Admit(w.now, c.claim)
@@ -315,7 +302,7 @@ func TestAnswersAreBoundedInBytes(t *testing.T) {
 		for k := range pki.MaxUsers {
 			n.Users = append(n.Users, pki.TokenUse{Joiner: pki.ID{byte(k)}})
 		}
-		n.Sealed = value(n.Seal(members[1].who))
+		n.Sealed = testutil.Must(n.Seal(members[1].who))
 	}
 	a.Take(w.now, list)
 	size := 0

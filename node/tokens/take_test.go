@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -18,7 +19,7 @@ func TestNobodyTakesTheNameOfAnothersToken(t *testing.T) {
 	token, honest := w.makes(maker.who)
 	squat := honest.Nomination
 	squat.Nominator, squat.Version = mallory.who.Key(), 1<<64-1
-	if acceptor.Take(w.now, []Sealed{{squat, value(squat.Seal(mallory.who))}}) != 1 {
+	if acceptor.Take(w.now, []Sealed{{squat, testutil.Must(squat.Seal(mallory.who))}}) != 1 {
 		t.Fatal("the attack is no attack: a member that may nominate is not heard")
 	}
 	if n, ok := acceptor.Nomination(token.ID()); ok {
@@ -53,7 +54,7 @@ func TestSameTokenIDTakesNoPlace(t *testing.T) {
 func TestNominationsOfWhomMayNot(t *testing.T) {
 	w, members := newWorld(t, "a", "b")
 	barred := members[1].admits("barred", pki.Nomination{Mode: pki.Server})
-	for by, want := range map[*pki.Identity]int{members[1].who: 1, barred.who: 0, identity("stranger"): 0} {
+	for by, want := range map[*pki.Identity]int{members[1].who: 1, barred.who: 0, testutil.Identity("stranger"): 0} {
 		_, n := w.makes(by)
 		if got := members[0].Take(w.now, []Sealed{n}); got != want {
 			t.Errorf("of a nomination by %s %d are taken", n.Nominator.ID().Short(), got)
@@ -172,12 +173,12 @@ func TestNominationsOfAFullView(t *testing.T) {
 	a := members[0]
 	_, template := w.makes(members[1].who)
 	for i := range view.MaxServers - 1 {
-		w.chains[identity(fmt.Sprint("member ", i)).ID()] = members[1].chain
+		w.chains[testutil.Identity(fmt.Sprint("member ", i)).ID()] = members[1].chain
 	}
 	room := MaxNominations - MaxOfOne
 	all := []pki.Key{members[1].who.Key()}
 	for i := range view.MaxServers - 1 {
-		all = append(all, identity(fmt.Sprint("member ", i)).Key())
+		all = append(all, testutil.Identity(fmt.Sprint("member ", i)).Key())
 	}
 	for _, key := range all {
 		list := slices.Repeat([]Sealed{template}, room/(view.MaxServers/2))

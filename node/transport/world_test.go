@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/transport/memnet"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
@@ -43,7 +44,7 @@ func (w *world) other() *world { return found(w.t, w.net) }
 
 func found(t *testing.T, net *memnet.Network) *world {
 	t.Helper()
-	w := &world{t: t, net: net, founder: identity(t)}
+	w := &world{t: t, net: net, founder: testutil.RandomIdentity()}
 	var err error
 	if w.genesis, err = pki.Found(rand.Reader, w.founder, "test", time.Now()); err != nil {
 		t.Fatal(err)
@@ -54,15 +55,6 @@ func found(t *testing.T, net *memnet.Network) *world {
 	}
 	w.root.settle()
 	return w
-}
-
-func identity(t *testing.T) *pki.Identity {
-	t.Helper()
-	i, err := pki.NewIdentity(rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return i
 }
 
 // node is a Source with all that a node has of this package.
@@ -87,7 +79,7 @@ func (n *node) ID() pki.ID        { return n.identity.ID() }
 // node makes a stranger: it has an identity, and a leaf without network and chain.
 func (w *world) node(ip string) *node {
 	w.t.Helper()
-	n := &node{world: w, identity: identity(w.t), host: w.net.Host(ip), registry: NewRegistry(), gate: NewGate(GateConfig{})}
+	n := &node{world: w, identity: testutil.RandomIdentity(), host: w.net.Host(ip), registry: NewRegistry(), gate: NewGate(GateConfig{})}
 	n.trust.Store(&pki.Trust{Genesis: w.genesis})
 	n.mint(1, time.Hour)
 	n.pool = NewPool(PoolConfig{Source: n, Registry: n.registry, Dial: n.host.Dial})

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -12,7 +13,7 @@ import (
 func TestEveryLinkLeadsToTheAnchor(t *testing.T) {
 	id := identity(1).ID()
 	top := bytes.Repeat([]byte{7}, 16)
-	l := value(NewLadder(bytes.NewReader(top), id, 3))
+	l := testutil.Must(NewLadder(bytes.NewReader(top), id, 3))
 	link := Link(top)
 	for k := uint64(LadderLength); k > 0; k-- {
 		if got := l.Link(k); got != link {
@@ -106,7 +107,7 @@ func TestReplayRevivesNobody(t *testing.T) {
 func TestLadderFollowsTheAnchor(t *testing.T) {
 	g := newGrove()
 	w, twin := g.writer(1, pki.Server), g.writer(1, pki.Server)
-	twin.ladder = value(NewLadder(bytes.NewReader(make([]byte, 16)), twin.id.ID(), twin.inc))
+	twin.ladder = testutil.Must(NewLadder(bytes.NewReader(make([]byte, 16)), twin.id.ID(), twin.inc))
 	v := New(pki.ID{})
 	put(t, v, start, w.contact(1))
 	hear(t, v, start, w.contact(1), w.beat(5), Revived)

@@ -2,7 +2,6 @@ package view
 
 import (
 	"bytes"
-	"crypto/ed25519"
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
@@ -10,22 +9,15 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/pki"
 )
 
 var start = time.Unix(1_800_000_000, 0)
 
-func value[T any](v T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return v
-}
-
 // identity is the same for the same number.
 func identity(n int) *pki.Identity {
-	seed := sha256.Sum256(fmt.Appendf(nil, "identity %d", n))
-	return value(pki.IdentityFrom(ed25519.NewKeyFromSeed(seed[:])))
+	return testutil.Identity(fmt.Sprintf("identity %d", n))
 }
 
 // A grove is one network's tree of admissions.
@@ -37,14 +29,14 @@ type grove struct {
 
 func newGrove() grove {
 	founder, root := identity(-1), identity(-2)
-	genesis := value(pki.Found(bytes.NewReader(make([]byte, 16)), founder, "test", start))
-	return grove{genesis, root, value(pki.AdmitRoot(founder, genesis, root.Key(), start))}
+	genesis := testutil.Must(pki.Found(bytes.NewReader(make([]byte, 16)), founder, "test", start))
+	return grove{genesis, root, testutil.Must(pki.AdmitRoot(founder, genesis, root.Key(), start))}
 }
 
 // admit makes the chain of a key below a nominator.
 func (g grove) admit(by *pki.Identity, chain pki.Chain, key pki.Key, mode pki.Mode) pki.Chain {
 	n := pki.Nomination{Network: g.genesis.Network(), Nominator: by.Key(), Mode: mode, MayNominate: mode == pki.Server}
-	return value(chain.Admit(by, key, n, start))
+	return testutil.Must(chain.Admit(by, key, n, start))
 }
 
 // A writer makes the contacts of one member, and the ladder behind their beats.
@@ -66,7 +58,7 @@ func (g grove) writer(n int, mode pki.Mode) *writer {
 func (w *writer) climb() {
 	w.inc++
 	seed := fmt.Appendf(nil, "%16x", w.inc)
-	w.ladder = value(NewLadder(bytes.NewReader(seed), w.id.ID(), w.inc))
+	w.ladder = testutil.Must(NewLadder(bytes.NewReader(seed), w.id.ID(), w.inc))
 }
 
 // contact is the one of a sequence; changes are made to it before it is given a payload that tells it from others.

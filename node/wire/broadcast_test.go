@@ -7,13 +7,14 @@ import (
 
 	"github.com/g2g-net/g2g/node/broadcasts"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/pki"
 )
 
 // sent seals a broadcast, with the chain that its sender shows.
 func (w *world) sent(by *pki.Identity, chain pki.Chain, b pki.Broadcast) broadcasts.Sealed {
 	b.Sender = by.Key()
-	return broadcasts.Sealed{Broadcast: b, Statement: value(b.Seal(by, w.genesis.Network())), Chain: chain}
+	return broadcasts.Sealed{Broadcast: b, Statement: testutil.Must(b.Seal(by, w.genesis.Network())), Chain: chain}
 }
 
 // broadcasts are one of each mode, with something in every field and with the least.
@@ -29,20 +30,20 @@ func TestForgedBroadcasts(t *testing.T) {
 	w := newWorld()
 	b := pki.Broadcast{Number: 7, Name: "deploy", Payload: []byte("v2")}
 	good := w.sent(w.server, w.serverChain, b)
-	elsewhere := value(pki.Found(bytes.NewReader(bytes.Repeat([]byte{7}, 16)), w.founder, "other", now))
+	elsewhere := testutil.Must(pki.Found(bytes.NewReader(bytes.Repeat([]byte{7}, 16)), w.founder, "other", now))
 	foreign, bent := good, good
-	foreign.Statement = value(b.Seal(w.server, elsewhere.Network()))
+	foreign.Statement = testutil.Must(b.Seal(w.server, elsewhere.Network()))
 	bent.Statement.Payload = slices.Clone(good.Statement.Payload)
 	bent.Statement.Payload[len(bent.Statement.Payload)-1] ^= 1
 	named := good
-	named.Statement = value(w.server.Seal(pki.DomainBroadcast, w.genesis.Network(), bytes.Replace(good.Statement.Payload, []byte("deploy"), []byte("$(ls) "), 1)))
+	named.Statement = testutil.Must(w.server.Seal(pki.DomainBroadcast, w.genesis.Network(), bytes.Replace(good.Statement.Payload, []byte("deploy"), []byte("$(ls) "), 1)))
 	for what, c := range map[string]struct {
 		sent broadcasts.Sealed
 		why  string
 	}{
 		"no chain":                   {w.sent(w.joiner, pki.Chain{}, b), "broadcast: parse chain: cut short: 0 bytes where 1 are needed"},
 		"another's chain":            {w.sent(w.joiner, w.serverChain, b), "broadcast: the chain is " + w.server.ID().Short() + "'s, not its sender's"},
-		"a chain of another network": {w.sent(w.server, value(pki.AdmitRoot(w.founder, elsewhere, w.server.Key(), now)), b), "broadcast: verify chain: link 1: it belongs to network " + elsewhere.Network().String() + ", this one is " + w.genesis.Network().String()},
+		"a chain of another network": {w.sent(w.server, testutil.Must(pki.AdmitRoot(w.founder, elsewhere, w.server.Key(), now)), b), "broadcast: verify chain: link 1: it belongs to network " + elsewhere.Network().String() + ", this one is " + w.genesis.Network().String()},
 		"of another network":         {foreign, "open broadcast: the seal does not fit"},
 		"bent":                       {bent, "open broadcast: the seal does not fit"},
 		"a name that no node gives":  {named, `open broadcast: broadcast: name "$(ls) ": only a-z 0-9 - and . may stand in it`},

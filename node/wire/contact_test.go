@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
@@ -128,8 +129,8 @@ func TestContactRefusals(t *testing.T) {
 // newOther is a second network with the same members.
 func newOther() *world {
 	w := newWorld()
-	w.genesis = value(pki.Found(strings.NewReader(strings.Repeat("x", 16)), w.founder, "away", now))
-	w.serverChain = value(pki.AdmitRoot(w.founder, w.genesis, w.server.Key(), now))
+	w.genesis = testutil.Must(pki.Found(strings.NewReader(strings.Repeat("x", 16)), w.founder, "away", now))
+	w.serverChain = testutil.Must(pki.AdmitRoot(w.founder, w.genesis, w.server.Key(), now))
 	w.serverContact.Chain = w.serverChain
 	w.gate = NewGate(w.genesis)
 	return w
@@ -150,7 +151,7 @@ func TestEnvelopeRefusals(t *testing.T) {
 		"seal":          {&gossippb.Envelope{Key: good.Key[:], Payload: good.Payload, Seal: append(good.Seal[:63:63], good.Seal[63]^1)}, "read contact: the seal does not fit"},
 		"other's key":   {&gossippb.Envelope{Key: bytesOf(w.client.Key()), Payload: good.Payload, Seal: good.Seal}, "read contact: the seal does not fit"},
 		"other network": {Envelope(other.oak().Sealed), "read contact: the seal does not fit"},
-		"other domain":  {Envelope(value(w.server.Seal(pki.DomainNomination, w.genesis.Network(), good.Payload))), "read contact: the seal does not fit"},
+		"other domain":  {Envelope(testutil.Must(w.server.Seal(pki.DomainNomination, w.genesis.Network(), good.Payload))), "read contact: the seal does not fit"},
 		"no protobuf":   {w.sealPayload(w.server, []byte{0xff}), "read contact: the payload is no contact"},
 		"no UTF-8":      {w.sealPayload(w.server, []byte{0x1a, 1, 0xff}), "read contact: the payload is no contact"},
 	} {
@@ -168,10 +169,10 @@ func TestClientHasNoAddresses(t *testing.T) {
 	w := newWorld()
 	pb := contactPayload(w.genesis.Network(), w.seal(w.client, w.clientContact))
 	pb.Addresses = []string{"10.0.0.1:1"}
-	_, err := w.gate.Contact(now, w.sealPayload(w.client, value(proto.Marshal(pb))))
+	_, err := w.gate.Contact(now, w.sealPayload(w.client, testutil.Must(proto.Marshal(pb))))
 	equal(t, err, "read contact: a client-mode member has no addresses")
 	pb.Addresses, pb.Serves = nil, []string{"a.B"}
-	_, err = w.gate.Contact(now, w.sealPayload(w.client, value(proto.Marshal(pb))))
+	_, err = w.gate.Contact(now, w.sealPayload(w.client, testutil.Must(proto.Marshal(pb))))
 	equal(t, err, "read contact: a client-mode member serves nothing")
 }
 
@@ -269,8 +270,8 @@ func TestMemoryIsBounded(t *testing.T) {
 
 func TestRememberedContactCostsNoSecondVerification(t *testing.T) {
 	w := newWorld()
-	first := value(w.gate.Contact(now, Envelope(w.oak().Sealed)))
-	if again := value(w.gate.Contact(now, Envelope(w.oak().Sealed))); again != first {
+	first := testutil.Must(w.gate.Contact(now, Envelope(w.oak().Sealed)))
+	if again := testutil.Must(w.gate.Contact(now, Envelope(w.oak().Sealed))); again != first {
 		t.Error("the same bytes gave another contact")
 	}
 }
@@ -279,13 +280,13 @@ func TestRememberedContactCostsNoSecondVerification(t *testing.T) {
 func TestNewerContactTakesThePlaceOfTheOlder(t *testing.T) {
 	w := newWorld()
 	old := Envelope(w.oak().Sealed)
-	value(w.gate.Contact(now, old))
+	testutil.Must(w.gate.Contact(now, old))
 	var newest *view.Contact
 	for range 3 {
 		w.serverContact.Sequence++
-		newest = value(w.gate.Contact(now, Envelope(w.seal(w.server, w.serverContact).Sealed)))
+		newest = testutil.Must(w.gate.Contact(now, Envelope(w.seal(w.server, w.serverContact).Sealed)))
 	}
-	value(w.gate.Contact(now, old)) // from one who has not heard of the newer ones
+	testutil.Must(w.gate.Contact(now, old)) // from one who has not heard of the newer ones
 	if got, _ := w.gate.contacts.get(newest.Key); got != newest || len(w.gate.contacts.values) != 1 || len(w.gate.chains.values) != 1 {
 		t.Errorf("%d contacts, %d chains; the newest: %v", len(w.gate.contacts.values), len(w.gate.chains.values), got == newest)
 	}
@@ -307,32 +308,30 @@ func BenchmarkContact(b *testing.B) {
 	pb := Envelope(w.seal(owner, c).Sealed)
 	b.Run("new/depth=8", func(b *testing.B) {
 		for b.Loop() {
-			must(errorOf(NewGate(w.genesis).Contact(now, pb)))
+			testutil.Must(NewGate(w.genesis).Contact(now, pb))
 		}
 	})
 	b.Run("known chain", func(b *testing.B) {
 		gate := NewGate(w.genesis)
-		must(errorOf(gate.Contact(now, pb)))
+		testutil.Must(gate.Contact(now, pb))
 		for b.Loop() {
 			gate.contacts.values = nil
 			gate.contacts.next = 0
-			must(errorOf(gate.Contact(now, pb)))
+			testutil.Must(gate.Contact(now, pb))
 		}
 	})
 	b.Run("known", func(b *testing.B) {
 		for b.Loop() {
-			must(errorOf(w.gate.Contact(now, pb)))
+			testutil.Must(w.gate.Contact(now, pb))
 		}
 	})
 }
-
-func errorOf(_ *view.Contact, err error) error { return err }
 
 // A chain that was verified in an earlier run costs no verification, and one that differs from it in any byte is judged as ever.
 func TestRecall(t *testing.T) {
 	w := newWorld()
 	good := w.clientChain.Bytes()
-	if w.clientChain.Hash() == w.serverChain.Hash() || value(w.gate.chain(good)).Hash() != w.clientChain.Hash() {
+	if w.clientChain.Hash() == w.serverChain.Hash() || testutil.Must(w.gate.chain(good)).Hash() != w.clientChain.Hash() {
 		t.Fatal("the hash does not stand for the chain")
 	}
 	again := NewGate(w.genesis)

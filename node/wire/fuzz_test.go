@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/signature"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -52,7 +53,7 @@ func FuzzContact(f *testing.F) {
 // fuzzMessage mutates the bytes of a whole message. What is accepted encodes to a message that is accepted as the same.
 func fuzzMessage(f *testing.F, empty func() proto.Message, read func(proto.Message) (gossip.Message, error), seeds ...gossip.Message) {
 	for _, m := range seeds {
-		f.Add(value(proto.Marshal(Encode(m))))
+		f.Add(testutil.Must(proto.Marshal(Encode(m))))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		pb := empty()
@@ -153,7 +154,7 @@ func FuzzBeats(f *testing.F) {
 func FuzzClaim(f *testing.F) {
 	w := newWorld()
 	claim, contact := w.claim()
-	f.Add(value(proto.Marshal(EncodeClaim(claim, contact))))
+	f.Add(testutil.Must(proto.Marshal(EncodeClaim(claim, contact))))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var pb gossippb.ClaimRequest
 		if proto.Unmarshal(b, &pb) != nil {
@@ -175,7 +176,7 @@ func FuzzClaim(f *testing.F) {
 
 func FuzzWelcome(f *testing.F) {
 	w := newWorld()
-	f.Add(value(proto.Marshal(w.welcome())))
+	f.Add(testutil.Must(proto.Marshal(w.welcome())))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var pb gossippb.RegisterWelcome
 		if proto.Unmarshal(b, &pb) != nil {

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -59,7 +60,7 @@ func (w *world) responses() []gossip.Message {
 		gossip.JoinResponse{Contact: oak, Beat: beat(0, 2).Beat, Observed: "10.0.0.9", Active: true, Contacts: []*view.Contact{w.seal(w.client, w.clientContact)}},
 		gossip.ExchangeResponse{Beats: []gossip.IndexedBeat{beat(2, 2), beat(1, 77)}, Contacts: []*view.Contact{oak}, AliveHash: 1, NominationsHash: 2, Summary: w.summary(3), SummaryHeld: 8, Passive: true, Hints: hints(2), RulingsHash: 10, Gives: true, BroadcastsHash: 13, DataHash: 14},
 		gossip.PushResponse{},
-		gossip.NominationsResponse{Nominations: []tokens.Sealed{{Nomination: w.nomination, Sealed: value(w.nomination.Seal(w.server))}}},
+		gossip.NominationsResponse{Nominations: []tokens.Sealed{{Nomination: w.nomination, Sealed: testutil.Must(w.nomination.Seal(w.server))}}},
 		gossip.ReachResponse{Error: "dial 10.0.0.1:7401: refused"},
 		gossip.ProbeResponse{Beat: beat(0, 2), Contact: oak},
 		gossip.HintResponse{Beats: []gossip.IndexedBeat{beat(2, 2), beat(1, 77)}, Contacts: []*view.Contact{oak}, Hints: hints(2)},
@@ -123,15 +124,15 @@ func TestEmptyMessages(t *testing.T) {
 func TestObservedDoesNotTravel(t *testing.T) {
 	w := newWorld()
 	reach := Encode(gossip.ReachRequest{Address: "10.0.0.1:1", Observed: "10.0.0.1"})
-	if got := value(w.gate.Request(now, reach)).(gossip.ReachRequest); got.Observed != "" {
+	if got := testutil.Must(w.gate.Request(now, reach)).(gossip.ReachRequest); got.Observed != "" {
 		t.Errorf("observed %q", got.Observed)
 	}
-	if got := value(w.gate.Response(now, Encode(gossip.ReachResponse{}), gossip.ReachRequest{})); got != (gossip.ReachResponse{}) {
+	if got := testutil.Must(w.gate.Response(now, Encode(gossip.ReachResponse{}), gossip.ReachRequest{})); got != (gossip.ReachResponse{}) {
 		t.Errorf("%+v", got)
 	}
 	m := w.requests()[0].(gossip.JoinRequest)
 	m.Observed = "10.0.0.1"
-	if got := value(w.gate.Request(now, Encode(m))).(gossip.JoinRequest); got.Observed != "" {
+	if got := testutil.Must(w.gate.Request(now, Encode(m))).(gossip.JoinRequest); got.Observed != "" {
 		t.Errorf("observed %q", got.Observed)
 	}
 }
@@ -187,7 +188,7 @@ func TestResponseRefusals(t *testing.T) {
 	oak := Envelope(w.oak().Sealed)
 	requests := w.requests()
 	join, exchange, push, nominations := requests[0], requests[1], requests[2], requests[3]
-	badSeal := Envelope(value(w.nomination.Seal(w.server)))
+	badSeal := Envelope(testutil.Must(w.nomination.Seal(w.server)))
 	badSeal.Seal[0]++
 	for name, c := range map[string]struct {
 		pb   proto.Message
@@ -300,7 +301,7 @@ func TestLargestMessagesFit(t *testing.T) {
 	n := w.nomination
 	n.Label, n.Uses, n.Used, n.For, n.Version = strings.Repeat("l", pki.MaxLabel), pki.MaxUses, pki.MaxUses, w.joiner.ID(), 1<<64-1
 	n.Users = make([]pki.TokenUse, pki.MaxUsers)
-	nominations := slices.Repeat([]tokens.Sealed{{Sealed: value(n.Seal(w.server))}}, tokens.MaxBatch)
+	nominations := slices.Repeat([]tokens.Sealed{{Sealed: testutil.Must(n.Seal(w.server))}}, tokens.MaxBatch)
 	claim, _ := w.claim()
 	longest := strings.Repeat("a", 63) + "." + strings.Repeat("b", 63) + "." + strings.Repeat("c", 63) + "." + strings.Repeat("d", 61) + ":65535"
 	token := w.token

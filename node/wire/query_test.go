@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
@@ -142,7 +143,7 @@ func TestLargestAnswersFit(t *testing.T) {
 }
 
 func FuzzQueryAnswers(f *testing.F) {
-	f.Add(value(proto.Marshal(encoded(response()))))
+	f.Add(testutil.Must(proto.Marshal(encoded(response()))))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var pb gossippb.QueryAnswers
 		if proto.Unmarshal(b, &pb) != nil {

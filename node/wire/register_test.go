@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
@@ -184,8 +185,8 @@ func TestHello(t *testing.T) {
 
 func TestAdmitted(t *testing.T) {
 	w := newWorld()
-	chain := value(w.serverChain.Admit(w.server, w.joiner.Key(), w.nomination, now))
-	byFounder := value(pki.AdmitRoot(w.founder, w.genesis, w.joiner.Key(), now))
+	chain := testutil.Must(w.serverChain.Admit(w.server, w.joiner.Key(), w.nomination, now))
+	byFounder := testutil.Must(pki.AdmitRoot(w.founder, w.genesis, w.joiner.Key(), now))
 	good := &gossippb.RegisterAdmitted{Chain: chain.Bytes(), ObservedAddress: "2001:db8::9", Contacts: []*gossippb.Envelope{Envelope(w.oak().Sealed)}}
 	got, err := w.gate.Admitted(now, travel(t, good), w.joiner.Key(), pki.Client, w.token.Nominator)
 	if err != nil || got.Chain.Subject() != w.joiner.Key() || got.Observed != "2001:db8::9" || len(got.Contacts) != 1 {
@@ -219,7 +220,7 @@ func TestAdmitted(t *testing.T) {
 func TestDecision(t *testing.T) {
 	w := newWorld()
 	claim, _ := w.claim()
-	chain := value(w.serverChain.Admit(w.server, w.joiner.Key(), w.nomination, now))
+	chain := testutil.Must(w.serverChain.Admit(w.server, w.joiner.Key(), w.nomination, now))
 	got, refusal, err := w.gate.Decision(&gossippb.ClaimResponse{Chain: chain.Bytes()}, claim, w.server.ID())
 	if err != nil || refusal != nil || got.Subject() != w.joiner.Key() {
 		t.Errorf("%v, %v, %v", got, refusal, err)
@@ -237,7 +238,7 @@ func TestDecision(t *testing.T) {
 		"escape":     {&gossippb.ClaimResponse{Refusal: "a\x1b[2J"}, `read decision: refusal "a\x1b[2J" has characters that do not print`},
 		"direction":  {&gossippb.ClaimResponse{Refusal: "a\u202eb"}, `read decision: refusal "a\u202eb" has characters that do not print`},
 		"other's":    {&gossippb.ClaimResponse{Chain: w.clientChain.Bytes()}, "read decision: the chain is " + w.client.ID().Short() + "'s"},
-		"other mode": {&gossippb.ClaimResponse{Chain: value(pki.AdmitRoot(w.founder, w.genesis, w.joiner.Key(), now)).Bytes()}, "read decision: the chain is for server mode, client mode was asked for"},
+		"other mode": {&gossippb.ClaimResponse{Chain: testutil.Must(pki.AdmitRoot(w.founder, w.genesis, w.joiner.Key(), now)).Bytes()}, "read decision: the chain is for server mode, client mode was asked for"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got, refusal, err := w.gate.Decision(c.pb, claim, w.server.ID())

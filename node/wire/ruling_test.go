@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
@@ -15,7 +16,7 @@ import (
 // ruled seals one, with the chain that its sealer shows.
 func (w *world) ruled(by *pki.Identity, chain pki.Chain, r pki.Ruling) rulings.Sealed {
 	r.Sealer = by.Key()
-	return rulings.Sealed{Ruling: r, Statement: value(r.Seal(by, w.genesis.Network())), Chain: chain}
+	return rulings.Sealed{Ruling: r, Statement: testutil.Must(r.Seal(by, w.genesis.Network())), Chain: chain}
 }
 
 // rulings are one by a member and one by the founder key, with something in every field.
@@ -34,11 +35,11 @@ func TestRulingOfAStranger(t *testing.T) {
 	pods := w.nomination
 	pods.Mode = pki.Server // and may not nominate
 	pod := identity(9)
-	podChain := value(w.serverChain.Admit(w.server, pod.Key(), pods, now))
-	elsewhere := value(pki.Found(bytes.NewReader(bytes.Repeat([]byte{7}, 16)), w.founder, "other", now))
+	podChain := testutil.Must(w.serverChain.Admit(w.server, pod.Key(), pods, now))
+	elsewhere := testutil.Must(pki.Found(bytes.NewReader(bytes.Repeat([]byte{7}, 16)), w.founder, "other", now))
 	foreign := good
-	foreign.Statement = value(r.Seal(w.server, elsewhere.Network()))
-	foreignChain := w.ruled(w.server, value(pki.AdmitRoot(w.founder, elsewhere, w.server.Key(), now)), r)
+	foreign.Statement = testutil.Must(r.Seal(w.server, elsewhere.Network()))
+	foreignChain := w.ruled(w.server, testutil.Must(pki.AdmitRoot(w.founder, elsewhere, w.server.Key(), now)), r)
 	bent := good
 	bent.Statement.Payload = append([]byte(nil), good.Statement.Payload...)
 	bent.Statement.Payload[5] ^= 1

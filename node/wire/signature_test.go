@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/signature"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -25,18 +26,18 @@ func statement(dimension int) signature.Statement {
 }
 
 func (w *world) full(dimension int) *view.Summary {
-	return value(SealSummary(w.server, w.genesis.Network(), statement(dimension)))
+	return testutil.Must(SealSummary(w.server, w.genesis.Network(), statement(dimension)))
 }
 
 func (w *world) summary(dimension int) *view.Summary {
 	s := statement(dimension)
 	s.Signature = s.Short()
-	return value(SealSummary(w.server, w.genesis.Network(), s))
+	return testutil.Must(SealSummary(w.server, w.genesis.Network(), s))
 }
 
 // sealSignature seals any payload as a statement of the server's.
 func (w *world) sealSignature(payload []byte) *gossippb.Envelope {
-	return Envelope(value(w.server.Seal(pki.DomainSignature, w.genesis.Network(), payload)))
+	return Envelope(testutil.Must(w.server.Seal(pki.DomainSignature, w.genesis.Network(), payload)))
 }
 
 // TestSignatureRefusals: every one in a request, an answer and a full answer, which are refused as a whole.
@@ -49,7 +50,7 @@ func TestSignatureRefusals(t *testing.T) {
 	}
 	broken := Envelope(w.summary(3).Sealed)
 	broken.Payload[9]++
-	other := value(w.server.Seal(pki.DomainSignature, pki.NetworkID{1}, statement(3).AppendBinary(nil)))
+	other := testutil.Must(w.server.Seal(pki.DomainSignature, pki.NetworkID{1}, statement(3).AppendBinary(nil)))
 	for want, e := range map[string]*gossippb.Envelope{
 		"the seal does not fit":                       broken,
 		"mean[1] is NaN":                              lie(func(s *signature.Statement) { s.Mean[1] = float32(math.NaN()) }),

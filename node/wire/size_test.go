@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -46,7 +47,7 @@ func TestSizeIsThatOfTheEncoding(t *testing.T) {
 		messages = append(messages, anyMessage(r, []*view.Contact{w.oak(), w.largest(20), w.seal(w.client, w.clientContact)}))
 	}
 	for _, m := range messages {
-		if got, want := Size(m), len(value(proto.Marshal(Encode(m)))); got != want {
+		if got, want := Size(m), len(testutil.Must(proto.Marshal(Encode(m)))); got != want {
 			t.Errorf("%T: %d bytes, %d on the wire", m, got, want)
 		}
 	}
@@ -56,7 +57,7 @@ func TestSizeIsThatOfTheEncoding(t *testing.T) {
 func TestUnsealedContactIsAsLarge(t *testing.T) {
 	w := newWorld()
 	sealed := w.oak()
-	c := value(UnsealedContact(w.server, w.genesis.Network(), w.serverContact))
+	c := testutil.Must(UnsealedContact(w.server, w.genesis.Network(), w.serverContact))
 	if !bytes.Equal(c.Sealed.Payload, sealed.Sealed.Payload) || c.ID != sealed.ID {
 		t.Errorf("got  %+v\nwant %+v", c, sealed)
 	}

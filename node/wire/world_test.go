@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
@@ -31,32 +32,19 @@ type world struct {
 }
 
 func identity(seed byte) *pki.Identity {
-	i, err := pki.IdentityFrom(ed25519.NewKeyFromSeed(bytes.Repeat([]byte{seed}, ed25519.SeedSize)))
-	must(err)
-	return i
-}
-
-func must(err error) {
-	if err != nil {
-		panic(err)
-	}
-}
-
-func value[T any](v T, err error) T {
-	must(err)
-	return v
+	return testutil.IdentityFromSeed(bytes.Repeat([]byte{seed}, ed25519.SeedSize))
 }
 
 func newWorld() *world {
 	w := &world{founder: identity(1), server: identity(2), client: identity(3), joiner: identity(4)}
-	w.genesis = value(pki.Found(bytes.NewReader(make([]byte, 16)), w.founder, "home", now))
-	w.serverChain = value(pki.AdmitRoot(w.founder, w.genesis, w.server.Key(), now))
-	w.token = value(pki.NewToken(bytes.NewReader(make([]byte, 16)), pki.Client, now.Add(time.Hour), w.genesis.Network(), w.server.ID(), []string{"10.0.0.1:7402"}))
+	w.genesis = testutil.Must(pki.Found(bytes.NewReader(make([]byte, 16)), w.founder, "home", now))
+	w.serverChain = testutil.Must(pki.AdmitRoot(w.founder, w.genesis, w.server.Key(), now))
+	w.token = testutil.Must(pki.NewToken(bytes.NewReader(make([]byte, 16)), pki.Client, now.Add(time.Hour), w.genesis.Network(), w.server.ID(), []string{"10.0.0.1:7402"}))
 	w.nomination = pki.Nomination{
 		Network: w.genesis.Network(), Nominator: w.server.Key(), TokenKey: w.token.Key(), Mode: pki.Client,
 		NotBefore: now.Unix(), NotAfter: now.Add(time.Hour).Unix(), Uses: 1, Version: 1,
 	}
-	w.clientChain = value(w.serverChain.Admit(w.server, w.client.Key(), w.nomination, now))
+	w.clientChain = testutil.Must(w.serverChain.Admit(w.server, w.client.Key(), w.nomination, now))
 	w.gate = NewGate(w.genesis)
 	w.serverContact = contactOf("oak", pki.Server, w.serverChain)
 	w.serverContact.Addresses = []string{"10.0.0.1:7401", "[2001:db8::1]:7401", "oak.example.org:7401"}
@@ -76,21 +64,21 @@ func contactOf(name string, mode pki.Mode, chain pki.Chain) view.Contact {
 }
 
 func (w *world) seal(i *pki.Identity, c view.Contact) *view.Contact {
-	return value(SealContact(i, w.genesis.Network(), c))
+	return testutil.Must(SealContact(i, w.genesis.Network(), c))
 }
 
 func (w *world) oak() *view.Contact { return w.seal(w.server, w.serverContact) }
 
 // sealPayload seals any payload as a contact.
 func (w *world) sealPayload(i *pki.Identity, payload []byte) *gossippb.Envelope {
-	return Envelope(value(i.Seal(pki.DomainContact, w.genesis.Network(), payload)))
+	return Envelope(testutil.Must(i.Seal(pki.DomainContact, w.genesis.Network(), payload)))
 }
 
 // changed is the server's contact with a change that SealContact might refuse.
 func (w *world) changed(change func(*gossippb.Contact)) *gossippb.Envelope {
 	pb := contactPayload(w.genesis.Network(), w.oak())
 	change(pb)
-	return w.sealPayload(w.server, value(proto.Marshal(pb)))
+	return w.sealPayload(w.server, testutil.Must(proto.Marshal(pb)))
 }
 
 func (w *world) binding(c *view.Contact) pki.Binding {
@@ -102,7 +90,9 @@ func (w *world) claim() (pki.Claim, *view.Contact) {
 	c := w.seal(w.joiner, w.joinerContact)
 	b := w.binding(c)
 	token, self, err := w.token.Claim(w.joiner, b)
-	must(err)
+	if err != nil {
+		panic(err)
+	}
 	return pki.Claim{Binding: b, Nominator: w.token.Nominator, TokenKey: w.token.Key(), JoinerKey: w.joiner.Key(), TokenSeal: token, IdentitySeal: self}, c
 }
 
@@ -113,7 +103,7 @@ func (w *world) deep(depth int, seed byte) (pki.Chain, *pki.Identity) {
 	n.Mode, n.MayNominate = pki.Server, true
 	for d := 2; d <= depth; d++ {
 		below := identity(seed + byte(d))
-		chain = value(chain.Admit(above, below.Key(), n, now))
+		chain = testutil.Must(chain.Admit(above, below.Key(), n, now))
 		above = below
 	}
 	return chain, above
