@@ -1,0 +1,136 @@
+package rulings
+
+import (
+	"bytes"
+	"encoding/binary"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/pki"
+)
+
+var now = time.Unix(1_800_000_000, 0)
+
+// The test network's admission tree. Tables belong to self, which is the deepest member, so depth
+// alone never protects its records.
+var (
+	founder = signer{Identity: testutil.Identity("founder")}
+	genesis = testutil.Must(pki.Found(bytes.NewReader(make([]byte, 16)), founder.Identity, "test", now))
+
+	root       = founder.admit("root")
+	child      = root.admit("child")
+	sibling    = root.admit("sibling")
+	grandchild = child.admit("grandchild")
+	self       = grandchild.admit("self")
+)
+
+// A signer issues revocation records. The founder key has no chain.
+type signer struct {
+	*pki.Identity
+	chain pki.Chain
+}
+
+// admit returns a new member that joined through s.
+func (s signer) admit(name string) signer {
+	id := testutil.Identity(name)
+	if s.chain.IsZero() {
+		return signer{id, testutil.Must(pki.AdmitRoot(s.Identity, genesis, id.Key(), now))}
+	}
+	n := pki.Nomination{Network: genesis.Network(), Nominator: s.Key(), Mode: pki.Server, MayNominate: true}
+	return signer{id, testutil.Must(s.chain.Admit(s.Identity, id.Key(), n, now))}
+}
+
+// issue returns r as a record from s. It omits the signature, which package wire verifies before a
+// record reaches the table.
+func (s signer) issue(r pki.Ruling) Sealed {
+	r.Sealer = s.Key()
+	return Sealed{Ruling: r, Statement: pki.Envelope{Key: s.Key(), Payload: r.Payload()}, Chain: s.chain}
+}
+
+func (s signer) evict(id pki.ID, version uint64) Sealed {
+	return s.issue(pki.Ruling{Node: id, Version: version, Out: true})
+}
+
+func (s signer) undo(id pki.ID, version uint64) Sealed {
+	return s.issue(pki.Ruling{Node: id, Version: version})
+}
+
+// flood returns evictions of nodeID(0) to nodeID(n-1), each padded with the given number of pins.
+func (s signer) flood(n, pins int) []Sealed {
+	list := make([]Sealed, n)
+	kept := make([]pki.ChainPin, pins)
+	for i := range list {
+		list[i] = s.issue(pki.Ruling{Node: nodeID(i), Version: 1, Out: true, Kept: kept})
+	}
+	return list
+}
+
+func nodeID(n int) pki.ID {
+	id := pki.ID{1}
+	binary.BigEndian.PutUint32(id[1:], uint32(n))
+	return id
+}
+
+// tableWith returns a table that received the records in one batch.
+func tableWith(list ...Sealed) *Table {
+	table := New(self.Key(), nil)
+	table.Take(now, list)
+	return table
+}
+
+// accepts offers one record to the table and reports whether it was stored.
+func accepts(table *Table, s Sealed) bool {
+	return len(table.Take(now, []Sealed{s})) == 1
+}
+
+func holds(table *Table, s Sealed) bool {
+	r, ok := table.Held(s.Sealer, s.Ruling)
+	return ok && bytes.Equal(r.Payload(), s.Payload())
+}
+
+func isEvicted(table *Table, s signer) bool {
+	_, err := table.Set().Judge(s.chain)
+	return err != nil
+}
+
+func hashesOf(list []Sealed) (hashes []uint64) {
+	for _, s := range list {
+		hashes = append(hashes, s.Hash())
+	}
+	return hashes
+}
+
+func sizeOf(list []Sealed) (size int) {
+	for _, s := range list {
+		size += s.Size()
+	}
+	return size
+}
+
+// checkInvariants checks the table's limits, and that all derived state matches its records.
+func checkInvariants(t *testing.T, table *Table) {
+	t.Helper()
+	all := table.All()
+	if len(all) > Max || sizeOf(all) > MaxBytes {
+		t.Fatalf("table holds %d records of %d bytes, limits are %d and %d", len(all), sizeOf(all), Max, MaxBytes)
+	}
+	if table.bytes != sizeOf(all) {
+		t.Fatalf("table accounts for %d bytes but holds %d", table.bytes, sizeOf(all))
+	}
+	for i := 1; i < len(all); i++ {
+		if all[i].Version > all[i-1].Version {
+			t.Fatal("All is not sorted newest first")
+		}
+	}
+	if !slices.Equal(table.Hashes(), slices.Sorted(slices.Values(hashesOf(all)))) {
+		t.Fatalf("the %d hashes do not match the %d records", len(table.Hashes()), len(all))
+	}
+	if (table.Hash() == 0) != (len(all) == 0) {
+		t.Fatalf("Hash() = %x with %d records", table.Hash(), len(all))
+	}
+	if restored := New(self.Key(), all); restored.Hash() != table.Hash() {
+		t.Fatalf("Hash() = %x after a restart, want %x", restored.Hash(), table.Hash())
+	}
+}

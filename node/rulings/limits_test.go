@@ -1,0 +1,147 @@
+package rulings
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/pki"
+)
+
+func TestFullTableDropsOnlyLowerPriorityRecords(t *testing.T) {
+	for limit, pins := range map[string]int{"count limit": 0, "byte limit": pki.MaxKept} {
+		for _, c := range []struct {
+			name              string
+			flooder, newcomer signer
+			want              bool
+		}{
+			{"founder displaces root", root, founder, true},
+			{"shallower displaces deeper", child, root, true},
+			{"deeper is rejected", child, grandchild, false},
+			{"equal depth is rejected", grandchild, child.admit("cousin"), false},
+			{"own displaces founder", founder, self, true},
+			{"own is never displaced", self, founder, false},
+			{"member displaces evicted", sibling, grandchild, true},
+			{"evicted is rejected", grandchild, sibling, false},
+		} {
+			t.Run(limit+"/"+c.name, func(t *testing.T) {
+				table := tableWith()
+				if c.flooder.ID() == sibling.ID() || c.newcomer.ID() == sibling.ID() {
+					table = tableWith(founder.evict(sibling.ID(), 1))
+				}
+				size := c.flooder.flood(1, pins)[0].Size()
+				table.Take(now, c.flooder.flood(min(Max, MaxBytes/size)+1, pins))
+				if all := table.All(); len(all) < Max && sizeOf(all)+size <= MaxBytes {
+					t.Fatalf("table stopped at %d records of %d bytes", len(all), sizeOf(all))
+				}
+				// The first record may still fit into the bytes that the flood left over.
+				records := c.newcomer.flood(2, pins)
+				table.Take(now, records)
+				if got := holds(table, records[1]); got != c.want {
+					t.Errorf("stored = %t, want %t", got, c.want)
+				}
+				checkInvariants(t, table)
+			})
+		}
+	}
+}
+
+func TestFullTableDropsEvictedSignersThenTheDeepest(t *testing.T) {
+	victims := slices.Concat(sibling.flood(1, 0), grandchild.flood(1, 0), child.flood(1, 0))
+	table := tableWith(slices.Concat(victims, []Sealed{root.evict(sibling.ID(), 1)}, root.flood(Max, 0)[4:])...)
+	for i, victim := range victims {
+		if !holds(table, victim) || !accepts(table, founder.evict(nodeID(i), 1)) || holds(table, victim) {
+			t.Fatalf("record %d was not dropped in its turn", i)
+		}
+		if got := len(table.All()); got != Max {
+			t.Fatalf("table holds %d records, want %d", got, Max)
+		}
+	}
+}
+
+func TestFullTablesDropTheSameRecords(t *testing.T) {
+	list := slices.Concat(child.flood(Max, 0), root.flood(10, 0))
+	if a, b := tableWith(list...), tableWith(list...); a.Hash() != b.Hash() {
+		t.Error("tables differ after the same input")
+	}
+}
+
+func TestFullTableAcceptsUpdates(t *testing.T) {
+	for _, pins := range []int{0, pki.MaxKept} {
+		flood := child.flood(Max, pins)
+		table := tableWith(flood...)
+		update := flood[0].Ruling
+		update.Version++
+		if !accepts(table, child.issue(update)) {
+			t.Errorf("%d pins: an update of the same size was rejected", pins)
+		}
+		checkInvariants(t, table)
+	}
+}
+
+// A batch can replace a record that was already a candidate for dropping. Here its signer has
+// rejoined closer to the founder, so the update has a higher priority than the original.
+func TestUpdateWithinABatchKeepsItsOwnPriority(t *testing.T) {
+	table := tableWith(slices.Concat(
+		self.admit("deepest").flood(1, 0), grandchild.flood(1, 0), child.flood(Max-2, 0))...)
+	update := founder.admit("grandchild").evict(nodeID(0), 2)
+	batch := []Sealed{root.evict(nodeID(0), 1), update, root.evict(nodeID(1), 1)}
+	table.Take(now, batch)
+	for i, s := range batch {
+		if !holds(table, s) {
+			t.Errorf("record %d of the batch is missing", i)
+		}
+	}
+	checkInvariants(t, table)
+}
+
+func TestSizeCoversPayloadSignatureAndChain(t *testing.T) {
+	for s := root; ; s = s.admit(fmt.Sprint("depth ", s.chain.Depth())) {
+		record := s.flood(1, pki.MaxKept)[0]
+		content := len(record.Payload()) + len(record.Sealer) + pki.SealSize + len(s.chain.Bytes())
+		if size := record.Size(); size < content || size > MaxBatchBytes {
+			t.Errorf("depth %d: Size() = %d, want %d to %d", s.chain.Depth(), size, content, MaxBatchBytes)
+		}
+		if s.chain.NominateError() != nil {
+			return
+		}
+	}
+}
+
+func TestSpreadsIsRateLimitedPerSigner(t *testing.T) {
+	table := tableWith()
+	for _, step := range []struct {
+		name   string
+		signer signer
+		after  time.Duration
+		want   int
+	}{
+		{"initial burst", child, 0, spreadAtOnce},
+		{"another signer", root, 0, spreadAtOnce},
+		{"one per second", child, 3 * time.Second, 3},
+		{"burst after an idle hour", child, time.Hour, spreadAtOnce},
+	} {
+		got := 0
+		for range 2 * spreadAtOnce {
+			if table.Spreads(now.Add(step.after), step.signer.Key()) {
+				got++
+			}
+		}
+		if got != step.want {
+			t.Errorf("%s: %d records forwarded, want %d", step.name, got, step.want)
+		}
+	}
+}
+
+func TestRateLimitersAreBounded(t *testing.T) {
+	table := tableWith()
+	for i := range 2 * Max {
+		if !table.Spreads(now, pki.Key(nodeID(i))) {
+			t.Fatalf("the first record of signer %d was not forwarded", i)
+		}
+		if len(table.spread) > Max {
+			t.Fatalf("table tracks %d signers, limit is %d", len(table.spread), Max)
+		}
+	}
+}

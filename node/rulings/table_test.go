@@ -1,0 +1,162 @@
+package rulings
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/pki"
+)
+
+// randomRecords draws from few signers, subjects and versions, so that conflicts are common.
+func randomRecords(random *rand.Rand, n int) []Sealed {
+	signers := []signer{founder, root, child, sibling}
+	subjects := []pki.Ruling{{Node: child.ID()}, {Node: self.ID()}, {Token: pki.TokenID{1}}, {Token: pki.TokenID{2}}}
+	list := make([]Sealed, n)
+	for i := range list {
+		r := subjects[random.IntN(len(subjects))]
+		r.Version, r.Out, r.Reason = 1+random.Uint64N(3), random.IntN(2) == 0, fmt.Sprint(random.IntN(3))
+		list[i] = signers[random.IntN(len(signers))].issue(r)
+	}
+	return list
+}
+
+// For each signer and subject the highest version wins, then an eviction, then the lowest hash.
+// Nodes of different releases must agree on this order.
+func TestTablesConvergeInAnyOrder(t *testing.T) {
+	for seed := range uint64(30) {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			random := rand.New(rand.NewPCG(seed, 0))
+			list := randomRecords(random, 60)
+			want := tableWith(list...)
+			for _, s := range list {
+				r, ok := want.Held(s.Sealer, s.Ruling)
+				winner := Sealed{Ruling: r, Statement: pki.Envelope{Payload: r.Payload()}}
+				switch {
+				case !ok || r.Sealer != s.Sealer || r.Node != s.Node || r.Token != s.Token:
+					t.Fatalf("no record for the signer and subject of %+v", s.Ruling)
+				case s.Version > r.Version,
+					s.Version == r.Version && s.Out && !r.Out,
+					s.Version == r.Version && s.Out == r.Out && s.Hash() < winner.Hash():
+					t.Fatalf("table kept %+v instead of %+v", r, s.Ruling)
+				}
+			}
+
+			random.Shuffle(len(list), func(i, j int) { list[i], list[j] = list[j], list[i] })
+			got := tableWith()
+			for batch := range slices.Chunk(list, 1+random.IntN(8)) {
+				before := got.Hash()
+				if taken := got.Take(now, batch); (len(taken) > 0) != (got.Hash() != before) {
+					t.Fatalf("Take returned %d records, hash went from %x to %x", len(taken), before, got.Hash())
+				}
+				checkInvariants(t, got)
+			}
+			if got.Hash() != want.Hash() || !slices.Equal(hashesOf(got.All()), hashesOf(want.All())) {
+				t.Error("tables differ after receiving the same records")
+			}
+			if taken := got.Take(now, list); len(taken) > 0 {
+				t.Errorf("Take accepted %d replayed records", len(taken))
+			}
+		})
+	}
+}
+
+func TestOnlyTheSignerCanUndoAnEviction(t *testing.T) {
+	table := tableWith()
+	for _, step := range []struct {
+		name    string
+		record  Sealed
+		evicted bool
+	}{
+		{"eviction", root.evict(child.ID(), 1), true},
+		{"undo by the evicted node", child.undo(child.ID(), 9), true},
+		{"undo by another member", sibling.undo(child.ID(), 9), true},
+		{"undo by the signer", root.undo(child.ID(), 2), false},
+		{"replayed eviction", root.evict(child.ID(), 1), false},
+		{"second eviction", root.evict(child.ID(), 3), true},
+		{"replayed undo", root.undo(child.ID(), 2), true},
+	} {
+		table.Take(now, []Sealed{step.record})
+		if got := isEvicted(table, child); got != step.evicted {
+			t.Fatalf("after %s: evicted = %t, want %t", step.name, got, step.evicted)
+		}
+		if got := isEvicted(New(self.Key(), table.All()), child); got != step.evicted {
+			t.Fatalf("after %s and a restart: evicted = %t, want %t", step.name, got, step.evicted)
+		}
+	}
+}
+
+// Otherwise a member could keep an eviction from replicating by signing the same payload first.
+func TestHashCoversTheSigner(t *testing.T) {
+	if root.evict(child.ID(), 1).Hash() == child.evict(child.ID(), 1).Hash() {
+		t.Error("records from different signers have the same hash")
+	}
+}
+
+func TestSnapshotsSurviveUpdates(t *testing.T) {
+	eviction := root.evict(child.ID(), 1)
+	table := tableWith(eviction)
+	set, hashes := table.Set(), table.Hashes()
+	table.Take(now, []Sealed{root.undo(child.ID(), 2)})
+	if _, err := set.Judge(child.chain); err == nil {
+		t.Error("an update changed an earlier result of Set")
+	}
+	if !slices.Equal(hashes, []uint64{eviction.Hash()}) {
+		t.Error("an update changed an earlier result of Hashes")
+	}
+}
+
+func TestExpiredRecordsAreKeptForAGracePeriod(t *testing.T) {
+	expiring := root.issue(pki.Ruling{Node: child.ID(), Version: 1, Out: true, Until: now.Unix()})
+	table := tableWith(expiring, root.evict(sibling.ID(), 1))
+	if table.Forget(now.Add(keptFor)) || !isEvicted(table, child) {
+		t.Error("record was dropped within the grace period")
+	}
+	later := now.Add(keptFor + time.Second)
+	if !table.Forget(later) || isEvicted(table, child) {
+		t.Error("record was kept after the grace period")
+	}
+	if len(table.Take(later, []Sealed{expiring})) > 0 {
+		t.Error("Take accepted a forgotten record again")
+	}
+	if table.Forget(now.AddDate(100, 0, 0)) || !isEvicted(table, sibling) {
+		t.Error("a permanent record was dropped")
+	}
+	checkInvariants(t, table)
+}
+
+func TestMissingReplicatesInBoundedBatches(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 0))
+	from := tableWith(slices.Concat(root.flood(300, 0), self.flood(30, pki.MaxKept))...)
+	to := tableWith()
+	if batch := to.Missing(from.Hashes(), random); len(batch) > 0 {
+		t.Fatalf("an empty table sent %d records", len(batch))
+	}
+	for to.Hash() != from.Hash() {
+		batch := from.Missing(to.Hashes(), random)
+		if size := sizeOf(batch); size == 0 || size > MaxBatchBytes {
+			t.Fatalf("batch has %d bytes, want 1 to %d", size, MaxBatchBytes)
+		}
+		if taken := to.Take(now, batch); len(taken) != len(batch) {
+			t.Fatalf("only %d of %d records were new to the peer", len(taken), len(batch))
+		}
+	}
+}
+
+// Records that a peer keeps rejecting must not starve the rest.
+func TestMissingEventuallyOffersEveryRecord(t *testing.T) {
+	const records = 50
+	random := rand.New(rand.NewPCG(1, 0))
+	table := tableWith(child.flood(records, pki.MaxKept)...)
+	offered := map[pki.ID]bool{}
+	for range 100 {
+		for _, s := range table.Missing(nil, random) {
+			offered[s.Node] = true
+		}
+	}
+	if len(offered) != records {
+		t.Errorf("offered %d of %d records", len(offered), records)
+	}
+}
