@@ -15,6 +15,7 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -135,7 +136,7 @@ func everyStep(t *testing.T, tell func(w *world, step int, dies bool) (broke boo
 		t.Run(fmt.Sprintf("dies %t", dies), func(t *testing.T) {
 			inWorld(t, 5*time.Millisecond, func(w *world) {
 				step, stride := 1, 1
-				if slow {
+				if testenv.Race {
 					stride = 5 // all of them are for the run without the race detector
 				}
 				for tell(w, step, dies) {

@@ -19,6 +19,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/node/wire"
 	"github.com/g2g-net/g2g/pki"
@@ -90,7 +91,7 @@ func (a *attacker) invented(n int) (contacts []*gossippb.Envelope) {
 func TestMemberPushesInventedRecords(t *testing.T) {
 	const rounds, workers, each = 10, 4, 16 // records of one member
 	records := 100_000
-	if slow {
+	if testenv.Race {
 		records /= 10
 	}
 	inWorld(t, 5*time.Millisecond, func(w *world) {

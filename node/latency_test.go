@@ -16,6 +16,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/latency"
+	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/transport/memnet"
 )
 
@@ -50,7 +51,7 @@ func (m *regions) host(a *actor) netip.Addr {
 // inRegions runs n nodes, of which the i-th is in region of(i).
 func inRegions(t *testing.T, n int, jitter float64, of func(int) int, f func(w *world, m *regions, nodes []*actor)) {
 	t.Helper()
-	if slow {
+	if testenv.Race {
 		n = max(8, n/2)
 	}
 	synctest.Test(t, func(t *testing.T) {

@@ -13,6 +13,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/g2g-net/g2g/node/testenv"
 )
 
 // load is what programs do all the time: calls of 5 to 500 ms, and streams that are begun anew when they are cut.
@@ -87,7 +89,7 @@ func (l *load) converse(conn grpc.ClientConnInterface) error {
 // seconds, by schedule and by hand, and connections are renewed all the time. No call fails.
 func TestRotationCostsNoCall(t *testing.T) {
 	long := 30 * time.Minute
-	if slow || testing.Short() {
+	if testenv.Race || testing.Short() {
 		long = 2 * time.Minute
 	}
 	inWorld(t, 5*time.Millisecond, func(w *world) {

@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/g2g-net/g2g/node/testenv"
 )
 
 // fence parts a world: a dial from one side to the other waits until its time is over, as it does where packets are lost, and
@@ -87,7 +89,7 @@ func TestCutOffNodeComesBack(t *testing.T) { splitAndHeal(t, 1, shorter(10*time.
 
 // shorter is a time of a network's life that the race detector gets through.
 func shorter(d time.Duration) time.Duration {
-	if slow {
+	if testenv.Race {
 		return d / 10
 	}
 	return d

@@ -9,6 +9,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -60,7 +61,7 @@ func TestStandingTokenNeedsNoNominator(t *testing.T) {
 		text := f.standing(90 * 24 * time.Hour)
 		alive := append([]*actor{f}, w.pods(1, 2, text, f)...)
 		generations := 30
-		if slow {
+		if testenv.Race {
 			generations = 5
 		}
 		for generation := range generations {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -209,14 +210,11 @@ func TestNoState(t *testing.T) {
 	}
 }
 
-// racing tells that the race detector is on.
-var racing bool
-
 // TestBrokenPages opens with the attack: random bytes of the file change, or its end is lost. Whatever happens, what can be
 // read is a state that was saved once, and nothing panics. bbolt seals only its two meta pages: where it falls back from
 // one to the other, that is the state before the last transaction.
 func TestBrokenPages(t *testing.T) {
-	if racing {
+	if testenv.Race {
 		t.Skip("the race detector touches the pages itself, and a fault in there ends the process")
 	}
 	d := filled(t)

@@ -1,5 +1,0 @@
-//go:build race
-
-package store
-
-func init() { racing = true }
