@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/g2g-net/g2g/node/testenv"
 )
 
 // rooms is the top level of the repository (mission C3): these and nothing else, but dot files.
@@ -36,8 +38,9 @@ func misplaced(files []string) []string {
 // What git does not track, such as a log or a binary, is no part of the repository.
 func TestTopLevelHasOnlyItsRooms(t *testing.T) {
 	if !exists(".git") {
-		t.Skip("this is no clone")
+		testenv.Missing(t, "the source tree is not a git clone")
 	}
+	testenv.NeedPrograms(t, "git")
 	files, err := exec.Command("git", "-C", root, "ls-files", "-z").Output()
 	if err != nil {
 		t.Fatalf("git ls-files: %v", err)

@@ -11,10 +11,13 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/g2g-net/g2g/node/testenv"
 )
 
 // Two processes of the program find each other, and one that is stopped and started again is the same member.
 func TestProgramStartsCallsAndComesBack(t *testing.T) {
+	testenv.NeedPrograms(t, "go")
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	dir := t.TempDir()
@@ -41,6 +44,7 @@ func TestProgramStartsCallsAndComesBack(t *testing.T) {
 
 // Four caches agree on who keeps which key. When one dies, the keys that it did not keep stay where they are.
 func TestRing(t *testing.T) {
+	testenv.NeedPrograms(t, "go")
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	dir, keys := t.TempDir(), strings.Fields("a b c d e f g h i j k l m n o p q r s t")

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/testenv"
 )
 
 func TestKeyFiles(t *testing.T) {
@@ -78,8 +79,9 @@ func TestKeysOfAGroup(t *testing.T) {
 	path := filepath.Join(d.Path(), IdentityFile)
 	testutil.NoError(t, os.Chmod(path, 0o640))
 	testutil.Must(ReadKey(path))
-	if os.Chown(path, -1, 54321) != nil {
-		t.Skip("only root can give a file to any group")
+	testenv.NeedRoot(t, "assign a file to another group")
+	if err := os.Chown(path, -1, 54321); err != nil { // root may lack CAP_CHOWN in a container
+		testenv.Missing(t, "cannot assign a file to another group: %v", err)
 	}
 	testutil.NoError(t, os.Chmod(path, 0o640))
 	_, err := ReadKey(path)
@@ -90,7 +92,7 @@ func TestKeysOfAGroup(t *testing.T) {
 func TestKeyVolumeNotMounted(t *testing.T) {
 	d := open(t, t.TempDir())
 	if err := os.Symlink("volume/identity.key", filepath.Join(d.Path(), IdentityFile)); err != nil {
-		t.Skip(err)
+		testenv.Missing(t, "cannot create a symbolic link: %v", err)
 	}
 	if _, err := d.EnsureIdentity(rand.Reader); !errors.Is(err, fs.ErrExist) {
 		t.Errorf("%v: a new identity would have taken the place of the old one", err)
