@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/node/wire"
 	"github.com/g2g-net/g2g/pki"
@@ -99,6 +100,7 @@ func (a *attacker) bent(change func(*gossippb.Contact)) *gossippb.Envelope {
 // The attack: a member replays old contacts and beats of a peer, to bring back its old addresses while it lives, and the peer
 // itself when it is long gone.
 func TestReplayedContactsBringNobodyBack(t *testing.T) {
+	testenv.Long(t)
 	inWorld(t, 5*time.Millisecond, func(w *world) {
 		f := w.founder()
 		n1, n2 := w.joiner(1, f), w.joiner(2, f)

@@ -6,11 +6,13 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/view"
 )
 
 // The fault: a node dies at night, and in the morning no peer lists it as dead: the alarm has ended by itself.
 func TestDeadAreKeptAsLongAsWanted(t *testing.T) {
+	testenv.Long(t)
 	inWorld(t, 5*time.Millisecond, func(w *world) {
 		f := w.founder()
 		keeps, dies := w.joiner(1, f), w.joiner(2, f)

@@ -136,8 +136,8 @@ func everyStep(t *testing.T, tell func(w *world, step int, dies bool) (broke boo
 		t.Run(fmt.Sprintf("dies %t", dies), func(t *testing.T) {
 			inWorld(t, 5*time.Millisecond, func(w *world) {
 				step, stride := 1, 1
-				if testenv.Race {
-					stride = 5 // all of them are for the run without the race detector
+				if testenv.Race || testing.Short() {
+					stride = 5 // only the full run tries every step
 				}
 				for tell(w, step, dies) {
 					step += stride
@@ -204,6 +204,7 @@ func TestFoundingBreaksAnywhere(t *testing.T) {
 // The fault: the joiner's disk fails, or the joiner dies, at each step from an empty folder to its goodbye as a member. Started again
 // from what is there it is the member that it was, or it joins with the same token, whose one use is counted once.
 func TestJoiningBreaksAnywhere(t *testing.T) {
+	testenv.Long(t)
 	var f, acceptor *actor
 	everyStep(t, func(w *world, step int, dies bool) bool {
 		if step == 1 {
@@ -258,6 +259,7 @@ func TestJoiningBreaksAnywhere(t *testing.T) {
 // The fault: the nominator's disk fails, or the nominator dies, at each step while somebody joins by its token. The joiner is admitted
 // for good or not at all, and then joins with the same token once the nominator is back.
 func TestNominatorBreaksAnywhere(t *testing.T) {
+	testenv.Long(t)
 	var acceptor, f *actor
 	var id pki.ID
 	everyStep(t, func(w *world, step int, dies bool) bool {
@@ -383,6 +385,7 @@ func (p *promises) kept(d *disk, a *actor) {
 // Started again from what is there it is the same member, nothing that it promised is forgotten, and nothing that a peer heard of it
 // is ahead of it.
 func TestServingBreaksAnywhere(t *testing.T) {
+	testenv.Long(t)
 	var f, n1, n2 *actor
 	var id pki.ID
 	everyStep(t, func(w *world, step int, dies bool) bool {

@@ -17,6 +17,7 @@ import (
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -237,6 +238,7 @@ func TestFounderKeyEvictsTheFirstMember(t *testing.T) {
 
 // An evicted node that calls on is listed for as long, so that it can be vouched for by its name. One that is gone is listed no more.
 func TestEvictedIsListedWhileItCalls(t *testing.T) {
+	testenv.Long(t)
 	inWorld(t, 5*time.Millisecond, func(w *world) {
 		f := w.founder()
 		n1, n2 := w.joiner(1, f), w.joiner(2, f)
@@ -274,6 +276,7 @@ func (a *attacker) ping(victim *actor) error {
 // The attack: the thief of a node's key lets others in with dates of long ago, before the eviction and after it. Those are out, also where the ones that the
 // node itself let in were kept; these go on, and let others in.
 func TestEvictedKeyAdmitsNobody(t *testing.T) {
+	testenv.Long(t)
 	for _, keep := range []bool{false, true} {
 		inWorld(t, 5*time.Millisecond, func(w *world) {
 			f := w.founder()
@@ -376,6 +379,7 @@ func (a *actor) kept(id pki.ID, genesis pki.Genesis) bool {
 // The fault: the disk of a node fails, or the node dies, at each step while it evicts. What it said that it did, or told a peer, it has on its disk; and once
 // it is back both hold the same.
 func TestRulingsSurviveKills(t *testing.T) {
+	testenv.Long(t)
 	var f, a *actor
 	everyStep(t, func(w *world, step int, dies bool) bool {
 		if step == 1 {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -44,6 +45,7 @@ func (a *actor) knows(token pki.Token) bool {
 // The fault: logs fill the disk of a member, then others nominate, join and leave. It stays a member. What it would have to keep before it is
 // said it refuses, and says why. When there is room it saves what it learned, and the tokens of before are good again.
 func TestMemberLivesOnAFullDisk(t *testing.T) {
+	testenv.Long(t)
 	for _, why := range []error{syscall.ENOSPC, syscall.EDQUOT, syscall.EROFS, syscall.EIO} {
 		t.Run(why.Error(), func(t *testing.T) {
 			inWorld(t, 5*time.Millisecond, func(w *world) {

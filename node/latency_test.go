@@ -146,6 +146,7 @@ func minutes(few int) time.Duration {
 
 // TestGroupsAreTheRegions: 24 nodes in four regions, round trips that scatter by 10 %.
 func TestGroupsAreTheRegions(t *testing.T) {
+	testenv.Long(t)
 	inRegions(t, 24, .10, func(i int) int { return i % 4 }, func(w *world, m *regions, nodes []*actor) {
 		t.Logf("every node has the true groups %s after the last join", m.allRight(w, time.Minute, nodes))
 		seen := make([]uint64, len(nodes))
@@ -177,6 +178,7 @@ func (a *actor) regroupings(seen uint64) (n uint64) {
 }
 
 func TestOneSiteIsOneGroup(t *testing.T) {
+	testenv.Long(t)
 	inRegions(t, 8, .10, func(int) int { return 0 }, func(w *world, m *regions, nodes []*actor) {
 		m.allRight(w, time.Minute, nodes)
 		w.pass(minutes(2))
@@ -187,6 +189,7 @@ func TestOneSiteIsOneGroup(t *testing.T) {
 // TestNoSampleHasAHandshake: over a network whose round trips are all the same, every sample is exactly that, also where connections were made,
 // rotated and closed in between, and none is of the node itself.
 func TestNoSampleHasAHandshake(t *testing.T) {
+	testenv.Long(t)
 	inRegions(t, 20, 0, func(i int) int { return i % 2 }, func(w *world, m *regions, nodes []*actor) {
 		w.pass(time.Minute)
 		for _, a := range nodes[:2] {

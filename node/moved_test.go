@@ -4,6 +4,8 @@ import (
 	"context"
 	"testing"
 	"time"
+
+	"github.com/g2g-net/g2g/node/testenv"
 )
 
 // move starts a node again at another port: its old one is taken meanwhile.
@@ -26,6 +28,7 @@ func (a *actor) move() (free func()) {
 // it knew them. It comes back by itself: where it kept its own port the others find it through their reserves, also if it had said
 // goodbye; where it moved as well, through a service.
 func TestAllOthersMoved(t *testing.T) {
+	testenv.Long(t)
 	for _, c := range []struct {
 		name           string
 		goodbye, moves bool

@@ -3,6 +3,8 @@ package node
 import (
 	"testing"
 	"time"
+
+	"github.com/g2g-net/g2g/node/testenv"
 )
 
 // TestGrow founds a network and joins four more by tokens of different members: every node lists the other four.
@@ -20,6 +22,7 @@ func TestGrow(t *testing.T) {
 // TestPushedContactIsListed holds the bound on how long a newcomer waits: all of 16 others list it within a second of its
 // first beat, at a latency of 20 ms.
 func TestPushedContactIsListed(t *testing.T) {
+	testenv.Long(t)
 	inWorld(t, 10*time.Millisecond, func(w *world) {
 		nodes := []*actor{w.founder()}
 		for i := 1; i < 16; i++ {

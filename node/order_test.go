@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+
+	"github.com/g2g-net/g2g/node/testenv"
 )
 
 // A node knows who serves what, in query order, and is told when that is another.
@@ -43,6 +45,7 @@ func TestServing(t *testing.T) {
 
 // While many come one after the other the order is made for those who look at it, not for each of them; in the end all are in it.
 func TestOrderIsPublishedNowAndThen(t *testing.T) {
+	testenv.Long(t)
 	inWorld(t, 5*time.Millisecond, func(w *world) {
 		nodes := []*actor{w.founder()}
 		for i := 1; i < 8; i++ {

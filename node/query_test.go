@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
@@ -85,6 +86,7 @@ func TestQuery(t *testing.T) {
 // An embedding of 1,536 numbers as a question, and ten results with their features as an answer of each node, over two hops: also on ports that
 // serve no programs. Who gives no room gets one message of short answers.
 func TestLongQueries(t *testing.T) {
+	testenv.Long(t)
 	inWorld(t, 5*time.Millisecond, func(w *world) {
 		nodes := []*actor{w.founder()}
 		for i := 1; i < 7; i++ {

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/transport/memnet"
 )
 
@@ -129,6 +130,7 @@ func failures(n int, call func() error) (failed int, last error) {
 
 // While the program behind one route is stopped no call fails, of whatever kind: the node there says that it has not passed the call on.
 func TestBackendOfARouteIsStopped(t *testing.T) {
+	testenv.Long(t)
 	withBackends(t, func(w *world, backends []*backend, _ []*actor, conns map[string]*grpc.ClientConn) {
 		ctx := context.Background()
 		for _, b := range backends {
@@ -173,6 +175,7 @@ func countWords(ctx context.Context, conn grpc.ClientConnInterface) error {
 
 // A program that answers Unavailable gets a call now and then, until it is well. Programs with a retry policy notice nothing.
 func TestProgramThatIsUnavailable(t *testing.T) {
+	testenv.Long(t)
 	withBackends(t, func(w *world, backends []*backend, _ []*actor, conns map[string]*grpc.ClientConn) {
 		backends[0].sick.Store(true)
 		for name, most := range map[string]int{"forward": 8, "plain": 8, "retrying": 0} {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -33,6 +34,7 @@ func (a *actor) backup() string {
 // The attack: a disk is stolen, and the thief runs the node a second time elsewhere. Or a machine is cloned. Both nodes and their peers tell
 // one error, which says where the other one is.
 func TestStolenDiskIsNoticed(t *testing.T) {
+	testenv.Long(t)
 	inWorld(t, 5*time.Millisecond, func(w *world) {
 		f := w.founder()
 		n1 := w.joiner(1, f)
@@ -62,6 +64,7 @@ func (a *actor) twinErrors() []string {
 // The fault: a node is started several times in a row, and then a copy of its folder, too. Its peers take no more new contacts of it for a while, so what
 // one of both tells to take the identity back is lost at first. Both and their peers tell the error all the same, whenever the copy starts.
 func TestCopyOfARestartedNodeIsNoticed(t *testing.T) {
+	testenv.Long(t)
 	for _, mode := range []pki.Mode{pki.Server, pki.Client} {
 		for _, later := range []time.Duration{time.Millisecond, 100 * time.Millisecond, 300 * time.Millisecond, time.Second, 3 * time.Second} {
 			inWorld(t, time.Millisecond, func(w *world) {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -151,6 +152,7 @@ func TestRestoredBackup(t *testing.T) {
 // TestServices starts six nodes that know nothing but their own admission and one shared address, behind which a balancer leads to
 // one of them in turn, this very node among them: they find each other, nobody lists itself, and the balancer's address is advertised by nobody.
 func TestServices(t *testing.T) {
+	testenv.Long(t)
 	inWorld(t, 5*time.Millisecond, func(w *world) {
 		const shared = "10.8.0.1:7401"
 		nodes := []*actor{w.founder()}

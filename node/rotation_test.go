@@ -88,8 +88,9 @@ func (l *load) converse(conn grpc.ClientConnInterface) error {
 // The reason for the project: every node calls a service of every other without a pause, while leaves are rotated every few
 // seconds, by schedule and by hand, and connections are renewed all the time. No call fails.
 func TestRotationCostsNoCall(t *testing.T) {
+	testenv.Long(t)
 	long := 30 * time.Minute
-	if testenv.Race || testing.Short() {
+	if testenv.Race {
 		long = 2 * time.Minute
 	}
 	inWorld(t, 5*time.Millisecond, func(w *world) {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/node/testenv"
 )
 
 // rehouse gives a node that does not run another address and other ports.
@@ -34,6 +35,7 @@ func TestIPv6Only(t *testing.T) {
 // After days without power all nodes get other addresses, so that none is where any other knew it. A service that one of them had told of
 // brings them together, although many meet in groups apart from each other first.
 func TestAllMoveAtOnce(t *testing.T) {
+	testenv.Long(t)
 	inWorld(t, 5*time.Millisecond, func(w *world) {
 		const shared = "10.8.0.4:7401"
 		nodes := []*actor{w.founder(func(a *actor) { a.cfg.Services = []string{shared} })}

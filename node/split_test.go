@@ -85,7 +85,10 @@ func fenced(w *world, n, behind int) (*fence, []*actor) {
 
 // TestCutOffNodeComesBack cuts one of 16 nodes off for ten minutes, and TestHalvesBecomeWhole splits 16 in halves, until each side
 // holds the other for dead and has forgotten it: within three seconds of healing all list all again.
-func TestCutOffNodeComesBack(t *testing.T) { splitAndHeal(t, 1, shorter(10*time.Minute)) }
+func TestCutOffNodeComesBack(t *testing.T) {
+	testenv.Long(t)
+	splitAndHeal(t, 1, shorter(10*time.Minute))
+}
 
 // shorter is a time of a network's life that the race detector gets through.
 func shorter(d time.Duration) time.Duration {
@@ -96,6 +99,7 @@ func shorter(d time.Duration) time.Duration {
 }
 
 func TestHalvesBecomeWhole(t *testing.T) {
+	testenv.Long(t)
 	for _, cut := range []time.Duration{5 * time.Second, time.Minute, shorter(15 * time.Minute)} {
 		t.Run(cut.String(), func(t *testing.T) { splitAndHeal(t, 8, cut) })
 	}
@@ -126,6 +130,7 @@ func splitAndHeal(t *testing.T, behind int, cut time.Duration) {
 // TestCutAgainAndAgain splits the same network three times for 40 seconds each, as a bad line does: it is whole within three seconds
 // every time, since a peer that falls every 40 seconds is no flapping one.
 func TestCutAgainAndAgain(t *testing.T) {
+	testenv.Long(t)
 	inWorld(t, 5*time.Millisecond, func(w *world) {
 		f, nodes := fenced(w, 16, 8)
 		for range 3 {

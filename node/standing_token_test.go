@@ -56,6 +56,7 @@ func (w *world) pods(from, n int, text string, at *actor, change ...func(*actor)
 // Thirty generations of pods join by one standing token. In each, every member but one is replaced, and the token's maker is gone for good after the first.
 // All are members, and none stands deeper than the first.
 func TestStandingTokenNeedsNoNominator(t *testing.T) {
+	testenv.Long(t)
 	inWorld(t, 5*time.Millisecond, func(w *world) {
 		f := w.founder()
 		text := f.standing(90 * 24 * time.Hour)
@@ -89,6 +90,7 @@ func TestStandingTokenNeedsNoNominator(t *testing.T) {
 // The attack: a standing token leaked and was revoked, then it is used again, at whichever member. Those that came by it before stay, also beyond the token's
 // end. Once the token is evicted, these are out, too.
 func TestRevokedTokenKeepsItsMembers(t *testing.T) {
+	testenv.Long(t)
 	inWorld(t, 5*time.Millisecond, func(w *world) {
 		f := w.founder()
 		n1 := w.joiner(1, f)
@@ -137,6 +139,7 @@ func parsed(t *testing.T, text string) pki.Token {
 // The fault: a pod's membership ends and nobody put a newer token into its place. It is out, with its open streams; a new pod is not let in before that. One
 // whose token was replaced goes on all the while, as the same node and with its streams.
 func TestMembershipByAStandingTokenEnds(t *testing.T) {
+	testenv.Long(t)
 	inWorld(t, 5*time.Millisecond, func(w *world) {
 		f := w.founder(withEcho)
 		text := f.standing(3 * time.Minute)

@@ -4,10 +4,13 @@ import (
 	"context"
 	"testing"
 	"time"
+
+	"github.com/g2g-net/g2g/node/testenv"
 )
 
 // The fault: a load takes many minutes, and peers whose data cannot be taken meanwhile are left alone for as long afterwards.
 func TestDataComeSoonAfterALongLoad(t *testing.T) {
+	testenv.Long(t)
 	inWorld(t, 5*time.Millisecond, func(w *world) {
 		f := w.founder()
 		n := w.joiner(1, f)

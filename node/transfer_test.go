@@ -19,6 +19,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
@@ -85,6 +86,7 @@ func (w *world) allHave(limit time.Duration, nodes []*actor, want int) time.Dura
 
 // Some new samples among thousands that all have reach all soon, and so does their deletion, which leaves a node without any.
 func TestFewNewSamplesSpread(t *testing.T) {
+	testenv.Long(t)
 	inWorld(t, 5*time.Millisecond, func(w *world) {
 		f := w.founder()
 		nodes := []*actor{f, w.joiner(1, f), w.joiner(2, f)}
@@ -114,6 +116,7 @@ func TestFewNewSamplesSpread(t *testing.T) {
 // data.rate bounds what a node takes and gives, counts after a reload, and turns both off at 0. Peers then do not ask it, as they never ask nodes that
 // know no transfers: both say nothing of giving.
 func TestDataRate(t *testing.T) {
+	testenv.Long(t)
 	inWorld(t, 5*time.Millisecond, func(w *world) {
 		f := w.founder()
 		n := w.joinerWith(1, f, func(a *actor) { a.cfg.Data.Rate = 0 })
@@ -247,6 +250,7 @@ func item(version uint16, sample ...float32) []byte {
 // The attack: a peer that seems to be far away gives garbage, NaN, samples of another length, more than there is room for, nothing without end, or
 // no answer. Nothing of it is taken, what other peers have comes all the same, and the peer is hardly asked again.
 func TestHostileGiver(t *testing.T) {
+	testenv.Long(t)
 	nan := make([]float32, 50)
 	nan[7] = float32(math.NaN())
 	var ends atomic.Uint64
@@ -472,6 +476,7 @@ func TestFullDiskBlamesNobody(t *testing.T) {
 
 // Peers come and go, and what a node remembers of how far it has asked each does not grow.
 func TestQuestionsAreForgotten(t *testing.T) {
+	testenv.Long(t)
 	inWorld(t, 5*time.Millisecond, func(w *world) {
 		f := w.founder()
 		samples := f.trade.now().(*sampleItems)
@@ -514,6 +519,7 @@ func TestProgramSaysTooMuch(t *testing.T) {
 
 // A correction of one value, too small for a signature to show, reaches all soon.
 func TestSmallCorrectionSpreads(t *testing.T) {
+	testenv.Long(t)
 	inWorld(t, 5*time.Millisecond, func(w *world) {
 		f := w.founder()
 		nodes := []*actor{f, w.joiner(1, f), w.joiner(2, f)}
@@ -544,6 +550,7 @@ func TestSmallCorrectionSpreads(t *testing.T) {
 
 // The fault: samples are replaced by those of another model, with another dimension. Peers can no longer compare their copies with the owner's data.
 func TestReplaceWithAnotherDimensionSpreads(t *testing.T) {
+	testenv.Long(t)
 	inWorld(t, 5*time.Millisecond, func(w *world) {
 		f := w.founder()
 		nodes := []*actor{f, w.joiner(1, f), w.joiner(2, f)}

@@ -280,6 +280,9 @@ func TestOneRulingRepairs(t *testing.T) {
 
 	// c may be with the rogue: each of them says nothing on each of the chain, that it is out, or that it is and d stays.
 	t.Run("whatever those below it say", func(t *testing.T) {
+		if testing.Short() {
+			t.Skip("slow test: run without -short")
+		}
 		hurt := 0
 		for set := range 6561 { // 3 to the 8th
 			var all []said
@@ -310,7 +313,11 @@ func TestOneRulingRepairs(t *testing.T) {
 
 	// Evicted with all others kept, the rogue has said nothing.
 	t.Run("whatever else is said", func(t *testing.T) {
-		for seed := range uint64(3000) {
+		seeds := uint64(3000)
+		if testing.Short() {
+			seeds = 300
+		}
+		for seed := range seeds {
 			all := babble(rand.New(rand.NewPCG(seed, 0)), d, 0)
 			others := slices.DeleteFunc(slices.Clone(all), func(s said) bool { return s.by == b || s.on == b })
 			repaired := slices.DeleteFunc(slices.Clone(all), func(s said) bool { return s.by == 0 && s.on == b })

@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
@@ -54,6 +55,7 @@ func TestBackInTime(t *testing.T) {
 
 // A network of any size takes no more than the reel's room for the last ten minutes.
 func TestReelIsBounded(t *testing.T) {
+	testenv.Long(t)
 	w := newWorld()
 	w.run(start)
 	s := w.snapshot(false)

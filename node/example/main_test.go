@@ -17,6 +17,7 @@ import (
 
 // Two processes of the program find each other, and one that is stopped and started again is the same member.
 func TestProgramStartsCallsAndComesBack(t *testing.T) {
+	testenv.Long(t)
 	testenv.NeedPrograms(t, "go")
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
@@ -44,6 +45,7 @@ func TestProgramStartsCallsAndComesBack(t *testing.T) {
 
 // Four caches agree on who keeps which key. When one dies, the keys that it did not keep stay where they are.
 func TestRing(t *testing.T) {
+	testenv.Long(t)
 	testenv.NeedPrograms(t, "go")
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()

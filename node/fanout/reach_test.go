@@ -15,6 +15,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/latency"
 	"github.com/g2g-net/g2g/node/order"
+	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -245,6 +246,7 @@ func (i interval) String() string {
 //
 //	TEST_REACH=30 go test ./node/fanout -run TestReach -v
 func TestReach(t *testing.T) {
+	testenv.Long(t)
 	graphs, origins := 1, fewOrigins
 	text := os.Getenv("TEST_REACH")
 	if text != "" {

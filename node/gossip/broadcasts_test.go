@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/broadcasts"
+	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -67,6 +68,7 @@ func TestBroadcastAfterTheClockWasSetBack(t *testing.T) {
 // The attack: a member dates its broadcasts back, so that each lives for a moment and makes place for another. It says no more than some times what others
 // may, and they hear all that an honest one says at once in each ten minutes.
 func TestBroadcastsDatedBack(t *testing.T) {
+	testenv.Long(t)
 	w, a, b := pair(t)
 	rogue := w.add("rogue", a, pki.Server)
 	for range 60 {

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -112,6 +113,9 @@ const mostPenalty = time.Minute
 func TestTroubleHeals(t *testing.T) {
 	for i, n := range []int{5, 5, 5, 8, 13, 20, 60} {
 		t.Run(fmt.Sprintf("seed %d, %d nodes", i, n), func(t *testing.T) {
+			if n > 8 {
+				testenv.Long(t)
+			}
 			w := newWorld(t, uint64(i))
 			w.network(n)
 			first := w.becomes(30*time.Second, w.whole)
@@ -193,6 +197,7 @@ func TestSameSeedSameTrace(t *testing.T) {
 
 // TestIdleIsQuiet counts what a network does that has nothing to do: turns and requests a minute and node.
 func TestIdleIsQuiet(t *testing.T) {
+	testenv.Long(t)
 	for _, c := range []struct{ n, turns, requests int }{{1, 170, 0}, {5, 400, 90}, {40, 400, 200}} {
 		w := newWorld(t, 7)
 		w.network(c.n)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/latency"
+	"github.com/g2g-net/g2g/node/testenv"
 )
 
 // bands gives every node a place, and every pair a round trip by the distance of their places, 10 % more or less.
@@ -30,6 +31,7 @@ func grouped(a *actor) (text string) {
 
 // TestEverybodyIsMeasured: also peers that are not active, at a cost that does not grow with them.
 func TestEverybodyIsMeasured(t *testing.T) {
+	testenv.Long(t)
 	w := newWorld(t, 21)
 	w.bands(func(name string) int { return int(name[2]-'0') % 3 }, []time.Duration{time.Millisecond, 20 * time.Millisecond, 90 * time.Millisecond})
 	w.network(40)

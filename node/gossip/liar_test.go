@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/view"
 )
 
@@ -116,6 +117,7 @@ func TestTheDeadAreNotVouchedFor(t *testing.T) {
 
 // TestFalseAges: a member that relays every beat as very old, or as brand new, accuses nobody and hardly moves the limit.
 func TestFalseAges(t *testing.T) {
+	testenv.Long(t)
 	for name, age := range map[string]time.Duration{"old": 10 * time.Minute, "new": 0} {
 		w, liar, honest := liarWorld(t)
 		for _, a := range honest {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/rulings"
+	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -215,6 +216,7 @@ func TestRulingsInAnyOrder(t *testing.T) {
 // The attack: a member that may nominate seals rulings by the thousand, on nodes that there are not, and pushes them to one node. What that node keeps stays
 // within its bounds, as does what it tells others; a ruling from above the rogue goes everywhere all the same, and shuts the rogue out.
 func TestFloodOfRulings(t *testing.T) {
+	testenv.Long(t)
 	for name, kept := range map[string]int{"by number": 0, "by size": pki.MaxKept} {
 		t.Run(name, func(t *testing.T) {
 			w := settled(t, 8, 6, 5*time.Second)

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -35,6 +36,7 @@ func TestWhoeverRunsIsFoundAtOnce(t *testing.T) {
 
 // A node that finds nobody dials a bounded number of members between two rounds.
 func TestLonelyNodeDialsSoMany(t *testing.T) {
+	testenv.Long(t)
 	w := allStopped(t, 2, 100)
 	a := w.nodes[0]
 	a.start()

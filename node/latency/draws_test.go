@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -42,6 +43,7 @@ func drawn(r *rand.Rand, n int, groups []float64, noise float64) []Peer {
 }
 
 func TestNumberOfGroups(t *testing.T) {
+	testenv.Long(t)
 	for _, c := range cells {
 		for _, n := range []int{8, 20, 60} {
 			for _, noise := range []float64{.10, .25} {

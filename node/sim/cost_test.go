@@ -5,6 +5,8 @@ import (
 	"runtime"
 	"testing"
 	"time"
+
+	"github.com/g2g-net/g2g/node/testenv"
 )
 
 // A spent is what was done in a while, a node and a second.
@@ -30,6 +32,7 @@ func spend(t testing.TB, nodes int, settle, long time.Duration) spent {
 // TestCostGrowsNoFasterThanTheView: with four times the nodes, all of which fit into a view, a node does about as much as before, and
 // each step takes four times the memory at most. Memory stands for time, which no test can rely on.
 func TestCostGrowsNoFasterThanTheView(t *testing.T) {
+	testenv.Long(t)
 	const calm, long = 45 * time.Second, 5 * time.Second
 	small, large := spend(t, 40, calm, long), spend(t, 160, calm, long)
 	t.Logf("a node and second: %.1f, then %.1f", small, large)

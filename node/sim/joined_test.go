@@ -3,6 +3,7 @@ package sim
 import (
 	"testing"
 
+	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/view"
 )
 
@@ -29,6 +30,7 @@ func TestJoinedNetworkGrows(t *testing.T) {
 // While nobody's pace is known yet, a node takes that of news in general for it, and does not ask everybody whose beats take longer than a
 // period to come. In a network that just fits into a view nearly all do. Crashes are found as soon as ever: calls that fail tell of them.
 func TestNewNetworkAsksNobodyInVain(t *testing.T) {
+	testenv.Long(t)
 	r := play(t, plan("nodes 130\nlength 21s\njoined\nat 16s kill 4"), 1)
 	for _, k := range r.Cost[0].Kinds {
 		if k.Kind == "probe" && k.MessagesS > 0.5 {

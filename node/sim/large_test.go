@@ -1,10 +1,15 @@
 package sim
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/g2g-net/g2g/node/testenv"
+)
 
 // HyParView's experiment in small: most nodes are killed at once, and those that are left find each other again. How many of eight still reach
 // each other at that moment is chance, so it is the mean of several runs that has a bound.
 func TestMostAreKilled(t *testing.T) {
+	testenv.Long(t)
 	const runs = 8
 	sum := 0.0
 	for seed := range uint64(runs) {

@@ -5,6 +5,8 @@ import (
 	"strconv"
 	"testing"
 	"time"
+
+	"github.com/g2g-net/g2g/node/testenv"
 )
 
 // number reads a variable of the environment.
@@ -40,6 +42,7 @@ func TestZombiesAreFound(t *testing.T) {
 // TestWhoWasSilentConvictsNobody has some members blocked in a network whose ages do not fit into one answer. When they are back, each of the
 // first answers that they get lacks some peer: that is no sign against it.
 func TestWhoWasSilentConvictsNobody(t *testing.T) {
+	testenv.Long(t)
 	e := Experiment{Nodes: 112, Quiet: 16 * time.Second, Anomalous: 4, Blocked: 20 * time.Second, Lasts: 20 * time.Second, Interval: "1s"}
 	found(t, e, e.Lasts)
 }

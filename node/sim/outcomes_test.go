@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"github.com/g2g-net/g2g/node/testenv"
 )
 
 // A trouble is done to a network half a minute after it came together, and lasts for half a minute more.
@@ -47,6 +49,9 @@ func TestOutcomes(t *testing.T) {
 	for _, f := range troubles {
 		for i, nodes := range sizes {
 			t.Run(fmt.Sprintf("%s/%d", f.what, nodes), func(t *testing.T) {
+				if nodes > sizes[0] {
+					testenv.Long(t)
+				}
 				t.Parallel()
 				f.play(t, nodes, f.bounded[i])
 			})
@@ -57,7 +62,11 @@ func TestOutcomes(t *testing.T) {
 // play plays one row, and holds each run to the bounds.
 func (f trouble) play(t *testing.T, nodes int, b bounds) {
 	var worst bounds
-	for seed := range number("OUTCOMES_SEEDS", max(1, 256/nodes/2)) {
+	seeds := max(1, 256/nodes/2)
+	if testing.Short() {
+		seeds = 1
+	}
+	for seed := range number("OUTCOMES_SEEDS", seeds) {
 		r := play(t, plan(fmt.Sprintf("nodes %d\njoined\nlength 1m\n%s", nodes, f.lines)), uint64(seed)+1)
 		got := outcomeOf(r)
 		if b.known > 0 && got.known > b.known || got.healthy > b.healthy || got.harmed > b.harmed || got.messages > b.messages {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/view"
 )
 
@@ -40,6 +41,7 @@ func shownAlive(t *testing.T, p Plan, seed uint64, from time.Duration) float64 {
 
 // Who is stopped for three seconds of every four falls for too short a time to be found dead by everybody. It is not shown as well for that.
 func TestStoppedInTurnsIsShownLate(t *testing.T) {
+	testenv.Long(t)
 	for seed := range uint64(3) {
 		p := plan("nodes 32\nlength 100s\nstart 3s\nregion all 1\nat 40s stop 1 for 3s every 4s")
 		if alive := shownAlive(t, p, seed+1, 52*time.Second); alive > 0.1 {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/node/wire"
 )
@@ -67,6 +68,7 @@ at 150s measure
 `
 
 func TestSameSeedSameReport(t *testing.T) {
+	testenv.Long(t)
 	var reports [3][]byte
 	for i, seed := range []uint64{7, 7, 8} {
 		reports[i] = testutil.Must(json.Marshal(play(t, plan(everything), seed)))
@@ -116,6 +118,7 @@ func TestMessagesStayAsTheyWereSent(t *testing.T) {
 
 // That messages are made in memory of others, which are over, changes nothing.
 func TestMemoryIsUsedAgain(t *testing.T) {
+	testenv.Long(t)
 	var reports [2][]byte
 	for i := range reports {
 		w := testutil.Must(newWorld(plan(everything), 5))
@@ -153,6 +156,7 @@ func TestWrongClocksChangeNothing(t *testing.T) {
 
 // A network larger than a view is one, too: everybody is held and reached by somebody, though nobody holds all.
 func TestLargerThanAView(t *testing.T) {
+	testenv.Long(t)
 	r := play(t, plan("nodes 260\nlength 20s\nstart 6s"), 1)
 	settled(t, r)
 	if o := r.Overlay[0]; o.ActiveComponents != 1 || o.ViewComponents != 1 || o.ActiveMin < 1 || o.InMean < enough || o.InMean > view.MaxServers {
@@ -162,6 +166,7 @@ func TestLargerThanAView(t *testing.T) {
 
 // Where view.size has room for all, all are listed.
 func TestLargerViews(t *testing.T) {
+	testenv.Long(t)
 	r := play(t, plan("nodes 300\nview 400\nlength 25s\nstart 6s"), 1)
 	settled(t, r)
 	if o := r.Overlay[0]; o.InMean < 299 {
@@ -192,6 +197,7 @@ func TestStalledOnesAreFound(t *testing.T) {
 
 // Every member is told a broadcast once, whatever was done to it: the world looks for that.
 func TestBroadcastsReachEachOnce(t *testing.T) {
+	testenv.Long(t)
 	text := testutil.Must(scenarios.ReadFile("scenarios/broadcast.txt"))
 	for seed := range uint64(4) {
 		play(t, plan(string(text)), seed)

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/g2g-net/g2g/node/testenv"
 )
 
 // One observer and its peers, in periods. Every peer publishes at gaps of one distribution, mean 1; what it publishes
@@ -344,5 +346,6 @@ func detectionTable(t *testing.T) string {
 // TestOneObserver prints how many living peers are convicted, and how soon dead ones are, by the detector and by other rules. The detector finds
 // all that are dead, and convicts fewer of the living than the phi accrual detector of Hayashibara (2004) with a window of 100.
 func TestOneObserver(t *testing.T) {
+	testenv.Long(t)
 	t.Log("\n" + falseTable(t) + "\n" + detectionTable(t))
 }

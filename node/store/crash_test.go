@@ -15,6 +15,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -178,6 +179,7 @@ func base(t *testing.T, operation string) (folder, before, after string) {
 
 // TestKilledAtEveryStep opens with the attack: the process ends at each step in turn. The folder is as before or as after.
 func TestKilledAtEveryStep(t *testing.T) {
+	testenv.Long(t)
 	for operation := range operations {
 		t.Run(operation, func(t *testing.T) {
 			everyStep(t, operation, func(n int, folder string) (done bool) {
@@ -323,6 +325,7 @@ func writeForEver(path string) {
 
 // TestKilledWhileWriting opens with the attack: kill -9, 20 times, of a process that does nothing but save.
 func TestKilledWhileWriting(t *testing.T) {
+	testenv.Long(t)
 	d := founded(t)
 	start := testutil.Must(d.Load()).Own
 	path := d.Path()

@@ -214,6 +214,7 @@ func TestNoState(t *testing.T) {
 // read is a state that was saved once, and nothing panics. bbolt seals only its two meta pages: where it falls back from
 // one to the other, that is the state before the last transaction.
 func TestBrokenPages(t *testing.T) {
+	testenv.Long(t)
 	if testenv.Race {
 		t.Skip("the race detector touches the pages itself, and a fault in there ends the process")
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/signature"
+	"github.com/g2g-net/g2g/node/testenv"
 )
 
 var today0 = time.Unix(1_790_000_000, 0)
@@ -458,6 +459,7 @@ func TestAnswersAreBounded(t *testing.T) {
 // The attack: invented deletions by the hundred thousand, also of times to come. They do not pile up, the oldest make place, and what is deleted here after
 // all that reaches peers.
 func TestInventedDeletions(t *testing.T) {
+	testenv.Long(t)
 	s, peer := loaded(t, 1, 100), loaded(t, 2, 0)
 	around(t, s, peer)
 	deletion := func(i int, day uint32) []byte {

@@ -10,10 +10,12 @@ import (
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/rulings"
+	"github.com/g2g-net/g2g/node/testenv"
 )
 
 // The fault: the file of rulings is cut at any place. What stands before that is read, and no more; an empty one is damaged, too.
 func TestCutRulings(t *testing.T) {
+	testenv.Long(t)
 	d := founded(t)
 	genesis, _, _, err := d.Membership()
 	testutil.NoError(t, err)

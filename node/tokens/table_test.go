@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -200,6 +201,7 @@ func TestRefusals(t *testing.T) {
 
 // A node that holds as many claims as it can admits no more, and goes on answering those it has admitted.
 func TestClaimsAreBounded(t *testing.T) {
+	testenv.Long(t)
 	w, members := newWorld(t, "a")
 	a := members[0]
 	token := a.nominate(Request{Mode: pki.Server, Life: time.Hour, Uses: 2})

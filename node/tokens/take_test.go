@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -169,6 +170,7 @@ func TestWhatComesBackIsNotDropped(t *testing.T) {
 
 // A flood of as many members as a view holds leaves each of them some.
 func TestNominationsOfAFullView(t *testing.T) {
+	testenv.Long(t)
 	w, members := newWorld(t, "a", "b")
 	a := members[0]
 	_, template := w.makes(members[1].who)
@@ -199,6 +201,7 @@ func TestNominationsOfAFullView(t *testing.T) {
 
 // However many nominations others make, a node can make its own, as many as any member, and neither push out the other's.
 func TestOthersLeaveRoomForOwnNominations(t *testing.T) {
+	testenv.Long(t)
 	w, members := newWorld(t, "a", "b", "c", "late")
 	a, taken := members[0], 0
 	for _, by := range members[1:3] {

@@ -168,6 +168,9 @@ func TestPolicy(t *testing.T) {
 		nodes, liars int
 		most         time.Duration
 	}{{4, 0, 15 * time.Second}, {32, 0, 15 * time.Second}, {32, 3, 30 * time.Second}} {
+		if testing.Short() && c.nodes > 4 {
+			continue
+		}
 		alike, until, later := trade(t, 1, c.nodes, c.liars)
 		fmt.Printf("%5d  %5d  %18.1f  %20.2f  %16d\n", c.nodes, c.liars, alike.Seconds(), float64(until)/1e6, later)
 		if alike > c.most || later > 200 || c.liars == 0 && later > 0 {

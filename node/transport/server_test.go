@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
 	"google.golang.org/grpc/codes"
@@ -108,6 +109,7 @@ func TestAuthInfoIsPlain(t *testing.T) {
 
 // Both ends rotate each second while calls run without a pause, old epochs are revoked: no call fails.
 func TestRotationCostsNoCall(t *testing.T) {
+	testenv.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		n := w.member("10.0.0.2", pki.Server)

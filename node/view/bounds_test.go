@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -50,6 +51,7 @@ func (g grove) chains(by *pki.Identity, chain pki.Chain, first, n int, mode pki.
 
 // TestFlood lets one member send 100,000 invented records: servers, clients, goodbyes, half of them heard, in waves that die.
 func TestFlood(t *testing.T) {
+	testenv.Long(t)
 	g := newGrove()
 	servers := g.chains(g.root, g.chain, 0, 100, pki.Server)
 	clients := g.chains(g.root, g.chain, 1000, 20, pki.Client)

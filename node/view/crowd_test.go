@@ -5,12 +5,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/pki"
 )
 
 // TestVictimIsThatOfTheRule holds the tree of admissions, which goes along with all comings and goings, to the rule as it is told: looked
 // up among all entries anew.
 func TestVictimIsThatOfTheRule(t *testing.T) {
+	testenv.Long(t)
 	g, random := newGrove(), seeded(1)
 	ids, chains := []*pki.Identity{g.root}, []pki.Chain{g.chain}
 	for i := range 40 {

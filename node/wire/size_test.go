@@ -43,7 +43,11 @@ func anyMessage(r *rand.Rand, contacts []*view.Contact) gossip.Message {
 func TestSizeIsThatOfTheEncoding(t *testing.T) {
 	w, r := newWorld(), rand.New(rand.NewPCG(1, 2))
 	messages := slices.Concat(w.requests(), w.responses())
-	for range 200 {
+	count := 200
+	if testing.Short() {
+		count = 20
+	}
+	for range count {
 		messages = append(messages, anyMessage(r, []*view.Contact{w.oak(), w.largest(20), w.seal(w.client, w.clientContact)}))
 	}
 	for _, m := range messages {
