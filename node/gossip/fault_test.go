@@ -111,6 +111,7 @@ const mostPenalty = time.Minute
 // TestTroubleHeals breaks everything at random, during which nothing wrong may happen (check, checkMessage), then heals it: the
 // network must become whole.
 func TestTroubleHeals(t *testing.T) {
+	t.Parallel()
 	for i, n := range []int{5, 5, 5, 8, 13, 20, 60} {
 		t.Run(fmt.Sprintf("seed %d, %d nodes", i, n), func(t *testing.T) {
 			if n > 8 {

@@ -32,6 +32,7 @@ func grouped(a *actor) (text string) {
 // TestEverybodyIsMeasured: also peers that are not active, at a cost that does not grow with them.
 func TestEverybodyIsMeasured(t *testing.T) {
 	testenv.Long(t)
+	t.Parallel()
 	w := newWorld(t, 21)
 	w.bands(func(name string) int { return int(name[2]-'0') % 3 }, []time.Duration{time.Millisecond, 20 * time.Millisecond, 90 * time.Millisecond})
 	w.network(40)

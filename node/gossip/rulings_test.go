@@ -217,6 +217,7 @@ func TestRulingsInAnyOrder(t *testing.T) {
 // within its bounds, as does what it tells others; a ruling from above the rogue goes everywhere all the same, and shuts the rogue out.
 func TestFloodOfRulings(t *testing.T) {
 	testenv.Long(t)
+	t.Parallel()
 	for name, kept := range map[string]int{"by number": 0, "by size": pki.MaxKept} {
 		t.Run(name, func(t *testing.T) {
 			w := settled(t, 8, 6, 5*time.Second)

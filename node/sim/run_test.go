@@ -69,6 +69,7 @@ at 150s measure
 
 func TestSameSeedSameReport(t *testing.T) {
 	testenv.Long(t)
+	t.Parallel()
 	var reports [3][]byte
 	for i, seed := range []uint64{7, 7, 8} {
 		reports[i] = testutil.Must(json.Marshal(play(t, plan(everything), seed)))
@@ -119,6 +120,7 @@ func TestMessagesStayAsTheyWereSent(t *testing.T) {
 // That messages are made in memory of others, which are over, changes nothing.
 func TestMemoryIsUsedAgain(t *testing.T) {
 	testenv.Long(t)
+	t.Parallel()
 	var reports [2][]byte
 	for i := range reports {
 		w := testutil.Must(newWorld(plan(everything), 5))
@@ -157,6 +159,7 @@ func TestWrongClocksChangeNothing(t *testing.T) {
 // A network larger than a view is one, too: everybody is held and reached by somebody, though nobody holds all.
 func TestLargerThanAView(t *testing.T) {
 	testenv.Long(t)
+	t.Parallel()
 	r := play(t, plan("nodes 260\nlength 20s\nstart 6s"), 1)
 	settled(t, r)
 	if o := r.Overlay[0]; o.ActiveComponents != 1 || o.ViewComponents != 1 || o.ActiveMin < 1 || o.InMean < enough || o.InMean > view.MaxServers {
@@ -167,6 +170,7 @@ func TestLargerThanAView(t *testing.T) {
 // Where view.size has room for all, all are listed.
 func TestLargerViews(t *testing.T) {
 	testenv.Long(t)
+	t.Parallel()
 	r := play(t, plan("nodes 300\nview 400\nlength 25s\nstart 6s"), 1)
 	settled(t, r)
 	if o := r.Overlay[0]; o.InMean < 299 {
@@ -198,6 +202,7 @@ func TestStalledOnesAreFound(t *testing.T) {
 // Every member is told a broadcast once, whatever was done to it: the world looks for that.
 func TestBroadcastsReachEachOnce(t *testing.T) {
 	testenv.Long(t)
+	t.Parallel()
 	text := testutil.Must(scenarios.ReadFile("scenarios/broadcast.txt"))
 	for seed := range uint64(4) {
 		play(t, plan(string(text)), seed)
