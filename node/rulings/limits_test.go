@@ -145,3 +145,29 @@ func TestRateLimitersAreBounded(t *testing.T) {
 		}
 	}
 }
+
+func TestRejectedRecordDropsNothing(t *testing.T) {
+	eviction := grandchild.evict(self.ID(), 1)
+	table := tableWith(eviction)
+	flood := child.flood(Max, 250)
+	fits := (MaxBytes - eviction.Size()) / flood[0].Size()
+	table.Take(now, flood[:fits])
+	if !accepts(table, flood[fits]) && !holds(table, eviction) {
+		t.Error("a rejected record displaced another")
+	}
+	checkInvariants(t, table)
+}
+
+// The signer has rejoined closer to the founder, so the record that it replaces is also the first
+// candidate for dropping. Its size must not be subtracted twice.
+func TestUpdateWithAShorterChainKeepsTheByteLimit(t *testing.T) {
+	table := tableWith(slices.Concat(grandchild.flood(1, 150), root.flood(800, pki.MaxKept))...)
+	for i := Max; table.bytes+root.evict(nodeID(i), 1).Size() <= MaxBytes; i++ {
+		table.put(root.issue(pki.Ruling{Node: nodeID(i), Version: 1, Kept: make([]pki.ChainPin, min(100, (MaxBytes-table.bytes)/200))}))
+	}
+	table.changed()
+	checkInvariants(t, table)
+	update := pki.Ruling{Node: nodeID(0), Version: 2, Out: true, Kept: make([]pki.ChainPin, pki.MaxKept)}
+	table.Take(now, []Sealed{root.admit("grandchild").issue(update)})
+	checkInvariants(t, table)
+}

@@ -143,19 +143,25 @@ func (t *Table) room(s Sealed, all *victims) bool {
 			*all = t.victims()
 		}
 	}
-	for ; count > Max || bytes > MaxBytes; count-- {
-		last := len(*all) - 1
-		if last < 0 || (*all)[last].rank <= t.rank(s) {
+	// Choose all victims before dropping any, so that a rejected record changes nothing.
+	rest := *all
+	var chosen []key
+	for count > Max || bytes > MaxBytes {
+		last := len(rest) - 1
+		if last < 0 || rest[last].rank <= t.rank(s) {
 			return false
 		}
-		v := (*all)[last]
-		*all = (*all)[:last]
-		if held, ok := t.entries[v.key]; !ok || held.hash != v.hash {
-			count++ // a newer one stands there since
-			continue
+		v := rest[last]
+		rest = rest[:last]
+		if held, ok := t.entries[v.key]; !ok || held.hash != v.hash || v.key == keyOf(s.Ruling) {
+			continue // already replaced, or about to be replaced by s
 		}
-		bytes -= v.Size()
-		t.drop(v.key)
+		count, bytes = count-1, bytes-v.Size()
+		chosen = append(chosen, v.key)
+	}
+	*all = rest
+	for _, k := range chosen {
+		t.drop(k)
 	}
 	return true
 }
