@@ -132,7 +132,7 @@ func refuse(s source, target string) string {
 	switch {
 	case isOurs && inside(room, "pki") && !inside(ours, "pki"):
 		return "pki imports nothing of ours"
-	case s.test():
+	case s.test(), ours == "node/testenv" && slices.Contains(testOnly, room):
 		return ""
 	case inside(target, protobuf) && !mayRead(readers[protobuf], room):
 		return "protobuf types stop at wire, transport, admin and tui"
@@ -147,7 +147,7 @@ func refuse(s source, target string) string {
 		return "tui imports neither node nor pki"
 	case readers[ours] != nil && !mayRead(readers[ours], room):
 		return "only these may: " + strings.Join(readers[ours], ", ")
-	case slices.Contains(testOnly, ours) && !slices.Contains(testOnly, room):
+	case slices.Contains(testOnly, ours):
 		return "only tests may"
 	case ours == "cmd" && room != "":
 		return "only main may"

@@ -2,25 +2,11 @@ package tui
 
 import (
 	"errors"
-	"os"
-	"syscall"
 	"testing"
 	"time"
 
-	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/tui/ptytest"
 )
-
-// openTerminal opens an 80x24 pseudo-terminal, after checking that the machine provides them.
-func openTerminal(t *testing.T) *ptytest.Terminal {
-	t.Helper()
-	ptmx, err := os.OpenFile("/dev/ptmx", os.O_RDWR|syscall.O_NOCTTY, 0)
-	if err != nil {
-		testenv.Missing(t, "cannot open a pseudo-terminal: %v", err)
-	}
-	ptmx.Close()
-	return ptytest.Open(t, 80, 24)
-}
 
 // onTerminal runs a dashboard on a terminal.
 func onTerminal(t *testing.T) (*ptytest.Terminal, <-chan error) {
@@ -30,7 +16,7 @@ func onTerminal(t *testing.T) (*ptytest.Terminal, <-chan error) {
 	t.Setenv("NO_COLOR", "")
 	t.Setenv("COLORFGBG", "")
 	t.Setenv("CI", "") // or there are no colours
-	term := openTerminal(t)
+	term := ptytest.Open(t, 80, 24)
 	ended := make(chan error, 1)
 	go func() { ended <- Run(t.Context(), Options{Replay: opened(t, "well"), In: term.Inner, Out: term.Inner}) }()
 	return term, ended

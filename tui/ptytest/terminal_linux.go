@@ -11,6 +11,8 @@ import (
 
 	"github.com/charmbracelet/x/ansi"
 	"golang.org/x/sys/unix"
+
+	"github.com/g2g-net/g2g/node/testenv"
 )
 
 // A Terminal is a pseudo terminal: a program has the inner end, a test types and reads at the outer one.
@@ -30,7 +32,7 @@ func Open(t testing.TB, columns, rows uint16) *Terminal {
 	t.Helper()
 	outer, err := os.OpenFile("/dev/ptmx", os.O_RDWR|syscall.O_NOCTTY, 0)
 	if err != nil {
-		t.Fatal(err)
+		testenv.Missing(t, "cannot open a pseudo-terminal: %v", err)
 	}
 	term := &Terminal{t: t, outer: outer, more: make(chan struct{})}
 	fd := int(outer.Fd())

@@ -237,6 +237,7 @@ func TestHandlersObeyWhomTheyAreTold(t *testing.T) {
 
 // A program that takes too long ends, with all that it started, also what does not want to. The next event is for the next run.
 func TestProgramThatTakesTooLong(t *testing.T) {
+	testenv.Long(t)
 	h := handle(t, config.Handler{Event: []string{"dead"}, Timeout: 300 * time.Millisecond, Run: script(`cd "$OUT"
 		if [ -e pids ]; then echo >again; exit; fi
 		sh -c 'trap "" TERM; echo $$ >>pids; while :; do sleep 1; done' &
