@@ -61,7 +61,8 @@ func rotatedFields(r api.RotatedView, now time.Time) []cli.Field {
 		{Label: "revoked", Value: cli.YesNo(r.Revoked)},
 	}
 	if r.Revoked {
-		fields = append(fields, cli.Field{Label: "lowest epoch", Value: fmt.Sprint(r.MinEpoch)}, cli.Field{Label: "peers shown", Value: fmt.Sprint(r.Shown)})
+		fields = append(fields, cli.Field{Label: "lowest epoch", Value: fmt.Sprint(r.MinEpoch)},
+			cli.Field{Label: "peers shown", Value: fmt.Sprint(r.Shown)})
 	}
 	return fields
 }

@@ -236,7 +236,10 @@ func (a *app) dataStatCommand() *cobra.Command {
 				return err
 			}
 			return cli.WriteObject(a.Out, f.Value, stat, "", []cli.Field{
-				{Label: "samples", Value: strconv.Itoa(stat.Count)}, {Label: "received", Value: strconv.Itoa(stat.Received)}, {Label: "dimension", Value: strconv.Itoa(stat.Dimension)}, {Label: "bytes", Value: strconv.FormatInt(stat.Bytes, 10)},
+				{Label: "samples", Value: strconv.Itoa(stat.Count)},
+				{Label: "received", Value: strconv.Itoa(stat.Received)},
+				{Label: "dimension", Value: strconv.Itoa(stat.Dimension)},
+				{Label: "bytes", Value: strconv.FormatInt(stat.Bytes, 10)},
 			})
 		})
 	}

@@ -99,7 +99,10 @@ func (a *app) printPeers(p api.Picture, f string, choice peerChoice) error {
 		return nil
 	}
 	if len(choice.filters) > 0 {
-		return &cli.Failure{Why: errors.New("the filter matched nobody"), Hint: fmt.Sprintf("%s known: g2g peers", cli.Count(len(p.Peers), "peer")), Code: cli.ExitNobody}
+		return &cli.Failure{
+			Why:  errors.New("the filter matched nobody"),
+			Hint: fmt.Sprintf("%s known: g2g peers", cli.Count(len(p.Peers), "peer")), Code: cli.ExitNobody,
+		}
 	}
 	if p.Self.Network == "" {
 		a.Note("this node has no network: join one with g2g join")

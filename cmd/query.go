@@ -94,7 +94,10 @@ func (a *app) query(c *cobra.Command, q *adminpb.QueryRequest, f string) error {
 		return err
 	}
 	if v.Answered() == 0 {
-		return &cli.Failure{Why: fmt.Errorf("nobody%s answers to %q within %dms", withTags(q.GetTags()), q.GetName(), q.GetTimeoutMs()), Hint: "programs choose what they answer to; g2g query without a NAME asks who is there", Code: cli.ExitNobody}
+		return &cli.Failure{
+			Why:  fmt.Errorf("nobody%s answers to %q within %dms", withTags(q.GetTags()), q.GetName(), q.GetTimeoutMs()),
+			Hint: "programs choose what they answer to; g2g query without a NAME asks who is there", Code: cli.ExitNobody,
+		}
 	}
 	if q.GetLinks() {
 		chartQuery(&v)
@@ -116,7 +119,8 @@ func withTags(tags map[string]string) string {
 
 // tellQuery says on stderr how it went.
 func (a *app) tellQuery(v api.QueryView, links bool) error {
-	text := fmt.Sprintf("%s; asked %d from here: %d had it already, %d brought nothing, %d stood in for others", cli.Count(v.Answered(), "answer"), v.Asked, v.Seen, v.Failed, v.Instead)
+	text := fmt.Sprintf("%s; asked %d from here: %d had it already, %d brought nothing, %d stood in for others",
+		cli.Count(v.Answered(), "answer"), v.Asked, v.Seen, v.Failed, v.Instead)
 	if v.LeftOut > 0 {
 		text += fmt.Sprintf("; %s found no room", cli.Count(int(v.LeftOut), "answer"))
 	}

@@ -38,7 +38,10 @@ func (a *app) askAs(ctx context.Context, keyFile string, call func(*api.Client, 
 				if keyFile == "-" {
 					keyFile = "the key on standard input"
 				}
-				return &cli.Failure{Why: fmt.Errorf("%s is not the founder key of this node's network", keyFile), Hint: "g2g init wrote that to founder.key", Code: cli.ExitRefused}
+				return &cli.Failure{
+					Why:  fmt.Errorf("%s is not the founder key of this node's network", keyFile),
+					Hint: "g2g init wrote that to founder.key", Code: cli.ExitRefused,
+				}
 			}
 		}
 		if err := call(node, key); err != nil {

@@ -157,7 +157,10 @@ func removable(services []api.ServiceView, address string) (api.ServiceView, err
 			Hint: "take it out of g2g.toml, and send the node SIGHUP; one of the environment or of the flags of serve needs a new start", Code: cli.ExitFailed,
 		}
 	case s.Origin == api.OriginPeers:
-		return s, &cli.Failure{Why: fmt.Errorf("service %q is named by peers only: %s", address, cli.List(s.ToldBy)), Hint: "remove it there", Code: cli.ExitFailed}
+		return s, &cli.Failure{
+			Why:  fmt.Errorf("service %q is named by peers only: %s", address, cli.List(s.ToldBy)),
+			Hint: "remove it there", Code: cli.ExitFailed,
+		}
 	}
 	return s, nil
 }

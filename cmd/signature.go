@@ -77,8 +77,12 @@ func signatureFields(s api.ShownSignature) []cli.Field {
 		mean = fmt.Sprintf("%d coordinates, projected onto %d: %s", s.Dimension, len(s.Mean), someOf(s.Mean))
 	}
 	return append(fields,
-		cli.Field{Label: "sequence", Value: strconv.FormatUint(s.Sequence, 10)}, cli.Field{Label: "age", Value: cli.Milliseconds(s.AgeMS)}, cli.Field{Label: "count", Value: strconv.FormatUint(s.Count, 10)},
-		cli.Field{Label: "mean", Value: mean}, cli.Field{Label: "histogram", Value: fmt.Sprintf("%d bins", len(s.Histogram))}, cli.Field{Label: "distance", Value: api.DistanceText(s.Distance)})
+		cli.Field{Label: "sequence", Value: strconv.FormatUint(s.Sequence, 10)},
+		cli.Field{Label: "age", Value: cli.Milliseconds(s.AgeMS)},
+		cli.Field{Label: "count", Value: strconv.FormatUint(s.Count, 10)},
+		cli.Field{Label: "mean", Value: mean},
+		cli.Field{Label: "histogram", Value: fmt.Sprintf("%d bins", len(s.Histogram))},
+		cli.Field{Label: "distance", Value: api.DistanceText(s.Distance)})
 }
 
 // someOf are the first of many numbers.

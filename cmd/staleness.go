@@ -50,7 +50,8 @@ func stalenessFields(s api.StalenessView) []cli.Field {
 	}
 	return []cli.Field{
 		{Label: "limit", Value: limit},
-		{Label: "mean", Value: fmt.Sprintf("%s, deviation %s, of %s", cli.Milliseconds(int64(s.MeanMS)), cli.Milliseconds(int64(s.SdMS)), cli.Count(int(s.N), "trusted age"))},
+		{Label: "mean", Value: fmt.Sprintf("%s, deviation %s, of %s",
+			cli.Milliseconds(int64(s.MeanMS)), cli.Milliseconds(int64(s.SdMS)), cli.Count(int(s.N), "trusted age"))},
 		{Label: "floor", Value: fmt.Sprintf("%s: the median pace stretched by %.2f", cli.Milliseconds(s.FloorMS), s.Stretch)},
 		{Label: "isolated", Value: cli.YesNo(s.Isolated)},
 	}

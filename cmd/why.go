@@ -171,7 +171,8 @@ func whyGroup(p api.Picture, peer api.PeerView, floor float64) whyGroupView {
 	g := p.Groups[i]
 	first, last := g.Members[0].LatencyMS, g.Members[len(g.Members)-1].LatencyMS
 	view.LabelMS, view.FromMS, view.ToMS = &g.LabelMS, &first, &last
-	view.Why = fmt.Sprintf("%s is the mean of %s, from %s to %s", cli.Fractional(g.LabelMS), cli.Count(len(g.Members), "member"), cli.Fractional(first), cli.Fractional(last))
+	view.Why = fmt.Sprintf("%s is the mean of %s, from %s to %s",
+		cli.Fractional(g.LabelMS), cli.Count(len(g.Members), "member"), cli.Fractional(first), cli.Fractional(last))
 	if i > 0 {
 		far := p.Groups[i-1].Members[0].LatencyMS
 		view.FarMS = &far
@@ -220,9 +221,11 @@ func whyFields(v whyView) []cli.Field {
 		{Label: "name", Value: v.Name}, {Label: "id", Value: v.ID}, {Label: "state", Value: v.State},
 		{Label: "age", Value: fmt.Sprintf("%s, its own pace is %s", cli.Milliseconds(v.Age.AgeMS), cli.Milliseconds(v.Age.OwnMS))},
 		{Label: "", Value: v.Age.Why},
-		{Label: "against it", Value: fmt.Sprintf("%s without answer, suspected by %d more, reachable %s", cli.Count(int(v.Age.Failures), "call"), v.Age.Witnesses, cli.YesNo(!v.Age.Unreachable))},
+		{Label: "against it", Value: fmt.Sprintf("%s without answer, suspected by %d more, reachable %s",
+			cli.Count(int(v.Age.Failures), "call"), v.Age.Witnesses, cli.YesNo(!v.Age.Unreachable))},
 		{Label: "latency", Value: latencyText(v.Distance.LatencyMS)},
-		{Label: "", Value: fmt.Sprintf("20th percentile of %s of the last %s", cli.Count(len(v.Distance.Samples), "sample"), cli.Span(time.Duration(v.Distance.CountS)*time.Second))},
+		{Label: "", Value: fmt.Sprintf("20th percentile of %s of the last %s",
+			cli.Count(len(v.Distance.Samples), "sample"), cli.Span(time.Duration(v.Distance.CountS)*time.Second))},
 		{Label: "median, p99", Value: latencyText(v.Distance.MedianMS) + ", " + latencyText(v.Distance.P99MS)},
 		{Label: "samples", Value: samplesText(v.Distance.Samples)},
 		{Label: "group", Value: strings.TrimSpace(v.Group.Letter + " " + latencyText(v.Group.LabelMS))},

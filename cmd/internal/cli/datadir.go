@@ -31,7 +31,10 @@ func ResolveDir(given, from string) (string, error) {
 	path := given
 	if _, err := os.Lstat(given); err != nil {
 		if why := unfinished(given); why != "" {
-			return "", &Failure{Why: fmt.Errorf("%s %q: %s", from, given, why), Hint: "write the folder's plain path; one that is really called so has to be there", Code: ExitUsage}
+			return "", &Failure{
+				Why:  fmt.Errorf("%s %q: %s", from, given, why),
+				Hint: "write the folder's plain path; one that is really called so has to be there", Code: ExitUsage,
+			}
 		}
 		if path, err = ExpandHome(given); err != nil {
 			return "", err

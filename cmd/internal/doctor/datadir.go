@@ -82,12 +82,15 @@ func (d *doctor) files() {
 	state, _ := d.private(store.StateFile)
 	switch there := d.key(store.IdentityFile); {
 	case !there && state:
-		d.problem("identity", "put it back from a backup, or begin with a new folder", "%s is missing, but %s is that of an identity", store.IdentityFile, store.StateFile)
+		d.problem("identity", "put it back from a backup, or begin with a new folder",
+			"%s is missing, but %s is that of an identity", store.IdentityFile, store.StateFile)
 	case !there:
-		d.warn("identity", fmt.Sprintf("found a network: g2g init%s; or join one: g2g join%[1]s", d.a.AtDir(d.dir)), "there is no %s yet: the folder is new", store.IdentityFile)
+		d.warn("identity", fmt.Sprintf("found a network: g2g init%s; or join one: g2g join%[1]s", d.a.AtDir(d.dir)),
+			"there is no %s yet: the folder is new", store.IdentityFile)
 	}
 	if d.key(store.FounderFile) {
-		d.warn("founder", "move it to a safe place that is not on this machine", "%s is in the folder: the node does not need it, and who has it can admit anybody", store.FounderFile)
+		d.warn("founder", "move it to a safe place that is not on this machine",
+			"%s is in the folder: the node does not need it, and who has it can admit anybody", store.FounderFile)
 	}
 }
 
@@ -122,7 +125,8 @@ func (d *doctor) private(name string) (there, fine bool) {
 		return true, false
 	}
 	if owner, user, ok := d.stranger(info); ok {
-		d.problem("files", fmt.Sprintf("chown %d %s", owner, cli.ShellWord(path)), "%s belongs to user %d, the folder to user %d: a node of that user cannot use it", name, user, owner)
+		d.problem("files", fmt.Sprintf("chown %d %s", owner, cli.ShellWord(path)),
+			"%s belongs to user %d, the folder to user %d: a node of that user cannot use it", name, user, owner)
 		return true, false
 	}
 	if mode := info.Mode().Perm(); modes && info.Mode().IsRegular() && mode&0o077 != 0 {

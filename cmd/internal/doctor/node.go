@@ -141,11 +141,14 @@ func (d *doctor) leaf(p api.Picture) {
 		d.problem("leaf", "look at the log of the node", "the node has no leaf")
 		return
 	case l.NotBefore.After(p.Taken):
-		d.problem("clock", clockHint+"; then g2g cert rotate"+d.a.AtDir(d.dir), "the leaf begins %s from now: this machine's clock has gone back", cli.Span(l.NotBefore.Sub(p.Taken)))
+		d.problem("clock", clockHint+"; then g2g cert rotate"+d.a.AtDir(d.dir),
+			"the leaf begins %s from now: this machine's clock has gone back", cli.Span(l.NotBefore.Sub(p.Taken)))
 	case !l.NotAfter.After(p.Taken):
-		d.problem("leaf", "g2g cert rotate"+d.a.AtDir(d.dir)+"; then look at the log for why it was not renewed", "the leaf ended %s ago", cli.Span(p.Taken.Sub(*l.NotAfter)))
+		d.problem("leaf", "g2g cert rotate"+d.a.AtDir(d.dir)+"; then look at the log for why it was not renewed",
+			"the leaf ended %s ago", cli.Span(p.Taken.Sub(*l.NotAfter)))
 	case len(api.DueOf(api.CertsOf(p)[:1], p.Taken, 0)) > 0:
-		d.warn("leaf", "g2g cert rotate"+d.a.AtDir(d.dir)+"; then look at the log for why it was not renewed", "the leaf should have been renewed: it ends in %s", cli.Span(l.NotAfter.Sub(p.Taken)))
+		d.warn("leaf", "g2g cert rotate"+d.a.AtDir(d.dir)+"; then look at the log for why it was not renewed",
+			"the leaf should have been renewed: it ends in %s", cli.Span(l.NotAfter.Sub(p.Taken)))
 	default:
 		d.ok("leaf", "%s", api.LeafText(l, p.Taken))
 	}

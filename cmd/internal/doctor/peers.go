@@ -130,7 +130,8 @@ func (d *doctor) names(p api.Picture) {
 	}
 	for _, name := range cli.KeysOf(called) {
 		if called[name] > 1 {
-			d.warn("names", "give each a name of its own in its g2g.toml, and send it SIGHUP; until then use the IDs", "%s are called %s", cli.Count(called[name], "peer"), name)
+			d.warn("names", "give each a name of its own in its g2g.toml, and send it SIGHUP; until then use the IDs",
+				"%s are called %s", cli.Count(called[name], "peer"), name)
 		}
 	}
 }

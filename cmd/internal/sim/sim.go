@@ -130,7 +130,10 @@ func (o simOptions) read() (file, scenario string, err error) {
 	}
 	f, err := os.Open(o.scenario)
 	if err != nil {
-		return "", "", &cli.Failure{Why: fmt.Errorf("no scenario %q comes with the program, and as a file: %w", o.scenario, err), Hint: "g2g help sim lists them", Code: cli.ExitUsage}
+		return "", "", &cli.Failure{
+			Why:  fmt.Errorf("no scenario %q comes with the program, and as a file: %w", o.scenario, err),
+			Hint: "g2g help sim lists them", Code: cli.ExitUsage,
+		}
 	}
 	defer func() { _ = f.Close() }()
 	data, err := io.ReadAll(io.LimitReader(f, sim.MaxScenario+1))
