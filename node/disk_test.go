@@ -41,6 +41,7 @@ type disk struct {
 }
 
 // breaks begins to count the steps of an actor's folder.
+// The fault hook is global, so a test that calls this must not run in parallel.
 func (a *actor) breaks(at int, dies bool) *disk {
 	d := &disk{t: a.w.t, actor: a, folder: a.dir, dies: dies, at: at}
 	d.undo = store.InjectFaults(d.ask)

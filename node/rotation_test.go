@@ -89,6 +89,7 @@ func (l *load) converse(conn grpc.ClientConnInterface) error {
 // seconds, by schedule and by hand, and connections are renewed all the time. No call fails.
 func TestRotationCostsNoCall(t *testing.T) {
 	testenv.Long(t)
+	t.Parallel()
 	long := 30 * time.Minute
 	if testenv.Race {
 		long = 2 * time.Minute
