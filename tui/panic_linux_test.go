@@ -12,11 +12,13 @@ import (
 
 	tea "github.com/charmbracelet/bubbletea"
 	"golang.org/x/sys/unix"
+
+	"github.com/g2g-net/g2g/tui/ptytest"
 )
 
 // A panic in a view gives a real terminal back as it was: what is typed is echoed and comes in lines again.
 func TestPanicOnATerminal(t *testing.T) {
-	term := openTerminal(t)
+	term := ptytest.Open(t, 80, 24)
 	before := term.Mode()
 	m := newModel(Options{Replay: opened(t, "well"), In: term.Inner, Out: term.Inner}, &look{})
 	var fails atomic.Bool
