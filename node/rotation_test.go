@@ -90,7 +90,7 @@ func (l *load) converse(conn grpc.ClientConnInterface) error {
 func TestRotationCostsNoCall(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
-	long := 30 * time.Minute
+	long := minutes(5) // .ci/run rotation runs 30
 	if testenv.Race {
 		long = 2 * time.Minute
 	}
