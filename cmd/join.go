@@ -15,6 +15,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/local"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/store"
 )
 
 func (a *app) joinCommand() *cobra.Command {
@@ -160,10 +161,15 @@ func (a *app) joinAlone(ctx context.Context, o joinOptions, progress *cli.Progre
 	if err != nil {
 		return api.JoinedView{}, err
 	}
+	wasMember := r.Info().Member
 	progress.Step("joining")
 	joined, err := a.joinKept(ctx, r, o, loaded.Config)
 	if stopErr := r.Stop(); err == nil {
 		err = stopErr
+	}
+	if err == nil && !wasMember {
+		// This short-lived node ran no handlers, so g2g serve must still deliver any broadcast it received.
+		err = os.RemoveAll(filepath.Join(o.dir, store.HeardFile))
 	}
 	return joined, err
 }

@@ -1,0 +1,28 @@
+package e2e
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/g2g-net/g2g/node/store"
+)
+
+// g2g join runs a node for a moment. If that node recorded a broadcast as delivered, g2g serve
+// would never run a handler for it. Whether it receives one depends on timing, so many nodes join.
+func TestJoinDoesNotConsumeBroadcasts(t *testing.T) {
+	founder := newSite(t, "founder")
+	founder.found()
+	founder.start()
+	founder.run("broadcast", "deploy", "v2")
+	for i := range 20 {
+		s := newSite(t, fmt.Sprint("n", i))
+		s.join(founder)
+		if _, err := os.Stat(filepath.Join(s.dir, store.HeardFile)); !errors.Is(err, fs.ErrNotExist) {
+			t.Fatalf("%s recorded a broadcast as delivered (stat: %v)", s.name, err)
+		}
+	}
+}
