@@ -7,16 +7,20 @@ import (
 	"testing"
 )
 
-// The programs that the pages print are those that tests run.
+// TestPagesShowTheExamples checks that each page links its example programs, which other tests run,
+// and that the code it prints matches them. The code block follows a <!-- source: PATH --> comment.
 func TestPagesShowTheExamples(t *testing.T) {
-	for _, example := range []struct{ page, language, program string }{
-		{"programs.md", "go", "node/example/main.go"},
-		{"api.md", "go", "node/example/admin/main.go"},
-		{"api.md", "python", "cmd/e2e/testdata/python/watch.py"},
-		{"programs.md", "go", "node/example/items/main.go"},
-		{"programs.md", "go", "node/example/ring/main.go"},
-		{"programs.md", "python", "cmd/e2e/testdata/python/items.py"},
-		{"services.md", "python", "cmd/e2e/testdata/python/hello.py"},
+	for _, example := range []struct {
+		page, language, program string
+		whole                   bool // the page prints the whole file, not an excerpt
+	}{
+		{"programs.md", "go", "node/example/main.go", true},
+		{"programs.md", "go", "node/example/items/main.go", false},
+		{"programs.md", "go", "node/example/ring/main.go", false},
+		{"programs.md", "python", "cmd/e2e/testdata/python/items.py", false},
+		{"api.md", "python", "cmd/e2e/testdata/python/watch.py", true},
+		{"api.md", "go", "node/example/admin/main.go", false},
+		{"services.md", "python", "cmd/e2e/testdata/python/hello.py", true},
 	} {
 		page, err := os.ReadFile(example.page)
 		if err != nil {
@@ -26,13 +30,21 @@ func TestPagesShowTheExamples(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if !strings.Contains(string(page), "```"+example.language+"\n"+string(program)+"```") {
-			t.Errorf("docs/%s shows another program than %s", example.page, example.program)
+		if !strings.Contains(string(page), "](../"+example.program+")") {
+			t.Errorf("docs/%s does not link %s", example.page, example.program)
+		}
+		_, rest, _ := strings.Cut(string(page), "<!-- source: "+example.program+" -->\n```"+example.language+"\n")
+		code, _, _ := strings.Cut(rest, "```")
+		switch {
+		case code == "":
+			t.Errorf("docs/%s has no code block for %s", example.page, example.program)
+		case example.whole && code != string(program), !strings.Contains(string(program), code):
+			t.Errorf("the code in docs/%s does not match %s", example.page, example.program)
 		}
 	}
 }
 
-// A program finds every call of the admin API on its page.
+// TestPageHasEveryCall checks that api.md lists every method of the admin API.
 func TestPageHasEveryCall(t *testing.T) {
 	page, err := os.ReadFile("api.md")
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 
 const exampleBegin, exampleEnd = "<!-- example -->\n", "<!-- /example -->"
 
-// example is what the page about distances works through: round trips in milliseconds.
+// example is the input of the worked example in latency.md. RTTs are in milliseconds.
 var example = []struct {
 	name string
 	rtts []float64
@@ -26,8 +26,8 @@ var example = []struct {
 	{"eve", []float64{81.0, 80.4, 80.0, 95.1, 80.2}}, {"fay", []float64{84.0, 84.3, 88.8, 84.1, 84.9}}, {"gil", []float64{79.0, 79.4, 130.2, 79.1, 79.3}},
 }
 
-// TestWorkedExample holds the example on the page to what the code makes of it. The arithmetic is done here a second time, the long way,
-// as a reader would.
+// TestWorkedExample checks the example in latency.md against the implementation. It repeats the
+// calculation independently, using the formulas on the page.
 func TestWorkedExample(t *testing.T) {
 	const page = "latency.md"
 	text, err := os.ReadFile(page)
@@ -44,7 +44,7 @@ func TestWorkedExample(t *testing.T) {
 		return
 	}
 	if !*update {
-		t.Fatalf("the example in %s is not what the code gives; run go test ./docs -run TestWorkedExample -update. It gives:\n%s", page, want)
+		t.Fatalf("the example in %s is out of date; run go test ./docs -run TestWorkedExample -update. Want:\n%s", page, want)
 	}
 	if err := os.WriteFile(page, []byte(before+exampleBegin+want+exampleEnd+after), 0o600); err != nil {
 		t.Fatal(err)
@@ -53,7 +53,8 @@ func TestWorkedExample(t *testing.T) {
 
 func workedExample(t *testing.T) string {
 	var b strings.Builder
-	b.WriteString("| peer | round trips, sorted (ms) | distance | spread | logarithm of distance and waiting |\n| --- | --- | --- | --- | --- |\n")
+	b.WriteString("| Peer | Measurements, sorted (ms) | RTT (ms) | Jitter (ms) | ln(RTT + offset) |\n")
+	b.WriteString("| --- | --- | --- | --- | --- |\n")
 	var peers []latency.Peer
 	var logs, spreads []float64
 	rows := make([]string, len(example))
@@ -82,9 +83,13 @@ func workedExample(t *testing.T) string {
 	if got := float64(latency.WaitingOf(near)) / 1e6; math.Abs(got-waiting) > 1e-5 {
 		t.Errorf("waiting %g, by hand %g", got, waiting)
 	}
-	fmt.Fprintf(&b, "\nOf the three nearest, ann, bob and cleo, the middle spread is %.4g, a tenth of the waiting: %.4g ms.\n", waiting*latency.Floor, waiting)
+	fmt.Fprintf(&b, "\nThe three nearest peers are ann, bob and cleo. Their median jitter is %.4g ms, "+
+		"so the offset is %.4g ms.\n", waiting*latency.Floor, waiting)
 	slices.Sort(logs)
-	b.WriteString("\n| groups | best ends after | cost | v | n ln v | cost / v | 2 sum | 3 k ln n | criterion |\n| --- | --- | --- | --- | --- | --- | --- | --- | --- |\n")
+	b.WriteString("\nThe next table scores the best grouping for each k. With the peers sorted by RTT, " +
+		"the second column gives the position\nof the last peer in each group.\n")
+	b.WriteString("\n| Groups (k) | Boundaries | cost | v | n ln v | cost / v | 2 sum(…) | 3 k ln n | BIC |\n")
+	b.WriteString("| --- | --- | --- | --- | --- | --- | --- | --- | --- |\n")
 	best, least := 0, math.Inf(1)
 	for k := 1; k <= 5; k++ {
 		ends, cost := bestCut(logs, k)
@@ -96,7 +101,8 @@ func workedExample(t *testing.T) string {
 	if len(groups) != best {
 		t.Errorf("%d groups, by hand %d", len(groups), best)
 	}
-	b.WriteString("\n| group | label (ms) | members |\n| --- | --- | --- |\n")
+	fmt.Fprintf(&b, "\nThe BIC is lowest for %d groups:\n", best)
+	b.WriteString("\n| Group | Mean RTT (ms) | Members |\n| --- | --- | --- |\n")
 	stacks := make([][]string, len(groups))
 	for i, g := range groups {
 		for _, p := range g.Members {
@@ -108,11 +114,12 @@ func workedExample(t *testing.T) string {
 	for _, p := range order.Of(stacks) {
 		list = append(list, p.Peer)
 	}
-	fmt.Fprintf(&b, "\nUnshuffled, the last member of each group first, the order is: %s.\n", strings.Join(list, ", "))
+	fmt.Fprintf(&b, "\nWithout shuffling, peers are taken from the end of each group, which gives this query order:\n%s.\n",
+		strings.Join(list, ", "))
 	return b.String()
 }
 
-// bestCut tries every way to cut sorted values into k groups.
+// bestCut finds the lowest-cost split of sorted values into k groups by brute force.
 func bestCut(x []float64, k int) (ends []int, cost float64) {
 	if k == 1 {
 		return []int{len(x)}, squares(x)

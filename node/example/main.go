@@ -1,4 +1,4 @@
-// A node that serves a gRPC service to its peers, and calls the one that a peer serves.
+// Command example runs a node that serves the gRPC health check service and calls it on a peer.
 package main
 
 import (
@@ -29,10 +29,11 @@ func run(dir string) error {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
 	cfg := node.DefaultConfig()
-	cfg.Name = filepath.Base(dir)                                         // without this line: the host's
-	cfg.Gossip.Listen, cfg.Register.Listen = "127.0.0.1:0", "127.0.0.1:0" // without this line: on all interfaces, ports 7401 and 7402
+	cfg.Name = filepath.Base(dir) // defaults to the hostname
+	// Use free loopback ports. The defaults are 7401 and 7402 on all interfaces.
+	cfg.Gossip.Listen, cfg.Register.Listen = "127.0.0.1:0", "127.0.0.1:0"
 	n, err := node.Start(ctx, dir, cfg, node.Options{
-		Token: os.Getenv("TOKEN"), Found: os.Getenv("FOUND"), // either counts for a new folder only
+		Token: os.Getenv("TOKEN"), Found: os.Getenv("FOUND"), // used only on the first start
 		Services: func(r grpc.ServiceRegistrar) { pb.RegisterHealthServer(r, health.NewServer()) },
 	})
 	if err != nil {

@@ -1,4 +1,4 @@
-// Command admin lists the peers of the node in a folder.
+// Command admin lists the peers of a running node. Its argument is the node's data directory.
 package main
 
 import (

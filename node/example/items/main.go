@@ -1,4 +1,8 @@
-// Command items shares words with its peers, until all have the same.
+// Command items replicates a set of words between nodes by implementing node.Items.
+//
+// Usage:
+//
+//	items DATA_DIR [WORD...]
 package main
 
 import (
@@ -15,16 +19,18 @@ import (
 	"github.com/g2g-net/g2g/node"
 )
 
-// words are this program's items.
+// words is the replicated set. Each word is one item.
 type words struct {
 	mu  sync.Mutex
 	all map[string]bool
 }
 
-// Have could say what is here, so that peers need not send it.
+// Have returns an empty summary, so peers may resend words that this node already has. A larger
+// data set needs a real summary to converge quickly.
 func (w *words) Have(context.Context, node.ID) ([]byte, error) { return nil, nil }
 
-// Offer gives as many words as there is room for. Those that the peer lacks come sooner or later: a map begins anywhere.
+// Offer returns up to room bytes of words. Map iteration order is random, so successive calls offer
+// different words when the set does not fit.
 func (w *words) Offer(_ context.Context, _ node.ID, _ []byte, room int) (items [][]byte, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -37,10 +43,11 @@ func (w *words) Offer(_ context.Context, _ node.ID, _ []byte, room int) (items [
 	return items, nil
 }
 
-// Accept tells how many were new: a peer that brings nothing is asked less and less.
+// Accept stores a peer's words and returns how many were new. The node backs off from peers that
+// send nothing new.
 func (w *words) Accept(_ context.Context, _ node.ID, items [][]byte) (fresh int, err error) {
 	if slices.ContainsFunc(items, func(word []byte) bool { return len(word) == 0 }) {
-		return 0, errors.New("an empty word") // none of these items counts, and the peer is not asked again for long
+		return 0, errors.New("an empty word") // rejects the batch; the node skips this peer for an hour
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -51,10 +58,11 @@ func (w *words) Accept(_ context.Context, _ node.ID, items [][]byte) (fresh int,
 	return len(w.all) - before, nil
 }
 
-// Accepted is for programs that move items instead of copying them.
+// Accepted does nothing, because this program keeps its words after a peer has copied them.
 func (w *words) Accepted(node.ID, [][]byte) {}
 
-// signature says what the words come to: the mean of their lengths, and how many begin with which letter.
+// signature returns the data signature of the set: the mean word length, a histogram of first
+// letters, and the number of words.
 func (w *words) signature() (mean, histogram []float64, count uint64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -1,4 +1,9 @@
-// Command ring tells which two members keep each key: a hash ring of all that have the tag role=cache.
+// Command ring builds a consistent hash ring from the members tagged role=cache and prints the two
+// owners of each key after every event.
+//
+// Usage:
+//
+//	ring DATA_DIR [KEY...]
 package main
 
 import (
@@ -17,7 +22,8 @@ import (
 
 func place(text string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(text))) }
 
-// ring has each living cache in 100 places, so that all keep about as much.
+// ring maps ring positions to member names. Each alive or late cache gets 100 positions (virtual
+// nodes) to spread the keys evenly.
 func ring(ctx context.Context, n *node.Node) map[string]string {
 	places := map[string]string{}
 	peers, _ := n.Peers(ctx)
@@ -29,7 +35,7 @@ func ring(ctx context.Context, n *node.Node) map[string]string {
 	return places
 }
 
-// owners are the next two members from the key's place on.
+// owners returns the first two distinct members at or after the key's position on the ring.
 func owners(ring map[string]string, key string) (found []string) {
 	places := slices.Sorted(maps.Keys(ring))
 	first, _ := slices.BinarySearch(places, place(key))
@@ -45,14 +51,15 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
 	cfg := node.DefaultConfig()
-	cfg.Name, cfg.Tags, cfg.View.Size = filepath.Base(os.Args[1]), []string{"role=cache"}, 1000 // all members, not 256 of them
+	cfg.Name, cfg.Tags = filepath.Base(os.Args[1]), []string{"role=cache"}
+	cfg.View.Size = 1000 // the ring needs every member, and the default view holds only 256
 	cfg.Gossip.Listen, cfg.Register.Listen = "127.0.0.1:0", "127.0.0.1:0"
 	n, err := node.Start(ctx, os.Args[1], cfg, node.Options{Token: os.Getenv("TOKEN"), Found: os.Getenv("FOUND")})
 	if err != nil {
 		log.Panic(err)
 	}
 	defer n.Close()
-	for e := range n.EventsAfter(ctx, 0) { // also what happened while it started
+	for e := range n.EventsAfter(ctx, 0) { // 0 includes the events emitted during startup
 		caches := ring(ctx, n)
 		for _, key := range os.Args[2:] {
 			fmt.Println(e.Kind, e.Name+":", key, "is at", owners(caches, key))

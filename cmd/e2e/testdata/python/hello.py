@@ -1,4 +1,4 @@
-"""Serves hello.Greeter, or calls it: hello.py serve|call ADDRESS."""
+"""A server and client for hello.Greeter. Usage: hello.py serve|call ADDRESS"""
 import sys
 from concurrent.futures import ThreadPoolExecutor
 
@@ -6,7 +6,7 @@ import grpc
 
 
 def greet(name, context):
-    caller = dict(context.invocation_metadata())["g2g-peer-id"]  # the node beside the caller, proved by its connection
+    caller = dict(context.invocation_metadata())["g2g-peer-id"]  # the calling node's ID, authenticated by mTLS
     return b"hello " + name + b", calling by " + caller.encode()
 
 

@@ -1,7 +1,8 @@
-"""A program in another language: a gRPC service of raw bytes, and one that calls it. It knows nothing of nodes.
+"""A plain gRPC server and client for testing the sidecar proxy. Messages are raw bytes.
 
-serve: serves lab.Raw on a free port of loopback, which it prints, until its standard input ends.
-call ADDRESS CALLER PEER: calls it there and checks what comes back; CALLER is the node that calls, PEER the one that answers.
+serve: serves lab.Raw on a free loopback port, prints the port, and exits when standard input is closed.
+call ADDRESS CALLER PEER: calls lab.Raw at ADDRESS and checks the responses. CALLER and PEER are the
+expected IDs of the calling node and the serving node.
 """
 import concurrent.futures
 import json
@@ -17,7 +18,7 @@ def field(number, content):
     return bytes([number << 3 | 2, len(content)]) + content
 
 
-# What google.rpc.Status is on the wire: code FAILED_PRECONDITION, a message, one detail.
+# A serialized google.rpc.Status with code FAILED_PRECONDITION, a message and one detail.
 DETAILS = b"\x08\x09" + field(2, b"not now") + field(3, field(1, b"example.org/lab.Why") + field(2, NOT_PROTOBUF))
 
 
@@ -49,7 +50,7 @@ class Service(grpc.GenericRpcHandler):
 
     def wait(self, request, context):
         over = threading.Event()
-        if context.add_callback(over.set):  # else the call is over already, and nobody would ever set it
+        if context.add_callback(over.set):  # False if the call has already finished, so waiting would hang
             over.wait()
         self.given_up.release()
         return b""
@@ -110,7 +111,7 @@ def call(address, caller, peer):
 
     turn = threading.Semaphore(1)
 
-    def questions():  # each waits for the answer to the one before
+    def questions():  # sends each request only after the previous response has arrived
         for word in (b"a", b"", b"c" * 1_000_000):
             turn.acquire()
             yield word
@@ -125,7 +126,7 @@ def call(address, caller, peer):
     check("error", (e.code(), e.details()), (grpc.StatusCode.FAILED_PRECONDITION, "not now"))
     check("its details", dict(e.trailing_metadata()).get("grpc-status-details-bin"), DETAILS)
 
-    for seconds in (2, 10, 30):  # on a busy machine a call may not reach the backend within its time
+    for seconds in (2, 10, 30):  # on a busy machine a call may time out before it reaches the backend
         e = error_of(lambda: channel.unary_unary("/lab.Raw/Wait")(b"", timeout=seconds))
         check("deadline", e.code(), grpc.StatusCode.DEADLINE_EXCEEDED)
         heard = channel.unary_unary("/lab.Raw/GivenUp")(b"", timeout=60)

@@ -1,4 +1,7 @@
-"""Lists the peers of the g2g node in a folder, then what happens to them. Make admin_pb2.py by: protoc -I proto/adminpb --python_out=. admin.proto"""
+"""Lists a node's peers, then streams its events. Usage: watch.py DATA_DIR
+
+Generate admin_pb2.py first: protoc -I proto/adminpb --python_out=. admin.proto
+"""
 import sys
 import grpc, admin_pb2 as pb
 
@@ -8,5 +11,5 @@ events = node.unary_stream("/g2g.admin.v1.Admin/Events", pb.EventsRequest.Serial
 
 for peer in show(pb.ShowRequest()).peers:
     print(peer.name, peer.state, *peer.addresses, flush=True)
-for event in events(pb.EventsRequest(follow=True)):  # begins with those that the node has kept: nothing is missed
+for event in events(pb.EventsRequest(follow=True)):  # replays recent events first, so no change is missed
     print(event.kind, event.name, event.detail, event.payload, flush=True)
