@@ -15,7 +15,7 @@ func threats(page string) (rows []string) {
 		switch {
 		case !strings.HasPrefix(line, "|"):
 			inside = false
-		case strings.HasSuffix(line, "| test |"):
+		case strings.HasSuffix(line, "| Test |"):
 			inside = true
 		case inside && !strings.HasPrefix(line, "| ---"):
 			rows = append(rows, line)
@@ -50,7 +50,7 @@ func TestEveryThreatHasItsTest(t *testing.T) {
 }
 
 func TestThreatsRuleBites(t *testing.T) {
-	const page = "| who | test |\n| --- | --- |\n| a | `TestA` |\n| b | `TestB` |\n| c | |\n\n| who | other |\n| --- | --- |\n| d | |\n"
+	const page = "| who | Test |\n| --- | --- |\n| a | `TestA` |\n| b | `TestB` |\n| c | |\n\n| who | other |\n| --- | --- |\n| d | |\n"
 	got := untested(threats(page), map[string]bool{"TestA": true})
 	if len(got) != 2 || !strings.HasPrefix(got[0], "| b |") || !strings.HasPrefix(got[1], "| c |") {
 		t.Errorf("%q", got)

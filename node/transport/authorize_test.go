@@ -214,11 +214,11 @@ func TestTableIsTheDocumented(t *testing.T) {
 func documented() string {
 	yes := map[bool]string{true: "yes", false: "no"}
 	var b strings.Builder
-	b.WriteString("| method | stranger | client | server |\n| --- | --- | --- | --- |\n")
+	b.WriteString("| Method | Non-member | Client mode | Server mode |\n| --- | --- | --- | --- |\n")
 	for _, r := range Table() {
 		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", r.Method, yes[r.Stranger], yes[r.Client], yes[r.Server])
 	}
-	b.WriteString("| every method outside of the packages `g2g` and `g2g.*` | no | yes | yes |\n")
+	b.WriteString("| Any method outside the `g2g` and `g2g.*` packages | no | yes | yes |\n")
 	return b.String()
 }
 
