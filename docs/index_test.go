@@ -18,7 +18,7 @@ var index = strings.Fields(`
 // unmapped says which names have not exactly one row of a table, with what does their job and a test that shows it.
 func unmapped(page string, names []string) (complaints []string) {
 	rows := map[string]int{}
-	_, table, _ := strings.Cut(page, "## The package's index")
+	_, table, _ := strings.Cut(page, "## Mapping from gossip-to-gossip")
 	for _, line := range strings.Split(table, "\n") {
 		cells := strings.Split(strings.Trim(line, "| "), " | ")
 		for _, name := range strings.Split(cells[0], ", ") {
@@ -48,7 +48,7 @@ func TestIndexIsWhole(t *testing.T) {
 	for _, complaint := range unmapped(string(page), index) {
 		t.Error(complaint)
 	}
-	got := unmapped("## The package's index\n| `A`, `B` | x | `TestA` |\n| `C` | not yet | not yet |\n| `A` | y | `TestB` |\n", []string{"A", "B", "C", "D"})
+	got := unmapped("## Mapping from gossip-to-gossip\n| `A`, `B` | x | `TestA` |\n| `C` | not yet | not yet |\n| `A` | y | `TestB` |\n", []string{"A", "B", "C", "D"})
 	if want := []string{"C names no test", "A has not one row", "D has not one row"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}

@@ -16,7 +16,7 @@ func asked() (numbers []string) {
 	for _, group := range []struct {
 		letter string
 		last   int
-	}{{"C", 5}, {"M", 21}, {"B", 3}} {
+	}{{"C", 5}, {"M", 21}, {"B", 6}} {
 		for i := range group.last {
 			numbers = append(numbers, fmt.Sprint(group.letter, i+1))
 		}

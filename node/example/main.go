@@ -18,7 +18,7 @@ import (
 
 func main() {
 	if len(os.Args) != 2 {
-		log.Fatal("give the folder of the node")
+		log.Fatal("usage: example DATA-DIRECTORY")
 	}
 	if err := run(os.Args[1]); err != nil {
 		log.Fatal(err)

@@ -19,14 +19,14 @@ func main() {
 	}
 }
 
-func list(ctx context.Context, folder string) error {
-	conn, err := grpc.NewClient("unix:"+folder+"/admin.sock", grpc.WithTransportCredentials(insecure.NewCredentials()))
+func list(ctx context.Context, dir string) error {
+	conn, err := grpc.NewClient("unix:"+dir+"/admin.sock", grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
-	picture, err := adminpb.NewAdminClient(conn).Show(ctx, &adminpb.ShowRequest{})
-	for _, peer := range picture.GetPeers() {
+	snapshot, err := adminpb.NewAdminClient(conn).Show(ctx, &adminpb.ShowRequest{})
+	for _, peer := range snapshot.GetPeers() {
 		fmt.Println(peer.GetName(), peer.GetState())
 	}
 	return err
