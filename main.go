@@ -1,4 +1,5 @@
-// Command g2g founds, joins and watches networks of nodes that trust each other without a certificate authority.
+// Command g2g runs and manages a secure gossip network for gRPC programs. Run "g2g help" for a
+// list of commands.
 package main
 
 import (

@@ -92,7 +92,7 @@ func TestEventsFollowARestart(t *testing.T) {
 		}
 	}
 	got := runUntil(ctx, "", nil, "events", "--follow", "--dir", f.Dir, "-o", "name")
-	if got.code != cli.ExitInterrupted || got.out != "one\ntwo\nthree\nfour\n" || strings.Count(got.err, "waiting for it to come back") != 3 {
+	if got.code != cli.ExitInterrupted || got.out != "one\ntwo\nthree\nfour\n" || strings.Count(got.err, "waiting to reconnect") != 3 {
 		t.Errorf("exit %d, %q, %q", got.code, got.out, got.err)
 	}
 }
@@ -143,7 +143,7 @@ func TestNodeThatWasKilled(t *testing.T) {
 func TestNominatePrintsTheTokenAlone(t *testing.T) {
 	f := clitest.ServeFake(t, &clitest.FakeNode{})
 	got := run(t, "", nil, "nominate", "--dir", f.Dir, "--ttl", "1h", "--uses", "2", "--label", "x", "--no-nominate", "--at", "192.0.2.1:1", "--at", "b.example:2", "--for", clitest.FakeID(7))
-	if got.code != cli.ExitDone || got.out != "g2gs1_secret\n" || got.err != "g2g: nominated a server-mode node: 2 uses, holds 1h\n" {
+	if got.code != cli.ExitDone || got.out != "g2gs1_secret\n" || got.err != "g2g: issued a server-mode token: 2 uses, expires in 1h\n" {
 		t.Errorf("exit %d, %q, %q", got.code, got.out, got.err)
 	}
 	a := f.Asked
@@ -163,13 +163,13 @@ func TestNominatePrintsTheTokenAlone(t *testing.T) {
 func TestNominateRefuses(t *testing.T) {
 	for line, want := range map[string]string{
 		"--mode srver":       `unknown mode "srver"`,
-		"--ttl 0s":           "--ttl 0s is not at least 1s in whole seconds",
-		"--ttl 1500ms":       "--ttl 1.5s is not at least 1s in whole seconds",
-		"--ttl -1s":          "--ttl -1s is not at least 1s in whole seconds",
-		"--ttl 10000h":       "--ttl 416d16h is over 30d",
-		"--uses 0":           "--uses 0 is not 1 to 10000",
+		"--ttl 0s":           "--ttl 0s: must be a whole number of seconds, at least 1s",
+		"--ttl 1500ms":       "--ttl 1.5s: must be a whole number of seconds, at least 1s",
+		"--ttl -1s":          "--ttl -1s: must be a whole number of seconds, at least 1s",
+		"--ttl 10000h":       "--ttl 416d16h exceeds the maximum of 30d",
+		"--uses 0":           "--uses 0: must be between 1 and 10000",
 		"--uses -1":          `invalid argument "-1" for "--uses" flag`,
-		"--uses 10001":       "--uses 10001 is not 1 to 10000",
+		"--uses 10001":       "--uses 10001: must be between 1 and 10000",
 		"--at nowhere":       `--at: address "nowhere"`,
 		"--for node-b":       `--for: parse node ID: it does not begin with "g2gn1_"`,
 		"--for g2gn1_aaaaaa": "--for: parse node ID: ",
@@ -184,7 +184,7 @@ func TestNominateRefuses(t *testing.T) {
 
 func TestTokenRevoke(t *testing.T) {
 	f := clitest.ServeFake(t, &clitest.FakeNode{})
-	if got := run(t, "", nil, "token", "revoke", "0000", "--dir", f.Dir); got.code != cli.ExitDone || f.Revoked != "00000000000000aa" || !strings.Contains(got.err, "1 of 2 uses were used") {
+	if got := run(t, "", nil, "token", "revoke", "0000", "--dir", f.Dir); got.code != cli.ExitDone || f.Revoked != "00000000000000aa" || !strings.Contains(got.err, "after 1 of 2 uses") {
 		t.Errorf("exit %d, %q", got.code, got.err)
 	}
 	if got := run(t, "", nil, "token", "revoke", "ff", "--dir", f.Dir); got.code != cli.ExitNobody || !strings.Contains(got.err, `token revoke: no token "ff"`) {
@@ -306,7 +306,7 @@ func TestCompletionIsLive(t *testing.T) {
 		"peers -o js":                        "json\njsonl\nname\n:4",
 		"nominate --mode c":                  "server\nclient\n:4",
 		"serve --log-format _":               "text\njson\n:4",
-		"help token re":                      "\nrevoke\tVoid a token before its time\n:4",
+		"help token re":                      "\nrevoke\tRevoke a token to prevent further joins\n:4",
 	} {
 		words := strings.Fields(strings.ReplaceAll(line, "DIR", f.Dir))
 		if last := len(words) - 1; words[last] == "_" {

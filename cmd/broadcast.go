@@ -11,12 +11,14 @@ import (
 func (a *app) broadcastCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "broadcast NAME [PAYLOAD]",
-		Short: "Tell all members a small message",
-		Long: `Tells every member of the network, this node among them, a message of at most 1,024 bytes: once each, in no promised
-order. Members that come back or join within ten minutes get it, too. PAYLOAD - is read from standard input.
+		Short: "Broadcast a small message to all members",
+		Long: `Sends a message of up to 1,024 bytes to every member of the network, including this node. Each
+member receives the message once, but messages may arrive in any order. Members that reconnect or
+join within ten minutes also receive it. If PAYLOAD is -, the payload is read from standard input.
 
-Members see it in "g2g events" and in their programs, and run what [[on]] in g2g.toml names for it. A node sends at most
-32 within ten minutes.`,
+On each member, the broadcast appears in "g2g events", is delivered to applications, and runs any
+matching [[on]] handlers in g2g.toml. The command does not wait for delivery. A node can send at
+most 32 broadcasts in ten minutes.`,
 		Example: `  g2g broadcast deploy v2
   g2g broadcast reload
   sha256sum app.tar | g2g broadcast fetch -`,
@@ -42,7 +44,7 @@ Members see it in "g2g events" and in their programs, and run what [[on]] in g2g
 			if err := node.Broadcast(c.Context(), b.Name, b.Payload); err != nil {
 				return err
 			}
-			a.Note("all members are told of %s", b.Name)
+			a.Note("broadcast %s queued", b.Name)
 			return nil
 		})
 	}

@@ -13,17 +13,20 @@ import (
 func (a *app) certCommand() *cobra.Command {
 	return cli.Group(&cobra.Command{
 		Use:   "cert",
-		Short: "Show, check and renew certificates",
-		Long:  `A leaf is the TLS certificate of a node. Each node makes and renews its own, and its identity vouches for it.`,
+		Short: "Inspect and rotate TLS certificates",
+		Long: `Inspects and rotates the TLS certificates that members use to authenticate each other. Each node
+generates its own short-lived certificate, endorses it with its identity key, and renews it
+automatically. Settings and JSON output refer to this certificate as the "leaf".`,
 	}, a.certListCommand(), a.certShowCommand(), a.certRotateCommand(), a.certCheckCommand())
 }
 
 func (a *app) certListCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "list",
-		Short: "List the leaves of this node and its peers",
-		Long: `Lists the leaf of the node in the folder, and of each peer as its connection showed it. Of a peer without a connection
-only the epoch is known.`,
+		Short: "List the certificates of this node and its peers",
+		Long: `Lists this node's certificate and the certificate that each connected peer presented. For peers
+that are not connected, only the epoch is shown. The epoch is a sequence number that increases
+with each certificate rotation.`,
 		Example: "  g2g cert list",
 		Args:    cli.ExactArgs(0),
 	}
@@ -49,7 +52,7 @@ func certListing(now time.Time) cli.Listing[api.CertView] {
 			{Title: "NAME", Cell: func(c api.CertView) string { return c.Name }},
 			{Title: "SELF", Cell: func(c api.CertView) string { return cli.YesNo(c.Self) }},
 			{Title: "EPOCH", Cell: func(c api.CertView) string { return fmt.Sprint(c.Epoch) }},
-			{Title: "UNTIL", Cell: func(c api.CertView) string { return cli.Until(c.NotAfter, now) }},
+			{Title: "EXPIRES", Cell: func(c api.CertView) string { return cli.Until(c.NotAfter, now) }},
 			{Title: "FINGERPRINT", Cell: func(c api.CertView) string { return cli.ShortID(c.Fingerprint) }},
 			{Title: "ID", Cell: func(c api.CertView) string { return cli.ShortID(c.ID) }},
 		},
@@ -59,9 +62,11 @@ func certListing(now time.Time) cli.Listing[api.CertView] {
 func (a *app) certShowCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "show [PEER]",
-		Short: "Show one leaf and the admissions behind it",
-		Long: `Shows the leaf of the node in the folder, or of a peer, and the admissions from the node up to the founder. PEER is a
-name, an ID or a unique ID prefix.`,
+		Short: "Show a node's certificate and admission chain",
+		Long: `Shows the certificate of PEER, or of this node if PEER is omitted. The output includes the
+admission chain, which records who admitted each node on the path back to the founder key.
+
+PEER is a node name, an ID or a unique ID prefix. Exits with status 5 if the peer is not found.`,
 		Example:           "  g2g cert show\n  g2g cert show node-b -o json",
 		Args:              cli.ExactArgs(0, "PEER"),
 		ValidArgsFunction: a.completePeers,

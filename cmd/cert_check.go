@@ -15,31 +15,41 @@ import (
 func (a *app) certCheckCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "check",
-		Short: "Tell by exit code whether a leaf ends soon",
-		Long: `Ends with 7, and prints the leaf, if that of the node in the folder ends within --within. With --peers it looks at the
-leaves of connected peers too.
+		Short: "Check for certificates that are about to expire",
+		Long: `Checks whether this node's certificate is about to expire. If it is, the command lists the
+certificate and exits with status 7.
 
-A node renews its leaf in time. One with less than a quarter of its life left, 6h of 24h, was not renewed: that is the
-default of --within. A peer that has told of a newer leaf is fine, whatever its open connections show.
+By default, the check fails when less than a quarter of the certificate's lifetime remains (6h for
+a 24h certificate). Nodes renew their certificates before that point, so a failure means that
+automatic renewal is not working. Use --within to set a different threshold.
 
-A membership by a standing token ends too. In its last third this command ends with 7: give the node a newer token.`,
-		Example: "  g2g cert check || echo the leaf was not renewed\n  g2g cert check --within 8h --peers -o json",
+With --peers, the certificates of connected peers are also checked. A peer that has announced a
+newer certificate passes, even if its open connections still use the old one.
+
+If this node joined with a standing token, its membership also expires. The command exits with
+status 7 during the last third of the membership period. To renew the membership, give the node a
+newer token.`,
+		Example: "  g2g cert check || echo the certificate was not renewed\n  g2g cert check --within 8h --peers -o json",
 		Args:    cli.ExactArgs(0),
 	}
 	var within time.Duration
-	cli.DurationFlag(c, &within, "within", 0, "how long a leaf must still be valid (default a quarter of its life)")
-	peers := c.Flags().Bool("peers", false, "also the leaves of the peers")
+	cli.DurationFlag(c, &within, "within", 0, "minimum remaining validity (default: a quarter of the certificate lifetime)")
+	peers := c.Flags().Bool("peers", false, "also check the certificates of connected peers")
 	f := cli.Output(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if within < 0 || c.Flags().Changed("within") && within == 0 {
-			return cli.WrongUsage("--within is not above zero", "try --within 8h")
+			return cli.WrongUsage("--within must be greater than zero", "try --within 8h")
 		}
 		p, err := a.picture(c.Context())
 		if err != nil {
 			return err
 		}
 		if p.Self.Leaf.NotAfter == nil {
-			return &cli.Failure{Why: errors.New("this node has no network, so it has no leaf"), Hint: "join one: g2g join", Code: cli.ExitFailed}
+			return &cli.Failure{
+				Why:  errors.New("this node has no certificate because it has not joined a network"),
+				Hint: "join a network with g2g join",
+				Code: cli.ExitFailed,
+			}
 		}
 		certs := api.CertsOf(p)
 		if !*peers {
@@ -63,7 +73,7 @@ func (a *app) tellDue(due []api.DueView, f string, certs []api.ChainView, now ti
 		}
 	}
 	if len(due) == 0 {
-		a.Note("%s looked at, none ends soon%s", leaves(len(certs)-unknown), unseen(unknown))
+		a.Note("checked %s, none expiring soon%s", leaves(len(certs)-unknown), unseen(unknown))
 		return nil
 	}
 	n := len(due)
@@ -72,11 +82,12 @@ func (a *app) tellDue(due []api.DueView, f string, certs []api.ChainView, now ti
 	}
 	var why, hints []string
 	if n > 0 {
-		why = append(why, fmt.Sprintf("%s of %d end soon or have ended%s", leaves(n), len(certs)-unknown, unseen(unknown)))
-		hints = append(hints, "why it was not renewed: the log of its node, and g2g events there; to renew it now: g2g cert rotate")
+		why = append(why, fmt.Sprintf("%d of %s expired or expiring soon%s", n, leaves(len(certs)-unknown), unseen(unknown)))
+		hints = append(hints, "check the affected node's log and g2g events for the cause, "+
+			"or run g2g cert rotate on it to renew now")
 	}
 	if n < len(due) {
-		why = append(why, "the membership ends soon or has ended")
+		why = append(why, "this node's membership has expired or expires soon")
 		hints = append(hints, api.RenewMembership)
 	}
 	return &cli.Failure{Why: errors.New(strings.Join(why, "; ")), Hint: strings.Join(hints, "; "), Code: cli.ExitUnhealthy}
@@ -84,16 +95,16 @@ func (a *app) tellDue(due []api.DueView, f string, certs []api.ChainView, now ti
 
 func leaves(n int) string {
 	if n == 1 {
-		return "1 leaf"
+		return "1 certificate"
 	}
-	return fmt.Sprintf("%d leaves", n)
+	return fmt.Sprintf("%d certificates", n)
 }
 
 func unseen(n int) string {
 	if n == 0 {
 		return ""
 	}
-	return fmt.Sprintf("; %s not looked at, whose leaf no connection has shown yet", cli.Count(n, "peer"))
+	return fmt.Sprintf("; skipped %s whose certificate this node has not seen yet", cli.Count(n, "peer"))
 }
 
 func dueListing(now time.Time) cli.Listing[api.DueView] {
@@ -103,9 +114,9 @@ func dueListing(now time.Time) cli.Listing[api.DueView] {
 			{Title: "NAME", Cell: func(d api.DueView) string { return d.Name }},
 			{Title: "SELF", Cell: func(d api.DueView) string { return cli.YesNo(d.Self) }},
 			{Title: "EPOCH", Cell: func(d api.DueView) string { return fmt.Sprint(d.Epoch) }},
-			{Title: "UNTIL", Cell: func(d api.DueView) string { return cli.Until(d.NotAfter, now) }},
+			{Title: "EXPIRES", Cell: func(d api.DueView) string { return cli.Until(d.NotAfter, now) }},
 			{Title: "ID", Cell: func(d api.DueView) string { return cli.ShortID(d.ID) }},
-			{Title: "WHAT", Cell: func(d api.DueView) string { return d.What }},
+			{Title: "TYPE", Cell: func(d api.DueView) string { return d.What }},
 		},
 	}
 }

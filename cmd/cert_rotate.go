@@ -13,24 +13,26 @@ import (
 func (a *app) certRotateCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "rotate",
-		Short: "Renew this node's leaf now",
-		Long: `Gives the node in the folder a new leaf with a new key, as it does by itself before the leaf ends.
-Use it when a leaf's key may have leaked.
+		Short: "Rotate this node's certificate immediately",
+		Long: `Replaces this node's TLS certificate and its private key. Nodes do this automatically before their
+certificates expire, so routine renewal does not require this command.
 
-No call is lost. Open connections keep the old leaf until they are renewed, one after the other; both leaves are
-accepted until then.
+By default, rotation does not interrupt any calls. Open connections are replaced one at a time,
+and peers continue to accept the old certificate.
 
-With --revoke the older leaves are refused everywhere, on open connections too. The node first makes new connections
-to the peers it talks to. Calls under way on the older ones may be cut.`,
+If a certificate's private key may have leaked, you must use --revoke. All members then reject
+this node's older certificates, even on connections that are already open. The node reconnects to
+its peers before revoking, but calls in flight on the old connections may fail. If the node's
+identity key has leaked, rotation is not enough: remove the node with "g2g evict".`,
 		Example: "  g2g cert rotate\n  g2g cert rotate --revoke -o json",
 		Args:    cli.ExactArgs(0),
 	}
-	revoke := c.Flags().Bool("revoke", false, "from now on the older leaves are refused everywhere")
+	revoke := c.Flags().Bool("revoke", false, "revoke this node's older certificates on all members (use after a key leak)")
 	f := cli.Output(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		var made api.RotatedView
 		err := a.ask(c.Context(), func(node *api.Client) (err error) {
-			progress := a.Progress("rotating")
+			progress := a.Progress("rotating the certificate")
 			defer progress.End()
 			made, err = node.Rotate(c.Context(), *revoke)
 			return err
@@ -47,9 +49,10 @@ to the peers it talks to. Calls under way on the older ones may be cut.`,
 // shownTo says who has met the new leaf.
 func shownTo(r api.RotatedView) string {
 	if !r.Revoked {
-		return "peers meet it as their connections are renewed"
+		return "peers will see the new certificate as connections are replaced"
 	}
-	return fmt.Sprintf("it was shown to %s before the older ones were revoked", cli.Count(int(r.Shown), "peer"))
+	return fmt.Sprintf("presented the new certificate to %s, then revoked the older certificates",
+		cli.Count(int(r.Shown), "peer"))
 }
 
 func rotatedFields(r api.RotatedView, now time.Time) []cli.Field {
@@ -61,8 +64,8 @@ func rotatedFields(r api.RotatedView, now time.Time) []cli.Field {
 		{Label: "revoked", Value: cli.YesNo(r.Revoked)},
 	}
 	if r.Revoked {
-		fields = append(fields, cli.Field{Label: "lowest epoch", Value: fmt.Sprint(r.MinEpoch)},
-			cli.Field{Label: "peers shown", Value: fmt.Sprint(r.Shown)})
+		fields = append(fields, cli.Field{Label: "minimum epoch", Value: fmt.Sprint(r.MinEpoch)},
+			cli.Field{Label: "peers updated", Value: fmt.Sprint(r.Shown)})
 	}
 	return fields
 }

@@ -1,4 +1,5 @@
-// Package cmd is the command line of g2g: it turns words into calls of a node, and answers into words.
+// Package cmd implements the g2g command line. It parses arguments, calls the local node and
+// formats the results.
 package cmd
 
 import (
@@ -23,8 +24,8 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 )
 
-// Main runs the command line of this process and returns its exit code. The first signal asks the command to stop, a later one
-// does not wait for it.
+// Main runs the command given in os.Args and returns its exit code. The first SIGINT or SIGTERM
+// asks the command to stop gracefully. A later signal makes Main return without waiting for it.
 func Main() int {
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
@@ -148,13 +149,17 @@ func (a *app) rootFor(args []string) *cobra.Command {
 func (a *app) bare() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "g2g COMMAND",
-		Short: "Networks of nodes that trust each other without a certificate authority",
-		Long: `g2g founds, joins and watches networks of nodes. Each node makes its own certificates, joins by a token of a member,
-and lists the others and how they are.`,
-		Example: `  g2g init                                               # found a network of one
-  g2g serve                                              # run its node
-  g2g nominate | ssh other g2g join -                    # let another machine in
-  g2g peers                                              # who is there, and how`,
+		Short: "A secure gossip network for gRPC programs",
+		Long: `g2g runs and manages a secure gossip network for gRPC programs. Nodes join with a token issued by
+an existing member, authenticate each other with mutual TLS, and track each other's health. Each
+node manages its own certificates, so no certificate authority is needed.
+
+Most commands act on the local node, which you select by its data directory (--dir). Commands that
+need a running node exit with status 3 if they cannot reach it. See "g2g help exit-codes".`,
+		Example: `  g2g init                               # create a network
+  g2g serve                              # run its first node
+  g2g nominate | ssh other g2g join -    # add another machine
+  g2g peers                              # list the peers and their health`,
 		SilenceUsage:          true,
 		SilenceErrors:         true,
 		DisableFlagsInUseLine: true,
@@ -169,13 +174,15 @@ and lists the others and how they are.`,
 	root.SetUsageTemplate(strings.Replace(root.UsageTemplate(),
 		"{{if .Runnable}}\n  {{.UseLine}}{{end}}{{if .HasAvailableSubCommands}}\n  {{.CommandPath}} [command]{{end}}", "\n  {{.UseLine}}", 1))
 	root.CompletionOptions.DisableDefaultCmd = true
-	root.PersistentFlags().StringVar(&a.DirFlag, "dir", "", "folder of the node (default $G2G_DIR, else ~/.g2g)")
-	root.PersistentFlags().BoolVarP(&a.Quiet, "quiet", "q", false, "no success line and no progress on stderr")
+	root.PersistentFlags().StringVar(&a.DirFlag, "dir", "",
+		"data directory of the node (default: $G2G_DIR if set, otherwise ~/.g2g)")
+	root.PersistentFlags().BoolVarP(&a.Quiet, "quiet", "q", false, "suppress success and progress messages on stderr")
 	cli.MustComplete(root, "dir", func(*cobra.Command, []string, string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		return nil, cobra.ShellCompDirectiveFilterDirs
 	})
-	root.AddGroup(&cobra.Group{ID: groupSetUp, Title: "Set up and join:"}, &cobra.Group{ID: groupLook, Title: "Look:"},
-		&cobra.Group{ID: groupOther, Title: "More:"})
+	root.AddGroup(&cobra.Group{ID: groupSetUp, Title: "Setup and administration:"}, &cobra.Group{ID: groupLook,
+		Title: "Monitoring and messaging:"},
+		&cobra.Group{ID: groupOther, Title: "Other commands:"})
 	return root
 }
 

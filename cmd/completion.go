@@ -21,9 +21,10 @@ func (a *app) completionCommand() *cobra.Command {
 	var subs []*cobra.Command
 	for _, shell := range shells {
 		subs = append(subs, &cobra.Command{
-			Use:     shell.name,
-			Short:   "Print the completion script for " + shell.name,
-			Long:    "Prints the script that makes " + shell.name + " complete commands, flags, and live the names of peers and states.",
+			Use:   shell.name,
+			Short: "Print the completion script for " + shell.name,
+			Long: "Prints a " + shell.name + " script that enables tab completion for g2g commands and flags.\n" +
+				"If the local node is running, the script also completes peer names and states.",
 			Example: "  " + shell.load,
 			Args:    cli.ExactArgs(0),
 			RunE:    func(c *cobra.Command, _ []string) error { return shell.write(c.Root(), a.Out) },
@@ -31,6 +32,6 @@ func (a *app) completionCommand() *cobra.Command {
 	}
 	return cli.Group(&cobra.Command{
 		Use:   "completion",
-		Short: "Print the completion script for a shell",
+		Short: "Generate shell completion scripts",
 	}, subs...)
 }

@@ -12,7 +12,7 @@ import (
 func (a *app) configCommand() *cobra.Command {
 	return cli.Group(&cobra.Command{
 		Use:   "config",
-		Short: "Show and check settings",
+		Short: "View and validate the configuration",
 		Long:  configHelp(),
 	}, a.configViewCommand(), a.configCheckCommand())
 }
@@ -25,13 +25,17 @@ type settingView struct {
 
 func (a *app) configViewCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use:     "view",
-		Short:   "Show the settings in force",
-		Long:    "Shows every setting of the node in the folder as flags, environment, g2g.toml and defaults make it.",
+		Use:   "view",
+		Short: "Show the settings that a node would start with",
+		Long: `Shows the value of every setting, resolved from the flags passed to this command, the current
+environment, g2g.toml and the defaults, in that order of precedence.
+
+This command does not contact the node. A running node may be using different values if it was
+started with other flags or environment variables, or if g2g.toml has changed since it was loaded.`,
 		Example: "  g2g config view --origin\n  g2g config view -o json | jq -r '.[] | select(.origin != \"default\") | .key'",
 		Args:    cli.ExactArgs(0),
 	}
-	origin := c.Flags().Bool("origin", false, "also where each value comes from")
+	origin := c.Flags().Bool("origin", false, "show where each value comes from")
 	f := cli.Output(c)
 	flags := cli.WithNodeFlags(c)
 	c.RunE = func(*cobra.Command, []string) error {
@@ -68,9 +72,10 @@ func settingListing(origin bool) cli.Listing[settingView] {
 
 func (a *app) configCheckCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use:     "check [FILE]",
-		Short:   "Check a configuration file",
-		Long:    "Checks a configuration file (default: the one in the folder) and says everything that is wrong, with line and column.",
+		Use:   "check [FILE]",
+		Short: "Validate a configuration file",
+		Long: `Validates a configuration file and reports each error with its line and column. FILE defaults to
+g2g.toml in the data directory. Exits with status 1 if the file is invalid or cannot be read.`,
 		Example: "  g2g config check ./g2g.toml",
 		Args:    cli.ExactArgs(0, "FILE"),
 	}
@@ -80,9 +85,9 @@ func (a *app) configCheckCommand() *cobra.Command {
 			return err
 		}
 		if _, err := config.LoadFile(file); err != nil {
-			return &cli.Failure{Why: err, Hint: "see the settings: g2g help config", Code: cli.ExitFailed}
+			return &cli.Failure{Why: err, Hint: "run g2g help config for a list of settings", Code: cli.ExitFailed}
 		}
-		a.Note("%s is fine", file)
+		a.Note("%s is valid", file)
 		return nil
 	}
 	return c

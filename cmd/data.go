@@ -17,8 +17,13 @@ import (
 	"github.com/g2g-net/g2g/node/dataset"
 )
 
-const dataLong = `A node's data are samples: vectors of 1 to 4096 numbers, all of one length. The folder keeps each once, at most
-100000, and the node's signature summarises them.`
+const dataLong = `A node's data is a set of samples. Each sample is a vector of 1 to 4,096 numbers, and all samples
+must have the same dimension. A node stores up to 100,000 unique samples in its data directory and
+summarizes them in its data signature.
+
+Loaded data replicates to all members of the network, except client-mode nodes and nodes that set
+signature.source = "application". To turn off replication on a node, set data.rate = "0" in its
+g2g.toml.`
 
 // A dataView is how much data there is.
 type dataView struct {
@@ -46,8 +51,8 @@ type loadedView struct {
 func (a *app) dataCommand() *cobra.Command {
 	return cli.Group(&cobra.Command{
 		Use:     "data",
-		Short:   "Load and look at the node's data",
-		Long:    dataLong,
+		Short:   "Load and inspect replicated data",
+		Long:    "Loads, inspects and deletes data. These commands also work while the node is stopped.\n\n" + dataLong,
 		Example: "  g2g data load vectors.csv\n  g2g data stat",
 	}, a.dataLoadCommand(), a.dataStatCommand(), a.dataSampleCommand(), a.dataClearCommand())
 }
@@ -60,31 +65,41 @@ type loadOptions struct {
 func (a *app) dataLoadCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "load FILE|-",
-		Short: "Load samples, all of a file or none",
-		Long: dataLong + `
+		Short: "Load samples from a file and replicate them",
+		Long: "Loads samples from FILE, or from standard input if FILE is -.\n\n" + dataLong + `
 
-The file is a table (CSV, or with tabs, semicolons or blanks between its columns) or JSON. What is no part of a sample
-is left out and named: headers, comments, columns of text, numbers of rows. A column of vectors is taken alone. One bad
-value refuses the file, and all bad ones are named. Samples that are there already are counted and left out.`,
+The input can be JSON or a table delimited by commas, tabs, semicolons or spaces. Headers,
+comments, text columns and row numbers are skipped and reported. If a column contains whole
+vectors, only that column is loaded. Samples that the node already has are skipped and counted as
+duplicates.
+
+Loading is atomic. If any value is invalid, the command loads nothing, reports the invalid lines
+and exits with status 1.
+
+With --replace, samples that were previously loaded on this node but are not in FILE are deleted.
+The deletions also replicate.`,
 		Example: "  g2g data load vectors.csv\n  g2g data load --sep ';' --columns 2-4,x export.txt\n  g2g data load --replace vectors.csv\n  zcat vectors.jsonl.gz | g2g data load -",
 		Args:    cli.ExactArgs(1, "FILE"),
 	}
 	var o loadOptions
-	c.Flags().BoolVar(&o.replace, "replace", false, "delete the samples of earlier loads that the file lacks")
-	c.Flags().StringVar(&o.Separator, "sep", "", "what separates columns: one character, tab or space (default: found out)")
-	c.Flags().BoolVar(&o.Header, "header", false, "the first line is a header")
-	c.Flags().BoolVar(&o.NoHeader, "no-header", false, "the first line is a sample")
-	c.Flags().StringVar(&o.Columns, "columns", "", "columns that make a sample, in this order: numbers from 1, ranges, names, as in 2-4,x")
+	c.Flags().BoolVar(&o.replace, "replace", false, "delete previously loaded samples that are not in the file")
+	c.Flags().StringVar(&o.Separator, "sep", "",
+		"column separator: a single character, tab or space (default: auto-detect)")
+	c.Flags().BoolVar(&o.Header, "header", false, "treat the first line as a header")
+	c.Flags().BoolVar(&o.NoHeader, "no-header", false, "treat the first line as data")
+	c.Flags().StringVar(&o.Columns, "columns", "",
+		"columns to load, in order, as 1-based numbers, ranges or names (for example, 2-4,x)")
 	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if word, ok := map[string]string{"tab": "\t", `\t`: "\t", "space": " "}[o.Separator]; ok {
 			o.Separator = word
 		}
 		if c.Flags().Changed("sep") && utf8.RuneCountInString(o.Separator) != 1 {
-			return cli.WrongUsage(fmt.Sprintf("--sep %q is not one character", o.Separator), "as in --sep ';' or --sep tab")
+			return cli.WrongUsage(fmt.Sprintf("--sep must be a single character, got %q", o.Separator),
+				"try --sep ';' or --sep tab")
 		}
 		if o.Header && o.NoHeader {
-			return cli.WrongUsage("--header and --no-header exclude each other", "")
+			return cli.WrongUsage("--header and --no-header cannot be used together", "")
 		}
 		text, err := a.open(args[0])
 		if err != nil {
@@ -180,11 +195,11 @@ func (a *app) loadData(ctx context.Context, d dataFolder, text io.Reader, o load
 	if o.replace {
 		removed = fmt.Sprintf(", %d removed", loaded.Removed)
 	}
-	a.Note("%s added, %d there already%s; the set has %s of %d values",
+	a.Note("%s added, %d already present%s; the node now has %s of dimension %d",
 		cli.Count(loaded.Added, "sample"), loaded.Duplicates, removed, cli.Count(loaded.Count, "sample"), loaded.Dimension)
-	a.Note("peers get them, unless g2g.toml says data.rate = \"0\"")
+	a.Note("loaded data replicates between server-mode members unless data.rate = \"0\" is set in g2g.toml")
 	if len(report.LeftOut) > 0 {
-		a.Note("left out: %s", strings.Join(report.LeftOut, ", "))
+		a.Note("skipped: %s", strings.Join(report.LeftOut, ", "))
 	}
 	if f == cli.AsTable {
 		return nil
@@ -213,18 +228,26 @@ func badLines(r dataset.Report, before dataView) error {
 	if more := r.Bad - len(r.Faults); more > 0 {
 		fmt.Fprintf(&lines, "\n  and %d more", more)
 	}
-	hint := "mend these lines and load the file again"
+	hint := "fix these lines and load the file again"
 	if before.Dimension > 0 {
-		hint += fmt.Sprintf("; the samples that are there have %d values", before.Dimension)
+		hint += fmt.Sprintf("; the existing samples have %d values each", before.Dimension)
 	}
-	return &cli.Failure{Why: fmt.Errorf("%s; nothing was loaded%s", cli.Count(r.Bad, "bad line"), lines.String()), Hint: hint, Code: cli.ExitFailed}
+	return &cli.Failure{
+		Why:  fmt.Errorf("%s; nothing was loaded%s", cli.Count(r.Bad, "invalid line"), lines.String()),
+		Hint: hint,
+		Code: cli.ExitFailed,
+	}
 }
 
 func (a *app) dataStatCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use:     "stat",
-		Short:   "Tell how much data there is",
-		Long:    dataLong + "\n\nBytes are those of the values. The file is larger: its pages are partly full, and those that became free stay in it.",
+		Use:   "stat",
+		Short: "Show the number and size of stored samples",
+		Long: `Shows how many samples this node stores, how many of them were received from peers, their
+dimension and their total size in bytes.
+
+The size includes only the sample values. The database file is larger because it also contains
+partly filled and free pages.`,
 		Example: "  g2g data stat -o json",
 		Args:    cli.ExactArgs(0),
 	}
@@ -249,13 +272,17 @@ func (a *app) dataStatCommand() *cobra.Command {
 func (a *app) dataClearCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "clear",
-		Short: "Remove the node's data",
-		Long: `Deletes the samples that were loaded into the folder, also at peers that have them from here. What a peer has loaded itself
-stays. Samples that came from peers are kept.`,
+		Short: "Delete the samples loaded on this node",
+		Long: `Deletes the samples that were loaded on this node. The deletion replicates: peers delete their
+copies too, unless they loaded the same samples themselves. Samples that this node received from
+peers are kept.
+
+With --received, the command instead deletes this node's copies of the samples that it received.
+Peers are not affected, and the node fetches the samples again unless data.rate = "0" is set.`,
 		Example: "  g2g data clear\n  g2g data clear --received",
 		Args:    cli.ExactArgs(0),
 	}
-	received := c.Flags().Bool("received", false, "remove the samples that came from peers instead, here alone; they come back unless data.rate = \"0\"")
+	received := c.Flags().Bool("received", false, "delete only the local copies of samples received from peers")
 	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		return a.withData(c.Context(), func(d dataFolder) error {
@@ -280,17 +307,18 @@ const maxDrawn = 1000
 
 func (a *app) dataSampleCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use:     "sample [-n N]",
-		Short:   "Draw samples at random",
-		Long:    "Draws different samples at random, and prints each as a line of CSV (json: one array of arrays; jsonl: an array a line).",
+		Use:   "sample [-n N]",
+		Short: "Print randomly selected samples",
+		Long: `Selects stored samples at random, without repetition, and prints each as a line of CSV. Use
+-o json for a single array of arrays, or -o jsonl for one array per line.`,
 		Example: "  g2g data sample -n 10\n  g2g data sample -n 100 -o jsonl > some.jsonl",
 		Args:    cli.ExactArgs(0),
 	}
-	n := c.Flags().IntP("number", "n", 10, fmt.Sprintf("how many, 1 to %d", maxDrawn))
+	n := c.Flags().IntP("number", "n", 10, fmt.Sprintf("number of samples to print (1 to %d)", maxDrawn))
 	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if *n < 1 || *n > maxDrawn {
-			return cli.WrongUsage(fmt.Sprintf("-n %d is not within 1 to %d", *n, maxDrawn), "")
+			return cli.WrongUsage(fmt.Sprintf("invalid -n %d: must be between 1 and %d", *n, maxDrawn), "")
 		}
 		return a.withData(c.Context(), func(d dataFolder) error {
 			samples, err := d.Draw(c.Context(), *n)

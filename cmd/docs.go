@@ -16,16 +16,19 @@ import (
 func (a *app) docsCommand() *cobra.Command {
 	return cli.Group(&cobra.Command{
 		Use:   "docs",
-		Short: "Write this help as files",
+		Short: "Generate documentation files",
 	}, a.docsManCommand())
 }
 
 func (a *app) docsManCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "man DIR",
-		Short: "Write man pages",
-		Long: `Writes a man page for each command (section 1) and help topic (section 7) into DIR. Below a DIR called man, or man1,
-each goes to the folder of its section. SOURCE_DATE_EPOCH gives their date, so that a build can be repeated.`,
+		Short: "Generate man pages",
+		Long: `Writes a man page to DIR for every command (section 1) and help topic (section 7). If DIR is named
+man, the pages go into its man1 and man7 subdirectories. If DIR is a section directory such as
+man1, they go into man1 and man7 under its parent. Existing pages are overwritten.
+
+For reproducible builds, set SOURCE_DATE_EPOCH to control the date printed on the pages.`,
 		Example: "  g2g docs man ~/.local/share/man\n  man g2g-nominate\n  man g2g-exit-codes",
 		Args:    cli.ExactArgs(1, "DIR"),
 		ValidArgsFunction: func(*cobra.Command, []string, string) ([]cobra.Completion, cobra.ShellCompDirective) {
@@ -39,7 +42,7 @@ each goes to the folder of its section. SOURCE_DATE_EPOCH gives their date, so t
 		}
 		for _, section := range []string{commandPages, topicPages} {
 			if err := os.MkdirAll(sectionIn(dir, section), 0o755); err != nil { //nolint:gosec // pages are for every user
-				return fmt.Errorf("make the folder: %w", err)
+				return fmt.Errorf("create directory: %w", err)
 			}
 		}
 		root := newApp(a.In, a.Out, a.Err, a.Environ).root() // a tree of its own, whose texts can be changed

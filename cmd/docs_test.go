@@ -51,7 +51,7 @@ func TestEveryCommandHasAPage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	clitest.WantContains(t, string(page), ".TH \"G2G-WAIT\" \"1\" \"Nov 2023\"", "alive==N         so many", "g2g wait --for 'alive==4'")
+	clitest.WantContains(t, string(page), ".TH \"G2G-WAIT\" \"1\" \"Nov 2023\"", "alive==N         number of", "g2g wait --for 'alive==4'")
 	if strings.Contains(string(page), "cobra") {
 		t.Errorf("%s", page)
 	}
@@ -62,7 +62,7 @@ func TestPagesNeedAFolder(t *testing.T) {
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if got := run(t, "", nil, "docs", "man", file); got.code != cli.ExitFailed || !strings.Contains(got.err, "docs man: make the folder: ") {
+	if got := run(t, "", nil, "docs", "man", file); got.code != cli.ExitFailed || !strings.Contains(got.err, "docs man: create directory: ") {
 		t.Errorf("exit %d, %q", got.code, got.err)
 	}
 	if got := run(t, "", nil, "docs", "man"); got.code != cli.ExitUsage {

@@ -13,24 +13,26 @@ import (
 func (a *app) eventsCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "events",
-		Short: "Show what happened",
-		Long: `Shows the events that the node in the folder has kept: joins, peers that changed state, refusals, certificates.
---follow prints these and then those to come. It goes on when the node restarts, and ends with 3 when it stays away for
-a minute.`,
+		Short: "Show or follow this node's event log",
+		Long: `Shows the recent events recorded by this node, such as joins, peer state changes, refused
+connections and certificate rotations.
+
+With --follow, the command prints the recorded events and then streams new ones. It reconnects if
+the node restarts, and exits with status 3 if the node is unavailable for a minute.`,
 		Example: `  g2g events --since 10m
   g2g events --follow -o jsonl | jq -r 'select(.severity == "warning") | .detail'`,
 		Args: cli.ExactArgs(0),
 	}
 	var since time.Duration
-	cli.DurationFlag(c, &since, "since", 0, "only those younger than this")
-	follow := c.Flags().Bool("follow", false, "go on with those to come")
+	cli.DurationFlag(c, &since, "since", 0, "show only events newer than this duration")
+	follow := c.Flags().Bool("follow", false, "stream new events as they occur")
 	f := cli.Output(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if since < 0 {
-			return cli.WrongUsage("--since is negative", "try --since 10m")
+			return cli.WrongUsage("--since must not be negative", "try --since 10m")
 		}
 		if *follow && f.Value == cli.AsJSON {
-			return cli.WrongUsage("-o json cannot follow: an array has an end", "one object a line: -o jsonl")
+			return cli.WrongUsage("-o json cannot be used with --follow", "use -o jsonl to stream one object per line")
 		}
 		if *follow {
 			return a.followEvents(c, f.Value, since)

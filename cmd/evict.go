@@ -26,16 +26,25 @@ type eviction struct {
 func (a *app) evictCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "evict [PEER]",
-		Short: "Shut a peer or a token out for good",
-		Long: `Shuts a peer out of the network, and the members that it let in: all others refuse them from now on. PEER is a name,
-an ID or a unique ID prefix. With --token it shuts out a token and the members that came by it.
+		Short: "Evict a peer, or all nodes that joined with a token",
+		Long: `Revokes the membership of PEER so that all other members reject it. PEER is a node name, an ID or
+a unique ID prefix.
 
-With --keep-others the members below stay, if this node knows them.
+Eviction also applies to the peer's descendants, which are the nodes that joined through it,
+directly or indirectly. Use --keep-others to keep the descendants that this node knows about.
+Review the result: --keep-others can also reinstate nodes and standing tokens that PEER had
+revoked.
 
-A node evicts the peers below it: those that it let in, and those that they let in. The founder key evicts any peer.
+With --token, the command revokes a token and evicts the members that joined with it.
 
-On a terminal the command asks for the name; scripts give it with --yes. "g2g vouch" puts a mistake right. A machine that
-retires needs g2g leave, no eviction.`,
+A node can evict only its own descendants. To evict any other peer, pass --founder-key. On a
+terminal, you confirm by typing the peer's name or the token ID. In scripts, pass that value to
+--yes.
+
+To undo the eviction of a peer, use "g2g vouch". To stop a node without revoking its credentials,
+use "g2g leave".
+
+Exits with status 4 if the eviction is not permitted, or 5 if the peer or token is not found.`,
 		Example: `  g2g evict node-c --reason "laptop stolen"
   g2g evict node-c --keep-others --yes node-c
   g2g evict --token 93f43563e7f08a56 --reason leaked --yes 93f43563e7f08a56
@@ -44,10 +53,10 @@ retires needs g2g leave, no eviction.`,
 		ValidArgsFunction: a.completePeers,
 	}
 	var e eviction
-	c.Flags().StringVar(&e.token, "token", "", "evict the token with this ID, not a peer")
-	c.Flags().StringVar(&e.reason, "reason", "", "why, for all members to read")
-	c.Flags().StringVar(&e.yes, "yes", "", "the name of the peer, or the ID of the token: yes, evict it")
-	c.Flags().BoolVar(&e.keepOthers, "keep-others", false, "the members that it let in stay")
+	c.Flags().StringVar(&e.token, "token", "", "ID of a token to evict instead of a peer")
+	c.Flags().StringVar(&e.reason, "reason", "", "reason for the eviction, visible to all members")
+	c.Flags().StringVar(&e.yes, "yes", "", "confirm without a prompt by repeating the peer name or token ID")
+	c.Flags().BoolVar(&e.keepOthers, "keep-others", false, "keep the known members that joined through the peer or token")
 	key := founderFlag(c)
 	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
 	cli.MustComplete(c, "token", a.completeTokens)
@@ -77,13 +86,14 @@ retires needs g2g leave, no eviction.`,
 func (e eviction) check(person bool) error {
 	switch {
 	case (e.peer == "") == (e.token == ""):
-		return cli.WrongUsage("one PEER or one --token is needed", "see who is known: g2g peers, g2g token list")
+		return cli.WrongUsage("specify either PEER or --token", "list peers with g2g peers, or tokens with g2g token list")
 	case cli.IsToken(e.token):
-		return cli.WrongUsage("this is a token, not a token ID", "g2g token inspect - shows the ID of a token")
+		return cli.WrongUsage("expected a token ID, not the token itself", "use g2g token inspect to find the token's ID")
 	case len(e.reason) > pki.MaxReason:
-		return cli.WrongUsage(fmt.Sprintf("--reason has %d bytes, over the bound of %d", len(e.reason), pki.MaxReason), "")
+		return cli.WrongUsage(fmt.Sprintf("--reason is %d bytes long; the maximum is %d", len(e.reason), pki.MaxReason), "")
 	case e.yes == "" && !person:
-		return cli.WrongUsage("an eviction is for good, and --yes is missing", "if that is meant, name it again: --yes "+cli.ShellWord(e.peer+e.token))
+		return cli.WrongUsage("--yes is required when not running in a terminal",
+			"to confirm the eviction, add --yes "+cli.ShellWord(e.peer+e.token))
 	}
 	return nil
 }
@@ -117,7 +127,8 @@ func (a *app) evict(ctx context.Context, node *api.Client, e eviction, founder *
 // confirm holds what --yes says, or a person types, against the names of what is to go.
 func (a *app) confirm(ctx context.Context, yes string, names ...string) error {
 	if yes == "" {
-		fmt.Fprintf(a.Err, "g2g: %s goes for good. To evict it, type that name: ", cli.Printable(names[0]))
+		fmt.Fprintf(a.Err, "g2g: evicting %s also evicts the nodes that joined through it, "+
+			"unless --keep-others is set.\nType %[1]s to confirm: ", cli.Printable(names[0]))
 		typed := make(chan string, 1)
 		go func() {
 			line, _ := bufio.NewReader(io.LimitReader(a.In, 1<<10)).ReadString('\n')
@@ -134,24 +145,25 @@ func (a *app) confirm(ctx context.Context, yes string, names ...string) error {
 			return nil
 		}
 	}
-	return cli.WrongUsage(fmt.Sprintf("%q is not %q, which this would evict: nothing was changed", yes, names[0]), "")
+	return cli.WrongUsage(fmt.Sprintf("confirmation %q does not match %q; nothing was evicted", yes, names[0]), "")
 }
 
 func (a *app) tellEvicted(r api.RuledView, keepOthers bool) {
-	what, below, names := r.Name, "below it", ": "+cli.ListFirst(r.Below)
+	what, below, names := r.Name, "that joined through it", ": "+cli.ListFirst(r.Below)
 	if r.ID == "" {
-		what, below, names = "token "+r.TokenID, "that came by it", ""
+		what, below, names = "token "+r.TokenID, "that joined with it", ""
 	}
 	switch n := len(r.Below); {
 	case n == 0:
 		a.Note("evicted %s", what)
 	case keepOthers:
-		a.Note("evicted %s; kept %d %s%s", what, n, below, names)
+		a.Note("evicted %s; kept %s %s%s", what, cli.Count(n, "member"), below, names)
 	default:
-		a.Note("evicted %s, and %d %s%s", what, n, below, names)
+		a.Note("evicted %s and %s %s%s", what, cli.Count(n, "member"), below, names)
 	}
 	if r.ID != "" && r.TokenID != "" {
-		a.Hint("it knows standing token %s: replace that, then evict it", r.TokenID)
+		a.Hint("the evicted node still has standing token %s; replace the token, "+
+			"then revoke the old one with g2g evict --token", r.TokenID)
 	}
 	a.warnOld(r.Old)
 }
@@ -159,6 +171,6 @@ func (a *app) tellEvicted(r api.RuledView, keepOthers bool) {
 // warnOld names the peers that a ruling does not reach.
 func (a *app) warnOld(old []string) {
 	if len(old) > 0 {
-		a.Hint("these run a version that does not know evictions, and go on with it: %s", cli.ListFirst(old))
+		a.Hint("these peers run an older version of g2g and will ignore the eviction: %s", cli.ListFirst(old))
 	}
 }

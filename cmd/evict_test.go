@@ -28,20 +28,21 @@ func TestEvict(t *testing.T) {
 	}{
 		{
 			[]string{"node-c", "--reason", "laptop stolen", "--yes", "node-c"}, &adminpb.EvictResponse{Name: "node-c", Below: below},
-			"g2g: evicted node-c, and 2 below it: node-d, node-e\n", &adminpb.EvictRequest{Peer: clitest.FakeID(3), Reason: "laptop stolen"},
+			"g2g: evicted node-c and 2 members that joined through it: node-d, node-e\n", &adminpb.EvictRequest{Peer: clitest.FakeID(3), Reason: "laptop stolen"},
 		},
 		{
 			[]string{"node-c", "--keep-others", "--yes", clitest.FakeID(3)}, &adminpb.EvictResponse{Name: "node-c", Below: below},
-			"g2g: evicted node-c; kept 2 below it: node-d, node-e\n", &adminpb.EvictRequest{Peer: clitest.FakeID(3), KeepOthers: true},
+			"g2g: evicted node-c; kept 2 members that joined through it: node-d, node-e\n", &adminpb.EvictRequest{Peer: clitest.FakeID(3), KeepOthers: true},
 		},
 		{
 			[]string{"node-b", "--yes", "node-b"}, &adminpb.EvictResponse{Name: "node-b", TokenId: "00000000000000cc", Old: []string{"node-d"}},
-			"g2g: evicted node-b\ng2g: hint: it knows standing token 00000000000000cc: replace that, then evict it\n" +
-				"g2g: hint: these run a version that does not know evictions, and go on with it: node-d\n", &adminpb.EvictRequest{Peer: clitest.FakeID(2)},
+			"g2g: evicted node-b\ng2g: hint: the evicted node still has standing token 00000000000000cc; " +
+				"replace the token, then revoke the old one with g2g evict --token\n" +
+				"g2g: hint: these peers run an older version of g2g and will ignore the eviction: node-d\n", &adminpb.EvictRequest{Peer: clitest.FakeID(2)},
 		},
 		{
 			[]string{"--token", "00000000000000aa", "--yes", "00000000000000aa"}, &adminpb.EvictResponse{TokenId: "00000000000000aa", Below: make([]string, 12)},
-			"g2g: evicted token 00000000000000aa, and 12 that came by it\n", &adminpb.EvictRequest{Token: "00000000000000aa"},
+			"g2g: evicted token 00000000000000aa and 12 members that joined with it\n", &adminpb.EvictRequest{Token: "00000000000000aa"},
 		},
 		{ // a peer that nobody lists any more
 			[]string{clitest.FakeID(7), "--yes", clitest.FakeID(7)}, &adminpb.EvictResponse{}, "g2g: evicted " + clitest.FakeID(7) + "\n", &adminpb.EvictRequest{Peer: clitest.FakeID(7)},
@@ -67,15 +68,15 @@ func TestEvict(t *testing.T) {
 func TestEvictRefuses(t *testing.T) {
 	f := clitest.ServeRuler(t, nil)
 	for line, want := range map[string]call{
-		"":                                  {cli.ExitUsage, "", "one PEER or one --token is needed"},
-		"node-c --token 00aa":               {cli.ExitUsage, "", "one PEER or one --token is needed"},
-		"node-c":                            {cli.ExitUsage, "", "hint: if that is meant, name it again: --yes node-c"},
-		"node-c --yes node-b":               {cli.ExitUsage, "", `"node-b" is not "node-c", which this would evict: nothing was changed`},
+		"":                                  {cli.ExitUsage, "", "specify either PEER or --token"},
+		"node-c --token 00aa":               {cli.ExitUsage, "", "specify either PEER or --token"},
+		"node-c":                            {cli.ExitUsage, "", "hint: to confirm the eviction, add --yes node-c"},
+		"node-c --yes node-b":               {cli.ExitUsage, "", `"node-b" does not match "node-c"; nothing was evicted`},
 		"node-x --yes node-x":               {cli.ExitNobody, "", `no peer "node-x"`},
 		"--token 00aa --yes 00aa":           {cli.ExitNobody, "", `no token "00aa"`},
-		"--token 00000000 --yes 00000000":   {cli.ExitUsage, "", `"00000000" is not "00000000000000aa"`},
-		"--token g2gs2_secret --yes secret": {cli.ExitUsage, "", "this is a token, not a token ID"},
-		"node-c --yes node-c --reason " + strings.Repeat("x", 64): {cli.ExitUsage, "", "over the bound of 63"},
+		"--token 00000000 --yes 00000000":   {cli.ExitUsage, "", `"00000000" does not match "00000000000000aa"`},
+		"--token g2gs2_secret --yes secret": {cli.ExitUsage, "", "expected a token ID, not the token itself"},
+		"node-c --yes node-c --reason " + strings.Repeat("x", 64): {cli.ExitUsage, "", "the maximum is 63"},
 		"node-c --yes node-c --founder-key none":                  {cli.ExitFailed, "", "read key: open none: no such file"},
 	} {
 		got := run(t, "", nil, append([]string{"evict", "--dir", f.Dir}, strings.Fields(line)...)...)
@@ -104,7 +105,7 @@ func TestVouch(t *testing.T) {
 	for name, id := range map[string]string{"node-b": clitest.FakeID(5), "node-h": clitest.FakeID(8), "node-d": clitest.FakeID(4), clitest.FakeID(7): clitest.FakeID(7)} {
 		f.Vouches = nil
 		got := run(t, "", nil, "vouch", name, "--dir", f.Dir)
-		if got.code != cli.ExitDone || !strings.HasSuffix(got.err, " stays\n") || len(f.Vouches) != 1 || f.Vouches[0].GetPeer() != id {
+		if got.code != cli.ExitDone || !strings.HasSuffix(got.err, " is reinstated\n") || len(f.Vouches) != 1 || f.Vouches[0].GetPeer() != id {
 			t.Errorf("%s: %+v, %v", name, got, f.Vouches)
 		}
 	}
@@ -175,7 +176,7 @@ func TestFounderKeyAtAnEvictedNode(t *testing.T) {
 		file, _ := f.FounderKey(t)
 		f.Shows[0].Self.Evicted = why
 		got := run(t, "", nil, "nominate", "--standing", "--founder-key", file, "--dir", f.Dir)
-		if got.code != cli.ExitDone || strings.Contains(got.err, "this node was out itself") != warned {
+		if got.code != cli.ExitDone || strings.Contains(got.err, "this node was evicted") != warned {
 			t.Errorf("%q: %+v", why, got)
 		}
 	}
@@ -189,8 +190,8 @@ func TestStandingTokenOfTheFounderKey(t *testing.T) {
 	if err != nil || !token.Standing() || token.Nominator != key.ID().Pin() || !slices.Equal(token.Addresses, []string{"192.0.2.1:7402"}) {
 		t.Fatalf("%v, %+v", err, got)
 	}
-	want := "g2g: standing token " + token.ID().String() + ": new nodes for 90d, members for 120d\n" +
-		"g2g: hint: these run a version that does not hold members to that end: node-d\n"
+	want := "g2g: issued standing token " + token.ID().String() + ": the token expires in 90d, and memberships expire in 120d\n" +
+		"g2g: hint: these peers run an older version of g2g that does not enforce membership expiry: node-d\n"
 	if got.code != cli.ExitDone || got.err != want {
 		t.Errorf("exit %d, %q", got.code, got.err)
 	}
@@ -225,13 +226,13 @@ func TestStandingTokenOfANode(t *testing.T) {
 		}
 	}
 	for line, want := range map[string]string{
-		"--standing --uses 1":       "--uses does not go with --standing",
-		"--standing --for node-b":   "--for does not go with --standing",
-		"--standing --no-nominate":  "--no-nominate does not go with --standing",
-		"--standing --ttl 367d":     "--ttl 367d is not 1m to 366d",
-		"--standing --ttl 59s":      "--ttl 59s is not 1m to 366d",
+		"--standing --uses 1":       "--uses cannot be used with --standing",
+		"--standing --for node-b":   "--for cannot be used with --standing",
+		"--standing --no-nominate":  "--no-nominate cannot be used with --standing",
+		"--standing --ttl 367d":     "--ttl 367d: must be between 1m and 366d",
+		"--standing --ttl 59s":      "--ttl 59s: must be between 1m and 366d",
 		"--standing --at nowhere":   `--at: address "nowhere"`,
-		"--founder-key founder.key": "--founder-key is for --standing",
+		"--founder-key founder.key": "--founder-key requires --standing",
 	} {
 		got := run(t, "", nil, append([]string{"nominate", "--dir", f.Dir}, strings.Fields(line)...)...)
 		if got.code != cli.ExitUsage || !strings.Contains(got.err, want) {
@@ -243,7 +244,7 @@ func TestStandingTokenOfANode(t *testing.T) {
 func TestPeersEvicted(t *testing.T) {
 	f := clitest.ServeRuler(t, nil)
 	got := run(t, "", nil, "peers", "--evicted", "--dir", f.Dir)
-	want := "NAME    WHAT                    BY               REASON         WHEN\n" +
+	want := "NAME    TARGET                  BY               REASON         WHEN\n" +
 		"node-h  node " + cli.ShortID(clitest.FakeID(8)) + "     node-a           laptop stolen  2023-11-14T22:13:21Z\n" +
 		"web     token 00000000000000bb  the founder key  leaked         2023-11-14T22:13:20Z\n"
 	if got.code != cli.ExitDone || got.out != want {
@@ -261,7 +262,7 @@ func TestMembershipThatEnds(t *testing.T) {
 	p.Self.Chain = []*adminpb.ChainLink{{Subject: clitest.FakeID(1), TokenId: "00000000000000cc"}}
 	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{p}})
 	got := run(t, "", nil, "status", "--dir", f.Dir)
-	if !strings.Contains(got.out, "member until  2023-12-15T22:13:22Z (in 31d00h), by standing token 00000000000000cc\n") {
+	if !strings.Contains(got.out, "member until  2023-12-15T22:13:22Z (in 31d00h), granted by standing token 00000000000000cc\n") {
 		t.Errorf("%+v", got)
 	}
 	check := func(want int, text string) {
@@ -270,11 +271,11 @@ func TestMembershipThatEnds(t *testing.T) {
 			t.Errorf("%+v", got)
 		}
 	}
-	check(cli.ExitUnhealthy, "the membership ends soon or has ended")
+	check(cli.ExitUnhealthy, "membership has expired or expires soon")
 	found, _ := examined(t, f.Dir)
 	clitest.WantContains(t, found, "warning membership the node is a member until 2023-12-15")
 	p.Self.MemberUntil += 30 * 86400
-	check(cli.ExitDone, "none ends soon")
+	check(cli.ExitDone, "none expiring soon")
 }
 
 func TestDoctorOfManyRulings(t *testing.T) {

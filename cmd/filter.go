@@ -32,7 +32,8 @@ var filterKeys = map[string][]string{
 func parseFilter(text string) (filter, error) {
 	key, value, ok := strings.Cut(text, ":")
 	if !ok || value == "" {
-		return filter{}, cli.WrongUsage(fmt.Sprintf("filter %q is not KEY:VALUE", text), "try --filter state:alive")
+		return filter{}, cli.WrongUsage(fmt.Sprintf("invalid filter %q: expected KEY:VALUE", text),
+			"try --filter state:alive")
 	}
 	values, known := filterKeys[key]
 	if !known {
@@ -68,7 +69,8 @@ func parseTagFilters(texts []string) ([]filter, error) {
 	var filters []filter
 	for _, text := range texts {
 		if key, _, _ := strings.Cut(text, ":"); key != tagKey {
-			return nil, cli.WrongUsage(fmt.Sprintf("filter %q is not tag:KEY=VALUE", text), "try --filter tag:zone=eu")
+			return nil, cli.WrongUsage(fmt.Sprintf("invalid filter %q: expected tag:KEY=VALUE", text),
+				"try --filter tag:zone=eu")
 		}
 		f, err := parseFilter(text)
 		if err != nil {

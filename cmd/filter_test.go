@@ -44,8 +44,8 @@ func TestFilter(t *testing.T) {
 
 func TestFilterRefuses(t *testing.T) {
 	for text, want := range map[string]string{
-		"alive":        `filter "alive" is not KEY:VALUE; try --filter state:alive`,
-		"state:":       `filter "state:" is not KEY:VALUE; try --filter state:alive`,
+		"alive":        `invalid filter "alive": expected KEY:VALUE; try --filter state:alive`,
+		"state:":       `invalid filter "state:": expected KEY:VALUE; try --filter state:alive`,
 		"stat:alive":   `unknown filter key "stat"; did you mean state or tag?`,
 		"state:deaf":   `unknown value of state "deaf"; did you mean dead?`,
 		"mode:x":       `unknown value of mode "x"; one of server, client`,

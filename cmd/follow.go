@@ -25,9 +25,9 @@ func (a *app) follow(ctx context.Context, call func(*api.Client) error) error {
 		if ctx.Err() != nil || cli.CodeOf(err) != cli.ExitUnreachable {
 			return err
 		}
-		a.Note("%s: waiting for it to come back", cli.Reason(err))
+		a.Note("%s; waiting to reconnect", cli.Reason(err))
 		if node, err = awaited(ctx, dir, awayTime); err == nil {
-			a.Note("the node in %s is back", dir)
+			a.Note("reconnected to the node in %s", dir)
 		}
 	}
 	return err

@@ -34,24 +34,26 @@ func (a *app) generateCommand() *cobra.Command {
 	}
 	return cli.Group(&cobra.Command{
 		Use:   "generate",
-		Short: "Print files for a deployment",
+		Short: "Generate deployment files",
 	},
 		a.generateSystemdCommand(),
-		a.generateWithImage("kubernetes", "kubernetes.yaml", "Print manifests for Kubernetes",
-			`Prints a StatefulSet of three nodes with a Service. Pods wait for a standing token in the Secret g2g-token, as
-key token. Whichever of them is told g2g init first founds the network.`,
+		a.generateWithImage("kubernetes", "kubernetes.yaml", "Generate Kubernetes manifests",
+			`Prints Kubernetes manifests for a three-node StatefulSet and its Service. After applying them, run
+"g2g init" in one pod to create the network. The other pods join once you store a standing token
+in the Secret g2g-token, under the key "token".`,
 			`  g2g generate kubernetes --image registry.example/g2g | kubectl apply -f -
   kubectl exec g2g-0 -- /g2g init --founder-key-out - > founder.key
   kubectl exec g2g-0 -- /g2g nominate -q --standing --ttl 90d --at g2g:7402 |
     kubectl create secret generic g2g-token --from-file=token=/dev/stdin`),
-		plain("container", "Dockerfile", "Print a Dockerfile",
-			"Prints a Dockerfile for an image with nothing but this binary, which has to be built with CGO_ENABLED=0.",
+		plain("container", "Dockerfile", "Generate a Dockerfile",
+			"Prints a Dockerfile for a minimal g2g image. The g2g binary must be built with CGO_ENABLED=0.",
 			"  CGO_ENABLED=0 go build . && g2g generate container > Dockerfile && docker build -t g2g ."),
-		a.generateWithImage("compose", "compose.yaml", "Print a file for Docker Compose",
-			"Prints a compose.yaml for the one node of a host, which uses the host's network.",
+		a.generateWithImage("compose", "compose.yaml", "Generate a Docker Compose file",
+			"Prints a compose.yaml file that runs a single node with host networking.",
 			"  g2g generate compose --image g2g > compose.yaml\n  docker compose up -d\n  docker compose exec -T g2g /g2g join - < token"),
-		plain("alerts", "alerts.yaml", "Print alert rules for Prometheus",
-			"Prints a file of alert rules for the metrics of monitor.listen, scraped by a job called g2g.",
+		plain("alerts", "alerts.yaml", "Generate Prometheus alerting rules",
+			`Prints Prometheus alerting rules for the metrics that nodes serve at monitor.listen. The rules
+assume that the scrape job is named g2g.`,
 			"  g2g generate alerts > /etc/prometheus/g2g.yml"),
 	)
 }
@@ -75,11 +77,13 @@ var imageName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._/:@-]*$`)
 
 func (a *app) generateWithImage(use, file, short, long, example string) *cobra.Command {
 	c := &cobra.Command{Use: use, Short: short, Long: long, Example: example, Args: cli.ExactArgs(0)}
-	image := c.Flags().String("image", "", "image with g2g as its entry point; g2g generate container prints how to make one")
+	image := c.Flags().String("image", "",
+		"container image with g2g as its entry point (required; see g2g generate container)")
 	cli.MustComplete(c, "image", cobra.NoFileCompletions)
 	c.RunE = func(*cobra.Command, []string) error {
 		if !imageName.MatchString(*image) {
-			return cli.WrongUsage(fmt.Sprintf("--image is %q, which is no image", *image), "such as --image registry.example/g2g:v1")
+			return cli.WrongUsage(fmt.Sprintf("--image must be a container image name, got %q", *image),
+				"try --image registry.example/g2g:v1")
 		}
 		return a.print(strings.ReplaceAll(template(file), anImage, *image))
 	}
@@ -89,9 +93,10 @@ func (a *app) generateWithImage(use, file, short, long, example string) *cobra.C
 func (a *app) generateSystemdCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "systemd",
-		Short: "Print a unit for systemd",
-		Long: `Prints a unit that runs this binary as the user g2g, in the folder of --dir (default ` + unitDir + `). It starts nothing by
-itself: the node needs a network first.`,
+		Short: "Generate a systemd unit",
+		Long: `Prints a systemd unit that runs this binary as the user g2g, with the data directory given by --dir
+(default ` + unitDir + `). The command does not install or start the unit. Before starting it,
+create or join a network with "g2g init" or "g2g join".`,
 		Example: `  g2g generate systemd > /etc/systemd/system/g2g.service
   systemctl daemon-reload
   systemctl enable --now g2g`,
@@ -100,7 +105,7 @@ itself: the node needs a network first.`,
 	c.RunE = func(*cobra.Command, []string) error {
 		binary, err := os.Executable()
 		if err != nil {
-			return fmt.Errorf("find this binary: %w", err)
+			return fmt.Errorf("locate the g2g executable: %w", err)
 		}
 		dir := unitDir
 		if a.DirFlag != "" {
@@ -121,7 +126,8 @@ itself: the node needs a network first.`,
 func unitFor(binary, dir string) (string, error) {
 	for _, path := range []string{binary, dir} {
 		if !filepath.IsAbs(path) || strings.ContainsFunc(path, func(r rune) bool { return r <= ' ' || strings.ContainsRune("\"'\\$%", r) }) {
-			return "", cli.WrongUsage(fmt.Sprintf("%q cannot stand in a unit", path), "take a folder without spaces, quotes, $ and %")
+			return "", cli.WrongUsage(fmt.Sprintf("cannot use path %q in a systemd unit", path),
+				"use an absolute path without spaces, quotes, backslashes, $ or %")
 		}
 	}
 	state := unitState // systemd makes the folder

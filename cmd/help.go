@@ -14,16 +14,16 @@ import (
 // helpTopics are the pages of help that belong to no command.
 func helpTopics() []*cobra.Command {
 	return []*cobra.Command{
-		{Use: "exit-codes", Short: "What the exit codes mean", Long: exitCodesText()},
+		{Use: "exit-codes", Short: "Exit codes and their meanings", Long: exitCodesText()},
 		{Use: "environment", Short: "Environment variables", Long: config.HelpEnvironment() + environmentMore},
-		{Use: "formatting", Short: "Output formats, errors and colours", Long: formattingText},
-		{Use: "backup", Short: "How to copy a node and put it back", Long: backupText},
+		{Use: "formatting", Short: "Output formats, error messages and color", Long: formattingText},
+		{Use: "backup", Short: "How to back up and restore a node", Long: backupText},
 	}
 }
 
 func exitCodesText() string {
 	var b strings.Builder
-	b.WriteString("Every command ends with one of these:\n\n")
+	b.WriteString("Every g2g command exits with one of the following codes:\n\n")
 	for _, e := range cli.ExitMeanings {
 		fmt.Fprintf(&b, "%5d  %s\n", e.Code, e.Meaning)
 	}
@@ -31,40 +31,52 @@ func exitCodesText() string {
 }
 
 const environmentMore = `
-Also read: HOME (default folder), NO_COLOR and TERM (colours and rewritten lines), LC_ALL, LC_CTYPE and LANG (ASCII in
-dashboards), NOTIFY_SOCKET, WATCHDOG_USEC and WATCHDOG_PID (systemd).`
+g2g also reads these standard variables:
 
-const formattingText = `Data goes to stdout; errors, hints, notes and progress go to stderr.
+  HOME                                        location of the default data directory
+  NO_COLOR, TERM                              whether to use color and update progress in place
+  LC_ALL, LC_CTYPE, LANG                      whether the dashboard uses Unicode or ASCII
+  NOTIFY_SOCKET, WATCHDOG_USEC, WATCHDOG_PID  systemd readiness and watchdog notifications`
 
--o table   columns, the same on a terminal and in a pipe (default)
--o json    one JSON document: an array for lists, an object for single things
--o jsonl   one JSON object a line
--o name    one name a line
+const formattingText = `Commands write results to stdout. Errors, hints, status messages and progress go to stderr. Use
+-o to select the output format:
 
-Flags take durations such as 500ms, 1h30m, 90d and 1d12h.
+  -o table   aligned columns, whether or not the output is piped (default)
+  -o json    one JSON document: an array for a list, or an object for a single result
+  -o jsonl   one JSON object per line
+  -o name    one name per line
 
-JSON keys are snake_case. Durations carry their unit (_ms, _s), times are RFC 3339 in UTC, null for never, and IDs are
-complete.
+Duration flags accept values such as 500ms, 1h30m, 90d and 1d12h.
 
-Errors read "g2g: error: WHAT: WHY", then "g2g: hint: WHAT TO TRY". With -o json or jsonl one more line on stderr is
-an object: {"error", "hint", "code"}, code being the exit code.
+JSON keys use snake_case, and keys for durations end in their unit (_ms or _s). Timestamps are in
+RFC 3339 format in UTC, or null if not set. IDs are never abbreviated in JSON.
 
--q keeps success lines and progress away. Progress is one rewritten line on a terminal, else one line a step. Colours
-need a terminal, and neither NO_COLOR nor TERM=dumb.`
+Errors have the form "g2g: error: OPERATION: CAUSE" and may be followed by
+"g2g: hint: SUGGESTION". With -o json or -o jsonl, the error is also written to stderr as a
+one-line JSON object with the keys "error", "hint" and "code" (the exit code).
 
-const backupText = `The folder is the node, so encrypt copies. Make them while the node does not run:
+On a terminal, progress updates in place on a single line. Otherwise, each step is printed on its
+own line. Use -q to suppress progress and success messages. Color is used only on a terminal, and
+is disabled by NO_COLOR or TERM=dumb.`
+
+const backupText = `This is a help topic. Running "g2g backup" does not create a backup.
+
+To back up a node, stop it and archive its data directory. The directory contains the node's
+private keys, so restrict access to the archive and store it encrypted:
 
   g2g leave
-  tar -C ~ -czf g2g-backup.tar.gz --exclude=admin.sock .g2g
+  (umask 077 && tar -C ~ -czf g2g-backup.tar.gz --exclude=admin.sock .g2g)
   g2g serve
 
-A folder of any age can be put back. Move the old one away first, and never run two copies at once:
+You can restore a backup of any age. Stop the node and move its current data directory aside
+first. Never run two copies of the same node at the same time.
 
   mv ~/.g2g ~/g2g-damaged
   tar -C ~ -xzf g2g-backup.tar.gz
   g2g serve
 
-Without a backup of state.db the node keeps its ID, and needs a new token:
+If state.db is lost but you still have identity.key, the node can keep its ID by joining again
+with a new token:
 
   mkdir -m 700 ~/.g2g && cp ~/g2g-damaged/identity.key ~/.g2g/
   g2g join @token`
@@ -75,9 +87,10 @@ func configHelp() string { return config.Help() }
 // helpCommand shows help, and refuses what it has no page for.
 func helpCommand() *cobra.Command {
 	return &cobra.Command{
-		Use:     "help [COMMAND|TOPIC]",
-		Short:   "Help about a command or topic",
-		Long:    "Help about a command, or about a topic: exit-codes, environment, config, formatting, backup.",
+		Use:   "help [COMMAND|TOPIC]",
+		Short: "Show help for a command or topic",
+		Long: `Shows help for a command or for one of these topics: exit-codes, environment, config, formatting
+and backup.`,
 		Example: "  g2g help peers\n  g2g help exit-codes",
 		ValidArgsFunction: func(c *cobra.Command, args []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
 			at, rest, err := c.Root().Find(args)

@@ -20,14 +20,21 @@ import (
 func (a *app) initCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "init",
-		Short: "Found a network of one",
-		Long: `Founds a network of one node: makes its folder with an identity, the founder key and a commented g2g.toml. Where the
-node's addresses are known it prints a first server token and client token, which are kept nowhere.
+		Short: "Create a new network",
+		Long: `Creates a network with this node as its first member. The command sets up the data directory with
+an identity key, the network's founder key and a commented g2g.toml. Run "g2g serve" afterward to
+start the node.
 
-The node runs without the founder key: move it to a safe place, or have it written there by --founder-key-out.
+If the node's addresses are already known, the command also prints two join tokens, one for server
+mode and one for client mode. Tokens are not stored and cannot be shown again.
 
-A folder that belongs to a network is refused. --force gives that network up: its founder key, state and g2g.toml are
-put away, and its tokens are void. The identity stays.`,
+The founder key can evict any member, and the node does not need it to run. Move founder.key to a
+safe place, or use --founder-key-out to save it outside the data directory. If you set that flag
+to -, the key is written to stdout and all other output goes to stderr.
+
+The command exits with status 1 if the data directory already belongs to a network. To abandon
+that network, pass --force and --yes. This archives the old founder key, state and g2g.toml, and
+invalidates the node's tokens, except standing tokens. The node keeps its identity.`,
 		Example: `  g2g init
   g2g init --dir a --name node-a --listen 127.0.0.1:0 --register 127.0.0.1:0
   g2g init --founder-key-out /media/safe/founder.key
@@ -35,17 +42,19 @@ put away, and its tokens are void. The identity stays.`,
 		Args: cli.ExactArgs(0),
 	}
 	var o local.FoundOptions
-	c.Flags().StringVar(&o.Network, "network", "", "a name for the network, shown to people")
-	c.Flags().BoolVar(&o.DryRun, "dry-run", false, "only say what would be made")
-	c.Flags().BoolVar(&o.Force, "force", false, "give up the network that the folder belongs to; needs --yes")
-	c.Flags().StringVar(&o.KeyOut, "founder-key-out", "", "write the founder key to this new file instead of the folder; - is stdout, and all else goes to stderr")
-	sure := c.Flags().Bool("yes", false, "yes, give it up")
+	c.Flags().StringVar(&o.Network, "network", "", "display name of the network")
+	c.Flags().BoolVar(&o.DryRun, "dry-run", false, "show what would be created without changing anything")
+	c.Flags().BoolVar(&o.Force, "force", false, "abandon the node's current network and create a new one (requires --yes)")
+	c.Flags().StringVar(&o.KeyOut, "founder-key-out", "",
+		"save the founder key to this new file instead of the data directory (- for stdout)")
+	sure := c.Flags().Bool("yes", false, "confirm --force")
 	f := cli.Output(c)
 	flags := cli.WithNodeFlags(c, "log-format")
 	cli.MustComplete(c, "network", cobra.NoFileCompletions)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if o.Force && !*sure && !o.DryRun {
-			return cli.WrongUsage("--force gives up the network in the folder for good, with its founder key and tokens", "if that is meant, add --yes")
+			return cli.WrongUsage("--force abandons the node's current network, including its founder key and tokens",
+				"to confirm, add --yes")
 		}
 		dir, err := a.Dir()
 		if err != nil {
@@ -66,7 +75,8 @@ put away, and its tokens are void. The identity stays.`,
 		}
 		made.Dir, made.DryRun = dir, o.DryRun
 		if before == nil && !o.Force && len(flags.Values()) > 0 {
-			a.Hint("%s was there and stays as it is: put what the flags say into it, the node will not know them", config.FileName)
+			a.Hint("%s already exists and was not changed; add the settings from your flags to it, "+
+				"or the node will not use them", config.FileName)
 		}
 		return a.tellFounded(made, f.Value, loaded.Config)
 	}
@@ -102,8 +112,9 @@ func foundFailure(err error, dir string) error {
 		return err
 	}
 	return &cli.Failure{
-		Why:  fmt.Errorf("%w; in %s: %s", err, dir, there),
-		Hint: "run it: g2g serve --dir " + cli.ShellWord(dir) + "; or take another folder: --dir DIR", Code: cli.ExitFailed,
+		Why: fmt.Errorf("%w; %s contains %s", err, dir, there),
+		Hint: "start the existing node with g2g serve --dir " + cli.ShellWord(dir) +
+			", or choose another data directory with --dir", Code: cli.ExitFailed,
 	}
 }
 
@@ -137,14 +148,16 @@ func (a *app) tellFounded(m api.FoundedView, f string, c config.Config) error {
 		return err
 	}
 	if m.DryRun {
-		a.Note("nothing was made: this was a dry run")
+		a.Note("dry run: nothing was created")
 		return nil
 	}
 	if m.ServerToken == "" {
-		a.Note("no tokens yet: with %s the addresses are known only once the node runs; mint them then: g2g nominate%s",
+		a.Note("no tokens were issued because the node's address is not known until it starts listening on %s; "+
+			"start the node, then run g2g nominate%s",
 			c.Register.Listen, a.AtDir(m.Dir))
 	} else {
-		a.Note("the tokens hold for %s, for one node each, and are shown only now", cli.Span(time.Duration(m.TokenTTLS)*time.Second))
+		a.Note("each token admits one node, expires in %s and will not be shown again",
+			cli.Span(time.Duration(m.TokenTTLS)*time.Second))
 	}
 	next := "g2g serve"
 	if m.Running {
@@ -152,8 +165,8 @@ func (a *app) tellFounded(m api.FoundedView, f string, c config.Config) error {
 	}
 	key := "move founder.key to a safe place"
 	if m.KeyOut != "" {
-		key = "keep its founder key safe: the node has none"
+		key = "keep the founder key safe, because the node has no copy"
 	}
-	a.Note("founded a network; %s; next: %s%s", key, next, a.AtDir(m.Dir))
+	a.Note("created a network; %s; next: %s%s", key, next, a.AtDir(m.Dir))
 	return nil
 }

@@ -24,7 +24,7 @@ func (a *app) keyKeeper(o local.FoundOptions) (keep func(made *api.FoundedView, 
 	if o.KeyOut != "-" {
 		file, err := os.OpenFile(o.KeyOut, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 		if err != nil {
-			return nil, fmt.Errorf("make a file for the founder key: %w", err)
+			return nil, fmt.Errorf("create the founder key file: %w", err)
 		}
 		to, end = file, func() error { return errors.Join(file.Sync(), file.Close()) }
 		discard = func() error { return errors.Join(file.Close(), os.Remove(o.KeyOut)) }
@@ -42,7 +42,7 @@ func (a *app) keyKeeper(o local.FoundOptions) (keep func(made *api.FoundedView, 
 func moveKey(m *api.FoundedView, to io.Writer, end func() error) error {
 	i := slices.IndexFunc(m.Files, func(file string) bool { return filepath.Base(file) == store.FounderFile })
 	if i < 0 {
-		return errors.New("the network is founded, and the node does not tell where its founder key is")
+		return errors.New("the network was created, but the node did not report the location of the founder key")
 	}
 	key, err := os.ReadFile(m.Files[i])
 	if err == nil {
@@ -52,7 +52,7 @@ func moveKey(m *api.FoundedView, to io.Writer, end func() error) error {
 		err = os.Remove(m.Files[i])
 	}
 	if err != nil {
-		return fmt.Errorf("the network is founded, and its founder key stays in %s: %w", m.Files[i], err)
+		return fmt.Errorf("the network was created, but the founder key could not be moved from %s: %w", m.Files[i], err)
 	}
 	if m.Files = slices.Delete(m.Files, i, i+1); m.KeyOut != "-" {
 		m.Files = append(m.Files, m.KeyOut)

@@ -22,22 +22,28 @@ func (a *app) joinCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "join [TOKEN|-|@FILE]",
 		Short: "Join a network with a token",
-		Long: `Joins the network of a token: - for standard input, @FILE, G2G_TOKEN, or the token itself, which other users of the
-machine can see.
+		Long: `Joins a network using a token from "g2g nominate". Pass - to read the token from standard input or
+@FILE to read it from a file, or set G2G_TOKEN. You can also pass the token as an argument, but
+other users on the machine can then see it in the process list.
 
-If a node runs in the folder it joins at once. Else this command joins and ends, and the next "g2g serve" is a member.
-A new folder gets an identity, and a g2g.toml with the flags given.
+If the node is running, it joins immediately. Otherwise, the command joins and exits, and you
+start the node with "g2g serve". A new data directory is initialized with an identity key and a
+g2g.toml that contains the settings you passed as flags.
 
-In a folder of the token's network there is nothing to do, and nothing changes. A folder of another network is refused,
-unless --leave-network gives that one up for good: its founder key is put away and its tokens are void.`,
+If the node is already a member of the token's network, the command succeeds without changing
+anything. If it belongs to a different network, the command fails unless you pass --leave-network.
+That flag abandons the old network, archives its founder key if present, and invalidates the
+node's tokens, except standing tokens.
+
+Exits with status 3 if no member can be reached, or 4 if the token is rejected.`,
 		Example: `  g2g join @token.txt
   ssh member g2g nominate | g2g join - --name node-b
   g2g join - --at 192.0.2.7:7402 < token.txt`,
 		Args: cli.ExactArgs(0, "TOKEN"),
 	}
 	var o joinOptions
-	c.Flags().StringVar(&o.at, "at", "", "Registration address of another member than the token's")
-	c.Flags().BoolVar(&o.leaveNetwork, "leave-network", false, "give up the network that the folder belongs to")
+	c.Flags().StringVar(&o.at, "at", "", "registration address (HOST:PORT) to use instead of the addresses in the token")
+	c.Flags().BoolVar(&o.leaveNetwork, "leave-network", false, "abandon the node's current network before joining")
 	f := cli.Output(c)
 	flags := cli.WithNodeFlags(c, "log-format")
 	cli.MustComplete(c, "at", cobra.NoFileCompletions)
@@ -95,7 +101,7 @@ func (a *app) join(ctx context.Context, o joinOptions) (api.JoinedView, error) {
 		return api.JoinedView{}, err
 	}
 	if o.leaveNetwork {
-		progress.Step("giving up the old network")
+		progress.Step("leaving the old network")
 		if err := local.GiveUpNetwork(o.dir); err != nil {
 			return api.JoinedView{}, err
 		}
@@ -133,8 +139,8 @@ func (a *app) tokenGone(ctx context.Context, o joinOptions, args []string, fault
 func (a *app) joinRunning(ctx context.Context, running *api.Client, o joinOptions) (api.JoinedView, error) {
 	if o.leaveNetwork {
 		return api.JoinedView{}, &cli.Failure{
-			Why:  fmt.Errorf("a node runs in %s: it cannot give up its network while it does", o.dir),
-			Hint: "stop it first: g2g leave" + a.AtDir(o.dir), Code: cli.ExitFailed,
+			Why:  fmt.Errorf("cannot switch networks while the node in %s is running", o.dir),
+			Hint: "stop the node first with g2g leave" + a.AtDir(o.dir), Code: cli.ExitFailed,
 		}
 	}
 	if len(o.flags) > 0 {
@@ -147,7 +153,8 @@ func (a *app) joinRunning(ctx context.Context, running *api.Client, o joinOption
 
 // settledBefore is the refusal of flags for a node that runs.
 func settledBefore(dir string) error {
-	return cli.WrongUsage("a node runs in "+dir+": its settings are those it was started with", "leave out the node's flags, or stop it first")
+	return cli.WrongUsage("cannot apply configuration flags: the node in "+dir+" is already running",
+		"omit the configuration flags, or stop the node first")
 }
 
 // joinAlone brings a node up, joins, and takes it down again.
@@ -186,7 +193,8 @@ func (a *app) joinKept(ctx context.Context, r *local.Running, o joinOptions, c c
 	case made && err != nil && !r.Info().Member:
 		err = errors.Join(err, os.Remove(filepath.Join(o.dir, config.FileName)))
 	case !made && err == nil && len(o.flags) > 0:
-		a.Hint("%s was there and stays as it is: put what the flags say into it, they held for this join only", config.FileName)
+		a.Hint("%s already exists and was not changed; your flags applied only to this join, "+
+			"so add them to the file to keep them", config.FileName)
 	}
 	return joined, err
 }
@@ -224,7 +232,8 @@ func writeWhole(path string, data []byte) error {
 // tellWarning says that a join stands though the acceptor could not reach the node.
 func (a *app) tellWarning(j api.JoinedView) {
 	if j.Warning != "" {
-		a.Hint("the acceptor could not call back (%s): are the gossip port and --advertise right?", j.Warning)
+		a.Hint("the accepting member could not connect back to this node (%s); check the gossip port and --advertise",
+			j.Warning)
 	}
 }
 
@@ -235,7 +244,7 @@ func (a *app) tellJoined(j api.JoinedView, o joinOptions, f string) error {
 		next = "next: g2g peers" + a.AtDir(o.dir)
 	}
 	if j.Already {
-		a.Note("already a member, as %s; %s", j.Mode, next)
+		a.Note("already a member in %s mode; %s", j.Mode, next)
 	} else {
 		a.Note("joined as %s; %s", j.Mode, next)
 	}

@@ -27,7 +27,7 @@ func (a *app) gone(ctx context.Context, node *api.Client) error {
 	defer cancel()
 	for node.Conn.GetState() == connectivity.Ready {
 		if !node.Conn.WaitForStateChange(ctx, connectivity.Ready) {
-			return fmt.Errorf("the node in %s said goodbye but has not stopped within %s", node.Dir, limit)
+			return fmt.Errorf("the node in %s began shutting down but did not stop within %s", node.Dir, limit)
 		}
 	}
 	if free, err := store.Open(node.Dir); err == nil { // it waits for a process that is just ending
@@ -39,9 +39,13 @@ func (a *app) gone(ctx context.Context, node *api.Client) error {
 func (a *app) leaveCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "leave",
-		Short: "Say goodbye and stop the node",
-		Long: `Tells the peers that the node in the folder goes, and stops it once calls under way have ended (stop.timeout). It
-stays a member: "g2g serve" brings it back.`,
+		Short: "Stop the node gracefully",
+		Long: `Notifies peers that this node is leaving, waits up to stop.timeout for calls in flight to finish,
+and stops the node. Peers show the node as left rather than dead.
+
+The node remains a member and its credentials stay valid, so "g2g serve" reconnects it without a
+new token. To revoke the credentials, for example when you decommission the machine, use
+"g2g evict".`,
 		Example: "  g2g leave",
 		Args:    cli.ExactArgs(0),
 	}
@@ -59,7 +63,7 @@ stays a member: "g2g serve" brings it back.`,
 		if err != nil {
 			return err
 		}
-		a.Note("the node in %s has left; it comes back with g2g serve%s", dir, a.AtDir(dir))
+		a.Note("the node in %s has left; start it again with g2g serve%s", dir, a.AtDir(dir))
 		return nil
 	}
 	return c

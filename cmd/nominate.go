@@ -15,13 +15,18 @@ import (
 func (a *app) nominateCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "nominate",
-		Short: "Mint a token that lets another node join",
-		Long: `Prints a token that lets another node join, alone on stdout. It is kept nowhere. Any node that has it can join, so
-carry it by a way that you trust.
+		Short: "Issue a token that lets another node join",
+		Long: `Issues a join token and prints it to stdout. The token is not stored and cannot be shown again.
+Anyone who has it can join the network, so send it over a secure channel. By default, a token
+admits one node, expires after 30 minutes, and works only while this node is running.
 
-With --standing it is a token for machines that come and go, such as pods: it admits any number of them, also while no
-other node that nominates is up. Who joined by it is a member for a third longer than new ones can join, so replace it in
-time. "g2g token revoke" lets nobody else in, "g2g evict --token" shuts out all that came by it.`,
+Use --standing for pods and other short-lived machines. A standing token admits any number of
+nodes, even while its issuer is offline. Their memberships outlast the token by a third of its
+TTL: by default, the token expires after 90 days and the memberships after 120. Replace the token
+before it expires.
+
+To prevent further joins with a token, use "g2g token revoke". To also evict the nodes that joined
+with it, use "g2g evict --token".`,
 		Example: `  g2g nominate | ssh other g2g join -
   g2g nominate --mode client --ttl 24h --uses 10 --label "build machines"
   g2g nominate --dir a | g2g join - --dir b
@@ -29,14 +34,16 @@ time. "g2g token revoke" lets nobody else in, "g2g evict --token" shuts out all 
 		Args: cli.ExactArgs(0),
 	}
 	var n api.Nomination
-	c.Flags().StringVar(&n.Mode, "mode", api.ModeServer, "server or client")
-	cli.DurationFlag(c, &n.TTL, "ttl", 30*time.Minute, "how long the token holds, in whole seconds; 90d for a standing one")
-	c.Flags().Uint32Var(&n.Uses, "uses", 1, "how many nodes may join with it")
-	c.Flags().StringVar(&n.ForID, "for", "", "only the node with this ID may use it")
-	c.Flags().StringVar(&n.Label, "label", "", "a note for g2g token list")
-	c.Flags().BoolVar(&n.NoNominate, "no-nominate", false, "who joins with it may not nominate others")
-	c.Flags().StringSliceVar(&n.At, "at", nil, "Registration address to write into the token (repeatable; default: what the node advertises)")
-	c.Flags().BoolVar(&n.Standing, "standing", false, "any number of nodes may join with it, even while this one is down")
+	c.Flags().StringVar(&n.Mode, "mode", api.ModeServer, "mode of the joining node: server or client")
+	cli.DurationFlag(c, &n.TTL, "ttl", 30*time.Minute,
+		"token lifetime, in whole seconds; --standing changes the default to 90d")
+	c.Flags().Uint32Var(&n.Uses, "uses", 1, "number of nodes that can join with the token")
+	c.Flags().StringVar(&n.ForID, "for", "", "restrict the token to the node with this ID")
+	c.Flags().StringVar(&n.Label, "label", "", "description to show in g2g token list")
+	c.Flags().BoolVar(&n.NoNominate, "no-nominate", false, "prevent nodes that join with the token from issuing tokens")
+	c.Flags().StringSliceVar(&n.At, "at", nil,
+		"registration address to include in the token (repeatable; default: the advertised addresses)")
+	c.Flags().BoolVar(&n.Standing, "standing", false, "issue a reusable token that works even while this node is offline")
 	key := founderFlag(c)
 	f := cli.Output(c)
 	cli.MustComplete(c, "mode", cobra.FixedCompletions([]string{api.ModeServer, api.ModeClient}, cobra.ShellCompDirectiveNoFileComp))
@@ -63,16 +70,19 @@ time. "g2g token revoke" lets nobody else in, "g2g evict --token" shuts out all 
 			return err
 		}
 		if !n.Standing {
-			a.Note("nominated a %s-mode node: %s, holds %s", minted.Mode, cli.Count(int(minted.Uses), "use"), cli.InDays(n.TTL))
+			a.Note("issued a %s-mode token: %s, expires in %s", minted.Mode, cli.Count(int(minted.Uses), "use"),
+				cli.InDays(n.TTL))
 			return nil
 		}
 		members := n.TTL
 		if minted.Ends != nil && minted.NotAfter != nil {
 			members += minted.Ends.Sub(*minted.NotAfter)
 		}
-		a.Note("standing token %s: new nodes for %s, members for %s", minted.TokenID, cli.InDays(n.TTL), cli.InDays(members))
+		a.Note("issued standing token %s: the token expires in %s, and memberships expire in %s", minted.TokenID,
+			cli.InDays(n.TTL), cli.InDays(members))
 		if len(minted.Old) > 0 {
-			a.Hint("these run a version that does not hold members to that end: %s", cli.ListFirst(minted.Old))
+			a.Hint("these peers run an older version of g2g that does not enforce membership expiry: %s",
+				cli.ListFirst(minted.Old))
 		}
 		return nil
 	}
@@ -93,15 +103,19 @@ func checkNomination(n api.Nomination) error {
 	case n.Mode != api.ModeServer && n.Mode != api.ModeClient:
 		return cli.WrongChoice("mode", n.Mode, []string{api.ModeServer, api.ModeClient})
 	case n.TTL < time.Second || n.TTL%time.Second != 0:
-		return cli.WrongUsage(fmt.Sprintf("--ttl %s is not at least 1s in whole seconds", n.TTL), "try --ttl 30m")
+		return cli.WrongUsage(fmt.Sprintf("invalid --ttl %s: must be a whole number of seconds, at least 1s", n.TTL),
+			"try --ttl 30m")
 	case n.Standing && (n.TTL < time.Minute || n.TTL > pki.MaxStandingLife):
-		return cli.WrongUsage(fmt.Sprintf("--ttl %s is not 1m to %s", cli.InDays(n.TTL), cli.InDays(pki.MaxStandingLife)), "")
+		return cli.WrongUsage(fmt.Sprintf("invalid --ttl %s: must be between 1m and %s", cli.InDays(n.TTL),
+			cli.InDays(pki.MaxStandingLife)), "")
 	case !n.Standing && n.TTL > pki.MaxTokenLife:
-		return cli.WrongUsage(fmt.Sprintf("--ttl %s is over %s", cli.InDays(n.TTL), cli.InDays(pki.MaxTokenLife)), "for machines that come and go: --standing")
+		return cli.WrongUsage(fmt.Sprintf("--ttl %s exceeds the maximum of %s", cli.InDays(n.TTL),
+			cli.InDays(pki.MaxTokenLife)), "use --standing for a long-lived, reusable token")
 	case !n.Standing && (n.Uses == 0 || n.Uses > pki.MaxUses):
-		return cli.WrongUsage(fmt.Sprintf("--uses %d is not 1 to %d", n.Uses, pki.MaxUses), "")
+		return cli.WrongUsage(fmt.Sprintf("invalid --uses %d: must be between 1 and %d", n.Uses, pki.MaxUses), "")
 	case len(n.At) > pki.MaxTokenAddresses:
-		return cli.WrongUsage(fmt.Sprintf("--at: %d addresses are over the bound of %d", len(n.At), pki.MaxTokenAddresses), "")
+		return cli.WrongUsage(fmt.Sprintf("too many --at addresses: got %d, the maximum is %d", len(n.At),
+			pki.MaxTokenAddresses), "")
 	}
 	for i := range n.At {
 		if err := local.CheckAt(&n.At[i]); err != nil {
@@ -112,7 +126,8 @@ func checkNomination(n api.Nomination) error {
 		return nil
 	}
 	if err := cli.CheckID(n.ForID); err != nil {
-		return cli.WrongUsage(fmt.Sprintf("--for: %v", err), "the other node prints its ID with g2g status -o json | jq -r .id")
+		return cli.WrongUsage(fmt.Sprintf("--for: %v", err),
+			"to find the ID, run this on the joining node: g2g status -o json | jq -r .id")
 	}
 	return nil
 }

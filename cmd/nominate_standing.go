@@ -22,13 +22,14 @@ const standingLife = 90 * cli.Day
 func settleStanding(n *api.Nomination, given func(flag string) bool, founderKey string) error {
 	if !n.Standing {
 		if founderKey != "" {
-			return cli.WrongUsage("--founder-key is for --standing: another token needs a node that answers for it", "")
+			return cli.WrongUsage("--founder-key requires --standing: other tokens must be issued by a running node", "")
 		}
 		return nil
 	}
 	for _, flag := range []string{"uses", "for", "no-nominate"} {
 		if given(flag) {
-			return cli.WrongUsage(fmt.Sprintf("--%s does not go with --standing: any node may join with it, and none of these nominates", flag), "")
+			return cli.WrongUsage(fmt.Sprintf("--%s cannot be used with --standing: a standing token admits any node, "+
+				"and those nodes cannot issue tokens", flag), "")
 		}
 	}
 	if !given("ttl") {
@@ -47,7 +48,11 @@ func nominateAs(ctx context.Context, c *api.Client, n api.Nomination, founder *p
 	}
 	network, err := pki.ParseNetworkID(p.Self.Network)
 	if err != nil {
-		return fail(&cli.Failure{Why: errors.New("this node has no network"), Hint: "join one: g2g join", Code: cli.ExitFailed})
+		return fail(&cli.Failure{
+			Why:  errors.New("this node has not joined a network"),
+			Hint: "join a network with g2g join",
+			Code: cli.ExitFailed,
+		})
 	}
 	mode, err := pki.ParseMode(n.Mode)
 	if err != nil {
@@ -57,7 +62,8 @@ func nominateAs(ctx context.Context, c *api.Client, n api.Nomination, founder *p
 		n.At = registerAddresses(p.Self.Status)
 	}
 	if len(n.At) == 0 {
-		return fail(cli.WrongUsage("this node has no Registration address that the token could name", "give one: --at HOST:PORT"))
+		return fail(cli.WrongUsage("this node has no registration address to include in the token",
+			"specify an address with --at HOST:PORT"))
 	}
 	token, ruling, err := pki.NewStanding(rand.Reader, founder, pki.Chain{}, network, mode, time.Now(), n.TTL, n.Label, n.At)
 	if err != nil {

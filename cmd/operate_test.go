@@ -20,7 +20,7 @@ func TestCertRotate(t *testing.T) {
 	f := clitest.ServeFake(t, &clitest.FakeNode{})
 	got := run(t, "", nil, "cert", "rotate", "--dir", f.Dir)
 	if got.code != cli.ExitDone || f.LastRotate.GetRevoke() || !strings.Contains(got.out, "\nrevoked      no\n") ||
-		!strings.Contains(got.err, "rotated to epoch 8, valid until 2096-10-02T07:06:40Z; peers meet it as") {
+		!strings.Contains(got.err, "rotated to epoch 8, valid until 2096-10-02T07:06:40Z; peers will see the new") {
 		t.Errorf("exit %d, %q, %q", got.code, got.out, got.err)
 	}
 	got = run(t, "", nil, "cert", "rotate", "--revoke", "--dir", f.Dir, "-o", "json")
@@ -28,7 +28,7 @@ func TestCertRotate(t *testing.T) {
 	if err := json.Unmarshal([]byte(got.out), &view); err != nil || !f.LastRotate.GetRevoke() || !view.Revoked || view.MinEpoch != 8 || view.Shown != 2 {
 		t.Errorf("%v, %q", err, got.out)
 	}
-	if !strings.Contains(got.err, "it was shown to 2 peers before") {
+	if !strings.Contains(got.err, "new certificate to 2 peers, then revoked") {
 		t.Errorf("%q", got.err)
 	}
 	f.Refuse = status.Error(codes.FailedPrecondition, "rotate: this node has no network")
@@ -64,7 +64,7 @@ func TestCertCheck(t *testing.T) {
 		}
 	}
 	got := run(t, "", nil, "cert", "check", "--dir", f.Dir, "--peers")
-	if got.err != "g2g: 2 leaves looked at, none ends soon; 2 peers not looked at, whose leaf no connection has shown yet\n" {
+	if got.err != "g2g: checked 2 certificates, none expiring soon; skipped 2 peers whose certificate this node has not seen yet\n" {
 		t.Errorf("%q", got.err)
 	}
 	late := clitest.FakePicture()
@@ -74,11 +74,11 @@ func TestCertCheck(t *testing.T) {
 		t.Errorf("exit %d, %s", got.code, got.err)
 	}
 	late.TimeMs += 3_600_000
-	if got := run(t, "", nil, "cert", "check", "--dir", f.Dir); got.code != cli.ExitUnhealthy || !strings.Contains(got.err, "1 leaf of 1 end") {
+	if got := run(t, "", nil, "cert", "check", "--dir", f.Dir); got.code != cli.ExitUnhealthy || !strings.Contains(got.err, "1 of 1 certificate expired") {
 		t.Errorf("exit %d, %s", got.code, got.err)
 	}
 	late.Self.Leaf, late.Self.Network = nil, ""
-	if got := run(t, "", nil, "cert", "check", "--dir", f.Dir); got.code != cli.ExitFailed || !strings.Contains(got.err, "no network") {
+	if got := run(t, "", nil, "cert", "check", "--dir", f.Dir); got.code != cli.ExitFailed || !strings.Contains(got.err, "has not joined a network") {
 		t.Errorf("without a network: exit %d, %s", got.code, got.err)
 	}
 }
@@ -88,9 +88,9 @@ func TestServices(t *testing.T) {
 	for line, want := range map[string]call{
 		"services -o name":                 {cli.ExitDone, "a.example:1\nb.example:1\nc.example:1\nd.example:1\n", ""},
 		"services list -o name":            {cli.ExitDone, "a.example:1\nb.example:1\nc.example:1\nd.example:1\n", ""},
-		"services remove a.example:1":      {cli.ExitFailed, "", `service "a.example:1" is one of the configuration`},
-		"services remove d.example:1":      {cli.ExitFailed, "", `service "d.example:1" is named by peers only: node-c`},
-		"services remove e.example:1":      {cli.ExitNobody, "", `no service "e.example:1"`},
+		"services remove a.example:1":      {cli.ExitFailed, "", `seed address "a.example:1" is set in the configuration`},
+		"services remove d.example:1":      {cli.ExitFailed, "", `seed address "d.example:1" was learned from peers: node-c`},
+		"services remove e.example:1":      {cli.ExitNobody, "", `seed address "e.example:1" not found`},
 		"services remove nonsense":         {cli.ExitUsage, "", "nonsense"},
 		"services add nonsense":            {cli.ExitUsage, "", "nonsense"},
 		"services add a.example:0":         {cli.ExitUsage, "", "a.example:0"},
@@ -106,7 +106,7 @@ func TestServices(t *testing.T) {
 		}
 	}
 	got := run(t, "", nil, "services", "add", "z.example:1", "--dir", f.Dir, "-o", "name")
-	if got.code != cli.ExitDone || got.out != "z.example:1\n" || !strings.Contains(got.err, "z.example:1 is a service of this node (added)") {
+	if got.code != cli.ExitDone || got.out != "z.example:1\n" || !strings.Contains(got.err, "using seed address z.example:1 (origin: added)") {
 		t.Errorf("exit %d, %q, %q", got.code, got.out, got.err)
 	}
 	got = run(t, "", nil, "services", "remove", "z.example:1", "--dir", f.Dir)
@@ -115,7 +115,7 @@ func TestServices(t *testing.T) {
 	}
 	f.Full = true
 	for _, address := range []string{"z.example:1", "d.example:1"} { // the second one is listed, but not this node's
-		if got := run(t, "", nil, "services", "add", address, "--dir", f.Dir); got.code != cli.ExitFailed || !strings.Contains(got.err, "as many as it can have") {
+		if got := run(t, "", nil, "services", "add", address, "--dir", f.Dir); got.code != cli.ExitFailed || !strings.Contains(got.err, "maximum of 64 seed addresses") {
 			t.Errorf("%s: exit %d, %q", address, got.code, got.err)
 		}
 	}
@@ -151,7 +151,7 @@ func TestPing(t *testing.T) {
 	}
 	f.Trips = trips(0, 0)
 	got = run(t, "", nil, "ping", "node-d", "--dir", f.Dir, "-o", "json")
-	if got.code != cli.ExitUnreachable || !strings.Contains(got.out, `"min_ms": null`) || !strings.Contains(got.err, "last seen late, unreachable, at 192.0.2.4:7401") {
+	if got.code != cli.ExitUnreachable || !strings.Contains(got.out, `"min_ms": null`) || !strings.Contains(got.err, "last seen as late, unreachable (192.0.2.4:7401)") {
 		t.Errorf("no answer: exit %d, %q, %q", got.code, got.out, got.err)
 	}
 	f.Trips, f.Unheard = nil, status.Error(codes.Unavailable, "nobody could be reached")

@@ -19,9 +19,10 @@ import (
 func (a *app) groupsCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "groups",
-		Short: "List the latency groups, the farthest first",
-		Long: `Lists the groups of peers by their distance from this node, the farthest first. A is the nearest; the label is the
-mean latency of the members.`,
+		Short: "List the latency groups",
+		Long: `Lists the latency groups, from farthest to nearest. A latency group is a set of peers with similar
+round-trip times (RTTs) from this node, typically one site or region. Group A is the nearest. The
+LATENCY column (label_ms in JSON) is the mean RTT of the group's members.`,
 		Example: "  g2g groups\n  g2g groups -o json | jq '.[].label_ms'",
 		Args:    cli.ExactArgs(0),
 	}
@@ -58,33 +59,42 @@ const maxLimit = 1_000_000
 func (a *app) orderCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "order",
-		Short: "Print the virtual query order",
-		Long: `Prints the order in which this node asks its peers: one of the farthest group, one of the nearest, one of the second
-farthest, and so on. Peers that are late, dead, left, unreachable or in client mode are not in it. Members of a group
-change places with every rebuild.
+		Short: "Show the virtual query order",
+		Long: `Shows the order in which this node queries its peers. The order alternates between latency groups:
+a peer from the farthest group, then one from the nearest, then one from the second farthest, and
+so on. Peers change positions within their group each time the order is rebuilt. Only server-mode
+peers that are alive and reachable are included.
 
-With --pick near it is the order for calls to g2g:///pkg.Service or a [[forward]]: the nearest group first. Calls are
-spread over the first group that answers.`,
+With --pick near, the command lists the nearest group first. This is the order used for gRPC calls
+to g2g:///pkg.Service or through a [[forward]]. Those calls are balanced across the nearest group
+that responds.
+
+Use --service to include only peers that offer a gRPC service or advertise a seed address. A
+service name can include tags, as in pkg.Search?zone=eu. Use --filter to compute the order from
+only the peers that match all the given tags. Exits with status 5 if --service or --filter matches
+no peers.`,
 		Example: `  g2g order --limit 5
   g2g order --filter tag:zone=eu
   g2g order --service 'pkg.Search?zone=eu' -o name
   g2g order --service pkg.Search --pick near`,
 		Args: cli.ExactArgs(0),
 	}
-	limit := c.Flags().Int("limit", 0, "only the first N places; 0 for all")
-	service := c.Flags().String("service", "", "only peers that serve this gRPC service (pkg.Search, or with tags pkg.Search?zone=eu), or that name this shared address")
-	tags := c.Flags().StringArrayP("filter", "f", nil, "tag:KEY=VALUE or tag:KEY, all of them must fit: the order as if only these peers were there")
-	pick := c.Flags().String("pick", config.PickOrder, "order, or near: whom a call goes to")
+	limit := c.Flags().Int("limit", 0, "maximum number of peers to show (0 for all)")
+	service := c.Flags().String("service", "", "include only peers with this gRPC service or seed address")
+	tags := c.Flags().StringArrayP("filter", "f", nil,
+		"include only peers that match tag:KEY=VALUE or tag:KEY (repeatable)")
+	pick := c.Flags().String("pick", config.PickOrder,
+		"peer selection policy: order (virtual query order) or near (nearest first)")
 	f := cli.Output(c)
 	cli.MustComplete(c, "service", a.completeService)
 	cli.MustComplete(c, "filter", a.completeTagFilter)
 	cli.MustComplete(c, "pick", cobra.FixedCompletions([]cobra.Completion{config.PickOrder, config.PickNear}, cobra.ShellCompDirectiveNoFileComp))
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if *pick != config.PickOrder && *pick != config.PickNear {
-			return cli.WrongUsage(fmt.Sprintf("--pick %s is not order or near", *pick), "")
+			return cli.WrongUsage(fmt.Sprintf("invalid --pick %s: must be order or near", *pick), "")
 		}
 		if *limit < 0 || *limit > maxLimit {
-			return cli.WrongUsage(fmt.Sprintf("--limit %d is not 0 to %d", *limit, maxLimit), "")
+			return cli.WrongUsage(fmt.Sprintf("invalid --limit %d: must be between 0 and %d", *limit, maxLimit), "")
 		}
 		if _, err := pki.ParseSelector(*service); err != nil && strings.Contains(*service, "?") {
 			return cli.WrongUsage(err.Error(), "try --service 'pkg.Search?zone=eu'")
@@ -101,12 +111,20 @@ spread over the first group that answers.`,
 		places := p.Order
 		if len(filters) > 0 {
 			if places = p.Only(func(api.PeerView) bool { return true }); len(places) == 0 {
-				return &cli.Failure{Why: errors.New("the filter matched nobody in the order"), Hint: "see the tags of all: g2g peers", Code: cli.ExitNobody}
+				return &cli.Failure{
+					Why:  errors.New("no peers in the query order match the filter"),
+					Hint: "run g2g peers to see each peer's tags",
+					Code: cli.ExitNobody,
+				}
 			}
 		}
 		if c.Flags().Changed("service") {
 			if places = p.Serving(*service); len(places) == 0 {
-				return &cli.Failure{Why: fmt.Errorf("nobody in the order serves %q", *service), Hint: "see what is served: g2g peers", Code: cli.ExitNobody}
+				return &cli.Failure{
+					Why:  fmt.Errorf("no peer in the query order serves %q", *service),
+					Hint: "run g2g peers -o json to see each peer's services",
+					Code: cli.ExitNobody,
+				}
 			}
 		}
 		if *pick == config.PickNear {

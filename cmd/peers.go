@@ -17,14 +17,27 @@ import (
 func (a *app) peersCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "peers",
-		Short: "List the other nodes, and how they are",
-		Long: `Lists the other nodes of the network as the node in the folder sees them.
+		Short: "List peers and their health",
+		Long: `Lists the other members that this node knows about. Each peer is in one of these states:
 
-States: alive; late (no progress for limit_ms); dead, with a reason: stalled (answers, makes no progress) or silent;
-left; evicted. A peer is unreachable while this node has no working connection to it.
+  alive    the peer's heartbeats are arriving on time
+  late     its latest heartbeat is older than the failure threshold (limit_ms in JSON)
+  dead     it is stalled (responds but produces no heartbeats) or silent (does not respond)
+  left     it shut down gracefully
+  evicted  its membership was revoked
 
---evicted lists the evictions that hold: of which peer or token, by whom and why. Peers that are no longer listed are
-there too.`,
+A peer is also marked unreachable while this node has no working connection to it.
+
+AGE is the age of the peer's latest heartbeat. DIVERGENCE ("distance" in JSON and --sort) measures
+how much its data differs from this node's, from 0 to 1. POS is its position in the query order,
+SEEDS lists its seed addresses, and DEPTH is the length of its admission chain.
+
+If you repeat --filter, a peer must match every filter. If no peers match, the command exits with
+status 5, unless --watch is set. For example, --filter state:dead exits with status 5 on a healthy
+network.
+
+With --evicted, the command lists the evicted peers and tokens, who evicted them and why. This
+includes peers that no longer appear in the regular list.`,
 		Example: `  g2g peers
   g2g peers --filter state:dead -o name
   g2g peers --filter serves:pkg.Search --filter tag:zone=eu
@@ -32,10 +45,12 @@ there too.`,
   g2g peers --evicted`,
 		Args: cli.ExactArgs(0),
 	}
-	filters := c.Flags().StringArrayP("filter", "f", nil, "KEY:VALUE, all of them must fit: "+strings.Join(cli.KeysOf(filterKeys), ", "))
-	sort := c.Flags().StringP("sort", "s", "name", "KEY or -KEY, with commas: "+strings.Join(cli.KeysOf(comparers), ", "))
-	watch := c.Flags().BoolP("watch", "w", false, "print again at every change")
-	evicted := c.Flags().Bool("evicted", false, "list the evictions that hold")
+	filters := c.Flags().StringArrayP("filter", "f", nil,
+		"filter by KEY:VALUE (repeatable); keys: "+strings.Join(cli.KeysOf(filterKeys), ", "))
+	sort := c.Flags().StringP("sort", "s", "name",
+		"comma-separated sort keys (prefix a key with - to reverse): "+strings.Join(cli.KeysOf(comparers), ", "))
+	watch := c.Flags().BoolP("watch", "w", false, "print the list again whenever it changes")
+	evicted := c.Flags().Bool("evicted", false, "list the evictions currently in effect")
 	f := cli.Output(c)
 	cli.MustComplete(c, "filter", a.completeFilter)
 	cli.MustComplete(c, "sort", cobra.FixedCompletions(cli.KeysOf(comparers), cobra.ShellCompDirectiveNoFileComp))
@@ -43,7 +58,8 @@ there too.`,
 		if *evicted {
 			for _, flag := range []string{"filter", "sort", "watch"} {
 				if c.Flags().Changed(flag) {
-					return cli.WrongUsage(fmt.Sprintf("--%s does not go with --evicted", flag), "the peers that are listed as evicted: g2g peers --filter state:evicted")
+					return cli.WrongUsage(fmt.Sprintf("--%s cannot be used with --evicted", flag),
+						"to filter, sort or watch evicted peers, use g2g peers --filter state:evicted")
 				}
 			}
 			return a.printEvicted(c.Context(), f.Value)
@@ -100,12 +116,13 @@ func (a *app) printPeers(p api.Picture, f string, choice peerChoice) error {
 	}
 	if len(choice.filters) > 0 {
 		return &cli.Failure{
-			Why:  errors.New("the filter matched nobody"),
-			Hint: fmt.Sprintf("%s known: g2g peers", cli.Count(len(p.Peers), "peer")), Code: cli.ExitNobody,
+			Why:  errors.New("no peers match the filter"),
+			Hint: fmt.Sprintf("this node knows %s; run g2g peers for the full list", cli.Count(len(p.Peers), "peer")),
+			Code: cli.ExitNobody,
 		}
 	}
 	if p.Self.Network == "" {
-		a.Note("this node has no network: join one with g2g join")
+		a.Note("this node has not joined a network; join one with g2g join")
 	}
 	return nil
 }
@@ -150,13 +167,13 @@ var peerListing = cli.Listing[api.PeerView]{
 		{Title: "STATE", Cell: api.Describe},
 		{Title: "MODE", Cell: func(p api.PeerView) string { return p.Mode }},
 		{Title: "AGE", Cell: func(p api.PeerView) string { return cli.Milliseconds(p.AgeMS) }},
-		{Title: "DISTANCE", Cell: func(p api.PeerView) string { return api.DistanceText(p.Distance) }},
+		{Title: "DIVERGENCE", Cell: func(p api.PeerView) string { return api.DistanceText(p.Distance) }},
 		{Title: "GROUP", Cell: func(p api.PeerView) string { return p.Group }},
 		{Title: "POS", Cell: func(p api.PeerView) string { return positionText(p.Position) }},
 		{Title: "LATENCY", Cell: func(p api.PeerView) string { return latencyText(p.LatencyMS) }},
 		{Title: "P99", Cell: func(p api.PeerView) string { return latencyText(p.P99MS) }},
 		{Title: "ADDRESSES", Cell: func(p api.PeerView) string { return cli.List(p.Addresses) }},
-		{Title: "SERVICES", Cell: func(p api.PeerView) string { return cli.List(p.Services) }},
+		{Title: "SEEDS", Cell: func(p api.PeerView) string { return cli.List(p.Services) }},
 		{Title: "TAGS", Cell: func(p api.PeerView) string { return cli.List(pki.TagList(p.Tags)) }},
 		{Title: "DEPTH", Cell: func(p api.PeerView) string { return fmt.Sprint(p.Depth) }},
 		{Title: "ID", Cell: func(p api.PeerView) string { return cli.ShortID(p.ID) }},

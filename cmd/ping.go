@@ -31,20 +31,21 @@ const maxPings = 1000
 func (a *app) pingCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "ping PEER",
-		Short: "Measure round trips to a peer",
-		Long: `Calls a peer from the node in the folder, one call after the other, and prints how long each took. The connection is
-open before, so no handshake is in it. Exit code 3 says that the peer cannot be reached.
+		Short: "Measure the round-trip time to a peer",
+		Long: `Sends a series of pings from this node to PEER and prints the round-trip time of each. The
+connection is established first, so the times do not include the handshake.
 
-PEER is a name, an ID or a unique ID prefix.`,
+PEER is a node name, an ID or a unique ID prefix. Exits with status 3 if the peer is unreachable,
+or 5 if it is not found.`,
 		Example:           "  g2g ping node-b\n  g2g ping node-b -c 100 -o json | jq .median_ms",
 		Args:              cli.ExactArgs(1, "PEER"),
 		ValidArgsFunction: a.completePeers,
 	}
-	times := c.Flags().IntP("count", "c", 4, fmt.Sprintf("how many round trips, 1 to %d", maxPings))
+	times := c.Flags().IntP("count", "c", 4, fmt.Sprintf("number of pings to send (1 to %d)", maxPings))
 	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if *times < 1 || *times > maxPings {
-			return cli.WrongUsage(fmt.Sprintf("--count %d is not 1 to %d", *times, maxPings), "")
+			return cli.WrongUsage(fmt.Sprintf("invalid --count %d: must be between 1 and %d", *times, maxPings), "")
 		}
 		p, err := a.picture(c.Context())
 		if err != nil {
@@ -52,7 +53,8 @@ PEER is a name, an ID or a unique ID prefix.`,
 		}
 		peer, err := api.Resolve(p.Peers, args[0])
 		if cli.CodeOf(err) == cli.ExitNobody && (args[0] == p.Self.Name || args[0] == p.Self.ID) {
-			return cli.WrongUsage(fmt.Sprintf("%q is this node itself", args[0]), "see the others: g2g peers")
+			return cli.WrongUsage(fmt.Sprintf("cannot ping %q: it is the local node", args[0]),
+				"run g2g peers to list the other nodes")
 		}
 		if err != nil {
 			return err
@@ -89,12 +91,14 @@ func (a *app) ping(c *cobra.Command, peer api.PeerView, times int, f string) err
 func unreached(peer api.PeerView, err error, notMember bool) error {
 	f := cli.Explain(err)
 	if f.Code == cli.ExitUnreachable && peer.Mode != api.ModeServer {
-		f.Why, f.Hint = fmt.Errorf("%s is a %s-mode node: it listens nowhere, so nobody can call it", cmp.Or(peer.Name, peer.ID), peer.Mode), "ping from there"
+		f.Why, f.Hint = fmt.Errorf("%s is a %s-mode node and does not accept connections", cmp.Or(peer.Name, peer.ID),
+			peer.Mode), "run g2g ping on that node instead"
 	} else if f.Code == cli.ExitUnreachable && notMember {
-		f.Hint = "one of the two is no member for the other: g2g status, g2g peers --evicted"
+		f.Hint = "one of the nodes does not accept the other as a member; check g2g status and g2g peers --evicted"
 	}
 	if f.Hint == "" && f.Code == cli.ExitUnreachable {
-		f.Hint = fmt.Sprintf("it was last seen %s, at %s: can this machine connect there?", api.Describe(peer), cmp.Or(cli.List(peer.Addresses), "no address"))
+		f.Hint = fmt.Sprintf("the peer was last seen as %s (%s); check that this machine can connect to it",
+			api.Describe(peer), cmp.Or(cli.List(peer.Addresses), "no address"))
 	}
 	return &f
 }

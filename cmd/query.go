@@ -18,18 +18,21 @@ import (
 func (a *app) queryCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "query [NAME]",
-		Short: "Ask the network by the fan-out",
-		Long: `Asks this node, some peers of its query order, and through these their peers, and prints who answered, over how many
-hops and after how long. NAME is what programs answer to, and nodes without an answer pass the question on; without
-NAME every node says who it is. Exit code 5 says that no node has an answer.
+		Short: "Send a query across the network and collect the answers",
+		Long: `Runs a query on this node and sends it to several peers, which forward it to their own peers. The
+command prints each answer with the responding node, the hop count and the elapsed time. Results
+can be incomplete if nodes are slow, busy or unreachable. Exits with status 5 if no node answers.
 
-An answer has at most 1 MiB, and 4 MiB are printed in all. Long answers need time on their way: give them a longer
---timeout. Older nodes take and give 4 KiB.
+NAME selects the query handler. Nodes that have no handler for NAME still forward the query. If
+you omit NAME, every node responds with its identity. With --filter tag:KEY=VALUE, only nodes that
+have all the given tags answer, but every node still forwards the query.
 
-With --filter tag:KEY=VALUE only the nodes with that tag answer; all pass the question on.
+Answers are limited to 1 MiB each and 4 MiB in total. Increase --timeout if you expect large
+answers. Peers without support for large queries limit payloads and answers to 4 KiB.
 
-With --map each node also says which peers it is connected to: -o json adds "links" and "components", the table says
-in which part of the network each node is.`,
+With --map, each node also reports which peers it is connected to. The table then shows the
+connected component that each responding node belongs to, and -o json adds the "links" and
+"components" keys.`,
 		Example: `  g2g query
   g2g query inventory --question apples --fanout 5 --timeout 5s
   g2g query load --filter tag:zone=eu
@@ -37,20 +40,24 @@ in which part of the network each node is.`,
 		Args: cli.ExactArgs(0, "NAME"),
 	}
 	var q adminpb.QueryRequest
-	fanout := c.Flags().Int("fanout", 3, fmt.Sprintf("how many peers each node asks, 1 to %d", api.MaxFanout))
+	fanout := c.Flags().Int("fanout", 3,
+		fmt.Sprintf("number of peers that each node forwards the query to (1 to %d)", api.MaxFanout))
 	var timeout time.Duration
-	cli.DurationFlag(c, &timeout, "timeout", 2*time.Second, fmt.Sprintf("until the last answer, at most %s", api.MaxQueryTime))
-	question := c.Flags().String("question", "", "what to ask, for NAME to make sense of, at most 64 KiB")
-	c.Flags().BoolVar(&q.Links, "map", false, "add the connections between the nodes, and the parts that these make")
-	tags := c.Flags().StringArrayP("filter", "f", nil, "tag:KEY=VALUE, all of them must fit: only nodes with these tags answer")
+	cli.DurationFlag(c, &timeout, "timeout", 2*time.Second,
+		fmt.Sprintf("how long to wait for answers (at most %s)", api.MaxQueryTime))
+	question := c.Flags().String("question", "", "payload to pass to the query handler (at most 64 KiB)")
+	c.Flags().BoolVar(&q.Links, "map", false, "also report the connections between nodes and the connected components")
+	tags := c.Flags().StringArrayP("filter", "f", nil,
+		"request answers only from nodes that match tag:KEY=VALUE (repeatable)")
 	f := cli.Output(c)
 	cli.MustComplete(c, "filter", a.completeTagFilter)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		switch {
 		case *fanout < 1 || *fanout > api.MaxFanout:
-			return cli.WrongUsage(fmt.Sprintf("--fanout %d is not 1 to %d", *fanout, api.MaxFanout), "")
+			return cli.WrongUsage(fmt.Sprintf("invalid --fanout %d: must be between 1 and %d", *fanout, api.MaxFanout), "")
 		case timeout < time.Millisecond || timeout > api.MaxQueryTime:
-			return cli.WrongUsage(fmt.Sprintf("--timeout %s is not 1ms to %s", timeout, api.MaxQueryTime), "")
+			return cli.WrongUsage(fmt.Sprintf("invalid --timeout %s: must be between 1ms and %s", timeout,
+				api.MaxQueryTime), "")
 		}
 		filters, err := parseTagFilters(*tags)
 		if err != nil {
@@ -74,10 +81,12 @@ func exactTags(filters []filter) (map[string]string, error) {
 	for _, f := range filters {
 		key, value, ok := strings.Cut(f.value, "=")
 		if !ok {
-			return nil, cli.WrongUsage(fmt.Sprintf("filter tag:%s has no value", key), "nodes compare it with their own: tag:"+key+"=VALUE")
+			return nil, cli.WrongUsage(fmt.Sprintf("filter tag:%s has no value", key),
+				"query filters require an exact value, as in tag:"+key+"=VALUE")
 		}
 		if other, twice := tags[key]; twice && other != value {
-			return nil, cli.WrongUsage(fmt.Sprintf("no node has both %s=%s and %s=%s", key, other, key, value), "")
+			return nil, cli.WrongUsage(fmt.Sprintf("conflicting filters: a node cannot have both %s=%s and %s=%s", key, other,
+				key, value), "")
 		}
 		tags[key] = value
 	}
@@ -95,8 +104,9 @@ func (a *app) query(c *cobra.Command, q *adminpb.QueryRequest, f string) error {
 	}
 	if v.Answered() == 0 {
 		return &cli.Failure{
-			Why:  fmt.Errorf("nobody%s answers to %q within %dms", withTags(q.GetTags()), q.GetName(), q.GetTimeoutMs()),
-			Hint: "programs choose what they answer to; g2g query without a NAME asks who is there", Code: cli.ExitNobody,
+			Why:  fmt.Errorf("no node%s answered query %q within %dms", withTags(q.GetTags()), q.GetName(), q.GetTimeoutMs()),
+			Hint: "check that a node has a handler for this query; run g2g query without NAME to see which nodes respond",
+			Code: cli.ExitNobody,
 		}
 	}
 	if q.GetLinks() {
@@ -119,13 +129,13 @@ func withTags(tags map[string]string) string {
 
 // tellQuery says on stderr how it went.
 func (a *app) tellQuery(v api.QueryView, links bool) error {
-	text := fmt.Sprintf("%s; asked %d from here: %d had it already, %d brought nothing, %d stood in for others",
-		cli.Count(v.Answered(), "answer"), v.Asked, v.Seen, v.Failed, v.Instead)
+	text := fmt.Sprintf("%s; queried %s directly (%d already had the query, %d failed, %d used as fallback)",
+		cli.Count(v.Answered(), "answer"), cli.Count(int(v.Asked), "peer"), v.Seen, v.Failed, v.Instead)
 	if v.LeftOut > 0 {
-		text += fmt.Sprintf("; %s found no room", cli.Count(int(v.LeftOut), "answer"))
+		text += fmt.Sprintf("; %s omitted because of the size limit", cli.Count(int(v.LeftOut), "answer"))
 	}
 	if v.Short > 0 {
-		text += fmt.Sprintf("; %s took no question of more than 4 KiB", cli.Count(int(v.Short), "older peer"))
+		text += fmt.Sprintf("; skipped %s that cannot accept payloads over 4 KiB", cli.Count(int(v.Short), "older peer"))
 	}
 	if links {
 		text += fmt.Sprintf("; %s, %s", cli.Count(len(v.Links), "link"), cli.Count(len(v.Components), "component"))
@@ -157,7 +167,7 @@ func answerText(v api.AnswerView) string {
 	case v.Error != "":
 		return "error: " + v.Error
 	case v.Unknown:
-		return "no answer to that here"
+		return "no handler for this query"
 	case v.Answer == nil:
 		return "base64 " + v.Base64
 	}

@@ -46,7 +46,8 @@ func TestQueryCommand(t *testing.T) {
 	if q := f.LastQuery; q.GetName() != "inventory" || string(q.GetQuestion()) != "apples" || q.GetFanout() != 5 || q.GetTimeoutMs() != 1500 || q.GetLinks() {
 		t.Errorf("asked %v", q)
 	}
-	const note = "g2g: 3 answers; asked 3 from here: 1 had it already, 1 brought nothing, 2 stood in for others; 1 answer found no room; 2 older peers took no question of more than 4 KiB\n"
+	const note = "g2g: 3 answers; queried 3 peers directly (1 already had the query, 1 failed, 2 used as fallback); " +
+		"1 answer omitted because of the size limit; skipped 2 older peers that cannot accept payloads over 4 KiB\n"
 	if got.err != note {
 		t.Errorf("stderr %q, want %q", got.err, note)
 	}

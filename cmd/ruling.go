@@ -16,7 +16,8 @@ import (
 
 // founderFlag gives a command --founder-key.
 func founderFlag(c *cobra.Command) *string {
-	return c.Flags().String("founder-key", "", "file of the network's founder key, or - for standard input, to act in its name; the node does not see it")
+	return c.Flags().String("founder-key", "",
+		"sign with the founder key in this file (- for stdin); the key is not sent to the node")
 }
 
 // askAs is ask for a command with --founder-key. Without that the call gets no key, and the node rules itself.
@@ -40,7 +41,7 @@ func (a *app) askAs(ctx context.Context, keyFile string, call func(*api.Client, 
 				}
 				return &cli.Failure{
 					Why:  fmt.Errorf("%s is not the founder key of this node's network", keyFile),
-					Hint: "g2g init wrote that to founder.key", Code: cli.ExitRefused,
+					Hint: "use the founder.key file that g2g init created for this network", Code: cli.ExitRefused,
 				}
 			}
 		}
@@ -48,7 +49,8 @@ func (a *app) askAs(ctx context.Context, keyFile string, call func(*api.Client, 
 			return err
 		}
 		if p.Self.Status.Evicted != "" { // no reason to refuse: where all are out, the repair has to begin at one of them
-			a.Hint("this node was out itself, and members that still refuse it hear nothing of this: run the command at one of them")
+			a.Hint("this node was evicted, so members that still reject it will not receive this change; " +
+				"run the command on one of those members")
 		}
 		return nil
 	})
@@ -92,13 +94,13 @@ var rulingListing = cli.Listing[api.RulingView]{
 	Name: func(r api.RulingView) string { return cmp.Or(r.Name, r.ID, r.TokenID) },
 	Columns: []cli.Column[api.RulingView]{
 		{Title: "NAME", Cell: func(r api.RulingView) string { return r.Name }},
-		{Title: "WHAT", Cell: func(r api.RulingView) string {
+		{Title: "TARGET", Cell: func(r api.RulingView) string {
 			what := "node " + cli.ShortID(r.ID)
 			if r.ID == "" {
 				what = "token " + r.TokenID
 			}
 			if r.Kept > 0 {
-				what += fmt.Sprintf(", keeps %d", r.Kept)
+				what += fmt.Sprintf(", %d kept", r.Kept)
 			}
 			return what
 		}},

@@ -13,16 +13,21 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-const servicesLong = `Services are addresses that many nodes share: a Kubernetes Service, a load balancer, a DNS name. The node visits its
-own now and then, and introduces itself to the node that answers.
+const servicesLong = `Lists the seed addresses that this node knows. A seed address is a DNS name, load balancer or
+Kubernetes Service that leads to a member of the network. The node dials its seed addresses
+periodically to discover peers. Seed addresses are unrelated to gRPC services; to find the peers
+that offer a gRPC service, use "g2g peers --filter serves:NAME".
 
-Origins: config, from g2g.toml or the flags of serve; added, with "g2g services add"; peers, named by a peer and
-visited only by a node that reaches no other.`
+The ORIGIN column shows where each address came from:
+
+  config  g2g.toml, the environment or a "g2g serve" flag
+  added   "g2g services add"
+  peers   advertised by a peer, and dialed only if this node cannot reach any other member`
 
 func (a *app) servicesCommand() *cobra.Command {
 	c := cli.Group(&cobra.Command{
 		Use:     "services",
-		Short:   "List and change the shared addresses",
+		Short:   "Manage the seed addresses used to discover peers",
 		Long:    servicesLong,
 		Example: "  g2g services\n  g2g services add mesh.example:7401",
 	}, a.servicesListCommand(), a.servicesAddCommand(), a.servicesRemoveCommand())
@@ -41,7 +46,7 @@ func (a *app) servicesCommand() *cobra.Command {
 func (a *app) servicesListCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:     "list",
-		Short:   "List the shared addresses",
+		Short:   "List seed addresses",
 		Long:    servicesLong,
 		Example: "  g2g services list -o json | jq -r '.[] | select(.error != \"\") | .address'",
 		Args:    cli.ExactArgs(0),
@@ -64,9 +69,10 @@ func (a *app) listServices(c *cobra.Command, f string) error {
 func (a *app) servicesAddCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "add ADDRESS",
-		Short: "Add a shared address",
-		Long: `Adds ADDRESS, host:port, to the services of the node in the folder, for good. It is visited at once, and told to the
-peers. A node has at most 64.`,
+		Short: "Add a seed address",
+		Long: `Adds ADDRESS (HOST:PORT) to the seed addresses that this node dials to discover peers. The node
+dials the address immediately, advertises it to its peers and keeps it across restarts. A node can
+have up to 64 seed addresses.`,
 		Example:           "  g2g services add mesh.example:7401",
 		Args:              cli.ExactArgs(1, "ADDRESS"),
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -85,11 +91,11 @@ peers. A node has at most 64.`,
 			s, ok := api.ServiceAt(services, args[0])
 			if !ok || s.Origin == api.OriginPeers {
 				return &cli.Failure{
-					Why:  fmt.Errorf("the node has %d services, which is as many as it can have", config.MaxServices),
-					Hint: "make room: g2g services remove ADDRESS", Code: cli.ExitFailed,
+					Why:  fmt.Errorf("the node already has the maximum of %d seed addresses", config.MaxServices),
+					Hint: "remove an address first with g2g services remove ADDRESS", Code: cli.ExitFailed,
 				}
 			}
-			a.Note("%s is a service of this node (%s)", s.Address, s.Origin)
+			a.Note("using seed address %s (origin: %s)", s.Address, s.Origin)
 			return a.tellService(s, f.Value)
 		})
 	}
@@ -98,9 +104,11 @@ peers. A node has at most 64.`,
 
 func (a *app) servicesRemoveCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use:               "remove ADDRESS",
-		Short:             "Remove an address that was added",
-		Long:              `Undoes "g2g services add". Addresses of the configuration are changed there; those of peers are theirs.`,
+		Use:   "remove ADDRESS",
+		Short: "Remove a seed address",
+		Long: `Removes a seed address that was added with "g2g services add". To remove a configured address,
+edit the configuration instead. An address advertised by a peer must be removed on that peer.
+Exits with status 5 if the address is not found.`,
 		Example:           "  g2g services remove mesh.example:7401",
 		Args:              cli.ExactArgs(1, "ADDRESS"),
 		ValidArgsFunction: a.completeAdded,
@@ -123,7 +131,7 @@ func (a *app) servicesRemoveCommand() *cobra.Command {
 			if _, err := node.RemoveService(c.Context(), args[0]); err != nil {
 				return err
 			}
-			a.Note("%s is no service of this node any more", gone.Address)
+			a.Note("removed seed address %s", gone.Address)
 			return a.tellService(gone, f.Value)
 		})
 	}
@@ -132,7 +140,7 @@ func (a *app) servicesRemoveCommand() *cobra.Command {
 
 func checkService(address string) error {
 	if err := pki.CheckAddress(address); err != nil {
-		return cli.WrongUsage(err.Error(), "give it as HOST:PORT, such as mesh.example:7401")
+		return cli.WrongUsage(err.Error(), "use the form HOST:PORT, such as mesh.example:7401")
 	}
 	return nil
 }
@@ -150,16 +158,21 @@ func removable(services []api.ServiceView, address string) (api.ServiceView, err
 	s, ok := api.ServiceAt(services, address)
 	switch {
 	case !ok:
-		return s, &cli.Failure{Why: fmt.Errorf("no service %q", address), Hint: "see them: g2g services", Code: cli.ExitNobody}
+		return s, &cli.Failure{
+			Why:  fmt.Errorf("seed address %q not found", address),
+			Hint: "run g2g services to list the seed addresses",
+			Code: cli.ExitNobody,
+		}
 	case s.Origin == api.OriginConfig:
 		return s, &cli.Failure{
-			Why:  fmt.Errorf("service %q is one of the configuration", address),
-			Hint: "take it out of g2g.toml, and send the node SIGHUP; one of the environment or of the flags of serve needs a new start", Code: cli.ExitFailed,
+			Why: fmt.Errorf("seed address %q is set in the configuration", address),
+			Hint: "remove it from g2g.toml and send the node SIGHUP; if a flag or environment variable sets it, " +
+				"restart the node without it", Code: cli.ExitFailed,
 		}
 	case s.Origin == api.OriginPeers:
 		return s, &cli.Failure{
-			Why:  fmt.Errorf("service %q is named by peers only: %s", address, cli.List(s.ToldBy)),
-			Hint: "remove it there", Code: cli.ExitFailed,
+			Why:  fmt.Errorf("seed address %q was learned from peers: %s", address, cli.List(s.ToldBy)),
+			Hint: "remove the address on those peers", Code: cli.ExitFailed,
 		}
 	}
 	return s, nil
@@ -171,10 +184,10 @@ func serviceListing(now time.Time) cli.Listing[api.ServiceView] {
 		Columns: []cli.Column[api.ServiceView]{
 			{Title: "ADDRESS", Cell: func(s api.ServiceView) string { return s.Address }},
 			{Title: "ORIGIN", Cell: func(s api.ServiceView) string { return s.Origin }},
-			{Title: "VISITS", Cell: func(s api.ServiceView) string { return fmt.Sprint(s.Visits) }},
+			{Title: "DIALS", Cell: func(s api.ServiceView) string { return fmt.Sprint(s.Visits) }},
 			{Title: "LAST", Cell: func(s api.ServiceView) string { return ago(s.LastVisit, now) }},
 			{Title: "ANSWERED", Cell: answered},
-			{Title: "TOLD BY", Cell: func(s api.ServiceView) string { return cli.List(s.ToldBy) }},
+			{Title: "LEARNED FROM", Cell: func(s api.ServiceView) string { return cli.List(s.ToldBy) }},
 		},
 	}
 }
@@ -185,7 +198,7 @@ func answered(s api.ServiceView) string {
 	case s.Error != "":
 		return s.Error
 	case s.Self:
-		return "this node itself"
+		return "this node"
 	case s.LastName != "":
 		return s.LastName
 	}

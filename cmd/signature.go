@@ -22,9 +22,11 @@ const maxSignatureFile = 1 << 20
 
 func (a *app) signatureCommand() *cobra.Command {
 	return cli.Group(&cobra.Command{
-		Use:     "signature",
-		Short:   "Show and publish what nodes say of their data",
-		Long:    "A signature is the summary of a node's data: mean, histogram and count. Publishing it is a node's sign of life.",
+		Use:   "signature",
+		Short: "Show and publish data signatures",
+		Long: `Shows and publishes data signatures. A data signature is a statistical summary of a node's data: a
+mean, a histogram and a sample count. A node produces a heartbeat each time it publishes its data
+signature.`,
 		Example: "  g2g signature show node-b",
 	}, a.signatureShowCommand(), a.signaturePublishCommand())
 }
@@ -32,10 +34,17 @@ func (a *app) signatureCommand() *cobra.Command {
 func (a *app) signatureShowCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "show [PEER]",
-		Short: "Show a node's signature, and how far its data are from this one's",
-		Long: `Shows the signature of PEER, or of the node in the folder. A peer that cannot be asked for it is shown with the short
-form that it told last, in which a mean of more than 128 coordinates is projected. Distances go from 0 to 1; there is
-none to signatures of other dimensions or bins, or of no samples.`,
+		Short: "Show a node's data signature and divergence",
+		Long: `Shows the data signature (mean, histogram and sample count) of PEER, or of this node if PEER is
+omitted. If the peer cannot be reached, the command shows the last compact signature received from
+it. In a compact signature, a mean with more than 128 dimensions is projected onto fewer
+dimensions.
+
+Divergence ("distance" in JSON) measures how much the peer's data differs from this node's, from 0
+to 1. It is undefined if the two signatures have different dimensions or histogram bins, or if
+either has no samples.
+
+PEER is a node name, an ID or a unique ID prefix. Exits with status 5 if the peer is not found.`,
 		Example:           "  g2g signature show\n  g2g signature show node-b -o json | jq .distance",
 		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: a.completePeers,
@@ -70,7 +79,7 @@ none to signatures of other dimensions or bins, or of no samples.`,
 func signatureFields(s api.ShownSignature) []cli.Field {
 	fields := []cli.Field{{Label: "name", Value: s.Name}, {Label: "id", Value: s.ID}}
 	if !s.Published {
-		return append(fields, cli.Field{Label: "signature", Value: "not known"})
+		return append(fields, cli.Field{Label: "signature", Value: "unknown"})
 	}
 	mean := fmt.Sprintf("%d coordinates: %s", s.Dimension, someOf(s.Mean))
 	if s.Short {
@@ -82,7 +91,7 @@ func signatureFields(s api.ShownSignature) []cli.Field {
 		cli.Field{Label: "count", Value: strconv.FormatUint(s.Count, 10)},
 		cli.Field{Label: "mean", Value: mean},
 		cli.Field{Label: "histogram", Value: fmt.Sprintf("%d bins", len(s.Histogram))},
-		cli.Field{Label: "distance", Value: api.DistanceText(s.Distance)})
+		cli.Field{Label: "divergence", Value: api.DistanceText(s.Distance)})
 }
 
 // someOf are the first of many numbers.
@@ -110,10 +119,16 @@ type publication struct {
 func (a *app) signaturePublishCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "publish FILE|-",
-		Short: "Publish an application's signature, its sign of life",
-		Long: `Publishes what an application says of its data: {"mean": [...], "histogram": [...], "count": N}. With signature.source
-= "application", which it needs, nothing else is the node's sign of life. Publish at least once each signature.period,
-also when nothing has changed, from where the application does its work.`,
+		Short: "Publish an application's data signature as a heartbeat",
+		Long: `Publishes a data signature on behalf of an application. The signature is read from FILE, or from
+standard input if FILE is -, in this JSON format:
+
+  {"mean": [...], "histogram": [...], "count": N}
+
+The node must be configured with signature.source = "application". It then produces a heartbeat
+only when the application publishes, so publish at least once per signature.period, even if the
+data has not changed. Publish from the application's work loop so that peers can detect when it
+hangs.`,
 		Example: `  echo '{"mean": [0.5, 2], "histogram": [3, 9, 1], "count": 13}' | g2g signature publish -`,
 		Args:    cli.ExactArgs(1, "FILE"),
 	}
@@ -133,7 +148,7 @@ also when nothing has changed, from where the application does its work.`,
 			if err != nil {
 				return err
 			}
-			a.Note("published signature %d", reply.GetSequence())
+			a.Note("published data signature %d", reply.GetSequence())
 			if f.Value == cli.AsTable {
 				return nil
 			}
@@ -149,13 +164,14 @@ func readPublication(from io.Reader) (p publication, err error) {
 	b, err := io.ReadAll(io.LimitReader(text.NewReader(from), maxSignatureFile+1))
 	switch {
 	case err != nil:
-		return p, fmt.Errorf("read signature: %w", err)
+		return p, fmt.Errorf("read data signature: %w", err)
 	case len(b) > maxSignatureFile:
-		return p, fmt.Errorf("read signature: over %d bytes", maxSignatureFile)
+		return p, fmt.Errorf("read data signature: input exceeds %d bytes", maxSignatureFile)
 	}
 	if err := strictJSON(b, &p); err != nil {
 		return publication{}, &cli.Failure{
-			Why: fmt.Errorf("read signature: %w", err), Hint: `it looks like {"mean": [0.5, 2], "histogram": [3, 9, 1], "count": 13}`, Code: cli.ExitUsage,
+			Why:  fmt.Errorf("read data signature: %w", err),
+			Hint: `expected JSON such as {"mean": [0.5, 2], "histogram": [3, 9, 1], "count": 13}`, Code: cli.ExitUsage,
 		}
 	}
 	return p, nil
@@ -172,18 +188,18 @@ func strictJSON(b []byte, p *publication) error {
 	d.DisallowUnknownFields()
 	var wrong *json.UnmarshalTypeError
 	if err := d.Decode(&q); errors.As(err, &wrong) {
-		return fmt.Errorf("found %s in place of %s", wrong.Value, cmp.Or(wrong.Field, "an object"))
+		return fmt.Errorf("unexpected %s for %s", wrong.Value, cmp.Or(wrong.Field, "the top-level object"))
 	} else if err != nil {
 		return err
 	}
 	if d.More() {
-		return errors.New("more than one object")
+		return errors.New("input contains more than one object")
 	}
 	if q.Count == nil {
-		return errors.New("there is no count")
+		return errors.New("count is required")
 	}
 	if p.Count = uint64(max(0, *q.Count)); float64(p.Count) != *q.Count {
-		return fmt.Errorf("a count of %v", *q.Count)
+		return fmt.Errorf("count must be a non-negative integer, got %v", *q.Count)
 	}
 	for _, list := range []struct {
 		from []*float64
@@ -191,7 +207,7 @@ func strictJSON(b []byte, p *publication) error {
 	}{{q.Mean, &p.Mean}, {q.Histogram, &p.Histogram}} {
 		for _, x := range list.from {
 			if x == nil {
-				return errors.New("null is no number")
+				return errors.New("mean and histogram must not contain null")
 			}
 			*list.to = append(*list.to, *x)
 		}

@@ -12,10 +12,20 @@ import (
 func (a *app) stalenessCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "staleness",
-		Short: "Show the limit of ages and what it stands on",
-		Long: `Shows the limit: the age from which a peer without progress is late. It comes from the mean and deviation of the
-trusted ages, and is never below the floor, the stretch times the median pace. Each server-mode peer follows with its
-age, its own pace, whether its age is trusted, and what is held against it.`,
+		Short: "Show heartbeat ages and the failure threshold",
+		Long: `Shows the failure threshold (limit_ms in JSON), which is the heartbeat age at which this node
+starts to suspect a peer. The threshold is computed from the mean and standard deviation of the
+peers' heartbeat ages, excluding outliers. It never drops below a floor: the median heartbeat
+interval multiplied by a tolerance factor ("stretch" in JSON) learned from healthy peers.
+
+A table then shows the state of each server-mode peer, with these columns:
+
+  AGE        age of the peer's latest heartbeat
+  INTERVAL   the peer's typical heartbeat interval
+  TRUSTED    whether its heartbeat age is used to compute the threshold
+  SUSPECT    whether this node suspects that the peer has failed
+  FAILURES   number of calls that the peer did not answer
+  WITNESSES  number of other members that also suspect the peer`,
 		Example: "  g2g staleness\n  g2g staleness -o json | jq .limit_ms",
 		Args:    cli.ExactArgs(0),
 	}
@@ -49,10 +59,10 @@ func stalenessFields(s api.StalenessView) []cli.Field {
 		limit = "none yet"
 	}
 	return []cli.Field{
-		{Label: "limit", Value: limit},
-		{Label: "mean", Value: fmt.Sprintf("%s, deviation %s, of %s",
-			cli.Milliseconds(int64(s.MeanMS)), cli.Milliseconds(int64(s.SdMS)), cli.Count(int(s.N), "trusted age"))},
-		{Label: "floor", Value: fmt.Sprintf("%s: the median pace stretched by %.2f", cli.Milliseconds(s.FloorMS), s.Stretch)},
+		{Label: "threshold", Value: limit},
+		{Label: "mean", Value: fmt.Sprintf("%s (standard deviation %s, from %s)",
+			cli.Milliseconds(int64(s.MeanMS)), cli.Milliseconds(int64(s.SdMS)), cli.Count(int(s.N), "heartbeat age"))},
+		{Label: "floor", Value: fmt.Sprintf("%s (median heartbeat interval x %.2f)", cli.Milliseconds(s.FloorMS), s.Stretch)},
 		{Label: "isolated", Value: cli.YesNo(s.Isolated)},
 	}
 }
@@ -62,7 +72,7 @@ var ageListing = cli.Listing[api.AgeView]{
 		{Title: "NAME", Cell: func(v api.AgeView) string { return v.Name }},
 		{Title: "STATE", Cell: ageState},
 		{Title: "AGE", Cell: func(v api.AgeView) string { return cli.Milliseconds(v.AgeMS) }},
-		{Title: "PACE", Cell: func(v api.AgeView) string { return cli.Milliseconds(v.OwnMS) }},
+		{Title: "INTERVAL", Cell: func(v api.AgeView) string { return cli.Milliseconds(v.OwnMS) }},
 		{Title: "TRUSTED", Cell: func(v api.AgeView) string { return cli.YesNo(v.Trusted) }},
 		{Title: "SUSPECT", Cell: func(v api.AgeView) string { return cli.YesNo(v.Suspect) }},
 		{Title: "FAILURES", Cell: func(v api.AgeView) string { return fmt.Sprint(v.Failures) }},

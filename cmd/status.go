@@ -12,9 +12,10 @@ import (
 
 func (a *app) statusCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use:     "status",
-		Short:   "Show how this node is",
-		Long:    "Shows the node in the folder: who it is, where it can be reached, how many others it sees in which state.",
+		Use:   "status",
+		Short: "Show the status of this node",
+		Long: `Shows this node's identity, network, addresses and certificate, the number of peers in each state,
+and a summary of its data. Exits with status 3 if the node is not running or does not respond.`,
 		Example: "  g2g status\n  g2g status -o json | jq .peers.alive",
 		Args:    cli.ExactArgs(0),
 	}
@@ -44,11 +45,12 @@ func statusFields(s api.StatusView, now time.Time) []cli.Field {
 		{Label: "peers", Value: statusPeers(s.Peers)},
 		{Label: "clients", Value: fmt.Sprint(s.Clients)},
 		{Label: "connected", Value: cli.Count(int(s.Active), "peer")},
-		{Label: "order", Value: fmt.Sprintf("%s in %s", cli.Count(s.OrderLength, "place"), cli.Count(s.Groups, "group"))},
-		{Label: "limit", Value: fmt.Sprintf("%s (over %d ages)", cli.Milliseconds(s.LimitMS), s.LimitN)},
+		{Label: "order", Value: fmt.Sprintf("%s in %s", cli.Count(s.OrderLength, "peer"), cli.Count(s.Groups, "group"))},
+		{Label: "threshold", Value: fmt.Sprintf("%s (from %s)", cli.Milliseconds(s.LimitMS),
+			cli.Count(int(s.LimitN), "heartbeat age"))},
 		{Label: "signature", Value: signatureText(s.Signature)},
 		{Label: "data", Value: dataText(s.Data)},
-		{Label: "leaf", Value: api.LeafText(s.Leaf, now)},
+		{Label: "certificate", Value: api.LeafText(s.Leaf, now)},
 		{Label: "converged", Value: cli.YesNo(s.Converged)},
 		{Label: "isolated", Value: cli.YesNo(s.Isolated)},
 	}
@@ -56,7 +58,8 @@ func statusFields(s api.StatusView, now time.Time) []cli.Field {
 		fields = append(fields, cli.Field{Label: "evicted", Value: s.Evicted})
 	}
 	if s.MemberUntil != nil {
-		fields = append(fields, cli.Field{Label: "member until", Value: fmt.Sprintf("%s, by standing token %s", cli.Until(s.MemberUntil, now), s.StandingToken)})
+		fields = append(fields, cli.Field{Label: "member until",
+			Value: fmt.Sprintf("%s, granted by standing token %s", cli.Until(s.MemberUntil, now), s.StandingToken)})
 	}
 	if s.DiskError != "" {
 		fields = append(fields, cli.Field{Label: "disk", Value: s.DiskError})
@@ -66,7 +69,7 @@ func statusFields(s api.StatusView, now time.Time) []cli.Field {
 
 func statusMode(s api.StatusView) string {
 	if s.Mode == "" {
-		return "no member yet"
+		return "not a member yet"
 	}
 	return fmt.Sprintf("%s, depth %d", s.Mode, s.Depth)
 }
@@ -77,7 +80,8 @@ func statusPeers(n api.PeerCounts) string {
 }
 
 func dataText(d api.TransferView) string {
-	return fmt.Sprintf("%d own, %d received; takes %s, gives %s", d.Own, d.Received, rateText(d.TakeRate), rateText(d.GiveRate))
+	return fmt.Sprintf("%d local, %d received; receiving %s, sending %s", d.Own, d.Received, rateText(d.TakeRate),
+		rateText(d.GiveRate))
 }
 
 func rateText(bytes uint64) string {
@@ -88,9 +92,9 @@ func rateText(bytes uint64) string {
 }
 
 func signatureText(s api.SignatureView) string {
-	text := fmt.Sprintf("%d, %s old, of %s", s.Sequence, cli.Milliseconds(s.AgeMS), countOf(s.Count))
+	text := fmt.Sprintf("sequence %d, %s old, %s", s.Sequence, cli.Milliseconds(s.AgeMS), countOf(s.Count))
 	if s.MeanDistance != nil {
-		text += ", mean distance " + api.DistanceText(s.MeanDistance)
+		text += ", mean divergence " + api.DistanceText(s.MeanDistance)
 	}
 	return text
 }

@@ -22,11 +22,14 @@ const originSet = "set"
 func (a *app) tagsCommand() *cobra.Command {
 	c := cli.Group(&cobra.Command{
 		Use:   "tags",
-		Short: "List and change what this node says of itself",
-		Long: `Lists the tags of the node in the folder. A tag is a KEY=VALUE that a node says of itself; its peers see it and can
-choose by it. It is a claim: nothing may be allowed because of it.
+		Short: "List and change this node's tags",
+		Long: `Lists this node's tags. A tag is a KEY=VALUE label that peers can see and use to select nodes.
+Each node chooses its own tags, so never use them for authorization.
 
-Origins: config, from g2g.toml, the environment or the flags of serve; set, with "g2g tags set".`,
+The ORIGIN column shows where each tag came from:
+
+  config  g2g.toml, the environment or a "g2g serve" flag
+  set     "g2g tags set"`,
 		Example: `  g2g tags
   g2g tags set shard=7 zone=us
   g2g peers --filter tag:zone=us`,
@@ -53,8 +56,8 @@ func (a *app) tagsSetCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "set KEY=VALUE...",
 		Short: "Add or replace tags",
-		Long: `Adds or replaces tags of the node in the folder, all in one change. They go before those of g2g.toml and hold until the
-node ends. A node has at most 64, of 1,024 bytes together.`,
+		Long: `Adds or replaces tags on the running node in a single atomic update. These tags override g2g.toml
+and are lost on restart. A node can have up to 64 tags, with a total size of up to 1,024 bytes.`,
 		Example:           "  g2g tags set shard=7 zone=us",
 		Args:              oneOrMore("KEY=VALUE"),
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -68,7 +71,7 @@ node ends. A node has at most 64, of 1,024 bytes together.`,
 			}
 			key, value, _ := strings.Cut(tag, "=")
 			if _, twice := set[key]; twice {
-				return cli.WrongUsage(fmt.Sprintf("tag %s is given twice", key), "")
+				return cli.WrongUsage(fmt.Sprintf("tag %s is specified more than once", key), "")
 			}
 			set[key] = value
 		}
@@ -79,9 +82,11 @@ node ends. A node has at most 64, of 1,024 bytes together.`,
 
 func (a *app) tagsRemoveCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use:               "remove KEY...",
-		Short:             "Remove tags that were set",
-		Long:              `Undoes "g2g tags set". A tag of the configuration with the same key counts again; such tags are changed there.`,
+		Use:   "remove KEY...",
+		Short: "Remove tags that were set at runtime",
+		Long: `Removes tags that were set with "g2g tags set". If the configuration defines a tag with the same
+key, the configured value takes effect again. To remove a configured tag, edit the configuration.
+Exits with status 5 if a tag is not found.`,
 		Example:           "  g2g tags remove shard",
 		Args:              oneOrMore("KEY"),
 		ValidArgsFunction: a.completeTags,
@@ -90,7 +95,7 @@ func (a *app) tagsRemoveCommand() *cobra.Command {
 	c.RunE = func(c *cobra.Command, args []string) error {
 		for _, key := range args {
 			if err := pki.CheckTag(key + "="); err != nil || strings.Contains(key, "=") {
-				return cli.WrongUsage(fmt.Sprintf("%q is no key of a tag", key), "give the key alone, such as zone")
+				return cli.WrongUsage(fmt.Sprintf("invalid tag key %q", key), "specify only the key, such as zone")
 			}
 		}
 		return a.tellTags(c, f.Value, nil, args)
@@ -127,7 +132,7 @@ func (a *app) tellTags(c *cobra.Command, f string, set map[string]string, remove
 func stillThere(tags []api.TagView, key string) string {
 	for _, t := range tags {
 		if t.Key == key {
-			return fmt.Sprintf("; %s=%s of the configuration counts again", t.Key, t.Value)
+			return fmt.Sprintf("; reverted to %s=%s from the configuration", t.Key, t.Value)
 		}
 	}
 	return ""
@@ -140,9 +145,9 @@ func (a *app) changeTags(ctx context.Context, set map[string]string, remove []st
 	})
 	switch status.Code(err) {
 	case codes.InvalidArgument: // each of them is right
-		return nil, &cli.Failure{Why: err, Hint: "make room: g2g tags remove KEY", Code: cli.ExitFailed}
+		return nil, &cli.Failure{Why: err, Hint: "remove a tag first with g2g tags remove KEY", Code: cli.ExitFailed}
 	case codes.NotFound:
-		return nil, &cli.Failure{Why: err, Hint: "see them: g2g tags", Code: cli.ExitNobody}
+		return nil, &cli.Failure{Why: err, Hint: "run g2g tags to list this node's tags", Code: cli.ExitNobody}
 	}
 	return tags, err
 }

@@ -15,18 +15,20 @@ import (
 func (a *app) tokenCommand() *cobra.Command {
 	return cli.Group(&cobra.Command{
 		Use:   "token",
-		Short: "List, inspect and revoke tokens",
+		Short: "List, inspect and revoke join tokens",
 	}, a.tokenListCommand(), a.tokenInspectCommand(), a.tokenRevokeCommand())
 }
 
 func (a *app) tokenListCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "list",
-		Short: "List the nominations known here",
-		Long: `Lists the nominations behind the tokens of the network, as far as this node knows them: by whom, for which mode, how
-often they were and may be used, until when, and who joined. The tokens themselves are kept nowhere.
+		Short: "List the tokens known to this node",
+		Long: `Lists the join tokens that this node knows about, including those issued by other members. Each
+row shows a token's ID, issuer, mode, use count and expiry, and the nodes that joined with it. The
+secret tokens themselves are never stored.
 
-A standing token admits any number of nodes until its time, and all that joined by it are members until MEMBERS UNTIL.`,
+A standing token admits any number of nodes until it expires. The MEMBERS UNTIL column shows when
+the memberships of those nodes expire.`,
 		Example: "  g2g token list\n  g2g token list -o json | jq '.[] | select(.uses_left > 0)'",
 		Args:    cli.ExactArgs(0),
 	}
@@ -50,11 +52,11 @@ func nominationListing(now time.Time) cli.Listing[api.NominationView] {
 		Name: func(n api.NominationView) string { return n.TokenID },
 		Columns: []cli.Column[api.NominationView]{
 			{Title: "TOKEN", Cell: func(n api.NominationView) string { return n.TokenID }},
-			{Title: "BY", Cell: nominatorName},
+			{Title: "ISSUER", Cell: nominatorName},
 			{Title: "MODE", Cell: func(n api.NominationView) string { return n.Mode }},
 			{Title: "STATE", Cell: func(n api.NominationView) string { return nominationState(n, now) }},
 			{Title: "USED", Cell: nominationUses},
-			{Title: "UNTIL", Cell: func(n api.NominationView) string { return cli.Until(n.NotAfter, now) }},
+			{Title: "EXPIRES", Cell: func(n api.NominationView) string { return cli.Until(n.NotAfter, now) }},
 			{Title: "MEMBERS UNTIL", Cell: func(n api.NominationView) string { return cli.Moment(n.Ends) }},
 			{Title: "LABEL", Cell: func(n api.NominationView) string { return n.Label }},
 			{Title: "USED BY", Cell: nominationUsers},
@@ -105,10 +107,16 @@ func nominationState(n api.NominationView, now time.Time) string {
 func (a *app) tokenRevokeCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "revoke TOKEN-ID",
-		Short: "Void a token before its time",
-		Long: `Voids a token that this node minted, by the ID that "g2g token list" shows or a unique prefix of it. Nodes that joined
-with it stay members, after a standing token those that this node knows. To shut them out too: g2g evict --token. The
-founder key voids the tokens of all.`,
+		Short: "Revoke a token to prevent further joins",
+		Long: `Revokes a token so that no more nodes can join with it. TOKEN-ID is an ID from "g2g token list" or
+a unique prefix of one. Run the command on the node that issued the token, or pass --founder-key
+to revoke any token. Exits with status 5 if the token is not found.
+
+Nodes that already joined with the token remain members. For a standing token, only the members
+that this node currently knows about are kept, and their memberships no longer expire.
+
+If the token has leaked, use "g2g evict --token" instead, which also evicts the nodes that joined
+with it.`,
 		Example: `  g2g token revoke $(g2g token list -o name | head -1)
   g2g token revoke 93f43563e7f08a56 --founder-key /media/key/founder.key`,
 		Args:              cli.ExactArgs(1, "TOKEN-ID"),
@@ -118,7 +126,7 @@ founder key voids the tokens of all.`,
 	f := cli.Output(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if cli.IsToken(args[0]) {
-			return cli.WrongUsage("this is a token, not a token ID", "g2g token inspect - shows the ID of a token")
+			return cli.WrongUsage("expected a token ID, not the token itself", "use g2g token inspect to find the token's ID")
 		}
 		var revoked api.NominationView
 		err := a.askAs(c.Context(), *key, func(node *api.Client, founder *pki.Identity) (err error) {
@@ -129,9 +137,9 @@ founder key voids the tokens of all.`,
 			return err
 		}
 		if revoked.Standing {
-			a.Note("revoked %s; kept %s that came by it", revoked.TokenID, cli.Count(int(revoked.Used), "member"))
+			a.Note("revoked %s; kept %s that joined with it", revoked.TokenID, cli.Count(int(revoked.Used), "member"))
 		} else {
-			a.Note("revoked %s: %d of %s were used", revoked.TokenID, revoked.Used, cli.Count(int(revoked.Uses), "use"))
+			a.Note("revoked %s after %d of %s", revoked.TokenID, revoked.Used, cli.Count(int(revoked.Uses), "use"))
 		}
 		if f.Value == cli.AsTable {
 			return nil

@@ -13,8 +13,11 @@ func (a *app) tokenInspectCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "inspect [TOKEN|-|@FILE]",
 		Short: "Decode a token",
-		Long: `Decodes a token on this machine: its mode, expiry, network, nominator and addresses, never its secret. Whether it is
-used up or revoked, only "g2g token list" on a member knows.`,
+		Long: `Decodes a token offline and shows its ID, mode, network, nominator, expiry and addresses. The
+token's secret is never printed. Pass - to read the token from standard input, or @FILE to read it
+from a file.
+
+To check whether the token has been used up or revoked, run "g2g token list" on a member.`,
 		Example: "  g2g token inspect @token.txt\n  g2g nominate | g2g token inspect - -o json",
 		Args:    cli.ExactArgs(0, "TOKEN"),
 	}
@@ -39,7 +42,7 @@ func tokenFields(t local.TokenView, now time.Time) []cli.Field {
 		{Label: "mode", Value: t.Mode},
 		{Label: "network", Value: t.NetworkPrefix},
 		{Label: "nominator", Value: t.NominatorPrefix},
-		{Label: "until", Value: cli.Until(t.NotAfter, now)},
+		{Label: "expires", Value: cli.Until(t.NotAfter, now)},
 		{Label: "addresses", Value: cli.List(t.Addresses)},
 	}
 	if t.Standing {

@@ -38,31 +38,36 @@ type topFlags struct {
 func (a *app) topCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "top",
-		Short: "Watch a node: who is late, dead or far; do the data agree; whose certificate ends",
-		Long: `Opens the dashboard of the node in the folder. Its second line says who is late or dead and why, who is far, in which
-order a query would go, whether the data agree, and whose certificate ends next; the panels show why. When the node goes
-away the dashboard keeps the last data, and goes on when it is back. The keys < and > step through the last ten minutes.
+		Short: "Open a live dashboard of the network",
+		Long: `Opens a terminal dashboard that shows the network as this node sees it. The second line summarizes
+late and dead peers, latency, the query order, data divergence and the next certificate to expire.
+The panels below it show the details. Press < and > to step through the last ten minutes. If the
+node stops, the dashboard keeps the last data on screen and reconnects when the node returns.
 
-It changes nothing, unless --allow-actions lets it ping, rotate and nominate; each act shows the command that it
-equals. A recording is a file that --replay shows again, without a node.`,
+The dashboard is read-only by default. With --allow-actions, you can also ping peers, rotate the
+certificate and issue tokens. Each action displays the equivalent g2g command.
+
+Use --record to save a session to a file and --replay to view it later without a running node.
+Without a terminal, the command exits with status 2 unless you pass --once or --batch.`,
 		Example: `  g2g top
-  g2g top --once                          # the same screen as text
-  g2g top --record trouble.jsonl          # keep what is seen
+  g2g top --once                          # print one screen as text
+  g2g top --record trouble.jsonl          # record the session
   g2g top --replay trouble.jsonl`,
 		Args: cli.ExactArgs(0),
 	}
 	f := &topFlags{}
-	c.Flags().BoolVar(&f.once, "once", false, "print one screen as text and end")
-	c.Flags().BoolVar(&f.batch, "batch", false, "print screens as text, one an interval")
-	c.Flags().IntVarP(&f.n, "screens", "n", 1, "how many screens --batch prints")
-	c.Flags().StringVar(&f.record, "record", "", "keep what is seen in a new file")
-	c.Flags().StringVar(&f.replay, "replay", "", "show a recording instead of a node")
-	c.Flags().BoolVar(&f.actions, "allow-actions", false, "let keys ping, rotate and nominate")
-	cli.DurationFlag(c, &f.interval, "interval", time.Second, "least time between two pictures, from 200ms")
-	c.Flags().StringVar(&f.theme, "theme", "auto", strings.Join(tui.Themes, "|"))
+	c.Flags().BoolVar(&f.once, "once", false, "print one screen as text and exit")
+	c.Flags().BoolVar(&f.batch, "batch", false, "print one screen as text per interval")
+	c.Flags().IntVarP(&f.n, "screens", "n", 1, "number of screens to print with --batch")
+	c.Flags().StringVar(&f.record, "record", "", "record the session to this file, which must not already exist")
+	c.Flags().StringVar(&f.replay, "replay", "", "replay this recording instead of connecting to a node")
+	c.Flags().BoolVar(&f.actions, "allow-actions", false,
+		"enable the keys that ping peers, rotate the certificate and issue tokens")
+	cli.DurationFlag(c, &f.interval, "interval", time.Second, "minimum time between updates (at least 200ms)")
+	c.Flags().StringVar(&f.theme, "theme", "auto", "color theme: "+strings.Join(tui.Themes, "|"))
 	c.Flags().BoolVar(&f.ascii, "ascii", false, "draw with ASCII characters only")
-	c.Flags().BoolVar(&f.mouse, "mouse", false, "take clicks and the wheel")
-	c.Flags().StringVar(&f.size, "size", "", "WIDTHxHEIGHT of a screen as text (default the terminal's, else 120x36)")
+	c.Flags().BoolVar(&f.mouse, "mouse", false, "enable mouse clicks and scrolling")
+	c.Flags().StringVar(&f.size, "size", "", "size of text output as WIDTHxHEIGHT (default: the terminal size, or 120x36)")
 	cli.MustComplete(c, "theme", cobra.FixedCompletions(tui.Themes, cobra.ShellCompDirectiveNoFileComp))
 	c.RunE = func(c *cobra.Command, _ []string) error { return a.top(c.Context(), f) }
 	return c
@@ -72,17 +77,17 @@ equals. A recording is a file that --replay shows again, without a node.`,
 func (f *topFlags) check() error {
 	switch {
 	case f.n < 1:
-		return cli.WrongUsage(fmt.Sprintf("-n %d is less than 1", f.n), "")
+		return cli.WrongUsage(fmt.Sprintf("invalid -n %d: must be at least 1", f.n), "")
 	case f.n > 1 && !f.batch:
-		return cli.WrongUsage("-n is for --batch", fmt.Sprintf("g2g top --batch -n %d", f.n))
+		return cli.WrongUsage("-n requires --batch", fmt.Sprintf("try g2g top --batch -n %d", f.n))
 	case f.interval < 200*time.Millisecond:
-		return cli.WrongUsage(fmt.Sprintf("--interval %s is less than 200ms", f.interval), "")
+		return cli.WrongUsage(fmt.Sprintf("invalid --interval %s: must be at least 200ms", f.interval), "")
 	case f.record != "" && f.replay != "":
-		return cli.WrongUsage("--record and --replay exclude each other: a recording is there already", "")
+		return cli.WrongUsage("--record and --replay cannot be used together", "")
 	case !slices.Contains(tui.Themes, f.theme):
-		return cli.WrongUsage(fmt.Sprintf("no theme %q", f.theme), "there are "+strings.Join(tui.Themes, ", "))
+		return cli.WrongUsage(fmt.Sprintf("unknown theme %q", f.theme), "valid themes: "+strings.Join(tui.Themes, ", "))
 	case f.actions && (f.replay != "" || f.once || f.batch):
-		return cli.WrongUsage("--allow-actions is for the dashboard of a node", "")
+		return cli.WrongUsage("--allow-actions cannot be used with --replay, --once or --batch", "")
 	}
 	return nil
 }
@@ -93,7 +98,8 @@ func (a *app) top(ctx context.Context, f *topFlags) error {
 	}
 	text := f.once || f.batch
 	if !text && !a.Interactive() {
-		return cli.WrongUsage("the dashboard needs a terminal", "one screen as text: g2g top --once; for scripts: g2g peers -o json, g2g status -o json")
+		return cli.WrongUsage("the dashboard needs a terminal",
+			"use g2g top --once for text output; in scripts, use g2g peers -o json or g2g status -o json")
 	}
 	opt := tui.Options{
 		In: a.In, Out: a.Out, Interval: f.interval, Theme: f.theme, ASCII: f.ascii || a.ASCII(), Mouse: f.mouse, AllowActions: f.actions,
@@ -132,7 +138,7 @@ func (a *app) topSource(opt *tui.Options, f *topFlags) error {
 		opt.Name = f.replay
 		var err error
 		if opt.Replay, err = tui.ReadRecording(f.replay, openText(f.replay)); err == nil && opt.Replay.Cut {
-			a.Note("the last line of %s is cut short, and left out", f.replay)
+			a.Note("skipped the last line of %s because it is truncated", f.replay)
 		}
 		return err
 	}
@@ -175,7 +181,7 @@ func (a *app) textSize(asked string) (tui.Size, error) {
 	width, err1 := strconv.Atoi(w)
 	height, err2 := strconv.Atoi(h)
 	if !ok || err1 != nil || err2 != nil || width < 1 || height < 1 || width > most || height > most {
-		return tui.Size{}, cli.WrongUsage(fmt.Sprintf("--size %q is not WIDTHxHEIGHT", asked), "try --size "+usual)
+		return tui.Size{}, cli.WrongUsage(fmt.Sprintf("invalid --size %q: expected WIDTHxHEIGHT", asked), "try --size "+usual)
 	}
 	return tui.Size{Width: width, Height: height}, nil
 }

@@ -69,12 +69,12 @@ func TestTopAsText(t *testing.T) {
 	}{
 		{"top", cli.ExitUsage, "the dashboard needs a terminal"},
 		{"top --once --dir " + t.TempDir(), cli.ExitUnreachable, "no node runs"},
-		{"top --once --size 80", cli.ExitUsage, "is not WIDTHxHEIGHT"},
-		{"top --once --theme pink --dir " + f.Dir, cli.ExitUsage, "no theme"},
-		{"top --once -n 3", cli.ExitUsage, "-n is for --batch"},
-		{"top --once --interval 1ms", cli.ExitUsage, "less than 200ms"},
-		{"top --once --allow-actions", cli.ExitUsage, "--allow-actions is for the dashboard"},
-		{"top --replay a --record b", cli.ExitUsage, "exclude each other"},
+		{"top --once --size 80", cli.ExitUsage, "expected WIDTHxHEIGHT"},
+		{"top --once --theme pink --dir " + f.Dir, cli.ExitUsage, "unknown theme"},
+		{"top --once -n 3", cli.ExitUsage, "-n requires --batch"},
+		{"top --once --interval 1ms", cli.ExitUsage, "at least 200ms"},
+		{"top --once --allow-actions", cli.ExitUsage, "--allow-actions cannot be used with"},
+		{"top --replay a --record b", cli.ExitUsage, "cannot be used together"},
 		{"top --once --record " + kept + " --dir " + f.Dir, cli.ExitFailed, "exists"},
 	} {
 		if got := run(t, "", nil, strings.Fields(c.args)...); got.code != c.code || !strings.Contains(got.err, c.why) {

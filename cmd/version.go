@@ -10,9 +10,10 @@ import (
 
 func (a *app) versionCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use:     "version",
-		Short:   "Show the version of this binary",
-		Long:    "Shows the version, the commit it was built from, and the range of protocol versions that it speaks.",
+		Use:   "version",
+		Short: "Show the version of this binary",
+		Long: `Shows the g2g version, the commit and Go version it was built with, and the range of protocol
+versions it supports.`,
 		Example: "  g2g version -o json",
 		Args:    cli.ExactArgs(0),
 	}

@@ -13,11 +13,15 @@ import (
 func (a *app) vouchCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "vouch PEER",
-		Short: "Take an evicted peer back",
-		Long: `Puts a wrong eviction right: the peer is a member again, with the identity and the chain that it has, and comes back by
-itself. PEER is a name, an ID or a unique ID prefix; "g2g peers --evicted" lists who is out.
+		Short: "Reinstate an evicted peer",
+		Long: `Undoes the eviction of PEER. The peer keeps its identity and admission chain, and reconnects
+automatically. Descendants that were evicted along with it are also reinstated.
 
-The node that evicted it can do so, and each above that one; the founder key always can.`,
+Run the command on the node that evicted the peer or on one of that node's ancestors in the
+admission chain. To run it on any other member, pass --founder-key.
+
+PEER is a node name, an ID or a unique ID prefix. Use "g2g peers --evicted" to list evicted peers.
+Exits with status 5 if the peer is not found.`,
 		Example: `  g2g vouch node-d
   g2g vouch node-d --founder-key /media/key/founder.key`,
 		Args:              cli.ExactArgs(1, "PEER"),
@@ -39,7 +43,7 @@ The node that evicted it can do so, and each above that one; the founder key alw
 		if err != nil {
 			return err
 		}
-		a.Note("%s stays", ruled.Name)
+		a.Note("%s is reinstated", ruled.Name)
 		if f.Value == cli.AsTable {
 			return nil
 		}

@@ -14,39 +14,42 @@ import (
 func (a *app) waitCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "wait --for COND...",
-		Short: "Wait until the network is as it should be",
-		Long: `Waits until every condition holds (with --any: one of them), as the node in the folder sees it, and for that node
-to be up. On time-out (exit 6) it says of each condition what was seen, and at which peers.
+		Short: "Wait until the network meets a condition",
+		Long: `Waits until the local node is running and all the given conditions are true from its point of
+view. With --any, one true condition is enough. On timeout, the command reports the last observed
+state of each condition and the peers involved, and exits with status 6.
 
 Conditions:
-  joined           the node is a member of a network
-  converged        every alive peer lists the same alive set
-  peers>=N         so many others are listed, in any state and mode
-  alive==N         so many server-mode others are alive; also late, dead, left, evicted, unreachable
-  clients>=N       so many client-mode members are known
-  signatures<D     the distances of all alive peers that this node talks to are known and below D
-  order>=N         so many peers are in the query order
-  groups==N        the peers are in so many latency groups
-  peer:NAME=STATE  that peer is alive, late, dead, left, evicted or unreachable
+  joined           this node is a member of a network
+  converged        all alive peers agree on which members are alive
+  peers>=N         number of known peers, in any state or mode
+  alive==N         number of server-mode peers that are alive; you can also count
+                   late, dead, left, evicted or unreachable peers
+  clients>=N       number of known client-mode members
+  signatures<D     data divergence is known and below D for every active peer that is alive
+  order>=N         number of peers in the query order
+  groups==N        number of latency groups
+  peer:NAME=STATE  the named peer is alive, late, dead, left, evicted or unreachable
 
-The operators are >=, <=, ==, !=, > and <; quote them for a shell.`,
+Counts can be compared with >=, <=, ==, !=, > or <. Quote conditions so that the shell does not
+interpret the operators.`,
 		Example: `  g2g wait --for joined
   g2g wait --for 'alive==4' --for converged --timeout 30s
   g2g wait --any --for peer:node-b=dead --for peer:node-b=left`,
 		Args: cli.ExactArgs(0),
 	}
-	texts := c.Flags().StringArray("for", nil, "condition (repeatable)")
-	any := c.Flags().Bool("any", false, "one of the conditions is enough")
+	texts := c.Flags().StringArray("for", nil, "condition to wait for (repeatable)")
+	any := c.Flags().Bool("any", false, "succeed as soon as any condition is true")
 	var timeout time.Duration
-	cli.DurationFlag(c, &timeout, "timeout", 60*time.Second, "give up after this")
+	cli.DurationFlag(c, &timeout, "timeout", 60*time.Second, "maximum time to wait")
 	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
 	cli.MustComplete(c, "for", a.completeCondition)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if len(*texts) == 0 {
-			return cli.WrongUsage("no condition", "try g2g wait --for joined")
+			return cli.WrongUsage("at least one --for condition is required", "try g2g wait --for joined")
 		}
 		if timeout <= 0 {
-			return cli.WrongUsage("--timeout is not above zero", "try --timeout 30s")
+			return cli.WrongUsage("--timeout must be greater than zero", "try --timeout 30s")
 		}
 		w := api.Waiter{App: a.App, Any: *any}
 		for _, text := range *texts {

@@ -69,10 +69,15 @@ type whyPlaceView struct {
 func (a *app) whyCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "why PEER",
-		Short: "Explain a peer's state, distance, group and place",
-		Long: `Prints every number behind a peer's state: its age, its own pace, the limit, and what is held against it. Then those
-behind its place in the query order: the round trips, the distance that follows from them, the bounds of its group,
-and why it is in the order or not.`,
+		Short: "Explain a peer's state, latency group and query position",
+		Long: `Shows the measurements that determine a peer's state: its heartbeat age and interval, the failure
+threshold, unanswered calls, and how many other members suspect it.
+
+The command also explains the peer's position in the query order, or why it is excluded. It shows
+recent round-trip times (RTTs), the resulting RTT estimate and the range of the peer's latency
+group.
+
+PEER is a node name, an ID or a unique ID prefix. Exits with status 5 if the peer is not found.`,
 		Example:           "  g2g why node-b\n  g2g why node-b -o json | jq .latency.samples",
 		Args:              cli.ExactArgs(1, "PEER"),
 		ValidArgsFunction: a.completePeers,
@@ -129,7 +134,8 @@ func whyOf(p api.Picture, peer api.PeerView, reply *adminpb.WhyResponse) whyView
 
 func whyAge(p api.Picture, peer api.PeerView) whyAgeView {
 	s := p.Staleness
-	view := whyAgeView{LimitMS: s.LimitMS, Stretch: s.Stretch, Unreachable: peer.Unreachable, Why: "judged by its silence alone: it is in client mode"}
+	view := whyAgeView{LimitMS: s.LimitMS, Stretch: s.Stretch, Unreachable: peer.Unreachable,
+		Why: "the state of a client-mode peer depends only on when it last called this node"}
 	i := slices.IndexFunc(s.Peers, func(a api.AgeView) bool { return a.ID == peer.ID })
 	if i < 0 {
 		view.AgeView = api.AgeView{ID: peer.ID, Name: peer.Name, AgeMS: peer.AgeMS, State: peer.State, Reason: peer.Reason}
@@ -139,15 +145,18 @@ func whyAge(p api.Picture, peer api.PeerView) whyAgeView {
 	limit, own := cli.Milliseconds(s.LimitMS), cli.Milliseconds(int64(s.Stretch*float64(view.OwnMS)))
 	switch {
 	case peer.State == api.StateDead || peer.State == api.StateLeft:
-		view.Why = "no longer judged; a newer beat or contact brings it back"
+		view.Why = "no longer monitored; a newer heartbeat or member record will mark the peer alive again"
 	case view.OwnMS == 0:
-		view.Why = "in no list: the node has just started, or its view is full and the peer is not active"
+		view.Why = "heartbeat age is not monitored: this node just started, " +
+			"or its view is full and the peer is not an active peer"
 	case view.AgeMS <= s.LimitMS:
-		view.Why = "within the limit of " + limit
+		view.Why = "within the failure threshold of " + limit
 	case view.Suspect:
-		view.Why = fmt.Sprintf("past the limit of %s and its own pace stretched to %s: it is being asked", limit, own)
+		view.Why = fmt.Sprintf("exceeds both the failure threshold of %s and the %s allowed for this peer's "+
+			"heartbeat interval; probing the peer", limit, own)
 	default:
-		view.Why = fmt.Sprintf("past the limit of %s, not past its own pace stretched to %s", limit, own)
+		view.Why = fmt.Sprintf("exceeds the failure threshold of %s, "+
+			"but not the %s allowed for this peer's heartbeat interval", limit, own)
 	}
 	return view
 }
@@ -156,14 +165,16 @@ func whyAge(p api.Picture, peer api.PeerView) whyAgeView {
 const enoughSamples = 3
 
 func whyGroup(p api.Picture, peer api.PeerView, floor float64) whyGroupView {
-	view := whyGroupView{Letter: peer.Group, Floor: floor, Why: "never measured: it is in no group, and comes last in the order"}
+	view := whyGroupView{Letter: peer.Group, Floor: floor,
+		Why: "RTT has not been measured, so the peer has no latency group and is queried last"}
 	i := slices.IndexFunc(p.Groups, func(g api.GroupView) bool { return g.Letter == peer.Group })
 	switch {
 	case i < 0 && peer.Mode == api.ModeClient:
-		view.Why = "a client-mode member has no port to be measured at"
+		view.Why = "RTT cannot be measured because client-mode peers do not accept connections"
 		return view
 	case i < 0 && peer.LatencyMS != nil:
-		view.Why = fmt.Sprintf("not grouped yet: groups are founded on peers with at least %d samples, at the next rebuild", enoughSamples)
+		view.Why = fmt.Sprintf("not grouped yet: the next rebuild forms groups from peers with at least %d RTT samples",
+			enoughSamples)
 		return view
 	case i < 0:
 		return view
@@ -171,18 +182,18 @@ func whyGroup(p api.Picture, peer api.PeerView, floor float64) whyGroupView {
 	g := p.Groups[i]
 	first, last := g.Members[0].LatencyMS, g.Members[len(g.Members)-1].LatencyMS
 	view.LabelMS, view.FromMS, view.ToMS = &g.LabelMS, &first, &last
-	view.Why = fmt.Sprintf("%s is the mean of %s, from %s to %s",
+	view.Why = fmt.Sprintf("%s is the mean RTT of %s, ranging from %s to %s",
 		cli.Fractional(g.LabelMS), cli.Count(len(g.Members), "member"), cli.Fractional(first), cli.Fractional(last))
 	if i > 0 {
 		far := p.Groups[i-1].Members[0].LatencyMS
 		view.FarMS = &far
-		view.Why += fmt.Sprintf("; %s begins at %s", p.Groups[i-1].Letter, cli.Fractional(far))
+		view.Why += fmt.Sprintf("; group %s starts at %s", p.Groups[i-1].Letter, cli.Fractional(far))
 	}
 	if i < len(p.Groups)-1 {
 		members := p.Groups[i+1].Members
 		near := members[len(members)-1].LatencyMS
 		view.NearMS = &near
-		view.Why += fmt.Sprintf("; %s ends at %s", p.Groups[i+1].Letter, cli.Fractional(near))
+		view.Why += fmt.Sprintf("; group %s ends at %s", p.Groups[i+1].Letter, cli.Fractional(near))
 	}
 	return view
 }
@@ -191,15 +202,15 @@ func whyGroup(p api.Picture, peer api.PeerView, floor float64) whyGroupView {
 func whyPlace(p api.Picture, peer api.PeerView) string {
 	switch {
 	case peer.Mode == api.ModeClient:
-		return "out of the order: a client-mode member cannot be asked"
+		return "not in the query order: client-mode peers cannot be queried"
 	case peer.State != api.StateAlive:
-		return "out of the order: it is " + api.Describe(peer)
+		return "not in the query order: the peer's state is " + api.Describe(peer)
 	case peer.Unreachable:
-		return "out of the order: this node has no working connection to it"
+		return "not in the query order: this node has no working connection to the peer"
 	case peer.Position == 0:
-		return "out of the order: it has just come"
+		return "not in the query order yet: the peer was only just discovered"
 	case peer.Group == "":
-		return "at the end: its distance is not known"
+		return "at the end of the query order because its RTT is unknown"
 	}
 	var letters []string
 	turn := 0
@@ -213,24 +224,28 @@ func whyPlace(p api.Picture, peer api.PeerView) string {
 	if more := len(letters) - shown; more > 0 {
 		letters = append([]string{"..."}, letters[more:]...)
 	}
-	return fmt.Sprintf("number %d of its group in this rebuild; groups up to here: %s", turn, strings.Join(letters, " "))
+	return fmt.Sprintf("currently number %d in its group; sequence of groups up to this position: %s", turn,
+		strings.Join(letters, " "))
 }
 
 func whyFields(v whyView) []cli.Field {
 	fields := []cli.Field{
 		{Label: "name", Value: v.Name}, {Label: "id", Value: v.ID}, {Label: "state", Value: v.State},
-		{Label: "age", Value: fmt.Sprintf("%s, its own pace is %s", cli.Milliseconds(v.Age.AgeMS), cli.Milliseconds(v.Age.OwnMS))},
+		{Label: "age", Value: fmt.Sprintf("%s (heartbeat interval %s)", cli.Milliseconds(v.Age.AgeMS),
+			cli.Milliseconds(v.Age.OwnMS))},
 		{Label: "", Value: v.Age.Why},
-		{Label: "against it", Value: fmt.Sprintf("%s without answer, suspected by %d more, reachable %s",
-			cli.Count(int(v.Age.Failures), "call"), v.Age.Witnesses, cli.YesNo(!v.Age.Unreachable))},
+		{Label: "evidence", Value: fmt.Sprintf("%s, suspected by %s, reachable: %s",
+			cli.Count(int(v.Age.Failures), "unanswered call"), cli.Count(int(v.Age.Witnesses), "other member"),
+			cli.YesNo(!v.Age.Unreachable))},
 		{Label: "latency", Value: latencyText(v.Distance.LatencyMS)},
-		{Label: "", Value: fmt.Sprintf("20th percentile of %s of the last %s",
+		{Label: "", Value: fmt.Sprintf("20th percentile of %s from the last %s",
 			cli.Count(len(v.Distance.Samples), "sample"), cli.Span(time.Duration(v.Distance.CountS)*time.Second))},
 		{Label: "median, p99", Value: latencyText(v.Distance.MedianMS) + ", " + latencyText(v.Distance.P99MS)},
 		{Label: "samples", Value: samplesText(v.Distance.Samples)},
 		{Label: "group", Value: strings.TrimSpace(v.Group.Letter + " " + latencyText(v.Group.LabelMS))},
 		{Label: "", Value: v.Group.Why},
-		{Label: "floor", Value: fmt.Sprintf("%.2f: groups closer than about %.0f%% are one", v.Group.Floor, 100*v.Group.Floor)},
+		{Label: "floor", Value: fmt.Sprintf("%.2f (groups with RTTs within about %.0f%% of each other are merged)",
+			v.Group.Floor, 100*v.Group.Floor)},
 		{Label: "position", Value: fmt.Sprintf("%s of %d", zeroText(v.Position.Position), v.Position.Of)},
 		{Label: "", Value: v.Position.Why},
 	}

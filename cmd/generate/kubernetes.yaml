@@ -4,7 +4,7 @@ metadata:
   name: g2g
 spec:
   clusterIP: None
-  publishNotReadyAddresses: true # a node that starts is called before it is ready
+  publishNotReadyAddresses: true # peers must be able to reach a node before it is ready
   selector: {app: g2g}
   ports:
     - {name: gossip, port: 7401}
@@ -18,7 +18,7 @@ spec:
   serviceName: g2g
   replicas: 3
   podManagementPolicy: Parallel
-  minReadySeconds: 10 # its peers know where it is, before the next one restarts
+  minReadySeconds: 10 # lets peers learn a pod's new address before the next pod restarts
   selector:
     matchLabels: {app: g2g}
   template:
@@ -32,7 +32,7 @@ spec:
         runAsUser: 65532
         runAsGroup: 65532
         fsGroup: 65532
-        fsGroupChangePolicy: OnRootMismatch # else keys become readable for the group at each start
+        fsGroupChangePolicy: OnRootMismatch # prevents keys from becoming group-readable on each start
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: g2g
