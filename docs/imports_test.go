@@ -62,7 +62,7 @@ const (
 // in a slash stands for all rooms below it.
 var readers = map[string][]string{
 	// Protobuf types stop at the gate and at the admin socket, whose clients are tui and cmd.
-	protobuf:         {"proto/", "node/wire", "node/transport", "node/admin", "node/example/admin", "tui", "tui/", "cmd", "cmd/"},
+	protobuf:         {"proto/", "node/wire", "node/transport", "node/admin", "node/example/admin", "node/example/hello", "tui", "tui/", "cmd", "cmd/"},
 	"proto/gossippb": {"node/wire", "node/transport"},
 	"proto/adminpb":  {"node/admin", "node/example/admin", "tui", "tui/", "cmd", "cmd/"},
 	// The simulator is not part of a node.
