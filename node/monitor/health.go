@@ -39,7 +39,7 @@ func (h health) now(service string) grpc_health_v1.HealthCheckResponse_ServingSt
 // Check implements the health service.
 func (h health) Check(_ context.Context, r *grpc_health_v1.HealthCheckRequest) (*grpc_health_v1.HealthCheckResponse, error) {
 	if r.GetService() != "" {
-		return nil, status.Error(codes.NotFound, `only the health of the service "" is known here`)
+		return nil, status.Error(codes.NotFound, `unknown service; use the empty service name to check the node`)
 	}
 	return &grpc_health_v1.HealthCheckResponse{Status: h.now("")}, nil
 }

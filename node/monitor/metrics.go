@@ -11,14 +11,14 @@ import (
 )
 
 var (
-	buildInfo    = describe("g2g_build_info", "Always 1.", "version")
-	member       = describe("g2g_member", "Whether the node is a member of a network.")
-	peers        = describe("g2g_peers", "Other members known here.", "mode", "state")
-	isolated     = describe("g2g_isolated", "Whether the node reaches none of its peers.")
-	converged    = describe("g2g_converged", "Whether all alive peers list the same alive members.")
-	leafEnd      = describe("g2g_certificate_expiry_timestamp_seconds", "When this node's certificate ends.")
-	events       = describe("g2g_events_total", "Events, by kind.", "kind")
-	calls        = describe("g2g_calls_total", "Calls between nodes; side is client or server.", "method", "side")
+	buildInfo    = describe("g2g_build_info", "Always 1. The version label is the g2g version.", "version")
+	member       = describe("g2g_member", "1 if the node is a member of a network, otherwise 0.")
+	peers        = describe("g2g_peers", "Number of peers known to this node, by mode (server, client) and state (alive, late, dead, left, evicted).", "mode", "state")
+	isolated     = describe("g2g_isolated", "1 if the node has lost contact with all of its peers, otherwise 0.")
+	converged    = describe("g2g_converged", "1 if the node is not isolated and its active peers agree on which members are alive, otherwise 0.")
+	leafEnd      = describe("g2g_certificate_expiry_timestamp_seconds", "Unix time at which the node's current certificate expires.")
+	events       = describe("g2g_events_total", "Number of events emitted, by kind.", "kind")
+	calls        = describe("g2g_calls_total", "Number of RPCs between nodes, by method and side (client for outgoing, server for incoming).", "method", "side")
 	readBytes    = describe("g2g_socket_read_bytes_total", "Bytes read from connections between nodes.")
 	writtenBytes = describe("g2g_socket_written_bytes_total", "Bytes written to connections between nodes.")
 
@@ -29,8 +29,8 @@ func describe(name, help string, labels ...string) *prometheus.Desc {
 	return prometheus.NewDesc(name, help, labels, nil)
 }
 
-// Collector gives the metrics whose names begin with g2g_, for a registry of the program's own. Of a node that does not answer it gives only the
-// counters.
+// Collector returns a Prometheus collector for the g2g_* metrics, to register with your own
+// registry. If the node does not respond, the collector reports the counters and omits the gauges.
 func Collector(s Source) prometheus.Collector { return collector{&looker{source: s}} }
 
 type collector struct{ *looker }

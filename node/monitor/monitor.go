@@ -1,6 +1,7 @@
-// Package monitor shows a node to monitoring systems: Prometheus metrics, health checks over HTTP, and gRPC's health service.
+// Package monitor exposes a node's Prometheus metrics, HTTP health checks and gRPC health service.
 //
-// It shows no name, address or ID, so that a port of it may be open to who collects metrics.
+// The responses contain no node names, addresses or IDs, so they can be served to a metrics scraper
+// without revealing the network's members.
 package monitor
 
 import (
@@ -25,20 +26,20 @@ const (
 	lookEvery = 200 * time.Millisecond
 )
 
-// A Source is what is monitored: a *node.Node is one.
+// A Source supplies the state and counters of the monitored node. *node.Node implements Source.
 type Source interface {
 	Picture(context.Context) (admin.Picture, error)
 	Counters() []admin.Counter
 }
 
-// Handler answers these, for a server of the program's own:
+// Handler returns an HTTP handler that serves the following paths:
 //
-//	/metrics               Prometheus metrics of the node, of the Go runtime and of the process
-//	/healthz               200 while the node's loop answers, else 503
-//	/readyz                200 while the node is a member whose ports are up, else 503 and why
-//	/grpc.health.v1.Health gRPC's health service, where the server speaks HTTP/2. The service "" is /readyz
+//	/metrics               Prometheus metrics for the node, the Go runtime and the process
+//	/healthz               200 if the node's event loop responds, otherwise 503
+//	/readyz                200 if the node is a running member, otherwise 503 with the reason
+//	/grpc.health.v1.Health the gRPC health service (requires HTTP/2); service "" mirrors /readyz
 //
-// Whether peers are reached does not count: a first node is ready, too.
+// Readiness does not depend on reaching peers, so the first node of a new network is ready.
 func Handler(s Source) http.Handler {
 	l := &looker{source: s}
 	registry := prometheus.NewRegistry()
@@ -80,7 +81,7 @@ type looker struct {
 	err     error
 }
 
-var errSilent = errors.New("the node does not answer")
+var errSilent = errors.New("the node is not responding")
 
 func (l *looker) look() (admin.Picture, error) {
 	l.mu.Lock()
@@ -105,11 +106,11 @@ func (l *looker) ready() error {
 	case err != nil:
 		return err
 	case p.Leaving:
-		return errors.New("the node stops")
+		return errors.New("the node is shutting down")
 	case p.Gossip == nil:
 		return errors.New("the node is not a member of a network yet")
 	case p.Gossip.Evicted != "":
-		return errors.New("the node is no member of its network any more")
+		return errors.New("the node is no longer a member of its network")
 	}
 	return nil
 }

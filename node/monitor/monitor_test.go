@@ -68,30 +68,30 @@ func memberPicture() admin.Picture {
 }
 
 const wantMetrics = `
-# HELP g2g_build_info Always 1.
+# HELP g2g_build_info Always 1. The version label is the g2g version.
 # TYPE g2g_build_info gauge
 g2g_build_info{version="v1.2.3"} 1
-# HELP g2g_calls_total Calls between nodes; side is client or server.
+# HELP g2g_calls_total Number of RPCs between nodes, by method and side (client for outgoing, server for incoming).
 # TYPE g2g_calls_total counter
 g2g_calls_total{method="Ping",side="client"} 5
 g2g_calls_total{method="programs",side="server"} 3
-# HELP g2g_certificate_expiry_timestamp_seconds When this node's certificate ends.
+# HELP g2g_certificate_expiry_timestamp_seconds Unix time at which the node's current certificate expires.
 # TYPE g2g_certificate_expiry_timestamp_seconds gauge
 g2g_certificate_expiry_timestamp_seconds 1.8e+09
-# HELP g2g_converged Whether all alive peers list the same alive members.
+# HELP g2g_converged 1 if the node is not isolated and its active peers agree on which members are alive, otherwise 0.
 # TYPE g2g_converged gauge
 g2g_converged 1
-# HELP g2g_events_total Events, by kind.
+# HELP g2g_events_total Number of events emitted, by kind.
 # TYPE g2g_events_total counter
 g2g_events_total{kind="clone"} 0
 g2g_events_total{kind="dead"} 2
-# HELP g2g_isolated Whether the node reaches none of its peers.
+# HELP g2g_isolated 1 if the node has lost contact with all of its peers, otherwise 0.
 # TYPE g2g_isolated gauge
 g2g_isolated 0
-# HELP g2g_member Whether the node is a member of a network.
+# HELP g2g_member 1 if the node is a member of a network, otherwise 0.
 # TYPE g2g_member gauge
 g2g_member 1
-# HELP g2g_peers Other members known here.
+# HELP g2g_peers Number of peers known to this node, by mode (server, client) and state (alive, late, dead, left, evicted).
 # TYPE g2g_peers gauge
 g2g_peers{mode="client",state="alive"} 0
 g2g_peers{mode="client",state="dead"} 0
@@ -154,9 +154,9 @@ func TestHealth(t *testing.T) {
 		{"a member", &member, 200, 200, "ok", grpc_health_v1.HealthCheckResponse_SERVING, 200},
 		{"a first node", &alone, 200, 200, "ok", grpc_health_v1.HealthCheckResponse_SERVING, 200},
 		{"no member yet", &admin.Picture{Name: "node-a"}, 200, 503, "the node is not a member of a network yet", grpc_health_v1.HealthCheckResponse_NOT_SERVING, 200},
-		{"one that stops", &leaving, 200, 503, "the node stops", grpc_health_v1.HealthCheckResponse_NOT_SERVING, 200},
-		{"evicted", &evicted, 200, 503, "the node is no member of its network any more", grpc_health_v1.HealthCheckResponse_NOT_SERVING, 200},
-		{"one that hangs", nil, 503, 503, "the node does not answer", grpc_health_v1.HealthCheckResponse_NOT_SERVING, 503},
+		{"one that stops", &leaving, 200, 503, "the node is shutting down", grpc_health_v1.HealthCheckResponse_NOT_SERVING, 200},
+		{"evicted", &evicted, 200, 503, "the node is no longer a member of its network", grpc_health_v1.HealthCheckResponse_NOT_SERVING, 200},
+		{"one that hangs", nil, 503, 503, "the node is not responding", grpc_health_v1.HealthCheckResponse_NOT_SERVING, 503},
 	} {
 		s := &source{}
 		s.picture.Store(c.picture)
