@@ -1,4 +1,4 @@
-// Package docs_test keeps the rules of the house that no compiler checks.
+// Package docs_test checks the manual and the repository conventions that the compiler cannot.
 //
 // Each rule is a function from one source file to complaints, "file:line: what is wrong". It is run over the whole
 // repository, and over short samples that break it, so that a rule that has gone blind fails too.

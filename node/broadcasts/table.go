@@ -1,4 +1,5 @@
-// Package broadcasts keeps the messages to all members of the last minutes, so that each member gets every one, and once.
+// Package broadcasts stores recent broadcasts so that a node can pass them to members that missed
+// them and can discard duplicates.
 package broadcasts
 
 import (
@@ -27,7 +28,7 @@ const (
 )
 
 // ErrFull is a sender that has too many broadcasts under way, or a network that has. Nothing was changed.
-var ErrFull = errors.New("too many broadcasts within ten minutes")
+var ErrFull = errors.New("too many broadcasts in the last ten minutes")
 
 // An ID names a broadcast.
 type ID struct {
@@ -115,7 +116,7 @@ func (t *Table) Take(now time.Time, list []Sealed) (news []Sealed, changed bool)
 // Next is the number of a sender's next broadcast, if there is room for it.
 func (t *Table) Next(now time.Time, sender pki.Key) (uint64, error) {
 	if t.of[sender] >= MaxOfOne || len(t.live) >= Max {
-		return 0, fmt.Errorf("%w: there is room again in %s", ErrFull, t.room(now, sender))
+		return 0, fmt.Errorf("%w: try again in %s", ErrFull, t.room(now, sender))
 	}
 	number := uint64(max(1, now.UnixMilli()))
 	for id := range t.heard { // the order decides nothing: the largest counts

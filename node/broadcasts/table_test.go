@@ -70,7 +70,7 @@ func TestFloodOfOne(t *testing.T) {
 	if len(table.Held()) != MaxOfOne || table.told(start, from(2, start)) != 1 {
 		t.Errorf("%d are held", len(table.Held()))
 	}
-	if _, err := table.Next(start, pki.Key{1}); !errors.Is(err, ErrFull) || err.Error() != "too many broadcasts within ten minutes: there is room again in 10m0s" {
+	if _, err := table.Next(start, pki.Key{1}); !errors.Is(err, ErrFull) || err.Error() != "too many broadcasts in the last ten minutes: try again in 10m0s" {
 		t.Errorf("one more: %v", err)
 	}
 	if _, err := table.Next(start, pki.Key{2}); err != nil {

@@ -72,7 +72,7 @@ func isWhole(cell string) bool {
 func elements(cell string) ([]string, error) {
 	cell = strings.TrimSpace(cell)
 	if len(cell) < 2 || cell[:1]+cell[len(cell)-1:] != "[]" && cell[:1]+cell[len(cell)-1:] != "{}" {
-		return nil, fmt.Errorf("%s is no vector", quoted(cell))
+		return nil, fmt.Errorf("%s is not a vector", quoted(cell))
 	}
 	inner := strings.TrimSpace(strings.ReplaceAll(cell[1:len(cell)-1], `"`, "")) // JSON may have numbers as strings
 	switch {
@@ -97,11 +97,11 @@ func parseNumber(cell string, decimalCommas bool) (float32, error) {
 	}
 	switch {
 	case cell == "":
-		return 0, errors.New("no value")
+		return 0, errors.New("missing value")
 	case errors.Is(err, strconv.ErrRange):
 		return 0, fmt.Errorf("%s is too large for a float32", quoted(cell))
 	case err != nil:
-		return 0, fmt.Errorf("%s is no number", quoted(cell))
+		return 0, fmt.Errorf("%s is not a number", quoted(cell))
 	case math.IsNaN(x) || math.IsInf(x, 0):
 		return 0, fmt.Errorf("%s is not finite", quoted(cell))
 	}

@@ -1,4 +1,4 @@
-// Package dataset reads samples from the tables and lists that people have.
+// Package dataset parses samples from delimited text, such as CSV, and from JSON.
 package dataset
 
 import (
@@ -104,18 +104,18 @@ func Read(from io.Reader, o Options, take func(sample []float32) error) (Report,
 	p.Dimension, p.Header, p.Labels, p.LeftOut = o.Dimension, l.skip > 0, l.labels, l.leftOut
 	err = p.all(first[l.skip:], records)
 	if p.comments > 0 {
-		p.LeftOut = append(p.LeftOut, fmt.Sprintf("comments among the samples (%d)", p.comments))
+		p.LeftOut = append(p.LeftOut, fmt.Sprintf("comment lines (%d)", p.comments))
 	}
 	return p.Report, err
 }
 
 // formats that are no text, by what they begin with.
 var formats = map[string]Refusal{
-	"\x1f\x8b":         {"it is compressed", "unpack it: zcat FILE | g2g data load -"},
-	"\x28\xb5\x2f\xfd": {"it is compressed", "unpack it: zstdcat FILE | g2g data load -"},
-	"PK\x03\x04":       {"it is a spreadsheet or an archive", "save the table as CSV"},
-	"PAR1":             {"it is a Parquet file", "save the table as CSV"},
-	"\x93NUMPY":        {"it is a NumPy file", "write it with numpy.savetxt"},
+	"\x1f\x8b":         {"the input is compressed", "decompress it first: zcat FILE | g2g data load -"},
+	"\x28\xb5\x2f\xfd": {"the input is compressed", "decompress it first: zstdcat FILE | g2g data load -"},
+	"PK\x03\x04":       {"spreadsheets and ZIP archives are not supported", "export the data as CSV"},
+	"PAR1":             {"Parquet files are not supported", "export the data as CSV"},
+	"\x93NUMPY":        {"NumPy binary files are not supported", "export the array with numpy.savetxt"},
 }
 
 func checkFormat(raw *bufio.Reader) error {
@@ -233,11 +233,11 @@ func (p *reader) sample(r record) (sample []float32, fault *Fault) {
 // row makes a sample of the columns that count.
 func (p *reader) row(cells []string) ([]float32, *Fault) {
 	if len(cells) != p.width {
-		return nil, &Fault{Why: fmt.Sprintf("%s where the others have %d", columns(len(cells)), p.width)}
+		return nil, &Fault{Why: fmt.Sprintf("%s, but other rows have %d", columns(len(cells)), p.width)}
 	}
 	for _, c := range p.empty {
 		if cells[c] != "" && kindOf(cells[c]) == number {
-			return nil, p.fault(c, fmt.Errorf("the column had no values before %s", quoted(cells[c])))
+			return nil, p.fault(c, fmt.Errorf("unexpected value %s in a column that is empty in earlier rows", quoted(cells[c])))
 		}
 	}
 	sample := make([]float32, len(p.columns))
@@ -246,7 +246,7 @@ func (p *reader) row(cells []string) ([]float32, *Fault) {
 		if err == nil && p.decimalCommas {
 			p.commas, p.points = p.commas || strings.Contains(cells[c], ","), p.points || strings.Contains(cells[c], ".")
 			if p.commas && p.points {
-				err = fmt.Errorf("%s: other numbers have their decimals behind another sign", quoted(cells[c]))
+				err = fmt.Errorf("%s: other numbers use a different decimal separator", quoted(cells[c]))
 			}
 		}
 		if err != nil {
@@ -261,7 +261,7 @@ func (p *reader) row(cells []string) ([]float32, *Fault) {
 func (p *reader) vector(cells []string) ([]float32, *Fault) {
 	c := p.columns[0]
 	if c >= len(cells) {
-		return nil, p.fault(c, errors.New("no value"))
+		return nil, p.fault(c, errors.New("missing value"))
 	}
 	texts, err := elements(cells[c])
 	if err != nil {

@@ -47,11 +47,11 @@ func TestFilesThatPeopleHave(t *testing.T) {
 		"array-one-line.json":     {samples: three[:2]},
 		"trailing.csv":            {samples: [][]float32{{0.25, 0.5}, {0.5, 0.25}}},
 		"quoted-break.csv":        {samples: [][]float32{{0.25, 0.5}, {0.5, 0.25}}, leftOut: []string{header, "text in column 1 (text)"}},
-		"first-cell-empty.csv":    {fault: "line 2, column 1 (x): no value", leftOut: []string{header}},
-		"first-cell-NA.csv":       {fault: `line 2, column 1 (x): "NA" is no number`, leftOut: []string{header}},
-		"semi-one-row.csv":        {fault: `no column holds numbers; line 1 begins "1;2;3"`},
-		"gz.csv.gz":               {fault: "it is compressed"},
-		"page1.html":              {fault: `no column holds numbers; line 1 begins "<html><body>404 Not Found</body></html>"`},
+		"first-cell-empty.csv":    {fault: "line 2, column 1 (x): missing value", leftOut: []string{header}},
+		"first-cell-NA.csv":       {fault: `line 2, column 1 (x): "NA" is not a number`, leftOut: []string{header}},
+		"semi-one-row.csv":        {fault: `no numeric columns found; line 1 starts with "1;2;3"`},
+		"gz.csv.gz":               {fault: "the input is compressed"},
+		"page1.html":              {fault: `no numeric columns found; line 1 starts with "<html><body>404 Not Found</body></html>"`},
 	} {
 		b, err := os.ReadFile("testdata/" + file)
 		if err != nil {
@@ -89,7 +89,7 @@ func TestRead(t *testing.T) {
 		"R":                    {text: "\"x\" \"y\"\n\"1\" 1 -2.5\n\"2\" 0 1e9\n", leftOut: "header in line 1|row numbers in column 1"},
 		"pandas, saved twice":  {text: "Unnamed: 0,x,y\n0,1,-2.5\n1,0,1e9\n", leftOut: "header in line 1|row numbers in column 1 (Unnamed: 0)"},
 		"word2vec":             {text: "2 2\n# 1 -2.5\n\" 0 1e9\n", leftOut: "header in line 1|text in column 1"},
-		"comments":             {text: "# made, by: me\n1,-2.5\n# more\n0,1e9\n", leftOut: "header in line 1|comments among the samples (1)"},
+		"comments":             {text: "# made, by: me\n1,-2.5\n# more\n0,1e9\n", leftOut: "header in line 1|comment lines (1)"},
 		"hashtags":             {text: "a,b,x,y\n#cats,cute,1,-2.5\n#dogs,loud,0,1e9\n", leftOut: "header in line 1|text in column 1 (a)|text in column 2 (b)"},
 		"minus of typesetters": {text: "1,\u22122.5\n0,1e9\n"},
 		"NumPy's vectors":      {text: "id,v\n7,\"[ 1.\n -2.5]\"\n9,[0 1e9]\n", leftOut: "header in line 1|row numbers in column 1 (id)"},
@@ -130,24 +130,24 @@ func TestReadNamesEveryBadValue(t *testing.T) {
 	long := strings.Repeat("9", MaxRecord+5)
 	for text, want := range map[string][]string{
 		"word,a,b\nthe,1,2\nof,1\nand,x,2\nto,1,2,3\nin,1,NaN\n\nwas,1,1e99\n\"a\"b,1,2\n" + long + "\nok,3,4\nend,1,": {
-			"line 3: 2 columns where the others have 3", `line 4, column 2 (a): "x" is no number`, "line 5: 4 columns where the others have 3",
-			`line 6, column 3 (b): "NaN" is not finite`, `line 8, column 3 (b): "1e99" is too large for a float32`, "line 9: its quotes do not fit",
-			"line 10: over 1048576 bytes", "line 12, column 3 (b): no value",
+			"line 3: 2 columns, but other rows have 3", `line 4, column 2 (a): "x" is not a number`, "line 5: 4 columns, but other rows have 3",
+			`line 6, column 3 (b): "NaN" is not finite`, `line 8, column 3 (b): "1e99" is too large for a float32`, "line 9: misplaced quote",
+			"line 10: record exceeds 1048576 bytes", "line 12, column 3 (b): missing value",
 		},
-		"1;2,5\n3;1.5\n":                              {`line 2, column 2: "1.5": other numbers have their decimals behind another sign`},
-		"id;v\na;[null,1]\nb;[NaN,2]\n":               {`line 2, column 2 (v): value 1: "null" is no number`, `line 3, column 2 (v): value 1: "NaN" is not finite`},
-		"x;y\n1.234,5;2\n2.345,6;3\n":                 {`line 2, column 1 (x): "1.234,5" is no number`, `line 3, column 1 (x): "2.345,6" is no number`},
-		"1,2.5\n" + strings.Repeat("1", MaxRecord):    {"line 2: over 1048576 bytes"},
-		"the,1,2\n\"of,3,4\nand,1,2\n":                {"line 2: a quote opens here and is not closed"},
-		strings.Repeat("1.5,2,\n", 100) + "1.5,2,3\n": {`line 101, column 3: the column had no values before "3"`},
+		"1;2,5\n3;1.5\n":                              {`line 2, column 2: "1.5": other numbers use a different decimal separator`},
+		"id;v\na;[null,1]\nb;[NaN,2]\n":               {`line 2, column 2 (v): value 1: "null" is not a number`, `line 3, column 2 (v): value 1: "NaN" is not finite`},
+		"x;y\n1.234,5;2\n2.345,6;3\n":                 {`line 2, column 1 (x): "1.234,5" is not a number`, `line 3, column 1 (x): "2.345,6" is not a number`},
+		"1,2.5\n" + strings.Repeat("1", MaxRecord):    {"line 2: record exceeds 1048576 bytes"},
+		"the,1,2\n\"of,3,4\nand,1,2\n":                {"line 2: unterminated quoted field"},
+		strings.Repeat("1.5,2,\n", 100) + "1.5,2,3\n": {`line 101, column 3: unexpected value "3" in a column that is empty in earlier rows`},
 		"[1,2]\n[1,null]\n{}\n[[1],[2]]\n[]\n1,2\n[3,4]x\n[1,2": {
-			`line 2, column 2: "null" is no number`, "line 3: 0 columns where the others have 2", "line 4: 1 column where the others have 2", "line 4: 1 column where the others have 2",
-			"line 5: 1 column where the others have 2", `line 6: '1' begins neither an array nor an object`,
-			`line 7: 'x' begins neither an array nor an object`, "line 8: what begins here does not end",
+			`line 2, column 2: "null" is not a number`, "line 3: 0 columns, but other rows have 2", "line 4: 1 column, but other rows have 2", "line 4: 1 column, but other rows have 2",
+			"line 5: 1 column, but other rows have 2", `line 6: expected a JSON array or object, found '1'`,
+			`line 7: expected a JSON array or object, found 'x'`, "line 8: unterminated JSON array or object",
 		},
 		"{\"v\":[1,2]}\n{\"v\":[1,null]}\n{\"v\":[1]}\n{\"w\":1}\n{\"v\":}": {
-			`line 2, column 1 (v): value 2: "null" is no number`, "line 3: 1 values where the set has 2", `line 4, column 1 (v): "" is no vector`,
-			"line 5: no JSON: invalid character '}' looking for beginning of value",
+			`line 2, column 1 (v): value 2: "null" is not a number`, "line 3: sample has dimension 1, but the other samples have dimension 2", `line 4, column 1 (v): "" is not a vector`,
+			"line 5: invalid JSON: invalid character '}' looking for beginning of value",
 		},
 	} {
 		_, r, err := read(text, Options{})
@@ -169,18 +169,18 @@ func TestReadRefuses(t *testing.T) {
 		options Options
 		want    string
 	}{
-		"":                            {want: "it is empty"},
-		"\n\n":                        {want: "it is empty"},
-		"x,y\n":                       {want: `no column holds numbers; line 1 begins "x y"`},
-		"0,25\n0,5\n":                 {want: "decimal commas, or two whole numbers a line?"},
-		"price\n0,25\n0,5\n":          {want: "decimal commas, or two whole numbers a line?"},
-		"1,2.5,3\n":                   {options: Options{Dimension: 2}, want: "3 columns with numbers where the set has samples of 2"},
-		"a,b\n1,2\n":                  {options: Options{Columns: "2,c"}, want: `there is no column "c" among 2`},
-		"a,b\n1,2\n3,4\n":             {options: Options{Columns: "3"}, want: `there is no column "3" among 2`},
-		"PK\x03\x04....":              {want: "it is a spreadsheet or an archive"},
-		`{"a":[1],"b":[2]}`:           {want: "columns 1 (a) and 2 (b) hold a vector each"},
-		`{"data":[{"v":[1]}]}`:        {want: `no column holds numbers; line 1 begins "[{\"v\":[1]}]"`},
-		`{"x":{"0":0.5},"y":{"0":1}}`: {want: `no column holds numbers; line 1 begins "{\"0\":0.5} {\"0\":1}"`},
+		"":                            {want: "the input is empty"},
+		"\n\n":                        {want: "the input is empty"},
+		"x,y\n":                       {want: `no numeric columns found; line 1 starts with "x y"`},
+		"0,25\n0,5\n":                 {want: "cannot tell whether commas separate columns or mark decimals"},
+		"price\n0,25\n0,5\n":          {want: "cannot tell whether commas separate columns or mark decimals"},
+		"1,2.5,3\n":                   {options: Options{Dimension: 2}, want: "3 columns of numbers, but the existing samples have dimension 2"},
+		"a,b\n1,2\n":                  {options: Options{Columns: "2,c"}, want: `column "c" not found; the last column is 2`},
+		"a,b\n1,2\n3,4\n":             {options: Options{Columns: "3"}, want: `column "3" not found; the last column is 2`},
+		"PK\x03\x04....":              {want: "spreadsheets and ZIP archives are not supported"},
+		`{"a":[1],"b":[2]}`:           {want: "columns 1 (a) and 2 (b) both contain vectors"},
+		`{"data":[{"v":[1]}]}`:        {want: `no numeric columns found; line 1 starts with "[{\"v\":[1]}]"`},
+		`{"x":{"0":0.5},"y":{"0":1}}`: {want: `no numeric columns found; line 1 starts with "{\"0\":0.5} {\"0\":1}"`},
 	} {
 		var refusal *Refusal
 		if got, _, err := read(text, c.options); !errors.As(err, &refusal) || err.Error() != c.want || got != nil {

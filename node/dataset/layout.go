@@ -43,10 +43,10 @@ func settle(first []record, keys []string, separator rune, o Options) (layout, e
 	case len(l.columns) == 0:
 		return l, noNumbers(first)
 	case separator == ',' && o.Separator == "" && l.names == nil && isDecimal(body):
-		return l, &Refusal{"decimal commas, or two whole numbers a line?", "say --sep ';' or --sep ,"}
+		return l, &Refusal{"cannot tell whether commas separate columns or mark decimals", "use --sep ';' for decimal commas, or --sep , for two columns"}
 	case !l.vectors && o.Dimension != 0 && o.Dimension != len(l.columns):
-		why := fmt.Sprintf("%s with numbers where the set has samples of %d", columns(len(l.columns)), o.Dimension)
-		return l, &Refusal{why, "choose with --columns, or begin anew with --replace"}
+		why := fmt.Sprintf("%s of numbers, but the existing samples have dimension %d", columns(len(l.columns)), o.Dimension)
+		return l, &Refusal{why, "select columns with --columns, or replace the existing data with --replace"}
 	}
 	return l, nil
 }
@@ -182,7 +182,7 @@ func (l *layout) choose(body []record, separator rune, o Options) error {
 		}
 	}
 	if len(vectors) > 1 || chosen != nil && len(vectors) == 1 && len(numeric) > 0 {
-		return &Refusal{fmt.Sprintf("columns %s and %s hold a vector each", l.title(vectors[0]), l.title(append(vectors, numeric...)[1])), "choose one with --columns"}
+		return &Refusal{fmt.Sprintf("columns %s and %s both contain vectors", l.title(vectors[0]), l.title(append(vectors, numeric...)[1])), "choose one with --columns"}
 	}
 	l.columns = numeric
 	if len(vectors) == 1 {
@@ -269,7 +269,7 @@ func (l *layout) parseColumns(text string) (chosen []int, err error) {
 		case name >= 0:
 			choose(name)
 		default:
-			return nil, &Refusal{fmt.Sprintf("there is no column %s among %d", quoted(part), l.width), "give numbers from 1, ranges or names, as in --columns 2-4,x"}
+			return nil, &Refusal{fmt.Sprintf("column %s not found; the last column is %d", quoted(part), l.width), "use column numbers (starting at 1), ranges or names, for example --columns 2-4,x"}
 		}
 	}
 	return chosen, nil
@@ -278,13 +278,13 @@ func (l *layout) parseColumns(text string) (chosen []int, err error) {
 // noNumbers says why no column makes samples.
 func noNumbers(first []record) error {
 	if len(first) == 0 {
-		return &Refusal{"it is empty", ""}
+		return &Refusal{"the input is empty", ""}
 	}
 	begin := quoted(strings.Join(first[0].cells, " "))
 	if first[0].fault != "" {
 		begin = first[0].fault
 	}
-	return &Refusal{fmt.Sprintf("no column holds numbers; line %d begins %s", first[0].line, begin), "name what separates the columns, as in --sep ';'"}
+	return &Refusal{fmt.Sprintf("no numeric columns found; line %d starts with %s", first[0].line, begin), "specify the column separator, for example --sep ';'"}
 }
 
 func columns(n int) string {

@@ -43,7 +43,7 @@ func (t *table) read() (text, fault string, err error) {
 	t.line++
 	line, err := t.text.ReadSlice('\n')
 	for errors.Is(err, bufio.ErrBufferFull) {
-		fault = fmt.Sprintf("over %d bytes", MaxRecord)
+		fault = fmt.Sprintf("record exceeds %d bytes", MaxRecord)
 		line, err = t.text.ReadSlice('\n')
 	}
 	switch {
@@ -63,7 +63,7 @@ func (t *table) quotes(line string) (text, fault string, err error) {
 			return "", "", err
 		}
 		if err != nil || fault != "" || len(all)+len(more) > MaxRecord {
-			return "", "a quote opens here and is not closed", nil //nolint:nilerr // the next line says io.EOF again
+			return "", "unterminated quoted field", nil //nolint:nilerr // the next line says io.EOF again
 		}
 		all = append(append(all, '\n'), more...)
 		if strings.Count(more, `"`)%2 == 1 {
@@ -80,7 +80,7 @@ func split(text string, separator rune) (cells []string, fault string) {
 		if cells, err := r.Read(); err == nil {
 			return cells, ""
 		} else if separator != ' ' {
-			return nil, "its quotes do not fit"
+			return nil, "misplaced quote"
 		}
 	}
 	if separator == ' ' {

@@ -30,7 +30,7 @@ func (v *values) next() (record, error) {
 	}
 	r := record{line: v.line}
 	if c != '[' && c != '{' {
-		r.fault = fmt.Sprintf("%q begins neither an array nor an object", c)
+		r.fault = fmt.Sprintf("expected a JSON array or object, found %q", c)
 		return r, v.skipLine()
 	}
 	text, fault, err := v.value(c)
@@ -106,7 +106,7 @@ func (v *values) value(first byte) (text, fault string, err error) {
 	for depth > 0 {
 		c, err := v.char()
 		if errors.Is(err, io.EOF) {
-			return "", "what begins here does not end", nil
+			return "", "unterminated JSON array or object", nil
 		}
 		if err != nil {
 			return "", "", err
@@ -128,7 +128,7 @@ func (v *values) value(first byte) (text, fault string, err error) {
 		}
 	}
 	if len(all) > MaxRecord {
-		return "", fmt.Sprintf("over %d bytes for one sample", MaxRecord), nil
+		return "", fmt.Sprintf("sample exceeds %d bytes", MaxRecord), nil
 	}
 	return string(all), "", nil
 }
@@ -183,7 +183,7 @@ func (v *values) object(text string) (cells []string, fault string) {
 	return cells, ""
 }
 
-func notJSON(err error) string { return "no JSON: " + err.Error() }
+func notJSON(err error) string { return "invalid JSON: " + err.Error() }
 
 // scalar is a value as a cell: a string without its quotes, and null as nothing.
 func scalar(value json.RawMessage) string {

@@ -76,7 +76,7 @@ func (t *Tracker) regroup(now time.Time) (change string) {
 	if !c.Regrouped {
 		return ""
 	}
-	change = fmt.Sprintf("%d groups, were %d: %s", len(groups), before, labels(groups))
+	change = fmt.Sprintf("latency groups: %d (was %d): %s", len(groups), before, labels(groups))
 	if len(c.Moved) > 0 {
 		change += "; moved: " + t.names(c.Moved)
 	}

@@ -78,12 +78,12 @@ func (t *Tracker) Moves() string {
 	if len(in)+len(out) == 0 {
 		return ""
 	}
-	text := fmt.Sprintf("%d places", len(now))
+	text := fmt.Sprintf("peers in query order: %d", len(now))
 	if len(in) > 0 {
-		text += "; in: " + t.names(in)
+		text += "; added: " + t.names(in)
 	}
 	if len(out) > 0 {
-		text += "; out: " + t.names(out)
+		text += "; removed: " + t.names(out)
 	}
 	return text
 }

@@ -1,4 +1,5 @@
-// Package distance decides which peers are measured and when, and keeps their groups and the virtual query order.
+// Package distance schedules RTT measurements and maintains the latency groups and the virtual
+// query order.
 package distance
 
 import (

@@ -217,7 +217,7 @@ func TestOrderFollowsTheView(t *testing.T) {
 	d.cfg.View.Get(peer(1)).Unreachable = true
 	d.PeersChanged()
 	told = append(told, d.Moves())
-	if want := []string{"3 places; in: n0, n1, n2", "", "2 places; out: n1"}; !slices.Equal(told, want) {
+	if want := []string{"peers in query order: 3; added: n0, n1, n2", "", "peers in query order: 2; removed: n1"}; !slices.Equal(told, want) {
 		t.Errorf("told %q, want %q", told, want)
 	}
 	if len(d.Order(start)) != 2 || !d.Changed() || d.Changed() {

@@ -1,4 +1,4 @@
-// Package latency turns round trips into distances, and distances into groups.
+// Package latency estimates each peer's RTT from measurements and clusters peers into latency groups.
 package latency
 
 import (

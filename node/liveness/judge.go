@@ -1,4 +1,5 @@
-// Package liveness judges which peers are late and which are dead. It is pure: its node tells it what happened and when, and does what it wants done.
+// Package liveness decides which peers are late or dead. It performs no I/O: the caller supplies
+// timestamped observations and sends the probes that the package requests.
 package liveness
 
 import (
@@ -257,7 +258,7 @@ func (j *Judge) convict(now time.Time, s *suspicion, why stale.Reason) {
 	f.past.Fell(now, e.Born(), why, j.detector.Own(e.ID, e.Period))
 	f.since, f.incarnation = s.since, e.Incarnation
 	j.detector.Fell(e.ID)
-	text := fmt.Sprintf("%s, its signature has not advanced for %s", s.found(why), tenths(e.Age(now)))
+	text := fmt.Sprintf("%s, no heartbeat for %s", s.found(why), tenths(e.Age(now)))
 	j.acquit(e.ID)
 	j.cfg.View.Convict(now, e.ID, why.String())
 	if why == stale.Stalled {
@@ -271,11 +272,11 @@ func (j *Judge) convict(now time.Time, s *suspicion, why stale.Reason) {
 func (s *suspicion) found(why stale.Reason) string {
 	switch {
 	case why == stale.Stalled:
-		return "stalled: it answers"
+		return "stalled: still responding"
 	case s.refused:
-		return "silent: nobody listens at its addresses"
+		return "silent: connection refused"
 	}
-	return "silent: it does not answer"
+	return "silent: not responding"
 }
 
 func tenths(d time.Duration) time.Duration { return d.Round(time.Second / 10) }
@@ -435,7 +436,7 @@ func (j *Judge) late(now time.Time, e *view.Entry, late bool) {
 		return
 	}
 	j.cfg.View.SetLate(now, e.ID, late)
-	j.cfg.Node.Judged(now, e, fmt.Sprintf("its signature has not advanced for %s (limit %s)", tenths(e.Age(now)), tenths(j.Limit(e))))
+	j.cfg.Node.Judged(now, e, fmt.Sprintf("no heartbeat for %s (threshold %s)", tenths(e.Age(now)), tenths(j.Limit(e))))
 }
 
 func latest(a, b time.Time) time.Time {

@@ -1,4 +1,5 @@
-// Package order makes the virtual query order of groups: the far and the near in turn.
+// Package order builds the virtual query order by alternating between distant and nearby latency
+// groups.
 package order
 
 import (

@@ -58,10 +58,10 @@ func ParseShort(b []byte) (Statement, error) { return parse(b, ShortMean) }
 // parse reads a statement whose mean has at most so many coordinates, and is in its short form if it had more. Everything has one form: it encodes to the same bytes.
 func parse(b []byte, most int) (Statement, error) {
 	if len(b) < headSize {
-		return Statement{}, errors.New("cut short")
+		return Statement{}, errors.New("truncated input")
 	}
 	if b[0] != codecVersion {
-		return Statement{}, fmt.Errorf("version %d where %d is known", b[0], codecVersion)
+		return Statement{}, fmt.Errorf("unsupported version %d, expected %d", b[0], codecVersion)
 	}
 	s := Statement{Incarnation: binary.BigEndian.Uint64(b[1:]), Version: binary.BigEndian.Uint64(b[9:])}
 	s.Count = binary.BigEndian.Uint64(b[17:])
@@ -69,13 +69,13 @@ func parse(b []byte, most int) (Statement, error) {
 	means, bins := int(binary.BigEndian.Uint16(b[27:])), int(b[29])
 	b = b[headSize:]
 	if len(b) != numberSize*(means+bins) {
-		return Statement{}, fmt.Errorf("%d bytes of numbers where %d are needed", len(b), numberSize*(means+bins))
+		return Statement{}, fmt.Errorf("got %d bytes of values, expected %d", len(b), numberSize*(means+bins))
 	}
 	if s.Incarnation == 0 || s.Version == 0 {
-		return Statement{}, errors.New("incarnation or version 0 where 1 is the first")
+		return Statement{}, errors.New("incarnation and version must be at least 1")
 	}
 	if means > MaxMean || bins > MaxBins { // before anything is allocated
-		return Statement{}, fmt.Errorf("%d coordinates and %d bins are over the bounds of %d and %d", means, bins, MaxMean, MaxBins)
+		return Statement{}, fmt.Errorf("%d coordinates and %d bins exceed the limits of %d and %d", means, bins, MaxMean, MaxBins)
 	}
 	s.Mean, s.Histogram = numbers(b[:numberSize*means]), numbers(b[numberSize*means:])
 	needed := s.Dimension
@@ -122,21 +122,21 @@ func (s Sum) AppendBinary(b []byte) []byte {
 func ParseSum(b []byte) (Sum, error) {
 	const head = 1 + 8 + 2
 	if len(b) < head || b[0] != sumVersion {
-		return Sum{}, errors.New("no sum")
+		return Sum{}, errors.New("invalid running sum header")
 	}
 	s := Sum{count: binary.BigEndian.Uint64(b[1:])}
 	dimension := int(binary.BigEndian.Uint16(b[9:]))
 	b = b[head:]
 	switch {
 	case dimension > MaxDimension || (s.count == 0) != (dimension == 0):
-		return Sum{}, fmt.Errorf("a sum of %d samples of %d dimensions", s.count, dimension)
+		return Sum{}, fmt.Errorf("invalid running sum: %d samples, %d dimensions", s.count, dimension)
 	case len(b) != 8*(dimension+Bins):
-		return Sum{}, fmt.Errorf("%d bytes of numbers where %d are needed", len(b), 8*(dimension+Bins))
+		return Sum{}, fmt.Errorf("got %d bytes of values, expected %d", len(b), 8*(dimension+Bins))
 	}
 	for ; dimension > 0; dimension-- {
 		x := math.Float64frombits(binary.BigEndian.Uint64(b))
 		if math.IsNaN(x) || math.IsInf(x, 0) {
-			return Sum{}, fmt.Errorf("a total of %v", x)
+			return Sum{}, fmt.Errorf("invalid total %v", x)
 		}
 		s.total, b = append(s.total, x), b[8:]
 	}

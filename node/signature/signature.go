@@ -1,4 +1,5 @@
-// Package signature summarises a node's data, so that two nodes can tell how far apart theirs are.
+// Package signature computes data signatures: compact summaries that let two nodes estimate how
+// much their data differs.
 package signature
 
 import (
@@ -50,12 +51,12 @@ func Of(mean, histogram []float64, count uint64) (Signature, error) {
 // round checks the count before it allocates.
 func round(what string, numbers []float64, bound int) ([]float32, error) {
 	if len(numbers) > bound {
-		return nil, fmt.Errorf("%s of %d numbers is over the bound of %d", what, len(numbers), bound)
+		return nil, fmt.Errorf("%s has %d values; the limit is %d", what, len(numbers), bound)
 	}
 	var out []float32
 	for i, x := range numbers {
 		if !finite(float32(x)) {
-			return nil, fmt.Errorf("%s[%d] is %v: it must be finite, and no larger than a float32", what, i, x)
+			return nil, fmt.Errorf("%s[%d] is %v: it must be finite and fit in a float32", what, i, x)
 		}
 		out = append(out, float32(x))
 	}
@@ -69,19 +70,19 @@ func (s Signature) Check() error { return s.check(s.Dimension) }
 func (s Signature) check(means int) error {
 	switch {
 	case s.Dimension < 0 || s.Dimension > MaxDimension:
-		return fmt.Errorf("%d dimensions are over the bound of %d", s.Dimension, MaxDimension)
+		return fmt.Errorf("%d dimensions exceed the limit of %d", s.Dimension, MaxDimension)
 	case len(s.Histogram) > MaxBins:
-		return fmt.Errorf("%d bins are over the bound of %d", len(s.Histogram), MaxBins)
+		return fmt.Errorf("%d bins exceed the limit of %d", len(s.Histogram), MaxBins)
 	case s.Count > MaxCount:
-		return fmt.Errorf("a count of %d is over the bound of %d", s.Count, uint64(MaxCount))
+		return fmt.Errorf("sample count %d exceeds the limit of %d", s.Count, uint64(MaxCount))
 	case s.Count == 0 && (s.Dimension > 0 || len(s.Mean) > 0 || len(s.Histogram) > 0):
-		return errors.New("a mean or a histogram of no samples")
+		return errors.New("mean and histogram must be empty when the sample count is 0")
 	case s.Count == 0:
 		return nil
 	case s.Dimension == 0:
-		return errors.New("samples without a mean")
+		return errors.New("a mean is required when the sample count is not 0")
 	case len(s.Mean) != means:
-		return fmt.Errorf("a mean of %d coordinates where %d are needed", len(s.Mean), means)
+		return fmt.Errorf("mean has %d coordinates, expected %d", len(s.Mean), means)
 	}
 	if i := slices.IndexFunc(s.Mean, func(x float32) bool { return !finite(x) }); i >= 0 {
 		return fmt.Errorf("mean[%d] is %v: it must be finite", i, s.Mean[i])
@@ -98,7 +99,7 @@ func checkHistogram(bins []float32) error {
 		total += float64(x)
 	}
 	if total == 0 {
-		return errors.New("samples without a histogram")
+		return errors.New("a histogram is required when the sample count is not 0")
 	}
 	return nil
 }

@@ -48,11 +48,11 @@ type Sum struct {
 func CheckSample(sample []float32, dimension int) error {
 	switch n := len(sample); {
 	case n == 0:
-		return errors.New("no values")
+		return errors.New("sample has no values")
 	case n > MaxDimension:
-		return fmt.Errorf("%d values are over the bound of %d", n, MaxDimension)
+		return fmt.Errorf("%d values exceed the limit of %d", n, MaxDimension)
 	case dimension != 0 && n != dimension:
-		return fmt.Errorf("%d values where the set has %d", n, dimension)
+		return fmt.Errorf("sample has dimension %d, but the other samples have dimension %d", n, dimension)
 	}
 	if i := slices.IndexFunc(sample, func(x float32) bool { return !finite(x) }); i >= 0 {
 		return fmt.Errorf("value %d is %v: it must be finite", i+1, sample[i])
@@ -82,7 +82,7 @@ func (s *Sum) Merge(other Sum) error {
 		return nil
 	}
 	if s.count != 0 && len(s.total) != len(other.total) {
-		return fmt.Errorf("a sum of %d dimensions into one of %d", len(other.total), len(s.total))
+		return fmt.Errorf("cannot merge a sum of dimension %d into a sum of dimension %d", len(other.total), len(s.total))
 	}
 	if s.total == nil {
 		s.total = make([]float64, len(other.total))

@@ -1,4 +1,4 @@
-// Package spelling tells how far a word is from the one that was meant.
+// Package spelling computes edit distances for "did you mean" suggestions.
 package spelling
 
 // maxGap bounds the work on a long word from outside.

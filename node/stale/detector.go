@@ -37,10 +37,10 @@ func DefaultConfig() Config { return Config{Period: time.Second, Least: 500 * ti
 func (c Config) Validate() error {
 	var errs []error
 	if c.Period <= 0 {
-		errs = append(errs, fmt.Errorf("period of %s where more than 0 is wanted", c.Period))
+		errs = append(errs, fmt.Errorf("period must be positive, got %s", c.Period))
 	}
 	if c.Least < 0 {
-		errs = append(errs, fmt.Errorf("smallest limit of %s where at least 0 is wanted", c.Least))
+		errs = append(errs, fmt.Errorf("minimum threshold must not be negative, got %s", c.Least))
 	}
 	return errors.Join(errs...)
 }

@@ -189,7 +189,7 @@ func TestConfigSaysAllThatIsWrong(t *testing.T) {
 	if err := DefaultConfig().Validate(); err != nil {
 		t.Error(err)
 	}
-	const want = "period of 0s where more than 0 is wanted\nsmallest limit of -1ns where at least 0 is wanted"
+	const want = "period must be positive, got 0s\nminimum threshold must not be negative, got -1ns"
 	if err := (Config{Least: -1}).Validate(); err == nil || err.Error() != want {
 		t.Errorf("%v, want %s", err, want)
 	}

@@ -1,27 +1,39 @@
-// Package stale finds from the ages of all peers which of them is past the limit.
+// Package stale computes the failure threshold from the heartbeat ages of all peers.
 //
-// The age of a peer is the time since its signature is known to have advanced, on the observer's clock. The plain rule (Config.Strict) is: an age above
-// mean + 2 standard deviations of all ages is too much. It fails in four ways:
+// A peer's age is the time since its latest known heartbeat, measured on the observer's clock. The
+// basic rule (Config.Strict) suspects any peer whose age exceeds the mean of all ages plus two
+// standard deviations. That rule fails in four ways:
 //
-//   - Few peers. The largest of n ages is at most sqrt(n-1) deviations above the mean, so of five nodes or fewer none is ever found.
-//   - Many at once. k of n that died together are sqrt((n-k)/k) deviations above the mean: a fifth of the network is never found.
-//   - Healthy peers. Where ages are exponential, about 5 in 100 are above the limit at every look.
-//   - What is found leaves the list, so the limit shrinks, and the next age is above it.
+//   - With few peers. The largest of n ages is at most sqrt(n-1) standard deviations above the
+//     mean, so no failure is ever detected among five or fewer peers.
+//   - With simultaneous failures. If k of n peers fail together, their ages are sqrt((n-k)/k)
+//     standard deviations above the mean, so the loss of a fifth of the network goes undetected.
+//   - With healthy peers. If ages are exponentially distributed, about 5% exceed the threshold at
+//     every check.
+//   - After a removal. Removing the oldest age lowers the threshold, which the next age then exceeds.
 //
-// The rule is right once it stands on the right ages. So a Detector
+// The rule works when it is applied only to the ages of healthy peers. A Detector proceeds as follows:
 //
-//  1. takes the age of a peer just before a newer beat as a sample. The dead give none. Their median is the peer's own pace. The delay of gossip is in the
-//     samples, as it is in the ages that are judged.
-//  2. divides each sample by the peer's pace. The stretch is the largest of these shapes and a quarter more. A new one is the largest of w that are
-//     distributed alike once in w + 1 times, whatever the distribution: that bounds false alarms without assuming one.
-//  3. lets no limit fall below the floor: the stretch times the median of all paces. So two nodes are enough.
-//  4. trusts the ages up to the floor, then the next older one as long as it is within the limit of those before it. The dead are far from the rest and stay
-//     out, however many they are; where all grow slow together the limit follows.
-//  5. suspects a peer past the limit only if it is past the stretch times its own pace, too. So a slow peer among quick ones is judged by its own pace.
+//  1. It samples a peer's age just before each new heartbeat arrives, so dead peers contribute no
+//     samples. The median is the peer's typical heartbeat interval ("pace" in the code). Samples
+//     include gossip delay, as do the ages that they are compared with.
+//  2. It divides each sample by the peer's interval. The tolerance factor ("stretch") is 1.25 times
+//     the largest of these ratios. Whatever their distribution, a new ratio exceeds the largest of w
+//     earlier ones with probability 1/(w+1), which bounds the false positive rate.
+//  3. It sets a floor for the threshold: the tolerance factor times the median interval of all
+//     peers. This makes the rule work with as few as two nodes.
+//  4. It treats ages up to the floor as healthy, then adds ages in increasing order while each is
+//     within the threshold computed from those before it. Dead peers are outliers and stay excluded
+//     however many there are, but the threshold rises if all peers slow down together.
+//  5. It suspects a peer only if its age also exceeds the tolerance factor times the peer's own
+//     interval, so a consistently slow peer is not compared with faster ones.
 //
-// A peer's own word on its newest beat has no delay of gossip in it. Direct applies steps 1 and 2 to these ages alone, for a limit that is shorter.
+// An age that a peer reports about itself includes no gossip delay. Direct applies steps 1 and 2 to
+// those ages alone, which yields a lower threshold.
 //
-// Members may lie. The tenth of the peers with the largest shapes is left out of the stretch, so that a few cannot raise the limit by being slow on purpose.
-// Each peer has a share of the remembered shapes, so that one that publishes often drives out only its own. An age that a relay claims counts as a sample
-// only if it came with an answer to a call of the observer's own, and as the median of several.
+// Three rules limit the influence of malicious members. The tolerance factor ignores the 10% of
+// peers with the largest ratios, so a few deliberately slow peers cannot raise the threshold. Each
+// peer has its own quota of stored ratios, so frequent heartbeats displace only that peer's history.
+// An age reported by a third party is sampled only if it arrived in response to the observer's own
+// call, and only as the median of several reports.
 package stale

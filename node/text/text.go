@@ -1,4 +1,4 @@
-// Package text reads text files as people and their programs save them.
+// Package text reads text files, normalizing byte order marks, UTF-16 and line endings.
 package text
 
 import (

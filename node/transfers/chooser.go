@@ -1,4 +1,4 @@
-// Package transfers decides which peer a node asks for data, and when.
+// Package transfers schedules data replication: it decides which peer a node pulls from, and when.
 package transfers
 
 import (

@@ -1,4 +1,5 @@
-// Package view holds what this node knows of its peers, within bounds.
+// Package view maintains a node's size-limited table of peers, with their member records and
+// heartbeats.
 package view
 
 import (

@@ -53,7 +53,7 @@ func NewLadder(random io.Reader, id pki.ID, incarnation uint64) (*Ladder, error)
 	l := &Ladder{id: id, incarnation: incarnation}
 	top := &l.rungs[len(l.rungs)-1]
 	if _, err := io.ReadFull(random, top[:]); err != nil {
-		return nil, fmt.Errorf("draw ladder: %w", err)
+		return nil, fmt.Errorf("generate heartbeat hash chain: %w", err)
 	}
 	for i := len(l.rungs) - 2; i >= 0; i-- {
 		l.rungs[i] = l.rungs[i+1].steps(id, incarnation, rungSpacing)

@@ -29,7 +29,7 @@ func TestEveryLinkLeadsToTheAnchor(t *testing.T) {
 			t.Errorf("link %d hashed %d times is not the anchor", k, k)
 		}
 	}
-	if _, err := NewLadder(bytes.NewReader(top[:15]), id, 3); err == nil || err.Error() != "draw ladder: unexpected EOF" {
+	if _, err := NewLadder(bytes.NewReader(top[:15]), id, 3); err == nil || err.Error() != "generate heartbeat hash chain: unexpected EOF" {
 		t.Errorf("too little chance: %v", err)
 	}
 }
