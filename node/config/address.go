@@ -10,8 +10,9 @@ import (
 )
 
 const (
-	addressRule = "host:port, the host an IPv4, [IPv6] or DNS name, the port 1 to 65535"
-	listenRule  = "host:port, the host empty (all interfaces), an IPv4, [IPv6] or DNS name, the port 0 (any) to 65535"
+	addressRule = "with an IPv4 address, [IPv6] address or DNS name and a port from 1 to 65535"
+	listenRule  = "host:port, where host is an IPv4 address, [IPv6] address, DNS name or empty (all interfaces) " +
+		"and port is 0 (any free port) to 65535"
 )
 
 // checkListen says why text is no address to listen on; empty when it is one.
@@ -31,23 +32,23 @@ func checkAddress(text string) string {
 	case reason != "":
 		return reason
 	case port == 0:
-		return "port 0 cannot be dialled"
+		return "cannot dial port 0"
 	case host == "":
-		return "no host"
+		return "missing host"
 	}
 	if ip, err := netip.ParseAddr(host); err == nil {
 		switch {
 		case ip.Zone() != "":
-			return "a zone means nothing on another machine"
+			return "an IPv6 zone is not usable from other hosts"
 		case ip.IsUnspecified(), ip.IsMulticast():
-			return "this address cannot be dialled"
+			return "cannot dial a wildcard or multicast address"
 		}
 	}
 	if reason := checkHost(host); reason != "" {
 		return reason
 	}
 	if pki.CheckAddress(text) != nil {
-		return "peers compare addresses as texts: lower case, and IPv6 in its short form"
+		return "not in canonical form (use lowercase and the shortest IPv6 notation)"
 	}
 	return ""
 }
@@ -57,22 +58,22 @@ func checkAddress(text string) string {
 func splitAddress(text string) (host string, port int, reason string) {
 	host, digits, err := net.SplitHostPort(text)
 	if err != nil {
-		return "", 0, "no host:port"
+		return "", 0, "not in host:port format"
 	}
 	number, err := strconv.ParseUint(digits, 10, 16)
 	if err != nil || strconv.FormatUint(number, 10) != digits {
-		return "", 0, "the port is no number from 0 to 65535"
+		return "", 0, "port is not a number from 0 to 65535"
 	}
 	// Brackets are for IPv6 alone, and SplitHostPort would take "[a]:1" for a.
 	if strings.HasPrefix(text, "[") && !strings.Contains(host, ":") {
-		return "", 0, "brackets without an IPv6 address"
+		return "", 0, "brackets are only allowed around an IPv6 address"
 	}
 	return host, int(number), ""
 }
 
 // checkHost says why host is neither an IP address nor a DNS name; empty when it is one.
 func checkHost(host string) string {
-	const bad = "the host is no IPv4, IPv6 or DNS name"
+	const bad = "host is not a valid IP address or DNS name"
 	if ip, err := netip.ParseAddr(host); err == nil {
 		for _, r := range ip.Zone() {
 			if !isHostRune(r) && r != '.' {

@@ -7,26 +7,26 @@ import (
 
 func TestCheckAddress(t *testing.T) {
 	const (
-		noHostPort = "no host:port"
-		badPort    = "the port is no number from 0 to 65535"
-		badHost    = "the host is no IPv4, IPv6 or DNS name"
-		undialable = "this address cannot be dialled"
+		noHostPort = "not in host:port format"
+		badPort    = "port is not a number from 0 to 65535"
+		badHost    = "host is not a valid IP address or DNS name"
+		undialable = "cannot dial a wildcard or multicast address"
 	)
 	label := strings.Repeat("a", 63)
 	longest := label + "." + label + "." + label + "." + label[:61]
 	for _, c := range []struct{ text, listen, dial string }{
-		{":7401", "", "no host"},
-		{":0", "", "port 0 cannot be dialled"},
+		{":7401", "", "missing host"},
+		{":0", "", "cannot dial port 0"},
 		{"127.0.0.1:7401", "", ""},
-		{"127.0.0.1:0", "", "port 0 cannot be dialled"},
+		{"127.0.0.1:0", "", "cannot dial port 0"},
 		{"[::1]:65535", "", ""},
 		{"[2001:db8::1]:1", "", ""},
-		{"[fe80::1%eth0]:1", "", "a zone means nothing on another machine"},
-		{"[fe80::1%e\n]:1", badHost, "a zone means nothing on another machine"},
+		{"[fe80::1%eth0]:1", "", "an IPv6 zone is not usable from other hosts"},
+		{"[fe80::1%e\n]:1", badHost, "an IPv6 zone is not usable from other hosts"},
 		{"localhost:1", "", ""},
 		{"host.example.org:1", "", ""},
-		{"Host.Example.org:1", "", "peers compare addresses as texts: lower case, and IPv6 in its short form"},
-		{"[2001:db8:0::1]:1", "", "peers compare addresses as texts: lower case, and IPv6 in its short form"},
+		{"Host.Example.org:1", "", "not in canonical form (use lowercase and the shortest IPv6 notation)"},
+		{"[2001:db8:0::1]:1", "", "not in canonical form (use lowercase and the shortest IPv6 notation)"},
 		{"my_host-1:1", "", ""},
 		{longest + ":1", "", ""},
 		{longest + "a:1", badHost, badHost},
@@ -34,9 +34,9 @@ func TestCheckAddress(t *testing.T) {
 		{"0.0.0.0:1", "", undialable},
 		{"[::]:1", "", undialable},
 		{"224.0.0.1:1", "", undialable},
-		{"[]:1", "brackets without an IPv6 address", "brackets without an IPv6 address"},
-		{"[localhost]:1", "brackets without an IPv6 address", "brackets without an IPv6 address"},
-		{"[127.0.0.1]:1", "brackets without an IPv6 address", "brackets without an IPv6 address"},
+		{"[]:1", "brackets are only allowed around an IPv6 address", "brackets are only allowed around an IPv6 address"},
+		{"[localhost]:1", "brackets are only allowed around an IPv6 address", "brackets are only allowed around an IPv6 address"},
+		{"[127.0.0.1]:1", "brackets are only allowed around an IPv6 address", "brackets are only allowed around an IPv6 address"},
 		{"[a:b]:1", badHost, badHost},
 		{"::1:7401", noHostPort, noHostPort},
 		{"", noHostPort, noHostPort},

@@ -1,4 +1,7 @@
-// Package config settles how a node is told to behave before it starts.
+// Package config defines, loads and validates the settings of a g2g node.
+//
+// To configure a node in code, start with [Default] and change the fields you need. Use [Load] to
+// read settings from g2g.toml, environment variables and flags, as the g2g command does.
 package config
 
 import (
@@ -7,27 +10,27 @@ import (
 	"time"
 )
 
-// FileName is the configuration file's name inside the node's folder.
+// FileName is the name of the configuration file in a node's data directory.
 const FileName = "g2g.toml"
 
-// MaxNameLength bounds a node's name, in bytes.
+// MaxNameLength is the maximum length of a node name, in bytes.
 const MaxNameLength = 63
 
-// MaxServices and MaxAdvertise bound the two lists of addresses; a contact carries the advertised ones.
+// MaxServices and MaxAdvertise are the maximum numbers of seed addresses and advertised addresses.
 const (
 	MaxServices  = 64
 	MaxAdvertise = 16
 )
 
-// A Config is everything a user may settle about a node. The table in key.go says for each field its
-// key, its bounds, and what more or less of it costs.
+// A Config holds all of a node's settings. [Keys] and docs/config.md describe each setting and its
+// valid values.
 //
-//  1. Validate has accepted it before anything but this package and a printer reads it; Load checks, node relies on it.
-//  2. A list without entries is nil; Load, Layer.Apply and Default keep this.
+// A Config must pass [Config.Validate] before a node can use it. The zero value is not valid, so
+// start from [Default] or [Load]. This package always represents an empty list as nil.
 type Config struct {
-	Name      string   // shown to people; need not be unique
-	Services  []string // host:port of shared rendezvous addresses
-	Tags      []string // key=value, what this node says of itself
+	Name      string   // human-readable node name; need not be unique
+	Services  []string // seed addresses, as host:port
+	Tags      []string // labels for this node, as key=value
 	Gossip    Gossip
 	Register  Register
 	Signature Signature
@@ -40,83 +43,85 @@ type Config struct {
 	Stop      Stop
 	Monitor   Monitor
 	Log       Log
-	Routes    []Passage // services of programs here that members call
-	Forwards  []Passage // services of peers that programs here call
-	On        []Handler // programs that g2g serve runs when something happens
+	Routes    []Passage // local gRPC services exposed to other members
+	Forwards  []Passage // local ports for calling gRPC services on other members
+	On        []Handler // programs that g2g serve runs for events, broadcasts and queries
 }
 
-// Gossip settles the port where members talk.
+// Gossip configures the gossip port, which carries all traffic between members.
 type Gossip struct {
-	Listen    string        // host:port; empty host: all interfaces; port 0: any free one
-	Advertise []string      // host:port told to others; none: what can be found out
-	Interval  time.Duration // between two exchanges that this node begins; longer in a calm view
+	Listen    string        // host:port; an empty host means all interfaces, port 0 picks a free port
+	Advertise []string      // host:port addresses for peers to dial; detected automatically if empty
+	Interval  time.Duration // time between gossip exchanges; extended while a large network is idle
 }
 
-// Register settles the port where strangers may ask to be let in.
+// Register configures the registration port, where new nodes present a token to join.
 type Register struct {
-	Listen string // host:port, as Gossip.Listen
+	Listen string // same format as Gossip.Listen
 }
 
-// Signature settles the summary of this node's data.
+// Signature configures how the node publishes its data signature, a statistical summary of its
+// data. Each publication is also a heartbeat.
 type Signature struct {
-	Period time.Duration // between two publications
+	Period time.Duration // time between publications
 	Source string        // SourceData or SourceApplication
 }
 
-// Whose data a node's signature is of.
+// Valid values for [Signature.Source].
 const (
-	SourceData        = "data"        // the samples in its folder
-	SourceApplication = "application" // a program's, which publishes
+	SourceData        = "data"        // the node summarizes the samples in its data directory
+	SourceApplication = "application" // the application publishes its own data signature
 )
 
-// Data settles the exchange of data with peers.
+// Data configures data replication.
 type Data struct {
-	Rate Bytes // a second, of taking and of giving; 0 for neither
+	Rate Bytes // limit per second in each direction; 0 disables replication
 }
 
-// Stale settles how ages are judged.
+// Stale configures failure detection.
 type Stale struct {
-	Strict bool // the plain rule alone, for comparison
+	Strict bool // use only the basic rule (mean + 2 standard deviations); meant for comparisons
 }
 
-// Dead settles what becomes of dead peers.
+// Dead configures the retention of dead peers.
 type Dead struct {
-	Keep time.Duration // how long they are listed; 0 for the default
+	Keep time.Duration // how long a dead peer stays listed; values below 10m are treated as 10m
 }
 
-// View settles whom this node lists.
+// View configures how many peers the node tracks.
 type View struct {
-	Size int // peers at most
+	Size int // maximum number of server-mode peers; values below 256 are treated as 256
 }
 
-// Order settles in which order peers are asked.
+// Order configures the order in which the node queries its peers.
 type Order struct {
-	Rebuild time.Duration // between two rounds
-	Strict  bool          // the members of a group stay in the order in which they came
+	Rebuild time.Duration // how often to recompute the latency groups and the query order
+	Strict  bool          // order each latency group newest first instead of shuffling it
 }
 
-// Leaf settles the short-lived TLS certificate.
+// Leaf configures the node's short-lived TLS certificate.
 type Leaf struct {
-	Life time.Duration
+	Life time.Duration // certificate lifetime
 }
 
-// Stop settles how a node ends.
+// Stop configures graceful shutdown.
 type Stop struct {
-	Timeout time.Duration // that calls of programs under way may take to end
+	Timeout time.Duration // how long to wait for in-flight application calls
 }
 
-// Monitor settles the port for monitoring systems.
+// Monitor configures the port on which g2g serve exposes metrics and health checks. node.Start does
+// not open this port; programs that embed a node use package monitor instead.
 type Monitor struct {
-	Listen string // host:port, as Gossip.Listen; empty for none
+	Listen string // same format as Gossip.Listen; empty disables the port
 }
 
-// Log settles what is written to stderr.
+// Log configures logging to standard error.
 type Log struct {
 	Format string // text or json
 	Level  string // debug, info, warn or error
 }
 
-// Default returns the configuration of a node that was told nothing. It is valid.
+// Default returns a valid configuration with every setting at its default value.
 func Default() Config {
 	host, err := os.Hostname()
 	if err != nil {

@@ -1,9 +1,11 @@
 package config
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"os"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -24,51 +26,81 @@ func TestDocs(t *testing.T) {
 		t.Fatal(err)
 	}
 	if strings.ReplaceAll(string(got), "\r\n", "\n") != want {
-		t.Errorf("docs/config.md is not what the table of keys gives: run go test ./node/config -run TestDocs -update")
+		t.Errorf("docs/config.md is out of date: run go test ./node/config -run TestDocs -update")
 	}
 }
 
+// docsHead is the start of the page. It uses ~ in place of backticks, which a raw string cannot hold.
+const docsHead = `# Configuration
+
+<!-- Generated from node/config/key.go. To update, run: go test ./node/config -run TestDocs -update -->
+
+A node reads its settings from ~g2g.toml~ in its data directory. ~g2g init~ creates this file with a description of
+every setting. Commented-out settings show their default values.
+
+Flags override environment variables, which override the file, which overrides the defaults. Run
+~g2g config view --origin~ to see each value and its source. The output does not include flags that were passed to a
+running node.
+
+## Syntax and validation
+
+- A dotted name refers to a key in a TOML table: ~gossip.listen~ is the ~listen~ key under ~[gossip]~.
+- Durations need a unit, as in ~500ms~, ~10s~ or ~1h30m~. In the file, write them in quotes.
+- Write a list as ~["a:1", "b:2"]~ in the file and as ~a:1,b:2~ in an environment variable. On the command line, repeat
+  the flag.
+- The maximum file size is %d bytes.
+
+Run ~g2g config check FILE~ to validate a file. Unknown keys and values of the wrong type are errors. g2g reports all
+of them together, each with its line and column.
+
+An empty environment variable is treated as unset. g2g reports an error if a variable looks like a misspelling of a
+name on this page. It ignores other variables that start with ~G2G_~, because Kubernetes sets such variables for a
+Service named g2g. To log the ignored names, set ~log.level~ to ~debug~.
+
+## Settings
+
+Send a running node SIGHUP to reload the file. Settings marked *reload* take effect immediately. The others take effect
+when the node restarts.
+
+| Setting | Type | Default | Flag | Takes effect on |
+| --- | --- | --- | --- | --- |
+`
+
+const docsReference = `
+## Setting reference
+
+For examples, see [Services in any language](services.md) (~route~ and ~forward~) and
+[Event handlers](operations.md#programs-that-react) (~on~).
+`
+
+// typeNames holds the display names of types whose values do not read well in a table.
+var typeNames = map[Type]string{Text: "string", Amount: "size", Switch: "boolean", Handlers: string(Passages)}
+
+// codeSpans matches the commands, examples and patterns that the page formats as code.
+var codeSpans = regexp.MustCompile(`g2g (peers( -f [\w:=]+)?|data load|serve)|pkg\.[\w.:=?]*\w|\[\[route]]|` +
+	`[\w.]+\*|G2G_[A-Z]+\*?|\w+=[\w/]+|pick = "order"|/(metrics|healthz|readyz)|signature\.period|--dir|@FILE`)
+
+func markdown(text string) string { return codeSpans.ReplaceAllString(text, "`$0`") }
+
 func document() string {
 	var b strings.Builder
-	b.WriteString(`# Configuration
-
-<!-- Made from the table in node/config/key.go by: go test ./node/config -run TestDocs -update -->
-
-A node reads ` + "`g2g.toml`" + ` in its folder. A flag wins over the environment, that over the file, that over the default;
-` + "`g2g config view --origin`" + ` shows each value and where it came from, ` + "`g2g config check FILE`" + ` checks a file.
-
-- ` + "`g2g init`" + ` writes the file with every key explained. A key behind a ` + "`#`" + ` has its default.
-- An unknown key is an error with its line and column, so is a value of a wrong type. Everything wrong is reported at once.
-  The file has at most ` + fmt.Sprint(MaxFileSize) + ` bytes.
-- A duration is a number with its unit, ` + "`500ms`, `10s`, `1h30m`" + `; in the file it stands in quotes.
-- A list is ` + "`[\"a:1\", \"b:2\"]`" + ` in the file, ` + "`a:1,b:2`" + ` in the environment, and a repeated flag.
-- An empty environment variable counts as unset. A name that is nearly one of those below is an error; others that begin with
-  ` + "`G2G_`" + ` are ignored, since Kubernetes sets some for a service named g2g. ` + "`log.level = \"debug\"`" + ` names them.
-- [services.md](services.md) shows ` + "`route` and `forward`" + ` at work, [operations.md](operations.md#programs-that-react) ` + "`on`" + `.
-
-## Keys
-
-A key with a dot stands in a table: ` + "`gossip.listen`" + ` is ` + "`listen`" + ` below ` + "`[gossip]`" + `.
-
-A node that runs reads the file again on SIGHUP. What is marked *reload* counts from then on, the rest from the next start.
-
-| key | type | default | flag | counts after | what must hold |
-| --- | --- | --- | --- | --- | --- |
-`)
+	b.WriteString(strings.ReplaceAll(fmt.Sprintf(docsHead, MaxFileSize), "~", "`"))
 	for _, k := range Keys() {
-		fmt.Fprintf(&b, "| `%s` | %s | %s | %s | %s | %s |\n", k.Path, k.Type, shown(k), shownFlag(k), k.countsAfter(), k.Rule)
+		fmt.Fprintf(&b, "| [`%s`](#%s) | %s | %s | %s | %s |\n", k.Path, strings.ReplaceAll(k.Path, ".", ""),
+			cmp.Or(typeNames[k.Type], string(k.Type)), shown(k), shownFlag(k), k.takesEffectOn())
 	}
-	b.WriteString("\n## What each does and costs\n")
+	b.WriteString(strings.ReplaceAll(docsReference, "~", "`"))
 	for _, k := range Keys() {
-		fmt.Fprintf(&b, "\n### `%s`\n\n%s\n\nEnvironment: `%s`.", k.Path, k.Doc, k.Env)
+		fmt.Fprintf(&b, "\n### `%s`\n\n%s\n", k.Path, wrap("", markdown(k.Doc), 120))
+		b.WriteString("-" + wrap("  ", "Valid values: "+markdown(k.Rule), 120)[1:])
 		if k.Unit != "" {
-			fmt.Fprintf(&b, " Unit: %s.", k.Unit)
+			fmt.Fprintf(&b, "- Units: %s\n", k.Unit)
 		}
-		b.WriteString("\n")
+		fmt.Fprintf(&b, "- Environment variable: `%s`\n", k.Env)
 	}
-	b.WriteString("\n## Other variables\n\n| variable | meaning |\n| --- | --- |\n")
+	b.WriteString("\n## Other environment variables\n\n| Variable | Description |\n| --- | --- |\n")
 	for _, v := range otherVariables {
-		fmt.Fprintf(&b, "| `%s` | %s |\n", v.Name, v.Doc)
+		fmt.Fprintf(&b, "| `%s` | %s |\n", v.Name, markdown(v.Doc))
 	}
 	return b.String()
 }

@@ -12,7 +12,7 @@ import (
 // prefix is what the names of all settings begin with.
 const prefix = "G2G_"
 
-// A Variable is an environment variable that g2g reads, or sets for programs that it runs.
+// A Variable describes an environment variable that g2g reads, or that it sets for handlers.
 type Variable struct {
 	Name string
 	Doc  string
@@ -20,14 +20,14 @@ type Variable struct {
 
 // otherVariables begin with G2G_ and are no keys of the file; cmd reads or sets them.
 var otherVariables = []Variable{
-	{"G2G_DIR", "The node's folder, when --dir is not given."},
-	{"G2G_TOKEN", "The token to join with, or @FILE for the file that holds it, when none is given as an argument."},
-	{"G2G_EVENT", "Set for programs of on: the kind of event. G2G_DIR is set, too."},
-	{"G2G_EVENT_NAME", "Set for programs of on: the name of a broadcast or a query."},
-	{"G2G_EVENT_FROM", "Set for programs of on: the ID of the node that sent a broadcast."},
+	{"G2G_DIR", "The node's data directory. The --dir flag overrides it."},
+	{"G2G_TOKEN", "The join token, or @FILE to read it from a file. A token argument overrides it."},
+	{"G2G_EVENT", "The event kind. g2g sets this variable and G2G_DIR when it runs a handler."},
+	{"G2G_EVENT_NAME", "The name of the broadcast or query. Set for handlers."},
+	{"G2G_EVENT_FROM", "The ID of the node that sent the broadcast. Set for handlers."},
 }
 
-// Variables returns every environment variable whose name begins with G2G_ and that has a meaning.
+// Variables returns all G2G_ environment variables that g2g reads or sets.
 func Variables() []Variable {
 	variables := slices.Clone(otherVariables)
 	for _, k := range Keys() {
@@ -64,9 +64,11 @@ func splitList(k Key, text string) []string {
 	return texts
 }
 
-// CheckEnvironment reports every variable of environ ("NAME=value", as os.Environ gives them) whose name is nearly that of a
-// setting: it would silently have no effect. Load cannot do this, for it is given no list of names; cmd calls both. Values are
-// not quoted, they may be secret.
+// CheckEnvironment returns an error that lists the variables in environ that look like misspellings
+// of g2g variables and would otherwise be silently ignored. Entries have the form "NAME=value", as
+// returned by [os.Environ]. The error omits the values because they may be secret.
+//
+// Call CheckEnvironment in addition to [Load], which only looks up known names.
 func CheckEnvironment(environ []string) error {
 	var errs []error
 	for _, name := range strangeNames(environ) {
@@ -77,7 +79,8 @@ func CheckEnvironment(environ []string) error {
 	return errors.Join(atMost(errs)...)
 }
 
-// Mistyped is the name in environ that was meant to be a variable, or empty.
+// Mistyped returns the first name in environ that looks like a misspelling of variable, or "" if
+// there is none.
 func Mistyped(environ []string, variable string) string {
 	names := strangeNames(environ)
 	i := slices.IndexFunc(names, func(name string) bool { return nearVariable(name) == variable })
@@ -87,8 +90,9 @@ func Mistyped(environ []string, variable string) string {
 	return names[i]
 }
 
-// ForeignVariables are the names in environ that begin with G2G_ and are not g2g's: Kubernetes sets some for a service named
-// g2g, images a version. They have no effect.
+// ForeignVariables returns the names in environ that start with G2G_ but are neither g2g variables
+// nor misspellings of them. g2g ignores these variables. For example, Kubernetes sets several for a
+// Service named g2g, and a container image may set G2G_VERSION.
 func ForeignVariables(environ []string) []string {
 	return slices.DeleteFunc(strangeNames(environ), func(name string) bool { return nearVariable(name) != "" })
 }

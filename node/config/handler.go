@@ -12,15 +12,17 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// MaxHandlers bounds the list of handlers.
+// MaxHandlers is the maximum number of handlers in a configuration.
 const MaxHandlers = 64
 
-// A Handler is one [[on]]: a program that g2g serve runs when something happens. As a text it is event=path, or all of it in JSON.
+// A Handler describes a program that g2g serve runs in response to events, broadcasts or queries.
+// It corresponds to one [[on]] table in g2g.toml. Its string form is event=path, or a JSON object
+// if that short form cannot represent it.
 type Handler struct {
-	Event   []string      // kinds of events, broadcast:NAME and query:NAME
-	Run     []string      // the program's path and its arguments; no shell reads them
-	Timeout time.Duration // of one run; a query has its own
-	From    []string      // IDs of the nodes that an event must be about; none for any
+	Event   []string      // what to run for: event kinds, broadcast:NAME or query:NAME
+	Run     []string      // absolute path and arguments, executed without a shell
+	Timeout time.Duration // time limit for each run; queries use their own deadline
+	From    []string      // run only for events about these node IDs; empty matches any node
 }
 
 // Keys of each [[on]].
@@ -40,8 +42,9 @@ const (
 	queryMark      = "query:"
 )
 
-const onRule = "at most 64, event a list of kinds of g2g events (not handler, gap), broadcast:NAME and query:NAME, run a list of an absolute path and " +
-	"arguments, timeout 1s to 1h (30s) or left out, from a list of node IDs or left out"
+const onRule = "up to 64 tables with the keys event (a list of event kinds, broadcast:NAME or query:NAME, " +
+	"excluding the kinds \"handler\" and \"gap\"), run (a list with an absolute path followed by any " +
+	"arguments), timeout (optional, 1s to 1h, default 30s) and from (optional, a list of node IDs)"
 
 // kinds are the events that a program can be run for.
 var kinds = []string{
@@ -69,7 +72,7 @@ func (h Handler) text() string {
 	e := json.NewEncoder(&b)
 	e.SetEscapeHTML(false)
 	if err := e.Encode(long); err != nil {
-		panic(fmt.Sprintf("config: a handler cannot be written: %v", err))
+		panic(fmt.Sprintf("config: cannot encode handler: %v", err))
 	}
 	return strings.TrimSpace(b.String())
 }
@@ -80,7 +83,7 @@ func parseHandler(text string) (Handler, error) {
 	if !strings.HasPrefix(text, "{") {
 		event, path, ok := strings.Cut(text, "=")
 		if !ok {
-			return h, fmt.Errorf("on = %s: no event=/path", quoted(text))
+			return h, fmt.Errorf("on = %s: not in event=/path format", quoted(text))
 		}
 		h.Event, h.Run = []string{event}, []string{path}
 		return h, nil
@@ -103,21 +106,21 @@ func checkHandler(text string) string {
 		return err.Error() // cannot happen: texts come from a Handler
 	}
 	if len(h.Event) == 0 {
-		return "it names no event"
+		return "the event list is empty"
 	}
 	for i, event := range h.Event {
 		if slices.Contains(h.Event[:i], event) {
-			return quoted(event) + " stands twice"
+			return quoted(event) + " is listed twice"
 		}
 		if reason := checkEvent(event, len(h.From) > 0); reason != "" {
 			return reason
 		}
 	}
 	if len(h.Run) == 0 || !filepath.IsAbs(h.Run[0]) {
-		return "run does not begin with an absolute path"
+		return "run must start with an absolute path"
 	}
 	if slices.ContainsFunc(h.Run, func(word string) bool { return strings.Contains(word, "\x00") }) {
-		return "no program takes a zero byte"
+		return "run must not contain a NUL byte"
 	}
 	for _, id := range h.From {
 		if _, err := pki.ParseID(id); err != nil {
@@ -133,15 +136,15 @@ func checkEvent(event string, from bool) string {
 		asked, query := strings.CutPrefix(event, queryMark)
 		if name = asked; !query {
 			if !slices.Contains(kinds, event) {
-				return "event " + quoted(event) + " is not known"
+				return "unknown event " + quoted(event)
 			}
 			return ""
 		}
 		switch {
 		case from:
-			return "from does not go with " + event + ": a question does not prove who asks"
+			return "the from key cannot be used with " + event + " because query senders are not authenticated"
 		case name == "who" || strings.HasPrefix(name, "g2g."):
-			return quoted(event) + " is answered by g2g itself"
+			return quoted(event) + " is reserved for built-in queries"
 		}
 	}
 	if err := pki.CheckName(name); err != nil {
@@ -156,7 +159,7 @@ func crossHandlers(k Key, c Config) (faults []fault) {
 	for i, h := range c.On {
 		for _, event := range h.Event {
 			if strings.HasPrefix(event, queryMark) && answered[event] {
-				faults = append(faults, k.fault(i, h.text(), event+" has a program already"))
+				faults = append(faults, k.fault(i, h.text(), event+" already has a handler"))
 			}
 			answered[event] = true
 		}
@@ -164,13 +167,15 @@ func crossHandlers(k Key, c Config) (faults []fault) {
 	return faults
 }
 
-// Matches tells whether a handler runs for an event: its kind, the name of a broadcast, and whom it is about.
+// Matches reports whether h should run for an event of the given kind about the node with the given
+// ID. For a broadcast, pass its name as broadcast and its sender as id. For other events, leave
+// broadcast empty.
 func (h Handler) Matches(kind, broadcast, id string) bool {
 	return (slices.Contains(h.Event, kind) || broadcast != "" && slices.Contains(h.Event, broadcastMark+broadcast)) &&
 		(len(h.From) == 0 || slices.Contains(h.From, id))
 }
 
-// Queries are the names of the questions that the program answers.
+// Queries returns the names of the queries that h answers.
 func (h Handler) Queries() (names []string) {
 	for _, event := range h.Event {
 		if name, ok := strings.CutPrefix(event, queryMark); ok {

@@ -55,31 +55,31 @@ func TestHandlers(t *testing.T) {
 func TestHandlerFaults(t *testing.T) {
 	id := pki.ID{1}.String()
 	for text, want := range map[string]string{
-		"event = ['dead']":                                                             "f:1:3: on: it has no run; want tables [[on]], each with event and run",
-		"event = 'dead'\nrun = ['/a']":                                                 `f:2:1: on.event: found a string; want a list of strings such as ["..."]`,
-		"event = ['dead']\nrun = ['/a']\ntimeout = 5":                                  "f:4:1: on.timeout: found an integer; want a string",
-		"event = ['dead']\nrun = ['/a']\ntimeout = 'x'":                                `f:1:3: on.timeout = "x": no duration; want one such as "30s"`,
+		"event = ['dead']":                                                             "f:1:3: on: missing key \"run\"; expected [[on]] tables, each with event and run",
+		"event = 'dead'\nrun = ['/a']":                                                 `f:2:1: on.event: found a string; expected a list of strings such as ["..."]`,
+		"event = ['dead']\nrun = ['/a']\ntimeout = 5":                                  "f:4:1: on.timeout: found an integer; expected a string",
+		"event = ['dead']\nrun = ['/a']\ntimeout = 'x'":                                `f:1:3: on.timeout = "x": invalid duration; expected a value such as "30s"`,
 		"event = ['dead']\nrun = ['/a']\nshell = 'x'":                                  `f:4:1: unknown key "on.shell"`,
-		"event = []\nrun = ['/a']":                                                     "it names no event",
-		"event = ['handler']\nrun = ['/a']":                                            `event "handler" is not known`,
-		"event = ['gap']\nrun = ['/a']":                                                `event "gap" is not known`,
-		"event = ['dead', 'dead']\nrun = ['/a']":                                       `"dead" stands twice`,
+		"event = []\nrun = ['/a']":                                                     "the event list is empty",
+		"event = ['handler']\nrun = ['/a']":                                            `unknown event "handler"`,
+		"event = ['gap']\nrun = ['/a']":                                                `unknown event "gap"`,
+		"event = ['dead', 'dead']\nrun = ['/a']":                                       `"dead" is listed twice`,
 		"event = ['broadcast:A']\nrun = ['/a']":                                        `event "broadcast:A": name "A": only a-z 0-9 - and . may stand in it`,
-		"event = ['query:who']\nrun = ['/a']":                                          `"query:who" is answered by g2g itself`,
-		"event = ['query:a']\nrun = ['/a']\nfrom = ['" + id + "']":                     "from does not go with query:a: a question does not prove who asks",
-		"event = ['dead']\nrun = ['a.sh']":                                             "run does not begin with an absolute path",
-		"event = ['dead']\nrun = []":                                                   "run does not begin with an absolute path",
-		"event = ['dead']\nrun = ['/a', \"a\\u0000\"]":                                 "no program takes a zero byte",
+		"event = ['query:who']\nrun = ['/a']":                                          `"query:who" is reserved for built-in queries`,
+		"event = ['query:a']\nrun = ['/a']\nfrom = ['" + id + "']":                     "the from key cannot be used with query:a because query senders are not authenticated",
+		"event = ['dead']\nrun = ['a.sh']":                                             "run must start with an absolute path",
+		"event = ['dead']\nrun = []":                                                   "run must start with an absolute path",
+		"event = ['dead']\nrun = ['/a', \"a\\u0000\"]":                                 "run must not contain a NUL byte",
 		"event = ['dead']\nrun = ['/a']\ntimeout = '999ms'":                            "too short",
 		"event = ['dead']\nrun = ['/a']\ntimeout = '61m'":                              "too long",
 		"event = ['dead']\nrun = ['/a']\nfrom = ['node-a']":                            `from: parse node ID: it does not begin with "g2gn1_"`,
-		"event = ['query:a']\nrun = ['/a']\n[[on]]\nevent = ['query:a']\nrun = ['/b']": `on[1] = "query:a=/b": query:a has a program already; want ` + onRule,
+		"event = ['query:a']\nrun = ['/a']\n[[on]]\nevent = ['query:a']\nrun = ['/b']": `on[1] = "query:a=/b": query:a already has a handler; valid values: ` + onRule,
 	} {
 		layer, err := Parse([]byte("[[on]]\n"+text), "f")
 		if err == nil {
 			err = layer.Apply(Default()).Validate()
 		}
-		if got := errorText(err); got != want && !strings.HasSuffix(got, ": "+want+"; want "+onRule) {
+		if got := errorText(err); got != want && !strings.HasSuffix(got, ": "+want+"; valid values: "+onRule) {
 			t.Errorf("%s:\ngot  %s\nwant %s", text, got, want)
 		}
 	}

@@ -5,38 +5,44 @@ import (
 	"strings"
 )
 
-// Help is the text of the help topic about the configuration file.
+// Help returns the text of the help topic that describes the configuration file and its settings.
 func Help() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "A node reads %s in its folder. Flags win over the environment, that over the file, that\n", FileName)
-	b.WriteString("over the default. Unknown keys are errors. gossip.listen is the key listen below [gossip]. Durations\n")
-	b.WriteString("have a unit: 500ms, 10s, 5m, 1h. On SIGHUP a node that runs reads the file again.\n")
+	b.WriteString(`A node reads its settings from ` + FileName + ` in its data directory. Flags override environment
+variables, which override the file, which overrides the defaults. Unknown keys are errors.
+
+A dotted name refers to a key in a TOML table: gossip.listen is the listen key under [gossip].
+Durations need a unit, as in 500ms, 10s, 5m or 1h. To reload the file, send the node SIGHUP.
+`)
 	for _, k := range Keys() {
 		fmt.Fprintf(&b, "\n%s\n", k.Path)
 		b.WriteString(wrap("    ", k.Doc, 100))
-		b.WriteString(wrap("    ", "Want "+k.Rule+".", 100))
+		b.WriteString(wrap("    ", "Valid values: "+k.Rule+".", 100))
 		fmt.Fprintf(&b, "    Default: %s\n    Environment: %s\n", k.shownDefault(), k.Env)
 		if k.Flag != "" {
 			fmt.Fprintf(&b, "    Flag: --%s\n", k.Flag)
 		}
-		fmt.Fprintf(&b, "    Counts after: %s\n", k.countsAfter())
+		fmt.Fprintf(&b, "    Takes effect on: %s\n", k.takesEffectOn())
 	}
 	return b.String()
 }
 
-// HelpEnvironment is the text of the help topic about environment variables.
+// HelpEnvironment returns the text of the help topic that lists the environment variables.
 func HelpEnvironment() string {
 	var b strings.Builder
-	b.WriteString("A variable wins over the key of g2g.toml beside it, and yields to a flag. An empty one counts as unset;\n")
-	b.WriteString("lists have commas. A name that is nearly one of these is an error; others with G2G_ are ignored.\n\n")
+	b.WriteString(`Most of these variables override the g2g.toml setting shown next to them. Flags override variables.
+An empty variable is treated as unset. Separate list items with commas. g2g reports an error if a
+variable looks like a misspelling of a name below, and ignores other variables that start with G2G_.
+
+`)
 	for _, v := range Variables() {
 		fmt.Fprintf(&b, "%-24s%s\n", v.Name, v.Doc)
 	}
 	return b.String()
 }
 
-// countsAfter says what makes a change of the key count in a node that runs.
-func (k Key) countsAfter() string {
+// takesEffectOn returns what a running node needs to apply a change to k: "reload" or "restart".
+func (k Key) takesEffectOn() string {
 	if k.Live {
 		return "reload"
 	}

@@ -10,10 +10,10 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// A Type says how a key's value is written.
+// A Type describes the syntax of a setting's value.
 type Type string
 
-// The types of keys. In an environment variable the entries of Addresses stand behind one another with commas between.
+// Setting types. In an environment variable, list items are separated by commas.
 const (
 	Text      Type = "text"
 	Address   Type = "host:port"
@@ -24,22 +24,22 @@ const (
 	Number    Type = "number"
 	Choice    Type = "choice"
 	Switch    Type = "true or false"
-	Passages  Type = "list of tables" // in an environment variable service=host:port, with commas between
-	Handlers  Type = "tables [[on]]"  // in an environment variable event=path, with commas between
+	Passages  Type = "list of tables" // service=host:port items in an environment variable
+	Handlers  Type = "tables [[on]]"  // event=path items in an environment variable
 )
 
-// A Key is one setting: every way to give it, its bounds and its cost. File, environment, flags, help topics
-// and docs/config.md are all made from the one table of keys.
+// A Key describes one setting: its names, type, default and valid values. The file parser,
+// environment variables, flags, help topics and docs/config.md are all derived from [Keys].
 type Key struct {
-	Path    string // in g2g.toml, the table's name before the dot
+	Path    string // dotted name in g2g.toml, such as "gossip.listen"
 	Env     string // environment variable
-	Flag    string // of cmd, without dashes; empty: it has none
+	Flag    string // command-line flag without the leading dashes; empty if there is none
 	Type    Type
-	Unit    string // empty where the type has none
-	Default string // as Entry.Value; for name a description, since it is the host's
-	Rule    string // what must hold, to be read after "want"
-	Doc     string // what it does; what more or less of it costs
-	Live    bool   // counts for a node that runs as soon as it reloads; the others from its next start
+	Unit    string // accepted units of a duration; empty for other types
+	Default string // formatted like Entry.Value; for "name", a description of the default
+	Rule    string // description of the valid values
+	Doc     string // description of the setting and its trade-offs
+	Live    bool   // whether a change takes effect on reload rather than on restart
 
 	field func(*Config) any   // *string, *[]string, *[]Passage, *[]Handler, *bool, *int, *Bytes or *time.Duration
 	check func(string) string // why one value breaks Rule; empty when it does not
@@ -49,9 +49,9 @@ type Key struct {
 	cross      func(Key, Config) []fault // a rule that needs other keys; called only when every key alone is right
 }
 
-const durationUnit = "ms, s, m or h, behind the number"
+const durationUnit = "ms, s, m or h"
 
-// Keys returns the table of every setting, in the order of the file.
+// Keys returns a description of every setting, in a fixed order.
 func Keys() []Key {
 	defaults := Default()
 	keys := slices.Clone(table)
@@ -63,7 +63,7 @@ func Keys() []Key {
 		}
 		k.Default = strings.Join(k.texts(defaults), ",")
 		if k.Path == "name" {
-			k.Default = "the host's name, cleaned"
+			k.Default = "the sanitized hostname"
 		}
 	}
 	return keys
@@ -73,143 +73,174 @@ func Keys() []Key {
 var table = []Key{
 	{
 		Path: "name", Flag: "name", Type: Text, Live: true,
-		Rule:  "1 to 63 of a-z, 0-9, - and ., the first and last a letter or digit",
-		Doc:   "The name that people use for this node. A command refuses a name that two living peers have, so choose unique ones.",
+		Rule: "1 to 63 lowercase letters, digits, hyphens or dots, starting and ending with a letter or digit",
+		Doc: "The node's human-readable name. Names do not have to be unique, but commands reject a name that " +
+			"matches more than one live peer, so give each node its own.",
 		field: func(c *Config) any { return &c.Name }, check: checkName,
 	},
 	{
 		Path: "services", Flag: "service", Type: Addresses, Live: true, most: MaxServices,
-		Rule:  "at most 64, each " + addressRule,
-		Doc:   "Addresses behind which some member always answers: a DNS name, a load balancer. Every peer keeps a copy of them.",
+		Rule: "up to 64 host:port addresses, " + addressRule,
+		Doc: "Seed addresses, such as a DNS name or a load balancer, that always lead to some member. Nodes dial " +
+			"them to discover each other, and every peer keeps a copy of the list. To expose a gRPC service, " +
+			"use [[route]] instead.",
 		field: func(c *Config) any { return &c.Services }, check: checkAddress,
 	},
 	{
 		Path: "tags", Flag: "tag", Type: Tags, Live: true, most: pki.MaxTags,
-		Rule: "at most 64, together 1024 bytes, each key=value, no key twice; a key of a-z, 0-9, -, _ and ., a value of text without commas",
-		Doc: "What this node says of itself, such as zone=eu. Peers are found by it (g2g peers -f tag:zone=eu, pkg.Search?zone=eu). It is a claim: " +
-			"nothing may be allowed because of it.",
+		Rule: "up to 64 key=value pairs totaling at most 1024 bytes, where keys are unique and use only a-z, 0-9, " +
+			"'-', '_' and '.', and values contain no commas",
+		Doc: "Labels for this node, such as zone=eu. Use tags to select peers in commands (g2g peers -f " +
+			"tag:zone=eu) and in service calls (pkg.Search?zone=eu). Each node chooses its own tags, so never " +
+			"use them for authorization.",
 		field: func(c *Config) any { return &c.Tags }, check: checkTag, cross: crossTags,
 	},
 	{
 		Path: "gossip.listen", Flag: "listen", Type: Address, Rule: listenRule,
-		Doc:   "Where members reach this node. Port 0 takes any free port, which firewalls and tokens cannot know beforehand.",
+		Doc: "The listen address of the gossip port, which carries all traffic between members over mTLS. Port 0 " +
+			"picks a free port, which you cannot put in firewall rules or tokens in advance.",
 		field: func(c *Config) any { return &c.Gossip.Listen }, check: checkListen,
 	},
 	{
 		Path: "gossip.advertise", Flag: "advertise", Type: Addresses, Live: true, most: MaxAdvertise,
-		Rule: "at most 16, each " + addressRule,
-		Doc: "The addresses that others are told for this node's gossip port; needed behind NAT or a port mapping. A wrong one costs " +
-			"callers time. None: the addresses that the host has, and the outer one if peers reach it there.",
+		Rule: "up to 16 host:port addresses, " + addressRule,
+		Doc: "The addresses at which peers should dial this node's gossip port. Set this if the node is behind " +
+			"NAT or a port mapping. A wrong address delays the peers that try it. By default the node " +
+			"advertises the host's addresses, plus its public address if peers can reach it there.",
 		field: func(c *Config) any { return &c.Gossip.Advertise }, check: checkAddress,
 	},
 	{
 		Path: "gossip.interval", Type: Duration, Live: true, Rule: "100ms to 1h",
-		Doc: "Time between two exchanges that this node begins; in a large network six times as long, up to 10s, while nothing happens. " +
-			"Shorter: news travels faster, for traffic and processor time in proportion.",
+		Doc: "How often this node starts a gossip exchange. While a large network is idle, the node waits six " +
+			"times as long, up to 10s. A shorter interval spreads updates faster and uses proportionally more " +
+			"bandwidth and CPU.",
 		field: func(c *Config) any { return &c.Gossip.Interval }, check: within(100*time.Millisecond, time.Hour),
 	},
 	{
-		Path: "register.listen", Flag: "register", Type: Address, Rule: listenRule + ", not the address of gossip.listen",
-		Doc: "Where nodes with a token ask to be let in; the only port for strangers. Port 0 takes any free port, and tokens hold until it " +
-			"changes.",
+		Path: "register.listen", Flag: "register", Type: Address,
+		Rule: listenRule + "; must not conflict with gossip.listen",
+		Doc: "The listen address of the registration port, where new nodes present a token to join. Unlike the " +
+			"gossip port, it serves non-members. Port 0 picks a free port; tokens that contain that port work " +
+			"only until it changes.",
 		field: func(c *Config) any { return &c.Register.Listen }, check: checkListen, cross: crossRegister,
 	},
 	{
 		Path: "signature.period", Type: Duration, Rule: "100ms to 1h",
-		Doc: "Time between two publications of the summary of this node's data, its signs of life. Shorter: failures are noticed faster, " +
-			"and peers have more to pass on.",
+		Doc: "How often this node publishes its data signature, a statistical summary of its data. Each " +
+			"publication is also a heartbeat. A shorter period speeds up failure detection but gives peers more " +
+			"heartbeats to relay.",
 		field: func(c *Config) any { return &c.Signature.Period }, check: within(100*time.Millisecond, time.Hour),
 	},
 	{
 		Path: "signature.source", Type: Choice, Rule: "data or application",
-		Doc: "Whose data the signature is of. data: the samples in the folder (g2g data load), published by the node. application: those of " +
-			"a program, which must publish at least each signature.period, or the node shows no progress.",
+		Doc: "Where the data signature comes from. With \"data\", the node publishes a signature of the samples in " +
+			"its data directory (see g2g data load). With \"application\", your program must publish a signature " +
+			"at least once every signature.period; otherwise the node produces no heartbeats and appears " +
+			"stalled.",
 		field: func(c *Config) any { return &c.Signature.Source }, check: oneOf(SourceData, SourceApplication),
 	},
 	{
 		Path: "data.rate", Type: Amount, Live: true, Rule: "0 to 64MiB",
-		Doc: "How much data this node takes from peers whose data differ, and how much it gives, a second each. 0 keeps data at home: it " +
-			"neither takes nor gives any.",
+		Doc: "The bandwidth limit for data replication, in bytes per second. It applies separately to sending " +
+			"and receiving. Set it to \"0\" to disable replication, so that the node neither sends data to peers " +
+			"nor fetches data from them.",
 		field: func(c *Config) any { return &c.Data.Rate }, check: upTo(64 << 20),
 	},
 	{
 		Path: "stale.strict", Type: Switch, Rule: "true or false",
-		Doc: "Judges peers by the plain rule alone: late above mean + 2 standard deviations of all ages. It finds no dead among five or " +
-			"fewer, nor where a fifth stops at once, and calls healthy peers late now and then. For comparison only.",
+		Doc: "Uses only the basic failure detection rule: a peer is late when its heartbeat age is more than two " +
+			"standard deviations above the mean age. This rule misses failures when there are five or fewer " +
+			"peers, or when a fifth of the nodes stop at the same time, and it occasionally marks healthy peers " +
+			"as late. Enable it only to compare it with the default detector.",
 		field: func(c *Config) any { return &c.Stale.Strict }, check: oneOf("true", "false"),
 	},
 	{
-		Path: "dead.keep", Type: Duration, Live: true, Rule: "0s to 720h; less than 10m counts as 10m",
-		Doc: "How long a dead peer stays in g2g peers and in the count of the dead; then the event forgotten tells that it is " +
-			"gone. An alarm on that count lasts as long. At most 256 are kept, those that died last.",
+		Path: "dead.keep", Type: Duration, Live: true, Rule: "0s to 720h (values below 10m are treated as 10m)",
+		Doc: "How long a dead peer remains in g2g peers and in the dead peer count, and therefore how long an " +
+			"alert on that count keeps firing. After this time, the node removes the peer and emits a " +
+			"\"forgotten\" event. The node keeps only the 256 peers that died most recently.",
 		field: func(c *Config) any { return &c.Dead.Keep }, check: within(0, 720*time.Hour),
 	},
 	{
-		Path: "view.size", Type: Number, Live: true, Rule: "0 to 3500; less than 256 counts as 256",
-		Doc: "How many other members this node lists, as long as there are more. A program that must know all, such as one with a hash ring, takes as many " +
-			"as the network has. Each costs 11 bytes in every exchange, both ways, and about 5 KiB of memory.",
+		Path: "view.size", Type: Number, Live: true, Rule: "0 to 3500 (values below 256 are treated as 256)",
+		Doc: "The maximum number of server-mode peers that this node tracks. If your application needs to know " +
+			"every member, for example to build a hash ring, set this to at least the size of the network. Each " +
+			"tracked peer uses about 5 KiB of memory and adds 11 bytes in each direction to every gossip " +
+			"exchange.",
 		field: func(c *Config) any { return &c.View.Size }, check: numberWithin(0, 3500),
 	},
 	{
 		Path: "order.rebuild", Type: Duration, Rule: "1s to 1h",
-		Doc: "Time between two rounds that group peers by distance and make the query order; a change of the peers makes it within 200 ms. " +
-			"Shorter: the first in it changes faster, and a peer that moved is noticed sooner. Longer: less work.",
+		Doc: "How often the node recomputes its latency groups and query order. It also updates the order within " +
+			"200 ms when its peers change. A shorter interval rotates the first peer in the order more often " +
+			"and detects RTT changes sooner, but uses more CPU.",
 		field: func(c *Config) any { return &c.Order.Rebuild }, check: within(time.Second, time.Hour),
 	},
 	{
 		Path: "order.strict", Type: Switch, Rule: "true or false",
-		Doc: "Keeps the members of a group in the order in which they came, the newest first, instead of shuffling them. Then all nodes ask " +
-			"the same peers first.",
+		Doc: "Orders the peers in each latency group by when they were added, newest first, instead of shuffling " +
+			"them. As a result, all nodes query the same peers first.",
 		field: func(c *Config) any { return &c.Order.Strict }, check: oneOf("true", "false"),
 	},
 	{
 		Path: "leaf.life", Type: Duration, Rule: "1m to 720h",
-		Doc: "How long a TLS certificate is valid; the node renews it in time. Shorter: a stolen key is worth less, connections " +
-			"are renewed more often.",
+		Doc: "The lifetime of the node's TLS certificate. The node renews the certificate automatically before " +
+			"it expires. A shorter lifetime limits how long a leaked certificate key can be used, but " +
+			"connections are reestablished more often.",
 		field: func(c *Config) any { return &c.Leaf.Life }, check: within(time.Minute, 720*time.Hour),
 	},
 	{
 		Path: "stop.timeout", Type: Duration, Live: true, Rule: "0s to 1h",
-		Doc: "How long a node that stops waits for calls under way to its services and routes and through its forwards. Keep it below what " +
-			"systemd or Kubernetes grant before they kill (90s and 30s).",
+		Doc: "How long the node waits during shutdown for in-flight calls to finish, including calls to its own " +
+			"services and calls through routes and forwards. Keep it shorter than your process manager's grace " +
+			"period, which defaults to 90s in systemd and 30s in Kubernetes.",
 		field: func(c *Config) any { return &c.Stop.Timeout }, check: within(0, time.Hour),
 	},
 	{
-		Path: "monitor.listen", Flag: "monitor", Type: Address, Rule: "empty for none, or " + listenRule + ", not the port of another setting",
-		Doc: "Where monitoring systems ask in plain HTTP: /metrics for Prometheus, /healthz, /readyz, and gRPC's health service. It shows no name, address " +
-			"or ID. Who reaches it sees how the node is: listen on loopback, or on a network that others have no access to.",
+		Path: "monitor.listen", Flag: "monitor", Type: Address,
+		Rule: "an empty string (disabled), or " + listenRule + "; must not conflict with another listen address",
+		Doc: "The listen address for metrics and health checks. It serves /metrics for Prometheus, /healthz, " +
+			"/readyz and the gRPC health service, all without TLS. Responses contain no names, addresses or " +
+			"IDs, but anyone who can connect can read the node's status, so use a loopback address or a private " +
+			"network.",
 		field: func(c *Config) any { return &c.Monitor.Listen }, check: optional(checkListen), cross: crossMonitor,
 	},
 	{
 		Path: "log.format", Flag: "log-format", Type: Choice, Live: true, Rule: "text or json",
-		Doc:   "Log lines on stderr: text for people, or json for programs.",
+		Doc:   "The format of the log written to standard error: \"text\" for reading, or \"json\" for log processors.",
 		field: func(c *Config) any { return &c.Log.Format }, check: oneOf("text", "json"),
 	},
 	{
 		Path: "log.level", Type: Choice, Live: true, Rule: "debug, info, warn or error",
-		Doc:   "The least important log lines that are written. debug costs many, error hides what leads up to a failure.",
+		Doc: "The minimum severity of the messages to log. The \"debug\" level is verbose, and the \"error\" level " +
+			"omits the messages that lead up to a failure.",
 		field: func(c *Config) any { return &c.Log.Level }, check: oneOf("debug", "info", "warn", "error"),
 	},
 	{
 		Path: "route", Type: Passages, most: MaxRoutes, needs: []string{serviceKey, "backend"}, Rule: routeRule,
-		Doc: "gRPC services of programs in any language that members call at this node's gossip port. Each call is carried to the plaintext " +
-			"port of backend, with the caller's ID in its metadata; that way is not protected, so keep it on this host. In the " +
-			"environment: pkg.Service=127.0.0.1:9000, with commas between.",
+		Doc: "Exposes a local gRPC service, written in any language, to other members. The node accepts calls on " +
+			"its gossip port, adds the caller's node ID to the metadata, and proxies them to the backend " +
+			"address. The connection to the backend is not encrypted, so run the backend on the same host. The " +
+			"environment variable accepts comma-separated entries such as pkg.Service=127.0.0.1:9000.",
 		field: func(c *Config) any { return &c.Routes }, check: checkPassage(pki.CheckServiceName, checkAddress), cross: crossRoutes,
 	},
 	{
 		Path: "forward", Type: Passages, most: MaxForwards, needs: []string{serviceKey, "listen"}, may: []string{pickKey}, Rule: forwardRule,
-		Doc: "gRPC services of peers that programs here call at a plaintext port of this host. Calls are spread over the nearest peers that " +
-			"serve it and have the tags, if some are named, and go to farther ones when these fail; with pick = \"order\" each goes to the first peer of the query order. Every " +
-			"user of this host can call there, as this node. In the environment: pkg.Service=127.0.0.1:9100 or " +
-			"pkg.Service=127.0.0.1:9100?pick=order, with commas between.",
+		Doc: "Opens a local plaintext port through which programs on this host can call a gRPC service on other " +
+			"members. The node balances calls across the nearest peers that offer the service and match any " +
+			"tags you specify, and fails over to more distant peers. With pick = \"order\", each call goes to the " +
+			"first matching peer in the query order instead. Any user on this host can connect to the port and " +
+			"make calls with this node's identity. The environment variable accepts comma-separated entries " +
+			"such as pkg.Service=127.0.0.1:9100 or pkg.Service=127.0.0.1:9100?pick=order.",
 		field: func(c *Config) any { return &c.Forwards }, check: checkPassage(checkSelector, checkLoopback, PickNear, PickOrder), cross: crossForwards,
 	},
 	{
 		Path: "on", Type: Handlers, most: MaxHandlers, needs: []string{eventKey, runKey}, may: []string{timeoutKey, fromKey}, Rule: onRule,
-		Doc: "Programs that g2g serve runs when something happens, as the node's user and without a shell. They read about it on standard input and " +
-			"in SERF_* and G2G_EVENT* variables. Names, tags and payloads come from other members: quote them. In the environment: " +
-			"dead=/path,left=/path.",
+		Doc: "Handlers: programs that g2g serve runs in response to an event, a broadcast or a query. A handler " +
+			"runs as the same user as the node, without a shell. It receives the details on standard input and " +
+			"in the SERF_* and G2G_EVENT* environment variables. Names, tags and payloads come from other " +
+			"members, so always quote them in scripts. G2G_ON accepts comma-separated entries such as " +
+			"dead=/path/to/script.",
 		field: func(c *Config) any { return &c.On }, check: checkHandler, cross: crossHandlers,
 	},
 }
@@ -227,7 +258,7 @@ func optional(check func(string) string) func(string) string {
 func numberWithin(least, most int) func(string) string {
 	return func(text string) string {
 		if n, err := strconv.Atoi(text); err != nil || n < least || n > most {
-			return fmt.Sprintf("it is not within %d and %d", least, most)
+			return fmt.Sprintf("not between %d and %d", least, most)
 		}
 		return ""
 	}
@@ -250,14 +281,15 @@ func crossTags(k Key, c Config) []fault {
 	return nil
 }
 
-// WithLive is c with the settings of next that can change while a node runs.
+// WithLive returns a copy of c in which the reloadable settings (see [Key.Live]) have the values
+// from next.
 func (c Config) WithLive(next Config) Config {
 	for _, k := range table {
 		if !k.Live {
 			continue
 		}
 		if err := k.assign(&c, k.texts(next)); err != nil {
-			panic(fmt.Sprintf("config: a value cannot be written and read: %v", err))
+			panic(fmt.Sprintf("config: cannot parse a formatted value: %v", err))
 		}
 	}
 	return c
@@ -324,7 +356,7 @@ func (k Key) texts(c Config) []string {
 		}
 		return texts
 	default:
-		panic("config: key " + k.Path + " has a field of no known type")
+		panic("config: key " + k.Path + " has an unsupported field type")
 	}
 }
 
@@ -356,7 +388,7 @@ func (k Key) assign(c *Config, texts []string) error {
 		return nil
 	}
 	if len(texts) != 1 {
-		return fmt.Errorf("%s: given %d times; want one value", k.Path, len(texts))
+		return fmt.Errorf("%s: given %d times; expected one value", k.Path, len(texts))
 	}
 	switch field := k.field(c).(type) {
 	case *string:
@@ -366,13 +398,13 @@ func (k Key) assign(c *Config, texts []string) error {
 	case *time.Duration:
 		d, err := time.ParseDuration(texts[0])
 		if err != nil {
-			return fmt.Errorf("%s = %s: no duration; want one such as \"500ms\", \"10s\" or \"1h30m\"", k.Path, quoted(texts[0]))
+			return fmt.Errorf("%s = %s: invalid duration; expected a value such as \"500ms\", \"10s\" or \"1h30m\"", k.Path, quoted(texts[0]))
 		}
 		*field = d
 	case *int:
 		n, err := strconv.Atoi(texts[0])
 		if err != nil {
-			return fmt.Errorf("%s = %s: no whole number", k.Path, quoted(texts[0]))
+			return fmt.Errorf("%s = %s: not an integer", k.Path, quoted(texts[0]))
 		}
 		*field = n
 	case *Bytes:
@@ -383,7 +415,7 @@ func (k Key) assign(c *Config, texts []string) error {
 		*field = n
 	case *bool:
 		if texts[0] != "true" && texts[0] != "false" {
-			return fmt.Errorf("%s = %s: want true or false", k.Path, quoted(texts[0]))
+			return fmt.Errorf("%s = %s: expected true or false", k.Path, quoted(texts[0]))
 		}
 		*field = texts[0] == "true"
 	}
@@ -395,7 +427,7 @@ func (k Key) assignPassages(list *[]Passage, texts []string) error {
 	for _, text := range texts {
 		p, ok := parsePassage(text)
 		if !ok {
-			return fmt.Errorf("%s = %s: no service=host:port", k.Path, quoted(text))
+			return fmt.Errorf("%s = %s: not in service=host:port format", k.Path, quoted(text))
 		}
 		passages = append(passages, p.clean(k))
 	}

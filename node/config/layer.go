@@ -6,12 +6,10 @@ import (
 	"slices"
 )
 
-// A Layer is what one source says: some keys, each with its value and where exactly it was found. Layers lie on one
-// another and the uppermost that has a key decides it.
+// A Layer holds the settings from one source, such as a file or the environment, along with the
+// origin of each value. When several layers set the same key, the layer applied last wins.
 //
-//  1. Every value is of its key's type; set checks, Apply relies on it.
-//
-// The zero Layer says nothing.
+// Values in a Layer have the correct type but have not been validated. The zero Layer is empty.
 type Layer struct {
 	settings map[string]setting // by key path
 }
@@ -43,7 +41,7 @@ func (l *Layer) set(k Key, s setting) error {
 	return nil
 }
 
-// Apply returns c with what the layer says put over it. It does not validate.
+// Apply returns a copy of c overridden with the settings in l. It does not validate the result.
 func (l Layer) Apply(c Config) Config {
 	for _, k := range table {
 		s, ok := l.settings[k.Path]
@@ -51,13 +49,14 @@ func (l Layer) Apply(c Config) Config {
 			continue
 		}
 		if err := k.assign(&c, s.texts); err != nil {
-			panic(fmt.Sprintf("config: layer holds what set would refuse: %v", err))
+			panic(fmt.Sprintf("config: layer contains a value of the wrong type: %v", err))
 		}
 	}
 	return c
 }
 
-// Values are settings by key path, as text. A list has one text an entry, every other key exactly one.
+// Values maps setting names, such as "gossip.listen", to flag values. A list setting has one string
+// per item. Every other setting has exactly one string.
 type Values map[string][]string
 
 // layer makes a Layer of the flags that were given. It lacks those with an error.

@@ -12,23 +12,24 @@ import (
 	"strings"
 )
 
-// Loaded is a valid Config with the origin of each of its values.
+// Loaded holds a validated Config and records where each value came from.
 type Loaded struct {
 	Config   Config
 	settings map[string]setting // by key path; a key that is absent has its default
 }
 
-// An Entry is one setting for display. Value is written as an environment variable would be: a list with commas,
-// a duration with its unit.
+// An Entry is a setting formatted for display. Value uses environment variable syntax: lists are
+// comma-separated, and durations include a unit.
 type Entry struct {
 	Key    string
 	Value  string
 	Origin string
 }
 
-// Load settles the configuration of the node in dir: a flag wins over the environment, that over the folder's
-// file, that over the default. A folder without a file is fine. Whatever is wrong in any of them is reported at
-// once, each line with its origin.
+// Load reads and validates the configuration of the node whose data directory is dir. Flags
+// override environment variables, which override g2g.toml, which overrides the defaults. A missing
+// file is not an error. The returned error lists the problems from all sources, one per line, each
+// with its origin.
 func Load(dir string, getenv func(string) string, flags Values) (Loaded, error) {
 	file, errs, err := parseFile(filepath.Join(dir, FileName))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -39,7 +40,8 @@ func Load(dir string, getenv func(string) string, flags Values) (Loaded, error) 
 	return stack(slices.Concat(errs, environmentErrs, flagErrs), file, environment, flagged)
 }
 
-// LoadFile settles a configuration from one file over the defaults, without environment and flags.
+// LoadFile applies the file at path to the defaults and validates the result. It ignores
+// environment variables and flags.
 func LoadFile(path string) (Loaded, error) {
 	file, errs, err := parseFile(path)
 	if err != nil {
@@ -88,8 +90,8 @@ func stack(errs []error, layers ...Layer) (Loaded, error) {
 	return l, nil
 }
 
-// Origin tells where a key's value comes from: "flag --listen", "environment G2G_GOSSIP_LISTEN",
-// "file /path/g2g.toml:7" or "default".
+// Origin returns the source of a setting's value, such as "flag --listen", "environment
+// G2G_GOSSIP_LISTEN", "file /path/g2g.toml:7" or "default".
 func (l Loaded) Origin(path string) string {
 	if s, ok := l.settings[path]; ok {
 		return s.origin
@@ -97,7 +99,7 @@ func (l Loaded) Origin(path string) string {
 	return "default"
 }
 
-// Entries returns every setting in the order of the file.
+// Entries returns every setting with its value and origin, in the same order as [Keys].
 func (l Loaded) Entries() []Entry {
 	entries := make([]Entry, 0, len(table))
 	for _, k := range table {

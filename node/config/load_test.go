@@ -137,7 +137,7 @@ func TestLoadWithoutAnything(t *testing.T) {
 }
 
 func TestLoadErrors(t *testing.T) {
-	const noDuration = `: no duration; want one such as "500ms", "10s" or "1h30m"`
+	const noDuration = `: invalid duration; expected a value such as "500ms", "10s" or "1h30m"`
 	for _, c := range []struct {
 		name, file string
 		env        environment
@@ -146,22 +146,22 @@ func TestLoadErrors(t *testing.T) {
 	}{
 		{"unknown key", "zzz = 1", nil, nil, `FILE:1:1: unknown key "zzz"`},
 		{"type in each", "name = 1", environment{"G2G_LEAF_LIFE": "x", "G2G_STALE_STRICT": "yes"}, Values{"name": {"a", "b"}},
-			"FILE:1:1: name: found an integer; want a string\n" +
-				`environment G2G_STALE_STRICT: stale.strict = "yes": want true or false` + "\n" +
+			"FILE:1:1: name: found an integer; expected a string\n" +
+				`environment G2G_STALE_STRICT: stale.strict = "yes": expected true or false` + "\n" +
 				`environment G2G_LEAF_LIFE: leaf.life = "x"` + noDuration + "\n" +
-				`flag --name: name: given 2 times; want one value`},
+				`flag --name: name: given 2 times; expected one value`},
 		{"rule in each", "name = 'a'\n[gossip]\n\ninterval = '1ms'", environment{"G2G_LEAF_LIFE": "1s", "G2G_GOSSIP_ADVERTISE": "a:1,,b"},
 			Values{"log.format": {"xml"}},
-			`environment G2G_GOSSIP_ADVERTISE: gossip.advertise[1] = "": no host:port; want at most 16` + wantAddress + "\n" +
-				`environment G2G_GOSSIP_ADVERTISE: gossip.advertise[2] = "b": no host:port; want at most 16` + wantAddress + "\n" +
-				`FILE:4: gossip.interval = "1ms": too short; want 100ms to 1h` + "\n" +
-				`environment G2G_LEAF_LIFE: leaf.life = "1s": too short; want 1m to 720h` + "\n" +
-				`flag --log-format: log.format = "xml": not known; want text or json`},
-		{"quoted switch", "stale.strict = 'true'", nil, nil, "FILE:1:1: stale.strict: found a string; want true or false, without quotes"},
+			`environment G2G_GOSSIP_ADVERTISE: gossip.advertise[1] = "": not in host:port format; valid values: up to 16` + wantAddress + "\n" +
+				`environment G2G_GOSSIP_ADVERTISE: gossip.advertise[2] = "b": not in host:port format; valid values: up to 16` + wantAddress + "\n" +
+				`FILE:4: gossip.interval = "1ms": too short; valid values: 100ms to 1h` + "\n" +
+				`environment G2G_LEAF_LIFE: leaf.life = "1s": too short; valid values: 1m to 720h` + "\n" +
+				`flag --log-format: log.format = "xml": unknown value; valid values: text or json`},
+		{"quoted switch", "stale.strict = 'true'", nil, nil, "FILE:1:1: stale.strict: found a string; expected true or false, without quotes"},
 		{"overridden", "signature.period = '2m'\nname = 'A'", environment{"G2G_SIGNATURE_PERIOD": "1s"}, Values{"name": {"a"}}, ""},
 		{"flags", "", nil, Values{"zzz": {"a"}, "leaf.life": {"1h"}, "name": {}},
-			`flags: no flag sets key "leaf.life"` + "\n" + `flag --name: name: given 0 times; want one value` + "\n" + `flags: no flag sets key "zzz"`},
-		{"long", strings.Repeat("#", MaxFileSize+10), nil, nil, "FILE: more than 65536 bytes"},
+			`flags: no flag sets key "leaf.life"` + "\n" + `flag --name: name: given 0 times; expected one value` + "\n" + `flags: no flag sets key "zzz"`},
+		{"long", strings.Repeat("#", MaxFileSize+10), nil, nil, "FILE: file is larger than 65536 bytes"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			dir := t.TempDir()
@@ -194,7 +194,7 @@ func TestLoadFile(t *testing.T) {
 		t.Errorf("got %+v, %v", loaded, err)
 	}
 	file = write(t, t.TempDir(), "\nname = 'A'\n")
-	if _, err := LoadFile(file); errorText(err) != file+`:2: name = "A": other characters`+wantName {
+	if _, err := LoadFile(file); errorText(err) != file+`:2: name = "A": contains invalid characters`+wantName {
 		t.Errorf("got %v", err)
 	}
 	if _, err := LoadFile(file + ".none"); !errors.Is(err, fs.ErrNotExist) {

@@ -13,12 +13,15 @@ import (
 	"github.com/g2g-net/g2g/node/text"
 )
 
-// MaxFileSize bounds a configuration file, in bytes.
+// MaxFileSize is the maximum size of a configuration file, in bytes.
 const MaxFileSize = 64 << 10
 
-// Parse reads the text of a configuration file; file is its name for errors and origins. Unknown keys and values
-// of a wrong type are errors, "file:line:column: what"; all of them are reported at once. An error comes with an
-// empty Layer. Whether values keep their rules is for Validate, since another layer may override them.
+// Parse parses the contents of a configuration file. The file name is used only in errors and
+// origins. If there are unknown keys or values of the wrong type, Parse returns an empty Layer and
+// an error that lists them as "file:line:column: message".
+//
+// Parse does not validate the values, because another layer may override them. Call
+// [Config.Validate] after applying all layers.
 func Parse(data []byte, file string) (Layer, error) {
 	layer, errs := parse(data, file)
 	if len(errs) > 0 {
@@ -30,7 +33,7 @@ func Parse(data []byte, file string) (Layer, error) {
 // parse is Parse, with a Layer of what is good beside the errors.
 func parse(data []byte, file string) (Layer, []error) {
 	if len(data) > MaxFileSize {
-		return Layer{}, []error{fmt.Errorf("%s: more than %d bytes", file, MaxFileSize)}
+		return Layer{}, []error{fmt.Errorf("%s: file is larger than %d bytes", file, MaxFileSize)}
 	}
 	data = text.Plain(data)
 	// The full decoder refuses what is no TOML, a key given twice among it; the walk below sees only the syntax.
@@ -142,15 +145,15 @@ func (w *walk) refuse(node *unstable.Node, path, found string) {
 	for _, k := range table {
 		switch {
 		case k.Path == path:
-			w.fail(node, fmt.Sprintf("%s: found %s; want %s", path, found, k.kind()))
+			w.fail(node, fmt.Sprintf("%s: found %s; expected %s", path, found, k.kind()))
 			return
 		case strings.HasPrefix(path, k.Path+"."):
-			w.fail(node, fmt.Sprintf("%s: found a table; want %s", k.Path, k.kind()))
+			w.fail(node, fmt.Sprintf("%s: found a table; expected %s", k.Path, k.kind()))
 			return
 		}
 	}
 	if isTable(path) {
-		w.fail(node, fmt.Sprintf("%s: found %s; want a table", path, found))
+		w.fail(node, fmt.Sprintf("%s: found %s; expected a table", path, found))
 		return
 	}
 	w.fail(node, "unknown key "+quoted(path)+suggestion(path, paths()))
@@ -162,7 +165,7 @@ func (k Key) kind() string {
 	case Addresses:
 		return `a list of strings such as ["192.0.2.1:7401"]`
 	case Passages, Handlers:
-		return fmt.Sprintf("tables [[%s]], each with %s", k.Path, strings.Join(k.needs, " and "))
+		return fmt.Sprintf("[[%s]] tables, each with %s", k.Path, strings.Join(k.needs, " and "))
 	case Duration:
 		return `a string such as "10s"`
 	case Number:
@@ -192,7 +195,7 @@ func (w *walk) failAt(line, column int, text string) {
 }
 
 // errCut stands for a fault that is only counted.
-var errCut = errors.New("one fault too many to show")
+var errCut = errors.New("too many errors")
 
 // position returns where the key of node begins, counted from 1, the column in bytes.
 func (w *walk) position(node *unstable.Node) (line, column int) {

@@ -56,7 +56,7 @@ func (w *walk) within(node *unstable.Node) {
 	}
 	texts, _, typed := w.stringsOf(what, value)
 	if !typed {
-		w.fail(node, fmt.Sprintf("%s: found %s; want %s", path, kindName(value.Kind), wanted))
+		w.fail(node, fmt.Sprintf("%s: found %s; expected %s", path, kindName(value.Kind), wanted))
 		e.wrong = true
 		return
 	}
@@ -72,7 +72,7 @@ func (w *walk) end() {
 	}
 	for _, name := range e.key.needs {
 		if _, ok := e.values[name]; !ok {
-			w.failAt(e.line, e.column, fmt.Sprintf("%s: it has no %s; want %s", e.key.Path, name, e.key.kind()))
+			w.failAt(e.line, e.column, fmt.Sprintf("%s: missing key %q; expected %s", e.key.Path, name, e.key.kind()))
 			return
 		}
 	}
@@ -94,7 +94,7 @@ func (e *entry) text() (string, error) {
 	if text, ok := e.values[timeoutKey]; ok {
 		var err error
 		if h.Timeout, err = time.ParseDuration(text[0]); err != nil {
-			return "", fmt.Errorf("on.timeout = %s: no duration; want one such as \"30s\"", quoted(text[0]))
+			return "", fmt.Errorf("on.timeout = %s: invalid duration; expected a value such as \"30s\"", quoted(text[0]))
 		}
 	}
 	return h.text(), nil

@@ -94,7 +94,7 @@ func TestParseErrors(t *testing.T) {
 		{"unknown", "zzz = 1", `f:1:1: unknown key "zzz"`},
 		{"unknown in table", "[gossip]\n  zzz = 1", `f:2:3: unknown key "gossip.zzz"`},
 		{"unknown table", "# head\n\n[zzz]\nname = 1\nlisten = 2\n[gossip]\nlisten = 3", `f:3:2: unknown key "zzz"` + "\n" +
-			`f:7:1: gossip.listen: found an integer; want a string`},
+			`f:7:1: gossip.listen: found an integer; expected a string`},
 		{"unknown list of tables", "[[zzz]]\na = 1", `f:1:3: unknown key "zzz"`},
 		{"unknown deep table", "[gossip.zzz]\na = 1", `f:1:2: unknown key "gossip.zzz"`},
 		{"unknown inline", "gossip = { zzz = 1 }", `f:1:12: unknown key "gossip.zzz"`},
@@ -107,37 +107,37 @@ func TestParseErrors(t *testing.T) {
 		{"control in a name", `"a\u001b[2J\n" = 1`, `f:1:1: unknown key "a\x1b[2J\n"`},
 		{"empty name", `"" = 1`, `f:1:1: unknown key ""`},
 		{"empty table", "[\"\"]\nname = 'a'", `f:1:2: unknown key ""`},
-		{"integer", "name = 5", "f:1:1: name: found an integer; want a string"},
-		{"float", "name = 5.0", "f:1:1: name: found a float; want a string"},
-		{"boolean", "name = true", "f:1:1: name: found a boolean; want a string"},
-		{"date", "name = 2020-01-01", "f:1:1: name: found a date or time; want a string"},
-		{"list", "name = ['a']", "f:1:1: name: found a list; want a string"},
-		{"inline table", "name = {a = 1}", "f:1:1: name: found a table; want a string"},
-		{"dotted below a key", "name.a = 1", "f:1:1: name: found a table; want a string"},
-		{"table below a key", "[gossip.listen.a]", "f:1:2: gossip.listen: found a table; want a string"},
-		{"table as key", "[name]\na = 1", "f:1:2: name: found a table; want a string"},
-		{"list of tables as key", "[[services]]\na = 1", `f:1:3: services: found a list of tables; want a list of strings such as ["192.0.2.1:7401"]`},
-		{"key as table", "gossip = 5", "f:1:1: gossip: found an integer; want a table"},
-		{"list as table", "gossip = []", "f:1:1: gossip: found a list; want a table"},
-		{"list of tables as table", "[[gossip]]\nlisten = ':1'", "f:1:3: gossip: found a list of tables; want a table"},
-		{"string for list", "services = 'a:1'", `f:1:1: services: found a string; want a list of strings such as ["192.0.2.1:7401"]`},
-		{"wrong entry", "services = ['a:1', 2]", `f:1:1: services: found a list; want a list of strings such as ["192.0.2.1:7401"]`},
-		{"nested list", "services = [['a:1']]", `f:1:1: services: found a list; want a list of strings such as ["192.0.2.1:7401"]`},
-		{"number for duration", "[leaf]\nlife = 86400", `f:2:1: leaf.life: found an integer; want a string such as "10s"`},
-		{"duration without unit", "[leaf]\nlife = '86400'", `f:2:1: leaf.life = "86400": no duration; want one such as "500ms", "10s" or "1h30m"`},
-		{"duration too big", "[leaf]\nlife = '9999999h'", `f:2:1: leaf.life = "9999999h": no duration; want one such as "500ms", "10s" or "1h30m"`},
-		{"route as table", "[route]\nservice = 'a'", "f:1:2: route: found a table; want tables [[route]], each with service and backend"},
-		{"route as text", "forward = 'a'", "f:1:1: forward: found a string; want tables [[forward]], each with service and listen"},
-		{"route of texts", "route = ['a']", "f:1:1: route: found a list; want tables [[route]], each with service and backend"},
-		{"route without", "\n[[route]]\nservice = 'a'\n[[forward]]\nlisten = 'a:1'\n[[route]]", "f:2:3: route: it has no backend; want tables [[route]], each with service and backend" + "\n" +
-			"f:4:3: forward: it has no service; want tables [[forward]], each with service and listen" + "\n" +
-			"f:6:3: route: it has no service; want tables [[route]], each with service and backend"},
-		{"route of another kind", "[[route]]\nservice = 5\nbacken = 'a:1'\n", "f:2:1: route.service: found an integer; want a string" + "\n" +
+		{"integer", "name = 5", "f:1:1: name: found an integer; expected a string"},
+		{"float", "name = 5.0", "f:1:1: name: found a float; expected a string"},
+		{"boolean", "name = true", "f:1:1: name: found a boolean; expected a string"},
+		{"date", "name = 2020-01-01", "f:1:1: name: found a date or time; expected a string"},
+		{"list", "name = ['a']", "f:1:1: name: found a list; expected a string"},
+		{"inline table", "name = {a = 1}", "f:1:1: name: found a table; expected a string"},
+		{"dotted below a key", "name.a = 1", "f:1:1: name: found a table; expected a string"},
+		{"table below a key", "[gossip.listen.a]", "f:1:2: gossip.listen: found a table; expected a string"},
+		{"table as key", "[name]\na = 1", "f:1:2: name: found a table; expected a string"},
+		{"list of tables as key", "[[services]]\na = 1", `f:1:3: services: found a list of tables; expected a list of strings such as ["192.0.2.1:7401"]`},
+		{"key as table", "gossip = 5", "f:1:1: gossip: found an integer; expected a table"},
+		{"list as table", "gossip = []", "f:1:1: gossip: found a list; expected a table"},
+		{"list of tables as table", "[[gossip]]\nlisten = ':1'", "f:1:3: gossip: found a list of tables; expected a table"},
+		{"string for list", "services = 'a:1'", `f:1:1: services: found a string; expected a list of strings such as ["192.0.2.1:7401"]`},
+		{"wrong entry", "services = ['a:1', 2]", `f:1:1: services: found a list; expected a list of strings such as ["192.0.2.1:7401"]`},
+		{"nested list", "services = [['a:1']]", `f:1:1: services: found a list; expected a list of strings such as ["192.0.2.1:7401"]`},
+		{"number for duration", "[leaf]\nlife = 86400", `f:2:1: leaf.life: found an integer; expected a string such as "10s"`},
+		{"duration without unit", "[leaf]\nlife = '86400'", `f:2:1: leaf.life = "86400": invalid duration; expected a value such as "500ms", "10s" or "1h30m"`},
+		{"duration too big", "[leaf]\nlife = '9999999h'", `f:2:1: leaf.life = "9999999h": invalid duration; expected a value such as "500ms", "10s" or "1h30m"`},
+		{"route as table", "[route]\nservice = 'a'", "f:1:2: route: found a table; expected [[route]] tables, each with service and backend"},
+		{"route as text", "forward = 'a'", "f:1:1: forward: found a string; expected [[forward]] tables, each with service and listen"},
+		{"route of texts", "route = ['a']", "f:1:1: route: found a list; expected [[route]] tables, each with service and backend"},
+		{"route without", "\n[[route]]\nservice = 'a'\n[[forward]]\nlisten = 'a:1'\n[[route]]", "f:2:3: route: missing key \"backend\"; expected [[route]] tables, each with service and backend" + "\n" +
+			"f:4:3: forward: missing key \"service\"; expected [[forward]] tables, each with service and listen" + "\n" +
+			"f:6:3: route: missing key \"service\"; expected [[route]] tables, each with service and backend"},
+		{"route of another kind", "[[route]]\nservice = 5\nbacken = 'a:1'\n", "f:2:1: route.service: found an integer; expected a string" + "\n" +
 			`f:3:1: unknown key "route.backen", did you mean "route.backend"?`},
-		{"several", "name = 5\nzzz = 1\n[leaf]\nlife = 'x'\n", "f:1:1: name: found an integer; want a string\n" +
+		{"several", "name = 5\nzzz = 1\n[leaf]\nlife = 'x'\n", "f:1:1: name: found an integer; expected a string\n" +
 			"f:2:1: unknown key \"zzz\"\n" +
-			`f:4:1: leaf.life = "x": no duration; want one such as "500ms", "10s" or "1h30m"`},
-		{"too long", strings.Repeat("#", MaxFileSize+1), "f: more than 65536 bytes"},
+			`f:4:1: leaf.life = "x": invalid duration; expected a value such as "500ms", "10s" or "1h30m"`},
+		{"too long", strings.Repeat("#", MaxFileSize+1), "f: file is larger than 65536 bytes"},
 		{"longest", strings.Repeat("#", MaxFileSize-7) + "\nzzz=12", `f:2:1: unknown key "zzz"`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -178,7 +178,7 @@ func TestParseListsAtMost(t *testing.T) {
 	}
 	_, err := Parse([]byte(b.String()), "f")
 	lines := strings.Split(errorText(err), "\n")
-	if len(lines) != maxFaults+1 || lines[maxFaults] != "and 4968 more faults" {
+	if len(lines) != maxFaults+1 || lines[maxFaults] != "and 4968 more errors" {
 		t.Errorf("%d lines, the last %q", len(lines), lines[len(lines)-1])
 	}
 }
@@ -268,7 +268,8 @@ func TestTemplate(t *testing.T) {
 		`name = "alpha"`, `#services = []`, `[gossip]`, `#listen = ":7401"`, `advertise = ["a:1", "[::1]:2"]`, `#interval = "1s"`,
 		`[register]`, `listen = "127.0.0.1:0"`, `#rebuild = "30s"`, `#life = "24h"`, `#format = "text"`,
 		`#dead.keep = "10m"`, `#stop.timeout = "20s"`,
-		`# Also G2G_GOSSIP_LISTEN and --listen. Counts after restart.`, `# Also G2G_NAME and --name. Counts after reload.`,
+		`# Environment: G2G_GOSSIP_LISTEN. Flag: --listen. Takes effect on restart.`,
+		`# Environment: G2G_NAME. Flag: --name. Takes effect on reload.`,
 	} {
 		found := 0
 		for _, line := range lines {

@@ -9,24 +9,27 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// MaxRoutes and MaxForwards bound the two lists; the names of what is routed stand in the contact.
+// MaxRoutes and MaxForwards are the maximum numbers of routes and forwards. The service name of
+// each route is advertised in the node's member record.
 const (
 	MaxRoutes   = 64
 	MaxForwards = 64
 )
 
-// How a forward picks the peer that a call goes to.
+// Valid values for [Passage.Pick], the load balancing policy of a forward.
 const (
-	PickNear  = "near"  // one of the nearest group that answers
-	PickOrder = "order" // the first of the query order
+	PickNear  = "near"  // balance across the nearest latency group that responds
+	PickOrder = "order" // use the first matching peer in the query order
 )
 
-// A Passage is one [[route]] or [[forward]]: a gRPC service of any program, and the plaintext address on this host where it is served, or
-// where it can be called. As a text it is service=address, or service=address?pick=order.
+// A Passage describes one [[route]] or [[forward]] table of the sidecar proxy. A route passes calls
+// from other members to a local gRPC backend. A forward passes calls from a local port to other
+// members. In both cases the local connection is plaintext. The string form is service=address or
+// service=address?pick=order.
 type Passage struct {
-	Service string // full name; of a forward it may have tags behind it, as in pkg.Search?zone=eu (pki.Selector)
-	Address string // host:port: the backend of a route, what a forward listens on
-	Pick    string // of a forward: PickNear or PickOrder; empty for PickNear
+	Service string // full service name; a forward may add tags, as in pkg.Search?zone=eu (see pki.Selector)
+	Address string // a route's backend or a forward's listen address, as host:port
+	Pick    string // forwards only: PickNear (the default) or PickOrder
 }
 
 func (p Passage) text() string {
@@ -54,11 +57,14 @@ const (
 	pickMark   = "?" + pickKey + "="
 )
 
-const passageRule = "at most 64, service the full name of a gRPC service such as pkg.Service, outside of the packages g2g and g2g.*, "
+const passageRule = "up to 64 tables with the keys service (a full gRPC service name such as pkg.Service, outside the " +
+	"reserved packages g2g and g2g.*"
 
 const (
-	routeRule   = passageRule + "none twice, backend " + addressRule
-	forwardRule = passageRule + "perhaps with tags as in pkg.Service?zone=eu, listen 127.0.0.1, [::1] or another loopback address with a port 0 (any) to 65535, none twice, pick near or order or left out"
+	routeRule   = passageRule + ", unique among routes) and backend (host:port, " + addressRule + ")"
+	forwardRule = passageRule + ", optionally with tags as in pkg.Service?zone=eu), " +
+		"listen (a unique loopback address such as 127.0.0.1:9100 or [::1]:9100, where port 0 picks a free port) " +
+		"and pick (optional, near or order)"
 )
 
 // clean gives the address its one spelling. A forward listens on localhost by its IPv4 address.
@@ -81,13 +87,13 @@ func checkPassage(checkService func(string) error, checkAddress func(string) str
 	return func(text string) string {
 		p, ok := parsePassage(text)
 		if !ok {
-			return "no service=host:port" // cannot happen: texts come from a Passage
+			return "not in service=host:port format" // cannot happen: texts come from a Passage
 		}
 		if err := checkService(p.Service); err != nil {
 			return err.Error()
 		}
 		if p.Pick != "" && !slices.Contains(picks, p.Pick) {
-			return "pick is " + quoted(p.Pick)
+			return "unsupported pick value " + quoted(p.Pick)
 		}
 		return checkAddress(p.Address)
 	}
@@ -102,7 +108,7 @@ func checkLoopback(text string) string {
 	}
 	ip, err := netip.ParseAddr(host)
 	if err != nil || !ip.IsLoopback() {
-		return "not a loopback address: whoever could reach it would call as this node"
+		return "not a loopback address, so other hosts could make calls with this node's identity"
 	}
 	return ""
 }
@@ -113,12 +119,12 @@ func crossRoutes(k Key, c Config) (faults []fault) {
 	for i, r := range c.Routes {
 		for _, other := range c.Routes[:i] {
 			if other.Service == r.Service {
-				faults = append(faults, k.fault(i, r.text(), "the service has another backend already"))
+				faults = append(faults, k.fault(i, r.text(), "the service already has a route"))
 			}
 		}
 		for _, f := range c.Forwards {
 			if meet(r.Address, f.Address) {
-				faults = append(faults, k.fault(i, r.text(), "the backend is the port of a forward of this node"))
+				faults = append(faults, k.fault(i, r.text(), "the backend is one of this node's forwards, which could create a loop"))
 			}
 		}
 	}
@@ -130,7 +136,7 @@ func crossForwards(k Key, c Config) (faults []fault) {
 	for i, f := range c.Forwards {
 		for _, other := range c.Forwards[:i] {
 			if meet(f.Address, other.Address) {
-				faults = append(faults, k.fault(i, f.text(), "the port has another service already"))
+				faults = append(faults, k.fault(i, f.text(), "another forward already uses this port"))
 			}
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// A Bytes is a number of bytes, written with a unit: 256KiB.
+// Bytes is a size in bytes. Its string form uses binary units, as in 256KiB.
 type Bytes int64
 
 var units = []struct {
@@ -14,7 +14,7 @@ var units = []struct {
 	size Bytes
 }{{"GiB", 1 << 30}, {"MiB", 1 << 20}, {"KiB", 1 << 10}, {"B", 1}}
 
-// String writes the largest unit that needs no fraction.
+// String formats b using the largest unit that divides it evenly.
 func (b Bytes) String() string {
 	for _, u := range units {
 		if b != 0 && b%u.size == 0 && u.size > 1 {
@@ -24,7 +24,8 @@ func (b Bytes) String() string {
 	return strconv.FormatInt(int64(b), 10)
 }
 
-// ParseBytes reads a whole number, with a unit behind it or none. Units of 1,000 bytes are refused: who writes them may mean either.
+// ParseBytes parses a non-negative integer with an optional unit: B, KiB, MiB or GiB. It rejects
+// units such as KB and MB, which could mean powers of either 1000 or 1024.
 func ParseBytes(text string) (Bytes, error) {
 	number, size := text, Bytes(1)
 	for _, u := range units {
@@ -35,7 +36,7 @@ func ParseBytes(text string) (Bytes, error) {
 	}
 	n, err := strconv.ParseInt(number, 10, 64)
 	if err != nil || n < 0 || n > int64(1<<62/size) {
-		return 0, fmt.Errorf("no number of bytes; want one such as \"256KiB\", \"4MiB\" or \"0\"")
+		return 0, fmt.Errorf("invalid size; expected a value such as \"256KiB\", \"4MiB\" or \"0\"")
 	}
 	return Bytes(n) * size, nil
 }
@@ -44,7 +45,7 @@ func ParseBytes(text string) (Bytes, error) {
 func upTo(most Bytes) func(string) string {
 	return func(text string) string {
 		if n, err := ParseBytes(text); err != nil || n > most {
-			return "it is more than " + most.String()
+			return "larger than " + most.String()
 		}
 		return ""
 	}

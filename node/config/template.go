@@ -7,18 +7,20 @@ import (
 	"strings"
 )
 
-const templateHead = `# The configuration of a g2g node. A flag wins over the environment, that over this file, that over the default.
-# Lines with one # before a key show its default: remove the # to change it.
-# "g2g config view --origin" prints what holds and why; "g2g config check FILE" checks a file.
+const templateHead = `# Configuration file for a g2g node. Flags override environment variables, which override this file.
+# Commented-out settings show their default values. To change a setting, uncomment and edit it.
+# Run "g2g config view --origin" to see each value and its source, and "g2g config check FILE" to
+# validate a file. To reload the file in a running node, send the node SIGHUP.
 `
 
 // laterTables are refused by the binaries of format 1, also while they are empty. Their keys stand before all tables, with their paths: behind a # such
 // a binary passes them by, and serves the folder.
 var laterTables = []string{"data", "dead", "monitor", "stop", "view"}
 
-// Template writes c as a commented configuration file. Name is always set, so that the node keeps it when the host is
-// renamed; every other key that has its default is shown behind a #, so that a later version may better it.
-// Parse of it, applied to Default, gives c again.
+// Template returns a commented configuration file for c. The name is always set explicitly, so that
+// renaming the host does not rename the node. Other settings are commented out if they have their
+// default value, so that later versions can change the defaults. Parsing the result and applying it
+// to [Default] reproduces c.
 func Template(c Config) []byte {
 	var b strings.Builder
 	b.WriteString(templateHead)
@@ -82,7 +84,7 @@ func (k Key) tables(c Config) string {
 	case "on":
 		example = Handler{Event: []string{"dead", "left"}, Run: []string{"/etc/g2g/balancer.sh"}, Timeout: handlerTimeout}.keys()
 	}
-	return "# Such as\n" + k.table("#   ", example)
+	return "# Example:\n" + k.table("#   ", example)
 }
 
 // A tableKey is one line of a table: a key and its value in TOML.
@@ -125,11 +127,12 @@ func splitPath(path string) (name, key string) {
 
 // comment writes what the table says about k, as lines of a configuration file.
 func (k Key) comment() string {
-	also := "Also " + k.Env
+	overrides := "Environment: " + k.Env
 	if k.Flag != "" {
-		also += " and --" + k.Flag
+		overrides += ". Flag: --" + k.Flag
 	}
-	return wrap("# ", k.Doc, 100) + wrap("# ", "Want "+k.Rule+".", 100) + wrap("# ", also+". Counts after "+k.countsAfter()+".", 100)
+	return wrap("# ", k.Doc, 100) + wrap("# ", "Valid values: "+k.Rule+".", 100) +
+		wrap("# ", overrides+". Takes effect on "+k.takesEffectOn()+".", 100)
 }
 
 // literal writes texts as k's value in TOML.

@@ -19,8 +19,9 @@ type fault struct {
 	text  string // begins with the path
 }
 
-// Validate reports every rule that c breaks, one line each: the key, its value, the reason and what is wanted.
-// Rules between keys are checked once each key alone is right.
+// Validate returns an error if c is invalid. The error has one line per problem, with the setting,
+// its value, the reason and the valid values. Conflicts between settings are checked only if every
+// setting is valid on its own.
 func (c Config) Validate() error {
 	faults := c.faults()
 	if len(faults) == 0 {
@@ -61,13 +62,13 @@ func (k Key) faults(c Config) []fault {
 		case k.Type == Tags:
 			what = "tags"
 		}
-		return []fault{{k.Path, k.most, fmt.Sprintf("%s: %d %s; want %s", k.Path, len(texts), what, k.Rule)}}
+		return []fault{{k.Path, k.most, fmt.Sprintf("%s: too many %s (%d); valid values: %s", k.Path, what, len(texts), k.Rule)}}
 	}
 	var faults []fault
 	for i, text := range texts {
 		reason := k.check(text)
 		if reason == "" && slices.Contains(texts[:i], text) {
-			reason = "given twice"
+			reason = "duplicate entry"
 		}
 		if reason == "" {
 			continue
@@ -82,19 +83,19 @@ func (k Key) fault(entry int, text, reason string) fault {
 	if k.isList() {
 		name = fmt.Sprintf("%s[%d]", k.Path, entry)
 	}
-	return fault{k.Path, entry, fmt.Sprintf("%s = %s: %s; want %s", name, quoted(text), reason, k.Rule)}
+	return fault{k.Path, entry, fmt.Sprintf("%s = %s: %s; valid values: %s", name, quoted(text), reason, k.Rule)}
 }
 
 func checkName(text string) string {
 	switch {
 	case text == "":
-		return "empty"
+		return "must not be empty"
 	case len(text) > MaxNameLength:
-		return fmt.Sprintf("%d bytes", len(text))
+		return fmt.Sprintf("too long (%d bytes)", len(text))
 	case strings.ContainsFunc(text, func(r rune) bool { return !isNameRune(r) }):
-		return "other characters"
+		return "contains invalid characters"
 	case strings.Trim(text, "-.") != text:
-		return "- or . at an end" // a leading dash would be taken for a flag
+		return "starts or ends with a hyphen or dot" // a leading dash would be taken for a flag
 	}
 	return ""
 }
@@ -104,7 +105,7 @@ func within(low, high time.Duration) func(string) string {
 		d, err := time.ParseDuration(text)
 		switch {
 		case err != nil:
-			return "no duration" // cannot happen: texts come from time.Duration
+			return "invalid duration" // cannot happen: texts come from time.Duration
 		case d < low:
 			return "too short"
 		case d > high:
@@ -119,7 +120,7 @@ func oneOf(words ...string) func(string) string {
 		if slices.Contains(words, text) {
 			return ""
 		}
-		return "not known"
+		return "unknown value"
 	}
 }
 
@@ -144,7 +145,7 @@ func (k Key) collides(ours, path, theirs string) []fault {
 	if host != other && host != "" && other != "" {
 		return nil
 	}
-	return []fault{k.fault(0, ours, fmt.Sprintf("%s %q has the same port", path, theirs))}
+	return []fault{k.fault(0, ours, fmt.Sprintf("port conflicts with %s %q", path, theirs))}
 }
 
 // quoted quotes a value for an error; what is longer than any valid value is cut.
@@ -161,5 +162,5 @@ func atMost(errs []error) []error {
 	if len(errs) <= maxFaults {
 		return errs
 	}
-	return append(errs[:maxFaults:maxFaults], fmt.Errorf("and %d more faults", len(errs)-maxFaults))
+	return append(errs[:maxFaults:maxFaults], fmt.Errorf("and %d more errors", len(errs)-maxFaults))
 }
