@@ -16,8 +16,9 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// A Control is a key that acts on the selected node of a demo. Brief stands in the foot, Help on the help page, Command is the g2g command
-// that does the same.
+// A Control binds a key to an action on the selected node of a demo. Brief is the label in the
+// footer, and Help is the description on the help screen. Do performs the action, and Command
+// returns the equivalent g2g command.
 type Control struct {
 	Key, Brief, Help string
 	Command          func(node string) string
@@ -98,7 +99,7 @@ func (m *model) pressDo(k tea.KeyMsg) tea.Cmd {
 	case key.Matches(k, keys.Mouse):
 		m.mouse = !m.mouse
 		if m.mouse {
-			m.note("mouse on: click selects, the wheel moves; m gives it back to the terminal")
+			m.note("mouse on: click or scroll to select, press m to turn off")
 			return tea.EnableMouseCellMotion
 		}
 		m.note("mouse off")
@@ -106,9 +107,9 @@ func (m *model) pressDo(k tea.KeyMsg) tea.Cmd {
 	case key.Matches(k, keys.Ping):
 		return m.ping()
 	case key.Matches(k, keys.Rotate):
-		m.ask(m.at("g2g cert rotate"), "renew this node's certificate?", rotate)
+		m.ask(m.at("g2g cert rotate"), "Rotate this node's certificate?", rotate)
 	case key.Matches(k, keys.Nominate):
-		m.ask(m.at("g2g nominate"), "make a token for one server-mode node, for 30 minutes?", nominate)
+		m.ask(m.at("g2g nominate"), "Issue a single-use server-mode token, valid for 30m?", nominate)
 	}
 	for i, b := range keys.Controls {
 		if key.Matches(k, b) {
@@ -121,7 +122,7 @@ func (m *model) pressDo(k tea.KeyMsg) tea.Cmd {
 // save writes a file beside where g2g was started.
 func (m *model) save(ending string, write func(io.Writer) error) {
 	if m.pic == nil {
-		m.fail("there is nothing to save yet")
+		m.fail("nothing to save yet")
 		return
 	}
 	path := "g2g-top-" + m.now.UTC().Format("20060102T150405") + ending
@@ -133,9 +134,9 @@ func (m *model) save(ending string, write func(io.Writer) error) {
 		m.fail(err.Error())
 		return
 	}
-	text := "written to " + path
+	text := "saved to " + path
 	if ending == ".jsonl" {
-		text += "   show it: g2g top --replay " + path
+		text += "   to view: g2g top --replay " + path
 	}
 	m.note(text)
 }
@@ -185,7 +186,7 @@ func ping(ctx context.Context, node adminpb.AdminClient, p *adminpb.Peer) (strin
 		trip, err := stream.Recv()
 		switch {
 		case errors.Is(err, io.EOF):
-			return name(p) + " answered after " + strings.Join(trips, ", "), nil
+			return name(p) + " replied in " + strings.Join(trips, ", "), nil
 		case err != nil:
 			return "", err
 		case trip.GetError() != "":
@@ -200,7 +201,7 @@ func (m *model) ask(command, question string, do func(context.Context, adminpb.A
 	p := newPrompt(question, "")
 	p.asks, p.command = true, command
 	p.done = func(m *model, _ string) tea.Cmd {
-		m.note("asked the node …")
+		m.note("waiting for the node …")
 		return m.call(call{command: command, do: do})
 	}
 	m.ui.prompt = p
@@ -211,7 +212,7 @@ func rotate(ctx context.Context, node adminpb.AdminClient) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("the certificate has epoch %d now", r.GetLeaf().GetEpoch()), nil
+	return fmt.Sprintf("certificate rotated to epoch %d", r.GetLeaf().GetEpoch()), nil
 }
 
 func nominate(ctx context.Context, node adminpb.AdminClient) (string, error) {

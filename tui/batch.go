@@ -10,10 +10,11 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// A Size is that of a screen, in cells.
+// A Size is the size of a screen in character cells.
 type Size struct{ Width, Height int }
 
-// Batch writes n screens as text, an interval apart. Of a recording it writes the first n, or with n = 1 the last.
+// Batch writes n screens to opt.Out as text, waiting opt.Interval between them. When replaying a
+// recording, it writes the first n screens without waiting, or the last screen if n is 1.
 func Batch(ctx context.Context, opt Options, size Size, n int) error {
 	look, err := newLook(opt, onAny)
 	if err != nil {
@@ -45,7 +46,7 @@ func Batch(ctx context.Context, opt Options, size Size, n int) error {
 			return err
 		}
 		if err := errors.Join(recordTo(opt.Record, eventsMsg{fresh(m.behind, events)}), recordTo(opt.Record, pictureMsg{s})); err != nil {
-			return fmt.Errorf("record: %w", err)
+			return fmt.Errorf("write recording: %w", err)
 		}
 		m.behind = nil // all of them have come again
 		m.Update(eventsMsg{events})
@@ -130,7 +131,7 @@ func fetch(ctx context.Context, conn Conn) (*adminpb.Snapshot, []*adminpb.Event,
 			return s, events, nil
 		}
 		if err != nil {
-			return nil, nil, fmt.Errorf("events: %w", err)
+			return nil, nil, fmt.Errorf("read events: %w", err)
 		}
 		events = latest(append(events, e))
 	}

@@ -30,9 +30,9 @@ func (p *picture) ends() []leafEnd {
 // drawCerts shows on a line of time when certificates end.
 func drawCerts(a area, s *scene, framed bool) {
 	ends := s.pic.ends()
-	in := panel(a, framed, "certificates end", nil)
+	in := panel(a, framed, "Certificate expiry", nil)
 	if len(ends) == 0 {
-		in.put(0, 0, dim, "no end is known")
+		in.put(0, 0, dim, "no expiry times known")
 		return
 	}
 	next := ends[0]
@@ -107,7 +107,7 @@ func (e leafEnd) text() string {
 	case !e.ok:
 		return "-"
 	case e.left <= 0:
-		return "ended!"
+		return "expired"
 	case e.s != plain:
 		return span(e.left) + "!"
 	}

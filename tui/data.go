@@ -22,12 +22,12 @@ type agreement struct {
 }
 
 func (s *scene) agreement(mean float64) agreement {
-	a := agreement{word: "alike", way: "steady", arrow: "→", s: good}
+	a := agreement{word: "in sync", way: "steady", arrow: "→", s: good}
 	switch {
 	case mean >= apart:
-		a.word, a.s = "APART", bad
+		a.word, a.s = "DIVERGED", bad
 	case mean >= alike:
-		a.word, a.s = "differ", warn
+		a.word, a.s = "drift", warn
 	}
 	switch s.trend() {
 	case falling:
@@ -84,7 +84,7 @@ type circle struct {
 
 // circles part the peers by the distance of their data, the farthest first.
 func (p *picture) circles() []circle {
-	out := []circle{{word: "apart", s: bad}, {word: "differ", s: warn}, {word: "alike", s: good}}
+	out := []circle{{word: "diverged", s: bad}, {word: "drift", s: warn}, {word: "in sync", s: good}}
 	for _, peer := range p.GetPeers() {
 		d := distanceOf(peer)
 		if math.IsNaN(d) || peer.GetState() == "left" || peer.GetState() == "evicted" {
@@ -115,10 +115,10 @@ func drawData(a area, s *scene, framed bool) {
 		v := s.agreement(mean)
 		right = []word{{v.s, "mean " + distance(mean) + " " + v.arrow}}
 	}
-	in := panel(a, framed, "whose data differ from mine", right)
+	in := panel(a, framed, "Data divergence", right)
 	y := 0
 	for _, c := range s.pic.circles()[:min(len(s.pic.circles()), max(0, in.h-1))] {
-		x := in.put(0, y, c.s, pad(c.word, 7))
+		x := in.put(0, y, c.s, pad(c.word, 9))
 		x = in.put(x, y, plain, distance(c.mean)+"  ")
 		in.put(x, y, plain, fitNames(c.peers, in.w-x))
 		y++
@@ -132,7 +132,7 @@ func drawData(a area, s *scene, framed bool) {
 
 // exchanged says how much data come and go.
 func exchanged(self *adminpb.Self) string {
-	text := fmt.Sprintf("takes %s, gives %s", rate(self.GetTakeRate()), rate(self.GetGiveRate()))
+	text := fmt.Sprintf("in %s, out %s", rate(self.GetTakeRate()), rate(self.GetGiveRate()))
 	if n := self.GetSignature().GetCount(); n > 0 {
 		text += fmt.Sprintf("; %s of %s samples from peers", thousands(self.GetDataReceived()), thousands(n))
 	}

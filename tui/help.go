@@ -17,7 +17,7 @@ func drawHelp(a area, s *scene) {
 		drawHelpPage(a, s)
 		return
 	}
-	in := card(a, columns*helpWidth*4/3+4, tallest+len(helpLegend)+3, "help", "? or esc closes")
+	in := card(a, columns*helpWidth*4/3+4, tallest+len(helpLegend)+3, "Help", "? or esc to close")
 	for i, g := range groups {
 		column := in.at(places[i].column*in.w/columns, places[i].y, in.w/columns-1, len(g.keys)+1)
 		column.put(0, 0, bold, fit(g.title, column.w))
@@ -71,11 +71,11 @@ func helpPages(s *scene) [][]key.Binding {
 func helpColumns(a area) int { return max(1, (a.w-4)/24) }
 
 func drawHelpPage(a area, s *scene) {
-	pages, right := helpPages(s), "? or esc closes"
+	pages, right := helpPages(s), "? or esc to close"
 	if s.ui.help < len(pages) {
-		right = "? shows more"
+		right = "? for next page"
 	}
-	in := card(a, a.w, a.h, "help", right)
+	in := card(a, a.w, a.h, "Help", right)
 	for i, b := range pages[min(s.ui.help, len(pages))-1] {
 		if columns := helpColumns(a); in.h > 0 {
 			helpLine(in.at(i/in.h*in.w/columns, i%in.h, in.w/columns-1, 1), b)
@@ -95,12 +95,12 @@ func helpLine(a area, b key.Binding) {
 // helpLegend says what the shapes mean.
 var helpLegend = [][]word{
 	{
-		{good, "●"}, {plain, " alive  "}, {warn, "◐"}, {plain, " alive, no link from here  "}, {warn, "▲"}, {plain, " late  "},
+		{good, "●"}, {plain, " alive  "}, {warn, "◐"}, {plain, " alive but unreachable  "}, {warn, "▲"}, {plain, " late  "},
 		{bad, "✗"}, {plain, " dead  "}, {dim, "○"}, {plain, " left  "}, {bad, "⊘"}, {plain, " evicted"},
 	},
 	{
-		{good, "▮"}, {plain, " lived  "}, {dim, "·"}, {plain, " no sign of life  "}, {bold, "┃"}, {plain, " how old the last may be  "},
-		{bold, "!"}, {plain, " certificate ends soon  "}, {bold, "↓"}, {plain, " data converge"},
+		{good, "▮"}, {plain, " heartbeat  "}, {dim, "·"}, {plain, " no heartbeat  "}, {bold, "┃"}, {plain, " failure threshold  "},
+		{bold, "!"}, {plain, " cert expires soon  "}, {bold, "↓"}, {plain, " data converging"},
 	},
 }
 
@@ -114,7 +114,7 @@ func card(a area, w, h int, title, right string) area {
 
 // drawChooser lists the columns, to be switched on and off.
 func drawChooser(a area, s *scene) {
-	in := card(a, 66, min(a.h, int(columnKinds)+2), "columns", "space switches, esc closes")
+	in := card(a, 66, min(a.h, int(columnKinds)+2), "Columns", "space to toggle, esc to close")
 	top := scroll(0, s.ui.choice, in.h, int(columnKinds))
 	for y := range in.h {
 		k := top + y

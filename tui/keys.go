@@ -31,26 +31,26 @@ func bind(help, text string, keys ...string) key.Binding {
 func newKeys(actions bool, controls []Control) keyMap {
 	k := keyMap{
 		Up: bind("↑ k", "up", "up", "k"), Down: bind("↓ j", "down", "down", "j"),
-		PageUp: bind("pgup", "a screen up", "pgup", "ctrl+b"), PageDown: bind("pgdn", "a screen down", "pgdown", "ctrl+f"),
-		First: bind("g", "first", "g", "home"), Last: bind("G", "last", "G", "end"),
-		Open: bind("enter", "peer's detail", "enter", "l", "right"), Back: bind("esc", "back", "esc", "h", "left"),
+		PageUp: bind("pgup", "page up", "pgup", "ctrl+b"), PageDown: bind("pgdn", "page down", "pgdown", "ctrl+f"),
+		First: bind("g", "first row", "g", "home"), Last: bind("G", "last row", "G", "end"),
+		Open: bind("enter", "open peer details", "enter", "l", "right"), Back: bind("esc", "back", "esc", "h", "left"),
 		Previous: bind("[", "previous peer", "["), Next: bind("]", "next peer", "]"),
 
-		Overview: bind("1", "overview", "1"), Peer: bind("2", "peer", "2"), Events: bind("3", "events", "3"),
-		Pause: bind("space", "pause", " "), Now: bind("r", "try the node now", "r"),
+		Overview: bind("1", "overview", "1"), Peer: bind("2", "peer details", "2"), Events: bind("3", "events", "3"),
+		Pause: bind("space", "pause", " "), Now: bind("r", "reconnect now", "r"),
 
-		Earlier: bind("<", "back in time", "<"), Later: bind(">", "forward again", ">"),
+		Earlier: bind("<", "rewind", "<"), Later: bind(">", "skip forward", ">"),
 
-		Filter: bind("/", "filter", "/"), Sort: bind("s", "sort", "s"), Reverse: bind("S", "reverse the sort", "S"),
-		Columns: bind("c", "columns", "c"), Zoom: bind("z", "enlarge a panel", "z"),
-		In: bind("+", "charts: less time", "+", "="), Out: bind("-", "charts: more time", "-"),
-		Serious: bind("v", "warnings, errors", "v"), Kind: bind("t", "one kind of event", "t"),
+		Filter: bind("/", "filter", "/"), Sort: bind("s", "sort", "s"), Reverse: bind("S", "reverse sort", "S"),
+		Columns: bind("c", "choose columns", "c"), Zoom: bind("z", "maximize a panel", "z"),
+		In: bind("+", "zoom charts in", "+", "="), Out: bind("-", "zoom charts out", "-"),
+		Serious: bind("v", "hide info events", "v"), Kind: bind("t", "cycle event kinds", "t"),
 
-		Export: bind("E", "export to replay", "E"), Save: bind("ctrl+s", "save as text", "ctrl+s"),
-		Copy: bind("y", "copy the ID", "y"), Mouse: bind("m", "mouse on, off", "m"), Help: bind("?", "help", "?"), Quit: bind("q", "quit", "q", "ctrl+c"),
+		Export: bind("E", "export for replay", "E"), Save: bind("ctrl+s", "save as text", "ctrl+s"),
+		Copy: bind("y", "copy peer ID", "y"), Mouse: bind("m", "toggle mouse", "m"), Help: bind("?", "help", "?"), Quit: bind("q", "quit", "q", "ctrl+c"),
 
-		Ping: bind("p", "ping the peer", "p"), Rotate: bind("R", "renew certificate", "R"),
-		Nominate: bind("N", "make a token", "N"),
+		Ping: bind("p", "ping peer", "p"), Rotate: bind("R", "rotate own cert", "R"),
+		Nominate: bind("N", "issue a token", "N"),
 	}
 	for _, b := range []*key.Binding{&k.Ping, &k.Rotate, &k.Nominate} {
 		b.SetEnabled(actions)
@@ -68,7 +68,7 @@ func (k keyMap) clash() error {
 		for _, b := range g.keys {
 			for _, pressed := range b.Keys() {
 				if other, is := taken[pressed]; is {
-					return fmt.Errorf("the key %s is both for %q and for %q", pressed, other, b.Help().Desc)
+					return fmt.Errorf("key %s is bound to both %q and %q", pressed, other, b.Help().Desc)
 				}
 				taken[pressed] = b.Help().Desc
 			}
@@ -84,18 +84,18 @@ type keyGroup struct {
 }
 
 func (k keyMap) groups() []keyGroup {
-	act := "act (only with --allow-actions)"
+	act := "Actions (require --allow-actions)"
 	if k.Ping.Enabled() {
-		act = "act"
+		act = "Actions"
 	}
 	groups := []keyGroup{
-		{"move", []key.Binding{k.Up, k.Down, k.PageUp, k.PageDown, k.First, k.Last, k.Open, k.Back, k.Previous, k.Next}},
-		{"look", []key.Binding{k.Overview, k.Peer, k.Events, k.Filter, k.Sort, k.Reverse, k.Columns, k.Zoom, k.In, k.Out, k.Serious, k.Kind}},
-		{"screen", []key.Binding{k.Pause, k.Earlier, k.Later, k.Now, k.Export, k.Save, k.Copy, k.Mouse, k.Help, k.Quit}},
+		{"Navigation", []key.Binding{k.Up, k.Down, k.PageUp, k.PageDown, k.First, k.Last, k.Open, k.Back, k.Previous, k.Next}},
+		{"Views", []key.Binding{k.Overview, k.Peer, k.Events, k.Filter, k.Sort, k.Reverse, k.Columns, k.Zoom, k.In, k.Out, k.Serious, k.Kind}},
+		{"General", []key.Binding{k.Pause, k.Earlier, k.Later, k.Now, k.Export, k.Save, k.Copy, k.Mouse, k.Help, k.Quit}},
 		{act, []key.Binding{k.Ping, k.Rotate, k.Nominate}},
 	}
 	if len(k.Controls) > 0 {
-		groups = append(groups, keyGroup{"demo: the selected node", k.Controls})
+		groups = append(groups, keyGroup{"Demo (acts on the selected node)", k.Controls})
 	}
 	return groups
 }
@@ -107,13 +107,13 @@ const inFoot = 6
 func (k keyMap) shortHelp(s *scene) []key.Binding {
 	move := bind("↑↓", "peer", "up")
 	views := bind("1-3", "view", "1")
-	detail := bind("enter", "detail", "enter")
+	detail := bind("enter", "details", "enter")
 	var out []key.Binding
 	switch {
 	case s.ui.help > 0, s.ui.choosing:
 		return []key.Binding{k.Back, k.Quit}
 	case s.ui.page == peerPage:
-		out = append(out, k.Back, bind("[ ]", "previous, next", "["), bind("+ -", "time", "+"))
+		out = append(out, k.Back, bind("[ ]", "prev/next peer", "["), bind("+ -", "zoom", "+"))
 	case s.ui.page == eventsPage:
 		out = append(out, k.Back, bind("t", "kind", "t"), bind("v", "severity", "v"), k.Filter)
 	case len(s.ui.briefs) > 0:
@@ -129,7 +129,7 @@ func (k keyMap) shortHelp(s *scene) []key.Binding {
 		out = append(out, move, detail, views, k.Sort, k.Filter)
 	}
 	if !s.ui.paused.IsZero() {
-		out = append(out, bind("space", "go on", " "))
+		out = append(out, bind("space", "resume", " "))
 	} else {
 		out = append(out, k.Pause)
 	}

@@ -98,7 +98,7 @@ func (l lane) word(i, n int) string {
 	case math.IsNaN(l.ms):
 		return "new"
 	case l.letter == "" && l.asked == 0 && !slices.ContainsFunc(l.beside, func(p *adminpb.Peer) bool { return p.GetState() == "alive" || p.GetState() == "late" }):
-		return "gone"
+		return "down"
 	case i == 0 && n > 1:
 		return "far"
 	case i == n-1 && n > 1:

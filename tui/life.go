@@ -70,15 +70,15 @@ func standing(p *adminpb.Peer, w int) string {
 	why := [2]string{}
 	switch {
 	case p.GetReason() == "stalled" && p.GetState() == "dead":
-		why = [2]string{"answers, but stands still", "stands still"}
+		why = [2]string{"responds, but no heartbeat", "no heartbeat"}
 	case p.GetReason() == "silent" && p.GetState() == "dead":
-		why = [2]string{"does not answer", "no answer"}
+		why = [2]string{"not responding", "no response"}
 	case p.GetState() == "dead":
 		why = [2]string{orDash(p.GetReason()), ""}
 	case p.GetState() == "left":
-		why = [2]string{"said goodbye", "goodbye"}
+		why = [2]string{"left gracefully", "shut down"}
 	case p.GetState() == "evicted":
-		why = [2]string{"shut out for good", "shut out"}
+		why = [2]string{"membership revoked", "revoked"}
 	}
 	if width(why[0]) > w && why[1] != "" {
 		return why[1]

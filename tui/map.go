@@ -23,10 +23,10 @@ type chart struct {
 // drawMap shows the network as the node sees it: peers on lanes by distance, joined by the way that a query takes.
 func drawMap(a area, s *scene, framed bool) {
 	order, lanes := s.pic.GetSelf().GetOrder(), s.pic.lanes
-	const title = "the way a query takes"
+	const title = "Latency groups / Query order"
 	in := panel(a, framed, title, nil)
 	if len(lanes) == 0 {
-		in.put(0, 0, dim, "no peer that could be asked yet")
+		in.put(0, 0, dim, "no peers to query yet")
 		return
 	}
 	c := newChart(in, s, lanes, order)
@@ -39,7 +39,7 @@ func drawMap(a area, s *scene, framed bool) {
 
 // words say how to read the map.
 func (c *chart) words() []word {
-	text := "first asked on the left"
+	text := "queried left to right"
 	for _, stop := range c.stops {
 		if full := c.s.pic.named(stop.GetId()); c.prefix != "" && strings.HasPrefix(full, c.prefix) {
 			return []word{{dim, c.label(stop.GetId()) + " = " + fit(full, 16) + ", " + text}}
@@ -113,7 +113,7 @@ func (c *chart) besideWidth(lanes []lane) int {
 		most = max(most, n)
 	}
 	if most > 0 {
-		most = max(most, len("not asked")) + 1
+		most = max(most, len("skipped")) + 1
 	}
 	return min(most, (c.a.w-c.left)/3)
 }
@@ -129,11 +129,11 @@ func (c *chart) drawLabels(lanes []lane) {
 		}
 		word := l.word(i, len(lanes))
 		x := max(2, c.a.put(0, y, bold, fit(l.letter, 2))+1)
-		if word == "gone" {
+		if word == "down" {
 			c.a.put(0, y, bold|bad, "✗")
 		}
 		if c.left >= 16 {
-			c.a.put(x, y, map[bool]style{true: bad, false: plain}[word == "gone"], word)
+			c.a.put(x, y, map[bool]style{true: bad, false: plain}[word == "down"], word)
 		}
 		if l.ms > 0 {
 			c.a.right(c.left-2, y, plain, latency(l.ms))
@@ -208,7 +208,7 @@ func (c *chart) drawBeside(lanes []lane) {
 		free[y] = x
 	}
 	if some {
-		c.a.put(c.beside, c.foot(), dim, fit("not asked", c.a.w-c.beside))
+		c.a.put(c.beside, c.foot(), dim, fit("skipped", c.a.w-c.beside))
 	}
 }
 
@@ -224,6 +224,6 @@ func (c *chart) drawFoot(all int) {
 		}
 	}
 	if more := all - len(c.stops); more > 0 {
-		c.a.put(0, y, dim, fmt.Sprintf("+%d later", more))
+		c.a.put(0, y, dim, fmt.Sprintf("+%d more", more))
 	}
 }

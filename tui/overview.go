@@ -47,10 +47,10 @@ func drawBody(a area, s *scene) {
 	case s.ui.page == peerPage && s.pic.byID[s.ui.cursor] != nil:
 		drawPeer(a, s, s.pic.byID[s.ui.cursor], framed)
 	case s.ui.page == peerPage:
-		in := panel(a, framed, "peer "+short(s.ui.cursor), nil)
-		in.put(0, 0, warn, "this peer is no longer known to the node")
+		in := panel(a, framed, "Peer "+short(s.ui.cursor), nil)
+		in.put(0, 0, warn, "the node no longer tracks this peer")
 	case s.ui.page == eventsPage:
-		drawEvents(a, s, framed, "events", "")
+		drawEvents(a, s, framed, "Events", "")
 	case s.ui.zoom != noPanel:
 		drawPanel(a, s, s.ui.zoom, framed)
 	default:
@@ -111,7 +111,7 @@ func drawPanel(a area, s *scene, kind panelKind, framed bool) {
 	case certsPanel:
 		drawCerts(a, s, framed)
 	case eventsPanel:
-		drawEvents(a, s, framed, "what happened", "")
+		drawEvents(a, s, framed, "Recent events", "")
 	case peerPanel:
 		if p := s.pic.byID[s.ui.cursor]; p != nil {
 			drawPeer(a, s, p, framed)
@@ -143,7 +143,7 @@ func drawWaiting(a area, s *scene) {
 	if s.link.down != "" {
 		a.put(2, 2, bad, fit(s.link.down, a.w-4))
 	}
-	a.put(2, 4, dim, "It is tried again until it answers; r tries now, q quits.")
+	a.put(2, 4, dim, "Retrying automatically. Press r to retry now, q to quit.")
 }
 
 // drawSmall is for screens that are too small for more: the verdict in three lines.
@@ -152,9 +152,9 @@ func drawSmall(a area, s *scene) {
 	if s.pic != nil {
 		title = orDash(s.pic.GetSelf().GetNetworkName()) + "/" + s.pic.GetSelf().GetName()
 	}
-	title = fmt.Sprintf("g2g top %s (has %dx%d, needs %dx%d)", title, s.w, s.h, minWidth, minHeight)
+	title = fmt.Sprintf("g2g top %s (size %dx%d, min %dx%d)", title, s.w, s.h, minWidth, minHeight)
 	if s.stale() {
-		title = "OLD by " + seconds(s.now.Sub(s.link.at)) + ": " + title
+		title = "STALE (" + seconds(s.now.Sub(s.link.at)) + ") " + title
 	}
 	a.put(0, 0, plain, fit(title, a.w))
 	switch {
@@ -167,7 +167,7 @@ func drawSmall(a area, s *scene) {
 		answer(a.at(0, 2, a.w, 1), farVerdict(s), orderVerdict(s))
 		answer(a.at(0, 3, a.w, 1), dataVerdict(s), endVerdict(s))
 	}
-	a.put(0, 4, plain, "q quits")
+	a.put(0, 4, plain, "press q to quit")
 	if s.stale() {
 		a.mute()
 	}

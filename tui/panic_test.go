@@ -18,7 +18,7 @@ func TestPanicRestoresTheTerminal(t *testing.T) {
 	m := newModel(Options{Replay: opened(t, "well"), In: silent, Out: &out}, &look{})
 	m.draw = func(*scene) string { panic("a view failed") }
 	err := m.run(t.Context())
-	if !errors.Is(err, tea.ErrProgramPanic) || !strings.HasPrefix(err.Error(), "the dashboard failed inside: ") {
+	if !errors.Is(err, tea.ErrProgramPanic) || !strings.HasPrefix(err.Error(), "internal dashboard error: ") {
 		t.Errorf("ended with %v", err)
 	}
 	const enter, leave, cursor = "\x1b[?1049h", "\x1b[?1049l", "\x1b[?25h"

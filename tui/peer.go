@@ -15,7 +15,7 @@ var spans = []int{minute, 3 * minute, kept}
 // drawPeer is the page of one peer.
 func drawPeer(a area, s *scene, p *adminpb.Peer, framed bool) {
 	m := markOf(p)
-	title := "peer " + name(p)
+	title := "Peer " + name(p)
 	right := []word{{m.s | bold, m.glyph + " " + m.word}}
 	if !framed || a.w < 100 {
 		drawPeerStacked(a, s, p, title, right)
@@ -24,30 +24,41 @@ func drawPeer(a area, s *scene, p *adminpb.Peer, framed bool) {
 	left := a.w / 2
 	identity := min(13+len(p.GetChain()), max(13, a.h-18))
 	drawIdentity(panel(a.at(0, 0, left, identity), true, title, right), s, p)
-	drawChart(panel(a.at(left, 0, a.w-left, identity), true, "round trips", spanWords(s)), s, p, latencies)
+	drawChart(panel(a.at(left, 0, a.w-left, identity), true, "Round-trip time", spanWords(s)), s, p, latencies)
 	middle := 9
-	drawAge(panel(a.at(0, identity, left, middle), true, "signature age", ageWords(s, p)), s, p)
-	drawChart(panel(a.at(left, identity, a.w-left, middle), true, "signature distance", spanWords(s)), s, p, distances)
-	drawEvents(a.at(0, identity+middle, a.w, a.h-identity-middle), s, true, "events of "+name(p), p.GetId())
+	drawAge(stalenessPanel(a.at(0, identity, left, middle), true, ageWords(s, p)), s, p)
+	drawChart(panel(a.at(left, identity, a.w-left, middle), true, "Data divergence", spanWords(s)), s, p, distances)
+	drawEvents(a.at(0, identity+middle, a.w, a.h-identity-middle), s, true, "Events for "+name(p), p.GetId())
 }
 
 // drawPeerStacked is for small screens: one above the other, as far as there is room.
 func drawPeerStacked(a area, s *scene, p *adminpb.Peer, title string, right []word) {
 	identity := min(12, a.h-3)
 	drawIdentity(panel(a.at(0, 0, a.w, identity), false, title, right), s, p)
-	drawAge(panel(a.at(0, identity, a.w, 3), false, "signature age", ageWords(s, p)), s, p)
+	drawAge(stalenessPanel(a.at(0, identity, a.w, 3), false, ageWords(s, p)), s, p)
 	y := identity + 3
 	rest := a.h - y
 	if rest >= 7 {
 		chart := min(rest-3, 6)
-		drawChart(panel(a.at(0, y, a.w, chart), false, "round trips", spanWords(s)), s, p, latencies)
+		drawChart(panel(a.at(0, y, a.w, chart), false, "Round-trip time", spanWords(s)), s, p, latencies)
 		y += chart
 	}
-	drawEvents(a.at(0, y, a.w, a.h-y), s, false, "events of "+name(p), p.GetId())
+	drawEvents(a.at(0, y, a.w, a.h-y), s, false, "Events for "+name(p), p.GetId())
+}
+
+// stalenessPanel draws the border of the staleness panel. It shortens the title if the full title
+// would leave no room for the statistics.
+func stalenessPanel(a area, framed bool, stats []word) area {
+	const padding = 9 // border and spaces around the title and the statistics
+	title := "Signature staleness"
+	if width(title)+wordsWidth(stats)+padding > a.w {
+		title = "Staleness"
+	}
+	return panel(a, framed, title, stats)
 }
 
 func spanWords(s *scene) []word {
-	return []word{{dim, span(time.Duration(spans[s.ui.back])*step) + ", + - time"}}
+	return []word{{dim, span(time.Duration(spans[s.ui.back])*step) + ", +/- to zoom"}}
 }
 
 // A line of the identity panel.
@@ -63,25 +74,25 @@ func drawIdentity(a area, s *scene, p *adminpb.Peer) {
 	link := word{plain, "connected"}
 	switch {
 	case p.GetUnreachable():
-		link = word{warn, "no working connection from here"}
+		link = word{warn, "unreachable from this node"}
 	case !p.GetActive():
-		link = word{dim, "no warm connection"}
+		link = word{dim, "not an active peer"}
 	}
-	add("id", word{plain, p.GetId()})
+	add("ID", word{plain, p.GetId()})
 	add("address", word{plain, orDash(addresses)}, word{plain, "  "}, link)
-	where := word{plain, fmt.Sprintf("place %d of %d, group %s", p.GetPosition(), len(s.pic.GetSelf().GetOrder()), p.GetGroup())}
+	where := word{plain, fmt.Sprintf("position %d of %d, group %s", p.GetPosition(), len(s.pic.GetSelf().GetOrder()), p.GetGroup())}
 	switch {
 	case p.GetGroup() == "":
-		where = word{dim, "out of it, and in no group" + map[bool]string{true: ": no latency yet"}[p.LatencyMs == nil]}
+		where = word{dim, "not queried, no latency group" + map[bool]string{true: " (no RTT yet)"}[p.LatencyMs == nil]}
 	case p.GetPosition() == 0:
-		where = word{plain, "out of it, group " + p.GetGroup()}
+		where = word{plain, "not queried, group " + p.GetGroup()}
 	}
-	add("distance", word{bold, latency(latencyOf(p))}, word{dim, "  median " + latency(orNaN(p.MedianMs)) + "  p99 " + latency(orNaN(p.P99Ms))})
+	add("RTT", word{bold, latency(latencyOf(p))}, word{dim, "  median " + latency(orNaN(p.MedianMs)) + "  p99 " + latency(orNaN(p.P99Ms))})
 	add("order", where)
 	add("member", word{plain, fmt.Sprintf("%s mode, depth %d, since %s", orDash(p.GetMode()), p.GetDepth(), s.clock(admittedMs(p), "2006-01-02 15:04"))})
 	add("seen", word{plain, fmt.Sprintf("first %s, last exchange %s", s.clock(p.GetFirstSeenMs(), "2006-01-02 15:04"), s.ago(p.GetLastExchangeMs()))})
-	add("signature", word{plain, fmt.Sprintf("sequence %d, distance %s", p.GetSequence(), distance(distanceOf(p)))})
-	add("services", word{plain, orDash(strings.Join(p.GetServices(), ", "))})
+	add("signature", word{plain, fmt.Sprintf("sequence %d, divergence %s", p.GetSequence(), distance(distanceOf(p)))})
+	add("seeds", word{plain, orDash(strings.Join(p.GetServices(), ", "))})
 	y := 0
 	for _, l := range lines {
 		a.put(0, y, dim, l.label)
@@ -114,9 +125,9 @@ func (s *scene) ago(ms int64) string {
 // drawLeaf shows the life of a certificate as a bar that fills.
 func drawLeaf(a area, y int, s *scene, l *adminpb.Leaf) int {
 	end := endOf("", l, s.pic.GetTimeMs())
-	a.put(0, y, dim, "leaf")
+	a.put(0, y, dim, "cert")
 	if !end.ok {
-		a.put(11, y, dim, fmt.Sprintf("epoch %d; its end shows on a connection", l.GetEpoch()))
+		a.put(11, y, dim, fmt.Sprintf("epoch %d, expiry not known yet", l.GetEpoch()))
 		return y + 1
 	}
 	bar := max(8, min(24, a.w-60))
@@ -127,7 +138,11 @@ func drawLeaf(a area, y int, s *scene, l *adminpb.Leaf) int {
 		x = a.put(x, y, end.s, strings.Repeat("█", full))
 		x = a.put(x, y, dim, strings.Repeat("░", bar-full)) + 1
 	}
-	x = a.put(x, y, end.s|bold, end.text()+" left")
+	remaining := end.text()
+	if end.left > 0 {
+		remaining += " left"
+	}
+	x = a.put(x, y, end.s|bold, remaining)
 	a.put(x, y, dim, "  until "+s.clock(seconds64(l.GetNotAfter()), "01-02 15:04"))
 	a.put(0, y+1, dim, "epoch")
 	a.put(11, y+1, plain, fmt.Sprint(l.GetEpoch()))
@@ -139,7 +154,7 @@ func drawChain(a area, y int, s *scene, p *adminpb.Peer) {
 	chain := p.GetChain()
 	a.put(0, y, dim, "chain")
 	if len(chain) == 0 {
-		a.put(11, y, dim, "not shown by the node")
+		a.put(11, y, dim, "not reported by the node")
 		return
 	}
 	if len(chain) > a.h-y {
@@ -170,7 +185,7 @@ func ageWords(s *scene, p *adminpb.Peer) []word {
 	self := s.pic.GetSelf()
 	text := fmt.Sprintf("n %d  mean %s  sd %s", self.GetLimitN(), span(number(self.GetMeanMs())), span(number(self.GetSdMs())))
 	if p.GetOwnMs() > 0 {
-		text = "own pace " + span(millis(p.GetOwnMs())) + "  " + text
+		text = "interval " + span(millis(p.GetOwnMs())) + "  " + text
 	}
 	return []word{{dim, text}}
 }
@@ -191,14 +206,14 @@ func drawAge(a area, s *scene, p *adminpb.Peer) {
 	limit := p.GetLimitMs()
 	x := a.put(0, 0, ageStyle(p)|bold, pad(span(millis(p.GetAgeMs())), 7))
 	if limit <= 0 {
-		a.put(x, 0, dim, fmt.Sprintf("no limit yet (n %d)", s.pic.GetSelf().GetLimitN()))
+		a.put(x, 0, dim, fmt.Sprintf("no threshold yet (n %d)", s.pic.GetSelf().GetLimitN()))
 	} else {
-		text := "limit " + span(millis(limit))
+		text := "threshold " + span(millis(limit))
 		if p.GetWitnesses() > 0 {
-			text += fmt.Sprintf(", suspected by %d more", p.GetWitnesses())
+			text += fmt.Sprintf(", witnesses: %d", p.GetWitnesses())
 		}
 		if !p.GetTrusted() && p.GetState() == "alive" {
-			text += ", not in the list"
+			text += ", not in stats"
 		}
 		drawBar(a.at(x, 0, a.w-x-width(text)-2, 1), s, p)
 		a.right(a.w, 0, dim, text)
@@ -219,6 +234,6 @@ func drawChart(a area, s *scene, p *adminpb.Peer, m metric) {
 	lo, hi := bounds(w)
 	x := a.put(0, 0, plain, "now ")
 	x = a.put(x, 0, bold, label(now))
-	a.put(x, 0, dim, "  least "+label(lo)+"  most "+label(hi))
+	a.put(x, 0, dim, "  min "+label(lo)+"  max "+label(hi))
 	plot(a.at(0, 1, a.w, a.h-1), w, 0, label)
 }

@@ -2,6 +2,7 @@ package tui
 
 import (
 	"math"
+	"slices"
 	"strings"
 	"time"
 )
@@ -34,7 +35,6 @@ func plot(a area, w []float32, limit float64, label func(float64) string) {
 	level := func(v float64) int { return int(math.Round((hi - v) / (hi - lo) * height)) }
 	if limit > 0 && limit <= hi {
 		a.fill(left, level(limit)/4, cols, faint, '─')
-		a.put(left, level(limit)/4, dim, "limit ")
 	}
 	cells := make([]rune, cols*rows)
 	for i, v := range w {
@@ -52,6 +52,14 @@ func plot(a area, w []float32, limit float64, label func(float64) string) {
 	for i, c := range cells {
 		if c != 0 {
 			a.put(left+i%cols, i/cols, good, string(0x2800|c))
+		}
+	}
+	if limit > 0 && limit <= hi {
+		// Label the line only where no samples are in the way.
+		const text = "threshold "
+		y := level(limit) / 4
+		if y >= 0 && y < rows && cols >= len(text) && slices.Max(cells[y*cols:][:len(text)]) == 0 {
+			a.put(left, y, dim, text)
 		}
 	}
 	a.put(left-1, rows, faint, "└"+strings.Repeat("─", cols))

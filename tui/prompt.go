@@ -22,7 +22,7 @@ func (p *prompt) draw(a area) {
 	x := a.put(1, 0, bold, p.label)
 	if p.asks {
 		x = a.put(x+1, 0, bold|warn, "y")
-		x = a.put(x, 0, plain, " yes, any other key no")
+		x = a.put(x, 0, plain, " = yes, other keys = no")
 	} else {
 		x = a.put(x, 0, plain, string(p.text))
 		a.put(x, 0, bold, "█")
@@ -42,7 +42,7 @@ func (p *prompt) press(m *model, k tea.KeyMsg) tea.Cmd {
 		if k.String() == "y" {
 			return p.done(m, "y")
 		}
-		m.note("nothing was done")
+		m.note("canceled")
 		return nil
 	}
 	switch k.Type {

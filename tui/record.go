@@ -29,9 +29,10 @@ type record struct {
 	Event    json.RawMessage `json:"event,omitempty"`
 }
 
-// A Recording is a file of pictures and events, in the order in which they came. Only the line that is read is in memory.
+// A Recording is a file of snapshots and events in the order they were received. It is read one
+// line at a time rather than loaded into memory.
 type Recording struct {
-	Cut bool // the last line was cut short, and is left out
+	Cut bool // whether the last line is truncated and will be skipped
 
 	open func() (io.ReadCloser, error)
 	name string
@@ -39,8 +40,9 @@ type Recording struct {
 	tail int // of the line where the last pictures begin
 }
 
-// ReadRecording checks a recording. A damaged line is an error with its number, but for the last one: the disk may have been full, or the
-// recorder killed.
+// ReadRecording scans a recording and prepares it for replay. If it finds a malformed line, it
+// returns an error with the line number. A malformed last line is skipped instead, because a full
+// disk or a killed recorder can truncate it.
 func ReadRecording(name string, open func() (io.ReadCloser, error)) (*Recording, error) {
 	rec := &Recording{name: name, open: open}
 	var pictures []int
@@ -69,7 +71,7 @@ func ReadRecording(name string, open func() (io.ReadCloser, error)) (*Recording,
 	case len(pictures) == 0 && bad != nil:
 		return nil, bad
 	case len(pictures) == 0:
-		return nil, fmt.Errorf("%s: no picture in it: it is no recording of g2g top", name)
+		return nil, fmt.Errorf("%s: not a g2g top recording: no snapshots found", name)
 	}
 	rec.Cut, rec.tail = bad != nil, pictures[0]
 	return rec, nil
@@ -139,7 +141,7 @@ func readRecord(line []byte) (any, error) {
 		e := &adminpb.Event{}
 		return e, lenient.Unmarshal(r.Event, e)
 	}
-	return nil, fmt.Errorf("neither a snapshot nor an event")
+	return nil, fmt.Errorf("expected a snapshot or an event")
 }
 
 // writeRecord appends a line to a recording.

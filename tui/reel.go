@@ -96,7 +96,7 @@ func (m *model) rewind() {
 	to := m.pic.GetTimeMs() - reelStep.Milliseconds()
 	i := sort.Search(len(m.reel.stills), func(i int) bool { return m.reel.stills[i].ms > to }) - 1
 	if i = max(i, 0); len(m.reel.stills) == 0 || m.reel.stills[i].ms >= m.pic.GetTimeMs() {
-		m.note("this is the first picture that is kept")
+		m.note("already at the oldest snapshot")
 		return
 	}
 	if m.ui.paused.IsZero() {

@@ -31,7 +31,7 @@ func TestBackInTime(t *testing.T) {
 	}
 	type_(m, "< < <")
 	ms := m.pic.GetTimeMs()
-	if want := first.TimeMs + 45_000; ms != want || !strings.Contains(line(m.View(), 0), "◀ 12:05:16, 15s back") {
+	if want := first.TimeMs + 45_000; ms != want || !strings.Contains(line(m.View(), 0), "◀ 12:05:16, 15s ago") {
 		t.Errorf("three steps back show %d, want %d: %s", ms, want, line(m.View(), 0))
 	}
 	if got := below(); strings.Join(got, "\n") != strings.Join(screens[ms], "\n") {

@@ -25,7 +25,7 @@ const (
 )
 
 var sortNames = [sortKeys]string{
-	byTrouble: "worst first", byAge: "age", byLatency: "rtt", byPlace: "order", byGroup: "group", byDistance: "distance",
+	byTrouble: "worst first", byAge: "age", byLatency: "rtt", byPlace: "order", byGroup: "group", byDistance: "divergence",
 	byEnd: "certificate", byName: "name",
 }
 

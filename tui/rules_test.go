@@ -79,7 +79,7 @@ func TestNodeGoesAway(t *testing.T) {
 	m.Update(lostMsg{why: "the node has stopped", try: 3, next: start.Add(4 * time.Second)})
 	m.later(2 * time.Second)
 	got := m.View()
-	if title := ansi.Strip(line(got, 0)); !strings.Contains(title, "✗ NODE UNREACHABLE, data 2s old, try 3 in 2s") {
+	if title := ansi.Strip(line(got, 0)); !strings.Contains(title, "✗ NODE UNREACHABLE, data 2s old, attempt 3 in 2s") {
 		t.Errorf("the title is %q", title)
 	}
 	if a, b := strings.Split(before, "\n")[1:], strings.Split(ansi.Strip(got), "\n")[1:]; !reflect.DeepEqual(a, b) {
@@ -137,12 +137,12 @@ func TestActing(t *testing.T) {
 		}
 	}
 	type_(m, "R")
-	if foot := line(m.View(), 35); !strings.Contains(foot, "g2g cert rotate --dir d") || !strings.Contains(foot, "y yes, any other key no") {
+	if foot := line(m.View(), 35); !strings.Contains(foot, "g2g cert rotate --dir d") || !strings.Contains(foot, "y = yes, other keys = no") {
 		t.Errorf("the question is %q", foot)
 	}
 	type_(m, "esc")
-	m.Update(doneMsg{command: "g2g cert rotate", text: "the certificate has epoch 7 now"})
-	if foot := line(m.View(), 35); !strings.Contains(foot, "epoch 7 now   = g2g cert rotate") {
+	m.Update(doneMsg{command: "g2g cert rotate", text: "certificate rotated to epoch 7"})
+	if foot := line(m.View(), 35); !strings.Contains(foot, "epoch 7   = g2g cert rotate") {
 		t.Errorf("the answer is %q", foot)
 	}
 }
@@ -160,14 +160,14 @@ func TestPause(t *testing.T) {
 	m.Update(pictureMsg{next})
 	m.Update(eventsMsg{[]*adminpb.Event{{Seq: 99, Kind: "alive", Name: "new-1", TimeMs: next.TimeMs}}})
 	got := m.View()
-	if !strings.Contains(line(got, 0), "▮▮ PAUSED 12:04:31 (+42s of data waiting)") {
+	if !strings.Contains(line(got, 0), "▮▮ PAUSED 12:04:31 (+42s buffered)") {
 		t.Errorf("the title is %q", line(got, 0))
 	}
 	if !strings.Contains(got, "1-14 of 14") || strings.Contains(got, "new-1") {
 		t.Errorf("what came meanwhile shows:\n%s", got)
 	}
 	type_(m, "/ syd enter s s")
-	if got := m.View(); !strings.Contains(got, "1-2 of 2 (14 in all)") || !strings.Contains(got, "sorted by rtt ▾") {
+	if got := m.View(); !strings.Contains(got, "1-2 of 2 (14 total)") || !strings.Contains(got, "sorted by rtt ▾") {
 		t.Errorf("not filtered and sorted:\n%s", got)
 	}
 	type_(m, "E ctrl+s")
@@ -339,7 +339,7 @@ func TestKeysThatLead(t *testing.T) {
 		}
 	}
 	type_(m, "down enter")
-	if m.ui.page != peerPage || !strings.Contains(m.View(), "peer "+name(m.pic.byID[m.ui.cursor])) {
+	if m.ui.page != peerPage || !strings.Contains(m.View(), "Peer "+name(m.pic.byID[m.ui.cursor])) {
 		t.Error("enter opens no peer")
 	}
 	before := m.ui.cursor
@@ -425,11 +425,11 @@ func TestRecordingThatIsCut(t *testing.T) {
 
 func TestRecordingsThatAreNone(t *testing.T) {
 	for text, want := range map[string]string{
-		"":                                  "x: no picture in it: it is no recording of g2g top",
-		"\n{}\n":                            "x: line 2: neither a snapshot nor an event",
+		"":                                  "x: not a g2g top recording: no snapshots found",
+		"\n{}\n":                            "x: line 2: expected a snapshot or an event",
 		"{\"snapshot\":{\"timeMs\":[]}}":    "x: line 1: proto:",
 		"PNG":                               "x: line 1: invalid character 'P'",
-		"{\"event\":{\"kind\":\"dead\"}}\n": "x: no picture in it: it is no recording of g2g top",
+		"{\"event\":{\"kind\":\"dead\"}}\n": "x: not a g2g top recording: no snapshots found",
 	} {
 		if _, err := ReadRecording("x", written(text)); err == nil || !strings.HasPrefix(err.Error(), want) {
 			t.Errorf("%q: %v, want %s", text, err, want)

@@ -18,7 +18,7 @@ type Conn struct {
 	Close func()
 }
 
-// A Dial reaches the node, or says why it cannot.
+// A Dial connects to a node's admin API.
 type Dial func(ctx context.Context) (Conn, error)
 
 // What a source tells.
@@ -88,7 +88,7 @@ func reason(err error) string {
 	case err == nil, errors.Is(err, io.EOF):
 		return "the node has stopped"
 	case errors.Is(err, context.DeadlineExceeded):
-		return "the node does not answer"
+		return "the node is not responding"
 	}
 	if st, ok := status.FromError(err); ok {
 		return st.Message()
@@ -218,11 +218,13 @@ func (l *live) fresh(events []*adminpb.Event) []*adminpb.Event {
 	return slices.DeleteFunc(events, func(e *adminpb.Event) bool { return l.told.Again(e.GetSeq(), e.GetTimeMs()) })
 }
 
-// Told remembers the events of a node, as many as that keeps. One that was started again counts from 1, and its clock may have been set
-// back.
+// Told detects duplicate events after a reconnect. It remembers as many events as a node retains.
+// It compares both sequence numbers and timestamps, because a restarted node numbers its events
+// from 1 again and its clock may have moved backward.
 type Told [10_000]int64
 
-// Again says whether an event was told before, by its number and its time.
+// Again records the event with the given sequence number and timestamp, and reports whether that
+// event was already seen.
 func (t *Told) Again(seq uint64, ms int64) bool {
 	at := &t[seq%uint64(len(t))]
 	before := *at

@@ -51,45 +51,48 @@ var hiddenAtFirst = [columnKinds]bool{
 }
 
 var columns = [columnKinds]column{
-	stateColumn: {title: "STATE", help: "state, with the reason of a dead one", width: 9, left: true},
-	nameColumn: {title: "PEER", help: "name", left: true, cell: func(_ *scene, p *adminpb.Peer) word {
+	stateColumn: {title: "STATE", help: "peer state, or why the peer is dead", width: 9, left: true},
+	nameColumn: {title: "PEER", help: "peer name", left: true, cell: func(_ *scene, p *adminpb.Peer) word {
 		return word{plain, name(p)}
 	}},
 	groupColumn: {title: "GRP", help: "latency group; A is the nearest", width: 3, left: true, cell: func(_ *scene, p *adminpb.Peer) word {
 		return word{plain, " " + orDash(p.GetGroup())}
 	}},
-	placeColumn: {title: "#", help: "place in the query order", width: 3, cell: func(_ *scene, p *adminpb.Peer) word {
+	placeColumn: {title: "#", help: "position in the query order", width: 3, cell: func(_ *scene, p *adminpb.Peer) word {
 		if p.GetPosition() == 0 {
 			return word{dim, "·"}
 		}
 		return word{plain, fmt.Sprint(p.GetPosition())}
 	}},
-	latencyColumn: {title: "RTT", help: "round trip, the quickest fifth of the last ones", width: 7, cell: func(_ *scene, p *adminpb.Peer) word {
+	latencyColumn: {title: "RTT", help: "20th percentile of recent round-trip times", width: 7, cell: func(_ *scene, p *adminpb.Peer) word {
 		return word{plain, latency(latencyOf(p))}
 	}},
-	lifeColumn: {title: "LIFE, 60 s", help: "signs of life of the last minute", width: strips[0], left: true},
-	medianColumn: {title: "MEDIAN", help: "median round trip", width: 7, cell: func(_ *scene, p *adminpb.Peer) word {
+	lifeColumn: {title: "HEARTBEATS", help: "heartbeats in the last minute", width: strips[0], left: true},
+	medianColumn: {title: "MEDIAN", help: "median round-trip time", width: 7, cell: func(_ *scene, p *adminpb.Peer) word {
 		return word{plain, latency(orNaN(p.MedianMs))}
 	}},
-	p99Column: {title: "P99", help: "99th percentile of the round trips", width: 7, cell: func(_ *scene, p *adminpb.Peer) word {
+	p99Column: {title: "P99", help: "99th percentile round-trip time", width: 7, cell: func(_ *scene, p *adminpb.Peer) word {
 		return word{plain, latency(orNaN(p.P99Ms))}
 	}},
-	ageColumn: {title: "LAST", help: "how long ago its last sign of life was made", width: 6, cell: func(_ *scene, p *adminpb.Peer) word {
+	ageColumn: {title: "AGE", help: "staleness: age of the latest heartbeat", width: 6, cell: func(_ *scene, p *adminpb.Peer) word {
 		return word{ageStyle(p), span(millis(p.GetAgeMs()))}
 	}},
-	barColumn: {title: "ALLOWED", help: "that against the limit it is held to, or why it is out", left: true},
-	distanceColumn: {title: "DATA", help: "distance of its signature", width: 5, cell: func(_ *scene, p *adminpb.Peer) word {
+	barColumn: {title: "THRESHOLD", help: "age vs. failure threshold, or state details", left: true},
+	distanceColumn: {title: "DATA", help: "divergence from this node's data (0 to 1)", width: 5, cell: func(_ *scene, p *adminpb.Peer) word {
 		return word{plain, distance(distanceOf(p))}
 	}},
-	endColumn: {title: "CERT", help: "until its certificate ends", width: 6, cell: func(s *scene, p *adminpb.Peer) word {
+	endColumn: {title: "CERT", help: "time until the certificate expires", width: 6, cell: func(s *scene, p *adminpb.Peer) word {
 		end := endOf("", p.GetLeaf(), s.pic.GetTimeMs())
 		st := end.s
 		if st != plain {
 			st |= bold
 		}
+		if end.ok && end.left <= 0 {
+			return word{st, "0s!"} // "expired" is wider than the column
+		}
 		return word{st, end.text()}
 	}},
-	epochColumn: {title: "EPOCH", help: "of its certificate", width: 10, cell: func(_ *scene, p *adminpb.Peer) word {
+	epochColumn: {title: "EPOCH", help: "certificate sequence number", width: 10, cell: func(_ *scene, p *adminpb.Peer) word {
 		if p.GetLeaf().GetEpoch() == 0 {
 			return word{dim, "-"}
 		}
@@ -98,13 +101,13 @@ var columns = [columnKinds]column{
 	modeColumn: {title: "MODE", help: "server or client", width: 6, left: true, cell: func(_ *scene, p *adminpb.Peer) word {
 		return word{plain, orDash(p.GetMode())}
 	}},
-	depthColumn: {title: "DEPTH", help: "admissions up to the founder", width: 5, cell: func(_ *scene, p *adminpb.Peer) word {
+	depthColumn: {title: "DEPTH", help: "length of the admission chain", width: 5, cell: func(_ *scene, p *adminpb.Peer) word {
 		return word{plain, fmt.Sprint(p.GetDepth())}
 	}},
-	witnessColumn: {title: "WIT", help: "other members that suspect it, too", width: 3, cell: func(_ *scene, p *adminpb.Peer) word {
+	witnessColumn: {title: "WIT", help: "witnesses: other members suspecting the peer", width: 3, cell: func(_ *scene, p *adminpb.Peer) word {
 		return word{plain, fmt.Sprint(p.GetWitnesses())}
 	}},
-	addressColumn: {title: "ADDRESS", help: "the first it tells", width: 21, left: true, cell: func(_ *scene, p *adminpb.Peer) word {
+	addressColumn: {title: "ADDRESS", help: "first advertised address", width: 21, left: true, cell: func(_ *scene, p *adminpb.Peer) word {
 		if len(p.GetAddresses()) == 0 {
 			return word{dim, "-"}
 		}
@@ -205,7 +208,7 @@ func drawPeers(a area, s *scene, framed bool) {
 	n := max(0, a.h-tableBorder(framed)-1)
 	cursor := place(rows, s.ui.cursor)
 	top := scroll(s.ui.top, cursor, n, len(rows))
-	in := panel(a, framed, tableTitle(s), tableRight(s, top, min(top+n, len(rows)), len(rows)))
+	in := panel(a, framed, tableTitle(s, a.w), tableRight(s, top, min(top+n, len(rows)), len(rows)))
 	if in.w == 0 || in.h == 0 {
 		return
 	}
@@ -213,7 +216,7 @@ func drawPeers(a area, s *scene, framed bool) {
 	slots := layout(s, rows, in.w)
 	drawHeader(in, s, slots)
 	if len(rows) == 0 {
-		in.put(1, 1, dim, "no peer"+map[bool]string{true: " fits the filter", false: " yet"}[s.ui.filter != ""])
+		in.put(1, 1, dim, "no peers"+map[bool]string{true: " match the filter", false: " yet"}[s.ui.filter != ""])
 		return
 	}
 	for y, p := range rows[top:min(top+n, len(rows))] {
@@ -228,11 +231,14 @@ func tableBorder(framed bool) int {
 	return 1
 }
 
-func tableTitle(s *scene) string {
+func tableTitle(s *scene, w int) string {
 	if s.ui.filter != "" {
-		return "peers [/" + s.ui.filter + "]"
+		return "Peers [/" + s.ui.filter + "]"
 	}
-	return "peers"
+	if w >= 80 {
+		return "Peers / Signature staleness"
+	}
+	return "Peers"
 }
 
 func tableRight(s *scene, from, to, total int) []word {
@@ -245,7 +251,7 @@ func tableRight(s *scene, from, to, total int) []word {
 	}
 	of := fmt.Sprintf("%d-%d of %d", from, to, total)
 	if all := len(s.pic.GetPeers()); all != total {
-		of += fmt.Sprintf(" (%d in all)", all)
+		of += fmt.Sprintf(" (%d total)", all)
 	}
 	sorted := "  sorted by "
 	if s.ui.sort == byTrouble {
@@ -276,12 +282,12 @@ func drawHeader(a area, s *scene, slots []slotted) {
 func drawBarHeader(a area, s *scene) {
 	self := s.pic.GetSelf()
 	if self.GetLimitMs() <= 0 {
-		a.put(0, 0, dim, fit(fmt.Sprintf("no limit yet (n %d)", self.GetLimitN()), a.w))
+		a.put(0, 0, dim, fit(fmt.Sprintf("no threshold (n %d)", self.GetLimitN()), a.w))
 		return
 	}
 	at := limitAt(a.w)
 	limit := span(millis(self.GetLimitMs()))
-	for _, text := range []string{fmt.Sprintf("allowed %s (n %d)", limit, self.GetLimitN()), "allowed " + limit, limit} {
+	for _, text := range []string{fmt.Sprintf("threshold %s (n %d)", limit, self.GetLimitN()), "threshold " + limit, limit} {
 		if width(text) <= at {
 			a.right(at, 0, dim, text)
 			break

@@ -11,7 +11,7 @@ import (
 	"github.com/muesli/termenv"
 )
 
-// Themes are the values of Options.Theme.
+// Themes lists the valid values of [Options.Theme].
 var Themes = []string{"auto", "dark", "light", "16", "none"}
 
 // palette is blue, yellow and orange rather than green and red, which many cannot tell apart. For each ground there is a colour of all, one of
@@ -39,7 +39,7 @@ const reset = "\x1b[0m"
 func newLook(opt Options, g ground) (*look, error) {
 	theme := cmp.Or(opt.Theme, "auto")
 	if !slices.Contains(Themes, theme) {
-		return nil, fmt.Errorf("no theme %q: there are %s", theme, strings.Join(Themes, ", "))
+		return nil, fmt.Errorf("unknown theme %q; valid values: %s", theme, strings.Join(Themes, ", "))
 	}
 	profile := lipgloss.NewRenderer(opt.Out).ColorProfile()
 	asks := false

@@ -37,21 +37,21 @@ func titleWords(s *scene, w int) []word {
 func (s *scene) liveness(roomy bool) []word {
 	switch {
 	case s.ui.ago > 0:
-		text := " ◀ " + s.clock(s.pic.GetTimeMs(), "15:04:05") + ", " + seconds(s.ui.ago) + " back "
+		text := " ◀ " + s.clock(s.pic.GetTimeMs(), "15:04:05") + ", " + seconds(s.ui.ago) + " ago "
 		if roomy {
-			text += "(< > step, space returns) "
+			text += "(< > step, space resume) "
 		}
 		return []word{{reverse | bold | warn, text}}
 	case !s.ui.paused.IsZero():
 		text := "▮▮ PAUSED " + s.ui.paused.In(s.now.Location()).Format("15:04:05")
 		if s.ui.waiting > 0 && roomy {
-			text += fmt.Sprintf(" (+%s of data waiting)", seconds(s.link.at.Sub(s.ui.paused)))
+			text += fmt.Sprintf(" (+%s buffered)", seconds(s.link.at.Sub(s.ui.paused)))
 		}
 		return []word{{reverse | bold | warn, " " + text + " "}}
 	case s.link.replay && s.link.ended:
-		return []word{{bold, "▶ recording, at its end"}}
+		return []word{{bold, "▶ replay finished"}}
 	case s.link.replay:
-		return []word{{bold, "▶ recording"}}
+		return []word{{bold, "▶ replaying"}}
 	case s.link.down != "":
 		return []word{{bold | bad, s.downText(roomy)}}
 	case s.pic == nil:
@@ -72,7 +72,7 @@ func (s *scene) downText(roomy bool) string {
 		text += ", data " + seconds(s.now.Sub(s.link.at)) + " old"
 	}
 	if roomy {
-		text += fmt.Sprintf(", try %d", s.link.try)
+		text += fmt.Sprintf(", attempt %d", s.link.try)
 	}
 	if wait := s.link.next.Sub(s.now); wait > 0 {
 		return text + " in " + seconds(wait+time.Second-1)
@@ -88,7 +88,7 @@ func span2(d time.Duration) string {
 func (s *scene) titleRight(w int) []word {
 	mode := "read-only"
 	if s.ui.actions {
-		mode = "actions allowed"
+		mode = "actions enabled"
 	}
 	var words []word
 	if s.pic != nil && w >= 100 {

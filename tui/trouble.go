@@ -160,10 +160,11 @@ func (l loss) trouble() trouble {
 	if l.here {
 		of := fmt.Sprintf("%d of %d silent", n, l.known)
 		return trouble{bad, [wordings]string{
-			"◐ IS THIS SIDE CUT OFF? " + of + " for " + since, "◐ is this side cut off? " + of, "◐ cut off? " + of, "◐ cut off? " + of,
+			"◐ POSSIBLE PARTITION: " + of + " for " + since, "◐ possible partition: " + of, "◐ partition? " + of,
+			fmt.Sprintf("◐ partition? %d/%d silent", n, l.known),
 		}}
 	}
-	gone := "✗ region at " + latency(l.at) + " gone"
+	gone := "✗ region at " + latency(l.at) + " down"
 	return trouble{bad, [wordings]string{
 		gone + ": " + listed(l.peers, 3) + " silent " + since, gone + ": " + listed(l.peers, 3), fmt.Sprintf("%s: %d silent", gone, n), gone,
 	}}

@@ -1,4 +1,5 @@
-// Package tui is the dashboard of a node: it draws what the admin API shows.
+// Package tui implements the terminal dashboard of g2g top and g2g demo. It displays snapshots and
+// events from a node's admin API or from a recording.
 package tui
 
 import (
@@ -17,29 +18,30 @@ import (
 
 func init() { quiet.Restore() }
 
-// Options are what a dashboard is made from.
+// Options configures a dashboard.
 type Options struct {
-	Dial         Dial       // the node; nil with Replay
-	Replay       *Recording // shown instead of a node
-	Name         string     // of what is watched, for the time before it answers
-	Dir          string     // for the commands that are shown: the node's folder; empty for the default one
+	Dial         Dial       // connects to the node; nil if Replay is set
+	Replay       *Recording // recording to show instead of a live node
+	Name         string     // label for the node or recording until the first snapshot arrives
+	Dir          string     // data directory to include in displayed commands; empty for the default
 	In           io.Reader
 	Out          io.Writer
-	Interval     time.Duration // least time between two pictures
+	Interval     time.Duration // minimum time between snapshots
 	Theme        string        // one of Themes; empty for auto
 	ASCII        bool
 	Mouse        bool
 	AllowActions bool
-	Record       io.Writer // what comes is written there too; nil for nowhere
+	Record       io.Writer // if not nil, receives a recording of all snapshots and events
 	Controls     []Control
-	Try          string         // what to try with the selected peer, whose name stands for %s; empty for nothing
-	Zone         *time.Location // of the times on the screen; nil for the local one
+	Try          string         // optional hint in the title bar; %s expands to the selected peer's name
+	Zone         *time.Location // time zone for displayed times; nil means local time
 }
 
 // framesPerSecond bounds how often the screen is written: more is not seen.
 const framesPerSecond = 12
 
-// Run shows the dashboard until its reader quits or ctx ends; then it returns the cause of that.
+// Run displays the dashboard and blocks until the user quits or ctx is done. If ctx is done, the
+// returned error wraps its cause.
 func Run(ctx context.Context, opt Options) error {
 	look, err := newLook(opt, likely(opt.Out))
 	if err != nil {
@@ -72,7 +74,7 @@ func (m *model) run(ctx context.Context) error {
 		defer close(told)
 		source(ctx, func(msg any) {
 			if err := recordTo(opt.Record, msg); err != nil && recorded == nil {
-				recorded = fmt.Errorf("record: %w", err)
+				recorded = fmt.Errorf("write recording: %w", err)
 			}
 			p.Send(msg)
 		})
@@ -87,7 +89,7 @@ func (m *model) run(ctx context.Context) error {
 	case errors.Is(err, errGone):
 		return errors.Join(errGone, recorded)
 	case errors.Is(err, tea.ErrProgramPanic):
-		return fmt.Errorf("the dashboard failed inside: %w", err)
+		return fmt.Errorf("internal dashboard error: %w", err)
 	}
 	return errors.Join(err, recorded)
 }
@@ -116,7 +118,7 @@ func (m *model) source(ctx context.Context) func(ctx context.Context, tell func(
 }
 
 // errGone ends a dashboard whose terminal is gone.
-var errGone = errors.New("the terminal is gone")
+var errGone = errors.New("the terminal was closed")
 
 // A keyboard is a terminal's input. One that is raw ends when the terminal is gone; bubbletea would go on without keys.
 type keyboard struct{ *os.File }

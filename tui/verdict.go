@@ -54,10 +54,10 @@ func verdict(a area, s *scene) {
 // outside says why the node is in no network; empty if it is in one.
 func (s *scene) outside() string {
 	if why := s.pic.GetSelf().GetEvicted(); why != "" {
-		return "⊘ this node is evicted: " + why
+		return "⊘ this node was evicted: " + why
 	}
 	if s.pic.GetSelf().GetNetwork() == "" && len(s.pic.GetPeers()) == 0 {
-		return "this node has no network yet: g2g join TOKEN"
+		return "this node has not joined a network; run g2g join TOKEN"
 	}
 	return ""
 }
@@ -111,7 +111,7 @@ func stateVerdict(s *scene) phrase {
 	alive := s.pic.alive
 	if s.pic.GetSelf().GetIsolated() {
 		return phrase{
-			say(9, word{bold | bad, "◐ isolated: hears no peer, so it marks none dead"}), say(1, word{bold | bad, "◐ isolated: hears no peer"}),
+			say(9, word{bold | bad, "◐ isolated: no peers reachable, none marked dead"}), say(1, word{bold | bad, "◐ isolated: no peers reachable"}),
 			say(0, word{bold | bad, "◐ isolated"}),
 		}
 	}
@@ -144,7 +144,7 @@ func stateVerdict(s *scene) phrase {
 func farVerdict(s *scene) phrase {
 	far := s.pic.far
 	if far == nil {
-		return phrase{say(3, word{dim, "no latency yet"}), say(0, word{dim, "far -"})}
+		return phrase{say(3, word{dim, "no RTT yet"}), say(0, word{dim, "far -"})}
 	}
 	ms := latency(far.GetLatencyMs())
 	if far.GetGroup() == "" || len(s.pic.groups) == 0 {
@@ -159,7 +159,7 @@ func farVerdict(s *scene) phrase {
 func orderVerdict(s *scene) phrase {
 	order := s.pic.GetSelf().GetOrder()
 	if len(order) == 0 {
-		return phrase{say(3, word{dim, "no peer to query"}), say(0, word{dim, "query -"})}
+		return phrase{say(3, word{dim, "no peers to query"}), say(0, word{dim, "query -"})}
 	}
 	first := fit(s.pic.named(order[0].GetId()), 16)
 	letters := s.pic.sweep()
@@ -187,24 +187,25 @@ func dataVerdict(s *scene) phrase {
 		st |= bold
 	}
 	value := distance(mean)
-	brief, rank := say(0, word{st, v.word + " " + value + v.arrow}), 4
+	brief, rank := phrase{say(0, word{st, v.word + " " + value + v.arrow}), say(0, word{st, "data " + value + v.arrow})}, 4
 	if v.arrow == "=" {
-		brief, rank = say(0, word{st, "data alike"}), 7
+		brief, rank = phrase{say(3, word{st, "data in sync"}), say(0, word{st, "in sync"})}, 7
 	}
 	if lost := s.pic.lost; lost.here { // what the others have now is not known
 		with := lost.known - len(lost.peers)
-		value += fmt.Sprintf(" with %d of %d", with, lost.known)
-		brief = say(0, word{st, fmt.Sprintf("data of %d %s", with, v.word)})
+		value += fmt.Sprintf(" (%d of %d)", with, lost.known)
+		brief = phrase{say(0, word{st, fmt.Sprintf("%s (%d/%d)", v.word, with, lost.known)})}
 	}
-	return phrase{
-		say(12, word{plain, "data "}, word{st, v.word + " " + value + ", " + v.way}), say(rank, word{plain, "data "}, word{st, v.word + " " + value + " " + v.arrow}), brief,
-	}
+	return append(phrase{
+		say(12, word{plain, "data "}, word{st, v.word + " " + value + ", " + v.way}),
+		say(rank, word{plain, "data "}, word{st, v.word + " " + value + " " + v.arrow}),
+	}, brief...)
 }
 
 func endVerdict(s *scene) phrase {
 	end := s.pic.end
 	if !end.ok {
-		return phrase{say(8, word{dim, "no certificate known"}), say(0, word{dim, "cert -"})}
+		return phrase{say(8, word{dim, "cert expiry unknown"}), say(0, word{dim, "cert -"})}
 	}
 	st := bold | end.s
 	in := " in "

@@ -15,11 +15,11 @@ import (
 // the data agree, whose certificate ends.
 func TestVerdictIsRight(t *testing.T) {
 	for name, want := range map[string][]string{
-		"well":          {"● 14 alive", "far D", "D›A›C›B", "data differ 0.06 ↓", "bru-1 9h"},
+		"well":          {"● 14 alive", "far D", "D›A›C›B", "data drift 0.06 ↓", "bru-1 9h"},
 		"late-and-dead": {"✗ akl-1 stalled", "▲ chi-1 late", "far D", "D›A›C›B", "bru-1 9h"},
-		"region-cut":    {"✗ region at 286ms gone", "far C", "C›A›B", "bru-1 9h"},
-		"cut-off":       {"◐ cut off? 11 of 14 silent", "far A", "data of 3 differ", "ams-2 10h"},
-		"diverging":     {"● 14 alive", "APART 0.56 ↑", "bru-1 9h"},
+		"region-cut":    {"✗ region at 286ms down", "far C", "C›A›B", "bru-1 9h"},
+		"cut-off":       {"◐ partition? 11 of 14 silent", "far A", "drift (3/14)", "ams-2 10h"},
+		"diverging":     {"● 14 alive", "DIVERGED 0.56 ↑", "bru-1 9h"},
 		"certificate":   {"● 14 alive", "fra-2 47m!"},
 	} {
 		got := line(replayed(t, made(name), Size{80, 24}).View(), 1)
@@ -50,11 +50,11 @@ func TestLossIsOneFault(t *testing.T) {
 		peers []*adminpb.Peer
 		want  string
 	}{
-		"a region":                  {append(near, peer("d", "dead", 20*time.Second, 90), peer("e", "dead", 25*time.Second, 95)), "✗ region at 92ms gone"},
+		"a region":                  {append(near, peer("d", "dead", 20*time.Second, 90), peer("e", "dead", 25*time.Second, 95)), "✗ region at 92ms down"},
 		"one after the other":       {append(near, peer("d", "dead", 20*time.Second, 90), peer("e", "dead", time.Minute, 95)), "✗ d +1"},
 		"one of them lives":         {append(near, peer("d", "dead", 20*time.Second, 90), peer("e", "dead", 25*time.Second, 95), peer("f", "alive", 0, 93)), "✗ d +1"},
-		"more than are left":        {append(near[:1:1], peer("d", "dead", 20*time.Second, 90), peer("e", "dead", 25*time.Second, 5)), "◐ cut off? 2 of 3 silent"},
-		"more, not yet dead":        {append(near[:1:1], noLink("d", 6*time.Second), noLink("e", 7*time.Second)), "◐ cut off? 2 of 3 silent"},
+		"more than are left":        {append(near[:1:1], peer("d", "dead", 20*time.Second, 90), peer("e", "dead", 25*time.Second, 5)), "◐ partition? 2/3 silent"},
+		"more, not yet dead":        {append(near[:1:1], noLink("d", 6*time.Second), noLink("e", 7*time.Second)), "◐ partition? 2/3 silent"},
 		"others still hear them":    {append(near[:1:1], noLink("d", time.Second), noLink("e", time.Second)), "◐ d +1"},
 		"the other of a pair":       {[]*adminpb.Peer{peer("d", "dead", 20*time.Second, 90)}, "✗ d"},
 		"more, but long after each": {append(near[:1:1], peer("d", "dead", time.Hour, 90), peer("e", "dead", 2*time.Hour, 5)), "✗ d +1"},

@@ -1,2 +1,2 @@
-// Package ptytest gives tests a terminal.
+// Package ptytest provides a pseudo-terminal for testing interactive programs.
 package ptytest

@@ -15,7 +15,8 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// A Terminal is a pseudo terminal: a program has the inner end, a test types and reads at the outer one.
+// A Terminal is a pseudo-terminal. The program under test uses the inner end, and the test sends
+// keys and reads output at the outer end.
 type Terminal struct {
 	Inner *os.File
 
@@ -27,7 +28,7 @@ type Terminal struct {
 	more chan struct{} // closed and renewed with each text
 }
 
-// Open makes a terminal, which is closed with its test.
+// Open creates a pseudo-terminal that is closed when the test finishes.
 func Open(t testing.TB, columns, rows uint16) *Terminal {
 	t.Helper()
 	outer, err := os.OpenFile("/dev/ptmx", os.O_RDWR|syscall.O_NOCTTY, 0)
@@ -77,12 +78,12 @@ func (t *Terminal) read() {
 	}
 }
 
-// Attach says how a command is started on the terminal, as its own session.
+// Attach returns the process attributes that start a command in a new session on the terminal.
 func (t *Terminal) Attach() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setsid: true, Setctty: true}
 }
 
-// Type presses keys.
+// Type sends keystrokes to the program.
 func (t *Terminal) Type(keys string) {
 	t.t.Helper()
 	if _, err := t.outer.WriteString(keys); err != nil {
@@ -90,13 +91,14 @@ func (t *Terminal) Type(keys string) {
 	}
 }
 
-// Hang closes the outer end, as a connection that breaks does.
+// Hang closes the outer end to simulate a dropped connection.
 func (t *Terminal) Hang() {
 	_ = t.outer.Close()
 	_, _ = t.Inner.WriteString(" ") // ends the read that holds it open
 }
 
-// Until waits for text, with or without what colours and places it, and forgets all that came up to there.
+// Until waits for output that matches pattern, with or without escape sequences, and discards the
+// output up to that point. It fails the test on timeout.
 func (t *Terminal) Until(pattern string, limit time.Duration) {
 	t.t.Helper()
 	want := regexp.MustCompile(pattern)
@@ -120,7 +122,7 @@ func (t *Terminal) Until(pattern string, limit time.Duration) {
 	}
 }
 
-// Mode is how the terminal treats what is typed and written.
+// Mode returns the terminal's current input and output settings.
 func (t *Terminal) Mode() unix.Termios {
 	t.t.Helper()
 	mode, err := unix.IoctlGetTermios(int(t.outer.Fd()), unix.TCGETS)

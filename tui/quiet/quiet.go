@@ -1,9 +1,14 @@
-// Package quiet keeps bubbletea from asking the terminal for its background when a program starts that draws nothing.
+// Package quiet prevents bubbletea from querying the terminal's background color at program
+// startup.
 //
-// bubbletea v1 asks in an init function (its tea_init.go), so every command of a program that links it would write to the
-// terminal, read from it, and wait up to five seconds for one that does not answer. Terminals that call themselves dumb are
-// not asked. Go initialises packages in the order of their paths as soon as what they import is there: this one imports os
-// alone, so it comes before golang.org/x/sys/unix, which bubbletea stands on.
+// bubbletea v1 sends the query from an init function (tea_init.go). Every command in a program that
+// links bubbletea would therefore write to the terminal and wait up to five seconds for a reply,
+// even if it never shows a dashboard. bubbletea skips the query when TERM is "dumb", so this
+// package sets that value temporarily.
+//
+// This relies on initialization order. Go initializes packages in import path order as soon as
+// their dependencies are ready. This package imports only os, so it runs before
+// golang.org/x/sys/unix, which bubbletea depends on.
 package quiet
 
 import "os"
@@ -20,7 +25,8 @@ func hide() (string, bool) {
 	return value, set
 }
 
-// Restore gives the environment back. It is to be called once bubbletea is initialised: in an init function of who imports it.
+// Restore resets TERM to its original value. Call it after bubbletea is initialized, from an init
+// function in a package that imports bubbletea.
 func Restore() {
 	if was {
 		_ = os.Setenv(name, before)
