@@ -150,7 +150,7 @@ var table = []Key{
 		Path: "stale.strict", Type: Switch, Rule: "true or false",
 		Doc: "Uses only the basic failure detection rule: a peer is late when its heartbeat age is more than two " +
 			"standard deviations above the mean age. This rule misses failures when there are five or fewer " +
-			"peers, or when a fifth of the nodes stop at the same time, and it occasionally marks healthy peers " +
+			"nodes, or when a fifth of the nodes stop at the same time, and it occasionally marks healthy peers " +
 			"as late. Enable it only to compare it with the default detector.",
 		field: func(c *Config) any { return &c.Stale.Strict }, check: oneOf("true", "false"),
 	},
