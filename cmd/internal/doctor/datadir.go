@@ -25,17 +25,19 @@ func (d *doctor) folder() bool {
 	}
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		d.problem("folder", fmt.Sprintf("found a network: g2g init%s; or join one: g2g join%[1]s", d.a.AtDir(d.dir)), "there is no folder %s", d.dir)
+		d.problem("folder", fmt.Sprintf("create a network with g2g init%s, or join one with g2g join%[1]s", d.a.AtDir(d.dir)),
+			"data directory %s does not exist", d.dir)
 		return false
 	case err != nil:
-		d.problem("folder", "run this as the user that the node runs as: runuser -u USER -- g2g doctor"+d.a.AtDir(d.dir), "%v", err)
+		d.problem("folder",
+			"run this command as the same user as the node: runuser -u USER -- g2g doctor"+d.a.AtDir(d.dir), "%v", err)
 		return false
 	case !info.IsDir():
-		d.problem("folder", "choose another: --dir DIR", "%s is no folder", d.dir)
+		d.problem("folder", "select a different data directory with --dir DIR", "%s is not a directory", d.dir)
 		return false
 	}
 	if mode := info.Mode().Perm(); modes && mode&0o077 != 0 {
-		d.exposed("folder", "chmod 700 "+cli.ShellWord(d.dir), d.dir, mode, mode&0o007, "look into it")
+		d.exposed("folder", "chmod 700 "+cli.ShellWord(d.dir), d.dir, mode, mode&0o007, "access it")
 		return true
 	}
 	d.ok("folder", "%s", d.dir)
@@ -46,12 +48,14 @@ func (d *doctor) folder() bool {
 func (d *doctor) disk(err error) {
 	switch {
 	case err == nil:
-		d.ok("disk", "it takes writes")
+		d.ok("disk", "the data directory is writable")
 	case errors.Is(err, fs.ErrPermission):
-		d.problem("disk", "run this as the user that the node runs as", "this user cannot write in the folder: %v", err)
+		d.problem("disk", "run this command as the same user as the node",
+			"the current user cannot write to the data directory: %v", err)
 	default:
-		d.problem("disk", "make room on the disk of "+cli.ShellWord(d.dir)+", or mount it writable: a node that runs goes on by itself",
-			"nothing can be saved, so a node neither nominates, admits nor revokes: %v", err)
+		d.problem("disk",
+			"free up disk space for "+cli.ShellWord(d.dir)+" or remount it read-write; a running node recovers automatically",
+			"disk writes fail, so the node cannot issue tokens, admit nodes or revoke access: %v", err)
 	}
 }
 
@@ -71,7 +75,7 @@ func (d *doctor) exposed(check, hint, name string, mode, others fs.FileMode, use
 		d.problem(check, hint, "%s has mode %04o: other users can %s", name, mode, use)
 		return
 	}
-	d.warn(check, hint, "%s has mode %04o: its group can %s", name, mode, use)
+	d.warn(check, hint, "%s has mode %04o: users in its group can %s", name, mode, use)
 }
 
 // modes: Windows has no modes that would say who may read.
@@ -82,15 +86,15 @@ func (d *doctor) files() {
 	state, _ := d.private(store.StateFile)
 	switch there := d.key(store.IdentityFile); {
 	case !there && state:
-		d.problem("identity", "put it back from a backup, or begin with a new folder",
-			"%s is missing, but %s is that of an identity", store.IdentityFile, store.StateFile)
+		d.problem("identity", "restore the key from a backup, or start over with a new data directory",
+			"%s is missing, and the existing %s cannot be used without it", store.IdentityFile, store.StateFile)
 	case !there:
-		d.warn("identity", fmt.Sprintf("found a network: g2g init%s; or join one: g2g join%[1]s", d.a.AtDir(d.dir)),
-			"there is no %s yet: the folder is new", store.IdentityFile)
+		d.warn("identity", fmt.Sprintf("create a network with g2g init%s, or join one with g2g join%[1]s", d.a.AtDir(d.dir)),
+			"%s does not exist yet: the data directory is not initialized", store.IdentityFile)
 	}
 	if d.key(store.FounderFile) {
-		d.warn("founder", "move it to a safe place that is not on this machine",
-			"%s is in the folder: the node does not need it, and who has it can admit anybody", store.FounderFile)
+		d.warn("founder", "move the founder key to secure storage off this machine; the node does not need it",
+			"%s is in the data directory: anyone who obtains it can admit or evict any node", store.FounderFile)
 	}
 }
 
@@ -106,7 +110,7 @@ func (d *doctor) key(name string) bool {
 	switch {
 	case err != nil:
 		d.locked = d.locked || name == store.IdentityFile
-		d.problem(check, "put it back from a backup", "%v", err)
+		d.problem(check, "restore the key from a backup", "%v", err)
 	case name == store.IdentityFile:
 		d.ok(check, "%s", id)
 	}
@@ -121,16 +125,17 @@ func (d *doctor) private(name string) (there, fine bool) {
 	case errors.Is(err, fs.ErrNotExist):
 		return false, true
 	case err != nil:
-		d.problem("files", "run this as the user that the node runs as", "%v", err)
+		d.problem("files", "run this command as the same user as the node", "%v", err)
 		return true, false
 	}
 	if owner, user, ok := d.stranger(info); ok {
 		d.problem("files", fmt.Sprintf("chown %d %s", owner, cli.ShellWord(path)),
-			"%s belongs to user %d, the folder to user %d: a node of that user cannot use it", name, user, owner)
+			"%s is owned by user %d, so the node cannot use it when running as the directory's owner, user %d",
+			name, user, owner)
 		return true, false
 	}
 	if mode := info.Mode().Perm(); modes && info.Mode().IsRegular() && mode&0o077 != 0 {
-		d.exposed("files", "chmod 600 "+cli.ShellWord(path), name, mode, mode&0o007, "get at it")
+		d.exposed("files", "chmod 600 "+cli.ShellWord(path), name, mode, mode&0o007, "access it")
 		return true, mode&0o007 == 0
 	}
 	return true, true
@@ -153,15 +158,15 @@ func (d *doctor) config() (config.Loaded, bool) {
 	path := filepath.Join(d.dir, config.FileName)
 	info, err := os.Stat(path)
 	if mode := fileMode(info, err); modes && mode&0o022 != 0 {
-		d.exposed("config", "chmod 600 "+cli.ShellWord(path), config.FileName, mode, mode&0o002, "change it")
+		d.exposed("config", "chmod 600 "+cli.ShellWord(path), config.FileName, mode, mode&0o002, "modify it")
 	}
 	loaded, failed := d.a.Load(d.dir, nil)
 	switch {
 	case failed != nil:
-		d.problem("config", "see the settings: g2g help config", "%s", failed)
+		d.problem("config", "run g2g help config to see the available settings", "%s", failed)
 		return loaded, false
 	case errors.Is(err, fs.ErrNotExist):
-		d.ok("config", "there is no %s: all settings have their defaults", config.FileName)
+		d.ok("config", "%s does not exist, so the default settings apply", config.FileName)
 	default:
 		d.ok("config", "%s is valid", path)
 	}
@@ -178,18 +183,20 @@ func fileMode(info fs.FileInfo, err error) fs.FileMode {
 // firstDay is before the first g2g was built: no right clock shows an earlier one.
 var firstDay = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
-const clockHint = "set the clock, and keep it right: NTP, chrony or systemd-timesyncd"
+const clockHint = "synchronize the system clock with an NTP client such as chrony or systemd-timesyncd"
 
 // clock looks whether this machine's clock can be right: nothing here has been written after now.
 func (d *doctor) clock() {
 	if d.now.Before(firstDay) {
-		d.problem("clock", clockHint, "this machine's clock says %s", d.now.UTC().Format(time.RFC3339))
+		d.problem("clock", clockHint, "the system clock is set to a date in the past: %s", d.now.UTC().Format(time.RFC3339))
 		return
 	}
 	for _, name := range []string{store.IdentityFile, config.FileName, store.StateFile} {
 		info, err := os.Stat(filepath.Join(d.dir, name))
 		if err == nil && info.ModTime().Sub(d.now) > pki.Tolerance {
-			d.problem("clock", clockHint, "%s was written %s from now: this machine's clock has gone back", name, cli.Span(info.ModTime().Sub(d.now)))
+			d.problem("clock", clockHint,
+				"%s has a modification time %s in the future: the system clock has moved backward",
+				name, cli.Span(info.ModTime().Sub(d.now)))
 			return
 		}
 	}

@@ -1,4 +1,5 @@
-// Package doctor implements g2g doctor, which diagnoses a node and its data directory.
+// Package doctor implements g2g doctor, which checks a node and its data directory for problems and
+// suggests fixes.
 package doctor
 
 import (
@@ -33,12 +34,20 @@ type Finding struct {
 func NewCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "doctor",
-		Short: "Find what is wrong with this set-up, and how to mend it",
-		Long: `Looks at the folder, the configuration, the clock, and the node that runs there: its ports, leaf and addresses,
-whether it reaches the others, and what it has warned of lately. Without a node it checks whether one could start.
+		Short: "Diagnose problems with a node and suggest fixes",
+		Long: `Check a node for common problems and suggest how to fix them.
 
-A finding is ok, a warning (it works, but may be other than meant) or a problem (it does not work, or is not safe).
-With a problem the exit code is 7.`,
+The checks cover the data directory, the configuration and the system clock. If the node is running,
+they also cover its ports, certificate, membership, advertised addresses, connections to peers and
+recent warnings. If the node is not running, the command checks whether it could start.
+
+Each finding has one of three levels:
+
+  ok       the check passed
+  warning  the node works, but may not behave as you intend
+  problem  something is broken or insecure
+
+The command exits with status 7 if it finds a problem. Warnings do not affect the exit status.`,
 		Example: "  g2g doctor\n  g2g doctor -o json | jq '.[] | select(.level != \"ok\")'",
 		Args:    cli.ExactArgs(0),
 	}
@@ -49,7 +58,7 @@ With a problem the exit code is 7.`,
 			return err
 		}
 		d := &doctor{a: a, dir: dir, now: time.Now()}
-		progress := a.Progress("looking")
+		progress := a.Progress("running checks")
 		d.examine(c.Context())
 		progress.End()
 		if c.Context().Err() != nil {
@@ -116,7 +125,10 @@ func (d *doctor) verdict() error {
 		d.a.Note("%s", said)
 		return nil
 	}
-	return &cli.Failure{Why: fmt.Errorf("%s", said), Hint: "mend the first problem first: others may follow from it", Code: cli.ExitUnhealthy}
+	return &cli.Failure{
+		Why:  fmt.Errorf("%s", said),
+		Hint: "start with the first problem listed, which may be causing the others", Code: cli.ExitUnhealthy,
+	}
 }
 
 var findingListing = cli.Listing[Finding]{
@@ -124,7 +136,7 @@ var findingListing = cli.Listing[Finding]{
 	Columns: []cli.Column[Finding]{
 		{Title: "LEVEL", Cell: func(f Finding) string { return f.Level }},
 		{Title: "CHECK", Cell: func(f Finding) string { return f.Check }},
-		{Title: "WHAT", Cell: func(f Finding) string { return f.What }},
+		{Title: "FINDING", Cell: func(f Finding) string { return f.What }},
 	},
 }
 

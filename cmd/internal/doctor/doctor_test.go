@@ -37,13 +37,13 @@ func TestDoctorOfPrograms(t *testing.T) {
 		run  []string
 		want string
 	}{
-		{[]string{fine, "/dev/null", "word"}, "ok on 1 program can run\n"},
-		{[]string{"/bin/sh", plain}, "ok on 1 program can run\n"},
-		{[]string{filepath.Join(top, "none")}, "problem on nothing can run for dead: "},
-		{[]string{plain}, "problem on nothing can run for dead: "},
-		{[]string{open}, "problem on " + open + " has mode 0777: other users can change what the node runs\n"},
+		{[]string{fine, "/dev/null", "word"}, "ok on 1 handler can run\n"},
+		{[]string{"/bin/sh", plain}, "ok on 1 handler can run\n"},
+		{[]string{filepath.Join(top, "none")}, "problem on cannot run the handler for dead events: "},
+		{[]string{plain}, "problem on cannot run the handler for dead events: "},
+		{[]string{open}, "problem on " + open + " has mode 0777: other users can replace the handler program\n"},
 		{[]string{"/bin/sh", filepath.Join(top, "link")}, "problem on " + open + " has mode 0777: "},
-		{[]string{group}, "warning on " + group + " has mode 0770: its group can change"},
+		{[]string{group}, "warning on " + group + " has mode 0770: users in its group can replace"},
 		{[]string{moved}, "problem on " + filepath.Dir(moved) + " has mode 0777: other users"},
 	} {
 		d := &doctor{dir: top}
@@ -57,11 +57,11 @@ func TestDoctorOfPrograms(t *testing.T) {
 func TestDoctorJudgesLeafAndClock(t *testing.T) {
 	for want, change := range map[string]func(*adminpb.Snapshot){
 		"ok leaf epoch 6": func(*adminpb.Snapshot) {},
-		"problem clock the leaf begins 2m00s from now":              func(s *adminpb.Snapshot) { s.TimeMs = 1_699_999_880_000 },
-		"problem leaf the leaf ended 2.0s ago":                      func(s *adminpb.Snapshot) { s.TimeMs = 1_700_086_402_000 },
-		"warning leaf the leaf should have been renewed":            func(s *adminpb.Snapshot) { s.TimeMs = 1_700_080_000_000 },
-		"problem leaf the node has no leaf":                         func(s *adminpb.Snapshot) { s.Self.Leaf = nil },
-		"warning clock the leaf of node-b was made 16m38s from now": func(s *adminpb.Snapshot) { s.Peers[0].Leaf.NotBefore = 1_700_000_000 - 2600 },
+		"problem clock the certificate is not valid for another 2m00s":          func(s *adminpb.Snapshot) { s.TimeMs = 1_699_999_880_000 },
+		"problem leaf the certificate expired 2.0s ago":                         func(s *adminpb.Snapshot) { s.TimeMs = 1_700_086_402_000 },
+		"warning leaf the certificate is overdue for rotation":                  func(s *adminpb.Snapshot) { s.TimeMs = 1_700_080_000_000 },
+		"problem leaf the node has no certificate":                              func(s *adminpb.Snapshot) { s.Self.Leaf = nil },
+		"warning clock the certificate of node-b is dated 16m38s in the future": func(s *adminpb.Snapshot) { s.Peers[0].Leaf.NotBefore = 1_700_000_000 - 2600 },
 	} {
 		s := clitest.FakePicture()
 		change(s)
@@ -77,9 +77,9 @@ func TestDoctorJudgesLeafAndClock(t *testing.T) {
 
 func TestDoctorJudgesTheDisk(t *testing.T) {
 	for want, err := range map[string]error{
-		"ok disk it takes writes": nil,
-		"problem disk nothing can be saved, so a node neither nominates, admits nor revokes: no space left on device": syscall.ENOSPC,
-		"problem disk this user cannot write in the folder: permission denied":                                        syscall.EACCES,
+		"ok disk the data directory is writable": nil,
+		"problem disk disk writes fail, so the node cannot issue tokens, admit nodes or revoke access: no space left on device": syscall.ENOSPC,
+		"problem disk the current user cannot write to the data directory: permission denied":                                   syscall.EACCES,
 	} {
 		d := &doctor{a: &cli.App{}}
 		d.disk(err)
@@ -99,7 +99,7 @@ func TestDoctorFindsPeersOfOneName(t *testing.T) {
 	}
 	d := &doctor{a: &cli.App{}}
 	d.names(api.PictureOf(s))
-	if len(d.found) != 1 || d.found[0].What != "2 peers are called twin" { // the third is dead
+	if len(d.found) != 1 || d.found[0].What != "2 peers share the name twin" { // the third is dead
 		t.Errorf("%+v", d.found)
 	}
 }

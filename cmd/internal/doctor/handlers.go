@@ -15,7 +15,8 @@ func (d *doctor) programs(c config.Config) {
 	sound := 0
 	for _, h := range c.On {
 		if _, err := exec.LookPath(h.Run[0]); err != nil {
-			d.problem("on", "install the program, or correct run in "+config.FileName, "nothing can run for %s: %v", cli.List(h.Event), err)
+			d.problem("on", "install the program, or correct the handler's run setting in "+config.FileName,
+				"cannot run the handler for %s events: %v", cli.List(h.Event), err)
 			continue
 		}
 		before := len(d.found)
@@ -29,7 +30,7 @@ func (d *doctor) programs(c config.Config) {
 		}
 	}
 	if sound > 0 {
-		d.ok("on", "%s can run", cli.Count(sound, "program"))
+		d.ok("on", "%s can run", cli.Count(sound, "handler"))
 	}
 }
 
@@ -56,10 +57,11 @@ func (d *doctor) changeable(program string) {
 		}
 		switch {
 		case owner != 0 && owner != user:
-			d.problem("on", "chown root "+cli.ShellWord(path), "user %d can change %s, which the node runs", owner, program)
+			d.problem("on", "chown root "+cli.ShellWord(path), "user %d can modify the handler program %s", owner, program)
 			return
 		case others != 0 && info.Mode()&fs.ModeSticky == 0:
-			d.exposed("on", "chmod go-w "+cli.ShellWord(path), path, info.Mode().Perm(), others&0o002, "change what the node runs")
+			d.exposed("on", "chmod go-w "+cli.ShellWord(path), path,
+				info.Mode().Perm(), others&0o002, "replace the handler program")
 			return
 		}
 	}

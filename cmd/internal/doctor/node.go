@@ -38,7 +38,8 @@ func (d *doctor) node(ctx context.Context, c config.Loaded, known bool) {
 	defer cancel()
 	p, err := node.Picture(asking)
 	if err != nil {
-		d.problem("node", "look at its log; end it and start it again", "it does not answer at its socket: %s", cli.Reason(err))
+		d.problem("node", "check the node's log, then restart the node",
+			"the node is not responding on its admin socket: %s", cli.Reason(err))
 		return
 	}
 	d.running(p)
@@ -46,7 +47,7 @@ func (d *doctor) node(ctx context.Context, c config.Loaded, known bool) {
 		d.settings(ctx, node, c, p.Self.Status)
 	}
 	if p.Self.Network == "" {
-		d.warn("network", "join one: g2g join"+d.a.AtDir(d.dir), "the node belongs to no network yet")
+		d.warn("network", "join a network with g2g join"+d.a.AtDir(d.dir), "the node has not joined a network yet")
 		return
 	}
 	d.leaf(p)
@@ -54,23 +55,31 @@ func (d *doctor) node(ctx context.Context, c config.Loaded, known bool) {
 	d.rulings(ctx, node)
 	d.bound(ctx, p.Self.Status)
 	d.addresses(ctx, p.Self.Status)
-	d.peers(ctx, node, p)
-	d.services(ctx, node)
+	member := p.Self.Status.Evicted == ""
+	if member {
+		d.peers(ctx, node, p)
+		d.services(ctx, node)
+	} else {
+		// Connectivity checks would fail and wrongly blame the network.
+		d.problem("peers", "fix the membership problem above", "peers reject this node because it is no longer a member")
+	}
 	if known {
 		d.passages(ctx, c.Config, p)
 	}
-	d.events(ctx, node)
+	d.events(ctx, node, member)
 }
 
 func (d *doctor) running(p api.Picture) {
 	s := p.Self.Status
-	d.ok("node", "%s answers, up for %s", s.Name, cli.Span(max(time.Duration(s.UptimeS)*time.Second, time.Second)))
+	d.ok("node", "%s is running, uptime %s", s.Name, cli.Span(max(time.Duration(s.UptimeS)*time.Second, time.Second)))
 	socket := admin.SocketPath(d.dir)
 	if info, err := os.Stat(socket); err == nil && modes && info.Mode().Perm()&0o077 != 0 {
-		d.problem("socket", "chmod 600 "+cli.ShellWord(socket), "%s has mode %04o: other users can command the node", socket, info.Mode().Perm())
+		d.problem("socket", "chmod 600 "+cli.ShellWord(socket),
+			"%s has mode %04o: other users can control the node", socket, info.Mode().Perm())
 	}
 	if own := cli.BuildVersion().Version; own != s.Version {
-		d.warn("version", "start the node again to run this one", "the node runs g2g %s, this is g2g %s", s.Version, own)
+		d.warn("version", "restart the node with this binary so that the versions match",
+			"the node is running g2g %s, but this binary is g2g %s", s.Version, own)
 	}
 }
 
@@ -86,12 +95,12 @@ func (d *doctor) unread() bool {
 
 // settings looks for what the file says and the node does not do. The node can be asked for a few settings only.
 func (d *doctor) settings(ctx context.Context, node *api.Client, c config.Loaded, s api.StatusView) {
-	const flags = "a flag of g2g serve, or a G2G_ variable that it was given, goes before the file: change it there"
+	const flags = "a g2g serve flag or G2G_ environment variable overrides the file; change or remove the override"
 	reload, restart := flags, flags
 	if d.unread() {
-		reload, restart = "send the node SIGHUP", "start the node again"
-		d.warn("config", "send the node SIGHUP: its log names the settings that wait for a restart",
-			"%s was changed after the node's start: it may not run with all of it", config.FileName)
+		reload, restart = "send SIGHUP to the node to reload its configuration", "restart the node"
+		d.warn("config", "send SIGHUP to the node to reload the file; the log lists any settings that require a restart",
+			"%s was modified after the node started, so some settings may not be in effect", config.FileName)
 	}
 	check := func(key, how string, wrong bool, format string, args ...any) {
 		if wrong && strings.HasPrefix(c.Origin(key), "file ") {
@@ -99,20 +108,22 @@ func (d *doctor) settings(ctx context.Context, node *api.Client, c config.Loaded
 		}
 	}
 	want := c.Config
-	check("name", reload, want.Name != s.Name, "is %s, the node's is %s", want.Name, s.Name)
+	check("name", reload, want.Name != s.Name, "is set to %s, but the running node is named %s", want.Name, s.Name)
 	for _, l := range []struct{ key, wanted, bound string }{
 		{"gossip.listen", want.Gossip.Listen, s.GossipAddress}, {"register.listen", want.Register.Listen, s.RegisterAddress},
 	} {
-		check(l.key, restart, l.bound != "" && !boundAs(l.wanted, l.bound), "is %s, the node listens at %s", l.wanted, l.bound)
+		check(l.key, restart, l.bound != "" && !boundAs(l.wanted, l.bound),
+			"is set to %s, but the node is listening on %s", l.wanted, l.bound)
 	}
 	for _, address := range want.Gossip.Advertise {
 		told := s.Mode != api.ModeServer || slices.Contains(s.Advertised, address)
-		check("gossip.advertise", reload, !told, "has %s, the node does not tell it", address)
+		check("gossip.advertise", reload, !told, "includes %s, but the node is not advertising that address", address)
 	}
 	services, err := node.Services(ctx)
 	for _, address := range want.Services {
 		at, ok := api.ServiceAt(services, address)
-		check("services", reload, err == nil && (!ok || at.Origin == api.OriginPeers), "has %s, the node does not visit it", address)
+		check("services", reload, err == nil && (!ok || at.Origin == api.OriginPeers),
+			"includes %s, but the node has not loaded that seed address", address)
 	}
 }
 
@@ -138,34 +149,42 @@ func (d *doctor) leaf(p api.Picture) {
 	l := p.Self.Leaf
 	switch {
 	case l.NotAfter == nil || l.NotBefore == nil:
-		d.problem("leaf", "look at the log of the node", "the node has no leaf")
+		d.problem("leaf", "check the node's log", "the node has no certificate")
 		return
 	case l.NotBefore.After(p.Taken):
-		d.problem("clock", clockHint+"; then g2g cert rotate"+d.a.AtDir(d.dir),
-			"the leaf begins %s from now: this machine's clock has gone back", cli.Span(l.NotBefore.Sub(p.Taken)))
+		d.problem("clock", clockHint+", then run g2g cert rotate"+d.a.AtDir(d.dir),
+			"the certificate is not valid for another %s: the system clock has moved backward",
+			cli.Span(l.NotBefore.Sub(p.Taken)))
 	case !l.NotAfter.After(p.Taken):
-		d.problem("leaf", "g2g cert rotate"+d.a.AtDir(d.dir)+"; then look at the log for why it was not renewed",
-			"the leaf ended %s ago", cli.Span(p.Taken.Sub(*l.NotAfter)))
+		d.problem("leaf", "run g2g cert rotate"+d.a.AtDir(d.dir)+", then check the log to see why automatic rotation failed",
+			"the certificate expired %s ago", cli.Span(p.Taken.Sub(*l.NotAfter)))
 	case len(api.DueOf(api.CertsOf(p)[:1], p.Taken, 0)) > 0:
-		d.warn("leaf", "g2g cert rotate"+d.a.AtDir(d.dir)+"; then look at the log for why it was not renewed",
-			"the leaf should have been renewed: it ends in %s", cli.Span(l.NotAfter.Sub(p.Taken)))
+		d.warn("leaf", "run g2g cert rotate"+d.a.AtDir(d.dir)+", then check the log to see why automatic rotation failed",
+			"the certificate is overdue for rotation and expires in %s", cli.Span(l.NotAfter.Sub(p.Taken)))
 	default:
 		d.ok("leaf", "%s", api.LeafText(l, p.Taken))
 	}
 	d.clocks(p)
 }
 
-// membership looks whether it holds, and for how long.
+// membership reports whether the node was evicted and when its membership expires.
 func (d *doctor) membership(p api.Picture) {
 	s := p.Self.Status
 	switch {
 	case s.Evicted != "":
-		d.problem("membership", "if that is a mistake: g2g vouch, where it was evicted", "the node is no member any more: %s", s.Evicted)
+		hint := "to undo the eviction, run g2g vouch " + s.ID +
+			" on the node that issued the eviction, or on any member with --founder-key FILE"
+		if s.MemberUntil != nil && !s.MemberUntil.After(p.Taken) {
+			hint = "restart the node with a newer standing token: g2g serve --join @FILE" + d.a.AtDir(d.dir)
+		}
+		d.problem("membership", hint, "this node is no longer a member of the network: %s", s.Evicted)
 	case s.MemberUntil == nil:
 	case len(s.DueMembership(p.Taken)) > 0:
-		d.warn("membership", api.RenewMembership, "the node is a member until %s, by standing token %s", cli.Until(s.MemberUntil, p.Taken), s.StandingToken)
+		d.warn("membership", "write a newer standing token to the file passed to g2g serve --join @FILE; the node rereads it",
+			"the membership expires at %s; it was granted by standing token %s",
+			cli.Until(s.MemberUntil, p.Taken), s.StandingToken)
 	default:
-		d.ok("membership", "until %s, by standing token %s", cli.Until(s.MemberUntil, p.Taken), s.StandingToken)
+		d.ok("membership", "valid until %s, granted by standing token %s", cli.Until(s.MemberUntil, p.Taken), s.StandingToken)
 	}
 }
 
@@ -180,23 +199,24 @@ func (d *doctor) rulings(ctx context.Context, node *api.Client) {
 	case err != nil:
 		d.warn("rulings", "", "%s", cli.Reason(err))
 	case len(all) >= manyRulings:
-		d.warn("rulings", "a machine that retires needs g2g leave, no eviction", "the network keeps %d evictions of at most %d", len(all), manyRulings/3*4)
+		d.warn("rulings", "retire trusted machines with g2g leave instead of evicting them (their credentials stay valid)",
+			"the network stores %d revocation records; the limit is %d", len(all), manyRulings/3*4)
 	}
 }
 
 // bound connects to the node's own ports.
 func (d *doctor) bound(ctx context.Context, s api.StatusView) {
 	if s.Mode == api.ModeClient {
-		d.ok("ports", "a client-mode node has none")
+		d.ok("ports", "a client-mode node does not listen on any ports")
 		return
 	}
 	for _, l := range []struct{ what, at string }{{"gossip", s.GossipAddress}, {"register", s.RegisterAddress}} {
 		conn, err := (&net.Dialer{Timeout: time.Second}).DialContext(ctx, "tcp", l.at)
 		if err != nil {
-			d.problem("ports", "is there a firewall on this machine? look at the log of the node", "%s: %v", l.what, err)
+			d.problem("ports", "check this machine's firewall rules and the node's log", "%s: %v", l.what, err)
 			continue
 		}
 		_ = conn.Close()
-		d.ok("ports", "%s %s is held by the node", l.what, l.at)
+		d.ok("ports", "%s address %s is accepting connections", l.what, l.at)
 	}
 }

@@ -26,7 +26,7 @@ const (
 
 // addresses looks at what the node tells others of where it is.
 func (d *doctor) addresses(ctx context.Context, s api.StatusView) {
-	const hint = "set gossip.advertise to an address that the others can reach, and send the node SIGHUP"
+	const hint = "set gossip.advertise to an address that peers can reach, then send SIGHUP to the node"
 	if s.Mode == api.ModeClient {
 		return
 	}
@@ -34,24 +34,27 @@ func (d *doctor) addresses(ctx context.Context, s api.StatusView) {
 	for _, address := range s.Advertised {
 		kind, err := kindOf(ctx, address)
 		if err != nil {
-			d.problem("addresses", "correct the name, or gossip.advertise", "%s is told to others: %v", address, err)
+			d.problem("addresses", "fix the DNS record, or correct gossip.advertise",
+				"cannot resolve advertised address %s: %v", address, err)
 		}
 		kinds[kind]++
 	}
 	switch all := cli.List(s.Advertised); len(s.Advertised) {
 	case 0:
-		d.problem("addresses", hint, "the node tells no address")
+		d.problem("addresses", hint, "the node does not advertise any address")
 	case kinds["loopback"]:
 		d.warn("addresses", hint, "only nodes on this machine can reach %s", all)
 	case kinds["private"] + kinds["loopback"]:
-		d.found = append(d.found, Finding{LevelOK, "addresses", all + " (private)", "if nodes elsewhere are to reach it: " + hint})
+		d.found = append(d.found,
+			Finding{LevelOK, "addresses", all + " (private)", "to accept peers from outside this private network, " + hint})
 	default:
 		d.ok("addresses", "%s", all)
 	}
 	for _, host := range s.Observed {
 		if seenElsewhere(host, s.Advertised) {
-			d.warn("addresses", "if the gossip port can be reached there, set gossip.advertise to it; behind NAT forward the port first",
-				"peers see this node at %s, which it does not tell", host)
+			d.warn("addresses", "if the gossip port is reachable at that address, add the address to gossip.advertise; "+
+				"behind NAT, forward the port first",
+				"peers see this node connecting from %s, which is not an advertised address", host)
 		}
 	}
 }
@@ -100,17 +103,19 @@ func (d *doctor) peers(ctx context.Context, node *api.Client, p api.Picture) {
 	left := p.Self.Status.Peers.Left
 	switch {
 	case len(servers) == 0 && left > 0:
-		d.warn("peers", "if they are to be there, start them again: g2g serve", "the node is the only one: %s left", cli.Count(left, "other"))
+		d.warn("peers", "if those peers should be running, start them with g2g serve",
+			"this is the only running node: %s left the network", cli.Count(left, "peer"))
 	case p.Self.Status.Isolated, len(alive) == 0 && len(servers) > 0:
 		why, hint := d.isolated(ctx, node)
-		d.problem("peers", hint, "the node hears no peer: %s listed, %d alive%s", cli.Count(len(servers), "other"), len(alive), why)
+		d.problem("peers", hint, "the node is isolated (%s known, %d alive)%s",
+			cli.Count(len(servers), "peer"), len(alive), why)
 	case len(servers) == 0:
-		d.ok("peers", "the node knows no others: it is the only one")
+		d.ok("peers", "the node has no known peers")
 	}
 	for _, q := range servers[:min(len(servers), maxPinged)] {
-		hint := "is it up, and can this machine connect to " + cli.List(q.Addresses) + "?"
+		hint := "check that the peer is running and that this machine can connect to " + cli.List(q.Addresses)
 		if q.Reason == stale.Stalled.String() {
-			hint = "its process answers and does no work: look at its log, and start it again"
+			hint = "the peer responds but is not producing heartbeats; check its log, then restart it"
 		}
 		if q.State != api.StateAlive || q.Unreachable {
 			d.warn("peers", hint, "%s is %s", q.Name, api.Describe(q))
@@ -130,15 +135,16 @@ func (d *doctor) names(p api.Picture) {
 	}
 	for _, name := range cli.KeysOf(called) {
 		if called[name] > 1 {
-			d.warn("names", "give each a name of its own in its g2g.toml, and send it SIGHUP; until then use the IDs",
-				"%s are called %s", cli.Count(called[name], "peer"), name)
+			d.warn("names", "set a unique name in each peer's g2g.toml and reload with SIGHUP; until then, use node IDs",
+				"%s share the name %s", cli.Count(called[name], "peer"), name)
 		}
 	}
 }
 
 // isolated is what the node last said of why it reaches no peer, and what to do about that.
 func (d *doctor) isolated(ctx context.Context, node *api.Client) (why, hint string) {
-	const soon = "is this machine's network up, and the others' gossip ports open to it? The node knows more after 15 seconds: run this again"
+	const soon = "check that this machine is online and can reach its peers' gossip ports; " +
+		"run g2g doctor again in 15 seconds for a more specific diagnosis"
 	hint = soon
 	_ = node.Events(ctx, 0, false, func(e api.EventView) error { // where it does not answer, others find that
 		if e.Kind != "isolated" {
@@ -159,10 +165,12 @@ func (d *doctor) call(ctx context.Context, node *api.Client, peers []api.PeerVie
 	ctx, cancel := context.WithTimeout(ctx, doctorPing)
 	defer cancel()
 	failed := make([]error, len(peers))
+	notMember := make([]bool, len(peers))
 	var wait sync.WaitGroup
 	for i, q := range peers {
 		wait.Go(func() {
 			failed[i] = node.Ping(ctx, q.ID, 1, func(t api.TripView) error {
+				notMember[i] = t.NotMember
 				if t.Error != "" {
 					return fmt.Errorf("%s", t.Error)
 				}
@@ -177,10 +185,14 @@ func (d *doctor) call(ctx context.Context, node *api.Client, peers []api.PeerVie
 			answered++
 			continue
 		}
-		d.warn("peers", "can this machine connect to "+cli.List(peers[i].Addresses)+"?", "%s does not answer: %s", peers[i].Name, cli.Reason(err))
+		hint := "check that this machine can connect to " + cli.List(peers[i].Addresses)
+		if notMember[i] {
+			hint = "one node does not accept the other as a member; run g2g status and g2g peers --evicted on both"
+		}
+		d.warn("peers", hint, "ping to %s failed: %s", peers[i].Name, cli.Reason(err))
 	}
 	if answered > 0 {
-		d.ok("peers", "%d of %s called answered", answered, cli.Count(len(peers), "peer"))
+		d.ok("peers", "%d of %s responded to a ping", answered, cli.Count(len(peers), "peer"))
 	}
 }
 
@@ -191,7 +203,9 @@ func (d *doctor) clocks(p api.Picture) {
 			continue
 		}
 		if ahead := q.Leaf.NotBefore.Add(tooEarly).Sub(p.Taken); ahead > pki.Tolerance {
-			d.warn("clock", clockHint, "the leaf of %s was made %s from now: its clock or this one is wrong", q.Name, cli.Span(ahead))
+			d.warn("clock", clockHint,
+				"the certificate of %s is dated %s in the future: either that peer's clock or the local clock is wrong",
+				q.Name, cli.Span(ahead))
 		}
 	}
 }
@@ -204,8 +218,9 @@ func (d *doctor) services(ctx context.Context, node *api.Client) {
 	}
 	for _, s := range services {
 		if s.Error != "" {
-			d.warn("services", "does some member listen behind it? it can be removed with g2g services remove, or from the configuration",
-				"nobody answered at %s: %s", s.Address, s.Error)
+			d.warn("services", "check that the address leads to a running member, "+
+				"or remove it with g2g services remove or from the configuration",
+				"cannot reach a member at seed address %s: %s", s.Address, s.Error)
 		}
 	}
 }
@@ -213,10 +228,14 @@ func (d *doctor) services(ctx context.Context, node *api.Client) {
 // ordinary are the kinds of events that the other checks have the present state of.
 var ordinary = []string{api.StateAlive, api.StateLate, api.StateDead, api.StateLeft, "reachable", api.Unreachable, "gap", "disk", "isolated"}
 
-// events tells of what the node has warned of lately, the last of each kind.
-func (d *doctor) events(ctx context.Context, node *api.Client) {
+// events reports the most recent warning or error event of each kind. If the node is not a member,
+// it omits the node's own eviction, which the membership check already reports.
+func (d *doctor) events(ctx context.Context, node *api.Client, member bool) {
 	last, times := map[string]api.EventView{}, map[string]int{}
 	err := node.Events(ctx, eventsSince, false, func(e api.EventView) error {
+		if !member && e.Kind == api.StateEvicted && e.Severity == "error" {
+			return nil
+		}
 		if e.Severity != "info" && !slices.Contains(ordinary, e.Kind) {
 			last[e.Kind] = e
 			times[e.Kind]++
@@ -229,11 +248,16 @@ func (d *doctor) events(ctx context.Context, node *api.Client) {
 	}
 	for _, kind := range cli.KeysOf(last) {
 		e := last[kind]
-		what := fmt.Sprintf("%s in the last hour (%s): %s", kind, cli.Count(times[kind], "time"), strings.TrimSpace(e.Name+" "+e.Detail))
+		what := cli.Count(times[kind], fmt.Sprintf("%q event", kind)) + " in the last hour; most recent"
+		if e.Name != "" {
+			what += " (peer " + e.Name + ")"
+		}
+		what += ": " + e.Detail
 		if kind == "clone" && e.Severity == "error" {
-			d.problem("events", "two nodes use one identity: stop one, and give it a folder and a token of its own", "%s", what)
+			d.problem("events",
+				"two nodes share the same identity; stop one and rejoin it with a new data directory and token", "%s", what)
 			continue
 		}
-		d.warn("events", "see g2g events"+d.a.AtDir(d.dir), "%s", what)
+		d.warn("events", "for details, run g2g events"+d.a.AtDir(d.dir), "%s", what)
 	}
 }

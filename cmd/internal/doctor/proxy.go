@@ -12,29 +12,35 @@ import (
 // passages looks at both ends of routes and forwards: the programs that routes lead to, and the peers that forwards do.
 func (d *doctor) passages(ctx context.Context, c config.Config, p api.Picture) {
 	if p.Self.Mode != api.ModeServer && len(c.Routes) > 0 {
-		d.warn("route", "take the routes out, or join again with a server token", "a client-mode member has no port: it serves nothing")
+		d.warn("route", "remove the routes, or rejoin with a server-mode token",
+			"routes have no effect because a client-mode node cannot serve calls")
 		return
 	}
 	unsure := ""
 	if d.unread() {
-		unsure = "; a route that is new in " + config.FileName + " counts after a restart of the node"
+		unsure = "; routes added to " + config.FileName + " take effect on restart"
 	}
 	ctx, cancel := context.WithTimeout(ctx, answerTime)
 	defer cancel()
 	for _, r := range c.Routes {
 		conn, err := new(net.Dialer).DialContext(ctx, "tcp", r.Address)
 		if err != nil {
-			d.warn("route", "start the program that serves it, or correct backend", "no program listens where %s is routed to: %s", r.Service, cli.Reason(err))
+			d.warn("route", "start the backend, or correct the route's backend setting",
+				"cannot connect to the backend for %s: %s", r.Service, cli.Reason(err))
 			continue
 		}
 		_ = conn.Close()
-		d.ok("route", "a program listens at %s for %s%s", r.Address, r.Service, unsure)
+		d.ok("route", "backend %s for %s is accepting connections%s", r.Address, r.Service, unsure)
+	}
+	if p.Self.Status.Evicted != "" {
+		return // no peer is available to a non-member, whatever routes it has
 	}
 	for _, f := range c.Forwards {
 		if n := len(p.Serving(f.Service)); n > 0 {
-			d.ok("forward", "%s in the order: %s", cli.Count(n, "peer"), f.Service)
+			d.ok("forward", "%s available for %s", cli.Count(n, "peer"), f.Service)
 			continue
 		}
-		d.warn("forward", "give a node beside a program that serves it a [[route]], and start that node again", "no peer in the order serves %s", f.Service)
+		d.warn("forward", "add a [[route]] for the service on the node next to its backend, then restart that node",
+			"no available peer serves %s", f.Service)
 	}
 }

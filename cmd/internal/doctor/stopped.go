@@ -19,11 +19,11 @@ import (
 // stopped looks whether a node could run in a folder where none does.
 func (d *doctor) stopped(ctx context.Context, c config.Loaded, known bool) {
 	d.startable(ctx, c, known)
-	hint := "start it: g2g serve" + d.a.AtDir(d.dir)
+	hint := "start the node with g2g serve" + d.a.AtDir(d.dir)
 	if d.count(LevelProblem) > 0 {
-		hint = "mend the problems, then " + hint
+		hint = "fix the problems above, then " + hint
 	}
-	d.warn("node", hint, "no node runs in the folder")
+	d.warn("node", hint, "no node is running in this data directory")
 }
 
 func (d *doctor) startable(ctx context.Context, c config.Loaded, known bool) {
@@ -38,7 +38,7 @@ func (d *doctor) startable(ctx context.Context, c config.Loaded, known bool) {
 		return
 	}
 	if m.Mode == api.ModeClient {
-		d.ok("ports", "a client-mode node has none")
+		d.ok("ports", "a client-mode node does not listen on any ports")
 		return
 	}
 	d.free(ctx, "gossip.listen", c.Config.Gossip.Listen)
@@ -48,20 +48,21 @@ func (d *doctor) startable(ctx context.Context, c config.Loaded, known bool) {
 // state reads the state file, if there is one, and says whether a node could use it.
 func (d *doctor) state() (local.Membership, bool) {
 	if _, err := os.Lstat(filepath.Join(d.dir, store.StateFile)); errors.Is(err, fs.ErrNotExist) {
-		d.ok("state", "there is no %s yet", store.StateFile)
+		d.ok("state", "%s does not exist yet", store.StateFile)
 		return local.Membership{}, true
 	}
 	m, err := local.MembershipIn(d.dir)
 	switch {
 	case errors.Is(err, store.ErrBusy):
-		d.problem("node", "find the process that has "+store.StateFile+" open, and end it", "a process has the folder open, but does not answer at its socket")
+		d.problem("node", "stop the process that has "+store.StateFile+" open",
+			"the data directory is locked by a process that is not responding on the admin socket")
 	case errors.Is(err, fs.ErrPermission) && d.count(LevelProblem) > 0: // of the files, which is said
 	case err != nil:
-		d.problem("state", "put the folder back from a backup: g2g help backup", "%v", err)
+		d.problem("state", "restore the data directory from a backup; see g2g help backup", "%v", err)
 	case m.ID == "":
-		d.warn("state", "join one: g2g join"+d.a.AtDir(d.dir), "the folder belongs to no network yet")
+		d.warn("state", "join a network with g2g join"+d.a.AtDir(d.dir), "the node has not joined a network yet")
 	default:
-		d.ok("state", "a member of %s in %s mode", m.Network(), m.Mode)
+		d.ok("state", "the node is a member of %s in %s mode", m.Network(), m.Mode)
 	}
 	return m, err == nil
 }
@@ -74,9 +75,9 @@ func (d *doctor) free(ctx context.Context, key, address string) {
 		d.ok("ports", "%s %s is free", key, address)
 		return
 	}
-	hint := fmt.Sprintf("choose another address for %s: g2g help config", key)
+	hint := fmt.Sprintf("set %s to a different address; see g2g help config", key)
 	if errors.Is(err, syscall.EADDRINUSE) {
-		hint = "another program or node listens there: end it, or choose another port for " + key
+		hint = "stop the process that is using the port, or choose a different port for " + key
 	}
 	d.problem("ports", hint, "%s: %v", key, err)
 }

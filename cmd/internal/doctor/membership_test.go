@@ -1,0 +1,78 @@
+package doctor
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/clitest"
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+// A node that its peers reject needs advice about its membership, not about ports or routes.
+func TestDoctorExplainsRejectedNode(t *testing.T) {
+	symptoms := []string{"can connect", "gossip ports", "seed address", "[[route]]", "refusal detail"}
+	for name, c := range map[string]struct {
+		change       func(*adminpb.Snapshot)
+		want, absent []string
+	}{
+		"evicted": {
+			change: func(s *adminpb.Snapshot) { s.Self.Evicted = "evicted by the founder key" },
+			want: []string{
+				"problem membership this node is no longer a member of the network: evicted by the founder key",
+				"g2g vouch " + clitest.FakeID(1),
+				"problem peers peers reject this node",
+			},
+			absent: symptoms,
+		},
+		"expired": {
+			change: func(s *adminpb.Snapshot) {
+				s.Self.Evicted, s.Self.MemberUntil = "its membership ended", s.TimeMs/1000-1
+			},
+			want:   []string{"problem membership", "newer standing token"},
+			absent: append([]string{"vouch"}, symptoms...),
+		},
+		"rejected by one peer but still a member": {
+			change: func(*adminpb.Snapshot) {},
+			want: append([]string{
+				`1 "evicted" event in the last hour; most recent (peer node-b): refusal detail`,
+				"ping to node-b failed: refused\none node does not accept the other as a member",
+			}, symptoms...),
+			absent: []string{"problem membership"},
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := clitest.FakePicture()
+			s.Self.Mode = api.ModeClient // keeps doctor from dialing the fixture's ports
+			s.Self.Isolated = true
+			c.change(s)
+			f := clitest.ServeFake(t, &clitest.FakeNode{
+				Shows:    []*adminpb.Snapshot{s},
+				Shared:   clitest.FakeServices(),
+				Trips:    []*adminpb.PingResponse{{Error: "refused", NotMember: true}},
+				EventLog: []*adminpb.Event{{Kind: "evicted", Severity: "error", Name: "node-b", Detail: "refusal detail"}},
+			})
+			const forward = "[[forward]]\nservice = \"a.B\"\nlisten = \"127.0.0.1:0\"\n"
+			if err := clitest.WriteFile(f.Dir, config.FileName, forward); err != nil {
+				t.Fatal(err)
+			}
+			d := &doctor{a: &cli.App{}, dir: f.Dir}
+			loaded, ok := d.config()
+			d.node(t.Context(), loaded, ok)
+
+			var got strings.Builder
+			for _, f := range d.found {
+				fmt.Fprintf(&got, "%s %s %s\n%s\n", f.Level, f.Check, f.What, f.Hint)
+			}
+			clitest.WantContains(t, got.String(), c.want...)
+			for _, text := range c.absent {
+				if strings.Contains(got.String(), text) {
+					t.Errorf("unexpected %q in:\n%s", text, &got)
+				}
+			}
+		})
+	}
+}
