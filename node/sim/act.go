@@ -160,7 +160,7 @@ func (w *world) grow(count int) {
 	for range count {
 		n, err := w.admit()
 		if err != nil {
-			w.checks.fail(n, "is not admitted: %v", err)
+			w.checks.fail(n, "could not be admitted: %v", err)
 			return
 		}
 		w.start(n)

@@ -18,7 +18,7 @@ type news struct {
 func (n *node) broadcast() {
 	n.do(func(now time.Time) {
 		if err := n.machine.Broadcast(now, "news", nil); err != nil && !errors.Is(err, broadcasts.ErrFull) {
-			n.w.checks.fail(n, "does not broadcast: %v", err)
+			n.w.checks.fail(n, "failed to send a broadcast: %v", err)
 		}
 	})
 }
@@ -28,7 +28,7 @@ func (w *world) hears(n *node, id broadcasts.ID) {
 	for _, b := range w.news {
 		if b.ID == id {
 			if !w.checks.ok(!b.nodes[n]) {
-				w.checks.fail(n, "is told a broadcast again that is %s old", time.Duration(w.now-b.at))
+				w.checks.fail(n, "received a duplicate of a broadcast sent %s ago", time.Duration(w.now-b.at))
 			}
 			b.nodes[n] = true
 			return
@@ -47,7 +47,7 @@ func (w *world) unheard() {
 		}
 		for _, n := range w.nodes {
 			if n.working() && n.healthy <= since && !w.checks.ok(b.nodes[n]) {
-				w.checks.fail(n, "has not heard a broadcast that is %s old", time.Duration(w.now-b.at))
+				w.checks.fail(n, "never received a broadcast sent %s ago", time.Duration(w.now-b.at))
 			}
 		}
 	}

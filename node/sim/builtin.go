@@ -9,12 +9,12 @@ import (
 //go:embed scenarios/*.txt
 var scenarios embed.FS
 
-// A Scenario is one that comes with the program.
+// A Scenario is a built-in scenario. About describes it, and Text is the source to pass to [Parse].
 type Scenario struct {
 	Name, About, Text string
 }
 
-// Builtin are the scenarios that come with the program, ordered by name.
+// Builtin returns the built-in scenarios, sorted by name.
 func Builtin() []Scenario {
 	entries, err := scenarios.ReadDir("scenarios")
 	if err != nil {

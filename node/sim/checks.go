@@ -44,7 +44,7 @@ func (c *checks) ok(is bool) bool {
 // own holds what is saved to never going back.
 func (c *checks) own(n *node, was, is gossip.Own) {
 	if !c.ok(is.Sequence >= was.Sequence && is.Incarnation >= was.Incarnation && is.Epoch >= was.Epoch && is.MinEpoch >= was.MinEpoch) {
-		c.fail(n, "saves %+v after %+v", is, was)
+		c.fail(n, "saved counters %+v, a rollback from %+v", is, was)
 	}
 }
 
@@ -61,7 +61,7 @@ func (c *checks) message(n *node, m gossip.Message) {
 		c.contacts(n, m.Contacts, gossip.MaxIntroduced)
 	case gossip.ExchangeRequest:
 		if !c.ok(len(m.Digest) <= gossip.MaxDigest) {
-			c.fail(n, "sends a digest of %d", len(m.Digest))
+			c.fail(n, "sent an oversized digest with %d entries", len(m.Digest))
 		}
 		c.beats(n, m.Beats, len(m.Digest))
 	case gossip.ExchangeResponse:
@@ -75,22 +75,23 @@ func (c *checks) message(n *node, m gossip.Message) {
 
 func (c *checks) contacts(n *node, contacts []*view.Contact, bound int) {
 	if !c.ok(len(contacts) <= bound) {
-		c.fail(n, "sends %d contacts where %d are allowed", len(contacts), bound)
+		c.fail(n, "sent %d member records; the limit is %d", len(contacts), bound)
 	}
 	for _, told := range contacts {
 		if !c.ok(told.ID != n.id || told.Sequence <= n.disk.Own.Sequence) {
-			c.fail(n, "tells its sequence %d, saved is %d", told.Sequence, n.disk.Own.Sequence)
+			c.fail(n, "announced sequence number %d before saving it; the saved value is %d",
+				told.Sequence, n.disk.Own.Sequence)
 		}
 	}
 }
 
 func (c *checks) beats(n *node, beats []gossip.IndexedBeat, places int) {
 	if !c.ok(len(beats) <= gossip.MaxBeats) {
-		c.fail(n, "sends %d beats", len(beats))
+		c.fail(n, "sent too many heartbeats in one message: %d", len(beats))
 	}
 	for _, b := range beats {
 		if !c.ok(b.Index >= 0 && b.Index < places && b.Sequence > 0 && b.Sequence <= view.LadderLength) {
-			c.fail(n, "sends beat %d at place %d of %d", b.Sequence, b.Index, places)
+			c.fail(n, "sent an invalid heartbeat: sequence number %d, index %d of %d", b.Sequence, b.Index, places)
 		}
 	}
 }
@@ -102,10 +103,10 @@ func (c *checks) look(w *world) {
 			continue
 		}
 		if !c.ok(len(n.machine.ActivePeers()) <= gossip.MaxActive) {
-			c.fail(n, "has %d active peers", len(n.machine.ActivePeers()))
+			c.fail(n, "has too many active peers: %d", len(n.machine.ActivePeers()))
 		}
 		if !c.ok(len(n.machine.Reserve()) <= gossip.MaxReserve) {
-			c.fail(n, "has %d in reserve", len(n.machine.Reserve()))
+			c.fail(n, "has too many entries in its address cache: %d", len(n.machine.Reserve()))
 		}
 		if missing := len(w.nodes) - len(n.seen); missing > 0 {
 			n.seen = append(n.seen, make([]version, missing)...)
@@ -171,7 +172,7 @@ func (c *checks) version(n, subject *node, e *view.Entry) {
 	was, is := n.seen[subject.index], version{e.Sequence, e.Incarnation, e.BeatSequence}
 	back := is.contact < was.contact || is.incarnation < was.incarnation || is.incarnation == was.incarnation && is.beat < was.beat
 	if !c.ok(!back) {
-		c.fail(n, "goes back with %s from %+v to %+v", subject.name, was, is)
+		c.fail(n, "rolled back its record of %s from %+v to %+v", subject.name, was, is)
 	}
 	n.seen[subject.index] = is
 }
@@ -185,12 +186,13 @@ func (c *checks) age(n, subject *node, e *view.Entry) {
 	}
 	if e.BeatSequence > uint64(len(subject.made)) {
 		if !c.ok(false) {
-			c.fail(n, "holds beat %d of %s, which has made %d", e.BeatSequence, subject.name, len(subject.made))
+			c.fail(n, "recorded heartbeat %d from %s, which has produced only %d",
+				e.BeatSequence, subject.name, len(subject.made))
 		}
 		return
 	}
 	age, truth := e.Age(n.clock()), time.Duration(w.now-subject.made[e.BeatSequence-1])
 	if !c.ok(age <= truth && age >= truth-youth) {
-		c.fail(n, "holds %s for %s old, the truth is %s", subject.name, age, truth)
+		c.fail(n, "reports the heartbeat age of %s as %s, but the actual age is %s", subject.name, age, truth)
 	}
 }

@@ -119,7 +119,7 @@ func (w *world) told(n *node, notice gossip.Notice) {
 	case gossip.KindBroadcast:
 		w.hears(n, broadcasts.ID{Sender: subject.identity.Key(), Number: notice.Number})
 	case gossip.KindMisbehaved, gossip.KindClone:
-		w.checks.fail(n, "accuses %s: %s", subject.name, notice.Detail)
+		w.checks.fail(n, "wrongly reported %s for misbehavior: %s", subject.name, notice.Detail)
 	}
 }
 
@@ -156,7 +156,7 @@ func (w *world) judge(observer, subject *node, k gossip.Kind) {
 			w.falseLateHealthy++
 		}
 	case gossip.KindLeft:
-		w.checks.fail(observer, "takes %s for gone, which never said goodbye", subject.name)
+		w.checks.fail(observer, "marked %s as left, but that node did not leave", subject.name)
 	}
 }
 

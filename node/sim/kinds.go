@@ -13,7 +13,7 @@ const pings = 4
 // A tally counts the messages of each kind.
 type tally [len(kindNames)]struct{ messages, bytes int }
 
-// A Kind is what messages of one kind cost a running node.
+// A Kind reports the traffic for one message type, per running node per second.
 type Kind struct {
 	Kind      string  `json:"kind"`
 	MessagesS float64 `json:"messages_s"`

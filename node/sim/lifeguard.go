@@ -9,36 +9,42 @@ import (
 // aftermath is for how long an Experiment still counts false verdicts when the trouble is over.
 const aftermath = 15 * time.Second
 
-// An Experiment is one cell of Lifeguard's (Dadgar, Phillips, Currey, DSN 2018): some members are blocked at each send and each receipt, once
-// or again and again. Other programs can be put through the same, and be compared by the Outcome.
+// An Experiment is one configuration of the experiment in the Lifeguard paper (Dadgar, Phillips and
+// Currey, DSN 2018), in which some members are blocked from sending and receiving, either once or
+// repeatedly. To compare g2g with another failure detector, run both with the same parameters and
+// compare their [Outcome] values.
 type Experiment struct {
 	Nodes     int
-	Quiet     time.Duration // before the trouble
-	Anomalous int           // members that are blocked
-	Blocked   time.Duration
-	Between   time.Duration // two blocks; 0 for one block
-	Lasts     time.Duration // the trouble
-	Interval  string        // gossip.interval
-	Stall     bool          // these members answer and do no work, and are not blocked
+	Quiet     time.Duration // time before the fault starts
+	Anomalous int           // number of members to block
+	Blocked   time.Duration // duration of each block
+	Between   time.Duration // pause between blocks; 0 blocks only once
+	Lasts     time.Duration // total duration of the fault
+	Interval  string        // value of gossip.interval
+	Stall     bool          // stop the members' heartbeats instead of blocking their messages
 }
 
-// An Outcome is what came of an Experiment. Times are since the trouble began, and sorted; rates are a node's and a second's.
+// An Outcome is the result of an [Experiment]. Detection times are measured from the start of the
+// fault and sorted in ascending order; undetected failures are omitted. Rates are per node per
+// second.
 type Outcome struct {
-	Subjects     int                // members that were blocked
-	First, Full  []time.Duration    // until one healthy member held a subject dead, and until all did; shorter where some were not found
-	False        int                // verdicts on healthy members
-	FalseHealthy int                // those of them by healthy members
-	Calm         float64            // messages before the trouble
-	Messages     float64            // during it
-	Bytes        float64            // during it
-	CalmKinds    map[string]float64 // the messages of g2g before it, by what they are about
-	Kinds        map[string]float64 // those during it
+	Subjects     int                // number of blocked members
+	First, Full  []time.Duration    // time until the first, and all, healthy members marked a subject dead
+	False        int                // number of times a healthy member was marked dead
+	FalseHealthy int                // like False, but counting only healthy observers
+	Calm         float64            // message rate before the fault
+	Messages     float64            // message rate during the fault
+	Bytes        float64            // byte rate during the fault
+	CalmKinds    map[string]float64 // g2g message rates by type before the fault
+	Kinds        map[string]float64 // g2g message rates by type during the fault
 }
 
-// A Verdict is one member that holds another one dead.
+// A Verdict records that the member Observer marked the member Subject dead.
 type Verdict struct{ Observer, Subject int }
 
-// Found fills in First and Full from the times of verdicts by so many healthy observers. Later ones than before do not count.
+// Found fills in o.First and o.Full from dead, which maps each verdict to its time. The observers
+// argument is the number of healthy members. The before argument is a cutoff time: later verdicts
+// are ignored.
 func (o *Outcome) Found(dead map[Verdict]time.Duration, observers int, before time.Duration) {
 	by := map[int][]time.Duration{}
 	for v, at := range dead {
@@ -72,7 +78,8 @@ func (e Experiment) scenario() string {
 	return fmt.Sprintf("nodes %d\njoined\ninterval %s\nlength %s\n%s\n", e.Nodes, e.Interval, end+aftermath, what)
 }
 
-// Play runs the experiment with g2g. It fails where the report of a run would have failed checks.
+// Play runs the experiment on a simulated g2g network. It returns an error if the parameters are
+// invalid or an invariant check fails.
 func (e Experiment) Play(seed uint64) (Outcome, error) {
 	plans, err := Parse("experiment", e.scenario())
 	if err != nil {

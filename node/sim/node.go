@@ -162,7 +162,7 @@ func (w *world) start(n *node) {
 		Random: random, Secrets: secrets{random}, Seal: n.seal, SealSummary: n.sealSummary, OnlyPublish: true, Terse: true, Spare: w.spare,
 	}, n.clock(), n.disk)
 	if err != nil {
-		w.checks.fail(n, "does not start: %v", err)
+		w.checks.fail(n, "failed to start: %v", err)
 		return
 	}
 	n.machine, n.armed, n.stopped, n.stalled = m, never, false, false
@@ -195,7 +195,7 @@ func (n *node) work(life int) {
 func (n *node) publish() {
 	n.do(func(now time.Time) {
 		if _, err := n.machine.Publish(now, signature.Signature{}); err != nil && !errors.Is(err, gossip.ErrHasty) {
-			n.w.checks.fail(n, "does not publish: %v", err)
+			n.w.checks.fail(n, "failed to publish its data signature: %v", err)
 		}
 	})
 }
@@ -293,7 +293,7 @@ func (n *node) timer() {
 		n.w.count().turns++
 		n.machine.Advance(now)
 		if !n.machine.Deadline().After(now) {
-			n.w.checks.fail(n, "has still work due after Advance: a busy loop")
+			n.w.checks.fail(n, "is in a busy loop: work is still due after Advance")
 			n.kill()
 			return
 		}

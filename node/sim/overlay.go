@@ -10,22 +10,23 @@ import (
 // floods is from how many nodes reach is measured.
 const floods = 50
 
-// An Overlay is the network's shape at one moment, over the nodes that run and are not stopped.
+// An Overlay is a snapshot of the gossip graph. It includes only nodes that are running and not
+// suspended.
 type Overlay struct {
 	AtS              float64 `json:"at_s"`
 	Nodes            int     `json:"nodes"`
-	Reach            float64 `json:"reach"`             // share that a flood over active links reaches, on average
-	Hops             float64 `json:"hops"`              // of those reached
-	MaxHops          int     `json:"max_hops"`          //
-	ActiveComponents int     `json:"active_components"` // of the graph of active links
-	ActiveLargest    float64 `json:"active_largest"`    // share in the largest
-	ViewComponents   int     `json:"view_components"`   // of the graph of who holds whom alive or late
-	ViewLargest      float64 `json:"view_largest"`
-	KnownComponents  int     `json:"known_components"` // with the reserves
-	ActiveMean       float64 `json:"active_mean"`      // active links a node to others that run
+	Reach            float64 `json:"reach"`             // mean fraction of nodes reached by flooding active links
+	Hops             float64 `json:"hops"`              // mean path length to the nodes reached
+	MaxHops          int     `json:"max_hops"`          // longest path length
+	ActiveComponents int     `json:"active_components"` // connected components formed by active links
+	ActiveLargest    float64 `json:"active_largest"`    // fraction of nodes in the largest active component
+	ViewComponents   int     `json:"view_components"`   // connected components formed by alive and late view entries
+	ViewLargest      float64 `json:"view_largest"`      // fraction of nodes in the largest view component
+	KnownComponents  int     `json:"known_components"`  // like ViewComponents, but including address caches
+	ActiveMean       float64 `json:"active_mean"`       // mean number of running active peers per node
 	ActiveMin        int     `json:"active_min"`
-	OneSided         int     `json:"one_sided"`      // active links whose other end does not have them
-	InMean           float64 `json:"in_degree_mean"` // by how many a node is held
+	OneSided         int     `json:"one_sided"`      // active links that only one end knows about
+	InMean           float64 `json:"in_degree_mean"` // mean number of views that contain a node
 	InP99            int     `json:"in_degree_p99"`
 	InMax            int     `json:"in_degree_max"`
 }

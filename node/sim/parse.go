@@ -11,13 +11,13 @@ import (
 	"github.com/g2g-net/g2g/node/view"
 )
 
-// MaxScenario bounds a scenario file, in bytes.
+// MaxScenario is the maximum size of a scenario file in bytes.
 const MaxScenario = 64 << 10
 
 // maxRuns bounds how many runs one scenario has.
 const maxRuns = 32
 
-// Language explains the scenario files, for people.
+// Language is a summary of the scenario file format. Run "g2g help sim" for the full reference.
 const Language = `A scenario is lines of words; # begins a comment. Settings come first, in any order:
 
   nodes 1000               how many members (1 to 100000)
@@ -56,15 +56,16 @@ Then what happens, each line with the time since the beginning:
 
 WHO is a share (10%), a count (5), all, or region NAME: of those that the line can be about, drawn by the seed.`
 
-// Parse reads a scenario: its plan, or several where it says each. File is its name for errors, which are
-// "file:line:column: what"; all lines with one are reported at once.
+// Parse parses a scenario and returns its plan, or one plan per value if the scenario has an "each"
+// line. The file name is used only in error messages, which have the form "file:line:column:
+// message". Up to ten invalid lines are reported together.
 func Parse(file, text string) ([]Plan, error) {
 	if len(text) > MaxScenario {
-		return nil, fmt.Errorf("%s: more than %d bytes", file, MaxScenario)
+		return nil, fmt.Errorf("%s: the scenario exceeds %d bytes", file, MaxScenario)
 	}
 	lines := split(text)
 	if len(lines) == 0 {
-		return nil, fmt.Errorf("%s: it is empty", file)
+		return nil, fmt.Errorf("%s: the scenario is empty", file)
 	}
 	name, values, err := variants(file, lines)
 	if err != nil {
@@ -122,9 +123,9 @@ func variants(file string, lines [][]word) (name string, values []string, err er
 		}
 		switch {
 		case name != "":
-			return "", nil, fault(file, words[0], "a second each")
+			return "", nil, fault(file, words[0], "only one \"each\" line is allowed")
 		case len(words) < 3 || len(words) > 2+maxRuns:
-			return "", nil, fault(file, words[0], "each needs a name and 1 to %d values", maxRuns)
+			return "", nil, fault(file, words[0], "\"each\" requires a name and 1 to %d values", maxRuns)
 		}
 		name = words[1].text
 		for _, w := range words[2:] {
@@ -182,7 +183,7 @@ func (p *parser) readLine(line []word) (err error) {
 	}
 	p.statement()
 	if len(p.line) > 0 {
-		p.fail(p.line[0], "%q is one word too many", p.line[0].text)
+		p.fail(p.line[0], "unexpected argument %q", p.line[0].text)
 	}
 	return nil
 }
@@ -196,7 +197,7 @@ func (p *parser) take(what string) word {
 	if len(p.line) == 0 {
 		end := p.last
 		end.column += len(end.text) + 1
-		p.fail(end, "%s is missing", what)
+		p.fail(end, "expected %s", what)
 	}
 	p.last = p.line[0]
 	p.line = p.line[1:]
@@ -213,13 +214,13 @@ func (p *parser) has(text string) bool {
 }
 
 func (p *parser) statement() {
-	w := p.take("a word")
+	w := p.take("a keyword")
 	if w.text != "at" && len(p.plan.Actions) > 0 {
-		p.fail(w, "settings come before what happens")
+		p.fail(w, "settings must come before actions")
 	}
 	if set := p.settings()[w.text]; set != nil {
 		if p.seen[w.text] {
-			p.fail(w, "%s stands twice", w.text)
+			p.fail(w, "duplicate setting %q", w.text)
 		}
 		p.seen[w.text] = true
 		set()
@@ -235,7 +236,7 @@ func (p *parser) statement() {
 	case "at":
 		p.action()
 	default:
-		p.fail(w, "%q is no setting and not at", w.text)
+		p.fail(w, "unknown setting %q", w.text)
 	}
 }
 
@@ -267,7 +268,7 @@ func (p *parser) number(least, most int) int {
 	w := p.take("a number")
 	n, err := strconv.Atoi(w.text)
 	if err != nil || n < least || n > most {
-		p.fail(w, "%q is no number from %d to %d", w.text, least, most)
+		p.fail(w, "%q is not an integer between %d and %d", w.text, least, most)
 	}
 	return n
 }
@@ -276,7 +277,7 @@ func (p *parser) span(least, most time.Duration) time.Duration {
 	w := p.take("a duration")
 	d, err := time.ParseDuration(w.text)
 	if err != nil || d < least || d > most {
-		p.fail(w, "%q is no duration from %s to %s", w.text, least, most)
+		p.fail(w, "%q is not a duration between %s and %s", w.text, least, most)
 	}
 	return d
 }
@@ -289,10 +290,10 @@ func percent(text string) (float64, bool) {
 }
 
 func (p *parser) share() float64 {
-	w := p.take("a share")
+	w := p.take("a percentage")
 	f, ok := percent(w.text)
 	if !ok {
-		p.fail(w, "%q is no share from 0%% to 100%%", w.text)
+		p.fail(w, "%q is not a percentage between 0%% and 100%%", w.text)
 	}
 	return f
 }
@@ -303,13 +304,16 @@ func (p *parser) region() {
 	}
 	s := &p.plan
 	w := p.take("a name")
-	if slices.ContainsFunc(s.Regions, func(r Region) bool { return r.Name == w.text }) || len(s.Regions) == maxRegions {
-		p.fail(w, "%q is one region too many", w.text)
+	if slices.ContainsFunc(s.Regions, func(r Region) bool { return r.Name == w.text }) {
+		p.fail(w, "duplicate region %q", w.text)
+	}
+	if len(s.Regions) == maxRegions {
+		p.fail(w, "cannot add region %q: the limit is %d regions", w.text, maxRegions)
 	}
 	share := p.take("a weight")
 	weight, err := strconv.ParseFloat(share.text, 64)
 	if err != nil || !(weight > 0 && weight <= 1e6) {
-		p.fail(share, "%q is no weight above 0", share.text)
+		p.fail(share, "invalid weight %q: must be greater than 0 and at most 1000000", share.text)
 	}
 	s.Regions = append(s.Regions, Region{w.text, weight})
 	for i := range s.RTT {
@@ -323,7 +327,7 @@ func (p *parser) place() int {
 	w := p.take("a region")
 	i := slices.IndexFunc(p.plan.Regions, func(r Region) bool { return r.Name == w.text })
 	if i < 0 {
-		p.fail(w, "there is no region %q", w.text)
+		p.fail(w, "unknown region %q", w.text)
 	}
 	return i
 }
@@ -339,7 +343,9 @@ func (p *parser) check() (errs []error) {
 	for i, row := range p.plan.RTT {
 		for j, d := range row {
 			if d == 0 && j > i {
-				errs = append(errs, fmt.Errorf("%s: there is no rtt between %s and %s", p.file, p.plan.Regions[i].Name, p.plan.Regions[j].Name))
+				errs = append(errs,
+					fmt.Errorf("%s: missing rtt between regions %s and %s",
+						p.file, p.plan.Regions[i].Name, p.plan.Regions[j].Name))
 			}
 		}
 	}
@@ -349,14 +355,15 @@ func (p *parser) check() (errs []error) {
 	return errs
 }
 
-// Check reports settings that do not go together. Whoever changes a plan that Parse made calls it.
+// Check returns an error if the simulation would end before its last scheduled event. Call it after
+// modifying a plan returned by [Parse].
 func (p *Plan) Check() error {
 	last := p.Join
 	for _, a := range p.Actions {
 		last = a.At
 	}
 	if last >= p.Length {
-		return fmt.Errorf("the length of %s is over before all that happens at %s", p.Length, last)
+		return fmt.Errorf("the simulation length (%s) must extend past the last scheduled event (at %s)", p.Length, last)
 	}
 	return nil
 }

@@ -11,14 +11,14 @@ func (p *parser) action() {
 	when := p.line[:min(1, len(p.line))]
 	a := Action{At: p.span(0, MaxLength)}
 	if n := len(p.plan.Actions); n > 0 && a.At < p.plan.Actions[n-1].At {
-		p.fail(when[0], "%s comes after %s", when[0].text, p.plan.Actions[n-1].At)
+		p.fail(when[0], "actions must be in chronological order: %s is listed after %s", when[0].text, p.plan.Actions[n-1].At)
 	}
 	a.Text = joined(p.line)
-	verb := p.take("what happens")
+	verb := p.take("an action")
 	a.Verb = verb.text
 	read := p.verbs(&a)[verb.text]
 	if read == nil {
-		p.fail(verb, "nothing is called %q", verb.text)
+		p.fail(verb, "unknown action %q", verb.text)
 	}
 	read()
 	p.plan.Actions = append(p.plan.Actions, a)
@@ -67,14 +67,14 @@ func (p *parser) whilst(a *Action) {
 	}
 	if p.has("every") {
 		if a.Every = p.span(time.Millisecond, time.Hour); a.For == 0 || a.Every <= a.For {
-			p.fail(p.last, "every needs a shorter for before it")
+			p.fail(p.last, "\"every\" must follow a \"for\" with a shorter duration")
 		}
 	}
 }
 
 // who reads a selection.
 func (p *parser) who() Selection {
-	w := p.take("who")
+	w := p.take("a node selector")
 	s := Selection{Region: -1}
 	share, isShare := percent(w.text)
 	count, err := strconv.Atoi(w.text)
@@ -88,7 +88,7 @@ func (p *parser) who() Selection {
 	case err == nil && count > 0:
 		s.Count = count
 	default:
-		p.fail(w, "%q is no share, no count, not all and no region", w.text)
+		p.fail(w, "invalid node selector %q: expected a percentage, a count, all or region NAME", w.text)
 	}
 	return s
 }

@@ -7,56 +7,59 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 )
 
-// Bounds of a plan.
+// Limits on the size and duration of a [Plan].
 const (
 	MaxNodes   = 100_000
 	MaxLength  = 48 * time.Hour
 	maxRegions = 64
 )
 
-// A Plan is one run: a network, and what is done to it. Parse and Builtin make valid ones.
+// A Plan describes one simulation run: the network and the actions to apply to it. Use [Parse] to
+// create a valid plan from your own scenario or from one returned by [Builtin].
 type Plan struct {
-	Label    string // of one of several runs of a scenario, for example "P=10%"
+	Label    string // identifies the run if the scenario has several, for example "P=10%"
 	Nodes    int
 	Length   time.Duration
-	Join     time.Duration // the starts are spread over it
-	Joined   bool          // nobody joins at the start: the network has come together before
+	Join     time.Duration // period over which the nodes start
+	Joined   bool          // start with an established network instead of simulating joins
 	Interval time.Duration // gossip.interval
 	Period   time.Duration // signature.period
-	Strict   bool          // the plain rule for ages
+	Strict   bool          // stale.strict
 	View     int           // view.size; 0 for the default
 	Regions  []Region
-	RTT      [][]time.Duration // round trip between regions, symmetric
-	Jitter   float64           // mean of what is added to a latency, as a part of it
-	Loss     float64           // share of messages lost
-	Actions  []Action          // ordered by time
+	RTT      [][]time.Duration // symmetric matrix of round-trip times between regions
+	Jitter   float64           // mean extra latency, as a fraction of the base latency
+	Loss     float64           // fraction of messages to drop
+	Actions  []Action          // in chronological order
 }
 
-// A Region is a place with a share of the nodes.
+// A Region is a simulated location. Nodes are assigned to regions at random, in proportion to
+// Weight.
 type Region struct {
 	Name   string
 	Weight float64
 }
 
-// An Action is something that is done to the network at a time.
+// An Action is a scheduled step in a scenario, such as killing nodes or healing a partition.
 type Action struct {
 	At     time.Duration
 	Verb   string
 	Who    Selection
-	Text   string        // as it stands in the scenario, without its time
-	For    time.Duration // stop, block, close: how long; 0 for until continue or heal
-	Every  time.Duration // stop, block, close: again; 0 for once
-	Amount float64       // loss: share; skew: drift in seconds a second
-	Offset time.Duration // skew
-	Count  int           // join
+	Text   string        // the action as written in the scenario, without its time
+	For    time.Duration // duration of a stop, block or close; 0 lasts until continue or heal
+	Every  time.Duration // repeat interval of a stop, block or close; 0 does not repeat
+	Amount float64       // fraction of messages dropped (loss), or clock drift in seconds per second (skew)
+	Offset time.Duration // clock offset for skew
+	Count  int           // number of nodes that join adds
 }
 
-// A Selection says which nodes an action is about: a share of those that qualify, a count, all of them or those of a region.
+// A Selection chooses the nodes that an action applies to: a fraction of the eligible nodes, a
+// fixed number of them, all of them, or those in one region.
 type Selection struct {
 	Share  float64
 	Count  int
 	All    bool
-	Region int // -1 for any
+	Region int // index into Plan.Regions, or -1 for any region
 }
 
 // quietPlan is what a scenario changes: three regions and nothing that happens.

@@ -27,9 +27,10 @@ func (w *world) quiet() {
 	}
 }
 
-// A Report is what came of a run. The same plan and seed give the same.
+// A Report contains the results of a simulation run. A given plan and seed always produce the same
+// report.
 type Report struct {
-	Label     string      `json:"label"` // of the run among those of its scenario; empty for the only one
+	Label     string      `json:"label"` // identifies the run; empty if the scenario has only one
 	Seed      uint64      `json:"seed"`
 	Nodes     int         `json:"nodes"`
 	LengthS   float64     `json:"length_s"`
@@ -41,29 +42,32 @@ type Report struct {
 	Checks    Checks      `json:"checks"`
 }
 
-// A Cost is what a running node sends in a phase, requests and answers, in bytes of the encoded messages.
+// A Cost reports the traffic sent per running node per second during one phase of a run. It
+// includes requests and responses, measured by their encoded size.
 type Cost struct {
 	Phase     string  `json:"phase"`
 	FromS     float64 `json:"from_s"`
 	ToS       float64 `json:"to_s"`
 	MessagesS float64 `json:"messages_s"`
 	BytesS    float64 `json:"bytes_s"`
-	TurnsS    float64 `json:"turns_s"` // of the machine
-	Kinds     []Kind  `json:"kinds"`   // of messages
+	TurnsS    float64 `json:"turns_s"` // state machine steps per second
+	Kinds     []Kind  `json:"kinds"`   // breakdown by message type
 }
 
-// A Detection is how it became known that some nodes went. Times are seconds since they did; null for none in that time.
+// A Detection reports how quickly the network detected the node failures caused by one action.
+// Detection times are in seconds since the failure.
 type Detection struct {
 	AtS     float64 `json:"at_s"`
 	What    string  `json:"what"`
 	Nodes   int     `json:"nodes"`
-	First   Spread  `json:"first"`   // over the nodes that went: until somebody held them dead
-	Dropped Spread  `json:"dropped"` // over those that had one active: until they had not
-	Late    Spread  `json:"late"`    // over those that held one: until it was out of their order
-	Dead    Spread  `json:"dead"`    // over those that held one: until they held it dead, or no more
+	First   Spread  `json:"first"`   // time until a failed node was first marked dead
+	Dropped Spread  `json:"dropped"` // time until each active peer dropped its link to the node
+	Late    Spread  `json:"late"`    // time until each observer removed the node from its query order
+	Dead    Spread  `json:"dead"`    // time until each observer marked the node dead or forgot it
 }
 
-// A Spread is times by what part of the cases had come by then. A part that never came is null.
+// A Spread summarizes a distribution of detection times. Never is the number of cases that went
+// undetected. A percentile is nil if too few cases were detected to reach it.
 type Spread struct {
 	Cases  int      `json:"cases"`
 	Never  int      `json:"never"`
@@ -72,19 +76,20 @@ type Spread struct {
 	Max    *float64 `json:"max_s"`
 }
 
-// False counts verdicts on nodes to which nothing was done in the last half minute, by observers with which they could talk.
+// False counts false positives. A false positive occurs when a node that has been healthy for the
+// last 30 seconds is marked dead or late by an observer that was not partitioned from it.
 type False struct {
 	Dead        int `json:"dead"`
-	DeadHealthy int `json:"dead_healthy"` // by observers to which nothing was done either
+	DeadHealthy int `json:"dead_healthy"` // like Dead, but counting only healthy observers
 	Late        int `json:"late"`
 	LateHealthy int `json:"late_healthy"`
 }
 
-// Checks are what must be so at any time.
+// Checks reports how many invariant checks ran and how many failed.
 type Checks struct {
 	Done     int      `json:"done"`
 	Failed   int      `json:"failed"`
-	Failures []string `json:"failures"` // the first few
+	Failures []string `json:"failures"` // descriptions of the first ten failures
 }
 
 func (w *world) report(seed uint64) *Report {

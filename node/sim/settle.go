@@ -22,18 +22,18 @@ type settling struct {
 	rows    []Settled
 }
 
-// A Settled is how long it took until the network was whole again after something was done to it.
+// A Settled reports how long the network took to converge after an action.
 type Settled struct {
 	After string   `json:"after"`
 	AtS   float64  `json:"at_s"`
-	TookS *float64 `json:"took_s"` // null for not before the next thing, or the end
-	Still string   `json:"still"`  // what was missing then
+	TookS *float64 `json:"took_s"` // nil if the network had not converged by the next action or the end of the run
+	Still string   `json:"still"`  // why the network had not converged, if TookS is nil
 }
 
 // begins notes that something was done.
 func (s *settling) begins(now int64, what string) {
 	s.since, s.waiting = now, true
-	s.rows = append(s.rows, Settled{After: what, AtS: time.Duration(now).Seconds(), Still: "not looked at yet"})
+	s.rows = append(s.rows, Settled{After: what, AtS: time.Duration(now).Seconds(), Still: "not checked yet"})
 }
 
 // whole tells what is missing until every node that runs lists those that run, as far as its view goes, and nobody else, and a
@@ -53,7 +53,7 @@ func (w *world) whole() string {
 		}
 	}
 	if components := w.activeComponents(); components > 1 {
-		return "active links make parts that know nothing of each other"
+		return "the graph of active links is disconnected"
 	}
 	return ""
 }
@@ -66,9 +66,9 @@ func (n *node) lists(up int) string {
 		lists := e.State == view.Alive
 		switch {
 		case lists && !subject.working():
-			return n.name + " lists " + subject.name + ", which is gone"
+			return n.name + " still lists " + subject.name + " as alive"
 		case !lists && subject.working() && !n.w.parted(n, subject) && e.State != view.Unheard:
-			return n.name + " holds " + subject.name + " for " + e.State.String()
+			return n.name + " wrongly lists " + subject.name + " as " + e.State.String()
 		case lists:
 			alive++
 		}
@@ -78,7 +78,7 @@ func (n *node) lists(up int) string {
 		most = enough
 	}
 	if alive < most {
-		return fmt.Sprintf("%s lists %d of %d", n.name, alive, most)
+		return fmt.Sprintf("%s lists only %d of %d expected peers as alive", n.name, alive, most)
 	}
 	return ""
 }

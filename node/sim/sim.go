@@ -1,7 +1,11 @@
-// Package sim plays whole networks of the production machine in virtual time.
+// Package sim simulates g2g networks in virtual time.
 //
-// Every node is a gossip.Machine, the one that the daemon runs. Around it are one event heap, one generator of chance and a
-// model of the network: no wire, no seals, no goroutines. The same plan and seed give the same report to the byte.
+// Each simulated node runs a [gossip.Machine], the same state machine as a real node. The simulator
+// drives the nodes from a single event queue, using a seeded random number generator and a model of
+// the network. It does not encode or sign messages and starts no goroutines. A given plan and seed
+// always produce an identical report.
+//
+// Use [Parse] to convert a scenario into plans, and [Run] to simulate each plan.
 package sim
 
 import (
@@ -18,7 +22,9 @@ import (
 // look is how often a world is looked at as a whole.
 const look = time.Second
 
-// Run plays a plan. Progress, which may be nil, is called once a simulated second. A run that is interrupted has no report.
+// Run simulates p and returns a report when the simulation finishes. If progress is not nil, Run
+// calls it once per simulated second. If ctx is canceled, Run returns the context's error and no
+// report. Invariant violations are recorded in [Report.Checks] rather than returned as errors.
 func Run(ctx context.Context, p Plan, seed uint64, progress func(at time.Duration, running int)) (*Report, error) {
 	w, err := newWorld(p, seed)
 	if err != nil {

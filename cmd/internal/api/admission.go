@@ -169,9 +169,13 @@ func (c *Client) TokenID(ctx context.Context, text string) (string, error) {
 	case len(fit) == 1:
 		return fit[0], nil
 	case len(fit) > 1:
-		return "", cli.WrongUsage(fmt.Sprintf("%q fits %d tokens: %s", text, len(fit), cli.ListFirst(fit)), "give more of the ID")
+		return "", cli.WrongUsage(fmt.Sprintf("%q matches %d tokens: %s", text, len(fit), cli.ListFirst(fit)),
+			"use a longer prefix of the token ID")
 	case len(text) == len(pki.TokenID{}.String()):
 		return text, nil
 	}
-	return "", &cli.Failure{Why: fmt.Errorf("no token %q", text), Hint: "see which are known: g2g token list", Code: cli.ExitNobody}
+	return "", &cli.Failure{
+		Why:  fmt.Errorf("no token matches %q", text),
+		Hint: "run g2g token list to see the known tokens", Code: cli.ExitNobody,
+	}
 }

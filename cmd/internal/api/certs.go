@@ -68,7 +68,7 @@ func LeafText(l LeafView, now time.Time) string {
 	if l.NotAfter == nil {
 		return ""
 	}
-	return fmt.Sprintf("epoch %d, until %s", l.Epoch, cli.Until(l.NotAfter, now))
+	return fmt.Sprintf("epoch %d, valid until %s", l.Epoch, cli.Until(l.NotAfter, now))
 }
 
 // What cert check looks at.

@@ -1,5 +1,5 @@
-// Package api is the command line's client for a node's admin socket. It defines the JSON views
-// that commands print, peer lookup and wait conditions.
+// Package api is the client that commands use to call a node's admin socket. It also defines the
+// commands' JSON output types, resolves peer names and evaluates the conditions of g2g wait.
 package api
 
 import (
@@ -32,7 +32,7 @@ const (
 )
 
 // ErrNoNode means that no process serves the admin socket.
-var ErrNoNode = errors.New("no node runs")
+var ErrNoNode = errors.New("no node is running")
 
 // Client asks the node that runs in a folder.
 type Client struct {
@@ -56,7 +56,7 @@ func Dial(ctx context.Context, dir string) (*Client, error) {
 			return (&net.Dialer{}).DialContext(ctx, "unix", path)
 		}))
 	if err != nil {
-		return nil, fmt.Errorf("reach the node in %s: %w", dir, err)
+		return nil, fmt.Errorf("cannot connect to the node in %s: %w", dir, err)
 	}
 	return &Client{Conn: conn, RPC: adminpb.NewAdminClient(conn), Dir: dir}, nil
 }
@@ -68,8 +68,8 @@ func noNode(ctx context.Context, dir string, err error) error {
 	}
 	if errors.Is(err, fs.ErrPermission) {
 		return &cli.Failure{
-			Why:  fmt.Errorf("reach the node in %s: permission denied", dir),
-			Hint: "only the user that the node runs as may ask it", Code: cli.ExitRefused,
+			Why:  fmt.Errorf("cannot connect to the node in %s: permission denied", dir),
+			Hint: "run this command as the same user as the node", Code: cli.ExitRefused,
 		}
 	}
 	if timeout, ok := errors.AsType[net.Error](err); ok && timeout.Timeout() {
@@ -77,7 +77,7 @@ func noNode(ctx context.Context, dir string, err error) error {
 	}
 	return &cli.Failure{
 		Why:  fmt.Errorf("%w in %s", ErrNoNode, dir),
-		Hint: fmt.Sprintf("start it: g2g serve --dir %s", cli.ShellWord(dir)), Code: cli.ExitUnreachable,
+		Hint: fmt.Sprintf("start the node with g2g serve --dir %s", cli.ShellWord(dir)), Code: cli.ExitUnreachable,
 	}
 }
 
@@ -95,8 +95,8 @@ func inTime(dir string) grpc.UnaryClientInterceptor {
 // TimeoutError is the error of a node that is there and does not answer in time.
 func TimeoutError(dir string) error {
 	return &cli.Failure{
-		Why:  fmt.Errorf("the node in %s is there, but does not answer in time", dir),
-		Hint: "it may be stopped or short of CPU: look at its process and its log, then try again", Code: cli.ExitUnreachable,
+		Why:  fmt.Errorf("timed out waiting for the node in %s", dir),
+		Hint: "the node may be suspended or overloaded; check its process and log, then try again", Code: cli.ExitUnreachable,
 	}
 }
 

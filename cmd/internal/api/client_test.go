@@ -25,10 +25,10 @@ func TestNodeThatDoesNotAnswer(t *testing.T) {
 	}
 	defer node.Close()
 	_, err = node.Picture(ctx)
-	if told := cli.Explain(err); told.Code != cli.ExitUnreachable || !strings.Contains(told.Error(), "is there, but does not answer in time") || told.Hint == "" {
+	if told := cli.Explain(err); told.Code != cli.ExitUnreachable || !strings.Contains(told.Error(), "timed out waiting for the node") || told.Hint == "" {
 		t.Errorf("told: %v, exit %d, hint %q", err, told.Code, told.Hint)
 	}
-	if told := cli.Explain(noNode(t.Context(), "d", &net.OpError{Op: "dial", Err: os.ErrDeadlineExceeded})); !strings.Contains(told.Error(), "is there") {
+	if told := cli.Explain(noNode(t.Context(), "d", &net.OpError{Op: "dial", Err: os.ErrDeadlineExceeded})); !strings.Contains(told.Error(), "timed out waiting for the node") {
 		t.Errorf("of a socket that does not open in time: %v", &told)
 	}
 	if told := cli.Explain(noNode(t.Context(), "d", &net.OpError{Op: "dial", Err: syscall.ENOENT})); !errors.Is(told.Why, ErrNoNode) {

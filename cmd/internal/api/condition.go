@@ -71,11 +71,13 @@ func ParseCondition(text string) (Condition, error) {
 		return Condition{}, cli.WrongChoice("condition", subject, Counted)
 	}
 	if operators[op] == nil {
-		return Condition{}, cli.WrongUsage(fmt.Sprintf("condition %q: %q compares nothing", text, op), "one of >=, <=, ==, !=, >, <")
+		return Condition{}, cli.WrongUsage(fmt.Sprintf("invalid condition %q: unknown operator %q", text, op),
+			"valid operators: >=, <=, ==, !=, >, <")
 	}
 	n, err := strconv.Atoi(parts[3])
 	if err != nil || n > maxCount {
-		return Condition{}, cli.WrongUsage(fmt.Sprintf("condition %q: the number is over %d", text, maxCount), "")
+		return Condition{}, cli.WrongUsage(
+			fmt.Sprintf("invalid condition %q: the number must not exceed %d", text, maxCount), "")
 	}
 	return Condition{text: text, subject: subject, op: op, n: n}, nil
 }
@@ -86,11 +88,12 @@ var signatures = regexp.MustCompile(`^signatures\s*<\s*([0-9]*\.?[0-9]+)$`)
 func parseSignatures(text string) (Condition, error) {
 	parts := signatures.FindStringSubmatch(text)
 	if parts == nil {
-		return Condition{}, cli.WrongUsage(fmt.Sprintf("condition %q is not signatures<D", text), "D is a distance from 0 to 1: try 'signatures<0.05'")
+		return Condition{}, cli.WrongUsage(fmt.Sprintf("invalid condition %q: expected signatures<D", text),
+			"D is a data divergence between 0 and 1, for example 'signatures<0.05'")
 	}
 	bound, err := strconv.ParseFloat(parts[1], 64)
 	if err != nil || bound > 1 {
-		return Condition{}, cli.WrongUsage(fmt.Sprintf("condition %q: a distance is at most 1", text), "")
+		return Condition{}, cli.WrongUsage(fmt.Sprintf("invalid condition %q: the divergence must not exceed 1", text), "")
 	}
 	return Condition{text: text, subject: SubjectSignatures, op: "<", bound: bound}, nil
 }
@@ -98,7 +101,7 @@ func parseSignatures(text string) (Condition, error) {
 func unknownCondition(text string) error {
 	words := append([]string{SubjectJoined, SubjectConverged, SubjectSignatures}, Counted...)
 	name, _, _ := strings.Cut(strings.NewReplacer(">", " ", "<", " ", "=", " ", "!", " ").Replace(text), " ")
-	hint := "conditions: joined, converged, 'alive==4', 'peers>=4', peer:NAME=STATE"
+	hint := "valid conditions include joined, converged, 'alive==4', 'peers>=4' and peer:NAME=STATE"
 	if near := cli.Nearest(name, words); len(near) > 0 && near[0] != name {
 		hint = cli.DidYouMean(near)
 	}
@@ -109,7 +112,8 @@ func parsePeerCondition(text string) (Condition, error) {
 	rest := strings.TrimPrefix(text, SubjectPeer+":")
 	at := strings.LastIndex(rest, "=")
 	if at <= 0 || at == len(rest)-1 {
-		return Condition{}, cli.WrongUsage(fmt.Sprintf("condition %q is not peer:NAME=STATE", text), "try peer:node-b=alive")
+		return Condition{}, cli.WrongUsage(fmt.Sprintf("invalid condition %q: expected peer:NAME=STATE", text),
+			"for example, peer:node-b=alive")
 	}
 	name, state := rest[:at], rest[at+1:]
 	if allowed := append(slices.Clone(States), Unreachable); !slices.Contains(allowed, state) {
@@ -138,7 +142,7 @@ func (c Condition) judge(p Picture) outcome {
 	case SubjectConverged:
 		o.Met, o.Seen = p.Self.Converged, "converged"
 		if !o.Met {
-			o.Seen, o.Who = "others list another alive set", cli.NonNil(p.Self.Disagree)
+			o.Seen, o.Who = "peers disagree about which nodes are alive", cli.NonNil(p.Self.Disagree)
 		}
 	case SubjectPeer:
 		c.judgePeer(p, &o)
@@ -177,13 +181,13 @@ func (c Condition) judgeSignatures(p Picture, o *outcome) {
 			largest = max(largest, *peer.Distance)
 			o.Who = append(o.Who, peer.Name+" at "+DistanceText(peer.Distance))
 		case peer.Active:
-			o.Who = append(o.Who, peer.Name+" has none")
+			o.Who = append(o.Who, peer.Name+" has no comparable data signature")
 		}
 	}
 	o.Met = compared > 0 && len(o.Who) == 0
-	o.Seen = "no distance"
+	o.Seen = "no data signatures to compare"
 	if compared > 0 {
-		o.Seen = fmt.Sprintf("%.4f at most among %s", largest, cli.Count(compared, "peer"))
+		o.Seen = fmt.Sprintf("maximum divergence %.4f across %s", largest, cli.Count(compared, "peer"))
 	}
 }
 

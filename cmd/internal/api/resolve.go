@@ -33,7 +33,7 @@ const (
 // before a prefix, a whole ID before both. A replaced node comes back under its old name, so a name means the living peer that has it.
 func Resolve(peers []PeerView, text string) (PeerView, error) {
 	if text == "" {
-		return PeerView{}, cli.WrongUsage("the peer's name is empty", "")
+		return PeerView{}, cli.WrongUsage("the peer name must not be empty", "")
 	}
 	found := Matching(peers, func(p PeerView) bool { return p.ID == text })
 	if len(found) == 0 {
@@ -87,11 +87,11 @@ func NoSuchPeer(peers []PeerView, text string) error {
 	for i, p := range peers {
 		names[i] = p.Name
 	}
-	hint := "see who is known: g2g peers"
+	hint := "run g2g peers to see the known peers"
 	if near := cli.Nearest(text, names); len(near) > 0 {
 		hint = cli.DidYouMean(near)
 	}
-	return &cli.Failure{Why: fmt.Errorf("no peer %q", text), Hint: hint, Code: cli.ExitNobody}
+	return &cli.Failure{Why: fmt.Errorf("no peer matches %q", text), Hint: hint, Code: cli.ExitNobody}
 }
 
 func ambiguous(found []PeerView, text string) error {
@@ -104,8 +104,8 @@ func ambiguous(found []PeerView, text string) error {
 		ids = append(ids, fmt.Sprintf("%d more", more))
 	}
 	return &cli.Failure{
-		Why:  fmt.Errorf("%q fits %d peers: %s", text, len(found), strings.Join(ids, ", ")),
-		Hint: "give the ID, or more of it", Code: cli.ExitUsage,
+		Why:  fmt.Errorf("%q matches %d peers: %s", text, len(found), strings.Join(ids, ", ")),
+		Hint: "specify the peer by its node ID or a unique prefix of the ID", Code: cli.ExitUsage,
 	}
 }
 

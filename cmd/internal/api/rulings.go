@@ -66,7 +66,7 @@ func (c *Client) Vouch(ctx context.Context, peer string, founder *pki.Identity) 
 			return ruled, err
 		}
 	}
-	return ruled, errors.New("too many rulings stand against it: try again")
+	return ruled, errors.New("the peer is still evicted by other revocation records; run the command again")
 }
 
 // rule asks a node for a ruling. One of the founder key takes two calls, with its seal between them; none where all is so already.
@@ -100,7 +100,7 @@ func sealRuling(founder *pki.Identity, asked *adminpb.EvictResponse, wanted func
 		return nil, err
 	}
 	if !wanted(r) {
-		return nil, errors.New("the node asks for the seal of another ruling than was asked of it: nothing was sealed")
+		return nil, errors.New("refusing to sign: the node's revocation record does not match the request")
 	}
 	network, err := pki.ParseNetworkID(asked.GetNetwork())
 	if err != nil {

@@ -35,7 +35,7 @@ func (w *Waiter) Run(ctx context.Context, dir string, timeout time.Duration, f s
 	if err != nil {
 		return err
 	}
-	w.App.Note("reached after %s: %s", cli.Span(time.Since(started)), w.texts(true))
+	w.App.Note("condition met after %s: %s", cli.Span(time.Since(started)), w.texts(true))
 	return nil
 }
 
@@ -48,7 +48,7 @@ func (w *Waiter) print(out io.Writer, f string) error {
 
 // Wait returns nil once the conditions are met, and a failure with ExitTimeout when time ran out.
 func (w *Waiter) Wait(ctx context.Context, dir string, timeout time.Duration) error {
-	w.away(errors.New("not asked yet"))
+	w.away(errors.New("no response yet"))
 	limited, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	p := w.App.Progress("waiting for " + w.texts(false))
@@ -120,7 +120,7 @@ func (w *Waiter) texts(met bool) string {
 		case o.Met && met:
 			texts = append(texts, o.Condition)
 		case !o.Met && !met:
-			texts = append(texts, o.Condition+" (saw "+o.Seen+")")
+			texts = append(texts, o.Condition+" (observed: "+o.Seen+")")
 		}
 	}
 	return strings.Join(texts, ", ")
@@ -140,13 +140,14 @@ func (w *Waiter) ranOut(timeout time.Duration) error {
 		lines.WriteString("\n" + outcomeLine(o, widest))
 	}
 	return &cli.Failure{
-		Why:  fmt.Errorf("not reached in %s (%d of %s missed)%s", timeout, missed, cli.Count(len(w.outcomes), "condition"), lines.String()),
-		Hint: "see g2g peers and g2g events", Code: cli.ExitTimeout,
+		Why: fmt.Errorf("timed out after %s (%d of %s not met)%s",
+			timeout, missed, cli.Count(len(w.outcomes), "condition"), lines.String()),
+		Hint: "run g2g peers and g2g events to inspect the network", Code: cli.ExitTimeout,
 	}
 }
 
 func outcomeLine(o outcome, widest int) string {
-	line := fmt.Sprintf("%-*s  %-3s  saw %s", widest, o.Condition, cli.YesNo(o.Met), o.Seen)
+	line := fmt.Sprintf("%-*s  %-3s  observed: %s", widest, o.Condition, cli.YesNo(o.Met), o.Seen)
 	who := o.Who[:min(len(o.Who), cli.MaxNamed)]
 	if len(who) > 0 {
 		line += ": " + strings.Join(who, ", ")

@@ -37,7 +37,7 @@ func (b *fleet) tally(ctx context.Context) (tally, error) {
 		counters, err := node.Counters(ctx)
 		node.Close()
 		if err != nil {
-			return tally{}, fmt.Errorf("ask %s for its counters: %w", v.name, err)
+			return tally{}, fmt.Errorf("read counters from %s: %w", v.name, err)
 		}
 		for _, c := range counters {
 			t.sum[counterKey(c)] += c.Value
@@ -92,13 +92,16 @@ func (b View) share() shareView {
 func accountFields(b View) []cli.Field {
 	s := b.Share
 	fields := []cli.Field{
-		{Label: "of the bytes", Value: fmt.Sprintf("messages %.0f, framing %.0f, handshakes %.0f, link %.0f B/s", s.Messages, s.Framing, s.Handshake, s.Link)},
-		{Label: "of the wake-ups", Value: fmt.Sprintf("sockets %.1f, timers %.1f, threads %.1f /s", s.Reads, s.Timers, s.Handing)},
+		{Label: "traffic by type", Value: fmt.Sprintf("messages %.0f, framing %.0f, handshakes %.0f, link %.0f B/s",
+			s.Messages, s.Framing, s.Handshake, s.Link)},
+		{Label: "wake-ups by cause", Value: fmt.Sprintf("sockets %.1f/s, timers %.1f/s, threads %.1f/s",
+			s.Reads, s.Timers, s.Handing)},
 	}
 	for _, method := range methodsOf(b.Account) {
-		fields = append(fields, cli.Field{Label: method, Value: fmt.Sprintf("asked %.2f/s (%.0f B out, %.0f B back), answered %.2f/s (%.0f B in, %.0f B back)",
-			b.Account["asked "+method], b.perCall("asked_sent_bytes", "asked", method), b.perCall("asked_received_bytes", "asked", method),
-			b.Account["answered "+method], b.perCall("answered_received_bytes", "answered", method), b.perCall("answered_sent_bytes", "answered", method))})
+		fields = append(fields, cli.Field{Label: method,
+			Value: fmt.Sprintf("sent %.2f/s (request %.0f B, response %.0f B), served %.2f/s (request %.0f B, response %.0f B)",
+				b.Account["asked "+method], b.perCall("asked_sent_bytes", "asked", method), b.perCall("asked_received_bytes", "asked", method),
+				b.Account["answered "+method], b.perCall("answered_received_bytes", "answered", method), b.perCall("answered_sent_bytes", "answered", method))})
 	}
 	return fields
 }
@@ -124,7 +127,9 @@ func methodsOf(account map[string]float64) (methods []string) {
 
 // startFields say what the start of a node took.
 func startFields(b View) []cli.Field {
-	return []cli.Field{{Label: "start", Value: fmt.Sprintf("%.0f ms of processor, %.1f handshakes dialled, %.1f joins, %.1f exchanges, %.1f pushes, %.1f contacts and %.1f chains verified a node",
-		b.StartCPUMS, b.Start["handshakes_dialled"], b.Start["asked Join"], b.Start["asked Exchange"], b.Start["asked Push"],
-		b.Start["contacts_verified"], b.Start["chains_verified"])}}
+	return []cli.Field{{Label: "startup",
+		Value: fmt.Sprintf("%.0f ms of CPU time, %.1f outbound handshakes, %.1f joins, %.1f exchanges, %.1f pushes, "+
+			"%.1f member records and %.1f admission chains verified per node",
+			b.StartCPUMS, b.Start["handshakes_dialled"], b.Start["asked Join"], b.Start["asked Exchange"], b.Start["asked Push"],
+			b.Start["contacts_verified"], b.Start["chains_verified"])}}
 }

@@ -31,7 +31,7 @@ func TestShareAddsUp(t *testing.T) {
 	for _, f := range accountFields(b) {
 		text.WriteString(f.Label + ": " + f.Value + "\n")
 	}
-	if want := "Exchange: asked 1.00/s (200 B out, 100 B back), answered 1.00/s (200 B in, 100 B back)\n"; !strings.HasSuffix(text.String(), want) {
+	if want := "Exchange: sent 1.00/s (request 200 B, response 100 B), served 1.00/s (request 200 B, response 100 B)\n"; !strings.HasSuffix(text.String(), want) {
 		t.Errorf("%s", text.String())
 	}
 }

@@ -1,4 +1,5 @@
-// Package bench implements g2g bench, which measures a network of real processes.
+// Package bench implements g2g bench, which runs a local network of g2g processes to measure
+// resource usage and failure detection times.
 package bench
 
 import (
@@ -25,29 +26,37 @@ const (
 func NewCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "bench",
-		Short: "Measure what a network of processes costs",
-		Long: `Runs a network of processes of this program on loopback, in temporary folders. It prints the time from the first serve until
-each node lists all others as alive, and what a node costs after that:
+		Short: "Measure the traffic, CPU and memory usage of a node",
+		Long: `Start a temporary network of g2g processes on the loopback interface and measure the resources that
+each node uses. This command requires Linux.
 
-  sent       bytes a second at link level, by the counters of the loopback interface; as much is received. Whatever else uses
-             loopback counts too, unless the run has a network namespace of its own, see below
-  processor  milliseconds a second, of user and system time
-  wake-ups   a second: how often a thread went to sleep by itself
-  memory     proportional set size: its own pages, and its share of common ones
+All nodes join the network in advance and then start together. The report shows how long the network
+takes to converge, meaning that every node lists all others as alive, and then the average usage per
+node:
 
-Then the nodes' own counters say what the bytes and wake-ups went to, which calls were made, and what the start of a node took.
+  sent      bytes sent per second, including link-level headers; a node receives the same amount
+  CPU       milliseconds of user and system CPU time per second
+  wake-ups  voluntary context switches per second
+  memory    proportional set size (PSS): private pages plus the node's portion of shared pages
 
-All nodes are members before, and start at once. No node is asked anything while costs are measured. Nothing is left behind, also after
-Ctrl-C. It needs Linux.`,
+The remaining rows use the nodes' internal counters to break down traffic, wake-ups, RPCs and
+startup cost. The benchmark sends no requests to the nodes during the measurement.
+
+Traffic is read from the loopback interface counters, so it includes other programs' loopback
+traffic. To exclude that traffic, run the benchmark in its own network namespace, as in the last
+example.
+
+The benchmark stops its processes and removes their data directories when it finishes or when you
+press Ctrl-C.`,
 		Example: `  g2g bench --nodes 32
   g2g bench --nodes 8 --seconds 10 -o json | jq .cpu_ms_s
   sudo unshare --net sh -c 'ip link set lo up && g2g bench --nodes 64'`,
 		Args: cli.ExactArgs(0),
 	}
 	var o benchOptions
-	c.Flags().IntVar(&o.nodes, "nodes", 16, fmt.Sprintf("how many nodes, 2 to %d", maxBenchNodes))
-	c.Flags().IntVar(&o.seconds, "seconds", 60, fmt.Sprintf("how long costs are measured, 1 to %d", maxBenchTime))
-	cli.DurationFlag(c, &o.settle, "settle", 5*time.Second, "how long to wait before that")
+	c.Flags().IntVar(&o.nodes, "nodes", 16, fmt.Sprintf("number of nodes to run (2 to %d)", maxBenchNodes))
+	c.Flags().IntVar(&o.seconds, "seconds", 60, fmt.Sprintf("length of the measurement in seconds (1 to %d)", maxBenchTime))
+	cli.DurationFlag(c, &o.settle, "settle", 5*time.Second, "time to wait between convergence and the measurement")
 	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
 	c.AddCommand(benchDetectCommand(a))
 	c.RunE = func(c *cobra.Command, _ []string) error {
@@ -71,11 +80,12 @@ type benchOptions struct {
 func (o benchOptions) check() error {
 	switch {
 	case o.nodes < 2 || o.nodes > maxBenchNodes:
-		return cli.WrongUsage(fmt.Sprintf("--nodes %d is not 2 to %d", o.nodes, maxBenchNodes), "")
+		return cli.WrongUsage(fmt.Sprintf("invalid --nodes %d: must be between 2 and %d", o.nodes, maxBenchNodes), "")
 	case o.seconds < 1 || o.seconds > maxBenchTime:
-		return cli.WrongUsage(fmt.Sprintf("--seconds %d is not 1 to %d", o.seconds, maxBenchTime), "")
+		return cli.WrongUsage(fmt.Sprintf("invalid --seconds %d: must be between 1 and %d", o.seconds, maxBenchTime), "")
 	case o.settle < 0 || o.settle > maxBenchTime*time.Second:
-		return cli.WrongUsage(fmt.Sprintf("--settle %s is not 0s to %s", o.settle, maxBenchTime*time.Second), "")
+		return cli.WrongUsage(
+			fmt.Sprintf("invalid --settle %s: must be between 0s and %s", o.settle, maxBenchTime*time.Second), "")
 	}
 	return nil
 }
@@ -106,12 +116,14 @@ func Fields(b View) []cli.Field {
 	fields := []cli.Field{
 		{Label: "version", Value: b.Version},
 		{Label: "nodes", Value: fmt.Sprint(b.Nodes)},
-		{Label: "complete", Value: fmt.Sprintf("after %.2f s, half of the nodes after %.2f s", float64(b.CompleteMS)/1000, float64(b.HalfMS)/1000)},
-		{Label: "measured for", Value: fmt.Sprintf("%.1f s, %.1f s after that", b.WindowS, b.SettleS)},
-		{Label: "sent", Value: fmt.Sprintf("%.2f KB/s, %.1f packets/s a node", b.SentBytesS/1000, b.SentPacketsS)},
-		{Label: "processor", Value: fmt.Sprintf("%.2f ms/s a node", b.CPUMSS)},
-		{Label: "wake-ups", Value: fmt.Sprintf("%.0f/s a node", b.WakeupsS)},
-		{Label: "memory", Value: fmt.Sprintf("%.1f MB a node, the largest %.1f MB", float64(b.PSSKiB)*1024/1e6, float64(b.PSSMaxKiB)*1024/1e6)},
+		{Label: "converged", Value: fmt.Sprintf("after %.2f s, half of the nodes after %.2f s",
+			float64(b.CompleteMS)/1000, float64(b.HalfMS)/1000)},
+		{Label: "measured for", Value: fmt.Sprintf("%.1f s, starting %.1f s after convergence", b.WindowS, b.SettleS)},
+		{Label: "sent", Value: fmt.Sprintf("%.2f KB/s, %.1f packets/s per node", b.SentBytesS/1000, b.SentPacketsS)},
+		{Label: "CPU", Value: fmt.Sprintf("%.2f ms/s per node", b.CPUMSS)},
+		{Label: "wake-ups", Value: fmt.Sprintf("%.0f/s per node", b.WakeupsS)},
+		{Label: "memory", Value: fmt.Sprintf("%.1f MB per node, maximum %.1f MB",
+			float64(b.PSSKiB)*1024/1e6, float64(b.PSSMaxKiB)*1024/1e6)},
 	}
 	return slices.Concat(fields, accountFields(b), startFields(b))
 }
@@ -123,17 +135,17 @@ func run(ctx context.Context, a *cli.App, o benchOptions) (view View, err error)
 	}
 	b := &fleet{a: a}
 	if b.dir, err = os.MkdirTemp("", "g2g-bench-"); err != nil {
-		return View{}, fmt.Errorf("make the folders: %w", err)
+		return View{}, fmt.Errorf("create temporary directory: %w", err)
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(b.dir)) }()
 	defer b.stop()
-	p := a.Progress("founding")
+	p := a.Progress("creating the network")
 	defer p.End()
 	if err := b.found(ctx, o.nodes, p); err != nil {
 		return View{}, cli.PreferCause(ctx, err)
 	}
 	view = View{Version: cli.BuildVersion().Version, Nodes: o.nodes}
-	p.Step("serving %d nodes", o.nodes)
+	p.Step("starting %d nodes", o.nodes)
 	if view.HalfMS, view.CompleteMS, err = b.complete(ctx); err != nil {
 		return View{}, cli.PreferCause(ctx, err)
 	}
@@ -147,7 +159,7 @@ func run(ctx context.Context, a *cli.App, o benchOptions) (view View, err error)
 		return View{}, cli.PreferCause(ctx, err)
 	}
 	view.Start = tally.each(o.nodes)
-	p.Step("letting it settle for %s", o.settle)
+	p.Step("waiting %s for the network to settle", o.settle)
 	if err := b.rest(ctx, o.settle); err != nil {
 		return View{}, cli.PreferCause(ctx, err)
 	}

@@ -44,17 +44,17 @@ func (b *fleet) counters() (reading, error) {
 	r := reading{at: time.Now()}
 	var err error
 	if r.bytes, r.packets, err = loopbackCounters(); err != nil {
-		return reading{}, fmt.Errorf("read the counters of loopback: %w", err)
+		return reading{}, fmt.Errorf("read loopback interface counters: %w", err)
 	}
 	for _, v := range b.nodes {
 		pid := v.process.Process.Pid
 		processor, err := processorTime(pid)
 		if err != nil {
-			return reading{}, fmt.Errorf("read the processor time of %s: %w", v.name, err)
+			return reading{}, fmt.Errorf("read CPU time of %s: %w", v.name, err)
 		}
 		wakeups, err := wakeupsOf(pid)
 		if err != nil {
-			return reading{}, fmt.Errorf("read the wake-ups of %s: %w", v.name, err)
+			return reading{}, fmt.Errorf("read wake-up count of %s: %w", v.name, err)
 		}
 		r.processor += processor
 		r.wakeups += wakeups
@@ -79,7 +79,7 @@ func parseLoopback(text string) (bytes, packets uint64, err error) {
 		}
 		fields := strings.Fields(rest)
 		if len(fields) < 10 {
-			return 0, 0, fmt.Errorf("%d fields are too few", len(fields))
+			return 0, 0, fmt.Errorf("unexpected format: only %d fields", len(fields))
 		}
 		numbers, err := parseUints(fields[0], fields[1], fields[8], fields[9])
 		if err != nil {
@@ -87,7 +87,7 @@ func parseLoopback(text string) (bytes, packets uint64, err error) {
 		}
 		return (numbers[0] + numbers[2]) / 2, (numbers[1] + numbers[3]) / 2, nil
 	}
-	return 0, 0, fmt.Errorf("there is no interface lo")
+	return 0, 0, fmt.Errorf("interface lo not found")
 }
 
 // processorTime is the user and system time of a process with all its threads.
@@ -103,7 +103,7 @@ func parseProcessorTime(text string) (time.Duration, error) {
 	end := strings.LastIndexByte(text, ')') // the program's name may hold anything
 	fields := strings.Fields(text[end+1:])
 	if end < 0 || len(fields) < 13 {
-		return 0, fmt.Errorf("%d fields are too few", len(fields))
+		return 0, fmt.Errorf("unexpected format: only %d fields", len(fields))
 	}
 	numbers, err := parseUints(fields[11], fields[12])
 	if err != nil {
@@ -139,11 +139,11 @@ func (b *fleet) memory() (mean, largest int64, err error) {
 	for _, v := range b.nodes {
 		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/smaps_rollup", v.process.Process.Pid))
 		if err != nil {
-			return 0, 0, fmt.Errorf("read the memory of %s: %w", v.name, err)
+			return 0, 0, fmt.Errorf("read memory usage of %s: %w", v.name, err)
 		}
 		n, err := parseKeyed(text, "Pss:")
 		if err != nil {
-			return 0, 0, fmt.Errorf("read the memory of %s: %w", v.name, err)
+			return 0, 0, fmt.Errorf("read memory usage of %s: %w", v.name, err)
 		}
 		kib := int64(n) //nolint:gosec // KiB of a process
 		sum, largest = sum+kib, max(largest, kib)
@@ -159,7 +159,7 @@ func parseKeyed(text []byte, key string) (uint64, error) {
 			return strconv.ParseUint(fields[1], 10, 64)
 		}
 	}
-	return 0, fmt.Errorf("there is no %s", key)
+	return 0, fmt.Errorf("field %q not found", key)
 }
 
 func parseUints(texts ...string) ([]uint64, error) {

@@ -13,8 +13,8 @@ import (
 // benchable says why nothing can be measured here.
 func benchable() error {
 	return &cli.Failure{
-		Why:  fmt.Errorf("it reads Linux's counters of processes and interfaces, and this is %s", runtime.GOOS),
-		Hint: "a network to try, without figures: g2g demo --headless", Code: cli.ExitFailed,
+		Why:  fmt.Errorf("not supported on %s: benchmarks require Linux process and interface counters", runtime.GOOS),
+		Hint: "to run a local network without measuring it, use g2g demo --headless", Code: cli.ExitFailed,
 	}
 }
 

@@ -27,36 +27,45 @@ const (
 func benchDetectCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "detect",
-		Short: "Measure how soon processes that die or stop are found out",
-		Long: `Runs a network of processes of this program on loopback, in temporary folders, harms some and follows the events of all:
+		Short: "Measure how quickly node failures are detected",
+		Long: `Start a temporary network of g2g processes on the loopback interface, inject faults, and measure how
+long the other nodes take to detect them. This command requires Linux.
 
-  kill   one is killed (SIGKILL), and started again
-  stop   one is stopped (SIGSTOP) until all others hold it dead
-  half   half of all are killed at once, and started again
-  stall  the application of one stops publishing its signature, while the node answers
-  pulse  one is stopped for 3 s of every 4 s
-  hogs   as many busy loops as processors; no node is harmed
+Select faults with --faults:
 
-first   until one node has found it out; the median of the rounds
-all     until all have: the median of the rounds, and the worst
-back    until all list it as alive again, once it goes on or is ready again: the worst
-alive   share of the time, after 12 s, in which a node shows it as alive (pulse)
-false   how often a node that was not harmed was held dead
-late    how often such a node was shown as late
-load    of the machine in the middle of the measurement (one minute's average)
+  kill   kill one node with SIGKILL, then restart it
+  stop   suspend one node with SIGSTOP until all others mark it dead
+  half   kill half of the nodes simultaneously, then restart them
+  stall  stop publishing one node's data signature, so it responds but produces no heartbeats
+  pulse  suspend one node for 3 out of every 4 seconds
+  hogs   run one busy loop per CPU while all nodes keep running
 
-In half a node is found once all survivors hold all victims dead. Nothing is left behind, also after Ctrl-C. It needs Linux.`,
+The report has one row per fault, with these measurements:
+
+  FIRST  median time until the first node detects the failure
+  ALL    median time until all surviving nodes have marked all failed nodes dead
+  WORST  longest ALL time in any round
+  BACK   longest time until all nodes mark a resumed or restarted node alive again
+  ALIVE  percentage of time that the node is shown as alive, after the first 12 s (pulse only)
+  FALSE  number of times that a healthy node was marked dead
+  LATE   number of times that a healthy node was marked late
+  LOAD   the machine's one-minute load average during the measurement
+
+The benchmark stops its processes and removes their data directories when it finishes or when you
+press Ctrl-C.`,
 		Example: `  g2g bench detect --nodes 32
   g2g bench detect --faults kill,stop --rounds 10 -o json
   g2g bench detect --faults stop --rounds 1 --events /tmp/events.jsonl`,
 		Args: cli.ExactArgs(0),
 	}
 	o := detectOptions{faults: faultNames()}
-	c.Flags().IntVar(&o.nodes, "nodes", 32, fmt.Sprintf("how many nodes, 3 to %d", maxBenchNodes))
-	c.Flags().IntVar(&o.rounds, "rounds", 5, fmt.Sprintf("how often kill, stop and stall are done, half as often half; 1 to %d", maxBenchRounds))
-	c.Flags().IntVar(&o.seconds, "seconds", 60, fmt.Sprintf("how long pulse and hogs go on, 20 to %d", maxBenchTime))
-	c.Flags().StringSliceVar(&o.faults, "faults", o.faults, "which of them, in this order")
-	c.Flags().StringVar(&o.events, "events", "", "also write what each node said of its peers to a file, as JSON lines")
+	c.Flags().IntVar(&o.nodes, "nodes", 32, fmt.Sprintf("number of nodes to run (3 to %d)", maxBenchNodes))
+	c.Flags().IntVar(&o.rounds, "rounds", 5,
+		fmt.Sprintf("rounds per kill, stop and stall fault (1 to %d); the \"half\" fault runs half as many", maxBenchRounds))
+	c.Flags().IntVar(&o.seconds, "seconds", 60,
+		fmt.Sprintf("duration of the pulse and hogs faults in seconds (20 to %d)", maxBenchTime))
+	c.Flags().StringSliceVar(&o.faults, "faults", o.faults, "comma-separated list of faults to inject, in order")
+	c.Flags().StringVar(&o.events, "events", "", "write every peer state change to this file as JSON lines")
 	cli.MustComplete(c, "faults", cobra.FixedCompletions(faultNames(), cobra.ShellCompDirectiveNoFileComp))
 	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
 	c.RunE = func(c *cobra.Command, _ []string) error {
@@ -81,15 +90,16 @@ type detectOptions struct {
 func (o detectOptions) check() error {
 	switch {
 	case o.nodes < 3 || o.nodes > maxBenchNodes:
-		return cli.WrongUsage(fmt.Sprintf("--nodes %d is not 3 to %d", o.nodes, maxBenchNodes), "")
+		return cli.WrongUsage(fmt.Sprintf("invalid --nodes %d: must be between 3 and %d", o.nodes, maxBenchNodes), "")
 	case o.rounds < 1 || o.rounds > maxBenchRounds:
-		return cli.WrongUsage(fmt.Sprintf("--rounds %d is not 1 to %d", o.rounds, maxBenchRounds), "")
+		return cli.WrongUsage(fmt.Sprintf("invalid --rounds %d: must be between 1 and %d", o.rounds, maxBenchRounds), "")
 	case o.seconds < 20 || o.seconds > maxBenchTime:
-		return cli.WrongUsage(fmt.Sprintf("--seconds %d is not 20 to %d", o.seconds, maxBenchTime), "")
+		return cli.WrongUsage(fmt.Sprintf("invalid --seconds %d: must be between 20 and %d", o.seconds, maxBenchTime), "")
 	}
 	for _, name := range o.faults {
 		if !slices.Contains(faultNames(), name) {
-			return cli.WrongUsage(fmt.Sprintf("--faults %q is none of %s", name, strings.Join(faultNames(), ", ")), "")
+			return cli.WrongUsage(
+				fmt.Sprintf("invalid --faults %q: must be one of %s", name, strings.Join(faultNames(), ", ")), "")
 		}
 	}
 	return nil
@@ -122,7 +132,7 @@ var detectListing = cli.Listing[detectView]{Columns: []cli.Column[detectView]{
 	{Title: "ALL", Cell: func(v detectView) string { return secondsOf(v.AllMS) }},
 	{Title: "WORST", Cell: func(v detectView) string {
 		if v.Missed > 0 {
-			return fmt.Sprintf("%s, %d not found", secondsOf(v.AllWorstMS), v.Missed)
+			return fmt.Sprintf("%s, %d not detected", secondsOf(v.AllWorstMS), v.Missed)
 		}
 		return secondsOf(v.AllWorstMS)
 	}},
@@ -173,11 +183,11 @@ func benchDetect(ctx context.Context, a *cli.App, o detectOptions) (rows []detec
 	}
 	b := &fleet{a: a}
 	if b.dir, err = os.MkdirTemp("", "g2g-bench-"); err != nil {
-		return nil, fmt.Errorf("make the folders: %w", err)
+		return nil, fmt.Errorf("create temporary directory: %w", err)
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(b.dir)) }()
 	defer b.stop()
-	p := a.Progress("founding")
+	p := a.Progress("creating the network")
 	defer p.End()
 	if err := b.found(ctx, o.nodes, p); err != nil {
 		return nil, cli.PreferCause(ctx, err)
@@ -191,7 +201,7 @@ func benchDetect(ctx context.Context, a *cli.App, o detectOptions) (rows []detec
 	inner, cancel := context.WithCancel(ctx)
 	defer cancel()
 	go t.runApps(inner)
-	p.Step("serving %d nodes", o.nodes)
+	p.Step("starting %d nodes", o.nodes)
 	if err := t.start(ctx); err != nil {
 		return nil, cli.PreferCause(ctx, err)
 	}

@@ -108,7 +108,8 @@ func stopRound(ctx context.Context, t *trial, _ detectOptions, row *detectView) 
 		return err
 	}
 	t.mark(nodes, false)
-	limit, cancel := context.WithTimeoutCause(ctx, listTime, errors.New("a node that went on did not come back everywhere"))
+	limit, cancel := context.WithTimeoutCause(ctx, listTime,
+		errors.New("timed out waiting for all peers to mark the resumed node alive"))
 	defer cancel()
 	if err := t.until(limit, func() bool { return t.everywhere(nodes[0], api.StateAlive) }); err != nil {
 		return err

@@ -102,7 +102,7 @@ func (b *fleet) found(ctx context.Context, n int, p *cli.Progress) error {
 		return err
 	}
 	for i := 1; i < n; i++ {
-		p.Step("node %d of %d joins", i+1, n)
+		p.Step("adding node %d of %d", i+1, n)
 		if err := b.join(ctx, i, minted.Token); err != nil {
 			return err
 		}
@@ -182,7 +182,7 @@ func (v *vessel) await(ctx context.Context) error {
 func (v *vessel) lost() error {
 	log, _ := os.ReadFile(filepath.Join(v.dir, "serve.log")) // without it the exit code is what is left
 	lines := strings.Split(strings.TrimSpace(string(log)), "\n")
-	return fmt.Errorf("%s ended by itself (%s): %s", v.name, v.process.ProcessState, lines[len(lines)-1])
+	return fmt.Errorf("%s exited unexpectedly (%s): %s", v.name, v.process.ProcessState, lines[len(lines)-1])
 }
 
 // stop asks the process to end, and waits for that.
@@ -222,7 +222,7 @@ func (b *fleet) complete(ctx context.Context) (half, all int64, err error) {
 	if err != nil {
 		return 0, 0, err
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, listTime, fmt.Errorf("the lists were not complete within %s", listTime))
+	ctx, cancel := context.WithTimeoutCause(ctx, listTime, fmt.Errorf("the network did not converge within %s", listTime))
 	defer cancel()
 	started := time.Now()
 	for i := range entries {
@@ -298,7 +298,7 @@ func (v *vessel) listed(ctx context.Context, node *api.Client, others int) (at t
 	if errors.Is(err, api.ErrMet) {
 		return at, nil
 	}
-	return at, fmt.Errorf("%s: its events do not tell when it listed %d others: %w", v.name, others, err)
+	return at, fmt.Errorf("%s: cannot determine from the event log when all %d peers were alive: %w", v.name, others, err)
 }
 
 // rest lets time pass, unless a process ends.

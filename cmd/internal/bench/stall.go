@@ -38,7 +38,8 @@ func stallRound(ctx context.Context, t *trial, _ detectOptions, row *detectView)
 	if err != nil {
 		return err
 	}
-	limit, cancel := context.WithTimeoutCause(ctx, listTime, errors.New("a node whose application went on did not come back everywhere"))
+	limit, cancel := context.WithTimeoutCause(ctx, listTime,
+		errors.New("timed out waiting for all peers to mark the node alive after its stall"))
 	defer cancel()
 	if err := t.until(limit, func() bool { return t.everywhere(app.node, api.StateAlive) }); err != nil {
 		return err

@@ -61,7 +61,7 @@ func (t *trial) start(ctx context.Context) error {
 
 // launch serves some of the nodes, and returns when the last was ready once everybody lists everybody.
 func (t *trial) launch(ctx context.Context, nodes []int) (ready time.Time, err error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, listTime, fmt.Errorf("the lists were not complete within %s", listTime))
+	ctx, cancel := context.WithTimeoutCause(ctx, listTime, fmt.Errorf("the network did not converge within %s", listTime))
 	defer cancel()
 	for _, i := range nodes {
 		if t.fleet.nodes[i], err = t.fleet.launch(ctx, i, t.settings(i)...); err != nil {
@@ -164,7 +164,8 @@ func (t *trial) everywhere(peer int, state string) bool {
 
 // settle lets the network be whole for a while.
 func (t *trial) settle(ctx context.Context) error {
-	limit, cancel := context.WithTimeoutCause(ctx, listTime, fmt.Errorf("the lists were not complete for %s within %s", beforeFault, listTime))
+	limit, cancel := context.WithTimeoutCause(ctx, listTime,
+		fmt.Errorf("the network did not stay converged for %s; timed out after %s", beforeFault, listTime))
 	defer cancel()
 	for {
 		if err := t.until(limit, t.whole); err != nil {
@@ -225,7 +226,7 @@ func (t *trial) write(path string) error {
 	var b strings.Builder
 	err := errors.Join(cli.WriteLines(&b, lines), os.WriteFile(path, []byte(b.String()), 0o600))
 	if err != nil {
-		return fmt.Errorf("write the events: %w", err)
+		return fmt.Errorf("write events file: %w", err)
 	}
 	return nil
 }

@@ -1,5 +1,5 @@
-// Package cli holds what all commands share: the terminal, errors and exit codes, output formats
-// and flags.
+// Package cli provides the terminal I/O, error reporting, exit codes, output formats and flags that
+// all commands share.
 package cli
 
 import (

@@ -52,7 +52,7 @@ func (o *AsyncWriter) run() {
 		}
 		_, _ = o.To.Write(line.text) // a reader that is gone misses it
 		if log := o.Log.Load(); log != nil && o.lost.Load() > 0 {
-			log.Warn("lines of the log were lost: its reader stood still", "lines", o.lost.Swap(0))
+			log.Warn("dropped log lines because the log output was blocked", "lines", o.lost.Swap(0))
 		}
 	}
 }

@@ -22,7 +22,7 @@ func TestOutletNeverWaits(t *testing.T) {
 	}
 	go func() { o.Flush(); _ = w.Close() }()
 	all, err := io.ReadAll(r)
-	if err != nil || strings.Count(string(all), "a line") < outletLines || !strings.Contains(string(all), "lines of the log were lost") {
+	if err != nil || strings.Count(string(all), "a line") < outletLines || !strings.Contains(string(all), "dropped log lines") {
 		t.Errorf("%d lines, %v, the last: %q", strings.Count(string(all), "\n"), err, all[max(0, len(all)-200):])
 	}
 }

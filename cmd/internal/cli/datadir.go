@@ -18,7 +18,10 @@ func (a *App) Dir() (string, error) {
 	}
 	if given == "" {
 		if name := config.Mistyped(a.Environ, "G2G_DIR"); name != "" {
-			return "", &Failure{Why: fmt.Errorf("unknown variable %q", name), Hint: "did you mean G2G_DIR?", Code: ExitUsage}
+			return "", &Failure{
+				Why:  fmt.Errorf("unknown environment variable %q", name),
+				Hint: "did you mean G2G_DIR?", Code: ExitUsage,
+			}
 		}
 		return ExpandHome(filepath.Join("~", ".g2g"))
 	}
@@ -33,7 +36,7 @@ func ResolveDir(given, from string) (string, error) {
 		if why := unfinished(given); why != "" {
 			return "", &Failure{
 				Why:  fmt.Errorf("%s %q: %s", from, given, why),
-				Hint: "write the folder's plain path; one that is really called so has to be there", Code: ExitUsage,
+				Hint: "use a literal path; if the name is intentional, create the directory first", Code: ExitUsage,
 			}
 		}
 		if path, err = ExpandHome(given); err != nil {
@@ -42,7 +45,7 @@ func ResolveDir(given, from string) (string, error) {
 	}
 	path, err := filepath.Abs(path)
 	if err != nil {
-		return "", fmt.Errorf("find the node's folder: %w", err)
+		return "", fmt.Errorf("cannot resolve path: %w", err)
 	}
 	return path, nil
 }
@@ -55,7 +58,10 @@ func ExpandHome(path string) (string, error) {
 	}
 	home, err := os.UserHomeDir()
 	if err != nil {
-		return "", &Failure{Why: fmt.Errorf("find the node's folder: %w", err), Hint: "give it: --dir DIR", Code: ExitUsage}
+		return "", &Failure{
+			Why:  fmt.Errorf("cannot resolve path: %w", err),
+			Hint: "use an absolute path, and set the data directory with --dir DIR", Code: ExitUsage,
+		}
 	}
 	return filepath.Join(home, rest), nil
 }
@@ -63,21 +69,21 @@ func ExpandHome(path string) (string, error) {
 // unfinished says why a path was not meant to be taken as it stands; empty when it may be.
 func unfinished(path string) string {
 	if path == "" {
-		return "it is empty"
+		return "the path is empty"
 	}
 	first, last := path[0], path[len(path)-1]
 	_, variable, dollar := strings.Cut(path, "$")
 	switch {
 	case strings.ContainsFunc(path, unicode.IsControl):
-		return "it has a control character in it, such as the end of a line from Windows"
+		return "the path contains a control character, such as a Windows line ending"
 	case strings.TrimSpace(path) != path:
-		return "it has white space at an end"
+		return "the path has leading or trailing whitespace"
 	case strings.ContainsRune(`"'`, rune(first)) || strings.ContainsRune(`"'`, rune(last)):
-		return "it has quotes round it"
+		return "the path starts or ends with a quotation mark"
 	case dollar && variable != "" && (strings.ContainsRune("{(_", rune(variable[0])) || unicode.IsLetter(rune(variable[0]))):
-		return "it has a variable in it that nothing has filled in"
+		return "the path contains an unexpanded variable"
 	case first == '~' && len(path) > 1 && !os.IsPathSeparator(path[1]):
-		return "only ~/ is known as a home"
+		return "~user paths are not supported, only ~/"
 	}
 	return ""
 }

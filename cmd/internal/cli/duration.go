@@ -33,7 +33,7 @@ func (d *duration) Set(text string) error {
 	n, errDays := strconv.ParseUint(days, 10, 16) // more would run over
 	more, err := time.ParseDuration(rest)
 	if errDays != nil || err != nil || found && (strings.ContainsAny(rest, "+-") || more > 1000*Day) {
-		return errors.New(`want one such as "500ms", "1h30m" or "90d"`)
+		return errors.New(`expected a duration such as "500ms", "1h30m" or "90d"`)
 	}
 	*d = duration(time.Duration(n)*Day + more)
 	return nil

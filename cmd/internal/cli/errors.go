@@ -33,14 +33,14 @@ var ExitMeanings = []struct {
 	Code    int
 	Meaning string
 }{
-	{ExitDone, "done, or the condition holds"},
-	{ExitFailed, "failed"},
-	{ExitUsage, "wrong usage, or no terminal where one is needed"},
-	{ExitUnreachable, "a node could not be reached: none runs in the folder, it does not answer in time, or the acceptor of a join does not"},
-	{ExitRefused, "refused: TLS, token or permission"},
-	{ExitNobody, "no such peer or token, or a filter matched nobody"},
-	{ExitTimeout, "`g2g wait` ran out of time"},
-	{ExitUnhealthy, "`g2g cert check` found a leaf or a membership that ends soon, or `g2g doctor` a problem"},
+	{ExitDone, "success, or the condition is met"},
+	{ExitFailed, "general error"},
+	{ExitUsage, "invalid usage, or the command requires a terminal"},
+	{ExitUnreachable, "the local node is not running or timed out, or a remote member could not be reached"},
+	{ExitRefused, "access denied because of a TLS, token or permission error"},
+	{ExitNobody, "the peer or token was not found, or a filter matched no peers"},
+	{ExitTimeout, "`g2g wait` timed out"},
+	{ExitUnhealthy, "`g2g cert check` found an expiring certificate or membership, or `g2g doctor` found a problem"},
 	{ExitInterrupted, "interrupted"},
 }
 
@@ -168,7 +168,7 @@ func HasNetwork(err error) bool {
 
 // WrongChoice is the usage error for a word that is not among those allowed.
 func WrongChoice(what, typed string, allowed []string) error {
-	hint := "one of " + strings.Join(allowed, ", ")
+	hint := "valid values: " + strings.Join(allowed, ", ")
 	if near := Nearest(typed, allowed); len(near) > 0 {
 		hint = DidYouMean(near)
 	}

@@ -42,13 +42,14 @@ func WithNodeFlags(c *cobra.Command, except ...string) NodeFlags {
 
 // flagUsage is a line for each flag; the long text is in `g2g help config`.
 var flagUsage = map[string]string{
-	"name":       "name of the node",
-	"listen":     "address that members reach it at",
-	"register":   "address that strangers with a token reach it at",
-	"advertise":  "address to tell members, where it differs",
-	"service":    "shared address behind which some member answers",
-	"monitor":    "address for metrics and health checks, in plain HTTP",
-	"log-format": "text or json",
+	"name":       "node name",
+	"listen":     "listen address of the gossip port, used by other members",
+	"register":   "listen address of the registration port, used by joining nodes",
+	"advertise":  "address to advertise to peers, if different from the listen address",
+	"service":    "seed address for peer discovery, such as a DNS name or load balancer",
+	"tag":        "tag to set on this node, as key=value",
+	"monitor":    "listen address for metrics and health checks over plain HTTP",
+	"log-format": "log format: text or json",
 }
 
 var flagChoices = map[string][]string{"log-format": {"text", "json"}}
@@ -73,13 +74,16 @@ func (f NodeFlags) Values() config.Values {
 // Load settles the configuration of the node in a folder.
 func (a *App) Load(dir string, flags config.Values) (config.Loaded, error) {
 	if err := config.CheckEnvironment(a.Environ); err != nil {
-		return config.Loaded{}, &Failure{Why: err, Hint: "see the variables: g2g help environment", Code: ExitUsage}
+		return config.Loaded{}, &Failure{
+			Why:  err,
+			Hint: "run g2g help environment to see the supported variables", Code: ExitUsage,
+		}
 	}
 	loaded, err := config.Load(dir, a.Getenv, flags)
 	if err == nil {
 		return loaded, nil
 	}
-	f := &Failure{What: "configuration", Why: err, Hint: "see the settings: g2g help config", Code: ExitFailed}
+	f := &Failure{What: "configuration", Why: err, Hint: "run g2g help config to see the available settings", Code: ExitFailed}
 	if _, without := config.Load(dir, a.Getenv, nil); without == nil {
 		f.Code = ExitUsage // the flags are to blame
 	}

@@ -45,7 +45,7 @@ func Output(c *cobra.Command, allowed ...string) *Format {
 		allowed = []string{AsTable, AsJSON, AsLines, AsName}
 	}
 	f := &Format{Value: AsTable, allowed: allowed}
-	c.Flags().VarP(f, "output", "o", strings.Join(allowed, "|"))
+	c.Flags().VarP(f, "output", "o", "output format: "+strings.Join(allowed, "|"))
 	MustComplete(c, "output", cobra.FixedCompletions(allowed, cobra.ShellCompDirectiveNoFileComp))
 	return f
 }

@@ -52,7 +52,7 @@ func UnknownCommand(c *cobra.Command, before, typed string) error {
 		}
 	}
 	near := Nearest(typed, names)
-	hint := "see the commands: " + c.CommandPath() + " --help"
+	hint := "for a list of commands, run " + c.CommandPath() + " --help"
 	if len(near) > 0 {
 		hint = DidYouMean(WithPrefix(before+" ", near))
 	}
@@ -99,7 +99,7 @@ func Group(c *cobra.Command, subs ...*cobra.Command) *cobra.Command {
 		for i, sub := range subs {
 			names[i] = sub.Name()
 		}
-		return WrongUsage("needs a subcommand: "+strings.Join(names, ", "), "see "+c.CommandPath()+" --help")
+		return WrongUsage("a subcommand is required: "+strings.Join(names, ", "), "see "+c.CommandPath()+" --help")
 	}
 	c.RunE = func(*cobra.Command, []string) error { return nil }
 	return c
@@ -109,7 +109,7 @@ func Group(c *cobra.Command, subs ...*cobra.Command) *cobra.Command {
 func ExactArgs(required int, names ...string) cobra.PositionalArgs {
 	return func(c *cobra.Command, args []string) error {
 		if len(args) < required {
-			return WrongUsage(names[len(args)]+" is missing", "see "+c.CommandPath()+" --help")
+			return WrongUsage("missing argument "+names[len(args)], "see "+c.CommandPath()+" --help")
 		}
 		if len(args) > len(names) {
 			return WrongUsage(fmt.Sprintf("unexpected argument %q", args[len(names)]), "see "+c.CommandPath()+" --help")

@@ -33,13 +33,13 @@ func (a *App) TokenText(ctx context.Context, given string) (string, error) {
 	text = pasted(text)
 	switch {
 	case text == "":
-		return "", WrongUsage("no token in "+from, "mint one on a member: g2g nominate")
+		return "", WrongUsage("no token found in "+from, "run g2g nominate on an existing member to issue a token")
 	case len(text) > maxTokenText:
-		return "", BadToken(fmt.Errorf("parse token: %s holds more than %d bytes, no token is that long", from, maxTokenText))
+		return "", BadToken(fmt.Errorf("parse token: %s exceeds the maximum token size of %d bytes", from, maxTokenText))
 	case !utf8.ValidString(text):
-		return "", BadToken(fmt.Errorf("parse token: %s holds no text", from))
+		return "", BadToken(fmt.Errorf("parse token: %s is not valid UTF-8 text", from))
 	case strings.ContainsAny(text, " \t\r\n"):
-		return "", BadToken(fmt.Errorf("parse token: %s holds more than one word", from))
+		return "", BadToken(fmt.Errorf("parse token: %s contains more than one word; expected only the token", from))
 	}
 	return text, nil
 }
@@ -65,7 +65,7 @@ func pasted(given string) string {
 
 // BadToken returns the failure for a token that cannot be parsed.
 func BadToken(why error) error {
-	return &Failure{Why: why, Hint: "mint a new one on a member: g2g nominate", Code: ExitRefused}
+	return &Failure{Why: why, Hint: "run g2g nominate on an existing member to issue a new token", Code: ExitRefused}
 }
 
 // readToken returns the text and where it is from.
@@ -85,18 +85,20 @@ func (a *App) readToken(ctx context.Context, given string) (text, from string, e
 		}
 		file, err := os.Open(path)
 		if err != nil {
-			return "", "", fmt.Errorf("read the token: %w", err)
+			return "", "", fmt.Errorf("read token: %w", err)
 		}
 		defer file.Close()
 		text, err = ReadAll(ctx, file, "token", maxTokenText)
 		return text, given[1:], err
 	case given != "":
-		a.Hint("a token on the command line shows in the list of processes: give it as - on standard input, as @FILE or in G2G_TOKEN")
+		a.Hint("a token on the command line is visible in the process list; " +
+			"use - (standard input), @FILE or G2G_TOKEN instead")
 		return given, "the argument", nil
 	case variable != "":
 		return variable, "G2G_TOKEN", nil
 	}
-	return "", "", WrongUsage("no token is given", "g2g nominate on a member prints one; give it as - on standard input, as @FILE or in G2G_TOKEN")
+	return "", "", WrongUsage("a token is required",
+		"run g2g nominate on a member, then pass the token with - (standard input), @FILE or G2G_TOKEN")
 }
 
 // ReadAll reads one byte more than what is read may have, so that the caller sees that it is too long. A person may interrupt it.
@@ -116,10 +118,10 @@ func ReadAll(ctx context.Context, r io.Reader, what string, most int64) (string,
 		return "", context.Cause(ctx)
 	case read := <-done:
 		if errors.Is(read.err, os.ErrClosed) {
-			return "", fmt.Errorf("read the %s: standard input is closed", what)
+			return "", fmt.Errorf("read %s: standard input is closed", what)
 		}
 		if read.err != nil {
-			return "", fmt.Errorf("read the %s: %w", what, read.err)
+			return "", fmt.Errorf("read %s: %w", what, read.err)
 		}
 		return string(read.data), nil
 	}

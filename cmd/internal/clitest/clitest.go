@@ -1,4 +1,4 @@
-// Package clitest provides a fake admin server and fixtures for tests of the command line.
+// Package clitest provides a fake admin server and fixtures for testing g2g commands.
 package clitest
 
 import (

@@ -23,7 +23,7 @@ func (d *demo) act(ctx context.Context, act demoAct, target string) error {
 	d.acting.Lock()
 	defer d.acting.Unlock()
 	if d.over {
-		return errors.New("the demo is over")
+		return errors.New("the demo has shut down")
 	}
 	nodes, regions, err := d.targets(target)
 	if err != nil {
@@ -56,7 +56,8 @@ func (d *demo) targets(word string) (nodes []*demoNode, regions []int, err error
 	if number, is := strings.CutPrefix(word, demoRegion); is {
 		n, err := strconv.Atoi(number)
 		if err != nil || n < 1 || n > len(d.net.rtt) {
-			return nil, nil, fmt.Errorf("%w in %q: the regions are %s1 to %s%d", errNoTarget, word, demoRegion, demoRegion, len(d.net.rtt))
+			return nil, nil, fmt.Errorf("%w matches %q: valid regions are %s1 to %s%d",
+				errNoTarget, word, demoRegion, demoRegion, len(d.net.rtt))
 		}
 		regions = []int{n - 1}
 	}
@@ -71,7 +72,7 @@ func (d *demo) targets(word string) (nodes []*demoNode, regions []int, err error
 		}
 	}
 	if len(nodes) == 0 && len(regions) == 0 {
-		return nil, nil, fmt.Errorf("%w %q", errNoTarget, word)
+		return nil, nil, fmt.Errorf("%w matches %q", errNoTarget, word)
 	}
 	return nodes, regions, nil
 }
@@ -79,7 +80,7 @@ func (d *demo) targets(word string) (nodes []*demoNode, regions []int, err error
 // halt stops a node: the others are told.
 func (d *demo) halt(_ context.Context, node *demoNode) error {
 	if node.Ended() {
-		return errors.New("it is stopped already")
+		return errors.New("the node is already stopped")
 	}
 	return node.Stop()
 }
@@ -87,7 +88,7 @@ func (d *demo) halt(_ context.Context, node *demoNode) error {
 // restart brings a node back that was stopped.
 func (d *demo) restart(ctx context.Context, node *demoNode) error {
 	if !node.Ended() {
-		return errors.New("it runs")
+		return errors.New("the node is already running")
 	}
 	node.stalled.Store(false)
 	again, err := local.StartWith(ctx, node.dir, demoConfig(node.name), d.options(node))
@@ -110,7 +111,7 @@ func (d *demo) rotate(ctx context.Context, node *demoNode) error {
 // stall lets a node answer and make no progress.
 func (d *demo) stall(_ context.Context, node *demoNode) error {
 	if node.Ended() {
-		return errors.New("it is stopped")
+		return errors.New("the node is not running")
 	}
 	node.stalled.Store(true)
 	return nil

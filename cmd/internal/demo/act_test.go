@@ -100,7 +100,7 @@ func TestDemoTargets(t *testing.T) {
 			t.Errorf("cut %q: %v, held between %q", word, err, held())
 		}
 	}
-	if err := do("Z", "node-1"); err == nil || err.Error() != "it is stopped" {
+	if err := do("Z", "node-1"); err == nil || err.Error() != "the node is not running" {
 		t.Errorf("a stopped node is stalled: %v", err)
 	}
 	if d.over = true; do("C", "node-1") == nil || held() != "" {

@@ -34,23 +34,41 @@ type demoAct struct {
 }
 
 var demoActs = []demoAct{
-	{"stop", "Stop a node: it says goodbye", "X", "stop", (*demo).halt},
-	{"stall", "Stall a node: no signs of life", "Z", "stall", (*demo).stall},
-	{"cut", "Cut a node off from all others", "C", "cut", (*demo).cut},
-	{"heal", "End a node's stall and cut", "H", "heal", (*demo).heal},
-	{"restart", "Start a node again", "B", "back", (*demo).again},
-	{"rotate", "Renew a node's certificate", "O", "rotate", (*demo).rotate},
+	{"stop", "Stop a node gracefully", "X", "stop", (*demo).halt},
+	{"stall", "Pause a node's heartbeats", "Z", "stall", (*demo).stall},
+	{"cut", "Disconnect a node", "C", "cut", (*demo).cut},
+	{"heal", "Undo a stall or cut", "H", "heal", (*demo).heal},
+	{"restart", "Restart a node", "B", "back", (*demo).again},
+	{"rotate", "Rotate a node's certificate", "O", "rotate", (*demo).rotate},
+}
+
+// demoActHelp holds the first help paragraph of each subcommand, by verb.
+var demoActHelp = map[string]string{
+	"stop": `Stop a node in a running demo. The node leaves gracefully, so its peers show it as left rather than
+dead. Use "g2g demo restart" to start it again.`,
+	"stall": `Simulate a hung node in a running demo. The node keeps responding to its peers but stops producing
+heartbeats. Use "g2g demo heal" to resume the heartbeats.`,
+	"cut": `Simulate a network partition in a running demo by blocking all traffic to and from a node. If you
+specify a region or "all", only traffic between regions is blocked, and nodes in the same region can
+still reach each other. Use "g2g demo heal" to end the partition.`,
+	"heal": `Undo "g2g demo stall" and "g2g demo cut" in a running demo. To reconnect a partitioned region,
+specify the region or "all" rather than one of its nodes.`,
+	"restart": `Restart a node in a running demo, or start a node that was stopped with "g2g demo stop".`,
+	"rotate": `Rotate the TLS certificate of a node in a running demo. This is equivalent to running "g2g cert
+rotate" on that node.`,
 }
 
 func demoActCommand(a *cli.App, act demoAct) *cobra.Command {
 	return &cobra.Command{
 		Use:   act.verb + " NODE",
 		Short: act.short,
-		Long: act.short + `.
+		Long: demoActHelp[act.verb] + `
 
-NODE is a name that the demo printed, region-N, or all. The nodes of a region that is cut off still reach each other.
---dir is the folder of the demo or of one of its nodes; without it, the demo with temporary folders on this machine is
-meant.`,
+NODE is a node name such as node-2, a region such as region-2, or "all".
+
+By default, this command finds the demo that is running in a temporary directory on this machine. To
+select a different demo, set --dir to the demo's directory or to the data directory of one of its
+nodes.`,
 		Example: "  g2g demo " + act.verb + " node-2\n  g2g demo " + act.verb + " region-2",
 		Args:    cli.ExactArgs(1, "NODE"),
 		RunE: func(c *cobra.Command, args []string) error {
@@ -87,9 +105,13 @@ func controlSocket(a *cli.App) (string, error) {
 	}
 	switch {
 	case len(found) == 0:
-		return "", &cli.Failure{Why: errors.New("no demo runs"), Hint: "start one: g2g demo --headless; or say where: --dir", Code: cli.ExitUnreachable}
+		return "", &cli.Failure{
+			Why:  errors.New("no demo is running"),
+			Hint: "run g2g demo --headless, or use --dir to select a running demo", Code: cli.ExitUnreachable,
+		}
 	case len(found) > 1 && a.DirFlag == "":
-		return "", cli.WrongUsage(fmt.Sprintf("%d demos run", len(found)), "say which: --dir "+cli.ShellWord(filepath.Dir(found[0])))
+		return "", cli.WrongUsage(fmt.Sprintf("%d demos are running", len(found)),
+			"select a demo with --dir, for example --dir "+cli.ShellWord(filepath.Dir(found[0])))
 	}
 	return found[0], nil
 }
@@ -111,12 +133,15 @@ func actOn(ctx context.Context, path, verb, name string) error {
 	var d net.Dialer
 	c, err := d.DialContext(ctx, "unix", path)
 	if err != nil {
-		return &cli.Failure{Why: fmt.Errorf("reach the demo: %w", err), Hint: "start one: g2g demo --headless", Code: cli.ExitUnreachable}
+		return &cli.Failure{
+			Why:  fmt.Errorf("cannot reach the demo: %w", err),
+			Hint: "start a demo with g2g demo --headless", Code: cli.ExitUnreachable,
+		}
 	}
 	defer c.Close()
 	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
 	if _, err := fmt.Fprintf(c, "%s %s\n", verb, name); err != nil {
-		return fmt.Errorf("reach the demo: %w", err)
+		return fmt.Errorf("cannot reach the demo: %w", err)
 	}
 	lines := bufio.NewReader(io.LimitReader(c, 1<<12))
 	answer, err := lines.ReadString('\n')
@@ -126,25 +151,25 @@ func actOn(ctx context.Context, path, verb, name string) error {
 	case answer == "ok":
 		return nil
 	case failed && (strings.TrimSpace(code) == noTargetCode || strings.HasPrefix(text, legacyNoTarget)):
-		return &cli.Failure{Why: errors.New(text), Hint: "the demo printed its nodes' names", Code: cli.ExitNobody}
+		return &cli.Failure{Why: errors.New(text), Hint: "specify node-N, region-N or all", Code: cli.ExitNobody}
 	case failed:
 		return fmt.Errorf("%s %s: %s", verb, name, text)
 	}
-	return fmt.Errorf("reach the demo: %w", err)
+	return fmt.Errorf("cannot reach the demo: %w", err)
 }
 
 // listen opens the demo's socket; what is returned closes it.
 func (d *demo) listen(ctx context.Context) (stop func(), err error) {
 	path := filepath.Join(d.dir, demoSocket)
 	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) { // of a demo that was killed: the nodes' folders are locked
-		return nil, fmt.Errorf("open the demo's socket: %w", err)
+		return nil, fmt.Errorf("open demo control socket: %w", err)
 	}
 	l, err := net.Listen("unix", path)
 	if err != nil {
-		return nil, fmt.Errorf("open the demo's socket: %w", err)
+		return nil, fmt.Errorf("open demo control socket: %w", err)
 	}
 	if err := os.Chmod(path, 0o600); err != nil {
-		return nil, errors.Join(fmt.Errorf("open the demo's socket: %w", err), l.Close())
+		return nil, errors.Join(fmt.Errorf("open demo control socket: %w", err), l.Close())
 	}
 	go func() {
 		for {
@@ -167,7 +192,7 @@ func (d *demo) answer(ctx context.Context, c net.Conn) {
 		return
 	}
 	verb, name, _ := strings.Cut(strings.TrimSpace(line), " ")
-	err = fmt.Errorf("no act %q", verb)
+	err = fmt.Errorf("unknown action %q", verb)
 	for _, act := range demoActs {
 		if act.verb == verb {
 			err = d.act(ctx, act, name)

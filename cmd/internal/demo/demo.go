@@ -1,4 +1,5 @@
-// Package demo implements g2g demo, a network of nodes in one process with fault injection.
+// Package demo implements g2g demo, which runs a network in a single process and lets the user
+// inject faults.
 package demo
 
 import (
@@ -29,36 +30,47 @@ const maxDemoNodes = 64
 func NewCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "demo",
-		Short: "Run a whole network in one process",
-		Long: `Founds a network of real nodes on loopback, each with its own folder, and waits until each lists all others as alive.
-Then it opens the dashboard of the first node, with keys that act on the selected one:
-` + demoKeys() + `; K cuts its whole region off, L ends all stalls and cuts, A rotates all.
-All end with the dashboard.
+		Short: "Run a local demo network in a single process",
+		Long: `Run a network of real nodes in a single process, connected over the loopback interface. Once every
+node lists all others as alive, the demo opens the dashboard for the first node. Quitting the
+dashboard stops all nodes.
 
-With --headless it prints a line for each node instead, and runs until a signal:
+Select a node in the dashboard and use these keys to inject faults:
+
+` + demoKeys() + `
+  K  Disconnect a node's region from the other regions
+  L  Undo all stalls and cuts
+  A  Rotate the certificates of all nodes
+
+You can perform the same actions from another terminal with subcommands such as "g2g demo stall".
+
+With --headless, the demo runs without a dashboard until it is interrupted. It prints one line per
+node, with the --dir flag that points other g2g commands at that node:
 
   node NAME --dir DIR
 
-The folders are temporary. With --dir they stay there, and the same demo can be started again.
+Each node has its own temporary data directory. Pass --dir to keep the directories so that you can
+run the same demo again.
 
-Nodes lie in regions by turns: node-1 in the first, node-2 in the second. Messages between regions take as long as
-these are apart, within one a millisecond. The commands below act on a node of a demo that runs.`,
+Nodes are assigned to simulated regions in round-robin order: node-1 to region-1, node-2 to
+region-2, and so on. The round-trip time is 1 ms within a region and 8 to 240 ms between regions.`,
 		Example: "  g2g demo\n  g2g demo --headless --nodes 8 --regions 3 --seed 7\n  g2g peers --dir DIR      # in another terminal\n  g2g demo cut node-2",
 		Args:    cli.ExactArgs(0),
 	}
-	headless := c.Flags().Bool("headless", false, "no dashboard: print the nodes' folders")
-	nodes := c.Flags().Int("nodes", 12, fmt.Sprintf("how many nodes, 1 to %d", maxDemoNodes))
-	regions := c.Flags().Int("regions", 4, fmt.Sprintf("into how many regions, far from each other, the nodes fall, 1 to %d", maxRegions))
-	seed := c.Flags().Uint64("seed", 1, "draws where the regions lie, and the jitter")
+	headless := c.Flags().Bool("headless", false, "print each node's data directory instead of opening the dashboard")
+	nodes := c.Flags().Int("nodes", 12, fmt.Sprintf("number of nodes to run (1 to %d)", maxDemoNodes))
+	regions := c.Flags().Int("regions", 4, fmt.Sprintf("number of simulated regions (1 to %d)", maxRegions))
+	seed := c.Flags().Uint64("seed", 1, "random seed for the simulated latencies, jitter and sample data")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if !*headless && !a.Interactive() {
-			return cli.WrongUsage("the dashboard needs a terminal", "g2g demo --headless, then g2g peers --dir DIR --watch in another terminal")
+			return cli.WrongUsage("the dashboard requires a terminal",
+				"run g2g demo --headless, then run g2g peers --dir DIR --watch in another terminal")
 		}
 		if *nodes < 1 || *nodes > maxDemoNodes {
-			return cli.WrongUsage(fmt.Sprintf("--nodes %d is not 1 to %d", *nodes, maxDemoNodes), "")
+			return cli.WrongUsage(fmt.Sprintf("invalid --nodes %d: must be between 1 and %d", *nodes, maxDemoNodes), "")
 		}
 		if *regions < 1 || *regions > maxRegions {
-			return cli.WrongUsage(fmt.Sprintf("--regions %d is not 1 to %d", *regions, maxRegions), "")
+			return cli.WrongUsage(fmt.Sprintf("invalid --regions %d: must be between 1 and %d", *regions, maxRegions), "")
 		}
 		return run(c.Context(), a, *nodes, *headless, newDemoNet(*regions, *seed))
 	}
@@ -96,7 +108,7 @@ func run(ctx context.Context, a *cli.App, n int, headless bool, net *demoNet) (e
 		}
 	} else {
 		if d.dir, err = os.MkdirTemp("", "g2g-demo-"); err != nil {
-			return fmt.Errorf("make the folders: %w", err)
+			return fmt.Errorf("create temporary directory: %w", err)
 		}
 		defer func() { err = errors.Join(err, os.RemoveAll(d.dir)) }()
 	}
@@ -116,7 +128,7 @@ func run(ctx context.Context, a *cli.App, n int, headless bool, net *demoNet) (e
 	for _, node := range d.nodes {
 		_, _ = fmt.Fprintf(a.Out, "node %s --dir %s\n", node.name, cli.ShellWord(node.dir)) // its reader may have what it wanted
 	}
-	a.Note("%s up; Ctrl-C ends them", cli.Count(n, "node"))
+	a.Note("%s running; press Ctrl-C to stop", cli.Count(n, "node"))
 	return d.watch(ctx)
 }
 
@@ -125,13 +137,13 @@ func (d *demo) start(ctx context.Context, n int, headless bool) error {
 	p := d.a.Progress("starting")
 	defer p.End()
 	for i := range n {
-		p.Step("node %d of %d", i+1, n)
+		p.Step("starting node %d of %d", i+1, n)
 		if err := d.add(ctx, fmt.Sprintf("node-%d", i+1)); err != nil {
 			return fmt.Errorf("node-%d: %w", i+1, err)
 		}
 	}
 	for _, node := range d.nodes {
-		p.Step("waiting until %s lists all others", node.name)
+		p.Step("waiting for %s to discover all peers", node.name)
 		if err := d.complete(ctx, node); err != nil {
 			return err
 		}
@@ -139,7 +151,7 @@ func (d *demo) start(ctx context.Context, n int, headless bool) error {
 	if headless {
 		return nil
 	}
-	p.Step("waiting until %s has measured the others", d.nodes[0].name)
+	p.Step("waiting for %s to measure RTTs to its peers", d.nodes[0].name)
 	return d.measured(ctx)
 }
 

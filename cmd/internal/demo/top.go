@@ -38,9 +38,9 @@ func (d *demo) controls() []tui.Control {
 	for _, act := range demoActs {
 		add(act.key, act.brief, strings.ToLower(act.short[:1])+act.short[1:], act.verb, itself)
 	}
-	add("K", "cut region", "cut its region off", "cut", d.regionOf)
-	add("L", "heal all", "end all stalls and cuts", "heal", everybody)
-	add("A", "rotate all", "renew all certificates", "rotate", everybody)
+	add("K", "cut region", "disconnect a node's region", "cut", d.regionOf)
+	add("L", "heal all", "undo all stalls and cuts", "heal", everybody)
+	add("A", "rotate all", "rotate all certificates", "rotate", everybody)
 	return keys
 }
 
@@ -52,11 +52,11 @@ func (d *demo) regionOf(name string) string {
 	return demoRegion + strconv.Itoa(d.net.region(max(i, 0))+1)
 }
 
-// demoKeys is a sentence on the keys that act on one node.
+// demoKeys returns one help line for each key that acts on a single node.
 func demoKeys() string {
-	words := make([]string, len(demoActs))
+	lines := make([]string, len(demoActs))
 	for i, act := range demoActs {
-		words[i] = act.key + " " + act.verb
+		lines[i] = "  " + act.key + "  " + act.short
 	}
-	return strings.Join(words, ", ")
+	return strings.Join(lines, "\n")
 }

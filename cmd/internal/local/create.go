@@ -60,7 +60,7 @@ func foundDry(dir string, c config.Config, o FoundOptions) (api.FoundedView, err
 	}
 	_, _, member, err := d.Membership()
 	if err == nil && member {
-		err = fmt.Errorf("found network: %w", store.ErrHasNetwork)
+		err = fmt.Errorf("create network: %w", store.ErrHasNetwork)
 	}
 	return v, errors.Join(err, d.Close())
 }
@@ -69,7 +69,7 @@ func foundDry(dir string, c config.Config, o FoundOptions) (api.FoundedView, err
 func dropConfig(dir string) error {
 	file := filepath.Join(dir, config.FileName)
 	if err := os.Rename(file, file+".old"); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("put the old configuration away: %w", err)
+		return fmt.Errorf("back up the previous configuration file: %w", err)
 	}
 	return nil
 }

@@ -83,7 +83,7 @@ func CurrentMembership(ctx context.Context, dir string) (m Membership, running b
 // OtherNetwork is the refusal of a token that is not for the node's network.
 func OtherNetwork(m Membership) error {
 	return &cli.Failure{
-		Why:  fmt.Errorf("the node is a member of %s, the token is for another network", m.Network()),
-		Hint: "to give that network up for good: g2g join --leave-network, with the node stopped", Code: cli.ExitFailed,
+		Why:  fmt.Errorf("the token is for a different network: this node is already a member of %s", m.Network()),
+		Hint: "to leave the current network permanently, stop the node and run g2g join --leave-network", Code: cli.ExitFailed,
 	}
 }

@@ -1,4 +1,5 @@
-// Package local opens a node, or its data directory, in this process.
+// Package local lets commands run a node in the current process or access a stopped node's data
+// directory directly.
 package local
 
 import (
@@ -85,7 +86,10 @@ func (r *Running) Entered() bool {
 // BusyHint explains a folder that another process has.
 func BusyHint(err error) error {
 	if errors.Is(err, node.ErrFolderBusy) {
-		return &cli.Failure{Why: err, Hint: "another g2g runs in this folder; give each node its own --dir", Code: cli.ExitFailed}
+		return &cli.Failure{
+			Why:  err,
+			Hint: "another g2g process is using this data directory; give each node its own --dir", Code: cli.ExitFailed,
+		}
 	}
 	return err
 }

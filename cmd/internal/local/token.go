@@ -73,7 +73,7 @@ func CheckAt(address *string) error {
 	}
 	*address = pki.CleanAddress(*address)
 	if err := pki.CheckAddress(*address); err != nil {
-		return cli.WrongUsage(fmt.Sprintf("--at: %v", err), "give host:port, as in 192.0.2.7:7402")
+		return cli.WrongUsage(fmt.Sprintf("--at: %v", err), "use the form host:port, for example 192.0.2.7:7402")
 	}
 	return nil
 }
@@ -106,11 +106,12 @@ func JoinFailure(err error) error {
 	}
 	switch {
 	case f.Code == cli.ExitUnreachable:
-		f.Hint = "is that member up, and its Registration port open? another one may do: --at HOST:PORT"
+		f.Hint = "check that the member is running and its registration port is reachable, " +
+			"or try another member with --at HOST:PORT"
 	case f.Code == cli.ExitRefused:
-		f.Hint = "mint a new token on a member: g2g nominate"
+		f.Hint = "run g2g nominate on an existing member to issue a new token"
 	case cli.HasNetwork(err):
-		f.Hint = "to give that network up for good: --leave-network, with the node stopped"
+		f.Hint = "to leave the current network permanently, stop the node and run g2g join --leave-network"
 	}
 	return &f
 }

@@ -85,7 +85,7 @@ func (h *handlers) listen(queues []*handlerQueue) {
 	late := map[pki.ID]bool{}
 	for e := range h.node.EventsAfter(h.ctx, 0) {
 		if e.Kind == node.EventGap {
-			h.node.HandlerFailed("no program ran for some events: " + e.Detail)
+			h.node.HandlerFailed("handlers missed some events: " + e.Detail)
 		}
 		recovered := e.Kind == node.EventAlive && late[e.Peer]
 		switch e.Kind {
@@ -120,7 +120,8 @@ func (q *handlerQueue) add(e node.Event) {
 		q.full.Store(false)
 	default:
 		if !q.full.Swap(true) {
-			q.node.HandlerFailed(fmt.Sprintf("%s is too slow: %d events wait for it, and it does not run for further ones", q.Run[0], waitingEvents))
+			q.node.HandlerFailed(fmt.Sprintf("handler %s is too slow: %d events are queued, dropping new events",
+				q.Run[0], waitingEvents))
 		}
 	}
 }
@@ -174,7 +175,7 @@ func (q *handlerQueue) react(batch []node.Event) {
 	} else {
 		p.in = q.lines(batch)
 	}
-	ctx, cancel := context.WithTimeoutCause(q.ctx, q.Timeout, fmt.Errorf("it took more than %s", q.Timeout))
+	ctx, cancel := context.WithTimeoutCause(q.ctx, q.Timeout, fmt.Errorf("timed out after %s", q.Timeout))
 	defer cancel()
 	q.tell(p, e.Kind, p.execute(ctx))
 }
@@ -184,11 +185,11 @@ func (h *handlers) tell(p program, event string, err error) {
 	printed := slog.String("output", string(p.output.last))
 	switch {
 	case err == nil:
-		h.log.Debug("a program has run", "program", p.run[0], "event", event, printed)
+		h.log.Debug("handler finished", "program", p.run[0], "event", event, printed)
 	case h.ctx.Err() != nil:
-		h.log.Info("a program was ended with the node", "program", p.run[0], "event", event, printed)
+		h.log.Info("handler stopped because the node is shutting down", "program", p.run[0], "event", event, printed)
 	default:
-		h.node.HandlerFailed(fmt.Sprintf("%s, run for %s: %s", p.run[0], event, err), printed)
+		h.node.HandlerFailed(fmt.Sprintf("handler %s failed on %s event: %s", p.run[0], event, err), printed)
 	}
 }
 
@@ -202,7 +203,7 @@ func (q *handlerQueue) answer(name string) fanout.Handler {
 			return nil, errors.New("busy")
 		}
 		if q.ctx.Err() != nil {
-			return nil, errors.New("the node stops")
+			return nil, errors.New("the node is shutting down")
 		}
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
@@ -216,9 +217,9 @@ func (q *handlerQueue) answer(name string) fanout.Handler {
 			return p.answer.text, nil
 		}
 		if exit, ok := errors.AsType[*exec.ExitError](err); ok {
-			return nil, fmt.Errorf("the program failed: %s", exit.ProcessState)
+			return nil, fmt.Errorf("the handler failed: %s", exit.ProcessState)
 		}
-		return nil, errors.New("the program did not answer") // why is for this node's operator
+		return nil, errors.New("the handler did not respond") // why is for this node's operator
 	}
 }
 

@@ -252,7 +252,7 @@ func TestProgramThatTakesTooLong(t *testing.T) {
 		_, _ = fmt.Sscan(line, &pid)
 		h.until("the end of process "+line, func() bool { return syscall.Kill(pid, 0) != nil || processState(pid) == "Z" })
 	}
-	if got := h.failed(); got != "/bin/sh, run for dead: it took more than 300ms" {
+	if got := h.failed(); got != "handler /bin/sh failed on dead event: timed out after 300ms" {
 		t.Errorf("failures: %s", got)
 	}
 	if h.printed != "output=said\n" {
@@ -279,7 +279,7 @@ func TestProgramsThatFail(t *testing.T) {
 	h.tell("dead", 1)
 	h.tell("alive", 1) // its run shows that the first is over: the node's end would take one that is not, with all that it started
 	h.until("all", func() bool { return h.read("again") != "" && strings.Count(h.failed(), "\n") == 1 })
-	for _, want := range []string{"missing, run for dead: ", "/bin/sh, run for dead: exit status 3"} {
+	for _, want := range []string{"missing failed on dead event: ", "handler /bin/sh failed on dead event: exit status 3"} {
 		if !strings.Contains(h.failed(), want) {
 			t.Errorf("failures: %s", h.failed())
 		}
@@ -303,7 +303,7 @@ func TestFullQueue(t *testing.T) {
 		t.Fatal(err)
 	}
 	h.until("the last", func() bool { return strings.Count(h.read("payloads"), "\n") >= waitingEvents })
-	if got := h.failed(); got != "/bin/sh is too slow: 256 events wait for it, and it does not run for further ones" {
+	if got := h.failed(); got != "handler /bin/sh is too slow: 256 events are queued, dropping new events" {
 		t.Errorf("failures: %s", got)
 	}
 	if got := h.read("payloads"); !strings.HasPrefix(got, "0\n1\n2\n") {
@@ -321,7 +321,7 @@ func TestQueriesToPrograms(t *testing.T) {
 		config.Handler{Event: []string{"query:slow"}, Run: script(`echo >>"$OUT/running"; sleep 1000`)},
 	)
 	for name, want := range map[string]string{
-		"load": "load load query: $(id)\n", "bad": "the program failed: exit status 4", "silent": "",
+		"load": "load load query: $(id)\n", "bad": "the handler failed: exit status 4", "silent": "",
 	} {
 		answer, err := h.answers[name](t.Context(), []byte("$(id)"))
 		if err != nil {

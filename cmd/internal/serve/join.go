@@ -27,26 +27,26 @@ func startToken(ctx context.Context, a *cli.App, o serveOptions, log *slog.Logge
 	text, err := local.JoinToken(ctx, a, o.given)
 	switch {
 	case held.ID == "" && errors.Is(err, fs.ErrNotExist):
-		log.Warn("the token's file is not there yet: waiting for it", "error", cli.Reason(err))
+		log.Warn("waiting for the token file to be created", "error", cli.Reason(err))
 		return "", errNoTokenYet
 	case held.ID == "" || ctx.Err() != nil:
 		return text, err
 	case err != nil:
-		log.Info("the node is a member already, and starts without its token", "token", cli.Reason(err))
+		log.Info("ignoring unreadable token because the node is already a member", "token", cli.Reason(err))
 		return "", nil
 	}
 	if token, err := local.ParseToken(text); err == nil && !token.Fits(held.ID) {
 		if o.join {
 			return "", local.OtherNetwork(held)
 		}
-		log.Warn("G2G_TOKEN is for another network than the node's", "network", held.Network())
+		log.Warn("ignoring G2G_TOKEN because it is for a different network", "network", held.Network())
 		return "", nil
 	}
 	return text, nil
 }
 
 // errNoTokenYet is a token whose file does not exist.
-var errNoTokenYet = errors.New("the token's file is not there yet")
+var errNoTokenYet = errors.New("the token file does not exist yet")
 
 // tokenEvery is the time between two looks for a token's file.
 const tokenEvery = time.Second

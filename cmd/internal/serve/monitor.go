@@ -56,11 +56,11 @@ func (m *monitored) open(address string, log *slog.Logger) (end func(), err erro
 	}
 	l, err := net.Listen("tcp", address)
 	if err != nil {
-		return nil, fmt.Errorf("listen for monitoring: %w", err)
+		return nil, fmt.Errorf("open monitoring port: %w", err)
 	}
 	server := m.server(log)
 	go func() { _ = server.Serve(l) }() // until end
-	log.Info("metrics and health checks are served", "address", l.Addr().String())
+	log.Info("serving metrics and health checks", "address", l.Addr().String())
 	return func() { _ = server.Close() }, nil
 }
 

@@ -41,18 +41,19 @@ func (r *reloading) run(ctx context.Context) {
 		err = r.apply(ctx, next.Config)
 	}
 	if err != nil {
-		r.log.Error("configuration not reloaded: nothing was changed", "error", cli.Reason(err))
+		r.log.Error("failed to reload configuration, keeping the current settings", "error", cli.Reason(err))
 		return
 	}
 	live, waiting := differences(r.current, next)
 	for _, d := range live {
-		r.log.Info("a setting has changed", "key", d.Key, "was", d.Running, "is", d.Wanted, "origin", d.Origin)
+		r.log.Info("setting changed", "key", d.Key, "was", d.Running, "is", d.Wanted, "origin", d.Origin)
 	}
 	if len(waiting) > 0 {
-		r.log.Warn("settings count only after a restart", "keys", namesOf(waiting))
+		r.log.Warn("some changed settings require a restart", "keys", namesOf(waiting))
 	}
 	for _, d := range waiting {
-		r.log.Info("a setting waits for a restart", "key", d.Key, "running", d.Running, "wanted", d.Wanted, "origin", d.Origin)
+		r.log.Info("setting takes effect on restart", "key", d.Key,
+			"running", d.Running, "wanted", d.Wanted, "origin", d.Origin)
 	}
 	r.current = r.current.WithLive(next.Config)
 	r.mark()

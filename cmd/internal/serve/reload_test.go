@@ -47,10 +47,10 @@ func TestReload(t *testing.T) {
 		return log.String()
 	}
 	clitest.WantContains(t, again("name = \"other\"\nservices = [\"mesh:1\"]\n[register]\nlisten = \":1\"\n[leaf]\nlife = \"2h\"\n[log]\nlevel = \"debug\"\n"),
-		`level=WARN msg="settings count only after a restart" keys="register.listen, leaf.life"`,
-		`level=INFO msg="a setting waits for a restart" key=leaf.life running=24h wanted=2h origin="file `,
-		`level=INFO msg="a setting has changed" key=services was="" is=mesh:1 origin="file `,
-		`level=INFO msg="a setting has changed" key=log.level was=info is=debug origin="file `,
+		`level=WARN msg="some changed settings require a restart" keys="register.listen, leaf.life"`,
+		`level=INFO msg="setting takes effect on restart" key=leaf.life running=24h wanted=2h origin="file `,
+		`level=INFO msg="setting changed" key=services was="" is=mesh:1 origin="file `,
+		`level=INFO msg="setting changed" key=log.level was=info is=debug origin="file `,
 		`msg="configuration reloaded"`)
 	if node.last.Name != "flagged" || !slices.Equal(node.last.Services, []string{"mesh:1"}) {
 		t.Errorf("the node was told %+v", node.last)
@@ -63,18 +63,18 @@ func TestReload(t *testing.T) {
 		t.Error("level debug does not count")
 	}
 	// A file that is wrong changes nothing, whatever else stands in it.
-	if got := again("[log]\nlevel = \"error\"\nlevl = 1\n"); !strings.Contains(got, "level=ERROR") || !strings.Contains(got, "nothing was changed") || !lines.Enabled(t.Context(), -4) {
+	if got := again("[log]\nlevel = \"error\"\nlevl = 1\n"); !strings.Contains(got, "level=ERROR") || !strings.Contains(got, "keeping the current settings") || !lines.Enabled(t.Context(), -4) {
 		t.Error(got)
 	}
 	// So does one that the node cannot take: the log stays as it was, too.
 	node.fault = errors.New("it does not fit")
-	clitest.WantContains(t, again("[log]\nlevel = \"error\"\n"), `level=ERROR msg="configuration not reloaded: nothing was changed" error="it does not fit"`)
+	clitest.WantContains(t, again("[log]\nlevel = \"error\"\n"), `level=ERROR msg="failed to reload configuration, keeping the current settings" error="it does not fit"`)
 	if !lines.Enabled(t.Context(), -4) || r.current.Services == nil {
 		t.Error("something was changed")
 	}
 	node.fault = nil
 	with := lines.With("node", "a").WithGroup("g")
-	clitest.WantContains(t, again("[leaf]\nlife = \"2h\"\n[log]\nformat = \"json\"\nlevel = \"debug\"\n"), `"msg":"a setting has changed","key":"log.format","was":"text","is":"json"`)
+	clitest.WantContains(t, again("[leaf]\nlife = \"2h\"\n[log]\nformat = \"json\"\nlevel = \"debug\"\n"), `"msg":"setting changed","key":"log.format","was":"text","is":"json"`)
 	log.Reset()
 	with.Info("both", "k", 1)
 	if got := log.String(); !strings.Contains(got, `"node":"a","g":{"k":1}`) {
@@ -85,8 +85,8 @@ func TestReload(t *testing.T) {
 		t.Error(got)
 	}
 	clitest.WantContains(t, again("[[route]]\nservice = \"a.B\"\nbackend = \"127.0.0.1:1\"\n[[forward]]\nservice = \"a.C\"\nlisten = \"127.0.0.1:0\"\n"),
-		`level=WARN msg="settings count only after a restart" keys="route, forward"`,
-		`level=INFO msg="a setting waits for a restart" key=forward running="" wanted="a.C=127.0.0.1:0" origin="file `)
+		`level=WARN msg="some changed settings require a restart" keys="route, forward"`,
+		`level=INFO msg="setting takes effect on restart" key=forward running="" wanted="a.C=127.0.0.1:0" origin="file `)
 	// A complete reload touches the socket. Doctor warns if g2g.toml is newer (TestDoctorOfSettings).
 	modified := func(path string) time.Time {
 		t.Helper()

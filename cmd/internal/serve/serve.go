@@ -1,5 +1,5 @@
-// Package serve implements g2g serve: the daemon, with configuration reload, monitoring, systemd
-// notifications and event handlers.
+// Package serve implements g2g serve, which runs a node as a daemon. It adds configuration
+// reloading, monitoring endpoints, systemd notifications and event handlers.
 package serve
 
 import (
@@ -27,26 +27,35 @@ const Name = "serve"
 func NewCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   Name,
-		Short: "Run the node",
-		Long: `Runs the node in the folder until a signal; then it says goodbye to its peers and ends with 0. A second signal, half a
-second later or more, ends it at once.
+		Short: "Run a node in the foreground",
+		Long: `Run a node in the foreground, using the identity and configuration in its data directory. Logs are
+written to stderr.
 
-A member whose ports are up prints one line to stdout, with - for what it has not, and logs to stderr:
+Once the node is a member of a network and its ports are open, it prints one line to stdout. Fields
+that do not apply are shown as "-":
 
   ready name=NAME id=ID gossip=ADDRESS register=ADDRESS admin=SOCKET
 
-A node without a network waits for g2g join or g2g init in its folder. With --join or G2G_TOKEN it joins by itself,
-and tries until a member lets it in or refuses. The file of --join @FILE may come later. A member needs no token.
+If the node is not a member yet, it waits for you to run "g2g join" or "g2g init" with the same data
+directory. To join automatically, provide a token with --join or the G2G_TOKEN environment variable.
+The node retries until a member accepts or rejects the token. With --join @FILE, the node waits for
+the file if it does not exist yet. A node that has already joined does not need a token to start.
 
-SIGHUP makes it read its configuration again. "g2g help config" says which settings need a restart; a wrong
-configuration is logged and changes nothing. systemd is told of start, reload and stop, and its watchdog is answered.`,
+On SIGINT or SIGTERM, the node leaves gracefully and exits with status 0. A second signal, sent at
+least half a second after the first, makes it exit immediately.
+
+On SIGHUP, the node reloads its configuration. If the new configuration is invalid, the node logs
+the error and keeps its current settings. Run "g2g help config" to see which settings require a
+restart.
+
+Under systemd, the node sends readiness, reload, shutdown and watchdog notifications.`,
 		Example: `  g2g serve
   g2g serve --dir /var/lib/g2g --log-format json
   g2g serve --join @/run/secrets/g2g-token --advertise 192.0.2.7:7401`,
 		Args: cli.ExactArgs(0),
 	}
-	token := c.Flags().String("join", "", "first join with a token: TOKEN, - or @FILE")
-	at := c.Flags().String("at", "", "with --join: Registration address of another member than the token's")
+	token := c.Flags().String("join", "", "token to join with at startup: TOKEN, @FILE, or - for standard input")
+	at := c.Flags().String("at", "", "with --join, the registration address to use instead of the addresses in the token")
 	flags := cli.WithNodeFlags(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		o := serveOptions{given: *token, join: c.Flags().Changed("join"), at: *at, flags: flags.Values()}
@@ -90,7 +99,7 @@ func serve(ctx context.Context, a *cli.App, o serveOptions) error {
 	a.Log = &log
 	log.TakeAll(a.Getenv)
 	if names := config.ForeignVariables(a.Environ); len(names) > 0 {
-		log.Debug("environment variables are ignored: they are not g2g's", "names", cli.List(names))
+		log.Debug("ignoring unrecognized environment variables", "names", cli.List(names))
 	}
 	var shown monitored
 	endMonitor, err := shown.open(loaded.Config.Monitor.Listen, log.Logger)
@@ -132,7 +141,8 @@ func attend(ctx context.Context, a *cli.App, r *local.Running, reload *reloading
 	defer watchdog(a, r)()
 	ready := func() {}
 	if !r.Info().Member {
-		reload.log.Info("the folder belongs to no network yet: waiting", "for", "g2g join"+a.AtDir(reload.dir)+" or g2g init"+a.AtDir(reload.dir))
+		reload.log.Info("waiting to join or create a network", "for",
+			"g2g join"+a.AtDir(reload.dir)+" or g2g init"+a.AtDir(reload.dir))
 		ready = standBy(a, "waiting for g2g join or g2g init in "+reload.dir)
 	}
 	defer func() { ready() }()
@@ -164,9 +174,9 @@ func attend(ctx context.Context, a *cli.App, r *local.Running, reload *reloading
 // tellReady tells scripts and the service manager that the node is up.
 func tellReady(a *cli.App, r *local.Running, log cli.NodeLog) {
 	if _, err := fmt.Fprintln(a.Out, readyLine(r.Info())); err != nil {
-		log.Warn("the ready line could not be written", "error", err) // its reader is gone; the node's peers are not
+		log.Warn("failed to write the ready line", "error", err) // its reader is gone; the node's peers are not
 	}
-	notifySystemd(a, "STATUS=a member")
+	notifySystemd(a, "STATUS=running as a network member")
 	notifySystemd(a, "READY=1")
 }
 

@@ -1,4 +1,4 @@
-// Package sim implements g2g sim, the command line of the simulator.
+// Package sim implements g2g sim, the command-line interface to the network simulator.
 package sim
 
 import (
@@ -24,23 +24,8 @@ import (
 func NewCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "sim",
-		Short: "Simulate a network of any size",
-		Long: `Plays a network in virtual time: the nodes run the code of real ones, the network between them is a model. The same scenario
-and seed print the same. It prints
-
-  settled    time after each change until every node listed those that ran, and no others
-  detection  time until the first node held a lost one dead, until it was in no active view, and until the nodes that held it
-             had it out of their order (late) and dead, each as median, 99 % and all
-  false      verdicts on nodes that were not harmed, and those of them by observers that were not harmed either
-  cost       what a running node sends, requests and answers, in bytes of messages without headers
-  overlay    share of the nodes that a flood over active links reaches, over how many hops; connected parts of the graphs of
-             active links, of held peers, and of these with the reserves; active links that go one way only; by how many
-             nodes a node is held
-  checks     what must always hold: versions, ages, bounds. If one fails, so does the command
-
-Scenarios that come with the program:
-
-` + builtinHelp() + "\n" + sim.Language,
+		Short: "Simulate a network of up to 100,000 nodes",
+		Long:  overviewHelp + "\n\n" + builtinHelp() + "\n" + scenarioHelp,
 		Example: `  g2g sim
   g2g sim --scenario kill-half --nodes 300 --seed 7
   g2g sim --scenario hyparview -o json | jq '.runs[] | [.label, .overlay[0].reach]'
@@ -48,10 +33,10 @@ Scenarios that come with the program:
 		Args: cli.ExactArgs(0),
 	}
 	var o simOptions
-	c.Flags().StringVar(&o.scenario, "scenario", "quiet", "one that comes with the program, or a file")
-	c.Flags().IntVar(&o.nodes, "nodes", 0, fmt.Sprintf("how many nodes, 1 to %d (0: as the scenario says)", sim.MaxNodes))
-	c.Flags().Float64Var(&o.minutes, "minutes", 0, "simulated time (0: as the scenario says)")
-	c.Flags().Uint64Var(&o.seed, "seed", 1, "of all chance in it")
+	c.Flags().StringVar(&o.scenario, "scenario", "quiet", "name of a built-in scenario, or path to a scenario file")
+	c.Flags().IntVar(&o.nodes, "nodes", 0, fmt.Sprintf("number of nodes (1 to %d); 0 uses the scenario's value", sim.MaxNodes))
+	c.Flags().Float64Var(&o.minutes, "minutes", 0, "simulated duration in minutes; 0 uses the scenario's value")
+	c.Flags().Uint64Var(&o.seed, "seed", 1, "random seed for the simulation")
 	cli.MustComplete(c, "scenario", func(*cobra.Command, []string, string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		return builtinNames(), cobra.ShellCompDirectiveDefault
 	})
@@ -96,9 +81,9 @@ func (o simOptions) plans() ([]sim.Plan, error) {
 	longest := sim.MaxLength.Minutes()
 	switch {
 	case o.nodes < 0 || o.nodes > sim.MaxNodes:
-		return nil, cli.WrongUsage(fmt.Sprintf("--nodes %d is not 1 to %d", o.nodes, sim.MaxNodes), "")
+		return nil, cli.WrongUsage(fmt.Sprintf("invalid --nodes %d: must be between 1 and %d", o.nodes, sim.MaxNodes), "")
 	case o.minutes < 0 || o.minutes > longest:
-		return nil, cli.WrongUsage(fmt.Sprintf("--minutes %g is not up to %g", o.minutes, longest), "")
+		return nil, cli.WrongUsage(fmt.Sprintf("invalid --minutes %g: must be between 0 and %g", o.minutes, longest), "")
 	}
 	file, text, err := o.read()
 	if err != nil {
@@ -116,7 +101,7 @@ func (o simOptions) plans() ([]sim.Plan, error) {
 			plans[i].Length = time.Duration(o.minutes * float64(time.Minute))
 		}
 		if err := plans[i].Check(); err != nil {
-			return nil, cli.WrongUsage(fmt.Sprintf("scenario %s: %v", o.scenario, err), "give it more --minutes")
+			return nil, cli.WrongUsage(fmt.Sprintf("scenario %s: %v", o.scenario, err), "increase --minutes")
 		}
 	}
 	return plans, nil
@@ -131,8 +116,8 @@ func (o simOptions) read() (file, scenario string, err error) {
 	f, err := os.Open(o.scenario)
 	if err != nil {
 		return "", "", &cli.Failure{
-			Why:  fmt.Errorf("no scenario %q comes with the program, and as a file: %w", o.scenario, err),
-			Hint: "g2g help sim lists them", Code: cli.ExitUsage,
+			Why:  fmt.Errorf("%q is neither a built-in scenario nor a readable file: %w", o.scenario, err),
+			Hint: "run g2g help sim to see the built-in scenarios", Code: cli.ExitUsage,
 		}
 	}
 	defer func() { _ = f.Close() }()

@@ -17,11 +17,13 @@ type section struct {
 // simSections are the tables, each over all runs: where there are several the first column says of which.
 func simSections(v simView) []section {
 	sections := []section{
-		{header: []string{"SETTLED AFTER", "AT", "TOOK", "STILL"}},
-		{header: []string{"DETECTION OF", "AT", "NODES", "FIRST", "DROPPED BY ACTIVE", "LATE AT HOLDERS", "DEAD AT HOLDERS", "NEVER"}},
-		{header: []string{"FALSE", "DEAD", "BY HEALTHY", "LATE", "BY HEALTHY"}},
-		{header: []string{"COST A NODE", "FROM", "TO", "MESSAGES/S", "BYTES/S", "TURNS/S"}},
-		{header: []string{"OVERLAY AT", "NODES", "REACH", "HOPS", "PARTS ACTIVE/VIEW/KNOWN", "LARGEST ACTIVE/VIEW", "ACTIVE MEAN/MIN", "ONE-SIDED", "IN-DEGREE MEAN/P99/MAX"}},
+		{header: []string{"SETTLED AFTER", "AT", "TOOK", "UNRESOLVED"}},
+		{header: []string{"DETECTION OF", "AT", "NODES", "FIRST",
+			"DROPPED BY ACTIVE", "MARKED LATE", "MARKED DEAD", "UNDETECTED"}},
+		{header: []string{"FALSE POSITIVES", "DEAD", "BY HEALTHY", "LATE", "BY HEALTHY"}},
+		{header: []string{"COST PER NODE", "FROM", "TO", "MESSAGES/S", "BYTES/S", "STEPS/S"}},
+		{header: []string{"OVERLAY AT", "NODES", "REACH", "HOPS", "COMPONENTS ACTIVE/VIEW/KNOWN",
+			"LARGEST ACTIVE/VIEW", "ACTIVE MEAN/MIN", "ONE-SIDED", "IN-DEGREE MEAN/P99/MAX"}},
 		{header: []string{"CHECKS", "FAILED"}},
 	}
 	for _, r := range v.Runs {
@@ -89,7 +91,7 @@ func detectionRows(r *sim.Report) (rows [][]string) {
 
 func falseRows(r *sim.Report) [][]string {
 	f := r.False
-	return [][]string{{"verdicts", fmt.Sprint(f.Dead), fmt.Sprint(f.DeadHealthy), fmt.Sprint(f.Late), fmt.Sprint(f.LateHealthy)}}
+	return [][]string{{"count", fmt.Sprint(f.Dead), fmt.Sprint(f.DeadHealthy), fmt.Sprint(f.Late), fmt.Sprint(f.LateHealthy)}}
 }
 
 func costRows(r *sim.Report) (rows [][]string) {
