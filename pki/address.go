@@ -9,14 +9,15 @@ import (
 	"strings"
 )
 
-// MaxAddress bounds an address, in characters: a DNS name of 253, a colon, a port.
+// MaxAddress is the maximum length of an address: a 253-character DNS name, a colon and a port.
 const MaxAddress = 253 + 1 + 5
 
-// CheckAddress reports what is wrong with a host:port that somebody can dial. The host is an IPv4 address, an IPv6 address
-// in brackets or a DNS name, the port 1 to 65535; the form is canonical, so that equal addresses are equal strings.
+// CheckAddress returns an error unless s is a dialable host:port address in canonical form. The
+// host must be an IPv4 address, a bracketed IPv6 address or a DNS name, and the port must be
+// between 1 and 65535. Canonical addresses can be compared as strings; see [CleanAddress].
 func CheckAddress(s string) error {
 	if len(s) > MaxAddress {
-		return fmt.Errorf("address of %d characters is over the bound of %d", len(s), MaxAddress)
+		return fmt.Errorf("address is too long: %d characters (maximum %d)", len(s), MaxAddress)
 	}
 	_, _, err := splitAddress(s)
 	if err != nil {
@@ -25,8 +26,9 @@ func CheckAddress(s string) error {
 	return nil
 }
 
-// CleanAddress gives an address the one spelling that CheckAddress accepts: a host in lower case without a dot at its end, an IP address in
-// its short form. What is no address comes back as it is.
+// CleanAddress converts s to the canonical form that [CheckAddress] requires. It lowercases a DNS
+// name, removes its trailing dot, and writes an IP address in its shortest form. If s cannot be
+// parsed, it is returned unchanged.
 func CleanAddress(s string) string {
 	i := strings.LastIndexByte(s, ':')
 	if i < 0 || strings.Trim(s[i+1:], "0123456789") != "" {
@@ -69,7 +71,7 @@ func splitAddress(s string) (host string, port uint16, err error) {
 	}
 	if a, err := netip.ParseAddr(host); err == nil {
 		if !a.Is4() {
-			return "", 0, fmt.Errorf("an IPv6 host needs brackets")
+			return "", 0, fmt.Errorf("an IPv6 address must be enclosed in brackets")
 		}
 		return host, uint16(p), checkIP(a)
 	}
@@ -89,12 +91,12 @@ func checkIP(a netip.Addr) error {
 
 func checkHostName(host string) error {
 	if host == "" || len(host) > 253 {
-		return fmt.Errorf("a host name has 1 to 253 characters")
+		return fmt.Errorf("host name must be 1 to 253 characters long")
 	}
 	labels := strings.Split(host, ".")
 	for _, label := range labels {
 		if label == "" || len(label) > 63 || label[0] == '-' || label[len(label)-1] == '-' {
-			return fmt.Errorf("host %q is no DNS name", host)
+			return fmt.Errorf("host %q is not a valid DNS name", host)
 		}
 		for _, c := range []byte(label) {
 			if (c < 'a' || c > 'z') && (c < '0' || c > '9') && c != '-' && c != '_' {
@@ -146,7 +148,7 @@ func (r *reader) address() string {
 	case hostIPv6:
 		host = "[" + netip.AddrFrom16([16]byte(r.raw(16))).String() + "]"
 	default:
-		r.fail(fmt.Errorf("address kind %d is unknown", kind))
+		r.fail(fmt.Errorf("unknown address type %d", kind))
 	}
 	s := host + ":" + strconv.Itoa(int(r.u16()))
 	if r.err != nil {

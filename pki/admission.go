@@ -6,22 +6,27 @@ import (
 	"time"
 )
 
-// MaxDepth bounds a chain: a node deeper than this cannot be admitted.
+// MaxDepth is the maximum number of links in an admission chain. A member at this depth cannot
+// admit other nodes.
 const MaxDepth = 16
 
 const admissionVersion = 1
 
-// An Admission is a nominator's sealed word that a subject is a member in a mode: one link of a chain.
+// An Admission is one link of a [Chain]: a record, signed by a nominator, that grants membership to
+// a node.
 type Admission struct {
 	Network     NetworkID
-	Subject     Key
-	Nominator   Key // the founder key in the first link
+	Subject     Key // public key of the admitted node or standing token
+	Nominator   Key // the signer; in the first link, the founder key
 	Mode        Mode
-	MayNominate bool
-	Depth       uint8 // 1 for the founder's own admissions
-	IssuedAt    int64 // Unix seconds on the nominator's clock; for people only, nothing is ordered by it
-	Token       TokenID
-	seal        []byte
+	MayNominate bool  // whether the subject may admit other nodes
+	Depth       uint8 // position in the chain, starting at 1
+	// IssuedAt is the time of admission, in Unix seconds on the nominator's clock. It is
+	// informational, except in a standing token's link, where it holds the time at which the
+	// memberships granted by the token expire.
+	IssuedAt int64
+	Token    TokenID
+	seal     []byte
 }
 
 func (a Admission) payload() []byte {
@@ -47,33 +52,39 @@ func parseAdmission(payload, seal []byte) (Admission, error) {
 	return a, r.done()
 }
 
-// A Chain holds the admissions from the founder's (first) to the node's own (last). A Chain that VerifyChain returned, or
-// that was made from such a one by Admit, keeps these invariants; the zero Chain belongs to nobody.
+// A Chain is an admission chain, which proves a node's membership. Its first link is signed by the
+// founder key and its last link admits the node. The zero Chain is empty and proves nothing.
 //
-//  1. Every link carries the same network ID, and link i has depth i+1.
-//  2. The founder key sealed the first link; the subject of link i sealed link i+1.
-//  3. Every subject but the last is a server-mode member that may nominate.
-//  4. No subject occurs twice.
-//  5. There are 1 to MaxDepth links.
-//  6. The last link is a node's. That above it may be a standing token's, which holds it to its bounds; no other is.
+// A Chain returned by [VerifyChain], or derived from such a chain with [Chain.Admit], satisfies
+// these invariants:
+//
+//  1. All links have the same network ID, and link i has depth i+1.
+//  2. The founder key signed the first link, and the subject of link i signed link i+1.
+//  3. Every subject except the last is in server mode and is allowed to nominate.
+//  4. No subject appears twice.
+//  5. The chain has between 1 and [MaxDepth] links.
+//  6. The last link admits a node. Only the second-to-last link may belong to a standing token,
+//     in which case the last link must respect that token's restrictions.
 type Chain struct {
 	links []Admission
 	hash  [sha256.Size]byte
 }
 
-// Hash is what Links knows the whole chain by, zero for the zero Chain. It stands for all payloads and seals, so for the network, too.
+// Hash returns a hash of all payloads and signatures in the chain, which therefore also covers the
+// network ID. It is the chain's key in a [Links] cache. The hash of the zero Chain is zero.
 func (c Chain) Hash() [sha256.Size]byte { return c.hash }
 
-// Links are the admissions, the founder's first.
+// Links returns a copy of the chain's admissions, starting with the one signed by the founder key.
 func (c Chain) Links() []Admission { return append([]Admission(nil), c.links...) }
 
-// Member is the subject of link i, counted from 0: Depth() of them lead from the founder's own member to the chain's.
+// Member returns the subject of link i. Link 0 is signed by the founder key, and link Depth()-1
+// admits the chain's own subject. Member panics if i is out of range.
 func (c Chain) Member(i int) Key { return c.links[i].Subject }
 
-// IsZero tells the chain of nobody.
+// IsZero reports whether the chain is empty.
 func (c Chain) IsZero() bool { return len(c.links) == 0 }
 
-// Depth is the number of links.
+// Depth returns the number of links in the chain.
 func (c Chain) Depth() int { return len(c.links) }
 
 func (c Chain) last() Admission {
@@ -83,10 +94,10 @@ func (c Chain) last() Admission {
 	return c.links[len(c.links)-1]
 }
 
-// Subject is the member's key.
+// Subject returns the public key of the member that the chain admits.
 func (c Chain) Subject() Key { return c.last().Subject }
 
-// Mode is the member's mode.
+// Mode returns the mode in which the member was admitted, or 0 for an empty chain.
 func (c Chain) Mode() (m Mode) {
 	if !c.IsZero() {
 		m = c.links[len(c.links)-1].Mode // without a copy of the link: it is asked for all the time
@@ -94,12 +105,14 @@ func (c Chain) Mode() (m Mode) {
 	return m
 }
 
-// MayNominate tells whether the member can admit others: a server-mode member whose admission allows it, not at MaxDepth.
+// MayNominate reports whether the member can admit other nodes. This requires server mode, an
+// admission that permits nominating, and a chain shorter than [MaxDepth].
 func (c Chain) MayNominate() bool {
 	return c.Mode() == Server && c.last().MayNominate && c.Depth() < MaxDepth
 }
 
-// Nominator is the ID of whoever admitted the member, or made the standing token that did: another member, or the founder key.
+// Nominator returns the ID of the node or founder key that admitted the member. If the member
+// joined with a standing token, Nominator returns the ID of the token's issuer.
 func (c Chain) Nominator() ID {
 	if n := len(c.links); n > 1 && c.links[n-2].standing() {
 		return c.links[n-2].Nominator.ID()
@@ -107,10 +120,12 @@ func (c Chain) Nominator() ID {
 	return c.last().Nominator.ID()
 }
 
-// IssuedAt is when the member was admitted, in Unix seconds on the clock of who did.
+// IssuedAt returns the time at which the member was admitted, in Unix seconds on the signer's
+// clock.
 func (c Chain) IssuedAt() int64 { return c.last().IssuedAt }
 
-// Bytes is the form that VerifyChain reads: a count, then for each link its payload's length, payload and seal.
+// Bytes returns the binary encoding that [VerifyChain] parses: the number of links, followed by
+// each link's payload length, payload and signature.
 func (c Chain) Bytes() []byte {
 	if c.IsZero() {
 		return nil
@@ -124,19 +139,25 @@ func (c Chain) Bytes() []byte {
 	return w
 }
 
-// VerifyChain reads a chain and returns it only if every invariant of Chain holds in the network of the genesis.
+// VerifyChain parses an encoded admission chain and verifies that it satisfies the invariants of
+// [Chain] in the network defined by genesis. It does not check for eviction; see [Rulings.Judge].
 func VerifyChain(b []byte, genesis Genesis) (Chain, error) {
 	return VerifyChainKnowing(b, genesis, nil)
 }
 
-// Links remembers, for one genesis, which beginnings of chains were verified: most chains of a network begin alike. What stands
-// for a beginning is a hash over all of its payloads and seals.
+// Links is a cache of chain prefixes whose signatures have been verified. It saves work because
+// most chains in a network share their first links. A prefix is identified by a hash of all its
+// payloads and signatures. Use a separate cache for each network.
 type Links interface {
+	// Known reports whether the prefix with the given hash is in the cache.
 	Known(beginning [sha256.Size]byte) bool
+	// Verified adds the prefix with the given hash to the cache.
 	Verified(beginning [sha256.Size]byte)
 }
 
-// VerifyChainKnowing is VerifyChain without verifying again the seals of beginnings that are known. Nil knows none.
+// VerifyChainKnowing is like [VerifyChain], but skips signature verification for prefixes that are
+// cached in known, and adds the prefixes that it verifies. If known is nil, it verifies every
+// signature.
 func VerifyChainKnowing(b []byte, genesis Genesis, known Links) (Chain, error) {
 	links, err := parseLinks(b)
 	if err != nil {
@@ -227,7 +248,8 @@ func checkPlace(a Admission, above []Admission, network NetworkID, founder Key) 
 	return nil
 }
 
-// AdmitRoot makes the chain of a node that the founder key itself admits.
+// AdmitRoot returns a one-link chain in which the founder key admits subject as a server-mode
+// member that may nominate.
 func AdmitRoot(founder *Identity, genesis Genesis, subject Key, now time.Time) (Chain, error) {
 	if founder.Key() != genesis.Founder {
 		return Chain{}, fmt.Errorf("admit: %s is not the founder key of network %s", founder.ID(), genesis.Network())
@@ -236,11 +258,13 @@ func AdmitRoot(founder *Identity, genesis Genesis, subject Key, now time.Time) (
 	return Chain{}.extend(founder, a)
 }
 
-// Admit makes the chain of a node that this chain's subject admits by a token. It fails, changing nothing, where the
-// subject may not nominate or the bound on depth is reached.
+// Admit returns a new chain that extends c with an admission of subject, using the mode and
+// permissions of n. It does not modify c. It returns an error if nominator is not the subject of c,
+// if nominator cannot admit nodes (see [Chain.MayNominate]), or if subject already appears in c.
 func (c Chain) Admit(nominator *Identity, subject Key, n Nomination, now time.Time) (Chain, error) {
 	if nominator.Key() != c.Subject() {
-		return Chain{}, fmt.Errorf("admit: the chain is %s's, not %s's", c.Subject().ID().Short(), nominator.ID().Short())
+		return Chain{}, fmt.Errorf("admit: the admission chain belongs to %s, not to the nominator %s",
+			c.Subject().ID().Short(), nominator.ID().Short())
 	}
 	if !c.MayNominate() {
 		return Chain{}, fmt.Errorf("admit: %w", c.NominateError())
@@ -257,7 +281,8 @@ func (c Chain) Admit(nominator *Identity, subject Key, n Nomination, now time.Ti
 	return c.extend(nominator, a)
 }
 
-// NominateError says why the subject may not nominate, or nil.
+// NominateError returns an error that explains why the member cannot admit other nodes, or nil if
+// it can.
 func (c Chain) NominateError() error {
 	switch {
 	case c.MayNominate():
@@ -267,9 +292,10 @@ func (c Chain) NominateError() error {
 	case c.Mode() != Server:
 		return fmt.Errorf("a %s-mode member may not nominate", c.Mode())
 	case c.Depth() >= MaxDepth:
-		return fmt.Errorf("the chain is %d links deep, which is the bound: a member nearer to the founder must nominate", c.Depth())
+		return fmt.Errorf("this node's admission chain has the maximum length of %d links; "+
+			"use a member with a shorter chain", c.Depth())
 	}
-	return fmt.Errorf("its own admission does not allow it to nominate")
+	return fmt.Errorf("this node joined with a token that does not allow it to nominate")
 }
 
 func (c Chain) extend(signer *Identity, a Admission) (Chain, error) {

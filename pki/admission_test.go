@@ -81,7 +81,7 @@ func TestChainDepth(t *testing.T) {
 	if got.Depth() != 16 || got.MayNominate() {
 		t.Errorf("depth %d, may nominate %t", got.Depth(), got.MayNominate())
 	}
-	const bound = "the chain is 16 links deep, which is the bound: a member nearer to the founder must nominate"
+	const bound = "this node's admission chain has the maximum length of 16 links; use a member with a shorter chain"
 	refused(t, nil, got.NominateError(), bound)
 	more, err := got.Admit(last, someone(t, "deep").Key(), Nomination{Mode: Client}, noon)
 	refused(t, more, err, "admit: "+bound)
@@ -102,15 +102,15 @@ func TestAdmitRefuses(t *testing.T) {
 	got, err := AdmitRoot(w.root, w.genesis, x, noon)
 	refused(t, got, err, fmt.Sprintf("admit: %s is not the founder key of network %s", w.root.ID(), w.genesis.Network()))
 	got, err = w.chain.Admit(a, x, n, noon)
-	refused(t, got, err, fmt.Sprintf("admit: the chain is %s's, not %s's", w.root.ID().Short(), a.ID().Short()))
+	refused(t, got, err, fmt.Sprintf("admit: the admission chain belongs to %s, not to the nominator %s", w.root.ID().Short(), a.ID().Short()))
 	got, err = client.Admit(a, x, n, noon)
 	refused(t, got, err, "admit: a client-mode member may not nominate")
 	got, err = quiet.Admit(b, x, n, noon)
-	refused(t, got, err, "admit: its own admission does not allow it to nominate")
+	refused(t, got, err, "admit: this node joined with a token that does not allow it to nominate")
 	got, err = w.chain.Admit(w.root, w.root.Key(), n, noon)
 	refused(t, got, err, fmt.Sprintf("admit: %s stands in the nominator's own chain", w.root.ID().Short()))
 	got, err = w.chain.Admit(broken(w.root), x, n, noon)
-	refused(t, got, err, "seal for g2g/admission/v1: no answer")
+	refused(t, got, err, "sign g2g/admission/v1: no answer")
 	nobody := &Identity{signer: a.signer}
 	got, err = Chain{}.Admit(nobody, x, n, noon)
 	refused(t, got, err, "admit: not a member of a network")

@@ -6,32 +6,35 @@ import (
 )
 
 const (
-	// MaxBroadcast bounds the payload of a broadcast, in bytes.
+	// MaxBroadcast is the maximum size of a broadcast's payload, in bytes.
 	MaxBroadcast = 1024
 
 	broadcastVersion = 1
 )
 
-// A Broadcast is a small named message of a member to all others. Sender and number identify it.
+// A Broadcast is a small, named message from one member to all others. Sender and Number together
+// identify it.
 type Broadcast struct {
-	Sender  Key
-	Number  uint64 // Unix milliseconds on the sender's clock, at least one above its last, unless that clock was set back by more than Tolerance
+	Sender Key
+	// Number is the send time in Unix milliseconds on the sender's clock. It increases with every
+	// broadcast from that sender, unless the clock is set back by more than Tolerance.
+	Number  uint64
 	Name    string
 	Payload []byte
 }
 
-// Check reports what is wrong with the fields.
+// Check returns an error if the name is invalid or the payload exceeds [MaxBroadcast].
 func (b Broadcast) Check() error {
 	if err := CheckName(b.Name); err != nil {
 		return fmt.Errorf("broadcast: %w", err)
 	}
 	if len(b.Payload) > MaxBroadcast {
-		return fmt.Errorf("broadcast: %d bytes are over the bound of %d", len(b.Payload), MaxBroadcast)
+		return fmt.Errorf("broadcast: payload is too large: %d bytes (maximum %d)", len(b.Payload), MaxBroadcast)
 	}
 	return nil
 }
 
-// Seal puts the broadcast into an envelope.
+// Seal validates the broadcast and returns it in an envelope signed by sender.
 func (b Broadcast) Seal(sender *Identity, network NetworkID) (Envelope, error) {
 	if err := b.Check(); err != nil {
 		return Envelope{}, err
@@ -44,7 +47,8 @@ func (b Broadcast) Seal(sender *Identity, network NetworkID) (Envelope, error) {
 	return sender.Seal(DomainBroadcast, network, w)
 }
 
-// OpenBroadcast verifies the seal, then reads the broadcast.
+// OpenBroadcast verifies the envelope's signature, then parses and validates the broadcast in it.
+// It does not check that the sender is a member.
 func OpenBroadcast(e Envelope, network NetworkID) (Broadcast, error) {
 	if err := e.Verify(DomainBroadcast, network); err != nil {
 		return Broadcast{}, fmt.Errorf("open broadcast: %w", err)

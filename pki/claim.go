@@ -8,29 +8,30 @@ import (
 )
 
 const (
-	// ExporterLabel is the label of the TLS exporter (RFC 5705, RFC 8446 section 7.5) that binds a registration to its
-	// connection, as RFC 9266 does for channel bindings.
+	// ExporterLabel is the TLS exporter label (RFC 5705; RFC 8446, section 7.5) used to bind a
+	// registration to its connection, in the same way as an RFC 9266 channel binding.
 	ExporterLabel = "EXPORTER-g2g-register-v1"
-	// NonceSize is the length of the acceptor's nonce, in bytes.
+	// NonceSize is the size of the nonce that the acceptor sends to a joining node, in bytes.
 	NonceSize = 32
-	// ExporterSize is the length of the exported keying material, in bytes.
+	// ExporterSize is the size of the keying material exported from TLS, in bytes.
 	ExporterSize = 32
 
-	// Tolerance is how far two clocks may be apart before a time that one wrote is refused by the other.
+	// Tolerance is the clock skew allowed when checking a timestamp from another node.
 	Tolerance = 5 * time.Minute
 )
 
-// A Binding is what a registration is about. Both seals of a joiner cover all of it, so that none of it can be exchanged:
-// the connection (exporter and nonce), the two parties, the token, the mode and the joiner's contact.
+// A Binding identifies one attempt to join: the TLS connection, the two nodes, the token, the mode
+// and the joining node's member record. Both signatures in a [Claim] cover every field, so an
+// attacker cannot substitute any of them.
 type Binding struct {
-	Exporter [ExporterSize]byte
-	Nonce    [NonceSize]byte
+	Exporter [ExporterSize]byte // keying material exported from the TLS connection
+	Nonce    [NonceSize]byte    // chosen by the acceptor
 	Network  NetworkID
-	Acceptor ID
+	Acceptor ID // the member that the joining node connected to
 	Joiner   ID
 	Token    TokenID
 	Mode     Mode
-	Contact  [sha256.Size]byte // hash of the joiner's contact payload as sent
+	Contact  [sha256.Size]byte // hash of the joining node's member record payload, as sent
 }
 
 // transcript is the payload under both seals: the hash of the fields.
@@ -54,7 +55,8 @@ func (b Binding) fields() []byte {
 	return w
 }
 
-// Claim makes the two seals of a joiner.
+// Claim signs b with both the token key and the joining node's identity key. The two signatures
+// prove that the node holds the token and owns its identity.
 func (t Token) Claim(joiner *Identity, b Binding) (tokenSeal, identitySeal []byte, err error) {
 	tokenSeal, err = sealWith(t.identity().signer, DomainRegisterToken, b.Network, b.transcript())
 	if err != nil {
@@ -67,30 +69,35 @@ func (t Token) Claim(joiner *Identity, b Binding) (tokenSeal, identitySeal []byt
 	return tokenSeal, identitySeal, nil
 }
 
-// A Claim is a joiner's request as the nominator judges it.
+// A Claim is a node's request to join with a token. The token's nominator accepts or refuses it.
 type Claim struct {
 	Binding      Binding
-	Nominator    Pin // who made the token, and is to decide
+	Nominator    Pin // the node that issued the token
 	TokenKey     Key
 	JoinerKey    Key
-	TokenSeal    []byte
-	IdentitySeal []byte
+	TokenSeal    []byte // signature of Binding by TokenKey
+	IdentitySeal []byte // signature of Binding by JoinerKey
 }
 
-// A Refusal is why a joiner is not admitted. Proven tells that the token's seal verified: only then may the joiner be told
-// the reason. Nothing was changed.
+// A Refusal is an error that explains why a node was not admitted. A refused claim changes no
+// state.
 type Refusal struct {
 	Reason string
+	// Proven reports whether the joining node proved that it holds the token. If it did not, send
+	// it ErrUniform instead of Reason.
 	Proven bool
 }
 
-// Error gives the reason, which is for the operator, and for the joiner only if Proven.
+// Error returns the reason for the refusal. It may always be shown to the operator, but must be
+// sent to the joining node only if Proven is true.
 func (r *Refusal) Error() string { return r.Reason }
 
-// ErrUniform is all that a joiner learns until its token is proven.
+// ErrUniform is the refusal message for a node that has not proved that it holds a token. The
+// message is the same for every cause, so guessing tokens reveals nothing.
 const ErrUniform = "registration refused: the token is not accepted here"
 
-// Verify reports a Refusal unless both seals are by the keys named and over the binding.
+// Verify checks that the claim's keys match its binding and that both signatures are valid. On
+// failure, it returns a [*Refusal].
 func (c Claim) Verify() error {
 	b := c.Binding
 	if c.TokenKey.TokenID(c.Nominator) != b.Token || verifySeal(c.TokenKey, DomainRegisterToken, b.Network, b.transcript(), c.TokenSeal) != nil {
@@ -102,8 +109,12 @@ func (c Claim) Verify() error {
 	return nil
 }
 
-// Judge reports a Refusal unless the nomination allows the claim now, on the nominator's clock. The claim's seals must have
-// been verified, so that every reason given here is for a proven holder of the token. It judges no use that the same joiner claimed before: that one is answered as it was then.
+// Judge checks that the nomination permits the claim at time now, which must come from the
+// nominator's clock. On failure, it returns a [*Refusal].
+//
+// Call [Claim.Verify] first, because Judge marks every refusal as safe to disclose. Judge does not
+// detect retries: if the same node has already used the token, the caller should return the earlier
+// result instead.
 func (n Nomination) Judge(now time.Time, c Claim) error {
 	b := c.Binding
 	at := now.Unix()
@@ -131,12 +142,13 @@ func (n Nomination) Judge(now time.Time, c Claim) error {
 
 func (n Nomination) lastUser() string {
 	if len(n.Users) == 0 {
-		return "a node no longer known"
+		return "an unknown node"
 	}
 	return n.Users[len(n.Users)-1].Joiner.String()
 }
 
-// Span prints whole seconds as people say them: "3m", "2h5m", "0s". What is over 292 years prints as 292 years.
+// Span formats a number of seconds as a duration without trailing zero units, such as "3m", "2h5m"
+// or "0s". Values beyond the range of [time.Duration], about 292 years, are clamped.
 func Span(seconds int64) string {
 	const most = int64(math.MaxInt64 / time.Second)
 	d := time.Duration(min(max(seconds, -most), most)) * time.Second

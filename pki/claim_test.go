@@ -186,7 +186,7 @@ func TestJudge(t *testing.T) {
 		{"the token is valid only in 9m: is a clock wrong?", -9 * time.Minute, func(*Nomination) {}},
 		{"the token expired 0s ago", 30 * time.Minute, func(*Nomination) {}},
 		{"the token expired 2h5m ago", 155 * time.Minute, func(*Nomination) {}},
-		{"the token is used up: 2 of 2, last by a node no longer known", 0, func(n *Nomination) { n.Used = 2 }},
+		{"the token is used up: 2 of 2, last by an unknown node", 0, func(n *Nomination) { n.Used = 2 }},
 		{"the token is used up: 2 of 2, last by " + last.String(), 0, func(n *Nomination) { n.Used, n.Users = 2, []TokenUse{{other, 1}, {last, 2}} }},
 		{"the token was revoked 0s ago", 0, func(n *Nomination) { n.RevokedAt, n.NotAfter, n.Used = noon.Unix(), noon.Unix()-1, 2 }},
 	} {

@@ -1,9 +1,16 @@
-// Package pki decides who somebody is.
+// Package pki implements node identity and membership for g2g: long-lived identity keys,
+// short-lived TLS certificates, join tokens, admission chains and revocation records.
 //
-// It holds the long-lived identities, the short-lived leaves that they vouch for, the sealed statements that make a
-// membership, and the verdicts over them. It is pure: time, randomness and bytes are arguments, and no function keeps
-// anything. docs/protocol.md gives every format byte by byte, with test vectors.
+// A network starts with a [Genesis] record signed by the founder key. Each node has an [Identity]
+// and proves its membership with a [Chain] of signed admissions that leads from the founder key to
+// the node. The chain is embedded in the node's TLS certificate, a [Leaf]. To authenticate a peer,
+// verify its certificate with [VerifyLeaf], then check its membership with [Trust.Judge].
 //
-// What is cryptographic is called a seal. Every seal covers a domain string, the network ID and the payload as sent
-// (docs/protocol.md, Seals), so that no statement can stand in for another kind or another network.
+// In this package's identifiers, a "seal" is an Ed25519 signature, a "leaf" is a certificate, a
+// "ruling" is a revocation record and a "contact" is a member record. Every seal covers a [Domain],
+// the network ID and the exact payload bytes, so it cannot be replayed for another kind of record
+// or in another network.
+//
+// The package does no I/O and keeps no state. Callers supply the current time and a source of
+// randomness. See docs/protocol.md for the binary formats and test vectors.
 package pki

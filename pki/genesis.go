@@ -7,29 +7,29 @@ import (
 	"time"
 )
 
-// MaxName bounds the name of a network or a node, in characters of a-z 0-9 - and dot.
+// MaxName is the maximum length of a node or network name. See [CheckName].
 const MaxName = 63
 
 const genesisVersion = 1
 
-// A Genesis is the statement that founds a network. Its hash is the network ID, and the founder key that sealed it
-// stands at the top of every chain.
+// A Genesis is the signed record that creates a network. Its hash is the network ID, and the
+// founder key that signed it is the root of every admission chain.
 type Genesis struct {
 	Founder   Key
-	CreatedAt int64 // Unix seconds on the founder's clock; for people only
+	CreatedAt int64 // Unix seconds on the founder's clock; informational only
 	Name      string
 	nonce     [16]byte
 	envelope  Envelope
 }
 
-// Found makes the genesis of a new network.
+// Found creates the genesis record for a new network and signs it with the founder key.
 func Found(random io.Reader, founder *Identity, name string, now time.Time) (Genesis, error) {
 	if err := CheckName(name); err != nil {
-		return Genesis{}, fmt.Errorf("found network: %w", err)
+		return Genesis{}, fmt.Errorf("create network: %w", err)
 	}
 	g := Genesis{Founder: founder.Key(), CreatedAt: now.Unix(), Name: name}
 	if _, err := io.ReadFull(random, g.nonce[:]); err != nil {
-		return Genesis{}, fmt.Errorf("found network: %w", err)
+		return Genesis{}, fmt.Errorf("create network: %w", err)
 	}
 	var w writer
 	w.u8(genesisVersion)
@@ -39,12 +39,12 @@ func Found(random io.Reader, founder *Identity, name string, now time.Time) (Gen
 	w.short([]byte(name))
 	var err error
 	if g.envelope, err = founder.Seal(DomainGenesis, NetworkID{}, w); err != nil {
-		return Genesis{}, fmt.Errorf("found network: %w", err)
+		return Genesis{}, fmt.Errorf("create network: %w", err)
 	}
 	return g, nil
 }
 
-// ParseGenesis reads and verifies the form that Bytes gives.
+// ParseGenesis parses a record encoded by [Genesis.Bytes] and verifies its signature.
 func ParseGenesis(b []byte) (Genesis, error) {
 	e, err := ParseEnvelope(b)
 	if err != nil {
@@ -70,21 +70,22 @@ func ParseGenesis(b []byte) (Genesis, error) {
 	return g, nil
 }
 
-// Network is the ID of the network that the genesis founds.
+// Network returns the ID of the network that g defines.
 func (g Genesis) Network() NetworkID {
 	return sha256.Sum256(append([]byte("g2g/network-id/v1"), g.envelope.Payload...))
 }
 
-// Bytes is the sealed form.
+// Bytes returns the binary encoding of the record, including its signature.
 func (g Genesis) Bytes() []byte { return g.envelope.AppendBinary(nil) }
 
-// IsZero tells the genesis of no network.
+// IsZero reports whether g is the zero value, which represents no network.
 func (g Genesis) IsZero() bool { return g.Founder.IsZero() }
 
-// CheckName reports what is wrong with the name of a node or a network.
+// CheckName returns an error unless name is a valid node or network name. A name consists of 1 to
+// [MaxName] lowercase ASCII letters, digits, hyphens and dots.
 func CheckName(name string) error {
 	if name == "" || len(name) > MaxName {
-		return fmt.Errorf("name %.80q: 1 to %d characters are needed", name, MaxName)
+		return fmt.Errorf("name %.80q: must be 1 to %d characters long", name, MaxName)
 	}
 	for _, c := range []byte(name) {
 		if (c < 'a' || c > 'z') && (c < '0' || c > '9') && c != '-' && c != '.' {

@@ -45,9 +45,9 @@ func TestGenesisNamesOneNetwork(t *testing.T) {
 func TestFoundRefuses(t *testing.T) {
 	founder := someone(t, "founder")
 	g, err := Found(chance("a"), founder, "Name", noon)
-	refused(t, g, err, `found network: name "Name": only a-z 0-9 - and . may stand in it`)
+	refused(t, g, err, `create network: name "Name": only a-z 0-9 - and . may stand in it`)
 	g, err = Found(strings.NewReader("short"), founder, "name", noon)
-	refused(t, g, err, "found network: unexpected EOF")
+	refused(t, g, err, "create network: unexpected EOF")
 }
 
 func TestParseGenesisRefuses(t *testing.T) {
@@ -84,7 +84,7 @@ func TestParseGenesisRefuses(t *testing.T) {
 		{seal(NetworkID{}, DomainGenesis, payload(1, founder.Key(), "name")[:60]), "parse genesis: cut short: 2 bytes where 4 are needed"},
 		{seal(NetworkID{}, DomainGenesis, append(payload(1, founder.Key(), "name"), 0)), "parse genesis: bytes after the end"},
 		{seal(NetworkID{}, DomainGenesis, good), "parse genesis: the seal does not fit: another key than its founder's"},
-		{seal(NetworkID{}, DomainGenesis, payload(1, founder.Key(), "")), `parse genesis: name "": 1 to 63 characters are needed`},
+		{seal(NetworkID{}, DomainGenesis, payload(1, founder.Key(), "")), `parse genesis: name "": must be 1 to 63 characters long`},
 		{seal(NetworkID{}, DomainGenesis, payload(1, founder.Key(), "a\x1b[2J")), `parse genesis: name "a\x1b[2J": only a-z 0-9 - and . may stand in it`},
 	} {
 		got, err := ParseGenesis(c.b)
@@ -119,9 +119,9 @@ func TestNames(t *testing.T) {
 		}
 	}
 	for name, want := range map[string]string{
-		"":                       `name "": 1 to 63 characters are needed`,
-		strings.Repeat("a", 64):  `name "` + strings.Repeat("a", 64) + `": 1 to 63 characters are needed`,
-		strings.Repeat("a", 999): `name "` + strings.Repeat("a", 80) + `": 1 to 63 characters are needed`,
+		"":                       `name "": must be 1 to 63 characters long`,
+		strings.Repeat("a", 64):  `name "` + strings.Repeat("a", 64) + `": must be 1 to 63 characters long`,
+		strings.Repeat("a", 999): `name "` + strings.Repeat("a", 80) + `": must be 1 to 63 characters long`,
 		"A":                      `name "A": only a-z 0-9 - and . may stand in it`,
 		"a_b":                    `name "a_b": only a-z 0-9 - and . may stand in it`,
 		"a b":                    `name "a b": only a-z 0-9 - and . may stand in it`,

@@ -20,7 +20,8 @@ const (
 	checksumSize  = 4
 )
 
-// PinSize is how many leading bytes of an ID stand in a token: a second-preimage pin at the 128-bit level of Ed25519.
+// PinSize is the size of a [Pin], in bytes. It provides 128 bits of second-preimage resistance,
+// which matches the security level of Ed25519.
 const PinSize = 16
 
 // text is the alphabet of everything printed: lower-case base32 without padding (RFC 4648, section 6).
@@ -29,25 +30,27 @@ var text = base32.NewEncoding("abcdefghijklmnopqrstuvwxyz234567").WithPadding(ba
 // Key is an Ed25519 public key.
 type Key [ed25519.PublicKeySize]byte
 
-// ID is a node's name for ever: the hash of its identity's public key. It prints with a prefix and a checksum, and
-// parses back exactly.
+// ID is a node's permanent identifier: the hash of its public identity key. Its text form has the
+// prefix "g2gn1_" and includes a checksum. See [ParseID].
 type ID [sha256.Size]byte
 
-// NetworkID is the hash of the genesis payload. It stands inside every seal and every leaf.
+// NetworkID identifies a network. It is the hash of the genesis record's payload. Signatures and
+// certificates include it, so they are not valid in any other network.
 type NetworkID [sha256.Size]byte
 
-// Pin is the part of an ID that a token carries.
+// Pin is the first [PinSize] bytes of a node ID or network ID. Tokens contain pins instead of full
+// IDs.
 type Pin [PinSize]byte
 
-// KeyFrom takes a public key from bytes of a peer.
+// KeyFrom converts b to a Key. It returns an error if b has the wrong length.
 func KeyFrom(b []byte) (Key, error) {
 	if len(b) != len(Key{}) {
-		return Key{}, fmt.Errorf("public key: %d bytes where %d are needed", len(b), len(Key{}))
+		return Key{}, fmt.Errorf("public key is %d bytes long, expected %d", len(b), len(Key{}))
 	}
 	return Key(b), nil
 }
 
-// ID names the holder of the key.
+// ID returns the node ID derived from the key.
 func (k Key) ID() ID { return sha256.Sum256(append([]byte("g2g/node-id/v1"), k[:]...)) }
 
 // smallOrder are the y coordinates of the points of small order, in hex without the sign bit, in all encodings that a
@@ -68,48 +71,51 @@ func (k Key) weak() bool {
 	return slices.Contains(smallOrder, hex.EncodeToString(k[:]))
 }
 
-// IsZero tells the key that was never set.
+// IsZero reports whether k is the zero value.
 func (k Key) IsZero() bool { return k == Key{} }
 
-// IsZero tells the ID that names nobody.
+// IsZero reports whether id is the zero value, which identifies no node.
 func (id ID) IsZero() bool { return id == ID{} }
 
-// Pin is what a token keeps of the ID.
+// Pin returns the first [PinSize] bytes of the ID.
 func (id ID) Pin() Pin { return Pin(id[:PinSize]) }
 
-// String prints the ID in full.
+// String returns the full text form of the ID.
 func (id ID) String() string { return printHash(idPrefix, id[:]) }
 
-// Short is for screens and logs only; it need not be unique.
+// Short returns an abbreviated ID for display and logs. It is not guaranteed to be unique.
 func (id ID) Short() string { return id.String()[:len(idPrefix)+8] }
 
-// Compare orders IDs as bytes.
+// Compare compares two IDs byte by byte and returns -1, 0 or +1, like [bytes.Compare].
 func (id ID) Compare(other ID) int { return bytes.Compare(id[:], other[:]) }
 
-// Prefix is how the ID begins, as a number: of two IDs, the one with the lower prefix comes first.
+// Prefix returns the first 8 bytes of the ID as a big-endian integer. An ID with a smaller prefix
+// sorts before an ID with a larger one.
 func (id ID) Prefix() uint64 { return binary.BigEndian.Uint64(id[:]) }
 
-// ParseID is the inverse of ID.String.
+// ParseID parses a node ID in the format returned by [ID.String] and verifies its checksum.
 func ParseID(s string) (ID, error) {
 	b, err := parseHash("node ID", idPrefix, s)
 	return ID(b), err
 }
 
-// HasPrefix reports whether s begins as the printed ID does, which is how people name peers.
+// HasPrefix reports whether the text form of the ID starts with s, which lets users abbreviate IDs.
+// To match, s must include "g2gn1_" and at least one more character.
 func (id ID) HasPrefix(s string) bool {
 	return len(s) > len(idPrefix) && strings.HasPrefix(id.String(), s)
 }
 
-// IsZero tells the network ID of no network.
+// IsZero reports whether n is the zero value, which identifies no network.
 func (n NetworkID) IsZero() bool { return n == NetworkID{} }
 
-// Pin is what a token keeps of the network ID.
+// Pin returns the first [PinSize] bytes of the network ID.
 func (n NetworkID) Pin() Pin { return Pin(n[:PinSize]) }
 
-// String prints the network ID in full.
+// String returns the full text form of the network ID, which starts with "g2gw1_".
 func (n NetworkID) String() string { return printHash(networkPrefix, n[:]) }
 
-// ParseNetworkID is the inverse of NetworkID.String.
+// ParseNetworkID parses a network ID in the format returned by [NetworkID.String] and verifies its
+// checksum.
 func ParseNetworkID(s string) (NetworkID, error) {
 	b, err := parseHash("network ID", networkPrefix, s)
 	return NetworkID(b), err
@@ -129,7 +135,8 @@ func parseHash(what, prefix, s string) (out [sha256.Size]byte, err error) {
 		return out, fmt.Errorf("parse %s: %w", what, err)
 	}
 	if len(b) != sha256.Size+checksumSize {
-		return out, fmt.Errorf("parse %s: %d characters where %d are needed", what, len(rest), text.EncodedLen(sha256.Size+checksumSize))
+		return out, fmt.Errorf("parse %s: got %d characters after the prefix, expected %d",
+			what, len(rest), text.EncodedLen(sha256.Size+checksumSize))
 	}
 	if string(checksum(prefix, b[:sha256.Size])) != string(b[sha256.Size:]) {
 		return out, fmt.Errorf("parse %s: the checksum does not fit: a character is wrong or missing", what)
@@ -140,7 +147,7 @@ func parseHash(what, prefix, s string) (out [sha256.Size]byte, err error) {
 // decodeText decodes canonical text of at most limit bytes: what decodes encodes back to the same characters.
 func decodeText(s string, limit int) ([]byte, error) {
 	if len(s) > text.EncodedLen(limit) {
-		return nil, fmt.Errorf("%d characters are too long", len(s))
+		return nil, fmt.Errorf("input is too long (%d characters)", len(s))
 	}
 	b, err := text.DecodeString(s)
 	if err != nil || text.EncodeToString(b) != s {

@@ -75,11 +75,11 @@ func TestParseIDRefuses(t *testing.T) {
 		{strings.ToUpper(s), `parse node ID: it does not begin with "g2gn1_"`},
 		{" " + s, `parse node ID: it does not begin with "g2gn1_"`},
 		{"g2gn2_" + s[6:], `parse node ID: it does not begin with "g2gn1_"`},
-		{"g2gn1_", "parse node ID: 0 characters where 58 are needed"},
-		{s[:6+56], "parse node ID: 56 characters where 58 are needed"},
+		{"g2gn1_", "parse node ID: got 0 characters after the prefix, expected 58"},
+		{s[:6+56], "parse node ID: got 56 characters after the prefix, expected 58"},
 		{s[:63], malformed},
-		{s + "a", "parse node ID: 59 characters are too long"},
-		{s + strings.Repeat("a", 1<<20), "parse node ID: 1048634 characters are too long"},
+		{s + "a", "parse node ID: input is too long (59 characters)"},
+		{s + strings.Repeat("a", 1<<20), "parse node ID: input is too long (1048634 characters)"},
 		{s[:20] + "\n" + s[21:], malformed},
 		{s[:20] + "1" + s[21:], malformed},
 		{s[:20] + "=" + s[21:], malformed},
@@ -120,9 +120,9 @@ func TestKeyFromRefuses(t *testing.T) {
 		b    []byte
 		want string
 	}{
-		{nil, "public key: 0 bytes where 32 are needed"},
-		{want[:31], "public key: 31 bytes where 32 are needed"},
-		{make([]byte, 33), "public key: 33 bytes where 32 are needed"},
+		{nil, "public key is 0 bytes long, expected 32"},
+		{want[:31], "public key is 31 bytes long, expected 32"},
+		{make([]byte, 33), "public key is 33 bytes long, expected 32"},
 	} {
 		got, err := KeyFrom(c.b)
 		refused(t, got, err, c.want)
@@ -145,6 +145,6 @@ func TestModesPrintAndParse(t *testing.T) {
 	}
 	for _, s := range []string{"", "Server", "mode(3)", "client "} {
 		got, err := ParseMode(s)
-		refused(t, got, err, `mode "`+s+`" is neither "server" nor "client"`)
+		refused(t, got, err, `invalid mode "`+s+`": must be "server" or "client"`)
 	}
 }

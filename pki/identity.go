@@ -13,26 +13,28 @@ import (
 
 const pemType = "PRIVATE KEY"
 
-// An Identity is a long-lived key: a node's, or the founder's. Only it can seal in its name. It prints as its ID.
+// An Identity is a long-lived signing key: either a node's identity key or a network's founder key.
+// Printing or logging an Identity shows its ID, never the private key.
 type Identity struct {
 	signer crypto.Signer
 	key    Key
 }
 
-// NewIdentity makes an Ed25519 identity. The randomness must be the system's outside of tests.
+// NewIdentity generates an Ed25519 identity. Except in tests, random must be [crypto/rand.Reader].
 func NewIdentity(random io.Reader) (*Identity, error) {
 	_, private, err := ed25519.GenerateKey(random)
 	if err != nil {
-		return nil, fmt.Errorf("make identity: %w", err)
+		return nil, fmt.Errorf("generate identity key: %w", err)
 	}
 	return IdentityFrom(private)
 }
 
-// IdentityFrom wraps a key that lives elsewhere, for example in a TPM. It must be an Ed25519 key.
+// IdentityFrom returns an Identity backed by signer, which may keep its private key externally, for
+// example in a TPM. It returns an error if the key is not an Ed25519 key.
 func IdentityFrom(signer crypto.Signer) (*Identity, error) {
 	public, ok := signer.Public().(ed25519.PublicKey)
 	if !ok {
-		return nil, fmt.Errorf("identity: a %T where an Ed25519 key is needed", signer.Public())
+		return nil, fmt.Errorf("identity: unsupported key type %T, expected Ed25519", signer.Public())
 	}
 	key, err := KeyFrom(public)
 	if err != nil {
@@ -44,7 +46,8 @@ func IdentityFrom(signer crypto.Signer) (*Identity, error) {
 	return &Identity{signer: signer, key: key}, nil
 }
 
-// ParseIdentity reads the PEM form (PKCS #8) that MarshalPEM writes. Its error never quotes the input.
+// ParseIdentity parses a PEM-encoded PKCS #8 private key, as returned by [Identity.MarshalPEM].
+// Errors never include the input.
 func ParseIdentity(data []byte) (*Identity, error) {
 	block, _ := pem.Decode(data)
 	if block == nil || block.Type != pemType {
@@ -56,16 +59,17 @@ func ParseIdentity(data []byte) (*Identity, error) {
 	}
 	signer, ok := private.(ed25519.PrivateKey)
 	if !ok {
-		return nil, fmt.Errorf("parse identity: a %T where an Ed25519 key is needed", private)
+		return nil, fmt.Errorf("parse identity: unsupported key type %T, expected Ed25519", private)
 	}
 	return IdentityFrom(signer)
 }
 
-// MarshalPEM gives the private key in PEM (PKCS #8). It fails for a key that lives elsewhere.
+// MarshalPEM returns the private key in PEM-encoded PKCS #8 format. It returns an error if the key
+// is held by an external signer.
 func (i *Identity) MarshalPEM() ([]byte, error) {
 	signer, ok := i.signer.(keySigner)
 	if !ok {
-		return nil, errors.New("marshal identity: the key does not leave its place")
+		return nil, errors.New("marshal identity: cannot export a key held by an external signer")
 	}
 	der, err := x509.MarshalPKCS8PrivateKey(signer.key())
 	if err != nil {
@@ -74,16 +78,17 @@ func (i *Identity) MarshalPEM() ([]byte, error) {
 	return pem.EncodeToMemory(&pem.Block{Type: pemType, Bytes: der}), nil
 }
 
-// ID names the identity.
+// ID returns the node ID derived from the public key.
 func (i *Identity) ID() ID { return i.key.ID() }
 
-// Key is the public half.
+// Key returns the public key.
 func (i *Identity) Key() Key { return i.key }
 
-// Seal puts the payload into an envelope. The payload must be at most MaxPayload bytes.
+// Seal signs payload for the given domain and network and returns it in an envelope. It returns an
+// error if payload is longer than [MaxPayload].
 func (i *Identity) Seal(d Domain, network NetworkID, payload []byte) (Envelope, error) {
 	if len(payload) > MaxPayload {
-		return Envelope{}, fmt.Errorf("seal for %s: payload of %d bytes is over the bound of %d", d, len(payload), MaxPayload)
+		return Envelope{}, fmt.Errorf("sign %s: payload is too large: %d bytes (maximum %d)", d, len(payload), MaxPayload)
 	}
 	seal, err := sealWith(i.signer, d, network, payload)
 	if err != nil {
@@ -92,14 +97,15 @@ func (i *Identity) Seal(d Domain, network NetworkID, payload []byte) (Envelope, 
 	return Envelope{Key: i.key, Payload: payload, Seal: seal}, nil
 }
 
-// String prints the ID, never the key.
+// String returns the text form of the identity's ID.
 func (i *Identity) String() string { return i.ID().String() }
 
-// GoString prints the ID, never the key.
+// GoString implements [fmt.GoStringer]. It returns the ID, never the private key.
 func (i *Identity) GoString() string { return i.String() }
 
-// Format keeps every verb, %#v and %x among them, from reaching the key.
+// Format implements [fmt.Formatter]. It writes the ID for every verb, including %#v and %x, so
+// formatting cannot leak the private key.
 func (i *Identity) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, i.String()) }
 
-// LogValue logs the ID, never the key.
+// LogValue implements [slog.LogValuer]. It returns the ID, never the private key.
 func (i *Identity) LogValue() slog.Value { return slog.StringValue(i.String()) }

@@ -42,7 +42,7 @@ func TestParseIdentityRefuses(t *testing.T) {
 		{[]byte("secret"), "parse identity: no PEM block of type PRIVATE KEY"},
 		{block("EC PRIVATE KEY", other), "parse identity: no PEM block of type PRIVATE KEY"},
 		{block("PRIVATE KEY", []byte("secret")), "parse identity: not a PKCS #8 key"},
-		{block("PRIVATE KEY", other), "parse identity: a *ecdsa.PrivateKey where an Ed25519 key is needed"},
+		{block("PRIVATE KEY", other), "parse identity: unsupported key type *ecdsa.PrivateKey, expected Ed25519"},
 	} {
 		got, err := ParseIdentity(c.data)
 		refused(t, got, err, c.want)
@@ -61,16 +61,16 @@ func TestIdentityFromRefuses(t *testing.T) {
 		key  crypto.PublicKey
 		want string
 	}{
-		{nil, "identity: a <nil> where an Ed25519 key is needed"},
-		{&ecdsa.PublicKey{}, "identity: a *ecdsa.PublicKey where an Ed25519 key is needed"},
-		{ed25519.PublicKey(make([]byte, 31)), "identity: public key: 31 bytes where 32 are needed"},
-		{ed25519.PublicKey(nil), "identity: public key: 0 bytes where 32 are needed"},
+		{nil, "identity: unsupported key type <nil>, expected Ed25519"},
+		{&ecdsa.PublicKey{}, "identity: unsupported key type *ecdsa.PublicKey, expected Ed25519"},
+		{ed25519.PublicKey(make([]byte, 31)), "identity: public key is 31 bytes long, expected 32"},
+		{ed25519.PublicKey(nil), "identity: public key is 0 bytes long, expected 32"},
 	} {
 		got, err := IdentityFrom(public{c.key})
 		refused(t, got, err, c.want)
 	}
 	got, err := NewIdentity(strings.NewReader("short"))
-	refused(t, got, err, "make identity: unexpected EOF")
+	refused(t, got, err, "generate identity key: unexpected EOF")
 }
 
 // A key in hardware seals as one in memory does, does not leave its place, and its failures leave nothing half made.
@@ -82,22 +82,22 @@ func TestIdentityElsewhere(t *testing.T) {
 	must(t, err)
 	must(t, e.Verify(DomainContact, NetworkID{}))
 	data, err := elsewhere.MarshalPEM()
-	refused(t, data, err, "marshal identity: the key does not leave its place")
+	refused(t, data, err, "marshal identity: cannot export a key held by an external signer")
 
 	w := newWorld(t, "hardware")
 	envelope, err := broken(i).Seal(DomainContact, NetworkID{}, nil)
-	refused(t, envelope, err, "seal for g2g/contact/v1: no answer")
+	refused(t, envelope, err, "sign g2g/contact/v1: no answer")
 	genesis, err := Found(chance("x"), broken(i), "name", noon)
-	refused(t, genesis, err, "found network: seal for g2g/genesis/v1: no answer")
+	refused(t, genesis, err, "create network: sign g2g/genesis/v1: no answer")
 	chain, err := AdmitRoot(broken(w.founder), w.genesis, i.Key(), noon)
-	refused(t, chain, err, "seal for g2g/admission/v1: no answer")
+	refused(t, chain, err, "sign g2g/admission/v1: no answer")
 	leaf, err := MintLeaf(chance("x"), broken(i), w.genesis.Network(), Chain{}, 1, noon, LeafBackdate)
-	refused(t, leaf, err, "mint leaf: seal for g2g/leaf/v1: no answer")
+	refused(t, leaf, err, "create certificate: sign g2g/leaf/v1: no answer")
 	token, err := NewToken(chance("x"), Server, noon, w.genesis.Network(), i.ID(), nil)
 	must(t, err)
 	tokenSeal, identitySeal, err := token.Claim(broken(i), Binding{})
-	refused(t, tokenSeal, err, "seal for g2g/register-identity/v1: no answer")
-	refused(t, identitySeal, err, "seal for g2g/register-identity/v1: no answer")
+	refused(t, tokenSeal, err, "sign g2g/register-identity/v1: no answer")
+	refused(t, identitySeal, err, "sign g2g/register-identity/v1: no answer")
 }
 
 func TestIdentitySealsWithinItsBound(t *testing.T) {
@@ -106,5 +106,5 @@ func TestIdentitySealsWithinItsBound(t *testing.T) {
 	must(t, err)
 	must(t, e.Verify(DomainContact, NetworkID{1}))
 	e, err = i.Seal(DomainContact, NetworkID{1}, make([]byte, MaxPayload+1))
-	refused(t, e, err, "seal for g2g/contact/v1: payload of 6145 bytes is over the bound of 6144")
+	refused(t, e, err, "sign g2g/contact/v1: payload is too large: 6145 bytes (maximum 6144)")
 }

@@ -16,9 +16,10 @@ import (
 )
 
 const (
-	// MaxLeaf bounds a leaf's DER form, in bytes.
+	// MaxLeaf is the maximum size of a DER-encoded certificate, in bytes.
 	MaxLeaf = 8 << 10
-	// LeafBackdate is how far before its minting a leaf begins to be valid, for peers whose clock is behind.
+	// LeafBackdate is how far a new certificate's validity period extends into the past, so that
+	// peers whose clocks are behind accept it.
 	LeafBackdate = time.Hour
 
 	leafVersion = 1
@@ -30,26 +31,28 @@ var (
 	oidChain    = asn1.ObjectIdentifier{2, 25, 1793266418, 2}
 )
 
-// A Leaf is the short-lived TLS certificate and key in use. Its key exists in memory only, as a signer that does not print.
+// A Leaf is a node's short-lived TLS certificate and its private key. The key is kept only in
+// memory, and printing a Leaf does not reveal it.
 type Leaf struct {
 	Certificate tls.Certificate
 	Claims      LeafClaims
 }
 
-// LeafClaims is what a leaf proves by itself, about itself: the identity that vouches for it, the network, the epoch and
-// the life. The chain in it is not verified yet: Trust.Judge does that.
+// LeafClaims holds the contents of a verified certificate: the identity that endorsed it, its
+// network, its epoch and its validity period. The claims alone do not prove membership. Use
+// [Trust.Judge] to verify the admission chain.
 type LeafClaims struct {
-	Key       Key
+	Key       Key // the node's public identity key
 	ID        ID
-	Network   NetworkID // zero for a node that has none yet
-	Epoch     uint64
+	Network   NetworkID // zero if the node has not joined a network
+	Epoch     uint64    // increases with each certificate rotation
 	NotBefore time.Time
 	NotAfter  time.Time
-	Chain     []byte
-	Hash      [sha256.Size]byte // of the certificate
+	Chain     []byte            // encoded admission chain, not yet verified
+	Hash      [sha256.Size]byte // SHA-256 hash of the DER-encoded certificate
 }
 
-// Fingerprint prints the certificate's hash in hex.
+// Fingerprint returns the certificate's SHA-256 hash in hexadecimal.
 func (c LeafClaims) Fingerprint() string { return hex.EncodeToString(c.Hash[:]) }
 
 // leafPayload is what the identity seals of a leaf: everything that the verifier compares with the certificate's own fields.
@@ -65,11 +68,12 @@ func leafPayload(spki []byte, notBefore, notAfter time.Time, epoch uint64, chain
 	return w
 }
 
-// MintLeaf makes a leaf with a fresh key, valid from an hour before now until life after it.
+// MintLeaf generates a key pair and a self-signed certificate endorsed by identity. The certificate
+// is valid from [LeafBackdate] before now until now.Add(life).
 func MintLeaf(random io.Reader, identity *Identity, network NetworkID, chain Chain, epoch uint64, now time.Time, life time.Duration) (*Leaf, error) {
 	public, private, err := ed25519.GenerateKey(random)
 	if err != nil {
-		return nil, fmt.Errorf("mint leaf: %w", err)
+		return nil, fmt.Errorf("create certificate: %w", err)
 	}
 	return mintLeaf(identity, public, private, network, chain.Bytes(), epoch, now.Add(-LeafBackdate), now.Add(life))
 }
@@ -78,11 +82,11 @@ func mintLeaf(identity *Identity, public ed25519.PublicKey, private ed25519.Priv
 	notBefore, notAfter = notBefore.UTC().Truncate(time.Second), notAfter.UTC().Truncate(time.Second)
 	spki, err := x509.MarshalPKIXPublicKey(public)
 	if err != nil {
-		return nil, fmt.Errorf("mint leaf: %w", err)
+		return nil, fmt.Errorf("create certificate: %w", err)
 	}
 	seal, err := sealWith(identity.signer, DomainLeaf, network, leafPayload(spki, notBefore, notAfter, epoch, chain))
 	if err != nil {
-		return nil, fmt.Errorf("mint leaf: %w", err)
+		return nil, fmt.Errorf("create certificate: %w", err)
 	}
 	var vouch writer
 	vouch.u8(leafVersion)
@@ -107,25 +111,31 @@ func signLeaf(public ed25519.PublicKey, private ed25519.PrivateKey, notBefore, n
 	}
 	der, err := x509.CreateCertificate(nil, template, template, public, private)
 	if err != nil {
-		return nil, fmt.Errorf("mint leaf: %w", err)
+		return nil, fmt.Errorf("create certificate: %w", err)
 	}
 	claims, err := VerifyLeaf(notAfter, [][]byte{der})
 	if err != nil {
-		return nil, fmt.Errorf("mint leaf: %w", err)
+		return nil, fmt.Errorf("create certificate: %w", err)
 	}
 	return &Leaf{Certificate: tls.Certificate{Certificate: [][]byte{der}, PrivateKey: newKeySigner(private)}, Claims: claims}, nil
 }
 
-// VerifyLeaf verifies what a leaf says about itself: exactly one certificate, its own signature (which the TLS stack does
-// not check for self-signed ones), its life within Tolerance of now, and the identity's seal over every field that is
-// believed. It does not judge membership.
+// VerifyLeaf verifies the DER-encoded certificate that a peer presented and returns its claims. It
+// checks that:
+//
+//   - there is exactly one certificate;
+//   - its self-signature is valid, which the TLS stack does not check;
+//   - the identity key signed its public key, validity period, epoch, network and chain;
+//   - now is within its validity period, allowing for [Tolerance].
+//
+// VerifyLeaf does not check membership; see [Trust.Judge].
 func VerifyLeaf(now time.Time, certificates [][]byte) (LeafClaims, error) {
 	if len(certificates) != 1 {
-		return LeafClaims{}, fmt.Errorf("leaf: %d certificates where exactly one is needed", len(certificates))
+		return LeafClaims{}, fmt.Errorf("peer presented %d certificates, expected exactly one", len(certificates))
 	}
 	der := certificates[0]
 	if len(der) > MaxLeaf {
-		return LeafClaims{}, fmt.Errorf("leaf: %d bytes are over the bound of %d", len(der), MaxLeaf)
+		return LeafClaims{}, fmt.Errorf("certificate is too large: %d bytes (maximum %d)", len(der), MaxLeaf)
 	}
 	cert, err := x509.ParseCertificate(der)
 	if err != nil {
@@ -141,15 +151,17 @@ func VerifyLeaf(now time.Time, certificates [][]byte) (LeafClaims, error) {
 	return claims, nil
 }
 
-// ErrValidity matches, with errors.Is, the error for a certificate that has expired or is not yet
-// valid. The usual cause is a wrong clock.
+// ErrValidity indicates that a certificate has expired or is not yet valid, usually because a clock
+// is wrong. Test for it with [errors.Is].
 var ErrValidity = errors.New("certificate is outside its validity period")
 
 type validityError struct{ error }
 
 func (validityError) Unwrap() error { return ErrValidity }
 
-// VerifyLife is what VerifyLeaf asks of the clock: the rest of its verdict holds for ever.
+// VerifyLife returns an error wrapping [ErrValidity] if now is outside the certificate's validity
+// period by more than [Tolerance]. This is the only time-dependent check in [VerifyLeaf], so it is
+// the only one to repeat for cached claims.
 func (c LeafClaims) VerifyLife(now time.Time) error {
 	if err := c.checkLife(now); err != nil {
 		return fmt.Errorf("leaf: %w", validityError{err})
@@ -159,7 +171,7 @@ func (c LeafClaims) VerifyLife(now time.Time) error {
 
 func openLeaf(cert *x509.Certificate) (LeafClaims, error) {
 	if _, ok := cert.PublicKey.(ed25519.PublicKey); !ok {
-		return LeafClaims{}, fmt.Errorf("a %T where an Ed25519 key is needed", cert.PublicKey)
+		return LeafClaims{}, fmt.Errorf("unsupported key type %T, expected Ed25519", cert.PublicKey)
 	}
 	if err := cert.CheckSignature(cert.SignatureAlgorithm, cert.RawTBSCertificate, cert.Signature); err != nil {
 		return LeafClaims{}, errors.New("the certificate is not signed by its own key")

@@ -131,13 +131,13 @@ func TestVerifyLeafRefuses(t *testing.T) {
 	}{
 		{"garbage", []byte("garbage"), "leaf: " + garbage.Error()},
 		{"bytes behind it", append(der[:len(der):len(der)], 0), "leaf: x509: trailing data"},
-		{"oversized", make([]byte, MaxLeaf+1), "leaf: 8193 bytes are over the bound of 8192"},
+		{"oversized", make([]byte, MaxLeaf+1), "certificate is too large: 8193 bytes (maximum 8192)"},
 		{"broken self-signature", flipped(der, 8*len(der)-20), unsigned},
 		{"changed under the self-signature", flipped(der, 8*20), unsigned},
 		{"signed by another key", with(func(d *draft) { d.signer = other.signer }), unsigned},
 		{"signed by a key of another kind", with(func(d *draft) { d.signer = onCurve }), unsigned},
-		{"an ECDSA key", with(func(d *draft) { d.signer, d.public = onCurve, onCurve.Public() }), "leaf: a *ecdsa.PublicKey where an Ed25519 key is needed"},
-		{"an RSA key", with(func(d *draft) { d.signer, d.public = byRSA, byRSA.Public() }), "leaf: a *rsa.PublicKey where an Ed25519 key is needed"},
+		{"an ECDSA key", with(func(d *draft) { d.signer, d.public = onCurve, onCurve.Public() }), "leaf: unsupported key type *ecdsa.PublicKey, expected Ed25519"},
+		{"an RSA key", with(func(d *draft) { d.signer, d.public = byRSA, byRSA.Public() }), "leaf: unsupported key type *rsa.PublicKey, expected Ed25519"},
 		{"no extension", with(func(d *draft) { d.extensions = nil }), "leaf: 0 identity extensions where exactly one is needed"},
 		{"no identity", with(func(d *draft) { d.extensions = d.extensions[1:] }), "leaf: 0 identity extensions where exactly one is needed"},
 		{"no chain", with(func(d *draft) { d.extensions = d.extensions[:1] }), "leaf: 0 chain extensions where exactly one is needed"},
@@ -168,9 +168,9 @@ func TestVerifyLeafRefuses(t *testing.T) {
 		})
 	}
 	got, err := VerifyLeaf(noon, nil)
-	refused(t, got, err, "leaf: 0 certificates where exactly one is needed")
+	refused(t, got, err, "peer presented 0 certificates, expected exactly one")
 	got, err = VerifyLeaf(noon, [][]byte{der, der})
-	refused(t, got, err, "leaf: 2 certificates where exactly one is needed")
+	refused(t, got, err, "peer presented 2 certificates, expected exactly one")
 }
 
 // An expired leaf is refused, and so is the same key dated anew: what libp2p's format lets pass.
@@ -221,15 +221,15 @@ func TestMintLeafRefuses(t *testing.T) {
 	w := newWorld(t, "home")
 	network := w.genesis.Network()
 	leaf, err := MintLeaf(strings.NewReader("short"), w.root, network, w.chain, 1, noon, time.Hour)
-	refused(t, leaf, err, "mint leaf: unexpected EOF")
+	refused(t, leaf, err, "create certificate: unexpected EOF")
 	leaf, err = MintLeaf(chance("leaf"), w.root, network, w.chain, 1, noon, -2*time.Hour)
-	refused(t, leaf, err, "mint leaf: leaf: valid from 2026-09-21 13:13:20 UTC, this clock says 2026-09-21 12:13:20 UTC")
+	refused(t, leaf, err, "create certificate: leaf: valid from 2026-09-21 13:13:20 UTC, this clock says 2026-09-21 12:13:20 UTC")
 	public, private, err := ed25519.GenerateKey(chance("leaf"))
 	must(t, err)
 	leaf, err = mintLeaf(w.root, public, private, network, make([]byte, MaxLeaf-256), 1, noon, noon.Add(time.Hour))
-	refused(t, leaf, err, "mint leaf: leaf: 8387 bytes are over the bound of 8192")
+	refused(t, leaf, err, "create certificate: certificate is too large: 8387 bytes (maximum 8192)")
 	leaf, err = mintLeaf(w.root, public, private, network, nil, 1, noon, noon.AddDate(9000, 0, 0))
-	if err == nil || leaf != nil || !strings.HasPrefix(err.Error(), "mint leaf: ") {
+	if err == nil || leaf != nil || !strings.HasPrefix(err.Error(), "create certificate: ") {
 		t.Errorf("a leaf until the year 11026: %v", err)
 	}
 }

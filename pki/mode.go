@@ -2,20 +2,21 @@ package pki
 
 import "fmt"
 
-// Mode is how a node takes part. It is fixed by the token that admitted it.
+// Mode is a node's role in the network. It is determined by the token that the node joined with.
 type Mode uint8
 
 const (
-	// Server is a node that listens, gossips and, if its chain allows, nominates.
+	// Server is the mode of a node that accepts connections and takes part in gossip. The node can
+	// also issue tokens if its admission chain permits.
 	Server Mode = 1
-	// Client is a node without listeners that uses the network.
+	// Client is the mode of a node that calls other members but opens no ports.
 	Client Mode = 2
 )
 
-// Valid tells the two modes from everything else.
+// Valid reports whether m is [Server] or [Client].
 func (m Mode) Valid() bool { return m == Server || m == Client }
 
-// String prints the word that ParseMode reads.
+// String returns "server" or "client", or "mode(N)" for an invalid mode.
 func (m Mode) String() string {
 	switch m {
 	case Server:
@@ -26,7 +27,7 @@ func (m Mode) String() string {
 	return fmt.Sprintf("mode(%d)", uint8(m))
 }
 
-// ParseMode reads "server" or "client".
+// ParseMode converts "server" or "client" to a Mode. It returns an error for any other string.
 func ParseMode(s string) (Mode, error) {
 	switch s {
 	case "server":
@@ -34,5 +35,5 @@ func ParseMode(s string) (Mode, error) {
 	case "client":
 		return Client, nil
 	}
-	return 0, fmt.Errorf("mode %q is neither %q nor %q", s, Server, Client)
+	return 0, fmt.Errorf("invalid mode %q: must be %q or %q", s, Server, Client)
 }

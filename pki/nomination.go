@@ -8,44 +8,47 @@ import (
 )
 
 const (
-	// MaxLabel bounds a nomination's label, in bytes.
+	// MaxLabel is the maximum length of a token's label, in bytes.
 	MaxLabel = 63
-	// MaxUses bounds how often a token may be used.
+	// MaxUses is the maximum number of uses that a nomination can allow.
 	MaxUses = 10_000
-	// MaxTokenLife bounds how long a token may live.
+	// MaxTokenLife is the maximum TTL of a token. For standing tokens, see MaxStandingLife.
 	MaxTokenLife = 30 * 24 * time.Hour
-	// MaxUsers is how many of the latest users a nomination names.
+	// MaxUsers is the number of recent uses that a nomination records.
 	MaxUsers = 16
 
 	nominationVersion = 1
 )
 
-// TokenUse is one claimed use of a token.
+// TokenUse records which node used a token, and when.
 type TokenUse struct {
 	Joiner ID
 	At     int64 // Unix seconds on the nominator's clock
 }
 
-// A Nomination is the public statement behind a token: what it allows and what became of it. Its nominator alone seals it,
-// anew at every change with a higher version, and server-mode members keep the highest.
+// A Nomination is the public record of a token: what the token permits, how often it has been used
+// and whether it was revoked. Only the nominator can sign it. The nominator signs a new version
+// after each change, and server-mode members keep the highest version.
+//
+// All times are Unix seconds on the nominator's clock.
 type Nomination struct {
 	Network     NetworkID
 	Nominator   Key
 	TokenKey    Key
 	Mode        Mode
-	MayNominate bool
-	NotBefore   int64 // Unix seconds on the nominator's clock, as all times here
-	NotAfter    int64
-	Uses        uint32
-	For         ID // the only joiner allowed; zero for any
+	MayNominate bool   // whether nodes that join with the token may admit others
+	NotBefore   int64  // when the token becomes valid
+	NotAfter    int64  // when the token expires
+	Uses        uint32 // number of uses allowed
+	For         ID     // the only node that may use the token; zero allows any node
 	Label       string
 	Version     uint64
-	RevokedAt   int64 // 0 for never
-	Used        uint32
-	Users       []TokenUse // the latest, newest last
+	RevokedAt   int64      // 0 if the token has not been revoked
+	Used        uint32     // number of uses so far
+	Users       []TokenUse // up to MaxUsers most recent uses, oldest first
 }
 
-// Check reports what is wrong with the fields.
+// Check returns an error if any field is out of range or inconsistent with another.
 func (n Nomination) Check() error {
 	switch {
 	case !n.Mode.Valid():
@@ -57,11 +60,11 @@ func (n Nomination) Check() error {
 	case n.NotAfter <= n.NotBefore || n.NotBefore < 0 || n.NotAfter-n.NotBefore > int64(MaxTokenLife/time.Second):
 		return fmt.Errorf("a life of %d s where 1 s to %d s are allowed", n.NotAfter-n.NotBefore, int64(MaxTokenLife/time.Second))
 	case len(n.Label) > MaxLabel:
-		return fmt.Errorf("label of %d bytes is over the bound of %d", len(n.Label), MaxLabel)
+		return fmt.Errorf("label is too long: %d bytes (maximum %d)", len(n.Label), MaxLabel)
 	case len(n.Users) > MaxUsers || n.Used > n.Uses || int(n.Used) < len(n.Users):
 		return fmt.Errorf("%d users named of %d uses out of %d", len(n.Users), n.Used, n.Uses)
 	case n.RevokedAt < 0:
-		return fmt.Errorf("revoked before 1970")
+		return fmt.Errorf("revocation time is before 1970")
 	case !printable(n.Label):
 		return fmt.Errorf("label %q has characters that do not print", n.Label)
 	}
@@ -97,18 +100,20 @@ func (n Nomination) payload() []byte {
 	return w
 }
 
-// Seal puts the nomination into an envelope. Only its nominator can.
+// Seal validates the nomination and returns it in an envelope signed by nominator, whose key must
+// match n.Nominator.
 func (n Nomination) Seal(nominator *Identity) (Envelope, error) {
 	if nominator.Key() != n.Nominator {
-		return Envelope{}, fmt.Errorf("seal nomination: it is another member's")
+		return Envelope{}, fmt.Errorf("sign nomination: the signing key does not belong to the nominator")
 	}
 	if err := n.Check(); err != nil {
-		return Envelope{}, fmt.Errorf("seal nomination: %w", err)
+		return Envelope{}, fmt.Errorf("sign nomination: %w", err)
 	}
 	return nominator.Seal(DomainNomination, n.Network, n.payload())
 }
 
-// OpenNomination verifies the seal, then reads the nomination. It does not judge whether the nominator may nominate.
+// OpenNomination verifies the envelope's signature, then parses and validates the nomination in it.
+// It does not check that the signer is allowed to nominate.
 func OpenNomination(e Envelope, network NetworkID) (Nomination, error) {
 	if err := e.Verify(DomainNomination, network); err != nil {
 		return Nomination{}, fmt.Errorf("open nomination: %w", err)
@@ -136,7 +141,7 @@ func parseNomination(b []byte) (Nomination, error) {
 	}
 	count := int(r.u8())
 	if count > MaxUsers {
-		return Nomination{}, fmt.Errorf("%d users are over the bound of %d", count, MaxUsers)
+		return Nomination{}, fmt.Errorf("too many recorded token uses: %d (maximum %d)", count, MaxUsers)
 	}
 	for range count {
 		n.Users = append(n.Users, TokenUse{Joiner: r.id(), At: r.time()})
@@ -144,10 +149,11 @@ func parseNomination(b []byte) (Nomination, error) {
 	return n, r.done()
 }
 
-// TokenID names the token behind the nomination.
+// TokenID returns the ID of the token that the nomination describes.
 func (n Nomination) TokenID() TokenID { return n.TokenKey.TokenID(n.Nominator.ID().Pin()) }
 
-// WithUse is the nomination after one more use. Its caller has judged that a use is left.
+// WithUse returns the next version of the nomination, with a use by joiner recorded. The caller
+// must first check that the token has uses left; see [Nomination.Judge].
 func (n Nomination) WithUse(joiner ID, now time.Time) Nomination {
 	n.Version++
 	n.Used++
@@ -158,7 +164,7 @@ func (n Nomination) WithUse(joiner ID, now time.Time) Nomination {
 	return n
 }
 
-// Revoked is the nomination after its nominator took it back.
+// Revoked returns the next version of the nomination, marked as revoked at time now.
 func (n Nomination) Revoked(now time.Time) Nomination {
 	n.Version++
 	n.RevokedAt = now.Unix()

@@ -57,7 +57,7 @@ func TestNominationFields(t *testing.T) {
 		{"a life of 2592001 s where 1 s to 2592000 s are allowed", func(n *Nomination) { n.NotAfter = n.NotBefore + month + 1 }},
 		{"a life of 2 s where 1 s to 2592000 s are allowed", func(n *Nomination) { n.NotBefore, n.NotAfter = -1, 1 }},
 		{"a life of -1 s where 1 s to 2592000 s are allowed", func(n *Nomination) { n.NotBefore, n.NotAfter = math.MinInt64, math.MaxInt64 }},
-		{"label of 64 bytes is over the bound of 63", func(n *Nomination) { n.Label = strings.Repeat("x", 64) }},
+		{"label is too long: 64 bytes (maximum 63)", func(n *Nomination) { n.Label = strings.Repeat("x", 64) }},
 		{`label "a\nb" has characters that do not print`, func(n *Nomination) { n.Label = "a\nb" }},
 		{`label "\x1b[2J" has characters that do not print`, func(n *Nomination) { n.Label = "\x1b[2J" }},
 		{`label "\x7f" has characters that do not print`, func(n *Nomination) { n.Label = "\x7f" }},
@@ -69,13 +69,13 @@ func TestNominationFields(t *testing.T) {
 		{"2 users named of 1 uses out of 3", func(n *Nomination) { n.Used = 1 }},
 		{"2 users named of 4 uses out of 3", func(n *Nomination) { n.Used = 4 }},
 		{"17 users named of 17 uses out of 20", func(n *Nomination) { n.Uses, n.Used, n.Users = 20, 17, make([]TokenUse, 17) }},
-		{"revoked before 1970", func(n *Nomination) { n.RevokedAt = -1 }},
+		{"revocation time is before 1970", func(n *Nomination) { n.RevokedAt = -1 }},
 	} {
 		n := w.nomination(t)
 		c.change(&n)
 		refused(t, nil, n.Check(), c.want)
 		e, err := n.Seal(w.root)
-		refused(t, e, err, "seal nomination: "+c.want)
+		refused(t, e, err, "sign nomination: "+c.want)
 		if len(n.Users) > MaxUsers || !n.Mode.Valid() {
 			continue // the parser has its own words for these
 		}
@@ -94,7 +94,7 @@ func TestNominationIsItsNominatorsOnly(t *testing.T) {
 	n, other := w.nomination(t), someone(t, "other")
 	network := n.Network
 	e, err := n.Seal(other)
-	refused(t, e, err, "seal nomination: it is another member's")
+	refused(t, e, err, "sign nomination: the signing key does not belong to the nominator")
 	seal := func(i *Identity, d Domain, network NetworkID, payload []byte) Envelope {
 		e, err := i.Seal(d, network, payload)
 		must(t, err)
@@ -118,13 +118,13 @@ func TestNominationIsItsNominatorsOnly(t *testing.T) {
 		{seal(w.root, DomainNomination, network, elsewhere.payload()), "the seal does not fit: another key or network than it names"},
 		{seal(w.root, DomainNomination, away.genesis.Network(), payload), "the seal does not fit"},
 		{seal(w.root, DomainContact, network, payload), "the seal does not fit"},
-		{Envelope{Key: w.root.Key(), Payload: make([]byte, MaxPayload+1)}, "payload of 6145 bytes is over the bound of 6144"},
+		{Envelope{Key: w.root.Key(), Payload: make([]byte, MaxPayload+1)}, "payload is too large: 6145 bytes (maximum 6144)"},
 		{seal(w.root, DomainNomination, network, nil), "cut short: 0 bytes where 1 are needed"},
 		{seal(w.root, DomainNomination, network, at(0, 2)), "version 2 where 1 is known"},
 		{seal(w.root, DomainNomination, network, at(97, 0)), "mode 0 is unknown"},
 		{seal(w.root, DomainNomination, network, at(98, 2)), "flag 2 is neither 0 nor 1"},
 		{seal(w.root, DomainNomination, network, at(names, 255)), "cut short: 111 bytes where 255 are needed"},
-		{seal(w.root, DomainNomination, network, at(count, 17)), "17 users are over the bound of 16"},
+		{seal(w.root, DomainNomination, network, at(count, 17)), "too many recorded token uses: 17 (maximum 16)"},
 		{seal(w.root, DomainNomination, network, at(count, 3)), "cut short: 0 bytes where 32 are needed"},
 		{seal(w.root, DomainNomination, network, at(count, 1)), "bytes after the end"},
 		{seal(w.root, DomainNomination, network, append(bytes.Clone(payload), 0)), "bytes after the end"},

@@ -7,34 +7,36 @@ import (
 )
 
 const (
-	// MaxKept bounds the chains that a ruling keeps.
+	// MaxKept is the maximum number of admission chains that a revocation record can exempt.
 	MaxKept = 255
-	// MaxReason bounds the reason of a ruling, in bytes.
+	// MaxReason is the maximum length of a revocation record's reason, in bytes.
 	MaxReason = 63
 
 	rulingVersion = 1
 )
 
-// A ChainPin stands for a chain in a ruling: the first bytes of Chain.Hash.
+// A ChainPin identifies an admission chain in a revocation record. It is the first 16 bytes of
+// [Chain.Hash].
 type ChainPin [16]byte
 
-// A Ruling is a sealed statement that a node or a token is out, or is so no longer. It counts in every chain in which its sealer stands above the
-// link that it names.
+// A Ruling is a revocation record: a signed record that evicts or reinstates a node or a token,
+// called its subject. It applies only to admission chains in which the signer is an ancestor of the
+// subject. A record signed by the founder key applies to every chain that contains the subject.
 type Ruling struct {
-	Sealer  Key
-	Node    ID      // the subject; zero where that is a token
-	Token   TokenID // the subject; zero where that is a node
-	Out     bool    // else it withdraws an earlier one, or makes a standing token known
-	Version uint64  // of the rulings of one sealer on one subject, the highest counts
-	Until   int64   // Unix seconds: members forget the ruling then; 0 for never
-	Mode    Mode    // of a standing token; 0 for any other subject
-	Joins   int64   // Unix seconds: until when a standing token admits
-	Name    string  // of the subject, for people: a node's name, a token's label
+	Sealer  Key     // public key of the signer
+	Node    ID      // the subject if it is a node, otherwise zero
+	Token   TokenID // the subject if it is a token, otherwise zero
+	Out     bool    // true evicts; false undoes an eviction or announces a standing token
+	Version uint64  // for each signer and subject, the highest version wins
+	Until   int64   // Unix seconds; members discard the record 30 days later, or never if 0
+	Mode    Mode    // the mode that a standing token grants; 0 for other subjects
+	Joins   int64   // when a standing token stops admitting nodes, in Unix seconds
+	Name    string  // node name or token label, for display
 	Reason  string
-	Kept    []ChainPin // chains that stay members although the subject is out
+	Kept    []ChainPin // admission chains that are exempt from the eviction
 }
 
-// Check reports what is wrong with the fields.
+// Check returns an error if any field is out of range or inconsistent with another.
 func (r Ruling) Check() error {
 	switch {
 	case r.Node.IsZero() == r.Token.IsZero():
@@ -42,22 +44,23 @@ func (r Ruling) Check() error {
 	case r.Version == 0:
 		return fmt.Errorf("version 0 where 1 is the first")
 	case r.Until < 0 || r.Joins < 0:
-		return fmt.Errorf("a time before 1970")
+		return fmt.Errorf("timestamp is before 1970")
 	case r.Mode != 0 && (!r.Mode.Valid() || r.Token.IsZero()):
-		return fmt.Errorf("%s does not fit the subject", r.Mode)
+		return fmt.Errorf("mode %q is not valid for the record's subject", r.Mode)
 	case len(r.Name) > MaxLabel || len(r.Reason) > MaxReason:
-		return fmt.Errorf("name and reason of %d and %d bytes are over the bound of %d", len(r.Name), len(r.Reason), MaxReason)
+		return fmt.Errorf("name (%d bytes) or reason (%d bytes) is too long (maximum %d bytes each)",
+			len(r.Name), len(r.Reason), MaxReason)
 	case !printable(r.Name) || !printable(r.Reason):
 		return fmt.Errorf("name %q or reason %q has characters that do not print", r.Name, r.Reason)
 	case len(r.Kept) > MaxKept:
-		return fmt.Errorf("%d chains to keep are over the bound of %d", len(r.Kept), MaxKept)
+		return fmt.Errorf("too many members to keep: %d (maximum %d)", len(r.Kept), MaxKept)
 	case len(r.Kept) > 0 && r.Until != 0:
 		return fmt.Errorf("members would forget which chains it keeps")
 	}
 	return nil
 }
 
-// Payload is what the sealer seals.
+// Payload returns the binary encoding of the record, which is what [Ruling.Seal] signs.
 func (r Ruling) Payload() []byte {
 	w := make(writer, 0, 256)
 	w.u8(rulingVersion)
@@ -80,15 +83,16 @@ func (r Ruling) Payload() []byte {
 	return w
 }
 
-// Seal puts the ruling into an envelope.
+// Seal validates the record and returns it in an envelope signed by sealer.
 func (r Ruling) Seal(sealer *Identity, network NetworkID) (Envelope, error) {
 	if err := r.Check(); err != nil {
-		return Envelope{}, fmt.Errorf("seal ruling: %w", err)
+		return Envelope{}, fmt.Errorf("sign revocation record: %w", err)
 	}
 	return sealer.Seal(DomainRuling, network, r.Payload())
 }
 
-// OpenRuling verifies the seal, then reads the ruling. Whether its sealer may rule is for Rulings.Judge.
+// OpenRuling verifies the envelope's signature, then parses and validates the revocation record in
+// it. It does not check that the signer has authority over the subject; [Rulings.Judge] does.
 func OpenRuling(e Envelope, network NetworkID) (Ruling, error) {
 	if err := e.Verify(DomainRuling, network); err != nil {
 		return Ruling{}, fmt.Errorf("open ruling: %w", err)
@@ -101,7 +105,8 @@ func OpenRuling(e Envelope, network NetworkID) (Ruling, error) {
 	return r, nil
 }
 
-// ParseRuling reads what Payload gives. The sealer is not in it.
+// ParseRuling parses and validates a record encoded by [Ruling.Payload]. The encoding does not
+// include the signer, so the result's Sealer field is zero.
 func ParseRuling(payload []byte) (Ruling, error) {
 	r, err := parseRuling(payload)
 	if err == nil {
@@ -123,7 +128,7 @@ func parseRuling(b []byte) (out Ruling, err error) {
 	case len(out.Token):
 		out.Token = TokenID(subject)
 	default:
-		r.fail(fmt.Errorf("a subject of %d bytes", len(subject)))
+		r.fail(fmt.Errorf("subject is not a node ID or token ID (%d bytes)", len(subject)))
 	}
 	out.Out, out.Until, out.Mode, out.Joins = r.flag(), r.time(), Mode(r.u8()), r.time()
 	out.Name, out.Reason = string(r.short()), string(r.short())
@@ -133,10 +138,11 @@ func parseRuling(b []byte) (out Ruling, err error) {
 	return out, r.done()
 }
 
-// Pin is what a ruling that keeps this chain names.
+// Pin returns the value that identifies this chain in the Kept field of a [Ruling].
 func (c Chain) Pin() ChainPin { return ChainPin(c.hash[:len(ChainPin{})]) }
 
-// Until is the chain's beginning down to link i, counted from 0. Its subject is a member above the chain's, or a standing token.
+// Until returns the prefix of the chain that consists of links 0 through i. Unless i is the last
+// link, the subject of the result is an ancestor of the member or its standing token.
 func (c Chain) Until(i int) Chain {
 	out := Chain{links: c.links[: i+1 : i+1]}
 	for _, a := range out.links {
@@ -145,13 +151,16 @@ func (c Chain) Until(i int) Chain {
 	return out
 }
 
-// Place is where in the chain a member stands, counted from 0.
+// Place returns the zero-based index of the link that admits the given node, and whether the chain
+// has such a link.
 func (c Chain) Place(id ID) (i int, ok bool) {
 	i = slices.IndexFunc(c.links, func(a Admission) bool { return a.Subject.ID() == id })
 	return i, i >= 0
 }
 
-// PlaceOfToken is where in the chain the link of a token stands, counted from 0: that of a member that joined by it, or a standing one's own.
+// PlaceOfToken returns the zero-based index of the first link associated with the given token, and
+// whether the chain has such a link. For a standing token, this is the token's own link. For other
+// tokens, it is the link of the member that joined with the token.
 func (c Chain) PlaceOfToken(id TokenID) (i int, ok bool) {
 	i = slices.IndexFunc(c.links, func(a Admission) bool { return a.token() == id })
 	return i, i >= 0
@@ -163,12 +172,14 @@ type subject struct {
 	token TokenID
 }
 
-// Rulings are all that are in force in a network. They are immutable; nil are none.
+// Rulings is an immutable set of the revocation records in effect in a network. A nil *Rulings is
+// an empty set.
 type Rulings struct {
 	about map[subject]map[Key]Ruling // those that say out, by sealer
 }
 
-// NewRulings makes them of the newest ruling of each sealer on each subject.
+// NewRulings builds a set from list, which must contain only the latest record for each signer and
+// subject.
 func NewRulings(list []Ruling) *Rulings {
 	out := &Rulings{about: map[subject]map[Key]Ruling{}}
 	for _, r := range list {
@@ -184,15 +195,17 @@ func NewRulings(list []Ruling) *Rulings {
 	return out
 }
 
-// An Eviction is why a chain makes nobody a member any more. Whoever it is about can be a member again: by another ruling, or by a new chain.
+// An Eviction is the error for an admission chain that no longer grants membership, because of
+// either a revocation record or an expired standing token. The node can regain membership if a
+// later record reinstates it or if it obtains a new chain.
 type Eviction struct {
-	Ruling  Ruling // the zero Ruling where a standing token has ended
-	Founder bool   // the founder key sealed it
-	Above   string // the member above that is out, by its name in the ruling or its short form; empty where it is the chain's own
-	Ended   int64  // Unix seconds
+	Ruling  Ruling // the record that caused the eviction; zero if the membership expired
+	Founder bool   // whether the founder key signed the record
+	Above   string // name or short ID of the evicted ancestor; empty if no ancestor is the cause
+	Ended   int64  // when the membership expired, in Unix seconds; 0 if it was revoked
 }
 
-// Error says who ruled and why.
+// Error describes who evicted the node and why, or when its membership expired.
 func (e *Eviction) Error() string {
 	if e.Ended != 0 {
 		return fmt.Sprintf("its membership ended at %s, with its standing token", time.Unix(e.Ended, 0).UTC().Format(time.DateTime+" UTC"))
@@ -216,9 +229,14 @@ func (e *Eviction) Error() string {
 	return text
 }
 
-// Judge reports an *Eviction where a ruling cuts the chain. The founder key and every member of the chain may rule on what stands below them, as
-// long as they are not out themselves; of several rulings on one link that of the uppermost counts. Ends is when the membership ends with a standing
-// token, 0 for never; the clock is the caller's to ask.
+// Judge returns an [*Eviction] if a revocation record invalidates c. The founder key and each
+// member in the chain can evict their descendants, but records signed by an evicted member are
+// ignored. If several records apply to the same link, the signer closest to the founder key takes
+// precedence.
+//
+// For a membership granted by a standing token, ends is its expiry time in Unix seconds. It is 0 if
+// the membership does not expire, which includes members exempted from the token's revocation.
+// Judge does not compare ends with the current time; use [Over] for that.
 func (r *Rulings) Judge(c Chain) (ends int64, err error) {
 	var speakers []Key
 	kept := 0 // the first link that a ruling above it keeps: until then the subjects are out

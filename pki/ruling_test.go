@@ -393,12 +393,12 @@ func TestRulingRefuses(t *testing.T) {
 	}{
 		{func(r *Ruling) { r.Token = TokenID{} }, "a ruling names one node or one token"},
 		{func(r *Ruling) { r.Version = 0 }, "version 0 where 1 is the first"},
-		{func(r *Ruling) { r.Until = -1 }, "a time before 1970"},
-		{func(r *Ruling) { r.Joins = -1 }, "a time before 1970"},
-		{func(r *Ruling) { r.Mode = 3 }, "mode(3) does not fit the subject"},
-		{func(r *Ruling) { r.Node, r.Token = ID{1}, TokenID{} }, "client does not fit the subject"},
-		{func(r *Ruling) { r.Name = strings.Repeat("n", 64) }, "name and reason of 64 and 18 bytes are over the bound of 63"},
-		{func(r *Ruling) { r.Reason = strings.Repeat("r", 64) }, "name and reason of 3 and 64 bytes are over the bound of 63"},
+		{func(r *Ruling) { r.Until = -1 }, "timestamp is before 1970"},
+		{func(r *Ruling) { r.Joins = -1 }, "timestamp is before 1970"},
+		{func(r *Ruling) { r.Mode = 3 }, `mode "mode(3)" is not valid for the record's subject`},
+		{func(r *Ruling) { r.Node, r.Token = ID{1}, TokenID{} }, `mode "client" is not valid for the record's subject`},
+		{func(r *Ruling) { r.Name = strings.Repeat("n", 64) }, "name (64 bytes) or reason (18 bytes) is too long (maximum 63 bytes each)"},
+		{func(r *Ruling) { r.Reason = strings.Repeat("r", 64) }, "name (3 bytes) or reason (64 bytes) is too long (maximum 63 bytes each)"},
 		{func(r *Ruling) { r.Name = "\x1b[2J" }, unprinted("\x1b[2J", "leaked, été 2026")},
 		{func(r *Ruling) { r.Reason = "a\nb" }, unprinted("web", "a\nb")},
 		{func(r *Ruling) { r.Reason = "\u202eevil" }, unprinted("web", "\u202eevil")},
@@ -408,7 +408,7 @@ func TestRulingRefuses(t *testing.T) {
 		r := w.fullRuling()
 		c.change(&r)
 		e, err := r.Seal(w.root, w.genesis.Network())
-		refused(t, e, err, "seal ruling: "+c.want)
+		refused(t, e, err, "sign revocation record: "+c.want)
 		e, err = w.root.Seal(DomainRuling, w.genesis.Network(), r.Payload())
 		must(t, err)
 		got, err := OpenRuling(e, w.genesis.Network())
@@ -416,7 +416,7 @@ func TestRulingRefuses(t *testing.T) {
 	}
 	r := w.fullRuling()
 	r.Kept = make([]ChainPin, 256)
-	refused(t, nil, r.Check(), "256 chains to keep are over the bound of 255")
+	refused(t, nil, r.Check(), "too many members to keep: 256 (maximum 255)")
 	r.Kept, r.Node = nil, ID{1}
 	refused(t, nil, r.Check(), "a ruling names one node or one token")
 
@@ -427,8 +427,8 @@ func TestRulingRefuses(t *testing.T) {
 	}{
 		{nil, "cut short: 0 bytes where 1 are needed"},
 		{setByte(good, 0, 2), "version 2 where 1 is known"},
-		{setByte(good, 9, 7), "a subject of 7 bytes"},
-		{setByte(good, 9, 0), "a subject of 0 bytes"},
+		{setByte(good, 9, 7), "subject is not a node ID or token ID (7 bytes)"},
+		{setByte(good, 9, 0), "subject is not a node ID or token ID (0 bytes)"},
 		{setByte(good, 18, 2), "flag 2 is neither 0 nor 1"},
 	} {
 		got, err := ParseRuling(c.payload)

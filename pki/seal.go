@@ -8,16 +8,17 @@ import (
 	"fmt"
 )
 
-// SealSize is the length of a seal in bytes: an Ed25519 signature (RFC 8032).
+// SealSize is the size of an Ed25519 signature (RFC 8032), in bytes.
 const SealSize = ed25519.SignatureSize
 
-// MaxPayload bounds the payload of any envelope, in bytes.
+// MaxPayload is the maximum size of an envelope's payload, in bytes.
 const MaxPayload = 6 << 10
 
-// A Domain separates the kinds of statements: a seal made for one never fits another.
+// A Domain is a domain separation string that identifies the kind of record being signed. A
+// signature created for one domain is not valid in another.
 type Domain string
 
-// The domains in use. docs/protocol.md lists what each payload holds.
+// Signature domains. See docs/protocol.md for the payload format of each.
 const (
 	DomainGenesis          Domain = "g2g/genesis/v1"
 	DomainAdmission        Domain = "g2g/admission/v1"
@@ -31,10 +32,12 @@ const (
 	DomainRegisterIdentity Domain = "g2g/register-identity/v1"
 )
 
-// ErrSeal is a seal that does not fit its bytes, its key, its domain or its network. Nothing was changed; the fault is the sender's.
+// ErrSeal indicates that a signature is not valid for the given payload, key, domain and network.
+// It means that the sender supplied a bad record; no state has changed.
 var ErrSeal = errors.New("the seal does not fit")
 
-// An Envelope carries a payload with the seal over the bytes as sent. Verify first, then parse.
+// An Envelope holds a payload, its signature and the signer's public key. The signature covers the
+// exact bytes that were sent. Call [Envelope.Verify] before parsing the payload.
 type Envelope struct {
 	Key     Key
 	Payload []byte
@@ -60,15 +63,17 @@ func verifySeal(key Key, d Domain, network NetworkID, payload, seal []byte) erro
 	return nil
 }
 
-// Verify reports ErrSeal unless the envelope's key sealed its payload for this domain and network.
+// Verify checks that e.Key signed the payload for the given domain and network. It returns
+// [ErrSeal] if the signature is invalid, and a different error if the payload exceeds [MaxPayload].
 func (e Envelope) Verify(d Domain, network NetworkID) error {
 	if len(e.Payload) > MaxPayload {
-		return fmt.Errorf("payload of %d bytes is over the bound of %d", len(e.Payload), MaxPayload)
+		return fmt.Errorf("payload is too large: %d bytes (maximum %d)", len(e.Payload), MaxPayload)
 	}
 	return verifySeal(e.Key, d, network, e.Payload, e.Seal)
 }
 
-// AppendBinary appends the envelope in the form that ParseEnvelope reads: key, payload length (2 bytes), payload, seal.
+// AppendBinary appends the envelope's binary encoding to b and returns the extended slice. The
+// encoding consists of the key, a 2-byte payload length, the payload and the signature.
 func (e Envelope) AppendBinary(b []byte) []byte {
 	w := writer(b)
 	w.raw(e.Key[:])
@@ -78,13 +83,14 @@ func (e Envelope) AppendBinary(b []byte) []byte {
 	return w
 }
 
-// ParseEnvelope is the inverse of AppendBinary. It verifies no seal. The envelope keeps nothing of b.
+// ParseEnvelope parses an envelope encoded by [Envelope.AppendBinary]. It does not verify the
+// signature. The result does not share memory with b.
 func ParseEnvelope(b []byte) (Envelope, error) {
 	r := reader{b: b}
 	e := Envelope{Key: r.key()}
 	n := int(r.u16())
 	if n > MaxPayload {
-		r.fail(fmt.Errorf("payload of %d bytes is over the bound of %d", n, MaxPayload))
+		r.fail(fmt.Errorf("payload is too large: %d bytes (maximum %d)", n, MaxPayload))
 		n = 0
 	}
 	e.Payload, e.Seal = bytes.Clone(r.raw(n)), bytes.Clone(r.raw(SealSize))
@@ -98,7 +104,7 @@ func ParseEnvelope(b []byte) (Envelope, error) {
 func sealWith(s crypto.Signer, d Domain, network NetworkID, payload []byte) ([]byte, error) {
 	seal, err := s.Sign(nil, sealed(d, network, payload), crypto.Hash(0))
 	if err != nil {
-		return nil, fmt.Errorf("seal for %s: %w", d, err)
+		return nil, fmt.Errorf("sign %s: %w", d, err)
 	}
 	return seal, nil
 }

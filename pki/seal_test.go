@@ -61,7 +61,7 @@ func TestSealFitsNothingElse(t *testing.T) {
 		}
 	}
 	over := Envelope{Key: key, Payload: make([]byte, MaxPayload+1), Seal: good.Seal}
-	refused(t, nil, over.Verify(DomainContact, network), "payload of 6145 bytes is over the bound of 6144")
+	refused(t, nil, over.Verify(DomainContact, network), "payload is too large: 6145 bytes (maximum 6144)")
 }
 
 // malleated adds the order of the group to the second half of a seal, which a lax verifier takes for the same.
@@ -177,8 +177,8 @@ func TestParseEnvelopeRefuses(t *testing.T) {
 		{good[:41], "parse envelope: cut short: 0 bytes where 64 are needed"},
 		{good[:104], "parse envelope: cut short: 63 bytes where 64 are needed"},
 		{append(good[:105:105], 0), "parse envelope: bytes after the end"},
-		{long, "parse envelope: payload of 6145 bytes is over the bound of 6144"},
-		{append(long, make([]byte, 6145+64)...), "parse envelope: payload of 6145 bytes is over the bound of 6144"},
+		{long, "parse envelope: payload is too large: 6145 bytes (maximum 6144)"},
+		{append(long, make([]byte, 6145+64)...), "parse envelope: payload is too large: 6145 bytes (maximum 6144)"},
 	} {
 		got, err := ParseEnvelope(c.b)
 		refused(t, got, err, c.want)

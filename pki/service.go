@@ -6,18 +6,20 @@ import (
 	"strings"
 )
 
-// MaxServiceName bounds the name of a gRPC service, in characters.
+// MaxServiceName is the maximum length of a fully qualified gRPC service name.
 const MaxServiceName = 128
 
-// CheckServiceName reports what is wrong with the full name of a gRPC service that a node tells its peers of: parts of letters,
-// digits and _ that begin with no digit, with dots between them, as protobuf has it. Names under g2g are the node's own.
+// CheckServiceName returns an error unless name is a fully qualified gRPC service name that a node
+// may advertise. As in protobuf, a name consists of dot-separated identifiers that contain only
+// letters, digits and underscores and do not start with a digit. The g2g package and its
+// subpackages are reserved.
 func CheckServiceName(name string) error {
 	if name == "" || len(name) > MaxServiceName {
-		return fmt.Errorf("service name of %d characters: 1 to %d are needed", len(name), MaxServiceName)
+		return fmt.Errorf("service name has %d characters, must have 1 to %d", len(name), MaxServiceName)
 	}
 	parts := strings.Split(name, ".")
 	if parts[0] == "g2g" {
-		return fmt.Errorf("service name %q: the packages g2g and g2g.* are the node's own", name)
+		return fmt.Errorf("service name %q: the packages g2g and g2g.* are reserved", name)
 	}
 	for _, part := range parts {
 		if err := checkIdentifier(part); err != nil {
@@ -29,12 +31,12 @@ func CheckServiceName(name string) error {
 
 func checkIdentifier(part string) error {
 	if part == "" {
-		return errors.New("a part of it is empty")
+		return errors.New("must not have leading, trailing or consecutive dots")
 	}
 	for i, c := range []byte(part) {
 		letter := c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c == '_'
 		if !letter && (i == 0 || c < '0' || c > '9') {
-			return errors.New("its parts are letters, digits and _, no digit first")
+			return errors.New("each part must contain only letters, digits and underscores, and must not start with a digit")
 		}
 	}
 	return nil

@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	// MaxStandingLife bounds for how long a standing token admits.
+	// MaxStandingLife is the maximum TTL of a standing token.
 	MaxStandingLife = 366 * 24 * time.Hour
 
 	standingServerPrefix = "g2gs2_"
@@ -38,8 +38,9 @@ func (a Admission) token() TokenID {
 	return a.Token
 }
 
-// ErrBeyondToken is a chain that its standing token does not allow. Older versions take it for good, and pass it on.
-var ErrBeyondToken = errors.New("its standing token does not allow it")
+// ErrBeyondToken indicates that an admission chain violates the restrictions of its standing token.
+// Older versions of g2g accept such chains and relay them to their peers.
+var ErrBeyondToken = errors.New("admission chain violates the restrictions of its standing token")
 
 // beyondToken is an ErrBeyondToken with a text of its own.
 type beyondToken string
@@ -60,7 +61,8 @@ func (a Admission) checkStanding(token Admission) error {
 	return nil
 }
 
-// StandingToken is the ID of the standing token that the chain's subject joined by, if it did.
+// StandingToken returns the ID of the standing token that the member joined with. If the member did
+// not use a standing token, ok is false.
 func (c Chain) StandingToken() (id TokenID, ok bool) {
 	if n := len(c.links); n > 1 && c.links[n-2].standing() {
 		return c.links[n-2].token(), true
@@ -68,26 +70,32 @@ func (c Chain) StandingToken() (id TokenID, ok bool) {
 	return id, false
 }
 
-// NewStanding draws a standing token that the maker answers for: a member with its chain, or the founder key with none. It admits for life, and
-// whoever joined by it stays for a third longer. The ruling makes it known; its maker seals it.
+// NewStanding generates a standing token issued by maker. If maker is a member, above must be its
+// admission chain. If maker is the founder key, above must be the zero Chain.
+//
+// The life argument is the token's TTL, between one minute and [MaxStandingLife]. Memberships
+// granted by the token outlast it by a third of the TTL. The returned Ruling announces the token to
+// the network, and the caller must sign it with maker.
 func NewStanding(
 	random io.Reader, maker *Identity, above Chain, network NetworkID, mode Mode, now time.Time, life time.Duration, label string, addresses []string,
 ) (Token, Ruling, error) {
 	fail := func(err error) (Token, Ruling, error) {
-		return Token{}, Ruling{}, fmt.Errorf("make standing token: %w", err)
+		return Token{}, Ruling{}, fmt.Errorf("create standing token: %w", err)
 	}
 	if life < time.Minute || life > MaxStandingLife {
-		return fail(fmt.Errorf("a life of %s where 1m to %d days are allowed", life, MaxStandingLife/(24*time.Hour)))
+		return fail(fmt.Errorf("invalid TTL %s: must be between 1 minute and %d days",
+			life, MaxStandingLife/(24*time.Hour)))
 	}
 	if !above.IsZero() {
 		if err := above.NominateError(); err != nil {
 			return fail(err)
 		}
 		if above.Subject() != maker.Key() {
-			return fail(errors.New("the chain is not its maker's"))
+			return fail(errors.New("the admission chain does not belong to the issuer"))
 		}
 		if above.Depth()+1 >= MaxDepth {
-			return fail(fmt.Errorf("the chain is %d links deep: a member nearer to the founder must make it", above.Depth()))
+			return fail(fmt.Errorf("this node's admission chain is too long (%d links); use a member with a shorter chain",
+				above.Depth()))
 		}
 	}
 	t, err := NewToken(random, mode, now.Add(life), network, maker.ID(), addresses)
@@ -116,23 +124,27 @@ func NewStanding(
 // rulingTime is the version of a first ruling.
 func rulingTime(now time.Time) uint64 { return uint64(max(1, now.UnixMilli())) }
 
-// Next is the version of a sealer's ruling after this one.
+// Next returns the version number for a record that supersedes r: either r.Version+1 or now in Unix
+// milliseconds, whichever is greater.
 func (r Ruling) Next(now time.Time) uint64 { return max(r.Version+1, rulingTime(now)) }
 
-// Standing tells a token that admits without a nominator.
+// Standing reports whether t is a standing token, which admits nodes without contacting its issuer.
 func (t Token) Standing() bool { return !t.chain.IsZero() }
 
-// Ends is when the memberships by a standing token end, in Unix seconds.
+// Ends returns the time at which memberships granted by a standing token expire, in Unix seconds.
+// It returns 0 for other tokens.
 func (t Token) Ends() int64 { return t.chain.last().IssuedAt }
 
-// Admit makes the chain of a joiner that holds this standing token, and verifies it as members will.
+// Admit uses a standing token to create an admission chain for joiner, and checks the result with
+// [VerifyChain]. It returns an error if t has expired or is not a standing token.
 func (t Token) Admit(genesis Genesis, joiner Key, now time.Time) (Chain, error) {
-	fail := func(err error) (Chain, error) { return Chain{}, fmt.Errorf("admit by standing token: %w", err) }
+	fail := func(err error) (Chain, error) { return Chain{}, fmt.Errorf("use standing token: %w", err) }
 	switch {
 	case !t.Standing():
-		return fail(errors.New("it is not a standing one"))
+		return fail(errors.New("not a standing token"))
 	case now.Unix() >= t.NotAfter:
-		return fail(fmt.Errorf("it has admitted nobody since %s: get a new one", time.Unix(t.NotAfter, 0).UTC().Format(time.DateTime+" UTC")))
+		return fail(fmt.Errorf("the token expired at %s; request a new token",
+			time.Unix(t.NotAfter, 0).UTC().Format(time.DateTime+" UTC")))
 	}
 	c, err := t.chain.extend(t.identity(), Admission{
 		Network: genesis.Network(), Subject: joiner, Nominator: t.Key(), Mode: t.Mode,

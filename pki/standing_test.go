@@ -236,14 +236,14 @@ func TestNewStandingRefuses(t *testing.T) {
 		label string
 		want  string
 	}{
-		{w.root, w.chain, Server, time.Minute - 1, "", "make standing token: a life of 59.999999999s where 1m to 366 days are allowed"},
-		{w.root, w.chain, Server, 366*day + 1, "", "make standing token: a life of 8784h0m0.000000001s where 1m to 366 days are allowed"},
-		{someone(t, "client"), client, Server, day, "", "make standing token: a client-mode member may not nominate"},
-		{w.founder, w.chain, Server, day, "", "make standing token: the chain is not its maker's"},
-		{deepKey, deep, Server, day, "", "make standing token: the chain is 15 links deep: a member nearer to the founder must make it"},
-		{w.root, w.chain, 3, day, "", "make token: unknown mode(3)"},
-		{broken(w.root), w.chain, Server, day, "", "make standing token: seal for g2g/admission/v1: no answer"},
-		{w.root, w.chain, Server, day, strings.Repeat("n", 64), "make standing token: name and reason of 64 and 0 bytes are over the bound of 63"},
+		{w.root, w.chain, Server, time.Minute - 1, "", "create standing token: invalid TTL 59.999999999s: must be between 1 minute and 366 days"},
+		{w.root, w.chain, Server, 366*day + 1, "", "create standing token: invalid TTL 8784h0m0.000000001s: must be between 1 minute and 366 days"},
+		{someone(t, "client"), client, Server, day, "", "create standing token: a client-mode member may not nominate"},
+		{w.founder, w.chain, Server, day, "", "create standing token: the admission chain does not belong to the issuer"},
+		{deepKey, deep, Server, day, "", "create standing token: this node's admission chain is too long (15 links); use a member with a shorter chain"},
+		{w.root, w.chain, 3, day, "", "create token: unknown mode(3)"},
+		{broken(w.root), w.chain, Server, day, "", "create standing token: sign g2g/admission/v1: no answer"},
+		{w.root, w.chain, Server, day, strings.Repeat("n", 64), "create standing token: name (64 bytes) or reason (0 bytes) is too long (maximum 63 bytes each)"},
 	} {
 		token, r, err := NewStanding(chance("standing"), c.maker, c.above, w.genesis.Network(), c.mode, noon, c.life, c.label, nil)
 		refused(t, token, err, c.want)
@@ -273,8 +273,8 @@ func TestAdmitByStandingTokenRefuses(t *testing.T) {
 		now    time.Time
 		want   string
 	}{
-		{"no standing token", w.token(t, Server), pod, noon, "it is not a standing one"},
-		{"too late", token, pod, noon.Add(90 * day), "it has admitted nobody since 2026-12-20 14:13:20 UTC: get a new one"},
+		{"no standing token", w.token(t, Server), pod, noon, "not a standing token"},
+		{"too late", token, pod, noon.Add(90 * day), "the token expired at 2026-12-20 14:13:20 UTC; request a new token"},
 		{"another network's", foreign, pod, noon,
 			fmt.Sprintf("verify chain: link 1: it belongs to network %s, this one is %s", away.genesis.Network(), w.genesis.Network())},
 		{"another token's chain", stolen, pod, noon, "verify chain: link 3: nominated by " + stolen.Key().ID().Short() + ", not by the link above"},
@@ -283,7 +283,7 @@ func TestAdmitByStandingTokenRefuses(t *testing.T) {
 	} {
 		t.Run(c.what, func(t *testing.T) {
 			got, err := c.token.Admit(w.genesis, c.joiner, c.now)
-			refused(t, got, err, "admit by standing token: "+c.want)
+			refused(t, got, err, "use standing token: "+c.want)
 		})
 	}
 	_, err = token.Admit(w.genesis, pod, noon.Add(90*day-time.Second))

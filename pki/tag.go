@@ -11,20 +11,21 @@ import (
 	"unicode/utf8"
 )
 
-// Bounds of the tags of one node.
+// Limits on a node's tags.
 const (
-	MaxTags     = 64
-	MaxTagBytes = 1024 // of all together, as key=value
-	MaxTagKey   = 63
-	MaxTagValue = 255
+	MaxTags     = 64   // number of tags
+	MaxTagBytes = 1024 // combined size of all tags in key=value form
+	MaxTagKey   = 63   // bytes per key
+	MaxTagValue = 255  // bytes per value
 )
 
 // A tag is a key=value that a node says of itself. It is a claim: nothing may be allowed because of it.
 
-// CheckTags reports what is wrong with tags as a contact carries them: key=value each, ordered, and no key twice.
+// CheckTags validates the tag list of a member record. Each tag must pass [CheckTag], the keys must
+// be unique and sorted, and the list must not exceed [MaxTags] or [MaxTagBytes].
 func CheckTags(tags []string) error {
 	if len(tags) > MaxTags {
-		return fmt.Errorf("%d tags are over the bound of %d", len(tags), MaxTags)
+		return fmt.Errorf("too many tags: %d (maximum %d)", len(tags), MaxTags)
 	}
 	last, size := "", 0
 	for _, tag := range tags {
@@ -33,10 +34,10 @@ func CheckTags(tags []string) error {
 		}
 		key, _, _ := strings.Cut(tag, "=")
 		if strings.Compare(key, last) <= 0 {
-			return fmt.Errorf("tag %q: its key stands twice, or before one that comes first", tag)
+			return fmt.Errorf("tag %q: keys must be unique and sorted", tag)
 		}
 		if last, size = key, size+len(tag); size > MaxTagBytes {
-			return fmt.Errorf("tags of more than %d bytes together", MaxTagBytes)
+			return fmt.Errorf("total size of tags exceeds %d bytes", MaxTagBytes)
 		}
 	}
 	return nil
@@ -53,33 +54,37 @@ var unseen = &unicode.RangeTable{
 	LatinOffset: 3,
 }
 
-// CompareTags orders tags by their keys.
+// CompareTags compares two key=value tags by key and returns -1, 0 or +1.
 func CompareTags(a, b string) int {
 	k, _, _ := strings.Cut(a, "=")
 	l, _, _ := strings.Cut(b, "=")
 	return strings.Compare(k, l)
 }
 
-// CheckTag reports what is wrong with one tag.
+// CheckTag returns an error unless tag is a valid key=value pair. A key consists of 1 to
+// [MaxTagKey] lowercase ASCII letters, digits, hyphens, underscores and dots, and must start and
+// end with a letter or digit. The key "pick" is reserved. A value is at most [MaxTagValue] bytes of
+// printable UTF-8 without commas.
 func CheckTag(tag string) error {
 	key, value, ok := strings.Cut(tag, "=")
 	if !ok {
-		return fmt.Errorf("tag %.80q: want key=value", tag)
+		return fmt.Errorf("tag %.80q: expected key=value", tag)
 	}
 	edge := func(c byte) bool { return c >= 'a' && c <= 'z' || c >= '0' && c <= '9' }
 	if key == "" || len(key) > MaxTagKey || strings.Trim(key, "abcdefghijklmnopqrstuvwxyz0123456789-_.") != "" || !edge(key[0]) || !edge(key[len(key)-1]) {
-		return fmt.Errorf("tag %.80q: a key has 1 to %d of a-z, 0-9, -, _ and ., the first and last a letter or digit", tag, MaxTagKey)
+		return fmt.Errorf("tag %.80q: key must be 1 to %d characters (a-z, 0-9, '-', '_', '.') "+
+			"and start and end with a letter or digit", tag, MaxTagKey)
 	}
 	if key == "pick" {
-		return errors.New("no tag is called pick: g2g:///pkg.Service?pick=order has it already")
+		return errors.New("the tag key pick is reserved for peer selection, as in g2g:///pkg.Service?pick=order")
 	}
 	if len(value) > MaxTagValue || !utf8.ValidString(value) || strings.ContainsFunc(value, func(c rune) bool { return c == ',' || unicode.Is(unseen, c) }) {
-		return fmt.Errorf("tag %.80q: a value has at most %d bytes of text that prints, without commas", tag, MaxTagValue)
+		return fmt.Errorf("tag %.80q: value must be at most %d bytes of printable text without commas", tag, MaxTagValue)
 	}
 	return nil
 }
 
-// TagList is tags as a contact carries them.
+// TagList converts tags to the form used in a member record: key=value strings sorted by key.
 func TagList(tags map[string]string) []string {
 	list := make([]string, 0, len(tags))
 	for _, key := range slices.Sorted(maps.Keys(tags)) {
@@ -88,7 +93,7 @@ func TagList(tags map[string]string) []string {
 	return list
 }
 
-// TagMap is the inverse of TagList; nil for no tags.
+// TagMap converts a list of key=value strings to a map. It returns nil if the list is empty.
 func TagMap(list []string) map[string]string {
 	if len(list) == 0 {
 		return nil
@@ -101,13 +106,14 @@ func TagMap(list []string) map[string]string {
 	return tags
 }
 
-// A Selector is a gRPC service, on the nodes that have certain tags: pkg.Search?zone=eu&role=web.
+// A Selector selects the nodes that serve a gRPC service and have a given set of tags. Its text
+// form looks like "pkg.Search?zone=eu&role=web".
 type Selector struct {
 	Service string
-	Tags    map[string]string // all must fit; nil for none
+	Tags    map[string]string // a node must have all of these tags; nil matches any node
 }
 
-// ParseSelector reads one, with the escapes of URLs.
+// ParseSelector parses the text form of a [Selector]. Tags use URL query escaping.
 func ParseSelector(text string) (Selector, error) {
 	service, query, _ := strings.Cut(text, "?")
 	if err := CheckServiceName(service); err != nil {
@@ -120,7 +126,8 @@ func ParseSelector(text string) (Selector, error) {
 	return Selector{Service: service, Tags: tags}, nil
 }
 
-// ParseTags reads tags as they stand behind the ? of a selector; nil for no tags.
+// ParseTags parses the part of a selector after the question mark, such as "zone=eu&role=web". It
+// returns a nil map if there are no tags.
 func ParseTags(query string) (map[string]string, error) {
 	values, err := url.ParseQuery(query)
 	if err != nil {
@@ -129,7 +136,7 @@ func ParseTags(query string) (map[string]string, error) {
 	var tags map[string]string
 	for key, list := range values { // the order decides only which fault is told
 		if len(list) != 1 {
-			return nil, fmt.Errorf("tag %.80q stands twice", key)
+			return nil, fmt.Errorf("duplicate tag %.80q", key)
 		}
 		if err := CheckTag(key + "=" + list[0]); err != nil {
 			return nil, err
@@ -142,7 +149,8 @@ func ParseTags(query string) (map[string]string, error) {
 	return tags, nil
 }
 
-// String is what ParseSelector reads, the same for equal selectors.
+// String returns the selector in the format that [ParseSelector] accepts. Equal selectors produce
+// the same string.
 func (s Selector) String() string {
 	if len(s.Tags) == 0 {
 		return s.Service
@@ -150,7 +158,8 @@ func (s Selector) String() string {
 	return s.Service + "?" + FormatTags(s.Tags)
 }
 
-// FormatTags is what ParseTags reads, the same for equal tags.
+// FormatTags encodes tags in the format that [ParseTags] accepts. Keys are sorted, so equal maps
+// produce the same string.
 func FormatTags(tags map[string]string) string {
 	values := url.Values{}
 	for key, value := range tags {
@@ -159,7 +168,7 @@ func FormatTags(tags map[string]string) string {
 	return values.Encode()
 }
 
-// HasTags tells whether all of the wanted tags are among those of a node.
+// HasTags reports whether tags contains every key-value pair in wanted.
 func HasTags(tags, wanted map[string]string) bool {
 	for key, value := range wanted {
 		if have, ok := tags[key]; !ok || have != value {

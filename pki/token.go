@@ -18,9 +18,10 @@ const (
 	serverTokenPrefix = "g2gs1_"
 	clientTokenPrefix = "g2gc1_"
 
-	// MaxTokenAddresses bounds the addresses in a token.
+	// MaxTokenAddresses is the maximum number of registration addresses in a token.
 	MaxTokenAddresses = 8
-	// MaxToken bounds the text of a token, in characters. Longer input is refused unread.
+	// MaxToken is the maximum length of a token's text form. ParseToken rejects longer input
+	// without decoding it.
 	MaxToken = 8 << 10
 
 	seedSize      = 16
@@ -28,11 +29,12 @@ const (
 	maxTokenBytes = 8 + 2*PinSize + seedSize + 1 + MaxTokenAddresses*(1+1+MaxAddress) + 1 + MaxDepth*maxLinkBytes + checksumSize
 )
 
-// TokenID names a token: the first bytes of a hash of its nominator's pin and its key. It is no secret. Whoever nominates
-// another's token key gives it another ID, so that nobody can take the place of another's nomination where it is held.
+// TokenID is the public identifier of a token: a truncated hash of the nominator's [Pin] and the
+// token's public key. Because the ID depends on the nominator, a member cannot overwrite another
+// member's nomination by publishing one for the same key.
 type TokenID [8]byte
 
-// TokenID names the token of the nominator whose key this is.
+// TokenID returns the ID of the token that has public key k and was issued by nominator.
 func (k Key) TokenID(nominator Pin) TokenID {
 	w := make(writer, 0, 64)
 	w.raw([]byte("g2g/token-id/v2"))
@@ -42,47 +44,52 @@ func (k Key) TokenID(nominator Pin) TokenID {
 	return TokenID(sum[:8])
 }
 
-// String prints the ID as 16 hex digits.
+// String returns the ID as 16 hexadecimal digits.
 func (t TokenID) String() string { return hex.EncodeToString(t[:]) }
 
-// IsZero tells the ID of no token, which stands in the founder's own admissions.
+// IsZero reports whether t is the zero value. Admissions created by [AdmitRoot] involve no token
+// and have a zero token ID.
 func (t TokenID) IsZero() bool { return t == TokenID{} }
 
-// A Token is what a person carries to a stranger: the right to ask for admission. Its seed is the secret. It prints
-// redacted; Reveal gives the text.
+// A Token is a secret credential that lets a node ask to join a network. Printing or logging a
+// Token redacts the secret. Use [Token.Reveal] to obtain the text to give to the joining node.
 type Token struct {
-	Mode      Mode
-	NotAfter  int64 // Unix seconds on the nominator's clock; advice for the joiner, the nomination decides
+	Mode Mode
+	// NotAfter is the expiry time, in Unix seconds on the nominator's clock. It is advisory: the
+	// nominator enforces the expiry time in the Nomination. For a standing token, only the joining
+	// node checks it.
+	NotAfter  int64
 	Network   Pin
 	Nominator Pin
-	Addresses []string // Registration addresses to try, in order
+	Addresses []string // registration addresses to try, in order
 	seed      *secret
 	chain     Chain // of a standing token's key; its seals are not verified
 }
 
-// NewToken draws a token.
+// NewToken generates a token whose secret is read from random. It returns an error if the mode or
+// an address is invalid, or if there are more than [MaxTokenAddresses] addresses.
 func NewToken(random io.Reader, mode Mode, notAfter time.Time, network NetworkID, nominator ID, addresses []string) (Token, error) {
 	t := Token{Mode: mode, NotAfter: notAfter.Unix(), Network: network.Pin(), Nominator: nominator.Pin(), Addresses: addresses}
 	if !mode.Valid() {
-		return Token{}, fmt.Errorf("make token: unknown %s", mode)
+		return Token{}, fmt.Errorf("create token: unknown %s", mode)
 	}
 	if len(addresses) > MaxTokenAddresses {
-		return Token{}, fmt.Errorf("make token: %d addresses are over the bound of %d", len(addresses), MaxTokenAddresses)
+		return Token{}, fmt.Errorf("create token: too many addresses: %d (maximum %d)", len(addresses), MaxTokenAddresses)
 	}
 	for _, a := range addresses {
 		if err := CheckAddress(a); err != nil {
-			return Token{}, fmt.Errorf("make token: %w", err)
+			return Token{}, fmt.Errorf("create token: %w", err)
 		}
 	}
 	seed := make([]byte, seedSize)
 	if _, err := io.ReadFull(random, seed); err != nil {
-		return Token{}, fmt.Errorf("make token: %w", err)
+		return Token{}, fmt.Errorf("create token: %w", err)
 	}
 	t.seed = newSecret(seed)
 	return t, nil
 }
 
-// Reveal prints the token with its secret.
+// Reveal returns the full text form of the token, including its secret.
 func (t Token) Reveal() string {
 	var w writer
 	w.time(t.NotAfter)
@@ -112,10 +119,11 @@ func tokenPrefix(mode Mode, standing bool) string {
 	return serverTokenPrefix
 }
 
-// ParseToken is the inverse of Reveal. Its errors never quote the input.
+// ParseToken parses a token in the format returned by [Token.Reveal]. Errors never include the
+// input.
 func ParseToken(s string) (Token, error) {
 	if len(s) > MaxToken {
-		return Token{}, fmt.Errorf("parse token: %d characters are over the bound of %d", len(s), MaxToken)
+		return Token{}, fmt.Errorf("parse token: input is too long: %d characters (maximum %d)", len(s), MaxToken)
 	}
 	t, rest, standing, err := cutPrefix(s)
 	if err != nil {
@@ -187,20 +195,21 @@ func (t Token) identity() *Identity {
 	return &Identity{signer: newKeySigner(private), key: Key(private.Public().(ed25519.PublicKey))}
 }
 
-// Key is the public half of the token key: what a nomination holds.
+// Key returns the public key derived from the token's secret. A [Nomination] stores this key.
 func (t Token) Key() Key { return t.identity().Key() }
 
-// ID names the token.
+// ID returns the token's public identifier.
 func (t Token) ID() TokenID { return t.Key().TokenID(t.Nominator) }
 
-// String names the token without its secret.
+// String returns a redacted form of the token that contains only its prefix and ID.
 func (t Token) String() string { return t.prefix() + "[" + t.ID().String() + "]" }
 
-// GoString names the token without its secret.
+// GoString implements [fmt.GoStringer]. It returns the same redacted form as [Token.String].
 func (t Token) GoString() string { return t.String() }
 
-// Format keeps every verb from reaching the secret.
+// Format implements [fmt.Formatter]. It writes the redacted form for every verb, so formatting
+// cannot leak the secret.
 func (t Token) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, t.String()) }
 
-// LogValue logs the token's ID.
+// LogValue implements [slog.LogValuer]. It returns the same redacted form as [Token.String].
 func (t Token) LogValue() slog.Value { return slog.StringValue(t.String()) }

@@ -76,11 +76,11 @@ func TestNewTokenRefuses(t *testing.T) {
 		random    string
 		want      string
 	}{
-		{0, nil, "0123456789abcdef", "make token: unknown mode(0)"},
-		{3, nil, "0123456789abcdef", "make token: unknown mode(3)"},
-		{Server, make([]string, 9), "0123456789abcdef", "make token: 9 addresses are over the bound of 8"},
-		{Server, []string{"a.example:1", "a.example"}, "0123456789abcdef", `make token: address "a.example": no port`},
-		{Server, nil, "0123456789abcde", "make token: unexpected EOF"},
+		{0, nil, "0123456789abcdef", "create token: unknown mode(0)"},
+		{3, nil, "0123456789abcdef", "create token: unknown mode(3)"},
+		{Server, make([]string, 9), "0123456789abcdef", "create token: too many addresses: 9 (maximum 8)"},
+		{Server, []string{"a.example:1", "a.example"}, "0123456789abcdef", `create token: address "a.example": no port`},
+		{Server, nil, "0123456789abcde", "create token: unexpected EOF"},
 	} {
 		got, err := NewToken(strings.NewReader(c.random), c.mode, noon, w.genesis.Network(), w.root.ID(), c.addresses)
 		refused(t, got, err, c.want)
@@ -119,9 +119,9 @@ func TestParseTokenRefuses(t *testing.T) {
 		{"g2gc1_" + server[6:], checksum},
 		{"g2gs1_" + client[6:], checksum},
 		{"g2gs1_" + server, malformed},
-		{"g2gs1_" + strings.Repeat("a", 8180), "parse token: 8180 characters are too long"},
-		{"g2gs1_" + strings.Repeat("a", 8187), "parse token: 8193 characters are over the bound of 8192"},
-		{"g2gs1_" + strings.Repeat("a", 1<<20-6), "parse token: 1048576 characters are over the bound of 8192"},
+		{"g2gs1_" + strings.Repeat("a", 8180), "parse token: input is too long (8180 characters)"},
+		{"g2gs1_" + strings.Repeat("a", 8187), "parse token: input is too long: 8193 characters (maximum 8192)"},
+		{"g2gs1_" + strings.Repeat("a", 1<<20-6), "parse token: input is too long: 1048576 characters (maximum 8192)"},
 		{minted("g2gs1_", nil), "parse token: cut short: 0 bytes where 8 are needed"},
 		{minted("g2gs1_", head[:20]), "parse token: cut short: 12 bytes where 16 are needed"},
 		{minted("g2gs1_", head[:30]), "parse token: cut short: 6 bytes where 16 are needed"},
@@ -130,13 +130,13 @@ func TestParseTokenRefuses(t *testing.T) {
 		{minted("g2gs1_", append(head[:57:57], 0)), "parse token: bytes after the end"},
 		{with(1, ""), "parse token: cut short: 0 bytes where 1 are needed"},
 		{with(9, ""), "parse token: 9 addresses are over the bound of 8"},
-		{with(1, "\x07"), "parse token: address kind 7 is unknown"},
+		{with(1, "\x07"), "parse token: unknown address type 7"},
 		{with(1, "\x01\x09192.0.2.1\x00\x50"), "parse token: an address is not well formed"},
 		{with(1, "\x01\x06secret\x00\x00"), "parse token: an address is not well formed"},
 		{with(1, "\x04\xc0\x00\x02\x01\x00\x50\x00"), "parse token: bytes after the end"},
 		{minted("g2gs1_", standing), "parse token: bytes after the end"},
 		{minted("g2gs2_", head[:56]), "parse token: cut short: 0 bytes where 1 are needed"},
-		{minted("g2gs2_", append(head[:56:56], 1, 7)), "parse token: address kind 7 is unknown"},
+		{minted("g2gs2_", append(head[:56:56], 1, 7)), "parse token: unknown address type 7"},
 		{minted("g2gs2_", head), "parse token: cut short: 0 bytes where 1 are needed"},
 		{minted("g2gs2_", append(head[:57:57], 17)), "parse token: 17 links where 1 to 16 are allowed"},
 		{minted("g2gs2_", append(standing[:len(standing):len(standing)], 0)), "parse token: bytes after the end"},

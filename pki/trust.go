@@ -6,41 +6,47 @@ import (
 	"time"
 )
 
-// Trust is what a node holds against a leaf to know a member from a stranger. It is immutable: a change makes a new one.
+// Trust holds the state that a node needs to decide whether a certificate belongs to a member. Do
+// not modify a Trust or its map once it is in use; create a new Trust instead.
 type Trust struct {
 	Genesis  Genesis
-	MinEpoch map[ID]uint64 // leaves of an older epoch are revoked; nobody writes to it after the Trust is published
-	Rulings  *Rulings      // nil for none
+	MinEpoch map[ID]uint64 // per node, certificates with a lower epoch are revoked
+	Rulings  *Rulings      // revocation records; may be nil
 }
 
-// A Member is somebody whose leaf and chain were judged good.
+// A Member is a node whose certificate and admission chain have been verified.
 type Member struct {
 	ID    ID
 	Chain Chain
 	Leaf  LeafClaims
-	Ends  int64 // Unix seconds: when its membership ends, with its standing token; 0 for never
+	Ends  int64 // when a membership from a standing token expires, in Unix seconds; 0 means never
 }
 
-// Mode is the member's mode.
+// Mode returns the mode in which the member was admitted.
 func (m Member) Mode() Mode { return m.Chain.Mode() }
 
-// ErrStranger is a node that is no member: its chain is missing, broken or another network's, or its leaf was revoked.
-// Nothing was changed.
+// ErrStranger indicates that a node is not accepted as a member. Its admission chain may be
+// missing, invalid or for another network, the node may have been evicted, or its certificate may
+// have been revoked. No state has changed. The error text is part of the wire protocol.
 var ErrStranger = errors.New("not a member of this network")
 
-// A RevokedLeaf is why a member is a stranger for now: its leaf is of an epoch that it revoked itself. With a later one it is a
-// member again.
+// A RevokedLeaf is the error for a certificate that its owner has revoked. Epoch is the
+// certificate's epoch, and Lowest is the lowest epoch that is still accepted. The node is accepted
+// again when it presents a current certificate.
 type RevokedLeaf struct{ Epoch, Lowest uint64 }
 
-// Error says which epoch, and which would do.
+// Error returns a message that includes the revoked epoch and the lowest accepted epoch.
 func (e *RevokedLeaf) Error() string {
 	return fmt.Sprintf("leaf epoch %d is revoked, %d is the lowest accepted", e.Epoch, e.Lowest)
 }
 
-// Judge tells a member from a stranger. The claims must come from VerifyLeaf.
+// Judge checks that a certificate belongs to a member of the network and returns that member. The
+// claims must come from [VerifyLeaf]. All errors wrap [ErrStranger]. Judge does not check whether
+// the membership has expired; pass the member's Ends field to [Over] for that.
 func (t *Trust) Judge(c LeafClaims) (Member, error) { return t.JudgeWith(c, VerifyChain) }
 
-// JudgeWith is Judge with another way to VerifyChain: one that remembers.
+// JudgeWith is like [Trust.Judge], but calls verify instead of [VerifyChain], so the caller can
+// cache verification results.
 func (t *Trust) JudgeWith(c LeafClaims, verify func([]byte, Genesis) (Chain, error)) (Member, error) {
 	if t == nil || t.Genesis.IsZero() {
 		return Member{}, fmt.Errorf("%w: this node has no network", ErrStranger)
@@ -66,7 +72,8 @@ func (t *Trust) JudgeWith(c LeafClaims, verify func([]byte, Genesis) (Chain, err
 	return Member{ID: c.ID, Chain: chain, Leaf: c, Ends: ends}, nil
 }
 
-// Over reports an *Eviction once a membership that ends has ended, give or take Tolerance.
+// Over returns an [*Eviction] if now is more than [Tolerance] past ends, a membership's expiry time
+// in Unix seconds. If ends is 0, the membership does not expire and Over returns nil.
 func Over(ends int64, now time.Time) error {
 	if ends != 0 && now.Add(-Tolerance).Unix() > ends {
 		return &Eviction{Ended: ends}

@@ -1,10 +1,12 @@
-// Package proxy carries gRPC calls of programs in any language, as the bytes that they are, between a program on this host and the
-// node's secured connections.
+// Package proxy implements the sidecar proxy, which lets programs in any language make and serve
+// gRPC calls over a node's mTLS connections. Messages are relayed as raw bytes and never decoded.
 //
-// A Route stands at the end of a connection: what members call is carried to a backend on this host. A Forward stands at its
-// beginning: what programs on this host call is carried to the peers that serve it. Neither reads a message. A ready-made proxy
-// (mwitkow/grpc-proxy, siderolabs/grpc-proxy) has one peer for a call, chosen before it begins, and none has the rule that
-// a Forward is for: the next peer gets a call if, and only if, the one before cannot have seen it.
+// [Routes] passes inbound calls from members to local backends. A [Forward] passes outbound calls
+// from local programs to peers that serve the requested service.
+//
+// A Forward retries a call on another peer only if the previous peer cannot have processed it.
+// Existing proxies (mwitkow/grpc-proxy, siderolabs/grpc-proxy) do not support this, because they
+// choose the destination once, before the call starts.
 package proxy
 
 import "time"

@@ -62,12 +62,14 @@ func (f *Forward) Stop() { f.server.Stop() }
 func (f *Forward) handle(_ any, in grpc.ServerStream) error {
 	method, _ := grpc.Method(in.Context())
 	if serviceOf(method) != f.config.Service {
-		return status.Errorf(codes.Unimplemented, "no method %s here: this port is for %s", method, f.config.Service)
+		return status.Errorf(codes.Unimplemented, "unknown method %s: this port only forwards calls to %s",
+			method, f.config.Service)
 	}
 	select {
 	case f.places <- struct{}{}:
 	default:
-		return status.Errorf(codes.ResourceExhausted, "forward %s: %d calls run at once, no more are taken", f.config.Service, maxCalls)
+		return status.Errorf(codes.ResourceExhausted, "forward %s: too many concurrent calls (maximum %d)",
+			f.config.Service, maxCalls)
 	}
 	defer func() { <-f.places }()
 	md, _ := metadata.FromIncomingContext(in.Context())

@@ -244,7 +244,7 @@ func TestForwardRefusesOneCallTooMany(t *testing.T) {
 	for range maxCalls {
 		f.places <- struct{}{}
 	}
-	if _, _, err := say(conn); status.Code(err) != codes.ResourceExhausted || !strings.HasPrefix(status.Convert(err).Message(), "forward a.B: 1024 calls run at once") {
+	if _, _, err := say(conn); status.Code(err) != codes.ResourceExhausted || !strings.HasPrefix(status.Convert(err).Message(), "forward a.B: too many concurrent calls (maximum 1024)") {
 		t.Error(err)
 	}
 	<-f.places

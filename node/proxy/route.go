@@ -114,7 +114,8 @@ func (r *Routes) Handle(_ any, in grpc.ServerStream) error {
 	in.SetTrailer(trailer)
 	if seen.unseen(err) {
 		r.told.Do(func() {
-			r.config.Log.Warn("the backend of a route cannot be reached", "service", service, "backend", r.config.Backends[service], "error", err)
+			r.config.Log.Warn("route backend is unreachable",
+				"service", service, "backend", r.config.Backends[service], "error", err)
 		})
 		in.SetTrailer(metadata.Pairs(Unsent, "true"))
 		// The words of err name addresses of this host, which are none of the caller's business.

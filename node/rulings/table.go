@@ -1,4 +1,5 @@
-// Package rulings keeps who is out of the network, and which standing tokens there are.
+// Package rulings maintains a node's table of revocation records, which list the network's
+// evictions and standing tokens.
 package rulings
 
 import (

@@ -41,7 +41,7 @@ func TestArchive(t *testing.T) {
 	if again := testutil.Must(d.EnsureIdentity(rand.Reader)); again.ID() != identity.ID() {
 		t.Error("the identity changed")
 	}
-	equal(t, d.Save(gossip.Save{Own: &gossip.Own{Sequence: 1, Incarnation: 9, Epoch: 99, MinEpoch: 9}}), "save: own contact sequence 1 is below 11, which was saved before")
+	equal(t, d.Save(gossip.Save{Own: &gossip.Own{Sequence: 1, Incarnation: 9, Epoch: 99, MinEpoch: 9}}), "save state: this node's member record sequence cannot decrease: got 1, previously saved 11")
 
 	// The copy is a whole state: put into a folder with the identity, it is the old member.
 	old := t.TempDir()

@@ -67,7 +67,7 @@ func TestFlippedBytes(t *testing.T) {
 			b := []byte(raw)
 			b[i] ^= 1 << (i % 8)
 			_, err := body(bucket, key, b)
-			equal(t, err, "state.db is damaged: "+named(bucket, key)+": the checksum does not fit")
+			equal(t, err, "state.db is damaged: "+named(bucket, key)+": checksum mismatch")
 		}
 		for _, other := range keys["meta"] {
 			if _, err := body(bucket, key+other, []byte(raw)); err == nil {
@@ -85,7 +85,7 @@ func TestFlippedBytes(t *testing.T) {
 			return tx.Bucket([]byte(v[0])).Put([]byte(v[1]), b)
 		})
 		_, err := read(hurt)
-		if !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), named(v[0], v[1])+": the checksum does not fit") {
+		if !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), named(v[0], v[1])+": checksum mismatch") {
 			t.Errorf("%s: %v", named(v[0], v[1]), err)
 		}
 	}
@@ -112,44 +112,44 @@ func TestWrongValues(t *testing.T) {
 		change func(*bbolt.Tx) error
 		want   string // after the folder's name, or one of the readers'
 	}{
-		"newer schema":    {rewrite(bucketMeta, keySchema, []byte{0, 0, 0, 3}), "state.db has schema 3, this g2g knows 2: use the g2g that wrote it, or a newer one"},
-		"schema 0":        {rewrite(bucketMeta, keySchema, make([]byte, 4)), "state.db has schema 0, this g2g knows 2: use the g2g that wrote it, or a newer one"},
-		"short schema":    {rewrite(bucketMeta, keySchema, []byte{1}), "state.db is damaged: meta/schema: 1 bytes where 4 are needed"},
-		"no schema":       {remove(bucketMeta, keySchema), "state.db is damaged: meta/schema: 0 bytes where 4 are needed"},
-		"unknown key":     {rewrite(bucketOwn, "colour", nil), `state.db is damaged: key "colour" in own is unknown`},
-		"unknown bucket":  {func(tx *bbolt.Tx) error { return errorOf(tx.CreateBucket([]byte("x"))) }, `state.db is damaged: bucket "x" is unknown`},
+		"newer schema":    {rewrite(bucketMeta, keySchema, []byte{0, 0, 0, 3}), "state.db has unsupported schema version 3 (expected 2); use the g2g version that wrote the file, or a newer one"},
+		"schema 0":        {rewrite(bucketMeta, keySchema, make([]byte, 4)), "state.db has unsupported schema version 0 (expected 2); use the g2g version that wrote the file, or a newer one"},
+		"short schema":    {rewrite(bucketMeta, keySchema, []byte{1}), "state.db is damaged: meta/schema: value is 1 bytes long, expected 4"},
+		"no schema":       {remove(bucketMeta, keySchema), "state.db is damaged: meta/schema: value is 0 bytes long, expected 4"},
+		"unknown key":     {rewrite(bucketOwn, "colour", nil), `state.db is damaged: unknown key "colour" in bucket own`},
+		"unknown bucket":  {func(tx *bbolt.Tx) error { return errorOf(tx.CreateBucket([]byte("x"))) }, `state.db is damaged: unknown bucket "x"`},
 		"no bucket":       {func(tx *bbolt.Tx) error { return tx.DeleteBucket([]byte(bucketClaims)) }, "state.db is damaged: bucket claims is missing"},
 		"no meta":         {func(tx *bbolt.Tx) error { return tx.DeleteBucket([]byte(bucketMeta)) }, "state.db is damaged: bucket meta is missing"},
-		"bucket for key":  {func(tx *bbolt.Tx) error { return errorOf(tx.Bucket([]byte(bucketOwn)).CreateBucket([]byte("x"))) }, `state.db is damaged: key "x" in own is unknown`},
-		"no genesis":      {remove(bucketNetwork, keyGenesis), "state.db is damaged: the genesis is missing"},
-		"no chain":        {remove(bucketNetwork, keyChain), "state.db is damaged: the chain is missing"},
-		"no network":      {func(tx *bbolt.Tx) error { return clearBucket(tx, bucketNetwork) }, "state.db is damaged: the genesis is missing"},
-		"no member":       {remove(bucketMeta, keyMember), "state.db is damaged: meta/member: it does not name network " + genesis.Network().String()},
-		"other member":    {rewrite(bucketMeta, keyMember, make([]byte, 32)), "state.db is damaged: meta/member: it does not name network " + genesis.Network().String()},
+		"bucket for key":  {func(tx *bbolt.Tx) error { return errorOf(tx.Bucket([]byte(bucketOwn)).CreateBucket([]byte("x"))) }, `state.db is damaged: unknown key "x" in bucket own`},
+		"no genesis":      {remove(bucketNetwork, keyGenesis), "state.db is damaged: the genesis record is missing"},
+		"no chain":        {remove(bucketNetwork, keyChain), "state.db is damaged: the admission chain is missing"},
+		"no network":      {func(tx *bbolt.Tx) error { return clearBucket(tx, bucketNetwork) }, "state.db is damaged: the genesis record is missing"},
+		"no member":       {remove(bucketMeta, keyMember), "state.db is damaged: meta/member: stored network ID does not match " + genesis.Network().String()},
+		"other member":    {rewrite(bucketMeta, keyMember, make([]byte, 32)), "state.db is damaged: meta/member: stored network ID does not match " + genesis.Network().String()},
 		"genesis":         {rewrite(bucketNetwork, keyGenesis, []byte("x")), "state.db is damaged: network/genesis: parse genesis: parse envelope: cut short: 1 bytes where 32 are needed"},
 		"chain":           {rewrite(bucketNetwork, keyChain, broken), "state.db is damaged: network/chain: verify chain: link 1: the seal does not fit"},
-		"numbers":         {rewrite(bucketOwn, keyNumbers, make([]byte, 31)), "state.db is damaged: own/numbers: 31 bytes where 32 are needed"},
-		"ports":           {rewrite(bucketOwn, keyPorts, make([]byte, 5)), "state.db is damaged: own/ports: 5 bytes where 4 are needed"},
+		"numbers":         {rewrite(bucketOwn, keyNumbers, make([]byte, 31)), "state.db is damaged: own/numbers: value is 31 bytes long, expected 32"},
+		"ports":           {rewrite(bucketOwn, keyPorts, make([]byte, 5)), "state.db is damaged: own/ports: value is 5 bytes long, expected 4"},
 		"nomination":      {rewrite(bucketNominations, string(first[:]), nil), "state.db is damaged: nominations/" + first.String() + ": parse envelope: cut short: 0 bytes where 32 are needed"},
 		"foreign one":     {rewrite(bucketNominations, string(first[:]), foreign.Sealed.AppendBinary(nil)), "state.db is damaged: nominations/" + first.String() + ": open nomination: the seal does not fit"},
-		"misplaced":       {rewrite(bucketNominations, "12345678", n.Sealed.AppendBinary(nil)), "state.db is damaged: nominations/3132333435363738: it is that of token " + first.String()},
-		"short key":       {rewrite(bucketNominations, "\x00", nil), "state.db is damaged: nominations/00: a key of 1 bytes where 8 are needed"},
-		"claim":           {rewrite(bucketClaims, token+joiner, make([]byte, 8)), "state.db is damaged: " + claim + ": 8 bytes where 9 to 4104 are needed"},
-		"long claim":      {rewrite(bucketClaims, token+joiner, make([]byte, 4105)), "state.db is damaged: " + claim + ": 4105 bytes where 9 to 4104 are needed"},
-		"old claim":       {rewrite(bucketClaims, token+joiner, []byte{0x80, 0, 0, 0, 0, 0, 0, 0, 1}), "state.db is damaged: " + claim + ": a time before 1970"},
-		"short reserve":   {rewrite(bucketReserve, string(saved.Reserve[0].ID[:]), make([]byte, 16)), "state.db is damaged: " + address + ": cut short"},
-		"cut reserve":     {rewrite(bucketReserve, string(saved.Reserve[0].ID[:]), append(make([]byte, 16), 1, 0)), "state.db is damaged: " + address + ": cut short"},
-		"cut address":     {rewrite(bucketReserve, string(saved.Reserve[0].ID[:]), append(make([]byte, 16), 1, 0, 4, 'a', ':', '1')), "state.db is damaged: " + address + ": cut short"},
+		"misplaced":       {rewrite(bucketNominations, "12345678", n.Sealed.AppendBinary(nil)), "state.db is damaged: nominations/3132333435363738: record belongs to a different token (" + first.String() + ")"},
+		"short key":       {rewrite(bucketNominations, "\x00", nil), "state.db is damaged: nominations/00: key is 1 bytes long, expected 8"},
+		"claim":           {rewrite(bucketClaims, token+joiner, make([]byte, 8)), "state.db is damaged: " + claim + ": value is 8 bytes long, expected 9 to 4104"},
+		"long claim":      {rewrite(bucketClaims, token+joiner, make([]byte, 4105)), "state.db is damaged: " + claim + ": value is 4105 bytes long, expected 9 to 4104"},
+		"old claim":       {rewrite(bucketClaims, token+joiner, []byte{0x80, 0, 0, 0, 0, 0, 0, 0, 1}), "state.db is damaged: " + claim + ": timestamp is before 1970"},
+		"short reserve":   {rewrite(bucketReserve, string(saved.Reserve[0].ID[:]), make([]byte, 16)), "state.db is damaged: " + address + ": truncated record"},
+		"cut reserve":     {rewrite(bucketReserve, string(saved.Reserve[0].ID[:]), append(make([]byte, 16), 1, 0)), "state.db is damaged: " + address + ": truncated record"},
+		"cut address":     {rewrite(bucketReserve, string(saved.Reserve[0].ID[:]), append(make([]byte, 16), 1, 0, 4, 'a', ':', '1')), "state.db is damaged: " + address + ": truncated record"},
 		"address":         {rewrite(bucketReserve, string(saved.Reserve[0].ID[:]), append(make([]byte, 16), 1, 0, 3, 'a', ':', '0')), "state.db is damaged: " + address + `: address "a:0": port "0" is not 1 to 65535`},
-		"more in reserve": {rewrite(bucketReserve, string(saved.Reserve[0].ID[:]), make([]byte, 18)), "state.db is damaged: " + address + ": 1 bytes for a chain"},
-		"record":          {func(tx *bbolt.Tx) error { return tx.Bucket([]byte(bucketOwn)).Put([]byte(keyPorts), []byte{1, 2}) }, "state.db is damaged: own/ports: 2 bytes are too few"},
+		"more in reserve": {rewrite(bucketReserve, string(saved.Reserve[0].ID[:]), make([]byte, 18)), "state.db is damaged: " + address + ": admission chain hash has an invalid length (1 bytes)"},
+		"record":          {func(tx *bbolt.Tx) error { return tx.Bucket([]byte(bucketOwn)).Put([]byte(keyPorts), []byte{1, 2}) }, "state.db is damaged: own/ports: record is too short (2 bytes)"},
 		"record version": {func(tx *bbolt.Tx) error {
 			b := []byte{2, 0, 0, 0, 0}
 			sum := recordSum(bucketOwn, keyPorts, b)
 			return tx.Bucket([]byte(bucketOwn)).Put([]byte(keyPorts), append(b, byte(sum>>24), byte(sum>>16), byte(sum>>8), byte(sum)))
-		}, "state.db: own/ports: version 2, this g2g knows 1: use the g2g that wrote it, or a newer one"},
+		}, "state.db: own/ports: unsupported record version 2 (expected 1); use the g2g version that wrote the file, or a newer one"},
 		"service":       {rewrite(bucketOwn, keyServices, []byte("a:1\nb")), `state.db is damaged: own/services: address "b": no port`},
-		"many services": {rewrite(bucketOwn, keyServices, []byte(strings.Repeat("a:1\n", 64)+"a:1")), "state.db is damaged: own/services: 65 addresses are over the bound of 64"},
+		"many services": {rewrite(bucketOwn, keyServices, []byte(strings.Repeat("a:1\n", 64)+"a:1")), "state.db is damaged: own/services: too many addresses: 65 (maximum 64)"},
 		"crowd": {func(tx *bbolt.Tx) error {
 			for i := range MaxReserve {
 				if err := put(tx, bucketReserve, fmt.Sprintf("%032d", i), make([]byte, 17)); err != nil {
@@ -157,7 +157,7 @@ func TestWrongValues(t *testing.T) {
 				}
 			}
 			return nil
-		}, "state.db is damaged: over 1000 reserve"},
+		}, "state.db is damaged: more than 1000 entries in bucket reserve"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			hurt := copyFolder(t, path)
@@ -167,7 +167,7 @@ func TestWrongValues(t *testing.T) {
 				t.Fatalf("no error, want %q", c.want)
 			}
 			got, _, _ := strings.Cut(err.Error(), "\n")
-			for _, reader := range []string{"open folder " + hurt, "read membership", "load", "read ports"} {
+			for _, reader := range []string{"open data directory " + hurt, "read membership", "load state", "read ports"} {
 				got = strings.TrimPrefix(got, reader+": ")
 			}
 			if got != c.want {
@@ -193,20 +193,20 @@ func TestNominationWithoutNetwork(t *testing.T) {
 		})
 	}())
 	_, err := d.Load()
-	equal(t, err, "load: state.db is damaged: nominations/"+n.String()+": there is no network that it belongs to")
+	equal(t, err, "load state: state.db is damaged: nominations/"+n.String()+": found a nomination, but no network is stored")
 }
 
 func TestNoState(t *testing.T) {
 	d := filled(t)
 	testutil.NoError(t, d.Close())
 	for content, want := range map[string]string{
-		"":                            ": state.db is damaged: it is empty",
+		"":                            ": state.db is damaged: the file is empty",
 		"text":                        ": state.db is damaged: invalid database",
 		strings.Repeat("text", 10000): ": state.db is damaged: invalid database",
 	} {
 		testutil.NoError(t, os.WriteFile(filepath.Join(d.Path(), StateFile), []byte(content), 0o600))
 		_, err := Open(d.Path())
-		equal(t, err, "open folder "+d.Path()+want)
+		equal(t, err, "open data directory "+d.Path()+want)
 	}
 }
 
@@ -258,9 +258,9 @@ func TestDamageIsNotOverwritten(t *testing.T) {
 		testutil.NoError(t, d.update("test", func(tx *bbolt.Tx) error { return tx.Bucket([]byte(bucket)).Put([]byte(key), []byte("spoilt")) }))
 	}
 	spoil(bucketOwn, keyNumbers)
-	equal(t, d.Save(gossip.Save{Own: &gossip.Own{Sequence: 99, Incarnation: 99, Epoch: 99, MinEpoch: 99}}), "save: state.db is damaged: own/numbers: the checksum does not fit")
+	equal(t, d.Save(gossip.Save{Own: &gossip.Own{Sequence: 99, Incarnation: 99, Epoch: 99, MinEpoch: 99}}), "save state: state.db is damaged: own/numbers: checksum mismatch")
 	spoil(bucketNetwork, keyChain)
-	equal(t, d.SaveMembership(genesis, chain), "save membership: state.db is damaged: network/chain: the checksum does not fit")
+	equal(t, d.SaveMembership(genesis, chain), "save membership: state.db is damaged: network/chain: checksum mismatch")
 	if err := d.Init(strings.NewReader(""), nil, found); !errors.Is(err, ErrDamaged) {
 		t.Error(err)
 	}

@@ -1,7 +1,8 @@
-// Package store keeps the node's folder: bbolt and key files.
+// Package store manages a node's data directory, including its bbolt databases and key files.
 //
-// What must survive a crash is on disk when a function here returns without an error. A process that is killed at any
-// moment leaves the folder as it was before the call or as it is after it.
+// Writes are durable: when a function returns without an error, any state that must survive a crash
+// is on disk. Each file is updated atomically, so a process that is killed during a write leaves
+// either the old or the new contents.
 package store
 
 import (
@@ -31,11 +32,11 @@ const (
 
 var (
 	// ErrBusy is a folder that another process, or another Dir of this one, holds open. Nothing was changed.
-	ErrBusy = errors.New("another process serves this folder")
+	ErrBusy = errors.New("the data directory is in use by another process")
 	// ErrHasNetwork is a folder that belongs to a network already. Nothing was changed.
-	ErrHasNetwork = errors.New("the folder belongs to a network already")
+	ErrHasNetwork = errors.New("the data directory already belongs to a network")
 	// ErrNoNetwork is a folder that belongs to no network. Nothing was changed.
-	ErrNoNetwork = errors.New("the folder belongs to no network")
+	ErrNoNetwork = errors.New("the data directory does not belong to a network")
 	// ErrDamaged is a state file that is not as it was written. Nothing of it is believed, and nothing was changed: the
 	// way out is a backup.
 	ErrDamaged = errors.New(StateFile + " is damaged")
@@ -62,7 +63,7 @@ type Dir struct {
 // Create makes a folder, with those above it, that only this user can enter. One that is there stays as it is.
 func Create(path string) error {
 	if err := os.MkdirAll(path, 0o700); err != nil {
-		return fmt.Errorf("create folder: %w", err)
+		return fmt.Errorf("create data directory: %w", err)
 	}
 	return nil
 }
@@ -72,17 +73,17 @@ func Create(path string) error {
 func Open(path string) (*Dir, error) {
 	absolute, err := filepath.Abs(path)
 	if err != nil {
-		return nil, fmt.Errorf("open folder: %w", err)
+		return nil, fmt.Errorf("open data directory: %w", err)
 	}
 	root, err := os.OpenRoot(absolute)
 	if err != nil {
-		return nil, fmt.Errorf("open folder: %w", err)
+		return nil, fmt.Errorf("open data directory: %w", err)
 	}
 	d := &Dir{path: absolute, root: root}
 	d.samples.folder = d
 	if err := d.open(); err != nil {
 		_ = d.Close()
-		return nil, fmt.Errorf("open folder %s: %w", absolute, err)
+		return nil, fmt.Errorf("open data directory %s: %w", absolute, err)
 	}
 	return d, nil
 }
@@ -91,7 +92,7 @@ func (d *Dir) open() error {
 	info, err := d.root.Stat(StateFile)
 	if errors.Is(err, fs.ErrNotExist) {
 		if err := d.createState(StateFile, schema, slices.Sorted(maps.Keys(keys))); err != nil {
-			return fmt.Errorf("make %s: %w", StateFile, err)
+			return fmt.Errorf("create %s: %w", StateFile, err)
 		}
 		info, err = d.root.Stat(StateFile)
 	}
@@ -99,7 +100,7 @@ func (d *Dir) open() error {
 	case err != nil:
 		return err
 	case info.Size() == 0: // bbolt would take it for a new one
-		return fmt.Errorf("%w: it is empty", ErrDamaged)
+		return fmt.Errorf("%w: the file is empty", ErrDamaged)
 	}
 	if err := d.openState(StateFile); err != nil {
 		return err

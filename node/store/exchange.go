@@ -30,7 +30,7 @@ const (
 )
 
 // ErrItems are a peer's items or a question that are not what they should be. Nothing was changed.
-var ErrItems = errors.New("these are no samples")
+var ErrItems = errors.New("invalid sample data")
 
 // A question is what the asker wants. A range ends before to; 0 is the end of all.
 type question struct {
@@ -99,7 +99,7 @@ func along(tx *bbolt.Tx, load, from uint64, most int, f func(known) bool) (end u
 func (s *Samples) Question(from uint64) (b []byte, err error) {
 	q := question{salt: rand.Uint32(), from: from}
 	var names []byte
-	err = s.use("ask for data", func(d *Dir) error {
+	err = s.use("build data request", func(d *Dir) error {
 		if s.loading {
 			return ErrLoading
 		}
@@ -146,7 +146,7 @@ func worstRank(tx *bbolt.Tx) (salt, rank uint64, err error) {
 
 func parseQuestion(b []byte) (q question, err error) {
 	if len(b) < questionHead || (len(b)-questionHead)%4 != 0 || len(b) > questionHead+4*maxNamed || b[0] != questionVersion {
-		return q, fmt.Errorf("a question of %d bytes: %w", len(b), ErrItems)
+		return q, fmt.Errorf("malformed data request (%d bytes): %w", len(b), ErrItems)
 	}
 	at := func(i int) uint64 { return binary.BigEndian.Uint64(b[5+8*i:]) }
 	q = question{
@@ -173,7 +173,7 @@ func (s *Samples) Answer(asked []byte, room int) (items [][]byte, err error) {
 	if err != nil {
 		return nil, err
 	}
-	err = s.use("give data", func(d *Dir) error {
+	err = s.use("read data for peer", func(d *Dir) error {
 		return d.view(func(tx *bbolt.Tx) error {
 			stat, load, err := readState(tx)
 			if err != nil {
@@ -221,7 +221,7 @@ func (s *Samples) Accept(now time.Time, items [][]byte) (took Took, err error) {
 	if took.End, err = checkItems(items); err != nil {
 		return Took{}, err
 	}
-	err = s.change("take data", func(r *received) error {
+	err = s.change("store received data", func(r *received) error {
 		took = Took{End: took.End}
 		deletions := 0
 		for _, item := range items {
@@ -253,7 +253,7 @@ func checkItems(items [][]byte) (end uint64, err error) {
 	for i, item := range items {
 		switch {
 		case len(item) < 3:
-			return fail(i, "cut short")
+			return fail(i, "truncated record")
 		case item[0] == itemEnd && len(item) == 1+8:
 			end = binary.BigEndian.Uint64(item[1:])
 		case item[0] == itemDeletion && len(item) == 1+2+4+sha256.Size && item[2]%2 == 0:
@@ -263,14 +263,14 @@ func checkItems(items [][]byte) (end uint64, err error) {
 				err = signature.CheckSample(sample, dimension)
 			}
 			if err == nil && slices.ContainsFunc(sample, func(x float32) bool { return x == 0 && math.Signbit(float64(x)) }) {
-				err = errors.New("a negative zero") // a load makes it the other one, so that equal samples have one hash
+				err = errors.New("sample contains a negative zero") // a load makes it the other one, so that equal samples have one hash
 			}
 			if err != nil {
 				return fail(i, err.Error())
 			}
 			dimension = len(sample)
 		default:
-			return fail(i, "neither a sample nor a deletion")
+			return fail(i, "not a sample or a deletion record")
 		}
 	}
 	return end, nil
@@ -293,7 +293,8 @@ func (r *received) accept(now time.Time, item []byte) (fresh bool, err error) {
 	}
 	key := sum(item[3:])
 	if r.stat.Dimension != 0 && 4*r.stat.Dimension != len(item)-3 {
-		return false, fmt.Errorf("a sample of %d values where the set has %d: %w", (len(item)-3)/4, r.stat.Dimension, ErrItems)
+		return false, fmt.Errorf("received sample has %d values, but local samples have %d: %w",
+			(len(item)-3)/4, r.stat.Dimension, ErrItems)
 	}
 	if version <= r.version(key) {
 		return false, nil

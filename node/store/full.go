@@ -10,7 +10,7 @@ import (
 
 // ErrNoRoom is a disk that takes no writes now: it is full, over a quota, read-only or failing. Nothing was changed, and what is on it can
 // still be read.
-var ErrNoRoom = errors.New("the disk takes no writes")
+var ErrNoRoom = errors.New("cannot write to disk")
 
 // noRoom are the system's errors behind ErrNoRoom.
 var noRoom = []syscall.Errno{syscall.ENOSPC, syscall.EDQUOT, syscall.EFBIG, syscall.EROFS, syscall.EIO}

@@ -11,7 +11,7 @@ import (
 
 // saveHeard replaces the IDs of broadcasts that this node has told of: a line each.
 func (d *Dir) saveHeard(list []broadcasts.ID) error {
-	b := []byte("# Written by the node: broadcasts of the last minutes, so that none is told twice.\n")
+	b := []byte("# Written by g2g. Lists recent broadcasts to prevent duplicate delivery.\n")
 	for _, id := range list {
 		b = fmt.Appendf(b, "%d %x\n", id.Number, id.Sender)
 	}

@@ -24,7 +24,7 @@ type Founding struct {
 // with the same keys. A folder that belongs to a network is ErrHasNetwork.
 func (d *Dir) Init(random io.Reader, config []byte, found func(identity, founder *pki.Identity) (Founding, error)) error {
 	if err := d.found(random, config, found); err != nil {
-		return fmt.Errorf("found network: %w", err)
+		return fmt.Errorf("create network: %w", err)
 	}
 	return nil
 }

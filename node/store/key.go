@@ -55,7 +55,7 @@ func parseKey(f *os.File, path string) (*pki.Identity, error) {
 		return nil, err
 	}
 	if !info.Mode().IsRegular() {
-		return nil, errors.New("it is no regular file")
+		return nil, errors.New("not a regular file")
 	}
 	if err := checkMode(info, path); err != nil {
 		return nil, err
@@ -65,7 +65,7 @@ func parseKey(f *os.File, path string) (*pki.Identity, error) {
 		return nil, err
 	}
 	if len(data) > maxKeyFile {
-		return nil, fmt.Errorf("it is over the bound of %d bytes", maxKeyFile)
+		return nil, fmt.Errorf("file is too large (maximum %d bytes)", maxKeyFile)
 	}
 	return pki.ParseIdentity(data)
 }
@@ -79,10 +79,11 @@ func (d *Dir) EnsureIdentity(random io.Reader) (*pki.Identity, error) {
 	}
 	used, err := d.used()
 	if err != nil {
-		return nil, fmt.Errorf("make identity: %w", err)
+		return nil, fmt.Errorf("generate identity key: %w", err)
 	}
 	if used {
-		return nil, fmt.Errorf("make identity: %s is missing, but %s is that of an identity: put the key back from a backup, or begin with a new folder", IdentityFile, StateFile)
+		return nil, fmt.Errorf("%s is missing, but %s belongs to an existing node; "+
+			"restore the key from a backup or use a new data directory", IdentityFile, StateFile)
 	}
 	return d.makeKey(IdentityFile, random)
 }
@@ -99,15 +100,15 @@ func (d *Dir) EnsureFounder(random io.Reader) (*pki.Identity, error) {
 func (d *Dir) makeKey(name string, random io.Reader) (*pki.Identity, error) {
 	key, err := pki.NewIdentity(random)
 	if err != nil {
-		return nil, fmt.Errorf("make %s: %w", name, err)
+		return nil, fmt.Errorf("create %s: %w", name, err)
 	}
 	data, err := key.MarshalPEM()
 	if err != nil {
-		return nil, fmt.Errorf("make %s: %w", name, err)
+		return nil, fmt.Errorf("create %s: %w", name, err)
 	}
 	defer clear(data)
 	if err := d.place(name, 0o600, false, contents(data)); err != nil {
-		return nil, fmt.Errorf("make %s: %w", name, err)
+		return nil, fmt.Errorf("create %s: %w", name, err)
 	}
 	return key, nil
 }

@@ -29,11 +29,11 @@ func TestKeyFiles(t *testing.T) {
 		for _, mode := range []fs.FileMode{0o604, 0o666, 0o601} {
 			testutil.NoError(t, os.Chmod(path, mode))
 			_, err := d.Identity()
-			equal(t, err, fmt.Sprintf("read key identity.key: mode %04o lets others at it: chmod 600 %s", mode, path))
+			equal(t, err, fmt.Sprintf("read key identity.key: permissions %04o allow access by other users; run chmod 600 %s", mode, path))
 			_, err = d.EnsureIdentity(rand.Reader)
-			equal(t, err, fmt.Sprintf("read key identity.key: mode %04o lets others at it: chmod 600 %s", mode, path))
+			equal(t, err, fmt.Sprintf("read key identity.key: permissions %04o allow access by other users; run chmod 600 %s", mode, path))
 			_, err = ReadKey(path)
-			equal(t, err, fmt.Sprintf("read key %s: mode %04o lets others at it: chmod 600 %s", path, mode, path))
+			equal(t, err, fmt.Sprintf("read key %s: permissions %04o allow access by other users; run chmod 600 %s", path, mode, path))
 		}
 		testutil.NoError(t, os.Chmod(path, 0o400))
 		testutil.Must(d.Identity())
@@ -42,7 +42,7 @@ func TestKeyFiles(t *testing.T) {
 	for text, want := range map[string]string{
 		"":                           "read key identity.key: parse identity: no PEM block of type PRIVATE KEY",
 		"secret":                     "read key identity.key: parse identity: no PEM block of type PRIVATE KEY",
-		strings.Repeat("x", 4<<10+1): "read key identity.key: it is over the bound of 4096 bytes",
+		strings.Repeat("x", 4<<10+1): "read key identity.key: file is too large (maximum 4096 bytes)",
 	} {
 		testutil.NoError(t, os.WriteFile(path, []byte(text), 0o600))
 		_, err := d.EnsureIdentity(rand.Reader)
@@ -51,7 +51,7 @@ func TestKeyFiles(t *testing.T) {
 	testutil.NoError(t, os.Remove(path))
 	testutil.NoError(t, os.Mkdir(path, 0o700))
 	_, err := d.Identity()
-	equal(t, err, "read key identity.key: it is no regular file")
+	equal(t, err, "read key identity.key: not a regular file")
 }
 
 // TestKeysOfAGroup opens with the accident: Kubernetes mounts the volume again, and gives all files in it to a group.
@@ -71,7 +71,7 @@ func TestKeysOfAGroup(t *testing.T) {
 		if mode := testutil.Must(os.Stat(filepath.Join(d.Path(), name))).Mode().Perm(); mode != 0o600 {
 			t.Errorf("%s has mode %04o", name, mode)
 		}
-		if want := name + " had mode 0660, which let its group at it: it has 0600 now"; d.Notes()[i] != want {
+		if want := "removed group access from " + name + ": changed permissions from 0660 to 0600"; d.Notes()[i] != want {
 			t.Errorf("%q, want %q", d.Notes()[i], want)
 		}
 	}
@@ -85,7 +85,7 @@ func TestKeysOfAGroup(t *testing.T) {
 	}
 	testutil.NoError(t, os.Chmod(path, 0o640))
 	_, err := ReadKey(path)
-	equal(t, err, fmt.Sprintf("read key %s: mode 0640 lets others at it: chmod 600 %s", path, path))
+	equal(t, err, fmt.Sprintf("read key %s: permissions 0640 allow access by other users; run chmod 600 %s", path, path))
 }
 
 // TestKeyVolumeNotMounted opens with the accident: the key is a link to a place that is not there today.
@@ -103,7 +103,7 @@ func TestLostIdentityIsNotReplaced(t *testing.T) {
 	d := founded(t)
 	testutil.NoError(t, os.Remove(filepath.Join(d.Path(), IdentityFile)))
 	_, err := d.EnsureIdentity(rand.Reader)
-	equal(t, err, "make identity: identity.key is missing, but state.db is that of an identity: put the key back from a backup, or begin with a new folder")
+	equal(t, err, "identity.key is missing, but state.db belongs to an existing node; restore the key from a backup or use a new data directory")
 	if _, _, ok, err := d.Membership(); ok || !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("%v, %v", ok, err)
 	}
@@ -115,7 +115,7 @@ func TestForeignIdentity(t *testing.T) {
 	other := testutil.RandomIdentity()
 	testutil.NoError(t, os.WriteFile(filepath.Join(d.Path(), IdentityFile), testutil.Must(other.MarshalPEM()), 0o600))
 	_, _, ok, err := d.Membership()
-	equal(t, err, fmt.Sprintf("read membership: identity.key is %s, but the chain in state.db is %s's", other.ID(), old.ID()))
+	equal(t, err, fmt.Sprintf("read membership: identity.key belongs to node %s, but the admission chain in state.db belongs to node %s", other.ID(), old.ID()))
 	if ok {
 		t.Error("the error comes with a membership")
 	}
@@ -126,7 +126,7 @@ func TestUnreadableFounderKey(t *testing.T) {
 	d := open(t, t.TempDir())
 	path := filepath.Join(d.Path(), FounderFile)
 	testutil.NoError(t, os.Mkdir(path, 0o700))
-	equal(t, d.Init(rand.Reader, nil, found), "found network: read key founder.key: it is no regular file")
+	equal(t, d.Init(rand.Reader, nil, found), "create network: read key founder.key: not a regular file")
 	testutil.NoError(t, os.Remove(path))
 	testutil.NoError(t, d.Init(rand.Reader, nil, found))
 	testutil.NoError(t, os.Remove(path))

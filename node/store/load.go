@@ -88,7 +88,7 @@ func (l *Load) Add(sample []float32) error {
 		return err
 	}
 	if l.sum.Dimension() == 0 && l.Dimension() != 0 && l.Dimension() != len(sample) {
-		l.err = fmt.Errorf("%d values where the first sample has %d", len(sample), l.Dimension())
+		l.err = fmt.Errorf("sample has %d values, but the first sample has %d", len(sample), l.Dimension())
 		return l.err
 	}
 	b := make([]byte, 8, 8+valueSize*len(sample))
@@ -234,7 +234,7 @@ func (l *Load) end() {
 	l.s.mu.Lock()
 	defer l.s.mu.Unlock()
 	l.s.loading = false
-	l.err = errors.New("the load has ended")
+	l.err = errors.New("the data load has already finished")
 }
 
 // Abort drops what the load has brought. After Commit it does nothing.
@@ -245,9 +245,9 @@ func (l *Load) Abort() error {
 		return nil
 	}
 	l.s.loading = false
-	l.err = errors.New("the load was given up")
+	l.err = errors.New("the data load was aborted")
 	if err := dropUnfinished(l.s.inner); err != nil {
-		return fmt.Errorf("give up the load: %w", inFile(err))
+		return fmt.Errorf("abort data load: %w", inFile(err))
 	}
 	return nil
 }

@@ -43,9 +43,9 @@ func membership(tx *bbolt.Tx) (pki.Genesis, pki.Chain, error) {
 	case err != nil || g == nil && c == nil && member == nil:
 		return pki.Genesis{}, pki.Chain{}, err
 	case g == nil:
-		return pki.Genesis{}, pki.Chain{}, fmt.Errorf("%w: the genesis is missing", ErrDamaged)
+		return pki.Genesis{}, pki.Chain{}, fmt.Errorf("%w: the genesis record is missing", ErrDamaged)
 	case c == nil:
-		return pki.Genesis{}, pki.Chain{}, fmt.Errorf("%w: the chain is missing", ErrDamaged)
+		return pki.Genesis{}, pki.Chain{}, fmt.Errorf("%w: the admission chain is missing", ErrDamaged)
 	}
 	return verifyMembership(g, c, member)
 }
@@ -57,7 +57,7 @@ func verifyMembership(g, c, member []byte) (pki.Genesis, pki.Chain, error) {
 		return pki.Genesis{}, pki.Chain{}, damaged(bucketNetwork, keyGenesis, "%w", err)
 	}
 	if id := genesis.Network(); !bytes.Equal(member, id[:]) {
-		return pki.Genesis{}, pki.Chain{}, damaged(bucketMeta, keyMember, "it does not name network %s", id)
+		return pki.Genesis{}, pki.Chain{}, damaged(bucketMeta, keyMember, "stored network ID does not match %s", id)
 	}
 	chain, err := pki.VerifyChain(append([]byte(nil), c...), genesis)
 	if err != nil {
@@ -72,7 +72,8 @@ func (d *Dir) checkSubject(chain pki.Chain) error {
 		return err
 	}
 	if chain.Subject() != identity.Key() {
-		return fmt.Errorf("%s is %s, but the chain in %s is %s's", IdentityFile, identity.ID(), StateFile, chain.Subject().ID())
+		return fmt.Errorf("%s belongs to node %s, but the admission chain in %s belongs to node %s",
+			IdentityFile, identity.ID(), StateFile, chain.Subject().ID())
 	}
 	return nil
 }
@@ -93,7 +94,7 @@ func (d *Dir) SaveMembership(genesis pki.Genesis, chain pki.Chain) error {
 // checkMembership keeps out what could not be read back.
 func (d *Dir) checkMembership(genesis pki.Genesis, chain pki.Chain) error {
 	if genesis.IsZero() || chain.IsZero() {
-		return errors.New("it needs a genesis and a chain")
+		return errors.New("a genesis record and an admission chain are required")
 	}
 	if _, err := pki.VerifyChain(chain.Bytes(), genesis); err != nil {
 		return err

@@ -27,11 +27,12 @@ func (d *Dir) closeKeys() error {
 		if err := d.root.Chmod(name, was&^groupBits); err == nil {
 			info, err = d.root.Stat(name)
 			if err == nil && info.Mode().Perm()&groupBits == 0 {
-				d.notes = append(d.notes, fmt.Sprintf("%s had mode %04o, which let its group at it: it has %04o now", name, was, info.Mode().Perm()))
+				d.notes = append(d.notes, fmt.Sprintf("removed group access from %s: changed permissions from %04o to %04o",
+					name, was, info.Mode().Perm()))
 				continue
 			}
 		}
-		d.notes = append(d.notes, fmt.Sprintf("%s has mode %04o, which cannot be changed: its group can get at it", name, was))
+		d.notes = append(d.notes, fmt.Sprintf("cannot remove group access from %s: permissions remain %04o", name, was))
 	}
 	return nil
 }
@@ -45,5 +46,5 @@ func checkMode(info fs.FileInfo, path string) error {
 	if runtime.GOOS == "windows" || perm&(groupBits|otherBits) == 0 || perm&otherBits == 0 && ofOwnGroup(info) {
 		return nil
 	}
-	return fmt.Errorf("mode %04o lets others at it: chmod 600 %s", perm, path)
+	return fmt.Errorf("permissions %04o allow access by other users; run chmod 600 %s", perm, path)
 }

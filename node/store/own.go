@@ -19,13 +19,13 @@ func saveOwn(tx *bbolt.Tx, o gossip.Own) error {
 		what      string
 		held, own uint64
 	}{
-		{"contact sequence", held.Sequence, o.Sequence},
+		{"member record sequence", held.Sequence, o.Sequence},
 		{"incarnation", held.Incarnation, o.Incarnation},
 		{"epoch", held.Epoch, o.Epoch},
-		{"lowest epoch", held.MinEpoch, o.MinEpoch},
+		{"minimum epoch", held.MinEpoch, o.MinEpoch},
 	} {
 		if n.own < n.held {
-			return fmt.Errorf("own %s %d is below %d, which was saved before", n.what, n.own, n.held)
+			return fmt.Errorf("this node's %s cannot decrease: got %d, previously saved %d", n.what, n.own, n.held)
 		}
 		b = binary.BigEndian.AppendUint64(b, n.own)
 	}
@@ -38,7 +38,7 @@ func loadOwn(tx *bbolt.Tx) (gossip.Own, error) {
 		return gossip.Own{}, err
 	}
 	if len(b) != 4*8 {
-		return gossip.Own{}, damaged(bucketOwn, keyNumbers, "%d bytes where %d are needed", len(b), 4*8)
+		return gossip.Own{}, damaged(bucketOwn, keyNumbers, "value is %d bytes long, expected %d", len(b), 4*8)
 	}
 	return gossip.Own{
 		Sequence:    binary.BigEndian.Uint64(b),
@@ -65,7 +65,7 @@ func (d *Dir) Ports() (gossip, register uint16, err error) {
 			return err
 		}
 		if len(b) != 2*2 {
-			return damaged(bucketOwn, keyPorts, "%d bytes where %d are needed", len(b), 2*2)
+			return damaged(bucketOwn, keyPorts, "value is %d bytes long, expected %d", len(b), 2*2)
 		}
 		gossip, register = binary.BigEndian.Uint16(b), binary.BigEndian.Uint16(b[2:])
 		return nil

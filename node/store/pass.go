@@ -45,7 +45,7 @@ func (s *Samples) Pass() (sum signature.Sum, err error) {
 		time.Sleep(lookAgain)
 	}
 	defer s.mu.Unlock()
-	err = s.locked("pass over the data", func(d *Dir) error {
+	err = s.locked("scan data", func(d *Dir) error {
 		return d.view(func(tx *bbolt.Tx) error {
 			stat, load, err := readState(tx)
 			if err != nil {
@@ -102,7 +102,8 @@ func (p *pass) step(tx *bbolt.Tx, stat Stat) error {
 	done := p.sum
 	*p = pass{load: p.load, all: p.hash}
 	if !done.SameSamples(stat.Sum) {
-		return fmt.Errorf("%w: %d samples come to something else than the %d that were loaded", ErrDamaged, done.Count(), stat.Count)
+		return fmt.Errorf("%w: the %d stored samples do not match the saved summary of %d samples",
+			ErrDamaged, done.Count(), stat.Count)
 	}
 	return nil
 }

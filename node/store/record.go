@@ -48,14 +48,15 @@ func get(tx *bbolt.Tx, bucket, key string) ([]byte, error) {
 // body takes the checked body out of a value.
 func body(bucket, key string, v []byte) ([]byte, error) {
 	if len(v) < recordExtra {
-		return nil, damaged(bucket, key, "%d bytes are too few", len(v))
+		return nil, damaged(bucket, key, "record is too short (%d bytes)", len(v))
 	}
 	end := len(v) - 4
 	if binary.BigEndian.Uint32(v[end:]) != recordSum(bucket, key, v[:end]) {
-		return nil, damaged(bucket, key, "the checksum does not fit")
+		return nil, damaged(bucket, key, "checksum mismatch")
 	}
 	if v[0] != recordVersion {
-		return nil, fmt.Errorf("%s: %s: version %d, this g2g knows %d: use the g2g that wrote it, or a newer one", StateFile, named(bucket, key), v[0], recordVersion)
+		return nil, fmt.Errorf("%s: %s: unsupported record version %d (expected %d); "+
+			"use the g2g version that wrote the file, or a newer one", StateFile, named(bucket, key), v[0], recordVersion)
 	}
 	return v[1:end], nil
 }
@@ -79,11 +80,11 @@ func each(tx *bbolt.Tx, bucket string, keySize, bound int, read func(key string,
 	n := 0
 	return tx.Bucket([]byte(bucket)).ForEach(func(k, v []byte) error {
 		if n++; n > bound {
-			return fmt.Errorf("%w: over %d %s", ErrDamaged, bound, bucket)
+			return fmt.Errorf("%w: more than %d entries in bucket %s", ErrDamaged, bound, bucket)
 		}
 		key := string(k)
 		if len(key) != keySize {
-			return damaged(bucket, key, "a key of %d bytes where %d are needed", len(key), keySize)
+			return damaged(bucket, key, "key is %d bytes long, expected %d", len(key), keySize)
 		}
 		b, err := body(bucket, key, v)
 		if err != nil {

@@ -13,14 +13,14 @@ import (
 
 func saveReserve(tx *bbolt.Tx, reserve []gossip.Address) error {
 	if len(reserve) > MaxReserve {
-		return fmt.Errorf("%d addresses in reserve are over the bound of %d", len(reserve), MaxReserve)
+		return fmt.Errorf("too many address cache entries: %d (maximum %d)", len(reserve), MaxReserve)
 	}
 	if err := clearBucket(tx, bucketReserve); err != nil {
 		return err
 	}
 	for _, a := range reserve {
 		if err := checkReserved(a); err != nil {
-			return fmt.Errorf("reserve: %w", err)
+			return fmt.Errorf("address cache: %w", err)
 		}
 		b := binary.BigEndian.AppendUint64(nil, uint64(a.Heard)) //nolint:gosec // not negative
 		b = binary.BigEndian.AppendUint64(b, a.MinEpoch)
@@ -39,7 +39,8 @@ func saveReserve(tx *bbolt.Tx, reserve []gossip.Address) error {
 
 func checkReserved(a gossip.Address) error {
 	if a.Heard < 0 || len(a.Addresses) > view.MaxAddresses {
-		return fmt.Errorf("%s heard at %d s with %d addresses", a.ID.Short(), a.Heard, len(a.Addresses))
+		return fmt.Errorf("entry for %s has an invalid timestamp (%d) or too many addresses (%d)",
+			a.ID.Short(), a.Heard, len(a.Addresses))
 	}
 	for _, s := range a.Addresses {
 		if err := pki.CheckAddress(s); err != nil {
@@ -51,7 +52,7 @@ func checkReserved(a gossip.Address) error {
 
 func parseReserved(key string, b []byte) (gossip.Address, error) {
 	a := gossip.Address{Located: &view.Located{ID: pki.ID([]byte(key))}}
-	short := damaged(bucketReserve, key, "cut short")
+	short := damaged(bucketReserve, key, "truncated record")
 	if len(b) < 17 {
 		return a, short
 	}
@@ -78,7 +79,7 @@ func parseReserved(key string, b []byte) (gossip.Address, error) {
 		copy(a.Chain[:], b)
 	case 0: // of a version that kept no chains
 	default:
-		return a, damaged(bucketReserve, key, "%d bytes for a chain", len(b))
+		return a, damaged(bucketReserve, key, "admission chain hash has an invalid length (%d bytes)", len(b))
 	}
 	return a, nil
 }

@@ -44,7 +44,7 @@ func (d *Dir) Rulings(genesis pki.Genesis) (list []rulings.Sealed, err error) {
 	_ = f.Close()
 	rest, ok := bytes.CutPrefix(b, []byte(rulingsHead))
 	if err == nil && !ok {
-		err = errors.New("it does not begin as it should")
+		err = errors.New("invalid file header")
 	}
 	gate := wire.NewGate(genesis)
 	for err == nil && len(rest) > 0 && len(list) < rulings.Max {
@@ -57,14 +57,15 @@ func (d *Dir) Rulings(genesis pki.Genesis) (list []rulings.Sealed, err error) {
 		}
 	}
 	if err != nil {
-		return list, fmt.Errorf("%s is damaged behind %d rulings, and peers have to bring the rest: %w", RulingsFile, len(list), err)
+		return list, fmt.Errorf("%s is damaged after %d revocation records (the rest will be fetched from peers): %w",
+			RulingsFile, len(list), err)
 	}
 	return list, nil
 }
 
 func cutRecord(b []byte) (one, rest []byte, err error) {
 	if len(b) < 4 || int64(binary.BigEndian.Uint32(b)) > int64(len(b)-4) {
-		return nil, nil, errors.New("cut short")
+		return nil, nil, errors.New("truncated record")
 	}
 	end := 4 + int(binary.BigEndian.Uint32(b))
 	return b[4:end], b[end:], nil

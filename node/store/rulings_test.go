@@ -30,7 +30,7 @@ func TestCutRulings(t *testing.T) {
 			t.Fatalf("of %d bytes it reads %+v", n, got)
 		}
 		atEnd := n >= len(rulingsHead) && (n-len(rulingsHead))%((len(whole)-len(rulingsHead))/len(want)) == 0
-		if atEnd != (err == nil) || err != nil && !strings.HasPrefix(err.Error(), "rulings.db is damaged behind ") {
+		if atEnd != (err == nil) || err != nil && !strings.HasPrefix(err.Error(), "rulings.db is damaged after ") {
 			t.Fatalf("of %d bytes it says %v", n, err)
 		}
 	}

@@ -39,10 +39,10 @@ const (
 )
 
 // ErrLoading is a load that begins while another one is under way. Nothing was changed.
-var ErrLoading = errors.New("another load is under way")
+var ErrLoading = errors.New("another data load is in progress")
 
 // ErrFull is a load that would hold more than MaxSamples.
-var ErrFull = fmt.Errorf("over the bound of %d samples", MaxSamples)
+var ErrFull = fmt.Errorf("too many samples (maximum %d)", MaxSamples)
 
 // Samples is the set of a node's data, in a database of its own: what breaks it costs no membership, and a long load does not
 // keep the node's numbers waiting. The file is made by the first load. It is safe for concurrent use.
@@ -109,7 +109,7 @@ func (s *Samples) database(create bool) (*Dir, error) {
 	case err != nil:
 		return nil, err
 	case info.Size() == 0: // bbolt would take it for a new one
-		return nil, fmt.Errorf("%w: it is empty", ErrDamaged)
+		return nil, fmt.Errorf("%w: the file is empty", ErrDamaged)
 	}
 	err = d.openState(SamplesFile)
 	if err == nil {
@@ -142,9 +142,10 @@ func checkSamples(tx *bbolt.Tx) error {
 	case err != nil:
 		return err
 	case len(b) != 4:
-		return damaged(bucketMeta, keySchema, "%d bytes where 4 are needed", len(b))
+		return damaged(bucketMeta, keySchema, "value is %d bytes long, expected 4", len(b))
 	case binary.BigEndian.Uint32(b) != samplesSchema:
-		return fmt.Errorf("it has schema %d, this g2g knows %d: use the g2g that wrote it, or a newer one", binary.BigEndian.Uint32(b), samplesSchema)
+		return fmt.Errorf("unsupported schema version %d (expected %d); "+
+			"use the g2g version that wrote the file, or a newer one", binary.BigEndian.Uint32(b), samplesSchema)
 	case tx.Bucket([]byte(bucketSamples)) == nil:
 		return fmt.Errorf("%w: bucket %s is missing", ErrDamaged, bucketSamples)
 	}
@@ -171,7 +172,7 @@ func (s *Samples) locked(what string, read func(*Dir) error) error {
 
 // Stat tells how much data there is.
 func (s *Samples) Stat() (stat Stat, err error) {
-	err = s.use("look at the data", func(d *Dir) error {
+	err = s.use("read data statistics", func(d *Dir) error {
 		return d.view(func(tx *bbolt.Tx) (err error) { stat, _, err = readState(tx); return err })
 	})
 	return stat, err
@@ -189,7 +190,7 @@ func readState(tx *bbolt.Tx) (stat Stat, load uint64, err error) {
 		return Stat{}, 0, damaged(bucketMeta, keySum, "%w", err)
 	}
 	if stat.Sum.Count() > MaxSamples {
-		return Stat{}, 0, damaged(bucketMeta, keySum, "of %d samples", stat.Sum.Count())
+		return Stat{}, 0, damaged(bucketMeta, keySum, "sample count %d exceeds the maximum", stat.Sum.Count())
 	}
 	received, err := number(tx, keyReceived)
 	if err != nil {
@@ -208,14 +209,14 @@ func number(tx *bbolt.Tx, key string) (uint64, error) {
 		return 0, err
 	}
 	if len(b) != 8 {
-		return 0, damaged(bucketMeta, key, "%d bytes where 8 are needed", len(b))
+		return 0, damaged(bucketMeta, key, "value is %d bytes long, expected 8", len(b))
 	}
 	return binary.BigEndian.Uint64(b), nil
 }
 
 // Draw takes n different samples at random, or all where there are fewer, in the order of their hashes.
 func (s *Samples) Draw(random *rand.Rand, n int) (drawn [][]float32, err error) {
-	err = s.use("draw samples", func(d *Dir) error {
+	err = s.use("select random samples", func(d *Dir) error {
 		return d.view(func(tx *bbolt.Tx) error {
 			stat, load, err := readState(tx)
 			if err != nil {
@@ -255,10 +256,10 @@ func counts(v []byte, load uint64) bool { return len(v) >= 8 && binary.BigEndian
 // sampleOf reads a sample, and holds it to its hash.
 func sampleOf(k, v []byte) ([]float32, error) {
 	if len(v) < 8 || (len(v)-8)%valueSize != 0 {
-		return nil, damaged(bucketSamples, string(k), "%d bytes", len(v))
+		return nil, damaged(bucketSamples, string(k), "invalid sample length (%d bytes)", len(v))
 	}
 	if hash := sha256.Sum256(v[8:]); !bytes.Equal(hash[:], k) {
-		return nil, damaged(bucketSamples, string(k), "it is not what was loaded")
+		return nil, damaged(bucketSamples, string(k), "sample does not match its hash")
 	}
 	sample := make([]float32, 0, (len(v)-8)/valueSize)
 	for b := v[8:]; len(b) > 0; b = b[valueSize:] {

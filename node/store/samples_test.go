@@ -157,7 +157,7 @@ func TestLoadsAreAllOrNothing(t *testing.T) {
 		t.Errorf("got %+v, %v, want %+v", stat, err, before)
 	}
 	empty := open(t, t.TempDir()).Samples()
-	if _, _, err := fill(empty, [][]float32{{1, 2}, {1}}); err == nil || err.Error() != "1 values where the first sample has 2" {
+	if _, _, err := fill(empty, [][]float32{{1, 2}, {1}}); err == nil || err.Error() != "sample has 1 values, but the first sample has 2" {
 		t.Errorf("got %v", err)
 	}
 }
@@ -209,7 +209,7 @@ func TestLoadIsBounded(t *testing.T) {
 	s := open(t, t.TempDir()).Samples()
 	_, _, err := fill(s, series(0, 3, 1))
 	testutil.NoError(t, err)
-	for more, want := range map[int]string{0: "", 1: "load data: over the bound of 100000 samples"} {
+	for more, want := range map[int]string{0: "", 1: "load data: too many samples (maximum 100000)"} {
 		l, err := s.Begin()
 		testutil.NoError(t, err)
 		testutil.NoError(t, l.sum.Merge(sumOf(t, series(0, MaxSamples-3-5, 1)))) // as if so many were there
@@ -283,13 +283,13 @@ func TestLoadFailsAtEveryStep(t *testing.T) {
 // TestPassNoticesDamage: a sample that is not what was loaded, one that is gone, and one too many.
 func TestPassNoticesDamage(t *testing.T) {
 	for want, harm := range map[string]func(b *bbolt.Bucket, k, v []byte) error{
-		"it is not what was loaded": func(b *bbolt.Bucket, k, v []byte) error {
+		"sample does not match its hash": func(b *bbolt.Bucket, k, v []byte) error {
 			v = append([]byte(nil), v...)
 			v[len(v)-1] ^= 1
 			return b.Put(k, v)
 		},
-		"come to something else": func(b *bbolt.Bucket, k, _ []byte) error { return b.Delete(k) },
-		"3 bytes":                func(b *bbolt.Bucket, k, _ []byte) error { return b.Put(k, []byte{0, 0, 0}) },
+		"do not match the saved summary": func(b *bbolt.Bucket, k, _ []byte) error { return b.Delete(k) },
+		"3 bytes":                        func(b *bbolt.Bucket, k, _ []byte) error { return b.Put(k, []byte{0, 0, 0}) },
 	} {
 		s := open(t, t.TempDir()).Samples()
 		_, _, err := fill(s, series(0, 50, 2))
@@ -302,7 +302,7 @@ func TestPassNoticesDamage(t *testing.T) {
 		}))
 		err = walk(s)
 		if want == "3 bytes" {
-			want = "49 samples" // what is too short counts for nothing
+			want = "49 stored samples" // what is too short counts for nothing
 		}
 		if err == nil || !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), StateFile) {
 			t.Errorf("got %v, want %q", err, want)
@@ -313,7 +313,7 @@ func TestPassNoticesDamage(t *testing.T) {
 func TestSamplesFileIsDamaged(t *testing.T) {
 	path := t.TempDir()
 	testutil.NoError(t, os.WriteFile(filepath.Join(path, SamplesFile), nil, 0o600))
-	if _, err := open(t, path).Samples().Stat(); err == nil || err.Error() != "look at the data: samples.db: damaged: it is empty" {
+	if _, err := open(t, path).Samples().Stat(); err == nil || err.Error() != "read data statistics: samples.db: damaged: the file is empty" {
 		t.Errorf("got %v", err)
 	}
 	path = t.TempDir()
@@ -324,7 +324,7 @@ func TestSamplesFileIsDamaged(t *testing.T) {
 		return put(tx, bucketMeta, keySchema, binary.BigEndian.AppendUint32(nil, 2))
 	}))
 	testutil.NoError(t, d.Close())
-	if _, err := open(t, path).Samples().Begin(); err == nil || !strings.Contains(err.Error(), "it has schema 2, this g2g knows 1") {
+	if _, err := open(t, path).Samples().Begin(); err == nil || !strings.Contains(err.Error(), "unsupported schema version 2 (expected 1)") {
 		t.Errorf("got %v", err)
 	}
 }

@@ -37,7 +37,7 @@ func (d *Dir) Save(s gossip.Save) error {
 		}
 	}
 	if err := d.update("save", func(tx *bbolt.Tx) error { return save(tx, s) }); err != nil {
-		return fmt.Errorf("save: %w", err)
+		return fmt.Errorf("save state: %w", err)
 	}
 	return nil
 }
@@ -57,7 +57,7 @@ func (d *Dir) SaveAll(s gossip.Saved) error {
 		})
 	})
 	if err != nil {
-		return fmt.Errorf("save: %w", err)
+		return fmt.Errorf("save state: %w", err)
 	}
 	return nil
 }
@@ -100,10 +100,10 @@ func save(tx *bbolt.Tx, s gossip.Save) error {
 // checkCounts refuses a transaction that would leave more than can be loaded.
 func checkCounts(tx *bbolt.Tx, s gossip.Save) error {
 	if len(s.Nominations) > 0 && !holds(tx, bucketNominations, MaxNominations) {
-		return fmt.Errorf("over %d nominations", MaxNominations)
+		return fmt.Errorf("too many nominations (maximum %d)", MaxNominations)
 	}
 	if len(s.Claims) > 0 && !holds(tx, bucketClaims, MaxClaims) {
-		return fmt.Errorf("over %d claims", MaxClaims)
+		return fmt.Errorf("too many token claims (maximum %d)", MaxClaims)
 	}
 	return nil
 }
@@ -122,7 +122,7 @@ func holds(tx *bbolt.Tx, bucket string, bound int) bool {
 func (d *Dir) Load() (gossip.Saved, error) {
 	var s gossip.Saved
 	if err := d.view(func(tx *bbolt.Tx) (err error) { s, err = load(tx); return err }); err != nil {
-		return gossip.Saved{}, fmt.Errorf("load: %w", err)
+		return gossip.Saved{}, fmt.Errorf("load state: %w", err)
 	}
 	return s, nil
 }

@@ -14,10 +14,10 @@ func TestOwnNumbersNeverGoBack(t *testing.T) {
 	d := founded(t)
 	before := state(d)
 	for want, own := range map[string]gossip.Own{
-		"save: own contact sequence 9 is below 10, which was saved before": {Sequence: 9, Incarnation: 9, Epoch: 99, MinEpoch: 9},
-		"save: own incarnation 0 is below 1, which was saved before":       {Sequence: 99, Epoch: 99, MinEpoch: 9},
-		"save: own epoch 19 is below 20, which was saved before":           {Sequence: 99, Incarnation: 9, Epoch: 19, MinEpoch: 9},
-		"save: own lowest epoch 4 is below 5, which was saved before":      {Sequence: 99, Incarnation: 9, Epoch: 99, MinEpoch: 4},
+		"save state: this node's member record sequence cannot decrease: got 9, previously saved 10": {Sequence: 9, Incarnation: 9, Epoch: 99, MinEpoch: 9},
+		"save state: this node's incarnation cannot decrease: got 0, previously saved 1":             {Sequence: 99, Epoch: 99, MinEpoch: 9},
+		"save state: this node's epoch cannot decrease: got 19, previously saved 20":                 {Sequence: 99, Incarnation: 9, Epoch: 19, MinEpoch: 9},
+		"save state: this node's minimum epoch cannot decrease: got 4, previously saved 5":           {Sequence: 99, Incarnation: 9, Epoch: 99, MinEpoch: 4},
 	} {
 		equal(t, d.Save(gossip.Save{Own: &own, ReserveChanged: true}), want)
 		if state(d) != before {
@@ -79,14 +79,14 @@ func TestSaveRefusals(t *testing.T) {
 		claims[i] = tokens.ClaimRecord{Joiner: pki.ID{byte(i >> 16), byte(i >> 8), byte(i)}, Chain: []byte{1}}
 	}
 	for want, s := range map[string]gossip.Save{
-		"save: 1001 addresses in reserve are over the bound of 1000":                     {Reserve: many, ReserveChanged: true},
-		`save: reserve: address "x": no port`:                                            {Reserve: []gossip.Address{reserved(id, "x")}, ReserveChanged: true},
-		"save: reserve: " + id.Short() + " heard at 0 s with 17 addresses":               {Reserve: []gossip.Address{reserved(id, make([]string, 17)...)}, ReserveChanged: true},
-		"save: reserve: " + id.Short() + " heard at -1 s with 1 addresses":               {Reserve: []gossip.Address{{Located: reserved(id, "").Located, Heard: -1}}, ReserveChanged: true},
-		"save: claim of token 0700000000000000: a time of 0 s and a chain of 0 bytes":    {Claims: []tokens.ClaimRecord{{Token: pki.TokenID{7}}}},
-		"save: claim of token 0700000000000000: a time of -1 s and a chain of 1 bytes":   {Claims: []tokens.ClaimRecord{{Token: pki.TokenID{7}, At: -1, Chain: []byte{1}}}},
-		"save: claim of token 0700000000000000: a time of 0 s and a chain of 4097 bytes": {Claims: []tokens.ClaimRecord{{Token: pki.TokenID{7}, Chain: make([]byte, 4097)}}},
-		"save: over 65536 claims": {Claims: claims},
+		"save state: too many address cache entries: 1001 (maximum 1000)":                                                  {Reserve: many, ReserveChanged: true},
+		`save state: address cache: address "x": no port`:                                                                  {Reserve: []gossip.Address{reserved(id, "x")}, ReserveChanged: true},
+		"save state: address cache: entry for " + id.Short() + " has an invalid timestamp (0) or too many addresses (17)":  {Reserve: []gossip.Address{reserved(id, make([]string, 17)...)}, ReserveChanged: true},
+		"save state: address cache: entry for " + id.Short() + " has an invalid timestamp (-1) or too many addresses (1)":  {Reserve: []gossip.Address{{Located: reserved(id, "").Located, Heard: -1}}, ReserveChanged: true},
+		"save state: claim for token 0700000000000000 has an invalid timestamp (0) or admission chain length (0 bytes)":    {Claims: []tokens.ClaimRecord{{Token: pki.TokenID{7}}}},
+		"save state: claim for token 0700000000000000 has an invalid timestamp (-1) or admission chain length (1 bytes)":   {Claims: []tokens.ClaimRecord{{Token: pki.TokenID{7}, At: -1, Chain: []byte{1}}}},
+		"save state: claim for token 0700000000000000 has an invalid timestamp (0) or admission chain length (4097 bytes)": {Claims: []tokens.ClaimRecord{{Token: pki.TokenID{7}, Chain: make([]byte, 4097)}}},
+		"save state: too many token claims (maximum 65536)":                                                                {Claims: claims},
 	} {
 		equal(t, d.Save(s), want)
 		if state(d) != before {
@@ -103,7 +103,7 @@ func TestNominationsAreBounded(t *testing.T) {
 		n.TokenKey = pki.Key{1, byte(i), byte(i >> 8)}
 		many = append(many, n)
 	}
-	equal(t, d.Save(gossip.Save{Nominations: many}), "save: over 2048 nominations")
+	equal(t, d.Save(gossip.Save{Nominations: many}), "save state: too many nominations (maximum 2048)")
 	testutil.NoError(t, d.Save(gossip.Save{Nominations: many[1:]}))
 	// At the bound one may come for one that goes.
 	testutil.NoError(t, d.Save(gossip.Save{Nominations: many[:1], DropNominations: []pki.TokenID{many[1].TokenID()}}))
@@ -115,8 +115,8 @@ func TestServicesAreReplaced(t *testing.T) {
 	if n := len(testutil.Must(d.Load()).Services); n != 2 {
 		t.Errorf("%d services after a save that did not name them", n)
 	}
-	equal(t, d.Save(gossip.Save{Services: []string{"a:1", "a\n:1"}, ServicesChanged: true}), `save: services: address "a\n:1": host "a\n" is no DNS name in lower case`)
-	equal(t, d.Save(gossip.Save{Services: make([]string, 65), ServicesChanged: true}), "save: services: 65 addresses are over the bound of 64")
+	equal(t, d.Save(gossip.Save{Services: []string{"a:1", "a\n:1"}, ServicesChanged: true}), `save state: seed addresses: address "a\n:1": host "a\n" is no DNS name in lower case`)
+	equal(t, d.Save(gossip.Save{Services: make([]string, 65), ServicesChanged: true}), "save state: seed addresses: too many addresses: 65 (maximum 64)")
 	testutil.NoError(t, d.Save(gossip.Save{ServicesChanged: true}))
 	if got := testutil.Must(d.Load()).Services; got != nil {
 		t.Errorf("%q", got)

@@ -21,7 +21,8 @@ const (
 // SaveSeeds replaces the seeds of a network.
 func (d *Dir) SaveSeeds(network pki.NetworkID, seeds []gossip.Seed) error {
 	var b strings.Builder
-	fmt.Fprintf(&b, "# Written by the node: where it looks for its network when no member is where it was.\n%s %s\n", seedNetwork, network)
+	fmt.Fprintf(&b, "# Written by g2g. Lists addresses to try when no known member is reachable.\n%s %s\n",
+		seedNetwork, network)
 	for _, s := range seeds {
 		kind := seedService
 		if s.Register {

@@ -13,14 +13,14 @@ import (
 // saveServices keeps the services that an operator added, one a line.
 func saveServices(tx *bbolt.Tx, services []string) error {
 	if err := checkServices(services); err != nil {
-		return fmt.Errorf("services: %w", err)
+		return fmt.Errorf("seed addresses: %w", err)
 	}
 	return put(tx, bucketOwn, keyServices, []byte(strings.Join(services, "\n")))
 }
 
 func checkServices(services []string) error {
 	if len(services) > view.MaxServices {
-		return fmt.Errorf("%d addresses are over the bound of %d", len(services), view.MaxServices)
+		return fmt.Errorf("too many addresses: %d (maximum %d)", len(services), view.MaxServices)
 	}
 	for _, a := range services {
 		if err := pki.CheckAddress(a); err != nil {

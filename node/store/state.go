@@ -135,7 +135,7 @@ func guard(access func() error) (err error) {
 	defer func() {
 		p := recover()
 		if _, ok := p.(interface{ Addr() uintptr }); ok { // a fault in the mapped file
-			p = "it was cut short"
+			p = "the file is truncated"
 		}
 		if p != nil {
 			err = fmt.Errorf("%w: %v", ErrDamaged, p)
@@ -195,10 +195,11 @@ func (d *Dir) checkSchema() error {
 			return err
 		}
 		if len(b) != 4 {
-			return damaged(bucketMeta, keySchema, "%d bytes where 4 are needed", len(b))
+			return damaged(bucketMeta, keySchema, "value is %d bytes long, expected 4", len(b))
 		}
 		if v := binary.BigEndian.Uint32(b); v != schema {
-			return fmt.Errorf("%s has schema %d, this g2g knows %d: use the g2g that wrote it, or a newer one", StateFile, v, schema)
+			return fmt.Errorf("%s has unsupported schema version %d (expected %d); "+
+				"use the g2g version that wrote the file, or a newer one", StateFile, v, schema)
 		}
 		return checkNames(tx)
 	})
@@ -208,14 +209,14 @@ func checkNames(tx *bbolt.Tx) error {
 	err := tx.ForEach(func(name []byte, b *bbolt.Bucket) error {
 		known, ok := keys[string(name)]
 		if !ok {
-			return fmt.Errorf("%w: bucket %.40q is unknown", ErrDamaged, name)
+			return fmt.Errorf("%w: unknown bucket %.40q", ErrDamaged, name)
 		}
 		if known == nil {
 			return nil
 		}
 		return b.ForEach(func(k, _ []byte) error {
 			if !slices.Contains(known, string(k)) {
-				return fmt.Errorf("%w: key %.40q in %s is unknown", ErrDamaged, k, name)
+				return fmt.Errorf("%w: unknown key %.40q in bucket %s", ErrDamaged, k, name)
 			}
 			return nil
 		})

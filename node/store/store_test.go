@@ -42,7 +42,7 @@ func TestSecondOpenIsBusy(t *testing.T) {
 	if !errors.Is(err, ErrBusy) {
 		t.Fatal(err)
 	}
-	equal(t, err, "open folder "+d.Path()+": another process serves this folder")
+	equal(t, err, "open data directory "+d.Path()+": the data directory is in use by another process")
 	testutil.NoError(t, d.Close())
 	open(t, d.Path())
 }
@@ -132,7 +132,7 @@ func TestSecondInitRefuses(t *testing.T) {
 	if !errors.Is(err, ErrHasNetwork) {
 		t.Error(err)
 	}
-	equal(t, err, "found network: the folder belongs to a network already")
+	equal(t, err, "create network: the data directory already belongs to a network")
 	if state(d) != before {
 		t.Error("it changed something")
 	}
@@ -156,7 +156,7 @@ func TestWriteFile(t *testing.T) {
 		}
 	}
 	for _, name := range []string{"", ".", "..", "../x", "a/b", "/x", IdentityFile, FounderFile, StateFile} {
-		equal(t, d.WriteFile(name, nil, 0o600), fmt.Sprintf("write %q: it is no name for a file that may be written", name))
+		equal(t, d.WriteFile(name, nil, 0o600), fmt.Sprintf("write %q: invalid or reserved file name", name))
 	}
 }
 
@@ -181,9 +181,9 @@ func TestSaveMembership(t *testing.T) {
 	if !errors.Is(err, ErrHasNetwork) {
 		t.Error(err)
 	}
-	equal(t, err, "save membership: the folder belongs to a network already: "+f.Genesis.Network().String())
+	equal(t, err, "save membership: the data directory already belongs to a network: "+f.Genesis.Network().String())
 	equal(t, d.SaveMembership(f.Genesis, away.Chain), "save membership: verify chain: link 1: it belongs to network "+away.Genesis.Network().String()+", this one is "+f.Genesis.Network().String())
-	equal(t, d.SaveMembership(pki.Genesis{}, pki.Chain{}), "save membership: it needs a genesis and a chain")
+	equal(t, d.SaveMembership(pki.Genesis{}, pki.Chain{}), "save membership: a genesis record and an admission chain are required")
 	if state(d) != before {
 		t.Error("a refusal changed something")
 	}
@@ -210,8 +210,8 @@ func TestInitPassesRefusalsOn(t *testing.T) {
 	equal(t, d.Init(rand.Reader, nil, func(i, f *pki.Identity) (Founding, error) {
 		out, err := found(f, i)
 		return out, err
-	}), "found network: identity.key is "+testutil.Must(d.Identity()).ID().String()+", but the chain in state.db is "+testutil.Must(d.Founder()).ID().String()+"'s")
-	equal(t, d.Init(rand.Reader, nil, func(*pki.Identity, *pki.Identity) (Founding, error) { return Founding{}, nil }), "found network: it needs a genesis and a chain")
+	}), "create network: identity.key belongs to node "+testutil.Must(d.Identity()).ID().String()+", but the admission chain in state.db belongs to node "+testutil.Must(d.Founder()).ID().String()+"")
+	equal(t, d.Init(rand.Reader, nil, func(*pki.Identity, *pki.Identity) (Founding, error) { return Founding{}, nil }), "create network: a genesis record and an admission chain are required")
 	if _, _, ok, err := d.Membership(); ok || err != nil {
 		t.Errorf("%v, %v", ok, err)
 	}

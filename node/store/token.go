@@ -18,7 +18,8 @@ const (
 
 func saveClaim(tx *bbolt.Tx, c tokens.ClaimRecord) error {
 	if c.At < 0 || len(c.Chain) == 0 || len(c.Chain) > maxChain {
-		return fmt.Errorf("claim of token %s: a time of %d s and a chain of %d bytes", c.Token, c.At, len(c.Chain))
+		return fmt.Errorf("claim for token %s has an invalid timestamp (%d) or admission chain length (%d bytes)",
+			c.Token, c.At, len(c.Chain))
 	}
 	b := binary.BigEndian.AppendUint64(nil, uint64(c.At))
 	return put(tx, bucketClaims, string(c.Token[:])+string(c.Joiner[:]), append(b, c.Chain...))
@@ -51,7 +52,7 @@ func dropNomination(tx *bbolt.Tx, id pki.TokenID) error {
 
 func parseNomination(key string, b []byte, genesis pki.Genesis) (tokens.Sealed, error) {
 	if genesis.IsZero() {
-		return tokens.Sealed{}, damaged(bucketNominations, key, "there is no network that it belongs to")
+		return tokens.Sealed{}, damaged(bucketNominations, key, "found a nomination, but no network is stored")
 	}
 	e, err := pki.ParseEnvelope(bytes.Clone(b))
 	if err != nil {
@@ -62,18 +63,19 @@ func parseNomination(key string, b []byte, genesis pki.Genesis) (tokens.Sealed, 
 		return tokens.Sealed{}, damaged(bucketNominations, key, "%w", err)
 	}
 	if id := n.TokenID(); string(id[:]) != key {
-		return tokens.Sealed{}, damaged(bucketNominations, key, "it is that of token %s", id)
+		return tokens.Sealed{}, damaged(bucketNominations, key, "record belongs to a different token (%s)", id)
 	}
 	return tokens.Sealed{Nomination: n, Sealed: e}, nil
 }
 
 func parseClaim(key string, b []byte) (tokens.ClaimRecord, error) {
 	if len(b) <= 8 || len(b) > 8+maxChain {
-		return tokens.ClaimRecord{}, damaged(bucketClaims, key, "%d bytes where %d to %d are needed", len(b), 8+1, 8+maxChain)
+		return tokens.ClaimRecord{}, damaged(bucketClaims, key, "value is %d bytes long, expected %d to %d",
+			len(b), 8+1, 8+maxChain)
 	}
 	at := int64(binary.BigEndian.Uint64(b)) //nolint:gosec // checked below
 	if at < 0 {
-		return tokens.ClaimRecord{}, damaged(bucketClaims, key, "a time before 1970")
+		return tokens.ClaimRecord{}, damaged(bucketClaims, key, "timestamp is before 1970")
 	}
 	return tokens.ClaimRecord{
 		Token: pki.TokenID([]byte(key[:tokenKeySize])), Joiner: pki.ID([]byte(key[tokenKeySize:])),

@@ -70,7 +70,7 @@ func nominate(identity *pki.Identity, genesis pki.Genesis, seed byte) (tokens.Se
 	return tokens.Sealed{Nomination: n, Sealed: e}, err
 }
 
-// founded is an open folder of a network's first member.
+// founded is an open data directory of a network's first member.
 func founded(t testing.TB) *Dir {
 	t.Helper()
 	d := open(t, t.TempDir())

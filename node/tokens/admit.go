@@ -12,7 +12,7 @@ import (
 )
 
 // ErrNoToken is a token ID that fits no nomination of this node, or more than one. Nothing was changed.
-var ErrNoToken = errors.New("no such token of this node")
+var ErrNoToken = errors.New("no such token was issued by this node")
 
 // A Request is what an operator asks a token to be.
 type Request struct {
@@ -40,7 +40,8 @@ func (t *Table) Nominate(now time.Time, req Request) (token pki.Token, n pki.Nom
 		return pki.Token{}, pki.Nomination{}, err
 	}
 	if t.Take(now, []Sealed{{n, sealed}}) == 0 {
-		return pki.Token{}, pki.Nomination{}, fmt.Errorf("this node holds %d nominations: wait until some expire", len(t.entries))
+		return pki.Token{}, pki.Nomination{}, fmt.Errorf("too many tokens: this node already tracks %d; "+
+			"wait for some to expire", len(t.entries))
 	}
 	return token, n, nil
 }
@@ -150,7 +151,7 @@ func (t *Table) Revoke(now time.Time, text string) (n pki.Nomination, changed bo
 		}
 	}
 	if len(found) != 1 {
-		return n, false, fmt.Errorf("revoke %.32q: %w (%d fit)", text, ErrNoToken, len(found))
+		return n, false, fmt.Errorf("revoke %.32q: %w (%d matches)", text, ErrNoToken, len(found))
 	}
 	if found[0].RevokedAt != 0 {
 		return found[0], false, nil

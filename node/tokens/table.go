@@ -1,4 +1,5 @@
-// Package tokens keeps the public statements behind the network's tokens, and admits by the node's own.
+// Package tokens maintains the public records (nominations) of the network's join tokens. It also
+// issues this node's tokens and admits the nodes that present them.
 package tokens
 
 import (

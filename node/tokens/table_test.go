@@ -224,8 +224,8 @@ func TestClaimsAreBounded(t *testing.T) {
 func TestWhoMayNotNominateMakesNoToken(t *testing.T) {
 	_, members := newWorld(t, "a")
 	for name, n := range map[string]pki.Nomination{
-		"its own admission does not allow it to nominate": {Mode: pki.Server},
-		"a client-mode member may not nominate":           {Mode: pki.Client},
+		"this node joined with a token that does not allow it to nominate": {Mode: pki.Server},
+		"a client-mode member may not nominate":                            {Mode: pki.Client},
 	} {
 		m := members[0].admits(name, n)
 		if _, _, err := m.Nominate(start, once); err == nil || err.Error() != name || len(m.Nominations()) > 0 {

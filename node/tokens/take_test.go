@@ -213,7 +213,7 @@ func TestOthersLeaveRoomForOwnNominations(t *testing.T) {
 	for range MaxOfOne {
 		a.nominate(once)
 	}
-	if _, _, err := a.Nominate(w.now, once); err == nil || err.Error() != "this node holds 2048 nominations: wait until some expire" {
+	if _, _, err := a.Nominate(w.now, once); err == nil || err.Error() != "too many tokens: this node already tracks 2048; wait for some to expire" {
 		t.Errorf("one more of its own: %v", err)
 	}
 	if a.Take(w.now, w.many(members[3], 1)) != 1 || a.count(a.who.Key()) != MaxOfOne || len(a.Nominations()) != MaxNominations {

@@ -146,7 +146,7 @@ func TestChannelOutlivesItsConnection(t *testing.T) {
 		}
 		expect(t, shout(channel, 1), codes.OK, "")
 		n.pool.Close()
-		expect(t, shout(channel, 1), codes.Unavailable, "connect to node "+w.root.ID().String()+": the pool of connections is closed")
+		expect(t, shout(channel, 1), codes.Unavailable, "connect to node "+w.root.ID().String()+": the connection pool is closed")
 		if _, err := talk(t.Context(), channel, 1); status.Code(err) != codes.Unavailable {
 			t.Error(err)
 		}
@@ -166,7 +166,7 @@ func TestChannelFollowsThePeer(t *testing.T) {
 			asked.Add(1)
 			return *at.Load()
 		})
-		expect(t, shout(channel, 1), codes.Unavailable, "connect to node "+w.root.ID().String()+": no address is known")
+		expect(t, shout(channel, 1), codes.Unavailable, "connect to node "+w.root.ID().String()+": the peer has no known address")
 		at.Store(&[]string{"10.0.0.1:1"})
 		for range 30 { // until the backoff is long
 			if err := shout(channel, 1); status.Code(err) != codes.Unavailable {

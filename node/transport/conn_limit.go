@@ -35,9 +35,9 @@ const (
 )
 
 var (
-	errDropped = errors.New("the connection was dropped before it had proved itself")
-	errProven  = errors.New("too many connections are open here")
-	errBudget  = errors.New("too many bytes were sent before a proof")
+	errDropped = errors.New("the connection was dropped before authentication completed")
+	errProven  = errors.New("the node has too many open connections")
+	errBudget  = errors.New("the client sent too much data before authenticating")
 )
 
 // GateConfig is what a Gate needs of its node.

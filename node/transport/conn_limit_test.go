@@ -219,7 +219,7 @@ func TestProvenConnectionsAreBounded(t *testing.T) {
 			gates = append(gates, one...)
 		}
 		_, one := come(g, "192.0.2.1:1")
-		if err := one[0].prove(false); !errors.Is(err, errProven) || err.Error() != "too many connections are open here" {
+		if err := one[0].prove(false); !errors.Is(err, errProven) || err.Error() != "the node has too many open connections" {
 			t.Errorf("one more: %v", err)
 		}
 		_ = gates[5].Close()

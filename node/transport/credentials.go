@@ -16,7 +16,7 @@ import (
 // http2 is the protocol that every connection agrees on (RFC 7301, RFC 9113).
 const http2 = "h2"
 
-var errNoLeaf = errors.New("this node has no leaf")
+var errNoLeaf = errors.New("this node has no certificate")
 
 // door is one of the two services that stand on ports of their own.
 type door uint8
@@ -41,11 +41,11 @@ func tlsConfig() *tls.Config {
 func checkState(s tls.ConnectionState) error {
 	switch {
 	case s.DidResume:
-		return errors.New("a resumed session where a fresh handshake is needed")
+		return errors.New("TLS session resumption is not allowed")
 	case s.Version != tls.VersionTLS13:
-		return fmt.Errorf("%s where TLS 1.3 is needed", tls.VersionName(s.Version))
+		return fmt.Errorf("connection uses %s, but TLS 1.3 is required", tls.VersionName(s.Version))
 	case s.NegotiatedProtocol != http2:
-		return fmt.Errorf("application protocol %q where %q is needed", s.NegotiatedProtocol, http2)
+		return fmt.Errorf("negotiated application protocol %q, expected %q", s.NegotiatedProtocol, http2)
 	}
 	return nil
 }
@@ -104,11 +104,11 @@ func (neither) Info() credentials.ProtocolInfo {
 func (neither) OverrideServerName(string) error { return nil }
 
 func (neither) ServerHandshake(net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	return nil, nil, errors.New("these credentials are a client's")
+	return nil, nil, errors.New("client credentials cannot be used for a server handshake")
 }
 
 func (neither) ClientHandshake(context.Context, string, net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	return nil, nil, errors.New("these credentials are a server's")
+	return nil, nil, errors.New("server credentials cannot be used for a client handshake")
 }
 
 // serverCredentials are those of one door.
@@ -253,7 +253,8 @@ func (c peerCredentials) judge(open *connection) error {
 		return fmt.Errorf("node %s: %w", found, err)
 	}
 	if member.Mode() != pki.Server {
-		return fmt.Errorf("node %s: a %s-mode member where a %s-mode one is needed", found, member.Mode(), pki.Server)
+		return fmt.Errorf("node %s: the peer is in %s mode, but only %s-mode members accept connections",
+			found, member.Mode(), pki.Server)
 	}
 	return nil
 }

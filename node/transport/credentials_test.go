@@ -52,12 +52,12 @@ func faulty(t *testing.T, n *node) map[string]*tls.Config {
 	silent := careless(shown)
 	silent.NextProtos = nil
 	return map[string]*tls.Config{
-		"2 certificates where exactly one is needed":        careless(two),
-		"leaf: expired at ":                                 careless(expired),
-		"a *ecdsa.PublicKey where an Ed25519 key is needed": careless(plainCertificate(t)),
-		"the certificate is not signed by its own key":      careless(defaced(n.Leaf())),
+		"peer presented 2 certificates, expected exactly one": careless(two),
+		"leaf: expired at ": careless(expired),
+		"unsupported key type *ecdsa.PublicKey, expected Ed25519": careless(plainCertificate(t)),
+		"the certificate is not signed by its own key":            careless(defaced(n.Leaf())),
 		"version": old,
-		`application protocol "" where "h2" is needed`: silent,
+		`negotiated application protocol "", expected "h2"`: silent,
 	}
 }
 
@@ -85,7 +85,7 @@ func TestServerRefusesWhatNoMemberShows(t *testing.T) {
 				t.Errorf("error %v, want %q", err, want)
 			}
 		}
-		for _, want := range []string{`application protocol "" where "h2" is needed`, "version"} {
+		for _, want := range []string{`negotiated application protocol "", expected "h2"`, "version"} {
 			if err, _ := w.shake(w.root.server(registrationDoor), plainClient(configs[want])); err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("registration: error %v, want %q", err, want)
 			}
@@ -129,7 +129,7 @@ func TestClientRefusesAnybodyElse(t *testing.T) {
 		}{
 			{member.ID(), member, ""},
 			{member.ID(), other, "expected node " + member.ID().String() + ", found " + other.ID().String()},
-			{client.ID(), client, "node " + client.ID().String() + ": a client-mode member where a server-mode one is needed"},
+			{client.ID(), client, "node " + client.ID().String() + ": the peer is in client mode, but only server-mode members accept connections"},
 			{stranger.ID(), stranger, "node " + stranger.ID().String() + ": not a member of this network: its leaf is for another network"},
 			{foreign.ID(), foreign, "node " + foreign.ID().String() + ": not a member of this network: its leaf is for another network"},
 			{revoked.ID(), revoked, "node " + revoked.ID().String() + ": not a member of this network: leaf epoch 1 is revoked, 2 is the lowest accepted"},
@@ -203,7 +203,7 @@ func TestSessionsAreNotResumed(t *testing.T) {
 			t.Error("a client keeps sessions")
 		}
 		err := checkState(tls.ConnectionState{DidResume: true, Version: tls.VersionTLS13, NegotiatedProtocol: "h2"})
-		if err == nil || err.Error() != "a resumed session where a fresh handshake is needed" {
+		if err == nil || err.Error() != "TLS session resumption is not allowed" {
 			t.Errorf("a resumed session: %v", err)
 		}
 	})
@@ -219,10 +219,10 @@ func TestNoLeafNoHandshake(t *testing.T) {
 		w := newWorld(t)
 		n := w.member("10.0.0.2", pki.Server)
 		w.root.leaf.Store(nil)
-		if err, _ := w.shake(w.root.server(gossipDoor), plainClient(careless(n.Leaf().Certificate))); err == nil || err.Error() != "this node has no leaf" {
+		if err, _ := w.shake(w.root.server(gossipDoor), plainClient(careless(n.Leaf().Certificate))); err == nil || err.Error() != "this node has no certificate" {
 			t.Errorf("server: %v", err)
 		}
-		if _, err := w.shake(plainServer(careless(n.Leaf().Certificate)), w.root.client(n.ID())); err == nil || err.Error() != "this node has no leaf" {
+		if _, err := w.shake(plainServer(careless(n.Leaf().Certificate)), w.root.client(n.ID())); err == nil || err.Error() != "this node has no certificate" {
 			t.Errorf("client: %v", err)
 		}
 	})

@@ -33,17 +33,17 @@ func Visit(ctx context.Context, c PoolConfig, address string) (*grpc.ClientConn,
 	defer cancel()
 	raw, err := c.Dial(ctx, address)
 	if err != nil {
-		return nil, pki.ID{}, fmt.Errorf("visit %s: %w: %w", address, ErrUnreachable, err)
+		return nil, pki.ID{}, fmt.Errorf("connect to %s: %w: %w", address, ErrUnreachable, err)
 	}
 	conn, claims, err := peerCredentials{source: c.Source, registry: c.Registry}.greet(ctx, raw)
 	if err != nil {
 		_ = raw.Close()
-		return nil, pki.ID{}, fmt.Errorf("visit %s: %w", address, err)
+		return nil, pki.ID{}, fmt.Errorf("connect to %s: %w", address, err)
 	}
 	client, err := overOne(ctx, conn)
 	if err != nil {
 		_ = conn.Close()
-		return nil, pki.ID{}, fmt.Errorf("visit %s: %w", address, err)
+		return nil, pki.ID{}, fmt.Errorf("connect to %s: %w", address, err)
 	}
 	return client, claims.ID, nil
 }

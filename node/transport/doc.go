@@ -1,12 +1,15 @@
-// Package transport is gRPC over mutual TLS between nodes.
+// Package transport connects nodes using gRPC over mutual TLS (mTLS).
 //
-// It carries, it never decides: who is a member is pki's word, and what a call means is the handler's. TLS refuses only what
-// is malformed, expired, re-dated or badly sealed. Who is a stranger, in the wrong mode or of a revoked epoch is told so at its
-// first call, and its connection is closed a moment later.
+// Membership decisions are delegated to package pki, and request processing to a [Handler]. A
+// server's TLS handshake rejects only certificates that are malformed, expired, tampered with or
+// incorrectly signed. A caller that is not a member, is in the wrong mode or has a revoked
+// certificate completes the handshake and receives the reason on its first call. Its connection is
+// closed shortly afterward.
 //
-// A node has one Registry and one Gate for all of its ports. Gossip and Registration are two servers behind two doors; the Pool
-// holds the connections to peers. Services of programs stand behind the Gossip door, and calls of programs have connections of
-// their own in the Pool.
+// The gossip port and the registration port each have their own gRPC server. They share one
+// [Registry], which tracks open connections, and one [Gate], which limits inbound connections.
+// Application services are served on the gossip port. A [Pool] holds the outbound connections to
+// peers, with separate connections for gossip and for application calls.
 package transport
 
 import "github.com/g2g-net/g2g/pki"

@@ -23,7 +23,7 @@ func Exporter(ctx context.Context) (out [pki.ExporterSize]byte, err error) {
 func export(info credentials.AuthInfo) (out [pki.ExporterSize]byte, err error) {
 	t, ok := info.(credentials.TLSInfo)
 	if !ok {
-		return out, fmt.Errorf("export keying material: a %T connection where TLS is needed", info)
+		return out, fmt.Errorf("export keying material: expected a TLS connection, got %T", info)
 	}
 	b, err := t.State.ExportKeyingMaterial(pki.ExporterLabel, nil, len(out))
 	if err != nil {

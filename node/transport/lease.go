@@ -114,7 +114,8 @@ func (c expectedCredentials) Clone() credentials.TransportCredentials { return c
 func (c expectedCredentials) ClientHandshake(ctx context.Context, name string, dialled net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	id, ok := client.Expected(credentials.ClientHandshakeInfoFromContext(ctx).Attributes)
 	if !ok || id.IsZero() {
-		return nil, nil, fmt.Errorf("nobody is expected at %s", dialled.RemoteAddr())
+		return nil, nil, fmt.Errorf("cannot authenticate %s: no node ID is associated with the address",
+			dialled.RemoteAddr())
 	}
 	return peerCredentials{source: c.source, registry: c.registry, expected: id, programs: true}.ClientHandshake(ctx, name, dialled)
 }

@@ -42,11 +42,11 @@ const (
 
 var (
 	// ErrPoolFull says that the pool holds MaxPool peers, all of which were asked for lately. Nothing was changed.
-	ErrPoolFull = errors.New("the pool of connections is full")
+	ErrPoolFull = errors.New("the connection pool is full")
 	// ErrPoolClosed says that the pool was closed.
-	ErrPoolClosed = errors.New("the pool of connections is closed")
+	ErrPoolClosed = errors.New("the connection pool is closed")
 	// ErrNoAddress says that the peer has no address to dial. Nothing was changed.
-	ErrNoAddress = errors.New("no address is known")
+	ErrNoAddress = errors.New("the peer has no known address")
 )
 
 // A Dialer opens a raw connection to host:port.

@@ -69,7 +69,7 @@ func TestPoolIsBounded(t *testing.T) {
 			}
 		}
 		_, err := n.pool.Conn(pki.ID{2}, []string{"10.0.0.9:1"})
-		if want := "connect to node " + (pki.ID{2}).String() + ": the pool of connections is full"; !errors.Is(err, ErrPoolFull) || err.Error() != want {
+		if want := "connect to node " + (pki.ID{2}).String() + ": the connection pool is full"; !errors.Is(err, ErrPoolFull) || err.Error() != want {
 			t.Errorf("got %v, want %s", err, want)
 		}
 		if _, err := n.pool.Conn(pki.ID{1, 0, 1}, []string{"10.0.0.9:2"}); err != nil {

@@ -90,7 +90,7 @@ func AskQuery(ctx context.Context, conn grpc.ClientConnInterface, r fanout.Reque
 		return fanout.Response{}, err
 	}
 	if first.GetAccepted() == nil {
-		return fanout.Response{}, fmt.Errorf("ask query: it was neither taken nor seen")
+		return fanout.Response{}, fmt.Errorf("send query: the peer did not acknowledge the query")
 	}
 	accepted(first.GetAccepted().GetSeen())
 	if first.GetAccepted().GetSeen() {
@@ -109,7 +109,7 @@ func AskQuery(ctx context.Context, conn grpc.ClientConnInterface, r fanout.Reque
 			return fanout.Response{}, err
 		}
 	}
-	return fanout.Response{}, fmt.Errorf("ask query: the answers came in more than %d messages", maxParts)
+	return fanout.Response{}, fmt.Errorf("send query: the peer sent too many response messages (limit %d)", maxParts)
 }
 
 // Warm tells whether there is a connection for a program's calls to a peer.

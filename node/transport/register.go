@@ -79,11 +79,12 @@ func greet(ctx context.Context, conn *grpc.ClientConn, leaf pki.LeafClaims, netw
 	acceptor, err := trust.Judge(leaf)
 	switch {
 	case err != nil:
-		err = fmt.Errorf("register: %w: the acceptor is no member: %w", ErrRefused, err)
+		err = fmt.Errorf("register: %w: cannot verify the remote node's membership: %w", ErrRefused, err)
 	case acceptor.Mode() != pki.Server:
-		err = fmt.Errorf("register: %w: the acceptor is a %s-mode member", ErrRefused, acceptor.Mode())
+		err = fmt.Errorf("register: %w: the remote node is in %s mode and cannot admit nodes", ErrRefused, acceptor.Mode())
 	case acceptor.ID != welcome.Contact.ID:
-		err = fmt.Errorf("register: %w: the acceptor shows the contact of %s, its leaf is %s's", ErrRefused, welcome.Contact.ID.Short(), acceptor.ID.Short())
+		err = fmt.Errorf("register: %w: the remote node sent the member record of %s, but its certificate belongs to %s",
+			ErrRefused, welcome.Contact.ID.Short(), acceptor.ID.Short())
 	}
 	return stream, welcome, err
 }
@@ -96,7 +97,7 @@ func Register(ctx context.Context, conn *grpc.ClientConn, leaf pki.LeafClaims, j
 	slow := time.AfterFunc(greetTimeout, cancel)
 	stream, welcome, err := greet(ctx, conn, leaf, j.Token.Network)
 	if !slow.Stop() {
-		err = crowded(fmt.Errorf("register: %w: no welcome within %s", ErrUnreachable, greetTimeout))
+		err = crowded(fmt.Errorf("register: %w: no response within %s", ErrUnreachable, greetTimeout))
 	}
 	if err != nil {
 		return Outcome{}, err
@@ -117,7 +118,7 @@ func Register(ctx context.Context, conn *grpc.ClientConn, leaf pki.LeafClaims, j
 		out.Warning, err = wire.ParseDone(resp.GetDone())
 	}
 	if err != nil {
-		out.Warning = fmt.Sprintf("the acceptor went away before it dialled back: %v", err)
+		out.Warning = fmt.Sprintf("the remote node disconnected before confirming that this node is reachable: %v", err)
 	}
 	return out, nil
 }
@@ -166,7 +167,7 @@ func remote(what string, err error) error {
 // crowded is the error of a connection that the other end took, and then did not go on with.
 func crowded(err error) error {
 	if errors.Is(err, ErrUnreachable) {
-		return fmt.Errorf("%w: %w", ErrCrowded, err)
+		return fmt.Errorf("%w (%w)", err, ErrCrowded)
 	}
 	return err
 }
@@ -177,5 +178,6 @@ func explainClock(err error, theirs time.Time) error {
 	if off.Abs() <= pki.Tolerance {
 		return err
 	}
-	return fmt.Errorf("%w (this clock says %s, the acceptor's %s)", err, time.Now().UTC().Format(time.RFC3339), theirs.UTC().Format(time.RFC3339))
+	return fmt.Errorf("%w (clocks differ: local time is %s, remote time is %s)",
+		err, time.Now().UTC().Format(time.RFC3339), theirs.UTC().Format(time.RFC3339))
 }

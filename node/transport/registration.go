@@ -24,11 +24,11 @@ var (
 	// ErrCrowded says that the node at the address takes no registration for the moment: it refuses more of them, dropped this one
 	// for others, or is slow to greet after it has shown itself. Such an error is an ErrUnreachable, too. Nothing was changed; trying again in a second
 	// helps.
-	ErrCrowded = errors.New("no registration for the moment")
+	ErrCrowded = errors.New("the remote node may be overloaded")
 	// ErrOtherNetwork says that the node at the address is of another network than the token. Nothing was changed.
 	ErrOtherNetwork = errors.New("is a member of another network")
 
-	errOnce = errors.New("the connection of the registration has ended")
+	errOnce = errors.New("the registration connection is closed")
 )
 
 // DialRegistration connects to a Registration port for one registration and tells who answered. This end shows nothing of
@@ -53,10 +53,21 @@ func DialRegistration(ctx context.Context, dial Dialer, address string, network 
 	client, err := overOne(ctx, conn)
 	if err != nil {
 		_ = raw.Close()
+		if errors.Is(err, http2HandshakeError{}) {
+			// The gossip port fails at this point, because it requires a client certificate.
+			err = fmt.Errorf("%w; check that this is the registration port (default 7402)", err)
+		}
 		return nil, pki.LeafClaims{}, fmt.Errorf("register at %s: %w", address, err)
 	}
 	return client, claims, nil
 }
+
+// http2HandshakeError reports that the remote node did not start HTTP/2 after the TLS handshake.
+// Overload is one possible cause, so it matches ErrCrowded as well as ErrUnreachable.
+type http2HandshakeError struct{}
+
+func (http2HandshakeError) Error() string   { return "handshake failed" }
+func (http2HandshakeError) Unwrap() []error { return []error{ErrCrowded, ErrUnreachable} }
 
 // overOne makes a client of one connection, once the other end has answered in HTTP/2 over it.
 func overOne(ctx context.Context, conn net.Conn) (*grpc.ClientConn, error) {
@@ -71,7 +82,7 @@ func overOne(ctx context.Context, conn net.Conn) (*grpc.ClientConn, error) {
 	for state := client.GetState(); state != connectivity.Ready; state = client.GetState() {
 		if state == connectivity.TransientFailure || !client.WaitForStateChange(ctx, state) {
 			_ = client.Close()
-			return nil, crowded(fmt.Errorf("%w: no answer to the handshake", ErrUnreachable))
+			return nil, http2HandshakeError{}
 		}
 	}
 	return client, nil
@@ -122,7 +133,7 @@ func (s shaken) Clone() credentials.TransportCredentials { return s }
 func (shaken) ClientHandshake(_ context.Context, _ string, conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	t, ok := conn.(*tls.Conn)
 	if !ok {
-		return nil, nil, errors.New("a connection without its handshake")
+		return nil, nil, errors.New("the connection has not completed a TLS handshake")
 	}
 	return t, tlsInfo(t), nil
 }

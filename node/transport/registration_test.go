@@ -119,7 +119,7 @@ func TestBothEndsExportTheSame(t *testing.T) {
 		if _, err := Exporter(t.Context()); err == nil || err.Error() != "export keying material: no connection in the context" {
 			t.Errorf("no connection: %v", err)
 		}
-		if _, err := export(nil); err == nil || err.Error() != "export keying material: a <nil> connection where TLS is needed" {
+		if _, err := export(nil); err == nil || err.Error() != "export keying material: expected a TLS connection, got <nil>" {
 			t.Errorf("no TLS: %v", err)
 		}
 	})
@@ -183,7 +183,7 @@ func TestRegistrationNeverReconnects(t *testing.T) {
 		if err == nil {
 			_, err = ask(stream, aHello)
 		}
-		expect(t, err, codes.Unavailable, `connection error: desc = "transport: Error while dialing: the connection of the registration has ended"`)
+		expect(t, err, codes.Unavailable, `connection error: desc = "transport: Error while dialing: the registration connection is closed"`)
 	})
 }
 
@@ -276,6 +276,19 @@ func TestRegistrationPortHasNothingElse(t *testing.T) {
 			}
 			conn := w.member("10.0.0.2", pki.Server).dial(w.root)
 			expect(t, call(conn, r.Method), codes.PermissionDenied, "refused "+r.Method+": not allowed on this port")
+		}
+	})
+}
+
+func TestRegistrationAtGossipPortSuggestsRegistrationPort(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		address := w.root.gossip(gossipServer{}).address
+		network := w.root.Trust().Genesis.Network().Pin()
+		_, _, err := DialRegistration(t.Context(), w.net.Host("10.0.0.2").Dial, address, network)
+		want := "register at " + address + ": handshake failed; check that this is the registration port (default 7402)"
+		if !errors.Is(err, ErrCrowded) || !errors.Is(err, ErrUnreachable) || err.Error() != want {
+			t.Errorf("got %v, want %s", err, want)
 		}
 	})
 }

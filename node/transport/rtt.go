@@ -27,7 +27,7 @@ func (p *Pool) Measure(ctx context.Context, id pki.ID, addresses []string, count
 	for calls := 0; len(rtts) < count && calls < 2*count+1; calls++ {
 		rtt, over, answered, err := timed(ctx, conn, number)
 		if err != nil {
-			return rtts, fmt.Errorf("measure node %s: %w", id, err)
+			return rtts, fmt.Errorf("measure RTT to node %s: %w", id, err)
 		}
 		if over == warm {
 			rtts = append(rtts, rtt)

@@ -199,7 +199,7 @@ func Ask(ctx context.Context, conn grpc.ClientConnInterface, gate *wire.Gate, re
 	case *gossippb.ReachRequest:
 		pb, err = client.Reach(ctx, encoded, options...)
 	default:
-		return nil, fmt.Errorf("ask: a %T is no request", req)
+		return nil, fmt.Errorf("send request: unsupported request type %T", req)
 	}
 	if err != nil {
 		return nil, err

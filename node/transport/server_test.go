@@ -181,13 +181,13 @@ func TestCredentialsHaveOneDirection(t *testing.T) {
 			t.Errorf("%T", c)
 		}
 	}
-	if _, _, err := (serverCredentials{}).ClientHandshake(t.Context(), "", nil); err == nil || err.Error() != "these credentials are a server's" {
+	if _, _, err := (serverCredentials{}).ClientHandshake(t.Context(), "", nil); err == nil || err.Error() != "server credentials cannot be used for a client handshake" {
 		t.Error(err)
 	}
-	if _, _, err := (peerCredentials{}).ServerHandshake(nil); err == nil || err.Error() != "these credentials are a client's" {
+	if _, _, err := (peerCredentials{}).ServerHandshake(nil); err == nil || err.Error() != "client credentials cannot be used for a server handshake" {
 		t.Error(err)
 	}
-	if _, _, err := (shaken{}).ClientHandshake(t.Context(), "", new(sham)); err == nil || err.Error() != "a connection without its handshake" {
+	if _, _, err := (shaken{}).ClientHandshake(t.Context(), "", new(sham)); err == nil || err.Error() != "the connection has not completed a TLS handshake" {
 		t.Error(err)
 	}
 }

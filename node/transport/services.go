@@ -50,12 +50,12 @@ func CollectServices(register func(grpc.ServiceRegistrar)) (Services, error) {
 func (s Services) Intercept(unary []grpc.UnaryServerInterceptor, streams []grpc.StreamServerInterceptor) (Services, error) {
 	for i, f := range unary {
 		if f == nil {
-			return Services{}, fmt.Errorf("interceptor %d of unary calls is nil", i)
+			return Services{}, fmt.Errorf("unary interceptor %d is nil", i)
 		}
 	}
 	for i, f := range streams {
 		if f == nil {
-			return Services{}, fmt.Errorf("interceptor %d of streams is nil", i)
+			return Services{}, fmt.Errorf("stream interceptor %d is nil", i)
 		}
 	}
 	s.unary, s.streams = slices.Clone(unary), slices.Clone(streams)
@@ -108,11 +108,11 @@ func (c *collector) RegisterService(desc *grpc.ServiceDesc, impl any) {
 func (c *collector) check(desc *grpc.ServiceDesc, impl any) error {
 	switch {
 	case desc.ServiceName == "":
-		return errors.New("it has no name")
+		return errors.New("the service name is empty")
 	case reserved("/" + desc.ServiceName + "/"):
-		return errors.New("the packages g2g and g2g.* are the node's own")
+		return errors.New("the packages g2g and g2g.* are reserved")
 	case len(c.list) >= view.MaxServes:
-		return fmt.Errorf("a node serves at most %d", view.MaxServes)
+		return fmt.Errorf("too many services (maximum %d per node)", view.MaxServes)
 	case slices.ContainsFunc(c.list, func(s service) bool { return s.desc.ServiceName == desc.ServiceName }):
 		return errors.New("registered twice")
 	case pki.CheckServiceName(desc.ServiceName) != nil: // peers could not be told of it
@@ -122,7 +122,7 @@ func (c *collector) check(desc *grpc.ServiceDesc, impl any) error {
 	}
 	wanted := reflect.TypeOf(desc.HandlerType).Elem()
 	if wanted.Kind() == reflect.Interface && !reflect.TypeOf(impl).Implements(wanted) {
-		return fmt.Errorf("a %T is no %s", impl, wanted)
+		return fmt.Errorf("%T does not implement %s", impl, wanted)
 	}
 	return nil
 }
@@ -173,7 +173,7 @@ func decodeBounded(decode func(any) error, v any, most int) error {
 	}
 	m, ok := v.(proto.Message)
 	if !ok {
-		return status.Errorf(codes.Internal, "a %T where a message is needed", v)
+		return status.Errorf(codes.Internal, "%T is not a protobuf message", v)
 	}
 	b := taken.ProtoReflect().GetUnknown()
 	if len(b) > most {

@@ -21,10 +21,10 @@ import (
 
 func TestServicesAreChecked(t *testing.T) {
 	for _, c := range []struct{ name, want string }{
-		{"", `service "": it has no name`},
-		{"g2g", `service "g2g": the packages g2g and g2g.* are the node's own`},
-		{"g2g.gossip.v1.Gossip", `service "g2g.gossip.v1.Gossip": the packages g2g and g2g.* are the node's own`},
-		{"g2g.other.Echo", `service "g2g.other.Echo": the packages g2g and g2g.* are the node's own`},
+		{"", `service "": the service name is empty`},
+		{"g2g", `service "g2g": the packages g2g and g2g.* are reserved`},
+		{"g2g.gossip.v1.Gossip", `service "g2g.gossip.v1.Gossip": the packages g2g and g2g.* are reserved`},
+		{"g2g.other.Echo", `service "g2g.other.Echo": the packages g2g and g2g.* are reserved`},
 		{"test.First", `service "test.First": registered twice`},
 		{"g2gether.Echo", ""},
 	} {
@@ -43,7 +43,7 @@ func TestServicesAreChecked(t *testing.T) {
 		r.RegisterService(echoDesc("test.A"), time.Now())
 		r.RegisterService(echoDesc("g2g.B"), &echo{})
 	})
-	want := "service \"test.A\": a time.Time is no transport.echoServer\nservice \"g2g.B\": the packages g2g and g2g.* are the node's own"
+	want := "service \"test.A\": time.Time does not implement transport.echoServer\nservice \"g2g.B\": the packages g2g and g2g.* are reserved"
 	if err == nil || err.Error() != want {
 		t.Errorf("got %v, want %s", err, want)
 	}

@@ -104,7 +104,7 @@ func AskTransfer(ctx context.Context, conn grpc.ClientConnInterface, have []byte
 		size += len(item)
 	}
 	if size > room {
-		return fmt.Errorf("ask for data: %d bytes where there is room for %d", size, room)
+		return fmt.Errorf("request data: the peer sent %d bytes, more than the requested maximum of %d", size, room)
 	}
 	if err := take(resp.GetItems()); err != nil {
 		return err

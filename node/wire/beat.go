@@ -25,7 +25,7 @@ const (
 
 // parseBeats takes at most gossip.MaxBeats beats whose places are below limit, none of them twice.
 func parseBeats(b []byte, limit int) ([]gossip.IndexedBeat, error) {
-	n, err := countOf("beats", b, beatSize, gossip.MaxBeats)
+	n, err := countOf("heartbeats", b, beatSize, gossip.MaxBeats)
 	if err != nil || n == 0 {
 		return nil, err
 	}
@@ -35,11 +35,11 @@ func parseBeats(b []byte, limit int) ([]gossip.IndexedBeat, error) {
 		beat := parseBeat(b)
 		switch {
 		case beat.Index >= limit:
-			return nil, fmt.Errorf("beat at place %d where there are %d", beat.Index, limit)
+			return nil, fmt.Errorf("heartbeat index %d is out of range (%d entries)", beat.Index, limit)
 		case seen[beat.Index]:
-			return nil, fmt.Errorf("two beats at place %d", beat.Index)
+			return nil, fmt.Errorf("duplicate heartbeat at index %d", beat.Index)
 		case beat.Sequence == 0 || beat.Sequence > view.LadderLength:
-			return nil, fmt.Errorf("beat of sequence %d where 1 to %d are allowed", beat.Sequence, view.LadderLength)
+			return nil, fmt.Errorf("heartbeat sequence %d is out of range (1 to %d)", beat.Sequence, view.LadderLength)
 		}
 		seen[beat.Index] = true
 		beats = append(beats, beat)
@@ -62,10 +62,10 @@ func parseBeat(b []byte) gossip.IndexedBeat {
 // countOf tells how many items of a fixed size stand in b.
 func countOf(what string, b []byte, size, bound int) (int, error) {
 	if len(b)%size != 0 {
-		return 0, fmt.Errorf("%s of %d bytes are no multiple of %d", what, len(b), size)
+		return 0, fmt.Errorf("%s: length %d is not a multiple of %d bytes", what, len(b), size)
 	}
 	if n := len(b) / size; n > bound {
-		return 0, fmt.Errorf("%d %s are over the bound of %d", n, what, bound)
+		return 0, fmt.Errorf("%d %s exceed the limit of %d", n, what, bound)
 	}
 	return len(b) / size, nil
 }
@@ -74,7 +74,7 @@ func countOf(what string, b []byte, size, bound int) (int, error) {
 func checkPlaces(beats []gossip.IndexedBeat, first int, contacts []*view.Contact) error {
 	for _, b := range beats {
 		if b.Index >= first && b.Contact != low(contacts[b.Index-first]) {
-			return fmt.Errorf("beat at place %d belongs to another contact", b.Index)
+			return fmt.Errorf("heartbeat at index %d does not match its member record", b.Index)
 		}
 	}
 	return nil
@@ -131,14 +131,14 @@ func parseDigest(b []byte) ([]view.Version, error) {
 	var contact uint32
 	for len(b) > 0 {
 		if len(digest) == gossip.MaxDigest {
-			return nil, fmt.Errorf("versions are over the bound of %d", gossip.MaxDigest)
+			return nil, fmt.Errorf("digest has too many entries (maximum %d)", gossip.MaxDigest)
 		}
 		if len(b) < leastVersion {
-			return nil, errors.New("a version is cut off")
+			return nil, errors.New("digest entry is truncated")
 		}
 		later, n := binary.Varint(b[leastVersion-1:])
 		if n <= 0 || later != int64(int32(later)) { //nolint:gosec // that is the question
-			return nil, errors.New("a version's contact is no difference of 32 bits")
+			return nil, errors.New("sequence delta in digest entry is not a valid 32-bit varint")
 		}
 		contact += uint32(later) //nolint:gosec // modulo 2^32, as it was made
 		digest = append(digest, view.Version{

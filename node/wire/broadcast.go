@@ -15,7 +15,7 @@ const maxBroadcasts = broadcasts.MaxBatchBytes / 200
 // broadcasts accepts those of members.
 func (g *Gate) broadcasts(list []*gossippb.Broadcast) ([]broadcasts.Sealed, error) {
 	if len(list) > maxBroadcasts {
-		return nil, fmt.Errorf("%d broadcasts are over the bound of %d", len(list), maxBroadcasts)
+		return nil, fmt.Errorf("too many broadcasts: %d (maximum %d)", len(list), maxBroadcasts)
 	}
 	var out []broadcasts.Sealed
 	for _, pb := range list {
@@ -36,7 +36,8 @@ func (g *Gate) broadcast(pb *gossippb.Broadcast) (s broadcasts.Sealed, err error
 		return s, fmt.Errorf("broadcast: %w", err)
 	}
 	if s.Chain.Subject() != s.Statement.Key {
-		return s, fmt.Errorf("broadcast: the chain is %s's, not its sender's", s.Chain.Subject().ID().Short())
+		return s, fmt.Errorf("broadcast: the admission chain belongs to %s, not to the sender",
+			s.Chain.Subject().ID().Short())
 	}
 	s.Broadcast, err = pki.OpenBroadcast(s.Statement, g.network)
 	return s, err

@@ -42,7 +42,7 @@ func TestForgedBroadcasts(t *testing.T) {
 		why  string
 	}{
 		"no chain":                   {w.sent(w.joiner, pki.Chain{}, b), "broadcast: parse chain: cut short: 0 bytes where 1 are needed"},
-		"another's chain":            {w.sent(w.joiner, w.serverChain, b), "broadcast: the chain is " + w.server.ID().Short() + "'s, not its sender's"},
+		"another's chain":            {w.sent(w.joiner, w.serverChain, b), "broadcast: the admission chain belongs to " + w.server.ID().Short() + ", not to the sender"},
 		"a chain of another network": {w.sent(w.server, testutil.Must(pki.AdmitRoot(w.founder, elsewhere, w.server.Key(), now)), b), "broadcast: verify chain: link 1: it belongs to network " + elsewhere.Network().String() + ", this one is " + w.genesis.Network().String()},
 		"of another network":         {foreign, "open broadcast: the seal does not fit"},
 		"bent":                       {bent, "open broadcast: the seal does not fit"},

@@ -29,10 +29,11 @@ func Bind(network pki.NetworkID, acceptor pki.ID, exporter [pki.ExporterSize]byt
 // no more: pki.Claim.Verify judges them, since its verdict decides what the joiner may be told.
 func (g *Gate) Claim(now time.Time, pb *gossippb.ClaimRequest, acceptor pki.ID, nominator pki.Pin) (pki.Claim, *view.Contact, error) {
 	if n := len(pb.GetExporter()); n != pki.ExporterSize {
-		return pki.Claim{}, nil, fmt.Errorf("read claim: exporter of %d bytes where %d are needed", n, pki.ExporterSize)
+		return pki.Claim{}, nil, fmt.Errorf("read claim: TLS exporter value is %d bytes long, expected %d",
+			n, pki.ExporterSize)
 	}
 	if n := len(pb.GetNonce()); n != pki.NonceSize {
-		return pki.Claim{}, nil, fmt.Errorf("read claim: nonce of %d bytes where %d are needed", n, pki.NonceSize)
+		return pki.Claim{}, nil, fmt.Errorf("read claim: nonce is %d bytes long, expected %d", n, pki.NonceSize)
 	}
 	exporter, nonce := [pki.ExporterSize]byte(pb.GetExporter()), [pki.NonceSize]byte(pb.GetNonce())
 	claim, contact, err := g.claim(now, pb, acceptor, nominator, exporter, nonce)
@@ -57,7 +58,7 @@ func (g *Gate) claim(now time.Time, pb claimer, acceptor pki.ID, nominator pki.P
 		return pki.Claim{}, nil, fmt.Errorf("token: %w", err)
 	}
 	if a, b := len(pb.GetTokenSeal()), len(pb.GetIdentitySeal()); a != pki.SealSize || b != pki.SealSize {
-		return pki.Claim{}, nil, fmt.Errorf("seals of %d and %d bytes where %d are needed", a, b, pki.SealSize)
+		return pki.Claim{}, nil, fmt.Errorf("signatures are %d and %d bytes long, expected %d each", a, b, pki.SealSize)
 	}
 	m, err := parseMode(pb.GetMode())
 	if err != nil {
@@ -68,7 +69,8 @@ func (g *Gate) claim(now time.Time, pb claimer, acceptor pki.ID, nominator pki.P
 		return pki.Claim{}, nil, err
 	}
 	if contact.Mode != m {
-		return pki.Claim{}, nil, fmt.Errorf("it asks for %s mode, its contact says %s mode", m, contact.Mode)
+		return pki.Claim{}, nil, fmt.Errorf("the node requested %s mode, but its member record specifies %s mode",
+			m, contact.Mode)
 	}
 	return pki.Claim{
 		Binding:      Bind(g.network, acceptor, exporter, nonce, key.TokenID(nominator), contact),
@@ -95,13 +97,13 @@ func (g *Gate) Decision(pb *gossippb.ClaimResponse, claim pki.Claim, nominator p
 	if len(pb.GetChain()) == 0 {
 		reason, err := text("refusal", pb.GetRefusal())
 		if err != nil {
-			return pki.Chain{}, nil, fmt.Errorf("read decision: %w", err)
+			return pki.Chain{}, nil, fmt.Errorf("read nominator's response: %w", err)
 		}
 		return pki.Chain{}, &pki.Refusal{Reason: reason, Proven: pb.GetProven()}, nil
 	}
 	chain, err := g.admission(pb.GetChain(), claim.JoinerKey, claim.Binding.Mode, nominator.Pin())
 	if err != nil {
-		return pki.Chain{}, nil, fmt.Errorf("read decision: %w", err)
+		return pki.Chain{}, nil, fmt.Errorf("read nominator's response: %w", err)
 	}
 	return chain, nil, nil
 }
@@ -113,11 +115,12 @@ func (g *Gate) admission(b []byte, joiner pki.Key, mode pki.Mode, nominator pki.
 	case err != nil:
 		return pki.Chain{}, err
 	case chain.Subject() != joiner:
-		return pki.Chain{}, fmt.Errorf("the chain is %s's", chain.Subject().ID().Short())
+		return pki.Chain{}, fmt.Errorf("the admission chain belongs to another node (%s)", chain.Subject().ID().Short())
 	case chain.Mode() != mode:
-		return pki.Chain{}, fmt.Errorf("the chain is for %s mode, %s mode was asked for", chain.Mode(), mode)
+		return pki.Chain{}, fmt.Errorf("the admission chain grants %s mode, but %s mode was requested", chain.Mode(), mode)
 	case chain.Nominator().Pin() != nominator:
-		return pki.Chain{}, fmt.Errorf("the chain is by %s, who did not make the token", chain.Nominator().Short())
+		return pki.Chain{}, fmt.Errorf("the admission was signed by %s, which did not issue the token",
+			chain.Nominator().Short())
 	}
 	return chain, nil
 }

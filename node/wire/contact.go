@@ -29,18 +29,18 @@ func (g *Gate) JoinerContact(now time.Time, pb *gossippb.Envelope) (*view.Contac
 func checkMember(c *view.Contact) error {
 	switch {
 	case c.Chain.IsZero():
-		return errors.New("it has no chain")
+		return errors.New("missing admission chain")
 	case c.Chain.Subject() != c.Key:
-		return fmt.Errorf("the chain is %s's", c.Chain.Subject().ID().Short())
+		return fmt.Errorf("the admission chain belongs to another node (%s)", c.Chain.Subject().ID().Short())
 	case c.Chain.Mode() != c.Mode:
-		return fmt.Errorf("it says %s mode, its chain %s mode", c.Mode, c.Chain.Mode())
+		return fmt.Errorf("the record specifies %s mode, but its admission chain grants %s mode", c.Mode, c.Chain.Mode())
 	}
 	return nil
 }
 
 func checkJoiner(c *view.Contact) error {
 	if !c.Chain.IsZero() {
-		return errors.New("it has a chain already")
+		return errors.New("a joining node must not already have an admission chain")
 	}
 	return nil
 }
@@ -49,7 +49,7 @@ func checkJoiner(c *view.Contact) error {
 func (g *Gate) contact(now time.Time, pb *gossippb.Envelope, standing func(*view.Contact) error) (*view.Contact, error) {
 	e, err := ParseEnvelope(pb)
 	if err != nil {
-		return nil, fmt.Errorf("read contact: %w", err)
+		return nil, fmt.Errorf("read member record: %w", err)
 	}
 	newest, _ := g.contacts.get(e.Key)
 	c, known := newest, newest != nil && sameEnvelope(newest.Sealed, e)
@@ -58,14 +58,14 @@ func (g *Gate) contact(now time.Time, pb *gossippb.Envelope, standing func(*view
 	} else {
 		g.counts.contacts.Add(1)
 		if c, err = g.open(e); err != nil {
-			return nil, fmt.Errorf("read contact: %w", err)
+			return nil, fmt.Errorf("read member record: %w", err)
 		}
 	}
 	if err = standing(c); err == nil {
 		err = checkLife(now, c.NotAfter)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read contact of %s: %w", c.ID.Short(), err)
+		return nil, fmt.Errorf("read member record of %s: %w", c.ID.Short(), err)
 	}
 	if newest == nil || c.Sequence > newest.Sequence {
 		g.contacts.put(e.Key, c)
@@ -80,13 +80,13 @@ func (g *Gate) open(e pki.Envelope) (*view.Contact, error) {
 	}
 	var pb gossippb.Contact
 	if err := proto.Unmarshal(e.Payload, &pb); err != nil {
-		return nil, errors.New("the payload is no contact")
+		return nil, errors.New("malformed protobuf payload")
 	}
 	if !bytes.Equal(pb.GetNetwork(), g.network[:]) {
-		return nil, errors.New("it names another network")
+		return nil, errors.New("the record belongs to another network")
 	}
 	if !bytes.Equal(pb.GetKey(), e.Key[:]) {
-		return nil, errors.New("it names another key than the one that sealed it")
+		return nil, errors.New("the key in the record does not match the signing key")
 	}
 	c, err := parseContact(&pb)
 	if err != nil {
@@ -104,14 +104,15 @@ func (g *Gate) open(e pki.Envelope) (*view.Contact, error) {
 // parseContact takes the fields that stand for themselves.
 func parseContact(pb *gossippb.Contact) (*view.Contact, error) {
 	if low, high := pb.GetProtocolMin(), pb.GetProtocolMax(); !speaks(low, high) {
-		return nil, fmt.Errorf("it speaks protocol %d to %d, this node %d", low, high, ProtocolVersion)
+		return nil, fmt.Errorf("the peer supports protocol versions %d to %d, but this node uses version %d",
+			low, high, ProtocolVersion)
 	}
 	m, err := parseMode(pb.GetMode())
 	if err != nil {
 		return nil, err
 	}
 	if len(pb.GetAnchor()) != len(view.Link{}) {
-		return nil, fmt.Errorf("anchor of %d bytes where %d are needed", len(pb.GetAnchor()), len(view.Link{}))
+		return nil, fmt.Errorf("hash chain anchor is %d bytes long, expected %d", len(pb.GetAnchor()), len(view.Link{}))
 	}
 	c := &view.Contact{
 		Name:        pb.GetName(),
@@ -148,20 +149,20 @@ func checkFields(c *view.Contact) error {
 	case !c.Mode.Valid():
 		return fmt.Errorf("unknown %s", c.Mode)
 	case c.Sequence == 0:
-		return errors.New("sequence 0 where 1 is the first")
+		return errors.New("sequence must be at least 1")
 	case c.Incarnation == 0:
-		return errors.New("incarnation 0 where 1 is the first")
+		return errors.New("incarnation must be at least 1")
 	case c.Epoch < c.MinEpoch:
-		return fmt.Errorf("epoch %d is below its own lowest accepted, %d", c.Epoch, c.MinEpoch)
+		return fmt.Errorf("certificate epoch %d is below the record's minimum epoch %d", c.Epoch, c.MinEpoch)
 	case c.Period < view.MinPeriod || c.Period > view.MaxPeriod:
-		return fmt.Errorf("period of %s where %s to %s are allowed", c.Period, view.MinPeriod, view.MaxPeriod)
+		return fmt.Errorf("heartbeat interval %s is out of range (%s to %s)", c.Period, view.MinPeriod, view.MaxPeriod)
 	case c.Mode == pki.Client && len(c.Addresses) > 0:
-		return errors.New("a client-mode member has no addresses")
+		return errors.New("a client-mode member cannot advertise addresses")
 	}
 	if err := checkAddresses("addresses", c.Addresses, view.MaxAddresses); err != nil {
 		return err
 	}
-	if err := checkAddresses("services", c.Services, view.MaxServices); err != nil {
+	if err := checkAddresses("seed addresses", c.Services, view.MaxServices); err != nil {
 		return err
 	}
 	if err := pki.CheckTags(c.Tags); err != nil {
@@ -174,16 +175,16 @@ func checkFields(c *view.Contact) error {
 func checkServes(c *view.Contact) error {
 	switch {
 	case len(c.Serves) > view.MaxServes:
-		return fmt.Errorf("%d names of gRPC services are over the bound of %d", len(c.Serves), view.MaxServes)
+		return fmt.Errorf("too many gRPC services: %d (maximum %d)", len(c.Serves), view.MaxServes)
 	case c.Mode == pki.Client && len(c.Serves) > 0:
-		return errors.New("a client-mode member serves nothing")
+		return errors.New("a client-mode member cannot serve gRPC services")
 	}
 	for i, name := range c.Serves {
 		if err := pki.CheckServiceName(name); err != nil {
 			return err
 		}
 		if i > 0 && name <= c.Serves[i-1] {
-			return fmt.Errorf("service name %q: it stands twice, or before one that comes first", name)
+			return fmt.Errorf("service name %q: names must be unique and sorted", name)
 		}
 	}
 	return nil
@@ -192,7 +193,7 @@ func checkServes(c *view.Contact) error {
 // checkAddresses reports the first address that nobody can dial, that stands twice or that is one too many.
 func checkAddresses(what string, list []string, bound int) error {
 	if len(list) > bound {
-		return fmt.Errorf("%d %s are over the bound of %d", len(list), what, bound)
+		return fmt.Errorf("%d %s exceed the limit of %d", len(list), what, bound)
 	}
 	seen := make(map[string]bool, len(list))
 	for _, a := range list {
@@ -200,7 +201,7 @@ func checkAddresses(what string, list []string, bound int) error {
 			return fmt.Errorf("%s: %w", what, err)
 		}
 		if seen[a] {
-			return fmt.Errorf("%s: %q stands twice", what, a)
+			return fmt.Errorf("%s: duplicate address %q", what, a)
 		}
 		seen[a] = true
 	}
@@ -215,9 +216,10 @@ func (u untimely) Error() string { return string(u) }
 func checkLife(now time.Time, notAfter int64) error {
 	switch at := now.Unix(); {
 	case now.Add(-pki.Tolerance).Unix() > notAfter:
-		return untimely(fmt.Sprintf("it expired %s ago", pki.Span(at-max(notAfter, 0))))
+		return untimely(fmt.Sprintf("the record expired %s ago", pki.Span(at-max(notAfter, 0))))
 	case now.Add(MaxContactLife).Unix() < notAfter:
-		return untimely(fmt.Sprintf("it lives for more than %d days: is a clock wrong?", MaxContactLife/(24*time.Hour)))
+		return untimely(fmt.Sprintf("the record expires more than %d days from now; check the clocks on both nodes",
+			MaxContactLife/(24*time.Hour)))
 	}
 	return nil
 }

@@ -72,47 +72,47 @@ func TestContactRefusals(t *testing.T) {
 		change func(*gossippb.Contact)
 		want   string
 	}{
-		"network":            {func(c *gossippb.Contact) { c.Network[0]++ }, "read contact: it names another network"},
-		"network length":     {func(c *gossippb.Contact) { c.Network = nil }, "read contact: it names another network"},
-		"key":                {func(c *gossippb.Contact) { c.Key = bytesOf(w.client.Key()) }, "read contact: it names another key than the one that sealed it"},
-		"no name":            {func(c *gossippb.Contact) { c.Name = "" }, `read contact: name "": 1 to 63 characters are needed`},
-		"long name":          {func(c *gossippb.Contact) { c.Name = long }, `read contact: name "` + long + `": 1 to 63 characters are needed`},
-		"name":               {func(c *gossippb.Contact) { c.Name = "Oak\n" }, `read contact: name "Oak\n": only a-z 0-9 - and . may stand in it`},
-		"no mode":            {func(c *gossippb.Contact) { c.Mode = 0 }, "read contact: mode 0 is unknown"},
-		"mode":               {func(c *gossippb.Contact) { c.Mode = 3 }, "read contact: mode 3 is unknown"},
-		"chain's mode":       {func(c *gossippb.Contact) { c.Mode, c.Addresses, c.Serves = gossippb.Mode_MODE_CLIENT, nil, nil }, "read contact of " + id + ": it says client mode, its chain server mode"},
-		"sequence":           {func(c *gossippb.Contact) { c.Sequence = 0 }, "read contact: sequence 0 where 1 is the first"},
-		"incarnation":        {func(c *gossippb.Contact) { c.Incarnation = 0 }, "read contact: incarnation 0 where 1 is the first"},
-		"epoch":              {func(c *gossippb.Contact) { c.Epoch = 4 }, "read contact: epoch 4 is below its own lowest accepted, 5"},
-		"no anchor":          {func(c *gossippb.Contact) { c.Anchor = nil }, "read contact: anchor of 0 bytes where 16 are needed"},
-		"anchor":             {func(c *gossippb.Contact) { c.Anchor = make([]byte, 17) }, "read contact: anchor of 17 bytes where 16 are needed"},
-		"short period":       {func(c *gossippb.Contact) { c.PeriodMs = 9 }, "read contact: period of 9ms where 10ms to 24h0m0s are allowed"},
-		"long period":        {func(c *gossippb.Contact) { c.PeriodMs = 1<<32 - 1 }, "read contact: period of 1193h2m47.295s where 10ms to 24h0m0s are allowed"},
-		"addresses":          {func(c *gossippb.Contact) { c.Addresses = make([]string, 17) }, "read contact: 17 addresses are over the bound of 16"},
-		"address":            {func(c *gossippb.Contact) { c.Addresses[0] = "10.0.0.1" }, `read contact: addresses: address "10.0.0.1": no port`},
-		"address twice":      {func(c *gossippb.Contact) { c.Addresses[1] = c.Addresses[0] }, `read contact: addresses: "10.0.0.1:7401" stands twice`},
-		"services":           {func(c *gossippb.Contact) { c.Services = make([]string, 65) }, "read contact: 65 services are over the bound of 64"},
-		"service":            {func(c *gossippb.Contact) { c.Services = []string{"A:1"} }, `read contact: services: address "A:1": host "A" is no DNS name in lower case`},
-		"service twice":      {func(c *gossippb.Contact) { c.Services = []string{"a:1", "a:1"} }, `read contact: services: "a:1" stands twice`},
-		"serves":             {func(c *gossippb.Contact) { c.Serves = make([]string, 65) }, "read contact: 65 names of gRPC services are over the bound of 64"},
-		"serves this":        {func(c *gossippb.Contact) { c.Serves = []string{"a/b"} }, `read contact: service name "a/b": its parts are letters, digits and _, no digit first`},
-		"serves twice":       {func(c *gossippb.Contact) { c.Serves = []string{"a.B", "a.B"} }, `read contact: service name "a.B": it stands twice, or before one that comes first`},
-		"serves unordered":   {func(c *gossippb.Contact) { c.Serves = []string{"b.A", "a.B"} }, `read contact: service name "a.B": it stands twice, or before one that comes first`},
-		"no protocol":        {func(c *gossippb.Contact) { c.ProtocolMin, c.ProtocolMax = 0, 0 }, "read contact: it speaks protocol 0 to 0, this node 1"},
-		"later protocol":     {func(c *gossippb.Contact) { c.ProtocolMin, c.ProtocolMax = 2, 3 }, "read contact: it speaks protocol 2 to 3, this node 1"},
-		"protocols reversed": {func(c *gossippb.Contact) { c.ProtocolMin, c.ProtocolMax = 3, 0 }, "read contact: it speaks protocol 3 to 0, this node 1"},
-		"no chain":           {func(c *gossippb.Contact) { c.Chain = nil }, "read contact of " + id + ": it has no chain"},
-		"broken chain":       {func(c *gossippb.Contact) { c.Chain[len(c.Chain)-1]++ }, "read contact: verify chain: link 1: the seal does not fit"},
-		"no links":           {func(c *gossippb.Contact) { c.Chain = []byte{0} }, "read contact: parse chain: 0 links where 1 to 16 are allowed"},
-		"other's chain":      {func(c *gossippb.Contact) { c.Chain = w.clientChain.Bytes() }, "read contact of " + id + ": the chain is " + w.client.ID().Short() + "'s"},
+		"network":            {func(c *gossippb.Contact) { c.Network[0]++ }, "read member record: the record belongs to another network"},
+		"network length":     {func(c *gossippb.Contact) { c.Network = nil }, "read member record: the record belongs to another network"},
+		"key":                {func(c *gossippb.Contact) { c.Key = bytesOf(w.client.Key()) }, "read member record: the key in the record does not match the signing key"},
+		"no name":            {func(c *gossippb.Contact) { c.Name = "" }, `read member record: name "": must be 1 to 63 characters long`},
+		"long name":          {func(c *gossippb.Contact) { c.Name = long }, `read member record: name "` + long + `": must be 1 to 63 characters long`},
+		"name":               {func(c *gossippb.Contact) { c.Name = "Oak\n" }, `read member record: name "Oak\n": only a-z 0-9 - and . may stand in it`},
+		"no mode":            {func(c *gossippb.Contact) { c.Mode = 0 }, "read member record: unknown mode 0"},
+		"mode":               {func(c *gossippb.Contact) { c.Mode = 3 }, "read member record: unknown mode 3"},
+		"chain's mode":       {func(c *gossippb.Contact) { c.Mode, c.Addresses, c.Serves = gossippb.Mode_MODE_CLIENT, nil, nil }, "read member record of " + id + ": the record specifies client mode, but its admission chain grants server mode"},
+		"sequence":           {func(c *gossippb.Contact) { c.Sequence = 0 }, "read member record: sequence must be at least 1"},
+		"incarnation":        {func(c *gossippb.Contact) { c.Incarnation = 0 }, "read member record: incarnation must be at least 1"},
+		"epoch":              {func(c *gossippb.Contact) { c.Epoch = 4 }, "read member record: certificate epoch 4 is below the record's minimum epoch 5"},
+		"no anchor":          {func(c *gossippb.Contact) { c.Anchor = nil }, "read member record: hash chain anchor is 0 bytes long, expected 16"},
+		"anchor":             {func(c *gossippb.Contact) { c.Anchor = make([]byte, 17) }, "read member record: hash chain anchor is 17 bytes long, expected 16"},
+		"short period":       {func(c *gossippb.Contact) { c.PeriodMs = 9 }, "read member record: heartbeat interval 9ms is out of range (10ms to 24h0m0s)"},
+		"long period":        {func(c *gossippb.Contact) { c.PeriodMs = 1<<32 - 1 }, "read member record: heartbeat interval 1193h2m47.295s is out of range (10ms to 24h0m0s)"},
+		"addresses":          {func(c *gossippb.Contact) { c.Addresses = make([]string, 17) }, "read member record: 17 addresses exceed the limit of 16"},
+		"address":            {func(c *gossippb.Contact) { c.Addresses[0] = "10.0.0.1" }, `read member record: addresses: address "10.0.0.1": no port`},
+		"address twice":      {func(c *gossippb.Contact) { c.Addresses[1] = c.Addresses[0] }, `read member record: addresses: duplicate address "10.0.0.1:7401"`},
+		"services":           {func(c *gossippb.Contact) { c.Services = make([]string, 65) }, "read member record: 65 seed addresses exceed the limit of 64"},
+		"service":            {func(c *gossippb.Contact) { c.Services = []string{"A:1"} }, `read member record: seed addresses: address "A:1": host "A" is no DNS name in lower case`},
+		"service twice":      {func(c *gossippb.Contact) { c.Services = []string{"a:1", "a:1"} }, `read member record: seed addresses: duplicate address "a:1"`},
+		"serves":             {func(c *gossippb.Contact) { c.Serves = make([]string, 65) }, "read member record: too many gRPC services: 65 (maximum 64)"},
+		"serves this":        {func(c *gossippb.Contact) { c.Serves = []string{"a/b"} }, `read member record: service name "a/b": each part must contain only letters, digits and underscores, and must not start with a digit`},
+		"serves twice":       {func(c *gossippb.Contact) { c.Serves = []string{"a.B", "a.B"} }, `read member record: service name "a.B": names must be unique and sorted`},
+		"serves unordered":   {func(c *gossippb.Contact) { c.Serves = []string{"b.A", "a.B"} }, `read member record: service name "a.B": names must be unique and sorted`},
+		"no protocol":        {func(c *gossippb.Contact) { c.ProtocolMin, c.ProtocolMax = 0, 0 }, "read member record: the peer supports protocol versions 0 to 0, but this node uses version 1"},
+		"later protocol":     {func(c *gossippb.Contact) { c.ProtocolMin, c.ProtocolMax = 2, 3 }, "read member record: the peer supports protocol versions 2 to 3, but this node uses version 1"},
+		"protocols reversed": {func(c *gossippb.Contact) { c.ProtocolMin, c.ProtocolMax = 3, 0 }, "read member record: the peer supports protocol versions 3 to 0, but this node uses version 1"},
+		"no chain":           {func(c *gossippb.Contact) { c.Chain = nil }, "read member record of " + id + ": missing admission chain"},
+		"broken chain":       {func(c *gossippb.Contact) { c.Chain[len(c.Chain)-1]++ }, "read member record: verify chain: link 1: the seal does not fit"},
+		"no links":           {func(c *gossippb.Contact) { c.Chain = []byte{0} }, "read member record: parse chain: 0 links where 1 to 16 are allowed"},
+		"other's chain":      {func(c *gossippb.Contact) { c.Chain = w.clientChain.Bytes() }, "read member record of " + id + ": the admission chain belongs to another node (" + w.client.ID().Short() + ")"},
 		"other network's chain": {
 			func(c *gossippb.Contact) { c.Chain = other.serverChain.Bytes() },
-			"read contact: verify chain: link 1: it belongs to network " + other.genesis.Network().String() + ", this one is " + w.genesis.Network().String(),
+			"read member record: verify chain: link 1: it belongs to network " + other.genesis.Network().String() + ", this one is " + w.genesis.Network().String(),
 		},
-		"expired":          {func(c *gossippb.Contact) { c.NotAfter = now.Unix() - 301 }, "read contact of " + id + ": it expired 5m1s ago"},
-		"long ago expired": {func(c *gossippb.Contact) { c.NotAfter = -1 << 63 }, "read contact of " + id + ": it expired 500000h ago"},
-		"lives too long":   {func(c *gossippb.Contact) { c.NotAfter = now.Unix() + 90*86400 + 1 }, "read contact of " + id + ": it lives for more than 90 days: is a clock wrong?"},
-		"lives for ever":   {func(c *gossippb.Contact) { c.NotAfter = 1<<63 - 1 }, "read contact of " + id + ": it lives for more than 90 days: is a clock wrong?"},
+		"expired":          {func(c *gossippb.Contact) { c.NotAfter = now.Unix() - 301 }, "read member record of " + id + ": the record expired 5m1s ago"},
+		"long ago expired": {func(c *gossippb.Contact) { c.NotAfter = -1 << 63 }, "read member record of " + id + ": the record expired 500000h ago"},
+		"lives too long":   {func(c *gossippb.Contact) { c.NotAfter = now.Unix() + 90*86400 + 1 }, "read member record of " + id + ": the record expires more than 90 days from now; check the clocks on both nodes"},
+		"lives for ever":   {func(c *gossippb.Contact) { c.NotAfter = 1<<63 - 1 }, "read member record of " + id + ": the record expires more than 90 days from now; check the clocks on both nodes"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			for range 2 { // what was refused is not remembered as good
@@ -144,16 +144,16 @@ func TestEnvelopeRefusals(t *testing.T) {
 		pb   *gossippb.Envelope
 		want string
 	}{
-		"none":          {nil, "read contact: there is no envelope"},
-		"empty":         {&gossippb.Envelope{}, "read contact: envelope: public key: 0 bytes where 32 are needed"},
-		"payload":       {&gossippb.Envelope{Key: good.Key[:], Payload: make([]byte, pki.MaxPayload+1), Seal: good.Seal}, "read contact: envelope: payload of 6145 bytes is over the bound of 6144"},
-		"short seal":    {&gossippb.Envelope{Key: good.Key[:], Payload: good.Payload, Seal: good.Seal[1:]}, "read contact: envelope: seal of 63 bytes where 64 are needed"},
-		"seal":          {&gossippb.Envelope{Key: good.Key[:], Payload: good.Payload, Seal: append(good.Seal[:63:63], good.Seal[63]^1)}, "read contact: the seal does not fit"},
-		"other's key":   {&gossippb.Envelope{Key: bytesOf(w.client.Key()), Payload: good.Payload, Seal: good.Seal}, "read contact: the seal does not fit"},
-		"other network": {Envelope(other.oak().Sealed), "read contact: the seal does not fit"},
-		"other domain":  {Envelope(testutil.Must(w.server.Seal(pki.DomainNomination, w.genesis.Network(), good.Payload))), "read contact: the seal does not fit"},
-		"no protobuf":   {w.sealPayload(w.server, []byte{0xff}), "read contact: the payload is no contact"},
-		"no UTF-8":      {w.sealPayload(w.server, []byte{0x1a, 1, 0xff}), "read contact: the payload is no contact"},
+		"none":          {nil, "read member record: missing envelope"},
+		"empty":         {&gossippb.Envelope{}, "read member record: envelope: public key is 0 bytes long, expected 32"},
+		"payload":       {&gossippb.Envelope{Key: good.Key[:], Payload: make([]byte, pki.MaxPayload+1), Seal: good.Seal}, "read member record: envelope: payload is too large: 6145 bytes (maximum 6144)"},
+		"short seal":    {&gossippb.Envelope{Key: good.Key[:], Payload: good.Payload, Seal: good.Seal[1:]}, "read member record: envelope: signature is 63 bytes long, expected 64"},
+		"seal":          {&gossippb.Envelope{Key: good.Key[:], Payload: good.Payload, Seal: append(good.Seal[:63:63], good.Seal[63]^1)}, "read member record: the seal does not fit"},
+		"other's key":   {&gossippb.Envelope{Key: bytesOf(w.client.Key()), Payload: good.Payload, Seal: good.Seal}, "read member record: the seal does not fit"},
+		"other network": {Envelope(other.oak().Sealed), "read member record: the seal does not fit"},
+		"other domain":  {Envelope(testutil.Must(w.server.Seal(pki.DomainNomination, w.genesis.Network(), good.Payload))), "read member record: the seal does not fit"},
+		"no protobuf":   {w.sealPayload(w.server, []byte{0xff}), "read member record: malformed protobuf payload"},
+		"no UTF-8":      {w.sealPayload(w.server, []byte{0x1a, 1, 0xff}), "read member record: malformed protobuf payload"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got, err := w.gate.Contact(now, c.pb)
@@ -170,10 +170,10 @@ func TestClientHasNoAddresses(t *testing.T) {
 	pb := contactPayload(w.genesis.Network(), w.seal(w.client, w.clientContact))
 	pb.Addresses = []string{"10.0.0.1:1"}
 	_, err := w.gate.Contact(now, w.sealPayload(w.client, testutil.Must(proto.Marshal(pb))))
-	equal(t, err, "read contact: a client-mode member has no addresses")
+	equal(t, err, "read member record: a client-mode member cannot advertise addresses")
 	pb.Addresses, pb.Serves = nil, []string{"a.B"}
 	_, err = w.gate.Contact(now, w.sealPayload(w.client, testutil.Must(proto.Marshal(pb))))
-	equal(t, err, "read contact: a client-mode member serves nothing")
+	equal(t, err, "read member record: a client-mode member cannot serve gRPC services")
 }
 
 func TestStandingIsJudgedAnew(t *testing.T) {
@@ -187,11 +187,11 @@ func TestStandingIsJudgedAnew(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, err := w.gate.JoinerContact(now, member)
-		equal(t, err, "read contact of "+w.server.ID().Short()+": it has a chain already")
+		equal(t, err, "read member record of "+w.server.ID().Short()+": a joining node must not already have an admission chain")
 		_, err = w.gate.Contact(now, joiner)
-		equal(t, err, "read contact of "+w.joiner.ID().Short()+": it has no chain")
+		equal(t, err, "read member record of "+w.joiner.ID().Short()+": missing admission chain")
 		_, err = w.gate.Contact(now.Add(72*time.Hour+pki.Tolerance+time.Second), member)
-		equal(t, err, "read contact of "+w.server.ID().Short()+": it expired 5m1s ago")
+		equal(t, err, "read member record of "+w.server.ID().Short()+": the record expired 5m1s ago")
 	}
 }
 
@@ -218,24 +218,24 @@ func TestSealContactRefusals(t *testing.T) {
 		change func(*view.Contact)
 		want   string
 	}{
-		"name":   {func(c *view.Contact) { c.Name = "X" }, `seal contact: name "X": only a-z 0-9 - and . may stand in it`},
-		"mode":   {func(c *view.Contact) { c.Mode = 0 }, "seal contact: unknown mode(0)"},
-		"chain":  {func(c *view.Contact) { c.Chain = w.clientChain }, "seal contact: the chain is " + w.client.ID().Short() + "'s"},
-		"period": {func(c *view.Contact) { c.Period += time.Microsecond }, "seal contact: period of 1.000001s is no whole number of milliseconds"},
+		"name":   {func(c *view.Contact) { c.Name = "X" }, `sign member record: name "X": only a-z 0-9 - and . may stand in it`},
+		"mode":   {func(c *view.Contact) { c.Mode = 0 }, "sign member record: unknown mode(0)"},
+		"chain":  {func(c *view.Contact) { c.Chain = w.clientChain }, "sign member record: the admission chain belongs to another node (" + w.client.ID().Short() + ")"},
+		"period": {func(c *view.Contact) { c.Period += time.Microsecond }, "sign member record: heartbeat interval 1.000001s is not a whole number of milliseconds"},
 		"addresses": {func(c *view.Contact) {
 			many(&c.Services, 17)
 			c.Addresses = nil
 			many(&c.Addresses, 16)
 			c.Addresses[0] = strings.Repeat("a", 63) + "." + strings.Repeat("b", 63) + "." + strings.Repeat("c", 63) + "." + strings.Repeat("d", 61) + ":1"
 			c.Services = c.Services[:16]
-		}, "seal contact: 6232 bytes are over the bound of 6144: its 16 addresses take 3015 of them"},
+		}, "sign member record: record is too large (6232 bytes, maximum 6144): 16 advertised addresses use 3015 bytes"},
 		"serves": {func(c *view.Contact) {
 			c.Serves = nil
 			for i := range 60 {
 				c.Serves = append(c.Serves, fmt.Sprintf("%s%02d", strings.Repeat("a", 120), i))
 			}
-		}, "seal contact: 7884 bytes are over the bound of 6144: the names of its 60 gRPC services take 7320 of them"},
-		"services": {func(c *view.Contact) { many(&c.Services, 60) }, "seal contact: 11641 bytes are over the bound of 6144: its 61 services take 11062 of them"},
+		}, "sign member record: record is too large (7884 bytes, maximum 6144): 60 gRPC service names use 7320 bytes"},
+		"services": {func(c *view.Contact) { many(&c.Services, 60) }, "sign member record: record is too large (11641 bytes, maximum 6144): 61 seed addresses use 11062 bytes"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			contact := w.serverContact

@@ -73,7 +73,7 @@ func Encode(m gossip.Message) proto.Message {
 	case gossip.PingResponse:
 		return &gossippb.PingResponse{} // what it took is the caller's to know
 	}
-	panic(fmt.Sprintf("wire: the machine made a %T", m)) // not a value of package gossip: our own fault
+	panic(fmt.Sprintf("wire: cannot encode message type %T", m)) // not a value of package gossip: our own fault
 }
 
 func envelopes(contacts []*view.Contact) []*gossippb.Envelope {

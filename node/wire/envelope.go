@@ -17,17 +17,17 @@ func Envelope(e pki.Envelope) *gossippb.Envelope {
 // ParseEnvelope takes a sealed statement from the wire, as a copy. It checks lengths, no seal.
 func ParseEnvelope(pb *gossippb.Envelope) (pki.Envelope, error) {
 	if pb == nil {
-		return pki.Envelope{}, errors.New("there is no envelope")
+		return pki.Envelope{}, errors.New("missing envelope")
 	}
 	key, err := pki.KeyFrom(pb.GetKey())
 	if err != nil {
 		return pki.Envelope{}, fmt.Errorf("envelope: %w", err)
 	}
 	if n := len(pb.GetPayload()); n > pki.MaxPayload {
-		return pki.Envelope{}, fmt.Errorf("envelope: payload of %d bytes is over the bound of %d", n, pki.MaxPayload)
+		return pki.Envelope{}, fmt.Errorf("envelope: payload is too large: %d bytes (maximum %d)", n, pki.MaxPayload)
 	}
 	if n := len(pb.GetSeal()); n != pki.SealSize {
-		return pki.Envelope{}, fmt.Errorf("envelope: seal of %d bytes where %d are needed", n, pki.SealSize)
+		return pki.Envelope{}, fmt.Errorf("envelope: signature is %d bytes long, expected %d", n, pki.SealSize)
 	}
 	return pki.Envelope{Key: key, Payload: bytes.Clone(pb.GetPayload()), Seal: bytes.Clone(pb.GetSeal())}, nil
 }
@@ -45,7 +45,7 @@ func parseMode(m gossippb.Mode) (pki.Mode, error) {
 	case gossippb.Mode_MODE_CLIENT:
 		return pki.Client, nil
 	}
-	return 0, fmt.Errorf("mode %d is unknown", int32(m))
+	return 0, fmt.Errorf("unknown mode %d", int32(m))
 }
 
 // mode puts a valid mode on the wire.

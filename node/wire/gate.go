@@ -1,8 +1,9 @@
-// Package wire turns protobuf messages into values that need no second look.
+// Package wire converts between protobuf messages and validated Go values.
 //
-// It is the gate: whatever comes from outside is hostile until a function here has accepted it. Counts, lengths, addresses,
-// seals and chains are checked; an error refuses the whole message and comes with no value. Only the link of a beat is
-// left for the view to judge, which holds the ladder's last rung. docs/limits.md lists the bounds.
+// All network input is untrusted until this package has checked its counts, lengths, addresses,
+// signatures and admission chains. An error rejects the whole message, and no partial value is
+// returned. The only check left to another package is a heartbeat's hash chain link, which package
+// view verifies because it holds the previous link. See docs/limits.md for the limits.
 package wire
 
 import (

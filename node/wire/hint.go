@@ -35,9 +35,9 @@ func parseHints(b []byte) ([]gossip.Hint, error) {
 		}
 		switch {
 		case rest[10] != hintSilent && rest[10] != hintStalled:
-			return nil, fmt.Errorf("hint of kind %d where %d and %d are known", rest[10], hintSilent, hintStalled)
+			return nil, fmt.Errorf("unknown hint type %d, expected %d or %d", rest[10], hintSilent, hintStalled)
 		case h.Sequence > view.LadderLength:
-			return nil, fmt.Errorf("hint of sequence %d where 0 to %d are allowed", h.Sequence, view.LadderLength)
+			return nil, fmt.Errorf("hint sequence %d is out of range (0 to %d)", h.Sequence, view.LadderLength)
 		}
 		hints = append(hints, h)
 	}
@@ -80,7 +80,7 @@ func (g *Gate) hintResponse(now time.Time, pb *gossippb.HintResponse, hints int)
 
 func probeRequest(pb *gossippb.ProbeRequest) (m gossip.ProbeRequest, err error) {
 	if pb.GetContact() > math.MaxUint16 {
-		return m, fmt.Errorf("contact %d where 16 bits are meant", pb.GetContact())
+		return m, fmt.Errorf("member record sequence %d does not fit in 16 bits", pb.GetContact())
 	}
 	m.Contact = uint16(pb.GetContact()) //nolint:gosec // checked above
 	m.Beat, err = parseWord(pb.GetBeat())

@@ -43,7 +43,7 @@ func (g *Gate) Request(now time.Time, m proto.Message) (gossip.Message, error) {
 			return gossip.ReachRequest{Address: m.GetAddress()}, pki.CheckAddress(m.GetAddress())
 		})
 	}
-	return nil, fmt.Errorf("read request: %T is none", m)
+	return nil, fmt.Errorf("read request: unsupported request type %T", m)
 }
 
 // Response accepts the answer to sent, which is the request value that was encoded.
@@ -51,11 +51,12 @@ func (g *Gate) Response(now time.Time, m proto.Message, sent gossip.Message) (go
 	switch m := m.(type) {
 	case *gossippb.JoinResponse:
 		if _, ok := sent.(gossip.JoinRequest); ok {
-			return accept("answer to join", func() (gossip.Message, error) { return g.joinResponse(now, m) })
+			return accept("join response", func() (gossip.Message, error) { return g.joinResponse(now, m) })
 		}
 	case *gossippb.ExchangeResponse:
 		if sent, ok := sent.(gossip.ExchangeRequest); ok {
-			return accept("answer to exchange", func() (gossip.Message, error) { return g.exchangeResponse(now, m, len(sent.Digest)) })
+			return accept("exchange response",
+				func() (gossip.Message, error) { return g.exchangeResponse(now, m, len(sent.Digest)) })
 		}
 	case *gossippb.PushResponse:
 		if _, ok := sent.(gossip.PushRequest); ok {
@@ -63,40 +64,41 @@ func (g *Gate) Response(now time.Time, m proto.Message, sent gossip.Message) (go
 		}
 	case *gossippb.NominationsResponse:
 		if _, ok := sent.(gossip.NominationsRequest); ok {
-			return accept("answer to nominations", func() (gossip.Message, error) { return g.nominationsResponse(m) })
+			return accept("nominations response", func() (gossip.Message, error) { return g.nominationsResponse(m) })
 		}
 	case *gossippb.ProbeResponse:
 		if _, ok := sent.(gossip.ProbeRequest); ok {
-			return accept("answer to probe", func() (gossip.Message, error) { return g.probeResponse(now, m) })
+			return accept("probe response", func() (gossip.Message, error) { return g.probeResponse(now, m) })
 		}
 	case *gossippb.HintResponse:
 		if sent, ok := sent.(gossip.HintRequest); ok {
-			return accept("answer to hint", func() (gossip.Message, error) { return g.hintResponse(now, m, len(sent.Hints)) })
+			return accept("hint response",
+				func() (gossip.Message, error) { return g.hintResponse(now, m, len(sent.Hints)) })
 		}
 	case *gossippb.SignatureResponse:
 		if _, ok := sent.(gossip.SignatureRequest); ok {
-			return accept("answer to signature", func() (gossip.Message, error) { return g.signatureResponse(m) })
+			return accept("data signature response", func() (gossip.Message, error) { return g.signatureResponse(m) })
 		}
 	case *gossippb.BroadcastsResponse:
 		if _, ok := sent.(gossip.BroadcastsRequest); ok {
-			return accept("answer to broadcasts", func() (gossip.Message, error) {
+			return accept("broadcasts response", func() (gossip.Message, error) {
 				list, err := g.broadcasts(m.GetBroadcasts())
 				return gossip.BroadcastsResponse{Broadcasts: list}, err
 			})
 		}
 	case *gossippb.RulingsResponse:
 		if _, ok := sent.(gossip.RulingsRequest); ok {
-			return accept("answer to rulings", func() (gossip.Message, error) {
+			return accept("revocation records response", func() (gossip.Message, error) {
 				list, err := g.rulings(m.GetRulings())
 				return gossip.RulingsResponse{Rulings: list}, err
 			})
 		}
 	case *gossippb.ReachResponse:
 		if _, ok := sent.(gossip.ReachRequest); ok {
-			return accept("answer to reach", func() (gossip.Message, error) { return reachResponse(m) })
+			return accept("reachability response", func() (gossip.Message, error) { return reachResponse(m) })
 		}
 	}
-	return nil, fmt.Errorf("read answer: %T does not answer %T", m, sent)
+	return nil, fmt.Errorf("read response: %T is not a valid response to %T", m, sent)
 }
 
 // accept keeps a half-read message from getting out with its error.
@@ -140,7 +142,7 @@ func ParseObserved(s string) error {
 	}
 	a, err := netip.ParseAddr(s)
 	if err != nil || a.Zone() != "" || a.Unmap().String() != s {
-		return fmt.Errorf("observed address %.64q is no IP address in its short form", s)
+		return fmt.Errorf("observed address %.64q is not a canonical IP address", s)
 	}
 	return nil
 }
@@ -149,7 +151,7 @@ func ParseObserved(s string) error {
 // nil: two clocks that are apart must not cost the rest of the message, nor what an older version takes for a member.
 func (g *Gate) contactList(now time.Time, list []*gossippb.Envelope, bound int) ([]*view.Contact, error) {
 	if len(list) > bound {
-		return nil, fmt.Errorf("%d contacts are over the bound of %d", len(list), bound)
+		return nil, fmt.Errorf("too many member records: %d (maximum %d)", len(list), bound)
 	}
 	contacts := make([]*view.Contact, 0, len(list))
 	for _, pb := range list {
@@ -254,12 +256,12 @@ func (g *Gate) pushRequest(now time.Time, pb *gossippb.PushRequest) (m gossip.Pu
 
 func nominationsRequest(pb *gossippb.NominationsRequest) (m gossip.NominationsRequest, err error) {
 	if n := len(pb.GetVersions()); n > tokens.MaxNominations {
-		return m, fmt.Errorf("%d versions are over the bound of %d", n, tokens.MaxNominations)
+		return m, fmt.Errorf("too many nomination versions: %d (maximum %d)", n, tokens.MaxNominations)
 	}
 	m.Versions = make([]tokens.Version, 0, len(pb.GetVersions()))
 	for _, v := range pb.GetVersions() {
 		if n := len(v.GetTokenId()); n != len(pki.TokenID{}) {
-			return m, fmt.Errorf("token ID of %d bytes where %d are needed", n, len(pki.TokenID{}))
+			return m, fmt.Errorf("token ID is %d bytes long, expected %d", n, len(pki.TokenID{}))
 		}
 		m.Versions = append(m.Versions, tokens.Version{Token: pki.TokenID(v.GetTokenId()), Version: v.GetVersion()})
 	}
@@ -268,7 +270,7 @@ func nominationsRequest(pb *gossippb.NominationsRequest) (m gossip.NominationsRe
 
 func (g *Gate) nominationsResponse(pb *gossippb.NominationsResponse) (m gossip.NominationsResponse, err error) {
 	if n := len(pb.GetNominations()); n > tokens.MaxBatch {
-		return m, fmt.Errorf("%d nominations are over the bound of %d", n, tokens.MaxBatch)
+		return m, fmt.Errorf("too many nominations: %d (maximum %d)", n, tokens.MaxBatch)
 	}
 	m.Nominations = make([]tokens.Sealed, 0, len(pb.GetNominations()))
 	for _, pb := range pb.GetNominations() {

@@ -115,7 +115,7 @@ func TestEmptyMessages(t *testing.T) {
 	}
 	var none *gossippb.JoinRequest
 	got, err = w.gate.Request(now, none)
-	equal(t, err, "read join: read contact: there is no envelope")
+	equal(t, err, "read join: read member record: missing envelope")
 	if got != nil {
 		t.Errorf("the error comes with %+v", got)
 	}
@@ -144,34 +144,34 @@ func TestRequestRefusals(t *testing.T) {
 		pb   proto.Message
 		want string
 	}{
-		"kind":                {&gossippb.ClaimRequest{}, "read request: *gossippb.ClaimRequest is none"},
-		"answer":              {&gossippb.JoinResponse{}, "read request: *gossippb.JoinResponse is none"},
-		"nothing":             {nil, "read request: <nil> is none"},
-		"join contact":        {&gossippb.JoinRequest{}, "read join: read contact: there is no envelope"},
-		"join beats":          {&gossippb.JoinRequest{Contact: oak, Beat: beatBytes([]gossip.IndexedBeat{beat(0, 2), beat(0, 2)})}, "read join: two beats at place 0"},
-		"join place":          {&gossippb.JoinRequest{Contact: oak, Beat: beatBytes([]gossip.IndexedBeat{beat(1, 2)})}, "read join: beat at place 1 where there are 1"},
-		"join other's beat":   {&gossippb.JoinRequest{Contact: oak, Beat: beatBytes([]gossip.IndexedBeat{beat(0, 3)})}, "read join: beat at place 0 belongs to another contact"},
-		"digest":              {&gossippb.ExchangeRequest{Digest: make([]byte, 13)}, "read exchange: a version is cut off"},
-		"digest's contact":    {&gossippb.ExchangeRequest{Digest: binary.AppendVarint(make([]byte, 6), 1<<31)}, "read exchange: a version's contact is no difference of 32 bits"},
-		"long digest":         {&gossippb.ExchangeRequest{Digest: make([]byte, leastVersion*(gossip.MaxDigest+1))}, fmt.Sprintf("read exchange: versions are over the bound of %d", gossip.MaxDigest)},
-		"exchange beat place": {&gossippb.ExchangeRequest{Digest: make([]byte, 2*leastVersion), Beats: beatBytes([]gossip.IndexedBeat{beat(2, 0)})}, "read exchange: beat at place 2 where there are 2"},
-		"push contacts":       {&gossippb.PushRequest{Contacts: make([]*gossippb.Envelope, 65)}, "read push: 65 contacts are over the bound of 64"},
-		"push contact":        {&gossippb.PushRequest{Contacts: make([]*gossippb.Envelope, 1)}, "read push: read contact: there is no envelope"},
-		"push place":          {&gossippb.PushRequest{Beats: beatBytes([]gossip.IndexedBeat{beat(0, 0)})}, "read push: beat at place 0 where there are 0"},
-		"push other's beat":   {&gossippb.PushRequest{Contacts: []*gossippb.Envelope{oak}, Beats: beatBytes([]gossip.IndexedBeat{beat(0, 1)})}, "read push: beat at place 0 belongs to another contact"},
-		"versions":            {&gossippb.NominationsRequest{Versions: make([]*gossippb.NominationVersion, tokens.MaxNominations+1)}, "read nominations: 2049 versions are over the bound of 2048"},
-		"token ID":            {&gossippb.NominationsRequest{Versions: []*gossippb.NominationVersion{{TokenId: make([]byte, 9)}}}, "read nominations: token ID of 9 bytes where 8 are needed"},
+		"kind":                {&gossippb.ClaimRequest{}, "read request: unsupported request type *gossippb.ClaimRequest"},
+		"answer":              {&gossippb.JoinResponse{}, "read request: unsupported request type *gossippb.JoinResponse"},
+		"nothing":             {nil, "read request: unsupported request type <nil>"},
+		"join contact":        {&gossippb.JoinRequest{}, "read join: read member record: missing envelope"},
+		"join beats":          {&gossippb.JoinRequest{Contact: oak, Beat: beatBytes([]gossip.IndexedBeat{beat(0, 2), beat(0, 2)})}, "read join: duplicate heartbeat at index 0"},
+		"join place":          {&gossippb.JoinRequest{Contact: oak, Beat: beatBytes([]gossip.IndexedBeat{beat(1, 2)})}, "read join: heartbeat index 1 is out of range (1 entries)"},
+		"join other's beat":   {&gossippb.JoinRequest{Contact: oak, Beat: beatBytes([]gossip.IndexedBeat{beat(0, 3)})}, "read join: heartbeat at index 0 does not match its member record"},
+		"digest":              {&gossippb.ExchangeRequest{Digest: make([]byte, 13)}, "read exchange: digest entry is truncated"},
+		"digest's contact":    {&gossippb.ExchangeRequest{Digest: binary.AppendVarint(make([]byte, 6), 1<<31)}, "read exchange: sequence delta in digest entry is not a valid 32-bit varint"},
+		"long digest":         {&gossippb.ExchangeRequest{Digest: make([]byte, leastVersion*(gossip.MaxDigest+1))}, fmt.Sprintf("read exchange: digest has too many entries (maximum %d)", gossip.MaxDigest)},
+		"exchange beat place": {&gossippb.ExchangeRequest{Digest: make([]byte, 2*leastVersion), Beats: beatBytes([]gossip.IndexedBeat{beat(2, 0)})}, "read exchange: heartbeat index 2 is out of range (2 entries)"},
+		"push contacts":       {&gossippb.PushRequest{Contacts: make([]*gossippb.Envelope, 65)}, "read push: too many member records: 65 (maximum 64)"},
+		"push contact":        {&gossippb.PushRequest{Contacts: make([]*gossippb.Envelope, 1)}, "read push: read member record: missing envelope"},
+		"push place":          {&gossippb.PushRequest{Beats: beatBytes([]gossip.IndexedBeat{beat(0, 0)})}, "read push: heartbeat index 0 is out of range (0 entries)"},
+		"push other's beat":   {&gossippb.PushRequest{Contacts: []*gossippb.Envelope{oak}, Beats: beatBytes([]gossip.IndexedBeat{beat(0, 1)})}, "read push: heartbeat at index 0 does not match its member record"},
+		"versions":            {&gossippb.NominationsRequest{Versions: make([]*gossippb.NominationVersion, tokens.MaxNominations+1)}, "read nominations: too many nomination versions: 2049 (maximum 2048)"},
+		"token ID":            {&gossippb.NominationsRequest{Versions: []*gossippb.NominationVersion{{TokenId: make([]byte, 9)}}}, "read nominations: token ID is 9 bytes long, expected 8"},
 		"reach":               {&gossippb.ReachRequest{}, `read reach: address "": no port`},
 		"reach address":       {&gossippb.ReachRequest{Address: "10.0.0.1:0"}, `read reach: address "10.0.0.1:0": port "0" is not 1 to 65535`},
-		"probe":               {&gossippb.ProbeRequest{Contact: 1 << 16}, "read probe: contact 65536 where 16 bits are meant"},
-		"probe beats":         {&gossippb.ProbeRequest{Beat: beatBytes([]gossip.IndexedBeat{beat(0, 1), beat(0, 1)})}, "read probe: two beats at place 0"},
-		"probe beat place":    {&gossippb.ProbeRequest{Beat: beatBytes([]gossip.IndexedBeat{beat(1, 1)})}, "read probe: beat at place 1 where there are 1"},
-		"hint size":           {&gossippb.HintRequest{Hints: make([]byte, 44)}, "read hint: hints of 44 bytes are no multiple of 43"},
-		"hint kind":           {&gossippb.HintRequest{Hints: make([]byte, 43)}, "read hint: hint of kind 0 where 1 and 2 are known"},
-		"hint sequence":       {&gossippb.HintRequest{Hints: append(append(make([]byte, 40), 0x10, 1), 1)}, "read hint: hint of sequence 4097 where 0 to 4096 are allowed"},
-		"hints":               {&gossippb.HintRequest{Hints: make([]byte, 43*65)}, "read hint: 65 hints are over the bound of 64"},
-		"exchange hints":      {&gossippb.ExchangeRequest{Hints: make([]byte, 42)}, "read exchange: hints of 42 bytes are no multiple of 43"},
-		"no version":          {&gossippb.NominationsRequest{Versions: make([]*gossippb.NominationVersion, 1)}, "read nominations: token ID of 0 bytes where 8 are needed"},
+		"probe":               {&gossippb.ProbeRequest{Contact: 1 << 16}, "read probe: member record sequence 65536 does not fit in 16 bits"},
+		"probe beats":         {&gossippb.ProbeRequest{Beat: beatBytes([]gossip.IndexedBeat{beat(0, 1), beat(0, 1)})}, "read probe: duplicate heartbeat at index 0"},
+		"probe beat place":    {&gossippb.ProbeRequest{Beat: beatBytes([]gossip.IndexedBeat{beat(1, 1)})}, "read probe: heartbeat index 1 is out of range (1 entries)"},
+		"hint size":           {&gossippb.HintRequest{Hints: make([]byte, 44)}, "read hint: hints: length 44 is not a multiple of 43 bytes"},
+		"hint kind":           {&gossippb.HintRequest{Hints: make([]byte, 43)}, "read hint: unknown hint type 0, expected 1 or 2"},
+		"hint sequence":       {&gossippb.HintRequest{Hints: append(append(make([]byte, 40), 0x10, 1), 1)}, "read hint: hint sequence 4097 is out of range (0 to 4096)"},
+		"hints":               {&gossippb.HintRequest{Hints: make([]byte, 43*65)}, "read hint: 65 hints exceed the limit of 64"},
+		"exchange hints":      {&gossippb.ExchangeRequest{Hints: make([]byte, 42)}, "read exchange: hints: length 42 is not a multiple of 43 bytes"},
+		"no version":          {&gossippb.NominationsRequest{Versions: make([]*gossippb.NominationVersion, 1)}, "read nominations: token ID is 0 bytes long, expected 8"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got, err := w.gate.Request(now, c.pb)
@@ -195,37 +195,37 @@ func TestResponseRefusals(t *testing.T) {
 		sent gossip.Message
 		want string
 	}{
-		"other answer":        {&gossippb.JoinResponse{}, exchange, "read answer: *gossippb.JoinResponse does not answer gossip.ExchangeRequest"},
-		"exchange for push":   {&gossippb.ExchangeResponse{}, push, "read answer: *gossippb.ExchangeResponse does not answer gossip.PushRequest"},
-		"push for nothing":    {&gossippb.PushResponse{}, nil, "read answer: *gossippb.PushResponse does not answer <nil>"},
-		"nominations":         {&gossippb.NominationsResponse{}, join, "read answer: *gossippb.NominationsResponse does not answer gossip.JoinRequest"},
-		"a request":           {&gossippb.JoinRequest{}, join, "read answer: *gossippb.JoinRequest does not answer gossip.JoinRequest"},
-		"join contact":        {&gossippb.JoinResponse{}, join, "read answer to join: read contact: there is no envelope"},
-		"join beat":           {&gossippb.JoinResponse{Contact: oak, Beat: make([]byte, 23)}, join, "read answer to join: beats of 23 bytes are no multiple of 24"},
-		"introduced":          {&gossippb.JoinResponse{Contact: oak, Contacts: make([]*gossippb.Envelope, 9)}, join, "read answer to join: 9 contacts are over the bound of 8"},
-		"observed":            {&gossippb.JoinResponse{Contact: oak, ObservedAddress: "host.example.org"}, join, `read answer to join: observed address "host.example.org" is no IP address in its short form`},
-		"observed port":       {&gossippb.JoinResponse{Contact: oak, ObservedAddress: "10.0.0.1:80"}, join, `read answer to join: observed address "10.0.0.1:80" is no IP address in its short form`},
-		"observed zone":       {&gossippb.JoinResponse{Contact: oak, ObservedAddress: "fe80::1%eth0"}, join, `read answer to join: observed address "fe80::1%eth0" is no IP address in its short form`},
-		"observed mapped":     {&gossippb.JoinResponse{Contact: oak, ObservedAddress: "::ffff:10.0.0.1"}, join, `read answer to join: observed address "::ffff:10.0.0.1" is no IP address in its short form`},
-		"observed long":       {&gossippb.JoinResponse{Contact: oak, ObservedAddress: strings.Repeat("1", 9999)}, join, `read answer to join: observed address "` + strings.Repeat("1", 64) + `" is no IP address in its short form`},
-		"place":               {&gossippb.ExchangeResponse{Beats: beatBytes([]gossip.IndexedBeat{beat(2, 2)})}, exchange, "read answer to exchange: beat at place 2 where there are 2"},
-		"place of contact":    {&gossippb.ExchangeResponse{Contacts: []*gossippb.Envelope{oak}, Beats: beatBytes([]gossip.IndexedBeat{beat(3, 2)})}, exchange, "read answer to exchange: beat at place 3 where there are 3"},
-		"other's beat":        {&gossippb.ExchangeResponse{Contacts: []*gossippb.Envelope{oak}, Beats: beatBytes([]gossip.IndexedBeat{beat(2, 3)})}, exchange, "read answer to exchange: beat at place 2 belongs to another contact"},
-		"contacts":            {&gossippb.ExchangeResponse{Contacts: make([]*gossippb.Envelope, 65)}, exchange, "read answer to exchange: 65 contacts are over the bound of 64"},
-		"beats":               {&gossippb.ExchangeResponse{Beats: make([]byte, 65*24)}, exchange, "read answer to exchange: 65 beats are over the bound of 64"},
-		"batch":               {&gossippb.NominationsResponse{Nominations: make([]*gossippb.Envelope, 65)}, nominations, "read answer to nominations: 65 nominations are over the bound of 64"},
-		"reach for push":      {&gossippb.ReachResponse{}, push, "read answer: *gossippb.ReachResponse does not answer gossip.PushRequest"},
-		"reach reason":        {&gossippb.ReachResponse{Error: "a\x1b[2J"}, gossip.ReachRequest{}, `read answer to reach: reason "a\x1b[2J" has characters that do not print`},
-		"long reason":         {&gossippb.ReachResponse{Error: strings.Repeat("x", 513)}, gossip.ReachRequest{}, "read answer to reach: reason of 513 bytes where 1 to 512 are allowed"},
-		"probe beat":          {&gossippb.ProbeResponse{Contact: oak, Beat: beatBytes([]gossip.IndexedBeat{beat(0, 3)})}, gossip.ProbeRequest{}, "read answer to probe: beat at place 0 belongs to another contact"},
-		"probe contact":       {&gossippb.ProbeResponse{Contact: &gossippb.Envelope{}}, gossip.ProbeRequest{}, "read answer to probe: read contact: envelope: public key: 0 bytes where 32 are needed"},
-		"hint place":          {&gossippb.HintResponse{Beats: beatBytes([]gossip.IndexedBeat{beat(1, 2)})}, gossip.HintRequest{Hints: hints(1)}, "read answer to hint: beat at place 1 where there are 1"},
-		"hint's hints":        {&gossippb.HintResponse{Hints: make([]byte, 44)}, gossip.HintRequest{}, "read answer to hint: hints of 44 bytes are no multiple of 43"},
-		"exchange's hints":    {&gossippb.ExchangeResponse{Hints: make([]byte, 43*65)}, exchange, "read answer to exchange: 65 hints are over the bound of 64"},
-		"hint's contacts":     {&gossippb.HintResponse{Contacts: make([]*gossippb.Envelope, 65)}, gossip.HintRequest{}, "read answer to hint: 65 contacts are over the bound of 64"},
-		"no nomination":       {&gossippb.NominationsResponse{Nominations: make([]*gossippb.Envelope, 1)}, nominations, "read answer to nominations: there is no envelope"},
-		"contact in disguise": {&gossippb.NominationsResponse{Nominations: []*gossippb.Envelope{oak}}, nominations, "read answer to nominations: open nomination: the seal does not fit"},
-		"nomination's seal":   {&gossippb.NominationsResponse{Nominations: []*gossippb.Envelope{badSeal}}, nominations, "read answer to nominations: open nomination: the seal does not fit"},
+		"other answer":        {&gossippb.JoinResponse{}, exchange, "read response: *gossippb.JoinResponse is not a valid response to gossip.ExchangeRequest"},
+		"exchange for push":   {&gossippb.ExchangeResponse{}, push, "read response: *gossippb.ExchangeResponse is not a valid response to gossip.PushRequest"},
+		"push for nothing":    {&gossippb.PushResponse{}, nil, "read response: *gossippb.PushResponse is not a valid response to <nil>"},
+		"nominations":         {&gossippb.NominationsResponse{}, join, "read response: *gossippb.NominationsResponse is not a valid response to gossip.JoinRequest"},
+		"a request":           {&gossippb.JoinRequest{}, join, "read response: *gossippb.JoinRequest is not a valid response to gossip.JoinRequest"},
+		"join contact":        {&gossippb.JoinResponse{}, join, "read join response: read member record: missing envelope"},
+		"join beat":           {&gossippb.JoinResponse{Contact: oak, Beat: make([]byte, 23)}, join, "read join response: heartbeats: length 23 is not a multiple of 24 bytes"},
+		"introduced":          {&gossippb.JoinResponse{Contact: oak, Contacts: make([]*gossippb.Envelope, 9)}, join, "read join response: too many member records: 9 (maximum 8)"},
+		"observed":            {&gossippb.JoinResponse{Contact: oak, ObservedAddress: "host.example.org"}, join, `read join response: observed address "host.example.org" is not a canonical IP address`},
+		"observed port":       {&gossippb.JoinResponse{Contact: oak, ObservedAddress: "10.0.0.1:80"}, join, `read join response: observed address "10.0.0.1:80" is not a canonical IP address`},
+		"observed zone":       {&gossippb.JoinResponse{Contact: oak, ObservedAddress: "fe80::1%eth0"}, join, `read join response: observed address "fe80::1%eth0" is not a canonical IP address`},
+		"observed mapped":     {&gossippb.JoinResponse{Contact: oak, ObservedAddress: "::ffff:10.0.0.1"}, join, `read join response: observed address "::ffff:10.0.0.1" is not a canonical IP address`},
+		"observed long":       {&gossippb.JoinResponse{Contact: oak, ObservedAddress: strings.Repeat("1", 9999)}, join, `read join response: observed address "` + strings.Repeat("1", 64) + `" is not a canonical IP address`},
+		"place":               {&gossippb.ExchangeResponse{Beats: beatBytes([]gossip.IndexedBeat{beat(2, 2)})}, exchange, "read exchange response: heartbeat index 2 is out of range (2 entries)"},
+		"place of contact":    {&gossippb.ExchangeResponse{Contacts: []*gossippb.Envelope{oak}, Beats: beatBytes([]gossip.IndexedBeat{beat(3, 2)})}, exchange, "read exchange response: heartbeat index 3 is out of range (3 entries)"},
+		"other's beat":        {&gossippb.ExchangeResponse{Contacts: []*gossippb.Envelope{oak}, Beats: beatBytes([]gossip.IndexedBeat{beat(2, 3)})}, exchange, "read exchange response: heartbeat at index 2 does not match its member record"},
+		"contacts":            {&gossippb.ExchangeResponse{Contacts: make([]*gossippb.Envelope, 65)}, exchange, "read exchange response: too many member records: 65 (maximum 64)"},
+		"beats":               {&gossippb.ExchangeResponse{Beats: make([]byte, 65*24)}, exchange, "read exchange response: 65 heartbeats exceed the limit of 64"},
+		"batch":               {&gossippb.NominationsResponse{Nominations: make([]*gossippb.Envelope, 65)}, nominations, "read nominations response: too many nominations: 65 (maximum 64)"},
+		"reach for push":      {&gossippb.ReachResponse{}, push, "read response: *gossippb.ReachResponse is not a valid response to gossip.PushRequest"},
+		"reach reason":        {&gossippb.ReachResponse{Error: "a\x1b[2J"}, gossip.ReachRequest{}, `read reachability response: reason "a\x1b[2J" contains non-printable characters`},
+		"long reason":         {&gossippb.ReachResponse{Error: strings.Repeat("x", 513)}, gossip.ReachRequest{}, "read reachability response: reason is 513 bytes long, expected 1 to 512"},
+		"probe beat":          {&gossippb.ProbeResponse{Contact: oak, Beat: beatBytes([]gossip.IndexedBeat{beat(0, 3)})}, gossip.ProbeRequest{}, "read probe response: heartbeat at index 0 does not match its member record"},
+		"probe contact":       {&gossippb.ProbeResponse{Contact: &gossippb.Envelope{}}, gossip.ProbeRequest{}, "read probe response: read member record: envelope: public key is 0 bytes long, expected 32"},
+		"hint place":          {&gossippb.HintResponse{Beats: beatBytes([]gossip.IndexedBeat{beat(1, 2)})}, gossip.HintRequest{Hints: hints(1)}, "read hint response: heartbeat index 1 is out of range (1 entries)"},
+		"hint's hints":        {&gossippb.HintResponse{Hints: make([]byte, 44)}, gossip.HintRequest{}, "read hint response: hints: length 44 is not a multiple of 43 bytes"},
+		"exchange's hints":    {&gossippb.ExchangeResponse{Hints: make([]byte, 43*65)}, exchange, "read exchange response: 65 hints exceed the limit of 64"},
+		"hint's contacts":     {&gossippb.HintResponse{Contacts: make([]*gossippb.Envelope, 65)}, gossip.HintRequest{}, "read hint response: too many member records: 65 (maximum 64)"},
+		"no nomination":       {&gossippb.NominationsResponse{Nominations: make([]*gossippb.Envelope, 1)}, nominations, "read nominations response: missing envelope"},
+		"contact in disguise": {&gossippb.NominationsResponse{Nominations: []*gossippb.Envelope{oak}}, nominations, "read nominations response: open nomination: the seal does not fit"},
+		"nomination's seal":   {&gossippb.NominationsResponse{Nominations: []*gossippb.Envelope{badSeal}}, nominations, "read nominations response: open nomination: the seal does not fit"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got, err := w.gate.Response(now, c.pb, c.sent)
@@ -249,13 +249,13 @@ func TestBeatRefusals(t *testing.T) {
 		b    []byte
 		want string
 	}{
-		"cut":       {raw(0, 0, 1, 0)[:23], "beats of 23 bytes are no multiple of 24"},
-		"too many":  {make([]byte, 65*beatSize), "65 beats are over the bound of 64"},
-		"place":     {raw(3, 0, 1, 0), "beat at place 3 where there are 3"},
-		"far place": {raw(65535, 0, 1, 0), "beat at place 65535 where there are 3"},
-		"twice":     {slices.Concat(raw(1, 0, 1, 0), raw(0, 0, 1, 0), raw(1, 0, 2, 0)), "two beats at place 1"},
-		"zero":      {raw(0, 0, 0, 0), "beat of sequence 0 where 1 to 4096 are allowed"},
-		"too high":  {raw(0, 0, 4097, 0), "beat of sequence 4097 where 1 to 4096 are allowed"},
+		"cut":       {raw(0, 0, 1, 0)[:23], "heartbeats: length 23 is not a multiple of 24 bytes"},
+		"too many":  {make([]byte, 65*beatSize), "65 heartbeats exceed the limit of 64"},
+		"place":     {raw(3, 0, 1, 0), "heartbeat index 3 is out of range (3 entries)"},
+		"far place": {raw(65535, 0, 1, 0), "heartbeat index 65535 is out of range (3 entries)"},
+		"twice":     {slices.Concat(raw(1, 0, 1, 0), raw(0, 0, 1, 0), raw(1, 0, 2, 0)), "duplicate heartbeat at index 1"},
+		"zero":      {raw(0, 0, 0, 0), "heartbeat sequence 0 is out of range (1 to 4096)"},
+		"too high":  {raw(0, 0, 4097, 0), "heartbeat sequence 4097 is out of range (1 to 4096)"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got, err := parseBeats(c.b, 3)
@@ -308,20 +308,20 @@ func TestLargestMessagesFit(t *testing.T) {
 	token.Addresses = slices.Repeat([]string{longest}, pki.MaxTokenAddresses)
 	observed := "2001:db8:1111:2222:3333:4444:5555:6666"
 	for name, pb := range map[string]proto.Message{
-		"join":                  Encode(gossip.JoinRequest{Contact: contacts[0], Beat: beats[0].Beat, Active: true, Urgent: true}),
-		"answer to join":        Encode(gossip.JoinResponse{Contact: contacts[0], Beat: beats[0].Beat, Observed: observed, Active: true, Contacts: contacts[1:]}),
-		"exchange":              Encode(gossip.ExchangeRequest{Salt: 1, Digest: farApart(gossip.MaxDigest), Beats: beats, AliveHash: 1, NominationsHash: 1, Hints: hints(gossip.MaxHints)}),
-		"hint":                  Encode(gossip.HintRequest{Hints: hints(gossip.MaxHints)}),
-		"answer to hint":        Encode(gossip.HintResponse{Beats: beats, Contacts: fitting, Hints: hints(gossip.MaxHints)}),
-		"answer to probe":       Encode(gossip.ProbeResponse{Beat: beats[0], Contact: contacts[0]}),
-		"answer to exchange":    Encode(gossip.ExchangeResponse{Beats: beats, Contacts: fitting, AliveHash: 1, NominationsHash: 1, Hints: hints(gossip.MaxHints)}),
-		"push":                  Encode(gossip.PushRequest{Contacts: fitting, Beats: beats}),
-		"nominations":           Encode(gossip.NominationsRequest{Versions: versions}),
-		"answer to nominations": Encode(gossip.NominationsResponse{Nominations: nominations}),
-		"claim":                 EncodeClaim(claim, contacts[0]),
-		"register claim":        EncodeRegisterClaim(claim, contacts[0], token),
-		"admitted":              &gossippb.RegisterAdmitted{Chain: contacts[0].Chain.Bytes(), ObservedAddress: observed, Contacts: envelopes(contacts[1:])},
-		"welcome":               &gossippb.RegisterWelcome{Protocol: 1, Genesis: w.genesis.Bytes(), Contact: Envelope(contacts[0].Sealed), Nonce: make([]byte, 32), TimeMs: 1 << 62},
+		"join":                 Encode(gossip.JoinRequest{Contact: contacts[0], Beat: beats[0].Beat, Active: true, Urgent: true}),
+		"join response":        Encode(gossip.JoinResponse{Contact: contacts[0], Beat: beats[0].Beat, Observed: observed, Active: true, Contacts: contacts[1:]}),
+		"exchange":             Encode(gossip.ExchangeRequest{Salt: 1, Digest: farApart(gossip.MaxDigest), Beats: beats, AliveHash: 1, NominationsHash: 1, Hints: hints(gossip.MaxHints)}),
+		"hint":                 Encode(gossip.HintRequest{Hints: hints(gossip.MaxHints)}),
+		"hint response":        Encode(gossip.HintResponse{Beats: beats, Contacts: fitting, Hints: hints(gossip.MaxHints)}),
+		"probe response":       Encode(gossip.ProbeResponse{Beat: beats[0], Contact: contacts[0]}),
+		"exchange response":    Encode(gossip.ExchangeResponse{Beats: beats, Contacts: fitting, AliveHash: 1, NominationsHash: 1, Hints: hints(gossip.MaxHints)}),
+		"push":                 Encode(gossip.PushRequest{Contacts: fitting, Beats: beats}),
+		"nominations":          Encode(gossip.NominationsRequest{Versions: versions}),
+		"nominations response": Encode(gossip.NominationsResponse{Nominations: nominations}),
+		"claim":                EncodeClaim(claim, contacts[0]),
+		"register claim":       EncodeRegisterClaim(claim, contacts[0], token),
+		"admitted":             &gossippb.RegisterAdmitted{Chain: contacts[0].Chain.Bytes(), ObservedAddress: observed, Contacts: envelopes(contacts[1:])},
+		"welcome":              &gossippb.RegisterWelcome{Protocol: 1, Genesis: w.genesis.Bytes(), Contact: Envelope(contacts[0].Sealed), Nonce: make([]byte, 32), TimeMs: 1 << 62},
 	} {
 		n := proto.Size(pb)
 		t.Logf("%s: %d bytes", name, n)
@@ -333,7 +333,7 @@ func TestLargestMessagesFit(t *testing.T) {
 
 func TestEncodeKnowsTheMachinesMessagesOnly(t *testing.T) {
 	defer func() {
-		if got := recover(); got != "wire: the machine made a *gossip.PushResponse" {
+		if got := recover(); got != "wire: cannot encode message type *gossip.PushResponse" {
 			t.Errorf("%v", got)
 		}
 	}()

@@ -20,7 +20,8 @@ const linkSize = 8 + 4
 // Query accepts a question that a peer passes on.
 func Query(pb *gossippb.QueryRequest) (fanout.Request, error) {
 	if len(pb.GetId()) != len(fanout.ID{}) {
-		return fanout.Request{}, fmt.Errorf("read query: ID of %d bytes where %d are needed", len(pb.GetId()), len(fanout.ID{}))
+		return fanout.Request{}, fmt.Errorf("read query: query ID is %d bytes long, expected %d",
+			len(pb.GetId()), len(fanout.ID{}))
 	}
 	r := fanout.Request{
 		Query: fanout.Query{
@@ -75,12 +76,13 @@ func queryAnswer(pb *gossippb.QueryAnswer) (fanout.Answer, error) {
 		Name: pb.GetName(), Hops: int(pb.GetHops()), Elapsed: microseconds(pb.GetElapsedUs()), Body: pb.GetBody(), Error: pb.GetError(), Unknown: pb.GetUnknown(),
 	}
 	if len(pb.GetNode()) != len(pki.ID{}) {
-		return a, fmt.Errorf("ID of %d bytes where %d are needed", len(pb.GetNode()), len(pki.ID{}))
+		return a, fmt.Errorf("node ID is %d bytes long, expected %d", len(pb.GetNode()), len(pki.ID{}))
 	}
 	a.ID = pki.ID(pb.GetNode())
 	links := pb.GetLinks()
 	if len(links)%linkSize != 0 || len(links)/linkSize > fanout.MaxLinks {
-		return a, fmt.Errorf("%d bytes of links are no multiple of %d, or more than %d", len(links), linkSize, fanout.MaxLinks)
+		return a, fmt.Errorf("invalid link list length %d: expected %d bytes per link and at most %d links",
+			len(links), linkSize, fanout.MaxLinks)
 	}
 	for ; len(links) > 0; links = links[linkSize:] {
 		latency := time.Duration(binary.BigEndian.Uint32(links[8:])) * time.Microsecond

@@ -70,7 +70,7 @@ func TestQueriesRoundTrip(t *testing.T) {
 
 func TestQueryRefusals(t *testing.T) {
 	for want, change := range map[string]func(*gossippb.QueryRequest){
-		"read query: ID of 0 bytes where 16 are needed":                                          func(q *gossippb.QueryRequest) { q.Id = nil },
+		"read query: query ID is 0 bytes long, expected 16":                                      func(q *gossippb.QueryRequest) { q.Id = nil },
 		"read query: 4294967295 hops where 1 to 16 are allowed":                                  func(q *gossippb.QueryRequest) { q.Hops = math.MaxUint32 },
 		"read query: time of 2562047h47m16.854775s where more than 0 and at most 30s is allowed": func(q *gossippb.QueryRequest) { q.BudgetUs = math.MaxUint64 },
 		"read query: question of 65537 bytes is over the bound of 65536":                         func(q *gossippb.QueryRequest) { q.Question = make([]byte, 65537) },
@@ -81,18 +81,18 @@ func TestQueryRefusals(t *testing.T) {
 		equal(t, err, want)
 	}
 	for want, change := range map[string]func(*gossippb.QueryAnswers){
-		"read answers: ID of 31 bytes where 32 are needed": func(a *gossippb.QueryAnswers) { a.Answers[0].Node = make([]byte, 31) },
+		"read answers: node ID is 31 bytes long, expected 32": func(a *gossippb.QueryAnswers) { a.Answers[0].Node = make([]byte, 31) },
 		"answer of nobody": func(a *gossippb.QueryAnswers) { a.Answers[0].Node = make([]byte, 32) },
-		"answer over 1 hops where 2 to 16 are possible":                           func(a *gossippb.QueryAnswers) { a.Answers[0].Hops = 1 },
-		"answer over 4294967295 hops where 2 to 16 are possible":                  func(a *gossippb.QueryAnswers) { a.Answers[1].Hops = math.MaxUint32 },
-		"answer after 2562047h47m16.854775s where at most 30s is possible":        func(a *gossippb.QueryAnswers) { a.Answers[1].ElapsedUs = math.MaxUint64 },
-		"error of 4097 bytes is over the bound of 4096":                           func(a *gossippb.QueryAnswers) { a.Answers[1].Error = strings.Repeat("a", 4097) },
-		"read answers: 13 bytes of links are no multiple of 12, or more than 32":  func(a *gossippb.QueryAnswers) { a.Answers[0].Links = make([]byte, 13) },
-		"read answers: 396 bytes of links are no multiple of 12, or more than 32": func(a *gossippb.QueryAnswers) { a.Answers[0].Links = make([]byte, 33*12) },
-		"answer of 1048577 bytes is over the bound of 1048576":                    func(a *gossippb.QueryAnswers) { a.Answers[0].Body = make([]byte, fanout.MaxAnswer+1) },
-		"read answers: 1025 answers are over the bound of 1024":                   func(a *gossippb.QueryAnswers) { a.Answers = slices.Repeat(a.Answers[:1], 1025) },
-		"read answers: 5 bytes belong to no answer":                               func(a *gossippb.QueryAnswers) { a.Answers[0].Node = nil },
-		`answer: name "\x1b": only a-z 0-9 - and . may stand in it`:               func(a *gossippb.QueryAnswers) { a.Answers[0].Name = "\x1b" },
+		"answer over 1 hops where 2 to 16 are possible":                                               func(a *gossippb.QueryAnswers) { a.Answers[0].Hops = 1 },
+		"answer over 4294967295 hops where 2 to 16 are possible":                                      func(a *gossippb.QueryAnswers) { a.Answers[1].Hops = math.MaxUint32 },
+		"answer after 2562047h47m16.854775s where at most 30s is possible":                            func(a *gossippb.QueryAnswers) { a.Answers[1].ElapsedUs = math.MaxUint64 },
+		"error of 4097 bytes is over the bound of 4096":                                               func(a *gossippb.QueryAnswers) { a.Answers[1].Error = strings.Repeat("a", 4097) },
+		"read answers: invalid link list length 13: expected 12 bytes per link and at most 32 links":  func(a *gossippb.QueryAnswers) { a.Answers[0].Links = make([]byte, 13) },
+		"read answers: invalid link list length 396: expected 12 bytes per link and at most 32 links": func(a *gossippb.QueryAnswers) { a.Answers[0].Links = make([]byte, 33*12) },
+		"answer of 1048577 bytes is over the bound of 1048576":                                        func(a *gossippb.QueryAnswers) { a.Answers[0].Body = make([]byte, fanout.MaxAnswer+1) },
+		"read answers: 1025 answers are over the bound of 1024":                                       func(a *gossippb.QueryAnswers) { a.Answers = slices.Repeat(a.Answers[:1], 1025) },
+		"read answers: 5 bytes belong to no answer":                                                   func(a *gossippb.QueryAnswers) { a.Answers[0].Node = nil },
+		`answer: name "\x1b": only a-z 0-9 - and . may stand in it`:                                   func(a *gossippb.QueryAnswers) { a.Answers[0].Name = "\x1b" },
 	} {
 		pb := encoded(response())
 		change(pb)

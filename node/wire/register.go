@@ -43,22 +43,23 @@ func ParseWelcome(now time.Time, pb *gossippb.RegisterWelcome, network pki.Pin) 
 
 func parseWelcome(now time.Time, pb *gossippb.RegisterWelcome, network pki.Pin) (w Welcome, err error) {
 	if pb.GetProtocol() != ProtocolVersion {
-		return w, fmt.Errorf("the acceptor chose protocol %d, this node speaks %d", pb.GetProtocol(), ProtocolVersion)
+		return w, fmt.Errorf("the remote node chose protocol version %d, but this node uses version %d",
+			pb.GetProtocol(), ProtocolVersion)
 	}
 	if n := len(pb.GetNonce()); n != pki.NonceSize {
-		return w, fmt.Errorf("nonce of %d bytes where %d are needed", n, pki.NonceSize)
+		return w, fmt.Errorf("nonce is %d bytes long, expected %d", n, pki.NonceSize)
 	}
 	if w.Genesis, err = pki.ParseGenesis(pb.GetGenesis()); err != nil {
 		return w, err
 	}
 	if w.Genesis.Network().Pin() != network {
-		return w, errors.New("the acceptor is of another network than the token")
+		return w, errors.New("the remote node and the token belong to different networks")
 	}
 	if w.Contact, err = NewGate(w.Genesis).Contact(now, pb.GetContact()); err != nil {
 		return w, err
 	}
 	if w.Contact.Mode != pki.Server {
-		return w, fmt.Errorf("the acceptor is a %s-mode member", w.Contact.Mode)
+		return w, fmt.Errorf("the remote node is in %s mode and cannot admit nodes", w.Contact.Mode)
 	}
 	w.Nonce, w.Time = [pki.NonceSize]byte(pb.GetNonce()), time.UnixMilli(pb.GetTimeMs())
 	return w, nil
@@ -74,9 +75,9 @@ type Registration struct {
 // RegisterClaim accepts, at the acceptor, a joiner's request. Exporter and nonce are the acceptor's own of this connection.
 func (g *Gate) RegisterClaim(now time.Time, pb *gossippb.RegisterClaim, exporter [pki.ExporterSize]byte, nonce [pki.NonceSize]byte, acceptor pki.ID) (Registration, error) {
 	if n := len(pb.GetNominator()); n != pki.PinSize {
-		return Registration{}, fmt.Errorf("read claim: nominator's pin of %d bytes where %d are needed", n, pki.PinSize)
+		return Registration{}, fmt.Errorf("read claim: nominator pin is %d bytes long, expected %d", n, pki.PinSize)
 	}
-	if err := checkAddresses("nominator's addresses", pb.GetNominatorAddresses(), pki.MaxTokenAddresses); err != nil {
+	if err := checkAddresses("nominator addresses", pb.GetNominatorAddresses(), pki.MaxTokenAddresses); err != nil {
 		return Registration{}, fmt.Errorf("read claim: %w", err)
 	}
 	claim, contact, err := g.claim(now, pb, acceptor, pki.Pin(pb.GetNominator()), exporter, nonce)
@@ -131,7 +132,7 @@ func ParseDone(pb *gossippb.RegisterDone) (string, error) {
 	}
 	why, err := text("dial-back error", pb.GetDialBackError())
 	if err != nil {
-		return "", fmt.Errorf("read end of registration: %w", err)
+		return "", fmt.Errorf("read registration result: %w", err)
 	}
 	return why, nil
 }
@@ -139,10 +140,10 @@ func ParseDone(pb *gossippb.RegisterDone) (string, error) {
 // text accepts a line that a person will read: not empty, bounded, and nothing that moves a cursor or hides.
 func text(what, s string) (string, error) {
 	if s == "" || len(s) > maxText {
-		return "", fmt.Errorf("%s of %d bytes where 1 to %d are allowed", what, len(s), maxText)
+		return "", fmt.Errorf("%s is %d bytes long, expected 1 to %d", what, len(s), maxText)
 	}
 	if strings.ContainsFunc(s, func(c rune) bool { return !unicode.IsPrint(c) || c == unicode.ReplacementChar }) {
-		return "", fmt.Errorf("%s %q has characters that do not print", what, s)
+		return "", fmt.Errorf("%s %q contains non-printable characters", what, s)
 	}
 	return s, nil
 }

@@ -85,15 +85,15 @@ func TestClaimRefusals(t *testing.T) {
 		change func(*gossippb.ClaimRequest)
 		want   string
 	}{
-		"exporter":  {func(c *gossippb.ClaimRequest) { c.Exporter = nil }, "read claim: exporter of 0 bytes where 32 are needed"},
-		"nonce":     {func(c *gossippb.ClaimRequest) { c.Nonce = make([]byte, 33) }, "read claim: nonce of 33 bytes where 32 are needed"},
-		"token":     {func(c *gossippb.ClaimRequest) { c.TokenKey = nil }, "read claim: token: public key: 0 bytes where 32 are needed"},
-		"seal":      {func(c *gossippb.ClaimRequest) { c.TokenSeal = nil }, "read claim: seals of 0 and 64 bytes where 64 are needed"},
-		"identity":  {func(c *gossippb.ClaimRequest) { c.IdentitySeal = make([]byte, 65) }, "read claim: seals of 64 and 65 bytes where 64 are needed"},
-		"mode":      {func(c *gossippb.ClaimRequest) { c.Mode = 0 }, "read claim: mode 0 is unknown"},
-		"two modes": {func(c *gossippb.ClaimRequest) { c.Mode = gossippb.Mode_MODE_SERVER }, "read claim: it asks for server mode, its contact says client mode"},
-		"contact":   {func(c *gossippb.ClaimRequest) { c.Contact = nil }, "read claim: read contact: there is no envelope"},
-		"member":    {func(c *gossippb.ClaimRequest) { c.Contact = Envelope(w.oak().Sealed) }, "read claim: read contact of " + w.server.ID().Short() + ": it has a chain already"},
+		"exporter":  {func(c *gossippb.ClaimRequest) { c.Exporter = nil }, "read claim: TLS exporter value is 0 bytes long, expected 32"},
+		"nonce":     {func(c *gossippb.ClaimRequest) { c.Nonce = make([]byte, 33) }, "read claim: nonce is 33 bytes long, expected 32"},
+		"token":     {func(c *gossippb.ClaimRequest) { c.TokenKey = nil }, "read claim: token: public key is 0 bytes long, expected 32"},
+		"seal":      {func(c *gossippb.ClaimRequest) { c.TokenSeal = nil }, "read claim: signatures are 0 and 64 bytes long, expected 64 each"},
+		"identity":  {func(c *gossippb.ClaimRequest) { c.IdentitySeal = make([]byte, 65) }, "read claim: signatures are 64 and 65 bytes long, expected 64 each"},
+		"mode":      {func(c *gossippb.ClaimRequest) { c.Mode = 0 }, "read claim: unknown mode 0"},
+		"two modes": {func(c *gossippb.ClaimRequest) { c.Mode = gossippb.Mode_MODE_SERVER }, "read claim: the node requested server mode, but its member record specifies client mode"},
+		"contact":   {func(c *gossippb.ClaimRequest) { c.Contact = nil }, "read claim: read member record: missing envelope"},
+		"member":    {func(c *gossippb.ClaimRequest) { c.Contact = Envelope(w.oak().Sealed) }, "read claim: read member record of " + w.server.ID().Short() + ": a joining node must not already have an admission chain"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			pb := travel(t, EncodeClaim(claim, contact))
@@ -114,10 +114,10 @@ func TestRegisterClaimRefusals(t *testing.T) {
 		change func(*gossippb.RegisterClaim)
 		want   string
 	}{
-		"pin":       {func(c *gossippb.RegisterClaim) { c.Nominator = make([]byte, 32) }, "read claim: nominator's pin of 32 bytes where 16 are needed"},
-		"addresses": {func(c *gossippb.RegisterClaim) { c.NominatorAddresses = make([]string, 9) }, "read claim: 9 nominator's addresses are over the bound of 8"},
-		"address":   {func(c *gossippb.RegisterClaim) { c.NominatorAddresses = []string{"x:0"} }, `read claim: nominator's addresses: address "x:0": port "0" is not 1 to 65535`},
-		"token":     {func(c *gossippb.RegisterClaim) { c.TokenKey = nil }, "read claim: token: public key: 0 bytes where 32 are needed"},
+		"pin":       {func(c *gossippb.RegisterClaim) { c.Nominator = make([]byte, 32) }, "read claim: nominator pin is 32 bytes long, expected 16"},
+		"addresses": {func(c *gossippb.RegisterClaim) { c.NominatorAddresses = make([]string, 9) }, "read claim: 9 nominator addresses exceed the limit of 8"},
+		"address":   {func(c *gossippb.RegisterClaim) { c.NominatorAddresses = []string{"x:0"} }, `read claim: nominator addresses: address "x:0": port "0" is not 1 to 65535`},
+		"token":     {func(c *gossippb.RegisterClaim) { c.TokenKey = nil }, "read claim: token: public key is 0 bytes long, expected 32"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			pb := travel(t, EncodeRegisterClaim(claim, contact, w.token))
@@ -152,16 +152,16 @@ func TestWelcomeRefusals(t *testing.T) {
 		change func(*gossippb.RegisterWelcome)
 		want   string
 	}{
-		"protocol": {func(m *gossippb.RegisterWelcome) { m.Protocol = 2 }, "read welcome: the acceptor chose protocol 2, this node speaks 1"},
-		"nonce":    {func(m *gossippb.RegisterWelcome) { m.Nonce = nil }, "read welcome: nonce of 0 bytes where 32 are needed"},
+		"protocol": {func(m *gossippb.RegisterWelcome) { m.Protocol = 2 }, "read welcome: the remote node chose protocol version 2, but this node uses version 1"},
+		"nonce":    {func(m *gossippb.RegisterWelcome) { m.Nonce = nil }, "read welcome: nonce is 0 bytes long, expected 32"},
 		"genesis":  {func(m *gossippb.RegisterWelcome) { m.Genesis[40]++ }, "read welcome: parse genesis: the seal does not fit"},
 		"network": {func(m *gossippb.RegisterWelcome) {
 			m.Genesis, m.Contact = other.genesis.Bytes(), Envelope(other.oak().Sealed)
-		}, "read welcome: the acceptor is of another network than the token"},
-		"contact": {func(m *gossippb.RegisterWelcome) { m.Contact = Envelope(other.oak().Sealed) }, "read welcome: read contact: the seal does not fit"},
+		}, "read welcome: the remote node and the token belong to different networks"},
+		"contact": {func(m *gossippb.RegisterWelcome) { m.Contact = Envelope(other.oak().Sealed) }, "read welcome: read member record: the seal does not fit"},
 		"client": {func(m *gossippb.RegisterWelcome) {
 			m.Contact = Envelope(w.seal(w.client, w.clientContact).Sealed)
-		}, "read welcome: the acceptor is a client-mode member"},
+		}, "read welcome: the remote node is in client mode and cannot admit nodes"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			pb := travel(t, w.welcome())
@@ -198,10 +198,10 @@ func TestAdmitted(t *testing.T) {
 	}{
 		"no chain":   {func(m *gossippb.RegisterAdmitted) { m.Chain = nil }, "read admission: parse chain: cut short: 0 bytes where 1 are needed"},
 		"broken":     {func(m *gossippb.RegisterAdmitted) { m.Chain[len(m.Chain)-1]++ }, "read admission: verify chain: link 2: the seal does not fit"},
-		"other's":    {func(m *gossippb.RegisterAdmitted) { m.Chain = w.clientChain.Bytes() }, "read admission: the chain is " + w.client.ID().Short() + "'s"},
-		"other mode": {func(m *gossippb.RegisterAdmitted) { m.Chain = byFounder.Bytes() }, "read admission: the chain is for server mode, client mode was asked for"},
-		"observed":   {func(m *gossippb.RegisterAdmitted) { m.ObservedAddress = "x" }, `read admission: observed address "x" is no IP address in its short form`},
-		"contacts":   {func(m *gossippb.RegisterAdmitted) { m.Contacts = make([]*gossippb.Envelope, 9) }, "read admission: 9 contacts are over the bound of 8"},
+		"other's":    {func(m *gossippb.RegisterAdmitted) { m.Chain = w.clientChain.Bytes() }, "read admission: the admission chain belongs to another node (" + w.client.ID().Short() + ")"},
+		"other mode": {func(m *gossippb.RegisterAdmitted) { m.Chain = byFounder.Bytes() }, "read admission: the admission chain grants server mode, but client mode was requested"},
+		"observed":   {func(m *gossippb.RegisterAdmitted) { m.ObservedAddress = "x" }, `read admission: observed address "x" is not a canonical IP address`},
+		"contacts":   {func(m *gossippb.RegisterAdmitted) { m.Contacts = make([]*gossippb.Envelope, 9) }, "read admission: too many member records: 9 (maximum 8)"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			pb := travel(t, good)
@@ -214,7 +214,7 @@ func TestAdmitted(t *testing.T) {
 		})
 	}
 	_, err = w.gate.Admitted(now, good, w.joiner.Key(), pki.Client, w.client.ID().Pin())
-	equal(t, err, "read admission: the chain is by "+w.server.ID().Short()+", who did not make the token")
+	equal(t, err, "read admission: the admission was signed by "+w.server.ID().Short()+", which did not issue the token")
 }
 
 func TestDecision(t *testing.T) {
@@ -233,12 +233,12 @@ func TestDecision(t *testing.T) {
 		pb   *gossippb.ClaimResponse
 		want string
 	}{
-		"nothing":    {&gossippb.ClaimResponse{}, "read decision: refusal of 0 bytes where 1 to 512 are allowed"},
-		"long":       {&gossippb.ClaimResponse{Refusal: strings.Repeat("x", 513)}, "read decision: refusal of 513 bytes where 1 to 512 are allowed"},
-		"escape":     {&gossippb.ClaimResponse{Refusal: "a\x1b[2J"}, `read decision: refusal "a\x1b[2J" has characters that do not print`},
-		"direction":  {&gossippb.ClaimResponse{Refusal: "a\u202eb"}, `read decision: refusal "a\u202eb" has characters that do not print`},
-		"other's":    {&gossippb.ClaimResponse{Chain: w.clientChain.Bytes()}, "read decision: the chain is " + w.client.ID().Short() + "'s"},
-		"other mode": {&gossippb.ClaimResponse{Chain: testutil.Must(pki.AdmitRoot(w.founder, w.genesis, w.joiner.Key(), now)).Bytes()}, "read decision: the chain is for server mode, client mode was asked for"},
+		"nothing":    {&gossippb.ClaimResponse{}, "read nominator's response: refusal is 0 bytes long, expected 1 to 512"},
+		"long":       {&gossippb.ClaimResponse{Refusal: strings.Repeat("x", 513)}, "read nominator's response: refusal is 513 bytes long, expected 1 to 512"},
+		"escape":     {&gossippb.ClaimResponse{Refusal: "a\x1b[2J"}, `read nominator's response: refusal "a\x1b[2J" contains non-printable characters`},
+		"direction":  {&gossippb.ClaimResponse{Refusal: "a\u202eb"}, `read nominator's response: refusal "a\u202eb" contains non-printable characters`},
+		"other's":    {&gossippb.ClaimResponse{Chain: w.clientChain.Bytes()}, "read nominator's response: the admission chain belongs to another node (" + w.client.ID().Short() + ")"},
+		"other mode": {&gossippb.ClaimResponse{Chain: testutil.Must(pki.AdmitRoot(w.founder, w.genesis, w.joiner.Key(), now)).Bytes()}, "read nominator's response: the admission chain grants server mode, but client mode was requested"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got, refusal, err := w.gate.Decision(c.pb, claim, w.server.ID())
@@ -249,7 +249,7 @@ func TestDecision(t *testing.T) {
 		})
 	}
 	_, _, err = w.gate.Decision(&gossippb.ClaimResponse{Chain: chain.Bytes()}, claim, w.client.ID())
-	equal(t, err, "read decision: the chain is by "+w.server.ID().Short()+", who did not make the token")
+	equal(t, err, "read nominator's response: the admission was signed by "+w.server.ID().Short()+", which did not issue the token")
 }
 
 func TestDone(t *testing.T) {
@@ -259,7 +259,7 @@ func TestDone(t *testing.T) {
 		}
 	}
 	got, err := ParseDone(&gossippb.RegisterDone{DialBackError: "a\nb"})
-	equal(t, err, `read end of registration: dial-back error "a\nb" has characters that do not print`)
+	equal(t, err, `read registration result: dial-back error "a\nb" contains non-printable characters`)
 	if got != "" {
 		t.Errorf("the error comes with %q", got)
 	}

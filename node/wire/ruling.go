@@ -17,13 +17,13 @@ const maxRulings = rulings.MaxBatchBytes / 160
 // rulings accepts those of the founder key and of members that may nominate: so strangers to a chain cannot fill a table.
 func (g *Gate) rulings(list []*gossippb.Ruling) ([]rulings.Sealed, error) {
 	if len(list) > maxRulings {
-		return nil, fmt.Errorf("%d rulings are over the bound of %d", len(list), maxRulings)
+		return nil, fmt.Errorf("too many revocation records: %d (maximum %d)", len(list), maxRulings)
 	}
 	var out []rulings.Sealed
 	for _, pb := range list {
 		s, err := g.ruling(pb)
 		if err != nil {
-			return nil, fmt.Errorf("ruling: %w", err)
+			return nil, fmt.Errorf("revocation record: %w", err)
 		}
 		out = append(out, s)
 	}
@@ -36,7 +36,7 @@ func (g *Gate) ruling(pb *gossippb.Ruling) (s rulings.Sealed, err error) {
 	}
 	if s.Statement.Key == g.genesis.Founder {
 		if len(pb.GetChain()) > 0 {
-			return s, errors.New("the founder key has no chain")
+			return s, errors.New("a record signed by the founder key must not include an admission chain")
 		}
 	} else if s.Chain, err = g.sealer(pb.GetChain(), s.Statement.Key); err != nil {
 		return s, err
@@ -51,9 +51,9 @@ func (g *Gate) sealer(b []byte, key pki.Key) (pki.Chain, error) {
 	case err != nil:
 		return chain, err
 	case chain.Subject() != key:
-		return chain, fmt.Errorf("the chain is %s's, not its sealer's", chain.Subject().ID().Short())
+		return chain, fmt.Errorf("the admission chain belongs to %s, not to the signer", chain.Subject().ID().Short())
 	case !chain.MayNominate():
-		return chain, fmt.Errorf("by %s, who lets nobody in", key.ID().Short())
+		return chain, fmt.Errorf("signer %s is not allowed to admit or evict nodes", key.ID().Short())
 	}
 	return chain, nil
 }
@@ -81,7 +81,7 @@ func rulingsRequest(pb *gossippb.RulingsRequest) (m gossip.RulingsRequest, err e
 
 func hashes(b []byte, most int) (held []uint64, err error) {
 	if len(b)%8 != 0 || len(b) > 8*most {
-		return nil, fmt.Errorf("hashes of %d bytes where a multiple of 8 up to %d is allowed", len(b), 8*most)
+		return nil, fmt.Errorf("hash list is %d bytes long, expected a multiple of 8 up to %d", len(b), 8*most)
 	}
 	for ; len(b) > 0; b = b[8:] {
 		held = append(held, binary.BigEndian.Uint64(b))
@@ -92,16 +92,16 @@ func hashes(b []byte, most int) (held []uint64, err error) {
 // ParseRuling reads what EncodeRuling gives, of a file, as from a peer.
 func (g *Gate) ParseRuling(b []byte) (rulings.Sealed, error) {
 	if len(b) < 2 || int(binary.BigEndian.Uint16(b)) > len(b)-2 {
-		return rulings.Sealed{}, errors.New("read ruling: cut short")
+		return rulings.Sealed{}, errors.New("read revocation record: truncated record")
 	}
 	end := 2 + int(binary.BigEndian.Uint16(b))
 	e, err := pki.ParseEnvelope(b[2:end])
 	if err != nil {
-		return rulings.Sealed{}, fmt.Errorf("read ruling: %w", err)
+		return rulings.Sealed{}, fmt.Errorf("read revocation record: %w", err)
 	}
 	s, err := g.ruling(&gossippb.Ruling{Statement: Envelope(e), Chain: b[end:]})
 	if err != nil {
-		return rulings.Sealed{}, fmt.Errorf("read ruling: %w", err)
+		return rulings.Sealed{}, fmt.Errorf("read revocation record: %w", err)
 	}
 	return s, nil
 }

@@ -48,20 +48,20 @@ func TestRulingOfAStranger(t *testing.T) {
 		why    string
 	}{
 		"no chain":                     {w.ruled(w.joiner, pki.Chain{}, r), "parse chain: cut short: 0 bytes where 1 are needed"},
-		"another's chain":              {w.ruled(w.joiner, w.serverChain, r), "the chain is " + w.server.ID().Short() + "'s, not its sealer's"},
-		"in client mode":               {w.ruled(w.client, w.clientChain, r), "by " + w.client.ID().Short() + ", who lets nobody in"},
-		"may not nominate":             {w.ruled(pod, podChain, r), "by " + pod.ID().Short() + ", who lets nobody in"},
+		"another's chain":              {w.ruled(w.joiner, w.serverChain, r), "the admission chain belongs to " + w.server.ID().Short() + ", not to the signer"},
+		"in client mode":               {w.ruled(w.client, w.clientChain, r), "signer " + w.client.ID().Short() + " is not allowed to admit or evict nodes"},
+		"may not nominate":             {w.ruled(pod, podChain, r), "signer " + pod.ID().Short() + " is not allowed to admit or evict nodes"},
 		"of another network":           {foreign, "open ruling: the seal does not fit"},
 		"a chain of another network":   {foreignChain, "verify chain: link 1: it belongs to network " + elsewhere.Network().String() + ", this one is " + w.genesis.Network().String()},
 		"bent":                         {bent, "open ruling: the seal does not fit"},
-		"the founder key with a chain": {w.ruled(w.founder, w.serverChain, r), "the founder key has no chain"},
+		"the founder key with a chain": {w.ruled(w.founder, w.serverChain, r), "a record signed by the founder key must not include an admission chain"},
 	} {
 		t.Log(what)
 		list := []rulings.Sealed{good, c.ruling}
 		_, err := w.gate.Request(now, travel(t, Encode(gossip.PushRequest{Rulings: list})))
-		equal(t, err, "read push: ruling: "+c.why)
+		equal(t, err, "read push: revocation record: "+c.why)
 		_, err = w.gate.Response(now, travel(t, Encode(gossip.RulingsResponse{Rulings: list})), gossip.RulingsRequest{})
-		equal(t, err, "read answer to rulings: ruling: "+c.why)
+		equal(t, err, "read revocation records response: revocation record: "+c.why)
 	}
 }
 

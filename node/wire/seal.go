@@ -17,10 +17,10 @@ import (
 func SealContact(identity *pki.Identity, network pki.NetworkID, c view.Contact) (*view.Contact, error) {
 	sealed, err := payload(identity, network, c)
 	if err != nil {
-		return nil, fmt.Errorf("seal contact: %w", err)
+		return nil, fmt.Errorf("sign member record: %w", err)
 	}
 	if sealed.Sealed, err = identity.Seal(pki.DomainContact, network, sealed.Sealed.Payload); err != nil {
-		return nil, fmt.Errorf("seal contact: %w", err)
+		return nil, fmt.Errorf("sign member record: %w", err)
 	}
 	return sealed, nil
 }
@@ -38,7 +38,7 @@ func payload(identity *pki.Identity, network pki.NetworkID, c view.Contact) (*vi
 		return nil, err
 	}
 	if len(b) > pki.MaxPayload {
-		return nil, fmt.Errorf("%d bytes are over the bound of %d: %w", len(b), pki.MaxPayload, largestPart(&c))
+		return nil, fmt.Errorf("record is too large (%d bytes, maximum %d): %w", len(b), pki.MaxPayload, largestPart(&c))
 	}
 	c.Sealed = pki.Envelope{Key: c.Key, Payload: b}
 	return &c, nil
@@ -49,7 +49,7 @@ func checkOwn(c *view.Contact) error {
 		return err
 	}
 	if c.Period%time.Millisecond != 0 {
-		return fmt.Errorf("period of %s is no whole number of milliseconds", c.Period)
+		return fmt.Errorf("heartbeat interval %s is not a whole number of milliseconds", c.Period)
 	}
 	if c.Chain.IsZero() {
 		return nil
@@ -88,13 +88,13 @@ func largestPart(c *view.Contact) error {
 	addresses, services, chain, serves := size(c.Addresses), size(c.Services), len(c.Chain.Bytes()), size(c.Serves)
 	switch {
 	case serves >= max(addresses, services, chain):
-		return fmt.Errorf("the names of its %d gRPC services take %d of them", len(c.Serves), serves)
+		return fmt.Errorf("%d gRPC service names use %d bytes", len(c.Serves), serves)
 	case services >= addresses && services >= chain:
-		return fmt.Errorf("its %d services take %d of them", len(c.Services), services)
+		return fmt.Errorf("%d seed addresses use %d bytes", len(c.Services), services)
 	case addresses >= chain:
-		return fmt.Errorf("its %d addresses take %d of them", len(c.Addresses), addresses)
+		return fmt.Errorf("%d advertised addresses use %d bytes", len(c.Addresses), addresses)
 	}
-	return fmt.Errorf("its chain of %d links takes %d of them", c.Chain.Depth(), chain)
+	return fmt.Errorf("the %d-link admission chain uses %d bytes", c.Chain.Depth(), chain)
 }
 
 func size(list []string) (n int) {

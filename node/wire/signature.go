@@ -18,11 +18,11 @@ func SealSummary(identity *pki.Identity, network pki.NetworkID, s signature.Stat
 		read = signature.ParseShort
 	}
 	if _, err := read(payload); err != nil {
-		return nil, fmt.Errorf("seal signature: %w", err)
+		return nil, fmt.Errorf("sign data signature: %w", err)
 	}
 	sealed, err := identity.Seal(pki.DomainSignature, network, payload)
 	if err != nil {
-		return nil, fmt.Errorf("seal signature: %w", err)
+		return nil, fmt.Errorf("sign data signature: %w", err)
 	}
 	return view.NewSummary(s, sealed), nil
 }
@@ -34,14 +34,14 @@ func (g *Gate) summary(pb *gossippb.Envelope, read func([]byte) (signature.State
 	}
 	e, err := ParseEnvelope(pb)
 	if err != nil {
-		return nil, fmt.Errorf("read signature: %w", err)
+		return nil, fmt.Errorf("read data signature: %w", err)
 	}
 	if err := e.Verify(pki.DomainSignature, g.network); err != nil {
-		return nil, fmt.Errorf("read signature of %s: %w", e.Key.ID().Short(), err)
+		return nil, fmt.Errorf("read data signature of %s: %w", e.Key.ID().Short(), err)
 	}
 	s, err := read(e.Payload)
 	if err != nil {
-		return nil, fmt.Errorf("read signature of %s: %w", e.Key.ID().Short(), err)
+		return nil, fmt.Errorf("read data signature of %s: %w", e.Key.ID().Short(), err)
 	}
 	return view.NewSummary(s, e), nil
 }

@@ -60,8 +60,8 @@ func TestSignatureRefusals(t *testing.T) {
 		"a mean of 2 coordinates where 3":             lie(func(s *signature.Statement) { s.Mean = s.Mean[:2] }),
 		"incarnation or version 0":                    lie(func(s *signature.Statement) { s.Version = 0 }),
 		"a mean or a histogram of no samples":         lie(func(s *signature.Statement) { s.Count = 0 }),
-		"seal of 0 bytes":                             {Key: bytesOf(w.server.Key())},
-		"payload of 6145 bytes":                       {Key: bytesOf(w.server.Key()), Payload: make([]byte, pki.MaxPayload+1)},
+		"signature is 0 bytes long":                   {Key: bytesOf(w.server.Key())},
+		"payload is too large: 6145 bytes":            {Key: bytesOf(w.server.Key()), Payload: make([]byte, pki.MaxPayload+1)},
 		"cut short":                                   w.sealSignature(nil),
 	} {
 		check := func(m gossip.Message, err error) {

@@ -124,7 +124,7 @@ var unsealed = make([]byte, pki.SealSize)
 func UnsealedContact(identity *pki.Identity, network pki.NetworkID, c view.Contact) (*view.Contact, error) {
 	sealed, err := payload(identity, network, c)
 	if err != nil {
-		return nil, fmt.Errorf("make contact: %w", err)
+		return nil, fmt.Errorf("create member record: %w", err)
 	}
 	sealed.Sealed.Seal = unsealed
 	sealed.Share()

@@ -75,5 +75,5 @@ func TestUnsealedContactIsAsLarge(t *testing.T) {
 	wrong := w.serverContact
 	wrong.Name = "no name"
 	_, err := UnsealedContact(w.server, w.genesis.Network(), wrong)
-	equal(t, err, "make contact: "+pki.CheckName("no name").Error())
+	equal(t, err, "create member record: "+pki.CheckName("no name").Error())
 }

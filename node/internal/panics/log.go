@@ -11,7 +11,7 @@ type handler struct {
 	recoverer *Recoverer
 }
 
-const inLog = "the log's handler"
+const inLog = "log handler"
 
 func (h handler) Enabled(ctx context.Context, level slog.Level) (enabled bool) {
 	var err error

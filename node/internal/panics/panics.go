@@ -1,5 +1,5 @@
-// Package panics turns a panic of code that a node calls into an error. What a peer sends, and what a program's own functions do with
-// it, must never end the process.
+// Package panics recovers from panics in code that a node calls and converts them to errors, so
+// that neither a peer's input nor an application callback can crash the process.
 package panics
 
 import (
@@ -63,7 +63,7 @@ func (r *Recoverer) Catch(in string, err *error) {
 	caught := &Error{In: in, Value: fmt.Sprint(p)}
 	*err = caught
 	if r.tells(in, time.Now()) {
-		r.Log.Error("caught a panic", "in", in, "panic", caught.Value, "stack", string(debug.Stack()))
+		r.Log.Error("recovered from panic", "in", in, "panic", caught.Value, "stack", string(debug.Stack()))
 	}
 }
 

@@ -1,5 +1,5 @@
-// Package refusal carries the reason for a membership refusal in a gRPC status, so that no
-// behaviour depends on the wording of the message.
+// Package refusal attaches a machine-readable reason to the gRPC status of a membership refusal, so
+// that callers do not depend on the wording of the message.
 package refusal
 
 import (

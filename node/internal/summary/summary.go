@@ -1,4 +1,5 @@
-// Package summary keeps what a node last said of its data, and decides which peer is told it when.
+// Package summary holds the data signature that a node most recently published and decides when to
+// send it to each peer.
 package summary
 
 import (

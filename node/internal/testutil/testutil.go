@@ -1,6 +1,7 @@
-// Package testutil holds helpers shared by the tests of node and the packages below it.
+// Package testutil provides helpers shared by the tests of package node and its subpackages.
 //
-// It must not import any of those packages, or their own tests could not import it.
+// It must not import any of those packages, because that would create an import cycle in their
+// tests.
 package testutil
 
 import (

@@ -1,8 +1,10 @@
-// Package memnet is a network in memory for tests: hosts with addresses, listeners and connections that take time.
+// Package memnet provides an in-memory network for tests, with hosts, listeners and connections
+// that have configurable latency.
 //
-// It has no goroutine of its own and waits only on timers, channels and conditions, so that it runs inside a
-// testing/synctest bubble, where its latencies are exact. A network is made and used within one bubble. Time stands still there once
-// the test's function has returned, so what must hear of a close over a network with latency must be waited for before.
+// It starts no goroutines and blocks only on timers, channels and condition variables, so it works
+// inside a [testing/synctest] bubble, where its latencies are exact. Create and use each network
+// within a single bubble. The bubble's clock stops when the test function returns, so on a network
+// with latency, the test must first wait for any goroutine that needs to see a connection close.
 package memnet
 
 import (
