@@ -55,17 +55,17 @@ func CleanAddress(s string) string {
 func splitAddress(s string) (host string, port uint16, err error) {
 	i := strings.LastIndexByte(s, ':')
 	if i < 0 {
-		return "", 0, fmt.Errorf("no port")
+		return "", 0, fmt.Errorf("missing port")
 	}
 	p, err := strconv.ParseUint(s[i+1:], 10, 16)
 	if err != nil || p == 0 || strconv.FormatUint(p, 10) != s[i+1:] {
-		return "", 0, fmt.Errorf("port %q is not 1 to 65535", s[i+1:])
+		return "", 0, fmt.Errorf("port %q must be a number from 1 to 65535 without leading zeros", s[i+1:])
 	}
 	host = s[:i]
 	if inner, ok := strings.CutPrefix(host, "["); ok {
 		a, err := netip.ParseAddr(strings.TrimSuffix(inner, "]"))
 		if err != nil || !strings.HasSuffix(inner, "]") || !a.Is6() || a.Is4In6() || "["+a.String()+"]" != host {
-			return "", 0, fmt.Errorf("host %q is no IPv6 address in its short form", host)
+			return "", 0, fmt.Errorf("host %q is not a canonical IPv6 address", host)
 		}
 		return a.String(), uint16(p), checkIP(a)
 	}
@@ -82,9 +82,9 @@ func splitAddress(s string) (host string, port uint16, err error) {
 func checkIP(a netip.Addr) error {
 	switch {
 	case a.Zone() != "":
-		return errors.New("a zone means nothing on another machine")
+		return errors.New("IPv6 zones are not allowed because they are local to one host")
 	case a.IsUnspecified() || a.IsMulticast():
-		return errors.New("it cannot be dialled")
+		return errors.New("cannot connect to an unspecified or multicast address")
 	}
 	return nil
 }
@@ -100,7 +100,7 @@ func checkHostName(host string) error {
 		}
 		for _, c := range []byte(label) {
 			if (c < 'a' || c > 'z') && (c < '0' || c > '9') && c != '-' && c != '_' {
-				return fmt.Errorf("host %q is no DNS name in lower case", host)
+				return fmt.Errorf("host %q is not a valid lowercase DNS name", host)
 			}
 		}
 	}
@@ -159,7 +159,7 @@ func (r *reader) address() string {
 		w.address(s)
 	}
 	if !bytes.Equal(before[:len(before)-len(r.b)], w) {
-		r.fail(errors.New("an address is not well formed"))
+		r.fail(errors.New("malformed address"))
 	}
 	return s
 }

@@ -179,7 +179,7 @@ func VerifyChainKnowing(b []byte, genesis Genesis, known Links) (Chain, error) {
 		}
 	}
 	if links[len(links)-1].standing() {
-		return Chain{}, beyondToken("verify chain: its last link is a token's, which is no node")
+		return Chain{}, beyondToken("verify chain: the last link admits a standing token, not a node")
 	}
 	return Chain{links: links, hash: beginning}, nil
 }
@@ -198,7 +198,7 @@ func parseLinks(b []byte) ([]Admission, error) {
 	r := reader{b: b}
 	n := int(r.u8())
 	if r.err == nil && (n == 0 || n > MaxDepth) {
-		return nil, fmt.Errorf("%d links where 1 to %d are allowed", n, MaxDepth)
+		return nil, fmt.Errorf("chain has %d links, expected 1 to %d", n, MaxDepth)
 	}
 	links := make([]Admission, 0, n)
 	for range n {
@@ -234,15 +234,15 @@ func checkPlace(a Admission, above []Admission, network NetworkID, founder Key) 
 	}
 	switch {
 	case a.Network != network:
-		return fmt.Errorf("it belongs to network %s, this one is %s", a.Network, network)
+		return fmt.Errorf("belongs to network %s, expected %s", a.Network, network)
 	case int(a.Depth) != len(above)+1:
-		return fmt.Errorf("depth %d does not fit its place", a.Depth)
+		return fmt.Errorf("depth %d does not match the link's position", a.Depth)
 	case a.Nominator != nominator:
-		return fmt.Errorf("nominated by %s, not by the link above", a.Nominator.ID().Short())
+		return fmt.Errorf("signed by %s, not by the founder key or the previous link's subject", a.Nominator.ID().Short())
 	}
 	for _, p := range above {
 		if p.Subject == a.Subject {
-			return fmt.Errorf("%s stands in it twice", a.Subject.ID().Short())
+			return fmt.Errorf("%s appears twice in the chain", a.Subject.ID().Short())
 		}
 	}
 	return nil

@@ -87,7 +87,7 @@ func TestChainDepth(t *testing.T) {
 	refused(t, more, err, "admit: "+bound)
 	deep := link(t, last, Admission{Network: w.genesis.Network(), Subject: someone(t, "deep").Key(), Nominator: last.Key(), Mode: Client, Depth: 17})
 	more, err = VerifyChain(chained(append(chain.Links(), deep)...), w.genesis)
-	refused(t, more, err, "parse chain: 17 links where 1 to 16 are allowed")
+	refused(t, more, err, "parse chain: chain has 17 links, expected 1 to 16")
 }
 
 func TestAdmitRefuses(t *testing.T) {
@@ -150,39 +150,39 @@ func TestChainInvariants(t *testing.T) {
 		want  string
 	}{
 		{"1: another network's chain", foreign.chain.Links(),
-			fmt.Sprintf("verify chain: link 1: it belongs to network %s, this one is %s", foreign.genesis.Network(), network)},
+			fmt.Sprintf("verify chain: link 1: belongs to network %s, expected %s", foreign.genesis.Network(), network)},
 		{"1: another network's link below", []Admission{root, link(t, w.root, with(second, func(a *Admission) { a.Network = foreign.genesis.Network() }))},
-			fmt.Sprintf("verify chain: link 2: it belongs to network %s, this one is %s", foreign.genesis.Network(), network)},
+			fmt.Sprintf("verify chain: link 2: belongs to network %s, expected %s", foreign.genesis.Network(), network)},
 		{"1: too deep", []Admission{root, link(t, w.root, with(second, func(a *Admission) { a.Depth = 3 }))},
-			"verify chain: link 2: depth 3 does not fit its place"},
+			"verify chain: link 2: depth 3 does not match the link's position"},
 		{"1: not deep enough", []Admission{root, link(t, w.root, with(second, func(a *Admission) { a.Depth = 1 }))},
-			"verify chain: link 2: depth 1 does not fit its place"},
+			"verify chain: link 2: depth 1 does not match the link's position"},
 		{"1: depth 0", []Admission{link(t, w.founder, with(first, func(a *Admission) { a.Depth = 0 }))},
-			"verify chain: link 1: depth 0 does not fit its place"},
+			"verify chain: link 1: depth 0 does not match the link's position"},
 		{"2: not from the founder", []Admission{link(t, stranger, with(first, func(a *Admission) { a.Nominator = stranger.Key() }))},
-			"verify chain: link 1: nominated by " + stranger.ID().Short() + ", not by the link above"},
-		{"2: the founder's name under a stranger's seal", []Admission{link(t, stranger, first)}, "verify chain: link 1: the seal does not fit"},
+			"verify chain: link 1: signed by " + stranger.ID().Short() + ", not by the founder key or the previous link's subject"},
+		{"2: the founder's name under a stranger's seal", []Admission{link(t, stranger, first)}, "verify chain: link 1: invalid signature"},
 		{"2: not from the link above", []Admission{root, link(t, stranger, with(second, func(a *Admission) { a.Nominator = stranger.Key() }))},
-			"verify chain: link 2: nominated by " + stranger.ID().Short() + ", not by the link above"},
+			"verify chain: link 2: signed by " + stranger.ID().Short() + ", not by the founder key or the previous link's subject"},
 		{"2: the founder over the head of the link above", []Admission{root, link(t, w.founder, with(second, func(a *Admission) { a.Nominator = w.founder.Key() }))},
-			"verify chain: link 2: nominated by " + w.founder.ID().Short() + ", not by the link above"},
-		{"2: the nominator's name under the subject's seal", []Admission{root, link(t, a, second)}, "verify chain: link 2: the seal does not fit"},
-		{"2: the nominator's name under the founder's seal", []Admission{root, link(t, w.founder, second)}, "verify chain: link 2: the seal does not fit"},
+			"verify chain: link 2: signed by " + w.founder.ID().Short() + ", not by the founder key or the previous link's subject"},
+		{"2: the nominator's name under the subject's seal", []Admission{root, link(t, a, second)}, "verify chain: link 2: invalid signature"},
+		{"2: the nominator's name under the founder's seal", []Admission{root, link(t, w.founder, second)}, "verify chain: link 2: invalid signature"},
 		{"2: the middle cut out", []Admission{root, link(t, a, with(third, func(a *Admission) { a.Depth = 2 }))},
-			"verify chain: link 2: nominated by " + a.ID().Short() + ", not by the link above"},
-		{"2: changed after the seal", []Admission{root, with(middle, func(a *Admission) { a.IssuedAt++ })}, "verify chain: link 2: the seal does not fit"},
-		{"2: no seal", []Admission{root, with(middle, func(a *Admission) { a.seal = make([]byte, SealSize) })}, "verify chain: link 2: the seal does not fit"},
-		{"2: S + L", []Admission{root, with(middle, func(a *Admission) { a.seal = malleated(a.seal) })}, "verify chain: link 2: the seal does not fit"},
+			"verify chain: link 2: signed by " + a.ID().Short() + ", not by the founder key or the previous link's subject"},
+		{"2: changed after the seal", []Admission{root, with(middle, func(a *Admission) { a.IssuedAt++ })}, "verify chain: link 2: invalid signature"},
+		{"2: no seal", []Admission{root, with(middle, func(a *Admission) { a.seal = make([]byte, SealSize) })}, "verify chain: link 2: invalid signature"},
+		{"2: S + L", []Admission{root, with(middle, func(a *Admission) { a.seal = malleated(a.seal) })}, "verify chain: link 2: invalid signature"},
 		{"3: a client nominates", []Admission{root, link(t, w.root, with(second, func(a *Admission) { a.Mode = Client })), end},
 			"verify chain: link 3: " + a.ID().Short() + " may not nominate"},
 		{"3: a server without leave nominates", []Admission{root, link(t, w.root, with(second, func(a *Admission) { a.MayNominate = false })), end},
 			"verify chain: link 3: " + a.ID().Short() + " may not nominate"},
 		{"4: a circle", []Admission{root, middle, link(t, a, with(third, func(a *Admission) { a.Subject = w.root.Key() }))},
-			"verify chain: link 3: " + w.root.ID().Short() + " stands in it twice"},
+			"verify chain: link 3: " + w.root.ID().Short() + " appears twice in the chain"},
 		{"4: its own nominator", []Admission{root, link(t, w.root, with(second, func(a *Admission) { a.Subject = w.root.Key() }))},
-			"verify chain: link 2: " + w.root.ID().Short() + " stands in it twice"},
-		{"the first link twice", []Admission{root, root}, "verify chain: link 2: depth 1 does not fit its place"},
-		{"upside down", []Admission{middle, root}, "verify chain: link 1: depth 2 does not fit its place"},
+			"verify chain: link 2: " + w.root.ID().Short() + " appears twice in the chain"},
+		{"the first link twice", []Admission{root, root}, "verify chain: link 2: depth 1 does not match the link's position"},
+		{"upside down", []Admission{middle, root}, "verify chain: link 1: depth 2 does not match the link's position"},
 	} {
 		t.Run(c.what, func(t *testing.T) {
 			got, err := VerifyChain(chained(c.links...), w.genesis)
@@ -190,7 +190,7 @@ func TestChainInvariants(t *testing.T) {
 		})
 	}
 	got, err := VerifyChain([]byte{0}, w.genesis) // 5
-	refused(t, got, err, "parse chain: 0 links where 1 to 16 are allowed")
+	refused(t, got, err, "parse chain: chain has 0 links, expected 1 to 16")
 }
 
 // A member whose key is weak is no member, for whoever likes could nominate in its name.
@@ -204,7 +204,7 @@ func TestWeakKeyNominatesNobody(t *testing.T) {
 		t.Fatal("the forgery failed, so nothing is shown")
 	}
 	got, err := VerifyChain(chained(append(chain.Links(), a)...), w.genesis)
-	refused(t, got, err, "verify chain: link 3: the seal does not fit")
+	refused(t, got, err, "verify chain: link 3: invalid signature")
 	if !errors.Is(err, ErrSeal) {
 		t.Error("it is not ErrSeal")
 	}
@@ -223,17 +223,17 @@ func TestParseChainRefuses(t *testing.T) {
 		b    []byte
 		want string
 	}{
-		{nil, "parse chain: cut short: 0 bytes where 1 are needed"},
-		{good[:1], "parse chain: cut short: 0 bytes where 1 are needed"},
-		{good[:100], "parse chain: cut short: 98 bytes where 116 are needed"},
-		{good[:118+63], "parse chain: cut short: 63 bytes where 64 are needed"},
-		{at(0, 2), "parse chain: cut short: 0 bytes where 1 are needed"},
-		{at(0, 255), "parse chain: 255 links where 1 to 16 are allowed"},
-		{append(good[:len(good):len(good)], 0), "parse chain: bytes after the end"},
-		{longer, "parse chain: bytes after the end"},
-		{at(1, 0), "parse chain: cut short: 0 bytes where 1 are needed"},
-		{at(1, 107), "parse chain: cut short: 7 bytes where 8 are needed"},
-		{at(2, 2), "parse chain: version 2 where 1 is known"},
+		{nil, "parse chain: truncated input: 0 bytes left, need 1"},
+		{good[:1], "parse chain: truncated input: 0 bytes left, need 1"},
+		{good[:100], "parse chain: truncated input: 98 bytes left, need 116"},
+		{good[:118+63], "parse chain: truncated input: 63 bytes left, need 64"},
+		{at(0, 2), "parse chain: truncated input: 0 bytes left, need 1"},
+		{at(0, 255), "parse chain: chain has 255 links, expected 1 to 16"},
+		{append(good[:len(good):len(good)], 0), "parse chain: unexpected trailing bytes"},
+		{longer, "parse chain: unexpected trailing bytes"},
+		{at(1, 0), "parse chain: truncated input: 0 bytes left, need 1"},
+		{at(1, 107), "parse chain: truncated input: 7 bytes left, need 8"},
+		{at(2, 2), "parse chain: unsupported version 2, expected 1"},
 		{at(2+97, 0), "parse chain: mode 0 is unknown"},
 		{at(2+97, 3), "parse chain: mode 3 is unknown"},
 		{at(2+98, 2), "parse chain: flag 2 is neither 0 nor 1"},

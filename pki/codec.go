@@ -6,7 +6,7 @@ import (
 	"fmt"
 )
 
-var errTrailing = errors.New("bytes after the end")
+var errTrailing = errors.New("unexpected trailing bytes")
 
 // writer appends the fields of a statement. Integers are big-endian; variable fields carry their length in front.
 type writer []byte
@@ -38,7 +38,7 @@ func (r *reader) fail(err error) {
 
 func (r *reader) raw(n int) []byte {
 	if r.err != nil || len(r.b) < n {
-		r.fail(fmt.Errorf("cut short: %d bytes where %d are needed", len(r.b), n))
+		r.fail(fmt.Errorf("truncated input: %d bytes left, need %d", len(r.b), n))
 		return make([]byte, min(n, 255))
 	}
 	out := r.b[:n]
@@ -71,7 +71,7 @@ func (r *reader) network() (n NetworkID) {
 // version takes the first byte of every statement.
 func (r *reader) version(want uint8) {
 	if v := r.u8(); r.err == nil && v != want {
-		r.fail(fmt.Errorf("version %d where %d is known", v, want))
+		r.fail(fmt.Errorf("unsupported version %d, expected %d", v, want))
 	}
 }
 

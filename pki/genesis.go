@@ -62,7 +62,7 @@ func ParseGenesis(b []byte) (Genesis, error) {
 		return Genesis{}, fmt.Errorf("parse genesis: %w", err)
 	}
 	if g.Founder != e.Key {
-		return Genesis{}, fmt.Errorf("parse genesis: %w: another key than its founder's", ErrSeal)
+		return Genesis{}, fmt.Errorf("parse genesis: %w: not signed by the founder key", ErrSeal)
 	}
 	if err := CheckName(g.Name); err != nil {
 		return Genesis{}, fmt.Errorf("parse genesis: %w", err)
@@ -89,7 +89,7 @@ func CheckName(name string) error {
 	}
 	for _, c := range []byte(name) {
 		if (c < 'a' || c > 'z') && (c < '0' || c > '9') && c != '-' && c != '.' {
-			return fmt.Errorf("name %q: only a-z 0-9 - and . may stand in it", name)
+			return fmt.Errorf("name %q: must contain only lowercase letters, digits, hyphens and dots", name)
 		}
 	}
 	return nil

@@ -45,7 +45,7 @@ func TestGenesisNamesOneNetwork(t *testing.T) {
 func TestFoundRefuses(t *testing.T) {
 	founder := someone(t, "founder")
 	g, err := Found(chance("a"), founder, "Name", noon)
-	refused(t, g, err, `create network: name "Name": only a-z 0-9 - and . may stand in it`)
+	refused(t, g, err, `create network: name "Name": must contain only lowercase letters, digits, hyphens and dots`)
 	g, err = Found(strings.NewReader("short"), founder, "name", noon)
 	refused(t, g, err, "create network: unexpected EOF")
 }
@@ -74,18 +74,18 @@ func TestParseGenesisRefuses(t *testing.T) {
 		b    []byte
 		want string
 	}{
-		{nil, "parse genesis: parse envelope: cut short: 0 bytes where 32 are needed"},
-		{append(whole[:len(whole):len(whole)], 0), "parse genesis: parse envelope: bytes after the end"},
-		{flipped(whole, 8*40), "parse genesis: the seal does not fit"},
-		{seal(NetworkID{1}, DomainGenesis, payload(1, founder.Key(), "name")), "parse genesis: the seal does not fit"},
-		{seal(NetworkID{}, DomainContact, payload(1, founder.Key(), "name")), "parse genesis: the seal does not fit"},
-		{seal(NetworkID{}, DomainGenesis, nil), "parse genesis: cut short: 0 bytes where 1 are needed"},
-		{seal(NetworkID{}, DomainGenesis, payload(2, founder.Key(), "name")), "parse genesis: version 2 where 1 is known"},
-		{seal(NetworkID{}, DomainGenesis, payload(1, founder.Key(), "name")[:60]), "parse genesis: cut short: 2 bytes where 4 are needed"},
-		{seal(NetworkID{}, DomainGenesis, append(payload(1, founder.Key(), "name"), 0)), "parse genesis: bytes after the end"},
-		{seal(NetworkID{}, DomainGenesis, good), "parse genesis: the seal does not fit: another key than its founder's"},
+		{nil, "parse genesis: parse envelope: truncated input: 0 bytes left, need 32"},
+		{append(whole[:len(whole):len(whole)], 0), "parse genesis: parse envelope: unexpected trailing bytes"},
+		{flipped(whole, 8*40), "parse genesis: invalid signature"},
+		{seal(NetworkID{1}, DomainGenesis, payload(1, founder.Key(), "name")), "parse genesis: invalid signature"},
+		{seal(NetworkID{}, DomainContact, payload(1, founder.Key(), "name")), "parse genesis: invalid signature"},
+		{seal(NetworkID{}, DomainGenesis, nil), "parse genesis: truncated input: 0 bytes left, need 1"},
+		{seal(NetworkID{}, DomainGenesis, payload(2, founder.Key(), "name")), "parse genesis: unsupported version 2, expected 1"},
+		{seal(NetworkID{}, DomainGenesis, payload(1, founder.Key(), "name")[:60]), "parse genesis: truncated input: 2 bytes left, need 4"},
+		{seal(NetworkID{}, DomainGenesis, append(payload(1, founder.Key(), "name"), 0)), "parse genesis: unexpected trailing bytes"},
+		{seal(NetworkID{}, DomainGenesis, good), "parse genesis: invalid signature: not signed by the founder key"},
 		{seal(NetworkID{}, DomainGenesis, payload(1, founder.Key(), "")), `parse genesis: name "": must be 1 to 63 characters long`},
-		{seal(NetworkID{}, DomainGenesis, payload(1, founder.Key(), "a\x1b[2J")), `parse genesis: name "a\x1b[2J": only a-z 0-9 - and . may stand in it`},
+		{seal(NetworkID{}, DomainGenesis, payload(1, founder.Key(), "a\x1b[2J")), `parse genesis: name "a\x1b[2J": must contain only lowercase letters, digits, hyphens and dots`},
 	} {
 		got, err := ParseGenesis(c.b)
 		refused(t, got, err, c.want)
@@ -106,7 +106,7 @@ func TestGenesisOfNobodyIsRefused(t *testing.T) {
 			continue
 		}
 		got, err := ParseGenesis(Envelope{Payload: payload, Seal: seal}.AppendBinary(nil))
-		refused(t, got, err, "parse genesis: the seal does not fit")
+		refused(t, got, err, "parse genesis: invalid signature")
 		return
 	}
 	t.Error("no forgery was made, so nothing was shown")
@@ -122,11 +122,11 @@ func TestNames(t *testing.T) {
 		"":                       `name "": must be 1 to 63 characters long`,
 		strings.Repeat("a", 64):  `name "` + strings.Repeat("a", 64) + `": must be 1 to 63 characters long`,
 		strings.Repeat("a", 999): `name "` + strings.Repeat("a", 80) + `": must be 1 to 63 characters long`,
-		"A":                      `name "A": only a-z 0-9 - and . may stand in it`,
-		"a_b":                    `name "a_b": only a-z 0-9 - and . may stand in it`,
-		"a b":                    `name "a b": only a-z 0-9 - and . may stand in it`,
-		"é":                      `name "é": only a-z 0-9 - and . may stand in it`,
-		"a/b":                    `name "a/b": only a-z 0-9 - and . may stand in it`,
+		"A":                      `name "A": must contain only lowercase letters, digits, hyphens and dots`,
+		"a_b":                    `name "a_b": must contain only lowercase letters, digits, hyphens and dots`,
+		"a b":                    `name "a b": must contain only lowercase letters, digits, hyphens and dots`,
+		"é":                      `name "é": must contain only lowercase letters, digits, hyphens and dots`,
+		"a/b":                    `name "a/b": must contain only lowercase letters, digits, hyphens and dots`,
 	} {
 		refused(t, nil, CheckName(name), want)
 	}

@@ -128,7 +128,7 @@ func printHash(prefix string, hash []byte) string {
 func parseHash(what, prefix, s string) (out [sha256.Size]byte, err error) {
 	rest, ok := strings.CutPrefix(s, prefix)
 	if !ok {
-		return out, fmt.Errorf("parse %s: it does not begin with %q", what, prefix)
+		return out, fmt.Errorf("parse %s: must start with %q", what, prefix)
 	}
 	b, err := decodeText(rest, sha256.Size+checksumSize)
 	if err != nil {
@@ -139,7 +139,7 @@ func parseHash(what, prefix, s string) (out [sha256.Size]byte, err error) {
 			what, len(rest), text.EncodedLen(sha256.Size+checksumSize))
 	}
 	if string(checksum(prefix, b[:sha256.Size])) != string(b[sha256.Size:]) {
-		return out, fmt.Errorf("parse %s: the checksum does not fit: a character is wrong or missing", what)
+		return out, fmt.Errorf("parse %s: checksum mismatch: a character is wrong or missing", what)
 	}
 	return [sha256.Size]byte(b[:sha256.Size]), nil
 }

@@ -63,18 +63,18 @@ func TestIDShortForms(t *testing.T) {
 }
 
 func TestParseIDRefuses(t *testing.T) {
-	const wrong = "parse node ID: the checksum does not fit: a character is wrong or missing"
+	const wrong = "parse node ID: checksum mismatch: a character is wrong or missing"
 	const malformed = "parse node ID: a character is wrong or missing"
 	id := someone(t, "a").ID()
 	s := id.String()
 	// The last character carries two bits that belong to no byte.
 	spare := s[:63] + string("abcdefghijklmnopqrstuvwxyz234567"[strings.IndexByte("abcdefghijklmnopqrstuvwxyz234567", s[63])|1])
 	for _, c := range []struct{ text, want string }{
-		{"", `parse node ID: it does not begin with "g2gn1_"`},
-		{NetworkID(id).String(), `parse node ID: it does not begin with "g2gn1_"`},
-		{strings.ToUpper(s), `parse node ID: it does not begin with "g2gn1_"`},
-		{" " + s, `parse node ID: it does not begin with "g2gn1_"`},
-		{"g2gn2_" + s[6:], `parse node ID: it does not begin with "g2gn1_"`},
+		{"", `parse node ID: must start with "g2gn1_"`},
+		{NetworkID(id).String(), `parse node ID: must start with "g2gn1_"`},
+		{strings.ToUpper(s), `parse node ID: must start with "g2gn1_"`},
+		{" " + s, `parse node ID: must start with "g2gn1_"`},
+		{"g2gn2_" + s[6:], `parse node ID: must start with "g2gn1_"`},
 		{"g2gn1_", "parse node ID: got 0 characters after the prefix, expected 58"},
 		{s[:6+56], "parse node ID: got 56 characters after the prefix, expected 58"},
 		{s[:63], malformed},
@@ -91,9 +91,9 @@ func TestParseIDRefuses(t *testing.T) {
 		refused(t, got, err, c.want)
 	}
 	network, err := ParseNetworkID(s)
-	refused(t, network, err, `parse network ID: it does not begin with "g2gw1_"`)
+	refused(t, network, err, `parse network ID: must start with "g2gw1_"`)
 	network, err = ParseNetworkID("g2gw1_" + s[6:])
-	refused(t, network, err, "parse network ID: the checksum does not fit: a character is wrong or missing")
+	refused(t, network, err, "parse network ID: checksum mismatch: a character is wrong or missing")
 }
 
 func TestParseIDRefusesEveryWrongCharacter(t *testing.T) {

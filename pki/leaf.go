@@ -139,11 +139,11 @@ func VerifyLeaf(now time.Time, certificates [][]byte) (LeafClaims, error) {
 	}
 	cert, err := x509.ParseCertificate(der)
 	if err != nil {
-		return LeafClaims{}, fmt.Errorf("leaf: %w", err)
+		return LeafClaims{}, fmt.Errorf("invalid certificate: %w", err)
 	}
 	claims, err := openLeaf(cert)
 	if err != nil {
-		return LeafClaims{}, fmt.Errorf("leaf: %w", err)
+		return LeafClaims{}, fmt.Errorf("invalid certificate: %w", err)
 	}
 	if err := claims.VerifyLife(now); err != nil {
 		return LeafClaims{}, err
@@ -164,7 +164,7 @@ func (validityError) Unwrap() error { return ErrValidity }
 // the only one to repeat for cached claims.
 func (c LeafClaims) VerifyLife(now time.Time) error {
 	if err := c.checkLife(now); err != nil {
-		return fmt.Errorf("leaf: %w", validityError{err})
+		return fmt.Errorf("invalid certificate: %w", validityError{err})
 	}
 	return nil
 }
@@ -197,7 +197,8 @@ func openLeaf(cert *x509.Certificate) (LeafClaims, error) {
 	}
 	payload := leafPayload(cert.RawSubjectPublicKeyInfo, cert.NotBefore, cert.NotAfter, c.Epoch, chain)
 	if verifySeal(c.Key, DomainLeaf, c.Network, payload, seal) != nil {
-		return LeafClaims{}, fmt.Errorf("identity extension: %w: key, life, epoch or chain are not what the identity sealed", ErrSeal)
+		return LeafClaims{}, fmt.Errorf("identity extension: %w: key, validity period, "+
+			"epoch or chain differs from what was signed", ErrSeal)
 	}
 	return c, nil
 }
@@ -212,7 +213,7 @@ func extension(cert *x509.Certificate, oid asn1.ObjectIdentifier, what string) (
 		}
 	}
 	if count != 1 {
-		return nil, fmt.Errorf("%d %s extensions where exactly one is needed", count, what)
+		return nil, fmt.Errorf("found %d %s extensions, expected exactly one", count, what)
 	}
 	return found, nil
 }
@@ -222,9 +223,9 @@ func (c LeafClaims) checkLife(now time.Time) error {
 	const clock = "2006-01-02 15:04:05 UTC"
 	switch {
 	case now.Add(Tolerance).Before(c.NotBefore):
-		return fmt.Errorf("valid from %s, this clock says %s", c.NotBefore.UTC().Format(clock), now.UTC().Format(clock))
+		return fmt.Errorf("not valid before %s, local time is %s", c.NotBefore.UTC().Format(clock), now.UTC().Format(clock))
 	case now.Add(-Tolerance).After(c.NotAfter):
-		return fmt.Errorf("expired at %s, this clock says %s", c.NotAfter.UTC().Format(clock), now.UTC().Format(clock))
+		return fmt.Errorf("expired at %s, local time is %s", c.NotAfter.UTC().Format(clock), now.UTC().Format(clock))
 	}
 	return nil
 }

@@ -89,11 +89,11 @@ func TestLeafForItsWholeLife(t *testing.T) {
 		want string
 	}{
 		{noon.Add(-time.Hour - 5*time.Minute), ""},
-		{noon.Add(-time.Hour - 5*time.Minute - time.Nanosecond), "leaf: valid from 2026-09-21 13:13:20 UTC, this clock says 2026-09-21 13:08:19 UTC"},
-		{noon.Add(-time.Hour - 30*24*time.Hour), "leaf: valid from 2026-09-21 13:13:20 UTC, this clock says 2026-08-22 13:13:20 UTC"},
+		{noon.Add(-time.Hour - 5*time.Minute - time.Nanosecond), "invalid certificate: not valid before 2026-09-21 13:13:20 UTC, local time is 2026-09-21 13:08:19 UTC"},
+		{noon.Add(-time.Hour - 30*24*time.Hour), "invalid certificate: not valid before 2026-09-21 13:13:20 UTC, local time is 2026-08-22 13:13:20 UTC"},
 		{noon.Add(24*time.Hour + 5*time.Minute), ""},
-		{noon.Add(24*time.Hour + 5*time.Minute + time.Nanosecond), "leaf: expired at 2026-09-22 14:13:20 UTC, this clock says 2026-09-22 14:18:20 UTC"},
-		{noon.Add(365 * 24 * time.Hour).In(time.FixedZone("east", 7200)), "leaf: expired at 2026-09-22 14:13:20 UTC, this clock says 2027-09-21 14:13:20 UTC"},
+		{noon.Add(24*time.Hour + 5*time.Minute + time.Nanosecond), "invalid certificate: expired at 2026-09-22 14:13:20 UTC, local time is 2026-09-22 14:18:20 UTC"},
+		{noon.Add(365 * 24 * time.Hour).In(time.FixedZone("east", 7200)), "invalid certificate: expired at 2026-09-22 14:13:20 UTC, local time is 2027-09-21 14:13:20 UTC"},
 	} {
 		got, err := VerifyLeaf(c.now, leaf)
 		if c.want != "" {
@@ -105,8 +105,8 @@ func TestLeafForItsWholeLife(t *testing.T) {
 }
 
 func TestVerifyLeafRefuses(t *testing.T) {
-	const unsealed = "leaf: identity extension: the seal does not fit: key, life, epoch or chain are not what the identity sealed"
-	const unsigned = "leaf: the certificate is not signed by its own key"
+	const unsealed = "invalid certificate: identity extension: invalid signature: key, validity period, epoch or chain differs from what was signed"
+	const unsigned = "invalid certificate: the certificate is not signed by its own key"
 	w := newWorld(t, "home")
 	leaf := w.leaf(t, "leaf")
 	good := draftOf(t, leaf)
@@ -129,24 +129,24 @@ func TestVerifyLeafRefuses(t *testing.T) {
 		der  []byte
 		want string
 	}{
-		{"garbage", []byte("garbage"), "leaf: " + garbage.Error()},
-		{"bytes behind it", append(der[:len(der):len(der)], 0), "leaf: x509: trailing data"},
+		{"garbage", []byte("garbage"), "invalid certificate: " + garbage.Error()},
+		{"bytes behind it", append(der[:len(der):len(der)], 0), "invalid certificate: x509: trailing data"},
 		{"oversized", make([]byte, MaxLeaf+1), "certificate is too large: 8193 bytes (maximum 8192)"},
 		{"broken self-signature", flipped(der, 8*len(der)-20), unsigned},
 		{"changed under the self-signature", flipped(der, 8*20), unsigned},
 		{"signed by another key", with(func(d *draft) { d.signer = other.signer }), unsigned},
 		{"signed by a key of another kind", with(func(d *draft) { d.signer = onCurve }), unsigned},
-		{"an ECDSA key", with(func(d *draft) { d.signer, d.public = onCurve, onCurve.Public() }), "leaf: unsupported key type *ecdsa.PublicKey, expected Ed25519"},
-		{"an RSA key", with(func(d *draft) { d.signer, d.public = byRSA, byRSA.Public() }), "leaf: unsupported key type *rsa.PublicKey, expected Ed25519"},
-		{"no extension", with(func(d *draft) { d.extensions = nil }), "leaf: 0 identity extensions where exactly one is needed"},
-		{"no identity", with(func(d *draft) { d.extensions = d.extensions[1:] }), "leaf: 0 identity extensions where exactly one is needed"},
-		{"no chain", with(func(d *draft) { d.extensions = d.extensions[:1] }), "leaf: 0 chain extensions where exactly one is needed"},
-		{"two identities", with(func(d *draft) { d.extensions = append(d.extensions[:2:2], d.extensions[0]) }), `leaf: x509: certificate contains duplicate extension with OID "2.25.1793266418.1"`},
-		{"two chains", with(func(d *draft) { d.extensions = append(d.extensions[:2:2], d.extensions[1]) }), `leaf: x509: certificate contains duplicate extension with OID "2.25.1793266418.2"`},
-		{"unknown version", good.set(0, flipped(vouch, 1)).der(t), "leaf: identity extension: version 3 where 1 is known"},
-		{"empty identity", good.set(0, nil).der(t), "leaf: identity extension: cut short: 0 bytes where 1 are needed"},
-		{"short identity", good.set(0, vouch[:len(vouch)-1]).der(t), "leaf: identity extension: cut short: 63 bytes where 64 are needed"},
-		{"bytes behind the identity", good.set(0, append(vouch[:len(vouch):len(vouch)], 0)).der(t), "leaf: identity extension: bytes after the end"},
+		{"an ECDSA key", with(func(d *draft) { d.signer, d.public = onCurve, onCurve.Public() }), "invalid certificate: unsupported key type *ecdsa.PublicKey, expected Ed25519"},
+		{"an RSA key", with(func(d *draft) { d.signer, d.public = byRSA, byRSA.Public() }), "invalid certificate: unsupported key type *rsa.PublicKey, expected Ed25519"},
+		{"no extension", with(func(d *draft) { d.extensions = nil }), "invalid certificate: found 0 identity extensions, expected exactly one"},
+		{"no identity", with(func(d *draft) { d.extensions = d.extensions[1:] }), "invalid certificate: found 0 identity extensions, expected exactly one"},
+		{"no chain", with(func(d *draft) { d.extensions = d.extensions[:1] }), "invalid certificate: found 0 chain extensions, expected exactly one"},
+		{"two identities", with(func(d *draft) { d.extensions = append(d.extensions[:2:2], d.extensions[0]) }), `invalid certificate: x509: certificate contains duplicate extension with OID "2.25.1793266418.1"`},
+		{"two chains", with(func(d *draft) { d.extensions = append(d.extensions[:2:2], d.extensions[1]) }), `invalid certificate: x509: certificate contains duplicate extension with OID "2.25.1793266418.2"`},
+		{"unknown version", good.set(0, flipped(vouch, 1)).der(t), "invalid certificate: identity extension: unsupported version 3, expected 1"},
+		{"empty identity", good.set(0, nil).der(t), "invalid certificate: identity extension: truncated input: 0 bytes left, need 1"},
+		{"short identity", good.set(0, vouch[:len(vouch)-1]).der(t), "invalid certificate: identity extension: truncated input: 63 bytes left, need 64"},
+		{"bytes behind the identity", good.set(0, append(vouch[:len(vouch):len(vouch)], 0)).der(t), "invalid certificate: identity extension: unexpected trailing bytes"},
 		{"another identity's name", good.set(0, append(append([]byte{1}, stranger[:]...), vouch[33:]...)).der(t), unsealed},
 		{"another network", good.set(0, flipped(vouch, 8*40)).der(t), unsealed},
 		{"another epoch", good.set(0, flipped(vouch, 8*72)).der(t), unsealed},
@@ -162,7 +162,7 @@ func TestVerifyLeafRefuses(t *testing.T) {
 		t.Run(c.what, func(t *testing.T) {
 			got, err := VerifyLeaf(noon, [][]byte{c.der})
 			refused(t, got, err, c.want)
-			if strings.Contains(c.want, "seal") != errors.Is(err, ErrSeal) {
+			if strings.Contains(c.want, ErrSeal.Error()) != errors.Is(err, ErrSeal) {
 				t.Errorf("errors.Is(%q, ErrSeal) is %t", err, errors.Is(err, ErrSeal))
 			}
 		})
@@ -179,11 +179,11 @@ func TestStolenLeafKeyOutlivesNothing(t *testing.T) {
 	leaf := w.leaf(t, "leaf")
 	later := noon.AddDate(0, 1, 0)
 	got, err := VerifyLeaf(later, leaf.Certificate.Certificate)
-	refused(t, got, err, "leaf: expired at 2026-09-22 14:13:20 UTC, this clock says 2026-10-21 14:13:20 UTC")
+	refused(t, got, err, "invalid certificate: expired at 2026-09-22 14:13:20 UTC, local time is 2026-10-21 14:13:20 UTC")
 	d := draftOf(t, leaf)
 	d.notAfter = later.Add(time.Hour)
 	got, err = VerifyLeaf(later, [][]byte{d.der(t)})
-	refused(t, got, err, "leaf: identity extension: the seal does not fit: key, life, epoch or chain are not what the identity sealed")
+	refused(t, got, err, "invalid certificate: identity extension: invalid signature: key, validity period, epoch or chain differs from what was signed")
 }
 
 // A weak identity vouches for nobody: anybody could seal a leaf of it.
@@ -204,7 +204,7 @@ func TestLeafOfAWeakKeyIsRefused(t *testing.T) {
 	vouch.u64(7)
 	vouch.raw(seal)
 	got, err := VerifyLeaf(noon, [][]byte{d.set(0, vouch).der(t)})
-	refused(t, got, err, "leaf: identity extension: the seal does not fit: key, life, epoch or chain are not what the identity sealed")
+	refused(t, got, err, "invalid certificate: identity extension: invalid signature: key, validity period, epoch or chain differs from what was signed")
 }
 
 func TestLeafRefusesEveryChange(t *testing.T) {
@@ -223,7 +223,7 @@ func TestMintLeafRefuses(t *testing.T) {
 	leaf, err := MintLeaf(strings.NewReader("short"), w.root, network, w.chain, 1, noon, time.Hour)
 	refused(t, leaf, err, "create certificate: unexpected EOF")
 	leaf, err = MintLeaf(chance("leaf"), w.root, network, w.chain, 1, noon, -2*time.Hour)
-	refused(t, leaf, err, "create certificate: leaf: valid from 2026-09-21 13:13:20 UTC, this clock says 2026-09-21 12:13:20 UTC")
+	refused(t, leaf, err, "create certificate: invalid certificate: not valid before 2026-09-21 13:13:20 UTC, local time is 2026-09-21 12:13:20 UTC")
 	public, private, err := ed25519.GenerateKey(chance("leaf"))
 	must(t, err)
 	leaf, err = mintLeaf(w.root, public, private, network, make([]byte, MaxLeaf-256), 1, noon, noon.Add(time.Hour))

@@ -56,17 +56,18 @@ func (n Nomination) Check() error {
 	case n.Mode == Client && n.MayNominate:
 		return fmt.Errorf("a client-mode member may not nominate")
 	case n.Uses == 0 || n.Uses > MaxUses:
-		return fmt.Errorf("%d uses where 1 to %d are allowed", n.Uses, MaxUses)
+		return fmt.Errorf("invalid number of uses %d: must be between 1 and %d", n.Uses, MaxUses)
 	case n.NotAfter <= n.NotBefore || n.NotBefore < 0 || n.NotAfter-n.NotBefore > int64(MaxTokenLife/time.Second):
-		return fmt.Errorf("a life of %d s where 1 s to %d s are allowed", n.NotAfter-n.NotBefore, int64(MaxTokenLife/time.Second))
+		return fmt.Errorf("invalid TTL of %d seconds: must be between 1 and %d seconds",
+			n.NotAfter-n.NotBefore, int64(MaxTokenLife/time.Second))
 	case len(n.Label) > MaxLabel:
 		return fmt.Errorf("label is too long: %d bytes (maximum %d)", len(n.Label), MaxLabel)
 	case len(n.Users) > MaxUsers || n.Used > n.Uses || int(n.Used) < len(n.Users):
-		return fmt.Errorf("%d users named of %d uses out of %d", len(n.Users), n.Used, n.Uses)
+		return fmt.Errorf("inconsistent use counts: %d recorded, %d used, %d allowed", len(n.Users), n.Used, n.Uses)
 	case n.RevokedAt < 0:
 		return fmt.Errorf("revocation time is before 1970")
 	case !printable(n.Label):
-		return fmt.Errorf("label %q has characters that do not print", n.Label)
+		return fmt.Errorf("label %q contains non-printable characters", n.Label)
 	}
 	return nil
 }
@@ -116,17 +117,17 @@ func (n Nomination) Seal(nominator *Identity) (Envelope, error) {
 // It does not check that the signer is allowed to nominate.
 func OpenNomination(e Envelope, network NetworkID) (Nomination, error) {
 	if err := e.Verify(DomainNomination, network); err != nil {
-		return Nomination{}, fmt.Errorf("open nomination: %w", err)
+		return Nomination{}, fmt.Errorf("parse nomination: %w", err)
 	}
 	n, err := parseNomination(e.Payload)
 	if err == nil && (n.Nominator != e.Key || n.Network != network) {
-		err = fmt.Errorf("%w: another key or network than it names", ErrSeal)
+		err = fmt.Errorf("%w: the signing key or network does not match the record", ErrSeal)
 	}
 	if err == nil {
 		err = n.Check()
 	}
 	if err != nil {
-		return Nomination{}, fmt.Errorf("open nomination: %w", err)
+		return Nomination{}, fmt.Errorf("parse nomination: %w", err)
 	}
 	return n, nil
 }

@@ -50,25 +50,25 @@ func TestNominationFields(t *testing.T) {
 		{"unknown mode(0)", func(n *Nomination) { n.Mode = 0 }},
 		{"unknown mode(3)", func(n *Nomination) { n.Mode = 3 }},
 		{"a client-mode member may not nominate", func(n *Nomination) { n.Mode = Client }},
-		{"0 uses where 1 to 10000 are allowed", func(n *Nomination) { n.Uses = 0 }},
-		{"10001 uses where 1 to 10000 are allowed", func(n *Nomination) { n.Uses = 10_001 }},
-		{"a life of 0 s where 1 s to 2592000 s are allowed", func(n *Nomination) { n.NotAfter = n.NotBefore }},
-		{"a life of -1 s where 1 s to 2592000 s are allowed", func(n *Nomination) { n.NotAfter = n.NotBefore - 1 }},
-		{"a life of 2592001 s where 1 s to 2592000 s are allowed", func(n *Nomination) { n.NotAfter = n.NotBefore + month + 1 }},
-		{"a life of 2 s where 1 s to 2592000 s are allowed", func(n *Nomination) { n.NotBefore, n.NotAfter = -1, 1 }},
-		{"a life of -1 s where 1 s to 2592000 s are allowed", func(n *Nomination) { n.NotBefore, n.NotAfter = math.MinInt64, math.MaxInt64 }},
+		{"invalid number of uses 0: must be between 1 and 10000", func(n *Nomination) { n.Uses = 0 }},
+		{"invalid number of uses 10001: must be between 1 and 10000", func(n *Nomination) { n.Uses = 10_001 }},
+		{"invalid TTL of 0 seconds: must be between 1 and 2592000 seconds", func(n *Nomination) { n.NotAfter = n.NotBefore }},
+		{"invalid TTL of -1 seconds: must be between 1 and 2592000 seconds", func(n *Nomination) { n.NotAfter = n.NotBefore - 1 }},
+		{"invalid TTL of 2592001 seconds: must be between 1 and 2592000 seconds", func(n *Nomination) { n.NotAfter = n.NotBefore + month + 1 }},
+		{"invalid TTL of 2 seconds: must be between 1 and 2592000 seconds", func(n *Nomination) { n.NotBefore, n.NotAfter = -1, 1 }},
+		{"invalid TTL of -1 seconds: must be between 1 and 2592000 seconds", func(n *Nomination) { n.NotBefore, n.NotAfter = math.MinInt64, math.MaxInt64 }},
 		{"label is too long: 64 bytes (maximum 63)", func(n *Nomination) { n.Label = strings.Repeat("x", 64) }},
-		{`label "a\nb" has characters that do not print`, func(n *Nomination) { n.Label = "a\nb" }},
-		{`label "\x1b[2J" has characters that do not print`, func(n *Nomination) { n.Label = "\x1b[2J" }},
-		{`label "\x7f" has characters that do not print`, func(n *Nomination) { n.Label = "\x7f" }},
-		{`label "\u009b2J" has characters that do not print`, func(n *Nomination) { n.Label = "\u009b2J" }},
-		{`label "a\u202eb" has characters that do not print`, func(n *Nomination) { n.Label = "a\u202eb" }},
-		{`label "a\u2028b" has characters that do not print`, func(n *Nomination) { n.Label = "a\u2028b" }},
-		{`label "\xff" has characters that do not print`, func(n *Nomination) { n.Label = "\xff" }},
-		{"label \"\ufffd\" has characters that do not print", func(n *Nomination) { n.Label = "\ufffd" }},
-		{"2 users named of 1 uses out of 3", func(n *Nomination) { n.Used = 1 }},
-		{"2 users named of 4 uses out of 3", func(n *Nomination) { n.Used = 4 }},
-		{"17 users named of 17 uses out of 20", func(n *Nomination) { n.Uses, n.Used, n.Users = 20, 17, make([]TokenUse, 17) }},
+		{`label "a\nb" contains non-printable characters`, func(n *Nomination) { n.Label = "a\nb" }},
+		{`label "\x1b[2J" contains non-printable characters`, func(n *Nomination) { n.Label = "\x1b[2J" }},
+		{`label "\x7f" contains non-printable characters`, func(n *Nomination) { n.Label = "\x7f" }},
+		{`label "\u009b2J" contains non-printable characters`, func(n *Nomination) { n.Label = "\u009b2J" }},
+		{`label "a\u202eb" contains non-printable characters`, func(n *Nomination) { n.Label = "a\u202eb" }},
+		{`label "a\u2028b" contains non-printable characters`, func(n *Nomination) { n.Label = "a\u2028b" }},
+		{`label "\xff" contains non-printable characters`, func(n *Nomination) { n.Label = "\xff" }},
+		{"label \"\ufffd\" contains non-printable characters", func(n *Nomination) { n.Label = "\ufffd" }},
+		{"inconsistent use counts: 2 recorded, 1 used, 3 allowed", func(n *Nomination) { n.Used = 1 }},
+		{"inconsistent use counts: 2 recorded, 4 used, 3 allowed", func(n *Nomination) { n.Used = 4 }},
+		{"inconsistent use counts: 17 recorded, 17 used, 20 allowed", func(n *Nomination) { n.Uses, n.Used, n.Users = 20, 17, make([]TokenUse, 17) }},
 		{"revocation time is before 1970", func(n *Nomination) { n.RevokedAt = -1 }},
 	} {
 		n := w.nomination(t)
@@ -82,7 +82,7 @@ func TestNominationFields(t *testing.T) {
 		e, err = w.root.Seal(DomainNomination, n.Network, n.payload())
 		must(t, err)
 		got, err := OpenNomination(e, n.Network)
-		refused(t, got, err, "open nomination: "+c.want)
+		refused(t, got, err, "parse nomination: "+c.want)
 	}
 	longest := w.nomination(t)
 	longest.NotAfter = longest.NotBefore + month
@@ -114,24 +114,24 @@ func TestNominationIsItsNominatorsOnly(t *testing.T) {
 		e    Envelope
 		want string
 	}{
-		{seal(other, DomainNomination, network, payload), "the seal does not fit: another key or network than it names"},
-		{seal(w.root, DomainNomination, network, elsewhere.payload()), "the seal does not fit: another key or network than it names"},
-		{seal(w.root, DomainNomination, away.genesis.Network(), payload), "the seal does not fit"},
-		{seal(w.root, DomainContact, network, payload), "the seal does not fit"},
+		{seal(other, DomainNomination, network, payload), "invalid signature: the signing key or network does not match the record"},
+		{seal(w.root, DomainNomination, network, elsewhere.payload()), "invalid signature: the signing key or network does not match the record"},
+		{seal(w.root, DomainNomination, away.genesis.Network(), payload), "invalid signature"},
+		{seal(w.root, DomainContact, network, payload), "invalid signature"},
 		{Envelope{Key: w.root.Key(), Payload: make([]byte, MaxPayload+1)}, "payload is too large: 6145 bytes (maximum 6144)"},
-		{seal(w.root, DomainNomination, network, nil), "cut short: 0 bytes where 1 are needed"},
-		{seal(w.root, DomainNomination, network, at(0, 2)), "version 2 where 1 is known"},
+		{seal(w.root, DomainNomination, network, nil), "truncated input: 0 bytes left, need 1"},
+		{seal(w.root, DomainNomination, network, at(0, 2)), "unsupported version 2, expected 1"},
 		{seal(w.root, DomainNomination, network, at(97, 0)), "mode 0 is unknown"},
 		{seal(w.root, DomainNomination, network, at(98, 2)), "flag 2 is neither 0 nor 1"},
-		{seal(w.root, DomainNomination, network, at(names, 255)), "cut short: 111 bytes where 255 are needed"},
+		{seal(w.root, DomainNomination, network, at(names, 255)), "truncated input: 111 bytes left, need 255"},
 		{seal(w.root, DomainNomination, network, at(count, 17)), "too many recorded token uses: 17 (maximum 16)"},
-		{seal(w.root, DomainNomination, network, at(count, 3)), "cut short: 0 bytes where 32 are needed"},
-		{seal(w.root, DomainNomination, network, at(count, 1)), "bytes after the end"},
-		{seal(w.root, DomainNomination, network, append(bytes.Clone(payload), 0)), "bytes after the end"},
+		{seal(w.root, DomainNomination, network, at(count, 3)), "truncated input: 0 bytes left, need 32"},
+		{seal(w.root, DomainNomination, network, at(count, 1)), "unexpected trailing bytes"},
+		{seal(w.root, DomainNomination, network, append(bytes.Clone(payload), 0)), "unexpected trailing bytes"},
 	} {
 		got, err := OpenNomination(c.e, network)
-		refused(t, got, err, "open nomination: "+c.want)
-		if strings.Contains(c.want, "seal") != errors.Is(err, ErrSeal) {
+		refused(t, got, err, "parse nomination: "+c.want)
+		if strings.Contains(c.want, ErrSeal.Error()) != errors.Is(err, ErrSeal) {
 			t.Errorf("errors.Is(%q, ErrSeal) is %t", err, errors.Is(err, ErrSeal))
 		}
 	}

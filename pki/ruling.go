@@ -40,9 +40,9 @@ type Ruling struct {
 func (r Ruling) Check() error {
 	switch {
 	case r.Node.IsZero() == r.Token.IsZero():
-		return fmt.Errorf("a ruling names one node or one token")
+		return fmt.Errorf("the subject must be exactly one node or one token")
 	case r.Version == 0:
-		return fmt.Errorf("version 0 where 1 is the first")
+		return fmt.Errorf("version must be at least 1")
 	case r.Until < 0 || r.Joins < 0:
 		return fmt.Errorf("timestamp is before 1970")
 	case r.Mode != 0 && (!r.Mode.Valid() || r.Token.IsZero()):
@@ -51,11 +51,11 @@ func (r Ruling) Check() error {
 		return fmt.Errorf("name (%d bytes) or reason (%d bytes) is too long (maximum %d bytes each)",
 			len(r.Name), len(r.Reason), MaxReason)
 	case !printable(r.Name) || !printable(r.Reason):
-		return fmt.Errorf("name %q or reason %q has characters that do not print", r.Name, r.Reason)
+		return fmt.Errorf("name %q or reason %q contains non-printable characters", r.Name, r.Reason)
 	case len(r.Kept) > MaxKept:
 		return fmt.Errorf("too many members to keep: %d (maximum %d)", len(r.Kept), MaxKept)
 	case len(r.Kept) > 0 && r.Until != 0:
-		return fmt.Errorf("members would forget which chains it keeps")
+		return fmt.Errorf("a record that exempts members must not expire")
 	}
 	return nil
 }
@@ -95,7 +95,7 @@ func (r Ruling) Seal(sealer *Identity, network NetworkID) (Envelope, error) {
 // it. It does not check that the signer has authority over the subject; [Rulings.Judge] does.
 func OpenRuling(e Envelope, network NetworkID) (Ruling, error) {
 	if err := e.Verify(DomainRuling, network); err != nil {
-		return Ruling{}, fmt.Errorf("open ruling: %w", err)
+		return Ruling{}, fmt.Errorf("parse revocation record: %w", err)
 	}
 	r, err := ParseRuling(e.Payload)
 	if err != nil {
@@ -113,7 +113,7 @@ func ParseRuling(payload []byte) (Ruling, error) {
 		err = r.Check()
 	}
 	if err != nil {
-		return Ruling{}, fmt.Errorf("open ruling: %w", err)
+		return Ruling{}, fmt.Errorf("parse revocation record: %w", err)
 	}
 	return r, nil
 }

@@ -365,7 +365,7 @@ func TestRulingRefusesEveryChange(t *testing.T) {
 	must(t, err)
 	for bit := range len(e.Payload) * 8 {
 		got, err := OpenRuling(Envelope{Key: e.Key, Payload: flipped(e.Payload, bit), Seal: e.Seal}, network)
-		refused(t, got, err, "open ruling: the seal does not fit")
+		refused(t, got, err, "parse revocation record: invalid signature")
 	}
 	for n := range e.Payload {
 		if got, err := ParseRuling(e.Payload[:n]); err == nil || !reflect.ValueOf(got).IsZero() {
@@ -373,26 +373,26 @@ func TestRulingRefusesEveryChange(t *testing.T) {
 		}
 	}
 	got, err := ParseRuling(append(e.Payload[:len(e.Payload):len(e.Payload)], 0))
-	refused(t, got, err, "open ruling: bytes after the end")
+	refused(t, got, err, "parse revocation record: unexpected trailing bytes")
 	got, err = OpenRuling(e, NetworkID{1})
-	refused(t, got, err, "open ruling: the seal does not fit")
+	refused(t, got, err, "parse revocation record: invalid signature")
 	e, err = w.root.Seal(DomainNomination, network, w.fullRuling().Payload())
 	must(t, err)
 	got, err = OpenRuling(e, network)
-	refused(t, got, err, "open ruling: the seal does not fit")
+	refused(t, got, err, "parse revocation record: invalid signature")
 }
 
 func TestRulingRefuses(t *testing.T) {
 	w := newWorld(t, "home")
 	unprinted := func(name, reason string) string {
-		return fmt.Sprintf("name %q or reason %q has characters that do not print", name, reason)
+		return fmt.Sprintf("name %q or reason %q contains non-printable characters", name, reason)
 	}
 	for _, c := range []struct {
 		change func(*Ruling)
 		want   string
 	}{
-		{func(r *Ruling) { r.Token = TokenID{} }, "a ruling names one node or one token"},
-		{func(r *Ruling) { r.Version = 0 }, "version 0 where 1 is the first"},
+		{func(r *Ruling) { r.Token = TokenID{} }, "the subject must be exactly one node or one token"},
+		{func(r *Ruling) { r.Version = 0 }, "version must be at least 1"},
 		{func(r *Ruling) { r.Until = -1 }, "timestamp is before 1970"},
 		{func(r *Ruling) { r.Joins = -1 }, "timestamp is before 1970"},
 		{func(r *Ruling) { r.Mode = 3 }, `mode "mode(3)" is not valid for the record's subject`},
@@ -403,7 +403,7 @@ func TestRulingRefuses(t *testing.T) {
 		{func(r *Ruling) { r.Reason = "a\nb" }, unprinted("web", "a\nb")},
 		{func(r *Ruling) { r.Reason = "\u202eevil" }, unprinted("web", "\u202eevil")},
 		{func(r *Ruling) { r.Name, r.Reason = "\xc3", "\xa9" }, unprinted("\xc3", "\xa9")}, // together they are é
-		{func(r *Ruling) { r.Until = 1 }, "members would forget which chains it keeps"},
+		{func(r *Ruling) { r.Until = 1 }, "a record that exempts members must not expire"},
 	} {
 		r := w.fullRuling()
 		c.change(&r)
@@ -412,27 +412,27 @@ func TestRulingRefuses(t *testing.T) {
 		e, err = w.root.Seal(DomainRuling, w.genesis.Network(), r.Payload())
 		must(t, err)
 		got, err := OpenRuling(e, w.genesis.Network())
-		refused(t, got, err, "open ruling: "+c.want)
+		refused(t, got, err, "parse revocation record: "+c.want)
 	}
 	r := w.fullRuling()
 	r.Kept = make([]ChainPin, 256)
 	refused(t, nil, r.Check(), "too many members to keep: 256 (maximum 255)")
 	r.Kept, r.Node = nil, ID{1}
-	refused(t, nil, r.Check(), "a ruling names one node or one token")
+	refused(t, nil, r.Check(), "the subject must be exactly one node or one token")
 
 	good := w.fullRuling().Payload() // version, 8 bytes, length, 8 bytes of token, out
 	for _, c := range []struct {
 		payload []byte
 		want    string
 	}{
-		{nil, "cut short: 0 bytes where 1 are needed"},
-		{setByte(good, 0, 2), "version 2 where 1 is known"},
+		{nil, "truncated input: 0 bytes left, need 1"},
+		{setByte(good, 0, 2), "unsupported version 2, expected 1"},
 		{setByte(good, 9, 7), "subject is not a node ID or token ID (7 bytes)"},
 		{setByte(good, 9, 0), "subject is not a node ID or token ID (0 bytes)"},
 		{setByte(good, 18, 2), "flag 2 is neither 0 nor 1"},
 	} {
 		got, err := ParseRuling(c.payload)
-		refused(t, got, err, "open ruling: "+c.want)
+		refused(t, got, err, "parse revocation record: "+c.want)
 	}
 }
 

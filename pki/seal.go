@@ -34,7 +34,7 @@ const (
 
 // ErrSeal indicates that a signature is not valid for the given payload, key, domain and network.
 // It means that the sender supplied a bad record; no state has changed.
-var ErrSeal = errors.New("the seal does not fit")
+var ErrSeal = errors.New("invalid signature")
 
 // An Envelope holds a payload, its signature and the signer's public key. The signature covers the
 // exact bytes that were sent. Call [Envelope.Verify] before parsing the payload.

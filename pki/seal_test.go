@@ -107,7 +107,7 @@ func TestSealOfAWeakKeyNeverFits(t *testing.T) {
 			key[31] |= sign
 			if seal := forge(key, message); seal != nil {
 				forgeries++
-				refused(t, nil, Envelope{Key: key, Payload: []byte("payload"), Seal: seal}.Verify(DomainContact, NetworkID{1}), "the seal does not fit")
+				refused(t, nil, Envelope{Key: key, Payload: []byte("payload"), Seal: seal}.Verify(DomainContact, NetworkID{1}), "invalid signature")
 			}
 		}
 	}
@@ -170,13 +170,13 @@ func TestParseEnvelopeRefuses(t *testing.T) {
 		b    []byte
 		want string
 	}{
-		{nil, "parse envelope: cut short: 0 bytes where 32 are needed"},
-		{good[:31], "parse envelope: cut short: 31 bytes where 32 are needed"},
-		{good[:33], "parse envelope: cut short: 1 bytes where 2 are needed"},
-		{good[:40], "parse envelope: cut short: 6 bytes where 7 are needed"},
-		{good[:41], "parse envelope: cut short: 0 bytes where 64 are needed"},
-		{good[:104], "parse envelope: cut short: 63 bytes where 64 are needed"},
-		{append(good[:105:105], 0), "parse envelope: bytes after the end"},
+		{nil, "parse envelope: truncated input: 0 bytes left, need 32"},
+		{good[:31], "parse envelope: truncated input: 31 bytes left, need 32"},
+		{good[:33], "parse envelope: truncated input: 1 bytes left, need 2"},
+		{good[:40], "parse envelope: truncated input: 6 bytes left, need 7"},
+		{good[:41], "parse envelope: truncated input: 0 bytes left, need 64"},
+		{good[:104], "parse envelope: truncated input: 63 bytes left, need 64"},
+		{append(good[:105:105], 0), "parse envelope: unexpected trailing bytes"},
 		{long, "parse envelope: payload is too large: 6145 bytes (maximum 6144)"},
 		{append(long, make([]byte, 6145+64)...), "parse envelope: payload is too large: 6145 bytes (maximum 6144)"},
 	} {

@@ -52,11 +52,11 @@ func (beyondToken) Unwrap() error   { return ErrBeyondToken }
 func (a Admission) checkStanding(token Admission) error {
 	switch {
 	case a.MayNominate:
-		return beyondToken("it stands below a standing token and may nominate")
+		return beyondToken("a member admitted by a standing token must not be allowed to nominate")
 	case a.Mode != token.admits():
-		return beyondToken(fmt.Sprintf("%s mode, its standing token admits in %s mode", a.Mode, token.admits()))
+		return beyondToken(fmt.Sprintf("claims %s mode, but its standing token grants %s mode", a.Mode, token.admits()))
 	case a.Token != token.token():
-		return beyondToken("it names another token than the standing one above it")
+		return beyondToken("token ID does not match the standing token in the previous link")
 	}
 	return nil
 }

@@ -125,20 +125,20 @@ func TestStandingTokenHoldsItsBounds(t *testing.T) {
 	}{
 		{"within them", []Admission{above[0], above[1], link(t, key, good)}, ""},
 		{"another mode", []Admission{above[0], above[1], with(func(a *Admission) { a.Mode = Client })},
-			"link 3: client mode, its standing token admits in server mode"},
+			"link 3: claims client mode, but its standing token grants server mode"},
 		{"a mode of its own that is unknown", []Admission{above[0], link(t, w.root, unknown), link(t, key, good)},
-			"link 3: server mode, its standing token admits in mode(3) mode"},
+			"link 3: claims server mode, but its standing token grants mode(3) mode"},
 		{"it may nominate", []Admission{above[0], above[1], with(func(a *Admission) { a.MayNominate = true })},
-			"link 3: it stands below a standing token and may nominate"},
+			"link 3: a member admitted by a standing token must not be allowed to nominate"},
 		{"another token", []Admission{above[0], above[1], with(func(a *Admission) { a.Token = TokenID{1} })},
-			"link 3: it names another token than the standing one above it"},
+			"link 3: token ID does not match the standing token in the previous link"},
 		{"no token", []Admission{above[0], above[1], with(func(a *Admission) { a.Token = TokenID{} })},
-			"link 3: it names another token than the standing one above it"},
+			"link 3: token ID does not match the standing token in the previous link"},
 		{"a standing token below it", []Admission{above[0], above[1], with(func(a *Admission) { a.Token = above[1].Token })},
-			"link 3: it names another token than the standing one above it"},
+			"link 3: token ID does not match the standing token in the previous link"},
 		{"a second link", []Admission{above[0], above[1], link(t, key, good), second}, "link 4: " + pod.ID().Short() + " may not nominate"},
-		{"a later end", []Admission{above[0], later, link(t, key, good)}, "link 2: the seal does not fit"},
-		{"a later end under its own seal", []Admission{above[0], link(t, key, later), link(t, key, good)}, "link 2: the seal does not fit"},
+		{"a later end", []Admission{above[0], later, link(t, key, good)}, "link 2: invalid signature"},
+		{"a later end under its own seal", []Admission{above[0], link(t, key, later), link(t, key, good)}, "link 2: invalid signature"},
 	} {
 		t.Run(c.what, func(t *testing.T) {
 			got, err := VerifyChain(chained(c.links...), w.genesis)
@@ -188,7 +188,7 @@ func TestTokenIsNoMember(t *testing.T) {
 	w := newWorld(t, "home")
 	token, pod := w.standing(t, 1, Server), w.pod(t, 1, Server)
 	key := token.identity()
-	const noNode = "verify chain: its last link is a token's, which is no node"
+	const noNode = "verify chain: the last link admits a standing token, not a node"
 
 	t.Run("as a node", func(t *testing.T) {
 		got, err := VerifyChain(token.chain.Bytes(), w.genesis)
@@ -219,7 +219,7 @@ func TestTokenIsNoMember(t *testing.T) {
 		c, err := token.chain.Admit(key, someone(t, "x").Key(), Nomination{Mode: Server, MayNominate: true}, noon)
 		must(t, err)
 		got, err := VerifyChain(c.Bytes(), w.genesis)
-		refused(t, got, err, "verify chain: link 3: it stands below a standing token and may nominate")
+		refused(t, got, err, "verify chain: link 3: a member admitted by a standing token must not be allowed to nominate")
 	})
 }
 
@@ -276,10 +276,10 @@ func TestAdmitByStandingTokenRefuses(t *testing.T) {
 		{"no standing token", w.token(t, Server), pod, noon, "not a standing token"},
 		{"too late", token, pod, noon.Add(90 * day), "the token expired at 2026-12-20 14:13:20 UTC; request a new token"},
 		{"another network's", foreign, pod, noon,
-			fmt.Sprintf("verify chain: link 1: it belongs to network %s, this one is %s", away.genesis.Network(), w.genesis.Network())},
-		{"another token's chain", stolen, pod, noon, "verify chain: link 3: nominated by " + stolen.Key().ID().Short() + ", not by the link above"},
-		{"its own maker", token, w.root.Key(), noon, "verify chain: link 3: " + w.root.ID().Short() + " stands in it twice"},
-		{"too deep", last, pod, noon, "parse chain: 17 links where 1 to 16 are allowed"},
+			fmt.Sprintf("verify chain: link 1: belongs to network %s, expected %s", away.genesis.Network(), w.genesis.Network())},
+		{"another token's chain", stolen, pod, noon, "verify chain: link 3: signed by " + stolen.Key().ID().Short() + ", not by the founder key or the previous link's subject"},
+		{"its own maker", token, w.root.Key(), noon, "verify chain: link 3: " + w.root.ID().Short() + " appears twice in the chain"},
+		{"too deep", last, pod, noon, "parse chain: chain has 17 links, expected 1 to 16"},
 	} {
 		t.Run(c.what, func(t *testing.T) {
 			got, err := c.token.Admit(w.genesis, c.joiner, c.now)

@@ -135,7 +135,7 @@ func ParseToken(s string) (Token, error) {
 	}
 	body := len(b) - checksumSize
 	if body < 0 || string(checksum(tokenPrefix(t.Mode, standing), b[:body])) != string(b[body:]) {
-		return Token{}, fmt.Errorf("parse token: the checksum does not fit: a character is wrong or missing")
+		return Token{}, fmt.Errorf("parse token: checksum mismatch: a character is wrong or missing")
 	}
 	if err := t.parseBody(b[:body], standing); err != nil {
 		return Token{}, fmt.Errorf("parse token: %w", err)
@@ -151,7 +151,7 @@ func (t *Token) parseBody(b []byte, standing bool) error {
 	t.seed = newSecret(bytes.Clone(r.raw(seedSize)))
 	n := int(r.u8())
 	if n > MaxTokenAddresses {
-		return fmt.Errorf("%d addresses are over the bound of %d", n, MaxTokenAddresses)
+		return fmt.Errorf("too many addresses: %d (maximum %d)", n, MaxTokenAddresses)
 	}
 	for range n {
 		t.Addresses = append(t.Addresses, r.address())
@@ -168,7 +168,7 @@ func (t *Token) parseBody(b []byte, standing bool) error {
 	}
 	t.chain = Chain{links: links}.Until(len(links) - 1)
 	if t.chain.last().admits() != t.Mode {
-		return errors.New("its last link is no standing token's of this mode")
+		return errors.New("the embedded chain does not end in a standing token of the same mode")
 	}
 	return nil
 }
@@ -182,7 +182,8 @@ func cutPrefix(s string) (t Token, rest string, standing bool, err error) {
 			}
 		}
 	}
-	return t, "", false, fmt.Errorf("parse token: it begins neither with %q nor with %q", serverTokenPrefix, clientTokenPrefix)
+	return t, "", false, fmt.Errorf("parse token: not a g2g token: expected a prefix such as %q or %q",
+		serverTokenPrefix, clientTokenPrefix)
 }
 
 // identity is the token key: Ed25519 from HKDF-SHA256 of the seed (RFC 5869), salted with the network's pin.

@@ -79,7 +79,7 @@ func TestNewTokenRefuses(t *testing.T) {
 		{0, nil, "0123456789abcdef", "create token: unknown mode(0)"},
 		{3, nil, "0123456789abcdef", "create token: unknown mode(3)"},
 		{Server, make([]string, 9), "0123456789abcdef", "create token: too many addresses: 9 (maximum 8)"},
-		{Server, []string{"a.example:1", "a.example"}, "0123456789abcdef", `create token: address "a.example": no port`},
+		{Server, []string{"a.example:1", "a.example"}, "0123456789abcdef", `create token: address "a.example": missing port`},
 		{Server, nil, "0123456789abcde", "create token: unexpected EOF"},
 	} {
 		got, err := NewToken(strings.NewReader(c.random), c.mode, noon, w.genesis.Network(), w.root.ID(), c.addresses)
@@ -89,9 +89,9 @@ func TestNewTokenRefuses(t *testing.T) {
 
 func TestParseTokenRefuses(t *testing.T) {
 	const (
-		neither   = `parse token: it begins neither with "g2gs1_" nor with "g2gc1_"`
+		neither   = `parse token: not a g2g token: expected a prefix such as "g2gs1_" or "g2gc1_"`
 		malformed = "parse token: a character is wrong or missing"
-		checksum  = "parse token: the checksum does not fit: a character is wrong or missing"
+		checksum  = "parse token: checksum mismatch: a character is wrong or missing"
 	)
 	w := newWorld(t, "home")
 	server, client := w.token(t, Server, "192.0.2.1:7402").Reveal(), w.token(t, Client, "192.0.2.1:7402").Reveal()
@@ -122,26 +122,26 @@ func TestParseTokenRefuses(t *testing.T) {
 		{"g2gs1_" + strings.Repeat("a", 8180), "parse token: input is too long (8180 characters)"},
 		{"g2gs1_" + strings.Repeat("a", 8187), "parse token: input is too long: 8193 characters (maximum 8192)"},
 		{"g2gs1_" + strings.Repeat("a", 1<<20-6), "parse token: input is too long: 1048576 characters (maximum 8192)"},
-		{minted("g2gs1_", nil), "parse token: cut short: 0 bytes where 8 are needed"},
-		{minted("g2gs1_", head[:20]), "parse token: cut short: 12 bytes where 16 are needed"},
-		{minted("g2gs1_", head[:30]), "parse token: cut short: 6 bytes where 16 are needed"},
-		{minted("g2gs1_", head[:55]), "parse token: cut short: 15 bytes where 16 are needed"},
-		{minted("g2gs1_", head[:56]), "parse token: cut short: 0 bytes where 1 are needed"},
-		{minted("g2gs1_", append(head[:57:57], 0)), "parse token: bytes after the end"},
-		{with(1, ""), "parse token: cut short: 0 bytes where 1 are needed"},
-		{with(9, ""), "parse token: 9 addresses are over the bound of 8"},
+		{minted("g2gs1_", nil), "parse token: truncated input: 0 bytes left, need 8"},
+		{minted("g2gs1_", head[:20]), "parse token: truncated input: 12 bytes left, need 16"},
+		{minted("g2gs1_", head[:30]), "parse token: truncated input: 6 bytes left, need 16"},
+		{minted("g2gs1_", head[:55]), "parse token: truncated input: 15 bytes left, need 16"},
+		{minted("g2gs1_", head[:56]), "parse token: truncated input: 0 bytes left, need 1"},
+		{minted("g2gs1_", append(head[:57:57], 0)), "parse token: unexpected trailing bytes"},
+		{with(1, ""), "parse token: truncated input: 0 bytes left, need 1"},
+		{with(9, ""), "parse token: too many addresses: 9 (maximum 8)"},
 		{with(1, "\x07"), "parse token: unknown address type 7"},
-		{with(1, "\x01\x09192.0.2.1\x00\x50"), "parse token: an address is not well formed"},
-		{with(1, "\x01\x06secret\x00\x00"), "parse token: an address is not well formed"},
-		{with(1, "\x04\xc0\x00\x02\x01\x00\x50\x00"), "parse token: bytes after the end"},
-		{minted("g2gs1_", standing), "parse token: bytes after the end"},
-		{minted("g2gs2_", head[:56]), "parse token: cut short: 0 bytes where 1 are needed"},
+		{with(1, "\x01\x09192.0.2.1\x00\x50"), "parse token: malformed address"},
+		{with(1, "\x01\x06secret\x00\x00"), "parse token: malformed address"},
+		{with(1, "\x04\xc0\x00\x02\x01\x00\x50\x00"), "parse token: unexpected trailing bytes"},
+		{minted("g2gs1_", standing), "parse token: unexpected trailing bytes"},
+		{minted("g2gs2_", head[:56]), "parse token: truncated input: 0 bytes left, need 1"},
 		{minted("g2gs2_", append(head[:56:56], 1, 7)), "parse token: unknown address type 7"},
-		{minted("g2gs2_", head), "parse token: cut short: 0 bytes where 1 are needed"},
-		{minted("g2gs2_", append(head[:57:57], 17)), "parse token: 17 links where 1 to 16 are allowed"},
-		{minted("g2gs2_", append(standing[:len(standing):len(standing)], 0)), "parse token: bytes after the end"},
-		{minted("g2gs2_", append(head[:57:57], w.chain.Bytes()...)), "parse token: its last link is no standing token's of this mode"},
-		{minted("g2gc2_", standing), "parse token: its last link is no standing token's of this mode"},
+		{minted("g2gs2_", head), "parse token: truncated input: 0 bytes left, need 1"},
+		{minted("g2gs2_", append(head[:57:57], 17)), "parse token: chain has 17 links, expected 1 to 16"},
+		{minted("g2gs2_", append(standing[:len(standing):len(standing)], 0)), "parse token: unexpected trailing bytes"},
+		{minted("g2gs2_", append(head[:57:57], w.chain.Bytes()...)), "parse token: the embedded chain does not end in a standing token of the same mode"},
+		{minted("g2gc2_", standing), "parse token: the embedded chain does not end in a standing token of the same mode"},
 	} {
 		got, err := ParseToken(c.text)
 		refused(t, got, err, c.want)

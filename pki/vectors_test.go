@@ -266,8 +266,10 @@ var shown = []string{"id: one", "seal: one", "genesis: one", "token: server", "b
 func section(t *testing.T) string {
 	t.Helper()
 	var b strings.Builder
-	fmt.Fprint(&b, vectorsBegin, "A few of the vectors in `pki/testdata/vectors.json`, which also holds those that must fail, each with the reason. Bytes are in hex, times in\nUnix seconds. ",
-		"The private key of the founder is 32 times 01, of the root node 02, of a member 03, of a leaf 05.\n")
+	fmt.Fprint(&b, vectorsBegin,
+		"These vectors are a subset of `pki/testdata/vectors.json`, which also contains inputs that must be rejected. The error\n",
+		"messages in that file are informational. Bytes are in hexadecimal and times in Unix seconds. Each private key is one\n",
+		"byte repeated 32 times: 01 for the founder key, 02 for the root node, 03 for a member and 05 for a certificate.\n")
 	all := map[string]vector{}
 	for _, v := range makeVectors(t) {
 		all[v.Kind+": "+v.Name] = v.run()

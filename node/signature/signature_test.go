@@ -100,11 +100,11 @@ func TestSignatureIsMeanAndHistogram(t *testing.T) {
 func TestSamplesAreRefused(t *testing.T) {
 	base := sumOf(t, [][]float32{{1, 2}})
 	for want, v := range map[string][]float32{
-		"sample has no values":                               {},
-		"sample has dimension 3, but the other samples have dimension 2":            {1, 2, 3},
-		"value 2 is NaN: it must be finite":       {1, float32(math.NaN())},
-		"value 1 is +Inf: it must be finite":      {float32(math.Inf(1)), 1},
-		"10000 values exceed the limit of 4096": make([]float32, 10_000),
+		"sample has no values": {},
+		"sample has dimension 3, but the other samples have dimension 2": {1, 2, 3},
+		"value 2 is NaN: it must be finite":                              {1, float32(math.NaN())},
+		"value 1 is +Inf: it must be finite":                             {float32(math.Inf(1)), 1},
+		"10000 values exceed the limit of 4096":                          make([]float32, 10_000),
 	} {
 		s := base.Clone()
 		if err := s.Add(v); err == nil || err.Error() != want {
@@ -123,16 +123,16 @@ func TestSamplesAreRefused(t *testing.T) {
 func TestSignaturesAreRefused(t *testing.T) {
 	one := []float64{1}
 	for want, f := range map[string]func() (Signature, error){
-		"mean has 10000 values; the limit is 4096":                       func() (Signature, error) { return Of(make([]float64, 10_000), one, 1) },
-		"mean[0] is NaN: it must be finite and fit in a float32":       func() (Signature, error) { return Of([]float64{math.NaN()}, one, 1) },
-		"mean[1] is 1e+300: it must be finite and fit in a float32":    func() (Signature, error) { return Of([]float64{1, 1e300}, one, 1) },
-		"histogram[0] is -Inf: it must be finite and fit in a float32": func() (Signature, error) { return Of(one, []float64{math.Inf(-1)}, 1) },
-		"histogram[1] is -1: it must be finite and not negative":                func() (Signature, error) { return Of(one, []float64{1, -1}, 1) },
-		"histogram has 129 values; the limit is 128":                     func() (Signature, error) { return Of(one, make([]float64, 129), 1) },
-		"a histogram is required when the sample count is not 0":                                           func() (Signature, error) { return Of(one, []float64{0, 0}, 1) },
-		"a mean is required when the sample count is not 0":                                                func() (Signature, error) { return Of(nil, one, 1) },
-		"mean and histogram must be empty when the sample count is 0":                                   func() (Signature, error) { return Of(one, one, 0) },
-		"sample count 9007199254740993 exceeds the limit of 9007199254740992":     func() (Signature, error) { return Of(one, one, MaxCount+1) },
+		"mean has 10000 values; the limit is 4096":                            func() (Signature, error) { return Of(make([]float64, 10_000), one, 1) },
+		"mean[0] is NaN: it must be finite and fit in a float32":              func() (Signature, error) { return Of([]float64{math.NaN()}, one, 1) },
+		"mean[1] is 1e+300: it must be finite and fit in a float32":           func() (Signature, error) { return Of([]float64{1, 1e300}, one, 1) },
+		"histogram[0] is -Inf: it must be finite and fit in a float32":        func() (Signature, error) { return Of(one, []float64{math.Inf(-1)}, 1) },
+		"histogram[1] is -1: it must be finite and not negative":              func() (Signature, error) { return Of(one, []float64{1, -1}, 1) },
+		"histogram has 129 values; the limit is 128":                          func() (Signature, error) { return Of(one, make([]float64, 129), 1) },
+		"a histogram is required when the sample count is not 0":              func() (Signature, error) { return Of(one, []float64{0, 0}, 1) },
+		"a mean is required when the sample count is not 0":                   func() (Signature, error) { return Of(nil, one, 1) },
+		"mean and histogram must be empty when the sample count is 0":         func() (Signature, error) { return Of(one, one, 0) },
+		"sample count 9007199254740993 exceeds the limit of 9007199254740992": func() (Signature, error) { return Of(one, one, MaxCount+1) },
 		"mean has 3 coordinates, expected 2": func() (Signature, error) {
 			return Signature{}, Signature{2, make([]float32, 3), []float32{1}, 1}.Check()
 		},
@@ -297,15 +297,15 @@ func TestStatementsAreRefused(t *testing.T) {
 	change := func(f func(b []byte) []byte) []byte { return f(bytes.Clone(good)) }
 	at := func(i int, x byte) []byte { return change(func(b []byte) []byte { b[i] = x; return b }) }
 	for want, b := range map[string][]byte{
-		"truncated input":                                  good[:headSize-1],
-		"unsupported version 2, expected 1":                 at(0, 2),
-		"got 7 bytes of values, expected 8":      good[:len(good)-1],
-		"got 9 bytes of values, expected 8":      append(bytes.Clone(good), 0),
-		"incarnation and version must be at least 1":                   at(8, 0),
-		"mean has 1 coordinates, expected 2": at(26, 2),
-		"mean[0] is NaN":                             change(func(b []byte) []byte { copy(b[headSize:], []byte{0x7f, 0xc0, 0, 0}); return b }),
-		"histogram[0] is -1":                         change(func(b []byte) []byte { b[headSize+4] |= 0x80; return b }),
-		"mean and histogram must be empty when the sample count is 0":        at(24, 0),
+		"truncated input":                                             good[:headSize-1],
+		"unsupported version 2, expected 1":                           at(0, 2),
+		"got 7 bytes of values, expected 8":                           good[:len(good)-1],
+		"got 9 bytes of values, expected 8":                           append(bytes.Clone(good), 0),
+		"incarnation and version must be at least 1":                  at(8, 0),
+		"mean has 1 coordinates, expected 2":                          at(26, 2),
+		"mean[0] is NaN":                                              change(func(b []byte) []byte { copy(b[headSize:], []byte{0x7f, 0xc0, 0, 0}); return b }),
+		"histogram[0] is -1":                                          change(func(b []byte) []byte { b[headSize+4] |= 0x80; return b }),
+		"mean and histogram must be empty when the sample count is 0": at(24, 0),
 		"exceed the limits of 1024 and 128": change(func(b []byte) []byte {
 			b[27], b[28] = 0x27, 0x10 // 10,000
 			return append(b[:headSize], make([]byte, 4*(10_000+1))...)

@@ -17,44 +17,51 @@ const MaxScenario = 64 << 10
 // maxRuns bounds how many runs one scenario has.
 const maxRuns = 32
 
-// Language is a summary of the scenario file format. Run "g2g help sim" for the full reference.
-const Language = `A scenario is lines of words; # begins a comment. Settings come first, in any order:
+// Language documents the scenario file format that Parse accepts.
+const Language = `A scenario file has one setting or action per line, and # starts a comment. Settings come first, in
+any order:
 
-  nodes 1000               how many members (1 to 100000)
-  length 5m                simulated time
-  start 30s                the nodes start over this time, and join by the node that admitted them
-  joined                   the nodes are a network already, each with a random view and active links; the start takes a second
-  interval 1s              gossip.interval
-  period 1s                signature.period
-  strict                   stale.strict: the plain rule for ages
-  view 256                 view.size: how many peers a node lists
-  region a 0.5             a region and its share of the nodes, in place of the usual a, b and c
-  rtt a b 30ms             round trip between two regions, or within one (1ms)
-  jitter 10%               added to a latency, on average (exponential)
-  loss 0.1%                of all messages
-  each P 10% 50% 90%       one run for each value, in place of the word $P
+  nodes 1000          number of nodes (1 to 100000)
+  length 5m           simulated duration
+  start 30s           period over which the nodes start; each joins through its nominator
+  joined              skip joining: nodes start within 1 s, with random views and active links
+  interval 1s         value of gossip.interval
+  period 1s           value of signature.period
+  strict              enable stale.strict (failure threshold of mean + 2 standard deviations)
+  view 256            value of view.size, the number of peers that a node tracks
+  region a 0.5        define a region and its share of the nodes; replaces the default a, b and c
+  rtt a b 30ms        round-trip time between two regions, or within a region (default 1ms)
+  jitter 10%          mean extra latency, exponentially distributed
+  loss 0.1%           percentage of messages to drop
+  each P 10% 50% 90%  run the scenario once per value, substituting the value for $P
 
-Then what happens, each line with the time since the beginning:
+Actions follow in chronological order. Times are relative to the start of the simulation:
 
-  at 1m kill WHO           the processes end; what calls them is refused
-  at 1m stop WHO           the processes halt, as by SIGSTOP; what comes in waits
-  at 1m stop WHO for 3s every 4s    halted for three seconds of every four
-  at 1m block WHO          nothing leaves them, what comes in waits; they go on thinking. for and every as with stop
-  at 1m close WHO          their ports are cut: calls to them get lost, their own are answered. for and every as with stop
-  at 1m stall WHO          their signature loops end; they answer what they are asked
-  at 2m continue WHO       of those stopped, blocked or stalled, as by SIGCONT; it ends every, too
-  at 2m restart WHO        of those killed or gone, from what they had saved
-  at 2m leave WHO          they say goodbye and end
-  at 1m join 10            new members start
-  at 1m split WHO          nothing passes between these and the rest
-  at 1m cut WHO            nothing passes to or from each of these
-  at 2m heal               ends every split, cut, closed port and loss
-  at 1m loss 30% [WHO]     of messages, everywhere or of what these send and get
-  at 0s skew WHO 90s [1%]  from their next start their clocks are ahead (-90s: behind), and too fast
-  at 1m broadcast WHO      each of these tells all members something
-  at 1m measure            the overlay is measured
+  at 1m kill WHO           kill the nodes; calls to them are refused
+  at 1m stop WHO           suspend the nodes, like SIGSTOP; incoming messages are queued
+  at 1m block WHO          hold the nodes' incoming and outgoing messages; their timers keep running
+  at 1m close WHO          drop calls to the nodes; their outgoing calls still work
+  at 1m stall WHO          stop the nodes' heartbeats; they still respond to calls
+  at 2m continue WHO       resume stopped, blocked or stalled nodes and cancel any repetition
+  at 2m restart WHO        restart nodes that were killed or left, using their saved state
+  at 2m leave WHO          shut the nodes down gracefully
+  at 1m join 10            add 10 new nodes
+  at 1m split WHO          partition the nodes, as a group, from the rest of the network
+  at 1m cut WHO            isolate each of the nodes from every other node
+  at 2m heal               undo all split, cut, close and loss actions
+  at 1m loss 30% [WHO]     drop 30% of all messages, or of the messages to and from the nodes
+  at 0s skew WHO 90s [1%]  set the nodes' clocks 90 s ahead (-90s for behind) and optionally run
+                           them 1% fast; takes effect when each node next starts
+  at 1m broadcast WHO      send a broadcast from each of the nodes
+  at 1m measure            add a row to the OVERLAY table
 
-WHO is a share (10%), a count (5), all, or region NAME: of those that the line can be about, drawn by the seed.`
+WHO is a node selector: a percentage (10%), a count (5), "all" or "region NAME". The simulator uses
+the seed to choose among the nodes to which the action can apply.
+
+The stop, block and close actions accept a duration and a repeat interval. For example, this line
+suspends five nodes for 3 out of every 4 seconds:
+
+  at 1m stop 5 for 3s every 4s`
 
 // Parse parses a scenario and returns its plan, or one plan per value if the scenario has an "each"
 // line. The file name is used only in error messages, which have the form "file:line:column:

@@ -126,12 +126,12 @@ func TestWrongValues(t *testing.T) {
 		"no network":      {func(tx *bbolt.Tx) error { return clearBucket(tx, bucketNetwork) }, "state.db is damaged: the genesis record is missing"},
 		"no member":       {remove(bucketMeta, keyMember), "state.db is damaged: meta/member: stored network ID does not match " + genesis.Network().String()},
 		"other member":    {rewrite(bucketMeta, keyMember, make([]byte, 32)), "state.db is damaged: meta/member: stored network ID does not match " + genesis.Network().String()},
-		"genesis":         {rewrite(bucketNetwork, keyGenesis, []byte("x")), "state.db is damaged: network/genesis: parse genesis: parse envelope: cut short: 1 bytes where 32 are needed"},
-		"chain":           {rewrite(bucketNetwork, keyChain, broken), "state.db is damaged: network/chain: verify chain: link 1: the seal does not fit"},
+		"genesis":         {rewrite(bucketNetwork, keyGenesis, []byte("x")), "state.db is damaged: network/genesis: parse genesis: parse envelope: truncated input: 1 bytes left, need 32"},
+		"chain":           {rewrite(bucketNetwork, keyChain, broken), "state.db is damaged: network/chain: verify chain: link 1: invalid signature"},
 		"numbers":         {rewrite(bucketOwn, keyNumbers, make([]byte, 31)), "state.db is damaged: own/numbers: value is 31 bytes long, expected 32"},
 		"ports":           {rewrite(bucketOwn, keyPorts, make([]byte, 5)), "state.db is damaged: own/ports: value is 5 bytes long, expected 4"},
-		"nomination":      {rewrite(bucketNominations, string(first[:]), nil), "state.db is damaged: nominations/" + first.String() + ": parse envelope: cut short: 0 bytes where 32 are needed"},
-		"foreign one":     {rewrite(bucketNominations, string(first[:]), foreign.Sealed.AppendBinary(nil)), "state.db is damaged: nominations/" + first.String() + ": open nomination: the seal does not fit"},
+		"nomination":      {rewrite(bucketNominations, string(first[:]), nil), "state.db is damaged: nominations/" + first.String() + ": parse envelope: truncated input: 0 bytes left, need 32"},
+		"foreign one":     {rewrite(bucketNominations, string(first[:]), foreign.Sealed.AppendBinary(nil)), "state.db is damaged: nominations/" + first.String() + ": parse nomination: invalid signature"},
 		"misplaced":       {rewrite(bucketNominations, "12345678", n.Sealed.AppendBinary(nil)), "state.db is damaged: nominations/3132333435363738: record belongs to a different token (" + first.String() + ")"},
 		"short key":       {rewrite(bucketNominations, "\x00", nil), "state.db is damaged: nominations/00: key is 1 bytes long, expected 8"},
 		"claim":           {rewrite(bucketClaims, token+joiner, make([]byte, 8)), "state.db is damaged: " + claim + ": value is 8 bytes long, expected 9 to 4104"},
@@ -140,7 +140,7 @@ func TestWrongValues(t *testing.T) {
 		"short reserve":   {rewrite(bucketReserve, string(saved.Reserve[0].ID[:]), make([]byte, 16)), "state.db is damaged: " + address + ": truncated record"},
 		"cut reserve":     {rewrite(bucketReserve, string(saved.Reserve[0].ID[:]), append(make([]byte, 16), 1, 0)), "state.db is damaged: " + address + ": truncated record"},
 		"cut address":     {rewrite(bucketReserve, string(saved.Reserve[0].ID[:]), append(make([]byte, 16), 1, 0, 4, 'a', ':', '1')), "state.db is damaged: " + address + ": truncated record"},
-		"address":         {rewrite(bucketReserve, string(saved.Reserve[0].ID[:]), append(make([]byte, 16), 1, 0, 3, 'a', ':', '0')), "state.db is damaged: " + address + `: address "a:0": port "0" is not 1 to 65535`},
+		"address":         {rewrite(bucketReserve, string(saved.Reserve[0].ID[:]), append(make([]byte, 16), 1, 0, 3, 'a', ':', '0')), "state.db is damaged: " + address + `: address "a:0": port "0" must be a number from 1 to 65535 without leading zeros`},
 		"more in reserve": {rewrite(bucketReserve, string(saved.Reserve[0].ID[:]), make([]byte, 18)), "state.db is damaged: " + address + ": admission chain hash has an invalid length (1 bytes)"},
 		"record":          {func(tx *bbolt.Tx) error { return tx.Bucket([]byte(bucketOwn)).Put([]byte(keyPorts), []byte{1, 2}) }, "state.db is damaged: own/ports: record is too short (2 bytes)"},
 		"record version": {func(tx *bbolt.Tx) error {
@@ -148,7 +148,7 @@ func TestWrongValues(t *testing.T) {
 			sum := recordSum(bucketOwn, keyPorts, b)
 			return tx.Bucket([]byte(bucketOwn)).Put([]byte(keyPorts), append(b, byte(sum>>24), byte(sum>>16), byte(sum>>8), byte(sum)))
 		}, "state.db: own/ports: unsupported record version 2 (expected 1); use the g2g version that wrote the file, or a newer one"},
-		"service":       {rewrite(bucketOwn, keyServices, []byte("a:1\nb")), `state.db is damaged: own/services: address "b": no port`},
+		"service":       {rewrite(bucketOwn, keyServices, []byte("a:1\nb")), `state.db is damaged: own/services: address "b": missing port`},
 		"many services": {rewrite(bucketOwn, keyServices, []byte(strings.Repeat("a:1\n", 64)+"a:1")), "state.db is damaged: own/services: too many addresses: 65 (maximum 64)"},
 		"crowd": {func(tx *bbolt.Tx) error {
 			for i := range MaxReserve {

@@ -80,7 +80,7 @@ func TestSaveRefusals(t *testing.T) {
 	}
 	for want, s := range map[string]gossip.Save{
 		"save state: too many address cache entries: 1001 (maximum 1000)":                                                  {Reserve: many, ReserveChanged: true},
-		`save state: address cache: address "x": no port`:                                                                  {Reserve: []gossip.Address{reserved(id, "x")}, ReserveChanged: true},
+		`save state: address cache: address "x": missing port`:                                                             {Reserve: []gossip.Address{reserved(id, "x")}, ReserveChanged: true},
 		"save state: address cache: entry for " + id.Short() + " has an invalid timestamp (0) or too many addresses (17)":  {Reserve: []gossip.Address{reserved(id, make([]string, 17)...)}, ReserveChanged: true},
 		"save state: address cache: entry for " + id.Short() + " has an invalid timestamp (-1) or too many addresses (1)":  {Reserve: []gossip.Address{{Located: reserved(id, "").Located, Heard: -1}}, ReserveChanged: true},
 		"save state: claim for token 0700000000000000 has an invalid timestamp (0) or admission chain length (0 bytes)":    {Claims: []tokens.ClaimRecord{{Token: pki.TokenID{7}}}},
@@ -115,7 +115,7 @@ func TestServicesAreReplaced(t *testing.T) {
 	if n := len(testutil.Must(d.Load()).Services); n != 2 {
 		t.Errorf("%d services after a save that did not name them", n)
 	}
-	equal(t, d.Save(gossip.Save{Services: []string{"a:1", "a\n:1"}, ServicesChanged: true}), `save state: seed addresses: address "a\n:1": host "a\n" is no DNS name in lower case`)
+	equal(t, d.Save(gossip.Save{Services: []string{"a:1", "a\n:1"}, ServicesChanged: true}), `save state: seed addresses: address "a\n:1": host "a\n" is not a valid lowercase DNS name`)
 	equal(t, d.Save(gossip.Save{Services: make([]string, 65), ServicesChanged: true}), "save state: seed addresses: too many addresses: 65 (maximum 64)")
 	testutil.NoError(t, d.Save(gossip.Save{ServicesChanged: true}))
 	if got := testutil.Must(d.Load()).Services; got != nil {

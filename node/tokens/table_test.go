@@ -233,7 +233,7 @@ func TestWhoMayNotNominateMakesNoToken(t *testing.T) {
 		}
 	}
 	_, _, err := members[0].Nominate(start, Request{Mode: pki.Server, Life: time.Hour})
-	if err == nil || err.Error() != "0 uses where 1 to 10000 are allowed" || len(members[0].Nominations()) > 0 {
+	if err == nil || err.Error() != "invalid number of uses 0: must be between 1 and 10000" || len(members[0].Nominations()) > 0 {
 		t.Errorf("a token without a use: %v", err)
 	}
 }

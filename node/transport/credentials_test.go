@@ -52,8 +52,8 @@ func faulty(t *testing.T, n *node) map[string]*tls.Config {
 	silent := careless(shown)
 	silent.NextProtos = nil
 	return map[string]*tls.Config{
-		"peer presented 2 certificates, expected exactly one": careless(two),
-		"leaf: expired at ": careless(expired),
+		"peer presented 2 certificates, expected exactly one":     careless(two),
+		"invalid certificate: expired at ":                        careless(expired),
 		"unsupported key type *ecdsa.PublicKey, expected Ed25519": careless(plainCertificate(t)),
 		"the certificate is not signed by its own key":            careless(defaced(n.Leaf())),
 		"version": old,

@@ -104,10 +104,10 @@ func TestLeavesAreRemembered(t *testing.T) {
 		n.pool.Drop(w.root.ID())
 		later()
 		if got, ok := w.root.registry.Leaf(n.ID()); !ok || got.Hash != n.Leaf().Claims.Hash {
-			t.Errorf("the caller's leaf: %t, %s", ok, got.Fingerprint())
+			t.Errorf("the caller's invalid certificate: %t, %s", ok, got.Fingerprint())
 		}
 		if got, ok := n.registry.Leaf(w.root.ID()); !ok || got.Hash != w.root.Leaf().Claims.Hash {
-			t.Errorf("the server's leaf: %t, %s", ok, got.Fingerprint())
+			t.Errorf("the server's invalid certificate: %t, %s", ok, got.Fingerprint())
 		}
 		if _, ok := w.root.registry.Leaf(stranger.ID()); ok {
 			t.Error("a stranger's leaf is remembered")

@@ -85,7 +85,7 @@ func TestVerifiedLeavesAreRemembered(t *testing.T) {
 		changed := append([]byte(nil), raw...)
 		changed[len(changed)-1]++
 		if claims, err := r.verifyLeaf(shown(changed)); err == nil {
-			t.Errorf("a changed leaf: %v", claims.ID)
+			t.Errorf("a changed invalid certificate: %v", claims.ID)
 		}
 		resumed := shown(raw)
 		resumed.DidResume = true

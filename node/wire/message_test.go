@@ -161,8 +161,8 @@ func TestRequestRefusals(t *testing.T) {
 		"push other's beat":   {&gossippb.PushRequest{Contacts: []*gossippb.Envelope{oak}, Beats: beatBytes([]gossip.IndexedBeat{beat(0, 1)})}, "read push: heartbeat at index 0 does not match its member record"},
 		"versions":            {&gossippb.NominationsRequest{Versions: make([]*gossippb.NominationVersion, tokens.MaxNominations+1)}, "read nominations: too many nomination versions: 2049 (maximum 2048)"},
 		"token ID":            {&gossippb.NominationsRequest{Versions: []*gossippb.NominationVersion{{TokenId: make([]byte, 9)}}}, "read nominations: token ID is 9 bytes long, expected 8"},
-		"reach":               {&gossippb.ReachRequest{}, `read reach: address "": no port`},
-		"reach address":       {&gossippb.ReachRequest{Address: "10.0.0.1:0"}, `read reach: address "10.0.0.1:0": port "0" is not 1 to 65535`},
+		"reach":               {&gossippb.ReachRequest{}, `read reach: address "": missing port`},
+		"reach address":       {&gossippb.ReachRequest{Address: "10.0.0.1:0"}, `read reach: address "10.0.0.1:0": port "0" must be a number from 1 to 65535 without leading zeros`},
 		"probe":               {&gossippb.ProbeRequest{Contact: 1 << 16}, "read probe: member record sequence 65536 does not fit in 16 bits"},
 		"probe beats":         {&gossippb.ProbeRequest{Beat: beatBytes([]gossip.IndexedBeat{beat(0, 1), beat(0, 1)})}, "read probe: duplicate heartbeat at index 0"},
 		"probe beat place":    {&gossippb.ProbeRequest{Beat: beatBytes([]gossip.IndexedBeat{beat(1, 1)})}, "read probe: heartbeat index 1 is out of range (1 entries)"},
@@ -224,8 +224,8 @@ func TestResponseRefusals(t *testing.T) {
 		"exchange's hints":    {&gossippb.ExchangeResponse{Hints: make([]byte, 43*65)}, exchange, "read exchange response: 65 hints exceed the limit of 64"},
 		"hint's contacts":     {&gossippb.HintResponse{Contacts: make([]*gossippb.Envelope, 65)}, gossip.HintRequest{}, "read hint response: too many member records: 65 (maximum 64)"},
 		"no nomination":       {&gossippb.NominationsResponse{Nominations: make([]*gossippb.Envelope, 1)}, nominations, "read nominations response: missing envelope"},
-		"contact in disguise": {&gossippb.NominationsResponse{Nominations: []*gossippb.Envelope{oak}}, nominations, "read nominations response: open nomination: the seal does not fit"},
-		"nomination's seal":   {&gossippb.NominationsResponse{Nominations: []*gossippb.Envelope{badSeal}}, nominations, "read nominations response: open nomination: the seal does not fit"},
+		"contact in disguise": {&gossippb.NominationsResponse{Nominations: []*gossippb.Envelope{oak}}, nominations, "read nominations response: parse nomination: invalid signature"},
+		"nomination's seal":   {&gossippb.NominationsResponse{Nominations: []*gossippb.Envelope{badSeal}}, nominations, "read nominations response: parse nomination: invalid signature"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got, err := w.gate.Response(now, c.pb, c.sent)

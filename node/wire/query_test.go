@@ -92,7 +92,7 @@ func TestQueryRefusals(t *testing.T) {
 		"answer of 1048577 bytes is over the bound of 1048576":                                        func(a *gossippb.QueryAnswers) { a.Answers[0].Body = make([]byte, fanout.MaxAnswer+1) },
 		"read answers: 1025 answers are over the bound of 1024":                                       func(a *gossippb.QueryAnswers) { a.Answers = slices.Repeat(a.Answers[:1], 1025) },
 		"read answers: 5 bytes belong to no answer":                                                   func(a *gossippb.QueryAnswers) { a.Answers[0].Node = nil },
-		`answer: name "\x1b": only a-z 0-9 - and . may stand in it`:                                   func(a *gossippb.QueryAnswers) { a.Answers[0].Name = "\x1b" },
+		`answer: name "\x1b": must contain only lowercase letters, digits, hyphens and dots`:          func(a *gossippb.QueryAnswers) { a.Answers[0].Name = "\x1b" },
 	} {
 		pb := encoded(response())
 		change(pb)

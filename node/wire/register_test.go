@@ -116,7 +116,7 @@ func TestRegisterClaimRefusals(t *testing.T) {
 	}{
 		"pin":       {func(c *gossippb.RegisterClaim) { c.Nominator = make([]byte, 32) }, "read claim: nominator pin is 32 bytes long, expected 16"},
 		"addresses": {func(c *gossippb.RegisterClaim) { c.NominatorAddresses = make([]string, 9) }, "read claim: 9 nominator addresses exceed the limit of 8"},
-		"address":   {func(c *gossippb.RegisterClaim) { c.NominatorAddresses = []string{"x:0"} }, `read claim: nominator addresses: address "x:0": port "0" is not 1 to 65535`},
+		"address":   {func(c *gossippb.RegisterClaim) { c.NominatorAddresses = []string{"x:0"} }, `read claim: nominator addresses: address "x:0": port "0" must be a number from 1 to 65535 without leading zeros`},
 		"token":     {func(c *gossippb.RegisterClaim) { c.TokenKey = nil }, "read claim: token: public key is 0 bytes long, expected 32"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -154,11 +154,11 @@ func TestWelcomeRefusals(t *testing.T) {
 	}{
 		"protocol": {func(m *gossippb.RegisterWelcome) { m.Protocol = 2 }, "read welcome: the remote node chose protocol version 2, but this node uses version 1"},
 		"nonce":    {func(m *gossippb.RegisterWelcome) { m.Nonce = nil }, "read welcome: nonce is 0 bytes long, expected 32"},
-		"genesis":  {func(m *gossippb.RegisterWelcome) { m.Genesis[40]++ }, "read welcome: parse genesis: the seal does not fit"},
+		"genesis":  {func(m *gossippb.RegisterWelcome) { m.Genesis[40]++ }, "read welcome: parse genesis: invalid signature"},
 		"network": {func(m *gossippb.RegisterWelcome) {
 			m.Genesis, m.Contact = other.genesis.Bytes(), Envelope(other.oak().Sealed)
 		}, "read welcome: the remote node and the token belong to different networks"},
-		"contact": {func(m *gossippb.RegisterWelcome) { m.Contact = Envelope(other.oak().Sealed) }, "read welcome: read member record: the seal does not fit"},
+		"contact": {func(m *gossippb.RegisterWelcome) { m.Contact = Envelope(other.oak().Sealed) }, "read welcome: read member record: invalid signature"},
 		"client": {func(m *gossippb.RegisterWelcome) {
 			m.Contact = Envelope(w.seal(w.client, w.clientContact).Sealed)
 		}, "read welcome: the remote node is in client mode and cannot admit nodes"},
@@ -196,8 +196,8 @@ func TestAdmitted(t *testing.T) {
 		change func(*gossippb.RegisterAdmitted)
 		want   string
 	}{
-		"no chain":   {func(m *gossippb.RegisterAdmitted) { m.Chain = nil }, "read admission: parse chain: cut short: 0 bytes where 1 are needed"},
-		"broken":     {func(m *gossippb.RegisterAdmitted) { m.Chain[len(m.Chain)-1]++ }, "read admission: verify chain: link 2: the seal does not fit"},
+		"no chain":   {func(m *gossippb.RegisterAdmitted) { m.Chain = nil }, "read admission: parse chain: truncated input: 0 bytes left, need 1"},
+		"broken":     {func(m *gossippb.RegisterAdmitted) { m.Chain[len(m.Chain)-1]++ }, "read admission: verify chain: link 2: invalid signature"},
 		"other's":    {func(m *gossippb.RegisterAdmitted) { m.Chain = w.clientChain.Bytes() }, "read admission: the admission chain belongs to another node (" + w.client.ID().Short() + ")"},
 		"other mode": {func(m *gossippb.RegisterAdmitted) { m.Chain = byFounder.Bytes() }, "read admission: the admission chain grants server mode, but client mode was requested"},
 		"observed":   {func(m *gossippb.RegisterAdmitted) { m.ObservedAddress = "x" }, `read admission: observed address "x" is not a canonical IP address`},

@@ -47,13 +47,13 @@ func TestRulingOfAStranger(t *testing.T) {
 		ruling rulings.Sealed
 		why    string
 	}{
-		"no chain":                     {w.ruled(w.joiner, pki.Chain{}, r), "parse chain: cut short: 0 bytes where 1 are needed"},
+		"no chain":                     {w.ruled(w.joiner, pki.Chain{}, r), "parse chain: truncated input: 0 bytes left, need 1"},
 		"another's chain":              {w.ruled(w.joiner, w.serverChain, r), "the admission chain belongs to " + w.server.ID().Short() + ", not to the signer"},
 		"in client mode":               {w.ruled(w.client, w.clientChain, r), "signer " + w.client.ID().Short() + " is not allowed to admit or evict nodes"},
 		"may not nominate":             {w.ruled(pod, podChain, r), "signer " + pod.ID().Short() + " is not allowed to admit or evict nodes"},
-		"of another network":           {foreign, "open ruling: the seal does not fit"},
+		"of another network":           {foreign, "parse revocation record: invalid signature"},
 		"a chain of another network":   {foreignChain, "verify chain: link 1: it belongs to network " + elsewhere.Network().String() + ", this one is " + w.genesis.Network().String()},
-		"bent":                         {bent, "open ruling: the seal does not fit"},
+		"bent":                         {bent, "parse revocation record: invalid signature"},
 		"the founder key with a chain": {w.ruled(w.founder, w.serverChain, r), "a record signed by the founder key must not include an admission chain"},
 	} {
 		t.Log(what)

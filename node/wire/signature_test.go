@@ -52,9 +52,9 @@ func TestSignatureRefusals(t *testing.T) {
 	broken.Payload[9]++
 	other := testutil.Must(w.server.Seal(pki.DomainSignature, pki.NetworkID{1}, statement(3).AppendBinary(nil)))
 	for want, e := range map[string]*gossippb.Envelope{
-		"the seal does not fit":                       broken,
-		"mean[1] is NaN":                              lie(func(s *signature.Statement) { s.Mean[1] = float32(math.NaN()) }),
-		"mean[0] is +Inf":                             lie(func(s *signature.Statement) { s.Mean[0] = float32(math.Inf(1)) }),
+		"invalid signature": broken,
+		"mean[1] is NaN":    lie(func(s *signature.Statement) { s.Mean[1] = float32(math.NaN()) }),
+		"mean[0] is +Inf":   lie(func(s *signature.Statement) { s.Mean[0] = float32(math.Inf(1)) }),
 		"10000 dimensions are over the bound of 4096": lie(func(s *signature.Statement) { s.Dimension = 10_000 }),
 		"histogram[2] is -1":                          lie(func(s *signature.Statement) { s.Histogram[2] = -1 }),
 		"a mean of 2 coordinates where 3":             lie(func(s *signature.Statement) { s.Mean = s.Mean[:2] }),

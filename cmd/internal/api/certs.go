@@ -124,7 +124,7 @@ func (s StatusView) DueMembership(now time.Time) []DueView {
 }
 
 // RenewMembership is the hint for a membership that expires soon.
-const RenewMembership = "put a newer standing token in the place of the old one: g2g serve --join @FILE reads it again"
+const RenewMembership = "write a newer standing token to the file passed to g2g serve --join @FILE; the node rereads it"
 
 // quarterOf is a quarter of a leaf's life, from its making to its end.
 func quarterOf(c ChainView) time.Duration {

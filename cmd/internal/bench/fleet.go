@@ -298,6 +298,9 @@ func (v *vessel) listed(ctx context.Context, node *api.Client, others int) (at t
 	if errors.Is(err, api.ErrMet) {
 		return at, nil
 	}
+	if err == nil {
+		err = errors.New("no such event")
+	}
 	return at, fmt.Errorf("%s: cannot determine from the event log when all %d peers were alive: %w", v.name, others, err)
 }
 

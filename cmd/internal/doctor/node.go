@@ -180,7 +180,7 @@ func (d *doctor) membership(p api.Picture) {
 		d.problem("membership", hint, "this node is no longer a member of the network: %s", s.Evicted)
 	case s.MemberUntil == nil:
 	case len(s.DueMembership(p.Taken)) > 0:
-		d.warn("membership", "write a newer standing token to the file passed to g2g serve --join @FILE; the node rereads it",
+		d.warn("membership", api.RenewMembership,
 			"the membership expires at %s; it was granted by standing token %s",
 			cli.Until(s.MemberUntil, p.Taken), s.StandingToken)
 	default:

@@ -25,7 +25,7 @@ func NewCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "sim",
 		Short: "Simulate a network of up to 100,000 nodes",
-		Long:  overviewHelp + "\n\n" + builtinHelp() + "\n" + scenarioHelp,
+		Long:  overviewHelp + "\n\n" + builtinHelp() + "\n" + sim.Language,
 		Example: `  g2g sim
   g2g sim --scenario kill-half --nodes 300 --seed 7
   g2g sim --scenario hyparview -o json | jq '.runs[] | [.label, .overlay[0].reach]'
