@@ -32,7 +32,7 @@ func (n *Node) serveAdmin() (*grpc.Server, error) {
 // Turn grows with every turn of the loop.
 func (n doors) Turn() uint64 { return n.work.turns.Load() }
 
-// Picture is what the node knows now.
+// Picture returns a snapshot of the node's state.
 func (n *Node) Picture(ctx context.Context) (admin.Picture, error) {
 	p := admin.Picture{
 		ID: n.ID(), Name: n.cfg.Load().Name, Version: n.opt.Version, Started: n.started, Now: time.Now(), AdminAddress: n.Info().Admin,
@@ -49,12 +49,12 @@ func (n *Node) Picture(ctx context.Context) (admin.Picture, error) {
 		return p, nil
 	}
 	if err != nil {
-		return admin.Picture{}, fmt.Errorf("look at the node: %w", err)
+		return admin.Picture{}, fmt.Errorf("read node state: %w", err)
 	}
 	p.Genesis, p.Chain, p.GossipAddress, p.RegisterAddress = m.genesis, *m.chain.Load(), m.gossipAt, m.registerAt
 	s, err := n.snapshot(ctx)
 	if err != nil {
-		return admin.Picture{}, fmt.Errorf("look at the node: %w", err)
+		return admin.Picture{}, fmt.Errorf("read node state: %w", err)
 	}
 	p.Gossip, p.Leaf, p.Leaves = &s, n.leaf.Load().Claims, map[pki.ID]pki.LeafClaims{}
 	for _, peer := range s.Peers {
@@ -71,7 +71,9 @@ func (n *Node) snapshot(ctx context.Context) (s gossip.Snapshot, err error) {
 	return s, err
 }
 
-// Nominate makes a token of this node. What the request leaves open is as with g2g nominate: good for one joiner in server mode, for half an hour.
+// Nominate issues a token with which other nodes can join the network. It returns the secret token
+// and its public record. The defaults match "g2g nominate": the token admits one node in server
+// mode and expires after 30 minutes.
 func (n *Node) Nominate(ctx context.Context, req gossip.NominateRequest) (token pki.Token, nomination pki.Nomination, err error) {
 	m, err := n.membership()
 	if err != nil {
@@ -95,36 +97,40 @@ func (n *Node) Nominate(ctx context.Context, req gossip.NominateRequest) (token 
 	return token, nomination, nil
 }
 
-// ErrNoService is an address that is none of this node's added services. Nothing was changed.
-var ErrNoService = errors.New("no such service was added here")
+// ErrNoService is returned by [Node.RemoveService] if the address was not added with
+// [Node.AddService].
+var ErrNoService = errors.New("not a seed address that was added to this node at run time")
 
-// Services lists this node's shared addresses, and those that peers name.
+// Services returns the seed addresses of this node and those that its peers advertise. To find the
+// peers that serve a gRPC service, use [Node.Serving].
 func (n *Node) Services(ctx context.Context) (list []gossip.Service, err error) {
 	if _, err := n.membership(); err != nil {
-		return nil, fmt.Errorf("services: %w", err)
+		return nil, fmt.Errorf("list seed addresses: %w", err)
 	}
 	err = n.do(ctx, func(_ time.Time, m *gossip.Machine) { list = m.Services() })
 	return list, err
 }
 
-// AddService makes an address one of this node's services, for good. One that it is already changes nothing.
+// AddService adds a seed address (host:port), which persists across restarts. Adding an address
+// that is already present has no effect.
 func (n *Node) AddService(ctx context.Context, address string) error {
 	_, err := n.changeServices(ctx, func(now time.Time, m *gossip.Machine) (bool, error) { return m.AddService(now, address) })
 	return err
 }
 
-// RemoveService undoes AddService. One of the configuration stays (ErrNoService).
+// RemoveService removes a seed address that was added with [Node.AddService]. It returns
+// [ErrNoService] for any other address, including one from the configuration.
 func (n *Node) RemoveService(ctx context.Context, address string) error {
 	changed, err := n.changeServices(ctx, func(now time.Time, m *gossip.Machine) (bool, error) { return m.RemoveService(now, address) })
 	if err == nil && !changed {
-		return fmt.Errorf("remove service %q: %w: %w", address, admin.ErrInvalid, ErrNoService)
+		return fmt.Errorf("remove seed address %q: %w: %w", address, admin.ErrInvalid, ErrNoService)
 	}
 	return err
 }
 
 func (n *Node) changeServices(ctx context.Context, change func(time.Time, *gossip.Machine) (bool, error)) (changed bool, err error) {
 	if _, err := n.membership(); err != nil {
-		return false, fmt.Errorf("services: %w", err)
+		return false, fmt.Errorf("update seed addresses: %w", err)
 	}
 	var fault error
 	err = n.do(ctx, func(now time.Time, m *gossip.Machine) {

@@ -11,81 +11,312 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// The names below are what the methods of a Node take and give. A program that uses them imports no other package of g2g.
+// These aliases let a program use a Node without importing other g2g packages. go doc does not
+// expand aliases, so each comment repeats the fields or methods of its target. TestAliasDocs checks
+// that none is missing.
 
-// A Config is everything that can be settled about a node; DefaultConfig gives one.
+// Config holds a node's settings. Start from [DefaultConfig] and change what you need:
+//
+//	cfg := node.DefaultConfig()
+//	cfg.Name = "web-1"
+//	cfg.Gossip.Listen = ":8401"
+//	cfg.Tags = []string{"zone=eu"}
+//
+// Config is an alias for [config.Config]. Its fields correspond to the settings in g2g.toml, which
+// are described in docs/config.md:
+//
+//	Name       display name; need not be unique
+//	Services   seed addresses, as host:port
+//	Tags       labels, as key=value
+//	Gossip     listen address, advertised addresses and gossip interval
+//	Register   listen address of the registration port
+//	Signature  heartbeat interval and source of the data signature
+//	Data       replication rate limit
+//	Stale      how the failure threshold is applied
+//	Dead       how long dead peers remain listed
+//	View       maximum number of peers to track
+//	Order      how the virtual query order is rebuilt
+//	Leaf       certificate lifetime
+//	Stop       graceful shutdown timeout
+//	Routes     local gRPC backends that members can call through this node
+//	Forwards   local ports that proxy calls to services on other members
+//
+// The fields Monitor, Log and On apply to "g2g serve" and have no effect on an embedded node. Use
+// package monitor, Options.Log and [Node.Events] instead.
 type Config = config.Config
 
-// An ID names a node for ever: the hash of its identity key.
+// An ID permanently identifies a node. It is the hash of the node's public identity key. IDs are
+// comparable and can be used as map keys. Get one from [Node.ID], [Node.Peers] or [CallerFrom], or
+// parse one with [pki.ParseID].
+//
+// ID is an alias for [pki.ID]. Its most useful methods are:
+//
+//	String() string       // full text form, "g2gn1_..."
+//	Short() string        // abbreviated form for display
+//	IsZero() bool         // whether this is the zero ID
+//	Compare(other ID) int // ordering for sorts
 type ID = pki.ID
 
-// A Mode says whether a member serves others: ServerMode or ClientMode.
+// A Mode is a member's role in the network: [ServerMode] or [ClientMode]. It is determined by the
+// token with which the node joined. Its String method returns "server" or "client". Mode is an
+// alias for [pki.Mode].
 type Mode = pki.Mode
 
-// A Token lets its holder join. Reveal writes it, ParseToken reads it.
+// A Token is the secret that lets a node join a network. Get one from [Node.Nominate] or
+// [ParseToken] and pass it to [Node.Join]. A Token is redacted when it is printed or logged.
+//
+// Token is an alias for [pki.Token] and has these fields:
+//
+//	Mode      Mode     // the mode that the token grants
+//	NotAfter  int64    // expiry in Unix seconds, according to the issuer's clock
+//	Network   pki.Pin  // identifies the network
+//	Nominator pki.Pin  // identifies the node that issued the token
+//	Addresses []string // registration addresses, in the order they are tried
+//
+// Its most useful methods are:
+//
+//	Reveal() string  // the secret text, for Options.Token or "g2g join"
+//	ID() pki.TokenID // the public ID; pass its String to Node.Revoke
+//	Standing() bool  // whether this is a standing token
 type Token = pki.Token
 
-// A Nomination is the public half of a token.
+// A Nomination is the public record of a token, as returned by [Node.Nominate] and [Node.Revoke].
+// It does not contain the secret. Its TokenID method returns the token's ID.
+//
+// Nomination is an alias for [pki.Nomination] and has these fields, with times in Unix seconds
+// according to the issuer's clock:
+//
+//	Network     pki.NetworkID  // the network that the token is for
+//	Nominator   pki.Key        // public key of the issuer
+//	TokenKey    pki.Key        // public key of the token
+//	Mode        Mode           // the mode that the token grants
+//	MayNominate bool           // whether nodes that join with it can issue tokens
+//	NotBefore   int64          // start of the validity period
+//	NotAfter    int64          // end of the validity period
+//	Uses        uint32         // how many nodes can join with it
+//	For         ID             // the only node that can use it; zero for any node
+//	Label       string         // description set by the issuer
+//	Version     uint64         // increases whenever the record changes
+//	RevokedAt   int64          // when the token was revoked; 0 if it was not
+//	Used        uint32         // how many nodes have joined with it
+//	Users       []pki.TokenUse // the most recent uses, newest last
 type Nomination = pki.Nomination
 
-// A NominateRequest says for which joiners a token shall be good.
+// A NominateRequest holds the options for [Node.Nominate]. It is an alias for
+// [gossip.NominateRequest] and has these fields, all of them optional:
+//
+//	Mode       Mode          // the mode to grant; default ServerMode
+//	Life       time.Duration // how long the token is valid; default 30 minutes
+//	Uses       uint32        // how many nodes can join with it; default 1
+//	For        ID            // the only node that can use it; default any node
+//	Label      string        // description shown in token listings
+//	NoNominate bool          // prevent nodes that join with it from issuing tokens
+//	Addresses  []string      // registration addresses to include; default this node's
+//	Standing   bool          // issue a reusable token that works while this node is offline
+//
+// Standing tokens ignore Uses, For and NoNominate.
+//
+// For example, to let three clients join within the next hour:
+//
+//	req := node.NominateRequest{Mode: node.ClientMode, Uses: 3, Life: time.Hour}
+//	token, _, err := n.Nominate(ctx, req)
 type NominateRequest = gossip.NominateRequest
 
-// A Service is a shared address, behind which some member answers.
+// A Service describes a seed address, as returned by [Node.Services]. A seed address is a DNS name,
+// load balancer or Kubernetes Service that nodes dial periodically to discover each other. It is
+// unrelated to gRPC services.
+//
+// Service is an alias for [gossip.Service] and has these fields:
+//
+//	Address string    // host:port
+//	Origin  string    // "config", "added", or "peers" if only peers advertise it
+//	At      time.Time // when the address was last dialed; zero if never
+//	Last    ID        // the node that answered the last attempt
+//	Self    bool      // whether the last attempt reached this node itself
+//	Error   string    // why the last attempt failed; empty on success
+//	Visits  int       // number of attempts
+//	ToldBy  []ID      // peers that advertise the address
 type Service = gossip.Service
 
-// A Query is a question to the network.
+// A Query is a named request that [Node.Query] fans out across the network. It is an alias for
+// [fanout.Query] and has these fields:
+//
+//	Name     string            // name of the handler to run; defaults to the built-in "who"
+//	Question []byte            // payload for the handler, at most 64 KiB
+//	Fanout   int               // peers that each node forwards to; default 3, at most 16
+//	Budget   time.Duration     // how long to wait for answers; default 2 s, at most 30 s
+//	Links    bool              // include each node's connections in its answer
+//	Tags     map[string]string // tags that a node must have in order to answer
+//
+// For example, to run the "stock" handler on the nodes in one zone:
+//
+//	result, err := n.Query(ctx, node.Query{
+//		Name:     "stock",
+//		Question: []byte("apples"),
+//		Tags:     map[string]string{"zone": "eu"},
+//	})
 type Query = fanout.Query
 
-// A QueryHandler answers the queries of one name.
+// A QueryHandler receives a query's payload and returns this node's answer. It is an alias for
+// [fanout.Handler]:
+//
+//	func(ctx context.Context, question []byte) ([]byte, error)
+//
+// The answer is limited to 1 MiB. If the handler returns an error, the sender receives its text in
+// Answer.Error. Handlers are called concurrently and must return promptly once ctx is done, which
+// happens when the query's budget expires. A late result is discarded.
+//
+// Register a handler with [Node.HandleQuery]:
+//
+//	err := n.HandleQuery("echo", func(_ context.Context, payload []byte) ([]byte, error) {
+//		return payload, nil
+//	})
 type QueryHandler = fanout.Handler
 
-// An Answer is one node's to a Query.
+// An Answer is one node's reply to a [Query]. Its origin is authenticated only if this node queried
+// that node directly. Other answers are relayed by peers and are not verified.
+//
+// Answer is an alias for [fanout.Answer] and has these fields:
+//
+//	ID      ID            // the node that answered
+//	Name    string        // that node's self-assigned name
+//	Hops    int           // hops from the originating node; 0 for the local answer
+//	Elapsed time.Duration // estimated time from the start of the query to this answer
+//	Body    []byte        // the handler's result
+//	Error   string        // the handler's error message; empty on success
+//	Unknown bool          // the node has no matching handler; occurs only with Query.Links
+//	Links   []fanout.Link // the node's connections, if Query.Links was set
 type Answer = fanout.Answer
 
-// Answers are what a Query brought.
+// Answers is the result of [Node.Query]. It is an alias for [fanout.Result] and has these fields:
+//
+//	Answers []Answer // sorted by hops, then by time; the local answer comes first
+//	LeftOut int      // answers dropped because of size limits
+//	Asked   int      // peers that this node queried directly
+//	Seen    int      // queried peers that had already received the query
+//	Failed  int      // queried peers that failed or timed out
+//	Instead int      // peers queried as a fallback after a duplicate, failure or delay
+//	Short   int      // older peers skipped because the payload exceeds their 4 KiB limit
+//
+// The peer counts cover only this node's direct requests, so they do not show whether every member
+// answered. Combine the answers with [fanout.Merge], or read each [Answer] in turn:
+//
+//	for _, a := range result.Answers {
+//		if a.Error == "" {
+//			fmt.Printf("%s: %s\n", a.Name, a.Body)
+//		}
+//	}
 type Answers = fanout.Result
 
-// A Picture is all that a node knows at one moment.
+// A Picture is a snapshot of a node's state, as returned by [Node.Picture]. Callers must not modify
+// it. It is an alias for [admin.Picture] and has these fields:
+//
+//	Gossip          *gossip.Snapshot          // peers and gossip state; nil before joining
+//	ID              ID                        // this node's ID
+//	Name            string                    // this node's name
+//	Genesis         pki.Genesis               // the network's genesis record
+//	Chain           pki.Chain                 // this node's admission chain
+//	Version         string                    // version of the program
+//	Started         time.Time                 // when the node was opened
+//	Now             time.Time                 // when the snapshot was taken
+//	GossipAddress   string                    // bound gossip address; empty if not listening
+//	RegisterAddress string                    // bound registration address, if any
+//	AdminAddress    string                    // path of the admin socket, if any
+//	Leaf            pki.LeafClaims            // this node's current certificate
+//	Leaves          map[pki.ID]pki.LeafClaims // peer certificates seen in TLS handshakes
+//	TakeRate        uint64                    // recent inbound replication, in bytes per second
+//	GiveRate        uint64                    // recent outbound replication, in bytes per second
+//	DataReceived    int                       // number of samples received from peers
+//	Tags            []admin.Tag               // this node's tags, sorted by key
+//	DiskError       string                    // why the disk is not writable; empty if it is
+//	Leaving         bool                      // whether the node is shutting down
 type Picture = admin.Picture
 
-// A Counter says how often a node did something.
+// A Counter is a cumulative count of a node's activity, as returned by [Node.Counters]. It is an
+// alias for [admin.Counter] and has these fields:
+//
+//	Name   string // for example, "handshakes_failed"
+//	Method string // the gRPC method; empty if the counter is not per method
+//	Value  uint64 // never decreases while the node runs
 type Counter = admin.Counter
 
-// DataStat says how much data a folder has.
+// DataStat describes the samples that a node stores, as returned by [Node.DataStat]. It is an alias
+// for [admin.DataStat] and has these fields:
+//
+//	Count     int   // total number of samples
+//	Dimension int   // number of values per sample
+//	Bytes     int64 // total size of the values
+//	Received  int   // how many of the samples came from peers
 type DataStat = admin.DataStat
 
-// Loaded is what became of the samples that LoadData was given.
+// Loaded is the result of [Node.LoadData] or [Node.ReplaceData]. It is an alias for [admin.Loaded]
+// and has these fields:
+//
+//	Added      int      // number of new samples
+//	Duplicates int      // number of samples that were already present
+//	Stat       DataStat // totals after the load
+//	Removed    int      // number of samples that ReplaceData deleted
 type Loaded = admin.Loaded
 
-// Rotated is what became of a Rotate.
+// Rotated is the result of [Node.Rotate]. It is an alias for [admin.Rotated] and has these fields:
+//
+//	Leaf      pki.LeafClaims // the new certificate
+//	MinEpoch  uint64         // lowest epoch that peers still accept; set only when revoking
+//	Redialled int            // peers reconnected with the new certificate before revoking
 type Rotated = admin.Rotated
 
-// A Signature is the summary of a node's data.
+// A Signature is a data signature, as returned by [Node.ShowSignature]. It is a statistical summary
+// of a node's data, not a cryptographic signature. Signature is an alias for [admin.Signature] and
+// has these fields:
+//
+//	signature.Signature               // embeds Dimension, Mean, Histogram and Count
+//	ID                  ID            // the node that published the data signature
+//	Name                string        // that node's name
+//	Sequence            uint64        // sequence number of that node's latest heartbeat
+//	Age                 time.Duration // age of that heartbeat
+//	Published           bool          // false if no data signature is known
+//	Distance            float64       // divergence from the local data, from 0 to 1
+//	Comparable          bool          // whether Distance is valid
 type Signature = admin.Signature
 
-// A Dialer opens a raw connection to host:port.
+// A Dialer opens a raw connection to a host:port address. The node adds TLS for connections to
+// peers. Dialer is an alias for [transport.Dialer]:
+//
+//	func(ctx context.Context, address string) (net.Conn, error)
+//
+// It is called concurrently and must return when ctx is done. Set Options.Dial to customize how the
+// node connects:
+//
+//	d := net.Dialer{Timeout: time.Second}
+//	opt.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+//		return d.DialContext(ctx, "tcp4", address)
+//	}
 type Dialer = transport.Dialer
 
-// The modes of a member. One in client mode opens no port, and serves, decides and passes on nothing.
+// Values of [Mode].
 const (
+	// ServerMode nodes accept connections, take part in gossip and can serve gRPC services.
 	ServerMode = pki.Server
+
+	// ClientMode nodes open no ports. They can call other members, but they do not serve calls,
+	// relay gossip or admit nodes.
 	ClientMode = pki.Client
 )
 
-// The states of a Peer.
+// Values of Peer.State.
 const (
-	StateAlive = "alive"
-	StateLate  = "late" // it shows no progress, and is not called
-	StateDead  = "dead"
-	StateLeft  = "left" // it said goodbye
+	StateAlive = "alive" // the peer's heartbeats arrive on time
+	StateLate  = "late"  // the peer exceeded the failure threshold and is not in the query order
+	StateDead  = "dead"  // the peer's failure was confirmed
+	StateLeft  = "left"  // the peer shut down gracefully
 
-	StateEvicted = "evicted" // it is no member any more, and still calls
+	StateEvicted = "evicted" // the peer lost its membership; it stays listed while it keeps calling
 )
 
-// DefaultConfig is the configuration of a node that was told nothing. It is named as its host, and listens on all interfaces, on port 7401 for
-// members and 7402 for strangers with a token.
+// DefaultConfig returns the default settings. The node is named after its host and listens on all
+// interfaces, on port 7401 for gossip and port 7402 for registration.
 func DefaultConfig() Config { return config.Default() }
 
-// ParseToken reads a token, as g2g nominate and Token.Reveal write it, and passes over white space around it. Its errors never quote the text.
+// ParseToken parses a token in the text form produced by "g2g nominate" and Token.Reveal, ignoring
+// surrounding white space. Its errors never include the token, so they are safe to log.
 func ParseToken(text string) (Token, error) { return pki.ParseToken(strings.TrimSpace(text)) }

@@ -10,9 +10,13 @@ import (
 	"github.com/g2g-net/g2g/node/gossip"
 )
 
-// Broadcast tells a small named message to every member, this node among them: at most 1,024 bytes, and 32 within ten minutes (ErrBusy). Members that
-// join or come back in that time get it, too. Each gets it once, as an Event of the kind EventBroadcast, in no order that is promised.
-// One that no member has heard yet is lost where this node ends.
+// Broadcast sends a named message to every member, including this node. Each member receives it
+// once, as an [Event] of kind [EventBroadcast]. Members that join or reconnect within ten minutes
+// also receive it. Delivery order is not guaranteed, and the message is lost if this node stops
+// before any peer has received it.
+//
+// The payload is limited to 1,024 bytes. A node can send 32 broadcasts in ten minutes; beyond that,
+// Broadcast returns [ErrBusy].
 func (n *Node) Broadcast(ctx context.Context, name string, payload []byte) error {
 	if _, err := n.membership(); err != nil {
 		return fmt.Errorf("broadcast: %w", err)

@@ -185,7 +185,7 @@ func TestMemberMakesUpBeats(t *testing.T) {
 		if after := f.peer(id).BeatSequence; after > before+1 { // its own next may have come
 			t.Errorf("it went from %d to %d", before, after)
 		}
-		if got := f.notices(gossip.KindMisbehaved); len(got) != 1 || got[0] != "told a beat of n1 that is not on its ladder" {
+		if got := f.notices(gossip.KindMisbehaved); len(got) != 1 || got[0] != "sent a heartbeat for n1 that failed hash chain verification" {
 			t.Errorf("the operator is told %q", got)
 		}
 		haltAll([]*actor{f, n1})

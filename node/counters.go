@@ -16,7 +16,8 @@ type work struct {
 	saves  atomic.Uint64 // transactions
 }
 
-// Counters tells how much of what the node did since it started, in a fixed order.
+// Counters returns cumulative counts of the node's activity since it started, such as events,
+// handshakes and bytes sent. The order of the counters is stable.
 func (n *Node) Counters() []admin.Counter {
 	out := []admin.Counter{
 		{Name: "loop_timers", Value: n.work.timers.Load()},

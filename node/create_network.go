@@ -18,37 +18,42 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// FirstTokenLife is how long the tokens live that founding makes.
+// FirstTokenLife is the lifetime of the tokens that [Found] issues, and the default for
+// [Node.Nominate].
 const FirstTokenLife = 30 * time.Minute
 
-// Founded is what Found made.
+// Founded describes a network created by [Found]. The tokens are empty if the registration address
+// is unknown until the node runs, for example because it listens on port 0.
 type Founded struct {
-	ID          string
-	Network     string
-	Name        string
-	Files       []string
-	ServerToken string // empty where the Registration address is not known before the node runs
-	ClientToken string
-	TokenLife   time.Duration
+	ID          string        // the first node's ID
+	Network     string        // the network ID
+	Name        string        // the first node's name
+	Files       []string      // paths of the key, configuration and state files
+	ServerToken string        // single-use token for a server-mode node
+	ClientToken string        // single-use token for a client-mode node
+	TokenLife   time.Duration // lifetime of both tokens
 }
 
-// Found makes the folder of a new network's first node: identity, founder key, configuration, genesis and the node's own
-// admission. It refuses a folder that belongs to a network (ErrHasNetwork). A folder that a kill left half made is finished
-// with the keys that are in it. A network without a name of its own has the node's.
+// Found creates a network and initializes dir as the data directory of its first node, like "g2g
+// init". It writes the identity key, founder key, configuration, genesis record and the node's own
+// admission. If network is empty, the network is named after the node.
+//
+// Found returns [ErrHasNetwork] if dir already belongs to a network. If an earlier attempt was
+// interrupted, Found completes it with the existing keys.
 func Found(dir string, cfg config.Config, network string) (Founded, error) {
 	if err := cfg.Validate(); err != nil {
-		return Founded{}, fmt.Errorf("found: %w", err)
+		return Founded{}, fmt.Errorf("create network: %w", err)
 	}
 	if err := store.Create(dir); err != nil {
-		return Founded{}, fmt.Errorf("found: %w", err)
+		return Founded{}, fmt.Errorf("create network: %w", err)
 	}
 	d, err := store.Open(dir)
 	if err != nil {
-		return Founded{}, fmt.Errorf("found: %w", err)
+		return Founded{}, fmt.Errorf("create network: %w", err)
 	}
 	out, err := foundIn(d, cfg, network, firstAddresses(cfg))
 	if err := errors.Join(err, d.Close()); err != nil {
-		return Founded{}, fmt.Errorf("found: %w", err)
+		return Founded{}, fmt.Errorf("create network: %w", err)
 	}
 	return out, nil
 }
@@ -74,15 +79,15 @@ func foundIn(d *store.Dir, cfg config.Config, network string, addresses []string
 // Found founds a network in the folder of a node that runs and has none.
 func (n doors) Found(ctx context.Context, network string) (admin.Founded, error) {
 	if err := n.beginJoin(ctx); err != nil {
-		return admin.Founded{}, fmt.Errorf("found: %w", err)
+		return admin.Founded{}, fmt.Errorf("create network: %w", err)
 	}
 	defer n.endJoin()
 	if n.member.Load() != nil {
-		return admin.Founded{}, fmt.Errorf("found: %w", ErrHasNetwork)
+		return admin.Founded{}, fmt.Errorf("create network: %w", ErrHasNetwork)
 	}
 	p, err := n.listen(pki.Server)
 	if err != nil {
-		return admin.Founded{}, fmt.Errorf("found: %w", err)
+		return admin.Founded{}, fmt.Errorf("create network: %w", err)
 	}
 	cfg := *n.cfg.Load()
 	addresses := registerAddresses(advertised(cfg.Gossip.Advertise, p.gossip.Addr().String(), n.opt.hosts), p.register.Addr().String())
@@ -92,7 +97,7 @@ func (n doors) Found(ctx context.Context, network string) (admin.Founded, error)
 	}
 	if err != nil {
 		p.close()
-		return admin.Founded{}, fmt.Errorf("found: %w", err)
+		return admin.Founded{}, fmt.Errorf("create network: %w", err)
 	}
 	return admin.Founded(out), nil
 }
@@ -153,8 +158,9 @@ func firstAddresses(cfg config.Config) []string {
 	return registerAddresses(advertised(cfg.Gossip.Advertise, bound, systemHosts()), cfg.Register.Listen)
 }
 
-// LeaveNetwork makes the folder of a node that does not run belong to no network again: genesis, admission, founder key and
-// nominations go to an archive in it. The identity stays. It names the files that it made.
+// LeaveNetwork detaches a stopped node from its network so that it can join another. It moves the
+// genesis record, admission, founder key and nominations to an archive inside dir, and returns the
+// files that it created. The node keeps its identity.
 func LeaveNetwork(dir string) ([]string, error) {
 	d, err := store.Open(dir)
 	if err != nil {

@@ -12,19 +12,26 @@ import (
 	"github.com/g2g-net/g2g/node/store"
 )
 
-// LoadData brings samples into the folder, all that next gives or none. Samples that come with more being false are the last ones. An error
-// of next, or a panic, changes nothing.
+// LoadData adds samples to the node's data. The samples then replicate to other members, unless
+// data.rate is 0, the node is in client mode or signature.source is "application".
+//
+// LoadData calls next for batches of samples until next returns more == false; that final batch is
+// loaded too. The load is atomic: if next fails or panics, or a sample is invalid, nothing is
+// changed.
 func (n *Node) LoadData(ctx context.Context, next func() (samples [][]float32, more bool, err error)) (admin.Loaded, error) {
 	return n.load(ctx, (*store.Samples).Begin, next)
 }
 
-// ReplaceData is LoadData, and removes the samples that next did not give.
+// ReplaceData is like [Node.LoadData] but also deletes the samples previously loaded on this node
+// that are not in the new data.
 func (n *Node) ReplaceData(ctx context.Context, next func() (samples [][]float32, more bool, err error)) (admin.Loaded, error) {
 	return n.load(ctx, func(s *store.Samples) (*store.Load, error) { return s.Replace(time.Now()) }, next)
 }
 
-// ClearData deletes the samples that were loaded here, also at peers that have them from here; or with received it drops those of peers, which come back
-// while these give them. It tells how many there were.
+// ClearData deletes samples and returns how many it deleted. If received is false, it deletes the
+// samples that were loaded on this node, and the deletion replicates to peers. If received is true,
+// it deletes the local copies of samples received from peers, which the node fetches again if peers
+// still offer them.
 func (n *Node) ClearData(_ context.Context, received bool) (removed int, err error) {
 	if n.life.over() {
 		return 0, ErrStopped
@@ -57,7 +64,7 @@ func (n *Node) load(
 			return
 		}
 		if fault := load.Abort(); fault != nil {
-			n.log.Error("a load was not given up", "error", fault)
+			n.log.Error("failed to roll back data load", "error", fault)
 		}
 	}()
 	for more := true; more; {
@@ -91,7 +98,7 @@ func add(load *store.Load, sample []float32) error {
 	return load.Add(sample)
 }
 
-// DataStat tells how much data the folder has.
+// DataStat returns the number and size of the samples that the node stores.
 func (n *Node) DataStat(context.Context) (admin.DataStat, error) {
 	if n.life.over() {
 		return admin.DataStat{}, ErrStopped
@@ -104,7 +111,7 @@ func statOf(s store.Stat) admin.DataStat {
 	return admin.DataStat{Count: s.Count, Dimension: s.Dimension, Bytes: s.Bytes, Received: s.Received}
 }
 
-// DrawData draws different samples at random.
+// DrawData returns up to count distinct samples, chosen at random from the node's data.
 func (n *Node) DrawData(_ context.Context, count int) ([][]float32, error) {
 	if n.life.over() {
 		return nil, ErrStopped

@@ -24,7 +24,7 @@ func TestDeadAreKeptAsLongAsWanted(t *testing.T) {
 		w.pass(10 * time.Second) // no dial is under way that would carry a goodbye
 		dies.kill()
 		w.pass(view.Forget + time.Minute)
-		contains(t, errors.New(f.notices(gossip.KindForgotten)[0]), "it is no longer listed: dead for 10m")
+		contains(t, errors.New(f.notices(gossip.KindForgotten)[0]), "no longer tracked after being dead for 10m")
 		w.pass(15 * time.Minute)
 		if p := keeps.peer(id); p == nil || p.State != view.Dead || f.peer(id) != nil {
 			t.Errorf("after 26 minutes %+v is listed", p)

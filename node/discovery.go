@@ -19,7 +19,7 @@ import (
 func (n *Node) visit(v gossip.Visit) {
 	m := n.member.Load()
 	if !n.workers.begin() {
-		n.machine.VisitFailed(time.Now(), v.Address, "too many calls are under way")
+		n.machine.VisitFailed(time.Now(), v.Address, "too many calls in flight")
 		return
 	}
 	if v.Register {
@@ -49,7 +49,7 @@ func (n *Node) visit(v gossip.Visit) {
 func (n *Node) visitAcceptor(m *member, v gossip.Visit) {
 	contact, err := n.acceptorAt(v.Address, v.Timeout, m.genesis.Network().Pin())
 	if err != nil {
-		n.log.Debug("a token's address leads nowhere", "address", v.Address, "error", err)
+		n.log.Debug("failed to reach a registration address from the join token", "address", v.Address, "error", err)
 		return
 	}
 	n.post(func(now time.Time, machine *gossip.Machine) {
@@ -76,7 +76,7 @@ func (n *Node) keepSeeds() {
 		return
 	}
 	if err := n.dir.SaveSeeds(n.member.Load().genesis.Network(), seeds); err != nil {
-		n.log.Debug("keep seeds", "error", err)
+		n.log.Debug("failed to save seed addresses", "error", err)
 		return
 	}
 	n.seeds = seeds
@@ -104,13 +104,13 @@ func (n *Node) visitAt(m *member, v gossip.Visit) (who pki.ID, resp gossip.JoinR
 	}
 	resp, ok := answer.(gossip.JoinResponse)
 	if !ok {
-		return pki.ID{}, resp, fmt.Errorf("a %T answers no join", answer)
+		return pki.ID{}, resp, fmt.Errorf("unexpected response %T to a join request", answer)
 	}
 	return who, resp, nil
 }
 
 // errHome says that a visit came back to this very node.
-var errHome = errors.New("it leads to this node itself")
+var errHome = errors.New("the address points to this node itself")
 
 // onlyHome tells whether each address that was tried led to this very node.
 func onlyHome(err error) bool {

@@ -10,7 +10,8 @@ import (
 	"github.com/g2g-net/g2g/node/store"
 )
 
-// ErrNoRoom is a request that was refused because the folder's disk takes no writes: what it asks for must be on disk before it is said.
+// ErrNoRoom is returned when an operation must be saved to disk but the data directory is full or
+// read-only.
 var ErrNoRoom = store.ErrNoRoom
 
 // saveAgain is the time between two tries of a disk that takes no writes.
@@ -49,12 +50,14 @@ func (n *Node) save(now time.Time, s gossip.Save) error {
 		n.disk.again = now.Add(saveAgain)
 		if !failed {
 			n.events.tell(gossip.Notice{Kind: gossip.KindDisk, Severity: gossip.Error, Detail: fmt.Sprintf(
-				"%v. Make room: until then this node goes on from memory, and neither nominates, admits nor revokes", err)})
+				"%v; free up space or make the disk writable. Until then, this node keeps its state in memory "+
+					"and cannot issue tokens, admit nodes or revoke access", err)})
 		}
 		return nil //nolint:nilerr // the node goes on
 	case err == nil && failed:
 		n.disk.fault.Store(nil)
-		n.events.tell(gossip.Notice{Kind: gossip.KindDisk, Severity: gossip.Info, Detail: "the disk takes writes again: all is saved"})
+		n.events.tell(gossip.Notice{Kind: gossip.KindDisk, Severity: gossip.Info,
+			Detail: "the disk is writable again and all state has been saved"})
 	}
 	return err
 }

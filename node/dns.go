@@ -70,7 +70,7 @@ func (n *names) find(ctx context.Context, host string) ([]netip.Addr, error) {
 	case known != nil && known.err != nil:
 		return nil, known.err
 	}
-	return nil, fmt.Errorf("look up %s: no answer yet", host)
+	return nil, fmt.Errorf("look up %s: timed out waiting for DNS", host)
 }
 
 // ask begins a look-up unless one is under way or has just begun. It tells when that ends, and whether there are addresses of before.

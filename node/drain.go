@@ -104,6 +104,6 @@ func (n *Node) shutdown(adminServer *grpc.Server) {
 // served tells that a port went down by itself. A stopped server returns nil.
 func (n *Node) served(what string, err error) {
 	if err != nil && !errors.Is(err, grpc.ErrServerStopped) && !errors.Is(err, net.ErrClosed) {
-		n.log.Error("a port went down", "port", what, "error", err)
+		n.log.Error("listener failed", "port", what, "error", err)
 	}
 }

@@ -12,36 +12,48 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// An Event is something that happened to a peer or to this node, as g2g events shows it.
+// An Event reports a change in the state of a peer or of this node. These are the events that "g2g
+// events" shows.
 type Event struct {
-	Sequence uint64
-	Time     time.Time
-	Kind     string
-	Severity string // info, warning or error
-	Detail   string
-	Peer     pki.ID // zero where it is about no peer
-	Name     string // the peer's
+	Sequence uint64    // position in this node's event log; see Node.EventsAfter
+	Time     time.Time // when this node recorded the event
+	Kind     string    // for example, EventAlive or EventDead
+	Severity string    // "info", "warning" or "error"
+	Detail   string    // human-readable description; the wording may change
+	Peer     pki.ID    // the peer concerned; zero if none
+	Name     string    // the peer's name, if known
 
-	Broadcast string // of the kind EventBroadcast: its name. Peer sent it
+	// Broadcast and Payload are the name and content of the message in an [EventBroadcast]. Peer is
+	// the sender.
+	Broadcast string
 	Payload   []byte
-	Number    uint64 // larger than that of any earlier one of its sender, unless its clock was set back; broadcasts may come in another order
+
+	// Number orders the broadcasts of one sender, which can arrive out of order. It increases with
+	// each broadcast unless the sender's clock is set back.
+	Number uint64
 }
 
-// The kinds of events that tell of a change among the peers. EventGap stands for events that came faster than they were read: list the Peers
-// again. docs/monitoring.md has all kinds.
+// Common values of Event.Kind. See docs/monitoring.md for the full list.
 const (
-	EventAlive = string(gossip.KindAlive)
-	EventLate  = string(gossip.KindLate)
-	EventDead  = string(gossip.KindDead)
-	EventLeft  = string(gossip.KindLeft)
-	EventGap   = string(admin.KindGap)
+	EventAlive = string(gossip.KindAlive) // a peer was discovered or has recovered
+	EventLate  = string(gossip.KindLate)  // a peer exceeded the failure threshold
+	EventDead  = string(gossip.KindDead)  // a peer's failure was confirmed
+	EventLeft  = string(gossip.KindLeft)  // a peer left gracefully
 
+	// EventGap means that events were dropped because the reader fell behind. Call [Node.Peers] to
+	// get the current state.
+	EventGap = string(admin.KindGap)
+
+	// EventEvicted means that a peer or this node lost its membership.
 	EventEvicted = string(gossip.KindEvicted)
-	// EventBroadcast is a message to all members.
+
+	// EventBroadcast delivers a message sent with [Node.Broadcast].
 	EventBroadcast = string(gossip.KindBroadcast)
-	// EventTags is a peer that changed its tags.
+
+	// EventTags means that a peer changed its tags.
 	EventTags = string(gossip.KindTags)
-	// EventHandler is a program that runs for events and has failed (HandlerFailed).
+
+	// EventHandler means that an event handler failed. See [Node.HandlerFailed].
 	EventHandler = string(gossip.KindHandler)
 )
 
@@ -87,13 +99,15 @@ func (l *eventLog) tell(notice gossip.Notice, more ...any) {
 	l.log.Log(context.Background(), level, string(notice.Kind), append(args, more...)...)
 }
 
-// Events gives what happens from now on, until the context or the node ends. Take it first and list the Peers then, and no change is missed.
+// Events returns an iterator over the events that occur after the call. The iterator blocks while
+// it waits for events, and finishes when ctx is done or the node stops. Call Events before
+// [Node.Peers] to avoid missing a change.
 func (n *Node) Events(ctx context.Context) iter.Seq[Event] {
 	return n.EventsAfter(ctx, n.events.ring.Latest())
 }
 
-// EventsAfter is Events with those before that come after one with this sequence, as far as the node has kept them: the last 10,000. After 0 it begins
-// with what happened while the node started.
+// EventsAfter is like [Node.Events] but starts after the event with the given sequence number. The
+// node retains the last 10,000 events. Pass 0 to include the events that occurred during startup.
 func (n *Node) EventsAfter(ctx context.Context, sequence uint64) iter.Seq[Event] {
 	return func(yield func(Event) bool) {
 		for e := range n.events.ring.Follow(ctx, sequence) {
@@ -104,8 +118,9 @@ func (n *Node) EventsAfter(ctx context.Context, sequence uint64) iter.Seq[Event]
 	}
 }
 
-// HandlerFailed tells the operator that a program which reacts to events has not done its work: as an Event, a warning, and in the log, where more about
-// it follows as slog has it. Of many failures some are told, with the number of the others.
+// HandlerFailed reports that an event handler failed. It emits an [EventHandler] warning and logs
+// it, with more as additional key-value pairs in the style of [slog.Logger.Log]. Reports are rate
+// limited, and the next report includes the number that were suppressed.
 func (n *Node) HandlerFailed(detail string, more ...any) {
 	n.events.tell(gossip.Notice{Kind: gossip.KindHandler, Severity: gossip.Warning, Detail: detail}, more...)
 }

@@ -54,7 +54,7 @@ func TestErrorsOfNode(t *testing.T) {
 	inWorld(t, time.Millisecond, func(w *world) {
 		f := w.founder()
 		if _, err := f.Query(context.Background(), Query{Fanout: 1000}); !errors.Is(err, ErrInvalid) {
-			t.Errorf("a wrong query: %v", err)
+			t.Errorf("a invalid query: %v", err)
 		}
 		if _, err := f.Revoke(context.Background(), "abcdefgh"); !errors.Is(err, ErrNoToken) {
 			t.Errorf("a token that is none of its: %v", err)

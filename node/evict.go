@@ -12,13 +12,19 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// Evict shuts a member out for good, with all that it let in. It is refused (ErrRefused) where the member does not stand below this node.
+// Evict revokes the membership of a node and of every node that joined through it. [Node.Vouch]
+// undoes an eviction.
+//
+// A node can evict only its own descendants. If it lacks the authority, Evict returns an error that
+// wraps [gossip.ErrNotAbove]. If this node does not know the ID, Evict records the eviction and
+// returns nil, but the eviction takes effect only if the ID belongs to a descendant.
 func (n *Node) Evict(ctx context.Context, id pki.ID, reason string) error {
 	_, err := doors{n}.Rule(ctx, admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: id, Reason: reason}})
 	return err
 }
 
-// Vouch makes a member that was evicted by mistake one again.
+// Vouch reinstates an evicted member. Call it on the node that evicted the member, or on one of
+// that node's ancestors.
 func (n *Node) Vouch(ctx context.Context, id pki.ID) error {
 	_, err := doors{n}.Rule(ctx, admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: id, Vouch: true}})
 	return err
@@ -28,7 +34,7 @@ func (n *Node) Vouch(ctx context.Context, id pki.ID) error {
 func (n doors) Rule(ctx context.Context, req admin.RuleRequest) (out admin.Ruled, err error) {
 	m, err := n.membership()
 	if err != nil {
-		return out, fmt.Errorf("rule: %w", err)
+		return out, fmt.Errorf("change membership: %w", err)
 	}
 	out.Network = m.genesis.Network()
 	var verdict error
@@ -54,7 +60,7 @@ func ruleSealed(now time.Time, machine *gossip.Machine, b []byte) error {
 		_, err = machine.Rule(now, sealed)
 	}
 	if err != nil {
-		return fmt.Errorf("rule: %w: %w", ErrInvalid, err)
+		return fmt.Errorf("apply revocation record: %w: %w", ErrInvalid, err)
 	}
 	return nil
 }
@@ -76,7 +82,7 @@ func (n *Node) rule(now time.Time, machine *gossip.Machine, req gossip.RuleReque
 			return out, err
 		}
 	}
-	return out, errors.New("vouch: too many rulings stand against it")
+	return out, errors.New("vouch: too many revocation records apply to this member")
 }
 
 // revokeStanding lets no new member in by a standing token; those known here stay.
@@ -98,7 +104,9 @@ func (n *Node) revoke(ctx context.Context, id string) (nomination pki.Nomination
 	return nomination, firstOf(err, verdict)
 }
 
-// Revoke takes a token of this node back, by its ID or a prefix of it. The nomination of a standing token has no token key.
+// Revoke revokes a token that this node issued, so that no more nodes can join with it. The id
+// argument is the token ID or a unique prefix of it. Revoke returns the token's updated record, or
+// [ErrNoToken] if there is no match. For a standing token, the record's TokenKey is zero.
 func (n *Node) Revoke(ctx context.Context, id string) (pki.Nomination, error) {
 	if _, err := n.membership(); err != nil {
 		return pki.Nomination{}, fmt.Errorf("revoke: %w", err)

@@ -14,7 +14,8 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-// A program that only calls joins in client mode: it opens no port, and serves, decides and passes on nothing.
+// A program that only makes calls can join in client mode. A client-mode node opens no ports and
+// does not serve calls, relay gossip or admit nodes.
 func Example_clientMode() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()

@@ -12,7 +12,8 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// Each program knows its own stock. Whoever asks the network gets the answers of all, also of nodes that only others know.
+// Each node in this example knows only its own stock. One query collects the answers of all nodes,
+// including those that the sender does not contact directly.
 func ExampleNode_Query() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -51,7 +52,7 @@ func ExampleNode_Query() {
 		nodes = append(nodes, n)
 	}
 
-	for _, n := range nodes { // they hear of each other within moments
+	for _, n := range nodes { // wait until the nodes have discovered each other
 		hear(ctx, n, len(names)-1)
 	}
 	var lines []string
@@ -76,7 +77,7 @@ func ExampleNode_Query() {
 	// dogwood has apples: 1 apple
 }
 
-// hear returns when a node lists so many peers as alive.
+// hear blocks until n sees at least the given number of peers as alive.
 func hear(ctx context.Context, n *node.Node, others int) {
 	all := func() bool {
 		peers, err := n.Peers(ctx)

@@ -13,8 +13,8 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// A program calls a service without naming a node: a near peer that serves it is called. When that goes, the next
-// one is.
+// This example calls a gRPC service without choosing a node. Calls go to a nearby peer that serves
+// it, and fail over to another peer when that one stops.
 func ExampleNode_NewClient() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()

@@ -16,29 +16,30 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// health is the program's service. Any generated one will do.
+// health is the example's gRPC service. Any generated service works the same way.
 type health struct {
 	healthpb.UnimplementedHealthServer
 }
 
-// Check answers a member. Who it is was proven by the connection.
+// Check handles a call from a member, which mTLS has already authenticated.
 func (health) Check(ctx context.Context, req *healthpb.HealthCheckRequest) (*healthpb.HealthCheckResponse, error) {
 	caller, _ := node.CallerFrom(ctx)
 	fmt.Printf("a %s-mode member asks about %s\n", caller.Mode, req.GetService())
 	return &healthpb.HealthCheckResponse{Status: healthpb.HealthCheckResponse_SERVING}, nil
 }
 
-// serving registers the service with the node's Gossip port.
+// serving registers the service on the node's gossip port.
 var serving = node.Options{Services: func(r grpc.ServiceRegistrar) { healthpb.RegisterHealthServer(r, health{}) }}
 
-// loopback is the configuration of a node that nobody else can reach.
+// loopback returns the configuration of a node that listens only on the loopback interface.
 func loopback(name string) config.Config {
 	c := config.Default()
 	c.Name, c.Gossip.Listen, c.Register.Listen = name, "127.0.0.1:0", "127.0.0.1:0"
 	return c
 }
 
-// folders are made for an example, and removed with the function that comes with them.
+// folders creates a temporary data directory for each name, and returns the directories and a
+// function that removes them.
 func folders(names ...string) (dirs []string, remove func()) {
 	for _, name := range names {
 		dir, err := os.MkdirTemp("", name)
@@ -54,7 +55,7 @@ func folders(names ...string) (dirs []string, remove func()) {
 	}
 }
 
-// run opens the node in a folder and runs it until stop, which says goodbye.
+// run starts a node with the data directory dir. Calling stop shuts the node down gracefully.
 func run(dir string, c config.Config, opt node.Options) (n *node.Node, stop func()) {
 	n, err := node.OpenWith(dir, c, opt)
 	if err != nil {
@@ -76,7 +77,8 @@ func run(dir string, c config.Config, opt node.Options) (n *node.Node, stop func
 	}
 }
 
-// dial waits for the peer to be heard of: a node that has just joined hears of the others within moments.
+// dial connects to a peer, retrying until n has discovered it. A node that has just joined needs a
+// moment to learn about the other members.
 func dial(ctx context.Context, n *node.Node, peer string) (grpc.ClientConnInterface, error) {
 	for {
 		conn, err := n.Dial(ctx, peer)
@@ -91,8 +93,8 @@ func dial(ctx context.Context, n *node.Node, peer string) (grpc.ClientConnInterf
 	}
 }
 
-// A program founds a network and serves a gRPC service of its own on its node's Gossip port. Another program joins with a token
-// and calls the service, by the node's name.
+// In this example, one node creates a network and serves a gRPC service on its gossip port. A
+// second node joins with a token, dials the first by name and calls the service.
 func Example() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -129,14 +131,14 @@ func Example() {
 		panic(err)
 	}
 	for _, p := range peers {
-		fmt.Println("birch knows", p.Name, "as", p.State)
+		fmt.Println("birch sees", p.Name, "as", p.State)
 	}
 	for _, c := range birch.Clients() {
-		fmt.Println("its connections to", len(c.Addresses), "address:", c.State, "with", c.Failures, "failures")
+		fmt.Println("connection:", c.State, "addresses:", len(c.Addresses), "failures:", c.Failures)
 	}
 	// Output:
 	// a server-mode member asks about the forest
 	// alder answers SERVING
-	// birch knows alder as alive
-	// its connections to 1 address: READY with 0 failures
+	// birch sees alder as alive
+	// connection: READY addresses: 1 failures: 0
 }

@@ -183,7 +183,7 @@ func TestForwardAtAPortThatIsTaken(t *testing.T) {
 		if err := a.open(); err != nil {
 			t.Fatal(err)
 		}
-		if err := <-a.done; err == nil || !strings.Contains(err.Error(), "run node: listen for forward test.Backend: ") {
+		if err := <-a.done; err == nil || !strings.Contains(err.Error(), "run node: open local port for forward test.Backend: ") {
 			t.Errorf("got %v", err)
 		}
 		_ = l.Close()

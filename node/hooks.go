@@ -24,7 +24,7 @@ func (o Options) guarded() (Options, *panics.Recoverer) {
 			case err != nil:
 				return nil, err
 			case l == nil:
-				return nil, errors.New("Options.Listen gave no listener")
+				return nil, errors.New("Options.Listen returned a nil listener")
 			}
 			return listener{l, caught}, nil
 		}
@@ -75,7 +75,7 @@ func (o Options) collect(caught *panics.Recoverer) (s transport.Services, err er
 
 // tellTrip hands a round trip, or why there was none, to the function of who asked for it.
 func (n *Node) tellTrip(tell func(time.Duration, error) error, rtt time.Duration, fault error) (err error) {
-	defer n.panics.Catch("ping: tell", &err)
+	defer n.panics.Catch("Ping callback", &err)
 	return tell(rtt, fault)
 }
 
@@ -124,13 +124,13 @@ type listener struct {
 }
 
 func (l listener) Accept() (c net.Conn, err error) {
-	defer l.caught.Catch("a listener of Options.Listen", &err)
+	defer l.caught.Catch("listener from Options.Listen", &err)
 	c, err = l.Listener.Accept()
 	return guardConn(c, err, l.caught)
 }
 
 func (l listener) Close() (err error) {
-	defer l.caught.Catch("a listener of Options.Listen", &err)
+	defer l.caught.Catch("listener from Options.Listen", &err)
 	return l.Listener.Close()
 }
 
@@ -145,22 +145,22 @@ func guardConn(c net.Conn, err error, caught *panics.Recoverer) (net.Conn, error
 		return nil, err
 	}
 	if c == nil {
-		return nil, errors.New("a program's dialer or listener gave no connection")
+		return nil, errors.New("custom dialer or listener returned a nil connection")
 	}
 	return conn{c, caught}, nil
 }
 
 func (c conn) Read(b []byte) (n int, err error) {
-	defer c.caught.Catch("a connection of Options", &err)
+	defer c.caught.Catch("connection from Options.Dial or Options.Listen", &err)
 	return c.Conn.Read(b)
 }
 
 func (c conn) Write(b []byte) (n int, err error) {
-	defer c.caught.Catch("a connection of Options", &err)
+	defer c.caught.Catch("connection from Options.Dial or Options.Listen", &err)
 	return c.Conn.Write(b)
 }
 
 func (c conn) Close() (err error) {
-	defer c.caught.Catch("a connection of Options", &err)
+	defer c.caught.Catch("connection from Options.Dial or Options.Listen", &err)
 	return c.Conn.Close()
 }

@@ -111,7 +111,7 @@ func TestNodesOutliveTheirProgram(t *testing.T) {
 			t.Error(err)
 		}
 		haltAll([]*actor{f, n1})
-		for _, what := range []string{"Options.Dial", "a connection of Options", "Options.Stalled", echoUnary, "query break", "ping: tell"} {
+		for _, what := range []string{"Options.Dial", "connection from Options.Dial or Options.Listen", "Options.Stalled", echoUnary, "query break", "Ping callback"} {
 			if !strings.Contains(log.String(), what) {
 				t.Errorf("the log has nothing of %s", what)
 			}
@@ -149,7 +149,7 @@ func TestOptionsThatPanic(t *testing.T) {
 			"Options.Random panicked":   {Random: reader(func([]byte) (int, error) { panic("no chance") })},
 			"interceptor 0 of unary":    {UnaryInterceptors: []grpc.UnaryServerInterceptor{nil}},
 			"Options.Listen panicked":   {Listen: func(string, string) (net.Listener, error) { panic("no port") }},
-			"gave no listener":          {Listen: func(string, string) (net.Listener, error) { return nil, nil }},
+			"returned a nil listener":   {Listen: func(string, string) (net.Listener, error) { return nil, nil }},
 		} {
 			o.NoAdmin = true
 			n, err := OpenWith(f.dir, f.cfg, o)

@@ -125,9 +125,10 @@ func (n *Node) moveIfMust(now time.Time) {
 		}
 	}
 	if err := n.machine.Configure(now, s); err != nil {
-		n.log.Error("tell other addresses", "error", err)
+		n.log.Error("failed to advertise new addresses", "error", err)
 		return
 	}
 	m.tokensCarry(s.Addresses)
-	n.events.tell(gossip.Notice{Kind: gossip.KindAddress, Severity: gossip.Info, Detail: "other addresses are told: " + strings.Join(s.Addresses, ", ")})
+	n.events.tell(gossip.Notice{Kind: gossip.KindAddress, Severity: gossip.Info,
+		Detail: "advertised addresses changed to " + strings.Join(s.Addresses, ", ")})
 }

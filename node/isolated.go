@@ -31,17 +31,18 @@ const (
 	remedyCount
 )
 
-const clockAdvice = "is this machine's clock right? Set it, and keep it right with NTP"
+const clockAdvice = "check this machine's clock and keep it synchronized with NTP"
 
 // advice is the text of each remedy. g2g doctor splits the event's detail as "summary: cause;
 // advice", so the text must not contain a semicolon.
 var advice = [remedyCount]string{
-	remedyEvicted:  "a mistake? g2g vouch, where it was evicted, makes it a member again",
-	remedyExpired:  "start it with a newer standing token: g2g serve --join @FILE",
+	remedyEvicted:  "if the eviction was a mistake, run g2g vouch on the node that evicted this one",
+	remedyExpired:  "restart this node with a newer standing token: g2g serve --join @FILE",
 	remedyValidity: clockAdvice,
 	remedyTLSAlert: clockAdvice, // peers check this node's certificate against their own clocks
-	remedyNetwork:  "is this machine's network up?",
-	remedyFirewall: "is a firewall between, or have the peers moved? Then name one's gossip port: g2g services add HOST:PORT",
+	remedyNetwork:  "check this machine's network connection",
+	remedyFirewall: "check that no firewall blocks the gossip port. " +
+		"If the peers have moved, add a peer's new gossip address with g2g services add HOST:PORT",
 }
 
 // An isolation is what the loop knows of a time in which this node reaches no peer. It is zero while one is reached.
@@ -57,7 +58,7 @@ func (n *Node) reached(now time.Time, err error) {
 	i := &n.isolated
 	if !n.machine.Isolated() {
 		if i.told != "" {
-			n.events.tell(gossip.Notice{Kind: gossip.KindIsolated, Severity: gossip.Info, Detail: "a peer is reached again"})
+			n.events.tell(gossip.Notice{Kind: gossip.KindIsolated, Severity: gossip.Info, Detail: "reconnected to a peer"})
 		}
 		*i = isolation{}
 		return
@@ -76,7 +77,8 @@ func (n *Node) reached(now time.Time, err error) {
 	}
 	if what := advice[i.remedy]; what != i.told {
 		i.told = what
-		n.events.tell(gossip.Notice{Kind: gossip.KindIsolated, Severity: gossip.Warning, Detail: fmt.Sprintf("no peer is reached: %s; %s", i.why, what)})
+		n.events.tell(gossip.Notice{Kind: gossip.KindIsolated, Severity: gossip.Warning,
+			Detail: fmt.Sprintf("cannot reach any peer: %s; %s", i.why, what)})
 	}
 	i.why = ""
 }

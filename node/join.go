@@ -18,17 +18,30 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// Joined is what became of a registration that was accepted.
+// Joined is the result of a successful [Node.Join]. It is an alias for [admin.Joined] and has these
+// fields:
+//
+//	Network   pki.NetworkID // the network that the node joined
+//	Acceptor  ID            // the member that handled the registration
+//	Nominator ID            // the signer of this node's admission
+//	Mode      Mode          // the mode that the token granted
+//	Depth     int           // length of this node's admission chain
+//	Warning   string        // why the acceptor could not connect back; empty on success
+//	Observed  string        // this node's address as seen by the acceptor
 type Joined = admin.Joined
 
-// JoinTimeout bounds a whole attempt to join, with all addresses of its token.
+// JoinTimeout is the time limit for one call to [Node.Join], across all of the token's addresses.
 const JoinTimeout = 90 * time.Second
 
 // crowdedPause is how long a joiner waits, half of it more or less, where too many join at once.
 const crowdedPause = time.Second
 
-// Join registers this node with the network of the token, at the address if one is given. The node must run and belong to
-// no network. A token that was used by this very node before admits it again.
+// Join joins the network for which token was issued. It connects to the registration address at, or
+// to the token's addresses if at is empty. The node must be running. It is safe to retry with a
+// token that this same node has already used.
+//
+// Join returns [ErrHasNetwork] if the node already belongs to a network, [ErrRefused] if the token
+// is rejected, and [ErrUnreachable] if no member responds.
 func (n *Node) Join(ctx context.Context, token pki.Token, at string) (Joined, error) {
 	if err := n.beginJoin(ctx); err != nil {
 		return Joined{}, fmt.Errorf("join: %w", err)
@@ -40,7 +53,7 @@ func (n *Node) Join(ctx context.Context, token pki.Token, at string) (Joined, er
 	case errors.Is(err, ErrStopped):
 		return Joined{}, fmt.Errorf("join: %w", err)
 	case n.life.before(func() {}):
-		return Joined{}, fmt.Errorf("join: %w: the node does not run yet", ErrInvalid)
+		return Joined{}, fmt.Errorf("join: %w: the node is not running yet", ErrInvalid)
 	}
 	addresses := token.Addresses
 	if at != "" {
@@ -50,7 +63,8 @@ func (n *Node) Join(ctx context.Context, token pki.Token, at string) (Joined, er
 		addresses = []string{at}
 	}
 	if len(addresses) == 0 {
-		return Joined{}, fmt.Errorf("join: %w: the token carries no address, so one must be given", admin.ErrInvalid)
+		return Joined{}, fmt.Errorf("join: %w: the token contains no address; specify a member's registration address",
+			admin.ErrInvalid)
 	}
 	ctx, cancel := context.WithTimeout(ctx, JoinTimeout)
 	defer cancel()
@@ -101,7 +115,7 @@ type also struct {
 func (a also) Unwrap() []error { return []error{a.error, a.as} }
 
 // errNotKept is an admission that was granted, and that this node's own disk did not take.
-var errNotKept = errors.New("keep the admission")
+var errNotKept = errors.New("save membership")
 
 // joinAt tries the addresses until the time is over, as long as somebody says no more than that too many join at the moment.
 func (n *Node) joinAt(ctx context.Context, token pki.Token, addresses []string, p ports) (Joined, error) {

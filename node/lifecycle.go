@@ -8,10 +8,12 @@ import (
 )
 
 var (
-	// ErrStopped is what every method says once the node has stopped. Nothing was changed.
+	// ErrStopped is returned by methods that are called after the node has stopped. The call has no
+	// effect.
 	ErrStopped = errors.New("the node is stopped")
-	// ErrRunning is a second Run. The first one goes on.
-	ErrRunning = errors.New("the node runs already")
+
+	// ErrRunning is returned by [Node.Run] if the node is already running. The node keeps running.
+	ErrRunning = errors.New("the node is already running")
 )
 
 // life is how far a node has come, from Open to its end.
@@ -100,8 +102,12 @@ func (l *life) over() bool {
 	}
 }
 
-// Run serves until the context ends, Close or Leave; then it says goodbye, and lets the calls of programs that are under way end, for as long as
-// stop.timeout. It returns when its last goroutine has, and closes the folder. A node runs once: a second Run is refused (ErrRunning, ErrStopped).
+// Run runs the node until ctx is done, [Node.Close] or [Node.Leave] is called, or a fatal error
+// occurs. On a graceful shutdown, the node notifies its peers and waits up to stop.timeout for
+// in-flight gRPC calls to finish. Run returns after the node's goroutines have exited and the data
+// directory is closed.
+//
+// A node can run only once. Further calls return [ErrRunning] or [ErrStopped].
 func (n *Node) Run(ctx context.Context) error {
 	if !n.life.begin() {
 		select {
@@ -143,22 +149,27 @@ func (n *Node) serveUntil(ctx context.Context) error {
 	return err
 }
 
-// Stopping is closed when the node begins to stop and takes no new calls. A handler whose stream would last returns then, or it is cut after
-// stop.timeout.
+// Stopping returns a channel that is closed when the node begins to shut down and stops accepting
+// calls. Handlers of long-lived streams should return at that point. Streams that are still open
+// after stop.timeout are terminated.
 func (n *Node) Stopping() <-chan struct{} { return n.life.said }
 
-// Done is closed once the node has ended, in whatever way. Close then tells why.
+// Done returns a channel that is closed once the node has stopped for any reason. Call [Node.Close]
+// to get the error that stopped it, if any.
 func (n *Node) Done() <-chan struct{} { return n.life.done }
 
-// Close stops the node and waits for its end, as Run does when its context ends, and closes the folder. It may be called more than once, and of a
-// node that never ran. Its error is why the node had ended by itself, if it had.
+// Close shuts the node down gracefully, waits for it to stop and closes the data directory. It is
+// safe to call Close more than once, or on a node that never ran. If the node already failed, Close
+// returns that error.
 func (n *Node) Close() error {
 	n.quit()
 	<-n.life.done
 	return n.life.err
 }
 
-// Leave stops the node, and returns when its peers know that it goes. Run returns later, when the calls under way have ended.
+// Leave starts a graceful shutdown and returns once the node has notified its peers. Unlike
+// [Node.Close], it does not wait for in-flight calls to finish. The node's credentials remain
+// valid, so it can be started again without a new token.
 func (n *Node) Leave(ctx context.Context) error {
 	n.quit()
 	select {

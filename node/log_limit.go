@@ -46,7 +46,7 @@ func (l *eventLog) worthTelling(notice *gossip.Notice) bool {
 		return false
 	}
 	if left := limiter.left.Swap(0); left > 0 {
-		notice.Detail += fmt.Sprintf(" (and %d more before it, which are not listed)", left)
+		notice.Detail += fmt.Sprintf(" (%d similar events suppressed)", left)
 	}
 	return true
 }

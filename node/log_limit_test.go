@@ -31,7 +31,7 @@ func TestRefusalsDoNotFloodTheEvents(t *testing.T) {
 		w.pass(refusalSpacing)
 		contains(t, mallory.claimAt(f.Info().Register, guess, mallory.contact()), pki.ErrUniform)
 		told := f.notices(gossip.KindRefused)
-		if n := len(told); n != refusalsAtOnce+2 || !strings.Contains(told[n-2], "the token is for node") || !strings.HasSuffix(told[n-1], " (and 20 more before it, which are not listed)") {
+		if n := len(told); n != refusalsAtOnce+2 || !strings.Contains(told[n-2], "the token is for node") || !strings.HasSuffix(told[n-1], " (20 similar events suppressed)") {
 			t.Errorf("%d refusals are listed, the last of them %q", n, told[max(0, n-2):])
 		}
 		haltAll([]*actor{f})

@@ -85,11 +85,11 @@ func (n *Node) bind(what, address string, last uint16) (net.Listener, error) {
 		if err == nil {
 			return l, nil
 		}
-		n.log.Warn("the last port is taken: another is used and told to the peers", "port", what, "last", last)
+		n.log.Warn("previous port in use, advertising a new one", "port", what, "last", last)
 	}
 	l, err := n.opt.Listen("tcp", address)
 	if err != nil {
-		return nil, fmt.Errorf("listen for %s: %w", what, err)
+		return nil, fmt.Errorf("bind %s.listen: %w", what, err)
 	}
 	return l, nil
 }
@@ -129,7 +129,7 @@ func (n *Node) startMember(genesis pki.Genesis, chain pki.Chain, p ports) (err e
 	saved.Seeds = n.dir.Seeds(genesis.Network())
 	saved.Heard = n.dir.Heard()
 	if saved.Rulings, err = n.dir.Rulings(genesis); err != nil {
-		n.log.Warn(err.Error())
+		n.log.Warn("failed to load revocation records", "error", err)
 	}
 	m := &member{genesis: genesis, gate: wire.NewGate(genesis), registry: transport.NewRegistry(), serves: n.serves()}
 	m.chain.Store(&chain)
@@ -204,7 +204,7 @@ func (n *Node) newMachine(now time.Time, m *member, saved gossip.Saved) (*gossip
 func (n *Node) serve(m *member, p ports) {
 	if p.gossip == nil {
 		if !n.programs.None() || len(n.cfg.Load().Routes) > 0 {
-			n.log.Warn("no service of programs is served: a client-mode member has no port", "services", n.serves())
+			n.log.Warn("gRPC services and routes are not served in client mode", "services", n.serves())
 		}
 		return
 	}
@@ -337,7 +337,10 @@ func (n doors) Decide(ctx context.Context, claim pki.Claim) (chain pki.Chain, er
 		}
 		verdict = n.durably(func() (err error) { chain, err = m.Admit(now, claim); return err })
 		if errors.Is(verdict, ErrNoRoom) {
-			verdict = &pki.Refusal{Reason: "the disk of the token's nominator takes no writes: try again when there is room", Proven: claim.Verify() == nil}
+			verdict = &pki.Refusal{
+				Reason: "the node that issued the token cannot write to its disk; free up space there and try again",
+				Proven: claim.Verify() == nil,
+			}
 		}
 	}
 	if claim.Binding.Acceptor == n.ID() {

@@ -1,5 +1,32 @@
-// Package node runs one node of a network: it owns the clock, the sockets, the files and the goroutines around the gossip
-// machine.
+// Package node embeds a g2g node in a Go program. A node joins a network, detects failed peers
+// through gossip, and serves and calls gRPC services over mutual TLS (mTLS).
+//
+// [Start] runs a node that keeps its identity and state in a data directory:
+//
+//	n, err := node.Start(ctx, dir, node.DefaultConfig(), node.Options{
+//		Token: token, // from "g2g nominate"; or set Found to create a network
+//		Services: func(r grpc.ServiceRegistrar) {
+//			pb.RegisterGreeterServer(r, greeter{})
+//		},
+//	})
+//	if err != nil {
+//		return err
+//	}
+//	defer n.Close()
+//
+// With a running node, a program can:
+//
+//   - call gRPC services on other members with [Node.NewClient] or [Node.Dial];
+//   - track membership with [Node.Peers] and [Node.Events];
+//   - send and answer queries with [Node.Query] and [Node.HandleQuery];
+//   - replicate data with [Node.LoadData], or with [Items] and [Node.Publish];
+//   - admit and remove members with [Node.Nominate] and [Node.Evict].
+//
+// Setting names such as signature.source refer to keys in g2g.toml and to the corresponding fields
+// of [Config]. To start a network in a test, use [github.com/g2g-net/g2g/node/nodetest].
+//
+// The protocol logic is a state machine in package gossip. This package drives it and owns the
+// clock, sockets, files and goroutines.
 package node
 
 import (
@@ -31,22 +58,23 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// What callers branch on. None of them changed anything but where said.
+// Errors returned by this package, usually wrapped. Test for them with [errors.Is]. Unless
+// documented otherwise, an operation that fails with one of these errors has changed nothing.
 var (
-	ErrFolderBusy  = store.ErrBusy        // another process serves the folder
-	ErrNoNetwork   = admin.ErrNoNetwork   // the folder belongs to no network yet
-	ErrHasNetwork  = admin.ErrHasNetwork  // the folder belongs to a network already
-	ErrRefused     = admin.ErrRefused     // by an acceptor or a nominator
-	ErrUnreachable = admin.ErrUnreachable // nobody answered at the token's addresses
-	ErrInvalid     = admin.ErrInvalid     // the caller's fault
-	ErrNoToken     = tokens.ErrNoToken    // Revoke knows no such token of this node
-	ErrBusy        = admin.ErrBusy        // too much is asked of the node at once; it may be asked again later
+	ErrFolderBusy  = store.ErrBusy        // another process has locked the data directory
+	ErrNoNetwork   = admin.ErrNoNetwork   // the node has not joined a network
+	ErrHasNetwork  = admin.ErrHasNetwork  // the node already belongs to a network
+	ErrRefused     = admin.ErrRefused     // an acceptor or nominator rejected the request
+	ErrUnreachable = admin.ErrUnreachable // no address of the token or peer responded
+	ErrInvalid     = admin.ErrInvalid     // the caller passed an invalid argument
+	ErrNoToken     = tokens.ErrNoToken    // Revoke found no matching token issued by this node
+	ErrBusy        = admin.ErrBusy        // the node is overloaded; retry later
 )
 
 // errFull is a request for which the inbox has no place.
 var errFull = also{transport.ErrBusy, ErrBusy}
 
-// Version is the program's, for people.
+// Version is the program version that a node displays if Options.Version is empty.
 var Version = "devel"
 
 const (
@@ -62,50 +90,91 @@ const (
 	idleConnection = time.Minute
 )
 
-// Options are the places where tests and programs put something else. The zero Options are a real node's.
+// Options connects a node to the program that embeds it. All fields are optional. By default, a
+// node uses the system's network and source of randomness, and does not log.
+//
+// Token, At, Found, Unjoined and Setup apply only to [Start]. [OpenWith] ignores them.
 type Options struct {
-	Log    *slog.Logger // nil for none
+	// Log receives the node's log output. If it is nil, the output is discarded.
+	Log *slog.Logger
+
+	// Listen opens the node's TCP listeners. The default is [net.Listen].
 	Listen func(network, address string) (net.Listener, error)
-	Dial   transport.Dialer
-	// Resolve looks up the host names that the node dials. nil takes the system's resolver, or, where Dial is set, leaves names to that.
+
+	// Dial opens the node's outgoing connections. The default dials TCP.
+	Dial transport.Dialer
+
+	// Resolve looks up the host names that the node dials. If it is nil and Dial is set, host names
+	// are passed to Dial unresolved. If both are nil, the system resolver is used.
 	Resolve func(ctx context.Context, host string) ([]netip.Addr, error)
 	hosts   func() []netip.Addr // at which others can reach this host; nil for what its interfaces say
-	Random  io.Reader           // makes keys and secrets; nil for the system's
-	NoAdmin bool                // opens no admin socket
-	// Stalled tells, before each sign of life, whether the node shall make none although it answers; nil for never. It is for
-	// showing what becomes of such a node.
+
+	// Random is the source of randomness for keys and secrets. The default is crypto/rand.
+	Random io.Reader
+
+	// NoAdmin disables the admin socket, which g2g commands need to control the running node.
+	NoAdmin bool
+
+	// Stalled simulates a hung node in tests and demos. If set, it is called before each automatic
+	// heartbeat. When it returns true, the node skips the heartbeat but still responds to peers.
 	Stalled func() bool
-	// Services registers a program's gRPC services on the Gossip port, before it opens; nil for none. Every member may call
-	// them, in either mode, and CallerFrom tells who does. Names in the packages g2g and g2g.* are refused. A client-mode
-	// member has no port, so it serves none. No call outlives its connection, which ends a sixth of leaf.life after it was
-	// made, and a grace of a twenty-fourth (at most 10 minutes): a stream is cut then and must be begun anew, and a unary call
-	// that takes longer than the grace may be. A message has at most 4 MiB, a call's headers 8 KiB.
+
+	// Services registers the program's gRPC services. It is called before the gossip port opens.
+	// Any member, in either mode, can call these services; use [CallerFrom] to identify the caller.
+	// The protobuf packages g2g and g2g.* are reserved. A client-mode node opens no ports and
+	// therefore serves no calls.
+	//
+	// Connections are closed after one sixth of leaf.life, plus a grace period of one twenty-fourth
+	// of leaf.life (at most 10 minutes). Calls still in flight then fail. Clients must therefore
+	// reopen long-lived streams, and a unary call that takes longer than the grace period may be
+	// interrupted. Messages are limited to 4 MiB and a call's headers to 8 KiB.
 	Services func(grpc.ServiceRegistrar)
-	// UnaryInterceptors and StreamInterceptors run before the methods of Services, in order, the first outermost, once the caller was
-	// judged: CallerFrom works in them. The node's own methods and routed calls have none of them: a route carries bytes, and its backend
-	// is the place for checks.
+
+	// UnaryInterceptors and StreamInterceptors wrap the methods registered by Services. The first
+	// interceptor is the outermost. They run after the caller has been authenticated, so they can
+	// use [CallerFrom]. They do not apply to g2g's own methods or to routed calls, which are
+	// proxied as raw bytes and must be checked by their backend.
 	UnaryInterceptors  []grpc.UnaryServerInterceptor
 	StreamInterceptors []grpc.StreamServerInterceptor
-	// Items are the program's data, which the node exchanges with peers whose data differ, where signature.source is application; nil for none.
+
+	// Items is the application data to replicate with peers whose data signatures differ from this
+	// node's. It is ignored unless signature.source is "application".
 	Items Items
-	// Version is the program's, which g2g status shows; empty for Version.
+
+	// Version is the program version that "g2g status" shows. It defaults to the package variable
+	// [Version].
 	Version string
 
 	// What Start does with a folder that belongs to no network. Open and OpenWith pass by it.
 
-	Token string // joins the network of this token, as g2g nominate prints it
-	// Renew gives the text of the standing token that is the newest, where Token was one: it is asked in the last third of a membership that ends.
-	Renew    func() (string, error)
-	At       string // with Token: the Registration address of another member than the token's
-	Found    string // founds a network of this name
-	Unjoined bool   // waits for g2g join, or Join
-	// Setup gets the node before it serves; nil for none. Here a program keeps it for the handlers of its Services, and calls HandleQuery. An
-	// error ends the start.
+	// Token is a token as printed by "g2g nominate". Start uses it to join if the node does not yet
+	// belong to a network. Token and Found are mutually exclusive.
+	Token string
+
+	// Renew returns the latest standing token. A node that joined with a standing token calls Renew
+	// periodically during the last third of its membership, and uses the result to extend the
+	// membership.
+	Renew func() (string, error)
+
+	// At is the registration address (host:port) of the member to join through. It overrides the
+	// addresses in Token.
+	At string
+
+	// Found is the name of a network to create if the node does not yet belong to one.
+	Found string
+
+	// Unjoined lets Start succeed without a network. The node then waits for "g2g join" or a call
+	// to [Node.Join].
+	Unjoined bool
+
+	// Setup is called before the node starts serving. Use it to pass the node to your service
+	// implementations and to call [Node.HandleQuery]. Do not call methods that wait for the running
+	// node, such as [Node.SetTags]. If Setup returns an error, Start fails.
 	Setup func(*Node) error
 }
 
-// A Node is a folder that is open, and while Run runs, a process of the network. Its methods may be called from many
-// goroutines.
+// A Node is one instance of g2g, backed by a data directory. Create one with [Start], or with
+// [Open] followed by [Node.Run]. Its methods are safe for concurrent use.
 type Node struct {
 	dir      *store.Dir
 	cfg      atomic.Pointer[config.Config] // Reload replaces it
@@ -159,12 +228,14 @@ type memberHosts struct {
 	lookAt time.Time // the loop's own
 }
 
-// Open opens the folder of a node, which an Init or a first Open made, and locks it. Close it, or Run it to its end.
+// Open opens and locks the data directory dir, creating the directory and the node's identity if
+// necessary. It does not start the node. The lock is held until [Node.Close] is called or
+// [Node.Run] returns. A nil log discards log output. Most programs should use [Start] instead.
 func Open(dir string, cfg config.Config, log *slog.Logger) (*Node, error) {
 	return OpenWith(dir, cfg, Options{Log: log})
 }
 
-// OpenWith is Open with other sockets, randomness or logs.
+// OpenWith is like [Open] but accepts [Options].
 func OpenWith(dir string, cfg config.Config, opt Options) (*Node, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("open node: %w", also{err, ErrInvalid})
@@ -196,7 +267,7 @@ func OpenWith(dir string, cfg config.Config, opt Options) (*Node, error) {
 		names: newNames(opt.Resolve), strange: newNames(opt.Resolve), joining: make(chan struct{}, 1),
 	}
 	for _, note := range d.Notes() {
-		n.log.Warn(note)
+		n.log.Warn("data directory permissions allowed group access", "detail", note)
 	}
 	n.cfg.Store(&cfg)
 	n.trade = newTrade(cfg, n.ownItems(cfg))
@@ -236,7 +307,7 @@ func (o Options) withDefaults() Options {
 func newRand(random io.Reader) (*rand.Rand, error) {
 	var seed [32]byte
 	if _, err := io.ReadFull(random, seed[:]); err != nil {
-		return nil, fmt.Errorf("seed: %w", err)
+		return nil, fmt.Errorf("seed random number generator: %w", err)
 	}
 	if binary.BigEndian.Uint64(seed[:]) == 0 {
 		seed[0] = 1
@@ -244,7 +315,7 @@ func newRand(random io.Reader) (*rand.Rand, error) {
 	return rand.New(rand.NewChaCha8(seed)), nil
 }
 
-// ID is the node's.
+// ID returns the node's ID.
 func (n *Node) ID() pki.ID { return n.identity.ID() }
 
 // doors is the node as its three ports see it: what transport and admin ask of it, and programs need not.
@@ -256,24 +327,26 @@ func (n doors) Leaf() *pki.Leaf { return n.leaf.Load() }
 // Trust is what leaves are judged by now.
 func (n doors) Trust() *pki.Trust { return n.trust.Load() }
 
-// Ready is closed once the node runs: its admin socket is open, and its ports are if it is a member.
+// Ready returns a channel that is closed once the node is running. By then its admin socket is open
+// and, if the node is a member, so are its ports.
 func (n *Node) Ready() <-chan struct{} { return n.life.ready }
 
-// Entered is closed once the node is a member of a network, and its ports are up.
+// Entered returns a channel that is closed once the node is a member of a network and has opened
+// its ports.
 func (n *Node) Entered() <-chan struct{} { return n.life.entered }
 
-// Info is what a caller prints of a node that is ready.
+// Info describes a running node's identity and listening addresses.
 type Info struct {
-	Name     string
-	ID       string
-	Gossip   string // as bound; empty without a listener
-	Register string
-	Admin    string
-	Member   bool
-	Forwards []string // as bound, in the order of the configuration
+	Name     string   // the node's name
+	ID       string   // the node's ID in text form
+	Gossip   string   // bound address of the gossip port; empty if not listening
+	Register string   // bound address of the registration port; empty if not listening
+	Admin    string   // path of the admin socket; empty if disabled
+	Member   bool     // whether the node has joined a network
+	Forwards []string // bound addresses of the forwards, in configuration order
 }
 
-// Info tells the addresses as bound.
+// Info returns the node's identity and the addresses that it is listening on.
 func (n *Node) Info() Info {
 	info := Info{Name: n.cfg.Load().Name, ID: n.ID().String()}
 	info.Admin, info.Forwards = n.local.bound()

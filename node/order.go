@@ -11,7 +11,22 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// A Place is one place of the virtual query order.
+// A Place is one peer's entry in the virtual query order, as returned by [Node.Order],
+// [Node.Serving] and [Node.Near]. It is an alias for [gossip.Place] and has these fields:
+//
+//	ID         ID                // the peer's ID
+//	Name       string            // the peer's name
+//	Group      string            // letter of its latency group; empty if not measured
+//	GroupLabel float64           // the group's RTT, in milliseconds
+//	Rank       int               // index of the group (0 is the farthest), or order.Unmeasured
+//	Addresses  []string          // addresses of its gossip port
+//	Services   []string          // seed addresses that it advertises
+//	Serves     []string          // full names of its gRPC services, sorted
+//	Features   uint32            // optional protocol features that it supports
+//	Tags       map[string]string // its tags
+//
+// The embedded latency.Estimate adds the RTT statistics Distance (the 20th percentile), Median, P99
+// and Spread, and the number of measurements N.
 type Place = gossip.Place
 
 // queryOrder is one order that was published, with the parts of it that somebody asked for. It is immutable but for these.
@@ -81,23 +96,30 @@ func (o *publishedOrder) replace(now time.Time, places []Place) {
 	close(o.now.Swap(newQueryOrder(places)).replaced)
 }
 
-// Order is the virtual query order of now: far and near peers in turn, each that is alive and can be reached once. Whoever asks as many of them
-// as it needs, from the first on, asks varied ones. It is made anew every order.rebuild and when peers come or go, at most 200 ms after that; it
-// costs nothing to look at. Callers must not change it.
+// Order returns the current virtual query order, which lists each alive and reachable peer once. It
+// alternates between distant and nearby peers, so the first few entries are a diverse sample of the
+// network.
+//
+// The order is rebuilt at the interval set by order.rebuild, and within 200 ms of a peer being
+// added or removed. Order is cheap to call. Callers must not modify the result.
 func (n *Node) Order() []Place { return n.order.now.Load().places }
 
-// Serving is the query order as it would be if only the peers were there that serve a gRPC service, by its full name, on their Gossip
-// port. With tags, as in pkg.Search?zone=eu, only those count that have them. It alternates far and near too. Who serves what is in the contacts of the peers. It costs nothing to look at the same
-// order again. Callers must not change it.
+// Serving returns the virtual query order of the peers that advertise a gRPC service. Like
+// [Node.Order], it alternates between distant and nearby peers. The argument is the full service
+// name, optionally followed by tags that the peers must have, as in "pkg.Search?zone=eu".
+//
+// The result is cached until the order changes. Callers must not modify it.
 func (n *Node) Serving(service string) []Place { return n.order.now.Load().of(service) }
 
-// Near is who a call to a service goes to, as g2g:///pkg.Service has it: the peers of Serving, the nearest group first, and at the end those that
-// were never measured. Calls are spread over some peers of the first group that answers.
+// Near returns the same peers as [Node.Serving], sorted by latency group with the nearest first.
+// Peers whose RTT has not been measured come last. This is the order of preference of
+// [Node.NewClient], which spreads calls over a few peers in the first available group.
 func (n *Node) Near(service string) []Place {
 	return order.Nearest(n.Serving(service), func(p Place) int { return p.Rank })
 }
 
-// OrderReplaced is closed once Order is another than it is now. Who takes it first and then looks at the order misses no change.
+// OrderReplaced returns a channel that is closed when the query order next changes. Call it before
+// [Node.Order] to avoid missing a change.
 func (n *Node) OrderReplaced() <-chan struct{} { return n.order.now.Load().replaced }
 
 // publishOrder shows the order to everybody, and the client set how far away its peers are.

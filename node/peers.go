@@ -16,22 +16,28 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// What Dial says of a peer that it does not find. Nothing was changed.
+// Errors returned by [Node.Dial].
 var (
-	ErrNoPeer    = errors.New("no such peer")
-	ErrAmbiguous = errors.New("fits more than one peer")
-	// ErrNoPort is a peer that is not there to be called: a client-mode member, or this node itself.
-	ErrNoPort = errors.New("cannot be called")
+	// ErrNoPeer means that no known peer matches the name or ID.
+	ErrNoPeer = errors.New("no such peer")
+
+	// ErrAmbiguous means that the name or ID prefix matches more than one peer.
+	ErrAmbiguous = errors.New("more than one peer matches")
+
+	// ErrNoPort means that the target cannot be called because it is a client-mode member or this
+	// node itself.
+	ErrNoPort = errors.New("member cannot be called")
 )
 
-// A Caller is the member that makes a call.
+// A Caller identifies the member that made a gRPC call. See [CallerFrom].
 type Caller struct {
 	ID   pki.ID
 	Mode pki.Mode
 }
 
-// CallerFrom is who makes the call that the context of a service's handler belongs to, as the connection proved and as it was
-// judged for this very call. It is false outside of calls on the Gossip port.
+// CallerFrom returns the member that made a gRPC call, given the context of a handler or
+// interceptor. The caller is authenticated by mTLS, and its membership is checked for every call.
+// CallerFrom reports false if ctx does not belong to a call on the gossip port.
 func CallerFrom(ctx context.Context) (Caller, bool) {
 	m, ok := transport.MemberFrom(ctx)
 	if !ok {
@@ -40,26 +46,31 @@ func CallerFrom(ctx context.Context) (Caller, bool) {
 	return Caller{ID: m.ID, Mode: m.Mode()}, true
 }
 
-// A Peer is another member as this node knows it.
+// A Peer describes another member from this node's point of view.
 type Peer struct {
 	ID        pki.ID
-	Name      string // chosen by the peer; two may have the same
+	Name      string // chosen by the peer; not necessarily unique
 	Mode      pki.Mode
 	State     string        // StateAlive, StateLate, StateDead, StateLeft or StateEvicted
-	Addresses []string      // of its Gossip port; none in client mode
-	Latency   time.Duration // of a round trip to it; zero where none was measured
-	Age       time.Duration // since it made progress last, as far as this node knows
-	// Distance is that between its data and this node's, as their signatures have it; Comparable is false where there is none.
+	Addresses []string      // addresses of its gossip port; empty in client mode
+	Latency   time.Duration // estimated RTT; zero if not measured
+	Age       time.Duration // age of the latest heartbeat received from the peer
+
+	// Distance is the divergence between the peer's data signature and this node's, from 0 to 1. It
+	// is valid only if Comparable is true.
 	Distance   float64
 	Comparable bool
-	Tags       map[string]string // its own claims: nothing may be allowed because of them
+
+	// Tags holds the labels that the peer set on itself. Do not use them for authorization.
+	Tags map[string]string
 }
 
 func (p Peer) gone() bool {
 	return p.State == StateDead || p.State == StateLeft || p.State == StateEvicted
 }
 
-// Peers lists the members that this node knows, ordered by ID. A client-mode member is known to those that it talks to.
+// Peers returns the other members that this node knows, sorted by ID. A client-mode member is
+// listed only by the nodes that it is connected to.
 func (n *Node) Peers(ctx context.Context) ([]Peer, error) {
 	if _, err := n.membership(); err != nil {
 		return nil, fmt.Errorf("peers: %w", err)
@@ -78,11 +89,25 @@ func (n *Node) Peers(ctx context.Context) ([]Peer, error) {
 	return peers, nil
 }
 
-// A Client is one peer of the client set.
+// A Client holds the connection state and call statistics of one peer in the node's connection
+// pool, as returned by [Node.Clients]. The counts include g2g's own calls and start when the peer
+// enters the pool. Client is an alias for [transport.Client] and has these fields:
+//
+//	ID        ID                 // the peer's ID
+//	Addresses []string           // its addresses, in the order they are tried
+//	State     connectivity.State // best state among the connections to the peer
+//	Gossip    connectivity.State // state of the gossip connection; Shutdown if there is none
+//	Running   int                // calls and streams in flight
+//	Calls     uint64             // calls started
+//	Failures  uint64             // failed calls, excluding those canceled by the caller
+//	LastError string             // error of the most recent failure, if any
+//	LastUsed  time.Time          // when the peer was last called
+//	Latency   latency.Estimate   // RTT statistics; zero if not measured
 type Client = transport.Client
 
-// Clients is the client set: the peers that this node has connections to, and what became of the calls on them, ordered by ID.
-// A peer that nobody calls leaves it after a minute, unless gossip keeps it warm.
+// Clients returns the peers in the node's connection pool with their call statistics, sorted by ID.
+// A peer is removed from the pool after a minute without calls, unless gossip keeps its connection
+// open.
 func (n *Node) Clients() []Client {
 	m := n.member.Load()
 	if m == nil {
@@ -91,24 +116,27 @@ func (n *Node) Clients() []Client {
 	return m.pool.Clients()
 }
 
-// Dial gives a secured connection to a peer, by its name, its ID or an unambiguous prefix of that (ErrNoPeer, ErrAmbiguous). A name means the
-// living peer that has it, whatever dead ones had it. The peer that answers there is that one: a name is looked up once, here, and IDs are
-// proven at every handshake.
+// Dial returns an mTLS connection to one peer, for use with a generated gRPC client. The peer
+// argument is a name, an ID or a unique ID prefix. If several peers have the same name, a live peer
+// takes precedence over dead ones. The name is resolved to an ID once, and that ID is verified in
+// every handshake. The context applies only to this lookup, which can fail with [ErrNoPeer],
+// [ErrAmbiguous] or [ErrNoPort].
 //
-// It is good for as long as the node runs, follows the peer to other addresses and survives every rotation. There is nothing to
-// connect, keep or close: the node does, in its client set, at most one connection a peer for all who dial it. That is why it
-// is no *grpc.ClientConn, which anybody could close for all others. Calls fail fast while the peer cannot be reached; the
-// context bounds the look-up alone.
+// The connection is usable for as long as the node runs, even if the peer changes its address or
+// either side rotates its certificate. Calls fail fast while the peer is unreachable.
+//
+// The node manages one connection per peer and shares it among all callers of Dial. For that reason
+// the result is not a [grpc.ClientConn], and does not need to be closed.
 func (n *Node) Dial(ctx context.Context, peer string) (grpc.ClientConnInterface, error) {
 	p, err := n.find(ctx, peer)
 	if err != nil {
 		return nil, fmt.Errorf("dial %q: %w", peer, err)
 	}
 	if p.ID == n.ID() {
-		return nil, fmt.Errorf("dial %q: it is this node itself: %w", peer, ErrNoPort)
+		return nil, fmt.Errorf("dial %q: %w: a node cannot dial itself", peer, ErrNoPort)
 	}
 	if p.Mode != pki.Server {
-		return nil, fmt.Errorf("dial %q: a %s-mode member has no port: %w", peer, p.Mode, ErrNoPort)
+		return nil, fmt.Errorf("dial %q: %w: %s-mode members do not accept connections", peer, ErrNoPort, p.Mode)
 	}
 	newest := func(ctx context.Context) []string { return n.addressesOf(ctx, p.ID) }
 	return n.member.Load().pool.Channel(p.ID, p.Addresses, newest), nil

@@ -140,12 +140,12 @@ func TestDialFindsOnePeerOrNone(t *testing.T) {
 			is   error
 			has  []string
 		}{
-			{"n1", ErrAmbiguous, append(both, `dial "n1": fits more than one peer: `)},
+			{"n1", ErrAmbiguous, append(both, `dial "n1": more than one peer matches: `)},
 			{"nobody", ErrNoPeer, []string{`dial "nobody": no such peer`}},
 			{"", ErrNoPeer, []string{`dial "": no such peer`}},
 			{"g2gn1_", ErrNoPeer, []string{`dial "g2gn1_": no such peer`}},
-			{"n0", ErrNoPort, []string{`dial "n0": it is this node itself: cannot be called`}},
-			{guest.ID().String(), ErrNoPort, []string{"a client-mode member has no port: cannot be called"}},
+			{"n0", ErrNoPort, []string{`dial "n0": member cannot be called: a node cannot dial itself`}},
+			{guest.ID().String(), ErrNoPort, []string{"member cannot be called: client-mode members do not accept connections"}},
 		} {
 			_, err := f.Dial(context.Background(), c.peer)
 			if !errors.Is(err, c.is) {

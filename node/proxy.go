@@ -34,11 +34,11 @@ func checkRoutes(routes []config.Passage, programs transport.Services) error {
 	names := programs.Names()
 	for _, r := range routes {
 		if slices.Contains(names, r.Service) {
-			errs = append(errs, fmt.Errorf("route %q: the program serves it itself", r.Service))
+			errs = append(errs, fmt.Errorf("route %q: the service is already registered in Options.Services", r.Service))
 		}
 	}
 	if all := len(names) + len(routes); all > view.MaxServes {
-		errs = append(errs, fmt.Errorf("%d services with those that are routed: a node serves at most %d", all, view.MaxServes))
+		errs = append(errs, fmt.Errorf("too many gRPC services, including routes: %d (limit %d)", all, view.MaxServes))
 	}
 	return errors.Join(errs...)
 }
@@ -52,7 +52,7 @@ func (n *Node) openRoutes() (*proxy.Routes, error) {
 	c := proxy.RoutesConfig{Backends: make(map[string]string, len(routes)), Dial: n.opt.Dial, Caller: routedFor, Log: n.log}
 	for _, r := range routes {
 		c.Backends[r.Service] = r.Address
-		n.log.Info("a service is routed to a program", "service", r.Service, "backend", r.Address)
+		n.log.Info("routing service to backend", "service", r.Service, "backend", r.Address)
 	}
 	return proxy.NewRoutes(c)
 }
@@ -135,7 +135,7 @@ func (n *Node) openForwards() error {
 	for _, f := range n.cfg.Load().Forwards {
 		l, err := n.opt.Listen("tcp", f.Address)
 		if err != nil {
-			return fmt.Errorf("listen for forward %s: %w", f.Service, err)
+			return fmt.Errorf("open local port for forward %s: %w", f.Service, err)
 		}
 		service, err := pki.ParseSelector(f.Service)
 		if err != nil {
@@ -145,7 +145,7 @@ func (n *Node) openForwards() error {
 		opened.Forward = proxy.NewForward(proxy.ForwardConfig{Service: service.Service, Conn: opened.conn})
 		n.local.openedForward(opened)
 		n.tasks.Go(func() { n.served("forward of "+f.Service, opened.Serve(l)) })
-		n.log.Info("a service of peers is served to this host", "service", f.Service, "listen", opened.at)
+		n.log.Info("forwarding local port to service", "service", f.Service, "listen", opened.at)
 	}
 	return nil
 }

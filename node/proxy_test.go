@@ -495,7 +495,7 @@ func TestRoutesThatDoNotGoWithTheProgram(t *testing.T) {
 		a := w.actor(1)
 		a.cfg.Routes = []config.Passage{{Service: "test.Echo", Address: "127.0.0.1:9"}}
 		_, err := OpenWith(a.dir, a.cfg, Options{Services: new(echo).register})
-		if want := `open node: route "test.Echo": the program serves it itself`; err == nil || err.Error() != want {
+		if want := `open node: route "test.Echo": the service is already registered in Options.Services`; err == nil || err.Error() != want {
 			t.Errorf("got %v, want %s", err, want)
 		}
 	})

@@ -14,12 +14,18 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// ErrSource is a signature that a program publishes on a node whose signature is of the samples in its folder. Nothing was changed.
-var ErrSource = errors.New("this node's signature is of its own samples: signature.source is not " + config.SourceApplication)
+// ErrSource is returned by [Node.Publish] if signature.source is not "application". Such a node
+// computes its data signature from its own samples.
+var ErrSource = errors.New("this node computes its data signature from its own samples; set signature.source to " +
+	config.SourceApplication)
 
-// Publish says what a program's data come to, in numbers of its own: a mean, a histogram and a count of samples. It is this node's sign of
-// life, where signature.source is application: call it once each signature.period from where the program does its work, not
-// from a timer beside it, also when nothing has changed. The sequence is that of the beat that it made.
+// Publish sets the node's data signature from a mean, histogram and sample count that the
+// application computed, and produces a heartbeat. It returns the heartbeat's sequence number. It
+// fails with [ErrSource] unless signature.source is "application".
+//
+// Call Publish once every signature.period, even if the data has not changed. Call it from the code
+// that does the application's work rather than from a separate timer, so that peers can detect when
+// that code hangs.
 func (n *Node) Publish(ctx context.Context, mean, histogram []float64, count uint64) (sequence uint64, err error) {
 	if n.life.over() {
 		return 0, fmt.Errorf("publish signature: %w", ErrStopped)
@@ -83,7 +89,7 @@ func (n *Node) publishData() {
 			err = nil // the loop did it a moment ago, as the process had slept
 		}
 		if err != nil && err.Error() != last {
-			n.log.Error("no sign of life could be made", "error", err)
+			n.log.Error("failed to publish heartbeat", "error", err)
 		}
 		last = ""
 		if err != nil {
@@ -102,12 +108,13 @@ func (n *Node) catchUp(now time.Time) {
 		_, err = n.machine.Publish(now, sum.Signature())
 	}
 	if err != nil && !errors.Is(err, gossip.ErrHasty) {
-		n.log.Error("no sign of life could be made", "error", err)
+		n.log.Error("failed to publish heartbeat", "error", err)
 	}
 }
 
-// ShowSignature is the signature of a peer in full, asked of itself, or this node's for the zero ID. Of a peer that cannot be asked it is
-// the short form that it told last.
+// ShowSignature fetches the full data signature of a peer, or returns this node's own if id is
+// zero. If the peer cannot be reached, ShowSignature returns the abbreviated data signature that
+// the peer last sent through gossip.
 func (n *Node) ShowSignature(ctx context.Context, id pki.ID) (admin.Signature, error) {
 	m, err := n.membership()
 	if err != nil {
@@ -126,7 +133,7 @@ func (n *Node) ShowSignature(ctx context.Context, id pki.ID) (admin.Signature, e
 			return n.signatureOf(ctx, m, p, s.Signature), nil
 		}
 	}
-	return admin.Signature{}, fmt.Errorf("show signature: %w: no peer %s", admin.ErrInvalid, id.Short())
+	return admin.Signature{}, fmt.Errorf("show signature: %w: unknown peer %s", admin.ErrInvalid, id.Short())
 }
 
 // signatureOf asks the peer. What it answers is shown and not kept: exchanges bring what is kept.
@@ -154,7 +161,7 @@ func (m *member) full(ctx context.Context, e *view.Entry) (*view.Summary, error)
 	}
 	resp, ok := answer.(gossip.SignatureResponse)
 	if !ok || resp.Full != nil && resp.Full.ID != e.ID {
-		return nil, errors.New("it told another node's signature")
+		return nil, errors.New("peer returned the data signature of a different node")
 	}
 	return resp.Full, nil
 }

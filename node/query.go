@@ -11,8 +11,11 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// HandleQuery has a handler answer the queries of a name, from any member: 1 to 63 characters of a-z 0-9 - and . (package fanout has the
-// bounds). A node passes on also those that it has no handler for.
+// HandleQuery registers h as the handler for queries with the given name. Any member can send such
+// a query. A name consists of 1 to 63 lowercase letters, digits, hyphens and dots, and can be
+// registered only once. See [QueryHandler] for an example and package [fanout] for the limits.
+//
+// A node forwards queries to its peers even if it has no handler for them.
 func (n *Node) HandleQuery(name string, h fanout.Handler) error {
 	if n.life.over() {
 		return ErrStopped
@@ -20,8 +23,13 @@ func (n *Node) HandleQuery(name string, h fanout.Handler) error {
 	return n.queries.Handle(name, h)
 }
 
-// Query asks the network by the fan-out: this node, some peers of its query order, and whom these ask in turn. It returns when all that were
-// asked have answered or the time is over, with what has come until then. Peers without a handler of the query's name are not in it.
+// Query runs q on this node and sends it to a few peers from the query order, which forward it in
+// turn. It blocks until all queried peers have responded or q.Budget expires, and returns the
+// answers received by then. The result can be incomplete even if the error is nil. Nodes without a
+// handler for q.Name are omitted unless q.Links is set.
+//
+// Query returns [ErrInvalid] if q is invalid, and [ErrBusy] if this node has too many queries in
+// progress.
 func (n *Node) Query(ctx context.Context, q fanout.Query) (fanout.Result, error) {
 	if _, err := n.membership(); err != nil {
 		return fanout.Result{}, fmt.Errorf("query: %w", err)

@@ -127,7 +127,7 @@ func TestLongQueries(t *testing.T) {
 			t.Errorf("%v, then %v: %d answers", err, end, len(step.GetAnswers().GetAnswers()))
 		}
 		for _, a := range step.GetAnswers().GetAnswers() {
-			if got, want := fmt.Sprintf("%d %s", len(a.GetBody()), a.GetError()), "0 the answer is too long for an older node on its way"; got != want && (a.GetName() != "n6" || got != "1000 ") {
+			if got, want := fmt.Sprintf("%d %s", len(a.GetBody()), a.GetError()), "0 answer is too large to return through a node that runs an older g2g version"; got != want && (a.GetName() != "n6" || got != "1000 ") {
 				t.Errorf("%s: %s", a.GetName(), got)
 			}
 		}
@@ -176,13 +176,13 @@ func TestHostileQueries(t *testing.T) {
 			return &gossippb.QueryRequest{Id: make([]byte, 16), Name: "who", Fanout: 3, BudgetUs: 1_000_000, Hops: 1}
 		}
 		for want, change := range map[string]func(*gossippb.QueryRequest){
-			"InvalidArgument read query: 4294967295 hops where 1 to 16 are allowed":               func(q *gossippb.QueryRequest) { q.Hops = math.MaxUint32 },
-			"InvalidArgument read query: fan-out of 4294967295 where 1 to 16 are allowed":         func(q *gossippb.QueryRequest) { q.Fanout = math.MaxUint32 },
-			"InvalidArgument read query: time of 0s where more than 0 and at most 30s is allowed": func(q *gossippb.QueryRequest) { q.BudgetUs = 0 },
-			"InvalidArgument read query: time of 2562047h47m16.854775s where more than 0 and at most 30s is allowed": func(q *gossippb.QueryRequest) {
+			"InvalidArgument read query: hop count 4294967295 is out of range (1 to 16)":                func(q *gossippb.QueryRequest) { q.Hops = math.MaxUint32 },
+			"InvalidArgument read query: fan-out 4294967295 is out of range (1 to 16)":                  func(q *gossippb.QueryRequest) { q.Fanout = math.MaxUint32 },
+			"InvalidArgument read query: timeout 0s is out of range (must be positive and at most 30s)": func(q *gossippb.QueryRequest) { q.BudgetUs = 0 },
+			"InvalidArgument read query: timeout 2562047h47m16.854775s is out of range (must be positive and at most 30s)": func(q *gossippb.QueryRequest) {
 				q.BudgetUs = math.MaxUint64
 			},
-			"InvalidArgument read query: question of 65537 bytes is over the bound of 65536":     func(q *gossippb.QueryRequest) { q.Question = make([]byte, 65537) },
+			"InvalidArgument read query: payload is too large: 65537 bytes (limit 65536)":        func(q *gossippb.QueryRequest) { q.Question = make([]byte, 65537) },
 			"InvalidArgument read query: ID of 15 bytes where 16 are needed":                     func(q *gossippb.QueryRequest) { q.Id = q.Id[1:] },
 			`InvalidArgument read query: query name "a b": only a-z 0-9 - and . may stand in it`: func(q *gossippb.QueryRequest) { q.Name = "a b" },
 			"ResourceExhausted grpc: received message larger than max (1000035 vs. 66560)":       func(q *gossippb.QueryRequest) { q.Question = make([]byte, 1_000_000) },

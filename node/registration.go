@@ -137,11 +137,11 @@ func dialable(address, observed string) error {
 	from, err := netip.ParseAddr(observed)
 	switch {
 	case to.IsUnspecified() || to.IsMulticast():
-		return fmt.Errorf("address %s is nobody's", address)
+		return fmt.Errorf("address %s is not a unicast address", address)
 	case to.IsLoopback() && (err != nil || !from.IsLoopback()):
-		return fmt.Errorf("address %s is loopback, the joiner came from %s", address, observed)
+		return fmt.Errorf("refusing to dial loopback address %s for a node that connected from %s", address, observed)
 	case to.IsLinkLocalUnicast() && (err != nil || !from.IsLinkLocalUnicast()):
-		return fmt.Errorf("address %s is link-local, the joiner came from %s", address, observed)
+		return fmt.Errorf("refusing to dial link-local address %s for a node that connected from %s", address, observed)
 	}
 	return nil
 }
@@ -180,7 +180,7 @@ func (n doors) DialBack(ctx context.Context, contact *view.Contact, observed str
 	if err != nil {
 		n.events.tell(gossip.Notice{
 			Kind: gossip.KindUnreached, Severity: gossip.Warning, Peer: contact.ID, Name: contact.Name,
-			Detail: fmt.Sprintf("admitted here, but %v", err),
+			Detail: fmt.Sprintf("joined through this node but is not reachable: %v", err),
 		})
 	}
 	return err
@@ -189,7 +189,8 @@ func (n doors) DialBack(ctx context.Context, contact *view.Contact, observed str
 func (n *Node) dialBack(ctx context.Context, contact *view.Contact, observed string) error {
 	addresses := slices.DeleteFunc(slices.Clone(contact.Addresses), func(a string) bool { return dialable(a, observed) != nil })
 	if len(addresses) == 0 {
-		return fmt.Errorf("dial back: none of %v can be dialled from here", contact.Addresses)
+		return fmt.Errorf("dial back: none of the advertised addresses %v can be dialed from the accepting node",
+			contact.Addresses)
 	}
 	m := n.member.Load()
 	conn, err := m.pool.Conn(contact.ID, addresses)

@@ -10,8 +10,9 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// Reload makes the settings count that can change while the node runs (config.Key.Live). The others wait for its next start.
-// On error nothing has changed.
+// Reload applies the settings in cfg that can change at run time (see the Live field of
+// [config.Key]). Changing any other setting requires a restart. If Reload returns an error, the
+// configuration is unchanged.
 func (n *Node) Reload(ctx context.Context, cfg config.Config) error {
 	if err := cfg.Validate(); err != nil {
 		return fmt.Errorf("reload: %w", err)

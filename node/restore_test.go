@@ -58,7 +58,7 @@ func TestStolenDiskIsNoticed(t *testing.T) {
 
 // twinErrors are what a node was told of two nodes with one identity, without the warning that a restored backup gives, too.
 func (a *actor) twinErrors() []string {
-	return slices.DeleteFunc(slices.Clone(a.notices(gossip.KindClone)), func(detail string) bool { return strings.HasPrefix(detail, "peers hold a newer contact") })
+	return slices.DeleteFunc(slices.Clone(a.notices(gossip.KindClone)), func(detail string) bool { return strings.HasPrefix(detail, "peers have a newer member record") })
 }
 
 // The fault: a node is started several times in a row, and then a copy of its folder, too. Its peers take no more new contacts of it for a while, so what
@@ -145,7 +145,9 @@ func TestTwoCopiesOfAClient(t *testing.T) {
 		clone.start()
 		for _, a := range []*actor{n1, clone} {
 			w.until(time.Minute, a.name+" hears of the other", func() bool {
-				return slices.ContainsFunc(a.notices(gossip.KindClone), func(detail string) bool { return strings.HasPrefix(detail, "a second node runs") })
+				return slices.ContainsFunc(a.notices(gossip.KindClone), func(detail string) bool {
+					return strings.HasPrefix(detail, "a second node is using this node's identity")
+				})
 			})
 		}
 		clone.cut.Store(true) // it falls silent

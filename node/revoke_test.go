@@ -242,7 +242,7 @@ func TestServicesOfTheOperator(t *testing.T) {
 			t.Fatal(err)
 		}
 		w.until(3*time.Second, "the peer no longer names it", named(0))
-		if err := a.RemoveService(context.Background(), shared); err == nil || !strings.Contains(err.Error(), "no such service was added here") {
+		if err := a.RemoveService(context.Background(), shared); err == nil || !strings.Contains(err.Error(), "not a seed address that was added to this node at run time") {
 			t.Errorf("removed twice: %v", err)
 		}
 		haltAll(nodes)
@@ -269,7 +269,7 @@ func TestObservedAddress(t *testing.T) {
 			}
 			// Its operator can read what failed.
 			told := strings.Join(inner.notices(gossip.KindAddress), "; ")
-			if missed := "did not reach it at " + want; forwarded == strings.Contains(told, missed) || strings.Count(told, missed) > 1 {
+			if missed := want + " is not advertised"; forwarded == strings.Contains(told, missed) || strings.Count(told, missed) > 1 {
 				t.Errorf("forwarded %t: it is told %q", forwarded, told)
 			}
 			if forwarded {
@@ -297,7 +297,7 @@ func TestDialBackFails(t *testing.T) {
 			t.Errorf("%v, warning %q", err, joined.Warning)
 		}
 		told := strings.Join(f.notices(gossip.KindUnreached), "; ")
-		if !strings.Contains(told, "admitted here, but dial back to [nowhere.example:7401]: ") {
+		if !strings.Contains(told, "joined through this node but is not reachable: dial back to [nowhere.example:7401]: ") {
 			t.Errorf("the acceptor is told %q", told)
 		}
 		w.allAlive(10*time.Second, []*actor{f, n}, 1) // it calls by itself

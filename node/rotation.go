@@ -40,8 +40,8 @@ func (r renewal) due(now time.Time) bool { return !now.Before(r.at) || now.Befor
 func (n *Node) rotate(now time.Time) error {
 	n.renewal = renewal{begins: now.Round(0), at: now.Round(0).Add(time.Minute)} // when it is tried again, if this fails
 	if _, err := n.machine.Rotate(now); err != nil {
-		n.log.Error("rotate leaf", "error", err)
-		return fmt.Errorf("rotate leaf: %w", err)
+		n.log.Error("failed to rotate certificate", "error", err)
+		return fmt.Errorf("renew certificate: %w", err)
 	}
 	n.turn(nil) // the epoch is on disk before a leaf carries it
 	return n.fatal
@@ -55,10 +55,11 @@ func (n *Node) renew(now time.Time) {
 		return
 	}
 	if err := n.mint(now, m.genesis, *m.chain.Load(), epoch); err != nil {
-		n.log.Error("mint leaf", "error", err)
+		n.log.Error("failed to create certificate", "error", err)
 		return
 	}
-	n.events.tell(gossip.Notice{Kind: gossip.KindRotated, Severity: gossip.Info, Detail: fmt.Sprintf("epoch %d", epoch)})
+	n.events.tell(gossip.Notice{Kind: gossip.KindRotated, Severity: gossip.Info,
+		Detail: fmt.Sprintf("new certificate, epoch %d", epoch)})
 }
 
 // mint makes the leaf of an epoch and sets the time of its renewal.
@@ -76,8 +77,12 @@ func (n *Node) mint(now time.Time, genesis pki.Genesis, chain pki.Chain, epoch u
 	return nil
 }
 
-// Rotate renews the leaf now. With revoke every older leaf of this node is refused from then on, on open connections too: the
-// peers of the client set are shown the new leaf first, so that none of them loses this node.
+// Rotate replaces the node's TLS certificate immediately.
+//
+// If revoke is true, Rotate also revokes all of the node's earlier certificates, and peers reject
+// them even on established connections. Use this if a certificate's key has leaked. To stay
+// connected, the node first reconnects to the peers in its connection pool with the new
+// certificate.
 func (n *Node) Rotate(ctx context.Context, revoke bool) (admin.Rotated, error) {
 	m, err := n.membership()
 	if err != nil {
@@ -98,7 +103,7 @@ func (n *Node) Rotate(ctx context.Context, revoke bool) (admin.Rotated, error) {
 		out.MinEpoch = machine.Contact().MinEpoch
 	})
 	if err != nil || fault != nil {
-		return admin.Rotated{}, fmt.Errorf("rotate: revoke: %w", firstOf(err, fault))
+		return admin.Rotated{}, fmt.Errorf("rotate: revoke earlier certificates: %w", firstOf(err, fault))
 	}
 	return out, nil
 }
@@ -142,7 +147,11 @@ func (n *Node) pingOnce(ctx context.Context, m *member, id pki.ID) (time.Duratio
 	return rtt, m.pool.WithHandshakeError(id, err)
 }
 
-// Ping measures the round trip to a peer count times. The first call makes the connection warm and is not told.
+// Ping measures the RTT to a peer count times, and calls tell with the RTT or the error of each
+// attempt. If tell returns an error, Ping stops and returns that error.
+//
+// Ping first makes one unreported call to establish the connection, and returns [ErrUnreachable] if
+// that call fails.
 func (n *Node) Ping(ctx context.Context, id pki.ID, count int, tell func(time.Duration, error) error) error {
 	m, err := n.membership()
 	if err != nil {

@@ -32,13 +32,19 @@ func (c carrier) Lend(peer pki.ID, addresses []string, anew func()) (client.Loan
 	return loan, nil
 }
 
-// NewClient gives a connection to the peers that serve a service: target is g2g:///pkg.Service. Calls are spread over some that are near, and go to
-// farther ones when these fail (package client says exactly how); with g2g:///pkg.Service?pick=order each goes to the first of the query order. Connections are made when
-// there are calls, in the node's client set, and closed after a minute without. Calls fail at once with Unavailable while no peer serves it or can be
-// reached, unless grpc.WaitForReady says otherwise. This node itself is never called.
+// NewClient returns a load-balanced connection to the peers that serve a gRPC service. The target
+// has the form "g2g:///pkg.Service". The caller must close the connection.
 //
-// The connection is the caller's, to be closed. Options come before the node's own; a service config may name retries for methods, and
-// client.Policy as the policy.
+// Calls are spread over a few nearby peers and fail over to more distant ones. With
+// "g2g:///pkg.Service?pick=order", each call goes to the first available peer in the query order
+// instead. Calls never go to this node itself. See package [client] for details.
+//
+// Connections to peers are opened on demand in the node's connection pool, and unneeded ones are
+// closed after a minute without calls. If no reachable peer serves the service, calls fail
+// immediately with code Unavailable unless they use [grpc.WaitForReady].
+//
+// The node's own dial options are applied after options and take precedence. A custom service
+// config, for example one with a retry policy, should select [client.Policy] as its load balancer.
 func (n *Node) NewClient(target string, options ...grpc.DialOption) (*grpc.ClientConn, error) {
 	if _, err := client.ServiceOf(target); err != nil {
 		return nil, fmt.Errorf("new client: %w", err)
@@ -51,8 +57,9 @@ func (n *Node) NewClient(target string, options ...grpc.DialOption) (*grpc.Clien
 	return grpc.NewClient(target, append(append([]grpc.DialOption{first}, options...), own...)...)
 }
 
-// DialOptions are for programs that call grpc.NewClient themselves, with a target g2g:///pkg.Service and a service config that names
-// client.Policy (client.ServiceConfig).
+// DialOptions returns the options that a program needs in order to call [grpc.NewClient] directly
+// instead of using [Node.NewClient]. Use them with a target of the form "g2g:///pkg.Service" and a
+// service config that selects [client.Policy], such as [client.ServiceConfig].
 func (n *Node) DialOptions() ([]grpc.DialOption, error) {
 	options, err := n.serviceOptions()
 	if err != nil {

@@ -263,11 +263,11 @@ func TestNobodyServesIt(t *testing.T) {
 		w.allAlive(10*time.Second, []*actor{f, n1}, 1)
 		for target, want := range map[string]string{
 			"g2g:///a/b":         `new client: target "g2g:///a/b": service name "a/b": its parts are letters, digits and _, no digit first`,
-			"g2g://host/pkg.A":   `new client: target "g2g://host/pkg.A": not like g2g:///pkg.Service`,
-			"dns:///example:443": `new client: target "dns:///example:443": not like g2g:///pkg.Service`,
+			"g2g://host/pkg.A":   `new client: target "g2g://host/pkg.A": expected the form g2g:///pkg.Service`,
+			"dns:///example:443": `new client: target "dns:///example:443": expected the form g2g:///pkg.Service`,
 
-			"g2g:///pkg.A?pick=far":               `new client: target "g2g:///pkg.A?pick=far": pick is "far"; want near or order`,
-			"g2g:///pkg.A?pick=near&pick=order":   `new client: target "g2g:///pkg.A?pick=near&pick=order": pick is "near and order"; want near or order`,
+			"g2g:///pkg.A?pick=far":               `new client: target "g2g:///pkg.A?pick=far": invalid pick value "far" (valid values: near, order)`,
+			"g2g:///pkg.A?pick=near&pick=order":   `new client: target "g2g:///pkg.A?pick=near&pick=order": invalid pick value "near and order" (valid values: near, order)`,
 			"g2g:///pkg.A?pick=order&Colour=blue": `new client: target "g2g:///pkg.A?pick=order&Colour=blue": service "pkg.A?Colour=blue": tag "Colour=blue": a key has 1 to 63 of a-z, 0-9, -, _ and ., the first and last a letter or digit`,
 		} {
 			if _, err := f.NewClient(target); err == nil || err.Error() != want {
@@ -276,7 +276,7 @@ func TestNobodyServesIt(t *testing.T) {
 		}
 		conn := n1.newClient("test.Other")
 		err := shoutAt(context.Background(), conn)
-		if status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), "no peer in the query order serves test.Other") {
+		if status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), "no available peer serves test.Other") {
 			t.Errorf("got %v", err)
 		}
 		_ = conn.Close()

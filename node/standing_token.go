@@ -128,30 +128,30 @@ func (n *Node) watchMembership(now time.Time) {
 			return
 		}
 		n.events.tell(gossip.Notice{Kind: gossip.KindMembership, Severity: gossip.Warning, Detail: fmt.Sprintf(
-			"it ends at %s: %s", time.Unix(until, 0).UTC().Format(time.DateTime+" UTC"), why)})
+			"this node's membership expires at %s; %s", time.Unix(until, 0).UTC().Format(time.DateTime+" UTC"), why)})
 	})
 }
 
 // renewNow tells why there is no longer membership.
 func (n *Node) renewNow() (why string) {
 	if n.opt.Renew == nil {
-		return "start the node with a newer standing token: g2g serve --join @FILE"
+		return "restart the node with a newer standing token: g2g serve --join @FILE"
 	}
 	text, err := n.opt.Renew()
 	if err != nil {
-		return fmt.Sprintf("a newer standing token is needed: %v", err)
+		return fmt.Sprintf("renewal requires a newer standing token: %v", err)
 	}
 	token, err := pki.ParseToken(text)
 	if err != nil {
-		return fmt.Sprintf("a newer standing token is needed: %v", err)
+		return fmt.Sprintf("renewal requires a newer standing token: %v", err)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), gossip.CallTimeout)
 	defer cancel()
 	switch renewed, err := n.renewBy(ctx, token); {
 	case err != nil:
-		return fmt.Sprintf("a newer standing token is needed: %v", err)
+		return fmt.Sprintf("renewal requires a newer standing token: %v", err)
 	case !renewed:
-		return "put a newer standing token in the place of the old one: this node reads it again"
+		return "replace the standing token with a newer one, which this node will load automatically"
 	}
 	return ""
 }

@@ -13,14 +13,20 @@ const (
 	joinAgainMax = 30 * time.Second
 )
 
-// Start opens the folder of a node, runs it, and returns when it is a member of its network and its ports are up. A node that was a member comes
-// back. Another one joins with Options.Token, and tries again until the context ends while no member can be reached; or it founds a network, if
-// Options.Found names one. Without either it is refused with ErrNoNetwork.
+// Start opens the data directory dir and runs a node in the background. It returns once the node is
+// a member of a network and has opened its ports:
 //
-// The context bounds the start alone: Close stops the node, and Done tells that it has ended by itself.
+//   - If dir already belongs to a network, the node resumes its membership.
+//   - Otherwise, if opt.Token is set, the node joins with that token. While no member is reachable,
+//     it retries until ctx is done.
+//   - Otherwise, if opt.Found is set, the node creates a network with that name.
+//   - Otherwise, Start fails with [ErrNoNetwork], unless opt.Unjoined is set.
+//
+// The context applies only to startup. Call [Node.Close] to stop the node, and use [Node.Done] to
+// detect that it has stopped on its own.
 func Start(ctx context.Context, dir string, cfg Config, opt Options) (*Node, error) {
 	if opt.Token != "" && opt.Found != "" {
-		return nil, fmt.Errorf("start node: %w: either a token or the name of a network to found, not both", ErrInvalid)
+		return nil, fmt.Errorf("start node: %w: Options.Token and Options.Found are mutually exclusive", ErrInvalid)
 	}
 	if opt.Found != "" {
 		if _, err := Found(dir, cfg, opt.Found); err != nil && !errors.Is(err, ErrHasNetwork) {
@@ -64,7 +70,7 @@ func (n *Node) enter(ctx context.Context) error {
 	m := n.member.Load()
 	switch {
 	case n.opt.Token == "" && m == nil && !n.opt.Unjoined:
-		return fmt.Errorf("%w: it takes Options.Token, or Options.Found", ErrNoNetwork)
+		return fmt.Errorf("%w; set Options.Token to join one or Options.Found to create one", ErrNoNetwork)
 	case n.opt.Token == "":
 		return nil
 	}
@@ -75,18 +81,18 @@ func (n *Node) enter(ctx context.Context) error {
 	case m == nil:
 		return n.JoinUntil(ctx, token, n.opt.At)
 	case err == nil && token.Network != m.genesis.Network().Pin():
-		return fmt.Errorf("%w, and the token is for another one", ErrHasNetwork)
+		return fmt.Errorf("%w, and the token is for a different network", ErrHasNetwork)
 	case err == nil:
 		if _, err := n.renewBy(ctx, token); err != nil {
-			n.log.Warn("the standing token does not make the membership longer", "error", err)
+			n.log.Warn("failed to extend membership with the standing token", "error", err)
 		}
 		return n.remember(ctx, token.Addresses)
 	}
 	return nil
 }
 
-// JoinUntil joins as Join does, and tries again until the context ends while no member can be reached. It is no error if the node is a member
-// already.
+// JoinUntil is like [Node.Join] but retries with exponential backoff while no member is reachable,
+// until ctx is done. It returns nil if the node is already a member.
 func (n *Node) JoinUntil(ctx context.Context, token Token, at string) error {
 	for pause := joinAgain; ; pause = min(2*pause, joinAgainMax) {
 		joined, err := n.Join(ctx, token, at)
@@ -95,14 +101,15 @@ func (n *Node) JoinUntil(ctx context.Context, token Token, at string) error {
 		}
 		switch {
 		case err == nil && joined.Warning != "":
-			n.log.Warn("the acceptor could not call back: are the Gossip port and the advertised addresses right?", "error", joined.Warning)
+			n.log.Warn("joined, but the acceptor could not connect back; check the gossip port and gossip.advertise",
+				"error", joined.Warning)
 			return nil
 		case errors.Is(err, ErrHasNetwork) || err == nil: // by g2g join, while this was waiting
 			return nil
 		case !errors.Is(err, ErrUnreachable) || errors.Is(err, ErrRefused):
 			return err
 		}
-		n.log.Warn("no member can be reached to join: trying again", "error", err, "after", pause.String())
+		n.log.Warn("cannot reach any member to join, retrying", "error", err, "after", pause.String())
 		select {
 		case <-time.After(pause):
 		case <-n.life.stop:

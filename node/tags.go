@@ -15,10 +15,13 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// What RemoveTags refuses. Nothing was changed.
+// Errors returned by [Node.RemoveTags]. In both cases, no tags are removed.
 var (
-	ErrConfigured = errors.New("it stands in the configuration") // and stays as long as it does
-	ErrNoTag      = admin.ErrNoTag
+	// ErrConfigured means that the tag comes from the configuration and must be removed there.
+	ErrConfigured = errors.New("the tag is set in the configuration and must be removed there")
+
+	// ErrNoTag means that the node has no tag with the given key.
+	ErrNoTag = admin.ErrNoTag
 )
 
 // ownTags are those that were set while the node runs. They go before the configuration's.
@@ -37,10 +40,11 @@ func (o *ownTags) with(configured []string) map[string]string {
 	return tags
 }
 
-// Tags are what this node says of itself.
+// Tags returns a copy of this node's tags, including those set with [Node.SetTags].
 func (n *Node) Tags() map[string]string { return n.tags.with(n.cfg.Load().Tags) }
 
-// SetTags adds or replaces tags, in one change, until the node ends. Peers know of it within a second or two.
+// SetTags atomically adds or replaces tags. These tags override those in the configuration and are
+// lost on restart. Peers see the change within a second or two.
 func (n *Node) SetTags(ctx context.Context, tags map[string]string) error {
 	return n.changeTags(ctx, func(set map[string]string) error {
 		maps.Copy(set, tags)
@@ -48,7 +52,8 @@ func (n *Node) SetTags(ctx context.Context, tags map[string]string) error {
 	})
 }
 
-// RemoveTags undoes SetTags. One of the configuration is refused (ErrConfigured), and one that is not there (ErrNoTag).
+// RemoveTags atomically removes tags that were set with [Node.SetTags]. It returns [ErrConfigured]
+// for a tag that is set only in the configuration, and [ErrNoTag] for a tag that does not exist.
 func (n *Node) RemoveTags(ctx context.Context, keys ...string) error {
 	return n.changeTags(ctx, func(set map[string]string) error { return n.removeTags(set, keys) })
 }
@@ -63,7 +68,7 @@ func (n *Node) removeTags(set map[string]string, keys []string) error {
 		if _, ok := configured[key]; ok {
 			return fmt.Errorf("remove tag %q: %w", key, ErrConfigured)
 		}
-		return fmt.Errorf("remove tag %q: %w: the node does not have it", key, admin.ErrNoTag)
+		return fmt.Errorf("remove tag %q: %w on this node", key, admin.ErrNoTag)
 	}
 	return nil
 }
@@ -101,7 +106,7 @@ func (n *Node) tellTags(now time.Time, machine *gossip.Machine) error {
 	tags := n.Tags()
 	for key := range tags { // the order decides only which fault is told
 		if strings.Contains(key, "=") {
-			return fmt.Errorf("change tags: %w: key %.80q contains =", ErrInvalid, key)
+			return fmt.Errorf("change tags: %w: key %.80q must not contain '='", ErrInvalid, key)
 		}
 	}
 	if err := pki.CheckTags(pki.TagList(tags)); err != nil {

@@ -46,7 +46,7 @@ type taker struct {
 func (n *Node) takeData() {
 	random, err := newRand(n.opt.Random)
 	if err != nil {
-		n.log.Error("no data are taken from peers", "error", err)
+		n.log.Error("failed to start data replication", "error", err)
 		return
 	}
 	t := &taker{node: n, chooser: transfers.NewChooser(random), told: map[gossip.Kind]time.Time{}}
@@ -91,7 +91,7 @@ func (t *taker) step(ctx context.Context) time.Duration {
 		case errors.Is(err, ErrBusy): // it is this node that cannot take any now
 			return lookForData
 		case !errors.Is(err, transport.ErrBusy):
-			t.node.log.Debug("no data were taken", "peer", next.ID.Short(), "error", err)
+			t.node.log.Debug("failed to fetch data from peer", "peer", next.ID.Short(), "error", err)
 			return 0
 		}
 	}
@@ -107,8 +107,8 @@ func (t *taker) transfer(ctx context.Context, items Items, from transfers.Candid
 		return 0, err
 	}
 	if err == nil && len(have) > transport.MaxHave {
-		err = fmt.Errorf("Items.Have gave %d bytes, over the bound of %d", len(have), transport.MaxHave)
-		t.node.log.Warn("no data are taken", "error", err)
+		err = fmt.Errorf("Items.Have returned %d bytes (limit %d)", len(have), transport.MaxHave)
+		t.node.log.Warn("cannot request data from peers", "error", err)
 	}
 	if err != nil {
 		t.chooser.Ended(time.Now(), from, 0, 0)
@@ -134,7 +134,8 @@ func (t *taker) transfer(ctx context.Context, items Items, from transfers.Candid
 	switch {
 	case refused != nil && isPeersFault(ctx, items, refused):
 		t.chooser.Misbehaved(time.Now(), from)
-		t.tell(time.Now(), gossip.Notice{Kind: gossip.KindMisbehaved, Severity: gossip.Warning, Peer: from.ID, Detail: fmt.Sprintf("it gave data that were refused: %v", refused)})
+		t.tell(time.Now(), gossip.Notice{Kind: gossip.KindMisbehaved, Severity: gossip.Warning, Peer: from.ID,
+			Detail: fmt.Sprintf("rejected data from this peer: %v", refused)})
 	case errors.Is(err, transport.ErrBusy), errors.Is(refused, ErrBusy):
 		t.chooser.Busy(time.Now(), from)
 	case err == nil && walk != nil && walk.midway(from.ID):
@@ -166,7 +167,7 @@ func (t *taker) news(now time.Time, fresh int, givers []transfers.Candidate) {
 			sum += g.Distance
 		}
 		t.heard = t.tell(now, gossip.Notice{Kind: gossip.KindDiffering, Severity: gossip.Info, Detail: fmt.Sprintf(
-			"the data of peers differ from this node's by %.3f in the mean: taking what it lacks", sum/float64(len(givers)))})
+			"fetching missing data from peers (mean divergence %.3f)", sum/float64(len(givers)))})
 	}
 	t.items, t.latest = t.items+fresh, now
 }
@@ -179,7 +180,8 @@ func (t *taker) quiet(now time.Time) {
 	}
 	if t.heard {
 		t.node.events.tell(gossip.Notice{Kind: gossip.KindAlike, Severity: gossip.Info, Detail: fmt.Sprintf(
-			"%d items taken in %s: no peer has more for now", t.items, max(t.latest.Sub(t.began), time.Second).Round(time.Second))})
+			"fetched %d items in %s; peers are offering no more new data",
+			t.items, max(t.latest.Sub(t.began), time.Second).Round(time.Second))})
 	}
 	t.began = time.Time{}
 }

@@ -16,7 +16,40 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// Items are a program's data.
+// Items is the interface that an application implements to replicate its own data. An item is an
+// opaque byte string. The node chooses the peer, the time and the size of each transfer, and the
+// application chooses its content. Items is an alias for [admin.Items] and has these methods:
+//
+//	Have(ctx context.Context, from ID) ([]byte, error)
+//	Offer(ctx context.Context, to ID, have []byte, room int) ([][]byte, error)
+//	Accept(ctx context.Context, from ID, items [][]byte) (fresh int, err error)
+//	Accepted(to ID, items [][]byte)
+//
+// A node pulls items from a peer in four steps:
+//
+//   - Have runs on the receiver. It describes the local data so that the sender can skip it. The
+//     application defines the format. The result may be empty and must not exceed 4 KiB.
+//   - Offer runs on the sender with the result of Have, and returns the items to send. They must
+//     fit in room bytes (at most 56 KiB), counting 4 extra bytes per item. The first item that does
+//     not fit is dropped, along with all later ones. Do not modify the items afterward.
+//   - Accept runs on the receiver. It stores the items and returns how many were new. An error
+//     rejects the whole batch, and the node stops requesting data from that peer for an hour.
+//     Return [ErrBusy] to decline a batch without this penalty.
+//   - Accepted runs on the sender once the receiver has accepted the items. It can be a no-op.
+//     Never delete offered items before this call. Deleting them afterward is safe only if the
+//     receiver cannot offer them back, because otherwise both nodes may delete their copies.
+//
+// The methods are called concurrently and must return when ctx is done. A transfer times out after
+// 2 seconds.
+//
+// To enable replication, set Options.Items and select the "application" source:
+//
+//	cfg := node.DefaultConfig()
+//	cfg.Signature.Source = "application"
+//	n, err := node.Start(ctx, dir, cfg, node.Options{Token: token, Items: myStore})
+//
+// Then call [Node.Publish] regularly. Nodes transfer items only while their data signatures differ,
+// so a change that does not affect the data signature is not replicated.
 type Items = admin.Items
 
 const (
@@ -91,7 +124,7 @@ func (n doors) Attach(items admin.Items) (detach func(), err error) {
 	}
 	end, err := n.trade.attach(items)
 	if err != nil {
-		return nil, fmt.Errorf("exchange items: another program does already: %w", err)
+		return nil, fmt.Errorf("exchange items: another application is already attached: %w", err)
 	}
 	give := func(_ time.Time, m *gossip.Machine) {
 		if m != nil {

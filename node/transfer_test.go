@@ -100,7 +100,7 @@ func TestFewNewSamplesSpread(t *testing.T) {
 			t.Error("nobody was told that data differ")
 		}
 		w.pass(time.Minute)
-		if got := nodes[2].notices(gossip.KindAlike); len(got) == 0 || !strings.Contains(got[0], "8000 items taken") && !strings.Contains(got[0], "8003 items taken") {
+		if got := nodes[2].notices(gossip.KindAlike); len(got) == 0 || !strings.Contains(got[0], "fetched 8000 items") && !strings.Contains(got[0], "fetched 8003 items") {
 			t.Errorf("told of %q", got)
 		}
 		for _, n := range []*actor{f, nodes[1]} {
@@ -511,7 +511,7 @@ func TestProgramSaysTooMuch(t *testing.T) {
 			w.pass(time.Second)
 		}
 		haltAll([]*actor{f, n})
-		if !strings.Contains(log.String(), "Items.Have gave 4097 bytes, over the bound of 4096") {
+		if !strings.Contains(log.String(), "Items.Have returned 4097 bytes (limit 4096)") {
 			t.Errorf("the log has nothing of it:\n%s", log)
 		}
 	})

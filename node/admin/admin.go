@@ -1,4 +1,6 @@
-// Package admin serves the admin API of one node from its snapshots, over a unix socket in the node's folder.
+// Package admin serves a node's admin API on a Unix socket in its data directory. The g2g commands
+// and local programs use this API to inspect and control a running node. Requests for the node's
+// state are answered from immutable snapshots.
 package admin
 
 import (
@@ -12,15 +14,15 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// What a node answers, for callers of the API to branch on. A node wraps them; the text that people see is the whole error's.
-// None of them changed anything.
+// Errors that a node returns, usually wrapped with more detail. Test for them with [errors.Is]. An
+// operation that fails with one of these errors has changed nothing.
 var (
-	ErrNoNetwork   = errors.New("this node has no network")
-	ErrHasNetwork  = errors.New("this node has a network already")
-	ErrRefused     = errors.New("refused")                  // by an acceptor or a nominator
-	ErrUnreachable = errors.New("nobody could be reached")  // at the addresses of a token
-	ErrInvalid     = errors.New("the request is not valid") // the caller's fault
-	ErrBusy        = errors.New("the node is busy")         // its inbox is full
+	ErrNoNetwork   = errors.New("this node has not joined a network")
+	ErrHasNetwork  = errors.New("this node already belongs to a network")
+	ErrRefused     = errors.New("refused")             // an acceptor or nominator rejected the request
+	ErrUnreachable = errors.New("peer is unreachable") // no address of the token or peer responded
+	ErrInvalid     = errors.New("invalid request")     // the caller passed an invalid argument
+	ErrBusy        = errors.New("the node is busy")    // the node is overloaded; retry later
 	ErrNoTag       = errors.New("no such tag")
 )
 
@@ -75,40 +77,48 @@ type Node interface {
 	Leave(ctx context.Context) error
 }
 
-// Items are data that the members of a network exchange until they have a similar view. The node decides with whom, how often and how much; the
-// program decides what. Its methods are called from several goroutines, and have as long as their context.
+// Items is the interface through which a node replicates an application's data. The node chooses
+// the peer, the time and the size of each transfer, and the application chooses its content. The
+// methods are called concurrently and must return when their context is done.
 type Items interface {
-	// Have says what is there, in the program's own words, so that a peer need not send it; at most 4 KiB, and none will do.
+	// Have describes the local data so that the peer from can avoid sending it again. The
+	// application defines the format. The result may be empty and must not exceed 4 KiB.
 	Have(ctx context.Context, from pki.ID) ([]byte, error)
-	// Offer gives items to a peer that has what it says, at most room bytes of them. Peers ask at the same time. The items are not to be changed later.
+
+	// Offer returns the items to send to a peer whose Have method returned have. The items must fit
+	// in room bytes, counting 4 extra bytes per item, and must not be modified afterward.
 	Offer(ctx context.Context, to pki.ID, have []byte, room int) ([][]byte, error)
-	// Accept takes what a peer offered, and tells how many of the items were new. An error refuses them all: the peer is not asked again for long.
+
+	// Accept stores the items that a peer offered and returns how many were new. An error rejects
+	// the whole batch, and the node stops requesting data from that peer for an hour.
 	Accept(ctx context.Context, from pki.ID, items [][]byte) (fresh int, err error)
-	// Accepted tells that items which were offered are in good hands. Only now may copies of them be dropped here.
+
+	// Accepted reports that a peer accepted the items that Offer returned. An application that
+	// moves items instead of copying them must keep them at least until this call.
 	Accepted(to pki.ID, items [][]byte)
 }
 
-// A Picture is what a node knows at one moment. It is immutable.
+// A Picture is a snapshot of a node's state. Callers must not modify it.
 type Picture struct {
-	Gossip          *gossip.Snapshot // nil without a network
-	ID              pki.ID
-	Name            string
-	Genesis         pki.Genesis
-	Chain           pki.Chain
-	Version         string
-	Started         time.Time
-	Now             time.Time
-	GossipAddress   string // as bound; empty without a listener
-	RegisterAddress string
-	AdminAddress    string
-	Leaf            pki.LeafClaims
-	Leaves          map[pki.ID]pki.LeafClaims // as connections showed them
-	TakeRate        uint64                    // bytes of data a second, lately
-	GiveRate        uint64
-	DataReceived    int // samples that came from peers
-	Tags            []Tag
-	DiskError       string // why the folder's disk takes no writes now; empty while it does
-	Leaving         bool   // the node stops, and takes no new calls soon
+	Gossip          *gossip.Snapshot          // peers and gossip state; nil before joining
+	ID              pki.ID                    // this node's ID
+	Name            string                    // this node's name
+	Genesis         pki.Genesis               // the network's genesis record
+	Chain           pki.Chain                 // this node's admission chain
+	Version         string                    // version of the program
+	Started         time.Time                 // when the node was opened
+	Now             time.Time                 // when the snapshot was taken
+	GossipAddress   string                    // bound gossip address; empty if not listening
+	RegisterAddress string                    // bound registration address, if any
+	AdminAddress    string                    // path of the admin socket, if any
+	Leaf            pki.LeafClaims            // this node's current certificate
+	Leaves          map[pki.ID]pki.LeafClaims // peer certificates seen in TLS handshakes
+	TakeRate        uint64                    // recent inbound replication, in bytes per second
+	GiveRate        uint64                    // recent outbound replication, in bytes per second
+	DataReceived    int                       // number of samples received from peers
+	Tags            []Tag                     // this node's tags, sorted by key
+	DiskError       string                    // why the disk is not writable; empty if it is
+	Leaving         bool                      // whether the node is shutting down
 }
 
 // A RuleRequest asks for a ruling on a peer or on a token. See EvictRequest in admin.proto.
@@ -124,75 +134,75 @@ type Ruled struct {
 	Network pki.NetworkID
 }
 
-// A Tag is what a node says of itself.
+// A Tag is a key=value label that a node sets on itself.
 type Tag struct {
 	Key, Value string
-	Origin     string // config or set
+	Origin     string // "config" if from the configuration, "set" if set at run time
 }
 
-// Joined is what became of a registration that was accepted.
+// Joined is the result of a successful join.
 type Joined struct {
-	Network   pki.NetworkID
-	Acceptor  pki.ID
-	Nominator pki.ID
-	Mode      pki.Mode
-	Depth     int
-	Warning   string // why the acceptor could not dial back; empty if it could
-	Observed  string // this node's address as the acceptor saw it
+	Network   pki.NetworkID // the network that the node joined
+	Acceptor  pki.ID        // the member that handled the registration
+	Nominator pki.ID        // the signer of this node's admission
+	Mode      pki.Mode      // the mode that the token granted
+	Depth     int           // length of this node's admission chain
+	Warning   string        // why the acceptor could not connect back; empty on success
+	Observed  string        // this node's address as seen by the acceptor
 }
 
-// Founded is what founding a network made.
+// Founded describes a newly created network and its first node.
 type Founded struct {
 	ID          string
 	Network     string
 	Name        string
 	Files       []string
-	ServerToken string // empty where the Registration address is not known before the node runs
+	ServerToken string // empty if the registration address is unknown until the node runs
 	ClientToken string
 	TokenLife   time.Duration
 }
 
-// EventCounter begins the name of the counter of each kind of event: events_dead.
+// EventCounter is the name prefix of the counters that count events by kind, such as events_dead.
 const EventCounter = "events_"
 
-// A Counter is a number that only grows while the node runs.
+// A Counter is a cumulative count since the node started.
 type Counter struct {
-	Name   string
-	Method string // of gRPC; empty where it is about none
-	Value  uint64
+	Name   string // for example, "handshakes_failed"
+	Method string // the gRPC method; empty if the counter is not per method
+	Value  uint64 // never decreases while the node runs
 }
 
-// Rotated is what became of a rotation.
+// Rotated is the result of a certificate rotation.
 type Rotated struct {
-	Leaf      pki.LeafClaims
-	MinEpoch  uint64 // leaves of this node below it are refused
-	Redialled int    // peers that were shown the new leaf before the old ones were revoked
+	Leaf      pki.LeafClaims // the new certificate
+	MinEpoch  uint64         // lowest epoch that peers still accept; set only when revoking
+	Redialled int            // peers reconnected with the new certificate before revoking
 }
 
-// A Signature is what a node says of its data.
+// A Signature is a node's data signature, with its origin and age.
 type Signature struct {
-	signature.Signature
-	ID         pki.ID
-	Name       string
-	Sequence   uint64
-	Age        time.Duration
-	Published  bool    // false: nothing is known
-	Distance   float64 // to this node's
-	Comparable bool    // or there is none
+	signature.Signature               // embeds Dimension, Mean, Histogram and Count
+	ID                  pki.ID        // the node that published the data signature
+	Name                string        // that node's name
+	Sequence            uint64        // sequence number of that node's latest heartbeat
+	Age                 time.Duration // age of that heartbeat
+	Published           bool          // false if no data signature is known
+	Distance            float64       // divergence from the local data, from 0 to 1
+	Comparable          bool          // whether Distance is valid
 }
 
-// DataStat is how much data there is.
+// DataStat describes the samples that a node stores.
 type DataStat struct {
-	Count     int
-	Dimension int
-	Bytes     int64 // of values
-	Received  int   // samples that came from peers, of all
+	Count     int   // total number of samples
+	Dimension int   // number of values per sample
+	Bytes     int64 // total size of the values
+	Received  int   // how many of the samples came from peers
 }
 
-// Loaded is what became of a load.
+// Loaded is the result of loading samples.
 type Loaded struct {
-	Added      int
-	Duplicates int
-	Stat       DataStat
-	Removed    int // by ReplaceData
+	Added      int      // number of new samples
+	Duplicates int      // number of samples that were already present
+	Stat       DataStat // totals after the load
+	Removed    int      // number of samples that ReplaceData deleted
 }

@@ -47,7 +47,7 @@ func (s *service) PublishSignature(ctx context.Context, pb *adminpb.PublishSigna
 }
 
 // errCut is a load whose stream ends without a commit.
-var errCut = errors.New("load data: the load was not finished: nothing was changed")
+var errCut = errors.New("load data: the stream ended without a commit, so nothing was loaded")
 
 func cut(err error) error {
 	if errors.Is(err, io.EOF) {
@@ -116,7 +116,7 @@ func statOf(stat DataStat) *adminpb.DataStatResponse {
 func (s *service) DrawData(pb *adminpb.DrawDataRequest, stream grpc.ServerStreamingServer[adminpb.Sample]) error {
 	n := int(max(1, pb.GetCount()))
 	if n > maxDrawn {
-		return invalidf("draw data: %d samples are over the bound of %d", n, maxDrawn)
+		return invalidf("draw data: count %d exceeds the limit of %d samples", n, maxDrawn)
 	}
 	samples, err := s.node.DrawData(stream.Context(), n)
 	if err != nil {

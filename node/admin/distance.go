@@ -53,7 +53,7 @@ func (s *service) Why(ctx context.Context, pb *adminpb.WhyRequest) (*adminpb.Why
 			}
 		}
 	}
-	return nil, status.Errorf(codes.NotFound, "why: no peer %s", id)
+	return nil, status.Errorf(codes.NotFound, "why: unknown peer %s", id)
 }
 
 func whyOf(p Picture, peer gossip.Peer) *adminpb.WhyResponse {

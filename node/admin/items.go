@@ -15,7 +15,7 @@ import (
 // Items has a program in any language exchange its data, until it closes the stream.
 func (s *service) Items(stream grpc.BidiStreamingServer[adminpb.ItemsAnswer, adminpb.ItemsTask]) error {
 	if first, err := stream.Recv(); err != nil || first.GetNumber() != 0 {
-		return errors.Join(err, invalidf("items: the first message has no number"))
+		return errors.Join(err, invalidf("items: the first message must have number 0"))
 	}
 	p := &remoteItems{stream: stream, open: map[uint64]chan *adminpb.ItemsAnswer{}}
 	detach, err := s.node.Attach(p)
@@ -91,7 +91,7 @@ func (p *remoteItems) ask(ctx context.Context, task *adminpb.ItemsTask) (*adminp
 		}
 		return answer, nil
 	case <-p.stream.Context().Done():
-		return nil, fmt.Errorf("the program has gone: %w", ErrBusy)
+		return nil, fmt.Errorf("the application disconnected: %w", ErrBusy)
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}

@@ -31,7 +31,7 @@ func (s *service) Ping(pb *adminpb.PingRequest, stream grpc.ServerStreamingServe
 	}
 	n := int(max(1, pb.GetCount()))
 	if n > maxPings {
-		return invalidf("ping: %d round trips are over the bound of %d", n, maxPings)
+		return invalidf("ping: count %d exceeds the limit of %d", n, maxPings)
 	}
 	seq := uint32(0)
 	return s.node.Ping(stream.Context(), id, n, func(rtt time.Duration, fault error) error {
@@ -69,7 +69,7 @@ func (s *service) Services(ctx context.Context, _ *adminpb.ServicesRequest) (*ad
 // AddService makes an address one of this node's services.
 func (s *service) AddService(ctx context.Context, pb *adminpb.AddServiceRequest) (*adminpb.ServicesResponse, error) {
 	if err := pki.CheckAddress(pb.GetAddress()); err != nil {
-		return nil, invalidf("add service: %v", err)
+		return nil, invalidf("add seed address: %v", err)
 	}
 	if err := s.node.AddService(ctx, pb.GetAddress()); err != nil {
 		return nil, err

@@ -14,7 +14,7 @@ import (
 func (s *service) Query(ctx context.Context, pb *adminpb.QueryRequest) (*adminpb.QueryResponse, error) {
 	most := fanout.MaxBudget.Milliseconds()
 	if pb.GetTimeoutMs() < 0 || pb.GetTimeoutMs() > most {
-		return nil, invalidf("query: %d ms are not 0 to %d", pb.GetTimeoutMs(), most)
+		return nil, invalidf("query: timeout of %d ms is out of range (0 to %d ms)", pb.GetTimeoutMs(), most)
 	}
 	r, err := s.node.Query(ctx, fanout.Query{
 		Name: pb.GetName(), Question: pb.GetQuestion(), Fanout: int(pb.GetFanout()), Links: pb.GetLinks(), Tags: pb.GetTags(),

@@ -41,7 +41,8 @@ func nominateRequest(pb *adminpb.NominateRequest) (gossip.NominateRequest, error
 	}
 	if pb.GetStanding() {
 		if pb.GetUses() != 0 || pb.GetFor() != "" || pb.GetNoNominate() {
-			return fail(errors.New("a standing token has neither uses nor a node that it is for, and none that joins by it nominates"))
+			return fail(errors.New("the uses, for and no-nominate options do not apply to a standing token: " +
+				"any number of nodes can join with it, and none of them can issue tokens"))
 		}
 	} else if err := n.Check(); err != nil {
 		return fail(err)
@@ -57,7 +58,7 @@ func nominateRequest(pb *adminpb.NominateRequest) (gossip.NominateRequest, error
 
 func checkAddresses(list []string) error {
 	if len(list) > pki.MaxTokenAddresses {
-		return invalidf("%d addresses are over the bound of %d", len(list), pki.MaxTokenAddresses)
+		return invalidf("too many addresses: %d (limit %d)", len(list), pki.MaxTokenAddresses)
 	}
 	for _, a := range list {
 		if err := pki.CheckAddress(a); err != nil {
@@ -88,7 +89,7 @@ const maxSince = int64(1<<63-1) / int64(time.Millisecond)
 // eventsRequest gives the age below which events are wanted; 0 for all.
 func eventsRequest(pb *adminpb.EventsRequest) (time.Duration, error) {
 	if pb.GetSinceMs() < 0 {
-		return 0, invalidf("events: an age of %d ms is negative", pb.GetSinceMs())
+		return 0, invalidf("events: since_ms must not be negative, got %d", pb.GetSinceMs())
 	}
 	return time.Duration(min(pb.GetSinceMs(), maxSince)) * time.Millisecond, nil
 }
@@ -96,7 +97,7 @@ func eventsRequest(pb *adminpb.EventsRequest) (time.Duration, error) {
 // watchRequest is the gate of Watch: how many samples of the past are wanted, and how long there is between two pictures.
 func watchRequest(pb *adminpb.WatchRequest) (past int, interval time.Duration, err error) {
 	if pb.GetHistoryMs() < 0 || pb.GetIntervalMs() < 0 {
-		return 0, 0, invalidf("watch: a time is negative")
+		return 0, 0, invalidf("watch: history_ms and interval_ms must not be negative")
 	}
 	past = int(min(pb.GetHistoryMs()/historyStep.Milliseconds(), HistorySize))
 	interval = time.Duration(min(pb.GetIntervalMs(), maxWatchInterval.Milliseconds())) * time.Millisecond

@@ -60,7 +60,7 @@ func TestNominateRequestRefused(t *testing.T) {
 		{&adminpb.NominateRequest{For: "node-b"}, `nominate: parse node ID: it does not begin with "g2gn1_"`},
 		{&adminpb.NominateRequest{Label: strings.Repeat("x", 64)}, `nominate: label of 64 bytes is over the bound of 63`},
 		{&adminpb.NominateRequest{Label: "a\nb"}, `nominate: label "a\nb" has characters that do not print`},
-		{&adminpb.NominateRequest{At: make([]string, 9)}, `nominate: 9 addresses are over the bound of 8`},
+		{&adminpb.NominateRequest{At: make([]string, 9)}, `nominate: too many addresses: 9 (limit 8)`},
 		{&adminpb.NominateRequest{At: []string{"a:1", "a"}}, `nominate: address "a": no port`},
 	} {
 		got, err := nominateRequest(c.in)
@@ -90,7 +90,7 @@ func TestJoinRequestRefused(t *testing.T) {
 
 func TestEventsRequest(t *testing.T) {
 	_, err := eventsRequest(&adminpb.EventsRequest{SinceMs: -1})
-	wantInvalid(t, err, "events: an age of -1 ms is negative")
+	wantInvalid(t, err, "events: since_ms must not be negative, got -1")
 	for ms, want := range map[int64]time.Duration{0: 0, 1: time.Millisecond, 1<<63 - 1: 9_223_372_036_854_000_000} {
 		if got, err := eventsRequest(&adminpb.EventsRequest{SinceMs: ms}); err != nil || got != want {
 			t.Errorf("%d ms are %s, %v, want %s", ms, got, err, want)

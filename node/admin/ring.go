@@ -19,13 +19,13 @@ const (
 	followBatch = 256
 )
 
-// KindGap is the kind of the event that a follower gets in place of those that it was too slow for.
+// KindGap is the kind of the event that replaces events dropped because a reader fell behind.
 const KindGap gossip.Kind = "gap"
 
-// An Event is a notice with its place and time.
+// An Event is a [gossip.Notice] with a sequence number and a timestamp.
 type Event struct {
 	gossip.Notice
-	Seq  uint64 // from 1, without gaps
+	Seq  uint64 // consecutive, starting at 1
 	Time time.Time
 }
 
@@ -147,6 +147,7 @@ func (r *Ring) Follow(ctx context.Context, seq uint64) iter.Seq[Event] {
 // gap stands for n events up to seq.
 func gap(seq, n uint64) Event {
 	return Event{Seq: seq, Time: time.Now(), Notice: gossip.Notice{
-		Kind: KindGap, Severity: gossip.Warning, Detail: fmt.Sprintf("%d events are missing: they came faster than they were read", n),
+		Kind: KindGap, Severity: gossip.Warning,
+		Detail: fmt.Sprintf("%d events were dropped because the reader fell behind", n),
 	}}
 }

@@ -15,7 +15,7 @@ func (s *service) Evict(ctx context.Context, pb *adminpb.EvictRequest) (*adminpb
 		Token: pb.GetToken(), Reason: pb.GetReason(), KeepOthers: pb.GetKeepOthers(), Founder: pb.GetFounder(),
 	}}
 	if (pb.GetPeer() == "") == (pb.GetToken() == "") && len(req.Sealed) == 0 {
-		return nil, invalidf("evict: one peer or one token is needed")
+		return nil, invalidf("evict: specify either a peer or a token")
 	}
 	return s.rule(ctx, "evict", req, pb.GetPeer())
 }
@@ -23,7 +23,7 @@ func (s *service) Evict(ctx context.Context, pb *adminpb.EvictRequest) (*adminpb
 // Vouch puts a wrong eviction right.
 func (s *service) Vouch(ctx context.Context, pb *adminpb.VouchRequest) (*adminpb.EvictResponse, error) {
 	if pb.GetPeer() == "" && len(pb.GetSealed()) == 0 {
-		return nil, invalidf("vouch: no peer is named")
+		return nil, invalidf("vouch: a peer is required")
 	}
 	return s.rule(ctx, "vouch", RuleRequest{Sealed: pb.GetSealed(), RuleRequest: gossip.RuleRequest{Vouch: true, Founder: pb.GetFounder()}}, pb.GetPeer())
 }
@@ -37,7 +37,7 @@ func (s *service) rule(ctx context.Context, what string, req RuleRequest, peer s
 		req.Peer = id
 	}
 	if len(req.Reason) > pki.MaxReason {
-		return nil, invalidf("%s: a reason of %d bytes is over the bound of %d", what, len(req.Reason), pki.MaxReason)
+		return nil, invalidf("%s: reason is too long: %d bytes (limit %d)", what, len(req.Reason), pki.MaxReason)
 	}
 	r, err := s.node.Rule(ctx, req)
 	if err != nil {

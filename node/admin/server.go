@@ -82,7 +82,7 @@ func (s *service) Tokens(ctx context.Context, _ *adminpb.TokensRequest) (*adminp
 // RevokeToken takes a token of this node back.
 func (s *service) RevokeToken(ctx context.Context, pb *adminpb.RevokeTokenRequest) (*adminpb.RevokeTokenResponse, error) {
 	if pb.GetTokenId() == "" {
-		return nil, invalidf("revoke: no token ID")
+		return nil, invalidf("revoke: a token ID is required")
 	}
 	n, err := s.node.Revoke(ctx, pb.GetTokenId())
 	if err != nil {

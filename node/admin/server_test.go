@@ -67,7 +67,7 @@ func TestTokens(t *testing.T) {
 func TestTokensWithoutNetwork(t *testing.T) {
 	client, _ := serve(t, &fakeNode{picture: newWorld(t).bare()})
 	_, err := client.Tokens(t.Context(), &adminpb.TokensRequest{})
-	wantStatus(t, err, codes.FailedPrecondition, "this node has no network")
+	wantStatus(t, err, codes.FailedPrecondition, "this node has not joined a network")
 }
 
 func TestRevokeToken(t *testing.T) {
@@ -80,7 +80,7 @@ func TestRevokeToken(t *testing.T) {
 		t.Errorf("revoked %q: %v", node.text, got)
 	}
 	_, err = client.RevokeToken(t.Context(), &adminpb.RevokeTokenRequest{})
-	wantStatus(t, err, codes.InvalidArgument, "revoke: no token ID")
+	wantStatus(t, err, codes.InvalidArgument, "revoke: a token ID is required")
 }
 
 func TestJoin(t *testing.T) {
@@ -263,7 +263,7 @@ func TestRequestsAreJudged(t *testing.T) {
 	stream, err := client.Events(t.Context(), &adminpb.EventsRequest{SinceMs: -5})
 	testutil.NoError(t, err)
 	_, err = stream.Recv()
-	wantStatus(t, err, codes.InvalidArgument, "events: an age of -5 ms is negative")
+	wantStatus(t, err, codes.InvalidArgument, "events: since_ms must not be negative, got -5")
 	if node.asked.Uses != 0 || node.text != "" {
 		t.Errorf("the node was asked for %+v, %q", node.asked, node.text)
 	}
@@ -277,7 +277,7 @@ func TestPanicsCostOneCall(t *testing.T) {
 	client, _ := serve(t, &fakeNode{panics: true})
 	for name, call := range calls(t.Context(), client, newWorld(t).serverToken) {
 		t.Run(name, func(t *testing.T) {
-			wantStatus(t, call(), codes.Internal, "the node failed inside: its log tells where")
+			wantStatus(t, call(), codes.Internal, "internal error; see the node's log for details")
 		})
 	}
 }

@@ -99,7 +99,8 @@ func listenShort(dir string) (net.Listener, string, error) {
 	path := absolute(filepath.Join(folder, socketFile))
 	if len(path) > maxSocketPath {
 		_ = os.Remove(folder)
-		return nil, "", fmt.Errorf("%q is over %d bytes too: set the temp folder to a shorter path", path, maxSocketPath)
+		return nil, "", fmt.Errorf("fallback socket path %q exceeds %d bytes; use a shorter data directory or TMPDIR",
+			path, maxSocketPath)
 	}
 	l, err := listenAt(path)
 	if err != nil {
@@ -164,15 +165,15 @@ func removeDead(path string) error {
 	case err != nil:
 		return err
 	case info.Mode().Type() != fs.ModeSocket:
-		return fmt.Errorf("%q is in the way: it is no socket", path)
+		return fmt.Errorf("%q already exists and is not a socket", path)
 	}
 	conn, err := net.Dial("unix", path)
 	if err == nil {
 		_ = conn.Close()
-		return fmt.Errorf("another process serves %q", path)
+		return fmt.Errorf("another process is already listening on %q", path)
 	}
 	if !errors.Is(err, syscall.ECONNREFUSED) && !errors.Is(err, windowsRefused) {
-		return fmt.Errorf("cannot tell whether a process serves %q: %w", path, err)
+		return fmt.Errorf("check whether socket %q is in use: %w", path, err)
 	}
 	return os.Remove(path)
 }

@@ -71,7 +71,7 @@ func TestListenTwice(t *testing.T) {
 		l, path, err := Listen(dir)
 		testutil.NoError(t, err)
 		second, none, err := Listen(dir)
-		wantError(t, second, none, err, fmt.Sprintf("open the admin socket: another process serves %q", path))
+		wantError(t, second, none, err, fmt.Sprintf("open the admin socket: another process is already listening on %q", path))
 		if !answers(path) || SocketPath(dir) != path {
 			t.Error("the first does not answer any more")
 		}
@@ -114,7 +114,7 @@ func TestListenKeepsWhatIsNoSocket(t *testing.T) {
 	path := filepath.Join(dir, "admin.sock")
 	testutil.NoError(t, os.WriteFile(path, []byte("precious"), 0o600))
 	l, none, err := Listen(dir)
-	wantError(t, l, none, err, fmt.Sprintf("open the admin socket: %q is in the way: it is no socket", path))
+	wantError(t, l, none, err, fmt.Sprintf("open the admin socket: %q already exists and is not a socket", path))
 	if b, _ := os.ReadFile(path); string(b) != "precious" {
 		t.Errorf("the file holds %q", b)
 	}
@@ -179,7 +179,7 @@ func TestListenInALongFolderWithALongTempFolder(t *testing.T) {
 	t.Setenv("TMPDIR", dir)
 	t.Setenv("TMP", dir)
 	l, path, err := Listen(dir)
-	if err == nil || l != nil || !strings.HasSuffix(err.Error(), "is over 100 bytes too: set the temp folder to a shorter path") {
+	if err == nil || l != nil || !strings.HasSuffix(err.Error(), "exceeds 100 bytes; use a shorter data directory or TMPDIR") {
 		t.Errorf("listens at %q: %v", path, err)
 	}
 	entries, err := os.ReadDir(dir)

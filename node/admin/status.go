@@ -87,6 +87,6 @@ func guardStream(r *panics.Recoverer) grpc.StreamServerInterceptor {
 // inside is what a caller reads of a panic.
 func inside(err *error) {
 	if _, panicked := errors.AsType[*panics.Error](*err); panicked {
-		*err = status.Error(codes.Internal, "the node failed inside: its log tells where")
+		*err = status.Error(codes.Internal, "internal error; see the node's log for details")
 	}
 }

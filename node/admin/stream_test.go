@@ -154,7 +154,7 @@ func TestFollowTellsOfAGap(t *testing.T) {
 		e := <-stream.out
 		// 8 to 7+followBatch came; the ring begins at RingSize+8.
 		if e.GetKind() != string(KindGap) || e.GetSeq() != RingSize+7 || e.GetSeverity() != "warning" ||
-			e.GetDetail() != "9744 events are missing: they came faster than they were read" {
+			e.GetDetail() != "9744 events were dropped because the reader fell behind" {
 			t.Errorf("the gap is %v", e)
 		}
 		if got := (<-stream.out).GetSeq(); got != RingSize+8 {

@@ -1,14 +1,27 @@
-// Package client is the gRPC resolver and balancer that bring a program's calls to the peers that serve a service.
+// Package client provides the gRPC resolver and load balancer that route calls to the peers that
+// serve a gRPC service.
 //
-// A program gets connections from node.NewClient, or passes node.DialOptions to grpc.NewClient, with a target like
-// g2g:///pkg.Service. The resolver lists the peers that serve it, the nearest first, and lists them again whenever the order is another. The balancer
-// spreads calls over the first few that are connected and about as near as each other. It connects to those that come before them when there are
-// calls, leaves a peer alone that fails, and gives a peer up when it leaves the order. With g2g:///pkg.Service?pick=order the list is the node's query
-// order, and each call goes to the first that is connected.
+// Most programs do not use this package directly. They call Node.NewClient in package node, or pass
+// the result of Node.DialOptions to grpc.NewClient, with a target such as g2g:///pkg.Service.
 //
-// A call that was not sent goes to another peer: gRPC picks again where a connection breaks before it, and where the other end
-// says that it took no notice of the call. A call that was sent on a connection that then breaks may have been carried out, so its caller
-// is told. A program whose methods may be carried out twice says so in a retry policy of gRPC's, and a retry goes to another peer.
+// # Load balancing
+//
+// The resolver lists the peers that serve the service, nearest first, and updates the list whenever
+// the node's query order changes. The balancer spreads calls over up to four connected peers in the
+// nearest available latency group. While calls are being made, it also tries to connect to peers
+// that come earlier in the list. It backs off from a peer whose calls fail, and disconnects from a
+// peer that leaves the query order.
+//
+// With the target g2g:///pkg.Service?pick=order, peers are listed in the virtual query order
+// instead, and each call goes to the first connected peer.
+//
+// # Retries
+//
+// A call fails over to another peer only if it was certainly not processed: either the connection
+// broke before the call was sent, or the peer reported that it did not process the call. If a
+// connection breaks after a call was sent, the call may have been executed, so the caller receives
+// an error. To retry idempotent methods in that case too, configure a gRPC retry policy. Retries go
+// to a different peer.
 package client
 
 import (
@@ -22,31 +35,38 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// Scheme is of the targets that name a service: g2g:///pkg.Service.
+// Scheme is the URI scheme of targets that name a gRPC service, as in g2g:///pkg.Service.
 const Scheme = "g2g"
 
-// How a target has peers picked: g2g:///pkg.Service?pick=order.
+// Values of a target's pick parameter, which selects the load balancing strategy, as in
+// g2g:///pkg.Service?pick=order.
 const (
-	PickNear  = "near"  // the nearest group that answers, calls being spread over its members; the default
-	PickOrder = "order" // the first of the query order
+	PickNear  = "near"  // spread calls over the nearest available latency group (the default)
+	PickOrder = "order" // send calls to the first available peer in the query order
 )
 
-// Policy is the balancer's name in a service config. How it picks is the target's to say.
+// Policy is the name of the load balancer in a gRPC service config. The balancing strategy is set
+// by the target's pick parameter, not by the service config.
 const Policy = "g2g_query_order"
 
-// ServiceConfig is what every connection has that brings none of its own: the policy, and no retries.
+// ServiceConfig is the default gRPC service config. It selects [Policy] and configures no retries.
 const ServiceConfig = `{"loadBalancingConfig":[{"` + Policy + `":{}}]}`
 
-// A Node is what this package needs of one: *node.Node, seen from here.
+// Node is the interface through which the resolver and balancer use a node. Package node provides
+// the implementation.
 type Node interface {
-	// Serving is the part of the query order that serves a service.
+	// Serving returns the peers that serve a gRPC service, in query order.
 	Serving(service string) []gossip.Place
-	// OrderReplaced is closed once the order is another than it is now.
+
+	// OrderReplaced returns a channel that is closed when the query order next changes.
 	OrderReplaced() <-chan struct{}
-	// Stopped is closed when the node has stopped.
+
+	// Stopped returns a channel that is closed when the node has stopped.
 	Stopped() <-chan struct{}
-	// Lend gives a place in the client set for a connection to a peer. Anew is called, without waiting, when the connection must be made
-	// anew, with the leaves of now.
+
+	// Lend reserves a slot in the node's connection pool for a connection to peer. The node calls
+	// anew when the connection must be reestablished with current certificates. The anew function
+	// must not block.
 	Lend(peer pki.ID, addresses []string, anew func()) (Loan, error)
 }
 
@@ -54,18 +74,27 @@ type Node interface {
 // when that is over.
 type settler interface{ Settled() <-chan struct{} }
 
-// A Loan is a place in the client set that a connection of this package's takes. It counts the calls there.
+// A Loan is a slot in a node's connection pool, held by one of the balancer's connections. The
+// balancer uses it to keep the pool's statistics up to date.
 type Loan interface {
+	// Begin records the start of a call.
 	Begin()
+
+	// End records the outcome of a call and whether the call was sent.
 	End(err error, sent bool)
+
+	// Note records a change in the state of the connection.
 	Note(state connectivity.State)
+
+	// Return releases the slot.
 	Return()
 }
 
 type pickedKey struct{}
 
-// WithPicked has the balancer tell of each peer that a call of the context goes to. A call may go to several, one after the other.
-// Each function that the context has already is told, too.
+// WithPicked returns a context that reports which peers handle an RPC. The balancer calls tell each
+// time it picks a peer for an RPC made with that context, which can happen more than once if the
+// RPC is retried. Callbacks already attached to ctx are also called.
 func WithPicked(ctx context.Context, tell func(peer pki.ID)) context.Context {
 	if before, ok := ctx.Value(pickedKey{}).(func(pki.ID)); ok {
 		last := tell
@@ -90,7 +119,8 @@ func addressOf(address string, e expectation) resolver.Address {
 	return resolver.Address{Addr: address, Attributes: attributes.New(expectationKey{}, e)}
 }
 
-// Expected is whom a handshake must find, by the attributes of the address that was dialled.
+// Expected returns the node ID that the TLS handshake must authenticate, given the attributes of
+// the dialed address. It reports false if the address did not come from this package's resolver.
 func Expected(a *attributes.Attributes) (pki.ID, bool) {
 	e, ok := a.Value(expectationKey{}).(expectation)
 	return e.peer, ok

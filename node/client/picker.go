@@ -161,5 +161,5 @@ func (p *policy) failures() error {
 	if more := len(p.order) - maxNamed; more > 0 {
 		texts = append(texts, fmt.Sprintf("%d more", more))
 	}
-	return errors.New("no peer can be reached that serves it: " + strings.Join(texts, "; "))
+	return errors.New("no peer that serves this service is reachable: " + strings.Join(texts, "; "))
 }

@@ -60,7 +60,7 @@ type policy struct {
 func (p *policy) UpdateClientConnState(s balancer.ClientConnState) error {
 	n, ok := s.ResolverState.Attributes.Value(newsKey{}).(*news)
 	if !ok {
-		return errors.New(Policy + " balances what " + Scheme + ": resolves, and nothing else")
+		return errors.New("load balancer " + Policy + " supports only " + Scheme + ":/// targets")
 	}
 	p.calls.Lock()
 	defer p.calls.Unlock()

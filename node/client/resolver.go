@@ -19,10 +19,11 @@ import (
 // errStopped is a status, so that it also ends calls that wait for a connection.
 var errStopped = status.Error(codes.Unavailable, "the node is stopped")
 
-// NewBuilder makes the resolver of a node's targets.
+// NewBuilder returns a gRPC resolver builder that resolves g2g:/// targets to the peers of n.
 func NewBuilder(n Node) resolver.Builder { return builder{n} }
 
-// ServiceOf is the service that a target names.
+// ServiceOf returns the gRPC service name in target, including any tag filter. It returns an error
+// if the target is malformed.
 func ServiceOf(target string) (string, error) {
 	service, _, err := parse(target)
 	return service, err
@@ -32,7 +33,7 @@ func ServiceOf(target string) (string, error) {
 func parse(target string) (service, pick string, err error) {
 	rest, ok := strings.CutPrefix(target, Scheme+":///")
 	if !ok {
-		return "", "", fmt.Errorf("target %q: not like %s:///pkg.Service", target, Scheme)
+		return "", "", fmt.Errorf("target %q: expected the form %s:///pkg.Service", target, Scheme)
 	}
 	name, query, _ := strings.Cut(rest, "?")
 	parameters, err := url.ParseQuery(query)
@@ -42,7 +43,8 @@ func parse(target string) (service, pick string, err error) {
 	pick = PickNear
 	if values, given := parameters["pick"]; given { // else a tag
 		if len(values) != 1 || values[0] != PickNear && values[0] != PickOrder {
-			return "", "", fmt.Errorf("target %q: pick is %q; want %s or %s", target, strings.Join(values, " and "), PickNear, PickOrder)
+			return "", "", fmt.Errorf("target %q: invalid pick value %q (valid values: %s, %s)",
+				target, strings.Join(values, " and "), PickNear, PickOrder)
 		}
 		pick = values[0]
 		delete(parameters, "pick")
@@ -110,7 +112,7 @@ func (l *list) watch() {
 // tell gives gRPC the list of now. What it answers counts for nothing: the next order comes by itself.
 func (l *list) tell(places []gossip.Place, none error) {
 	if none == nil && len(places) == 0 {
-		none = fmt.Errorf("no peer in the query order serves %s", l.service)
+		none = fmt.Errorf("no available peer serves %s", l.service)
 	}
 	news := &news{node: l.node, none: none}
 	s := resolver.State{Attributes: attributes.New(newsKey{}, news)}

@@ -16,20 +16,22 @@ import (
 // seenAfter is for how long a query is remembered after its time: whoever had it last may pass it on until then.
 const seenAfter = time.Second
 
-// Config is what an Engine needs of its node.
+// Config holds the dependencies of an [Engine].
 type Config struct {
-	ID      pki.ID
-	Carrier Carrier
-	Random  *rand.Rand   // draws where the order begins; guarded by the engine
-	IDs     io.Reader    // makes the IDs of queries
-	Log     *slog.Logger // gets the panics of handlers; nil for none
-	Tagged  Tagged       // the node; nil for one that knows no tags
+	ID      pki.ID       // the local node's ID
+	Carrier Carrier      // sends requests to peers
+	Random  *rand.Rand   // picks the starting point in the query order; used under the engine's lock
+	IDs     io.Reader    // source of random query IDs
+	Log     *slog.Logger // records handler panics; may be nil
+	Tagged  Tagged       // supplies the node's tags; if nil, tagged queries are only forwarded
 }
 
-// Tagged has tags.
+// Tagged supplies a node's current tags, which determine whether the node answers a query with a
+// tag filter.
 type Tagged interface{ Tags() map[string]string }
 
-// An Engine works on the queries of one node: its own, and those that peers bring.
+// An Engine processes one node's queries, both those that the node starts and those that it
+// receives from peers. It is safe for concurrent use.
 type Engine struct {
 	cfg    Config
 	panics *panics.Recoverer
@@ -44,14 +46,16 @@ type Engine struct {
 // load is what queries take of a node.
 type load struct{ running, held int }
 
-// New makes an engine that knows Who.
+// New returns an engine with the built-in [Who] handler registered.
 func New(cfg Config) *Engine {
 	e := &Engine{cfg: cfg, panics: panics.New(cfg.Log), handlers: map[string]Handler{}, seen: newSeen(), by: map[pki.ID]load{}}
 	e.handlers[Who] = func(context.Context, []byte) ([]byte, error) { return nil, nil }
 	return e
 }
 
-// Handle has a handler answer to a name: 1 to 63 characters of a-z 0-9 - and . (pki.CheckName).
+// Handle registers h as the handler for queries with the given name. A name consists of 1 to 63
+// lowercase letters, digits, hyphens and dots (see [pki.CheckName]). Handle returns an error if the
+// name is invalid or in use, if h is nil, or if [MaxHandlers] handlers are already registered.
 func (e *Engine) Handle(name string, h Handler) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -59,17 +63,19 @@ func (e *Engine) Handle(name string, h Handler) error {
 	case pki.CheckName(name) != nil:
 		return fmt.Errorf("handle query: %w", pki.CheckName(name))
 	case h == nil:
-		return fmt.Errorf("handle query %q: there is no handler", name)
+		return fmt.Errorf("handle query %q: handler is nil", name)
 	case e.handlers[name] != nil || name == tagged:
-		return fmt.Errorf("handle query %q: there is a handler already", name)
+		return fmt.Errorf("handle query %q: a handler is already registered", name)
 	case len(e.handlers) > MaxHandlers:
-		return fmt.Errorf("handle query %q: a node has at most %d handlers", name, MaxHandlers)
+		return fmt.Errorf("handle query %q: too many handlers (limit %d)", name, MaxHandlers)
 	}
 	e.handlers[name] = h
 	return nil
 }
 
-// Query asks the network, and returns when all that were asked have answered, or when the time is over. What has come until then is the result.
+// Query sends q to the network and blocks until all queried peers have responded or the budget
+// expires. It returns the answers received by then, so the result can be incomplete even if the
+// error is nil. If ctx is done first, Query returns the partial result and the context's error.
 func (e *Engine) Query(ctx context.Context, q Query) (Result, error) {
 	q, err := q.normal()
 	if err != nil {
@@ -82,7 +88,7 @@ func (e *Engine) Query(ctx context.Context, q Query) (Result, error) {
 	}
 	r := Request{Query: q, Room: MaxRoom}
 	if _, err := io.ReadFull(e.cfg.IDs, r.ID[:]); err != nil {
-		return Result{}, fmt.Errorf("make a query's ID: %w", err)
+		return Result{}, fmt.Errorf("generate query ID: %w", err)
 	}
 	w, _, err := e.begin(ctx, e.cfg.ID, r)
 	if err != nil {
@@ -95,8 +101,11 @@ func (e *Engine) Query(ctx context.Context, q Query) (Result, error) {
 	return w.resultOf(), ctx.Err()
 }
 
-// Serve works on a request that a peer brought. It calls accepted first, and then has all answers by the time that the request gives. They count
-// as held until ctx ends, which is when they have been sent.
+// Serve processes a request from a peer. It first calls accepted to acknowledge the request, with
+// seen set if the query is a duplicate. For a new query, it then collects answers within the
+// request's budget.
+//
+// The answers count toward [MaxHeld] until ctx is done. Cancel ctx once the response has been sent.
 func (e *Engine) Serve(ctx context.Context, from pki.ID, r Request, accepted func(seen bool) error) (Response, error) {
 	w, known, err := e.begin(ctx, from, r)
 	if err != nil {

@@ -164,7 +164,7 @@ func TestHandlersSayWhatIsWrong(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		for name, want := range map[string]string{"error": "no" + strings.Repeat("o", MaxError-3), "long": "the answer is too long", "good": "yes"} {
+		for name, want := range map[string]string{"error": "no" + strings.Repeat("o", MaxError-3), "long": "answer exceeds the size limit", "good": "yes"} {
 			r, err := e.Query(context.Background(), Query{Name: name})
 			if err != nil || len(r.Answers) != 1 || r.Answers[0].Error+string(r.Answers[0].Body) != want {
 				t.Errorf("%s: %v, %+v", name, err, r)
@@ -175,8 +175,8 @@ func TestHandlersSayWhatIsWrong(t *testing.T) {
 		}
 		for want, err := range map[string]error{
 			`handle query: name "A": only a-z 0-9 - and . may stand in it`: e.Handle("A", e.handlers[Who]),
-			`handle query "who": there is a handler already`:               e.Handle(Who, e.handlers[Who]),
-			`handle query "x": there is no handler`:                        e.Handle("x", nil),
+			`handle query "who": a handler is already registered`:          e.Handle(Who, e.handlers[Who]),
+			`handle query "x": handler is nil`:                             e.Handle("x", nil),
 		} {
 			if err == nil || err.Error() != want {
 				t.Errorf("got %v, want %s", err, want)
@@ -187,7 +187,7 @@ func TestHandlersSayWhatIsWrong(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if err := e.Handle("more", e.handlers[Who]); err == nil || !strings.Contains(err.Error(), "at most 64 handlers") {
+		if err := e.Handle("more", e.handlers[Who]); err == nil || !strings.Contains(err.Error(), "too many handlers (limit 64)") {
 			t.Errorf("got %v", err)
 		}
 	})
@@ -198,12 +198,12 @@ func TestWrongQueries(t *testing.T) {
 	inWorld(t, 1, 0, 1, 0, func(w *world) {
 		e := w.nodes[w.ids[0]].engine
 		for want, q := range map[string]Query{
-			`wrong query: query name "A/b": only a-z 0-9 - and . may stand in it`:    {Name: "A/b"},
-			"wrong query: fan-out of -1 where 1 to 16 are allowed":                   {Fanout: -1},
-			"wrong query: fan-out of 17 where 1 to 16 are allowed":                   {Fanout: 17},
-			"wrong query: time of -1ns where more than 0 and at most 30s is allowed": {Budget: -1},
-			"wrong query: time of 31s where more than 0 and at most 30s is allowed":  {Budget: 31 * time.Second},
-			"wrong query: question of 65537 bytes is over the bound of 65536":        {Question: make([]byte, MaxQuestion+1)},
+			`invalid query: query name "A/b": only a-z 0-9 - and . may stand in it`:          {Name: "A/b"},
+			"invalid query: fan-out -1 is out of range (1 to 16)":                            {Fanout: -1},
+			"invalid query: fan-out 17 is out of range (1 to 16)":                            {Fanout: 17},
+			"invalid query: timeout -1ns is out of range (must be positive and at most 30s)": {Budget: -1},
+			"invalid query: timeout 31s is out of range (must be positive and at most 30s)":  {Budget: 31 * time.Second},
+			"invalid query: payload is too large: 65537 bytes (limit 65536)":                 {Question: make([]byte, MaxQuestion+1)},
 		} {
 			if _, err := e.Query(context.Background(), q); !errors.Is(err, ErrQuery) || err.Error() != want {
 				t.Errorf("got %v, want %s", err, want)

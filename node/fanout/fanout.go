@@ -1,11 +1,17 @@
-// Package fanout asks a network a question by passing it on from node to node along their query orders, and brings the answers back in time.
+// Package fanout implements queries: requests that spread from node to node and collect answers
+// within a time budget.
 //
-// A node that is asked answers for itself and asks some peers of its own query order, which do the same. Each hop has less time than the one
-// before, by the measured round trip to the peer and a margin, so that what comes back comes in time; a peer that is too far away for that is
-// not asked. A question has an ID: whoever has seen it says so and does nothing, and the next of the order is asked instead. The next is
-// also asked where a peer fails, or has not said within the time expected of it that it took the question.
+// A node that receives a query runs its own handler and forwards the query to a few peers from its
+// query order, which do the same. Each hop reduces the budget by the measured RTT plus a margin, so
+// that answers return before the deadline. Peers that are too distant to answer in time are
+// skipped.
 //
-// Programs answer questions by name with node.HandleQuery and ask them with node.Query.
+// Every query has a random ID. A node that has already seen the ID reports a duplicate, and the
+// sender tries the next peer in its order. The sender also tries the next peer when a peer fails or
+// is slow to acknowledge the query.
+//
+// Programs normally use Node.HandleQuery and Node.Query in package node instead of creating an
+// [Engine].
 package fanout
 
 import (
@@ -17,36 +23,45 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// Bounds of a query, whoever begins it.
+// Limits and defaults that apply to all queries.
 const (
-	MaxFanout   = 16               // peers that one node asks at first; with those asked instead of others, twice as many
-	MaxHops     = 16               // from the node that begins it
-	MaxBudget   = 30 * time.Second // from its begin to the last answer
-	MaxQuestion = 64 << 10         // bytes of what is asked
-	MaxAnswer   = 1 << 20          // bytes of one node's answer
-	MaxError    = 4 << 10          // characters of its error
-	MaxAnswers  = 1024             // in one response
-	MaxRoom     = 4 << 20          // bytes of the answers in one response, as size counts them
-	MaxLinks    = 32               // that one answer names
-	MaxLeftOut  = 1 << 20          // as far as is counted what was left out
-	// ShortQuestion, ShortAnswer and MaxBytes bound a question, an answer, and the answers in one response, to and from nodes that take no
-	// longer ones.
+	MaxFanout   = 16               // peers that a node queries initially; fallbacks can double this
+	MaxHops     = 16               // hops from the originating node
+	MaxBudget   = 30 * time.Second // time from the start of a query to its last answer
+	MaxQuestion = 64 << 10         // bytes in a query's payload
+	MaxAnswer   = 1 << 20          // bytes in one node's answer
+	MaxError    = 4 << 10          // bytes in a handler's error message
+	MaxAnswers  = 1024             // answers in one response
+	MaxRoom     = 4 << 20          // total bytes of the answers in one response, including overhead
+	MaxLinks    = 32               // links in one answer
+	MaxLeftOut  = 1 << 20          // highest count of dropped answers that is reported
+
+	// ShortQuestion, ShortAnswer and MaxBytes replace MaxQuestion, MaxAnswer and MaxRoom for
+	// traffic with older nodes that do not support large queries.
 	ShortQuestion = 4 << 10
 	ShortAnswer   = 4 << 10
 	MaxBytes      = 56 << 10
-	// MaxHeld bounds the bytes of answers that a node holds at once, and MaxHeldPeer those of them for the queries that one peer brought.
+
+	// MaxHeld limits the bytes of answers that a node buffers at one time. MaxHeldPeer is the
+	// corresponding limit for the queries received from a single peer.
 	MaxHeld     = 64 << 20
 	MaxHeldPeer = 8 << 20
-	// MaxRunning bounds the queries that a node works on at once, and MaxRunningPeer those of them that one peer brought.
+
+	// MaxRunning limits the queries that a node processes concurrently. MaxRunningPeer is the
+	// corresponding limit for the queries received from a single peer.
 	MaxRunning     = 256
 	MaxRunningPeer = 32
-	// MaxSeen bounds the IDs that are remembered, each until its query is over, and MaxSeenPeer those of them that one peer brought.
+
+	// MaxSeen limits the query IDs that a node remembers to detect duplicates. An ID is kept until
+	// shortly after the query's budget expires. MaxSeenPeer is the corresponding limit for the
+	// queries received from a single peer.
 	MaxSeen     = 8192
 	MaxSeenPeer = 1024
-	// MaxHandlers bounds the names that a node answers to.
+
+	// MaxHandlers limits the query handlers that a program can register on a node.
 	MaxHandlers = 64
 
-	// DefaultFanout and DefaultBudget are of a query that says nothing else.
+	// DefaultFanout and DefaultBudget apply when a Query leaves Fanout or Budget at zero.
 	DefaultFanout = 3
 	DefaultBudget = 2 * time.Second
 
@@ -55,26 +70,30 @@ const (
 	maxResultBytes = 4 * MaxRoom
 )
 
-// Who is the name that every node answers to, with nothing but what stands in every answer: who it is, and how it was reached.
+// Who is the name of a built-in query that every node answers. The answers have no body; they only
+// identify each node and show how the query reached it.
 const Who = "who"
 
-// What an asker may branch on.
+// Errors returned by [Engine.Query]. Test for them with [errors.Is].
 var (
-	// ErrQuery is a query that is wrong. Nobody was asked.
-	ErrQuery = errors.New("wrong query")
-	// ErrBusy is a node that works on too many queries. It has changed nothing.
-	ErrBusy = errors.New("too many queries are under way")
+	// ErrQuery means that the query is invalid and was not sent.
+	ErrQuery = errors.New("invalid query")
+
+	// ErrBusy means that the node rejected the query because too many others are in progress.
+	ErrBusy = errors.New("too many queries in progress")
 )
 
-// A Query is a question to the network.
+// A Query is a named request that fans out across the network.
+//
+// If Tags is set, only nodes that have all of those tags answer. Other nodes, including older ones
+// that do not support tags, still forward the query.
 type Query struct {
-	Name     string // of the handler
-	Question []byte
-	Fanout   int           // peers that each node asks; zero for DefaultFanout
-	Budget   time.Duration // until the last answer; zero for DefaultBudget
-	Links    bool          // each answer names whom its node is connected to
-	// Tags, where there are any, let only the nodes answer that have them all. Nodes that know no tags pass the question on.
-	Tags map[string]string
+	Name     string            // name of the handler to run; defaults to the built-in "who"
+	Question []byte            // payload for the handler, at most 64 KiB
+	Fanout   int               // peers that each node forwards to; default 3, at most 16
+	Budget   time.Duration     // how long to wait for answers; default 2 s, at most 30 s
+	Links    bool              // include each node's connections in its answer
+	Tags     map[string]string // tags that a node must have in order to answer
 }
 
 // normal is the query with what it leaves open.
@@ -102,15 +121,15 @@ func (q Query) normal() (Query, error) {
 	return q, nil
 }
 
-// ID is a query's, made at random.
+// An ID is the random identifier of a query. Nodes use it to detect duplicates.
 type ID [16]byte
 
-// A Request is a query as one node passes it on to another.
+// A Request is a query as one node forwards it to another.
 type Request struct {
-	Query // with the budget that is left for whoever is asked
-	ID    ID
-	Hops  int // to whoever is asked
-	Room  int // bytes of answers that the asker takes; zero for MaxBytes, of answers of at most ShortAnswer
+	Query     // Budget is the time that remains for the recipient
+	ID    ID  // the same at every hop
+	Hops  int // hops from the originating node to the recipient
+	Room  int // total answer bytes allowed; if zero, MaxBytes and ShortAnswer apply
 
 	hold func(bytes int) bool // asks for memory for answers; nil where there is always some
 }
@@ -123,47 +142,49 @@ func (r Request) bounds() (one, all int) {
 	return MaxAnswer, r.Room
 }
 
-// Check reports what is wrong with a request.
+// Check returns an error if the request has an invalid name or a field that is out of range.
 func (r Request) Check() error {
 	switch {
 	case pki.CheckName(r.Name) != nil:
 		return fmt.Errorf("query %w", pki.CheckName(r.Name))
 	case r.Fanout < 1 || r.Fanout > MaxFanout:
-		return fmt.Errorf("fan-out of %d where 1 to %d are allowed", r.Fanout, MaxFanout)
+		return fmt.Errorf("fan-out %d is out of range (1 to %d)", r.Fanout, MaxFanout)
 	case r.Budget <= 0 || r.Budget > MaxBudget:
-		return fmt.Errorf("time of %s where more than 0 and at most %s is allowed", r.Budget, MaxBudget)
+		return fmt.Errorf("timeout %s is out of range (must be positive and at most %s)", r.Budget, MaxBudget)
 	case len(r.Question) > MaxQuestion:
-		return fmt.Errorf("question of %d bytes is over the bound of %d", len(r.Question), MaxQuestion)
+		return fmt.Errorf("payload is too large: %d bytes (limit %d)", len(r.Question), MaxQuestion)
 	case r.Hops < 1 || r.Hops > MaxHops:
-		return fmt.Errorf("%d hops where 1 to %d are allowed", r.Hops, MaxHops)
+		return fmt.Errorf("hop count %d is out of range (1 to %d)", r.Hops, MaxHops)
 	case r.Room < 0 || r.Room > MaxRoom:
-		return fmt.Errorf("room for %d bytes where 0 to %d are allowed", r.Room, MaxRoom)
+		return fmt.Errorf("response size limit %d is out of range (0 to %d bytes)", r.Room, MaxRoom)
 	}
 	return nil
 }
 
-// A Response is what comes back for a request: the answers of the peer and of all that it asked.
+// A Response is a peer's reply to a [Request]. It holds the peer's own answer and the answers that
+// the peer collected from other nodes.
 type Response struct {
 	Answers []Answer
-	LeftOut int // answers for which there was no room
+	LeftOut int // number of answers dropped because of size limits
 }
 
-// An Answer is one node's. Who it is from is proven for the peers that this node asked itself; further answers are as these tell them.
+// An Answer is one node's reply to a query. Its origin is authenticated only if this node queried
+// that node directly. Other answers are relayed by peers and are not verified.
 type Answer struct {
-	ID      pki.ID
-	Name    string // of the node, chosen by itself
-	Hops    int    // from the node that began the query, which has 0
-	Elapsed time.Duration
-	Body    []byte
-	Error   string // of its handler; empty for none
-	Unknown bool   // it has no handler for the query's name; such answers are given where Links are asked for
-	Links   []Link // whom it is connected to, where the query asks for it
+	ID      pki.ID        // the node that answered
+	Name    string        // that node's self-assigned name
+	Hops    int           // hops from the originating node; 0 for the local answer
+	Elapsed time.Duration // estimated time from the start of the query to this answer
+	Body    []byte        // the handler's result
+	Error   string        // the handler's error message; empty on success
+	Unknown bool          // the node has no matching handler; occurs only with Query.Links
+	Links   []Link        // the node's connections, if Query.Links was set
 }
 
-// A Link is a peer that a node keeps a connection to.
+// A Link describes a node's connection to one of its peers.
 type Link struct {
-	Peer    [8]byte       // the first bytes of its ID
-	Latency time.Duration // zero where it was not measured
+	Peer    [8]byte       // first 8 bytes of the peer's ID
+	Latency time.Duration // RTT to the peer; zero if not measured
 }
 
 // size is what an answer takes in a message, or a little more.
@@ -172,28 +193,29 @@ func (a Answer) size() int {
 	return frame + len(a.ID) + len(a.Name) + len(a.Body) + len(a.Error) + link*len(a.Links)
 }
 
-// Check reports what is wrong with an answer to a request of so many hops.
+// Check returns an error if the answer is malformed or exceeds a limit. The hops argument is the
+// hop count of the request, which is the lowest that the answer may report.
 func (a Answer) Check(hops int) error {
 	switch {
 	case a.ID.IsZero():
-		return errors.New("answer of nobody")
+		return errors.New("answer has no node ID")
 	case pki.CheckName(a.Name) != nil:
 		return fmt.Errorf("answer: %w", pki.CheckName(a.Name))
 	case a.Hops < hops || a.Hops > MaxHops:
-		return fmt.Errorf("answer over %d hops where %d to %d are possible", a.Hops, hops, MaxHops)
+		return fmt.Errorf("answer's hop count %d is out of range (%d to %d)", a.Hops, hops, MaxHops)
 	case a.Elapsed < 0 || a.Elapsed > MaxBudget:
-		return fmt.Errorf("answer after %s where at most %s is possible", a.Elapsed, MaxBudget)
+		return fmt.Errorf("answer's elapsed time %s is out of range (0 to %s)", a.Elapsed, MaxBudget)
 	case len(a.Body) > MaxAnswer:
-		return fmt.Errorf("answer of %d bytes is over the bound of %d", len(a.Body), MaxAnswer)
+		return fmt.Errorf("answer is too large: %d bytes (limit %d)", len(a.Body), MaxAnswer)
 	case len(a.Error) > MaxError:
-		return fmt.Errorf("error of %d bytes is over the bound of %d", len(a.Error), MaxError)
+		return fmt.Errorf("answer's error message is too long: %d bytes (limit %d)", len(a.Error), MaxError)
 	case len(a.Links) > MaxLinks:
-		return fmt.Errorf("%d links are over the bound of %d", len(a.Links), MaxLinks)
+		return fmt.Errorf("answer has too many links: %d (limit %d)", len(a.Links), MaxLinks)
 	}
 	return nil
 }
 
-// Check reports what is wrong with a response to a request.
+// Check returns an error if the response contains an invalid answer or exceeds the limits of req.
 func (r Response) Check(req Request) error {
 	one, all := req.bounds()
 	total := 0
@@ -202,56 +224,66 @@ func (r Response) Check(req Request) error {
 			return err
 		}
 		if len(a.Body) > one {
-			return fmt.Errorf("answer of %d bytes is over the asker's bound of %d", len(a.Body), one)
+			return fmt.Errorf("answer is too large for the requesting node: %d bytes (limit %d)", len(a.Body), one)
 		}
 		total += a.size()
 	}
 	switch {
 	case len(r.Answers) > MaxAnswers:
-		return fmt.Errorf("%d answers are over the bound of %d", len(r.Answers), MaxAnswers)
+		return fmt.Errorf("too many answers: %d (limit %d)", len(r.Answers), MaxAnswers)
 	case total > all:
-		return fmt.Errorf("answers of %d bytes are over the bound of %d", total, all)
+		return fmt.Errorf("response is too large: %d bytes (limit %d)", total, all)
 	case r.LeftOut < 0:
-		return errors.New("fewer than no answers are left out")
+		return errors.New("count of dropped answers is negative")
 	}
 	return nil
 }
 
-// A Result is what a query brought to the node that began it.
+// A Result holds the answers to a query. Its peer counts cover only the originating node's direct
+// requests, so they do not show whether every member answered.
 type Result struct {
-	Answers []Answer // by hops, then by the time; this node's own comes first
-	LeftOut int      // answers for which there was no room
-	Asked   int      // peers that this node asked
-	Seen    int      // of these, how many had the question already
-	Failed  int      // of these, how many brought nothing
-	Instead int      // of these, how many were asked instead of others, or beside slow ones
-	Short   int      // peers of the order that were not asked, since they take no question of more than ShortQuestion bytes
+	Answers []Answer // sorted by hops, then by time; the local answer comes first
+	LeftOut int      // answers dropped because of size limits
+	Asked   int      // peers that this node queried directly
+	Seen    int      // queried peers that had already received the query
+	Failed  int      // queried peers that failed or timed out
+	Instead int      // peers queried as a fallback after a duplicate, failure or delay
+	Short   int      // older peers skipped because the payload exceeds their 4 KiB limit
 }
 
-// A Handler answers a question. It must return when its context ends, which is when there is no more time: it takes a place among those
-// that may run until it does. What it returns then is lost. It is called from many goroutines.
+// A Handler receives a query's payload and returns this node's answer. Handlers are called
+// concurrently.
+//
+// A handler must return promptly once ctx is done, which happens when the query's budget expires. A
+// late result is discarded, and the query counts toward [MaxRunning] until the handler returns.
 type Handler func(ctx context.Context, question []byte) ([]byte, error)
 
-// A Peer is somebody to ask, as the query order has it.
+// A Peer is a node in the query order to which a query can be forwarded.
 type Peer struct {
 	ID       pki.ID
-	Rank     int           // of its group, the farthest being 0; order.Unmeasured without one
-	Distance time.Duration // zero where it was not measured
-	P99      time.Duration
-	Long     bool // it takes questions of more than ShortQuestion
+	Rank     int           // index of its latency group (0 is the farthest), or order.Unmeasured
+	Distance time.Duration // estimated RTT; zero if not measured
+	P99      time.Duration // 99th percentile RTT
+	Long     bool          // whether it accepts payloads larger than ShortQuestion
 }
 
-// A Carrier is the node around: it knows whom to ask, and asks.
+// A Carrier connects an [Engine] to the network. It lists the node's peers and sends requests to
+// them.
 type Carrier interface {
-	// Peers is the query order of now.
+	// Peers returns the current query order.
 	Peers() []Peer
-	// Warm tells whether there is a connection to a peer.
+
+	// Warm reports whether a connection to the peer is already open.
 	Warm(pki.ID) bool
-	// Ask sends a request. It calls accepted once the peer has said whether it takes it, and returns when the response is there, or the
-	// context has ended. What comes it takes by the request's Gather, which bounds the memory.
+
+	// Ask sends r to a peer and blocks until the response is complete or ctx is done. It calls
+	// accepted when the peer acknowledges the request, with seen set if the query is a duplicate.
+	// Ask must collect the response with [Request.Gather], which enforces the memory limits.
 	Ask(ctx context.Context, to pki.ID, r Request, accepted func(seen bool)) (Response, error)
-	// Links are whom the node is connected to.
+
+	// Links returns the node's current connections.
 	Links() []Link
-	// Name is the node's.
+
+	// Name returns the node's name.
 	Name() string
 }

@@ -2,10 +2,11 @@ package fanout
 
 import "fmt"
 
-// A Gathering is the response to a request while it comes, in pieces.
+// A Gathering assembles a [Response] that arrives in chunks.
 //
-//  1. All pieces together, also those that are not kept, are within the bounds of the request.
-//  2. Memory was asked for before a piece was kept. An answer for which there was none is left out whole, and counted.
+// All chunks count toward the request's size limits, even those that are discarded. Memory is
+// reserved before each chunk is stored. If none is available, the whole answer is dropped and
+// counted in Response.LeftOut.
 type Gathering struct {
 	to       Request
 	response Response
@@ -14,14 +15,15 @@ type Gathering struct {
 	kept     bool // the answer that came last is the last one of the response
 }
 
-// Gather begins to take the response to a request.
+// Gather returns an empty [Gathering] that collects the response to r.
 func (r Request) Gather() *Gathering { return &Gathering{to: r} }
 
-// Add takes an answer, or the first piece of one.
+// Add adds an answer, or the first chunk of an answer. It returns an error if the response exceeds
+// the request's limits.
 func (g *Gathering) Add(a Answer) error {
 	g.kept = false
 	if g.answers++; g.answers > MaxAnswers {
-		return fmt.Errorf("%d answers are over the bound of %d", g.answers, MaxAnswers)
+		return fmt.Errorf("too many answers: %d (limit %d)", g.answers, MaxAnswers)
 	}
 	room, err := g.take(a.size())
 	switch {
@@ -35,10 +37,11 @@ func (g *Gathering) Add(a Answer) error {
 	return nil
 }
 
-// Extend takes the next piece of the body of the answer that came last.
+// Extend appends a chunk to the body of the most recently added answer. It returns an error if no
+// answer has been added or the response exceeds the request's limits.
 func (g *Gathering) Extend(body []byte) error {
 	if g.answers == 0 {
-		return fmt.Errorf("%d bytes belong to no answer", len(body))
+		return fmt.Errorf("received a continuation of %d bytes before any answer", len(body))
 	}
 	if !g.kept {
 		return g.count(len(body))
@@ -58,10 +61,10 @@ func (g *Gathering) Extend(body []byte) error {
 	return nil
 }
 
-// LeaveOut counts answers for which there was no room, here or at the peer.
+// LeaveOut records that this node or the peer dropped n answers because of size limits.
 func (g *Gathering) LeaveOut(n int) { g.response.LeftOut = min(g.response.LeftOut+n, MaxLeftOut) }
 
-// Response is what came, once that is all.
+// Response validates and returns the assembled response. Call it after the last chunk.
 func (g *Gathering) Response() (Response, error) {
 	if err := g.response.Check(g.to); err != nil {
 		return Response{}, err
@@ -80,7 +83,7 @@ func (g *Gathering) take(bytes int) (room bool, err error) {
 func (g *Gathering) count(bytes int) error {
 	_, all := g.to.bounds()
 	if g.size += bytes; g.size > all {
-		return fmt.Errorf("answers of %d bytes are over the bound of %d", g.size, all)
+		return fmt.Errorf("response is too large: %d bytes (limit %d)", g.size, all)
 	}
 	return nil
 }

@@ -17,15 +17,15 @@ func TestRequestRefusals(t *testing.T) {
 	good := Request{Query: Query{Name: "who", Fanout: 3, Budget: time.Second}, Hops: 1}
 	for want, change := range map[string]func(*Request){
 		"": func(*Request) {},
-		"4294967295 hops where 1 to 16 are allowed":                     func(r *Request) { r.Hops = math.MaxUint32 },
-		"0 hops where 1 to 16 are allowed":                              func(r *Request) { r.Hops = 0 },
-		"time of -5s where more than 0 and at most 30s is allowed":      func(r *Request) { r.Budget = -5 * time.Second },
-		"time of 0s where more than 0 and at most 30s is allowed":       func(r *Request) { r.Budget = 0 },
-		"time of 720h0m0s where more than 0 and at most 30s is allowed": func(r *Request) { r.Budget = 720 * time.Hour },
-		"fan-out of 0 where 1 to 16 are allowed":                        func(r *Request) { r.Fanout = 0 },
-		"fan-out of 4294967295 where 1 to 16 are allowed":               func(r *Request) { r.Fanout = math.MaxUint32 },
-		"room for 4194305 bytes where 0 to 4194304 are allowed":         func(r *Request) { r.Room = MaxRoom + 1 },
-		`query name "": 1 to 63 characters are needed`:                  func(r *Request) { r.Name = "" },
+		"hop count 4294967295 is out of range (1 to 16)":                      func(r *Request) { r.Hops = math.MaxUint32 },
+		"hop count 0 is out of range (1 to 16)":                               func(r *Request) { r.Hops = 0 },
+		"timeout -5s is out of range (must be positive and at most 30s)":      func(r *Request) { r.Budget = -5 * time.Second },
+		"timeout 0s is out of range (must be positive and at most 30s)":       func(r *Request) { r.Budget = 0 },
+		"timeout 720h0m0s is out of range (must be positive and at most 30s)": func(r *Request) { r.Budget = 720 * time.Hour },
+		"fan-out 0 is out of range (1 to 16)":                                 func(r *Request) { r.Fanout = 0 },
+		"fan-out 4294967295 is out of range (1 to 16)":                        func(r *Request) { r.Fanout = math.MaxUint32 },
+		"response size limit 4194305 is out of range (0 to 4194304 bytes)":    func(r *Request) { r.Room = MaxRoom + 1 },
+		`query name "": 1 to 63 characters are needed`:                        func(r *Request) { r.Name = "" },
 	} {
 		r := good
 		change(&r)

@@ -83,7 +83,7 @@ func TestOldNodeBetween(t *testing.T) {
 		for _, a := range r.Answers {
 			got += fmt.Sprintf("%s %d %s\n", a.Name, len(a.Body), a.Error)
 		}
-		if want := "n0 100000 \nn2 0 the answer is too long for an older node on its way\nn3 4000 \n"; got != want {
+		if want := "n0 100000 \nn2 0 answer is too large to return through a node that runs an older g2g version\nn3 4000 \n"; got != want {
 			t.Errorf("got\n%swant\n%s", got, want)
 		}
 		r, err = nodes[0].engine.Query(context.Background(), Query{Name: "find", Question: make([]byte, ShortQuestion+1)})
@@ -169,11 +169,11 @@ func TestGathering(t *testing.T) {
 	}
 	free = 0
 	for want, feed := range map[string]func(g *Gathering) error{
-		"10 bytes belong to no answer": func(g *Gathering) error { return g.Extend(make([]byte, 10)) },
-		"answers of 100062 bytes are over the bound of 100000": func(g *Gathering) error {
+		"received a continuation of 10 bytes before any answer": func(g *Gathering) error { return g.Extend(make([]byte, 10)) },
+		"response is too large: 100062 bytes (limit 100000)": func(g *Gathering) error {
 			return errors.Join(g.Add(answer(1, 1)), g.Extend(make([]byte, 100_000)))
 		},
-		"1025 answers are over the bound of 1024": func(g *Gathering) error {
+		"too many answers: 1025 (limit 1024)": func(g *Gathering) error {
 			for range MaxAnswers {
 				if err := g.Add(answer(1, 0)); err != nil {
 					return err

@@ -7,14 +7,17 @@ import (
 	"github.com/g2g-net/g2g/node/internal/panics"
 )
 
-// Merge makes one value of the answers of a query: each is read, then merged into what those before it make, by hops and then by the time.
+// Merge reduces the answers in r to a single value. It decodes each answer with read and combines
+// the results with merge, in the order of r.Answers. It returns the value and the number of answers
+// merged.
 //
-// An answer that its handler gave as an error, or that read or merge fail or panic at, is left out and stands in err with its node: one node
-// that answers nonsense takes nothing from the others. So value is what the merged answers make, also where there is an error; without any it
-// is the zero value.
+// Merge skips an answer if its handler failed, if read returns an error, or if read or merge
+// panics. The returned error lists these failures by node. The value is still valid for the
+// remaining answers, so one faulty node cannot spoil the result. If no answer was merged, the value
+// is the zero value of T.
 //
-// Answers come to whoever asks one by one, with who gave them. So how they are merged is for the asker alone to know, and two askers of one
-// name may do it differently.
+// Merging happens only on the node that sent the query, so different callers can merge the answers
+// of the same handler in different ways.
 func Merge[T any](r Result, read func(Answer) (T, error), merge func(before, next T) T) (value T, merged int, err error) {
 	var errs []error
 	caught := panics.New(nil) // err has all that is to be told
@@ -28,7 +31,7 @@ func Merge[T any](r Result, read func(Answer) (T, error), merge func(before, nex
 		}
 		next, err := mergeOne(caught, a, read, into)
 		if err != nil {
-			errs = append(errs, fmt.Errorf("answer of %q (%s): %w", a.Name, a.ID.Short(), err))
+			errs = append(errs, fmt.Errorf("answer from %q (%s): %w", a.Name, a.ID.Short(), err))
 			continue
 		}
 		value = next
@@ -41,7 +44,7 @@ func mergeOne[T any](caught *panics.Recoverer, a Answer, read func(Answer) (T, e
 	if a.Error != "" {
 		return value, fmt.Errorf("%q", a.Error) // its words are the peer's
 	}
-	defer caught.Catch("what merges it", &err)
+	defer caught.Catch("read or merge function", &err)
 	next, err := read(a)
 	if err != nil {
 		return value, err

@@ -70,8 +70,8 @@ func TestMerge(t *testing.T) {
 		{say("1"), "1", 1, ""},
 		{say("1", "2", "3"), "1 2 3", 3, ""},
 		{say("unknown", "2"), "2", 1, ""},
-		{say("x"), "", 0, fmt.Sprintf(`answer of "n0" (%s): strconv.Atoi: parsing "x": invalid syntax`, pki.ID{1}.Short())},
-		{say("1", "error", "3"), "1 3", 2, fmt.Sprintf(`answer of "n1" (%s): "no\x1b[2J"`, pki.ID{2}.Short())},
+		{say("x"), "", 0, fmt.Sprintf(`answer from "n0" (%s): strconv.Atoi: parsing "x": invalid syntax`, pki.ID{1}.Short())},
+		{say("1", "error", "3"), "1 3", 2, fmt.Sprintf(`answer from "n1" (%s): "no\x1b[2J"`, pki.ID{2}.Short())},
 	} {
 		value, merged, err := fanout.Merge(c.r, read, join)
 		said := ""

@@ -18,7 +18,7 @@ func (q Query) wrapped() (Query, error) {
 	}
 	head := q.Name + "?" + pki.FormatTags(q.Tags) + "\n"
 	if size := len(head) + len(q.Question); size > MaxQuestion {
-		return q, fmt.Errorf("question and tags of %d bytes are over the bound of %d", size, MaxQuestion)
+		return q, fmt.Errorf("payload and tags are too large: %d bytes (limit %d)", size, MaxQuestion)
 	}
 	q.Name, q.Question, q.Tags = tagged, append([]byte(head), q.Question...), nil
 	return q, nil

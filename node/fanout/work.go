@@ -205,11 +205,11 @@ func (w *work) handle() (body []byte, fault string) {
 	switch {
 	case err != nil:
 		text := err.Error()
-		return nil, cmp.Or(strings.ToValidUTF8(text[:min(len(text), MaxError)], ""), "an error without a text")
+		return nil, cmp.Or(strings.ToValidUTF8(text[:min(len(text), MaxError)], ""), "handler returned an empty error")
 	case len(answer) > MaxAnswer:
-		return nil, "the answer is too long"
+		return nil, "answer exceeds the size limit"
 	case len(answer) > most:
-		return nil, "the answer is too long for an older node on its way"
+		return nil, "answer is too large to return through a node that runs an older g2g version"
 	}
 	return bytes.Clone(answer), ""
 }

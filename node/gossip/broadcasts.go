@@ -12,7 +12,7 @@ import (
 // Broadcast tells a small named message to every member, this node among them. Effects have the IDs of all that were heard on disk before anybody is told.
 func (m *Machine) Broadcast(now time.Time, name string, payload []byte) error {
 	if why := m.cut(now, m.cfg.Chain); why != nil {
-		return fmt.Errorf("broadcast: nobody would take it: %w", why)
+		return fmt.Errorf("broadcast: this node is no longer a member: %w", why)
 	}
 	m.forgetBroadcasts(now)
 	number, err := m.broadcasts.Next(now, m.cfg.Identity.Key())

@@ -92,7 +92,7 @@ func (m *Machine) take(now time.Time, c *view.Contact) *view.Entry {
 	if c.Left && !left {
 		m.stir(now)
 		m.deactivate(c.ID)
-		m.notice(KindLeft, Info, c.ID, "it said goodbye")
+		m.notice(KindLeft, Info, c.ID, "shut down gracefully")
 		m.aliveChanged(now)
 	}
 	if changed {

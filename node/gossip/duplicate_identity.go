@@ -50,7 +50,8 @@ func (m *Machine) watchTwins(now time.Time, before *view.Entry, c *view.Contact)
 }
 
 func (m *Machine) alarmTwins(now time.Time, a, b *view.Contact) {
-	m.alarm(now, &m.attempt(a.ID).twins.told, twinsApart, KindClone, Error, a.ID, "two nodes run with its identity, at %s and at %s", places(a), places(b))
+	m.alarm(now, &m.attempt(a.ID).twins.told, twinsApart, KindClone, Error, a.ID,
+		"two nodes are using this peer's identity, one at %s and one at %s", places(a), places(b))
 }
 
 // places says where a contact's node can be reached.
@@ -73,9 +74,11 @@ func (m *Machine) learnOwn(now time.Time, from pki.ID, c *view.Contact) {
 	case now.Before(m.reclaim.next):
 		return // it will be told again
 	case c.Sequence != m.contact.Sequence && m.reclaim.next.IsZero():
-		m.notice(KindClone, Warning, m.ID(), "peers hold a newer contact of this node (sequence %d): a restored backup, or a second node with its identity", c.Sequence)
+		m.notice(KindClone, Warning, m.ID(), "peers have a newer member record for this node (sequence %d); "+
+			"either it was restored from a backup or a second node is using its identity", c.Sequence)
 	default: // this node went above all others, and another went above it
-		m.alarm(now, &m.reclaim.told, twinsApart, KindClone, Error, m.ID(), "a second node runs with this node's identity, at %s", places(c))
+		m.alarm(now, &m.reclaim.told, twinsApart, KindClone, Error, m.ID(),
+			"a second node is using this node's identity at %s", places(c))
 	}
 	m.reclaim.next = now.Add(reclaimSpacing)
 	m.own.Sequence = max(m.own.Sequence, c.Sequence)

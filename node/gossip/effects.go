@@ -74,7 +74,7 @@ type Address struct {
 
 // String is all of it.
 func (a Address) String() string {
-	return fmt.Sprintf("%+v, heard at %d s, at least epoch %d", *a.Located, a.Heard, a.MinEpoch)
+	return fmt.Sprintf("%+v, last seen at %d s, minimum epoch %d", *a.Located, a.Heard, a.MinEpoch)
 }
 
 // Saved is what a machine starts from: the sum of all that was saved.
@@ -97,55 +97,55 @@ func (m *Machine) Saved() Saved {
 	}
 }
 
-// A Notice tells an operator that something happened.
+// A Notice is an event to report to the operator.
 type Notice struct {
 	Kind      Kind
 	Severity  Severity
-	Peer      pki.ID // zero where it is about no peer
-	Name      string
-	Detail    string
-	Broadcast string // its name, where the notice is one; Peer sent it
-	Payload   string
-	Number    uint64 // of a broadcast: as in pki.Broadcast
-	Unproven  bool   // of a refusal: who was refused has not shown to hold a token, so that anybody can cause it
+	Peer      pki.ID // the peer concerned; zero if none
+	Name      string // the peer's name, if known
+	Detail    string // human-readable description
+	Broadcast string // for KindBroadcast, the name of the broadcast that Peer sent
+	Payload   string // for KindBroadcast, the payload
+	Number    uint64 // for KindBroadcast, the sender's sequence number; see pki.Broadcast
+	Unproven  bool   // for KindRefused, the client did not prove that it holds a token
 }
 
-// Kind is what a notice is about.
+// Kind identifies the type of an event.
 type Kind string
 
-// The kinds that a machine tells.
+// Event kinds. See docs/monitoring.md for their severities and how to respond to them.
 const (
-	KindAlive      Kind = "alive"
-	KindLate       Kind = "late"
-	KindDead       Kind = "dead"
-	KindForgotten  Kind = "forgotten"
-	KindLeft       Kind = "left"
-	KindReachable  Kind = "reachable"
-	KindUnreached  Kind = "unreachable"
-	KindNominated  Kind = "nominated"
-	KindAdmitted   Kind = "admitted"
-	KindRefused    Kind = "refused"
-	KindRevoked    Kind = "revoked"
-	KindRotated    Kind = "rotated"
-	KindAddress    Kind = "address"
-	KindClone      Kind = "clone"
-	KindMisbehaved Kind = "misbehaved"
-	KindHalted     Kind = "halted"
-	KindRegrouped  Kind = "regrouped"
-	KindOrder      Kind = "order"
-	KindIsolated   Kind = "isolated" // no peer is reached, or one is again
-	KindDisk       Kind = "disk"     // the folder's: it takes no writes, or does again
-	KindEvicted    Kind = "evicted"
-	KindVouched    Kind = "vouched"    // a member again
-	KindMembership Kind = "membership" // this node's own: it ends, or was renewed
-	KindDiffering  Kind = "differing"  // the data of peers: this node takes what it lacks
-	KindAlike      Kind = "alike"      // no peer has more
-	KindBroadcast  Kind = "broadcast"
-	KindTags       Kind = "tags"    // of a peer: it changed them
-	KindHandler    Kind = "handler" // a program that runs for events has failed
+	KindAlive      Kind = "alive"       // a peer was discovered or has recovered
+	KindLate       Kind = "late"        // a peer exceeded the failure threshold
+	KindDead       Kind = "dead"        // a peer's failure was confirmed
+	KindForgotten  Kind = "forgotten"   // a dead peer was removed from the view
+	KindLeft       Kind = "left"        // a peer left gracefully
+	KindReachable  Kind = "reachable"   // this node can connect to a peer again
+	KindUnreached  Kind = "unreachable" // this node cannot connect to a live peer
+	KindNominated  Kind = "nominated"   // this node issued a token
+	KindAdmitted   Kind = "admitted"    // a node joined with a token that this node issued
+	KindRefused    Kind = "refused"     // a join request was rejected
+	KindRevoked    Kind = "revoked"     // a token was revoked
+	KindRotated    Kind = "rotated"     // this node rotated its certificate
+	KindAddress    Kind = "address"     // an advertised address changed, or a public address is unusable
+	KindClone      Kind = "clone"       // two nodes appear to use the same identity
+	KindMisbehaved Kind = "misbehaved"  // a peer sent invalid data
+	KindHalted     Kind = "halted"      // this process is repeatedly paused or starved of CPU
+	KindRegrouped  Kind = "regrouped"   // the latency groups changed
+	KindOrder      Kind = "order"       // the virtual query order changed
+	KindIsolated   Kind = "isolated"    // this node cannot reach any peer, or has reconnected
+	KindDisk       Kind = "disk"        // the data directory became unwritable, or writable again
+	KindEvicted    Kind = "evicted"     // a peer or this node lost its membership
+	KindVouched    Kind = "vouched"     // a peer or this node was reinstated
+	KindMembership Kind = "membership"  // this node's membership expires soon, or was renewed
+	KindDiffering  Kind = "differing"   // this node started to fetch missing data from peers
+	KindAlike      Kind = "alike"       // this node finished fetching data from peers
+	KindBroadcast  Kind = "broadcast"   // a member sent a broadcast
+	KindTags       Kind = "tags"        // a peer changed its tags
+	KindHandler    Kind = "handler"     // an event handler failed
 )
 
-// Kinds are all of them.
+// Kinds returns all event kinds that this package defines.
 func Kinds() []Kind {
 	return []Kind{
 		KindAlive, KindLate, KindDead, KindForgotten, KindLeft, KindReachable, KindUnreached, KindNominated, KindAdmitted, KindRefused, KindRevoked,
@@ -154,10 +154,10 @@ func Kinds() []Kind {
 	}
 }
 
-// Severity grades a notice.
+// Severity indicates how serious an event is.
 type Severity string
 
-// The severities.
+// Event severities.
 const (
 	Info    Severity = "info"
 	Warning Severity = "warning"

@@ -37,7 +37,8 @@ func (m *Machine) LeafRefused(now time.Time) {
 		m.notice(KindRotated, Error, pki.ID{}, "%v", err)
 		return
 	}
-	m.notice(KindRotated, Warning, pki.ID{}, "peers hold epoch %d for revoked: a restored backup; a later one begins", old)
+	m.notice(KindRotated, Warning, pki.ID{}, "peers rejected certificate epoch %d as revoked, "+
+		"probably because this node was restored from a backup; rotating to a new certificate", old)
 	for _, a := range m.attempts { // the order decides nothing: each is changed alone
 		a.next, a.tried = time.Time{}, time.Time{}
 	}

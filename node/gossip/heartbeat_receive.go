@@ -59,7 +59,8 @@ func (m *Machine) hearOf(now time.Time, from pki.ID, asked bool, e *view.Entry, 
 	case view.Revived:
 		m.revive(now, e)
 	case view.FalseLink:
-		m.alarm(now, &m.attempt(from).lastLie, alarmSpacing, KindMisbehaved, Warning, from, "told a beat of %s that is not on its ladder", e.Name)
+		m.alarm(now, &m.attempt(from).lastLie, alarmSpacing, KindMisbehaved, Warning, from,
+			"sent a heartbeat for %s that failed hash chain verification", e.Name)
 	case view.Known, view.Unheld:
 	}
 	return verdict
@@ -78,7 +79,7 @@ func (m *Machine) revive(now time.Time, e *view.Entry) {
 	if a := m.attempts[e.ID]; a != nil {
 		a.failures, a.delay, a.next = 0, 0, time.Time{}
 	}
-	m.notice(KindAlive, Info, e.ID, "its signature advances (was %s)", was)
+	m.notice(KindAlive, Info, e.ID, "heartbeat received (was %s)", was)
 	if was == view.Unheard {
 		m.judge.Came(now)
 		m.distances.Came(e)

@@ -8,13 +8,16 @@ import (
 )
 
 type (
-	// A Place is one place of the query order.
+	// A Place is one peer's entry in the virtual query order.
 	Place = distance.Place
-	// A Path is how far away one peer is.
+
+	// A Path holds the RTT measurements for one peer.
 	Path = distance.Path
-	// A Group is the peers that are about as far away as each other.
+
+	// A Group is a latency group: a set of peers with similar RTTs from this node.
 	Group = distance.Group
-	// A Member is one peer of a group.
+
+	// A Member is one peer in a latency group.
 	Member = distance.Member
 )
 

@@ -74,7 +74,7 @@ func (m judged) Judged(now time.Time, e *view.Entry, why string) {
 	case view.Late:
 		m.notice(KindLate, Warning, e.ID, "%s", why)
 	case view.Alive, view.Unheard, view.Left:
-		m.notice(KindAlive, Info, e.ID, "its signature advances (was late)")
+		m.notice(KindAlive, Info, e.ID, "heartbeat received (was late)")
 	}
 }
 
@@ -95,7 +95,8 @@ func (m *Machine) tick(now time.Time) {
 	}
 	halted := m.judge.Slept(m.Deadline(), now)
 	if halted && !m.halted {
-		m.notice(KindHalted, Error, m.ID(), "this process is halted again and again, for most of the time: until it has run for a while it shows no progress")
+		m.notice(KindHalted, Error, m.ID(), "this process is repeatedly paused or starved of CPU; "+
+			"heartbeats are suspended until it runs steadily again")
 	}
 	m.halted = halted
 	if !m.nextBeat.IsZero() && !now.Before(m.nextBeat) {

@@ -1,4 +1,9 @@
-// Package gossip decides whom to talk to and what to believe.
+// Package gossip implements a node's gossip protocol as a deterministic state machine. It decides
+// which peers to contact, what to send them and which of their updates to accept.
+//
+// A [Machine] performs no I/O and does not read the clock. Its driver, such as package node or the
+// simulator, passes in the current time with each input and then carries out the resulting
+// [Effects].
 package gossip
 
 import (

@@ -115,7 +115,8 @@ func (m *Machine) forget(now time.Time, id pki.ID) {
 // tellLost tells of the dead that are no longer listed: an alarm on their number must not end without a word.
 func (m *Machine) tellLost(now time.Time) {
 	for _, e := range m.view.Lost() {
-		m.notice(KindForgotten, Warning, e.ID, "it is no longer listed: dead for %s", now.Sub(e.Since).Round(time.Second))
+		m.notice(KindForgotten, Warning, e.ID, "no longer tracked after being dead for %s",
+			now.Sub(e.Since).Round(time.Second))
 		m.effects.Notices[len(m.effects.Notices)-1].Name = e.Name
 	}
 }

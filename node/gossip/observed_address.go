@@ -106,7 +106,9 @@ func (m *Machine) reachable(now time.Time, address, fault string) {
 		o.asked = false
 		if fault != "" && !o.told {
 			o.told = true
-			m.notice(KindAddress, Info, pki.ID{}, "peers see this node at %s, but one did not reach it at %s (%s): it is not advertised", o.host, address, fault)
+			m.notice(KindAddress, Info, pki.ID{},
+				"peers see this node at %s, but %s is not advertised because a test connection failed: %s",
+				o.host, address, fault)
 		}
 	}
 	if fault != "" || m.left || slices.Contains(m.cfg.Addresses, address) {
@@ -119,5 +121,5 @@ func (m *Machine) reachable(now time.Time, address, fault string) {
 		m.notice(KindAddress, Error, pki.ID{}, "%v", err)
 		return
 	}
-	m.notice(KindAddress, Info, pki.ID{}, "a peer reached this node at %s: it is advertised from now on", address)
+	m.notice(KindAddress, Info, pki.ID{}, "now advertising %s, which a peer confirmed is reachable", address)
 }

@@ -55,7 +55,7 @@ func (m *Machine) Receive(now time.Time, from pki.ID, req Message) Message {
 		}
 		return SignatureResponse{Full: m.said.Full()}
 	}
-	panic("gossip: wire let a message through that nobody can ask")
+	panic("gossip: received a message that is not a request; package wire should have rejected it")
 }
 
 // Reply takes the answer to a call.
@@ -121,7 +121,7 @@ func (m *Machine) Fail(now time.Time, id uint64, how Failure) {
 		a.exchanging = false
 		a.broughtNothing()
 	case ReachRequest:
-		m.reachable(now, req.Address, "no answer")
+		m.reachable(now, req.Address, "no response")
 	case PingRequest:
 		m.distances.Answered(now, c.to, nil)
 	case PushRequest:
@@ -163,7 +163,7 @@ func (m *Machine) reached(now time.Time, id pki.ID) {
 		m.showLife(now)
 		e.Unreachable = false
 		m.distances.PeersChanged()
-		m.notice(KindReachable, Info, id, "a connection works again")
+		m.notice(KindReachable, Info, id, "connection restored")
 		m.regain(now, e)
 	}
 }
@@ -178,6 +178,6 @@ func (m *Machine) unreached(now time.Time, id pki.ID) {
 	if !e.Unreachable && !e.State.Fallen() {
 		e.Unreachable, e.UnreachedAt, m.unreachable = true, now, true
 		m.distances.PeersChanged()
-		m.notice(KindUnreached, Warning, id, "no connection from here: tried %v", e.Addresses)
+		m.notice(KindUnreached, Warning, id, "cannot connect from this node; tried %v", e.Addresses)
 	}
 }

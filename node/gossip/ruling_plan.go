@@ -37,10 +37,14 @@ type Ruled struct {
 }
 
 var (
-	// ErrNotAbove is a node that may not rule on a peer or a token. Nothing was changed.
-	ErrNotAbove = errors.New("does not stand below this node")
-	// ErrNoPeer is a peer or a chain that is not known here. Nothing was changed.
-	ErrNoPeer = errors.New("not known here")
+	// ErrNotAbove means that this node lacks the authority to evict or reinstate a peer or token,
+	// typically because it is not an ancestor of that peer or of the token's issuer. Nothing was
+	// changed.
+	ErrNotAbove = errors.New("did not join through this node")
+
+	// ErrNoPeer means that this node does not know a peer or its admission chain. Nothing was
+	// changed.
+	ErrNoPeer = errors.New("not known to this node")
 )
 
 // notAbove is an ErrNotAbove with a text of its own.
@@ -55,9 +59,10 @@ func (m *Machine) Plan(now time.Time, req RuleRequest) (Ruled, error) {
 	if req.Founder {
 		p.sealer = m.cfg.Genesis.Founder
 	} else if err := m.cfg.Chain.NominateError(); err != nil { // members take no ruling of it
-		return Ruled{}, notAbove(fmt.Sprintf("this node rules on nobody: %v (the founder key can: --founder-key FILE)", err))
+		return Ruled{}, notAbove(fmt.Sprintf(
+			"this node cannot evict or vouch for members: %v; pass --founder-key FILE", err))
 	} else if out := cmp.Or(m.rulings.self, m.toldFromAbove(now)); out != "" {
-		return Ruled{}, notAbove("this node rules on nobody while it is out itself: " + out)
+		return Ruled{}, notAbove("this node cannot evict or vouch for others because it is no longer a member: " + out)
 	}
 	p.members = []known{{m.cfg.Name, m.cfg.Chain}}
 	for _, e := range m.view.Entries() {
@@ -143,7 +148,8 @@ func (p *planner) evict() (Ruled, error) {
 	}
 	out, err := p.finish(out, r, func(c pki.Chain) (place int, ok bool) { return c.Place(p.req.Peer) })
 	if _, cut := p.with(out.Ruling).Judge(who.chain); err == nil && found && cut == nil {
-		return out, notAbove(fmt.Sprintf("evict: %s: a ruling from above this node keeps it%s", out.Name, p.whoCan(p.m.cfg.Chain)))
+		return out, notAbove(fmt.Sprintf("evict: an ancestor of this node or the founder key has vouched for %s%s",
+			out.Name, p.whoCan(p.m.cfg.Chain)))
 	}
 	return out, err
 }
@@ -188,11 +194,12 @@ func (p *planner) evictToken() (Ruled, error) {
 		return p.sealer == p.m.cfg.Genesis.Founder || s.Sealer == p.sealer || p.above(s.Chain)
 	})
 	if mine < 0 {
-		return out, fmt.Errorf("evict token %s: its maker %w%s", r.Token, ErrNotAbove, p.whoCan(about[0].Chain))
+		return out, fmt.Errorf("evict token %s: the token's issuer %w%s", r.Token, ErrNotAbove, p.whoCan(about[0].Chain))
 	}
 	if p.req.KeepOthers && p.m.view.Full() {
-		return out, fmt.Errorf("revoke token %s: this network has more members than one node knows, and who came by it may be among the others: "+
-			"evict the token once its members have another", r.Token)
+		return out, fmt.Errorf("revoke token %s: this node has only a partial view of the network "+
+			"and cannot list all members that joined with the token; "+
+			"give those members a new token, then run g2g evict --token", r.Token)
 	}
 	r, own := p.m.rulings.Held(p.sealer, r)
 	if !own {
@@ -203,7 +210,9 @@ func (p *planner) evictToken() (Ruled, error) {
 	if after := p.with(r); !p.req.KeepOthers {
 		for _, k := range p.members {
 			if _, by := k.chain.PlaceOfToken(r.Token); by && p.above(k.chain) && cutBy(after, p.now, k.chain) == nil {
-				return out, notAbove(fmt.Sprintf("evict token %s: a ruling from above this node keeps %s%s", r.Token, k.name, p.whoCan(p.m.cfg.Chain)))
+				return out, notAbove(fmt.Sprintf(
+					"evict token %s: an ancestor of this node or the founder key has vouched for %s%s",
+					r.Token, k.name, p.whoCan(p.m.cfg.Chain)))
 			}
 		}
 	}
@@ -226,7 +235,7 @@ func (p *planner) token() (about []rulings.Sealed, err error) {
 		fit[s.Token] = true
 	}
 	if len(fit) != 1 {
-		return nil, fmt.Errorf("token %.32q: %w (%d fit)", p.req.Token, tokens.ErrNoToken, len(fit))
+		return nil, fmt.Errorf("token %.32q: %w (%d matches)", p.req.Token, tokens.ErrNoToken, len(fit))
 	}
 	return about, nil
 }
@@ -256,7 +265,7 @@ func (p *planner) finish(out Ruled, r pki.Ruling, place func(pki.Chain) (int, bo
 	}
 	slices.Sort(out.Below)
 	if len(r.Kept) > pki.MaxKept {
-		return out, fmt.Errorf("%d chains are to be kept, over the bound of %d", len(r.Kept), pki.MaxKept)
+		return out, fmt.Errorf("too many members to exempt from the revocation: %d (limit %d)", len(r.Kept), pki.MaxKept)
 	}
 	return p.versioned(out, r)
 }
@@ -298,9 +307,9 @@ func (p *planner) whoCan(c pki.Chain) string {
 		}
 	}
 	if len(names) == 0 {
-		return " (the founder key can: --founder-key FILE)"
+		return "; pass --founder-key FILE"
 	}
-	return fmt.Sprintf(" (%s can, and the founder key: --founder-key FILE)", strings.Join(names, ", "))
+	return fmt.Sprintf("; run this on %s, or pass --founder-key FILE", strings.Join(names, " or "))
 }
 
 // vouch overrules, or withdraws, the ruling that decides on a peer.
@@ -313,7 +322,8 @@ func (p *planner) vouch() (Ruled, error) {
 	if !found { // its sealer can still withdraw what names it
 		r, ok := p.m.rulings.Held(p.sealer, pki.Ruling{Node: p.req.Peer})
 		if !ok {
-			return out, fmt.Errorf("vouch: %s: its chain is %w: ask where it was evicted, or while it runs", out.Name, ErrNoPeer)
+			return out, fmt.Errorf("vouch: the admission chain of %s is %w; "+
+				"run this on the node that evicted it, or try again while it is running", out.Name, ErrNoPeer)
 		}
 		if r.Name != "" {
 			out.Name = r.Name
@@ -329,7 +339,7 @@ func (p *planner) vouch() (Ruled, error) {
 	r := why.Ruling
 	switch {
 	case why.Ended != 0:
-		return out, notAbove(fmt.Sprintf("vouch: %s: %v: start it with a newer one", out.Name, why))
+		return out, notAbove(fmt.Sprintf("vouch: %s: %v; restart it with a newer standing token", out.Name, why))
 	case r.Sealer == p.sealer && r.Node == p.req.Peer:
 		r.Out, r.Kept = false, nil
 	case r.Sealer == p.sealer || p.outranks(who.chain, r.Sealer):
@@ -340,7 +350,8 @@ func (p *planner) vouch() (Ruled, error) {
 		if i, ok := who.chain.Place(r.Sealer.ID()); ok {
 			above = who.chain.Until(min(i+1, who.chain.Depth()-1))
 		}
-		return out, notAbove(fmt.Sprintf("vouch: %s was evicted from above this node%s", out.Name, p.whoCan(above)))
+		return out, notAbove(fmt.Sprintf("vouch: this node lacks the authority to undo the eviction of %s%s",
+			out.Name, p.whoCan(above)))
 	}
 	out, err = p.versioned(out, r)
 	_, cut := p.with(out.Ruling).Judge(who.chain)
@@ -373,7 +384,8 @@ func (m *Machine) nominateStanding(now time.Time, req NominateRequest) (pki.Toke
 	if err != nil {
 		return pki.Token{}, pki.Nomination{}, fmt.Errorf("nominate: %w", err)
 	}
-	m.notice(KindNominated, Info, pki.ID{}, "standing token %s: %s mode, for %s", r.Token, r.Mode, pki.Span(int64(req.Life.Seconds())))
+	m.notice(KindNominated, Info, pki.ID{}, "standing token %s: %s mode, valid for %s",
+		r.Token, r.Mode, pki.Span(int64(req.Life.Seconds())))
 	return token, pki.Nomination{
 		Network: m.cfg.Genesis.Network(), Nominator: r.Sealer, TokenKey: token.Key(), Mode: r.Mode, NotBefore: now.Unix(), NotAfter: r.Joins, Label: r.Name,
 	}, nil

@@ -117,7 +117,7 @@ func (m *Machine) enforceRulings(now time.Time) {
 		}
 	}
 	for _, e := range back {
-		m.notice(KindVouched, Info, e.ID, "it is a member again")
+		m.notice(KindVouched, Info, e.ID, "membership restored")
 		m.view.Drop(e.ID)
 		m.forget(now, e.ID)
 	}
@@ -134,7 +134,7 @@ func (m *Machine) enforceOwn(now time.Time) {
 	m.rulings.self = why
 	switch {
 	case why != "" && was == "":
-		m.notice(KindEvicted, Error, pki.ID{}, "this node is no member any more: %s", why)
+		m.notice(KindEvicted, Error, pki.ID{}, "this node is no longer a member: %s", why)
 	case why == "" && was != "":
 		m.notice(KindVouched, Info, pki.ID{}, "this node is a member again")
 	}
@@ -144,7 +144,7 @@ func (m *Machine) enforceOwn(now time.Time) {
 // operator can be told.
 func (m *Machine) Shunned(now time.Time, who pki.ID, why string) {
 	if m.rulings.told == "" {
-		m.notice(KindEvicted, Error, who, "it refuses this node: %s", why)
+		m.notice(KindEvicted, Error, who, "peer rejected this node: %s", why)
 	}
 	if _, above := m.cfg.Chain.Place(who); above || m.toldFromAbove(now) == "" {
 		m.rulings.told, m.rulings.by, m.rulings.at = why, who, now
@@ -181,7 +181,7 @@ func (m *Machine) toldWhileCutOff() string {
 func (m *Machine) welcomed(now time.Time, by pki.ID) {
 	if m.rulings.told != "" && (by == m.rulings.by || now.Sub(m.rulings.at) > shunnedFor) {
 		m.rulings.told = ""
-		m.notice(KindVouched, Info, by, "it takes this node for a member again")
+		m.notice(KindVouched, Info, by, "peer accepts this node as a member again")
 	}
 }
 
@@ -253,7 +253,8 @@ func (m *Machine) broughtRulings(now time.Time, from pki.ID, list []rulings.Seal
 // Rule takes a ruling that the founder key made, or this node.
 func (m *Machine) Rule(now time.Time, sealed pki.Envelope) (pki.Ruling, error) {
 	if m.mode() == pki.Client {
-		return pki.Ruling{}, errors.New("a client-mode member passes no ruling on: use the founder key at a server-mode one")
+		return pki.Ruling{}, errors.New(
+			"a client-mode node cannot distribute revocation records; use the founder key on a server-mode node")
 	}
 	r, err := pki.OpenRuling(sealed, m.cfg.Genesis.Network())
 	if err != nil {
@@ -265,10 +266,10 @@ func (m *Machine) Rule(now time.Time, sealed pki.Envelope) (pki.Ruling, error) {
 	case m.cfg.Identity.Key():
 		s.Chain = m.cfg.Chain
 	default:
-		return r, errors.New("the ruling is neither the founder key's nor this node's")
+		return r, errors.New("the revocation record was not signed by the founder key or by this node")
 	}
 	if m.takeRulings(now, m.ID(), []rulings.Sealed{s}) == 0 {
-		return r, errors.New("a newer ruling on it is known")
+		return r, errors.New("a newer revocation record already exists for this member or token")
 	}
 	return r, nil
 }

@@ -515,7 +515,7 @@ func TestEvictedPodStaysOut(t *testing.T) {
 	later := w.now.Add(40 * day)
 	a.pruneRulings(later)
 	if a.cut(later, renewed) == nil {
-		t.Error("it is a member again")
+		t.Error("membership restored")
 	}
 }
 

@@ -26,7 +26,7 @@ func (m *Machine) climb(now time.Time) error {
 	}
 	if err != nil {
 		m.own, m.ladder, m.beat = own, ladder, beat
-		return fmt.Errorf("begin incarnation: %w", err)
+		return fmt.Errorf("start new incarnation: %w", err)
 	}
 	return nil
 }
@@ -45,7 +45,7 @@ func (m *Machine) publish(now time.Time) error {
 		Features: view.Features, LeafEnds: leafEnds,
 	})
 	if err != nil {
-		return fmt.Errorf("publish contact: %w", err)
+		return fmt.Errorf("publish member record: %w", err)
 	}
 	m.own.Sequence, m.contact = sequence, c
 	own := m.own

@@ -28,16 +28,17 @@ type Visit struct {
 	Timeout  time.Duration
 }
 
-// A Service is a shared address: a Kubernetes Service, a load balancer, a DNS name.
+// A Service is a seed address: a DNS name, load balancer or Kubernetes Service that leads to some
+// member of the network.
 type Service struct {
-	Address string
-	Origin  string    // config, added, or peers for one that only peers name
-	At      time.Time // of the last visit; zero for never
-	Last    pki.ID    // who answered then; this node's own where the visit came home
-	Self    bool      // the last visit came home
-	Error   string    // of the last visit
-	Visits  int
-	ToldBy  []pki.ID // peers whose contact names it
+	Address string    // host:port
+	Origin  string    // "config", "added", or "peers" if only peers advertise it
+	At      time.Time // when the address was last dialed; zero if never
+	Last    pki.ID    // the node that answered the last attempt
+	Self    bool      // whether the last attempt reached this node itself
+	Error   string    // why the last attempt failed; empty on success
+	Visits  int       // number of attempts
+	ToldBy  []pki.ID  // peers that advertise the address
 
 	next    time.Time
 	pending bool
@@ -160,7 +161,7 @@ func (m *Machine) AddService(now time.Time, address string) (bool, error) {
 		return false, nil
 	}
 	if !m.services.add(Service{Address: address, Origin: "added", next: now}) {
-		return false, fmt.Errorf("add service %q: a node has at most %d", address, view.MaxServices)
+		return false, fmt.Errorf("add seed address %q: too many seed addresses (limit %d)", address, view.MaxServices)
 	}
 	return true, m.servicesChanged(now)
 }

@@ -62,7 +62,8 @@ func (s *services) configured(addresses []string, now time.Time) (*services, err
 	})}
 	for _, a := range addresses {
 		if _, ok := next.find(a); !ok && !next.add(Service{Address: a, Origin: "config", next: now}) {
-			return nil, fmt.Errorf("service %q: a node has at most %d, with those that were added", a, view.MaxServices)
+			return nil, fmt.Errorf("seed address %q: too many seed addresses (limit %d, including those added at run time)",
+				a, view.MaxServices)
 		}
 	}
 	return next, nil

@@ -13,7 +13,7 @@ import (
 const publishSpacing = 50 * time.Millisecond // between two signatures: half of the shortest signature.period
 
 // ErrHasty is a signature that was published too soon after the last one. Nothing was changed.
-var ErrHasty = fmt.Errorf("a signature was published less than %s ago", publishSpacing)
+var ErrHasty = fmt.Errorf("the previous data signature was published less than %s ago", publishSpacing)
 
 // Publish says that this node has done its work once more, and what its data come to now. Nothing else advances its beat, where
 // the machine is told OnlyPublish. The same signature as before is no news but the beat. An error means that nothing was changed.
@@ -30,7 +30,7 @@ func (m *Machine) Publish(now time.Time, s signature.Signature) (sequence uint64
 func (m *Machine) publishSignature(now time.Time, s signature.Signature) error {
 	switch {
 	case m.left:
-		return errors.New("this node has said goodbye")
+		return errors.New("this node is shutting down")
 	case !m.published.IsZero() && now.Sub(m.published) < publishSpacing:
 		return ErrHasty
 	}

@@ -13,52 +13,53 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// A Snapshot is an immutable picture of a machine.
+// A Snapshot is the state of a [Machine] at one point in time. Callers must not modify it.
 type Snapshot struct {
-	At          time.Time
-	Contact     *view.Contact
-	Sequence    uint64 // of the signature
-	Age         time.Duration
-	Signature   signature.Signature
-	Published   bool   // a signature was
-	Peers       []Peer // ordered by ID; unheard ones are not in it
-	Active      []pki.ID
-	Observed    []string
-	Converged   bool
-	Disagree    []pki.ID // active peers that list another alive set, or did not say since it changed here
-	MemberFrom  int64    // Unix seconds: when this node was admitted
-	MemberUntil int64    // and when that ends, with its standing token; 0 for never
-	Evicted     string   // why this node is no member any more; empty while it is
-	Isolated    bool     // peers are known and none is reached
-	Nominations []tokens.Sealed
-	Rulings     []rulings.Sealed // the newest first
-	Bound       stale.Bound      // the limit of the last look
-	Groups      []Group          // farthest first
-	Floor       float64          // the deviation of log latency that the groups stand on
-	Order       []Place
+	At          time.Time           // when the snapshot was taken
+	Contact     *view.Contact       // this node's member record
+	Sequence    uint64              // sequence number of this node's latest heartbeat
+	Age         time.Duration       // age of that heartbeat
+	Signature   signature.Signature // this node's data signature
+	Published   bool                // whether this node has published a data signature
+	Peers       []Peer              // sorted by ID; omits peers with no heartbeat yet
+	Active      []pki.ID            // the peers with which this node gossips directly
+	Observed    []string            // this node's IP addresses as seen by peers
+	Converged   bool                // Disagree is empty and the node is not isolated
+	Disagree    []pki.ID            // active peers that have not confirmed the set of alive members
+	MemberFrom  int64               // when this node was admitted, in Unix seconds
+	MemberUntil int64               // when its membership expires, in Unix seconds; 0 for never
+	Evicted     string              // why this node lost its membership; empty if it has not
+	Isolated    bool                // this node knows peers but cannot reach any
+	Nominations []tokens.Sealed     // public records of the known tokens
+	Rulings     []rulings.Sealed    // revocation records, newest first
+	Bound       stale.Bound         // the most recently computed failure threshold
+	Groups      []Group             // latency groups, farthest first
+	Floor       float64             // standard deviation of log RTT used to form the groups
+	Order       []Place             // the virtual query order
 }
 
-// A Peer is one entry of the view.
+// A Peer is an entry of the view, together with this node's measurements of that peer.
 type Peer struct {
 	view.Entry
-	Distance   float64 // between its data and this node's
-	Comparable bool    // or there is none
-	Age        time.Duration
-	Active     bool
+	Distance   float64       // divergence between the peer's data and this node's
+	Comparable bool          // whether Distance is valid
+	Age        time.Duration // age of the peer's latest heartbeat
+	Active     bool          // whether this node gossips with the peer directly
 
-	Path     Path
-	Position int // in the order, from 1; 0 where it is out of it
+	Path     Path // RTT measurements and latency group
+	Position int  // position in the query order, starting at 1; 0 if not in the order
 
-	// What the last look found of it; zero for one that is in no list.
-	Own       time.Duration // its own pace
-	Limit     time.Duration // age from which it is late
-	Trusted   bool          // its age is in the list that the limit stands on
-	Suspect   bool          // past the limit, and past what its own pace may be stretched to
-	Failures  int           // own calls without answer that count
-	Witnesses int           // members that suspect it, too
+	// The remaining fields come from the latest failure detection pass. They are zero for a peer
+	// that was not evaluated.
+	Own       time.Duration // the peer's heartbeat interval
+	Limit     time.Duration // heartbeat age at which the peer is late
+	Trusted   bool          // whether its heartbeat age contributes to the failure threshold
+	Suspect   bool          // its age exceeds both the threshold and the allowance for its interval
+	Failures  int           // unanswered calls from this node that are evidence of a failure
+	Witnesses int           // other members that also suspect the peer
 }
 
-// Snapshot takes the picture.
+// Snapshot returns the state of the machine at the given time.
 func (m *Machine) Snapshot(now time.Time) Snapshot {
 	s := Snapshot{
 		At: now, Contact: m.contact, Sequence: m.beat.Sequence, Active: slices.Clone(m.active.ids), Observed: m.observedHosts(),

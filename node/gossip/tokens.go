@@ -11,9 +11,10 @@ import (
 )
 
 type (
-	// NominateRequest is what an operator asks a token to be.
+	// NominateRequest holds the options for issuing a token.
 	NominateRequest = tokens.Request
-	// SealedNomination is a name that programs may have for tokens.Sealed.
+
+	// SealedNomination is a nomination together with its signature.
 	SealedNomination = tokens.Sealed
 )
 
@@ -44,7 +45,8 @@ func (m *Machine) Nominate(now time.Time, req NominateRequest) (pki.Token, pki.N
 		return token, n, fmt.Errorf("nominate: %w%s", err, m.nominator())
 	}
 	m.stir(now)
-	m.notice(KindNominated, Info, pki.ID{}, "token %s: %s mode, %s, for %s", n.TokenID(), n.Mode, counted(int(n.Uses), "use"), pki.Span(int64(req.Life.Seconds())))
+	m.notice(KindNominated, Info, pki.ID{}, "token %s: %s mode, %s, valid for %s",
+		n.TokenID(), n.Mode, counted(int(n.Uses), "use"), pki.Span(int64(req.Life.Seconds())))
 	return token, n, nil
 }
 
@@ -52,7 +54,7 @@ func (m *Machine) Nominate(now time.Time, req NominateRequest) (pki.Token, pki.N
 func (m *Machine) nominator() string {
 	for _, e := range m.view.Entries() {
 		if e.State == view.Alive && e.Chain.MayNominate() && !m.cfg.Chain.MayNominate() {
-			return fmt.Sprintf(" (%s could: it is %s deep)", e.Name, counted(e.Chain.Depth(), "link"))
+			return fmt.Sprintf("; run this on %s, whose admission chain has %s", e.Name, counted(e.Chain.Depth(), "link"))
 		}
 	}
 	return ""
@@ -76,14 +78,15 @@ func (m *Machine) Nomination(token pki.TokenID) (pki.Nomination, bool) {
 func (m *Machine) Admit(now time.Time, c pki.Claim) (pki.Chain, error) {
 	chain, first, err := m.tokens.Admit(now, c)
 	if err != nil {
-		m.notice(KindRefused, Warning, c.Binding.Joiner, "token %s, at %s: %v", c.Binding.Token, c.Binding.Acceptor.Short(), err)
+		m.notice(KindRefused, Warning, c.Binding.Joiner, "token %s, presented to %s: %v",
+			c.Binding.Token, c.Binding.Acceptor.Short(), err)
 		refusal, ok := errors.AsType[*pki.Refusal](err)
 		m.effects.Notices[len(m.effects.Notices)-1].Unproven = ok && !refusal.Proven
 		return chain, err
 	}
 	if first {
 		m.stir(now)
-		m.notice(KindAdmitted, Info, c.Binding.Joiner, "admitted in %s mode by token %s", chain.Mode(), c.Binding.Token)
+		m.notice(KindAdmitted, Info, c.Binding.Joiner, "joined in %s mode with token %s", chain.Mode(), c.Binding.Token)
 	}
 	return chain, nil
 }

@@ -1,4 +1,5 @@
-// Package nodetest gives a program's tests a network of nodes in their own process, with real sockets on loopback.
+// Package nodetest starts g2g networks for tests. The nodes run in the test process and communicate
+// over real loopback sockets.
 package nodetest
 
 import (
@@ -14,9 +15,15 @@ import (
 // startTime bounds the start of one network, on a machine that is busy with other tests, too.
 const startTime = time.Minute
 
-// Start founds a network of so many nodes, named node-0, node-1 and so on, and returns when each of them lists all others as alive. Each change
-// may give a node other settings or options; i is its place in the list. The nodes are closed at the end of the test, those that it has closed
-// itself included.
+// Start creates a network of count nodes, named node-0, node-1 and so on, and blocks until every
+// node sees all the others as alive. It fails the test if that takes more than a minute.
+//
+// Each function in changes is called before node i starts and may modify the node's configuration
+// and options. If it sets signature.source to "application", it must also arrange for
+// [node.Node.Publish] to be called while Start waits, for example from a goroutine started in
+// Options.Setup.
+//
+// The nodes are closed when the test ends. It is safe to close a node earlier.
 func Start(t testing.TB, count int, changes ...func(i int, cfg *node.Config, opt *node.Options)) []*node.Node {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), startTime)
@@ -87,7 +94,7 @@ func complete(ctx context.Context, n *node.Node, want int) error {
 			return err
 		}
 	}
-	return fmt.Errorf("%s does not list %d peers as alive after %s", n.Info().Name, want, startTime)
+	return fmt.Errorf("%s did not see %d peers as alive within %s", n.Info().Name, want, startTime)
 }
 
 func lists(ctx context.Context, n *node.Node, want int) (bool, error) {
