@@ -122,7 +122,7 @@ var limits = []struct {
 		{"Default timeout", fanout.DefaultBudget, ""},
 		{"Size of a query payload", fanout.MaxQuestion, "bytes"},
 		{"Size of one node's answer", fanout.MaxAnswer, "bytes"},
-		{"Length of the error message in an answer", fanout.MaxError, "characters"},
+		{"Size of the error message in an answer", fanout.MaxError, "bytes"},
 		{"Answers relayed per query", fanout.MaxAnswers, ""},
 		{"Total size of the answers relayed per query", fanout.MaxRoom, "bytes"},
 		{"Answers buffered on a node", fanout.MaxHeld, "bytes"},

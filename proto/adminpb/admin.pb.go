@@ -4,7 +4,8 @@
 // 	protoc        v3.21.12
 // source: adminpb/admin.proto
 
-// What the operator's tools ask of the node that runs in a folder, over the unix socket in it.
+// The admin API inspects and controls a running node. The node serves it on the Unix socket
+// admin.sock in its data directory. See docs/api.md for examples and docs/glossary.md for terms.
 
 package adminpb
 
@@ -60,9 +61,10 @@ func (*ShowRequest) Descriptor() ([]byte, []int) {
 }
 
 type WatchRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	HistoryMs     int64                  `protobuf:"varint,1,opt,name=history_ms,json=historyMs,proto3" json:"history_ms,omitempty"`    // how much of the past the first picture carries, as far as it is kept; 0 for none
-	IntervalMs    int64                  `protobuf:"varint,2,opt,name=interval_ms,json=intervalMs,proto3" json:"interval_ms,omitempty"` // least time between two pictures; 0 for the shortest
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// How much history to include in the first snapshot, if available; 0 for none.
+	HistoryMs     int64 `protobuf:"varint,1,opt,name=history_ms,json=historyMs,proto3" json:"history_ms,omitempty"`
+	IntervalMs    int64 `protobuf:"varint,2,opt,name=interval_ms,json=intervalMs,proto3" json:"interval_ms,omitempty"` // Minimum time between snapshots; 0 for the shortest supported interval.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -111,12 +113,13 @@ func (x *WatchRequest) GetIntervalMs() int64 {
 	return 0
 }
 
+// Snapshot is the state of a node and its peers at one point in time.
 type Snapshot struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	TimeMs        int64                  `protobuf:"varint,1,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"` // Unix milliseconds on the node's clock
+	TimeMs        int64                  `protobuf:"varint,1,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"` // Unix milliseconds on the node's clock.
 	Self          *Self                  `protobuf:"bytes,2,opt,name=self,proto3" json:"self,omitempty"`
-	Peers         []*Peer                `protobuf:"bytes,3,rep,name=peers,proto3" json:"peers,omitempty"`     // ordered by name, then ID
-	History       *History               `protobuf:"bytes,4,opt,name=history,proto3" json:"history,omitempty"` // only in the first picture of a Watch that asked for it
+	Peers         []*Peer                `protobuf:"bytes,3,rep,name=peers,proto3" json:"peers,omitempty"`     // Sorted by name, then by ID.
+	History       *History               `protobuf:"bytes,4,opt,name=history,proto3" json:"history,omitempty"` // Set only in the first snapshot of a Watch call that requested history.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -179,13 +182,13 @@ func (x *Snapshot) GetHistory() *History {
 	return nil
 }
 
-// History is what the pictures before this one showed, one sample a step, the oldest first and the last at this picture's
-// time. A sample that is missing is NaN; a series may be shorter than others and is then missing at its start.
+// History holds time series with one value every step_ms, oldest first. Every series ends at the
+// time of the snapshot, so a shorter series starts later. Missing values are NaN.
 type History struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	StepMs        int64                  `protobuf:"varint,1,opt,name=step_ms,json=stepMs,proto3" json:"step_ms,omitempty"`
-	MeanDistance  []float32              `protobuf:"fixed32,2,rep,packed,name=mean_distance,json=meanDistance,proto3" json:"mean_distance,omitempty"`
-	Peers         []*Series              `protobuf:"bytes,3,rep,name=peers,proto3" json:"peers,omitempty"` // ordered by ID
+	MeanDistance  []float32              `protobuf:"fixed32,2,rep,packed,name=mean_distance,json=meanDistance,proto3" json:"mean_distance,omitempty"` // Mean data divergence from peers.
+	Peers         []*Series              `protobuf:"bytes,3,rep,name=peers,proto3" json:"peers,omitempty"`                                            // Sorted by ID.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -245,9 +248,9 @@ func (x *History) GetPeers() []*Series {
 type Series struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	LatencyMs     []float32              `protobuf:"fixed32,2,rep,packed,name=latency_ms,json=latencyMs,proto3" json:"latency_ms,omitempty"`
-	AgeMs         []float32              `protobuf:"fixed32,3,rep,packed,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
-	Distance      []float32              `protobuf:"fixed32,4,rep,packed,name=distance,proto3" json:"distance,omitempty"`
+	LatencyMs     []float32              `protobuf:"fixed32,2,rep,packed,name=latency_ms,json=latencyMs,proto3" json:"latency_ms,omitempty"` // RTT estimate.
+	AgeMs         []float32              `protobuf:"fixed32,3,rep,packed,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`             // Heartbeat age.
+	Distance      []float32              `protobuf:"fixed32,4,rep,packed,name=distance,proto3" json:"distance,omitempty"`                    // Data divergence from this node.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -310,47 +313,53 @@ func (x *Series) GetDistance() []float32 {
 	return nil
 }
 
+// Self describes the local node.
 type Self struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	Id              string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Name            string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	Network         string                 `protobuf:"bytes,3,opt,name=network,proto3" json:"network,omitempty"` // network ID; empty without a network
+	Network         string                 `protobuf:"bytes,3,opt,name=network,proto3" json:"network,omitempty"` // Network ID; empty if the node has not joined a network.
 	NetworkName     string                 `protobuf:"bytes,4,opt,name=network_name,json=networkName,proto3" json:"network_name,omitempty"`
-	Mode            string                 `protobuf:"bytes,5,opt,name=mode,proto3" json:"mode,omitempty"` // server, client; empty without a network
+	Mode            string                 `protobuf:"bytes,5,opt,name=mode,proto3" json:"mode,omitempty"` // "server" or "client"; empty if the node has not joined a network.
 	Version         string                 `protobuf:"bytes,6,opt,name=version,proto3" json:"version,omitempty"`
 	UptimeMs        int64                  `protobuf:"varint,7,opt,name=uptime_ms,json=uptimeMs,proto3" json:"uptime_ms,omitempty"`
-	GossipAddress   string                 `protobuf:"bytes,8,opt,name=gossip_address,json=gossipAddress,proto3" json:"gossip_address,omitempty"` // as bound; empty without a listener
+	GossipAddress   string                 `protobuf:"bytes,8,opt,name=gossip_address,json=gossipAddress,proto3" json:"gossip_address,omitempty"` // Bound address of the gossip port; empty if not listening.
 	RegisterAddress string                 `protobuf:"bytes,9,opt,name=register_address,json=registerAddress,proto3" json:"register_address,omitempty"`
 	AdminAddress    string                 `protobuf:"bytes,10,opt,name=admin_address,json=adminAddress,proto3" json:"admin_address,omitempty"`
 	Advertised      []string               `protobuf:"bytes,11,rep,name=advertised,proto3" json:"advertised,omitempty"`
-	Observed        []string               `protobuf:"bytes,12,rep,name=observed,proto3" json:"observed,omitempty"`               // this node's hosts as peers saw them
-	LimitMs         int64                  `protobuf:"varint,13,opt,name=limit_ms,json=limitMs,proto3" json:"limit_ms,omitempty"` // age from which a peer is late
+	Observed        []string               `protobuf:"bytes,12,rep,name=observed,proto3" json:"observed,omitempty"`               // This node's host addresses as seen by its peers.
+	LimitMs         int64                  `protobuf:"varint,13,opt,name=limit_ms,json=limitMs,proto3" json:"limit_ms,omitempty"` // Failure threshold: the heartbeat age above which a peer is late.
 	Leaf            *Leaf                  `protobuf:"bytes,15,opt,name=leaf,proto3" json:"leaf,omitempty"`
 	Signature       *Signature             `protobuf:"bytes,16,opt,name=signature,proto3" json:"signature,omitempty"`
 	Depth           uint32                 `protobuf:"varint,17,opt,name=depth,proto3" json:"depth,omitempty"`
-	Chain           []*ChainLink           `protobuf:"bytes,18,rep,name=chain,proto3" json:"chain,omitempty"`                  // from this node up to the founder
-	Clients         uint32                 `protobuf:"varint,19,opt,name=clients,proto3" json:"clients,omitempty"`             // client-mode members known here
-	Active          uint32                 `protobuf:"varint,20,opt,name=active,proto3" json:"active,omitempty"`               // peers with a warm connection
-	Converged       bool                   `protobuf:"varint,21,opt,name=converged,proto3" json:"converged,omitempty"`         // every alive peer lists the same alive set
-	Disagree        []string               `protobuf:"bytes,22,rep,name=disagree,proto3" json:"disagree,omitempty"`            // names of those that do not
-	LimitN          uint32                 `protobuf:"varint,23,opt,name=limit_n,json=limitN,proto3" json:"limit_n,omitempty"` // how many ages the limit stands on
-	MeanMs          float64                `protobuf:"fixed64,24,opt,name=mean_ms,json=meanMs,proto3" json:"mean_ms,omitempty"`
-	SdMs            float64                `protobuf:"fixed64,25,opt,name=sd_ms,json=sdMs,proto3" json:"sd_ms,omitempty"`
-	Isolated        bool                   `protobuf:"varint,26,opt,name=isolated,proto3" json:"isolated,omitempty"`
-	Stretch         float64                `protobuf:"fixed64,27,opt,name=stretch,proto3" json:"stretch,omitempty"`                           // what an own pace may be stretched by before the node is late (docs/detection.md)
-	FloorMs         int64                  `protobuf:"varint,28,opt,name=floor_ms,json=floorMs,proto3" json:"floor_ms,omitempty"`             // below which no limit falls
-	Groups          []*Group               `protobuf:"bytes,29,rep,name=groups,proto3" json:"groups,omitempty"`                               // farthest first
-	Order           []*Place               `protobuf:"bytes,30,rep,name=order,proto3" json:"order,omitempty"`                                 // the virtual query order
-	DiskError       string                 `protobuf:"bytes,32,opt,name=disk_error,json=diskError,proto3" json:"disk_error,omitempty"`        // why the folder's disk takes no writes now; empty while it does
-	MemberUntil     int64                  `protobuf:"varint,37,opt,name=member_until,json=memberUntil,proto3" json:"member_until,omitempty"` // Unix seconds: when a membership by a standing token ends; 0 for never
-	MemberFrom      int64                  `protobuf:"varint,38,opt,name=member_from,json=memberFrom,proto3" json:"member_from,omitempty"`    // when it began
-	Tags            []*Tag                 `protobuf:"bytes,31,rep,name=tags,proto3" json:"tags,omitempty"`
-	DataReceived    uint64                 `protobuf:"varint,33,opt,name=data_received,json=dataReceived,proto3" json:"data_received,omitempty"` // samples that came from peers, of those that the signature counts
-	TakeRate        uint64                 `protobuf:"varint,34,opt,name=take_rate,json=takeRate,proto3" json:"take_rate,omitempty"`             // bytes of data a second, lately
-	GiveRate        uint64                 `protobuf:"varint,35,opt,name=give_rate,json=giveRate,proto3" json:"give_rate,omitempty"`
-	Evicted         string                 `protobuf:"bytes,39,opt,name=evicted,proto3" json:"evicted,omitempty"` // why this node is no member any more; empty while it is
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	Chain           []*ChainLink           `protobuf:"bytes,18,rep,name=chain,proto3" json:"chain,omitempty"`      // Admission chain, from this node back to the founder.
+	Clients         uint32                 `protobuf:"varint,19,opt,name=clients,proto3" json:"clients,omitempty"` // Number of client-mode members known to this node.
+	Active          uint32                 `protobuf:"varint,20,opt,name=active,proto3" json:"active,omitempty"`   // Number of active peers, to which the node keeps connections open.
+	// True if this node is not isolated and its active peers agree on which members are alive.
+	Converged bool     `protobuf:"varint,21,opt,name=converged,proto3" json:"converged,omitempty"`
+	Disagree  []string `protobuf:"bytes,22,rep,name=disagree,proto3" json:"disagree,omitempty"`             // Names of the peers that prevent convergence.
+	LimitN    uint32   `protobuf:"varint,23,opt,name=limit_n,json=limitN,proto3" json:"limit_n,omitempty"`  // Number of heartbeat ages used to compute the failure threshold.
+	MeanMs    float64  `protobuf:"fixed64,24,opt,name=mean_ms,json=meanMs,proto3" json:"mean_ms,omitempty"` // Mean of those heartbeat ages.
+	SdMs      float64  `protobuf:"fixed64,25,opt,name=sd_ms,json=sdMs,proto3" json:"sd_ms,omitempty"`       // Standard deviation of those heartbeat ages.
+	Isolated  bool     `protobuf:"varint,26,opt,name=isolated,proto3" json:"isolated,omitempty"`
+	// Factor by which a peer may exceed its usual heartbeat interval before it is late. See
+	// docs/detection.md.
+	Stretch   float64  `protobuf:"fixed64,27,opt,name=stretch,proto3" json:"stretch,omitempty"`
+	FloorMs   int64    `protobuf:"varint,28,opt,name=floor_ms,json=floorMs,proto3" json:"floor_ms,omitempty"`      // Lower bound of the failure threshold.
+	Groups    []*Group `protobuf:"bytes,29,rep,name=groups,proto3" json:"groups,omitempty"`                        // Latency groups, farthest first.
+	Order     []*Place `protobuf:"bytes,30,rep,name=order,proto3" json:"order,omitempty"`                          // The virtual query order.
+	DiskError string   `protobuf:"bytes,32,opt,name=disk_error,json=diskError,proto3" json:"disk_error,omitempty"` // Why writes to the data directory are failing; empty if they succeed.
+	// Expiry of a membership granted by a standing token, in Unix seconds; 0 if the membership does
+	// not expire.
+	MemberUntil   int64  `protobuf:"varint,37,opt,name=member_until,json=memberUntil,proto3" json:"member_until,omitempty"`
+	MemberFrom    int64  `protobuf:"varint,38,opt,name=member_from,json=memberFrom,proto3" json:"member_from,omitempty"` // Start of the membership, in Unix seconds.
+	Tags          []*Tag `protobuf:"bytes,31,rep,name=tags,proto3" json:"tags,omitempty"`
+	DataReceived  uint64 `protobuf:"varint,33,opt,name=data_received,json=dataReceived,proto3" json:"data_received,omitempty"` // How many of the samples in signature.count came from peers.
+	TakeRate      uint64 `protobuf:"varint,34,opt,name=take_rate,json=takeRate,proto3" json:"take_rate,omitempty"`             // Recent inbound replication rate, in bytes per second.
+	GiveRate      uint64 `protobuf:"varint,35,opt,name=give_rate,json=giveRate,proto3" json:"give_rate,omitempty"`             // Recent outbound replication rate, in bytes per second.
+	Evicted       string `protobuf:"bytes,39,opt,name=evicted,proto3" json:"evicted,omitempty"`                                // Why this node lost its membership; empty while it is a member.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Self) Reset() {
@@ -642,12 +651,12 @@ func (x *Self) GetEvicted() string {
 	return ""
 }
 
-// Group is the peers that are about as far away as each other.
+// Group is a latency group: a set of peers with similar RTTs from this node.
 type Group struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Letter        string                 `protobuf:"bytes,1,opt,name=letter,proto3" json:"letter,omitempty"`                    // A is the nearest
-	LabelMs       float64                `protobuf:"fixed64,2,opt,name=label_ms,json=labelMs,proto3" json:"label_ms,omitempty"` // mean latency of the members
-	Members       []*Member              `protobuf:"bytes,3,rep,name=members,proto3" json:"members,omitempty"`                  // nearest first
+	Letter        string                 `protobuf:"bytes,1,opt,name=letter,proto3" json:"letter,omitempty"`                    // "A" is the nearest group.
+	LabelMs       float64                `protobuf:"fixed64,2,opt,name=label_ms,json=labelMs,proto3" json:"label_ms,omitempty"` // Mean RTT of the group's members.
+	Members       []*Member              `protobuf:"bytes,3,rep,name=members,proto3" json:"members,omitempty"`                  // Nearest first.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -703,7 +712,7 @@ func (x *Group) GetMembers() []*Member {
 	return nil
 }
 
-// Member is one peer of a group.
+// Member is a peer in a latency group.
 type Member struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -764,16 +773,16 @@ func (x *Member) GetLatencyMs() float64 {
 	return 0
 }
 
-// Place is one place of the virtual query order.
+// Place is an entry in the virtual query order.
 type Place struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Position      uint32                 `protobuf:"varint,1,opt,name=position,proto3" json:"position,omitempty"` // from 1
+	Position      uint32                 `protobuf:"varint,1,opt,name=position,proto3" json:"position,omitempty"` // Starts at 1.
 	Id            string                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
 	Name          string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
-	Group         string                 `protobuf:"bytes,4,opt,name=group,proto3" json:"group,omitempty"` // letter
+	Group         string                 `protobuf:"bytes,4,opt,name=group,proto3" json:"group,omitempty"` // Letter of the peer's latency group.
 	GroupLabelMs  float64                `protobuf:"fixed64,5,opt,name=group_label_ms,json=groupLabelMs,proto3" json:"group_label_ms,omitempty"`
 	LatencyMs     float64                `protobuf:"fixed64,6,opt,name=latency_ms,json=latencyMs,proto3" json:"latency_ms,omitempty"`
-	Address       string                 `protobuf:"bytes,7,opt,name=address,proto3" json:"address,omitempty"` // to try first
+	Address       string                 `protobuf:"bytes,7,opt,name=address,proto3" json:"address,omitempty"` // The address to dial first.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -857,12 +866,13 @@ func (x *Place) GetAddress() string {
 	return ""
 }
 
+// Leaf describes a node's TLS certificate.
 type Leaf struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Epoch         uint64                 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	NotBefore     int64                  `protobuf:"varint,2,opt,name=not_before,json=notBefore,proto3" json:"not_before,omitempty"` // Unix seconds
+	NotBefore     int64                  `protobuf:"varint,2,opt,name=not_before,json=notBefore,proto3" json:"not_before,omitempty"` // Unix seconds.
 	NotAfter      int64                  `protobuf:"varint,3,opt,name=not_after,json=notAfter,proto3" json:"not_after,omitempty"`
-	Fingerprint   string                 `protobuf:"bytes,4,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"` // SHA-256 of the certificate, hex
+	Fingerprint   string                 `protobuf:"bytes,4,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"` // Hex-encoded SHA-256 hash of the certificate.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -925,12 +935,14 @@ func (x *Leaf) GetFingerprint() string {
 	return ""
 }
 
+// Signature describes the data signature that this node last published.
 type Signature struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Sequence      uint64                 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`
-	AgeMs         int64                  `protobuf:"varint,2,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
-	Count         uint64                 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`                                          // of the samples that it summarises
-	MeanDistance  *float64               `protobuf:"fixed64,4,opt,name=mean_distance,json=meanDistance,proto3,oneof" json:"mean_distance,omitempty"` // to the peers whose signature can be compared; missing without any
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Sequence uint64                 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	AgeMs    int64                  `protobuf:"varint,2,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
+	Count    uint64                 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"` // Number of samples summarized.
+	// Mean divergence from the peers that have a comparable data signature; unset if there are none.
+	MeanDistance  *float64 `protobuf:"fixed64,4,opt,name=mean_distance,json=meanDistance,proto3,oneof" json:"mean_distance,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -993,14 +1005,15 @@ func (x *Signature) GetMeanDistance() float64 {
 	return 0
 }
 
+// ChainLink is one admission in an admission chain.
 type ChainLink struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Subject       string                 `protobuf:"bytes,1,opt,name=subject,proto3" json:"subject,omitempty"`     // ID
-	Nominator     string                 `protobuf:"bytes,2,opt,name=nominator,proto3" json:"nominator,omitempty"` // ID; the founder key's for the first link
+	Subject       string                 `protobuf:"bytes,1,opt,name=subject,proto3" json:"subject,omitempty"`     // ID of the admitted node.
+	Nominator     string                 `protobuf:"bytes,2,opt,name=nominator,proto3" json:"nominator,omitempty"` // ID of the nominator, or of the founder key in the founder's link.
 	Mode          string                 `protobuf:"bytes,3,opt,name=mode,proto3" json:"mode,omitempty"`
 	Depth         uint32                 `protobuf:"varint,4,opt,name=depth,proto3" json:"depth,omitempty"`
-	IssuedAt      int64                  `protobuf:"varint,5,opt,name=issued_at,json=issuedAt,proto3" json:"issued_at,omitempty"` // Unix seconds
-	TokenId       string                 `protobuf:"bytes,6,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`     // empty for the founder's link
+	IssuedAt      int64                  `protobuf:"varint,5,opt,name=issued_at,json=issuedAt,proto3" json:"issued_at,omitempty"` // Unix seconds.
+	TokenId       string                 `protobuf:"bytes,6,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`     // Empty in the founder's link.
 	MayNominate   bool                   `protobuf:"varint,7,opt,name=may_nominate,json=mayNominate,proto3" json:"may_nominate,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1085,43 +1098,54 @@ func (x *ChainLink) GetMayNominate() bool {
 	return false
 }
 
+// Peer describes another member as this node sees it.
 type Peer struct {
-	state           protoimpl.MessageState `protogen:"open.v1"`
-	Id              string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Name            string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	Mode            string                 `protobuf:"bytes,3,opt,name=mode,proto3" json:"mode,omitempty"`
-	State           string                 `protobuf:"bytes,4,opt,name=state,proto3" json:"state,omitempty"`   // alive, late, dead, left
-	Reason          string                 `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"` // stalled, silent
-	Unreachable     bool                   `protobuf:"varint,6,opt,name=unreachable,proto3" json:"unreachable,omitempty"`
-	Addresses       []string               `protobuf:"bytes,7,rep,name=addresses,proto3" json:"addresses,omitempty"`
-	AgeMs           int64                  `protobuf:"varint,8,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
-	LimitMs         int64                  `protobuf:"varint,9,opt,name=limit_ms,json=limitMs,proto3" json:"limit_ms,omitempty"` // age that this peer is held to; 0 while there is no limit
-	Sequence        uint64                 `protobuf:"varint,10,opt,name=sequence,proto3" json:"sequence,omitempty"`             // of its signature
-	Leaf            *Leaf                  `protobuf:"bytes,11,opt,name=leaf,proto3" json:"leaf,omitempty"`                      // as its connection showed it; without connection the epoch and the end that it tells
-	Services        []string               `protobuf:"bytes,12,rep,name=services,proto3" json:"services,omitempty"`
-	Depth           uint32                 `protobuf:"varint,13,opt,name=depth,proto3" json:"depth,omitempty"`
-	NominatedBy     string                 `protobuf:"bytes,14,opt,name=nominated_by,json=nominatedBy,proto3" json:"nominated_by,omitempty"`             // ID
-	FirstSeenMs     int64                  `protobuf:"varint,15,opt,name=first_seen_ms,json=firstSeenMs,proto3" json:"first_seen_ms,omitempty"`          // Unix milliseconds
-	LastExchangeMs  int64                  `protobuf:"varint,16,opt,name=last_exchange_ms,json=lastExchangeMs,proto3" json:"last_exchange_ms,omitempty"` // Unix milliseconds; 0 for never
-	Active          bool                   `protobuf:"varint,17,opt,name=active,proto3" json:"active,omitempty"`
-	ContactSequence uint64                 `protobuf:"varint,18,opt,name=contact_sequence,json=contactSequence,proto3" json:"contact_sequence,omitempty"`
-	Incarnation     uint64                 `protobuf:"varint,19,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	Chain           []*ChainLink           `protobuf:"bytes,20,rep,name=chain,proto3" json:"chain,omitempty"`
-	Group           string                 `protobuf:"bytes,21,opt,name=group,proto3" json:"group,omitempty"`                                  // letter; empty without an estimate
-	Position        uint32                 `protobuf:"varint,22,opt,name=position,proto3" json:"position,omitempty"`                           // in the virtual query order, from 1; 0 where it is out of it
-	LatencyMs       *float64               `protobuf:"fixed64,23,opt,name=latency_ms,json=latencyMs,proto3,oneof" json:"latency_ms,omitempty"` // distance: p20 of the last round trips; missing without samples
-	MedianMs        *float64               `protobuf:"fixed64,24,opt,name=median_ms,json=medianMs,proto3,oneof" json:"median_ms,omitempty"`
-	P99Ms           *float64               `protobuf:"fixed64,25,opt,name=p99_ms,json=p99Ms,proto3,oneof" json:"p99_ms,omitempty"`
-	Distance        *float64               `protobuf:"fixed64,26,opt,name=distance,proto3,oneof" json:"distance,omitempty"`                                                           // between its signature and this node's; missing where they cannot be compared
-	OwnMs           int64                  `protobuf:"varint,27,opt,name=own_ms,json=ownMs,proto3" json:"own_ms,omitempty"`                                                           // its own pace: the median of its completed ages
-	Trusted         bool                   `protobuf:"varint,28,opt,name=trusted,proto3" json:"trusted,omitempty"`                                                                    // its age is in the list that the limit stands on
-	Witnesses       uint32                 `protobuf:"varint,29,opt,name=witnesses,proto3" json:"witnesses,omitempty"`                                                                // other members that suspect it, too
-	Failures        uint32                 `protobuf:"varint,30,opt,name=failures,proto3" json:"failures,omitempty"`                                                                  // calls of this node's own without answer that count against it
-	Serves          []string               `protobuf:"bytes,32,rep,name=serves,proto3" json:"serves,omitempty"`                                                                       // full names of the gRPC services on its Gossip port
-	Tags            map[string]string      `protobuf:"bytes,33,rep,name=tags,proto3" json:"tags,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // its own claims
-	Suspect         bool                   `protobuf:"varint,31,opt,name=suspect,proto3" json:"suspect,omitempty"`                                                                    // past the limit and past what its own pace may be stretched to: it is being asked
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Id          string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Name        string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Mode        string                 `protobuf:"bytes,3,opt,name=mode,proto3" json:"mode,omitempty"`
+	State       string                 `protobuf:"bytes,4,opt,name=state,proto3" json:"state,omitempty"`   // "alive", "late", "dead" or "left".
+	Reason      string                 `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"` // Why the peer is dead: "stalled" or "silent".
+	Unreachable bool                   `protobuf:"varint,6,opt,name=unreachable,proto3" json:"unreachable,omitempty"`
+	Addresses   []string               `protobuf:"bytes,7,rep,name=addresses,proto3" json:"addresses,omitempty"`
+	AgeMs       int64                  `protobuf:"varint,8,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`       // Age of the peer's latest heartbeat.
+	LimitMs     int64                  `protobuf:"varint,9,opt,name=limit_ms,json=limitMs,proto3" json:"limit_ms,omitempty"` // Failure threshold for this peer; 0 if there is none yet.
+	Sequence    uint64                 `protobuf:"varint,10,opt,name=sequence,proto3" json:"sequence,omitempty"`             // Sequence number of the peer's latest heartbeat.
+	// The certificate that the peer presented. Without a connection, only the epoch and expiry from
+	// its member record are set.
+	Leaf            *Leaf        `protobuf:"bytes,11,opt,name=leaf,proto3" json:"leaf,omitempty"`
+	Services        []string     `protobuf:"bytes,12,rep,name=services,proto3" json:"services,omitempty"` // Seed addresses that the peer advertises.
+	Depth           uint32       `protobuf:"varint,13,opt,name=depth,proto3" json:"depth,omitempty"`
+	NominatedBy     string       `protobuf:"bytes,14,opt,name=nominated_by,json=nominatedBy,proto3" json:"nominated_by,omitempty"`             // ID of the peer's nominator.
+	FirstSeenMs     int64        `protobuf:"varint,15,opt,name=first_seen_ms,json=firstSeenMs,proto3" json:"first_seen_ms,omitempty"`          // Unix milliseconds.
+	LastExchangeMs  int64        `protobuf:"varint,16,opt,name=last_exchange_ms,json=lastExchangeMs,proto3" json:"last_exchange_ms,omitempty"` // Time of the last gossip exchange, in Unix milliseconds; 0 if none.
+	Active          bool         `protobuf:"varint,17,opt,name=active,proto3" json:"active,omitempty"`
+	ContactSequence uint64       `protobuf:"varint,18,opt,name=contact_sequence,json=contactSequence,proto3" json:"contact_sequence,omitempty"` // Sequence number of the peer's member record.
+	Incarnation     uint64       `protobuf:"varint,19,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	Chain           []*ChainLink `protobuf:"bytes,20,rep,name=chain,proto3" json:"chain,omitempty"`
+	Group           string       `protobuf:"bytes,21,opt,name=group,proto3" json:"group,omitempty"`        // Letter of the peer's latency group; empty without an RTT estimate.
+	Position        uint32       `protobuf:"varint,22,opt,name=position,proto3" json:"position,omitempty"` // Position in the virtual query order, starting at 1; 0 if excluded.
+	// RTT estimate: the 20th percentile of recent measurements; unset if there are none.
+	LatencyMs *float64 `protobuf:"fixed64,23,opt,name=latency_ms,json=latencyMs,proto3,oneof" json:"latency_ms,omitempty"`
+	MedianMs  *float64 `protobuf:"fixed64,24,opt,name=median_ms,json=medianMs,proto3,oneof" json:"median_ms,omitempty"`
+	P99Ms     *float64 `protobuf:"fixed64,25,opt,name=p99_ms,json=p99Ms,proto3,oneof" json:"p99_ms,omitempty"`
+	// Divergence between the peer's data signature and this node's; unset if they are not comparable.
+	Distance *float64 `protobuf:"fixed64,26,opt,name=distance,proto3,oneof" json:"distance,omitempty"`
+	// The peer's usual heartbeat interval, measured as the median age that its heartbeats reach
+	// before the next one arrives.
+	OwnMs     int64  `protobuf:"varint,27,opt,name=own_ms,json=ownMs,proto3" json:"own_ms,omitempty"`
+	Trusted   bool   `protobuf:"varint,28,opt,name=trusted,proto3" json:"trusted,omitempty"`     // True if the peer's heartbeat age is used to compute the failure threshold.
+	Witnesses uint32 `protobuf:"varint,29,opt,name=witnesses,proto3" json:"witnesses,omitempty"` // Number of other members that also suspect the peer.
+	// Number of unanswered calls from this node that are treated as evidence that the peer has
+	// failed.
+	Failures uint32            `protobuf:"varint,30,opt,name=failures,proto3" json:"failures,omitempty"`
+	Serves   []string          `protobuf:"bytes,32,rep,name=serves,proto3" json:"serves,omitempty"`                                                                       // Full names of the gRPC services on the peer's gossip port.
+	Tags     map[string]string `protobuf:"bytes,33,rep,name=tags,proto3" json:"tags,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // Set by the peer itself; do not use for authorization.
+	// True if the peer is being probed because its heartbeat age exceeds both the failure threshold
+	// and own_ms multiplied by Self.stretch.
+	Suspect       bool `protobuf:"varint,31,opt,name=suspect,proto3" json:"suspect,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Peer) Reset() {
@@ -1387,7 +1411,7 @@ func (x *Peer) GetSuspect() bool {
 
 type EventsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	SinceMs       int64                  `protobuf:"varint,1,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"` // only those younger than this; 0 for all kept
+	SinceMs       int64                  `protobuf:"varint,1,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"` // Maximum age of past events to return; 0 for all retained events.
 	Follow        bool                   `protobuf:"varint,2,opt,name=follow,proto3" json:"follow,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1440,13 +1464,13 @@ func (x *EventsRequest) GetFollow() bool {
 type Event struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Seq           uint64                 `protobuf:"varint,1,opt,name=seq,proto3" json:"seq,omitempty"`
-	TimeMs        int64                  `protobuf:"varint,2,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"` // Unix milliseconds
+	TimeMs        int64                  `protobuf:"varint,2,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"` // Unix milliseconds.
 	Kind          string                 `protobuf:"bytes,3,opt,name=kind,proto3" json:"kind,omitempty"`
-	Severity      string                 `protobuf:"bytes,4,opt,name=severity,proto3" json:"severity,omitempty"` // info, warning, error
-	Peer          string                 `protobuf:"bytes,5,opt,name=peer,proto3" json:"peer,omitempty"`         // ID
+	Severity      string                 `protobuf:"bytes,4,opt,name=severity,proto3" json:"severity,omitempty"` // "info", "warning" or "error".
+	Peer          string                 `protobuf:"bytes,5,opt,name=peer,proto3" json:"peer,omitempty"`         // ID of the node that the event concerns. For a broadcast, the sender.
 	Name          string                 `protobuf:"bytes,6,opt,name=name,proto3" json:"name,omitempty"`
 	Detail        string                 `protobuf:"bytes,7,opt,name=detail,proto3" json:"detail,omitempty"`
-	Broadcast     string                 `protobuf:"bytes,8,opt,name=broadcast,proto3" json:"broadcast,omitempty"` // name of the message, where the event is one; peer sent it
+	Broadcast     string                 `protobuf:"bytes,8,opt,name=broadcast,proto3" json:"broadcast,omitempty"` // Name of the broadcast; empty for other kinds of events.
 	Payload       []byte                 `protobuf:"bytes,9,opt,name=payload,proto3" json:"payload,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1546,15 +1570,17 @@ func (x *Event) GetPayload() []byte {
 }
 
 type NominateRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Mode          string                 `protobuf:"bytes,1,opt,name=mode,proto3" json:"mode,omitempty"` // server, client
-	TtlS          int64                  `protobuf:"varint,2,opt,name=ttl_s,json=ttlS,proto3" json:"ttl_s,omitempty"`
-	Uses          uint32                 `protobuf:"varint,3,opt,name=uses,proto3" json:"uses,omitempty"`
-	For           string                 `protobuf:"bytes,4,opt,name=for,proto3" json:"for,omitempty"` // node ID; empty for anybody
-	Label         string                 `protobuf:"bytes,5,opt,name=label,proto3" json:"label,omitempty"`
-	NoNominate    bool                   `protobuf:"varint,6,opt,name=no_nominate,json=noNominate,proto3" json:"no_nominate,omitempty"`
-	At            []string               `protobuf:"bytes,7,rep,name=at,proto3" json:"at,omitempty"`
-	Standing      bool                   `protobuf:"varint,8,opt,name=standing,proto3" json:"standing,omitempty"` // admits without a nominator, any number of times; ttl_s is for how long
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Mode       string                 `protobuf:"bytes,1,opt,name=mode,proto3" json:"mode,omitempty"` // "server" or "client".
+	TtlS       int64                  `protobuf:"varint,2,opt,name=ttl_s,json=ttlS,proto3" json:"ttl_s,omitempty"`
+	Uses       uint32                 `protobuf:"varint,3,opt,name=uses,proto3" json:"uses,omitempty"`
+	For        string                 `protobuf:"bytes,4,opt,name=for,proto3" json:"for,omitempty"` // Restricts the token to this node ID; empty allows any node.
+	Label      string                 `protobuf:"bytes,5,opt,name=label,proto3" json:"label,omitempty"`
+	NoNominate bool                   `protobuf:"varint,6,opt,name=no_nominate,json=noNominate,proto3" json:"no_nominate,omitempty"`
+	At         []string               `protobuf:"bytes,7,rep,name=at,proto3" json:"at,omitempty"`
+	// Issues a standing token, which admits any number of nodes for ttl_s seconds and works while its
+	// nominator is offline.
+	Standing      bool `protobuf:"varint,8,opt,name=standing,proto3" json:"standing,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1646,10 +1672,11 @@ func (x *NominateRequest) GetStanding() bool {
 }
 
 type NominateResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Token         string                 `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"` // shown once, kept nowhere
-	Nomination    *Nomination            `protobuf:"bytes,2,opt,name=nomination,proto3" json:"nomination,omitempty"`
-	Old           []string               `protobuf:"bytes,3,rep,name=old,proto3" json:"old,omitempty"` // of a standing token: names of peers whose version does not hold its members to its end
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Token      string                 `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"` // The secret token. It is not stored and cannot be retrieved later.
+	Nomination *Nomination            `protobuf:"bytes,2,opt,name=nomination,proto3" json:"nomination,omitempty"`
+	// For a standing token, the names of peers whose g2g version does not enforce membership expiry.
+	Old           []string `protobuf:"bytes,3,rep,name=old,proto3" json:"old,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1785,23 +1812,26 @@ func (x *TokensResponse) GetNominations() []*Nomination {
 	return nil
 }
 
+// Nomination is the public record of a token. It does not contain the secret.
 type Nomination struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	TokenId       string                 `protobuf:"bytes,1,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`
-	Nominator     string                 `protobuf:"bytes,2,opt,name=nominator,proto3" json:"nominator,omitempty"` // ID
+	Nominator     string                 `protobuf:"bytes,2,opt,name=nominator,proto3" json:"nominator,omitempty"` // ID of the node that issued the token.
 	NominatorName string                 `protobuf:"bytes,3,opt,name=nominator_name,json=nominatorName,proto3" json:"nominator_name,omitempty"`
 	Mode          string                 `protobuf:"bytes,4,opt,name=mode,proto3" json:"mode,omitempty"`
 	Uses          uint32                 `protobuf:"varint,5,opt,name=uses,proto3" json:"uses,omitempty"`
 	Used          uint32                 `protobuf:"varint,6,opt,name=used,proto3" json:"used,omitempty"`
-	NotBefore     int64                  `protobuf:"varint,7,opt,name=not_before,json=notBefore,proto3" json:"not_before,omitempty"` // Unix seconds
+	NotBefore     int64                  `protobuf:"varint,7,opt,name=not_before,json=notBefore,proto3" json:"not_before,omitempty"` // Unix seconds.
 	NotAfter      int64                  `protobuf:"varint,8,opt,name=not_after,json=notAfter,proto3" json:"not_after,omitempty"`
-	RevokedAt     int64                  `protobuf:"varint,9,opt,name=revoked_at,json=revokedAt,proto3" json:"revoked_at,omitempty"` // 0 for never
+	RevokedAt     int64                  `protobuf:"varint,9,opt,name=revoked_at,json=revokedAt,proto3" json:"revoked_at,omitempty"` // 0 if the token has not been revoked.
 	For           string                 `protobuf:"bytes,10,opt,name=for,proto3" json:"for,omitempty"`
 	Label         string                 `protobuf:"bytes,11,opt,name=label,proto3" json:"label,omitempty"`
 	MayNominate   bool                   `protobuf:"varint,12,opt,name=may_nominate,json=mayNominate,proto3" json:"may_nominate,omitempty"`
 	Users         []*TokenUse            `protobuf:"bytes,13,rep,name=users,proto3" json:"users,omitempty"`
-	Standing      bool                   `protobuf:"varint,14,opt,name=standing,proto3" json:"standing,omitempty"` // uses are 0, used is how many members known here joined by it
-	Ends          int64                  `protobuf:"varint,15,opt,name=ends,proto3" json:"ends,omitempty"`         // Unix seconds: when the memberships by a standing token end
+	// True for a standing token. In that case uses is 0, and used counts the members known to this
+	// node that joined with the token.
+	Standing      bool  `protobuf:"varint,14,opt,name=standing,proto3" json:"standing,omitempty"`
+	Ends          int64 `protobuf:"varint,15,opt,name=ends,proto3" json:"ends,omitempty"` // Expiry of the memberships granted by a standing token, in Unix seconds.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1945,7 +1975,7 @@ type TokenUse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	Time          int64                  `protobuf:"varint,3,opt,name=time,proto3" json:"time,omitempty"` // Unix seconds
+	Time          int64                  `protobuf:"varint,3,opt,name=time,proto3" json:"time,omitempty"` // Unix seconds.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2003,7 +2033,7 @@ func (x *TokenUse) GetTime() int64 {
 
 type RevokeTokenRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	TokenId       string                 `protobuf:"bytes,1,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"` // or a prefix of it
+	TokenId       string                 `protobuf:"bytes,1,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"` // Token ID or a unique prefix.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2089,16 +2119,20 @@ func (x *RevokeTokenResponse) GetNomination() *Nomination {
 	return nil
 }
 
-// EvictRequest names a peer or a token. Where the founder key is to rule, it is sent twice: with founder, to be told the payload that the key has to
-// seal, and then with that payload sealed. The key itself never comes here.
+// EvictRequest identifies the peer or token to evict.
+//
+// Evicting with the founder key takes two calls, so that the key is never sent to the node. First
+// call Evict with founder set to get a payload. Then sign the payload with the founder key and pass
+// the result in the sealed field of a second call.
 type EvictRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Peer          string                 `protobuf:"bytes,1,opt,name=peer,proto3" json:"peer,omitempty"`   // ID
-	Token         string                 `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"` // ID, or a prefix of it
-	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
-	KeepOthers    bool                   `protobuf:"varint,4,opt,name=keep_others,json=keepOthers,proto3" json:"keep_others,omitempty"` // members that the subject let in stay, those that are known here
-	Founder       bool                   `protobuf:"varint,5,opt,name=founder,proto3" json:"founder,omitempty"`                         // changes nothing: the answer has the payload
-	Sealed        []byte                 `protobuf:"bytes,6,opt,name=sealed,proto3" json:"sealed,omitempty"`                            // pki.Envelope in its binary form; nothing else is read
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Peer       string                 `protobuf:"bytes,1,opt,name=peer,proto3" json:"peer,omitempty"`   // Node ID.
+	Token      string                 `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"` // Token ID or a unique prefix.
+	Reason     string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	KeepOthers bool                   `protobuf:"varint,4,opt,name=keep_others,json=keepOthers,proto3" json:"keep_others,omitempty"` // Exempts the target's descendants that are known to this node.
+	Founder    bool                   `protobuf:"varint,5,opt,name=founder,proto3" json:"founder,omitempty"`                         // Returns the payload for the founder key to sign, without evicting.
+	// The signed payload, as a binary pki.Envelope. If set, all other fields are ignored.
+	Sealed        []byte `protobuf:"bytes,6,opt,name=sealed,proto3" json:"sealed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2177,9 +2211,9 @@ func (x *EvictRequest) GetSealed() []byte {
 
 type VouchRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Peer          string                 `protobuf:"bytes,1,opt,name=peer,proto3" json:"peer,omitempty"`        // ID; it may be known by a ruling alone
-	Founder       bool                   `protobuf:"varint,2,opt,name=founder,proto3" json:"founder,omitempty"` // as in EvictRequest
-	Sealed        []byte                 `protobuf:"bytes,3,opt,name=sealed,proto3" json:"sealed,omitempty"`
+	Peer          string                 `protobuf:"bytes,1,opt,name=peer,proto3" json:"peer,omitempty"`        // Node ID. It may be a node that is known only from a revocation record.
+	Founder       bool                   `protobuf:"varint,2,opt,name=founder,proto3" json:"founder,omitempty"` // See EvictRequest.
+	Sealed        []byte                 `protobuf:"bytes,3,opt,name=sealed,proto3" json:"sealed,omitempty"`    // See EvictRequest.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2236,13 +2270,16 @@ func (x *VouchRequest) GetSealed() []byte {
 }
 
 type EvictResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`                      // of the subject
-	Below         []string               `protobuf:"bytes,2,rep,name=below,proto3" json:"below,omitempty"`                    // names of the members that the subject let in: evicted too, or kept
-	Old           []string               `protobuf:"bytes,3,rep,name=old,proto3" json:"old,omitempty"`                        // names of peers whose version does not know rulings: they go on with the subject
-	TokenId       string                 `protobuf:"bytes,4,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"` // of the standing token that the subject joined by, and that it knows; or of the evicted token
-	Payload       []byte                 `protobuf:"bytes,5,opt,name=payload,proto3" json:"payload,omitempty"`                // to be sealed with the founder key, domain g2g/ruling/v1
-	Network       string                 `protobuf:"bytes,6,opt,name=network,proto3" json:"network,omitempty"`                // ID, for the seal
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // Name of the target.
+	// Names of the target's descendants, which are either evicted with it or kept.
+	Below []string `protobuf:"bytes,2,rep,name=below,proto3" json:"below,omitempty"`
+	// Names of peers whose g2g version does not support eviction. They continue to accept the target.
+	Old []string `protobuf:"bytes,3,rep,name=old,proto3" json:"old,omitempty"`
+	// ID of the evicted token, or of the standing token that the target joined with and still holds.
+	TokenId       string `protobuf:"bytes,4,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`
+	Payload       []byte `protobuf:"bytes,5,opt,name=payload,proto3" json:"payload,omitempty"` // The bytes to sign with the founder key, in the domain g2g/ruling/v1.
+	Network       string `protobuf:"bytes,6,opt,name=network,proto3" json:"network,omitempty"` // Network ID, which is needed to sign the payload.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2357,7 +2394,7 @@ func (*RulingsRequest) Descriptor() ([]byte, []int) {
 
 type RulingsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Rulings       []*Ruling              `protobuf:"bytes,1,rep,name=rulings,proto3" json:"rulings,omitempty"` // newest first
+	Rulings       []*Ruling              `protobuf:"bytes,1,rep,name=rulings,proto3" json:"rulings,omitempty"` // Newest first.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2399,17 +2436,18 @@ func (x *RulingsResponse) GetRulings() []*Ruling {
 	return nil
 }
 
+// Ruling is a revocation record for a member or a token.
 type Ruling struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Peer          string                 `protobuf:"bytes,1,opt,name=peer,proto3" json:"peer,omitempty"` // ID; empty for a token
+	Peer          string                 `protobuf:"bytes,1,opt,name=peer,proto3" json:"peer,omitempty"` // Node ID; empty if the record is for a token.
 	TokenId       string                 `protobuf:"bytes,2,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`
-	Name          string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"` // of the peer, or the token's label
-	By            string                 `protobuf:"bytes,4,opt,name=by,proto3" json:"by,omitempty"`     // ID; empty for the founder key
+	Name          string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"` // The peer's name or the token's label.
+	By            string                 `protobuf:"bytes,4,opt,name=by,proto3" json:"by,omitempty"`     // ID of the signer; empty if the founder key signed the record.
 	ByName        string                 `protobuf:"bytes,5,opt,name=by_name,json=byName,proto3" json:"by_name,omitempty"`
 	Reason        string                 `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
-	TimeMs        int64                  `protobuf:"varint,7,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"` // Unix milliseconds on the sealer's clock
-	Out           bool                   `protobuf:"varint,8,opt,name=out,proto3" json:"out,omitempty"`                     // false: withdrawn, or a standing token that is good
-	Kept          uint32                 `protobuf:"varint,9,opt,name=kept,proto3" json:"kept,omitempty"`                   // chains that stay members
+	TimeMs        int64                  `protobuf:"varint,7,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"` // Unix milliseconds on the signer's clock.
+	Out           bool                   `protobuf:"varint,8,opt,name=out,proto3" json:"out,omitempty"`                     // True if revoked; false for an undone eviction or a valid standing token.
+	Kept          uint32                 `protobuf:"varint,9,opt,name=kept,proto3" json:"kept,omitempty"`                   // Number of admission chains exempted from the revocation.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2510,7 +2548,7 @@ func (x *Ruling) GetKept() uint32 {
 type JoinRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Token         string                 `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
-	At            string                 `protobuf:"bytes,2,opt,name=at,proto3" json:"at,omitempty"` // another Registration address than the token's
+	At            string                 `protobuf:"bytes,2,opt,name=at,proto3" json:"at,omitempty"` // Registration address to dial instead of the addresses in the token.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2562,11 +2600,11 @@ func (x *JoinRequest) GetAt() string {
 type JoinResponse struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	Network         string                 `protobuf:"bytes,1,opt,name=network,proto3" json:"network,omitempty"`
-	Acceptor        string                 `protobuf:"bytes,2,opt,name=acceptor,proto3" json:"acceptor,omitempty"`   // ID
-	Nominator       string                 `protobuf:"bytes,3,opt,name=nominator,proto3" json:"nominator,omitempty"` // ID
+	Acceptor        string                 `protobuf:"bytes,2,opt,name=acceptor,proto3" json:"acceptor,omitempty"`   // ID of the member that handled the registration.
+	Nominator       string                 `protobuf:"bytes,3,opt,name=nominator,proto3" json:"nominator,omitempty"` // ID of the member that issued the token.
 	Mode            string                 `protobuf:"bytes,4,opt,name=mode,proto3" json:"mode,omitempty"`
 	Depth           uint32                 `protobuf:"varint,5,opt,name=depth,proto3" json:"depth,omitempty"`
-	Warning         string                 `protobuf:"bytes,6,opt,name=warning,proto3" json:"warning,omitempty"` // a dial-back that failed
+	Warning         string                 `protobuf:"bytes,6,opt,name=warning,proto3" json:"warning,omitempty"` // Why the acceptor could not connect back to this node; empty on success.
 	ObservedAddress string                 `protobuf:"bytes,7,opt,name=observed_address,json=observedAddress,proto3" json:"observed_address,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -2653,7 +2691,7 @@ func (x *JoinResponse) GetObservedAddress() string {
 
 type FoundRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Network       string                 `protobuf:"bytes,1,opt,name=network,proto3" json:"network,omitempty"` // its name; empty for the node's
+	Network       string                 `protobuf:"bytes,1,opt,name=network,proto3" json:"network,omitempty"` // Name of the new network; defaults to the node's name.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2697,12 +2735,12 @@ func (x *FoundRequest) GetNetwork() string {
 
 type FoundResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`                                      // the node's
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`                                  // the node's
-	Network       string                 `protobuf:"bytes,3,opt,name=network,proto3" json:"network,omitempty"`                            // ID
-	Files         []string               `protobuf:"bytes,4,rep,name=files,proto3" json:"files,omitempty"`                                // that a founder's folder has
-	ServerToken   string                 `protobuf:"bytes,5,opt,name=server_token,json=serverToken,proto3" json:"server_token,omitempty"` // kept nowhere
-	ClientToken   string                 `protobuf:"bytes,6,opt,name=client_token,json=clientToken,proto3" json:"client_token,omitempty"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`                                      // Node ID.
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`                                  // Node name.
+	Network       string                 `protobuf:"bytes,3,opt,name=network,proto3" json:"network,omitempty"`                            // Network ID.
+	Files         []string               `protobuf:"bytes,4,rep,name=files,proto3" json:"files,omitempty"`                                // Files in the founder's data directory.
+	ServerToken   string                 `protobuf:"bytes,5,opt,name=server_token,json=serverToken,proto3" json:"server_token,omitempty"` // Token for a server-mode node. It cannot be retrieved later.
+	ClientToken   string                 `protobuf:"bytes,6,opt,name=client_token,json=clientToken,proto3" json:"client_token,omitempty"` // Token for a client-mode node. It cannot be retrieved later.
 	TokenTtlS     int64                  `protobuf:"varint,7,opt,name=token_ttl_s,json=tokenTtlS,proto3" json:"token_ttl_s,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2832,10 +2870,11 @@ func (x *RotateRequest) GetRevoke() bool {
 }
 
 type RotateResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Leaf          *Leaf                  `protobuf:"bytes,1,opt,name=leaf,proto3" json:"leaf,omitempty"`
-	MinEpoch      uint64                 `protobuf:"varint,2,opt,name=min_epoch,json=minEpoch,proto3" json:"min_epoch,omitempty"` // leaves below it are refused
-	Redialled     uint32                 `protobuf:"varint,3,opt,name=redialled,proto3" json:"redialled,omitempty"`               // peers that were shown the new leaf before the old ones were revoked
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Leaf     *Leaf                  `protobuf:"bytes,1,opt,name=leaf,proto3" json:"leaf,omitempty"`
+	MinEpoch uint64                 `protobuf:"varint,2,opt,name=min_epoch,json=minEpoch,proto3" json:"min_epoch,omitempty"` // Peers reject this node's certificates with a lower epoch.
+	// Number of peers that received the new certificate before the old certificates were revoked.
+	Redialled     uint32 `protobuf:"varint,3,opt,name=redialled,proto3" json:"redialled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2893,8 +2932,8 @@ func (x *RotateResponse) GetRedialled() uint32 {
 
 type PingRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Peer          string                 `protobuf:"bytes,1,opt,name=peer,proto3" json:"peer,omitempty"`    // ID
-	Count         uint32                 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"` // 1 to 1000; 0 for 1
+	Peer          string                 `protobuf:"bytes,1,opt,name=peer,proto3" json:"peer,omitempty"`    // Node ID.
+	Count         uint32                 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"` // Number of measurements, from 1 to 1000; defaults to 1.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2944,11 +2983,12 @@ func (x *PingRequest) GetCount() uint32 {
 }
 
 type PingResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Seq           uint32                 `protobuf:"varint,1,opt,name=seq,proto3" json:"seq,omitempty"`                  // from 1
-	RttUs         int64                  `protobuf:"varint,2,opt,name=rtt_us,json=rttUs,proto3" json:"rtt_us,omitempty"` // of a call on a warm connection, handshake excluded
-	Error         string                 `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
-	NotMember     bool                   `protobuf:"varint,4,opt,name=not_member,json=notMember,proto3" json:"not_member,omitempty"` // the error is that one node does not accept the other as a member
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Seq   uint32                 `protobuf:"varint,1,opt,name=seq,proto3" json:"seq,omitempty"`                  // Starts at 1.
+	RttUs int64                  `protobuf:"varint,2,opt,name=rtt_us,json=rttUs,proto3" json:"rtt_us,omitempty"` // RTT of a call on an established connection, excluding the handshake.
+	Error string                 `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
+	// True if the ping failed because either node does not accept the other as a member.
+	NotMember     bool `protobuf:"varint,4,opt,name=not_member,json=notMember,proto3" json:"not_member,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3049,7 +3089,7 @@ func (*ServicesRequest) Descriptor() ([]byte, []int) {
 
 type ServicesResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Services      []*Service             `protobuf:"bytes,1,rep,name=services,proto3" json:"services,omitempty"` // ordered by address
+	Services      []*Service             `protobuf:"bytes,1,rep,name=services,proto3" json:"services,omitempty"` // Sorted by address.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3091,17 +3131,18 @@ func (x *ServicesResponse) GetServices() []*Service {
 	return nil
 }
 
+// Service describes a seed address, not a gRPC service.
 type Service struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Address       string                 `protobuf:"bytes,1,opt,name=address,proto3" json:"address,omitempty"`
-	Origin        string                 `protobuf:"bytes,2,opt,name=origin,proto3" json:"origin,omitempty"`                                 // config, added, peers
-	LastVisitMs   int64                  `protobuf:"varint,3,opt,name=last_visit_ms,json=lastVisitMs,proto3" json:"last_visit_ms,omitempty"` // Unix milliseconds; 0 for never
-	LastId        string                 `protobuf:"bytes,4,opt,name=last_id,json=lastId,proto3" json:"last_id,omitempty"`                   // who answered last; this node's own where the visit came home
+	Origin        string                 `protobuf:"bytes,2,opt,name=origin,proto3" json:"origin,omitempty"`                                 // "config", "added" or "peers".
+	LastVisitMs   int64                  `protobuf:"varint,3,opt,name=last_visit_ms,json=lastVisitMs,proto3" json:"last_visit_ms,omitempty"` // When the address was last dialed, in Unix milliseconds; 0 if never.
+	LastId        string                 `protobuf:"bytes,4,opt,name=last_id,json=lastId,proto3" json:"last_id,omitempty"`                   // ID of the node that last responded, which may be this node itself.
 	LastName      string                 `protobuf:"bytes,5,opt,name=last_name,json=lastName,proto3" json:"last_name,omitempty"`
 	Self          bool                   `protobuf:"varint,6,opt,name=self,proto3" json:"self,omitempty"`
-	Error         string                 `protobuf:"bytes,7,opt,name=error,proto3" json:"error,omitempty"` // of the last visit
+	Error         string                 `protobuf:"bytes,7,opt,name=error,proto3" json:"error,omitempty"` // Error from the last attempt; empty on success.
 	Visits        uint32                 `protobuf:"varint,8,opt,name=visits,proto3" json:"visits,omitempty"`
-	ToldBy        []string               `protobuf:"bytes,9,rep,name=told_by,json=toldBy,proto3" json:"told_by,omitempty"` // names of peers whose contact names it
+	ToldBy        []string               `protobuf:"bytes,9,rep,name=told_by,json=toldBy,proto3" json:"told_by,omitempty"` // Names of the peers that advertise this seed address.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3289,7 +3330,7 @@ func (x *RemoveServiceRequest) GetAddress() string {
 
 type ShowSignatureRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Peer          string                 `protobuf:"bytes,1,opt,name=peer,proto3" json:"peer,omitempty"` // ID; empty for this node's own
+	Peer          string                 `protobuf:"bytes,1,opt,name=peer,proto3" json:"peer,omitempty"` // Node ID; empty for the local node.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3332,18 +3373,21 @@ func (x *ShowSignatureRequest) GetPeer() string {
 }
 
 type ShowSignatureResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	Sequence      uint64                 `protobuf:"varint,3,opt,name=sequence,proto3" json:"sequence,omitempty"`
-	AgeMs         int64                  `protobuf:"varint,4,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
-	Count         uint64                 `protobuf:"varint,5,opt,name=count,proto3" json:"count,omitempty"` // of samples
-	Dimension     uint32                 `protobuf:"varint,6,opt,name=dimension,proto3" json:"dimension,omitempty"`
-	Mean          []float32              `protobuf:"fixed32,7,rep,packed,name=mean,proto3" json:"mean,omitempty"`
-	Histogram     []float32              `protobuf:"fixed32,8,rep,packed,name=histogram,proto3" json:"histogram,omitempty"`
-	Distance      *float64               `protobuf:"fixed64,9,opt,name=distance,proto3,oneof" json:"distance,omitempty"` // to this node's; missing where they cannot be compared
-	Short         bool                   `protobuf:"varint,10,opt,name=short,proto3" json:"short,omitempty"`             // it is the short form that was told here, since the peer could not be asked
-	Published     bool                   `protobuf:"varint,11,opt,name=published,proto3" json:"published,omitempty"`     // false: nothing is known of its data
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Id        string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Name      string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Sequence  uint64                 `protobuf:"varint,3,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	AgeMs     int64                  `protobuf:"varint,4,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
+	Count     uint64                 `protobuf:"varint,5,opt,name=count,proto3" json:"count,omitempty"` // Number of samples summarized.
+	Dimension uint32                 `protobuf:"varint,6,opt,name=dimension,proto3" json:"dimension,omitempty"`
+	Mean      []float32              `protobuf:"fixed32,7,rep,packed,name=mean,proto3" json:"mean,omitempty"`
+	Histogram []float32              `protobuf:"fixed32,8,rep,packed,name=histogram,proto3" json:"histogram,omitempty"`
+	// Divergence from this node's data signature; unset if they are not comparable.
+	Distance *float64 `protobuf:"fixed64,9,opt,name=distance,proto3,oneof" json:"distance,omitempty"`
+	// True if the full data signature could not be fetched from the peer, and the response holds the
+	// short form received through gossip.
+	Short         bool `protobuf:"varint,10,opt,name=short,proto3" json:"short,omitempty"`
+	Published     bool `protobuf:"varint,11,opt,name=published,proto3" json:"published,omitempty"` // False if no data signature is known for the requested node.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3604,10 +3648,13 @@ func (x *Sample) GetValues() []float32 {
 }
 
 type LoadDataRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Samples       []*Sample              `protobuf:"bytes,1,rep,name=samples,proto3" json:"samples,omitempty"`
-	Commit        bool                   `protobuf:"varint,2,opt,name=commit,proto3" json:"commit,omitempty"`   // the last message of a load; a stream that ends without it changes nothing
-	Replace       bool                   `protobuf:"varint,3,opt,name=replace,proto3" json:"replace,omitempty"` // with the first message: samples that are not in the load are removed
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Samples []*Sample              `protobuf:"bytes,1,rep,name=samples,proto3" json:"samples,omitempty"`
+	// Set in the last message to commit the load. A stream that closes without a commit changes
+	// nothing.
+	Commit bool `protobuf:"varint,2,opt,name=commit,proto3" json:"commit,omitempty"`
+	// Set in the first message to delete previously loaded samples that are not part of this load.
+	Replace       bool `protobuf:"varint,3,opt,name=replace,proto3" json:"replace,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3666,7 +3713,7 @@ func (x *LoadDataRequest) GetReplace() bool {
 type LoadDataResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Added         uint32                 `protobuf:"varint,1,opt,name=added,proto3" json:"added,omitempty"`
-	Duplicates    uint32                 `protobuf:"varint,2,opt,name=duplicates,proto3" json:"duplicates,omitempty"` // that were there, or twice in the load
+	Duplicates    uint32                 `protobuf:"varint,2,opt,name=duplicates,proto3" json:"duplicates,omitempty"` // Number of samples that were already stored or repeated in the load.
 	Stat          *DataStatResponse      `protobuf:"bytes,3,opt,name=stat,proto3" json:"stat,omitempty"`
 	Removed       uint32                 `protobuf:"varint,4,opt,name=removed,proto3" json:"removed,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -3732,8 +3779,10 @@ func (x *LoadDataResponse) GetRemoved() uint32 {
 }
 
 type ClearDataRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Received      bool                   `protobuf:"varint,1,opt,name=received,proto3" json:"received,omitempty"` // the copies of peers' samples; they come back while peers give them
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Drops the samples received from peers instead of the locally loaded samples. Replication
+	// restores them for as long as peers offer them.
+	Received      bool `protobuf:"varint,1,opt,name=received,proto3" json:"received,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3777,7 +3826,7 @@ func (x *ClearDataRequest) GetReceived() bool {
 
 type ClearDataResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Removed       uint32                 `protobuf:"varint,1,opt,name=removed,proto3" json:"removed,omitempty"` // samples
+	Removed       uint32                 `protobuf:"varint,1,opt,name=removed,proto3" json:"removed,omitempty"` // Number of samples removed.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3857,10 +3906,10 @@ func (*DataStatRequest) Descriptor() ([]byte, []int) {
 
 type DataStatResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Count         uint32                 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"` // of samples
+	Count         uint32                 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"` // Total number of samples.
 	Dimension     uint32                 `protobuf:"varint,2,opt,name=dimension,proto3" json:"dimension,omitempty"`
-	Bytes         int64                  `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`       // of values
-	Received      uint32                 `protobuf:"varint,4,opt,name=received,proto3" json:"received,omitempty"` // samples that came from peers, of those that count has
+	Bytes         int64                  `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`       // Total size of the sample values.
+	Received      uint32                 `protobuf:"varint,4,opt,name=received,proto3" json:"received,omitempty"` // How many of the samples came from peers.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3925,7 +3974,7 @@ func (x *DataStatResponse) GetReceived() uint32 {
 
 type DrawDataRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Count         uint32                 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"` // 1 to 1000; 0 for 1
+	Count         uint32                 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"` // Number of samples, from 1 to 1000; defaults to 1.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3967,15 +4016,19 @@ func (x *DrawDataRequest) GetCount() uint32 {
 	return 0
 }
 
-// ItemsTask is a call to the program whose data are exchanged.
+// ItemsTask asks the application to perform one step of a data transfer. The steps correspond to
+// the methods of the Go interface node.Items.
 type ItemsTask struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"` // the answer repeats it
-	Call          string                 `protobuf:"bytes,2,opt,name=call,proto3" json:"call,omitempty"`      // have, offer, accept, or accepted, which needs no answer
-	Peer          string                 `protobuf:"bytes,3,opt,name=peer,proto3" json:"peer,omitempty"`      // ID
-	Have          []byte                 `protobuf:"bytes,4,opt,name=have,proto3" json:"have,omitempty"`      // offer: what the peer says that it has
-	Room          uint32                 `protobuf:"varint,5,opt,name=room,proto3" json:"room,omitempty"`     // offer: bytes of items
-	Items         [][]byte               `protobuf:"bytes,6,rep,name=items,proto3" json:"items,omitempty"`    // accept: from the peer; accepted: those that it was offered and has taken
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Number uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"` // Task number, to be copied into the ItemsAnswer.
+	// "have", "offer", "accept" or "accepted". Every task except "accepted" needs an answer.
+	Call string `protobuf:"bytes,2,opt,name=call,proto3" json:"call,omitempty"`
+	Peer string `protobuf:"bytes,3,opt,name=peer,proto3" json:"peer,omitempty"`  // ID of the other node in the transfer.
+	Have []byte `protobuf:"bytes,4,opt,name=have,proto3" json:"have,omitempty"`  // For "offer": the peer's summary of the items it already has.
+	Room uint32 `protobuf:"varint,5,opt,name=room,proto3" json:"room,omitempty"` // For "offer": the maximum total size of the items, in bytes.
+	// For "accept": the items received from the peer. For "accepted": the offered items that the peer
+	// has accepted.
+	Items         [][]byte `protobuf:"bytes,6,rep,name=items,proto3" json:"items,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4052,13 +4105,14 @@ func (x *ItemsTask) GetItems() [][]byte {
 	return nil
 }
 
+// ItemsAnswer is the application's response to an ItemsTask.
 type ItemsAnswer struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"` // of the task; 0 in the first message
-	Have          []byte                 `protobuf:"bytes,2,opt,name=have,proto3" json:"have,omitempty"`      // have: what this node has, in the program's own words, at most 4 KiB
-	Items         [][]byte               `protobuf:"bytes,3,rep,name=items,proto3" json:"items,omitempty"`    // offer
-	Fresh         uint32                 `protobuf:"varint,4,opt,name=fresh,proto3" json:"fresh,omitempty"`   // accept: how many items were new
-	Error         string                 `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`    // the call failed; to accept: the items are refused
+	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"` // Number of the task being answered; 0 in the first message.
+	Have          []byte                 `protobuf:"bytes,2,opt,name=have,proto3" json:"have,omitempty"`      // For "have": an application-defined summary of the local items, up to 4 KiB.
+	Items         [][]byte               `protobuf:"bytes,3,rep,name=items,proto3" json:"items,omitempty"`    // For "offer": the items to send to the peer.
+	Fresh         uint32                 `protobuf:"varint,4,opt,name=fresh,proto3" json:"fresh,omitempty"`   // For "accept": the number of items that were new.
+	Error         string                 `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`    // Set if the task failed. For "accept", an error rejects all the items.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4218,8 +4272,8 @@ func (*BroadcastResponse) Descriptor() ([]byte, []int) {
 
 type SetTagsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Set           map[string]string      `protobuf:"bytes,1,rep,name=set,proto3" json:"set,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // adds or replaces
-	Remove        []string               `protobuf:"bytes,2,rep,name=remove,proto3" json:"remove,omitempty"`                                                                     // keys
+	Set           map[string]string      `protobuf:"bytes,1,rep,name=set,proto3" json:"set,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // Tags to add or replace.
+	Remove        []string               `protobuf:"bytes,2,rep,name=remove,proto3" json:"remove,omitempty"`                                                                     // Keys of the tags to remove.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4270,7 +4324,7 @@ func (x *SetTagsRequest) GetRemove() []string {
 
 type SetTagsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Tags          []*Tag                 `protobuf:"bytes,1,rep,name=tags,proto3" json:"tags,omitempty"` // all that the node has now, ordered by key
+	Tags          []*Tag                 `protobuf:"bytes,1,rep,name=tags,proto3" json:"tags,omitempty"` // All of the node's tags after the change, sorted by key.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4316,7 +4370,7 @@ type Tag struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Key           string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
 	Value         string                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
-	Origin        string                 `protobuf:"bytes,3,opt,name=origin,proto3" json:"origin,omitempty"` // config or set
+	Origin        string                 `protobuf:"bytes,3,opt,name=origin,proto3" json:"origin,omitempty"` // "config" for a configured tag, or "set" for a tag set at runtime.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4374,7 +4428,7 @@ func (x *Tag) GetOrigin() string {
 
 type WhyRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Peer          string                 `protobuf:"bytes,1,opt,name=peer,proto3" json:"peer,omitempty"` // ID
+	Peer          string                 `protobuf:"bytes,1,opt,name=peer,proto3" json:"peer,omitempty"` // Node ID.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4418,9 +4472,9 @@ func (x *WhyRequest) GetPeer() string {
 
 type WhyResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	RoundTrips    []*RoundTrip           `protobuf:"bytes,1,rep,name=round_trips,json=roundTrips,proto3" json:"round_trips,omitempty"` // that count, oldest first
-	CountsMs      int64                  `protobuf:"varint,2,opt,name=counts_ms,json=countsMs,proto3" json:"counts_ms,omitempty"`      // for how long one counts
-	Floor         float64                `protobuf:"fixed64,3,opt,name=floor,proto3" json:"floor,omitempty"`                           // standard deviation of log latency that every group is believed to have at least
+	RoundTrips    []*RoundTrip           `protobuf:"bytes,1,rep,name=round_trips,json=roundTrips,proto3" json:"round_trips,omitempty"` // Measurements used for the RTT estimate, oldest first.
+	CountsMs      int64                  `protobuf:"varint,2,opt,name=counts_ms,json=countsMs,proto3" json:"counts_ms,omitempty"`      // How long a measurement remains part of the estimate.
+	Floor         float64                `protobuf:"fixed64,3,opt,name=floor,proto3" json:"floor,omitempty"`                           // Minimum standard deviation of log RTT assumed for every latency group.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4639,7 +4693,7 @@ func (*CountersRequest) Descriptor() ([]byte, []int) {
 type CountersResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	UptimeUs      int64                  `protobuf:"varint,1,opt,name=uptime_us,json=uptimeUs,proto3" json:"uptime_us,omitempty"`
-	Counters      []*Counter             `protobuf:"bytes,2,rep,name=counters,proto3" json:"counters,omitempty"` // in a fixed order
+	Counters      []*Counter             `protobuf:"bytes,2,rep,name=counters,proto3" json:"counters,omitempty"` // Always in the same order.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4688,11 +4742,11 @@ func (x *CountersResponse) GetCounters() []*Counter {
 	return nil
 }
 
-// Counter is a number that only grows while the node runs.
+// Counter is a value that increases monotonically until the node restarts.
 type Counter struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Method        string                 `protobuf:"bytes,2,opt,name=method,proto3" json:"method,omitempty"` // of gRPC; empty where it is about none
+	Method        string                 `protobuf:"bytes,2,opt,name=method,proto3" json:"method,omitempty"` // gRPC method name; empty unless the counter is kept per method.
 	Value         uint64                 `protobuf:"varint,3,opt,name=value,proto3" json:"value,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4751,12 +4805,12 @@ func (x *Counter) GetValue() uint64 {
 
 type QueryRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // of the handler; empty for who
-	Question      []byte                 `protobuf:"bytes,2,opt,name=question,proto3" json:"question,omitempty"`
-	Fanout        uint32                 `protobuf:"varint,3,opt,name=fanout,proto3" json:"fanout,omitempty"`                                                                      // 0 for 3
-	TimeoutMs     int64                  `protobuf:"varint,4,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`                                               // 0 for 2000
-	Links         bool                   `protobuf:"varint,5,opt,name=links,proto3" json:"links,omitempty"`                                                                        // each answer names whom its node is connected to
-	Tags          map[string]string      `protobuf:"bytes,6,rep,name=tags,proto3" json:"tags,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // only nodes that have all of them answer
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`                                                                           // Name of the query handler; defaults to the built-in "who".
+	Question      []byte                 `protobuf:"bytes,2,opt,name=question,proto3" json:"question,omitempty"`                                                                   // The query payload.
+	Fanout        uint32                 `protobuf:"varint,3,opt,name=fanout,proto3" json:"fanout,omitempty"`                                                                      // Number of peers that each node forwards the query to; defaults to 3.
+	TimeoutMs     int64                  `protobuf:"varint,4,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`                                               // Defaults to 2000.
+	Links         bool                   `protobuf:"varint,5,opt,name=links,proto3" json:"links,omitempty"`                                                                        // Asks each node to list the peers that it is connected to.
+	Tags          map[string]string      `protobuf:"bytes,6,rep,name=tags,proto3" json:"tags,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // Only nodes that have all of these tags answer.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4834,14 +4888,19 @@ func (x *QueryRequest) GetTags() map[string]string {
 }
 
 type QueryResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Answers       []*QueryAnswer         `protobuf:"bytes,1,rep,name=answers,proto3" json:"answers,omitempty"`                 // by hops, then by time; this node's own first
-	LeftOut       uint32                 `protobuf:"varint,2,opt,name=left_out,json=leftOut,proto3" json:"left_out,omitempty"` // answers for which there was no room
-	Asked         uint32                 `protobuf:"varint,3,opt,name=asked,proto3" json:"asked,omitempty"`                    // peers that this node asked
-	Seen          uint32                 `protobuf:"varint,4,opt,name=seen,proto3" json:"seen,omitempty"`                      // of these, how many had the question already
-	Failed        uint32                 `protobuf:"varint,5,opt,name=failed,proto3" json:"failed,omitempty"`                  // of these, how many brought nothing
-	Instead       uint32                 `protobuf:"varint,6,opt,name=instead,proto3" json:"instead,omitempty"`                // of these, how many were asked instead of others, or beside slow ones
-	Short         uint32                 `protobuf:"varint,7,opt,name=short,proto3" json:"short,omitempty"`                    // peers of the order that were not asked, since they take no question of this length
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Sorted by hop count, then by elapsed time. The local node's answer comes first.
+	Answers []*QueryAnswer `protobuf:"bytes,1,rep,name=answers,proto3" json:"answers,omitempty"`
+	LeftOut uint32         `protobuf:"varint,2,opt,name=left_out,json=leftOut,proto3" json:"left_out,omitempty"` // Number of answers dropped because the result was too large.
+	Asked   uint32         `protobuf:"varint,3,opt,name=asked,proto3" json:"asked,omitempty"`                    // Number of peers that this node queried directly.
+	Seen    uint32         `protobuf:"varint,4,opt,name=seen,proto3" json:"seen,omitempty"`                      // How many of the asked peers had already received the query.
+	Failed  uint32         `protobuf:"varint,5,opt,name=failed,proto3" json:"failed,omitempty"`                  // How many of the asked peers failed to return a result.
+	// How many of the asked peers were fallbacks, which replaced another peer or were queried in
+	// parallel with a slow peer.
+	Instead uint32 `protobuf:"varint,6,opt,name=instead,proto3" json:"instead,omitempty"`
+	// Number of peers in the query order that were skipped because their g2g version does not accept
+	// a payload this large.
+	Short         uint32 `protobuf:"varint,7,opt,name=short,proto3" json:"short,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4933,7 +4992,7 @@ type QueryAnswer struct {
 	ElapsedUs     int64                  `protobuf:"varint,4,opt,name=elapsed_us,json=elapsedUs,proto3" json:"elapsed_us,omitempty"`
 	Body          []byte                 `protobuf:"bytes,5,opt,name=body,proto3" json:"body,omitempty"`
 	Error         string                 `protobuf:"bytes,6,opt,name=error,proto3" json:"error,omitempty"`
-	Unknown       bool                   `protobuf:"varint,7,opt,name=unknown,proto3" json:"unknown,omitempty"` // it has no handler of that name
+	Unknown       bool                   `protobuf:"varint,7,opt,name=unknown,proto3" json:"unknown,omitempty"` // True if the node has no handler for the query name.
 	Links         []*QueryLink           `protobuf:"bytes,8,rep,name=links,proto3" json:"links,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5025,10 +5084,11 @@ func (x *QueryAnswer) GetLinks() []*QueryLink {
 	return nil
 }
 
+// QueryLink is a connection from an answering node to one of its peers.
 type QueryLink struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	IdBegins      []byte                 `protobuf:"bytes,1,opt,name=id_begins,json=idBegins,proto3" json:"id_begins,omitempty"`      // the first 8 bytes of an ID
-	LatencyMs     float64                `protobuf:"fixed64,2,opt,name=latency_ms,json=latencyMs,proto3" json:"latency_ms,omitempty"` // 0 where it was not measured
+	IdBegins      []byte                 `protobuf:"bytes,1,opt,name=id_begins,json=idBegins,proto3" json:"id_begins,omitempty"`      // The first 8 bytes of the peer's ID.
+	LatencyMs     float64                `protobuf:"fixed64,2,opt,name=latency_ms,json=latencyMs,proto3" json:"latency_ms,omitempty"` // RTT to the peer; 0 if not measured.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

@@ -4,7 +4,8 @@
 // - protoc             v3.21.12
 // source: adminpb/admin.proto
 
-// What the operator's tools ask of the node that runs in a folder, over the unix socket in it.
+// The admin API inspects and controls a running node. The node serves it on the Unix socket
+// admin.sock in its data directory. See docs/api.md for examples and docs/glossary.md for terms.
 
 package adminpb
 
@@ -55,59 +56,75 @@ const (
 // AdminClient is the client API for Admin service.
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+//
+// Admin is the service that the g2g commands use. Any process that can open the socket has full
+// control of the node.
 type AdminClient interface {
-	// Show gives the picture of now.
+	// Show returns a snapshot of the node and its peers.
 	Show(ctx context.Context, in *ShowRequest, opts ...grpc.CallOption) (*Snapshot, error)
-	// Watch sends the picture, then a new one whenever it changed; pictures that the reader is too slow for are dropped.
+	// Watch streams the current snapshot, then a new snapshot whenever the state changes. A slow
+	// client skips intermediate snapshots.
 	Watch(ctx context.Context, in *WatchRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Snapshot], error)
-	// Events sends those kept, and with follow those to come.
+	// Events streams the events that the node has retained. If follow is set, the stream stays open
+	// and delivers new events.
 	Events(ctx context.Context, in *EventsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Event], error)
+	// Nominate issues a token that lets a new node join the network.
 	Nominate(ctx context.Context, in *NominateRequest, opts ...grpc.CallOption) (*NominateResponse, error)
+	// Tokens lists the tokens known to this node, without their secrets.
 	Tokens(ctx context.Context, in *TokensRequest, opts ...grpc.CallOption) (*TokensResponse, error)
+	// RevokeToken prevents further joins with a token.
 	RevokeToken(ctx context.Context, in *RevokeTokenRequest, opts ...grpc.CallOption) (*RevokeTokenResponse, error)
-	// Evict shuts a member or a token out for good, everywhere.
+	// Evict revokes a member or a token throughout the network, along with the members that joined
+	// through it.
 	Evict(ctx context.Context, in *EvictRequest, opts ...grpc.CallOption) (*EvictResponse, error)
-	// Vouch puts a wrong eviction right.
+	// Vouch undoes the eviction of a member.
 	Vouch(ctx context.Context, in *VouchRequest, opts ...grpc.CallOption) (*EvictResponse, error)
-	// Rulings lists who is out, and which standing tokens there are.
+	// Rulings lists the revocation records, which cover evictions and standing tokens.
 	Rulings(ctx context.Context, in *RulingsRequest, opts ...grpc.CallOption) (*RulingsResponse, error)
-	// Join lets a node that has no network register with a token.
+	// Join uses a token to join a network. The node must not already belong to a network.
 	Join(ctx context.Context, in *JoinRequest, opts ...grpc.CallOption) (*JoinResponse, error)
-	// Found lets a node that has no network found one, of which it is the only member.
+	// Found creates a network with this node as its only member. The node must not already belong to
+	// a network.
 	Found(ctx context.Context, in *FoundRequest, opts ...grpc.CallOption) (*FoundResponse, error)
-	// Rotate renews the node's leaf; with revoke its older leaves are refused everywhere from then on.
+	// Rotate replaces the node's certificate. If revoke is set, all members reject the node's earlier
+	// certificates.
 	Rotate(ctx context.Context, in *RotateRequest, opts ...grpc.CallOption) (*RotateResponse, error)
-	// Ping measures round trips to a peer now, one answer for each.
+	// Ping measures the RTT to a peer and streams one response per measurement.
 	Ping(ctx context.Context, in *PingRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[PingResponse], error)
-	// Query asks the network by the fan-out.
+	// Query sends a query across the network and returns the answers that arrive before the timeout.
 	Query(ctx context.Context, in *QueryRequest, opts ...grpc.CallOption) (*QueryResponse, error)
-	// Services lists the shared addresses known here, and what answered there last.
+	// Services lists the seed addresses known to this node and the result of the last attempt to dial
+	// each. It does not list gRPC services.
 	Services(ctx context.Context, in *ServicesRequest, opts ...grpc.CallOption) (*ServicesResponse, error)
+	// AddService adds a seed address to this node.
 	AddService(ctx context.Context, in *AddServiceRequest, opts ...grpc.CallOption) (*ServicesResponse, error)
+	// RemoveService removes a seed address from this node.
 	RemoveService(ctx context.Context, in *RemoveServiceRequest, opts ...grpc.CallOption) (*ServicesResponse, error)
-	// Counters tells how much of what the node did since it started.
+	// Counters returns the node's activity counters, which reset on restart.
 	Counters(ctx context.Context, in *CountersRequest, opts ...grpc.CallOption) (*CountersResponse, error)
-	// ShowSignature gives a node's signature in full: a peer's is asked of the peer.
+	// ShowSignature returns the full data signature of this node, or fetches it from a peer.
 	ShowSignature(ctx context.Context, in *ShowSignatureRequest, opts ...grpc.CallOption) (*ShowSignatureResponse, error)
-	// PublishSignature is an application's sign of life, and what its data come to.
+	// PublishSignature publishes an application's data signature, which also produces a heartbeat.
 	PublishSignature(ctx context.Context, in *PublishSignatureRequest, opts ...grpc.CallOption) (*PublishSignatureResponse, error)
-	// LoadData brings samples in: all of them with the message that says commit, or none.
+	// LoadData loads samples atomically. Nothing changes until a message sets commit.
 	LoadData(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[LoadDataRequest, LoadDataResponse], error)
-	// ClearData removes the samples that were loaded here, also at peers, or the copies of peers' samples here.
+	// ClearData deletes the samples that were loaded on this node, including their replicas on peers.
+	// If received is set, it instead drops this node's copies of samples from peers.
 	ClearData(ctx context.Context, in *ClearDataRequest, opts ...grpc.CallOption) (*ClearDataResponse, error)
-	// DataStat tells how much data there is.
+	// DataStat returns the number, dimension and size of the stored samples.
 	DataStat(ctx context.Context, in *DataStatRequest, opts ...grpc.CallOption) (*DataStatResponse, error)
-	// DrawData draws samples at random.
+	// DrawData streams a random selection of the stored samples.
 	DrawData(ctx context.Context, in *DrawDataRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Sample], error)
-	// Broadcast tells a small named message to all members.
+	// Broadcast sends a small named message to all members.
 	Broadcast(ctx context.Context, in *BroadcastRequest, opts ...grpc.CallOption) (*BroadcastResponse, error)
-	// SetTags changes this node's tags, in one change.
+	// SetTags atomically sets and removes tags on this node. The changes are lost on restart.
 	SetTags(ctx context.Context, in *SetTagsRequest, opts ...grpc.CallOption) (*SetTagsResponse, error)
-	// Items exchanges the data of a program with peers, where signature.source is application. The program answers tasks; its first message begins.
+	// Items replicates an application's data and requires signature.source = "application". The
+	// client sends an empty ItemsAnswer to start, then responds to the tasks that the node sends.
 	Items(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ItemsAnswer, ItemsTask], error)
-	// Why gives what stands behind a peer's place that is not in the picture.
+	// Why returns the RTT measurements that determine a peer's latency group.
 	Why(ctx context.Context, in *WhyRequest, opts ...grpc.CallOption) (*WhyResponse, error)
-	// Leave says goodbye and stops the node.
+	// Leave announces a graceful leave and stops the node. The node's credentials remain valid.
 	Leave(ctx context.Context, in *LeaveRequest, opts ...grpc.CallOption) (*LeaveResponse, error)
 }
 
@@ -454,59 +471,75 @@ func (c *adminClient) Leave(ctx context.Context, in *LeaveRequest, opts ...grpc.
 // AdminServer is the server API for Admin service.
 // All implementations must embed UnimplementedAdminServer
 // for forward compatibility.
+//
+// Admin is the service that the g2g commands use. Any process that can open the socket has full
+// control of the node.
 type AdminServer interface {
-	// Show gives the picture of now.
+	// Show returns a snapshot of the node and its peers.
 	Show(context.Context, *ShowRequest) (*Snapshot, error)
-	// Watch sends the picture, then a new one whenever it changed; pictures that the reader is too slow for are dropped.
+	// Watch streams the current snapshot, then a new snapshot whenever the state changes. A slow
+	// client skips intermediate snapshots.
 	Watch(*WatchRequest, grpc.ServerStreamingServer[Snapshot]) error
-	// Events sends those kept, and with follow those to come.
+	// Events streams the events that the node has retained. If follow is set, the stream stays open
+	// and delivers new events.
 	Events(*EventsRequest, grpc.ServerStreamingServer[Event]) error
+	// Nominate issues a token that lets a new node join the network.
 	Nominate(context.Context, *NominateRequest) (*NominateResponse, error)
+	// Tokens lists the tokens known to this node, without their secrets.
 	Tokens(context.Context, *TokensRequest) (*TokensResponse, error)
+	// RevokeToken prevents further joins with a token.
 	RevokeToken(context.Context, *RevokeTokenRequest) (*RevokeTokenResponse, error)
-	// Evict shuts a member or a token out for good, everywhere.
+	// Evict revokes a member or a token throughout the network, along with the members that joined
+	// through it.
 	Evict(context.Context, *EvictRequest) (*EvictResponse, error)
-	// Vouch puts a wrong eviction right.
+	// Vouch undoes the eviction of a member.
 	Vouch(context.Context, *VouchRequest) (*EvictResponse, error)
-	// Rulings lists who is out, and which standing tokens there are.
+	// Rulings lists the revocation records, which cover evictions and standing tokens.
 	Rulings(context.Context, *RulingsRequest) (*RulingsResponse, error)
-	// Join lets a node that has no network register with a token.
+	// Join uses a token to join a network. The node must not already belong to a network.
 	Join(context.Context, *JoinRequest) (*JoinResponse, error)
-	// Found lets a node that has no network found one, of which it is the only member.
+	// Found creates a network with this node as its only member. The node must not already belong to
+	// a network.
 	Found(context.Context, *FoundRequest) (*FoundResponse, error)
-	// Rotate renews the node's leaf; with revoke its older leaves are refused everywhere from then on.
+	// Rotate replaces the node's certificate. If revoke is set, all members reject the node's earlier
+	// certificates.
 	Rotate(context.Context, *RotateRequest) (*RotateResponse, error)
-	// Ping measures round trips to a peer now, one answer for each.
+	// Ping measures the RTT to a peer and streams one response per measurement.
 	Ping(*PingRequest, grpc.ServerStreamingServer[PingResponse]) error
-	// Query asks the network by the fan-out.
+	// Query sends a query across the network and returns the answers that arrive before the timeout.
 	Query(context.Context, *QueryRequest) (*QueryResponse, error)
-	// Services lists the shared addresses known here, and what answered there last.
+	// Services lists the seed addresses known to this node and the result of the last attempt to dial
+	// each. It does not list gRPC services.
 	Services(context.Context, *ServicesRequest) (*ServicesResponse, error)
+	// AddService adds a seed address to this node.
 	AddService(context.Context, *AddServiceRequest) (*ServicesResponse, error)
+	// RemoveService removes a seed address from this node.
 	RemoveService(context.Context, *RemoveServiceRequest) (*ServicesResponse, error)
-	// Counters tells how much of what the node did since it started.
+	// Counters returns the node's activity counters, which reset on restart.
 	Counters(context.Context, *CountersRequest) (*CountersResponse, error)
-	// ShowSignature gives a node's signature in full: a peer's is asked of the peer.
+	// ShowSignature returns the full data signature of this node, or fetches it from a peer.
 	ShowSignature(context.Context, *ShowSignatureRequest) (*ShowSignatureResponse, error)
-	// PublishSignature is an application's sign of life, and what its data come to.
+	// PublishSignature publishes an application's data signature, which also produces a heartbeat.
 	PublishSignature(context.Context, *PublishSignatureRequest) (*PublishSignatureResponse, error)
-	// LoadData brings samples in: all of them with the message that says commit, or none.
+	// LoadData loads samples atomically. Nothing changes until a message sets commit.
 	LoadData(grpc.ClientStreamingServer[LoadDataRequest, LoadDataResponse]) error
-	// ClearData removes the samples that were loaded here, also at peers, or the copies of peers' samples here.
+	// ClearData deletes the samples that were loaded on this node, including their replicas on peers.
+	// If received is set, it instead drops this node's copies of samples from peers.
 	ClearData(context.Context, *ClearDataRequest) (*ClearDataResponse, error)
-	// DataStat tells how much data there is.
+	// DataStat returns the number, dimension and size of the stored samples.
 	DataStat(context.Context, *DataStatRequest) (*DataStatResponse, error)
-	// DrawData draws samples at random.
+	// DrawData streams a random selection of the stored samples.
 	DrawData(*DrawDataRequest, grpc.ServerStreamingServer[Sample]) error
-	// Broadcast tells a small named message to all members.
+	// Broadcast sends a small named message to all members.
 	Broadcast(context.Context, *BroadcastRequest) (*BroadcastResponse, error)
-	// SetTags changes this node's tags, in one change.
+	// SetTags atomically sets and removes tags on this node. The changes are lost on restart.
 	SetTags(context.Context, *SetTagsRequest) (*SetTagsResponse, error)
-	// Items exchanges the data of a program with peers, where signature.source is application. The program answers tasks; its first message begins.
+	// Items replicates an application's data and requires signature.source = "application". The
+	// client sends an empty ItemsAnswer to start, then responds to the tasks that the node sends.
 	Items(grpc.BidiStreamingServer[ItemsAnswer, ItemsTask]) error
-	// Why gives what stands behind a peer's place that is not in the picture.
+	// Why returns the RTT measurements that determine a peer's latency group.
 	Why(context.Context, *WhyRequest) (*WhyResponse, error)
-	// Leave says goodbye and stops the node.
+	// Leave announces a graceful leave and stops the node. The node's credentials remain valid.
 	Leave(context.Context, *LeaveRequest) (*LeaveResponse, error)
 	mustEmbedUnimplementedAdminServer()
 }

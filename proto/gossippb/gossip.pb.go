@@ -4,9 +4,14 @@
 // 	protoc        v3.21.12
 // source: gossippb/gossip.proto
 
-// What nodes say to each other. docs/protocol.md is the authority: it names every
-// bound, seal and refusal; this file only fixes the field numbers. Unknown fields are ignored, so that
-// neighbouring versions run side by side.
+// Package g2g.gossip.v1 defines the protocol that g2g nodes use to communicate with each other.
+// This file assigns the field numbers. docs/protocol.md is the normative specification, including
+// all limits, signatures and errors. Receivers ignore unknown fields so that adjacent versions can
+// interoperate.
+//
+// In message and field names, "contact" means member record, "beat" means heartbeat, "seal" means
+// Ed25519 signature, "signature" means data signature, "leaf" means certificate, and "ruling" means
+// revocation record.
 
 package gossippb
 
@@ -25,6 +30,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// Mode specifies whether a node runs in server mode or client mode.
 type Mode int32
 
 const (
@@ -74,13 +80,15 @@ func (Mode) EnumDescriptor() ([]byte, []int) {
 	return file_gossippb_gossip_proto_rawDescGZIP(), []int{0}
 }
 
-// Envelope carries a payload and the seal over the bytes as sent. The domain string of the seal follows from where the
-// envelope stands.
+// Envelope contains a payload and a signature over the payload exactly as transmitted. The
+// signature's domain string is implied by the field that contains the envelope.
 type Envelope struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"` // Ed25519 public key, 32 bytes
-	Payload       []byte                 `protobuf:"bytes,2,opt,name=payload,proto3" json:"payload,omitempty"`
-	Seal          []byte                 `protobuf:"bytes,3,opt,name=seal,proto3" json:"seal,omitempty"` // 64 bytes
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The signer's Ed25519 public key, 32 bytes.
+	Key     []byte `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Payload []byte `protobuf:"bytes,2,opt,name=payload,proto3" json:"payload,omitempty"`
+	// The Ed25519 signature, 64 bytes.
+	Seal          []byte `protobuf:"bytes,3,opt,name=seal,proto3" json:"seal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -136,30 +144,50 @@ func (x *Envelope) GetSeal() []byte {
 	return nil
 }
 
-// Contact is the payload of an envelope with the domain g2g/contact/v1: what a node says about itself.
+// Contact is a member record, a node's description of itself. It is sent as the payload of an
+// Envelope with the domain g2g/contact/v1.
 type Contact struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Network       []byte                 `protobuf:"bytes,1,opt,name=network,proto3" json:"network,omitempty"` // network ID, 32 bytes
-	Key           []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`         // identity public key; must be the envelope's
-	Name          string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
-	Mode          Mode                   `protobuf:"varint,4,opt,name=mode,proto3,enum=g2g.gossip.v1.Mode" json:"mode,omitempty"`
-	Sequence      uint64                 `protobuf:"varint,5,opt,name=sequence,proto3" json:"sequence,omitempty"`
-	NotAfter      int64                  `protobuf:"varint,6,opt,name=not_after,json=notAfter,proto3" json:"not_after,omitempty"` // Unix seconds
-	Epoch         uint64                 `protobuf:"varint,7,opt,name=epoch,proto3" json:"epoch,omitempty"`                       // of the leaf in use
-	MinEpoch      uint64                 `protobuf:"varint,8,opt,name=min_epoch,json=minEpoch,proto3" json:"min_epoch,omitempty"` // leaves below it are refused
-	Incarnation   uint64                 `protobuf:"varint,9,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	Anchor        []byte                 `protobuf:"bytes,10,opt,name=anchor,proto3" json:"anchor,omitempty"`                      // of the hash ladder, 16 bytes
-	PeriodMs      uint32                 `protobuf:"varint,11,opt,name=period_ms,json=periodMs,proto3" json:"period_ms,omitempty"` // declared time between beats
-	Addresses     []string               `protobuf:"bytes,12,rep,name=addresses,proto3" json:"addresses,omitempty"`                // Gossip addresses, host:port
-	Services      []string               `protobuf:"bytes,13,rep,name=services,proto3" json:"services,omitempty"`                  // shared rendezvous addresses
-	Chain         []byte                 `protobuf:"bytes,14,opt,name=chain,proto3" json:"chain,omitempty"`                        // pki.Chain; empty before the admission
-	Left          bool                   `protobuf:"varint,15,opt,name=left,proto3" json:"left,omitempty"`                         // the node said goodbye
-	ProtocolMin   uint32                 `protobuf:"varint,16,opt,name=protocol_min,json=protocolMin,proto3" json:"protocol_min,omitempty"`
-	ProtocolMax   uint32                 `protobuf:"varint,17,opt,name=protocol_max,json=protocolMax,proto3" json:"protocol_max,omitempty"`
-	Serves        []string               `protobuf:"bytes,18,rep,name=serves,proto3" json:"serves,omitempty"`                                    // full names of the gRPC services on its Gossip port
-	Tags          []string               `protobuf:"bytes,19,rep,name=tags,proto3" json:"tags,omitempty"`                                        // key=value, ordered, no key twice
-	Features      uint32                 `protobuf:"varint,20,opt,name=features,proto3" json:"features,omitempty"`                               // what it understands beyond the first version: 1 rulings, 8 broadcasts
-	LeafNotAfter  int64                  `protobuf:"varint,21,opt,name=leaf_not_after,json=leafNotAfter,proto3" json:"leaf_not_after,omitempty"` // Unix seconds: when the leaf in use ends; 0 where the node does not say
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The network ID, 32 bytes.
+	Network []byte `protobuf:"bytes,1,opt,name=network,proto3" json:"network,omitempty"`
+	// The node's public identity key. It must match the key in the envelope.
+	Key  []byte `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	Name string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	Mode Mode   `protobuf:"varint,4,opt,name=mode,proto3,enum=g2g.gossip.v1.Mode" json:"mode,omitempty"`
+	// A number that increases with every member record that the node publishes.
+	Sequence uint64 `protobuf:"varint,5,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	// The record's expiry time, in Unix seconds.
+	NotAfter int64 `protobuf:"varint,6,opt,name=not_after,json=notAfter,proto3" json:"not_after,omitempty"`
+	// The epoch of the node's current certificate.
+	Epoch uint64 `protobuf:"varint,7,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	// The lowest valid epoch. Peers reject the node's certificates from earlier epochs.
+	MinEpoch uint64 `protobuf:"varint,8,opt,name=min_epoch,json=minEpoch,proto3" json:"min_epoch,omitempty"`
+	// A number that increases whenever the node starts a new heartbeat hash chain.
+	Incarnation uint64 `protobuf:"varint,9,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	// The anchor of the hash chain that authenticates the node's heartbeats, 16 bytes.
+	Anchor []byte `protobuf:"bytes,10,opt,name=anchor,proto3" json:"anchor,omitempty"`
+	// The node's declared heartbeat interval, in milliseconds.
+	PeriodMs uint32 `protobuf:"varint,11,opt,name=period_ms,json=periodMs,proto3" json:"period_ms,omitempty"`
+	// The advertised addresses of the node's gossip port, as host:port.
+	Addresses []string `protobuf:"bytes,12,rep,name=addresses,proto3" json:"addresses,omitempty"`
+	// The node's seed addresses.
+	Services []string `protobuf:"bytes,13,rep,name=services,proto3" json:"services,omitempty"`
+	// The node's admission chain (pki.Chain). Empty until the node has been admitted.
+	Chain []byte `protobuf:"bytes,14,opt,name=chain,proto3" json:"chain,omitempty"`
+	// Whether the node has left gracefully.
+	Left        bool   `protobuf:"varint,15,opt,name=left,proto3" json:"left,omitempty"`
+	ProtocolMin uint32 `protobuf:"varint,16,opt,name=protocol_min,json=protocolMin,proto3" json:"protocol_min,omitempty"`
+	ProtocolMax uint32 `protobuf:"varint,17,opt,name=protocol_max,json=protocolMax,proto3" json:"protocol_max,omitempty"`
+	// The fully qualified names of the gRPC services on the node's gossip port.
+	Serves []string `protobuf:"bytes,18,rep,name=serves,proto3" json:"serves,omitempty"`
+	// The node's tags as key=value strings, sorted by key. Keys must be unique.
+	Tags []string `protobuf:"bytes,19,rep,name=tags,proto3" json:"tags,omitempty"`
+	// A bit mask of the protocol extensions that the node supports: 1 for revocation records, 2 for
+	// data signatures with more than 1024 dimensions, 4 for large query payloads, 8 for broadcasts
+	// and 16 for large digests.
+	Features uint32 `protobuf:"varint,20,opt,name=features,proto3" json:"features,omitempty"`
+	// The expiry time of the node's current certificate in Unix seconds, or 0 if not reported.
+	LeafNotAfter  int64 `protobuf:"varint,21,opt,name=leaf_not_after,json=leafNotAfter,proto3" json:"leaf_not_after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -537,7 +565,8 @@ func (*RegisterResponse_Admitted) isRegisterResponse_Step() {}
 
 func (*RegisterResponse_Done) isRegisterResponse_Step() {}
 
-// RegisterHello is the joiner's first word. It holds nothing of use to a fake acceptor.
+// RegisterHello is the joining node's first message. It contains nothing that would be useful to an
+// attacker impersonating the acceptor.
 type RegisterHello struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ProtocolMin   uint32                 `protobuf:"varint,1,opt,name=protocol_min,json=protocolMin,proto3" json:"protocol_min,omitempty"`
@@ -590,14 +619,19 @@ func (x *RegisterHello) GetProtocolMax() uint32 {
 	return 0
 }
 
-// RegisterWelcome shows the acceptor's network.
+// RegisterWelcome identifies the acceptor and its network to the joining node.
 type RegisterWelcome struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Protocol      uint32                 `protobuf:"varint,1,opt,name=protocol,proto3" json:"protocol,omitempty"`
-	Genesis       []byte                 `protobuf:"bytes,2,opt,name=genesis,proto3" json:"genesis,omitempty"`              // pki.Genesis
-	Contact       *Envelope              `protobuf:"bytes,3,opt,name=contact,proto3" json:"contact,omitempty"`              // of the acceptor
-	Nonce         []byte                 `protobuf:"bytes,4,opt,name=nonce,proto3" json:"nonce,omitempty"`                  // 32 bytes
-	TimeMs        int64                  `protobuf:"varint,5,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"` // the acceptor's clock, Unix milliseconds
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The protocol version that the acceptor selected.
+	Protocol uint32 `protobuf:"varint,1,opt,name=protocol,proto3" json:"protocol,omitempty"`
+	// The network's genesis record (pki.Genesis).
+	Genesis []byte `protobuf:"bytes,2,opt,name=genesis,proto3" json:"genesis,omitempty"`
+	// The acceptor's member record.
+	Contact *Envelope `protobuf:"bytes,3,opt,name=contact,proto3" json:"contact,omitempty"`
+	// A random 32-byte value to include in the registration transcript.
+	Nonce []byte `protobuf:"bytes,4,opt,name=nonce,proto3" json:"nonce,omitempty"`
+	// The acceptor's current time, in Unix milliseconds.
+	TimeMs        int64 `protobuf:"varint,5,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -667,16 +701,22 @@ func (x *RegisterWelcome) GetTimeMs() int64 {
 	return 0
 }
 
-// RegisterClaim carries the joiner's two seals over the transcript.
+// RegisterClaim proves that the joining node holds both the token and its own identity key.
 type RegisterClaim struct {
-	state              protoimpl.MessageState `protogen:"open.v1"`
-	TokenKey           []byte                 `protobuf:"bytes,1,opt,name=token_key,json=tokenKey,proto3" json:"token_key,omitempty"` // public half, 32 bytes
-	Mode               Mode                   `protobuf:"varint,2,opt,name=mode,proto3,enum=g2g.gossip.v1.Mode" json:"mode,omitempty"`
-	Contact            *Envelope              `protobuf:"bytes,3,opt,name=contact,proto3" json:"contact,omitempty"` // of the joiner, without chain
-	TokenSeal          []byte                 `protobuf:"bytes,4,opt,name=token_seal,json=tokenSeal,proto3" json:"token_seal,omitempty"`
-	IdentitySeal       []byte                 `protobuf:"bytes,5,opt,name=identity_seal,json=identitySeal,proto3" json:"identity_seal,omitempty"`
-	Nominator          []byte                 `protobuf:"bytes,6,opt,name=nominator,proto3" json:"nominator,omitempty"`                                             // pin, the first 16 bytes of the nominator's ID
-	NominatorAddresses []string               `protobuf:"bytes,7,rep,name=nominator_addresses,json=nominatorAddresses,proto3" json:"nominator_addresses,omitempty"` // Registration addresses out of the token
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The token's public key, 32 bytes.
+	TokenKey []byte `protobuf:"bytes,1,opt,name=token_key,json=tokenKey,proto3" json:"token_key,omitempty"`
+	Mode     Mode   `protobuf:"varint,2,opt,name=mode,proto3,enum=g2g.gossip.v1.Mode" json:"mode,omitempty"`
+	// The joining node's member record, without an admission chain.
+	Contact *Envelope `protobuf:"bytes,3,opt,name=contact,proto3" json:"contact,omitempty"`
+	// The token key's signature over the registration transcript.
+	TokenSeal []byte `protobuf:"bytes,4,opt,name=token_seal,json=tokenSeal,proto3" json:"token_seal,omitempty"`
+	// The identity key's signature over the registration transcript.
+	IdentitySeal []byte `protobuf:"bytes,5,opt,name=identity_seal,json=identitySeal,proto3" json:"identity_seal,omitempty"`
+	// The nominator's pin, which is the first 16 bytes of its node ID.
+	Nominator []byte `protobuf:"bytes,6,opt,name=nominator,proto3" json:"nominator,omitempty"`
+	// The registration addresses from the token.
+	NominatorAddresses []string `protobuf:"bytes,7,rep,name=nominator_addresses,json=nominatorAddresses,proto3" json:"nominator_addresses,omitempty"`
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -760,14 +800,17 @@ func (x *RegisterClaim) GetNominatorAddresses() []string {
 	return nil
 }
 
-// RegisterAdmitted relays the nominator's decision.
+// RegisterAdmitted notifies the joining node that the nominator has admitted it.
 type RegisterAdmitted struct {
-	state           protoimpl.MessageState `protogen:"open.v1"`
-	Chain           []byte                 `protobuf:"bytes,1,opt,name=chain,proto3" json:"chain,omitempty"`                                            // pki.Chain of the joiner
-	ObservedAddress string                 `protobuf:"bytes,2,opt,name=observed_address,json=observedAddress,proto3" json:"observed_address,omitempty"` // the joiner's address as the acceptor saw it, host only
-	Contacts        []*Envelope            `protobuf:"bytes,3,rep,name=contacts,proto3" json:"contacts,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The joining node's admission chain (pki.Chain).
+	Chain []byte `protobuf:"bytes,1,opt,name=chain,proto3" json:"chain,omitempty"`
+	// The joining node's IP address as seen by the acceptor, without a port.
+	ObservedAddress string `protobuf:"bytes,2,opt,name=observed_address,json=observedAddress,proto3" json:"observed_address,omitempty"`
+	// The member records of the acceptor and some of its peers.
+	Contacts      []*Envelope `protobuf:"bytes,3,rep,name=contacts,proto3" json:"contacts,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RegisterAdmitted) Reset() {
@@ -821,10 +864,12 @@ func (x *RegisterAdmitted) GetContacts() []*Envelope {
 	return nil
 }
 
-// RegisterReady says that the joiner's Gossip port is up.
+// RegisterReady reports that the joining node is ready and, in server mode, is listening on its
+// gossip port.
 type RegisterReady struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Contact       *Envelope              `protobuf:"bytes,1,opt,name=contact,proto3" json:"contact,omitempty"` // with chain and addresses
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The joining node's member record, including its admission chain and addresses.
+	Contact       *Envelope `protobuf:"bytes,1,opt,name=contact,proto3" json:"contact,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -866,9 +911,11 @@ func (x *RegisterReady) GetContact() *Envelope {
 	return nil
 }
 
+// RegisterDone completes the registration.
 type RegisterDone struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	DialBackError string                 `protobuf:"bytes,1,opt,name=dial_back_error,json=dialBackError,proto3" json:"dial_back_error,omitempty"` // empty when the acceptor reached the joiner
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The reason that the acceptor could not connect back to the joining node. Empty on success.
+	DialBackError string `protobuf:"bytes,1,opt,name=dial_back_error,json=dialBackError,proto3" json:"dial_back_error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -911,11 +958,15 @@ func (x *RegisterDone) GetDialBackError() string {
 }
 
 type JoinRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Contact       *Envelope              `protobuf:"bytes,1,opt,name=contact,proto3" json:"contact,omitempty"`
-	Beat          []byte                 `protobuf:"bytes,2,opt,name=beat,proto3" json:"beat,omitempty"`      // own beat, 24 bytes, index 0
-	Active        bool                   `protobuf:"varint,3,opt,name=active,proto3" json:"active,omitempty"` // asks to be an active peer
-	Urgent        bool                   `protobuf:"varint,4,opt,name=urgent,proto3" json:"urgent,omitempty"` // the caller has fewer active peers than it needs
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The caller's member record.
+	Contact *Envelope `protobuf:"bytes,1,opt,name=contact,proto3" json:"contact,omitempty"`
+	// The caller's latest heartbeat (24 bytes, index 0).
+	Beat []byte `protobuf:"bytes,2,opt,name=beat,proto3" json:"beat,omitempty"`
+	// Whether the caller wants to become an active peer of the responder.
+	Active bool `protobuf:"varint,3,opt,name=active,proto3" json:"active,omitempty"`
+	// Whether the caller has fewer active peers than it needs.
+	Urgent        bool `protobuf:"varint,4,opt,name=urgent,proto3" json:"urgent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -979,14 +1030,19 @@ func (x *JoinRequest) GetUrgent() bool {
 }
 
 type JoinResponse struct {
-	state           protoimpl.MessageState `protogen:"open.v1"`
-	Contact         *Envelope              `protobuf:"bytes,1,opt,name=contact,proto3" json:"contact,omitempty"`
-	Beat            []byte                 `protobuf:"bytes,2,opt,name=beat,proto3" json:"beat,omitempty"`                                              // of the answerer, index 0
-	ObservedAddress string                 `protobuf:"bytes,3,opt,name=observed_address,json=observedAddress,proto3" json:"observed_address,omitempty"` // the caller's host as seen here
-	Active          bool                   `protobuf:"varint,4,opt,name=active,proto3" json:"active,omitempty"`                                         // the caller is an active peer now
-	Contacts        []*Envelope            `protobuf:"bytes,5,rep,name=contacts,proto3" json:"contacts,omitempty"`                                      // other peers
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The responder's member record.
+	Contact *Envelope `protobuf:"bytes,1,opt,name=contact,proto3" json:"contact,omitempty"`
+	// The responder's latest heartbeat (24 bytes, index 0).
+	Beat []byte `protobuf:"bytes,2,opt,name=beat,proto3" json:"beat,omitempty"`
+	// The caller's IP address as seen by the responder, without a port.
+	ObservedAddress string `protobuf:"bytes,3,opt,name=observed_address,json=observedAddress,proto3" json:"observed_address,omitempty"`
+	// Whether the responder accepted the caller as an active peer.
+	Active bool `protobuf:"varint,4,opt,name=active,proto3" json:"active,omitempty"`
+	// The member records of other peers, included if the request was urgent.
+	Contacts      []*Envelope `protobuf:"bytes,5,rep,name=contacts,proto3" json:"contacts,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JoinResponse) Reset() {
@@ -1055,23 +1111,36 @@ func (x *JoinResponse) GetContacts() []*Envelope {
 }
 
 type ExchangeRequest struct {
-	state           protoimpl.MessageState `protogen:"open.v1"`
-	Salt            uint64                 `protobuf:"fixed64,1,opt,name=salt,proto3" json:"salt,omitempty"`
-	Digest          []byte                 `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"`                          // entries of 7 to 11 bytes
-	Beats           []byte                 `protobuf:"bytes,3,opt,name=beats,proto3" json:"beats,omitempty"`                            // 24 bytes each; the index is a place in digest
-	AliveHash       uint64                 `protobuf:"fixed64,4,opt,name=alive_hash,json=aliveHash,proto3" json:"alive_hash,omitempty"` // over the IDs that the caller holds alive, itself included
-	NominationsHash uint64                 `protobuf:"fixed64,5,opt,name=nominations_hash,json=nominationsHash,proto3" json:"nominations_hash,omitempty"`
-	Hints           []byte                 `protobuf:"bytes,6,opt,name=hints,proto3" json:"hints,omitempty"`                                            // 43 bytes each: peers that the caller suspects, or marked dead lately
-	Signature       *Envelope              `protobuf:"bytes,10,opt,name=signature,proto3" json:"signature,omitempty"`                                   // the caller's in its short form, where the answerer held another one
-	SignatureHeld   uint64                 `protobuf:"fixed64,11,opt,name=signature_held,json=signatureHeld,proto3" json:"signature_held,omitempty"`    // hash of the answerer's signature that is held here; 0 for none
-	Full            bool                   `protobuf:"varint,12,opt,name=full,proto3" json:"full,omitempty"`                                            // the caller has hardly a place for contacts that its digest lacks
-	Active          bool                   `protobuf:"varint,13,opt,name=active,proto3" json:"active,omitempty"`                                        // the caller has the answerer active
-	RulingsHash     uint64                 `protobuf:"fixed64,14,opt,name=rulings_hash,json=rulingsHash,proto3" json:"rulings_hash,omitempty"`          // over the rulings held; 0 for none
-	Gives           bool                   `protobuf:"varint,15,opt,name=gives,proto3" json:"gives,omitempty"`                                          // answers Transfer
-	BroadcastsHash  uint64                 `protobuf:"fixed64,16,opt,name=broadcasts_hash,json=broadcastsHash,proto3" json:"broadcasts_hash,omitempty"` // over the broadcasts that live; 0 for none
-	DataHash        uint64                 `protobuf:"fixed64,17,opt,name=data_hash,json=dataHash,proto3" json:"data_hash,omitempty"`                   // over the samples held; 0 where it is not known
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Salt  uint64                 `protobuf:"fixed64,1,opt,name=salt,proto3" json:"salt,omitempty"`
+	// A summary of the caller's view, with one entry of 7 to 11 bytes per node.
+	Digest []byte `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"`
+	// Recent heartbeats, 24 bytes each. A heartbeat's index is a position in digest.
+	Beats []byte `protobuf:"bytes,3,opt,name=beats,proto3" json:"beats,omitempty"`
+	// A hash of the IDs of the server-mode members that the caller considers alive, including itself.
+	AliveHash       uint64 `protobuf:"fixed64,4,opt,name=alive_hash,json=aliveHash,proto3" json:"alive_hash,omitempty"`
+	NominationsHash uint64 `protobuf:"fixed64,5,opt,name=nominations_hash,json=nominationsHash,proto3" json:"nominations_hash,omitempty"`
+	// The peers that the caller suspects or recently marked dead, 43 bytes each.
+	Hints []byte `protobuf:"bytes,6,opt,name=hints,proto3" json:"hints,omitempty"`
+	// The short form of the caller's data signature, sent if the responder's copy is out of date.
+	Signature *Envelope `protobuf:"bytes,10,opt,name=signature,proto3" json:"signature,omitempty"`
+	// A hash of the caller's copy of the responder's data signature, or 0 if it has no copy.
+	SignatureHeld uint64 `protobuf:"fixed64,11,opt,name=signature_held,json=signatureHeld,proto3" json:"signature_held,omitempty"`
+	// Whether the caller's view is full or does not fit in the digest. If set, the responder rarely
+	// returns members that are not in the digest.
+	Full bool `protobuf:"varint,12,opt,name=full,proto3" json:"full,omitempty"`
+	// Whether the responder is one of the caller's active peers.
+	Active bool `protobuf:"varint,13,opt,name=active,proto3" json:"active,omitempty"`
+	// A hash of the caller's stored revocation records, or 0 if it has none.
+	RulingsHash uint64 `protobuf:"fixed64,14,opt,name=rulings_hash,json=rulingsHash,proto3" json:"rulings_hash,omitempty"`
+	// Whether the caller serves Transfer calls.
+	Gives bool `protobuf:"varint,15,opt,name=gives,proto3" json:"gives,omitempty"`
+	// A hash of the unexpired broadcasts that the caller stores, or 0 if it has none.
+	BroadcastsHash uint64 `protobuf:"fixed64,16,opt,name=broadcasts_hash,json=broadcastsHash,proto3" json:"broadcasts_hash,omitempty"`
+	// A hash of the caller's samples, or 0 if the hash is unknown.
+	DataHash      uint64 `protobuf:"fixed64,17,opt,name=data_hash,json=dataHash,proto3" json:"data_hash,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ExchangeRequest) Reset() {
@@ -1203,21 +1272,32 @@ func (x *ExchangeRequest) GetDataHash() uint64 {
 }
 
 type ExchangeResponse struct {
-	state           protoimpl.MessageState `protogen:"open.v1"`
-	Beats           []byte                 `protobuf:"bytes,1,opt,name=beats,proto3" json:"beats,omitempty"` // the index is a place in the request's digest, or its length plus a place in contacts
-	Contacts        []*Envelope            `protobuf:"bytes,2,rep,name=contacts,proto3" json:"contacts,omitempty"`
-	AliveHash       uint64                 `protobuf:"fixed64,3,opt,name=alive_hash,json=aliveHash,proto3" json:"alive_hash,omitempty"`
-	NominationsHash uint64                 `protobuf:"fixed64,4,opt,name=nominations_hash,json=nominationsHash,proto3" json:"nominations_hash,omitempty"`
-	Signature       *Envelope              `protobuf:"bytes,10,opt,name=signature,proto3" json:"signature,omitempty"`                                   // the answerer's in its short form, where the caller holds another one
-	SignatureHeld   uint64                 `protobuf:"fixed64,11,opt,name=signature_held,json=signatureHeld,proto3" json:"signature_held,omitempty"`    // hash of the caller's signature that is held here; 0 for none
-	Passive         bool                   `protobuf:"varint,12,opt,name=passive,proto3" json:"passive,omitempty"`                                      // to a caller that has the answerer active: the answerer has no place for it among its own
-	Hints           []byte                 `protobuf:"bytes,13,opt,name=hints,proto3" json:"hints,omitempty"`                                           // as in a HintRequest
-	RulingsHash     uint64                 `protobuf:"fixed64,14,opt,name=rulings_hash,json=rulingsHash,proto3" json:"rulings_hash,omitempty"`          // as in the request
-	Gives           bool                   `protobuf:"varint,15,opt,name=gives,proto3" json:"gives,omitempty"`                                          // as in the request
-	BroadcastsHash  uint64                 `protobuf:"fixed64,16,opt,name=broadcasts_hash,json=broadcastsHash,proto3" json:"broadcasts_hash,omitempty"` // as in the request
-	DataHash        uint64                 `protobuf:"fixed64,17,opt,name=data_hash,json=dataHash,proto3" json:"data_hash,omitempty"`                   // as in the request
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The heartbeats that the caller is missing. A heartbeat's index is either a position in the
+	// request's digest, or the number of digest entries plus a position in contacts.
+	Beats []byte `protobuf:"bytes,1,opt,name=beats,proto3" json:"beats,omitempty"`
+	// The member records that the caller is missing.
+	Contacts        []*Envelope `protobuf:"bytes,2,rep,name=contacts,proto3" json:"contacts,omitempty"`
+	AliveHash       uint64      `protobuf:"fixed64,3,opt,name=alive_hash,json=aliveHash,proto3" json:"alive_hash,omitempty"`
+	NominationsHash uint64      `protobuf:"fixed64,4,opt,name=nominations_hash,json=nominationsHash,proto3" json:"nominations_hash,omitempty"`
+	// The short form of the responder's data signature, sent if the caller's copy is out of date.
+	Signature *Envelope `protobuf:"bytes,10,opt,name=signature,proto3" json:"signature,omitempty"`
+	// A hash of the responder's copy of the caller's data signature, or 0 if it has no copy.
+	SignatureHeld uint64 `protobuf:"fixed64,11,opt,name=signature_held,json=signatureHeld,proto3" json:"signature_held,omitempty"`
+	// Set if the request set active but the responder cannot accept the caller as an active peer.
+	Passive bool `protobuf:"varint,12,opt,name=passive,proto3" json:"passive,omitempty"`
+	// The peers that the responder suspects or recently marked dead, encoded as in HintRequest.
+	Hints []byte `protobuf:"bytes,13,opt,name=hints,proto3" json:"hints,omitempty"`
+	// A hash of the responder's stored revocation records, or 0 if it has none.
+	RulingsHash uint64 `protobuf:"fixed64,14,opt,name=rulings_hash,json=rulingsHash,proto3" json:"rulings_hash,omitempty"`
+	// Whether the responder serves Transfer calls.
+	Gives bool `protobuf:"varint,15,opt,name=gives,proto3" json:"gives,omitempty"`
+	// A hash of the unexpired broadcasts that the responder stores, or 0 if it has none.
+	BroadcastsHash uint64 `protobuf:"fixed64,16,opt,name=broadcasts_hash,json=broadcastsHash,proto3" json:"broadcasts_hash,omitempty"`
+	// A hash of the responder's samples, or 0 if the hash is unknown.
+	DataHash      uint64 `protobuf:"fixed64,17,opt,name=data_hash,json=dataHash,proto3" json:"data_hash,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ExchangeResponse) Reset() {
@@ -1371,8 +1451,9 @@ func (*SignatureRequest) Descriptor() ([]byte, []int) {
 }
 
 type SignatureResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Signature     *Envelope              `protobuf:"bytes,1,opt,name=signature,proto3" json:"signature,omitempty"` // in its full form; missing before the first one is published
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The full form of the responder's data signature. Unset if it has not published one yet.
+	Signature     *Envelope `protobuf:"bytes,1,opt,name=signature,proto3" json:"signature,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1415,13 +1496,19 @@ func (x *SignatureResponse) GetSignature() *Envelope {
 }
 
 type PushRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Contacts      []*Envelope            `protobuf:"bytes,1,rep,name=contacts,proto3" json:"contacts,omitempty"`
-	Beats         []byte                 `protobuf:"bytes,2,opt,name=beats,proto3" json:"beats,omitempty"`           // the index is a place in contacts
-	Reached       bool                   `protobuf:"varint,3,opt,name=reached,proto3" json:"reached,omitempty"`      // the owners of contacts are there, although it may be that no peer can call them; for a receiver that suspects them
-	Parted        bool                   `protobuf:"varint,4,opt,name=parted,proto3" json:"parted,omitempty"`        // the caller has the answerer active no more
-	Broadcasts    []*Broadcast           `protobuf:"bytes,5,rep,name=broadcasts,proto3" json:"broadcasts,omitempty"` // as rulings
-	Rulings       []*Ruling              `protobuf:"bytes,6,rep,name=rulings,proto3" json:"rulings,omitempty"`       // only to peers whose contact shows the feature
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Contacts []*Envelope            `protobuf:"bytes,1,rep,name=contacts,proto3" json:"contacts,omitempty"`
+	// Heartbeats, 24 bytes each. A heartbeat's index is a position in contacts.
+	Beats []byte `protobuf:"bytes,2,opt,name=beats,proto3" json:"beats,omitempty"`
+	// Set to refute a suspicion: the nodes in contacts are running, even if no peer can connect to
+	// them.
+	Reached bool `protobuf:"varint,3,opt,name=reached,proto3" json:"reached,omitempty"`
+	// Whether the caller has removed the responder from its active peers.
+	Parted bool `protobuf:"varint,4,opt,name=parted,proto3" json:"parted,omitempty"`
+	// New broadcasts. Sent only to peers that advertise support in Contact.features.
+	Broadcasts []*Broadcast `protobuf:"bytes,5,rep,name=broadcasts,proto3" json:"broadcasts,omitempty"`
+	// New revocation records. Sent only to peers that advertise support in Contact.features.
+	Rulings       []*Ruling `protobuf:"bytes,6,rep,name=rulings,proto3" json:"rulings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1535,9 +1622,11 @@ func (*PushResponse) Descriptor() ([]byte, []int) {
 }
 
 type ProbeRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Contact       uint32                 `protobuf:"varint,1,opt,name=contact,proto3" json:"contact,omitempty"` // low 16 bits of the sequence of the answerer's contact as the caller holds it
-	Beat          []byte                 `protobuf:"bytes,2,opt,name=beat,proto3" json:"beat,omitempty"`        // of the caller, 24 bytes, index 0; none before its first
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The low 16 bits of the sequence number in the caller's copy of the responder's member record.
+	Contact uint32 `protobuf:"varint,1,opt,name=contact,proto3" json:"contact,omitempty"`
+	// The caller's latest heartbeat (24 bytes, index 0). Empty if it has not produced one yet.
+	Beat          []byte `protobuf:"bytes,2,opt,name=beat,proto3" json:"beat,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1587,9 +1676,11 @@ func (x *ProbeRequest) GetBeat() []byte {
 }
 
 type ProbeResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Beat          []byte                 `protobuf:"bytes,1,opt,name=beat,proto3" json:"beat,omitempty"`       // of the answerer, 24 bytes, index 0; none before its first
-	Contact       *Envelope              `protobuf:"bytes,2,opt,name=contact,proto3" json:"contact,omitempty"` // of the answerer, where the caller holds another
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The responder's latest heartbeat (24 bytes, index 0). Empty if it has not produced one yet.
+	Beat []byte `protobuf:"bytes,1,opt,name=beat,proto3" json:"beat,omitempty"`
+	// The responder's member record, sent if the caller's copy has a different sequence number.
+	Contact       *Envelope `protobuf:"bytes,2,opt,name=contact,proto3" json:"contact,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1639,8 +1730,9 @@ func (x *ProbeResponse) GetContact() *Envelope {
 }
 
 type HintRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Hints         []byte                 `protobuf:"bytes,1,opt,name=hints,proto3" json:"hints,omitempty"` // 43 bytes each
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The peers that the caller suspects have failed, 43 bytes each.
+	Hints         []byte `protobuf:"bytes,1,opt,name=hints,proto3" json:"hints,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1683,10 +1775,14 @@ func (x *HintRequest) GetHints() []byte {
 }
 
 type HintResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Beats         []byte                 `protobuf:"bytes,1,opt,name=beats,proto3" json:"beats,omitempty"`       // newer ones than the hints name; the index is a place in hints, or their number plus a place in contacts
-	Contacts      []*Envelope            `protobuf:"bytes,2,rep,name=contacts,proto3" json:"contacts,omitempty"` // newer ones
-	Hints         []byte                 `protobuf:"bytes,3,opt,name=hints,proto3" json:"hints,omitempty"`       // others, as in the request
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Heartbeats that are newer than those in the request's hints. A heartbeat's index is either a
+	// position in those hints, or the number of hints plus a position in contacts.
+	Beats []byte `protobuf:"bytes,1,opt,name=beats,proto3" json:"beats,omitempty"`
+	// The member records of suspected peers whose incarnation is newer than the one in the hint.
+	Contacts []*Envelope `protobuf:"bytes,2,rep,name=contacts,proto3" json:"contacts,omitempty"`
+	// The responder's own hints about other peers, encoded as in HintRequest.
+	Hints         []byte `protobuf:"bytes,3,opt,name=hints,proto3" json:"hints,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1743,8 +1839,9 @@ func (x *HintResponse) GetHints() []byte {
 }
 
 type PingRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Echo          uint64                 `protobuf:"fixed64,1,opt,name=echo,proto3" json:"echo,omitempty"` // the number in the answer to the ping before over this connection; 0 for none
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number from the previous PingResponse on this connection, or 0 if there was none.
+	Echo          uint64 `protobuf:"fixed64,1,opt,name=echo,proto3" json:"echo,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1787,8 +1884,9 @@ func (x *PingRequest) GetEcho() uint64 {
 }
 
 type PingResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Number        uint64                 `protobuf:"fixed64,1,opt,name=number,proto3" json:"number,omitempty"` // drawn at random, so that who sends it back has read it
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A random value. By echoing it, the caller proves that it received this response.
+	Number        uint64 `protobuf:"fixed64,1,opt,name=number,proto3" json:"number,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1831,8 +1929,9 @@ func (x *PingResponse) GetNumber() uint64 {
 }
 
 type ReachRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Address       string                 `protobuf:"bytes,1,opt,name=address,proto3" json:"address,omitempty"` // host:port, a Gossip address that the caller would advertise
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The gossip address that the caller wants to advertise, as host:port.
+	Address       string `protobuf:"bytes,1,opt,name=address,proto3" json:"address,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1875,8 +1974,9 @@ func (x *ReachRequest) GetAddress() string {
 }
 
 type ReachResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Error         string                 `protobuf:"bytes,1,opt,name=error,proto3" json:"error,omitempty"` // empty when the caller was found there
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The reason that the caller could not be reached at the address. Empty on success.
+	Error         string `protobuf:"bytes,1,opt,name=error,proto3" json:"error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1962,10 +2062,12 @@ func (x *NominationsRequest) GetVersions() []*NominationVersion {
 	return nil
 }
 
+// NominationVersion identifies a nomination that the caller already has.
 type NominationVersion struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	TokenId       []byte                 `protobuf:"bytes,1,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"` // 8 bytes
-	Version       uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The token ID, 8 bytes.
+	TokenId       []byte `protobuf:"bytes,1,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`
+	Version       uint64 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2015,8 +2117,9 @@ func (x *NominationVersion) GetVersion() uint64 {
 }
 
 type NominationsResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Nominations   []*Envelope            `protobuf:"bytes,1,rep,name=nominations,proto3" json:"nominations,omitempty"` // newer than, or missing from, the request's versions
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The nominations that are missing from the request or are newer than the version listed there.
+	Nominations   []*Envelope `protobuf:"bytes,1,rep,name=nominations,proto3" json:"nominations,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2058,11 +2161,13 @@ func (x *NominationsResponse) GetNominations() []*Envelope {
 	return nil
 }
 
-// Ruling says that a node or a token is out, or is so no longer.
+// Ruling is a revocation record, which evicts or reinstates a node or a token.
 type Ruling struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Statement     *Envelope              `protobuf:"bytes,1,opt,name=statement,proto3" json:"statement,omitempty"` // domain g2g/ruling/v1, payload pki.Ruling
-	Chain         []byte                 `protobuf:"bytes,2,opt,name=chain,proto3" json:"chain,omitempty"`         // pki.Chain of its sealer; empty for the founder key
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The record (pki.Ruling), signed in the domain g2g/ruling/v1.
+	Statement *Envelope `protobuf:"bytes,1,opt,name=statement,proto3" json:"statement,omitempty"`
+	// The signer's admission chain (pki.Chain). Empty if the signer is the founder key.
+	Chain         []byte `protobuf:"bytes,2,opt,name=chain,proto3" json:"chain,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2112,8 +2217,9 @@ func (x *Ruling) GetChain() []byte {
 }
 
 type RulingsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Held          []byte                 `protobuf:"bytes,1,opt,name=held,proto3" json:"held,omitempty"` // 8 bytes each: how the hashes of the statements held begin
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The hashes of the revocation records that the caller already has, truncated to 8 bytes each.
+	Held          []byte `protobuf:"bytes,1,opt,name=held,proto3" json:"held,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2156,8 +2262,9 @@ func (x *RulingsRequest) GetHeld() []byte {
 }
 
 type RulingsResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Rulings       []*Ruling              `protobuf:"bytes,1,rep,name=rulings,proto3" json:"rulings,omitempty"` // that the request does not name, as many as fit
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The revocation records that the request does not list, up to the response size limit.
+	Rulings       []*Ruling `protobuf:"bytes,1,rep,name=rulings,proto3" json:"rulings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2199,11 +2306,13 @@ func (x *RulingsResponse) GetRulings() []*Ruling {
 	return nil
 }
 
-// Broadcast is a small named message to all members.
+// Broadcast is a small, named message that is gossiped to all members.
 type Broadcast struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Statement     *Envelope              `protobuf:"bytes,1,opt,name=statement,proto3" json:"statement,omitempty"` // domain g2g/broadcast/v1, payload pki.Broadcast
-	Chain         []byte                 `protobuf:"bytes,2,opt,name=chain,proto3" json:"chain,omitempty"`         // pki.Chain of its sender
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The message (pki.Broadcast), signed in the domain g2g/broadcast/v1.
+	Statement *Envelope `protobuf:"bytes,1,opt,name=statement,proto3" json:"statement,omitempty"`
+	// The sender's admission chain (pki.Chain).
+	Chain         []byte `protobuf:"bytes,2,opt,name=chain,proto3" json:"chain,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2253,9 +2362,11 @@ func (x *Broadcast) GetChain() []byte {
 }
 
 type BroadcastsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Held          []byte                 `protobuf:"bytes,1,opt,name=held,proto3" json:"held,omitempty"` // 8 bytes each: how the hashes of the IDs held begin
-	Told          []*Broadcast           `protobuf:"bytes,2,rep,name=told,proto3" json:"told,omitempty"` // of the caller's own
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The hashed IDs of the broadcasts that the caller already has, truncated to 8 bytes each.
+	Held []byte `protobuf:"bytes,1,opt,name=held,proto3" json:"held,omitempty"`
+	// The caller's own broadcasts. Client-mode members submit them here instead of calling Push.
+	Told          []*Broadcast `protobuf:"bytes,2,rep,name=told,proto3" json:"told,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2305,8 +2416,9 @@ func (x *BroadcastsRequest) GetTold() []*Broadcast {
 }
 
 type BroadcastsResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Broadcasts    []*Broadcast           `protobuf:"bytes,1,rep,name=broadcasts,proto3" json:"broadcasts,omitempty"` // that the request does not name, as many as fit
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The broadcasts that the request does not list, up to the response size limit.
+	Broadcasts    []*Broadcast `protobuf:"bytes,1,rep,name=broadcasts,proto3" json:"broadcasts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2348,12 +2460,15 @@ func (x *BroadcastsResponse) GetBroadcasts() []*Broadcast {
 	return nil
 }
 
-// TransferRequest comes twice: the question first, and then that its answer is in good hands.
+// TransferRequest is sent twice per transfer: first to request items, and then to acknowledge them.
 type TransferRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Have          []byte                 `protobuf:"bytes,1,opt,name=have,proto3" json:"have,omitempty"`          // what the caller has, in the words of the program whose data it is
-	Room          uint32                 `protobuf:"varint,2,opt,name=room,proto3" json:"room,omitempty"`         // bytes of items that the caller takes
-	Accepted      bool                   `protobuf:"varint,3,opt,name=accepted,proto3" json:"accepted,omitempty"` // the second message: all items were taken
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A description of the data that the caller already has, in an application-defined format.
+	Have []byte `protobuf:"bytes,1,opt,name=have,proto3" json:"have,omitempty"`
+	// The maximum total size of the items that the caller accepts, in bytes.
+	Room uint32 `protobuf:"varint,2,opt,name=room,proto3" json:"room,omitempty"`
+	// Set in the second message to acknowledge that the caller accepted all items.
+	Accepted      bool `protobuf:"varint,3,opt,name=accepted,proto3" json:"accepted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2453,16 +2568,19 @@ func (x *TransferResponse) GetItems() [][]byte {
 	return nil
 }
 
-// ClaimRequest is what the acceptor saw; the nominator judges it again by itself.
+// ClaimRequest forwards a joining node's claim from the acceptor to the nominator, which verifies
+// the claim independently.
 type ClaimRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	TokenKey      []byte                 `protobuf:"bytes,1,opt,name=token_key,json=tokenKey,proto3" json:"token_key,omitempty"`
-	Mode          Mode                   `protobuf:"varint,2,opt,name=mode,proto3,enum=g2g.gossip.v1.Mode" json:"mode,omitempty"`
-	Contact       *Envelope              `protobuf:"bytes,3,opt,name=contact,proto3" json:"contact,omitempty"`
-	TokenSeal     []byte                 `protobuf:"bytes,4,opt,name=token_seal,json=tokenSeal,proto3" json:"token_seal,omitempty"`
-	IdentitySeal  []byte                 `protobuf:"bytes,5,opt,name=identity_seal,json=identitySeal,proto3" json:"identity_seal,omitempty"`
-	Exporter      []byte                 `protobuf:"bytes,6,opt,name=exporter,proto3" json:"exporter,omitempty"` // 32 bytes
-	Nonce         []byte                 `protobuf:"bytes,7,opt,name=nonce,proto3" json:"nonce,omitempty"`       // 32 bytes
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	TokenKey     []byte                 `protobuf:"bytes,1,opt,name=token_key,json=tokenKey,proto3" json:"token_key,omitempty"`
+	Mode         Mode                   `protobuf:"varint,2,opt,name=mode,proto3,enum=g2g.gossip.v1.Mode" json:"mode,omitempty"`
+	Contact      *Envelope              `protobuf:"bytes,3,opt,name=contact,proto3" json:"contact,omitempty"`
+	TokenSeal    []byte                 `protobuf:"bytes,4,opt,name=token_seal,json=tokenSeal,proto3" json:"token_seal,omitempty"`
+	IdentitySeal []byte                 `protobuf:"bytes,5,opt,name=identity_seal,json=identitySeal,proto3" json:"identity_seal,omitempty"`
+	// Keying material exported from the joining node's TLS connection to the acceptor, 32 bytes.
+	Exporter []byte `protobuf:"bytes,6,opt,name=exporter,proto3" json:"exporter,omitempty"`
+	// The nonce from RegisterWelcome, 32 bytes.
+	Nonce         []byte `protobuf:"bytes,7,opt,name=nonce,proto3" json:"nonce,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2547,10 +2665,14 @@ func (x *ClaimRequest) GetNonce() []byte {
 }
 
 type ClaimResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Chain         []byte                 `protobuf:"bytes,1,opt,name=chain,proto3" json:"chain,omitempty"` // of the joiner; empty when refused
-	Refusal       string                 `protobuf:"bytes,2,opt,name=refusal,proto3" json:"refusal,omitempty"`
-	Proven        bool                   `protobuf:"varint,3,opt,name=proven,proto3" json:"proven,omitempty"` // the token's seal verified, so that the joiner may be told the refusal
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The joining node's admission chain. Empty if the claim was refused.
+	Chain []byte `protobuf:"bytes,1,opt,name=chain,proto3" json:"chain,omitempty"`
+	// The reason that the claim was refused.
+	Refusal string `protobuf:"bytes,2,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	// Whether the token's signature was verified, in which case the acceptor may reveal the reason
+	// for the refusal to the joining node.
+	Proven        bool `protobuf:"varint,3,opt,name=proven,proto3" json:"proven,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2607,15 +2729,24 @@ func (x *ClaimResponse) GetProven() bool {
 }
 
 type QueryRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`     // 16 bytes, made at random by who began it
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"` // of the handler
-	Question      []byte                 `protobuf:"bytes,3,opt,name=question,proto3" json:"question,omitempty"`
-	Fanout        uint32                 `protobuf:"varint,4,opt,name=fanout,proto3" json:"fanout,omitempty"`                     // peers that each node asks
-	BudgetUs      uint64                 `protobuf:"varint,5,opt,name=budget_us,json=budgetUs,proto3" json:"budget_us,omitempty"` // from when it comes until the answerer must have answered
-	Hops          uint32                 `protobuf:"varint,6,opt,name=hops,proto3" json:"hops,omitempty"`                         // from who began it to the answerer
-	Links         bool                   `protobuf:"varint,7,opt,name=links,proto3" json:"links,omitempty"`                       // each answer names whom its node is connected to
-	Room          uint32                 `protobuf:"varint,8,opt,name=room,proto3" json:"room,omitempty"`                         // bytes of answers that the caller takes; 0 for one message of short answers
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A random 16-byte query ID, generated by the node that started the query.
+	Id []byte `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// The name of the handler to run.
+	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// The payload to pass to the handler.
+	Question []byte `protobuf:"bytes,3,opt,name=question,proto3" json:"question,omitempty"`
+	// The number of peers that each node queries concurrently.
+	Fanout uint32 `protobuf:"varint,4,opt,name=fanout,proto3" json:"fanout,omitempty"`
+	// How long the responder has to return answers after the request arrives, in microseconds.
+	BudgetUs uint64 `protobuf:"varint,5,opt,name=budget_us,json=budgetUs,proto3" json:"budget_us,omitempty"`
+	// The number of hops from the node that started the query to the responder.
+	Hops uint32 `protobuf:"varint,6,opt,name=hops,proto3" json:"hops,omitempty"`
+	// Whether each node should include its connected peers in its answer.
+	Links bool `protobuf:"varint,7,opt,name=links,proto3" json:"links,omitempty"`
+	// The maximum total size of the answers that the caller accepts, in bytes. If 0, the answers must
+	// fit in one message and are limited to 4 KiB each.
+	Room          uint32 `protobuf:"varint,8,opt,name=room,proto3" json:"room,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2777,11 +2908,14 @@ type isQueryResponse_Step interface {
 }
 
 type QueryResponse_Accepted struct {
-	Accepted *QueryAccepted `protobuf:"bytes,1,opt,name=accepted,proto3,oneof"` // first
+	// The acknowledgment, which is always the first message in the stream.
+	Accepted *QueryAccepted `protobuf:"bytes,1,opt,name=accepted,proto3,oneof"`
 }
 
 type QueryResponse_Answers struct {
-	Answers *QueryAnswers `protobuf:"bytes,2,opt,name=answers,proto3,oneof"` // then, where it was not seen; several where the caller gave room
+	// The answers, which follow unless the query is a duplicate. They can span several messages if
+	// the request set room.
+	Answers *QueryAnswers `protobuf:"bytes,2,opt,name=answers,proto3,oneof"`
 }
 
 func (*QueryResponse_Accepted) isQueryResponse_Step() {}
@@ -2789,8 +2923,9 @@ func (*QueryResponse_Accepted) isQueryResponse_Step() {}
 func (*QueryResponse_Answers) isQueryResponse_Step() {}
 
 type QueryAccepted struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Seen          bool                   `protobuf:"varint,1,opt,name=seen,proto3" json:"seen,omitempty"` // it came here before: no answers follow
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Whether the responder has already received this query. If set, no answers follow.
+	Seen          bool `protobuf:"varint,1,opt,name=seen,proto3" json:"seen,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2833,9 +2968,10 @@ func (x *QueryAccepted) GetSeen() bool {
 }
 
 type QueryAnswers struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Answers       []*QueryAnswer         `protobuf:"bytes,1,rep,name=answers,proto3" json:"answers,omitempty"`
-	LeftOut       uint32                 `protobuf:"varint,2,opt,name=left_out,json=leftOut,proto3" json:"left_out,omitempty"` // answers for which there was no room
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Answers []*QueryAnswer         `protobuf:"bytes,1,rep,name=answers,proto3" json:"answers,omitempty"`
+	// The number of answers that were omitted because they exceeded a limit.
+	LeftOut       uint32 `protobuf:"varint,2,opt,name=left_out,json=leftOut,proto3" json:"left_out,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2885,15 +3021,23 @@ func (x *QueryAnswers) GetLeftOut() uint32 {
 }
 
 type QueryAnswer struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Node          []byte                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"` // ID, 32 bytes; empty where this is more of the body of the answer before
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	Hops          uint32                 `protobuf:"varint,3,opt,name=hops,proto3" json:"hops,omitempty"`                            // from who began it
-	ElapsedUs     uint64                 `protobuf:"varint,4,opt,name=elapsed_us,json=elapsedUs,proto3" json:"elapsed_us,omitempty"` // since the question came to who passes this on
-	Body          []byte                 `protobuf:"bytes,5,opt,name=body,proto3" json:"body,omitempty"`
-	Error         string                 `protobuf:"bytes,6,opt,name=error,proto3" json:"error,omitempty"`      // of its handler
-	Unknown       bool                   `protobuf:"varint,7,opt,name=unknown,proto3" json:"unknown,omitempty"` // it has no handler of that name
-	Links         []byte                 `protobuf:"bytes,8,opt,name=links,proto3" json:"links,omitempty"`      // 12 bytes each: the first 8 of an ID, the latency in microseconds, 0 for unknown
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The answering node's ID, 32 bytes. Empty if this entry continues the previous answer's body.
+	Node []byte `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// The number of hops from the node that started the query to the answering node.
+	Hops uint32 `protobuf:"varint,3,opt,name=hops,proto3" json:"hops,omitempty"`
+	// The time from the query's arrival at the sender of this message until the answer was produced,
+	// in microseconds.
+	ElapsedUs uint64 `protobuf:"varint,4,opt,name=elapsed_us,json=elapsedUs,proto3" json:"elapsed_us,omitempty"`
+	Body      []byte `protobuf:"bytes,5,opt,name=body,proto3" json:"body,omitempty"`
+	// The error message returned by the handler, if any.
+	Error string `protobuf:"bytes,6,opt,name=error,proto3" json:"error,omitempty"`
+	// Set if the node has no handler with the requested name.
+	Unknown bool `protobuf:"varint,7,opt,name=unknown,proto3" json:"unknown,omitempty"`
+	// The node's connected peers. Each 12-byte entry contains the first 8 bytes of the peer's ID and
+	// the latency in microseconds, which is 0 if unknown.
+	Links         []byte `protobuf:"bytes,8,opt,name=links,proto3" json:"links,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

@@ -4,9 +4,14 @@
 // - protoc             v3.21.12
 // source: gossippb/gossip.proto
 
-// What nodes say to each other. docs/protocol.md is the authority: it names every
-// bound, seal and refusal; this file only fixes the field numbers. Unknown fields are ignored, so that
-// neighbouring versions run side by side.
+// Package g2g.gossip.v1 defines the protocol that g2g nodes use to communicate with each other.
+// This file assigns the field numbers. docs/protocol.md is the normative specification, including
+// all limits, signatures and errors. Receivers ignore unknown fields so that adjacent versions can
+// interoperate.
+//
+// In message and field names, "contact" means member record, "beat" means heartbeat, "seal" means
+// Ed25519 signature, "signature" means data signature, "leaf" means certificate, and "ruling" means
+// revocation record.
 
 package gossippb
 
@@ -30,9 +35,10 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Registration answers strangers over server-authenticated TLS. It is the only service on the Registration port.
+// Registration lets new nodes join the network. It uses TLS without client certificates and is the
+// only service on the registration port.
 type RegistrationClient interface {
-	// Register admits a stranger who holds a token (docs/protocol.md, Registration).
+	// Register admits a node that holds a valid token. See "Registration" in docs/protocol.md.
 	Register(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[RegisterRequest, RegisterResponse], error)
 }
 
@@ -61,9 +67,10 @@ type Registration_RegisterClient = grpc.BidiStreamingClient[RegisterRequest, Reg
 // All implementations must embed UnimplementedRegistrationServer
 // for forward compatibility.
 //
-// Registration answers strangers over server-authenticated TLS. It is the only service on the Registration port.
+// Registration lets new nodes join the network. It uses TLS without client certificates and is the
+// only service on the registration port.
 type RegistrationServer interface {
-	// Register admits a stranger who holds a token (docs/protocol.md, Registration).
+	// Register admits a node that holds a valid token. See "Registration" in docs/protocol.md.
 	Register(grpc.BidiStreamingServer[RegisterRequest, RegisterResponse]) error
 	mustEmbedUnimplementedRegistrationServer()
 }
@@ -145,35 +152,42 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Gossip answers members over mutual TLS.
+// Gossip is the service that members use to communicate with each other. It requires mutual TLS.
 type GossipClient interface {
-	// Join introduces the caller with its contact: the first exchange with a peer or a service, and the periodic one.
+	// Join introduces the caller to the responder by exchanging their member records. A node calls it
+	// when it first contacts a peer, and periodically on seed addresses.
 	Join(ctx context.Context, in *JoinRequest, opts ...grpc.CallOption) (*JoinResponse, error)
-	// Exchange brings a digest and fresh beats, and takes back what the digest lacks.
+	// Exchange sends recent heartbeats and a digest of the caller's view. It returns the member
+	// records and heartbeats that the caller is missing.
 	Exchange(ctx context.Context, in *ExchangeRequest, opts ...grpc.CallOption) (*ExchangeResponse, error)
-	// Push tells news at once: new contacts, and beats that revive a peer.
+	// Push delivers updates, such as new member records and heartbeats that revive a peer, without
+	// waiting for the next exchange.
 	Push(ctx context.Context, in *PushRequest, opts ...grpc.CallOption) (*PushResponse, error)
-	// Nominations synchronises the sealed public statements behind tokens.
+	// Nominations returns the nominations (signed public records of tokens) that the caller is
+	// missing.
 	Nominations(ctx context.Context, in *NominationsRequest, opts ...grpc.CallOption) (*NominationsResponse, error)
-	// Ping is answered at once: the time it takes is the distance.
+	// Ping returns immediately so that the caller can measure the round-trip time.
 	Ping(ctx context.Context, in *PingRequest, opts ...grpc.CallOption) (*PingResponse, error)
-	// Probe asks for the answerer's newest beat, and tells the caller's: whether they still make progress.
+	// Probe sends the caller's latest heartbeat and returns the responder's, so that each node can
+	// check that the other is making progress.
 	Probe(ctx context.Context, in *ProbeRequest, opts ...grpc.CallOption) (*ProbeResponse, error)
-	// Hint names peers that seem to have failed. It proves nothing: the answerer asks them itself.
+	// Hint reports peers that the caller suspects have failed. The responder does not treat a hint as
+	// proof and probes those peers itself.
 	Hint(ctx context.Context, in *HintRequest, opts ...grpc.CallOption) (*HintResponse, error)
-	// Reach asks the answerer to dial the caller's address and to find the caller there.
+	// Reach asks the responder to dial an address and verify that the caller is reachable there.
 	Reach(ctx context.Context, in *ReachRequest, opts ...grpc.CallOption) (*ReachResponse, error)
-	// Signature asks the answerer for its signature in its full form.
+	// Signature returns the full form of the responder's data signature.
 	Signature(ctx context.Context, in *SignatureRequest, opts ...grpc.CallOption) (*SignatureResponse, error)
-	// Query asks the answerer, and through it those that it asks. It says at once whether it takes the question, and in time what came.
+	// Query runs a query on the responder, which also forwards it to other peers. The responder
+	// acknowledges the query immediately and sends the collected answers within the time budget.
 	Query(ctx context.Context, in *QueryRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[QueryResponse], error)
-	// Rulings synchronises who is out: the answer brings those that the request does not name.
+	// Rulings returns the revocation records that the caller is missing.
 	Rulings(ctx context.Context, in *RulingsRequest, opts ...grpc.CallOption) (*RulingsResponse, error)
-	// Broadcasts synchronises the messages to all members of the last ten minutes.
+	// Broadcasts returns the broadcasts from the last ten minutes that the caller is missing.
 	Broadcasts(ctx context.Context, in *BroadcastsRequest, opts ...grpc.CallOption) (*BroadcastsResponse, error)
-	// Transfer gives the caller data that it lacks.
+	// Transfer returns replicated data that the caller is missing.
 	Transfer(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[TransferRequest, TransferResponse], error)
-	// Claim asks the nominator of a token to decide on a joiner.
+	// Claim asks the node that issued a token to admit or refuse a node that is joining with it.
 	Claim(ctx context.Context, in *ClaimRequest, opts ...grpc.CallOption) (*ClaimResponse, error)
 }
 
@@ -341,35 +355,42 @@ func (c *gossipClient) Claim(ctx context.Context, in *ClaimRequest, opts ...grpc
 // All implementations must embed UnimplementedGossipServer
 // for forward compatibility.
 //
-// Gossip answers members over mutual TLS.
+// Gossip is the service that members use to communicate with each other. It requires mutual TLS.
 type GossipServer interface {
-	// Join introduces the caller with its contact: the first exchange with a peer or a service, and the periodic one.
+	// Join introduces the caller to the responder by exchanging their member records. A node calls it
+	// when it first contacts a peer, and periodically on seed addresses.
 	Join(context.Context, *JoinRequest) (*JoinResponse, error)
-	// Exchange brings a digest and fresh beats, and takes back what the digest lacks.
+	// Exchange sends recent heartbeats and a digest of the caller's view. It returns the member
+	// records and heartbeats that the caller is missing.
 	Exchange(context.Context, *ExchangeRequest) (*ExchangeResponse, error)
-	// Push tells news at once: new contacts, and beats that revive a peer.
+	// Push delivers updates, such as new member records and heartbeats that revive a peer, without
+	// waiting for the next exchange.
 	Push(context.Context, *PushRequest) (*PushResponse, error)
-	// Nominations synchronises the sealed public statements behind tokens.
+	// Nominations returns the nominations (signed public records of tokens) that the caller is
+	// missing.
 	Nominations(context.Context, *NominationsRequest) (*NominationsResponse, error)
-	// Ping is answered at once: the time it takes is the distance.
+	// Ping returns immediately so that the caller can measure the round-trip time.
 	Ping(context.Context, *PingRequest) (*PingResponse, error)
-	// Probe asks for the answerer's newest beat, and tells the caller's: whether they still make progress.
+	// Probe sends the caller's latest heartbeat and returns the responder's, so that each node can
+	// check that the other is making progress.
 	Probe(context.Context, *ProbeRequest) (*ProbeResponse, error)
-	// Hint names peers that seem to have failed. It proves nothing: the answerer asks them itself.
+	// Hint reports peers that the caller suspects have failed. The responder does not treat a hint as
+	// proof and probes those peers itself.
 	Hint(context.Context, *HintRequest) (*HintResponse, error)
-	// Reach asks the answerer to dial the caller's address and to find the caller there.
+	// Reach asks the responder to dial an address and verify that the caller is reachable there.
 	Reach(context.Context, *ReachRequest) (*ReachResponse, error)
-	// Signature asks the answerer for its signature in its full form.
+	// Signature returns the full form of the responder's data signature.
 	Signature(context.Context, *SignatureRequest) (*SignatureResponse, error)
-	// Query asks the answerer, and through it those that it asks. It says at once whether it takes the question, and in time what came.
+	// Query runs a query on the responder, which also forwards it to other peers. The responder
+	// acknowledges the query immediately and sends the collected answers within the time budget.
 	Query(*QueryRequest, grpc.ServerStreamingServer[QueryResponse]) error
-	// Rulings synchronises who is out: the answer brings those that the request does not name.
+	// Rulings returns the revocation records that the caller is missing.
 	Rulings(context.Context, *RulingsRequest) (*RulingsResponse, error)
-	// Broadcasts synchronises the messages to all members of the last ten minutes.
+	// Broadcasts returns the broadcasts from the last ten minutes that the caller is missing.
 	Broadcasts(context.Context, *BroadcastsRequest) (*BroadcastsResponse, error)
-	// Transfer gives the caller data that it lacks.
+	// Transfer returns replicated data that the caller is missing.
 	Transfer(grpc.BidiStreamingServer[TransferRequest, TransferResponse]) error
-	// Claim asks the nominator of a token to decide on a joiner.
+	// Claim asks the node that issued a token to admit or refuse a node that is joining with it.
 	Claim(context.Context, *ClaimRequest) (*ClaimResponse, error)
 	mustEmbedUnimplementedGossipServer()
 }
