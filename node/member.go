@@ -338,7 +338,7 @@ func (n doors) Decide(ctx context.Context, claim pki.Claim) (chain pki.Chain, er
 		verdict = n.durably(func() (err error) { chain, err = m.Admit(now, claim); return err })
 		if errors.Is(verdict, ErrNoRoom) {
 			verdict = &pki.Refusal{
-				Reason: "the node that issued the token cannot write to its disk; free up space there and try again",
+				Reason: "the disk of the token's nominator takes no writes: try again when there is room",
 				Proven: claim.Verify() == nil,
 			}
 		}
