@@ -80,7 +80,7 @@ var (
 	ErrQuery = errors.New("invalid query")
 
 	// ErrBusy means that the node rejected the query because too many others are in progress.
-	ErrBusy = errors.New("too many queries in progress")
+	ErrBusy = errors.New("too many queries are under way")
 )
 
 // A Query is a named request that fans out across the network.
