@@ -117,7 +117,7 @@ func TestNodeThatIsNotThere(t *testing.T) {
 	dir := t.TempDir()
 	for _, words := range []string{"peers", "status", "events", "nominate", "token list", "token revoke 00aa", "cert list", "cert show", "leave"} {
 		got := run(t, "", nil, append(strings.Fields(words), "--dir", dir)...)
-		want := "g2g: error: " + strings.TrimSuffix(words, " 00aa") + ": no node runs in " + dir + "\ng2g: hint: start it: g2g serve --dir " + dir + "\n"
+		want := "g2g: error: " + strings.TrimSuffix(words, " 00aa") + ": no node is running in " + dir + "\ng2g: hint: start the node with g2g serve --dir " + dir + "\n"
 		if got.code != cli.ExitUnreachable || got.err != want || got.out != "" {
 			t.Errorf("%s: exit %d, %q, want %q", words, got.code, got.err, want)
 		}
@@ -131,7 +131,7 @@ func TestNodeThatWasKilled(t *testing.T) {
 	if err := os.WriteFile(leftover, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if got := run(t, "", nil, "status", "--dir", filepath.Dir(leftover)); got.code != cli.ExitUnreachable || !strings.Contains(got.err, "no node runs in") {
+	if got := run(t, "", nil, "status", "--dir", filepath.Dir(leftover)); got.code != cli.ExitUnreachable || !strings.Contains(got.err, "no node is running in") {
 		t.Errorf("exit %d, %q", got.code, got.err)
 	}
 	f.Refuse = status.Error(codes.FailedPrecondition, "this node has no network")
@@ -171,7 +171,7 @@ func TestNominateRefuses(t *testing.T) {
 		"--uses -1":          `invalid argument "-1" for "--uses" flag`,
 		"--uses 10001":       "--uses 10001: must be between 1 and 10000",
 		"--at nowhere":       `--at: address "nowhere"`,
-		"--for node-b":       `--for: parse node ID: it does not begin with "g2gn1_"`,
+		"--for node-b":       `--for: parse node ID: must start with "g2gn1_"`,
 		"--for g2gn1_aaaaaa": "--for: parse node ID: ",
 		"me":                 `unexpected argument "me"`,
 	} {
@@ -187,7 +187,7 @@ func TestTokenRevoke(t *testing.T) {
 	if got := run(t, "", nil, "token", "revoke", "0000", "--dir", f.Dir); got.code != cli.ExitDone || f.Revoked != "00000000000000aa" || !strings.Contains(got.err, "after 1 of 2 uses") {
 		t.Errorf("exit %d, %q", got.code, got.err)
 	}
-	if got := run(t, "", nil, "token", "revoke", "ff", "--dir", f.Dir); got.code != cli.ExitNobody || !strings.Contains(got.err, `token revoke: no token "ff"`) {
+	if got := run(t, "", nil, "token", "revoke", "ff", "--dir", f.Dir); got.code != cli.ExitNobody || !strings.Contains(got.err, `token revoke: no token matches "ff"`) {
 		t.Errorf("exit %d, %q", got.code, got.err)
 	}
 	if got := run(t, "", nil, "token", "revoke", "g2gs1_secret", "--dir", f.Dir); got.code != cli.ExitUsage || strings.Contains(got.err, "secret") {
@@ -220,12 +220,12 @@ func TestWaitAgainstANode(t *testing.T) {
 	if got.code != cli.ExitDone || got.out != "" || !strings.Contains(got.err, ": joined, alive==1\n") {
 		t.Errorf("exit %d, %q, %q", got.code, got.out, got.err)
 	}
-	got, limit := ranOut(t, "saw in network", "wait", "--dir", f.Dir, "--for", "joined", "--for", "alive==3", "--for", "peer:node-x=dead")
-	want := `g2g: error: wait: not reached in ` + limit.String() + ` (2 of 3 conditions missed)
-  joined            yes  saw in network ` + clitest.FakePicture().GetSelf().GetNetwork() + `
-  alive==3          no   saw 1: node-c dead (silent), node-d late, unreachable
-  peer:node-x=dead  no   saw no peer "node-x"
-g2g: hint: see g2g peers and g2g events
+	got, limit := ranOut(t, "observed: in network", "wait", "--dir", f.Dir, "--for", "joined", "--for", "alive==3", "--for", "peer:node-x=dead")
+	want := `g2g: error: wait: timed out after ` + limit.String() + ` (2 of 3 conditions not met)
+  joined            yes  observed: in network ` + clitest.FakePicture().GetSelf().GetNetwork() + `
+  alive==3          no   observed: 1: node-c dead (silent), node-d late, unreachable
+  peer:node-x=dead  no   observed: no peer matches "node-x"
+g2g: hint: run g2g peers and g2g events to inspect the network
 `
 	if got.code != cli.ExitTimeout || got.err != want || got.out != "" {
 		t.Errorf("exit %d, %s; want %s", got.code, got.err, want)
@@ -249,8 +249,8 @@ func ranOut(t *testing.T, seen string, args ...string) (got call, limit time.Dur
 
 func TestWaitForANodeThatIsNotUpYet(t *testing.T) {
 	dir := t.TempDir()
-	got, _ := ranOut(t, "no node runs", "wait", "--dir", dir, "--for", "joined")
-	if got.code != cli.ExitTimeout || !strings.Contains(got.err, "  joined  no   saw node unreachable: no node runs in "+dir) {
+	got, _ := ranOut(t, "no node is running", "wait", "--dir", dir, "--for", "joined")
+	if got.code != cli.ExitTimeout || !strings.Contains(got.err, "  joined  no   observed: node unreachable: no node is running in "+dir) {
 		t.Errorf("exit %d, %s", got.code, got.err)
 	}
 	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakePicture()}})

@@ -18,7 +18,7 @@ func TestDoctorOfAnotherUsersFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	found, code := examined(t, dir)
-	clitest.WantContains(t, found, "problem files state.db belongs to user 0, the folder to user 4242", "problem files identity.key belongs to user 0")
+	clitest.WantContains(t, found, "problem files state.db is owned by user 0, so the node cannot use it when running as the directory's owner, user 4242", "problem files identity.key is owned by user 0")
 	if code != cli.ExitUnhealthy {
 		t.Errorf("exit %d", code)
 	}
@@ -27,7 +27,7 @@ func TestDoctorOfAnotherUsersFiles(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if found, _ = examined(t, dir); strings.Contains(found, "belongs to") {
+	if found, _ = examined(t, dir); strings.Contains(found, "is owned by") {
 		t.Error(found)
 	}
 }

@@ -52,7 +52,7 @@ func foundedIn(t *testing.T) string {
 
 func TestDoctorOfAFolder(t *testing.T) {
 	found, code := examined(t, filepath.Join(t.TempDir(), "none"))
-	clitest.WantContains(t, found, "problem folder there is no folder ")
+	clitest.WantContains(t, found, "problem folder data directory ", "none does not exist\n")
 	if code != cli.ExitUnhealthy || strings.Count(found, "\n") != 1 {
 		t.Errorf("exit %d, %s", code, found)
 	}
@@ -61,7 +61,7 @@ func TestDoctorOfAFolder(t *testing.T) {
 		t.Fatal(err)
 	}
 	found, code = examined(t, empty)
-	clitest.WantContains(t, found, "warning identity there is no identity.key yet", "warning node no node runs", "ok state there is no state.db yet", "all settings have their defaults")
+	clitest.WantContains(t, found, "warning identity identity.key does not exist yet", "warning node no node is running", "ok state state.db does not exist yet", "the default settings apply")
 	if code != cli.ExitDone && !strings.Contains(found, "problem ports") { // the default ports may be somebody's
 		t.Errorf("exit %d, %s", code, found)
 	}
@@ -73,8 +73,8 @@ func TestDoctorOfAFolder(t *testing.T) {
 func TestDoctorOfAFounder(t *testing.T) {
 	dir := foundedIn(t)
 	found, code := examined(t, dir)
-	clitest.WantContains(t, found, "ok identity g2gn1_", "warning founder founder.key is in the folder", "ok config ", "ok clock ", "warning node no node runs",
-		"ok state a member of g2gw1_", "ok ports gossip.listen 127.0.0.1:0 is free", "ok ports register.listen 127.0.0.1:0 is free")
+	clitest.WantContains(t, found, "ok identity g2gn1_", "warning founder founder.key is in the data directory", "ok config ", "ok clock ", "warning node no node is running",
+		"ok state the node is a member of g2gw1_", "ok ports gossip.listen 127.0.0.1:0 is free", "ok ports register.listen 127.0.0.1:0 is free")
 	if code != cli.ExitDone {
 		t.Errorf("exit %d, %s", code, found)
 	}
@@ -97,14 +97,14 @@ func TestDoctorFinds(t *testing.T) {
 		"an open founder key":  {func(_ *testing.T, dir string) error { return os.Chmod(filepath.Join(dir, store.FounderFile), 0o604) }, "problem files founder.key has mode 0604"},
 		"an open state":        {func(_ *testing.T, dir string) error { return os.Chmod(filepath.Join(dir, store.StateFile), 0o644) }, "problem files state.db has mode 0644"},
 		"a writable file":      {func(_ *testing.T, dir string) error { return os.Chmod(filepath.Join(dir, config.FileName), 0o666) }, "problem config g2g.toml has mode 0666"},
-		"a lost identity":      {func(_ *testing.T, dir string) error { return os.Remove(filepath.Join(dir, store.IdentityFile)) }, "problem identity identity.key is missing, but state.db is that of an identity"},
+		"a lost identity":      {func(_ *testing.T, dir string) error { return os.Remove(filepath.Join(dir, store.IdentityFile)) }, "problem identity identity.key is missing, and the existing state.db cannot be used without it"},
 		"a damaged identity":   {func(_ *testing.T, dir string) error { return clitest.WriteFile(dir, store.IdentityFile, "-----BEGIN") }, "problem identity read key "},
-		"another's identity":   {func(t *testing.T, dir string) error { return moveIn(foundedIn(t), dir, store.IdentityFile) }, "problem state read membership: identity.key is g2gn1_"},
-		"an empty state":       {func(_ *testing.T, dir string) error { return clitest.WriteFile(dir, store.StateFile, "") }, "problem state open folder "},
-		"a cut state":          {func(_ *testing.T, dir string) error { return os.Truncate(filepath.Join(dir, store.StateFile), 8192) }, "state.db is damaged: it was cut short"},
+		"another's identity":   {func(t *testing.T, dir string) error { return moveIn(foundedIn(t), dir, store.IdentityFile) }, "problem state read membership: identity.key belongs to node g2gn1_"},
+		"an empty state":       {func(_ *testing.T, dir string) error { return clitest.WriteFile(dir, store.StateFile, "") }, "problem state open data directory "},
+		"a cut state":          {func(_ *testing.T, dir string) error { return os.Truncate(filepath.Join(dir, store.StateFile), 8192) }, "state.db is damaged: the file is truncated"},
 		"a stump of a state":   {func(_ *testing.T, dir string) error { return os.Truncate(filepath.Join(dir, store.StateFile), 5000) }, "state.db is damaged: file size too small"},
 		"a wrong setting":      {func(_ *testing.T, dir string) error { return clitest.WriteFile(dir, config.FileName, "nam = 1") }, "problem config configuration: "},
-		"a clock gone back":    {func(_ *testing.T, dir string) error { return clitest.SetModTime(dir, config.FileName, time.Hour) }, "problem clock g2g.toml was written 59m"},
+		"a clock gone back":    {func(_ *testing.T, dir string) error { return clitest.SetModTime(dir, config.FileName, time.Hour) }, "problem clock g2g.toml has a modification time 59m"},
 		"a port that is taken": {takePort, "problem ports gossip.listen: listen tcp 127.0.0.1:"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -194,27 +194,27 @@ func TestDoctorOfARunningNode(t *testing.T) {
 	}
 	found, code := examined(t, f.Dir)
 	clitest.WantContains(t, found,
-		"ok route a program listens at "+l.Addr().String()+" for a.A; a route that is new in g2g.toml counts after a restart of the node",
-		"warning route no program listens where a.B is routed to: ",
-		"ok forward 1 peer in the order: a.C",
-		"warning forward no peer in the order serves a.D",
-		"ok node node-a answers, up for 1m05s",
-		"warning config g2g.toml was changed after the node's start: it may not run with all of it",
-		"warning config name is other, the node's is node-a",
-		"warning config gossip.listen is :7401, the node listens at "+p.Self.GossipAddress,
-		"warning config gossip.advertise has 192.0.2.9:7401, the node does not tell it",
-		"warning config services has x.example:1, the node does not visit it",
+		"ok route backend "+l.Addr().String()+" for a.A is accepting connections; routes added to g2g.toml take effect on restart",
+		"warning route cannot connect to the backend for a.B: ",
+		"ok forward 1 peer available for a.C",
+		"warning forward no available peer serves a.D",
+		"ok node node-a is running, uptime 1m05s",
+		"warning config g2g.toml was modified after the node started, so some settings may not be in effect",
+		"warning config name is set to other, but the running node is named node-a",
+		"warning config gossip.listen is set to :7401, but the node is listening on "+p.Self.GossipAddress,
+		"warning config gossip.advertise includes 192.0.2.9:7401, but the node is not advertising that address",
+		"warning config services includes x.example:1, but the node has not loaded that seed address",
 		"ok leaf epoch 6",
 		"ok addresses 192.0.2.1:7401\n",
-		"warning addresses peers see this node at 198.51.100.7, which it does not tell",
+		"warning addresses peers see this node connecting from 198.51.100.7, which is not an advertised address",
 		"warning peers node-c is dead (silent)",
 		"warning peers node-d is late, unreachable",
-		"warning peers node-b does not answer: no answer",
-		"warning services nobody answered at c.example:1",
-		"problem events clone in the last hour (1 time): another node uses",
-		"warning events refused in the last hour (2 times): node-x token bb: expired",
+		"warning peers ping to node-b failed: no answer",
+		"warning services cannot reach a member at seed address c.example:1",
+		`problem events 1 "clone" event in the last hour; most recent: another node uses`,
+		`warning events 2 "refused" events in the last hour; most recent (peer node-x): token bb: expired`,
 	)
-	for _, not := range []string{"told by the peers", "rotated", "at 192.0.2.1,", "at 127.0.0.1,"} {
+	for _, not := range []string{"told by the peers", "rotated", "from 192.0.2.1,", "from 127.0.0.1,"} {
 		if strings.Contains(found, not) {
 			t.Errorf("%q in\n%s", not, found)
 		}
@@ -245,13 +245,17 @@ func TestDoctorOfSettings(t *testing.T) {
 		age       time.Duration
 		want, not string
 	}{
-		"changed since":   {"[leaf]\nlife = \"2h\"\n", -time.Minute, "was changed after the node's start", "runs with"},
+		"changed since":   {"[leaf]\nlife = \"2h\"\n", -time.Minute, "was modified after the node started", `"level":"problem"`},
 		"read":            {"[leaf]\nlife = \"2h\"\n", time.Hour, "g2g.toml is valid", "warning"},
-		"a flag's name":   {"name = \"b\"\n", time.Hour, "a flag of g2g serve", "SIGHUP"},
+		"a flag's name":   {"name = \"b\"\n", time.Hour, "a g2g serve flag", "SIGHUP"},
 		"no name in file": {"", time.Hour, "g2g.toml is valid", "warning"},
 	} {
-		if got := settings(c.text, c.age); !strings.Contains(got, c.want) || strings.Contains(got, c.not) {
+		got := settings(c.text, c.age)
+		if !strings.Contains(got, c.want) || strings.Contains(got, c.not) {
 			t.Errorf("%s:\n%s", name, got)
+		}
+		if strings.Count(got, `"level":"ok"`) != 1 {
+			t.Errorf("%s: want exactly one ok finding, that the file is valid:\n%s", name, got)
 		}
 	}
 }
@@ -267,11 +271,11 @@ func TestDoctorOfANodeThatHearsNobody(t *testing.T) {
 	lost := ownPorts(t, clitest.FakePicture())
 	lost.Peers = lost.Peers[1:2]
 	for want, s := range map[string]*adminpb.Snapshot{
-		"ok peers the node knows no others":                                                  alone,
-		"problem peers the node hears no peer: 0 others listed, 0 alive: the link is down\n": isolated,
-		"warning peers the node is the only one: 1 other left":                               deserted,
-		"problem peers the node hears no peer: 1 other listed, 0 alive":                      lost,
-		"warning network the node belongs to no network yet":                                 {Self: &adminpb.Self{Id: clitest.FakeID(1), Name: "node-a"}},
+		"ok peers the node has no known peers":                                            alone,
+		"problem peers the node is isolated (0 peers known, 0 alive): the link is down\n": isolated,
+		"warning peers this is the only running node: 1 peer left the network":            deserted,
+		"problem peers the node is isolated (1 peer known, 0 alive)":                      lost,
+		"warning network the node has not joined a network yet":                           {Self: &adminpb.Self{Id: clitest.FakeID(1), Name: "node-a"}},
 	} {
 		f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{s}, EventLog: []*adminpb.Event{
 			{Kind: "isolated", Severity: "info", Detail: "a peer is reached again"},
@@ -287,7 +291,7 @@ func TestDoctorOfAStalledPeer(t *testing.T) {
 	s := ownPorts(t, clitest.FakePicture())
 	s.Peers[1].Reason = "stalled"
 	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{s}})
-	if got := run(t, "", nil, "doctor", "--dir", f.Dir); !strings.Contains(got.out, "its process answers and does no work") {
+	if got := run(t, "", nil, "doctor", "--dir", f.Dir); !strings.Contains(got.out, "the peer responds but is not producing heartbeats") {
 		t.Errorf("%s", got.out)
 	}
 }
@@ -296,7 +300,7 @@ func TestDoctorOfANodeThatHangs(t *testing.T) {
 	t.Parallel()
 	f := clitest.ServeFake(t, &clitest.FakeNode{Hangs: true})
 	found, code := examined(t, f.Dir)
-	clitest.WantContains(t, found, "problem node it does not answer at its socket")
+	clitest.WantContains(t, found, "problem node the node is not responding on its admin socket")
 	if code != cli.ExitUnhealthy {
 		t.Errorf("exit %d", code)
 	}

@@ -72,8 +72,8 @@ func TestEvictRefuses(t *testing.T) {
 		"node-c --token 00aa":               {cli.ExitUsage, "", "specify either PEER or --token"},
 		"node-c":                            {cli.ExitUsage, "", "hint: to confirm the eviction, add --yes node-c"},
 		"node-c --yes node-b":               {cli.ExitUsage, "", `"node-b" does not match "node-c"; nothing was evicted`},
-		"node-x --yes node-x":               {cli.ExitNobody, "", `no peer "node-x"`},
-		"--token 00aa --yes 00aa":           {cli.ExitNobody, "", `no token "00aa"`},
+		"node-x --yes node-x":               {cli.ExitNobody, "", `no peer matches "node-x"`},
+		"--token 00aa --yes 00aa":           {cli.ExitNobody, "", `no token matches "00aa"`},
 		"--token 00000000 --yes 00000000":   {cli.ExitUsage, "", `"00000000" does not match "00000000000000aa"`},
 		"--token g2gs2_secret --yes secret": {cli.ExitUsage, "", "expected a token ID, not the token itself"},
 		"node-c --yes node-c --reason " + strings.Repeat("x", 64): {cli.ExitUsage, "", "the maximum is 63"},
@@ -150,7 +150,7 @@ func TestFounderKeySealsOnlyWhatWasAsked(t *testing.T) {
 			sealed = append(sealed, r.GetSealed())
 		}
 		if !c.good {
-			if got.code != cli.ExitFailed || len(sealed) != 1 || !strings.Contains(got.err, "nothing was sealed") {
+			if got.code != cli.ExitFailed || len(sealed) != 1 || !strings.Contains(got.err, "refusing to sign") {
 				t.Errorf("%s, sealing %+v: %+v", c.line, c.payload, got)
 			}
 			continue
@@ -273,7 +273,7 @@ func TestMembershipThatEnds(t *testing.T) {
 	}
 	check(cli.ExitUnhealthy, "membership has expired or expires soon")
 	found, _ := examined(t, f.Dir)
-	clitest.WantContains(t, found, "warning membership the node is a member until 2023-12-15")
+	clitest.WantContains(t, found, "warning membership the membership expires at 2023-12-15")
 	p.Self.MemberUntil += 30 * 86400
 	check(cli.ExitDone, "none expiring soon")
 }
@@ -286,5 +286,5 @@ func TestDoctorOfManyRulings(t *testing.T) {
 	}
 	f.RulingList = make([]*adminpb.Ruling, 1536)
 	found, _ := examined(t, f.Dir)
-	clitest.WantContains(t, found, "warning rulings the network keeps 1536 evictions of at most 2048")
+	clitest.WantContains(t, found, "warning rulings the network stores 1536 revocation records; the limit is 2048")
 }

@@ -48,9 +48,9 @@ func TestFilterRefuses(t *testing.T) {
 		"state:":       `invalid filter "state:": expected KEY:VALUE; try --filter state:alive`,
 		"stat:alive":   `unknown filter key "stat"; did you mean state or tag?`,
 		"state:deaf":   `unknown value of state "deaf"; did you mean dead?`,
-		"mode:x":       `unknown value of mode "x"; one of server, client`,
+		"mode:x":       `unknown value of mode "x"; valid values: server, client`,
 		"name:[":       `filter "name:[": malformed pattern; `,
-		"reason:quiet": `unknown value of reason "quiet"; one of stalled, silent`,
+		"reason:quiet": `unknown value of reason "quiet"; valid values: stalled, silent`,
 	} {
 		_, err := parseFilter(text)
 		if f := cli.Explain(err); err == nil || f.Error()+"; "+f.Hint != want || f.Code != cli.ExitUsage {

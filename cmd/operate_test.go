@@ -94,7 +94,7 @@ func TestServices(t *testing.T) {
 		"services remove nonsense":         {cli.ExitUsage, "", "nonsense"},
 		"services add nonsense":            {cli.ExitUsage, "", "nonsense"},
 		"services add a.example:0":         {cli.ExitUsage, "", "a.example:0"},
-		"services add":                     {cli.ExitUsage, "", "ADDRESS is missing"},
+		"services add":                     {cli.ExitUsage, "", "missing argument ADDRESS"},
 		"services add a.example:1 b:2":     {cli.ExitUsage, "", `unexpected argument "b:2"`},
 		"services list extra":              {cli.ExitUsage, "", `unexpected argument "extra"`},
 		"services nonsense":                {cli.ExitUsage, "", `unknown command "nonsense"`},

@@ -50,7 +50,7 @@ func TestTokenIsTakenFromEverywhere(t *testing.T) {
 		if got.code != cli.ExitDone || got.out != token.ID().String()+"\n" {
 			t.Errorf("%s: exit %d, %q, %q", c.name, got.code, got.out, got.err)
 		}
-		if hinted := strings.Contains(got.err, "list of processes"); hinted != c.hints {
+		if hinted := strings.Contains(got.err, "process list"); hinted != c.hints {
 			t.Errorf("%s: stderr %q", c.name, got.err)
 		}
 	}
@@ -85,17 +85,17 @@ func TestBadTokensAreRefused(t *testing.T) {
 		code     int
 		why      string
 	}{
-		{"empty", "", cli.ExitUsage, "no token in standard input"},
-		{"white space", " \n\t", cli.ExitUsage, "no token in standard input"},
-		{"1 MB long", strings.Repeat("a", 1<<20), cli.ExitRefused, "parse token: standard input holds more than 8192 bytes, no token is that long"},
-		{"1 MB behind a token", text + strings.Repeat("a", 1<<20), cli.ExitRefused, "parse token: standard input holds more than 8192 bytes, no token is that long"},
-		{"two tokens", text + "\n" + text, cli.ExitRefused, "parse token: standard input holds more than one word"},
-		{"two words", text + " " + text, cli.ExitRefused, "parse token: standard input holds more than one word"},
-		{"no text", "g2gs1_\xff\xfe", cli.ExitRefused, "parse token: standard input holds no text"},
-		{"another kind of text", "hello", cli.ExitRefused, `parse token: it begins neither with "g2gs1_" nor with "g2gc1_"`},
-		{"one character changed", changed, cli.ExitRefused, "parse token: the checksum does not fit: a character is wrong or missing"},
+		{"empty", "", cli.ExitUsage, "no token found in standard input"},
+		{"white space", " \n\t", cli.ExitUsage, "no token found in standard input"},
+		{"1 MB long", strings.Repeat("a", 1<<20), cli.ExitRefused, "parse token: standard input exceeds the maximum token size of 8192 bytes"},
+		{"1 MB behind a token", text + strings.Repeat("a", 1<<20), cli.ExitRefused, "parse token: standard input exceeds the maximum token size of 8192 bytes"},
+		{"two tokens", text + "\n" + text, cli.ExitRefused, "parse token: standard input contains more than one word"},
+		{"two words", text + " " + text, cli.ExitRefused, "parse token: standard input contains more than one word"},
+		{"no text", "g2gs1_\xff\xfe", cli.ExitRefused, "parse token: standard input is not valid UTF-8 text"},
+		{"another kind of text", "hello", cli.ExitRefused, `parse token: not a g2g token: expected a prefix such as "g2gs1_" or "g2gc1_"`},
+		{"one character changed", changed, cli.ExitRefused, "parse token: checksum mismatch: a character is wrong or missing"},
 		{"truncated", text[:len(text)-3], cli.ExitRefused, "parse token: "},
-		{"the other mode", "g2gc1_" + text[6:], cli.ExitRefused, "parse token: the checksum does not fit: a character is wrong or missing"},
+		{"the other mode", "g2gc1_" + text[6:], cli.ExitRefused, "parse token: checksum mismatch: a character is wrong or missing"},
 	} {
 		for _, command := range [][]string{{"token", "inspect", "-"}, {"join", "-", "--dir", t.TempDir()}} {
 			got := run(t, c.in, nil, command...)
@@ -161,7 +161,7 @@ func TestReadingATokenCanBeInterrupted(t *testing.T) {
 
 func TestTokenFileThatIsMissing(t *testing.T) {
 	got := run(t, "", nil, "token", "inspect", "@"+filepath.Join(t.TempDir(), "none"))
-	if got.code != cli.ExitFailed || !strings.Contains(got.err, "read the token: open ") {
+	if got.code != cli.ExitFailed || !strings.Contains(got.err, "read token: open ") {
 		t.Errorf("exit %d, %q", got.code, got.err)
 	}
 }

@@ -28,7 +28,7 @@ func TestTopShowsTheNumbersOfTheCommands(t *testing.T) {
 		if err := json.Unmarshal([]byte(status.out), &told); err != nil || screen.code != cli.ExitDone {
 			t.Fatalf("%s: %v, exit %d %s", name, err, screen.code, screen.err)
 		}
-		want := []string{fmt.Sprintf("%d alive", told.Peers.Alive), fmt.Sprintf("(n %d)", told.LimitN), fmt.Sprintf("allowed %.1fs", float64(told.LimitMS)/1000)}
+		want := []string{fmt.Sprintf("%d alive", told.Peers.Alive), fmt.Sprintf("(n %d)", told.LimitN), fmt.Sprintf("threshold %.1fs", float64(told.LimitMS)/1000)}
 		peers := run(t, "", nil, "peers", "-o", "json", "--dir", f.Dir)
 		var views []api.PeerView
 		if err := json.Unmarshal([]byte(peers.out), &views); err != nil {
@@ -68,7 +68,7 @@ func TestTopAsText(t *testing.T) {
 		why  string
 	}{
 		{"top", cli.ExitUsage, "the dashboard needs a terminal"},
-		{"top --once --dir " + t.TempDir(), cli.ExitUnreachable, "no node runs"},
+		{"top --once --dir " + t.TempDir(), cli.ExitUnreachable, "no node is running"},
 		{"top --once --size 80", cli.ExitUsage, "expected WIDTHxHEIGHT"},
 		{"top --once --theme pink --dir " + f.Dir, cli.ExitUsage, "unknown theme"},
 		{"top --once -n 3", cli.ExitUsage, "-n requires --batch"},

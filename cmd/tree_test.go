@@ -137,7 +137,7 @@ func TestDidYouMean(t *testing.T) {
 func TestGroupsWantASubcommand(t *testing.T) {
 	for _, name := range []string{"token", "cert", "config", "completion", "docs", "generate"} {
 		got := run(t, "", nil, name)
-		if got.code != cli.ExitUsage || !strings.Contains(got.err, "g2g: error: "+name+": needs a subcommand: ") {
+		if got.code != cli.ExitUsage || !strings.Contains(got.err, "g2g: error: "+name+": a subcommand is required: ") {
 			t.Errorf("g2g %s: exit %d\n%s", name, got.code, got.err)
 		}
 	}

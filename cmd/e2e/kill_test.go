@@ -72,7 +72,7 @@ func (k *killer) init(i int) {
 	args := []string{"init", "--dir", dir, "--name", fmt.Sprint("i", i), "--listen", "127.0.0.1:0", "--register", "127.0.0.1:0"}
 	k.runAndKill(60*time.Millisecond, args...)
 	before := identityOf(k.t, dir)
-	if _, stderr, code := runG2G(args...); code != 0 && !strings.Contains(stderr, "a network already") {
+	if _, stderr, code := runG2G(args...); code != 0 && !strings.Contains(stderr, "already belongs to a network") {
 		k.t.Fatalf("round %d: init after a kill: exit %d: %s", i, code, stderr)
 	}
 	if after := identityOf(k.t, dir); before != "" && before != after {

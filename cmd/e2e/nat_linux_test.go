@@ -29,7 +29,7 @@ func TestAddressTranslation(t *testing.T) {
 	began := time.Now()
 	inner.start()
 	external := outer.ip + ":7401"
-	awaitEvent(inner, "address", "a peer reached this node at "+external)
+	awaitEvent(inner, "address", "now advertising "+external+", which a peer confirmed is reachable")
 	t.Logf("it advertises %s %s after its start", external, time.Since(began).Round(time.Millisecond))
 	await(t, append(slices.Clone(sites), inner), "alive==2")
 	checkAdvertised(t, inner, "192.168.1.2:7401", external)

@@ -71,7 +71,7 @@ func TestPods(t *testing.T) {
 		p.launch()
 	}
 	s.settled()
-	if log, err := os.ReadFile(first.log); err != nil || strings.Contains(string(log), "standing token does not") {
+	if log, err := os.ReadFile(first.log); err != nil || strings.Contains(string(log), "failed to extend membership") {
 		t.Errorf("the maker of the token minds it: %v\n%s", err, log)
 	}
 }
@@ -346,7 +346,7 @@ func (s *pods) leave(p *pod) {
 		s.t.Fatal(err)
 	}
 	p.until("/readyz", http.StatusServiceUnavailable)
-	if code, why := p.probe("/readyz"); code != http.StatusServiceUnavailable || !strings.Contains(why, "stops") {
+	if code, why := p.probe("/readyz"); code != http.StatusServiceUnavailable || !strings.Contains(why, "shutting down") {
 		s.t.Errorf("while it stops: %d %s", code, why)
 	}
 	if code, why := p.probe("/healthz"); code != http.StatusOK {

@@ -60,7 +60,7 @@ func (s *site) configure(text string) {
 	}
 }
 
-var listens = regexp.MustCompile(`a service of peers is served to this host" service=(\S+) listen=(\S+)`)
+var listens = regexp.MustCompile(`forwarding local port to service" service=(\S+) listen=(\S+)`)
 
 // forwards is where the node's last start serves a service of peers to this host.
 func (s *site) forwards(service string) (address string) {

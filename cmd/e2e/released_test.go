@@ -33,7 +33,7 @@ func TestOldFolderOpens(t *testing.T) {
 	}
 	peer.start()
 	await(t, []*site{old, peer}, "signatures<0.0001")
-	if out := old.run("status"); old.ready["name"] != "old" || !strings.Contains(out, "3 own, 2 received") {
+	if out := old.run("status"); old.ready["name"] != "old" || !strings.Contains(out, "3 local, 2 received") {
 		t.Errorf("after it: %s", out)
 	}
 	if out := peer.run("data", "stat"); !strings.Contains(out, "samples    5") {

@@ -47,7 +47,7 @@ func TestServeWaitsForANetwork(t *testing.T) {
 	}
 	for said := ""; said != "READY=1"; said = clitest.ReadNotification(t, socket) {
 	}
-	if _, stderr, code := runG2G("init", "--dir", dir); code != cli.ExitFailed || !strings.Contains(stderr, "this node has a network already") {
+	if _, stderr, code := runG2G("init", "--dir", dir); code != cli.ExitFailed || !strings.Contains(stderr, "this node already belongs to a network") {
 		t.Errorf("a second init: exit %d: %s", code, stderr)
 	}
 	joiner := filepath.Join(clitest.ShortTempDir(t), "j") // the first token holds, though no port was settled

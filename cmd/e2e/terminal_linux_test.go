@@ -75,7 +75,7 @@ func TestTopOutlivesItsNode(t *testing.T) {
 	term.Until("● live 1s", terminalTime)
 	_ = node.Process.Kill()
 	_ = node.Wait()
-	term.Until(`✗ NODE UNREACHABLE, data \d+s old, try \d+ in \d+s`, terminalTime)
+	term.Until(`✗ NODE UNREACHABLE, data \d+s old, attempt \d+ in \d+s`, terminalTime)
 	node, _ = k.start(dir)
 	term.Type("r") // the next try may be seconds away
 	term.Until("● live 1s", terminalTime)
@@ -94,13 +94,13 @@ func TestEvictAsksForTheName(t *testing.T) {
 		typed, then string
 		code, calls int
 	}{
-		{"node-b\n", `"node-b" is not "node-c"`, cli.ExitUsage, 0},
+		{"node-b\n", `"node-b" does not match "node-c"`, cli.ExitUsage, 0},
 		{"\x03", "interrupted", cli.ExitInterrupted, 0},
 		{"node-c\n", "evicted node-c", cli.ExitDone, 1},
 	} {
 		term := ptytest.Open(t, 120, 36)
 		evict := onTerminal(t, term, t.TempDir(), "evict", "node-c", "--dir", f.Dir)
-		term.Until("type that name: ", terminalTime)
+		term.Until("Type node-c to confirm: ", terminalTime)
 		term.Type(c.typed)
 		term.Until(c.then, terminalTime)
 		_ = evict.Wait()
