@@ -74,7 +74,14 @@ func (n *Node) snapshot(ctx context.Context) (s gossip.Snapshot, err error) {
 // Nominate issues a token with which other nodes can join the network. It returns the secret token
 // and its public record. The defaults match "g2g nominate": the token admits one node in server
 // mode and expires after 30 minutes.
+//
+// A standing token cannot be restricted, so Nominate returns [ErrInvalid] if a request for one sets
+// For, or sets Uses to anything other than the default.
 func (n *Node) Nominate(ctx context.Context, req gossip.NominateRequest) (token pki.Token, nomination pki.Nomination, err error) {
+	if req.Standing && (req.Uses > 1 || !req.For.IsZero()) {
+		return token, nomination, fmt.Errorf(
+			"nominate: %w: a standing token cannot be limited to one node or to a number of uses", ErrInvalid)
+	}
 	m, err := n.membership()
 	if err != nil {
 		return token, nomination, fmt.Errorf("nominate: %w", err)

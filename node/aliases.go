@@ -114,12 +114,16 @@ type Nomination = pki.Nomination
 //	Addresses  []string      // registration addresses to include; default this node's
 //	Standing   bool          // issue a reusable token that works while this node is offline
 //
-// Standing tokens ignore Uses, For and NoNominate.
+// A standing token admits any number of nodes, and those nodes cannot issue tokens. Leave Uses and
+// For unset when you request one.
 //
 // For example, to let three clients join within the next hour:
 //
 //	req := node.NominateRequest{Mode: node.ClientMode, Uses: 3, Life: time.Hour}
 //	token, _, err := n.Nominate(ctx, req)
+//
+// Give token.Reveal() to the joining nodes, for example as Options.Token. Printing the token itself
+// redacts the secret.
 type NominateRequest = gossip.NominateRequest
 
 // A Service describes a seed address, as returned by [Node.Services]. A seed address is a DNS name,

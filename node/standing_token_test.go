@@ -218,3 +218,16 @@ func (a *actor) ends() (from, until int64) {
 	s := a.snapshot()
 	return s.MemberFrom, s.MemberUntil
 }
+
+// Ignoring either restriction would admit more nodes than the caller intended.
+func TestStandingTokenRejectsRestrictions(t *testing.T) {
+	inWorld(t, 5*time.Millisecond, func(w *world) {
+		f := w.founder()
+		for _, req := range []gossip.NominateRequest{{Standing: true, Uses: 3}, {Standing: true, For: f.ID()}} {
+			if _, _, err := f.Nominate(context.Background(), req); !errors.Is(err, ErrInvalid) {
+				t.Errorf("Nominate(%+v) = %v, want ErrInvalid", req, err)
+			}
+		}
+		f.halt()
+	})
+}

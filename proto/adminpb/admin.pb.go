@@ -1579,7 +1579,7 @@ type NominateRequest struct {
 	NoNominate bool                   `protobuf:"varint,6,opt,name=no_nominate,json=noNominate,proto3" json:"no_nominate,omitempty"`
 	At         []string               `protobuf:"bytes,7,rep,name=at,proto3" json:"at,omitempty"`
 	// Issues a standing token, which admits any number of nodes for ttl_s seconds and works while its
-	// nominator is offline.
+	// nominator is offline. Leave the uses and for fields unset.
 	Standing      bool `protobuf:"varint,8,opt,name=standing,proto3" json:"standing,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
