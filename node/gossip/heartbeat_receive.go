@@ -79,7 +79,11 @@ func (m *Machine) revive(now time.Time, e *view.Entry) {
 	if a := m.attempts[e.ID]; a != nil {
 		a.failures, a.delay, a.next = 0, 0, time.Time{}
 	}
-	m.notice(KindAlive, Info, e.ID, "heartbeat received (was %s)", was)
+	detail := "heartbeat received (was " + was.String() + ")"
+	if was == view.Unheard {
+		detail = "first heartbeat received"
+	}
+	m.notice(KindAlive, Info, e.ID, "%s", detail)
 	if was == view.Unheard {
 		m.judge.Came(now)
 		m.distances.Came(e)

@@ -107,7 +107,7 @@ func TestOrder(t *testing.T) {
 			told = append(told, n.Detail)
 		}
 	}
-	if want := []string{"4 places; out: n02", "5 places; in: n02"}; !slices.Equal(told, want) {
+	if want := []string{"peers in query order: 4; removed: n02", "peers in query order: 5; added: n02"}; !slices.Equal(told, want) {
 		t.Errorf("told %q, want %q", told, want)
 	}
 }

@@ -235,14 +235,18 @@ func (p *planner) token() (about []rulings.Sealed, err error) {
 		fit[s.Token] = true
 	}
 	if len(fit) != 1 {
-		return nil, fmt.Errorf("token %.32q: %w (%d matches)", p.req.Token, tokens.ErrNoToken, len(fit))
+		return nil, fmt.Errorf("token %.32q: %w", p.req.Token, tokens.NoMatch(len(fit)))
 	}
 	return about, nil
 }
 
 // finish gives the ruling what it keeps and its version, and names whom it concerns: those with the subject at a place of their chains.
 func (p *planner) finish(out Ruled, r pki.Ruling, place func(pki.Chain) (int, bool)) (Ruled, error) {
-	if held, _ := p.m.rulings.Held(p.sealer, r); p.req.KeepOthers && len(held.Kept) > 0 {
+	held, _ := p.m.rulings.Held(p.sealer, r)
+	if held.Out {
+		r.Reason = cmp.Or(r.Reason, held.Reason) // repeating an eviction keeps its reason
+	}
+	if p.req.KeepOthers && len(held.Kept) > 0 {
 		r.Kept, r.Until = slices.Clone(held.Kept), 0 // some may be away, and not listed
 	}
 	set := p.m.rulings.Set()

@@ -550,3 +550,15 @@ func TestOneRefusalMakesNoNodeEvicted(t *testing.T) {
 		}
 	}
 }
+
+func TestRepeatedEvictionKeepsReason(t *testing.T) {
+	w, a, _ := pair(t)
+	peer := pki.ID{1}
+	a.rules(RuleRequest{Peer: peer, Reason: "stolen"})
+	for given, want := range map[string]string{"": "stolen", "retired": "retired"} {
+		planned, err := a.Plan(w.now, RuleRequest{Peer: peer, Reason: given})
+		if err != nil || planned.Ruling.Reason != want {
+			t.Errorf("evicting again with reason %q: got %q, %v; want %q", given, planned.Ruling.Reason, err, want)
+		}
+	}
+}

@@ -14,6 +14,19 @@ import (
 // ErrNoToken is a token ID that fits no nomination of this node, or more than one. Nothing was changed.
 var ErrNoToken = errors.New("no such token was issued by this node")
 
+// NoMatch is the error for an ID prefix that does not select exactly one token. Its value is the
+// number of tokens that match. It wraps [ErrNoToken].
+type NoMatch int
+
+func (n NoMatch) Error() string {
+	if n == 0 {
+		return ErrNoToken.Error()
+	}
+	return fmt.Sprintf("the prefix matches %d tokens; use a longer one", int(n))
+}
+
+func (NoMatch) Unwrap() error { return ErrNoToken }
+
 // A Request is what an operator asks a token to be.
 type Request struct {
 	Mode       pki.Mode
@@ -151,7 +164,7 @@ func (t *Table) Revoke(now time.Time, text string) (n pki.Nomination, changed bo
 		}
 	}
 	if len(found) != 1 {
-		return n, false, fmt.Errorf("revoke %.32q: %w (%d matches)", text, ErrNoToken, len(found))
+		return n, false, fmt.Errorf("revoke %.32q: %w", text, NoMatch(len(found)))
 	}
 	if found[0].RevokedAt != 0 {
 		return found[0], false, nil
