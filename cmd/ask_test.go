@@ -184,7 +184,7 @@ func TestNominateRefuses(t *testing.T) {
 
 func TestTokenRevoke(t *testing.T) {
 	f := clitest.ServeFake(t, &clitest.FakeNode{})
-	if got := run(t, "", nil, "token", "revoke", "0000", "--dir", f.Dir); got.code != cli.ExitDone || f.Revoked != "00000000000000aa" || !strings.Contains(got.err, "after 1 of 2 uses") {
+	if got := run(t, "", nil, "token", "revoke", "0000", "--dir", f.Dir); got.code != cli.ExitDone || f.Revoked != "00000000000000aa" || !strings.Contains(got.err, "(uses: 1 of 2)") {
 		t.Errorf("exit %d, %q", got.code, got.err)
 	}
 	if got := run(t, "", nil, "token", "revoke", "ff", "--dir", f.Dir); got.code != cli.ExitNobody || !strings.Contains(got.err, `token revoke: no token matches "ff"`) {
@@ -223,7 +223,7 @@ func TestWaitAgainstANode(t *testing.T) {
 	got, limit := ranOut(t, "observed: in network", "wait", "--dir", f.Dir, "--for", "joined", "--for", "alive==3", "--for", "peer:node-x=dead")
 	want := `g2g: error: wait: timed out after ` + limit.String() + ` (2 of 3 conditions not met)
   joined            yes  observed: in network ` + clitest.FakePicture().GetSelf().GetNetwork() + `
-  alive==3          no   observed: 1: node-c dead (silent), node-d late, unreachable
+  alive==3          no   observed: 1; details: node-c dead (silent), node-d late, unreachable
   peer:node-x=dead  no   observed: no peer matches "node-x"
 g2g: hint: run g2g peers and g2g events to inspect the network
 `

@@ -82,7 +82,7 @@ func (a *app) tellDue(due []api.DueView, f string, certs []api.ChainView, now ti
 	}
 	var why, hints []string
 	if n > 0 {
-		why = append(why, fmt.Sprintf("%d of %s expired or expiring soon%s", n, leaves(len(certs)-unknown), unseen(unknown)))
+		why = append(why, fmt.Sprintf("expired or expiring certificates: %d of %d%s", n, len(certs)-unknown, unseen(unknown)))
 		hints = append(hints, "check the affected node's log and g2g events for the cause, "+
 			"or run g2g cert rotate on it to renew now")
 	}

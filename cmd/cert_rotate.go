@@ -61,7 +61,7 @@ func rotatedFields(r api.RotatedView, now time.Time) []cli.Field {
 		{Label: "valid from", Value: cli.Moment(r.NotBefore)},
 		{Label: "valid until", Value: cli.Until(r.NotAfter, now)},
 		{Label: "fingerprint", Value: r.Fingerprint},
-		{Label: "revoked", Value: cli.YesNo(r.Revoked)},
+		{Label: "older revoked", Value: cli.YesNo(r.Revoked)},
 	}
 	if r.Revoked {
 		fields = append(fields, cli.Field{Label: "minimum epoch", Value: fmt.Sprint(r.MinEpoch)},

@@ -40,7 +40,7 @@ func parseFilter(text string) (filter, error) {
 		return filter{}, cli.WrongChoice("filter key", key, cli.KeysOf(filterKeys))
 	}
 	if values != nil && !slices.Contains(values, value) {
-		return filter{}, cli.WrongChoice("value of "+key, value, values)
+		return filter{}, cli.WrongChoice(key, value, values)
 	}
 	if key == tagKey {
 		return filter{key, value}, checkTagFilter(value)

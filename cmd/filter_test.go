@@ -47,10 +47,10 @@ func TestFilterRefuses(t *testing.T) {
 		"alive":        `invalid filter "alive": expected KEY:VALUE; try --filter state:alive`,
 		"state:":       `invalid filter "state:": expected KEY:VALUE; try --filter state:alive`,
 		"stat:alive":   `unknown filter key "stat"; did you mean state or tag?`,
-		"state:deaf":   `unknown value of state "deaf"; did you mean dead?`,
-		"mode:x":       `unknown value of mode "x"; valid values: server, client`,
+		"state:deaf":   `unknown state "deaf"; did you mean dead?`,
+		"mode:x":       `unknown mode "x"; valid values: server, client`,
 		"name:[":       `filter "name:[": malformed pattern; `,
-		"reason:quiet": `unknown value of reason "quiet"; valid values: stalled, silent`,
+		"reason:quiet": `unknown reason "quiet"; valid values: stalled, silent`,
 	} {
 		_, err := parseFilter(text)
 		if f := cli.Explain(err); err == nil || f.Error()+"; "+f.Hint != want || f.Code != cli.ExitUsage {

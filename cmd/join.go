@@ -253,7 +253,7 @@ func (a *app) tellJoined(j api.JoinedView, o joinOptions, f string) error {
 		{Label: "mode", Value: j.Mode},
 		{Label: "depth", Value: fmt.Sprint(j.Depth)},
 		{Label: "nominator", Value: j.Nominator},
-		{Label: "acceptor", Value: j.Acceptor},
+		{Label: "accepted by", Value: j.Acceptor},
 		{Label: "observed", Value: j.Observed},
 	})
 }

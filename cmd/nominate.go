@@ -12,11 +12,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-func (a *app) nominateCommand() *cobra.Command {
-	c := &cobra.Command{
-		Use:   "nominate",
-		Short: "Issue a token that lets another node join",
-		Long: `Issues a join token and prints it to stdout. The token is not stored and cannot be shown again.
+const nominateLong = `Issues a join token and prints it to stdout. The token is not stored and cannot be shown again.
 Anyone who has it can join the network, so send it over a secure channel. By default, a token
 admits one node, expires after 30 minutes, and works only while this node is running.
 
@@ -26,7 +22,13 @@ TTL: by default, the token expires after 90 days and the memberships after 120. 
 before it expires.
 
 To prevent further joins with a token, use "g2g token revoke". To also evict the nodes that joined
-with it, use "g2g evict --token".`,
+with it, use "g2g evict --token".`
+
+func (a *app) nominateCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "nominate",
+		Short: "Issue a token that lets another node join",
+		Long:  nominateLong,
 		Example: `  g2g nominate | ssh other g2g join -
   g2g nominate --mode client --ttl 24h --uses 10 --label "build machines"
   g2g nominate --dir a | g2g join - --dir b

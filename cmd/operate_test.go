@@ -19,7 +19,7 @@ import (
 func TestCertRotate(t *testing.T) {
 	f := clitest.ServeFake(t, &clitest.FakeNode{})
 	got := run(t, "", nil, "cert", "rotate", "--dir", f.Dir)
-	if got.code != cli.ExitDone || f.LastRotate.GetRevoke() || !strings.Contains(got.out, "\nrevoked      no\n") ||
+	if got.code != cli.ExitDone || f.LastRotate.GetRevoke() || !strings.Contains(got.out, "\nolder revoked  no\n") ||
 		!strings.Contains(got.err, "rotated to epoch 8, valid until 2096-10-02T07:06:40Z; peers will see the new") {
 		t.Errorf("exit %d, %q, %q", got.code, got.out, got.err)
 	}
@@ -74,7 +74,7 @@ func TestCertCheck(t *testing.T) {
 		t.Errorf("exit %d, %s", got.code, got.err)
 	}
 	late.TimeMs += 3_600_000
-	if got := run(t, "", nil, "cert", "check", "--dir", f.Dir); got.code != cli.ExitUnhealthy || !strings.Contains(got.err, "1 of 1 certificate expired") {
+	if got := run(t, "", nil, "cert", "check", "--dir", f.Dir); got.code != cli.ExitUnhealthy || !strings.Contains(got.err, "expired or expiring certificates: 1 of 1") {
 		t.Errorf("exit %d, %s", got.code, got.err)
 	}
 	late.Self.Leaf, late.Self.Network = nil, ""

@@ -56,11 +56,7 @@ var groupListing = cli.Listing[api.GroupView]{
 // maxLimit bounds --limit: more than any view holds.
 const maxLimit = 1_000_000
 
-func (a *app) orderCommand() *cobra.Command {
-	c := &cobra.Command{
-		Use:   "order",
-		Short: "Show the virtual query order",
-		Long: `Shows the order in which this node queries its peers. The order alternates between latency groups:
+const orderLong = `Shows the order in which this node queries its peers. The order alternates between latency groups:
 a peer from the farthest group, then one from the nearest, then one from the second farthest, and
 so on. Peers change positions within their group each time the order is rebuilt. Only server-mode
 peers that are alive and reachable are included.
@@ -72,7 +68,13 @@ that responds.
 Use --service to include only peers that offer a gRPC service or advertise a seed address. A
 service name can include tags, as in pkg.Search?zone=eu. Use --filter to compute the order from
 only the peers that match all the given tags. Exits with status 5 if --service or --filter matches
-no peers.`,
+no peers.`
+
+func (a *app) orderCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "order",
+		Short: "Show the virtual query order",
+		Long:  orderLong,
 		Example: `  g2g order --limit 5
   g2g order --filter tag:zone=eu
   g2g order --service 'pkg.Search?zone=eu' -o name
@@ -144,7 +146,7 @@ var orderListing = cli.Listing[api.PlaceView]{
 		{Title: "POS", Cell: func(p api.PlaceView) string { return strconv.Itoa(p.Position) }},
 		{Title: "NAME", Cell: func(p api.PlaceView) string { return p.Name }},
 		{Title: "GROUP", Cell: func(p api.PlaceView) string { return p.Group }},
-		{Title: "LABEL", Cell: func(p api.PlaceView) string { return latencyText(p.GroupLabelMS) }},
+		{Title: "GROUP-RTT", Cell: func(p api.PlaceView) string { return latencyText(p.GroupLabelMS) }},
 		{Title: "LATENCY", Cell: func(p api.PlaceView) string { return latencyText(p.LatencyMS) }},
 		{Title: "ADDRESS", Cell: func(p api.PlaceView) string { return p.Address }},
 		{Title: "ID", Cell: func(p api.PlaceView) string { return cli.ShortID(p.ID) }},

@@ -103,9 +103,14 @@ func (a *app) query(c *cobra.Command, q *adminpb.QueryRequest, f string) error {
 		return err
 	}
 	if v.Answered() == 0 {
+		what, hint := "the query", "run g2g peers to check the peers' states and tags"
+		if q.GetName() != "" {
+			what = fmt.Sprintf("query %q", q.GetName())
+			hint = "check that a node has a handler for this query; run g2g query without NAME to see which nodes respond"
+		}
 		return &cli.Failure{
-			Why:  fmt.Errorf("no node%s answered query %q within %dms", withTags(q.GetTags()), q.GetName(), q.GetTimeoutMs()),
-			Hint: "check that a node has a handler for this query; run g2g query without NAME to see which nodes respond",
+			Why:  fmt.Errorf("no node%s answered %s within %dms", withTags(q.GetTags()), what, q.GetTimeoutMs()),
+			Hint: hint,
 			Code: cli.ExitNobody,
 		}
 	}

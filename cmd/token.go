@@ -139,7 +139,7 @@ with it.`,
 		if revoked.Standing {
 			a.Note("revoked %s; kept %s that joined with it", revoked.TokenID, cli.Count(int(revoked.Used), "member"))
 		} else {
-			a.Note("revoked %s after %d of %s", revoked.TokenID, revoked.Used, cli.Count(int(revoked.Uses), "use"))
+			a.Note("revoked %s (uses: %d of %d)", revoked.TokenID, revoked.Used, revoked.Uses)
 		}
 		if f.Value == cli.AsTable {
 			return nil

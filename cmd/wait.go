@@ -21,7 +21,7 @@ state of each condition and the peers involved, and exits with status 6.
 
 Conditions:
   joined           this node is a member of a network
-  converged        all alive peers agree on which members are alive
+  converged        this node and its active peers agree on which members are alive
   peers>=N         number of known peers, in any state or mode
   alive==N         number of server-mode peers that are alive; you can also count
                    late, dead, left, evicted or unreachable peers

@@ -146,6 +146,8 @@ func whyAge(p api.Picture, peer api.PeerView) whyAgeView {
 	switch {
 	case peer.State == api.StateDead || peer.State == api.StateLeft:
 		view.Why = "no longer monitored; a newer heartbeat or member record will mark the peer alive again"
+	case peer.State == api.StateEvicted:
+		view.Why = "not monitored because the peer is no longer a member; see g2g peers --evicted"
 	case view.OwnMS == 0:
 		view.Why = "heartbeat age is not monitored: this node just started, " +
 			"or its view is full and the peer is not an active peer"
@@ -171,6 +173,9 @@ func whyGroup(p api.Picture, peer api.PeerView, floor float64) whyGroupView {
 	switch {
 	case i < 0 && peer.Mode == api.ModeClient:
 		view.Why = "RTT cannot be measured because client-mode peers do not accept connections"
+		return view
+	case i < 0 && peer.State != api.StateAlive:
+		view.Why = "not grouped: the peer's state is " + api.Describe(peer)
 		return view
 	case i < 0 && peer.LatencyMS != nil:
 		view.Why = fmt.Sprintf("not grouped yet: the next rebuild forms groups from peers with at least %d RTT samples",

@@ -57,14 +57,14 @@ func TestAcceptorAnswersWithAFalseAdmission(t *testing.T) {
 			what, reason string
 			chain        []byte
 		}{
-			{"of its own sealing", "the chain is by " + mallory.ID().Short() + ", who did not make the token", admit(mallory.identity, mallory.chain, theirs, server)},
-			{"its own", "the chain is " + mallory.ID().Short() + "'s", mallory.chain.Bytes()},
-			{"another member's", "the chain is " + n1.ID().Short() + "'s", n1.member.Load().chain.Load().Bytes()},
-			{"in another mode", "the chain is for client mode, server mode was asked for", admit(root, rootChain, theirs, pki.Nomination{Mode: pki.Client})},
-			{"with a bent seal", "verify chain: link 2: the seal does not fit", flipped},
-			{"of another network", "verify chain: link 1: it belongs to network " + other.genesis.Network().String() + ", this one is " + f.genesis().Network().String(),
+			{"of its own sealing", "the admission was signed by " + mallory.ID().Short() + ", which did not issue the token", admit(mallory.identity, mallory.chain, theirs, server)},
+			{"its own", "the admission chain belongs to another node (" + mallory.ID().Short() + ")", mallory.chain.Bytes()},
+			{"another member's", "the admission chain belongs to another node (" + n1.ID().Short() + ")", n1.member.Load().chain.Load().Bytes()},
+			{"in another mode", "the admission chain grants client mode, but server mode was requested", admit(root, rootChain, theirs, pki.Nomination{Mode: pki.Client})},
+			{"with a bent seal", "verify chain: link 2: invalid signature", flipped},
+			{"of another network", "verify chain: link 1: belongs to network " + other.genesis.Network().String() + ", expected " + f.genesis().Network().String(),
 				admit(other.identity, other.chain, theirs, server)},
-			{"none", "parse chain: cut short: 0 bytes where 1 are needed", nil},
+			{"none", "parse chain: truncated input: 0 bytes left, need 1", nil},
 		} {
 			fake := &fakeAcceptor{welcome: mallory.welcomes}
 			fake.decide = func(*gossippb.RegisterClaim, *gossippb.RegisterWelcome, [pki.ExporterSize]byte) (*gossippb.RegisterAdmitted, error) {

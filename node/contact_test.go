@@ -55,11 +55,11 @@ func TestMemberForgesContacts(t *testing.T) {
 			contact *gossippb.Envelope
 			reason  string
 		}{
-			{forged(theirs), "read contact: the seal does not fit"},
-			{wire.Envelope(envelope), "read contact: it names another key than the one that sealed it"},
-			{wire.Envelope(other.contact().Sealed), "read contact: the seal does not fit"},
-			{wire.Envelope(stranger.contact().Sealed), "read contact of " + stranger.ID().Short() + ": it has no chain"},
-			{lent, "read contact of " + stranger.ID().Short() + ": the chain is " + mallory.ID().Short() + "'s"},
+			{forged(theirs), "read member record: invalid signature"},
+			{wire.Envelope(envelope), "read member record: the key in the record does not match the signing key"},
+			{wire.Envelope(other.contact().Sealed), "read member record: invalid signature"},
+			{wire.Envelope(stranger.contact().Sealed), "read member record of " + stranger.ID().Short() + ": missing admission chain"},
+			{lent, "read member record of " + stranger.ID().Short() + ": the admission chain belongs to another node (" + mallory.ID().Short() + ")"},
 		} {
 			invalid(t, mallory.push(f, nil, theirs, c.contact), "read push: "+c.reason)
 			_, err := mallory.gossip(f).Join(context.Background(), &gossippb.JoinRequest{Contact: c.contact})
@@ -70,7 +70,7 @@ func TestMemberForgesContacts(t *testing.T) {
 			t.Errorf("a push with an expired contact: %v", err)
 		}
 		_, err = mallory.gossip(f).Join(context.Background(), &gossippb.JoinRequest{Contact: wire.Envelope(expired.Sealed)})
-		invalid(t, err, "read join: read contact of "+mallory.ID().Short()+": it expired 1h ago")
+		invalid(t, err, "read join: read member record of "+mallory.ID().Short()+": the record expired 1h ago")
 		_, err = mallory.gossip(f).Join(context.Background(), &gossippb.JoinRequest{Contact: theirs})
 		invalid(t, err, "read join: the contact is not the caller's")
 		check()

@@ -451,7 +451,7 @@ func TestDamagedRulings(t *testing.T) {
 			n1.start()
 			w.until(returnLimit, "it holds all again", func() bool { return len(n1.snapshot().Rulings) == 5 })
 			n1.halt()
-			if !strings.Contains(log.String(), "rulings.db is damaged behind ") {
+			if !strings.Contains(log.String(), "rulings.db is damaged after ") {
 				t.Errorf("%s: it says nothing: %s", what, log)
 			}
 		}

@@ -65,7 +65,7 @@ func TestMemberLivesOnAFullDisk(t *testing.T) {
 				a.refusesWhatMustLast(open.ID(), why)
 				joiner := w.outsider(2)
 				for _, at := range []string{"", f.Info().Register} {
-					if _, err := joiner.Join(context.Background(), token, at); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "the node that issued the token cannot write to its disk") {
+					if _, err := joiner.Join(context.Background(), token, at); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "the disk of the token's nominator takes no writes") {
 						t.Errorf("join at %q: %v", at, err)
 					}
 				}

@@ -145,11 +145,11 @@ func TestOptionsThatPanic(t *testing.T) {
 		f := w.founder()
 		f.halt()
 		for what, o := range map[string]Options{
-			"Options.Services panicked": {Services: func(grpc.ServiceRegistrar) { panic("no service") }},
-			"Options.Random panicked":   {Random: reader(func([]byte) (int, error) { panic("no chance") })},
-			"interceptor 0 of unary":    {UnaryInterceptors: []grpc.UnaryServerInterceptor{nil}},
-			"Options.Listen panicked":   {Listen: func(string, string) (net.Listener, error) { panic("no port") }},
-			"returned a nil listener":   {Listen: func(string, string) (net.Listener, error) { return nil, nil }},
+			"Options.Services panicked":  {Services: func(grpc.ServiceRegistrar) { panic("no service") }},
+			"Options.Random panicked":    {Random: reader(func([]byte) (int, error) { panic("no chance") })},
+			"unary interceptor 0 is nil": {UnaryInterceptors: []grpc.UnaryServerInterceptor{nil}},
+			"Options.Listen panicked":    {Listen: func(string, string) (net.Listener, error) { panic("no port") }},
+			"returned a nil listener":    {Listen: func(string, string) (net.Listener, error) { return nil, nil }},
 		} {
 			o.NoAdmin = true
 			n, err := OpenWith(f.dir, f.cfg, o)

@@ -61,9 +61,9 @@ func TestStrangersAtTheGossipPort(t *testing.T) {
 			reason string
 		}{
 			{"without a network", w.stranger("10.0.9.1", f), bare, "its leaf is for another network"},
-			{"without a chain", w.stranger("10.0.9.2", f), nil, "parse chain: cut short: 0 bytes where 1 are needed"},
+			{"without a chain", w.stranger("10.0.9.2", f), nil, "parse chain: truncated input: 0 bytes left, need 1"},
 			{"of another network", w.other(f), nil, "its leaf is for another network"},
-			{"with a chain of another network", other, wearing(other.chain), "verify chain: link 1: it belongs to network"},
+			{"with a chain of another network", other, wearing(other.chain), "verify chain: link 1: belongs to network"},
 			{"with a member's chain", w.stranger("10.0.9.3", f), wearing(theirs), "the chain is " + n1.ID().Short() + "'s"},
 		} {
 			if c.leaf != nil {
@@ -71,7 +71,7 @@ func TestStrangersAtTheGossipPort(t *testing.T) {
 			}
 			c.who.genesis = f.genesis()
 			if strings.HasPrefix(c.reason, "verify chain") {
-				c.reason += " " + chainNetwork(c.who) + ", this one is " + f.genesis().Network().String()
+				c.reason += " " + chainNetwork(c.who) + ", expected " + f.genesis().Network().String()
 			}
 			for _, method := range gossipMethods() {
 				t.Log(c.what, method)
@@ -204,11 +204,11 @@ func TestForgedLeaves(t *testing.T) {
 			what, reason string
 			leaf         *pki.Leaf
 		}{
-			{"expired", "leaf: expired at ", expired},
-			{"re-dated", "leaf: identity extension: the seal does not fit: key, life, epoch or chain are not what the identity sealed",
+			{"expired", "invalid certificate: expired at ", expired},
+			{"re-dated", "invalid certificate: identity extension: invalid signature: key, validity period, epoch or chain differs from what was signed",
 				thief.forge(expired, now.Add(-time.Hour), now.Add(time.Hour), nil)},
-			{"badly sealed", "the seal does not fit", thief.forge(live, now.Add(-time.Hour), now.Add(time.Hour), seal)},
-			{"of a newer epoch", "the seal does not fit", thief.forge(expired, now.Add(-49*time.Hour), now.Add(time.Hour), epoch)},
+			{"badly sealed", "identity extension: invalid signature", thief.forge(live, now.Add(-time.Hour), now.Add(time.Hour), seal)},
+			{"of a newer epoch", "identity extension: invalid signature", thief.forge(expired, now.Add(-49*time.Hour), now.Add(time.Hour), epoch)},
 			{"not signed by its own key", "the certificate is not signed by its own key", unsigned(live)},
 		} {
 			thief.leaf.Store(c.leaf)

@@ -216,7 +216,7 @@ func TestServicesOfTheNodeAreItsOwn(t *testing.T) {
 		_, err := OpenWith(a.dir, a.cfg, Options{Services: func(r grpc.ServiceRegistrar) {
 			(&transport.GossipService{}).AddTo(r)
 		}})
-		if want := `open node: service "g2g.gossip.v1.Gossip": the packages g2g and g2g.* are the node's own`; err == nil || err.Error() != want {
+		if want := `open node: service "g2g.gossip.v1.Gossip": the packages g2g and g2g.* are reserved`; err == nil || err.Error() != want {
 			t.Errorf("got %v, want %s", err, want)
 		}
 	})

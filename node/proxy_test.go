@@ -423,7 +423,7 @@ func TestPassageIsForMembersOnly(t *testing.T) {
 		for _, method := range []string{say, "/test.Backend/Nothing", "/test.Other/Say"} { // a stranger learns nothing of what is served
 			stranger := w.stranger("10.0.9.1", f)
 			stranger.genesis = f.genesis()
-			stranger.denied(f, method, "not a member of this network: parse chain: cut short: 0 bytes where 1 are needed")
+			stranger.denied(f, method, "not a member of this network: parse chain: truncated input: 0 bytes left, need 1")
 		}
 		if got := b.all(); !slices.Equal(got, []string{"guest"}) {
 			t.Errorf("the backend heard %q", got)

@@ -25,7 +25,11 @@ var ErrSource = errors.New("this node computes its data signature from its own s
 //
 // Call Publish once every signature.period, even if the data has not changed. Call it from the code
 // that does the application's work rather than from a separate timer, so that peers can detect when
-// that code hangs.
+// that code hangs. Calls less than 50 ms apart fail.
+//
+// Unless count is 0, mean must not be empty and histogram must have a nonzero bin. For data that is
+// not numeric, derive both from hashes of the items, so that different data has different
+// signatures.
 func (n *Node) Publish(ctx context.Context, mean, histogram []float64, count uint64) (sequence uint64, err error) {
 	if n.life.over() {
 		return 0, fmt.Errorf("publish signature: %w", ErrStopped)

@@ -182,10 +182,10 @@ func TestHostileQueries(t *testing.T) {
 			"InvalidArgument read query: timeout 2562047h47m16.854775s is out of range (must be positive and at most 30s)": func(q *gossippb.QueryRequest) {
 				q.BudgetUs = math.MaxUint64
 			},
-			"InvalidArgument read query: payload is too large: 65537 bytes (limit 65536)":        func(q *gossippb.QueryRequest) { q.Question = make([]byte, 65537) },
-			"InvalidArgument read query: ID of 15 bytes where 16 are needed":                     func(q *gossippb.QueryRequest) { q.Id = q.Id[1:] },
-			`InvalidArgument read query: query name "a b": only a-z 0-9 - and . may stand in it`: func(q *gossippb.QueryRequest) { q.Name = "a b" },
-			"ResourceExhausted grpc: received message larger than max (1000035 vs. 66560)":       func(q *gossippb.QueryRequest) { q.Question = make([]byte, 1_000_000) },
+			"InvalidArgument read query: payload is too large: 65537 bytes (limit 65536)":                                 func(q *gossippb.QueryRequest) { q.Question = make([]byte, 65537) },
+			"InvalidArgument read query: query ID is 15 bytes long, expected 16":                                          func(q *gossippb.QueryRequest) { q.Id = q.Id[1:] },
+			`InvalidArgument read query: query name "a b": must contain only lowercase letters, digits, hyphens and dots`: func(q *gossippb.QueryRequest) { q.Name = "a b" },
+			"ResourceExhausted grpc: received message larger than max (1000035 vs. 66560)":                                func(q *gossippb.QueryRequest) { q.Question = make([]byte, 1_000_000) },
 			"OK ": func(*gossippb.QueryRequest) {},
 		} {
 			q := good()

@@ -94,8 +94,8 @@ func TestRelayThatTerminatesTLS(t *testing.T) {
 			who    *attacker
 			reason string
 		}{
-			{member, fmt.Sprintf("register: refused: the acceptor shows the contact of %s, its leaf is %s's", f.ID().Short(), member.ID().Short())},
-			{stranger, "register: refused: the acceptor is no member: not a member of this network: parse chain: cut short: 0 bytes where 1 are needed"},
+			{member, fmt.Sprintf("register: refused: the remote node sent the member record of %s, but its certificate belongs to %s", f.ID().Short(), member.ID().Short())},
+			{stranger, "register: refused: cannot verify the remote node's membership: not a member of this network: parse chain: truncated input: 0 bytes left, need 1"},
 		} {
 			r, at := c.who.relayTo(f.Info().Register)
 			joiner.refused(token, at, c.reason, f)
@@ -180,7 +180,7 @@ func TestReflectedRegistration(t *testing.T) {
 		r := mallory.register(f.Info().Register)
 		claim := r.claim(mallory, token, mallory.contact())
 		claim.Contact = r.welcome.GetContact()
-		contains(t, r.say(claim), "InvalidArgument desc = read claim: read contact of "+f.ID().Short()+": it has a chain already")
+		contains(t, r.say(claim), "InvalidArgument desc = read claim: read member record of "+f.ID().Short()+": a joining node must not already have an admission chain")
 		r = mallory.register(f.Info().Register)
 		_, err := r.ask(&gossippb.RegisterRequest{Step: &gossippb.RegisterRequest_Ready{Ready: &gossippb.RegisterReady{Contact: r.welcome.GetContact()}}})
 		contains(t, err, "InvalidArgument desc = register: the claim follows the hello")

@@ -108,7 +108,7 @@ func TestReloadRefusals(t *testing.T) {
 		for i := range config.MaxServices {
 			large.Services = append(large.Services, fmt.Sprintf("%sn%d.example:7401", strings.Repeat("a-label-that-is-rather-long.", 7), i))
 		}
-		contains(t, f.Reload(context.Background(), large), "its 64 services take")
+		contains(t, f.Reload(context.Background(), large), "64 seed addresses use")
 		w.pass(2 * time.Second)
 		if now := f.contact.Load(); f.Info().Name != "n0" || now.Name != before.Name || len(now.Services) > 0 {
 			t.Errorf("a refused configuration counts: %+v", now)

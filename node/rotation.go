@@ -158,7 +158,7 @@ func (n *Node) Ping(ctx context.Context, id pki.ID, count int, tell func(time.Du
 		return fmt.Errorf("ping: %w", err)
 	}
 	if _, err := n.pingOnce(ctx, m, id); err != nil {
-		return fmt.Errorf("ping: %w: %w", ErrUnreachable, err)
+		return also{fmt.Errorf("ping: %w: %s", ErrUnreachable, plain(err)), err}
 	}
 	for range count {
 		call, cancel := context.WithTimeout(ctx, gossip.CallTimeout)

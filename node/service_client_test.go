@@ -262,13 +262,13 @@ func TestNobodyServesIt(t *testing.T) {
 		n1 := w.joiner(1, f)
 		w.allAlive(10*time.Second, []*actor{f, n1}, 1)
 		for target, want := range map[string]string{
-			"g2g:///a/b":         `new client: target "g2g:///a/b": service name "a/b": its parts are letters, digits and _, no digit first`,
+			"g2g:///a/b":         `new client: target "g2g:///a/b": service name "a/b": each part must contain only letters, digits and underscores, and must not start with a digit`,
 			"g2g://host/pkg.A":   `new client: target "g2g://host/pkg.A": expected the form g2g:///pkg.Service`,
 			"dns:///example:443": `new client: target "dns:///example:443": expected the form g2g:///pkg.Service`,
 
 			"g2g:///pkg.A?pick=far":               `new client: target "g2g:///pkg.A?pick=far": invalid pick value "far" (valid values: near, order)`,
 			"g2g:///pkg.A?pick=near&pick=order":   `new client: target "g2g:///pkg.A?pick=near&pick=order": invalid pick value "near and order" (valid values: near, order)`,
-			"g2g:///pkg.A?pick=order&Colour=blue": `new client: target "g2g:///pkg.A?pick=order&Colour=blue": service "pkg.A?Colour=blue": tag "Colour=blue": a key has 1 to 63 of a-z, 0-9, -, _ and ., the first and last a letter or digit`,
+			"g2g:///pkg.A?pick=order&Colour=blue": `new client: target "g2g:///pkg.A?pick=order&Colour=blue": service "pkg.A?Colour=blue": tag "Colour=blue": key must be 1 to 63 characters (a-z, 0-9, '-', '_', '.') and start and end with a letter or digit`,
 		} {
 			if _, err := f.NewClient(target); err == nil || err.Error() != want {
 				t.Errorf("got %v, want %s", err, want)

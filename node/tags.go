@@ -66,9 +66,9 @@ func (n *Node) removeTags(set map[string]string, keys []string) error {
 			continue
 		}
 		if _, ok := configured[key]; ok {
-			return fmt.Errorf("remove tag %q: %w", key, ErrConfigured)
+			return fmt.Errorf("tag %q: %w", key, ErrConfigured)
 		}
-		return fmt.Errorf("remove tag %q: %w on this node", key, admin.ErrNoTag)
+		return fmt.Errorf("tag %q: %w on this node", key, admin.ErrNoTag)
 	}
 	return nil
 }

@@ -176,7 +176,7 @@ func TestTokenOfAnotherNetwork(t *testing.T) {
 		other.start()
 		thief := w.outsider(2)
 		token := other.token(gossip.NominateRequest{})
-		thief.refused(token, f.Info().Register, fmt.Sprintf("register at %s: node %s is a member of another network", f.Info().Register, f.ID()), f, other)
+		thief.refused(token, f.Info().Register, fmt.Sprintf("at %s: register: node %s is a member of another network", f.Info().Register, f.ID()), f, other)
 		token.Network = f.genesis().Network().Pin()
 		thief.refused(token, f.Info().Register, pki.ErrUniform, f, other)
 		token.Nominator = f.ID().Pin()

@@ -180,7 +180,7 @@ func (t *taker) quiet(now time.Time) {
 	}
 	if t.heard {
 		t.node.events.tell(gossip.Notice{Kind: gossip.KindAlike, Severity: gossip.Info, Detail: fmt.Sprintf(
-			"fetched %d items in %s; peers are offering no more new data",
+			"fetched %d items in %s; peers have no new data",
 			t.items, max(t.latest.Sub(t.began), time.Second).Round(time.Second))})
 	}
 	t.began = time.Time{}

@@ -415,7 +415,7 @@ func TestGiverSendsTooMuch(t *testing.T) {
 		for _, c := range []struct {
 			size, taken int
 			why         string
-		}{{100, 1, ""}, {1001, 0, "1001 bytes where there is room for 1000"}, {transport.MaxMessage, 0, "larger than max"}} {
+		}{{100, 1, ""}, {1001, 0, "1001 bytes, more than the requested maximum of 1000"}, {transport.MaxMessage, 0, "larger than max"}} {
 			giver, asker := w.member("10.0.9.1", f, pki.Server), w.member("10.0.9.2", f, pki.Server)
 			e := &endless{size: c.size, ended: make(chan error, 1)}
 			conn, err := asker.pool.Conn(giver.ID(), []string{giver.serveGossip(e)})

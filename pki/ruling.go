@@ -141,8 +141,8 @@ func parseRuling(b []byte) (out Ruling, err error) {
 // Pin returns the value that identifies this chain in the Kept field of a [Ruling].
 func (c Chain) Pin() ChainPin { return ChainPin(c.hash[:len(ChainPin{})]) }
 
-// Until returns the prefix of the chain that consists of links 0 through i. Unless i is the last
-// link, the subject of the result is an ancestor of the member or its standing token.
+// Until returns the prefix of the chain that consists of links 0 through i. The result is the
+// admission chain of whichever node or token link i admits.
 func (c Chain) Until(i int) Chain {
 	out := Chain{links: c.links[: i+1 : i+1]}
 	for _, a := range out.links {

@@ -70,8 +70,9 @@ func (c Chain) StandingToken() (id TokenID, ok bool) {
 	return id, false
 }
 
-// NewStanding generates a standing token issued by maker. If maker is a member, above must be its
-// admission chain. If maker is the founder key, above must be the zero Chain.
+// NewStanding generates a standing (reusable) token. The maker argument is the issuer, and the
+// above argument is the issuer's admission chain. Pass the zero Chain if the issuer is the founder
+// key.
 //
 // The life argument is the token's TTL, between one minute and [MaxStandingLife]. Memberships
 // granted by the token outlast it by a third of the TTL. The returned Ruling announces the token to

@@ -72,8 +72,9 @@ func (t *Trust) JudgeWith(c LeafClaims, verify func([]byte, Genesis) (Chain, err
 	return Member{ID: c.ID, Chain: chain, Leaf: c, Ends: ends}, nil
 }
 
-// Over returns an [*Eviction] if now is more than [Tolerance] past ends, a membership's expiry time
-// in Unix seconds. If ends is 0, the membership does not expire and Over returns nil.
+// Over checks whether a membership has expired. The ends argument is the expiry time in Unix
+// seconds, or 0 if the membership never expires. Over returns an [*Eviction] once the expiry time
+// is more than [Tolerance] in the past.
 func Over(ends int64, now time.Time) error {
 	if ends != 0 && now.Add(-Tolerance).Unix() > ends {
 		return &Eviction{Ended: ends}

@@ -51,17 +51,17 @@ func TestNominateRequestRefused(t *testing.T) {
 		in   *adminpb.NominateRequest
 		want string
 	}{
-		{&adminpb.NominateRequest{Mode: "Server"}, `nominate: mode "Server" is neither "server" nor "client"`},
-		{&adminpb.NominateRequest{TtlS: -1}, `nominate: a life of -1 s where 1 s to 2592000 s are allowed`},
-		{&adminpb.NominateRequest{TtlS: 2592001}, `nominate: a life of 2592001 s where 1 s to 2592000 s are allowed`},
-		{&adminpb.NominateRequest{TtlS: 1<<63 - 1}, `nominate: a life of 9223372036854775807 s where 1 s to 2592000 s are allowed`},
-		{&adminpb.NominateRequest{TtlS: -1 << 63}, `nominate: a life of -9223372036854775808 s where 1 s to 2592000 s are allowed`},
-		{&adminpb.NominateRequest{Uses: 10_001}, `nominate: 10001 uses where 1 to 10000 are allowed`},
-		{&adminpb.NominateRequest{For: "node-b"}, `nominate: parse node ID: it does not begin with "g2gn1_"`},
-		{&adminpb.NominateRequest{Label: strings.Repeat("x", 64)}, `nominate: label of 64 bytes is over the bound of 63`},
-		{&adminpb.NominateRequest{Label: "a\nb"}, `nominate: label "a\nb" has characters that do not print`},
+		{&adminpb.NominateRequest{Mode: "Server"}, `nominate: invalid mode "Server": must be "server" or "client"`},
+		{&adminpb.NominateRequest{TtlS: -1}, `nominate: invalid TTL of -1 seconds: must be between 1 and 2592000 seconds`},
+		{&adminpb.NominateRequest{TtlS: 2592001}, `nominate: invalid TTL of 2592001 seconds: must be between 1 and 2592000 seconds`},
+		{&adminpb.NominateRequest{TtlS: 1<<63 - 1}, `nominate: invalid TTL of 9223372036854775807 seconds: must be between 1 and 2592000 seconds`},
+		{&adminpb.NominateRequest{TtlS: -1 << 63}, `nominate: invalid TTL of -9223372036854775808 seconds: must be between 1 and 2592000 seconds`},
+		{&adminpb.NominateRequest{Uses: 10_001}, `nominate: invalid number of uses 10001: must be between 1 and 10000`},
+		{&adminpb.NominateRequest{For: "node-b"}, `nominate: parse node ID: must start with "g2gn1_"`},
+		{&adminpb.NominateRequest{Label: strings.Repeat("x", 64)}, `nominate: label is too long: 64 bytes (maximum 63)`},
+		{&adminpb.NominateRequest{Label: "a\nb"}, `nominate: label "a\nb" contains non-printable characters`},
 		{&adminpb.NominateRequest{At: make([]string, 9)}, `nominate: too many addresses: 9 (limit 8)`},
-		{&adminpb.NominateRequest{At: []string{"a:1", "a"}}, `nominate: address "a": no port`},
+		{&adminpb.NominateRequest{At: []string{"a:1", "a"}}, `nominate: address "a": missing port`},
 	} {
 		got, err := nominateRequest(c.in)
 		wantInvalid(t, err, c.want)
@@ -81,11 +81,11 @@ func wantInvalid(t *testing.T, err error, want string) {
 func TestJoinRequestRefused(t *testing.T) {
 	token := newWorld(t).serverToken.Reveal()
 	_, err := joinRequest(&adminpb.JoinRequest{Token: "secret"})
-	wantInvalid(t, err, `join: parse token: it begins neither with "g2gs1_" nor with "g2gc1_"`)
+	wantInvalid(t, err, `join: parse token: not a g2g token: expected a prefix such as "g2gs1_" or "g2gc1_"`)
 	_, err = joinRequest(&adminpb.JoinRequest{Token: token[:len(token)-1]})
 	wantInvalid(t, err, "join: parse token: a character is wrong or missing")
 	_, err = joinRequest(&adminpb.JoinRequest{Token: token, At: "0.0.0.0:1"})
-	wantInvalid(t, err, `join: address "0.0.0.0:1": it cannot be dialled`)
+	wantInvalid(t, err, `join: address "0.0.0.0:1": cannot connect to an unspecified or multicast address`)
 }
 
 func TestEventsRequest(t *testing.T) {

@@ -257,9 +257,9 @@ func TestRequestsAreJudged(t *testing.T) {
 	node := &fakeNode{}
 	client, _ := serve(t, node)
 	_, err := client.Nominate(t.Context(), &adminpb.NominateRequest{Uses: 10_001})
-	wantStatus(t, err, codes.InvalidArgument, "nominate: 10001 uses where 1 to 10000 are allowed")
+	wantStatus(t, err, codes.InvalidArgument, "nominate: invalid number of uses 10001: must be between 1 and 10000")
 	_, err = client.Join(t.Context(), &adminpb.JoinRequest{Token: "x"})
-	wantStatus(t, err, codes.InvalidArgument, `join: parse token: it begins neither with "g2gs1_" nor with "g2gc1_"`)
+	wantStatus(t, err, codes.InvalidArgument, `join: parse token: not a g2g token: expected a prefix such as "g2gs1_" or "g2gc1_"`)
 	stream, err := client.Events(t.Context(), &adminpb.EventsRequest{SinceMs: -5})
 	testutil.NoError(t, err)
 	_, err = stream.Recv()

@@ -64,7 +64,7 @@ func TestHandlerFaults(t *testing.T) {
 		"event = ['handler']\nrun = ['/a']":                                            `unknown event "handler"`,
 		"event = ['gap']\nrun = ['/a']":                                                `unknown event "gap"`,
 		"event = ['dead', 'dead']\nrun = ['/a']":                                       `"dead" is listed twice`,
-		"event = ['broadcast:A']\nrun = ['/a']":                                        `event "broadcast:A": name "A": only a-z 0-9 - and . may stand in it`,
+		"event = ['broadcast:A']\nrun = ['/a']":                                        `event "broadcast:A": name "A": must contain only lowercase letters, digits, hyphens and dots`,
 		"event = ['query:who']\nrun = ['/a']":                                          `"query:who" is reserved for built-in queries`,
 		"event = ['query:a']\nrun = ['/a']\nfrom = ['" + id + "']":                     "the from key cannot be used with query:a because query senders are not authenticated",
 		"event = ['dead']\nrun = ['a.sh']":                                             "run must start with an absolute path",
@@ -72,7 +72,7 @@ func TestHandlerFaults(t *testing.T) {
 		"event = ['dead']\nrun = ['/a', \"a\\u0000\"]":                                 "run must not contain a NUL byte",
 		"event = ['dead']\nrun = ['/a']\ntimeout = '999ms'":                            "too short",
 		"event = ['dead']\nrun = ['/a']\ntimeout = '61m'":                              "too long",
-		"event = ['dead']\nrun = ['/a']\nfrom = ['node-a']":                            `from: parse node ID: it does not begin with "g2gn1_"`,
+		"event = ['dead']\nrun = ['/a']\nfrom = ['node-a']":                            `from: parse node ID: must start with "g2gn1_"`,
 		"event = ['query:a']\nrun = ['/a']\n[[on]]\nevent = ['query:a']\nrun = ['/b']": `on[1] = "query:a=/b": query:a already has a handler; valid values: ` + onRule,
 	} {
 		layer, err := Parse([]byte("[[on]]\n"+text), "f")

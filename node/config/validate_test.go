@@ -58,12 +58,12 @@ func TestValidate(t *testing.T) {
 		{"route", func(c *Config) { c.Routes = passages("a.B=127.0.0.1:1", "C=app:2", "a.b_2.C=[::1]:3") }, ""},
 		{"route of the node's own", func(c *Config) {
 			c.Routes = passages("g2g.gossip.v1.Gossip=127.0.0.1:1", "g2g=h:1")
-		}, `route[0] = "g2g.gossip.v1.Gossip=127.0.0.1:1": service name "g2g.gossip.v1.Gossip": the packages g2g and g2g.* are the node's own` + wantRoute + "\n" +
-			`route[1] = "g2g=h:1": service name "g2g": the packages g2g and g2g.* are the node's own` + wantRoute},
+		}, `route[0] = "g2g.gossip.v1.Gossip=127.0.0.1:1": service name "g2g.gossip.v1.Gossip": the packages g2g and g2g.* are reserved` + wantRoute + "\n" +
+			`route[1] = "g2g=h:1": service name "g2g": the packages g2g and g2g.* are reserved` + wantRoute},
 		{"route of no name", func(c *Config) { c.Routes = passages("a/B=h:1", "=h:1", "a..B=h:1") },
-			`route[0] = "a/B=h:1": service name "a/B": its parts are letters, digits and _, no digit first` + wantRoute + "\n" +
-				`route[1] = "=h:1": service name of 0 characters: 1 to 128 are needed` + wantRoute + "\n" +
-				`route[2] = "a..B=h:1": service name "a..B": a part of it is empty` + wantRoute},
+			`route[0] = "a/B=h:1": service name "a/B": each part must contain only letters, digits and underscores, and must not start with a digit` + wantRoute + "\n" +
+				`route[1] = "=h:1": service name has 0 characters, must have 1 to 128` + wantRoute + "\n" +
+				`route[2] = "a..B=h:1": service name "a..B": must not have leading, trailing or consecutive dots` + wantRoute},
 		{"route to nowhere", func(c *Config) { c.Routes = passages("a.B=h", "a.C=h:0") },
 			`route[0] = "a.B=h": not in host:port format` + wantRoute + "\n" + `route[1] = "a.C=h:0": cannot dial port 0` + wantRoute},
 		{"route twice", func(c *Config) { c.Routes = passages("a.B=h:1", "a.B=h:2") },
@@ -97,10 +97,10 @@ func TestValidate(t *testing.T) {
 			if f := c.Forwards[1]; f != (Passage{"a.B?zone=us", "127.0.0.1:2", "order"}) {
 				panic(fmt.Sprint(f))
 			}
-		}, `route[0] = "a.B?zone=eu=127.0.0.1:9": service name "a.B?zone=eu": its parts are letters, digits and _, no digit first` + wantRoute + "\n" +
-			`forward[2] = "a.B?Zone=us=127.0.0.1:3": service "a.B?Zone=us": tag "Zone=us": a key has 1 to 63 of a-z, 0-9, -, _ and ., the first and last a letter or digit; valid values: ` + forwardRule},
+		}, `route[0] = "a.B?zone=eu=127.0.0.1:9": service name "a.B?zone=eu": each part must contain only letters, digits and underscores, and must not start with a digit` + wantRoute + "\n" +
+			`forward[2] = "a.B?Zone=us=127.0.0.1:3": service "a.B?Zone=us": tag "Zone=us": key must be 1 to 63 characters (a-z, 0-9, '-', '_', '.') and start and end with a letter or digit; valid values: ` + forwardRule},
 		{"forward of the node's own", func(c *Config) { c.Forwards = passages("g2g.admin.v1.Admin=127.0.0.1:1") },
-			`forward[0] = "g2g.admin.v1.Admin=127.0.0.1:1": service name "g2g.admin.v1.Admin": the packages g2g and g2g.* are the node's own; valid values: ` + forwardRule},
+			`forward[0] = "g2g.admin.v1.Admin=127.0.0.1:1": service name "g2g.admin.v1.Admin": the packages g2g and g2g.* are reserved; valid values: ` + forwardRule},
 		{"forward twice", func(c *Config) { c.Forwards = passages("a.B=127.0.0.1:1", "a.C=127.0.0.1:1") },
 			`forward[1] = "a.C=127.0.0.1:1": another forward already uses this port; valid values: ` + forwardRule},
 		{"everything", func(c *Config) { *c = Config{} }, strings.Join([]string{

@@ -280,10 +280,10 @@ func noNumbers(first []record) error {
 	if len(first) == 0 {
 		return &Refusal{"the input is empty", ""}
 	}
-	begin := quoted(strings.Join(first[0].cells, " "))
 	if first[0].fault != "" {
-		begin = first[0].fault
+		return &Refusal{Fault{Line: first[0].line, Why: first[0].fault}.String(), ""}
 	}
+	begin := quoted(strings.Join(first[0].cells, " "))
 	return &Refusal{fmt.Sprintf("no numeric columns found; line %d starts with %s", first[0].line, begin), "specify the column separator, for example --sep ';'"}
 }
 

@@ -25,7 +25,7 @@ func TestRequestRefusals(t *testing.T) {
 		"fan-out 0 is out of range (1 to 16)":                                 func(r *Request) { r.Fanout = 0 },
 		"fan-out 4294967295 is out of range (1 to 16)":                        func(r *Request) { r.Fanout = math.MaxUint32 },
 		"response size limit 4194305 is out of range (0 to 4194304 bytes)":    func(r *Request) { r.Room = MaxRoom + 1 },
-		`query name "": 1 to 63 characters are needed`:                        func(r *Request) { r.Name = "" },
+		`query name "": must be 1 to 63 characters long`:                      func(r *Request) { r.Name = "" },
 	} {
 		r := good
 		change(&r)

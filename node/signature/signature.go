@@ -99,7 +99,7 @@ func checkHistogram(bins []float32) error {
 		total += float64(x)
 	}
 	if total == 0 {
-		return errors.New("a histogram is required when the sample count is not 0")
+		return errors.New("the histogram must have a nonzero bin when the sample count is not 0")
 	}
 	return nil
 }

@@ -123,16 +123,16 @@ func TestSamplesAreRefused(t *testing.T) {
 func TestSignaturesAreRefused(t *testing.T) {
 	one := []float64{1}
 	for want, f := range map[string]func() (Signature, error){
-		"mean has 10000 values; the limit is 4096":                            func() (Signature, error) { return Of(make([]float64, 10_000), one, 1) },
-		"mean[0] is NaN: it must be finite and fit in a float32":              func() (Signature, error) { return Of([]float64{math.NaN()}, one, 1) },
-		"mean[1] is 1e+300: it must be finite and fit in a float32":           func() (Signature, error) { return Of([]float64{1, 1e300}, one, 1) },
-		"histogram[0] is -Inf: it must be finite and fit in a float32":        func() (Signature, error) { return Of(one, []float64{math.Inf(-1)}, 1) },
-		"histogram[1] is -1: it must be finite and not negative":              func() (Signature, error) { return Of(one, []float64{1, -1}, 1) },
-		"histogram has 129 values; the limit is 128":                          func() (Signature, error) { return Of(one, make([]float64, 129), 1) },
-		"a histogram is required when the sample count is not 0":              func() (Signature, error) { return Of(one, []float64{0, 0}, 1) },
-		"a mean is required when the sample count is not 0":                   func() (Signature, error) { return Of(nil, one, 1) },
-		"mean and histogram must be empty when the sample count is 0":         func() (Signature, error) { return Of(one, one, 0) },
-		"sample count 9007199254740993 exceeds the limit of 9007199254740992": func() (Signature, error) { return Of(one, one, MaxCount+1) },
+		"mean has 10000 values; the limit is 4096":                             func() (Signature, error) { return Of(make([]float64, 10_000), one, 1) },
+		"mean[0] is NaN: it must be finite and fit in a float32":               func() (Signature, error) { return Of([]float64{math.NaN()}, one, 1) },
+		"mean[1] is 1e+300: it must be finite and fit in a float32":            func() (Signature, error) { return Of([]float64{1, 1e300}, one, 1) },
+		"histogram[0] is -Inf: it must be finite and fit in a float32":         func() (Signature, error) { return Of(one, []float64{math.Inf(-1)}, 1) },
+		"histogram[1] is -1: it must be finite and not negative":               func() (Signature, error) { return Of(one, []float64{1, -1}, 1) },
+		"histogram has 129 values; the limit is 128":                           func() (Signature, error) { return Of(one, make([]float64, 129), 1) },
+		"the histogram must have a nonzero bin when the sample count is not 0": func() (Signature, error) { return Of(one, []float64{0, 0}, 1) },
+		"a mean is required when the sample count is not 0":                    func() (Signature, error) { return Of(nil, one, 1) },
+		"mean and histogram must be empty when the sample count is 0":          func() (Signature, error) { return Of(one, one, 0) },
+		"sample count 9007199254740993 exceeds the limit of 9007199254740992":  func() (Signature, error) { return Of(one, one, MaxCount+1) },
 		"mean has 3 coordinates, expected 2": func() (Signature, error) {
 			return Signature{}, Signature{2, make([]float32, 3), []float32{1}, 1}.Check()
 		},

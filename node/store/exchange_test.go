@@ -382,12 +382,12 @@ func TestItemsAreRefused(t *testing.T) {
 		"not a sample or a deletion record": {9, 0, 1, 0, 0, 0, 0},
 		"it must be finite":                 itemFor(1, nan...),
 		"negative zero":                     itemFor(1, minus...),
-		"21 values where the set has 20":    itemFor(1, make([]float32, 21)...),
-		"no values":                         itemFor(1),
-		"a sample or":                       itemFor(2, make([]float32, 20)...),
-		"or a deletion":                     append([]byte{itemDeletion, 0, 3}, deletion[3:]...),
-		"item 2: not a":                     deletion[:38],
-		"item 2: not a sample or a del":     {itemEnd, 1, 2, 3},
+		"dimension 21, but the other samples have dimension 20": itemFor(1, make([]float32, 21)...),
+		"no values":                     itemFor(1),
+		"a sample or":                   itemFor(2, make([]float32, 20)...),
+		"or a deletion":                 append([]byte{itemDeletion, 0, 3}, deletion[3:]...),
+		"item 2: not a":                 deletion[:38],
+		"item 2: not a sample or a del": {itemEnd, 1, 2, 3},
 	} {
 		took, err := s.Accept(today0, [][]byte{good, item})
 		if !errors.Is(err, ErrItems) || !strings.Contains(err.Error(), what) || took.Fresh != 0 {

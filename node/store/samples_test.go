@@ -128,8 +128,8 @@ func TestLoadsAreAllOrNothing(t *testing.T) {
 	before, err := s.Stat()
 	testutil.NoError(t, err)
 	for want, all := range map[string][][]float32{
-		"3 values where the set has 4": append(series(10, 3000, 4), series(1, 1, 3)...),
-		"no values":                    append(series(10, 3000, 4), nil),
+		"sample has dimension 3, but the other samples have dimension 4": append(series(10, 3000, 4), series(1, 1, 3)...),
+		"sample has no values": append(series(10, 3000, 4), nil),
 	} {
 		if _, _, err := fill(s, all); err == nil || err.Error() != want {
 			t.Errorf("got %v, want %q", err, want)

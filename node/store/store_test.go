@@ -182,7 +182,7 @@ func TestSaveMembership(t *testing.T) {
 		t.Error(err)
 	}
 	equal(t, err, "save membership: the data directory already belongs to a network: "+f.Genesis.Network().String())
-	equal(t, d.SaveMembership(f.Genesis, away.Chain), "save membership: verify chain: link 1: it belongs to network "+away.Genesis.Network().String()+", this one is "+f.Genesis.Network().String())
+	equal(t, d.SaveMembership(f.Genesis, away.Chain), "save membership: verify chain: link 1: belongs to network "+away.Genesis.Network().String()+", expected "+f.Genesis.Network().String())
 	equal(t, d.SaveMembership(pki.Genesis{}, pki.Chain{}), "save membership: a genesis record and an admission chain are required")
 	if state(d) != before {
 		t.Error("a refusal changed something")

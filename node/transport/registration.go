@@ -43,12 +43,12 @@ func DialRegistration(ctx context.Context, dial Dialer, address string, network 
 	defer cancel()
 	raw, err := dial(ctx, address)
 	if err != nil {
-		return nil, pki.LeafClaims{}, fmt.Errorf("register at %s: %w: %w", address, ErrUnreachable, err)
+		return nil, pki.LeafClaims{}, fmt.Errorf("register: %w: %w", ErrUnreachable, err)
 	}
 	conn, claims, err := shakeRegistration(ctx, raw, network)
 	if err != nil {
 		_ = raw.Close()
-		return nil, pki.LeafClaims{}, fmt.Errorf("register at %s: %w", address, err)
+		return nil, pki.LeafClaims{}, fmt.Errorf("register: %w", err)
 	}
 	client, err := overOne(ctx, conn)
 	if err != nil {
@@ -57,7 +57,7 @@ func DialRegistration(ctx context.Context, dial Dialer, address string, network 
 			// The gossip port fails at this point, because it requires a client certificate.
 			err = fmt.Errorf("%w; check that this is the registration port (default 7402)", err)
 		}
-		return nil, pki.LeafClaims{}, fmt.Errorf("register at %s: %w", address, err)
+		return nil, pki.LeafClaims{}, fmt.Errorf("register: %w", err)
 	}
 	return client, claims, nil
 }

@@ -11,11 +11,12 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/g2g-net/g2g/pki"
-	"github.com/g2g-net/g2g/proto/gossippb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
 // registrar answers each message of a registration with the exporter, takes a claim for the proof, and cannot stand a ready.
@@ -139,10 +140,10 @@ func TestDialRegistrationFails(t *testing.T) {
 			return err
 		}
 		err := dial(foreign.address)
-		if want := "register at " + foreign.address + ": node " + foreign.ID().String() + " is a member of another network"; !errors.Is(err, ErrOtherNetwork) || err.Error() != want {
+		if want := "register: node " + foreign.ID().String() + " is a member of another network"; !errors.Is(err, ErrOtherNetwork) || err.Error() != want {
 			t.Errorf("got %v, want %s", err, want)
 		}
-		want := `register at 10.0.0.3:1: unreachable: dial tcp: "10.0.0.3:1": connection refused`
+		want := `register: unreachable: dial tcp: "10.0.0.3:1": connection refused`
 		if err := dial("10.0.0.3:1"); !errors.Is(err, ErrUnreachable) || err.Error() != want {
 			t.Errorf("got %v, want %s", err, want)
 		}
@@ -286,7 +287,7 @@ func TestRegistrationAtGossipPortSuggestsRegistrationPort(t *testing.T) {
 		address := w.root.gossip(gossipServer{}).address
 		network := w.root.Trust().Genesis.Network().Pin()
 		_, _, err := DialRegistration(t.Context(), w.net.Host("10.0.0.2").Dial, address, network)
-		want := "register at " + address + ": handshake failed; check that this is the registration port (default 7402)"
+		want := "register: handshake failed; check that this is the registration port (default 7402)"
 		if !errors.Is(err, ErrCrowded) || !errors.Is(err, ErrUnreachable) || err.Error() != want {
 			t.Errorf("got %v, want %s", err, want)
 		}

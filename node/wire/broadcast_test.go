@@ -43,7 +43,7 @@ func TestForgedBroadcasts(t *testing.T) {
 	}{
 		"no chain":                   {w.sent(w.joiner, pki.Chain{}, b), "broadcast: parse chain: truncated input: 0 bytes left, need 1"},
 		"another's chain":            {w.sent(w.joiner, w.serverChain, b), "broadcast: the admission chain belongs to " + w.server.ID().Short() + ", not to the sender"},
-		"a chain of another network": {w.sent(w.server, testutil.Must(pki.AdmitRoot(w.founder, elsewhere, w.server.Key(), now)), b), "broadcast: verify chain: link 1: it belongs to network " + elsewhere.Network().String() + ", this one is " + w.genesis.Network().String()},
+		"a chain of another network": {w.sent(w.server, testutil.Must(pki.AdmitRoot(w.founder, elsewhere, w.server.Key(), now)), b), "broadcast: verify chain: link 1: belongs to network " + elsewhere.Network().String() + ", expected " + w.genesis.Network().String()},
 		"of another network":         {foreign, "open broadcast: invalid signature"},
 		"bent":                       {bent, "open broadcast: invalid signature"},
 		"a name that no node gives":  {named, `open broadcast: broadcast: name "$(ls) ": must contain only lowercase letters, digits, hyphens and dots`},

@@ -107,7 +107,7 @@ func TestContactRefusals(t *testing.T) {
 		"other's chain":      {func(c *gossippb.Contact) { c.Chain = w.clientChain.Bytes() }, "read member record of " + id + ": the admission chain belongs to another node (" + w.client.ID().Short() + ")"},
 		"other network's chain": {
 			func(c *gossippb.Contact) { c.Chain = other.serverChain.Bytes() },
-			"read member record: verify chain: link 1: it belongs to network " + other.genesis.Network().String() + ", this one is " + w.genesis.Network().String(),
+			"read member record: verify chain: link 1: belongs to network " + other.genesis.Network().String() + ", expected " + w.genesis.Network().String(),
 		},
 		"expired":          {func(c *gossippb.Contact) { c.NotAfter = now.Unix() - 301 }, "read member record of " + id + ": the record expired 5m1s ago"},
 		"long ago expired": {func(c *gossippb.Contact) { c.NotAfter = -1 << 63 }, "read member record of " + id + ": the record expired 500000h ago"},

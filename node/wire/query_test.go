@@ -70,10 +70,10 @@ func TestQueriesRoundTrip(t *testing.T) {
 
 func TestQueryRefusals(t *testing.T) {
 	for want, change := range map[string]func(*gossippb.QueryRequest){
-		"read query: query ID is 0 bytes long, expected 16":                                      func(q *gossippb.QueryRequest) { q.Id = nil },
-		"read query: 4294967295 hops where 1 to 16 are allowed":                                  func(q *gossippb.QueryRequest) { q.Hops = math.MaxUint32 },
-		"read query: time of 2562047h47m16.854775s where more than 0 and at most 30s is allowed": func(q *gossippb.QueryRequest) { q.BudgetUs = math.MaxUint64 },
-		"read query: question of 65537 bytes is over the bound of 65536":                         func(q *gossippb.QueryRequest) { q.Question = make([]byte, 65537) },
+		"read query: query ID is 0 bytes long, expected 16":                                            func(q *gossippb.QueryRequest) { q.Id = nil },
+		"read query: hop count 4294967295 is out of range (1 to 16)":                                   func(q *gossippb.QueryRequest) { q.Hops = math.MaxUint32 },
+		"read query: timeout 2562047h47m16.854775s is out of range (must be positive and at most 30s)": func(q *gossippb.QueryRequest) { q.BudgetUs = math.MaxUint64 },
+		"read query: payload is too large: 65537 bytes (limit 65536)":                                  func(q *gossippb.QueryRequest) { q.Question = make([]byte, 65537) },
 	} {
 		pb := EncodeQuery(question())
 		change(pb)
@@ -81,17 +81,17 @@ func TestQueryRefusals(t *testing.T) {
 		equal(t, err, want)
 	}
 	for want, change := range map[string]func(*gossippb.QueryAnswers){
-		"read answers: node ID is 31 bytes long, expected 32": func(a *gossippb.QueryAnswers) { a.Answers[0].Node = make([]byte, 31) },
-		"answer of nobody": func(a *gossippb.QueryAnswers) { a.Answers[0].Node = make([]byte, 32) },
-		"answer over 1 hops where 2 to 16 are possible":                                               func(a *gossippb.QueryAnswers) { a.Answers[0].Hops = 1 },
-		"answer over 4294967295 hops where 2 to 16 are possible":                                      func(a *gossippb.QueryAnswers) { a.Answers[1].Hops = math.MaxUint32 },
-		"answer after 2562047h47m16.854775s where at most 30s is possible":                            func(a *gossippb.QueryAnswers) { a.Answers[1].ElapsedUs = math.MaxUint64 },
-		"error of 4097 bytes is over the bound of 4096":                                               func(a *gossippb.QueryAnswers) { a.Answers[1].Error = strings.Repeat("a", 4097) },
+		"read answers: node ID is 31 bytes long, expected 32":                                         func(a *gossippb.QueryAnswers) { a.Answers[0].Node = make([]byte, 31) },
+		"answer has no node ID":                                                                       func(a *gossippb.QueryAnswers) { a.Answers[0].Node = make([]byte, 32) },
+		"answer's hop count 1 is out of range (2 to 16)":                                              func(a *gossippb.QueryAnswers) { a.Answers[0].Hops = 1 },
+		"answer's hop count 4294967295 is out of range (2 to 16)":                                     func(a *gossippb.QueryAnswers) { a.Answers[1].Hops = math.MaxUint32 },
+		"answer's elapsed time 2562047h47m16.854775s is out of range (0 to 30s)":                      func(a *gossippb.QueryAnswers) { a.Answers[1].ElapsedUs = math.MaxUint64 },
+		"answer's error message is too long: 4097 bytes (limit 4096)":                                 func(a *gossippb.QueryAnswers) { a.Answers[1].Error = strings.Repeat("a", 4097) },
 		"read answers: invalid link list length 13: expected 12 bytes per link and at most 32 links":  func(a *gossippb.QueryAnswers) { a.Answers[0].Links = make([]byte, 13) },
 		"read answers: invalid link list length 396: expected 12 bytes per link and at most 32 links": func(a *gossippb.QueryAnswers) { a.Answers[0].Links = make([]byte, 33*12) },
-		"answer of 1048577 bytes is over the bound of 1048576":                                        func(a *gossippb.QueryAnswers) { a.Answers[0].Body = make([]byte, fanout.MaxAnswer+1) },
-		"read answers: 1025 answers are over the bound of 1024":                                       func(a *gossippb.QueryAnswers) { a.Answers = slices.Repeat(a.Answers[:1], 1025) },
-		"read answers: 5 bytes belong to no answer":                                                   func(a *gossippb.QueryAnswers) { a.Answers[0].Node = nil },
+		"answer is too large: 1048577 bytes (limit 1048576)":                                          func(a *gossippb.QueryAnswers) { a.Answers[0].Body = make([]byte, fanout.MaxAnswer+1) },
+		"read answers: too many answers: 1025 (limit 1024)":                                           func(a *gossippb.QueryAnswers) { a.Answers = slices.Repeat(a.Answers[:1], 1025) },
+		"read answers: received a continuation of 5 bytes before any answer":                          func(a *gossippb.QueryAnswers) { a.Answers[0].Node = nil },
 		`answer: name "\x1b": must contain only lowercase letters, digits, hyphens and dots`:          func(a *gossippb.QueryAnswers) { a.Answers[0].Name = "\x1b" },
 	} {
 		pb := encoded(response())

@@ -52,7 +52,7 @@ func TestRulingOfAStranger(t *testing.T) {
 		"in client mode":               {w.ruled(w.client, w.clientChain, r), "signer " + w.client.ID().Short() + " is not allowed to admit or evict nodes"},
 		"may not nominate":             {w.ruled(pod, podChain, r), "signer " + pod.ID().Short() + " is not allowed to admit or evict nodes"},
 		"of another network":           {foreign, "parse revocation record: invalid signature"},
-		"a chain of another network":   {foreignChain, "verify chain: link 1: it belongs to network " + elsewhere.Network().String() + ", this one is " + w.genesis.Network().String()},
+		"a chain of another network":   {foreignChain, "verify chain: link 1: belongs to network " + elsewhere.Network().String() + ", expected " + w.genesis.Network().String()},
 		"bent":                         {bent, "parse revocation record: invalid signature"},
 		"the founder key with a chain": {w.ruled(w.founder, w.serverChain, r), "a record signed by the founder key must not include an admission chain"},
 	} {

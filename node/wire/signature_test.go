@@ -52,17 +52,17 @@ func TestSignatureRefusals(t *testing.T) {
 	broken.Payload[9]++
 	other := testutil.Must(w.server.Seal(pki.DomainSignature, pki.NetworkID{1}, statement(3).AppendBinary(nil)))
 	for want, e := range map[string]*gossippb.Envelope{
-		"invalid signature": broken,
-		"mean[1] is NaN":    lie(func(s *signature.Statement) { s.Mean[1] = float32(math.NaN()) }),
-		"mean[0] is +Inf":   lie(func(s *signature.Statement) { s.Mean[0] = float32(math.Inf(1)) }),
-		"10000 dimensions are over the bound of 4096": lie(func(s *signature.Statement) { s.Dimension = 10_000 }),
-		"histogram[2] is -1":                          lie(func(s *signature.Statement) { s.Histogram[2] = -1 }),
-		"a mean of 2 coordinates where 3":             lie(func(s *signature.Statement) { s.Mean = s.Mean[:2] }),
-		"incarnation or version 0":                    lie(func(s *signature.Statement) { s.Version = 0 }),
-		"a mean or a histogram of no samples":         lie(func(s *signature.Statement) { s.Count = 0 }),
-		"signature is 0 bytes long":                   {Key: bytesOf(w.server.Key())},
-		"payload is too large: 6145 bytes":            {Key: bytesOf(w.server.Key()), Payload: make([]byte, pki.MaxPayload+1)},
-		"cut short":                                   w.sealSignature(nil),
+		"invalid signature":                                           broken,
+		"mean[1] is NaN":                                              lie(func(s *signature.Statement) { s.Mean[1] = float32(math.NaN()) }),
+		"mean[0] is +Inf":                                             lie(func(s *signature.Statement) { s.Mean[0] = float32(math.Inf(1)) }),
+		"10000 dimensions exceed the limit of 4096":                   lie(func(s *signature.Statement) { s.Dimension = 10_000 }),
+		"histogram[2] is -1":                                          lie(func(s *signature.Statement) { s.Histogram[2] = -1 }),
+		"mean has 2 coordinates, expected 3":                          lie(func(s *signature.Statement) { s.Mean = s.Mean[:2] }),
+		"incarnation and version must be at least 1":                  lie(func(s *signature.Statement) { s.Version = 0 }),
+		"mean and histogram must be empty when the sample count is 0": lie(func(s *signature.Statement) { s.Count = 0 }),
+		"signature is 0 bytes long":                                   {Key: bytesOf(w.server.Key())},
+		"payload is too large: 6145 bytes":                            {Key: bytesOf(w.server.Key()), Payload: make([]byte, pki.MaxPayload+1)},
+		"truncated input":                                             w.sealSignature(nil),
 	} {
 		check := func(m gossip.Message, err error) {
 			t.Helper()

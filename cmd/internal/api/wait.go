@@ -150,7 +150,7 @@ func outcomeLine(o outcome, widest int) string {
 	line := fmt.Sprintf("%-*s  %-3s  observed: %s", widest, o.Condition, cli.YesNo(o.Met), o.Seen)
 	who := o.Who[:min(len(o.Who), cli.MaxNamed)]
 	if len(who) > 0 {
-		line += ": " + strings.Join(who, ", ")
+		line += "; details: " + strings.Join(who, ", ")
 	}
 	if more := len(o.Who) - len(who); more > 0 {
 		line += fmt.Sprintf(" and %d more", more)

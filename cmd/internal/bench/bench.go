@@ -27,8 +27,8 @@ func NewCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "bench",
 		Short: "Measure the traffic, CPU and memory usage of a node",
-		Long: `Start a temporary network of g2g processes on the loopback interface and measure the resources that
-each node uses. This command requires Linux.
+		Long: `Starts a temporary network of g2g processes on the loopback interface and measures the resources
+that each node uses. This command requires Linux.
 
 All nodes join the network in advance and then start together. The report shows how long the network
 takes to converge, meaning that every node lists all others as alive, and then the average usage per

@@ -28,8 +28,8 @@ func benchDetectCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "detect",
 		Short: "Measure how quickly node failures are detected",
-		Long: `Start a temporary network of g2g processes on the loopback interface, inject faults, and measure how
-long the other nodes take to detect them. This command requires Linux.
+		Long: `Starts a temporary network of g2g processes on the loopback interface, injects faults, and measures
+how long the other nodes take to detect them. This command requires Linux.
 
 Select faults with --faults:
 

@@ -44,17 +44,17 @@ var demoActs = []demoAct{
 
 // demoActHelp holds the first help paragraph of each subcommand, by verb.
 var demoActHelp = map[string]string{
-	"stop": `Stop a node in a running demo. The node leaves gracefully, so its peers show it as left rather than
+	"stop": `Stops a node in a running demo. The node leaves gracefully, so its peers show it as left rather than
 dead. Use "g2g demo restart" to start it again.`,
-	"stall": `Simulate a hung node in a running demo. The node keeps responding to its peers but stops producing
+	"stall": `Simulates a hung node in a running demo. The node keeps responding to its peers but stops producing
 heartbeats. Use "g2g demo heal" to resume the heartbeats.`,
-	"cut": `Simulate a network partition in a running demo by blocking all traffic to and from a node. If you
+	"cut": `Simulates a network partition in a running demo by blocking all traffic to and from a node. If you
 specify a region or "all", only traffic between regions is blocked, and nodes in the same region can
 still reach each other. Use "g2g demo heal" to end the partition.`,
-	"heal": `Undo "g2g demo stall" and "g2g demo cut" in a running demo. To reconnect a partitioned region,
+	"heal": `Undoes "g2g demo stall" and "g2g demo cut" in a running demo. To reconnect a partitioned region,
 specify the region or "all" rather than one of its nodes.`,
-	"restart": `Restart a node in a running demo, or start a node that was stopped with "g2g demo stop".`,
-	"rotate": `Rotate the TLS certificate of a node in a running demo. This is equivalent to running "g2g cert
+	"restart": `Restarts a node in a running demo, or starts a node that was stopped with "g2g demo stop".`,
+	"rotate": `Rotates the TLS certificate of a node in a running demo. This is equivalent to running "g2g cert
 rotate" on that node.`,
 }
 

@@ -31,7 +31,7 @@ func NewCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "demo",
 		Short: "Run a local demo network in a single process",
-		Long: `Run a network of real nodes in a single process, connected over the loopback interface. Once every
+		Long: `Runs a network of real nodes in a single process, connected over the loopback interface. Once every
 node lists all others as alive, the demo opens the dashboard for the first node. Quitting the
 dashboard stops all nodes.
 

@@ -35,7 +35,7 @@ func NewCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "doctor",
 		Short: "Diagnose problems with a node and suggest fixes",
-		Long: `Check a node for common problems and suggest how to fix them.
+		Long: `Checks a node for common problems and suggests how to fix them.
 
 The checks cover the data directory, the configuration and the system clock. If the node is running,
 they also cover its ports, certificate, membership, advertised addresses, connections to peers and

@@ -210,7 +210,7 @@ func (d *doctor) bound(ctx context.Context, s api.StatusView) {
 		d.ok("ports", "a client-mode node does not listen on any ports")
 		return
 	}
-	for _, l := range []struct{ what, at string }{{"gossip", s.GossipAddress}, {"register", s.RegisterAddress}} {
+	for _, l := range []struct{ what, at string }{{"gossip", s.GossipAddress}, {"registration", s.RegisterAddress}} {
 		conn, err := (&net.Dialer{Timeout: time.Second}).DialContext(ctx, "tcp", l.at)
 		if err != nil {
 			d.problem("ports", "check this machine's firewall rules and the node's log", "%s: %v", l.what, err)

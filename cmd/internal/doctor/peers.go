@@ -43,7 +43,8 @@ func (d *doctor) addresses(ctx context.Context, s api.StatusView) {
 	case 0:
 		d.problem("addresses", hint, "the node does not advertise any address")
 	case kinds["loopback"]:
-		d.warn("addresses", hint, "only nodes on this machine can reach %s", all)
+		d.warn("addresses", "if gossip.listen is a loopback address, change it and restart the node; otherwise "+hint,
+			"only nodes on this machine can reach %s", all)
 	case kinds["private"] + kinds["loopback"]:
 		d.found = append(d.found,
 			Finding{LevelOK, "addresses", all + " (private)", "to accept peers from outside this private network, " + hint})

@@ -28,7 +28,7 @@ func NewCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   Name,
 		Short: "Run a node in the foreground",
-		Long: `Run a node in the foreground, using the identity and configuration in its data directory. Logs are
+		Long: `Runs a node in the foreground, using the identity and configuration in its data directory. Logs are
 written to stderr.
 
 Once the node is a member of a network and its ports are open, it prints one line to stdout. Fields

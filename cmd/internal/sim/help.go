@@ -1,7 +1,7 @@
 package sim
 
 // overviewHelp is the part of the help that precedes the list of built-in scenarios.
-const overviewHelp = `Simulate a network in virtual time. Simulated nodes run the same gossip and failure detection code
+const overviewHelp = `Simulates a network in virtual time. Simulated nodes run the same gossip and failure detection code
 as real nodes, over a model of the network. A given scenario and seed always produce the same
 output.
 
