@@ -10,9 +10,10 @@ import (
 )
 
 const (
-	addressRule = "with an IPv4 address, [IPv6] address or DNS name and a port from 1 to 65535"
-	listenRule  = "host:port, where host is an IPv4 address, [IPv6] address, DNS name or empty (all interfaces) " +
-		"and port is 0 (any free port) to 65535"
+	addressRule = "The host must be an IP address or a DNS name, and the port must be between 1 and 65535. " +
+		"Put IPv6 addresses in brackets"
+	listenRule = "The host must be an IP address or a DNS name; omit it to listen on all interfaces. " +
+		"Put IPv6 addresses in brackets. Port 0 picks a free port"
 )
 
 // checkListen says why text is no address to listen on; empty when it is one.

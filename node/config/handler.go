@@ -42,9 +42,10 @@ const (
 	queryMark      = "query:"
 )
 
-const onRule = "up to 64 tables with the keys event (a list of event kinds, broadcast:NAME or query:NAME, " +
-	"excluding the kinds \"handler\" and \"gap\"), run (a list with an absolute path followed by any " +
-	"arguments), timeout (optional, 1s to 1h, default 30s) and from (optional, a list of node IDs)"
+const onRule = `up to 64 tables. "event" is a list of event kinds, broadcast:NAME entries and query:NAME entries. ` +
+	`The kinds "handler" and "gap" are not allowed. "run" is a list that holds the program's absolute path and ` +
+	`its arguments. "timeout" is optional, ranges from 1s to 1h and defaults to 30s. "from" is an optional list ` +
+	`of node IDs`
 
 // kinds are the events that a program can be run for.
 var kinds = []string{

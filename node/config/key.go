@@ -80,7 +80,7 @@ var table = []Key{
 	},
 	{
 		Path: "services", Flag: "service", Type: Addresses, Live: true, most: MaxServices,
-		Rule: "up to 64 host:port addresses, " + addressRule,
+		Rule: "up to 64 host:port addresses. " + addressRule,
 		Doc: "Seed addresses, such as a DNS name or a load balancer, that always lead to some member. Nodes dial " +
 			"them to discover each other, and every peer keeps a copy of the list. To expose a gRPC service, " +
 			"use [[route]] instead.",
@@ -88,22 +88,22 @@ var table = []Key{
 	},
 	{
 		Path: "tags", Flag: "tag", Type: Tags, Live: true, most: pki.MaxTags,
-		Rule: "up to 64 key=value pairs totaling at most 1024 bytes, where keys are unique and use only a-z, 0-9, " +
-			"'-', '_' and '.', and values contain no commas",
+		Rule: "up to 64 key=value pairs, totaling at most 1024 bytes. Keys must be unique and can contain " +
+			"lowercase letters, digits, hyphens, underscores and dots. Values must not contain commas",
 		Doc: "Labels for this node, such as zone=eu. Use tags to select peers in commands (g2g peers -f " +
 			"tag:zone=eu) and in service calls (pkg.Search?zone=eu). Each node chooses its own tags, so never " +
 			"use them for authorization.",
 		field: func(c *Config) any { return &c.Tags }, check: checkTag, cross: crossTags,
 	},
 	{
-		Path: "gossip.listen", Flag: "listen", Type: Address, Rule: listenRule,
-		Doc: "The listen address of the gossip port, which carries all traffic between members over mTLS. Port 0 " +
-			"picks a free port, which you cannot put in firewall rules or tokens in advance.",
+		Path: "gossip.listen", Flag: "listen", Type: Address, Rule: "host:port. " + listenRule,
+		Doc: "The listen address of the gossip port, which carries all traffic between members over mTLS. Use a " +
+			"fixed port if you need to refer to it in firewall rules.",
 		field: func(c *Config) any { return &c.Gossip.Listen }, check: checkListen,
 	},
 	{
 		Path: "gossip.advertise", Flag: "advertise", Type: Addresses, Live: true, most: MaxAdvertise,
-		Rule: "up to 16 host:port addresses, " + addressRule,
+		Rule: "up to 16 host:port addresses. " + addressRule,
 		Doc: "The addresses at which peers should dial this node's gossip port. Set this if the node is behind " +
 			"NAT or a port mapping. A wrong address delays the peers that try it. By default the node " +
 			"advertises the host's addresses, plus its public address if peers can reach it there.",
@@ -118,10 +118,10 @@ var table = []Key{
 	},
 	{
 		Path: "register.listen", Flag: "register", Type: Address,
-		Rule: listenRule + "; must not conflict with gossip.listen",
+		Rule: "a host:port that does not conflict with gossip.listen. " + listenRule,
 		Doc: "The listen address of the registration port, where new nodes present a token to join. Unlike the " +
-			"gossip port, it serves non-members. Port 0 picks a free port; tokens that contain that port work " +
-			"only until it changes.",
+			"gossip port, it serves non-members. Tokens contain this port, so they can stop working if it " +
+			"changes. For that reason, prefer a fixed port.",
 		field: func(c *Config) any { return &c.Register.Listen }, check: checkListen, cross: crossRegister,
 	},
 	{
@@ -198,11 +198,11 @@ var table = []Key{
 	},
 	{
 		Path: "monitor.listen", Flag: "monitor", Type: Address,
-		Rule: "an empty string (disabled), or " + listenRule + "; must not conflict with another listen address",
-		Doc: "The listen address for metrics and health checks. It serves /metrics for Prometheus, /healthz, " +
-			"/readyz and the gRPC health service, all without TLS. Responses contain no names, addresses or " +
-			"IDs, but anyone who can connect can read the node's status, so use a loopback address or a private " +
-			"network.",
+		Rule: "a host:port that does not conflict with another listen address. " + listenRule,
+		Doc: "The listen address for metrics and health checks. Leave it empty to disable them. It serves " +
+			"/metrics for Prometheus, /healthz, /readyz and the gRPC health service, all without TLS. Responses " +
+			"contain no names, addresses or IDs, but anyone who can connect can read the node's status, so use " +
+			"a loopback address or a private network.",
 		field: func(c *Config) any { return &c.Monitor.Listen }, check: optional(checkListen), cross: crossMonitor,
 	},
 	{

@@ -57,14 +57,15 @@ const (
 	pickMark   = "?" + pickKey + "="
 )
 
-const passageRule = "up to 64 tables with the keys service (a full gRPC service name such as pkg.Service, outside the " +
-	"reserved packages g2g and g2g.*"
+const passageRule = `up to 64 tables. "service" is a full gRPC service name, such as pkg.Service. The packages ` +
+	`g2g and g2g.* are reserved. `
 
 const (
-	routeRule   = passageRule + ", unique among routes) and backend (host:port, " + addressRule + ")"
-	forwardRule = passageRule + ", optionally with tags as in pkg.Service?zone=eu), " +
-		"listen (a unique loopback address such as 127.0.0.1:9100 or [::1]:9100, where port 0 picks a free port) " +
-		"and pick (optional, near or order)"
+	routeRule = passageRule + `Each service can have only one route. "backend" is a host:port address. ` + addressRule
+
+	forwardRule = passageRule + `To select peers by tag, write pkg.Service?zone=eu. "listen" is a loopback address ` +
+		`that no other forward uses, such as 127.0.0.1:9100 or [::1]:9100. Port 0 picks a free port. "pick" is ` +
+		`optional and must be "near" or "order"`
 )
 
 // clean gives the address its one spelling. A forward listens on localhost by its IPv4 address.

@@ -8,10 +8,9 @@ import (
 )
 
 const (
-	wantListen = "; valid values: host:port, where host is an IPv4 address, [IPv6] address, DNS name or empty (all interfaces) " +
-		"and port is 0 (any free port) to 65535"
-	wantRegister = wantListen + "; must not conflict with gossip.listen"
-	wantAddress  = " host:port addresses, with an IPv4 address, [IPv6] address or DNS name and a port from 1 to 65535"
+	wantListen   = "; valid values: host:port. " + listenRule
+	wantRegister = "; valid values: a host:port that does not conflict with gossip.listen. " + listenRule
+	wantAddress  = " host:port addresses. " + addressRule
 	wantName     = "; valid values: 1 to 63 lowercase letters, digits, hyphens or dots, starting and ending with a letter or digit"
 )
 
