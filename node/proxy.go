@@ -144,7 +144,7 @@ func (n *Node) openForwards() error {
 		opened := &forward{node: n, target: targetOf(f), at: l.Addr().String()}
 		opened.Forward = proxy.NewForward(proxy.ForwardConfig{Service: service.Service, Conn: opened.conn})
 		n.local.openedForward(opened)
-		n.tasks.Go(func() { n.served("forward of "+f.Service, opened.Serve(l)) })
+		n.tasks.Go(func() { n.served("forward for "+f.Service, opened.Serve(l)) })
 		n.log.Info("forwarding local port to service", "service", f.Service, "listen", opened.at)
 	}
 	return nil

@@ -60,7 +60,7 @@ func parseAdmission(payload, seal []byte) (Admission, error) {
 //
 //  1. All links have the same network ID, and link i has depth i+1.
 //  2. The founder key signed the first link, and the subject of link i signed link i+1.
-//  3. Every subject except the last is in server mode and is allowed to nominate.
+//  3. Every subject except the last is in server mode and is allowed to admit other nodes.
 //  4. No subject appears twice.
 //  5. The chain has between 1 and [MaxDepth] links.
 //  6. The last link admits a node. Only the second-to-last link may belong to a standing token,
@@ -105,8 +105,8 @@ func (c Chain) Mode() (m Mode) {
 	return m
 }
 
-// MayNominate reports whether the member can admit other nodes. This requires server mode, an
-// admission that permits nominating, and a chain shorter than [MaxDepth].
+// MayNominate reports whether the member can admit other nodes. The member must be in server mode,
+// its admission must grant that permission, and its chain must be shorter than [MaxDepth].
 func (c Chain) MayNominate() bool {
 	return c.Mode() == Server && c.last().MayNominate && c.Depth() < MaxDepth
 }
@@ -248,8 +248,8 @@ func checkPlace(a Admission, above []Admission, network NetworkID, founder Key) 
 	return nil
 }
 
-// AdmitRoot returns a one-link chain in which the founder key admits subject as a server-mode
-// member that may nominate.
+// AdmitRoot returns a chain with a single link, signed by the founder key. The link admits subject
+// as a server-mode member with permission to admit other nodes.
 func AdmitRoot(founder *Identity, genesis Genesis, subject Key, now time.Time) (Chain, error) {
 	if founder.Key() != genesis.Founder {
 		return Chain{}, fmt.Errorf("admit: %s is not the founder key of network %s", founder.ID(), genesis.Network())

@@ -114,7 +114,7 @@ func (n Nomination) Seal(nominator *Identity) (Envelope, error) {
 }
 
 // OpenNomination verifies the envelope's signature, then parses and validates the nomination in it.
-// It does not check that the signer is allowed to nominate.
+// It does not check that the signer is allowed to issue tokens.
 func OpenNomination(e Envelope, network NetworkID) (Nomination, error) {
 	if err := e.Verify(DomainNomination, network); err != nil {
 		return Nomination{}, fmt.Errorf("parse nomination: %w", err)
