@@ -92,7 +92,7 @@ func document() string {
 	b.WriteString(strings.ReplaceAll(docsReference, "~", "`"))
 	for _, k := range Keys() {
 		fmt.Fprintf(&b, "\n### `%s`\n\n%s\n", k.Path, wrap("", markdown(k.Doc), 120))
-		b.WriteString("-" + wrap("  ", "Valid values: "+markdown(k.Rule), 120)[1:])
+		b.WriteString("-" + wrap("  ", "Valid values: "+markdown(k.Rule)+".", 120)[1:])
 		if k.Unit != "" {
 			fmt.Fprintf(&b, "- Units: %s\n", k.Unit)
 		}

@@ -239,8 +239,8 @@ var table = []Key{
 		Doc: "Handlers: programs that g2g serve runs in response to an event, a broadcast or a query. A handler " +
 			"runs as the same user as the node, without a shell. It receives the details on standard input and " +
 			"in the SERF_* and G2G_EVENT* environment variables. Names, tags and payloads come from other " +
-			"members, so always quote them in scripts. G2G_ON accepts comma-separated entries such as " +
-			"dead=/path/to/script.",
+			"members, so always quote them in scripts. Query handlers use the query's deadline instead of " +
+			"their own timeout. G2G_ON accepts comma-separated entries such as dead=/path/to/script.",
 		field: func(c *Config) any { return &c.On }, check: checkHandler, cross: crossHandlers,
 	},
 }

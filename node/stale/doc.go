@@ -5,7 +5,7 @@
 // standard deviations. That rule fails in four ways:
 //
 //   - With few peers. The largest of n ages is at most sqrt(n-1) standard deviations above the
-//     mean, so no failure is ever detected among five or fewer peers.
+//     mean, so no failure is ever detected among five or fewer nodes, including the observer.
 //   - With simultaneous failures. If k of n peers fail together, their ages are sqrt((n-k)/k)
 //     standard deviations above the mean, so the loss of a fifth of the network goes undetected.
 //   - With healthy peers. If ages are exponentially distributed, about 5% exceed the threshold at
