@@ -75,8 +75,8 @@ func (n *Node) snapshot(ctx context.Context) (s gossip.Snapshot, err error) {
 // and its public record. The defaults match "g2g nominate": the token admits one node in server
 // mode and expires after 30 minutes.
 //
-// A standing token cannot be restricted, so Nominate returns [ErrInvalid] if a request for one sets
-// For, or sets Uses to anything other than the default.
+// A standing (reusable) token cannot be limited to one node or to a number of uses. If req.Standing
+// is set, req.For and req.Uses must keep their default values, or Nominate returns [ErrInvalid].
 func (n *Node) Nominate(ctx context.Context, req gossip.NominateRequest) (token pki.Token, nomination pki.Nomination, err error) {
 	if req.Standing && (req.Uses > 1 || !req.For.IsZero()) {
 		return token, nomination, fmt.Errorf(
@@ -104,12 +104,13 @@ func (n *Node) Nominate(ctx context.Context, req gossip.NominateRequest) (token 
 	return token, nomination, nil
 }
 
-// ErrNoService is returned by [Node.RemoveService] if the address was not added with
-// [Node.AddService].
+// ErrNoService is returned by [Node.RemoveService] if the seed address is not one that was added
+// with [Node.AddService].
 var ErrNoService = errors.New("not a seed address that was added to this node at run time")
 
-// Services returns the seed addresses of this node and those that its peers advertise. To find the
-// peers that serve a gRPC service, use [Node.Serving].
+// Services returns seed addresses, which nodes dial to discover each other. The list includes both
+// the seed addresses of this node and those that its peers advertise. To find the peers that serve
+// a gRPC service, use [Node.Serving].
 func (n *Node) Services(ctx context.Context) (list []gossip.Service, err error) {
 	if _, err := n.membership(); err != nil {
 		return nil, fmt.Errorf("list seed addresses: %w", err)

@@ -111,7 +111,7 @@ type Nomination = pki.Nomination
 //	For        ID            // the only node that can use it; default any node
 //	Label      string        // description shown in token listings
 //	NoNominate bool          // prevent nodes that join with it from issuing tokens
-//	Addresses  []string      // registration addresses to include; default this node's
+//	Addresses  []string      // registration addresses for the token; default this node's own
 //	Standing   bool          // issue a reusable token that works while this node is offline
 //
 // A standing token admits any number of nodes, and those nodes cannot issue tokens. Leave Uses and
@@ -133,7 +133,7 @@ type NominateRequest = gossip.NominateRequest
 // Service is an alias for [gossip.Service] and has these fields:
 //
 //	Address string    // host:port
-//	Origin  string    // "config", "added", or "peers" if only peers advertise it
+//	Origin  string    // "config", "added" (by Node.AddService) or "peers" (only peers advertise it)
 //	At      time.Time // when the address was last dialed; zero if never
 //	Last    ID        // the node that answered the last attempt
 //	Self    bool      // whether the last attempt reached this node itself
@@ -147,7 +147,7 @@ type Service = gossip.Service
 //
 //	Name     string            // name of the handler to run; defaults to the built-in "who"
 //	Question []byte            // payload for the handler, at most 64 KiB
-//	Fanout   int               // peers that each node forwards to; default 3, at most 16
+//	Fanout   int               // how many peers each node forwards to; default 3, at most 16
 //	Budget   time.Duration     // how long to wait for answers; default 2 s, at most 30 s
 //	Links    bool              // include each node's connections in its answer
 //	Tags     map[string]string // tags that a node must have in order to answer
@@ -177,8 +177,9 @@ type Query = fanout.Query
 //	})
 type QueryHandler = fanout.Handler
 
-// An Answer is one node's reply to a [Query]. Its origin is authenticated only if this node queried
-// that node directly. Other answers are relayed by peers and are not verified.
+// An Answer is one node's reply to a [Query]. The identity of the answering node is authenticated
+// only if the local node queried it directly. Other answers are relayed by peers and are not
+// verified.
 //
 // Answer is an alias for [fanout.Answer] and has these fields:
 //
@@ -188,19 +189,19 @@ type QueryHandler = fanout.Handler
 //	Elapsed time.Duration // estimated time from the start of the query to this answer
 //	Body    []byte        // the handler's result
 //	Error   string        // the handler's error message; empty on success
-//	Unknown bool          // the node has no matching handler; occurs only with Query.Links
+//	Unknown bool          // true if the node has no such handler (only with Query.Links)
 //	Links   []fanout.Link // the node's connections, if Query.Links was set
 type Answer = fanout.Answer
 
 // Answers is the result of [Node.Query]. It is an alias for [fanout.Result] and has these fields:
 //
-//	Answers []Answer // sorted by hops, then by time; the local answer comes first
-//	LeftOut int      // answers dropped because of size limits
-//	Asked   int      // peers that this node queried directly
-//	Seen    int      // queried peers that had already received the query
-//	Failed  int      // queried peers that failed or timed out
-//	Instead int      // peers queried as a fallback after a duplicate, failure or delay
-//	Short   int      // older peers skipped because the payload exceeds their 4 KiB limit
+//	Answers []Answer // sorted by Hops, then by Elapsed; the local answer comes first
+//	LeftOut int      // number of answers dropped because of size limits
+//	Asked   int      // number of peers that this node queried directly
+//	Seen    int      // number of queried peers that had already received the query
+//	Failed  int      // number of queried peers that failed or timed out
+//	Instead int      // number of peers queried as a fallback after a duplicate, failure or delay
+//	Short   int      // number of peers skipped because their older version limits payloads to 4 KiB
 //
 // The peer counts cover only this node's direct requests, so they do not show whether every member
 // answered. Combine the answers with [fanout.Merge], or read each [Answer] in turn:
@@ -265,8 +266,8 @@ type Loaded = admin.Loaded
 // Rotated is the result of [Node.Rotate]. It is an alias for [admin.Rotated] and has these fields:
 //
 //	Leaf      pki.LeafClaims // the new certificate
-//	MinEpoch  uint64         // lowest epoch that peers still accept; set only when revoking
-//	Redialled int            // peers reconnected with the new certificate before revoking
+//	MinEpoch  uint64         // lowest certificate epoch that peers accept; set only when revoking
+//	Redialled int            // number of peers that the node reconnected to before revoking
 type Rotated = admin.Rotated
 
 // A Signature is a data signature, as returned by [Node.ShowSignature]. It is a statistical summary
@@ -309,12 +310,22 @@ const (
 
 // Values of Peer.State.
 const (
-	StateAlive = "alive" // the peer's heartbeats arrive on time
-	StateLate  = "late"  // the peer exceeded the failure threshold and is not in the query order
-	StateDead  = "dead"  // the peer's failure was confirmed
-	StateLeft  = "left"  // the peer shut down gracefully
+	// StateAlive means that the peer's heartbeats are arriving on time.
+	StateAlive = "alive"
 
-	StateEvicted = "evicted" // the peer lost its membership; it stays listed while it keeps calling
+	// StateLate means that the peer is suspected to have failed, because its latest heartbeat is
+	// older than the failure threshold. A late peer is left out of the query order.
+	StateLate = "late"
+
+	// StateDead means that the peer's failure has been confirmed.
+	StateDead = "dead"
+
+	// StateLeft means that the peer shut down gracefully.
+	StateLeft = "left"
+
+	// StateEvicted means that the peer has lost its membership. The peer remains listed for as long
+	// as it keeps trying to call this node.
+	StateEvicted = "evicted"
 )
 
 // DefaultConfig returns the default settings. The node is named after its host and listens on all

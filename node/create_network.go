@@ -18,12 +18,13 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// FirstTokenLife is the lifetime of the tokens that [Found] issues, and the default for
-// [Node.Nominate].
+// FirstTokenLife is the lifetime of the tokens that [Found] issues when it creates a network. It is
+// also the default lifetime of a token issued by [Node.Nominate].
 const FirstTokenLife = 30 * time.Minute
 
-// Founded describes a network created by [Found]. The tokens are empty if the registration address
-// is unknown until the node runs, for example because it listens on port 0.
+// Founded describes a network created by [Found]. ServerToken and ClientToken are empty if the
+// node's registration address will not be known until the node runs, for example because the
+// configured port is 0.
 type Founded struct {
 	ID          string        // the first node's ID
 	Network     string        // the network ID
@@ -35,8 +36,9 @@ type Founded struct {
 }
 
 // Found creates a network and initializes dir as the data directory of its first node, like "g2g
-// init". It writes the identity key, founder key, configuration, genesis record and the node's own
-// admission. If network is empty, the network is named after the node.
+// init". It writes the node's identity key, configuration and admission (its proof of membership),
+// as well as the network's founder key and genesis record. If network is empty, the network is
+// named after the node.
 //
 // Found returns [ErrHasNetwork] if dir already belongs to a network. If an earlier attempt was
 // interrupted, Found completes it with the existing keys.
@@ -159,8 +161,8 @@ func firstAddresses(cfg config.Config) []string {
 }
 
 // LeaveNetwork detaches a stopped node from its network so that it can join another. It moves the
-// genesis record, admission, founder key and nominations to an archive inside dir, and returns the
-// files that it created. The node keeps its identity.
+// genesis record, the node's admission, the founder key and the token records (nominations) to an
+// archive inside dir, and returns the paths of the files it created. The node keeps its identity.
 func LeaveNetwork(dir string) ([]string, error) {
 	d, err := store.Open(dir)
 	if err != nil {

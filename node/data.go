@@ -12,26 +12,27 @@ import (
 	"github.com/g2g-net/g2g/node/store"
 )
 
-// LoadData adds samples to the node's data. The samples then replicate to other members, unless
-// data.rate is 0, the node is in client mode or signature.source is "application".
+// LoadData adds samples to the node's data. The samples then replicate to other members. They do
+// not replicate if data.rate is 0, if the node is in client mode, or if signature.source is
+// "application".
 //
-// LoadData calls next for batches of samples until next returns more == false; that final batch is
-// loaded too. The load is atomic: if next fails or panics, or a sample is invalid, nothing is
-// changed.
+// LoadData calls next repeatedly to get batches of samples. It stops after loading the batch for
+// which next returns more == false. The load is atomic: nothing changes if next returns an error,
+// if next panics, or if a sample is invalid.
 func (n *Node) LoadData(ctx context.Context, next func() (samples [][]float32, more bool, err error)) (admin.Loaded, error) {
 	return n.load(ctx, (*store.Samples).Begin, next)
 }
 
-// ReplaceData is like [Node.LoadData] but also deletes the samples previously loaded on this node
-// that are not in the new data.
+// ReplaceData is like [Node.LoadData] but also deletes old samples. A sample is deleted if it was
+// loaded on this node earlier and is not part of the new data.
 func (n *Node) ReplaceData(ctx context.Context, next func() (samples [][]float32, more bool, err error)) (admin.Loaded, error) {
 	return n.load(ctx, func(s *store.Samples) (*store.Load, error) { return s.Replace(time.Now()) }, next)
 }
 
 // ClearData deletes samples and returns how many it deleted. If received is false, it deletes the
 // samples that were loaded on this node, and the deletion replicates to peers. If received is true,
-// it deletes the local copies of samples received from peers, which the node fetches again if peers
-// still offer them.
+// it deletes the local copies of samples received from peers. The node fetches those samples again
+// if peers still offer them.
 func (n *Node) ClearData(_ context.Context, received bool) (removed int, err error) {
 	if n.life.over() {
 		return 0, ErrStopped

@@ -10,7 +10,7 @@ import (
 	"github.com/g2g-net/g2g/node/store"
 )
 
-// ErrNoRoom is returned when an operation must be saved to disk but the data directory is full or
+// ErrNoRoom is returned when an operation needs to write to disk, but the data directory is full or
 // read-only.
 var ErrNoRoom = store.ErrNoRoom
 

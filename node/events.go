@@ -28,17 +28,26 @@ type Event struct {
 	Broadcast string
 	Payload   []byte
 
-	// Number orders the broadcasts of one sender, which can arrive out of order. It increases with
-	// each broadcast unless the sender's clock is set back.
+	// Number is the sequence number of a broadcast. Use it to sort the broadcasts from one sender,
+	// because they can arrive out of order. It increases with each broadcast unless the sender's
+	// clock is set back.
 	Number uint64
 }
 
 // Common values of Event.Kind. See docs/monitoring.md for the full list.
 const (
-	EventAlive = string(gossip.KindAlive) // a peer was discovered or has recovered
-	EventLate  = string(gossip.KindLate)  // a peer exceeded the failure threshold
-	EventDead  = string(gossip.KindDead)  // a peer's failure was confirmed
-	EventLeft  = string(gossip.KindLeft)  // a peer left gracefully
+	// EventAlive means that a peer was discovered or has recovered.
+	EventAlive = string(gossip.KindAlive)
+
+	// EventLate means that a peer is suspected to have failed, because its latest heartbeat is
+	// older than the failure threshold.
+	EventLate = string(gossip.KindLate)
+
+	// EventDead means that a peer's failure was confirmed.
+	EventDead = string(gossip.KindDead)
+
+	// EventLeft means that a peer shut down gracefully.
+	EventLeft = string(gossip.KindLeft)
 
 	// EventGap means that events were dropped because the reader fell behind. Call [Node.Peers] to
 	// get the current state.
@@ -118,9 +127,11 @@ func (n *Node) EventsAfter(ctx context.Context, sequence uint64) iter.Seq[Event]
 	}
 }
 
-// HandlerFailed reports that an event handler failed. It emits an [EventHandler] warning and logs
-// it, with more as additional key-value pairs in the style of [slog.Logger.Log]. Reports are rate
-// limited, and the next report includes the number that were suppressed.
+// HandlerFailed reports that an event handler failed. It emits and logs a warning event of kind
+// [EventHandler]. The more argument holds additional key-value pairs for the log entry, as in
+// [slog.Logger.Log].
+//
+// Reports are rate limited. If some are suppressed, the next report says how many.
 func (n *Node) HandlerFailed(detail string, more ...any) {
 	n.events.tell(gossip.Notice{Kind: gossip.KindHandler, Severity: gossip.Warning, Detail: detail}, more...)
 }

@@ -15,16 +15,17 @@ import (
 // Evict revokes the membership of a node and of every node that joined through it. [Node.Vouch]
 // undoes an eviction.
 //
-// A node can evict only its own descendants. If it lacks the authority, Evict returns an error that
-// wraps [gossip.ErrNotAbove]. If this node does not know the ID, Evict records the eviction and
-// returns nil, but the eviction takes effect only if the ID belongs to a descendant.
+// A node can evict only its own descendants, which are the nodes that joined with a token issued by
+// it or by another of its descendants. For any other member, Evict returns an error that wraps
+// [gossip.ErrNotAbove]. If this node does not know the ID, Evict records the eviction and returns
+// nil, but the eviction takes effect only if the ID belongs to a descendant.
 func (n *Node) Evict(ctx context.Context, id pki.ID, reason string) error {
 	_, err := doors{n}.Rule(ctx, admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: id, Reason: reason}})
 	return err
 }
 
 // Vouch reinstates an evicted member. Call it on the node that evicted the member, or on one of
-// that node's ancestors.
+// that node's ancestors (the nodes that come before it in its admission chain).
 func (n *Node) Vouch(ctx context.Context, id pki.ID) error {
 	_, err := doors{n}.Rule(ctx, admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: id, Vouch: true}})
 	return err

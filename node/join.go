@@ -36,9 +36,9 @@ const JoinTimeout = 90 * time.Second
 // crowdedPause is how long a joiner waits, half of it more or less, where too many join at once.
 const crowdedPause = time.Second
 
-// Join joins the network for which token was issued. It connects to the registration address at, or
-// to the token's addresses if at is empty. The node must be running. It is safe to retry with a
-// token that this same node has already used.
+// Join joins the network for which token was issued. The at argument is the registration address
+// (host:port) to connect to. If it is empty, Join uses the addresses in the token. The node must be
+// running. It is safe to retry with a token that this same node has already used.
 //
 // Join returns [ErrHasNetwork] if the node already belongs to a network, [ErrRefused] if the token
 // is rejected, and [ErrUnreachable] if no member responds.

@@ -102,10 +102,10 @@ func (l *life) over() bool {
 	}
 }
 
-// Run runs the node until ctx is done, [Node.Close] or [Node.Leave] is called, or a fatal error
-// occurs. On a graceful shutdown, the node notifies its peers and waits up to stop.timeout for
-// in-flight gRPC calls to finish. Run returns after the node's goroutines have exited and the data
-// directory is closed.
+// Run runs the node and blocks until it stops. The node stops when ctx is done, when [Node.Close]
+// or [Node.Leave] is called, or when a fatal error occurs. On a graceful shutdown, the node
+// notifies its peers and waits up to stop.timeout for in-flight gRPC calls to finish. Run returns
+// after the node's goroutines have exited and the data directory is closed.
 //
 // A node can run only once. Further calls return [ErrRunning] or [ErrStopped].
 func (n *Node) Run(ctx context.Context) error {

@@ -61,14 +61,34 @@ import (
 // Errors returned by this package, usually wrapped. Test for them with [errors.Is]. Unless
 // documented otherwise, an operation that fails with one of these errors has changed nothing.
 var (
-	ErrFolderBusy  = store.ErrBusy        // another process has locked the data directory
-	ErrNoNetwork   = admin.ErrNoNetwork   // the node has not joined a network
-	ErrHasNetwork  = admin.ErrHasNetwork  // the node already belongs to a network
-	ErrRefused     = admin.ErrRefused     // an acceptor or nominator rejected the request
-	ErrUnreachable = admin.ErrUnreachable // no address of the token or peer responded
-	ErrInvalid     = admin.ErrInvalid     // the caller passed an invalid argument
-	ErrNoToken     = tokens.ErrNoToken    // Revoke found no matching token issued by this node
-	ErrBusy        = admin.ErrBusy        // the node is overloaded; retry later
+	// ErrFolderBusy means that another process has locked the data directory.
+	ErrFolderBusy = store.ErrBusy
+
+	// ErrNoNetwork means that the node has not joined a network.
+	ErrNoNetwork = admin.ErrNoNetwork
+
+	// ErrHasNetwork means that the node already belongs to a network.
+	ErrHasNetwork = admin.ErrHasNetwork
+
+	// ErrRefused means that a request to join or to issue a token was rejected. A join can be
+	// rejected by the member that the node connected to, or by the member that issued the token.
+	ErrRefused = admin.ErrRefused
+
+	// ErrUnreachable means that the node could not reach another node. [Node.Join] returns it if
+	// none of the registration addresses responds, and [Node.Ping] returns it if the peer does not
+	// respond.
+	ErrUnreachable = admin.ErrUnreachable
+
+	// ErrInvalid means that the caller passed an invalid argument.
+	ErrInvalid = admin.ErrInvalid
+
+	// ErrNoToken means that the ID passed to [Node.Revoke] does not match exactly one of the tokens
+	// that this node issued.
+	ErrNoToken = tokens.ErrNoToken
+
+	// ErrBusy means that the node is overloaded or has reached a rate limit. Retry the operation
+	// later.
+	ErrBusy = admin.ErrBusy
 )
 
 // errFull is a request for which the inbox has no place.
@@ -124,21 +144,26 @@ type Options struct {
 	// The protobuf packages g2g and g2g.* are reserved. A client-mode node opens no ports and
 	// therefore serves no calls.
 	//
-	// Connections are closed after one sixth of leaf.life, plus a grace period of one twenty-fourth
-	// of leaf.life (at most 10 minutes). Calls still in flight then fail. Clients must therefore
-	// reopen long-lived streams, and a unary call that takes longer than the grace period may be
-	// interrupted. Messages are limited to 4 MiB and a call's headers to 8 KiB.
+	// A connection has a maximum age of one sixth of the certificate lifetime (leaf.life). Calls in
+	// flight then have a grace period to finish, after which the connection closes and they fail.
+	// The grace period is one twenty-fourth of leaf.life, but at most 10 minutes. Clients must
+	// therefore reopen long-lived streams, and a unary call that takes longer than the grace period
+	// may be interrupted.
+	//
+	// Messages are limited to 4 MiB and a call's headers to 8 KiB.
 	Services func(grpc.ServiceRegistrar)
 
 	// UnaryInterceptors and StreamInterceptors wrap the methods registered by Services. The first
 	// interceptor is the outermost. They run after the caller has been authenticated, so they can
-	// use [CallerFrom]. They do not apply to g2g's own methods or to routed calls, which are
-	// proxied as raw bytes and must be checked by their backend.
+	// use [CallerFrom]. They do not apply to g2g's own methods. Nor do they apply to calls that the
+	// node proxies to a backend in Config.Routes. Those calls are passed on as raw bytes, so the
+	// backend must check them itself.
 	UnaryInterceptors  []grpc.UnaryServerInterceptor
 	StreamInterceptors []grpc.StreamServerInterceptor
 
-	// Items is the application data to replicate with peers whose data signatures differ from this
-	// node's. It is ignored unless signature.source is "application".
+	// Items gives the node access to the application's data for replication. The node exchanges
+	// items with peers whose data signatures differ from its own. Items is ignored unless
+	// signature.source is "application".
 	Items Items
 
 	// Version is the program version that "g2g status" shows. It defaults to the package variable
@@ -151,9 +176,9 @@ type Options struct {
 	// belong to a network. Token and Found are mutually exclusive.
 	Token string
 
-	// Renew returns the latest standing token. A node that joined with a standing token calls Renew
-	// periodically during the last third of its membership, and uses the result to extend the
-	// membership.
+	// Renew returns the latest standing (reusable) token. A node that joined with a standing token
+	// calls Renew periodically during the last third of its membership, and uses the result to
+	// extend the membership.
 	Renew func() (string, error)
 
 	// At is the registration address (host:port) of the member to join through. It overrides the
@@ -163,8 +188,8 @@ type Options struct {
 	// Found is the name of a network to create if the node does not yet belong to one.
 	Found string
 
-	// Unjoined lets Start succeed without a network. The node then waits for "g2g join" or a call
-	// to [Node.Join].
+	// Unjoined lets Start succeed even if the node does not belong to a network. The node then
+	// waits for "g2g join" or a call to [Node.Join].
 	Unjoined bool
 
 	// Setup is called before the node starts serving. Use it to pass the node to your service
@@ -327,8 +352,8 @@ func (n doors) Leaf() *pki.Leaf { return n.leaf.Load() }
 // Trust is what leaves are judged by now.
 func (n doors) Trust() *pki.Trust { return n.trust.Load() }
 
-// Ready returns a channel that is closed once the node is running. By then its admin socket is open
-// and, if the node is a member, so are its ports.
+// Ready returns a channel that is closed once the node is running. At that point, the admin socket
+// is open. If the node is a member of a network, its ports are open too.
 func (n *Node) Ready() <-chan struct{} { return n.life.ready }
 
 // Entered returns a channel that is closed once the node is a member of a network and has opened
@@ -343,7 +368,7 @@ type Info struct {
 	Register string   // bound address of the registration port; empty if not listening
 	Admin    string   // path of the admin socket; empty if disabled
 	Member   bool     // whether the node has joined a network
-	Forwards []string // bound addresses of the forwards, in configuration order
+	Forwards []string // bound address of each proxy port in Config.Forwards, in the same order
 }
 
 // Info returns the node's identity and the addresses that it is listening on.

@@ -16,7 +16,7 @@ import (
 //
 //	ID         ID                // the peer's ID
 //	Name       string            // the peer's name
-//	Group      string            // letter of its latency group; empty if not measured
+//	Group      string            // its latency group ("A" is the nearest); empty if not measured
 //	GroupLabel float64           // the group's RTT, in milliseconds
 //	Rank       int               // index of the group (0 is the farthest), or order.Unmeasured
 //	Addresses  []string          // addresses of its gossip port
@@ -25,8 +25,9 @@ import (
 //	Features   uint32            // optional protocol features that it supports
 //	Tags       map[string]string // its tags
 //
-// The embedded latency.Estimate adds the RTT statistics Distance (the 20th percentile), Median, P99
-// and Spread, and the number of measurements N.
+// Place also embeds latency.Estimate, which describes the RTT to the peer. Its fields are the
+// statistics Distance (the 20th percentile), Median, P99 and Spread. N is the number of
+// measurements behind them.
 type Place = gossip.Place
 
 // queryOrder is one order that was published, with the parts of it that somebody asked for. It is immutable but for these.
@@ -96,24 +97,24 @@ func (o *publishedOrder) replace(now time.Time, places []Place) {
 	close(o.now.Swap(newQueryOrder(places)).replaced)
 }
 
-// Order returns the current virtual query order, which lists each alive and reachable peer once. It
-// alternates between distant and nearby peers, so the first few entries are a diverse sample of the
-// network.
+// Order returns the current virtual query order, which is the order in which this node queries its
+// peers. Each peer that is alive and reachable appears once. The order alternates between distant
+// and nearby peers, so the first few entries are a diverse sample of the network.
 //
 // The order is rebuilt at the interval set by order.rebuild, and within 200 ms of a peer being
 // added or removed. Order is cheap to call. Callers must not modify the result.
 func (n *Node) Order() []Place { return n.order.now.Load().places }
 
-// Serving returns the virtual query order of the peers that advertise a gRPC service. Like
-// [Node.Order], it alternates between distant and nearby peers. The argument is the full service
-// name, optionally followed by tags that the peers must have, as in "pkg.Search?zone=eu".
+// Serving returns the peers that advertise a gRPC service, in virtual query order. As with
+// [Node.Order], the list alternates between distant and nearby peers. The argument is the full
+// service name, optionally followed by tags that the peers must have, as in "pkg.Search?zone=eu".
 //
 // The result is cached until the order changes. Callers must not modify it.
 func (n *Node) Serving(service string) []Place { return n.order.now.Load().of(service) }
 
 // Near returns the same peers as [Node.Serving], sorted by latency group with the nearest first.
-// Peers whose RTT has not been measured come last. This is the order of preference of
-// [Node.NewClient], which spreads calls over a few peers in the first available group.
+// Peers whose RTT has not been measured come last. A connection from [Node.NewClient] prefers peers
+// in this order, and spreads its calls over a few peers in the first available group.
 func (n *Node) Near(service string) []Place {
 	return order.Nearest(n.Serving(service), func(p Place) int { return p.Rank })
 }

@@ -90,8 +90,9 @@ func (n *Node) Peers(ctx context.Context) ([]Peer, error) {
 }
 
 // A Client holds the connection state and call statistics of one peer in the node's connection
-// pool, as returned by [Node.Clients]. The counts include g2g's own calls and start when the peer
-// enters the pool. Client is an alias for [transport.Client] and has these fields:
+// pool, as returned by [Node.Clients]. Counting starts when the peer is added to the pool, and
+// includes the calls that g2g itself makes. Client is an alias for [transport.Client] and has these
+// fields:
 //
 //	ID        ID                 // the peer's ID
 //	Addresses []string           // its addresses, in the order they are tried

@@ -19,17 +19,18 @@ import (
 var ErrSource = errors.New("this node computes its data signature from its own samples; set signature.source to " +
 	config.SourceApplication)
 
-// Publish sets the node's data signature from a mean, histogram and sample count that the
-// application computed, and produces a heartbeat. It returns the heartbeat's sequence number. It
-// fails with [ErrSource] unless signature.source is "application".
+// Publish sets the node's data signature and produces a heartbeat. The data signature is a summary
+// of the application's data that consists of a mean, a histogram and a sample count. Publish
+// returns the heartbeat's sequence number. It fails with [ErrSource] unless signature.source is
+// "application".
 //
 // Call Publish once every signature.period, even if the data has not changed. Call it from the code
 // that does the application's work rather than from a separate timer, so that peers can detect when
-// that code hangs. Calls less than 50 ms apart fail.
+// that code hangs. A call fails if it comes less than 50 ms after the previous one.
 //
 // Unless count is 0, mean must not be empty and histogram must have a nonzero bin. For data that is
-// not numeric, derive both from hashes of the items, so that different data has different
-// signatures.
+// not numeric, derive the mean and histogram from hashes of the items, so that different data has
+// different signatures.
 func (n *Node) Publish(ctx context.Context, mean, histogram []float64, count uint64) (sequence uint64, err error) {
 	if n.life.over() {
 		return 0, fmt.Errorf("publish signature: %w", ErrStopped)

@@ -80,9 +80,9 @@ func (n *Node) mint(now time.Time, genesis pki.Genesis, chain pki.Chain, epoch u
 // Rotate replaces the node's TLS certificate immediately.
 //
 // If revoke is true, Rotate also revokes all of the node's earlier certificates, and peers reject
-// them even on established connections. Use this if a certificate's key has leaked. To stay
-// connected, the node first reconnects to the peers in its connection pool with the new
-// certificate.
+// those certificates even on established connections. Use this if a certificate's key has leaked.
+// Before it revokes them, the node uses the new certificate to reconnect to the peers in its
+// connection pool, so that it stays connected.
 func (n *Node) Rotate(ctx context.Context, revoke bool) (admin.Rotated, error) {
 	m, err := n.membership()
 	if err != nil {
@@ -147,11 +147,12 @@ func (n *Node) pingOnce(ctx context.Context, m *member, id pki.ID) (time.Duratio
 	return rtt, m.pool.WithHandshakeError(id, err)
 }
 
-// Ping measures the RTT to a peer count times, and calls tell with the RTT or the error of each
-// attempt. If tell returns an error, Ping stops and returns that error.
+// Ping measures the round-trip time (RTT) to a peer, making count attempts. After each attempt, it
+// passes the RTT or the error to the callback tell. If tell returns an error, Ping stops and
+// returns that error.
 //
-// Ping first makes one unreported call to establish the connection, and returns [ErrUnreachable] if
-// that call fails.
+// Ping first makes one extra call to establish the connection. That call is not reported to tell.
+// If it fails, Ping returns [ErrUnreachable].
 func (n *Node) Ping(ctx context.Context, id pki.ID, count int, tell func(time.Duration, error) error) error {
 	m, err := n.membership()
 	if err != nil {

@@ -39,12 +39,13 @@ func (c carrier) Lend(peer pki.ID, addresses []string, anew func()) (client.Loan
 // "g2g:///pkg.Service?pick=order", each call goes to the first available peer in the query order
 // instead. Calls never go to this node itself. See package [client] for details.
 //
-// Connections to peers are opened on demand in the node's connection pool, and unneeded ones are
-// closed after a minute without calls. If no reachable peer serves the service, calls fail
-// immediately with code Unavailable unless they use [grpc.WaitForReady].
+// Connections to peers are opened on demand and belong to the node's connection pool. A connection
+// that is no longer needed is closed after a minute without calls. If no reachable peer serves the
+// service, calls fail immediately with code Unavailable unless they use [grpc.WaitForReady].
 //
-// The node's own dial options are applied after options and take precedence. A custom service
-// config, for example one with a retry policy, should select [client.Policy] as its load balancer.
+// The node applies its own dial options after the caller's, so the node's take precedence. A custom
+// service config, for example one with a retry policy, should select [client.Policy] as its load
+// balancer.
 func (n *Node) NewClient(target string, options ...grpc.DialOption) (*grpc.ClientConn, error) {
 	if _, err := client.ServiceOf(target); err != nil {
 		return nil, fmt.Errorf("new client: %w", err)

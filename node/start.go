@@ -91,8 +91,8 @@ func (n *Node) enter(ctx context.Context) error {
 	return nil
 }
 
-// JoinUntil is like [Node.Join] but retries with exponential backoff while no member is reachable,
-// until ctx is done. It returns nil if the node is already a member.
+// JoinUntil is like [Node.Join] but keeps trying if no member is reachable. It retries with
+// exponential backoff until ctx is done. It returns nil if the node is already a member.
 func (n *Node) JoinUntil(ctx context.Context, token Token, at string) error {
 	for pause := joinAgain; ; pause = min(2*pause, joinAgainMax) {
 		joined, err := n.Join(ctx, token, at)

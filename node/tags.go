@@ -17,7 +17,8 @@ import (
 
 // Errors returned by [Node.RemoveTags]. In both cases, no tags are removed.
 var (
-	// ErrConfigured means that the tag comes from the configuration and must be removed there.
+	// ErrConfigured means that the tag is set in the node's configuration, so it can be removed
+	// only by changing the configuration.
 	ErrConfigured = errors.New("the tag is set in the configuration and must be removed there")
 
 	// ErrNoTag means that the node has no tag with the given key.

@@ -17,8 +17,9 @@ import (
 )
 
 // Items is the interface that an application implements to replicate its own data. An item is an
-// opaque byte string. The node chooses the peer, the time and the size of each transfer, and the
-// application chooses its content. Items is an alias for [admin.Items] and has these methods:
+// opaque byte string. The node decides when to transfer items, with which peer, and how many bytes
+// to allow. The application decides which items to send. Items is an alias for [admin.Items] and
+// has these methods:
 //
 //	Have(ctx context.Context, from ID) ([]byte, error)
 //	Offer(ctx context.Context, to ID, have []byte, room int) ([][]byte, error)
@@ -27,14 +28,16 @@ import (
 //
 // A node pulls items from a peer in four steps:
 //
-//   - Have runs on the receiver. It describes the local data so that the sender can skip it. The
-//     application defines the format. The result may be empty and must not exceed 4 KiB.
-//   - Offer runs on the sender with the result of Have, and returns the items to send. They must
-//     fit in room bytes (at most 56 KiB), counting 4 extra bytes per item. The first item that does
-//     not fit is dropped, along with all later ones. Do not modify the items afterward.
-//   - Accept runs on the receiver. It stores the items and returns how many were new. An error
-//     rejects the whole batch, and the node stops requesting data from that peer for an hour.
-//     Return [ErrBusy] to decline a batch without this penalty.
+//   - Have runs on the receiver. It returns a description of the data that the receiver already
+//     has, so that the sender can skip that data. The application defines the format. The result
+//     may be empty and must not exceed 4 KiB.
+//   - Offer runs on the sender with the result of Have, and returns the items to send. The room
+//     argument, which is at most 56 KiB, limits their total size. Each item counts as its length
+//     plus 4 bytes. The first item that does not fit is dropped, along with all later ones. Do not
+//     modify the items afterward.
+//   - Accept runs on the receiver. It stores the items and returns how many were new. If it returns
+//     an error, the whole batch is rejected and the node stops requesting data from that peer for
+//     an hour. Return [ErrBusy] to decline a batch without this penalty.
 //   - Accepted runs on the sender once the receiver has accepted the items. It can be a no-op.
 //     Never delete offered items before this call. Deleting them afterward is safe only if the
 //     receiver cannot offer them back, because otherwise both nodes may delete their copies.

@@ -12,8 +12,8 @@ const MaxDepth = 16
 
 const admissionVersion = 1
 
-// An Admission is one link of a [Chain]: a record, signed by a nominator, that grants membership to
-// a node.
+// An Admission is a signed record that grants membership to a node. It forms one link of a [Chain].
+// The signer is called the nominator, and the admitted node is called the subject.
 type Admission struct {
 	Network     NetworkID
 	Subject     Key // public key of the admitted node or standing token
@@ -21,9 +21,9 @@ type Admission struct {
 	Mode        Mode
 	MayNominate bool  // whether the subject may admit other nodes
 	Depth       uint8 // position in the chain, starting at 1
-	// IssuedAt is the time of admission, in Unix seconds on the nominator's clock. It is
-	// informational, except in a standing token's link, where it holds the time at which the
-	// memberships granted by the token expire.
+	// IssuedAt is the time of admission, in Unix seconds on the nominator's clock. It is normally
+	// informational only. If the subject is a standing token, IssuedAt instead holds the time at
+	// which the memberships granted by that token expire.
 	IssuedAt int64
 	Token    TokenID
 	seal     []byte
@@ -70,15 +70,16 @@ type Chain struct {
 	hash  [sha256.Size]byte
 }
 
-// Hash returns a hash of all payloads and signatures in the chain, which therefore also covers the
-// network ID. It is the chain's key in a [Links] cache. The hash of the zero Chain is zero.
+// Hash returns a hash of all payloads and signatures in the chain. The payloads include the network
+// ID, so the hash covers that too. A [Links] cache uses this hash as its key. The hash of the zero
+// Chain is zero.
 func (c Chain) Hash() [sha256.Size]byte { return c.hash }
 
 // Links returns a copy of the chain's admissions, starting with the one signed by the founder key.
 func (c Chain) Links() []Admission { return append([]Admission(nil), c.links...) }
 
-// Member returns the subject of link i. Link 0 is signed by the founder key, and link Depth()-1
-// admits the chain's own subject. Member panics if i is out of range.
+// Member returns the public key that link i admits. Link 0 is signed by the founder key, and link
+// Depth()-1 admits the node that the chain belongs to. Member panics if i is out of range.
 func (c Chain) Member(i int) Key { return c.links[i].Subject }
 
 // IsZero reports whether the chain is empty.
@@ -155,9 +156,9 @@ type Links interface {
 	Verified(beginning [sha256.Size]byte)
 }
 
-// VerifyChainKnowing is like [VerifyChain], but skips signature verification for prefixes that are
-// cached in known, and adds the prefixes that it verifies. If known is nil, it verifies every
-// signature.
+// VerifyChainKnowing is like [VerifyChain], but uses known as a cache. It skips signature
+// verification for chain prefixes that are already in the cache, and adds each prefix that it
+// verifies. If known is nil, every signature is verified.
 func VerifyChainKnowing(b []byte, genesis Genesis, known Links) (Chain, error) {
 	links, err := parseLinks(b)
 	if err != nil {
@@ -259,8 +260,9 @@ func AdmitRoot(founder *Identity, genesis Genesis, subject Key, now time.Time) (
 }
 
 // Admit returns a new chain that extends c with an admission of subject, using the mode and
-// permissions of n. It does not modify c. It returns an error if nominator is not the subject of c,
-// if nominator cannot admit nodes (see [Chain.MayNominate]), or if subject already appears in c.
+// permissions that the nomination n grants. It does not modify c. It returns an error if nominator
+// is not the subject of c, if nominator cannot admit nodes (see [Chain.MayNominate]), or if subject
+// already appears in c.
 func (c Chain) Admit(nominator *Identity, subject Key, n Nomination, now time.Time) (Chain, error) {
 	if nominator.Key() != c.Subject() {
 		return Chain{}, fmt.Errorf("admit: the admission chain belongs to %s, not to the nominator %s",

@@ -8,10 +8,12 @@ import (
 )
 
 const (
-	// ExporterLabel is the TLS exporter label (RFC 5705; RFC 8446, section 7.5) used to bind a
-	// registration to its connection, in the same way as an RFC 9266 channel binding.
+	// ExporterLabel is the label with which keying material is exported from a TLS connection (RFC
+	// 5705; RFC 8446, section 7.5). The exported material binds a join request to its connection,
+	// in the same way as an RFC 9266 channel binding.
 	ExporterLabel = "EXPORTER-g2g-register-v1"
-	// NonceSize is the size of the nonce that the acceptor sends to a joining node, in bytes.
+	// NonceSize is the size, in bytes, of the nonce that a joining node receives from the member
+	// that it connects to (the acceptor).
 	NonceSize = 32
 	// ExporterSize is the size of the keying material exported from TLS, in bytes.
 	ExporterSize = 32
@@ -20,9 +22,9 @@ const (
 	Tolerance = 5 * time.Minute
 )
 
-// A Binding identifies one attempt to join: the TLS connection, the two nodes, the token, the mode
-// and the joining node's member record. Both signatures in a [Claim] cover every field, so an
-// attacker cannot substitute any of them.
+// A Binding identifies one attempt to join a network. It specifies the TLS connection, the nodes at
+// both ends, the token, the mode and the joining node's member record. Both signatures in a [Claim]
+// cover every field, so an attacker cannot substitute any of them.
 type Binding struct {
 	Exporter [ExporterSize]byte // keying material exported from the TLS connection
 	Nonce    [NonceSize]byte    // chosen by the acceptor
@@ -31,7 +33,7 @@ type Binding struct {
 	Joiner   ID
 	Token    TokenID
 	Mode     Mode
-	Contact  [sha256.Size]byte // hash of the joining node's member record payload, as sent
+	Contact  [sha256.Size]byte // hash of the exact payload bytes of the joiner's member record
 }
 
 // transcript is the payload under both seals: the hash of the fields.
@@ -69,7 +71,8 @@ func (t Token) Claim(joiner *Identity, b Binding) (tokenSeal, identitySeal []byt
 	return tokenSeal, identitySeal, nil
 }
 
-// A Claim is a node's request to join with a token. The token's nominator accepts or refuses it.
+// A Claim is a node's request to join with a token. The node that issued the token (the nominator)
+// accepts or refuses the request.
 type Claim struct {
 	Binding      Binding
 	Nominator    Pin // the node that issued the token
@@ -83,13 +86,13 @@ type Claim struct {
 // state.
 type Refusal struct {
 	Reason string
-	// Proven reports whether the joining node proved that it holds the token. If it did not, send
-	// it ErrUniform instead of Reason.
+	// Proven reports whether the joining node proved that it holds the token. If Proven is false,
+	// send ErrUniform to that node instead of Reason.
 	Proven bool
 }
 
-// Error returns the reason for the refusal. It may always be shown to the operator, but must be
-// sent to the joining node only if Proven is true.
+// Error returns the reason for the refusal. The reason is always safe to show to the operator. Do
+// not send it to the joining node unless Proven is true.
 func (r *Refusal) Error() string { return r.Reason }
 
 // ErrUniform is the refusal message for a node that has not proved that it holds a token. The
@@ -112,9 +115,9 @@ func (c Claim) Verify() error {
 // Judge checks that the nomination permits the claim at time now, which must come from the
 // nominator's clock. On failure, it returns a [*Refusal].
 //
-// Call [Claim.Verify] first, because Judge marks every refusal as safe to disclose. Judge does not
-// detect retries: if the same node has already used the token, the caller should return the earlier
-// result instead.
+// Call [Claim.Verify] first. Judge assumes that the joining node holds the token, so it sets Proven
+// in every refusal, which marks the reason as safe to disclose. Judge does not detect retries: if
+// the same node has already used the token, the caller should return the earlier result instead.
 func (n Nomination) Judge(now time.Time, c Claim) error {
 	b := c.Binding
 	at := now.Unix()

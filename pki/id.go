@@ -20,8 +20,8 @@ const (
 	checksumSize  = 4
 )
 
-// PinSize is the size of a [Pin], in bytes. It provides 128 bits of second-preimage resistance,
-// which matches the security level of Ed25519.
+// PinSize is the size of a [Pin], in bytes. This size provides 128 bits of second-preimage
+// resistance, which matches the security level of Ed25519.
 const PinSize = 16
 
 // text is the alphabet of everything printed: lower-case base32 without padding (RFC 4648, section 6).
@@ -38,8 +38,8 @@ type ID [sha256.Size]byte
 // certificates include it, so they are not valid in any other network.
 type NetworkID [sha256.Size]byte
 
-// Pin is the first [PinSize] bytes of a node ID or network ID. Tokens contain pins instead of full
-// IDs.
+// A Pin is a truncated node ID or network ID that consists of the ID's first [PinSize] bytes.
+// Tokens contain pins instead of full IDs.
 type Pin [PinSize]byte
 
 // KeyFrom converts b to a Key. It returns an error if b has the wrong length.

@@ -39,8 +39,8 @@ type Leaf struct {
 }
 
 // LeafClaims holds the contents of a verified certificate: the identity that endorsed it, its
-// network, its epoch and its validity period. The claims alone do not prove membership. Use
-// [Trust.Judge] to verify the admission chain.
+// network, its epoch (sequence number) and its validity period. The claims alone do not prove
+// membership. Use [Trust.Judge] to verify the admission chain.
 type LeafClaims struct {
 	Key       Key // the node's public identity key
 	ID        ID
@@ -69,7 +69,7 @@ func leafPayload(spki []byte, notBefore, notAfter time.Time, epoch uint64, chain
 }
 
 // MintLeaf generates a key pair and a self-signed certificate endorsed by identity. The certificate
-// is valid from [LeafBackdate] before now until now.Add(life).
+// is valid from now.Add(-LeafBackdate) until now.Add(life).
 func MintLeaf(random io.Reader, identity *Identity, network NetworkID, chain Chain, epoch uint64, now time.Time, life time.Duration) (*Leaf, error) {
 	public, private, err := ed25519.GenerateKey(random)
 	if err != nil {
@@ -125,8 +125,9 @@ func signLeaf(public ed25519.PublicKey, private ed25519.PrivateKey, notBefore, n
 //
 //   - there is exactly one certificate;
 //   - its self-signature is valid, which the TLS stack does not check;
-//   - the identity key signed its public key, validity period, epoch, network and chain;
-//   - now is within its validity period, allowing for [Tolerance].
+//   - the node's identity key signed the certificate's public key, validity period, epoch, network
+//     ID and admission chain;
+//   - the certificate is valid at time now, allowing for a clock skew of [Tolerance].
 //
 // VerifyLeaf does not check membership; see [Trust.Judge].
 func VerifyLeaf(now time.Time, certificates [][]byte) (LeafClaims, error) {
@@ -160,8 +161,8 @@ type validityError struct{ error }
 func (validityError) Unwrap() error { return ErrValidity }
 
 // VerifyLife returns an error wrapping [ErrValidity] if now is outside the certificate's validity
-// period by more than [Tolerance]. This is the only time-dependent check in [VerifyLeaf], so it is
-// the only one to repeat for cached claims.
+// period by more than [Tolerance]. No other check in [VerifyLeaf] depends on the time, so a caller
+// that caches claims needs to repeat only this one.
 func (c LeafClaims) VerifyLife(now time.Time) error {
 	if err := c.checkLife(now); err != nil {
 		return fmt.Errorf("invalid certificate: %w", validityError{err})

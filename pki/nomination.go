@@ -10,11 +10,11 @@ import (
 const (
 	// MaxLabel is the maximum length of a token's label, in bytes.
 	MaxLabel = 63
-	// MaxUses is the maximum number of uses that a nomination can allow.
+	// MaxUses is the highest limit that can be set on the number of times a token is used.
 	MaxUses = 10_000
 	// MaxTokenLife is the maximum TTL of a token. For standing tokens, see MaxStandingLife.
 	MaxTokenLife = 30 * 24 * time.Hour
-	// MaxUsers is the number of recent uses that a nomination records.
+	// MaxUsers is the maximum number of recent token uses that a Nomination lists in Users.
 	MaxUsers = 16
 
 	nominationVersion = 1
@@ -27,8 +27,9 @@ type TokenUse struct {
 }
 
 // A Nomination is the public record of a token: what the token permits, how often it has been used
-// and whether it was revoked. Only the nominator can sign it. The nominator signs a new version
-// after each change, and server-mode members keep the highest version.
+// and whether it was revoked. Only the node that issued the token (the nominator) can sign the
+// record. The nominator signs a new version after each change, and server-mode members keep the
+// highest version.
 //
 // All times are Unix seconds on the nominator's clock.
 type Nomination struct {
@@ -153,8 +154,8 @@ func parseNomination(b []byte) (Nomination, error) {
 // TokenID returns the ID of the token that the nomination describes.
 func (n Nomination) TokenID() TokenID { return n.TokenKey.TokenID(n.Nominator.ID().Pin()) }
 
-// WithUse returns the next version of the nomination, with a use by joiner recorded. The caller
-// must first check that the token has uses left; see [Nomination.Judge].
+// WithUse returns the next version of the nomination, which records that joiner used the token. The
+// caller must first check that the token has uses left; see [Nomination.Judge].
 func (n Nomination) WithUse(joiner ID, now time.Time) Nomination {
 	n.Version++
 	n.Used++

@@ -7,7 +7,8 @@ import (
 )
 
 const (
-	// MaxKept is the maximum number of admission chains that a revocation record can exempt.
+	// MaxKept is the maximum number of admission chains that a revocation record can exempt from an
+	// eviction.
 	MaxKept = 255
 	// MaxReason is the maximum length of a revocation record's reason, in bytes.
 	MaxReason = 63
@@ -19,21 +20,33 @@ const (
 // [Chain.Hash].
 type ChainPin [16]byte
 
-// A Ruling is a revocation record: a signed record that evicts or reinstates a node or a token,
-// called its subject. It applies only to admission chains in which the signer is an ancestor of the
-// subject. A record signed by the founder key applies to every chain that contains the subject.
+// A Ruling is a revocation record: a signed statement that evicts or reinstates its subject. The
+// subject is either a node or a token.
+//
+// A record applies only to admission chains in which its signer is an ancestor of its subject. A
+// record signed by the founder key applies to every chain that contains the subject.
 type Ruling struct {
-	Sealer  Key     // public key of the signer
-	Node    ID      // the subject if it is a node, otherwise zero
-	Token   TokenID // the subject if it is a token, otherwise zero
-	Out     bool    // true evicts; false undoes an eviction or announces a standing token
-	Version uint64  // for each signer and subject, the highest version wins
-	Until   int64   // Unix seconds; members discard the record 30 days later, or never if 0
-	Mode    Mode    // the mode that a standing token grants; 0 for other subjects
-	Joins   int64   // when a standing token stops admitting nodes, in Unix seconds
-	Name    string  // node name or token label, for display
-	Reason  string
-	Kept    []ChainPin // admission chains that are exempt from the eviction
+	Sealer Key     // public key of the signer
+	Node   ID      // the subject if it is a node, otherwise zero
+	Token  TokenID // the subject if it is a token, otherwise zero
+
+	// Out is true if the record evicts the subject. If Out is false, the record either undoes an
+	// eviction or announces a new standing token.
+	Out bool
+
+	// Version orders the records that one signer has issued about one subject. The record with the
+	// highest version supersedes the others.
+	Version uint64
+
+	// Until is a time in Unix seconds that determines how long members keep the record. They
+	// discard the record 30 days after that time. If Until is 0, they never discard it.
+	Until int64
+
+	Mode   Mode   // the mode that a standing token grants; 0 for other subjects
+	Joins  int64  // when a standing token stops admitting nodes, in Unix seconds
+	Name   string // node name or token label, for display
+	Reason string
+	Kept   []ChainPin // admission chains that are exempt from the eviction
 }
 
 // Check returns an error if any field is out of range or inconsistent with another.
@@ -142,7 +155,7 @@ func parseRuling(b []byte) (out Ruling, err error) {
 func (c Chain) Pin() ChainPin { return ChainPin(c.hash[:len(ChainPin{})]) }
 
 // Until returns the prefix of the chain that consists of links 0 through i. The result is the
-// admission chain of whichever node or token link i admits.
+// admission chain of the subject of link i, which is either a node or a standing token.
 func (c Chain) Until(i int) Chain {
 	out := Chain{links: c.links[: i+1 : i+1]}
 	for _, a := range out.links {
@@ -195,9 +208,10 @@ func NewRulings(list []Ruling) *Rulings {
 	return out
 }
 
-// An Eviction is the error for an admission chain that no longer grants membership, because of
-// either a revocation record or an expired standing token. The node can regain membership if a
-// later record reinstates it or if it obtains a new chain.
+// An Eviction is an error that reports that an admission chain no longer grants membership. Either
+// a revocation record applies to the chain, or the membership came from a standing token and has
+// expired. The node can regain membership by obtaining a new chain, or by being reinstated in a
+// later revocation record.
 type Eviction struct {
 	Ruling  Ruling // the record that caused the eviction; zero if the membership expired
 	Founder bool   // whether the founder key signed the record
@@ -234,9 +248,10 @@ func (e *Eviction) Error() string {
 // ignored. If several records apply to the same link, the signer closest to the founder key takes
 // precedence.
 //
-// For a membership granted by a standing token, ends is its expiry time in Unix seconds. It is 0 if
-// the membership does not expire, which includes members exempted from the token's revocation.
-// Judge does not compare ends with the current time; use [Over] for that.
+// If a standing token granted the membership, ends is the time at which the membership expires, in
+// Unix seconds. If the membership does not expire, ends is 0. It is also 0 if the standing token
+// was revoked but this member was exempted. Judge does not compare ends with the current time; use
+// [Over] for that.
 func (r *Rulings) Judge(c Chain) (ends int64, err error) {
 	var speakers []Key
 	kept := 0 // the first link that a ruling above it keeps: until then the subjects are out

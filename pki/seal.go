@@ -33,7 +33,7 @@ const (
 )
 
 // ErrSeal indicates that a signature is not valid for the given payload, key, domain and network.
-// It means that the sender supplied a bad record; no state has changed.
+// The fault lies with the sender of the record, and the failed operation has changed no state.
 var ErrSeal = errors.New("invalid signature")
 
 // An Envelope holds a payload, its signature and the signer's public key. The signature covers the

@@ -11,8 +11,8 @@ const MaxServiceName = 128
 
 // CheckServiceName returns an error unless name is a fully qualified gRPC service name that a node
 // may advertise. As in protobuf, a name consists of dot-separated identifiers that contain only
-// letters, digits and underscores and do not start with a digit. The g2g package and its
-// subpackages are reserved.
+// letters, digits and underscores and do not start with a digit. Names in the protobuf package g2g
+// and its subpackages are reserved.
 func CheckServiceName(name string) error {
 	if name == "" || len(name) > MaxServiceName {
 		return fmt.Errorf("service name has %d characters, must have 1 to %d", len(name), MaxServiceName)

@@ -75,8 +75,8 @@ func (c Chain) StandingToken() (id TokenID, ok bool) {
 // key.
 //
 // The life argument is the token's TTL, between one minute and [MaxStandingLife]. Memberships
-// granted by the token outlast it by a third of the TTL. The returned Ruling announces the token to
-// the network, and the caller must sign it with maker.
+// granted by the token remain valid for another third of the TTL after the token expires. The
+// returned Ruling announces the token to the network. The caller must sign that record with maker.
 func NewStanding(
 	random io.Reader, maker *Identity, above Chain, network NetworkID, mode Mode, now time.Time, life time.Duration, label string, addresses []string,
 ) (Token, Ruling, error) {
@@ -125,11 +125,12 @@ func NewStanding(
 // rulingTime is the version of a first ruling.
 func rulingTime(now time.Time) uint64 { return uint64(max(1, now.UnixMilli())) }
 
-// Next returns the version number for a record that supersedes r: either r.Version+1 or now in Unix
-// milliseconds, whichever is greater.
+// Next returns the version number for a record that supersedes r. The result is the greater of
+// r.Version+1 and now.UnixMilli().
 func (r Ruling) Next(now time.Time) uint64 { return max(r.Version+1, rulingTime(now)) }
 
-// Standing reports whether t is a standing token, which admits nodes without contacting its issuer.
+// Standing reports whether t is a standing token. A standing token is reusable, and nodes can join
+// with it without contacting its issuer.
 func (t Token) Standing() bool { return !t.chain.IsZero() }
 
 // Ends returns the time at which memberships granted by a standing token expire, in Unix seconds.

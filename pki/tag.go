@@ -13,10 +13,17 @@ import (
 
 // Limits on a node's tags.
 const (
-	MaxTags     = 64   // number of tags
-	MaxTagBytes = 1024 // combined size of all tags in key=value form
-	MaxTagKey   = 63   // bytes per key
-	MaxTagValue = 255  // bytes per value
+	// MaxTags is the maximum number of tags that a node can have.
+	MaxTags = 64
+
+	// MaxTagBytes is the maximum combined size of a node's tags in key=value form, in bytes.
+	MaxTagBytes = 1024
+
+	// MaxTagKey is the maximum length of a tag's key, in bytes.
+	MaxTagKey = 63
+
+	// MaxTagValue is the maximum length of a tag's value, in bytes.
+	MaxTagValue = 255
 )
 
 // A tag is a key=value that a node says of itself. It is a claim: nothing may be allowed because of it.

@@ -55,9 +55,9 @@ func (t TokenID) IsZero() bool { return t == TokenID{} }
 // Token redacts the secret. Use [Token.Reveal] to obtain the text to give to the joining node.
 type Token struct {
 	Mode Mode
-	// NotAfter is the expiry time, in Unix seconds on the nominator's clock. It is advisory: the
-	// nominator enforces the expiry time in the Nomination. For a standing token, only the joining
-	// node checks it.
+	// NotAfter is the expiry time, in Unix seconds on the nominator's clock. This field is
+	// advisory, because the nominator enforces the expiry time that is recorded in the token's
+	// Nomination. For a standing token, only the joining node checks the expiry time.
 	NotAfter  int64
 	Network   Pin
 	Nominator Pin

@@ -9,9 +9,13 @@ import (
 // Trust holds the state that a node needs to decide whether a certificate belongs to a member. Do
 // not modify a Trust or its map once it is in use; create a new Trust instead.
 type Trust struct {
-	Genesis  Genesis
-	MinEpoch map[ID]uint64 // per node, certificates with a lower epoch are revoked
-	Rulings  *Rulings      // revocation records; may be nil
+	Genesis Genesis
+
+	// MinEpoch maps a node's ID to the lowest certificate epoch that is accepted from that node.
+	// Certificates with a lower epoch have been revoked.
+	MinEpoch map[ID]uint64
+
+	Rulings *Rulings // revocation records; may be nil
 }
 
 // A Member is a node whose certificate and admission chain have been verified.
@@ -25,14 +29,18 @@ type Member struct {
 // Mode returns the mode in which the member was admitted.
 func (m Member) Mode() Mode { return m.Chain.Mode() }
 
-// ErrStranger indicates that a node is not accepted as a member. Its admission chain may be
-// missing, invalid or for another network, the node may have been evicted, or its certificate may
-// have been revoked. No state has changed. The error text is part of the wire protocol.
+// ErrStranger indicates that a node is not accepted as a member. Possible causes include:
+//
+//   - The node's admission chain is missing, is invalid or belongs to another network.
+//   - The node has been evicted.
+//   - The node's certificate has been revoked.
+//
+// The failed operation has changed no state. The error text is part of the wire protocol.
 var ErrStranger = errors.New("not a member of this network")
 
 // A RevokedLeaf is the error for a certificate that its owner has revoked. Epoch is the
-// certificate's epoch, and Lowest is the lowest epoch that is still accepted. The node is accepted
-// again when it presents a current certificate.
+// certificate's epoch (its sequence number), and Lowest is the lowest epoch that is still accepted.
+// The node is accepted again when it presents a current certificate.
 type RevokedLeaf struct{ Epoch, Lowest uint64 }
 
 // Error returns a message that includes the revoked epoch and the lowest accepted epoch.

@@ -1,5 +1,5 @@
-// Package client provides the gRPC resolver and load balancer that route calls to the peers that
-// serve a gRPC service.
+// Package client provides a gRPC resolver and load balancer for g2g. Together they route each call
+// to a peer that serves the requested gRPC service.
 //
 // Most programs do not use this package directly. They call Node.NewClient in package node, or pass
 // the result of Node.DialOptions to grpc.NewClient, with a target such as g2g:///pkg.Service.
@@ -8,20 +8,20 @@
 //
 // The resolver lists the peers that serve the service, nearest first, and updates the list whenever
 // the node's query order changes. The balancer spreads calls over up to four connected peers in the
-// nearest available latency group. While calls are being made, it also tries to connect to peers
-// that come earlier in the list. It backs off from a peer whose calls fail, and disconnects from a
-// peer that leaves the query order.
+// nearest available latency group. As long as calls are being made, the balancer also tries to
+// connect to any peers that come earlier in the list than the ones in use. It backs off from a peer
+// whose calls fail, and disconnects from a peer that leaves the query order.
 //
 // With the target g2g:///pkg.Service?pick=order, peers are listed in the virtual query order
 // instead, and each call goes to the first connected peer.
 //
 // # Retries
 //
-// A call fails over to another peer only if it was certainly not processed: either the connection
-// broke before the call was sent, or the peer reported that it did not process the call. If a
-// connection breaks after a call was sent, the call may have been executed, so the caller receives
-// an error. To retry idempotent methods in that case too, configure a gRPC retry policy. Retries go
-// to a different peer.
+// A call fails over to another peer only if it is certain that the first peer did not process it:
+// either the connection broke before the call was sent, or the peer reported that it did not
+// process the call. If a connection breaks after a call was sent, the call may have been executed,
+// so the caller receives an error. To retry idempotent methods in that case too, configure a gRPC
+// retry policy. Retries go to a different peer.
 package client
 
 import (
@@ -41,8 +41,11 @@ const Scheme = "g2g"
 // Values of a target's pick parameter, which selects the load balancing strategy, as in
 // g2g:///pkg.Service?pick=order.
 const (
-	PickNear  = "near"  // spread calls over the nearest available latency group (the default)
-	PickOrder = "order" // send calls to the first available peer in the query order
+	// PickNear spreads calls over peers in the nearest available latency group. It is the default.
+	PickNear = "near"
+
+	// PickOrder sends each call to the first available peer in the query order.
+	PickOrder = "order"
 )
 
 // Policy is the name of the load balancer in a gRPC service config. The balancing strategy is set
@@ -64,9 +67,9 @@ type Node interface {
 	// Stopped returns a channel that is closed when the node has stopped.
 	Stopped() <-chan struct{}
 
-	// Lend reserves a slot in the node's connection pool for a connection to peer. The node calls
-	// anew when the connection must be reestablished with current certificates. The anew function
-	// must not block.
+	// Lend reserves a slot in the node's connection pool for a connection to peer. The anew
+	// argument is a reconnect callback: the node calls it when the connection must be reestablished
+	// with current certificates. The callback must not block.
 	Lend(peer pki.ID, addresses []string, anew func()) (Loan, error)
 }
 
@@ -74,8 +77,9 @@ type Node interface {
 // when that is over.
 type settler interface{ Settled() <-chan struct{} }
 
-// A Loan is a slot in a node's connection pool, held by one of the balancer's connections. The
-// balancer uses it to keep the pool's statistics up to date.
+// A Loan is a slot in a node's connection pool that is reserved for one of the balancer's
+// connections. The balancer reports calls and state changes through the Loan to keep the pool's
+// statistics up to date.
 type Loan interface {
 	// Begin records the start of a call.
 	Begin()
@@ -92,9 +96,10 @@ type Loan interface {
 
 type pickedKey struct{}
 
-// WithPicked returns a context that reports which peers handle an RPC. The balancer calls tell each
-// time it picks a peer for an RPC made with that context, which can happen more than once if the
-// RPC is retried. Callbacks already attached to ctx are also called.
+// WithPicked returns a context that reports which peers handle an RPC. When an RPC is made with
+// that context, the balancer passes the ID of the peer that it picks to the callback tell. If the
+// RPC is retried, tell can be called more than once. Callbacks already attached to ctx are also
+// called.
 func WithPicked(ctx context.Context, tell func(peer pki.ID)) context.Context {
 	if before, ok := ctx.Value(pickedKey{}).(func(pki.ID)); ok {
 		last := tell
@@ -119,8 +124,9 @@ func addressOf(address string, e expectation) resolver.Address {
 	return resolver.Address{Addr: address, Attributes: attributes.New(expectationKey{}, e)}
 }
 
-// Expected returns the node ID that the TLS handshake must authenticate, given the attributes of
-// the dialed address. It reports false if the address did not come from this package's resolver.
+// Expected returns the ID of the node that is expected at a dialed address, given the attributes of
+// that address. The TLS handshake must verify that the remote node has this ID. Expected reports
+// false if the address did not come from this package's resolver.
 func Expected(a *attributes.Attributes) (pki.ID, bool) {
 	e, ok := a.Value(expectationKey{}).(expectation)
 	return e.peer, ok

@@ -18,12 +18,19 @@ const seenAfter = time.Second
 
 // Config holds the dependencies of an [Engine].
 type Config struct {
-	ID      pki.ID       // the local node's ID
-	Carrier Carrier      // sends requests to peers
-	Random  *rand.Rand   // picks the starting point in the query order; used under the engine's lock
-	IDs     io.Reader    // source of random query IDs
-	Log     *slog.Logger // records handler panics; may be nil
-	Tagged  Tagged       // supplies the node's tags; if nil, tagged queries are only forwarded
+	ID      pki.ID  // the local node's ID
+	Carrier Carrier // sends requests to peers
+
+	// Random picks the position in the query order at which the engine starts choosing peers. The
+	// engine holds its lock while it uses Random.
+	Random *rand.Rand
+
+	IDs io.Reader    // source of random query IDs
+	Log *slog.Logger // records handler panics; may be nil
+
+	// Tagged supplies the node's tags. If it is nil, the node forwards queries that have a tag
+	// filter but does not answer them.
+	Tagged Tagged
 }
 
 // Tagged supplies a node's current tags, which determine whether the node answers a query with a
@@ -101,9 +108,9 @@ func (e *Engine) Query(ctx context.Context, q Query) (Result, error) {
 	return w.resultOf(), ctx.Err()
 }
 
-// Serve processes a request from a peer. It first calls accepted to acknowledge the request, with
-// seen set if the query is a duplicate. For a new query, it then collects answers within the
-// request's budget.
+// Serve processes a request from a peer. It first acknowledges the request by calling the accepted
+// callback, passing true if this node has already seen the query. For a new query, Serve then
+// collects answers within the request's budget.
 //
 // The answers count toward [MaxHeld] until ctx is done. Cancel ctx once the response has been sent.
 func (e *Engine) Serve(ctx context.Context, from pki.ID, r Request, accepted func(seen bool) error) (Response, error) {

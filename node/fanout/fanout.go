@@ -25,40 +25,63 @@ import (
 
 // Limits and defaults that apply to all queries.
 const (
-	MaxFanout   = 16               // peers that a node queries initially; fallbacks can double this
-	MaxHops     = 16               // hops from the originating node
-	MaxBudget   = 30 * time.Second // time from the start of a query to its last answer
-	MaxQuestion = 64 << 10         // bytes in a query's payload
-	MaxAnswer   = 1 << 20          // bytes in one node's answer
-	MaxError    = 4 << 10          // bytes in a handler's error message
-	MaxAnswers  = 1024             // answers in one response
-	MaxRoom     = 4 << 20          // total bytes of the answers in one response, including overhead
-	MaxLinks    = 32               // links in one answer
-	MaxLeftOut  = 1 << 20          // highest count of dropped answers that is reported
+	// MaxFanout is the maximum number of peers to which a node initially sends a query. Fallback
+	// requests to other peers can double this number.
+	MaxFanout = 16
 
-	// ShortQuestion, ShortAnswer and MaxBytes replace MaxQuestion, MaxAnswer and MaxRoom for
-	// traffic with older nodes that do not support large queries.
+	// MaxHops is the maximum number of hops that a query travels from the originating node.
+	MaxHops = 16
+
+	// MaxBudget is the maximum time from the start of a query to its last answer.
+	MaxBudget = 30 * time.Second
+
+	// MaxQuestion is the maximum size of a query's payload, in bytes.
+	MaxQuestion = 64 << 10
+
+	// MaxAnswer is the maximum size of one node's answer, in bytes.
+	MaxAnswer = 1 << 20
+
+	// MaxError is the maximum length of a handler's error message, in bytes.
+	MaxError = 4 << 10
+
+	// MaxAnswers is the maximum number of answers in one response.
+	MaxAnswers = 1024
+
+	// MaxRoom is the maximum total size of the answers in one response, in bytes, including their
+	// encoding overhead.
+	MaxRoom = 4 << 20
+
+	// MaxLinks is the maximum number of connections that one answer lists in its Links field.
+	MaxLinks = 32
+
+	// MaxLeftOut is the highest number of dropped answers that a LeftOut field reports. Larger
+	// counts are capped at this value.
+	MaxLeftOut = 1 << 20
+
+	// ShortQuestion, ShortAnswer and MaxBytes are the lower size limits for traffic with older
+	// nodes that do not support large queries. They replace MaxQuestion, MaxAnswer and MaxRoom,
+	// respectively.
 	ShortQuestion = 4 << 10
 	ShortAnswer   = 4 << 10
 	MaxBytes      = 56 << 10
 
-	// MaxHeld limits the bytes of answers that a node buffers at one time. MaxHeldPeer is the
-	// corresponding limit for the queries received from a single peer.
+	// MaxHeld limits the total size, in bytes, of the answers that a node buffers at one time.
+	// MaxHeldPeer is the corresponding limit for the queries received from a single peer.
 	MaxHeld     = 64 << 20
 	MaxHeldPeer = 8 << 20
 
-	// MaxRunning limits the queries that a node processes concurrently. MaxRunningPeer is the
-	// corresponding limit for the queries received from a single peer.
+	// MaxRunning limits the number of queries that a node processes concurrently. MaxRunningPeer is
+	// the corresponding limit for the queries received from a single peer.
 	MaxRunning     = 256
 	MaxRunningPeer = 32
 
-	// MaxSeen limits the query IDs that a node remembers to detect duplicates. An ID is kept until
-	// shortly after the query's budget expires. MaxSeenPeer is the corresponding limit for the
-	// queries received from a single peer.
+	// MaxSeen limits the number of query IDs that a node remembers to detect duplicates. An ID is
+	// kept until shortly after the query's budget expires. MaxSeenPeer is the corresponding limit
+	// for the queries received from a single peer.
 	MaxSeen     = 8192
 	MaxSeenPeer = 1024
 
-	// MaxHandlers limits the query handlers that a program can register on a node.
+	// MaxHandlers limits the number of query handlers that a program can register on a node.
 	MaxHandlers = 64
 
 	// DefaultFanout and DefaultBudget apply when a Query leaves Fanout or Budget at zero.
@@ -90,7 +113,7 @@ var (
 type Query struct {
 	Name     string            // name of the handler to run; defaults to the built-in "who"
 	Question []byte            // payload for the handler, at most 64 KiB
-	Fanout   int               // peers that each node forwards to; default 3, at most 16
+	Fanout   int               // how many peers each node forwards to; default 3, at most 16
 	Budget   time.Duration     // how long to wait for answers; default 2 s, at most 30 s
 	Links    bool              // include each node's connections in its answer
 	Tags     map[string]string // tags that a node must have in order to answer
@@ -126,10 +149,13 @@ type ID [16]byte
 
 // A Request is a query as one node forwards it to another.
 type Request struct {
-	Query     // Budget is the time that remains for the recipient
-	ID    ID  // the same at every hop
+	Query     // its Budget field holds the time that the recipient has left
+	ID    ID  // identifies the query; the same at every hop
 	Hops  int // hops from the originating node to the recipient
-	Room  int // total answer bytes allowed; if zero, MaxBytes and ShortAnswer apply
+
+	// Room is the maximum total size of the answers in the response, in bytes. If Room is zero, the
+	// limits for older nodes apply: MaxBytes in total and ShortAnswer for each answer.
+	Room int
 
 	hold func(bytes int) bool // asks for memory for answers; nil where there is always some
 }
@@ -168,8 +194,9 @@ type Response struct {
 	LeftOut int // number of answers dropped because of size limits
 }
 
-// An Answer is one node's reply to a query. Its origin is authenticated only if this node queried
-// that node directly. Other answers are relayed by peers and are not verified.
+// An Answer is one node's reply to a query. The identity of the answering node is authenticated
+// only if the local node queried it directly. Other answers are relayed by peers and are not
+// verified.
 type Answer struct {
 	ID      pki.ID        // the node that answered
 	Name    string        // that node's self-assigned name
@@ -177,7 +204,7 @@ type Answer struct {
 	Elapsed time.Duration // estimated time from the start of the query to this answer
 	Body    []byte        // the handler's result
 	Error   string        // the handler's error message; empty on success
-	Unknown bool          // the node has no matching handler; occurs only with Query.Links
+	Unknown bool          // true if the node has no such handler (only with Query.Links)
 	Links   []Link        // the node's connections, if Query.Links was set
 }
 
@@ -194,7 +221,7 @@ func (a Answer) size() int {
 }
 
 // Check returns an error if the answer is malformed or exceeds a limit. The hops argument is the
-// hop count of the request, which is the lowest that the answer may report.
+// hop count of the request. The answer's own hop count must not be lower.
 func (a Answer) Check(hops int) error {
 	switch {
 	case a.ID.IsZero():
@@ -242,13 +269,13 @@ func (r Response) Check(req Request) error {
 // A Result holds the answers to a query. Its peer counts cover only the originating node's direct
 // requests, so they do not show whether every member answered.
 type Result struct {
-	Answers []Answer // sorted by hops, then by time; the local answer comes first
-	LeftOut int      // answers dropped because of size limits
-	Asked   int      // peers that this node queried directly
-	Seen    int      // queried peers that had already received the query
-	Failed  int      // queried peers that failed or timed out
-	Instead int      // peers queried as a fallback after a duplicate, failure or delay
-	Short   int      // older peers skipped because the payload exceeds their 4 KiB limit
+	Answers []Answer // sorted by Hops, then by Elapsed; the local answer comes first
+	LeftOut int      // number of answers dropped because of size limits
+	Asked   int      // number of peers that this node queried directly
+	Seen    int      // number of queried peers that had already received the query
+	Failed  int      // number of queried peers that failed or timed out
+	Instead int      // number of peers queried as a fallback after a duplicate, failure or delay
+	Short   int      // number of peers skipped because their older version limits payloads to 4 KiB
 }
 
 // A Handler receives a query's payload and returns this node's answer. Handlers are called
@@ -258,7 +285,7 @@ type Result struct {
 // late result is discarded, and the query counts toward [MaxRunning] until the handler returns.
 type Handler func(ctx context.Context, question []byte) ([]byte, error)
 
-// A Peer is a node in the query order to which a query can be forwarded.
+// A Peer is a node to which a query can be forwarded. Peers come from the local node's query order.
 type Peer struct {
 	ID       pki.ID
 	Rank     int           // index of its latency group (0 is the farthest), or order.Unmeasured
@@ -276,9 +303,10 @@ type Carrier interface {
 	// Warm reports whether a connection to the peer is already open.
 	Warm(pki.ID) bool
 
-	// Ask sends r to a peer and blocks until the response is complete or ctx is done. It calls
-	// accepted when the peer acknowledges the request, with seen set if the query is a duplicate.
-	// Ask must collect the response with [Request.Gather], which enforces the memory limits.
+	// Ask sends r to a peer and blocks until the response is complete or ctx is done. When the peer
+	// acknowledges the request, Ask calls the accepted callback, passing true if the peer had
+	// already seen the query. Ask must collect the response with [Request.Gather], which enforces
+	// the memory limits.
 	Ask(ctx context.Context, to pki.ID, r Request, accepted func(seen bool)) (Response, error)
 
 	// Links returns the node's current connections.

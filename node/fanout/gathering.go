@@ -5,8 +5,8 @@ import "fmt"
 // A Gathering assembles a [Response] that arrives in chunks.
 //
 // All chunks count toward the request's size limits, even those that are discarded. Memory is
-// reserved before each chunk is stored. If none is available, the whole answer is dropped and
-// counted in Response.LeftOut.
+// reserved before each chunk is stored. If no memory is available, the answer that the chunk
+// belongs to is dropped and counted in Response.LeftOut.
 type Gathering struct {
 	to       Request
 	response Response

@@ -18,10 +18,10 @@ const startTime = time.Minute
 // Start creates a network of count nodes, named node-0, node-1 and so on, and blocks until every
 // node sees all the others as alive. It fails the test if that takes more than a minute.
 //
-// Each function in changes is called before node i starts and may modify the node's configuration
-// and options. If it sets signature.source to "application", it must also arrange for
-// [node.Node.Publish] to be called while Start waits, for example from a goroutine started in
-// Options.Setup.
+// Before each node starts, every function in changes is called with the node's index i, and may
+// modify the node's configuration and options. If a function sets signature.source to
+// "application", it must also arrange for [node.Node.Publish] to be called while Start waits, for
+// example from a goroutine started in Options.Setup.
 //
 // The nodes are closed when the test ends. It is safe to close a node earlier.
 func Start(t testing.TB, count int, changes ...func(i int, cfg *node.Config, opt *node.Options)) []*node.Node {
