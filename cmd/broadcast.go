@@ -16,9 +16,9 @@ func (a *app) broadcastCommand() *cobra.Command {
 member receives the message once, but messages may arrive in any order. Members that reconnect or
 join within ten minutes also receive it. If PAYLOAD is -, the payload is read from standard input.
 
-On each member, the broadcast appears in "g2g events", is delivered to applications, and runs any
-matching [[on]] handlers in g2g.toml. The command does not wait for delivery. A node can send at
-most 32 broadcasts in ten minutes.`,
+Each member records the broadcast in "g2g events", delivers it to applications, and runs any
+matching [[on]] handlers from its g2g.toml. The command does not wait for delivery. A node can send
+at most 32 broadcasts in ten minutes.`,
 		Example: `  g2g broadcast deploy v2
   g2g broadcast reload
   sha256sum app.tar | g2g broadcast fetch -`,

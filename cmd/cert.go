@@ -15,8 +15,9 @@ func (a *app) certCommand() *cobra.Command {
 		Use:   "cert",
 		Short: "Inspect and rotate TLS certificates",
 		Long: `Inspects and rotates the TLS certificates that members use to authenticate each other. Each node
-generates its own short-lived certificate, endorses it with its identity key, and renews it
-automatically. Settings and JSON output refer to this certificate as the "leaf".`,
+generates its own short-lived certificate and renews it automatically. The node endorses the
+certificate with its identity key, the permanent key that identifies the node. Settings and JSON
+output refer to this certificate as the "leaf".`,
 	}, a.certListCommand(), a.certShowCommand(), a.certRotateCommand(), a.certCheckCommand())
 }
 
@@ -63,8 +64,9 @@ func (a *app) certShowCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "show [PEER]",
 		Short: "Show a node's certificate and admission chain",
-		Long: `Shows the certificate of PEER, or of this node if PEER is omitted. The output includes the
-admission chain, which records who admitted each node on the path back to the founder key.
+		Long: `Shows the certificate of PEER, or of this node if PEER is omitted. The output includes the admission
+chain, which shows who admitted the node, who admitted that member, and so on back to the network's
+founder key.
 
 PEER is a node name, an ID or a unique ID prefix. Exits with status 5 if the peer is not found.`,
 		Example:           "  g2g cert show\n  g2g cert show node-b -o json",

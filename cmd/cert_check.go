@@ -26,9 +26,9 @@ automatic renewal is not working. Use --within to set a different threshold.
 With --peers, the certificates of connected peers are also checked. A peer that has announced a
 newer certificate passes, even if its open connections still use the old one.
 
-If this node joined with a standing token, its membership also expires. The command exits with
-status 7 during the last third of the membership period. To renew the membership, give the node a
-newer token.`,
+If this node joined with a standing token (a reusable token from "g2g nominate --standing"), its
+membership of the network also has an expiry time. The command exits with status 7 during the last
+third of the membership period. To renew the membership, give the node a newer token.`,
 		Example: "  g2g cert check || echo the certificate was not renewed\n  g2g cert check --within 8h --peers -o json",
 		Args:    cli.ExactArgs(0),
 	}

@@ -20,10 +20,12 @@ certificates expire, so routine renewal does not require this command.
 By default, rotation does not interrupt any calls. Open connections are replaced one at a time,
 and peers continue to accept the old certificate.
 
-If a certificate's private key may have leaked, you must use --revoke. All members then reject
-this node's older certificates, even on connections that are already open. The node reconnects to
-its peers before revoking, but calls in flight on the old connections may fail. If the node's
-identity key has leaked, rotation is not enough: remove the node with "g2g evict".`,
+If a certificate's private key may have leaked, you must use --revoke. All members then reject this
+node's older certificates, even on connections that are already open. The node reconnects to its
+peers before it revokes the old certificates, but calls in flight on the old connections may fail.
+
+If the node's permanent identity key has leaked, rotating the certificate is not enough. Remove the
+node from the network with "g2g evict".`,
 		Example: "  g2g cert rotate\n  g2g cert rotate --revoke -o json",
 		Args:    cli.ExactArgs(0),
 	}

@@ -157,8 +157,8 @@ node manages its own certificates, so no certificate authority is needed.
 Most commands act on the local node, which you select by its data directory (--dir). Commands that
 need a running node exit with status 3 if they cannot reach it. See "g2g help exit-codes".
 
-For a tutorial and for guides to deployment, NAT, upgrades, revocation and running g2g as a
-sidecar, see the docs directory of the source repository.`,
+The docs directory of the source repository has a tutorial. It also has guides to deployment, NAT,
+upgrades, revocation and running g2g as a sidecar.`,
 		Example: `  g2g init                               # create a network
   g2g serve                              # run its first node
   g2g nominate | ssh other g2g join -    # add another machine

@@ -27,11 +27,12 @@ func (a *app) configViewCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "view",
 		Short: "Show the settings that a node would start with",
-		Long: `Shows the value of every setting, resolved from the flags passed to this command, the current
-environment, g2g.toml and the defaults, in that order of precedence.
+		Long: `Shows the value of every setting. Each value comes from the first of these sources that sets it: the
+flags passed to this command, the current environment, g2g.toml, or the defaults.
 
 This command does not contact the node. A running node may be using different values if it was
-started with other flags or environment variables, or if g2g.toml has changed since it was loaded.`,
+started with other flags or environment variables, or if g2g.toml has changed since the node last
+loaded the file.`,
 		Example: "  g2g config view --origin\n  g2g config view -o json | jq -r '.[] | select(.origin != \"default\") | .key'",
 		Args:    cli.ExactArgs(0),
 	}

@@ -19,11 +19,11 @@ import (
 
 const dataLong = `A node's data is a set of samples. Each sample is a vector of 1 to 4,096 numbers, and all samples
 must have the same dimension. A node stores up to 100,000 unique samples in its data directory and
-summarizes them in its data signature.
+publishes a statistical summary of them, called its data signature.
 
-Loaded data replicates to all members of the network, except client-mode nodes and nodes that set
-signature.source = "application". To turn off replication on a node, set data.rate = "0" in its
-g2g.toml.`
+Loaded data replicates to all members of the network, with two exceptions: client-mode nodes, and
+nodes that set signature.source = "application". To turn off replication on a node, set
+data.rate = "0" in its g2g.toml.`
 
 // A dataView is how much data there is.
 type dataView struct {
@@ -68,16 +68,18 @@ func (a *app) dataLoadCommand() *cobra.Command {
 		Short: "Load samples from a file and replicate them",
 		Long: "Loads samples from FILE, or from standard input if FILE is -.\n\n" + dataLong + `
 
-The input can be JSON or a table delimited by commas, tabs, semicolons or spaces. Headers,
-comments, text columns and row numbers are skipped and reported. If a column contains whole
-vectors, only that column is loaded. Samples that the node already has are skipped and counted as
-duplicates.
+The input can be JSON or a table. Table columns can be separated by commas, tabs, semicolons or
+spaces. The command skips headers, comments, text columns and row numbers, and reports what it
+skipped. If one column holds an entire vector in each cell, such as "[0.25, -0.5]", only that column
+is loaded.
+
+Samples that the node already has are skipped and counted as duplicates.
 
 Loading is atomic. If any value is invalid, the command loads nothing, reports the invalid lines
 and exits with status 1.
 
-With --replace, samples that were previously loaded on this node but are not in FILE are deleted.
-The deletions also replicate.`,
+With --replace, the command also deletes any sample that was loaded on this node earlier and is not
+in FILE. These deletions replicate to peers too.`,
 		Example: "  g2g data load vectors.csv\n  g2g data load --sep ';' --columns 2-4,x export.txt\n  g2g data load --replace vectors.csv\n  zcat vectors.jsonl.gz | g2g data load -",
 		Args:    cli.ExactArgs(1, "FILE"),
 	}
@@ -243,8 +245,8 @@ func (a *app) dataStatCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "stat",
 		Short: "Show the number and size of stored samples",
-		Long: `Shows how many samples this node stores, how many of them were received from peers, their
-dimension and their total size in bytes.
+		Long: `Shows how many samples this node stores and how many of them came from peers. It also shows the
+dimension of the samples and their total size in bytes.
 
 The size includes only the sample values. The database file is larger because it also contains
 partly filled and free pages.`,

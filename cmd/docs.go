@@ -24,9 +24,11 @@ func (a *app) docsManCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "man DIR",
 		Short: "Generate man pages",
-		Long: `Writes a man page to DIR for every command (section 1) and help topic (section 7). If DIR is named
-man, the pages go into its man1 and man7 subdirectories. If DIR is a section directory such as
-man1, they go into man1 and man7 under its parent. Existing pages are overwritten.
+		Long: `Writes a man page to DIR for every command (section 1) and help topic (section 7). Existing pages
+are overwritten.
+
+If DIR is named "man", the pages go into its man1 and man7 subdirectories. If DIR is itself a
+section directory, such as man1, the pages go into the man1 and man7 subdirectories of DIR's parent.
 
 For reproducible builds, set SOURCE_DATE_EPOCH to control the date printed on the pages.`,
 		Example: "  g2g docs man ~/.local/share/man\n  man g2g-nominate\n  man g2g-exit-codes",

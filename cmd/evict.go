@@ -31,15 +31,20 @@ func (a *app) evictCommand() *cobra.Command {
 a unique ID prefix.
 
 Eviction also applies to the peer's descendants, which are the nodes that joined through it,
-directly or indirectly. Use --keep-others to keep the descendants that this node knows about.
-Review the result: --keep-others can also reinstate nodes and standing tokens that PEER had
-revoked.
+directly or indirectly. With --keep-others, the descendants that this node knows about remain
+members.
+
+Review the result after using --keep-others, because the flag can also undo revocations that PEER
+made. Nodes that PEER had evicted can regain access, and standing (reusable) tokens that it had
+revoked can work again.
 
 With --token, the command revokes a token and evicts the members that joined with it.
 
-A node can evict only its own descendants. To evict any other peer, pass --founder-key. On a
-terminal, you confirm by typing the peer's name or the token ID. In scripts, pass that value to
---yes.
+A node can evict only its own descendants. To evict any other peer, pass the network's founder key
+with --founder-key.
+
+On a terminal, the command asks you to confirm the eviction by typing the peer's name or the token
+ID. In scripts, pass that name or ID to --yes.
 
 To undo the eviction of a peer, use "g2g vouch". To stop a node without revoking its credentials,
 use "g2g leave".
@@ -53,10 +58,10 @@ Exits with status 4 if the eviction is not permitted, or 5 if the peer or token 
 		ValidArgsFunction: a.completePeers,
 	}
 	var e eviction
-	c.Flags().StringVar(&e.token, "token", "", "ID of a token to evict instead of a peer")
+	c.Flags().StringVar(&e.token, "token", "", "revoke the token with this ID and evict the nodes that joined with it")
 	c.Flags().StringVar(&e.reason, "reason", "", "reason for the eviction, visible to all members")
 	c.Flags().StringVar(&e.yes, "yes", "", "confirm without a prompt by repeating the peer name or token ID")
-	c.Flags().BoolVar(&e.keepOthers, "keep-others", false, "keep the known members that joined through the peer or token")
+	c.Flags().BoolVar(&e.keepOthers, "keep-others", false, "do not evict the known members that joined through the peer or with the token")
 	key := founderFlag(c)
 	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
 	cli.MustComplete(c, "token", a.completeTokens)

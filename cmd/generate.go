@@ -39,8 +39,9 @@ func (a *app) generateCommand() *cobra.Command {
 		a.generateSystemdCommand(),
 		a.generateWithImage("kubernetes", "kubernetes.yaml", "Generate Kubernetes manifests",
 			`Prints Kubernetes manifests for a three-node StatefulSet and its Service. After applying them, run
-"g2g init" in one pod to create the network. The other pods join once you store a standing token
-in the Secret g2g-token, under the key "token".`,
+"g2g init" in one pod to create the network. Then create a reusable token with
+"g2g nominate --standing" and store it in the Secret g2g-token, under the key "token". The other
+pods use that token to join.`,
 			`  g2g generate kubernetes --image registry.example/g2g | kubectl apply -f -
   kubectl exec g2g-0 -- /g2g init --founder-key-out - > founder.key
   kubectl exec g2g-0 -- /g2g nominate -q --standing --ttl 90d --at g2g:7402 |
@@ -95,8 +96,8 @@ func (a *app) generateSystemdCommand() *cobra.Command {
 		Use:   "systemd",
 		Short: "Generate a systemd unit",
 		Long: `Prints a systemd unit that runs this binary as the user g2g, with the data directory given by --dir
-(default ` + unitDir + `). The command does not install or start the unit. Before starting it,
-create or join a network with "g2g init" or "g2g join".`,
+(default ` + unitDir + `). The command does not install or start the unit. Before you start the unit,
+create a network with "g2g init" or join one with "g2g join".`,
 		Example: `  g2g generate systemd > /etc/systemd/system/g2g.service
   systemctl daemon-reload
   systemctl enable --now g2g`,

@@ -68,8 +68,8 @@ private keys, so restrict access to the archive and store it encrypted:
   (umask 077 && tar -C ~ -czf g2g-backup.tar.gz --exclude=admin.sock .g2g)
   g2g serve
 
-You can restore a backup of any age. Stop the node and move its current data directory aside
-first. Never run two copies of the same node at the same time.
+You can restore a backup of any age. Before you restore it, stop the node and move the current data
+directory aside. Never run two copies of the same node at the same time.
 
   mv ~/.g2g ~/g2g-damaged
   tar -C ~ -xzf g2g-backup.tar.gz

@@ -28,13 +28,14 @@ start the node.
 If the node's addresses are already known, the command also prints two join tokens, one for server
 mode and one for client mode. Tokens are not stored and cannot be shown again.
 
-The founder key can evict any member, and the node does not need it to run. Move founder.key to a
-safe place, or use --founder-key-out to save it outside the data directory. If you set that flag
-to -, the key is written to stdout and all other output goes to stderr.
+Anyone who has the founder key can evict any member. The node runs without this key, so move
+founder.key to a safe place, or use --founder-key-out to save it outside the data directory. With
+"--founder-key-out -", the key is written to stdout and all other output goes to stderr.
 
-The command exits with status 1 if the data directory already belongs to a network. To abandon
-that network, pass --force and --yes. This archives the old founder key, state and g2g.toml, and
-invalidates the node's tokens, except standing tokens. The node keeps its identity.`,
+The command exits with status 1 if the data directory already belongs to a network. To abandon that
+network, pass --force and --yes. The command then archives the old founder key, state and g2g.toml.
+The node keeps its identity. Tokens that the node issued stop working, except for standing
+(reusable) tokens.`,
 		Example: `  g2g init
   g2g init --dir a --name node-a --listen 127.0.0.1:0 --register 127.0.0.1:0
   g2g init --founder-key-out /media/safe/founder.key

@@ -22,18 +22,20 @@ func (a *app) joinCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "join [TOKEN|-|@FILE]",
 		Short: "Join a network with a token",
-		Long: `Joins a network using a token from "g2g nominate". Pass - to read the token from standard input or
-@FILE to read it from a file, or set G2G_TOKEN. You can also pass the token as an argument, but
-other users on the machine can then see it in the process list.
+		Long: `Joins a network using a token from "g2g nominate". Pass - to read the token from standard input, or
+@FILE to read it from a file. Alternatively, set G2G_TOKEN. You can also pass the token itself as an
+argument, but other users on the machine can then see it in the process list.
 
-If the node is running, it joins immediately. Otherwise, the command joins and exits, and you
-start the node with "g2g serve". A new data directory is initialized with an identity key and a
-g2g.toml that contains the settings you passed as flags.
+If the node is running, it joins immediately. Otherwise, the command joins the network on the node's
+behalf and exits, and you then start the node with "g2g serve". If the data directory is new, the
+command creates an identity key and a g2g.toml in it. Any settings that you passed as flags are
+saved in that g2g.toml.
 
 If the node is already a member of the token's network, the command succeeds without changing
-anything. If it belongs to a different network, the command fails unless you pass --leave-network.
-That flag abandons the old network, archives its founder key if present, and invalidates the
-node's tokens, except standing tokens.
+anything. If the node belongs to a different network, the command fails unless you pass
+--leave-network. With that flag, the node abandons the old network and archives that network's
+founder key, if it has the key. Tokens that the node issued stop working, except for standing
+(reusable) tokens.
 
 Exits with status 3 if no member can be reached, or 4 if the token is rejected.`,
 		Example: `  g2g join @token.txt

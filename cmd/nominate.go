@@ -16,10 +16,10 @@ const nominateLong = `Issues a join token and prints it to stdout. The token is 
 Anyone who has it can join the network, so send it over a secure channel. By default, a token
 admits one node, expires after 30 minutes, and works only while this node is running.
 
-Use --standing for pods and other short-lived machines. A standing token admits any number of
-nodes, even while its issuer is offline. Their memberships outlast the token by a third of its
-TTL: by default, the token expires after 90 days and the memberships after 120. Replace the token
-before it expires.
+Use --standing for pods and other short-lived machines. A standing token admits any number of nodes,
+even while its issuer is offline. Nodes that join with it remain members after the token expires,
+for a further third of the token's lifetime (--ttl). By default, the token expires after 90 days,
+and the memberships expire 30 days later. Replace the token before it expires.
 
 To prevent further joins with a token, use "g2g token revoke". To also evict the nodes that joined
 with it, use "g2g evict --token".`

@@ -61,14 +61,15 @@ a peer from the farthest group, then one from the nearest, then one from the sec
 so on. Peers change positions within their group each time the order is rebuilt. Only server-mode
 peers that are alive and reachable are included.
 
-With --pick near, the command lists the nearest group first. This is the order used for gRPC calls
-to g2g:///pkg.Service or through a [[forward]]. Those calls are balanced across the nearest group
-that responds.
+With --pick near, the command lists the nearest group first. This nearest-first order applies to
+gRPC calls made to g2g:///pkg.Service or through a [[forward]] proxy rule in g2g.toml. Those calls
+are balanced across the peers in the nearest group that responds.
 
-Use --service to include only peers that offer a gRPC service or advertise a seed address. A
-service name can include tags, as in pkg.Search?zone=eu. Use --filter to compute the order from
-only the peers that match all the given tags. Exits with status 5 if --service or --filter matches
-no peers.`
+Use --service to include only the peers that offer the given gRPC service or advertise the given
+seed address. A gRPC service name can include tags, as in pkg.Search?zone=eu.
+
+Use --filter to compute the order from only the peers that match all the given tags. The command
+exits with status 5 if --service or --filter matches no peers.`
 
 func (a *app) orderCommand() *cobra.Command {
 	c := &cobra.Command{

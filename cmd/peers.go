@@ -28,16 +28,22 @@ func (a *app) peersCommand() *cobra.Command {
 
 A peer is also marked unreachable while this node has no working connection to it.
 
-AGE is the age of the peer's latest heartbeat. DIVERGENCE ("distance" in JSON and --sort) measures
-how much its data differs from this node's, from 0 to 1. POS is its position in the query order,
-SEEDS lists its seed addresses, and DEPTH is the length of its admission chain.
+The table includes these columns:
+
+  AGE         age of the peer's latest heartbeat
+  DIVERGENCE  how much the peer's data differs from this node's, from 0 to 1 (called "distance" in
+              JSON and --sort)
+  POS         the peer's position in the query order (see "g2g order")
+  SEEDS       the peer's seed addresses (see "g2g services")
+  DEPTH       length of the peer's admission chain, the admissions that lead from the founder key
+              to the peer
 
 If you repeat --filter, a peer must match every filter. If no peers match, the command exits with
 status 5, unless --watch is set. For example, --filter state:dead exits with status 5 on a healthy
 network.
 
-With --evicted, the command lists the evicted peers and tokens, who evicted them and why. This
-includes peers that no longer appear in the regular list.`,
+With --evicted, the command lists each evicted peer or token, along with who evicted it and why.
+This list includes peers that no longer appear in the regular output.`,
 		Example: `  g2g peers
   g2g peers --filter state:dead -o name
   g2g peers --filter serves:pkg.Search --filter tag:zone=eu

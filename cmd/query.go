@@ -28,7 +28,8 @@ you omit NAME, every node responds with its identity. With --filter tag:KEY=VALU
 have all the given tags answer, but every node still forwards the query.
 
 Answers are limited to 1 MiB each and 4 MiB in total. Increase --timeout if you expect large
-answers. Peers without support for large queries limit payloads and answers to 4 KiB.
+answers. Peers that run an older version of g2g, without support for large queries, limit payloads
+and answers to 4 KiB.
 
 With --map, each node also reports which peers it is connected to. The table then shows the
 connected component that each responding node belongs to, and -o json adds the "links" and

@@ -13,10 +13,12 @@ func (a *app) stalenessCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "staleness",
 		Short: "Show heartbeat ages and the failure threshold",
-		Long: `Shows the failure threshold (limit_ms in JSON), which is the heartbeat age at which this node
-starts to suspect a peer. The threshold is computed from the mean and standard deviation of the
-peers' heartbeat ages, excluding outliers. It never drops below a floor: the median heartbeat
-interval multiplied by a tolerance factor ("stretch" in JSON) learned from healthy peers.
+		Long: `Shows the failure threshold (limit_ms in JSON), which is the heartbeat age at which this node starts
+to suspect a peer. The threshold is computed from the mean and standard deviation of the peers'
+heartbeat ages, excluding outliers.
+
+The threshold never drops below a floor, which is the median heartbeat interval multiplied by a
+tolerance factor. The node learns this factor ("stretch" in JSON) by observing healthy peers.
 
 A table then shows the state of each server-mode peer, with these columns:
 

@@ -14,8 +14,9 @@ func (a *app) statusCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "status",
 		Short: "Show the status of this node",
-		Long: `Shows this node's identity, network, addresses and certificate, the number of peers in each state,
-and a summary of its data. Exits with status 3 if the node is not running or does not respond.`,
+		Long: `Shows this node's identity, network, addresses and certificate. The output also includes the number
+of peers in each state and a summary of the node's data. Exits with status 3 if the node is not
+running or does not respond.`,
 		Example: "  g2g status\n  g2g status -o json | jq .peers.alive",
 		Args:    cli.ExactArgs(0),
 	}

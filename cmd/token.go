@@ -23,9 +23,9 @@ func (a *app) tokenListCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "list",
 		Short: "List the tokens known to this node",
-		Long: `Lists the join tokens that this node knows about, including those issued by other members. Each
-row shows a token's ID, issuer, mode, use count and expiry, and the nodes that joined with it. The
-secret tokens themselves are never stored.
+		Long: `Lists the join tokens that this node knows about, including those issued by other members. Each row
+shows a token's ID, issuer, mode, use count and expiry. It also lists the nodes that joined with the
+token. The secret part of a token is never stored.
 
 A standing token admits any number of nodes until it expires. The MEMBERS UNTIL column shows when
 the memberships of those nodes expire.`,
@@ -112,8 +112,9 @@ func (a *app) tokenRevokeCommand() *cobra.Command {
 a unique prefix of one. Run the command on the node that issued the token, or pass --founder-key
 to revoke any token. Exits with status 5 if the token is not found.
 
-Nodes that already joined with the token remain members. For a standing token, only the members
-that this node currently knows about are kept, and their memberships no longer expire.
+Nodes that already joined with the token remain members. Standing (reusable) tokens are an
+exception: a node that joined with one remains a member only if this node currently knows about it.
+The memberships that remain no longer expire.
 
 If the token has leaked, use "g2g evict --token" instead, which also evicts the nodes that joined
 with it.`,

@@ -13,9 +13,9 @@ func (a *app) tokenInspectCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "inspect [TOKEN|-|@FILE]",
 		Short: "Decode a token",
-		Long: `Decodes a token offline and shows its ID, mode, network, nominator, expiry and addresses. The
-token's secret is never printed. Pass - to read the token from standard input, or @FILE to read it
-from a file.
+		Long: `Decodes a token offline and shows its ID, mode, network, nominator (the node that issued it), expiry
+and addresses. The token's secret is never printed. Pass - to read the token from standard input, or
+@FILE to read it from a file.
 
 To check whether the token has been used up or revoked, run "g2g token list" on a member.`,
 		Example: "  g2g token inspect @token.txt\n  g2g nominate | g2g token inspect - -o json",

@@ -39,10 +39,12 @@ func (a *app) topCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "top",
 		Short: "Open a live dashboard of the network",
-		Long: `Opens a terminal dashboard that shows the network as this node sees it. The second line summarizes
-late and dead peers, latency, the query order, data divergence and the next certificate to expire.
-The panels below it show the details. Press < and > to step through the last ten minutes. If the
-node stops, the dashboard keeps the last data on screen and reconnects when the node returns.
+		Long: `Opens a terminal dashboard that shows the network as this node sees it. The second line of the
+screen is a summary. It covers late and dead peers, latency, the query order, data divergence and
+the next certificate to expire. The panels below that line show the details.
+
+Press < and > to step through the last ten minutes of history. If the node stops, the dashboard
+keeps the last data on screen and reconnects when the node returns.
 
 The dashboard is read-only by default. With --allow-actions, you can also ping peers, rotate the
 certificate and issue tokens. Each action displays the equivalent g2g command.

@@ -12,8 +12,8 @@ func (a *app) versionCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "version",
 		Short: "Show the version of this binary",
-		Long: `Shows the g2g version, the commit and Go version it was built with, and the range of protocol
-versions it supports.`,
+		Long: `Shows the version of g2g, the commit it was built from and the Go version it was built with. The
+output also includes the range of protocol versions that this binary supports.`,
 		Example: "  g2g version -o json",
 		Args:    cli.ExactArgs(0),
 	}

@@ -14,11 +14,13 @@ func (a *app) vouchCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "vouch PEER",
 		Short: "Reinstate an evicted peer",
-		Long: `Undoes the eviction of PEER. The peer keeps its identity and admission chain, and reconnects
-automatically. Descendants that were evicted along with it are also reinstated.
+		Long: `Undoes the eviction of PEER. The peer keeps its identity and its admission chain (the record of who
+admitted it), and it reconnects automatically. Nodes that were evicted because they had joined
+through the peer are also reinstated.
 
-Run the command on the node that evicted the peer or on one of that node's ancestors in the
-admission chain. To run it on any other member, pass --founder-key.
+Run the command on the node that evicted the peer, or on one of that node's ancestors. A node's
+ancestors are the member that issued its token, the member that issued that member's token, and so
+on. To run the command on any other member, pass --founder-key.
 
 PEER is a node name, an ID or a unique ID prefix. Use "g2g peers --evicted" to list evicted peers.
 Exits with status 5 if the peer is not found.`,

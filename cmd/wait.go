@@ -15,9 +15,9 @@ func (a *app) waitCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "wait --for COND...",
 		Short: "Wait until the network meets a condition",
-		Long: `Waits until the local node is running and all the given conditions are true from its point of
-view. With --any, one true condition is enough. On timeout, the command reports the last observed
-state of each condition and the peers involved, and exits with status 6.
+		Long: `Waits until the local node is running and all the given conditions are true from its point of view.
+With --any, one true condition is enough. On timeout, the command exits with status 6 and reports
+the last observed state of each condition, including the peers involved.
 
 Conditions:
   joined           this node is a member of a network
@@ -30,6 +30,9 @@ Conditions:
   order>=N         number of peers in the query order
   groups==N        number of latency groups
   peer:NAME=STATE  the named peer is alive, late, dead, left, evicted or unreachable
+
+The active peers are the peers that this node gossips with directly. Data divergence measures how
+much a peer's data differs from this node's, from 0 to 1.
 
 Counts can be compared with >=, <=, ==, !=, > or <. Quote conditions so that the shell does not
 interpret the operators.`,

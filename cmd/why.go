@@ -73,9 +73,9 @@ func (a *app) whyCommand() *cobra.Command {
 		Long: `Shows the measurements that determine a peer's state: its heartbeat age and interval, the failure
 threshold, unanswered calls, and how many other members suspect it.
 
-The command also explains the peer's position in the query order, or why it is excluded. It shows
-recent round-trip times (RTTs), the resulting RTT estimate and the range of the peer's latency
-group.
+The command also explains the peer's position in the query order, or why the peer is excluded from
+that order. It shows the recent round-trip times (RTTs) to the peer, the RTT estimate computed from
+them, and the range of RTTs in the peer's latency group.
 
 PEER is a node name, an ID or a unique ID prefix. Exits with status 5 if the peer is not found.`,
 		Example:           "  g2g why node-b\n  g2g why node-b -o json | jq .latency.samples",

@@ -75,12 +75,15 @@ const (
 
 // Data configures data replication.
 type Data struct {
-	Rate Bytes // limit per second in each direction; 0 disables replication
+	Rate Bytes // bandwidth limit per second in each direction; 0 disables replication
 }
 
 // Stale configures failure detection.
 type Stale struct {
-	Strict bool // use only the basic rule (mean + 2 standard deviations); meant for comparisons
+	// Strict makes the node use only the basic rule: a peer is late when its heartbeat age is more
+	// than two standard deviations above the mean. Use it only to compare that rule with the
+	// default detector.
+	Strict bool
 }
 
 // Dead configures the retention of dead peers.
@@ -96,7 +99,7 @@ type View struct {
 // Order configures the order in which the node queries its peers.
 type Order struct {
 	Rebuild time.Duration // how often to recompute the latency groups and the query order
-	Strict  bool          // order each latency group newest first instead of shuffling it
+	Strict  bool          // whether to sort each latency group newest first instead of shuffling
 }
 
 // Leaf configures the node's short-lived TLS certificate.
@@ -109,8 +112,9 @@ type Stop struct {
 	Timeout time.Duration // how long to wait for in-flight application calls
 }
 
-// Monitor configures the port on which g2g serve exposes metrics and health checks. node.Start does
-// not open this port; programs that embed a node use package monitor instead.
+// Monitor configures the port on which g2g serve exposes metrics and health checks. The node.Start
+// function does not open this port. A program that embeds a node can serve metrics and health
+// checks with package monitor instead.
 type Monitor struct {
 	Listen string // same format as Gossip.Listen; empty disables the port
 }

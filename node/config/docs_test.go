@@ -39,8 +39,8 @@ A node reads its settings from ~g2g.toml~ in its data directory. ~g2g init~ crea
 every setting. Commented-out settings show their default values.
 
 Flags override environment variables, which override the file, which overrides the defaults. Run
-~g2g config view --origin~ to see each value and its source. The output does not include flags that were passed to a
-running node.
+~g2g config view --origin~ to see each value and its source. That command does not contact the running node, so its
+output does not reflect the flags that the node was started with.
 
 ## Syntax and validation
 

@@ -23,8 +23,8 @@ var otherVariables = []Variable{
 	{"G2G_DIR", "The node's data directory. The --dir flag overrides it."},
 	{"G2G_TOKEN", "The join token, or @FILE to read it from a file. A token argument overrides it."},
 	{"G2G_EVENT", "The event kind. g2g sets this variable and G2G_DIR when it runs a handler."},
-	{"G2G_EVENT_NAME", "The name of the broadcast or query. Set for handlers."},
-	{"G2G_EVENT_FROM", "The ID of the node that sent the broadcast. Set for handlers."},
+	{"G2G_EVENT_NAME", "The name of the broadcast or query. g2g sets it for handlers."},
+	{"G2G_EVENT_FROM", "The ID of the node that sent the broadcast. g2g sets it for handlers."},
 }
 
 // Variables returns all G2G_ environment variables that g2g reads or sets.
@@ -64,9 +64,10 @@ func splitList(k Key, text string) []string {
 	return texts
 }
 
-// CheckEnvironment returns an error that lists the variables in environ that look like misspellings
-// of g2g variables and would otherwise be silently ignored. Entries have the form "NAME=value", as
-// returned by [os.Environ]. The error omits the values because they may be secret.
+// CheckEnvironment looks for misspelled g2g variables, which would otherwise be silently ignored.
+// Each entry of environ has the form "NAME=value", as returned by [os.Environ]. If any names look
+// misspelled, CheckEnvironment returns an error that lists them. The error omits their values,
+// which may be secret.
 //
 // Call CheckEnvironment in addition to [Load], which only looks up known names.
 func CheckEnvironment(environ []string) error {
@@ -79,8 +80,8 @@ func CheckEnvironment(environ []string) error {
 	return errors.Join(atMost(errs)...)
 }
 
-// Mistyped returns the first name in environ that looks like a misspelling of variable, or "" if
-// there is none.
+// Mistyped returns the first name in environ that looks like a misspelling of the given variable's
+// name, or "" if there is none.
 func Mistyped(environ []string, variable string) string {
 	names := strangeNames(environ)
 	i := slices.IndexFunc(names, func(name string) bool { return nearVariable(name) == variable })
@@ -91,8 +92,8 @@ func Mistyped(environ []string, variable string) string {
 }
 
 // ForeignVariables returns the names in environ that start with G2G_ but are neither g2g variables
-// nor misspellings of them. g2g ignores these variables. For example, Kubernetes sets several for a
-// Service named g2g, and a container image may set G2G_VERSION.
+// nor misspellings of them. g2g ignores these variables. For example, Kubernetes sets several such
+// variables for a Service named g2g, and a container image may set G2G_VERSION.
 func ForeignVariables(environ []string) []string {
 	return slices.DeleteFunc(strangeNames(environ), func(name string) bool { return nearVariable(name) != "" })
 }

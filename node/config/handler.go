@@ -16,13 +16,22 @@ import (
 const MaxHandlers = 64
 
 // A Handler describes a program that g2g serve runs in response to events, broadcasts or queries.
-// It corresponds to one [[on]] table in g2g.toml. Its string form is event=path, or a JSON object
-// if that short form cannot represent it.
+// It corresponds to one [[on]] table in g2g.toml. As a string, a Handler is written as event=path.
+// A Handler that does not fit this short form is written as a JSON object.
 type Handler struct {
-	Event   []string      // what to run for: event kinds, broadcast:NAME or query:NAME
-	Run     []string      // absolute path and arguments, executed without a shell
-	Timeout time.Duration // time limit for each run; queries use their own deadline
-	From    []string      // run only for events about these node IDs; empty matches any node
+	// Event lists what triggers the program. Each entry is an event kind, broadcast:NAME or
+	// query:NAME.
+	Event []string
+
+	// Run holds the program's absolute path, followed by its arguments. No shell is involved.
+	Run []string
+
+	// Timeout limits each run of the program. For a query, the query's deadline applies instead.
+	Timeout time.Duration
+
+	// From is a list of node IDs. If it is not empty, the program runs only for events about
+	// those nodes and for broadcasts that they sent.
+	From []string
 }
 
 // Keys of each [[on]].
@@ -42,10 +51,11 @@ const (
 	queryMark      = "query:"
 )
 
-const onRule = `up to 64 tables. "event" is a list of event kinds, broadcast:NAME entries and query:NAME entries. ` +
-	`The kinds "handler" and "gap" are not allowed. "run" is a list that holds the program's absolute path and ` +
-	`its arguments. "timeout" is optional, ranges from 1s to 1h and defaults to 30s. "from" is an optional list ` +
-	`of node IDs`
+const onRule = `up to 64 tables. "event" lists what triggers the handler. Each entry is an event kind, ` +
+	`broadcast:NAME or query:NAME. The event kinds "handler" and "gap" are not allowed. "run" is a list that ` +
+	`holds the program's absolute path, followed by its arguments. "timeout" is optional, ranges from 1s to 1h ` +
+	`and defaults to 30s. "from" is an optional list of node IDs that limits the handler to events about those ` +
+	`nodes and broadcasts from them`
 
 // kinds are the events that a program can be run for.
 var kinds = []string{
@@ -168,9 +178,10 @@ func crossHandlers(k Key, c Config) (faults []fault) {
 	return faults
 }
 
-// Matches reports whether h should run for an event of the given kind about the node with the given
-// ID. For a broadcast, pass its name as broadcast and its sender as id. For other events, leave
-// broadcast empty.
+// Matches reports whether h should run for an event. The kind argument is the event's kind, and id
+// is the ID of the node that the event is about. If the event is a broadcast, pass the broadcast's
+// name in the broadcast argument and the sender's ID in id. For other events, leave broadcast
+// empty.
 func (h Handler) Matches(kind, broadcast, id string) bool {
 	return (slices.Contains(h.Event, kind) || broadcast != "" && slices.Contains(h.Event, broadcastMark+broadcast)) &&
 		(len(h.From) == 0 || slices.Contains(h.From, id))

@@ -30,9 +30,12 @@ Durations need a unit, as in 500ms, 10s, 5m or 1h. To reload the file, send the 
 // HelpEnvironment returns the text of the help topic that lists the environment variables.
 func HelpEnvironment() string {
 	var b strings.Builder
-	b.WriteString(`Most of these variables override the g2g.toml setting shown next to them. Flags override variables.
-An empty variable is treated as unset. Separate list items with commas. g2g reports an error if a
-variable looks like a misspelling of a name below, and ignores other variables that start with G2G_.
+	b.WriteString(`Most of the variables below override the g2g.toml setting shown next to them, and flags in turn
+override the variables. An empty variable is treated as unset. If a setting is a list, separate its
+items with commas.
+
+g2g reports an error if a variable looks like a misspelling of a name below. It ignores any other
+unknown variable that starts with G2G_.
 
 `)
 	for _, v := range Variables() {

@@ -36,7 +36,7 @@ type Key struct {
 	Flag    string // command-line flag without the leading dashes; empty if there is none
 	Type    Type
 	Unit    string // accepted units of a duration; empty for other types
-	Default string // formatted like Entry.Value; for "name", a description of the default
+	Default string // default value, formatted like Entry.Value; for "name", it is described in words
 	Rule    string // description of the valid values
 	Doc     string // description of the setting and its trade-offs
 	Live    bool   // whether a change takes effect on reload rather than on restart
@@ -74,16 +74,17 @@ var table = []Key{
 	{
 		Path: "name", Flag: "name", Type: Text, Live: true,
 		Rule: "1 to 63 lowercase letters, digits, hyphens or dots, starting and ending with a letter or digit",
-		Doc: "The node's human-readable name. Names do not have to be unique, but commands reject a name that " +
-			"matches more than one live peer, so give each node its own.",
+		Doc: "The node's human-readable name. Give each node a different name. Duplicates are allowed, but " +
+			"commands reject a name that matches more than one live peer.",
 		field: func(c *Config) any { return &c.Name }, check: checkName,
 	},
 	{
 		Path: "services", Flag: "service", Type: Addresses, Live: true, most: MaxServices,
 		Rule: "up to 64 host:port addresses. " + addressRule,
-		Doc: "Seed addresses, such as a DNS name or a load balancer, that always lead to some member. Nodes dial " +
-			"them to discover each other, and every peer keeps a copy of the list. To expose a gRPC service, " +
-			"use [[route]] instead.",
+		Doc: "The node's seed addresses. A seed address is an address that always leads to some member of the " +
+			"network, such as a DNS name or a load balancer. Nodes dial seed addresses to discover each other, " +
+			"and every peer keeps a copy of this list. This setting does not expose gRPC services; use " +
+			"[[route]] for that.",
 		field: func(c *Config) any { return &c.Services }, check: checkAddress,
 	},
 	{
@@ -105,23 +106,24 @@ var table = []Key{
 		Path: "gossip.advertise", Flag: "advertise", Type: Addresses, Live: true, most: MaxAdvertise,
 		Rule: "up to 16 host:port addresses. " + addressRule,
 		Doc: "The addresses at which peers should dial this node's gossip port. Set this if the node is behind " +
-			"NAT or a port mapping. A wrong address delays the peers that try it. By default the node " +
-			"advertises the host's addresses, plus its public address if peers can reach it there.",
+			"NAT or a port mapping. If an address is wrong, peers lose time trying to connect to it. By " +
+			"default, the node advertises the host's own addresses. It also advertises its public address if " +
+			"peers can reach the node at that address.",
 		field: func(c *Config) any { return &c.Gossip.Advertise }, check: checkAddress,
 	},
 	{
 		Path: "gossip.interval", Type: Duration, Live: true, Rule: "100ms to 1h",
-		Doc: "How often this node starts a gossip exchange. While a large network is idle, the node waits six " +
-			"times as long, up to 10s. A shorter interval spreads updates faster and uses proportionally more " +
-			"bandwidth and CPU.",
+		Doc: "How often this node starts a gossip exchange. In a large network that is idle, the node waits six " +
+			"times this interval between exchanges, up to 10s. A shorter interval spreads updates faster and " +
+			"uses proportionally more bandwidth and CPU.",
 		field: func(c *Config) any { return &c.Gossip.Interval }, check: within(100*time.Millisecond, time.Hour),
 	},
 	{
 		Path: "register.listen", Flag: "register", Type: Address,
 		Rule: "a host:port that does not conflict with gossip.listen. " + listenRule,
 		Doc: "The listen address of the registration port, where new nodes present a token to join. Unlike the " +
-			"gossip port, it serves non-members. Tokens contain this port, so they can stop working if it " +
-			"changes. For that reason, prefer a fixed port.",
+			"gossip port, it serves non-members. Prefer a fixed port: tokens contain the port number, so " +
+			"existing tokens can stop working if the port changes.",
 		field: func(c *Config) any { return &c.Register.Listen }, check: checkListen, cross: crossRegister,
 	},
 	{
@@ -148,17 +150,18 @@ var table = []Key{
 	},
 	{
 		Path: "stale.strict", Type: Switch, Rule: "true or false",
-		Doc: "Uses only the basic failure detection rule: a peer is late when its heartbeat age is more than two " +
-			"standard deviations above the mean age. This rule misses failures when there are five or fewer " +
-			"nodes, or when a fifth of the nodes stop at the same time, and it occasionally marks healthy peers " +
-			"as late. Enable it only to compare it with the default detector.",
+		Doc: "If true, the node uses only the basic failure detection rule: a peer is late when the age of its " +
+			"latest heartbeat is more than two standard deviations above the mean age. This rule misses " +
+			"failures when there are five or fewer nodes, or when a fifth of the nodes stop at the same time. " +
+			"It also occasionally marks healthy peers as late. Enable this setting only to compare the basic " +
+			"rule with the default detector.",
 		field: func(c *Config) any { return &c.Stale.Strict }, check: oneOf("true", "false"),
 	},
 	{
 		Path: "dead.keep", Type: Duration, Live: true, Rule: "0s to 720h (values below 10m are treated as 10m)",
-		Doc: "How long a dead peer remains in g2g peers and in the dead peer count, and therefore how long an " +
-			"alert on that count keeps firing. After this time, the node removes the peer and emits a " +
-			"\"forgotten\" event. The node keeps only the 256 peers that died most recently.",
+		Doc: "How long a dead peer stays listed in g2g peers and included in the count of dead peers. An alert " +
+			"on that count keeps firing for the same length of time. Afterward, the node removes the peer and " +
+			"emits a \"forgotten\" event. The node keeps only the 256 peers that died most recently.",
 		field: func(c *Config) any { return &c.Dead.Keep }, check: within(0, 720*time.Hour),
 	},
 	{
@@ -171,15 +174,16 @@ var table = []Key{
 	},
 	{
 		Path: "order.rebuild", Type: Duration, Rule: "1s to 1h",
-		Doc: "How often the node recomputes its latency groups and query order. It also updates the order within " +
-			"200 ms when its peers change. A shorter interval rotates the first peer in the order more often " +
-			"and detects RTT changes sooner, but uses more CPU.",
+		Doc: "How often the node recomputes its latency groups and the order in which it queries its peers. " +
+			"Regardless of this interval, the node updates the order within 200 ms when its peers change. With " +
+			"a shorter interval, the first position in the order moves between peers more often and the node " +
+			"detects RTT changes sooner, but it uses more CPU.",
 		field: func(c *Config) any { return &c.Order.Rebuild }, check: within(time.Second, time.Hour),
 	},
 	{
 		Path: "order.strict", Type: Switch, Rule: "true or false",
-		Doc: "Orders the peers in each latency group by when they were added, newest first, instead of shuffling " +
-			"them. As a result, all nodes query the same peers first.",
+		Doc: "If true, the node does not shuffle the peers within each latency group. It sorts them by when they " +
+			"were added to the group, newest first. As a result, all nodes query the same peers first.",
 		field: func(c *Config) any { return &c.Order.Strict }, check: oneOf("true", "false"),
 	},
 	{
@@ -191,23 +195,25 @@ var table = []Key{
 	},
 	{
 		Path: "stop.timeout", Type: Duration, Live: true, Rule: "0s to 1h",
-		Doc: "How long the node waits during shutdown for in-flight calls to finish, including calls to its own " +
-			"services and calls through routes and forwards. Keep it shorter than your process manager's grace " +
-			"period, which defaults to 90s in systemd and 30s in Kubernetes.",
+		Doc: "How long the node waits during shutdown for in-flight calls to finish. This covers calls to the " +
+			"node's own services as well as calls that it proxies for route and forward rules. Keep the timeout " +
+			"shorter than your process manager's grace period, which defaults to 90s in systemd and 30s in " +
+			"Kubernetes.",
 		field: func(c *Config) any { return &c.Stop.Timeout }, check: within(0, time.Hour),
 	},
 	{
 		Path: "monitor.listen", Flag: "monitor", Type: Address,
 		Rule: "a host:port that does not conflict with another listen address. " + listenRule,
-		Doc: "The listen address for metrics and health checks. Leave it empty to disable them. It serves " +
-			"/metrics for Prometheus, /healthz, /readyz and the gRPC health service, all without TLS. Responses " +
-			"contain no names, addresses or IDs, but anyone who can connect can read the node's status, so use " +
-			"a loopback address or a private network.",
+		Doc: "The listen address for metrics and health checks. Leave it empty to disable them. The port serves " +
+			"Prometheus metrics at /metrics, health checks at /healthz and /readyz, and the gRPC health " +
+			"service. None of these use TLS. Use a loopback address or a private network, because anyone who " +
+			"can connect can read the node's status. Responses contain no names, addresses or IDs.",
 		field: func(c *Config) any { return &c.Monitor.Listen }, check: optional(checkListen), cross: crossMonitor,
 	},
 	{
 		Path: "log.format", Flag: "log-format", Type: Choice, Live: true, Rule: "text or json",
-		Doc:   "The format of the log written to standard error: \"text\" for reading, or \"json\" for log processors.",
+		Doc: "The format of the log written to standard error. Use \"text\" if people read the log, or \"json\" if a " +
+			"program processes it.",
 		field: func(c *Config) any { return &c.Log.Format }, check: oneOf("text", "json"),
 	},
 	{
@@ -218,29 +224,32 @@ var table = []Key{
 	},
 	{
 		Path: "route", Type: Passages, most: MaxRoutes, needs: []string{serviceKey, "backend"}, Rule: routeRule,
-		Doc: "Exposes a local gRPC service, written in any language, to other members. The node accepts calls on " +
-			"its gossip port, adds the caller's node ID to the metadata, and proxies them to the backend " +
-			"address. The connection to the backend is not encrypted, so run the backend on the same host. The " +
-			"environment variable accepts comma-separated entries such as pkg.Service=127.0.0.1:9000.",
+		Doc: "Exposes a local gRPC service to other members. The service can be written in any language. The " +
+			"node accepts each call on its gossip port, adds the caller's node ID to the metadata, and proxies " +
+			"the call to the backend address. The connection to the backend is not encrypted, so run the " +
+			"backend on the same host. The environment variable accepts comma-separated entries such as " +
+			"pkg.Service=127.0.0.1:9000.",
 		field: func(c *Config) any { return &c.Routes }, check: checkPassage(pki.CheckServiceName, checkAddress), cross: crossRoutes,
 	},
 	{
 		Path: "forward", Type: Passages, most: MaxForwards, needs: []string{serviceKey, "listen"}, may: []string{pickKey}, Rule: forwardRule,
 		Doc: "Opens a local plaintext port through which programs on this host can call a gRPC service on other " +
-			"members. The node balances calls across the nearest peers that offer the service and match any " +
-			"tags you specify, and fails over to more distant peers. With pick = \"order\", each call goes to the " +
-			"first matching peer in the query order instead. Any user on this host can connect to the port and " +
-			"make calls with this node's identity. The environment variable accepts comma-separated entries " +
-			"such as pkg.Service=127.0.0.1:9100 or pkg.Service=127.0.0.1:9100?pick=order.",
+			"members. Any user on this host can connect to the port and make calls with this node's identity. " +
+			"Calls go only to peers that offer the service and match any tags you specify. By default, the node " +
+			"balances calls across the nearest of those peers and fails over to more distant ones. With pick = " +
+			"\"order\", it instead sends each call to the first matching peer in the query order. The environment " +
+			"variable accepts comma-separated entries such as pkg.Service=127.0.0.1:9100 or " +
+			"pkg.Service=127.0.0.1:9100?pick=order.",
 		field: func(c *Config) any { return &c.Forwards }, check: checkPassage(checkSelector, checkLoopback, PickNear, PickOrder), cross: crossForwards,
 	},
 	{
 		Path: "on", Type: Handlers, most: MaxHandlers, needs: []string{eventKey, runKey}, may: []string{timeoutKey, fromKey}, Rule: onRule,
-		Doc: "Handlers: programs that g2g serve runs in response to an event, a broadcast or a query. A handler " +
-			"runs as the same user as the node, without a shell. It receives the details on standard input and " +
-			"in the SERF_* and G2G_EVENT* environment variables. Names, tags and payloads come from other " +
-			"members, so always quote them in scripts. Query handlers use the query's deadline instead of " +
-			"their own timeout. G2G_ON accepts comma-separated entries such as dead=/path/to/script.",
+		Doc: "Defines handlers, which are programs that g2g serve runs in response to an event, a broadcast or a " +
+			"query. A handler runs without a shell, as the same user as the node. It receives the details of " +
+			"the event on standard input and in the SERF_* and G2G_EVENT* environment variables. Always quote " +
+			"names, tags and payloads in scripts, because they come from other members. A query handler is " +
+			"limited by the query's deadline instead of its own timeout. G2G_ON accepts comma-separated entries " +
+			"such as dead=/path/to/script.",
 		field: func(c *Config) any { return &c.On }, check: checkHandler, cross: crossHandlers,
 	},
 }
@@ -281,8 +290,8 @@ func crossTags(k Key, c Config) []fault {
 	return nil
 }
 
-// WithLive returns a copy of c in which the reloadable settings (see [Key.Live]) have the values
-// from next.
+// WithLive returns a copy of c with its reloadable settings replaced by those of the configuration
+// next. [Key.Live] reports which settings are reloadable.
 func (c Config) WithLive(next Config) Config {
 	for _, k := range table {
 		if !k.Live {

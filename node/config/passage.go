@@ -9,27 +9,37 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// MaxRoutes and MaxForwards are the maximum numbers of routes and forwards. The service name of
-// each route is advertised in the node's member record.
+// MaxRoutes and MaxForwards are the maximum numbers of route rules and forward rules (see
+// [Passage]). The node advertises the service name of each route rule to its peers, as part of its
+// member record.
 const (
 	MaxRoutes   = 64
 	MaxForwards = 64
 )
 
-// Valid values for [Passage.Pick], the load balancing policy of a forward.
+// Valid values for [Passage.Pick], the load balancing policy of a forward rule.
 const (
-	PickNear  = "near"  // balance across the nearest latency group that responds
-	PickOrder = "order" // use the first matching peer in the query order
+	PickNear  = "near"  // balance calls across the nearest latency group that responds
+	PickOrder = "order" // send each call to the first matching peer in the query order
 )
 
-// A Passage describes one [[route]] or [[forward]] table of the sidecar proxy. A route passes calls
-// from other members to a local gRPC backend. A forward passes calls from a local port to other
-// members. In both cases the local connection is plaintext. The string form is service=address or
-// service=address?pick=order.
+// A Passage is a proxy rule, which corresponds to one [[route]] or [[forward]] table in g2g.toml.
+// A route rule proxies calls from other members to a local gRPC backend. A forward rule proxies
+// calls from a local port to other members. In both cases, the local connection is plaintext.
+//
+// As a string, a rule is written as service=address or service=address?pick=order.
 type Passage struct {
-	Service string // full service name; a forward may add tags, as in pkg.Search?zone=eu (see pki.Selector)
-	Address string // a route's backend or a forward's listen address, as host:port
-	Pick    string // forwards only: PickNear (the default) or PickOrder
+	// Service is the full name of the gRPC service. In a forward rule, the name can be followed by
+	// tags that select peers, as in pkg.Search?zone=eu. See [pki.Selector] for the syntax.
+	Service string
+
+	// Address is a host:port address. In a route rule, it is the address of the backend. In a
+	// forward rule, it is the local address to listen on.
+	Address string
+
+	// Pick is the load balancing policy, either [PickNear] (the default) or [PickOrder]. It applies
+	// only to forward rules.
+	Pick string
 }
 
 func (p Passage) text() string {
@@ -57,15 +67,15 @@ const (
 	pickMark   = "?" + pickKey + "="
 )
 
-const passageRule = `up to 64 tables. "service" is a full gRPC service name, such as pkg.Service. The packages ` +
-	`g2g and g2g.* are reserved. `
+const passageRule = `up to 64 tables. "service" is a full gRPC service name, such as pkg.Service. The protobuf ` +
+	`packages g2g and g2g.* are reserved. `
 
 const (
 	routeRule = passageRule + `Each service can have only one route. "backend" is a host:port address. ` + addressRule
 
-	forwardRule = passageRule + `To select peers by tag, write pkg.Service?zone=eu. "listen" is a loopback address ` +
-		`that no other forward uses, such as 127.0.0.1:9100 or [::1]:9100. Port 0 picks a free port. "pick" is ` +
-		`optional and must be "near" or "order"`
+	forwardRule = passageRule + `To select peers by tag, write pkg.Service?zone=eu. "listen" is a loopback ` +
+		`address, such as 127.0.0.1:9100 or [::1]:9100. Each forward rule needs its own address. Port 0 picks a ` +
+		`free port. "pick" is optional and must be "near" or "order"`
 )
 
 // clean gives the address its one spelling. A forward listens on localhost by its IPv4 address.

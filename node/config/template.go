@@ -17,10 +17,12 @@ const templateHead = `# Configuration file for a g2g node. Flags override enviro
 // a binary passes them by, and serves the folder.
 var laterTables = []string{"data", "dead", "monitor", "stop", "view"}
 
-// Template returns a commented configuration file for c. The name is always set explicitly, so that
-// renaming the host does not rename the node. Other settings are commented out if they have their
-// default value, so that later versions can change the defaults. Parsing the result and applying it
+// Template returns a commented configuration file for c. Parsing the file and applying the result
 // to [Default] reproduces c.
+//
+// The file always sets the node's name, so that renaming the host does not rename the node. Any
+// other setting that has its default value is commented out, so that later versions of g2g can
+// change the default.
 func Template(c Config) []byte {
 	var b strings.Builder
 	b.WriteString(templateHead)

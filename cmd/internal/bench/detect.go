@@ -36,7 +36,8 @@ Select faults with --faults:
   kill   kill one node with SIGKILL, then restart it
   stop   suspend one node with SIGSTOP until all others mark it dead
   half   kill half of the nodes simultaneously, then restart them
-  stall  stop publishing one node's data signature, so it responds but produces no heartbeats
+  stall  make one node stop publishing its data signature; the node still responds but produces
+         no heartbeats
   pulse  suspend one node for 3 out of every 4 seconds
   hogs   run one busy loop per CPU while all nodes keep running
 
@@ -61,7 +62,7 @@ press Ctrl-C.`,
 	o := detectOptions{faults: faultNames()}
 	c.Flags().IntVar(&o.nodes, "nodes", 32, fmt.Sprintf("number of nodes to run (3 to %d)", maxBenchNodes))
 	c.Flags().IntVar(&o.rounds, "rounds", 5,
-		fmt.Sprintf("rounds per kill, stop and stall fault (1 to %d); the \"half\" fault runs half as many", maxBenchRounds))
+		fmt.Sprintf("number of rounds for each kill, stop and stall fault (1 to %d); the \"half\" fault runs half as many", maxBenchRounds))
 	c.Flags().IntVar(&o.seconds, "seconds", 60,
 		fmt.Sprintf("duration of the pulse and hogs faults in seconds (20 to %d)", maxBenchTime))
 	c.Flags().StringSliceVar(&o.faults, "faults", o.faults, "comma-separated list of faults to inject, in order")

@@ -45,7 +45,7 @@ Select a node in the dashboard and use these keys to inject faults:
 You can perform the same actions from another terminal with subcommands such as "g2g demo stall".
 
 With --headless, the demo runs without a dashboard until it is interrupted. It prints one line per
-node, with the --dir flag that points other g2g commands at that node:
+node. To run another g2g command against a node, pass the --dir flag shown on that line:
 
   node NAME --dir DIR
 

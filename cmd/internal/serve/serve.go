@@ -31,15 +31,17 @@ func NewCommand(a *cli.App) *cobra.Command {
 		Long: `Runs a node in the foreground, using the identity and configuration in its data directory. Logs are
 written to stderr.
 
-Once the node is a member of a network and its ports are open, it prints one line to stdout. Fields
+The node prints one line to stdout as soon as it has joined a network and opened its ports. Fields
 that do not apply are shown as "-":
 
   ready name=NAME id=ID gossip=ADDRESS register=ADDRESS admin=SOCKET
 
-If the node is not a member yet, it waits for you to run "g2g join" or "g2g init" with the same data
-directory. To join automatically, provide a token with --join or the G2G_TOKEN environment variable.
-The node retries until a member accepts or rejects the token. With --join @FILE, the node waits for
-the file if it does not exist yet. A node that has already joined does not need a token to start.
+If the node is not a member of a network yet, it waits for you to run "g2g join" or "g2g init" with
+the same data directory. A node that has already joined does not need a token to start.
+
+To join a network automatically, provide a token with --join or the G2G_TOKEN environment variable.
+The node keeps trying to join until a member accepts or rejects the token. With --join @FILE, the
+node waits for the file if it does not exist yet.
 
 On SIGINT or SIGTERM, the node leaves gracefully and exits with status 0. A second signal, sent at
 least half a second after the first, makes it exit immediately.
