@@ -32,12 +32,15 @@ command creates an identity key and a g2g.toml in it. Any settings that you pass
 saved in that g2g.toml.
 
 If the node is already a member of the token's network, the command succeeds without changing
-anything. If the node belongs to a different network, the command fails unless you pass
---leave-network. With that flag, the node abandons the old network and archives that network's
-founder key, if it has the key. Tokens that the node issued stop working, except for standing
-(reusable) tokens.
+anything. It cannot restore the membership of an evicted node. A running node that knows it was
+evicted makes the command fail, but the command does not detect the eviction of a stopped node.
 
-Exits with status 3 if no member can be reached, or 4 if the token is rejected.`,
+If the node belongs to a different network, the command fails unless you pass --leave-network. With
+that flag, the node abandons the old network and archives that network's founder key, if it has the
+key. Tokens that the node issued stop working, except for standing (reusable) tokens.
+
+Exits with status 3 if no member can be reached, or 4 if the token is rejected or the node was
+evicted.`,
 		Example: `  g2g join @token.txt
   ssh member g2g nominate | g2g join - --name node-b
   g2g join - --at 192.0.2.7:7402 < token.txt`,
@@ -123,7 +126,7 @@ func (a *app) joinedBefore(ctx context.Context, o joinOptions) (api.JoinedView, 
 	}
 	joined := held.Joined()
 	joined.Running = running
-	return joined, nil
+	return joined, held.CheckValid()
 }
 
 // tokenGone tells of a join that is done already, and whose token was taken away since: scripts join before each start.
@@ -135,7 +138,7 @@ func (a *app) tokenGone(ctx context.Context, o joinOptions, args []string, fault
 	held, running, err := local.CurrentMembership(ctx, o.dir)
 	joined := held.Joined()
 	joined.Running = running
-	return joined, err == nil && held.ID != ""
+	return joined, err == nil && held.ID != "" && held.CheckValid() == nil
 }
 
 func (a *app) joinRunning(ctx context.Context, running *api.Client, o joinOptions) (api.JoinedView, error) {

@@ -14,6 +14,9 @@ func (m *Machine) Broadcast(now time.Time, name string, payload []byte) error {
 	if why := m.cut(now, m.cfg.Chain); why != nil {
 		return fmt.Errorf("broadcast: this node is no longer a member: %w", why)
 	}
+	if why := m.toldFromAbove(now); why != "" {
+		return fmt.Errorf("broadcast: this node is no longer a member: %s", why)
+	}
 	m.forgetBroadcasts(now)
 	number, err := m.broadcasts.Next(now, m.cfg.Identity.Key())
 	if err != nil {

@@ -61,7 +61,7 @@ func (m *Machine) Plan(now time.Time, req RuleRequest) (Ruled, error) {
 	} else if err := m.cfg.Chain.NominateError(); err != nil { // members take no ruling of it
 		return Ruled{}, notAbove(fmt.Sprintf(
 			"this node cannot evict or vouch for members: %v; pass --founder-key FILE", err))
-	} else if out := cmp.Or(m.rulings.self, m.toldFromAbove(now)); out != "" {
+	} else if out := m.lostMembership(now); out != "" {
 		return Ruled{}, notAbove("this node cannot evict or vouch for others because it is no longer a member: " + out)
 	}
 	p.members = []known{{m.cfg.Name, m.cfg.Chain}}

@@ -151,6 +151,15 @@ func (m *Machine) Shunned(now time.Time, who pki.ID, why string) {
 	}
 }
 
+// lostMembership returns why this node is no longer a member, or "" if it still is. It trusts only
+// this node's own records and its ancestors, so that other peers cannot disable its operations.
+func (m *Machine) lostMembership(now time.Time) string {
+	if err := m.cut(now, m.cfg.Chain); err != nil {
+		return err.Error()
+	}
+	return m.toldFromAbove(now)
+}
+
 // toldFromAbove returns why a member above this node refuses it, if one does. Any other peer may say so to escape its own eviction.
 func (m *Machine) toldFromAbove(now time.Time) string {
 	if _, above := m.cfg.Chain.Place(m.rulings.by); !above || now.Sub(m.rulings.at) > shunnedFor {

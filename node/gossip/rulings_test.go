@@ -352,6 +352,28 @@ func TestRefusalFromBelowStopsNoEviction(t *testing.T) {
 	}
 }
 
+// A node that an ancestor rejects cannot issue usable tokens or deliver broadcasts, and says so.
+// A rejection by any other peer must not disable those operations.
+func TestEvictedNodeReportsNoSuccess(t *testing.T) {
+	w, a, b := pair(t)
+	child := b.admits("child", pki.Server)
+	for _, c := range []struct {
+		rejectedBy *actor
+		evicted    bool
+	}{{child, false}, {a, true}} {
+		b.Shunned(w.now, c.rejectedBy.ID(), "evicted by the founder key")
+		for _, standing := range []bool{false, true} {
+			_, _, err := b.Nominate(w.now, NominateRequest{Mode: pki.Server, Life: time.Hour, Uses: 1, Standing: standing})
+			if (err != nil) != c.evicted {
+				t.Errorf("evicted %t, standing %t: Nominate returned %v", c.evicted, standing, err)
+			}
+		}
+		if err := b.Broadcast(w.now, "deploy", nil); (err != nil) != c.evicted {
+			t.Errorf("evicted %t: Broadcast returned %v", c.evicted, err)
+		}
+	}
+}
+
 // standing makes a standing token of a node.
 func (a *actor) standing(life time.Duration) (token pki.Token) {
 	a.do(func() {

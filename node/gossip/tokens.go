@@ -37,6 +37,9 @@ func (m *Machine) newTokens(now time.Time, saved Saved) *tokens.Table {
 
 // Nominate makes a token of this node. Only its caller has the token afterwards; Effects save its public half.
 func (m *Machine) Nominate(now time.Time, req NominateRequest) (pki.Token, pki.Nomination, error) {
+	if why := m.lostMembership(now); why != "" {
+		return pki.Token{}, pki.Nomination{}, notAbove("nominate: this node is no longer a member: " + why)
+	}
 	if req.Standing {
 		return m.nominateStanding(now, req)
 	}
@@ -54,7 +57,7 @@ func (m *Machine) Nominate(now time.Time, req NominateRequest) (pki.Token, pki.N
 func (m *Machine) nominator() string {
 	for _, e := range m.view.Entries() {
 		if e.State == view.Alive && e.Chain.MayNominate() && !m.cfg.Chain.MayNominate() {
-			return fmt.Sprintf("; run this on %s, whose admission chain has %s", e.Name, counted(e.Chain.Depth(), "link"))
+			return "; run this on a member that can issue tokens, such as " + e.Name
 		}
 	}
 	return ""

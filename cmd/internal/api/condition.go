@@ -135,9 +135,13 @@ func (c Condition) judge(p Picture) outcome {
 	o := outcome{Condition: c.text, Who: []string{}}
 	switch c.subject {
 	case SubjectJoined:
-		o.Met, o.Seen = p.Self.Network != "", "not in a network"
-		if o.Met {
-			o.Seen = "in network " + p.Self.Network
+		switch {
+		case p.Self.Network == "":
+			o.Seen = "not in a network"
+		case p.Self.Status.Evicted != "":
+			o.Seen = "no longer a member: " + p.Self.Status.Evicted
+		default:
+			o.Met, o.Seen = true, "in network "+p.Self.Network
 		}
 	case SubjectConverged:
 		o.Met, o.Seen = p.Self.Converged, "converged"

@@ -17,6 +17,7 @@ import (
 type Membership struct {
 	ID, name, Mode, nominator string
 	depth                     int
+	evicted                   string // why a running node is no longer a member; empty for a stopped node
 }
 
 // Network is how people know the network; empty without one.
@@ -49,6 +50,7 @@ func MembershipIn(dir string) (Membership, error) {
 // membershipOf is that of a node that runs.
 func membershipOf(p api.Picture) Membership {
 	m := Membership{ID: p.Self.Network, name: p.Self.NetworkName, Mode: p.Self.Mode, depth: int(p.Self.Status.Depth)}
+	m.evicted = p.Self.Status.Evicted
 	for _, link := range p.Self.Chain {
 		if link.Subject == p.Self.ID {
 			m.nominator = link.Nominator
@@ -59,6 +61,17 @@ func membershipOf(p api.Picture) Membership {
 
 // Holds says whether a join with the token would bring no more than there is.
 func (m Membership) Holds(t TokenView) bool { return t.Fits(m.ID) && t.Mode == m.Mode }
+
+// CheckValid returns an error if the node is known to have lost its membership.
+func (m Membership) CheckValid() error {
+	if m.evicted == "" {
+		return nil
+	}
+	return &cli.Failure{
+		Why:  fmt.Errorf("this node is no longer a member of %s: %s", m.Network(), m.evicted),
+		Hint: "g2g join cannot restore a membership; run g2g doctor to see how to recover", Code: cli.ExitRefused,
+	}
+}
 
 // Joined is what a join that is done already tells.
 func (m Membership) Joined() api.JoinedView {
