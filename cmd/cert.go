@@ -117,7 +117,11 @@ func certFields(c api.ChainView, p api.Picture) []cli.Field {
 		{Label: "fingerprint", Value: c.Fingerprint},
 	}
 	for _, l := range c.Chain {
-		text := fmt.Sprintf("%s admitted by %s at %s as %s", api.NameOf(p, l.Subject), api.NameOf(p, l.Nominator), cli.Moment(l.IssuedAt), l.Mode)
+		nominator := api.NameOf(p, l.Nominator)
+		if l.Depth == 1 && nominator == l.Nominator {
+			nominator = "the founder key"
+		}
+		text := fmt.Sprintf("%s admitted by %s at %s as %s", api.NameOf(p, l.Subject), nominator, cli.Moment(l.IssuedAt), l.Mode)
 		if !l.MayNominate {
 			text += ", may not nominate"
 		}

@@ -21,6 +21,9 @@ even while its issuer is offline. Nodes that join with it remain members after t
 for a further third of the token's lifetime (--ttl). By default, the token expires after 90 days,
 and the memberships expire 30 days later. Replace the token before it expires.
 
+With --founder-key, the founder key issues the token instead of this node. The founder key can
+issue only standing tokens.
+
 To prevent further joins with a token, use "g2g token revoke". To also evict the nodes that joined
 with it, use "g2g evict --token".`
 

@@ -22,7 +22,8 @@ const standingLife = 90 * cli.Day
 func settleStanding(n *api.Nomination, given func(flag string) bool, founderKey string) error {
 	if !n.Standing {
 		if founderKey != "" {
-			return cli.WrongUsage("--founder-key requires --standing: other tokens must be issued by a running node", "")
+			return cli.WrongUsage("--founder-key requires --standing: the founder key can issue only standing tokens",
+				"add --standing, or omit --founder-key to issue the token as this node")
 		}
 		return nil
 	}

@@ -92,7 +92,7 @@ func TestWhy(t *testing.T) {
 		"node-d": {"80.1ms", "3 samples", "80ms 80.1ms 90ms", "A ends at 0.4ms", "3 of 5", "number 2 in its group", "B A B"},
 		"node-e": {"2 of 5", "number 1 in its group", "B starts at 80ms"},
 		"node-g": {"5 of 5", "at the end", "RTT has not been measured"},
-		"node-c": {"none of 5", "not in the query order: the peer's state is dead (silent)"},
+		"node-c": {" none\n", "no recent RTT samples", "not in the query order: the peer's state is dead (silent)"},
 	} {
 		got := run(t, "", nil, "why", peer, "--dir", f.Dir)
 		for _, text := range want {

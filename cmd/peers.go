@@ -43,7 +43,9 @@ status 5, unless --watch is set. For example, --filter state:dead exits with sta
 network.
 
 With --evicted, the command lists each evicted peer or token, along with who evicted it and why.
-This list includes peers that no longer appear in the regular output.`,
+This list includes peers that no longer appear in the regular output. It does not include nodes
+that lost their membership only because an ancestor or their token was evicted. To see those while
+this node still tracks them, use --filter state:evicted.`,
 		Example: `  g2g peers
   g2g peers --filter state:dead -o name
   g2g peers --filter serves:pkg.Search --filter tag:zone=eu
@@ -56,7 +58,7 @@ This list includes peers that no longer appear in the regular output.`,
 	sort := c.Flags().StringP("sort", "s", "name",
 		"comma-separated sort keys (prefix a key with - to reverse): "+strings.Join(cli.KeysOf(comparers), ", "))
 	watch := c.Flags().BoolP("watch", "w", false, "print the list again whenever it changes")
-	evicted := c.Flags().Bool("evicted", false, "list the evictions currently in effect")
+	evicted := c.Flags().Bool("evicted", false, "list the recorded evictions of peers and tokens")
 	f := cli.Output(c)
 	cli.MustComplete(c, "filter", a.completeFilter)
 	cli.MustComplete(c, "sort", cobra.FixedCompletions(cli.KeysOf(comparers), cobra.ShellCompDirectiveNoFileComp))

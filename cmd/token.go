@@ -118,7 +118,7 @@ The memberships that remain no longer expire.
 
 If the token has leaked, use "g2g evict --token" instead, which also evicts the nodes that joined
 with it.`,
-		Example: `  g2g token revoke $(g2g token list -o name | head -1)
+		Example: `  g2g token revoke 93f43563e7f08a56
   g2g token revoke 93f43563e7f08a56 --founder-key /media/key/founder.key`,
 		Args:              cli.ExactArgs(1, "TOKEN-ID"),
 		ValidArgsFunction: a.completeTokens,
@@ -135,7 +135,7 @@ with it.`,
 			return err
 		})
 		if err != nil {
-			return err
+			return withIssuerHint(err)
 		}
 		if revoked.Standing {
 			a.Note("revoked %s; kept %s that joined with it", revoked.TokenID, cli.Count(int(revoked.Used), "member"))
@@ -148,6 +148,16 @@ with it.`,
 		return cli.WriteObject(a.Out, f.Value, revoked, revoked.TokenID, nil)
 	}
 	return c
+}
+
+// withIssuerHint says where to revoke a token that this node did not issue.
+func withIssuerHint(err error) error {
+	f := cli.Explain(err)
+	if f.Code != cli.ExitNobody || f.Hint != "" {
+		return err
+	}
+	f.Hint = "run this on the node that issued the token (see g2g token list), or pass --founder-key FILE"
+	return &f
 }
 
 // completeTokens offers the IDs of the nominations known here.

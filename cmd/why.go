@@ -234,37 +234,41 @@ func whyPlace(p api.Picture, peer api.PeerView) string {
 }
 
 func whyFields(v whyView) []cli.Field {
+	age := cli.Milliseconds(v.Age.AgeMS)
+	if v.Age.OwnMS > 0 {
+		age += " (heartbeat interval " + cli.Milliseconds(v.Age.OwnMS) + ")"
+	}
+	estimate := "no recent RTT samples"
+	if n := len(v.Distance.Samples); n > 0 {
+		estimate = fmt.Sprintf("20th percentile of %s from the last %s",
+			cli.Count(n, "sample"), cli.Span(time.Duration(v.Distance.CountS)*time.Second))
+	}
+	position := "none"
+	if v.Position.Position > 0 {
+		position = fmt.Sprintf("%s of %d", positionText(v.Position.Position), v.Position.Of)
+	}
 	fields := []cli.Field{
 		{Label: "name", Value: v.Name}, {Label: "id", Value: v.ID}, {Label: "state", Value: v.State},
-		{Label: "age", Value: fmt.Sprintf("%s (heartbeat interval %s)", cli.Milliseconds(v.Age.AgeMS),
-			cli.Milliseconds(v.Age.OwnMS))},
+		{Label: "age", Value: age},
 		{Label: "", Value: v.Age.Why},
 		{Label: "evidence", Value: fmt.Sprintf("%s, suspected by %s, reachable: %s",
 			cli.Count(int(v.Age.Failures), "unanswered call"), cli.Count(int(v.Age.Witnesses), "other member"),
 			cli.YesNo(!v.Age.Unreachable))},
 		{Label: "latency", Value: latencyText(v.Distance.LatencyMS)},
-		{Label: "", Value: fmt.Sprintf("20th percentile of %s from the last %s",
-			cli.Count(len(v.Distance.Samples), "sample"), cli.Span(time.Duration(v.Distance.CountS)*time.Second))},
+		{Label: "", Value: estimate},
 		{Label: "median, p99", Value: latencyText(v.Distance.MedianMS) + ", " + latencyText(v.Distance.P99MS)},
 		{Label: "samples", Value: samplesText(v.Distance.Samples)},
 		{Label: "group", Value: strings.TrimSpace(v.Group.Letter + " " + latencyText(v.Group.LabelMS))},
 		{Label: "", Value: v.Group.Why},
 		{Label: "floor", Value: fmt.Sprintf("%.2f (groups with RTTs within about %.0f%% of each other are merged)",
 			v.Group.Floor, 100*v.Group.Floor)},
-		{Label: "position", Value: fmt.Sprintf("%s of %d", zeroText(v.Position.Position), v.Position.Of)},
+		{Label: "position", Value: position},
 		{Label: "", Value: v.Position.Why},
 	}
 	if len(v.Distance.Samples) == 0 {
 		return slices.DeleteFunc(fields, func(f cli.Field) bool { return f.Label == "median, p99" || f.Label == "floor" })
 	}
 	return fields
-}
-
-func zeroText(position uint32) string {
-	if position == 0 {
-		return "none"
-	}
-	return positionText(position)
 }
 
 // samplesText are the samples sorted, since the distance is one of them.

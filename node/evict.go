@@ -107,7 +107,8 @@ func (n *Node) revoke(ctx context.Context, id string) (nomination pki.Nomination
 
 // Revoke revokes a token that this node issued, so that no more nodes can join with it. The id
 // argument is the token ID or a unique prefix of it. Revoke returns the token's updated record, or
-// [ErrNoToken] if there is no match. For a standing token, the record's TokenKey is zero.
+// [ErrNoToken] unless exactly one token matches. For a standing token, the record's TokenKey is
+// zero.
 func (n *Node) Revoke(ctx context.Context, id string) (pki.Nomination, error) {
 	if _, err := n.membership(); err != nil {
 		return pki.Nomination{}, fmt.Errorf("revoke: %w", err)

@@ -23,7 +23,7 @@ import (
 //
 //	Network   pki.NetworkID // the network that the node joined
 //	Acceptor  ID            // the member that handled the registration
-//	Nominator ID            // the signer of this node's admission
+//	Nominator ID            // the issuer of the token
 //	Mode      Mode          // the mode that the token granted
 //	Depth     int           // length of this node's admission chain
 //	Warning   string        // why the acceptor could not connect back; empty on success

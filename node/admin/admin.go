@@ -19,8 +19,8 @@ import (
 var (
 	ErrNoNetwork   = errors.New("this node has not joined a network")
 	ErrHasNetwork  = errors.New("this node already belongs to a network")
-	ErrRefused     = errors.New("refused")             // an acceptor or nominator rejected the request
-	ErrUnreachable = errors.New("peer is unreachable") // no address of the token or peer responded
+	ErrRefused     = errors.New("refused")             // a request to join or to issue a token was rejected
+	ErrUnreachable = errors.New("peer is unreachable") // the other node did not respond at any address
 	ErrInvalid     = errors.New("invalid request")     // the caller passed an invalid argument
 	ErrBusy        = errors.New("the node is busy")    // the node is overloaded; retry later
 	ErrNoTag       = errors.New("no such tag")
@@ -144,7 +144,7 @@ type Tag struct {
 type Joined struct {
 	Network   pki.NetworkID // the network that the node joined
 	Acceptor  pki.ID        // the member that handled the registration
-	Nominator pki.ID        // the signer of this node's admission
+	Nominator pki.ID        // the issuer of the token
 	Mode      pki.Mode      // the mode that the token granted
 	Depth     int           // length of this node's admission chain
 	Warning   string        // why the acceptor could not connect back; empty on success

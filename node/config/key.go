@@ -83,7 +83,7 @@ var table = []Key{
 		Rule: "up to 64 host:port addresses. " + addressRule,
 		Doc: "The node's seed addresses. A seed address is an address that always leads to some member of the " +
 			"network, such as a DNS name or a load balancer. Nodes dial seed addresses to discover each other, " +
-			"and every peer keeps a copy of this list. This setting does not expose gRPC services; use " +
+			"and advertise them to their peers. This setting does not expose gRPC services; use " +
 			"[[route]] for that.",
 		field: func(c *Config) any { return &c.Services }, check: checkAddress,
 	},
@@ -183,7 +183,8 @@ var table = []Key{
 	{
 		Path: "order.strict", Type: Switch, Rule: "true or false",
 		Doc: "If true, the node does not shuffle the peers within each latency group. It sorts them by when they " +
-			"were added to the group, newest first. As a result, all nodes query the same peers first.",
+			"were added to the group, newest first. As a result, nodes with the same latency groups tend to " +
+			"query the same peers first.",
 		field: func(c *Config) any { return &c.Order.Strict }, check: oneOf("true", "false"),
 	},
 	{

@@ -174,7 +174,7 @@ func (c Condition) judgePeer(p Picture, o *outcome) {
 // judgeSignatures holds the largest distance to a peer that is alive against the bound. A peer that this node talks to must have
 // one: its signature has come, and can be compared. Of others only what is known counts.
 func (c Condition) judgeSignatures(p Picture, o *outcome) {
-	largest, compared := 0.0, 0
+	largest, compared, incomparable := 0.0, 0, 0
 	for _, peer := range peersIn(p.Peers, StateAlive) {
 		switch {
 		case peer.Distance != nil && *peer.Distance < c.bound:
@@ -185,6 +185,7 @@ func (c Condition) judgeSignatures(p Picture, o *outcome) {
 			largest = max(largest, *peer.Distance)
 			o.Who = append(o.Who, peer.Name+" at "+DistanceText(peer.Distance))
 		case peer.Active:
+			incomparable++
 			o.Who = append(o.Who, peer.Name+" has no comparable data signature")
 		}
 	}
@@ -192,6 +193,9 @@ func (c Condition) judgeSignatures(p Picture, o *outcome) {
 	o.Seen = "no data signatures to compare"
 	if compared > 0 {
 		o.Seen = fmt.Sprintf("maximum divergence %.4f across %s", largest, cli.Count(compared, "peer"))
+		if incomparable > 0 {
+			o.Seen += ", unknown for " + cli.Count(incomparable, "other peer")
+		}
 	}
 }
 

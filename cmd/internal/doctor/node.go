@@ -179,6 +179,10 @@ func (d *doctor) membership(p api.Picture) {
 		}
 		d.problem("membership", hint, "this node is no longer a member of the network: %s", s.Evicted)
 	case s.MemberUntil == nil:
+	case !s.MemberUntil.After(p.Taken):
+		d.warn("membership", api.RenewMembership,
+			"the membership expired at %s; peers reject this node five minutes after that time",
+			cli.Until(s.MemberUntil, p.Taken))
 	case len(s.DueMembership(p.Taken)) > 0:
 		d.warn("membership", api.RenewMembership,
 			"the membership expires at %s; it was granted by standing token %s",

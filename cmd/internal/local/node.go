@@ -88,7 +88,7 @@ func BusyHint(err error) error {
 	if errors.Is(err, node.ErrFolderBusy) {
 		return &cli.Failure{
 			Why:  err,
-			Hint: "another g2g process is using this data directory; give each node its own --dir", Code: cli.ExitFailed,
+			Hint: "stop the node that is using it with g2g leave, or give each node its own --dir", Code: cli.ExitFailed,
 		}
 	}
 	return err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"time"
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
@@ -85,6 +86,11 @@ func JoinToken(ctx context.Context, a *cli.App, given string) (string, error) {
 		return "", err
 	}
 	if _, err := ParseToken(text); err != nil {
+		if info, statErr := os.Stat(given); given != "-" && statErr == nil && !info.IsDir() {
+			f := cli.Explain(err)
+			f.Hint = "to read the token from that file, pass @" + given
+			return "", &f
+		}
 		return "", err
 	}
 	return text, nil
