@@ -40,8 +40,8 @@ func (a *app) topCommand() *cobra.Command {
 		Use:   "top",
 		Short: "Open a live dashboard of the network",
 		Long: `Opens a terminal dashboard that shows the network as this node sees it. The second line of the
-screen is a summary. It covers late and dead peers, latency, the query order, data divergence and
-the next certificate to expire. The panels below that line show the details.
+screen summarizes peer health, latency, the query order, data divergence and the next certificate
+to expire. The panels below that line show the details.
 
 Press < and > to step through the last ten minutes of history. If the node stops, the dashboard
 keeps the last data on screen and reconnects when the node returns.

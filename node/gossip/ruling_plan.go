@@ -197,9 +197,9 @@ func (p *planner) evictToken() (Ruled, error) {
 		return out, fmt.Errorf("evict token %s: the token's issuer %w%s", r.Token, ErrNotAbove, p.whoCan(about[0].Chain))
 	}
 	if p.req.KeepOthers && p.m.view.Full() {
-		return out, fmt.Errorf("revoke token %s: this node has only a partial view of the network "+
-			"and cannot list all members that joined with the token; "+
-			"give those members a new token, then run g2g evict --token", r.Token)
+		return out, fmt.Errorf("revoke token %s: cannot keep the token's members because the network is "+
+			"too large for this node to list them all; move the members that you want to keep to a new "+
+			"token, then run g2g evict --token to evict the rest", r.Token)
 	}
 	r, own := p.m.rulings.Held(p.sealer, r)
 	if !own {
