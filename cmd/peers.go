@@ -14,11 +14,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-func (a *app) peersCommand() *cobra.Command {
-	c := &cobra.Command{
-		Use:   "peers",
-		Short: "List peers and their health",
-		Long: `Lists the other members that this node knows about. Each peer is in one of these states:
+const peersHelp = `Lists the other members that this node knows about. Each peer is in one of these states:
 
   alive    the peer's heartbeats are arriving on time
   late     its latest heartbeat is older than the failure threshold (limit_ms in JSON)
@@ -45,7 +41,13 @@ network.
 With --evicted, the command lists each evicted peer or token, along with who evicted it and why.
 This list includes peers that no longer appear in the regular output. It does not include nodes
 that lost their membership only because an ancestor or their token was evicted. To see those while
-this node still tracks them, use --filter state:evicted.`,
+this node still tracks them, use --filter state:evicted.`
+
+func (a *app) peersCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "peers",
+		Short: "List peers and their health",
+		Long:  peersHelp,
 		Example: `  g2g peers
   g2g peers --filter state:dead -o name
   g2g peers --filter serves:pkg.Search --filter tag:zone=eu
