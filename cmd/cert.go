@@ -75,7 +75,7 @@ PEER is a node name, an ID or a unique ID prefix. Exits with status 5 if the pee
 	}
 	f := cli.Output(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
-		p, err := a.picture(c.Context())
+		p, err := a.pictureWith(c.Context(), first(args))
 		if err != nil {
 			return err
 		}

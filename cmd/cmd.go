@@ -238,6 +238,15 @@ func (a *app) picture(ctx context.Context) (p api.Picture, err error) {
 	return p, err
 }
 
+// pictureWith is like picture, but first has the node look up a peer that may be outside its view.
+func (a *app) pictureWith(ctx context.Context, peer string) (p api.Picture, err error) {
+	err = a.ask(ctx, func(c *api.Client) error {
+		p, err = c.PictureWith(ctx, peer)
+		return err
+	})
+	return p, err
+}
+
 // completionPicture is the picture, or an empty one when the node does not show it in time.
 func (a *app) completionPicture(ctx context.Context) api.Picture {
 	ctx, cancel := context.WithTimeout(ctx, cli.CompletionTimeout)

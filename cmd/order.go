@@ -106,7 +106,11 @@ func (a *app) orderCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		p, err := a.picture(c.Context())
+		var p api.Picture
+		err = a.ask(c.Context(), func(node *api.Client) (err error) {
+			p, err = node.PictureServing(c.Context(), *service)
+			return err
+		})
 		if err != nil {
 			return err
 		}

@@ -38,6 +38,12 @@ If you repeat --filter, a peer must match every filter. If no peers match, the c
 status 5, unless --watch is set. For example, --filter state:dead exits with status 5 on a healthy
 network.
 
+In a network with more server-mode members than view.size (256 by default), a node knows only some
+of them. With --all, the command queries every member and lists the whole network, including the
+client-mode members and those that recently died or left. Measurements such as latency are shown
+only for the peers that this node knows. If the list may be incomplete, the command prints it and
+exits with status 3.
+
 With --evicted, the command lists each evicted peer or token, along with who evicted it and why.
 This list includes peers that no longer appear in the regular output. It does not include nodes
 that lost their membership only because an ancestor or their token was evicted. To see those while
@@ -52,6 +58,7 @@ func (a *app) peersCommand() *cobra.Command {
   g2g peers --filter state:dead -o name
   g2g peers --filter serves:pkg.Search --filter tag:zone=eu
   g2g peers --sort -age,name --watch
+  g2g peers --all --filter state:dead
   g2g peers --evicted`,
 		Args: cli.ExactArgs(0),
 	}
@@ -60,11 +67,15 @@ func (a *app) peersCommand() *cobra.Command {
 	sort := c.Flags().StringP("sort", "s", "name",
 		"comma-separated sort keys (prefix a key with - to reverse): "+strings.Join(cli.KeysOf(comparers), ", "))
 	watch := c.Flags().BoolP("watch", "w", false, "print the list again whenever it changes")
+	all := c.Flags().Bool("all", false, "list the whole network, not only the peers that this node knows")
 	evicted := c.Flags().Bool("evicted", false, "list the recorded evictions of peers and tokens")
 	f := cli.Output(c)
 	cli.MustComplete(c, "filter", a.completeFilter)
 	cli.MustComplete(c, "sort", cobra.FixedCompletions(cli.KeysOf(comparers), cobra.ShellCompDirectiveNoFileComp))
 	c.RunE = func(c *cobra.Command, _ []string) error {
+		if *all && (*evicted || *watch) {
+			return cli.WrongUsage("--all cannot be used with --evicted or --watch", "")
+		}
 		if *evicted {
 			for _, flag := range []string{"filter", "sort", "watch"} {
 				if c.Flags().Changed(flag) {
@@ -77,6 +88,9 @@ func (a *app) peersCommand() *cobra.Command {
 		choice, err := parseChoice(*filters, *sort)
 		if err != nil {
 			return err
+		}
+		if *all {
+			return a.printAllPeers(c.Context(), f.Value, choice)
 		}
 		if *watch {
 			return a.watchPeers(c, f.Value, choice)
@@ -120,6 +134,9 @@ func (a *app) printPeers(p api.Picture, f string, choice peerChoice) error {
 	peers := choice.of(p.Peers)
 	if err := peerListing.Write(a.Out, f, peers); err != nil {
 		return err
+	}
+	if p.Self.PartialView {
+		a.Note("this node knows only part of the network; add --all to list all members")
 	}
 	if len(peers) > 0 {
 		return nil

@@ -47,7 +47,7 @@ or 5 if it is not found.`,
 		if *times < 1 || *times > maxPings {
 			return cli.WrongUsage(fmt.Sprintf("invalid --count %d: must be between 1 and %d", *times, maxPings), "")
 		}
-		p, err := a.picture(c.Context())
+		p, err := a.pictureWith(c.Context(), args[0])
 		if err != nil {
 			return err
 		}

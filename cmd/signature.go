@@ -54,7 +54,7 @@ PEER is a node name, an ID or a unique ID prefix. Exits with status 5 if the pee
 		return a.ask(c.Context(), func(node *api.Client) error {
 			id := ""
 			if len(args) == 1 {
-				p, err := node.Picture(c.Context())
+				p, err := node.PictureWith(c.Context(), args[0])
 				if err != nil {
 					return err
 				}

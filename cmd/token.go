@@ -113,8 +113,8 @@ a unique prefix of one. Run the command on the node that issued the token, or pa
 to revoke any token. Exits with status 5 if the token is not found.
 
 Nodes that already joined with the token remain members. Standing (reusable) tokens are an
-exception: a node that joined with one remains a member only if this node currently knows about it.
-The memberships that remain no longer expire.
+exception: a node that joined with one remains a member only if it is running or stopped recently.
+At most 255 members can be kept, and their memberships no longer expire.
 
 If the token has leaked, use "g2g evict --token" instead, which also evicts the nodes that joined
 with it.`,
@@ -130,15 +130,18 @@ with it.`,
 			return cli.WrongUsage("expected a token ID, not the token itself", "use g2g token inspect to find the token's ID")
 		}
 		var revoked api.NominationView
+		var kept int
 		err := a.askAs(c.Context(), *key, func(node *api.Client, founder *pki.Identity) (err error) {
-			revoked, err = node.Revoke(c.Context(), args[0], founder)
+			if revoked, err = node.Revoke(c.Context(), args[0], founder); err == nil && revoked.Standing {
+				kept, err = node.Kept(c.Context(), revoked.TokenID)
+			}
 			return err
 		})
 		if err != nil {
 			return withIssuerHint(err)
 		}
 		if revoked.Standing {
-			a.Note("revoked %s; kept %s that joined with it", revoked.TokenID, cli.Count(int(revoked.Used), "member"))
+			a.Note("revoked %s; kept %s that joined with it", revoked.TokenID, cli.Count(kept, "member"))
 		} else {
 			a.Note("revoked %s (uses: %d of %d)", revoked.TokenID, revoked.Used, revoked.Uses)
 		}

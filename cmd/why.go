@@ -85,7 +85,7 @@ PEER is a node name, an ID or a unique ID prefix. Exits with status 5 if the pee
 	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		return a.ask(c.Context(), func(node *api.Client) error {
-			p, err := node.Picture(c.Context())
+			p, err := node.PictureWith(c.Context(), args[0])
 			if err != nil {
 				return err
 			}

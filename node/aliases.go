@@ -147,10 +147,12 @@ type Service = gossip.Service
 //
 //	Name     string            // name of the handler to run; defaults to the built-in "who"
 //	Question []byte            // payload for the handler, at most 64 KiB
-//	Fanout   int               // how many peers each node forwards to; default 3, at most 16
+//	Fanout   int               // 0 queries every member; 1 to 16 samples that many peers per hop
 //	Budget   time.Duration     // how long to wait for answers; default 2 s, at most 30 s
 //	Links    bool              // include each node's connections in its answer
 //	Tags     map[string]string // tags that a node must have in order to answer
+//
+//	RequireAll bool // fail with ErrIncomplete unless every member is reached and no handler fails
 //
 // For example, to run the "stock" handler on the nodes in one zone:
 //
@@ -203,8 +205,12 @@ type Answer = fanout.Answer
 //	Instead int      // number of peers queried as a fallback after a duplicate, failure or delay
 //	Short   int      // number of peers skipped because their older version limits payloads to 4 KiB
 //
-// The peer counts cover only this node's direct requests, so they do not show whether every member
-// answered. Combine the answers with [fanout.Merge], or read each [Answer] in turn:
+//	Coverage fanout.Coverage // fanout.Complete, fanout.Partial or fanout.Unknown
+//	Reached  []fanout.Member // members that processed the query, with or without a handler
+//	Missed   []fanout.Member // members that did not, each with its ID, Name and Reason
+//
+// The peer counts cover only this node's direct requests. Use Coverage to check whether every member
+// was reached. Combine the answers with [fanout.Merge], or read each [Answer] in turn:
 //
 //	for _, a := range result.Answers {
 //		if a.Error == "" {

@@ -9,6 +9,7 @@ import (
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/tokens"
+	"github.com/g2g-net/g2g/node/wire"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -17,8 +18,8 @@ import (
 //
 // A node can evict only its own descendants, which are the nodes that joined with a token issued by
 // it or by another of its descendants. For any other member, Evict returns an error that wraps
-// [gossip.ErrNotAbove]. If this node does not know the ID, Evict records the eviction and returns
-// nil, but the eviction takes effect only if the ID belongs to a descendant.
+// [gossip.ErrNotAbove]. If no member knows the ID, Evict records the eviction and returns nil, but
+// the eviction takes effect only if the ID belongs to a descendant.
 func (n *Node) Evict(ctx context.Context, id pki.ID, reason string) error {
 	_, err := doors{n}.Rule(ctx, admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: id, Reason: reason}})
 	return err
@@ -38,6 +39,11 @@ func (n doors) Rule(ctx context.Context, req admin.RuleRequest) (out admin.Ruled
 		return out, fmt.Errorf("change membership: %w", err)
 	}
 	out.Network = m.genesis.Network()
+	if len(req.Sealed) == 0 {
+		if req.RuleRequest, err = n.withOthers(ctx, req.RuleRequest); err != nil {
+			return out, err
+		}
+	}
 	var verdict error
 	err = n.do(ctx, func(now time.Time, machine *gossip.Machine) {
 		switch {
@@ -53,6 +59,34 @@ func (n doors) Rule(ctx context.Context, req admin.RuleRequest) (out admin.Ruled
 		}
 	})
 	return out, firstOf(err, verdict)
+}
+
+// withOthers adds the members beyond the view that a request concerns: its target, whose admission
+// chain decides who may evict it, or the members that are to be kept.
+func (n *Node) withOthers(ctx context.Context, req gossip.RuleRequest) (gossip.RuleRequest, error) {
+	var l *wire.Lookup
+	err := n.do(ctx, func(now time.Time, m *gossip.Machine) {
+		switch {
+		case req.Peer.IsZero():
+			if plan, err := m.Plan(now, req); errors.Is(err, gossip.ErrUnlisted) {
+				l = &wire.Lookup{Token: plan.Token, Signed: true}
+			}
+		case req.KeepOthers && !m.Whole(now):
+			l = &wire.Lookup{Ancestor: req.Peer, Signed: true}
+		case m.Held(req.Peer) == nil && req.Peer != n.ID():
+			l = &wire.Lookup{Peer: req.Peer.String(), Signed: true}
+		}
+	})
+	if err != nil || l == nil {
+		return req, err
+	}
+	// An eviction must not depend on the network, so a failed lookup only adds nothing.
+	listing, _ := n.list(ctx, *l)
+	for _, r := range listing.Records {
+		req.Others = append(req.Others, r.Contact)
+	}
+	req.Listed = listing.Exhaustive
+	return req, ctx.Err()
 }
 
 func ruleSealed(now time.Time, machine *gossip.Machine, b []byte) error {

@@ -74,6 +74,16 @@ func (l *life) asked() bool {
 	}
 }
 
+// isSettled reports whether the node has been a member for settleTime since it started.
+func (l *life) isSettled() bool {
+	select {
+	case <-l.settled:
+		return true
+	default:
+		return false
+	}
+}
+
 // whenStopped calls f if the end is asked for before the returned function is called.
 func (l *life) whenStopped(f func()) (undo func()) {
 	over := make(chan struct{})

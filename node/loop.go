@@ -173,6 +173,7 @@ func (n *Node) turn(j *job) {
 	if n.machine != nil {
 		effects = n.machine.Effects()
 	}
+	n.peers.Observe(effects)
 	if n.fatal == nil {
 		n.fatal = n.save(time.Now(), effects.Save)
 	}

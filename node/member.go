@@ -131,6 +131,9 @@ func (n *Node) startMember(genesis pki.Genesis, chain pki.Chain, p ports) (err e
 	if saved.Rulings, err = n.dir.Rulings(genesis); err != nil {
 		n.log.Warn("failed to load revocation records", "error", err)
 	}
+	if saved.Revocations, err = n.dir.Revocations(genesis); err != nil {
+		n.log.Warn("failed to load certificate revocations", "error", err)
+	}
 	m := &member{genesis: genesis, gate: wire.NewGate(genesis), registry: transport.NewRegistry(), serves: n.serves()}
 	m.chain.Store(&chain)
 	m.registry.VerifyChain = m.gate.VerifyChain

@@ -17,7 +17,7 @@
 // With a running node, a program can:
 //
 //   - call gRPC services on other members with [Node.NewClient] or [Node.Dial];
-//   - track membership with [Node.Peers] and [Node.Events];
+//   - track membership with [Node.Peers], [Node.AllPeers] and [Node.Events];
 //   - send and answer queries with [Node.Query] and [Node.HandleQuery];
 //   - replicate data with [Node.LoadData], or with [Items] and [Node.Publish];
 //   - admit and remove members with [Node.Nominate] and [Node.Evict].
@@ -50,6 +50,8 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/lookup"
+	"github.com/g2g-net/g2g/node/internal/overlay"
 	"github.com/g2g-net/g2g/node/internal/panics"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/tokens"
@@ -70,8 +72,9 @@ var (
 	// ErrHasNetwork means that the node already belongs to a network.
 	ErrHasNetwork = admin.ErrHasNetwork
 
-	// ErrRefused means that a request to join or to issue a token was rejected. A join can be
-	// rejected by the member that the node connected to, or by the member that issued the token.
+	// ErrRefused means that a request to join or to issue a token was rejected, or that a query
+	// failed because this node is no longer a member. A join can be rejected by the member that the
+	// node connected to, or by the member that issued the token.
 	ErrRefused = admin.ErrRefused
 
 	// ErrUnreachable means that the node could not reach another node. [Node.Join] returns it if
@@ -98,11 +101,12 @@ var errFull = also{transport.ErrBusy, ErrBusy}
 var Version = "devel"
 
 const (
-	inboxSize   = 256             // requests that wait for the loop; one more is refused
-	maxReaching = 4               // dials on behalf of members under way
-	goodbyeTime = 2 * time.Second // that a leaving node waits for its goodbye to be heard
-	dialTimeout = time.Second
-	hostsEvery  = 5 * time.Second
+	inboxSize     = 256             // requests that wait for the loop; one more is refused
+	maxReaching   = 4               // dials on behalf of members under way
+	maxRelocating = 4               // background lookups of dialed peers
+	goodbyeTime   = 2 * time.Second // that a leaving node waits for its goodbye to be heard
+	dialTimeout   = time.Second
+	hostsEvery    = 5 * time.Second
 
 	// settleTime is how long a new member's calls to a service wait for a peer to be heard of that serves it.
 	settleTime = 5 * time.Second
@@ -209,26 +213,29 @@ type Node struct {
 	identity *pki.Identity
 	started  time.Time
 
-	inbox    chan *job
-	waiting  shares // places in it
-	life     *life
-	joining  chan struct{} // holds one while the node joins or founds
-	tasks    sync.WaitGroup
-	workers  workers
-	reaching chan struct{} // a place a dial on behalf of a member
-	work     work
-	events   *eventLog
-	past     *admin.History
-	disk     diskState
-	isolated isolation
-	programs transport.Services
-	queries  *fanout.Engine
-	trade    *trade
-	tags     ownTags
-	running  atomic.Int64 // calls of programs on the Gossip port
-	names    *names       // of hosts
-	strange  *names       // of hosts that joiners name: they push out none of the others
-	local    localSockets
+	inbox      chan *job
+	waiting    shares // places in it
+	life       *life
+	joining    chan struct{} // holds one while the node joins or founds
+	tasks      sync.WaitGroup
+	workers    workers
+	reaching   chan struct{} // a place a dial on behalf of a member
+	relocating chan struct{} // one value per background lookup of a dialed peer
+	work       work
+	events     *eventLog
+	past       *admin.History
+	disk       diskState
+	isolated   isolation
+	programs   transport.Services
+	queries    *fanout.Engine
+	peers      *overlay.Cache
+	finder     *lookup.Finder
+	trade      *trade
+	tags       ownTags
+	running    atomic.Int64 // calls of programs on the Gossip port
+	names      *names       // of hosts
+	strange    *names       // of hosts that joiners name: they push out none of the others
+	local      localSockets
 
 	leaf    atomic.Pointer[pki.Leaf]
 	trust   atomic.Pointer[pki.Trust]
@@ -290,6 +297,7 @@ func OpenWith(dir string, cfg config.Config, opt Options) (*Node, error) {
 		inbox: make(chan *job, inboxSize), life: newLife(), workers: newWorkers(), reaching: make(chan struct{}, maxReaching),
 		events: newEventLog(opt.Log), past: admin.NewHistory(), programs: programs,
 		names: newNames(opt.Resolve), strange: newNames(opt.Resolve), joining: make(chan struct{}, 1),
+		relocating: make(chan struct{}, maxRelocating),
 	}
 	for _, note := range d.Notes() {
 		n.log.Warn("data directory permissions allowed group access", "detail", note)
@@ -297,11 +305,9 @@ func OpenWith(dir string, cfg config.Config, opt Options) (*Node, error) {
 	n.cfg.Store(&cfg)
 	n.trade = newTrade(cfg, n.ownItems(cfg))
 	n.order.now.Store(newQueryOrder(nil))
-	random, err := newRand(opt.Random)
-	if err != nil {
+	if err := n.openQueries(); err != nil {
 		return nil, errors.Join(fmt.Errorf("open node: %w", err), d.Close())
 	}
-	n.queries = fanout.New(fanout.Config{ID: n.ID(), Carrier: asker{n}, Random: random, IDs: opt.Random, Log: opt.Log, Tagged: n})
 	return n, nil
 }
 

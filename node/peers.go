@@ -18,7 +18,7 @@ import (
 
 // Errors returned by [Node.Dial].
 var (
-	// ErrNoPeer means that no known peer matches the name or ID.
+	// ErrNoPeer means that no peer matches the name or ID.
 	ErrNoPeer = errors.New("no such peer")
 
 	// ErrAmbiguous means that the name or ID prefix matches more than one peer.
@@ -70,7 +70,8 @@ func (p Peer) gone() bool {
 }
 
 // Peers returns the other members that this node knows, sorted by ID. A client-mode member is
-// listed only by the nodes that it is connected to.
+// listed only by the nodes that it is connected to. To list a whole network that is larger than the
+// view, use [Node.AllPeers].
 func (n *Node) Peers(ctx context.Context) ([]Peer, error) {
 	if _, err := n.membership(); err != nil {
 		return nil, fmt.Errorf("peers: %w", err)
@@ -123,13 +124,17 @@ func (n *Node) Clients() []Client {
 // every handshake. The context applies only to this lookup, which can fail with [ErrNoPeer],
 // [ErrAmbiguous] or [ErrNoPort].
 //
+// In a network larger than the view, Dial searches for a peer that this node does not list. The
+// search stops at the first match, so use an ID if names are not unique. It can take a few seconds,
+// and can also fail with [ErrUnreachable] or [ErrBusy].
+//
 // The connection is usable for as long as the node runs, even if the peer changes its address or
 // either side rotates its certificate. Calls fail fast while the peer is unreachable.
 //
 // The node manages one connection per peer and shares it among all callers of Dial. For that reason
 // the result is not a [grpc.ClientConn], and does not need to be closed.
 func (n *Node) Dial(ctx context.Context, peer string) (grpc.ClientConnInterface, error) {
-	p, err := n.find(ctx, peer)
+	p, err := n.resolve(ctx, peer)
 	if err != nil {
 		return nil, fmt.Errorf("dial %q: %w", peer, err)
 	}
@@ -143,12 +148,20 @@ func (n *Node) Dial(ctx context.Context, peer string) (grpc.ClientConnInterface,
 	return n.member.Load().pool.Channel(p.ID, p.Addresses, newest), nil
 }
 
-// addressesOf are the newest that are known of a peer, or none where the machine cannot be asked.
+// addressesOf returns the latest known addresses of a dialed peer to which there is no connection.
+// In a network larger than the view, it also starts a lookup unless the peer is known to respond.
 func (n *Node) addressesOf(ctx context.Context, id pki.ID) (addresses []string) {
-	_ = n.do(ctx, func(_ time.Time, m *gossip.Machine) { addresses = m.Addresses(id) })
+	current := true
+	_ = n.do(ctx, func(now time.Time, m *gossip.Machine) {
+		addresses, current = m.Addresses(id), m.Whole(now) || m.Responsive(now, id)
+	})
+	if !current {
+		n.relocate(id)
+	}
 	return addresses
 }
 
+// find returns the peer in the view, or the node itself, that has the given name, ID or ID prefix.
 func (n *Node) find(ctx context.Context, text string) (Peer, error) {
 	peers, err := n.Peers(ctx)
 	if err != nil {

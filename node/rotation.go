@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -152,10 +153,13 @@ func (n *Node) pingOnce(ctx context.Context, m *member, id pki.ID) (time.Duratio
 // returns that error.
 //
 // Ping first makes one extra call to establish the connection. That call is not reported to tell.
-// If it fails, Ping returns [ErrUnreachable].
+// If it fails, Ping returns [ErrUnreachable]. Like [Node.Dial], Ping finds peers beyond the view.
 func (n *Node) Ping(ctx context.Context, id pki.ID, count int, tell func(time.Duration, error) error) error {
 	m, err := n.membership()
 	if err != nil {
+		return fmt.Errorf("ping: %w", err)
+	}
+	if _, err := n.resolve(ctx, id.String()); errors.Is(err, ErrUnreachable) {
 		return fmt.Errorf("ping: %w", err)
 	}
 	if _, err := n.pingOnce(ctx, m, id); err != nil {

@@ -1,12 +1,14 @@
 package node
 
 import (
+	"context"
 	"fmt"
 
 	"google.golang.org/grpc"
 
 	"github.com/g2g-net/g2g/node/client"
 	"github.com/g2g-net/g2g/node/proxy"
+	"github.com/g2g-net/g2g/node/wire"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -18,6 +20,20 @@ func (c carrier) Stopped() <-chan struct{} { return c.life.stopped }
 
 // Settled is closed when the node has been a member for settleTime.
 func (c carrier) Settled() <-chan struct{} { return c.life.settled }
+
+// Discover keeps providers of the service in the view until ctx is done. It calls ready once it has
+// found one or given up for now.
+func (c carrier) Discover(ctx context.Context, service string, ready func()) {
+	selector, err := pki.ParseSelector(service)
+	if err != nil {
+		ready() // the resolver has validated it
+		return
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer c.life.whenStopped(cancel)()
+	c.finder.Maintain(ctx, wire.Lookup{Service: selector.Service, Tags: pki.TagList(selector.Tags)}, c.OrderReplaced, ready)
+}
 
 // Lend gives a place in the client set.
 func (c carrier) Lend(peer pki.ID, addresses []string, anew func()) (client.Loan, error) {
@@ -42,6 +58,9 @@ func (c carrier) Lend(peer pki.ID, addresses []string, anew func()) (client.Loan
 // Connections to peers are opened on demand and belong to the node's connection pool. A connection
 // that is no longer needed is closed after a minute without calls. If no reachable peer serves the
 // service, calls fail immediately with code Unavailable unless they use [grpc.WaitForReady].
+//
+// In a network larger than the view, the connection also looks up providers that this node does not
+// list. Its first calls wait for that search.
 //
 // The node applies its own dial options after the caller's, so the node's take precedence. A custom
 // service config, for example one with a retry policy, should select [client.Policy] as its load

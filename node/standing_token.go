@@ -62,11 +62,13 @@ func (n *Node) tryChain(ctx context.Context, welcome wire.Welcome, chain pki.Cha
 		return err
 	}
 	defer func() { _ = conn.Close() }()
+	ctx, cancel := context.WithTimeout(ctx, peekTimeout)
+	defer cancel()
 	switch _, err := transport.Ping(ctx, conn); {
 	case transport.Refused(err):
 		return fmt.Errorf("%w: %s", transport.ErrRefused, plain(err))
 	case err != nil:
-		return fmt.Errorf("%w: %w", transport.ErrUnreachable, err)
+		return fmt.Errorf("%w: %s (%w)", transport.ErrUnreachable, plain(err), transport.ErrCrowded)
 	}
 	return nil
 }

@@ -4,7 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"time"
+
+	"github.com/g2g-net/g2g/node/transport"
 )
 
 // A join that reached no member is tried again after joinAgain, and each time after twice as long, up to joinAgainMax.
@@ -91,8 +94,9 @@ func (n *Node) enter(ctx context.Context) error {
 	return nil
 }
 
-// JoinUntil is like [Node.Join] but keeps trying if no member is reachable. It retries with
-// exponential backoff until ctx is done. It returns nil if the node is already a member.
+// JoinUntil is like [Node.Join] but keeps trying if no member is reachable, or if the member that
+// issued the token is not. It retries with exponential backoff and jitter until ctx is done.
+// It returns nil if the node is already a member.
 func (n *Node) JoinUntil(ctx context.Context, token Token, at string) error {
 	for pause := joinAgain; ; pause = min(2*pause, joinAgainMax) {
 		joined, err := n.Join(ctx, token, at)
@@ -106,12 +110,14 @@ func (n *Node) JoinUntil(ctx context.Context, token Token, at string) error {
 			return nil
 		case errors.Is(err, ErrHasNetwork) || err == nil: // by g2g join, while this was waiting
 			return nil
+		case errors.Is(err, transport.ErrUndecided):
 		case !errors.Is(err, ErrUnreachable) || errors.Is(err, ErrRefused):
 			return err
 		}
-		n.log.Warn("cannot reach any member to join, retrying", "error", err, "after", pause.String())
+		wait := (pause/2 + rand.N(pause/2)).Round(time.Millisecond) // so that a fleet does not retry in step
+		n.log.Warn("cannot reach any member to join, retrying", "error", err, "after", wait.String())
 		select {
-		case <-time.After(pause):
+		case <-time.After(wait):
 		case <-n.life.stop:
 			return ErrStopped
 		case <-ctx.Done():

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"regexp"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -92,7 +93,7 @@ func TestStartWaitsForTheAcceptor(t *testing.T) {
 		if err := b.begin(ctx, opt); !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, ErrUnreachable) {
 			t.Errorf("with no member up: %v", err)
 		}
-		if !strings.Contains(log.String(), `"after":"2s"`) {
+		if !regexp.MustCompile(`"after":"[2-4](\.\d+)?s"`).MatchString(log.String()) {
 			t.Errorf("it does not say when it tries again: %s", log.String())
 		}
 		started := make(chan error, 1)

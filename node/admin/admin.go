@@ -47,6 +47,10 @@ type Node interface {
 	Ping(ctx context.Context, peer pki.ID, count int, tell func(time.Duration, error) error) error
 	// Query asks the network by the fan-out.
 	Query(ctx context.Context, q fanout.Query) (fanout.Result, error)
+	// Find looks up a peer, or a service if peer is empty, and adds what it finds to the view.
+	Find(ctx context.Context, peer string, service pki.Selector) error
+	// Members lists the members of the whole network that match peer, if it is set, and the tags.
+	Members(ctx context.Context, peer string, tags map[string]string) (Members, error)
 	// Services lists the shared addresses; AddService and RemoveService change this node's.
 	Services(ctx context.Context) ([]gossip.Service, error)
 	AddService(ctx context.Context, address string) error

@@ -263,6 +263,12 @@ func (f *fakeNode) Ping(_ context.Context, _ pki.ID, count int, tell func(time.D
 	return f.err
 }
 
+func (f *fakeNode) Find(context.Context, string, pki.Selector) error { return f.err }
+
+func (f *fakeNode) Members(context.Context, string, map[string]string) (Members, error) {
+	return Members{}, f.err
+}
+
 func (f *fakeNode) Query(_ context.Context, q fanout.Query) (fanout.Result, error) {
 	f.text = fmt.Sprintf("%s %q %d %s %t", q.Name, q.Question, q.Fanout, q.Budget, q.Links)
 	return fanout.Result{

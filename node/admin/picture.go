@@ -81,6 +81,7 @@ func selfOf(p Picture) *adminpb.Self {
 	self.Clients, self.Active = clientsOf(g.Peers), count(len(g.Active))
 	self.MemberFrom, self.MemberUntil, self.Evicted = g.MemberFrom, g.MemberUntil, utf8Of(g.Evicted)
 	self.Converged, self.Isolated, self.Disagree = g.Converged, g.Isolated, namesOf(p).all(g.Disagree)
+	self.PartialView = g.PartialView
 	return self
 }
 

@@ -2,11 +2,15 @@ package admin
 
 import (
 	"context"
+	"errors"
+	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
@@ -20,19 +24,24 @@ func (s *service) Query(ctx context.Context, pb *adminpb.QueryRequest) (*adminpb
 		Name: pb.GetName(), Question: pb.GetQuestion(), Fanout: int(pb.GetFanout()), Links: pb.GetLinks(), Tags: pb.GetTags(),
 		Budget: time.Duration(pb.GetTimeoutMs()) * time.Millisecond,
 	})
-	if err != nil {
+	busy := errors.Is(err, fanout.ErrBusy) && r.Coverage == fanout.Partial
+	if err != nil && !busy {
 		return nil, err
 	}
-	return resultOf(r), nil
+	out := resultOf(r)
+	out.Busy = busy
+	return out, nil
 }
 
-// resultOf keeps to MaxMessage: answers for which there is no room are counted.
+// resultOf converts a result and cuts it to MaxMessage. An answer that does not fit makes the
+// result partial. The lists of members take the room that the answers leave.
 func resultOf(r fanout.Result) *adminpb.QueryResponse {
 	out := &adminpb.QueryResponse{
-		LeftOut: count(r.LeftOut), Asked: count(r.Asked), Seen: count(r.Seen), Failed: count(r.Failed), Instead: count(r.Instead), Short: count(r.Short),
+		LeftOut: count(r.LeftOut), Asked: count(r.Asked), Seen: count(r.Seen), Failed: count(r.Failed),
+		Instead: count(r.Instead), Short: count(r.Short), Coverage: r.Coverage.String(),
 	}
-	const frame = 64 // of the response, and of each answer
-	left := MaxMessage - frame
+	const header, frame = 128, 8
+	left, dropped := MaxMessage-header, map[pki.ID]bool{}
 	for _, a := range r.Answers {
 		one := answerOf(a)
 		if size := frame + proto.Size(one); size <= left {
@@ -40,7 +49,36 @@ func resultOf(r fanout.Result) *adminpb.QueryResponse {
 			left -= size
 		} else {
 			out.LeftOut++
+			out.Coverage, dropped[a.ID] = fanout.Partial.String(), true
 		}
+	}
+	var reached []fanout.Member
+	missed := slices.Clone(r.Missed)
+	for _, m := range r.Reached {
+		if dropped[m.ID] {
+			m.Reason = fanout.TooLarge
+			missed = append(missed, m)
+		} else {
+			reached = append(reached, m)
+		}
+	}
+	slices.SortStableFunc(missed, func(a, b fanout.Member) int { return strings.Compare(a.Name, b.Name) })
+	out.Missed, out.MissedCount = membersOf(missed, &left), count(len(missed))
+	out.Reached, out.ReachedCount = membersOf(reached, &left), count(len(reached))
+	return out
+}
+
+// membersOf converts as many members as fit into *room bytes, and deducts their size.
+func membersOf(members []fanout.Member, room *int) (out []*adminpb.QueryMember) {
+	const frame = 4
+	for _, m := range members {
+		one := &adminpb.QueryMember{Id: m.ID.String(), Name: m.Name, Reason: m.Reason.String()}
+		size := frame + proto.Size(one)
+		if size > *room {
+			break
+		}
+		out = append(out, one)
+		*room -= size
 	}
 	return out
 }

@@ -77,6 +77,12 @@ type Node interface {
 // when that is over.
 type settler interface{ Settled() <-chan struct{} }
 
+// A discoverer is a Node that can look up providers beyond its view. Discover runs until ctx is
+// done, and calls ready, perhaps repeatedly, once its first search has ended.
+type discoverer interface {
+	Discover(ctx context.Context, service string, ready func())
+}
+
 // A Loan is a slot in a node's connection pool that is reserved for one of the balancer's
 // connections. The balancer reports calls and state changes through the Loan to keep the pool's
 // statistics up to date.

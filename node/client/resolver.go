@@ -1,6 +1,7 @@
 package client
 
 import (
+	"context"
 	"fmt"
 	"net/url"
 	"strings"
@@ -69,8 +70,15 @@ func (b builder) Build(target resolver.Target, cc resolver.ClientConn, _ resolve
 	if err != nil {
 		return nil, err
 	}
-	l := &list{node: b.node, service: service, pick: pick, cc: cc, closed: make(chan struct{})}
-	l.watched.Go(l.watch)
+	ctx, cancel := context.WithCancel(context.Background())
+	l := &list{node: b.node, service: service, pick: pick, cc: cc, cancel: cancel}
+	var searched chan struct{}
+	if d, ok := b.node.(discoverer); ok {
+		searched = make(chan struct{})
+		ready := sync.OnceFunc(func() { close(searched) })
+		l.watched.Go(func() { d.Discover(ctx, service, ready) })
+	}
+	l.watched.Go(func() { l.watch(ctx, searched) })
 	return l, nil
 }
 
@@ -80,30 +88,33 @@ type list struct {
 	service string
 	pick    string
 	cc      resolver.ClientConn
-	closed  chan struct{}
-	once    sync.Once
+	cancel  context.CancelFunc
 	watched sync.WaitGroup
 }
 
-func (l *list) watch() {
+// watch reports the providers whenever the order changes. It does not report an empty list, which
+// fails calls, before the node has settled and searched is closed.
+func (l *list) watch(ctx context.Context, searched <-chan struct{}) {
 	var settled <-chan struct{} // nil once the node has, or where it does not say
 	if s, ok := l.node.(settler); ok {
 		settled = s.Settled()
 	}
 	for {
 		replaced := l.node.OrderReplaced()
-		if places := l.node.Serving(l.service); len(places) > 0 || settled == nil {
-			settled = nil
+		if places := l.node.Serving(l.service); len(places) > 0 || settled == nil && searched == nil {
+			settled, searched = nil, nil
 			l.tell(places, nil)
 		}
 		select {
 		case <-replaced:
 		case <-settled:
 			settled = nil
+		case <-searched:
+			searched = nil
 		case <-l.node.Stopped():
 			l.tell(nil, errStopped)
 			return
-		case <-l.closed:
+		case <-ctx.Done():
 			return
 		}
 	}
@@ -136,7 +147,7 @@ func (*list) ResolveNow(resolver.ResolveNowOptions) {}
 
 // Close ends the telling.
 func (l *list) Close() {
-	l.once.Do(func() { close(l.closed) })
+	l.cancel()
 	l.watched.Wait()
 }
 

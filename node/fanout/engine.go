@@ -1,7 +1,9 @@
 package fanout
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -12,9 +14,6 @@ import (
 	"github.com/g2g-net/g2g/node/internal/panics"
 	"github.com/g2g-net/g2g/pki"
 )
-
-// seenAfter is for how long a query is remembered after its time: whoever had it last may pass it on until then.
-const seenAfter = time.Second
 
 // Config holds the dependencies of an [Engine].
 type Config struct {
@@ -31,6 +30,9 @@ type Config struct {
 	// Tagged supplies the node's tags. If it is nil, the node forwards queries that have a tag
 	// filter but does not answer them.
 	Tagged Tagged
+
+	// Directory answers the built-in lookups. If it is nil, the node only forwards them.
+	Directory Directory
 }
 
 // Tagged supplies a node's current tags, which determine whether the node answers a query with a
@@ -47,11 +49,8 @@ type Engine struct {
 	handlers map[string]Handler
 	seen     *seen
 	all      load            // of all queries
-	by       map[pki.ID]load // by who brought them
+	by       map[pki.ID]load // by sender
 }
-
-// load is what queries take of a node.
-type load struct{ running, held int }
 
 // New returns an engine with the built-in [Who] handler registered.
 func New(cfg Config) *Engine {
@@ -71,7 +70,7 @@ func (e *Engine) Handle(name string, h Handler) error {
 		return fmt.Errorf("handle query: %w", pki.CheckName(name))
 	case h == nil:
 		return fmt.Errorf("handle query %q: handler is nil", name)
-	case e.handlers[name] != nil || name == tagged:
+	case e.handlers[name] != nil || name == tagged || isLookup(name):
 		return fmt.Errorf("handle query %q: a handler is already registered", name)
 	case len(e.handlers) > MaxHandlers:
 		return fmt.Errorf("handle query %q: too many handlers (limit %d)", name, MaxHandlers)
@@ -80,45 +79,63 @@ func (e *Engine) Handle(name string, h Handler) error {
 	return nil
 }
 
-// Query sends q to the network and blocks until all queried peers have responded or the budget
-// expires. It returns the answers received by then, so the result can be incomplete even if the
-// error is nil. If ctx is done first, Query returns the partial result and the context's error.
+// Query sends q to the network and blocks until every queried node has responded or the budget
+// expires. The result's Coverage says whether it is complete. An incomplete result is not an error,
+// with these exceptions, which return the partial result too:
+//
+//   - [ErrBusy], if the query could not finish in time because a node was overloaded;
+//   - [ErrIncomplete], if q.RequireAll is set;
+//   - the context's error, if ctx is done first.
 func (e *Engine) Query(ctx context.Context, q Query) (Result, error) {
+	all := q.Fanout == 0
 	q, err := q.normal()
 	if err != nil {
 		return Result{}, err
 	}
+	return e.start(ctx, Request{Query: q, Room: MaxRoom, All: all})
+}
+
+// start runs a request that originates here. If the node is busy, it waits within the budget.
+func (e *Engine) start(ctx context.Context, r Request) (Result, error) {
+	began := time.Now()
 	if deadline, ok := ctx.Deadline(); ok {
-		if q.Budget = min(q.Budget, time.Until(deadline)); q.Budget <= 0 {
+		if r.Budget = min(r.Budget, deadline.Sub(began)); r.Budget <= 0 {
 			return Result{}, context.DeadlineExceeded
 		}
 	}
-	r := Request{Query: q, Room: MaxRoom}
 	if _, err := io.ReadFull(e.cfg.IDs, r.ID[:]); err != nil {
 		return Result{}, fmt.Errorf("generate query ID: %w", err)
 	}
-	w, _, err := e.begin(ctx, e.cfg.ID, r)
-	if err != nil {
-		return Result{}, err
+	w, err := e.begin(ctx, e.cfg.ID, r, began)
+	waited := err != nil
+	for pause := firstPause; err != nil; w, err = e.begin(ctx, e.cfg.ID, r, began) {
+		if time.Since(began)+2*pause >= r.Budget || !backOff(ctx, &pause) {
+			return Result{}, both(err, ctx.Err())
+		}
+	}
+	if w == nil {
+		return Result{}, errors.New("generate query ID: the random source repeated an ID")
 	}
 	defer w.end()
 	defer w.free()
-	w.heap = heap{self: e.cfg.ID, most: maxResult, bytes: maxResultBytes}
+	w.answers = answerSet{most: MaxMembers, bytes: maxResultBytes}
 	w.run()
-	return w.resultOf(), ctx.Err()
+	result := w.result()
+	return result, both(result.err(r.RequireAll, waited), ctx.Err())
 }
 
 // Serve processes a request from a peer. It first acknowledges the request by calling the accepted
 // callback, passing true if this node has already seen the query. For a new query, Serve then
-// collects answers within the request's budget.
+// collects answers within the request's budget. It returns [ErrBusy], without an acknowledgment, if
+// too many queries are running.
 //
 // The answers count toward [MaxHeld] until ctx is done. Cancel ctx once the response has been sent.
 func (e *Engine) Serve(ctx context.Context, from pki.ID, r Request, accepted func(seen bool) error) (Response, error) {
-	w, known, err := e.begin(ctx, from, r)
+	w, err := e.begin(ctx, from, r, time.Now())
 	if err != nil {
 		return Response{}, err
 	}
-	if known {
+	if w == nil {
 		return Response{}, accepted(true)
 	}
 	defer w.end()
@@ -126,55 +143,25 @@ func (e *Engine) Serve(ctx context.Context, from pki.ID, r Request, accepted fun
 		return Response{}, err
 	}
 	_, room := r.bounds()
-	w.heap = heap{self: e.cfg.ID, most: MaxAnswers, bytes: room}
+	w.answers = answerSet{most: r.maxAnswers(), bytes: room}
 	w.run()
 	if ctx.Done() == nil {
 		w.free()
 	} else {
 		context.AfterFunc(ctx, w.free)
 	}
-	return w.heap.response(), nil
+	return w.response(), nil
 }
 
-// begin takes a request that is new and for which there is a place.
-func (e *Engine) begin(ctx context.Context, from pki.ID, r Request) (w *work, known bool, err error) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	now := time.Now()
-	if e.seen.knows(now, r.ID) {
-		return nil, true, nil
+// both combines two errors, either of which may be nil, on one line.
+func both(a, b error) error {
+	if a == nil || b == nil {
+		return cmp.Or(a, b)
 	}
-	run, remember := MaxRunningPeer, MaxSeenPeer
-	if from == e.cfg.ID {
-		run, remember = MaxRunning, MaxSeen
-	}
-	if e.all.running >= MaxRunning || e.by[from].running >= run {
-		return nil, false, ErrBusy
-	}
-	if _, err := e.seen.add(now, r.ID, from, remember, now.Add(r.Budget+seenAfter)); err != nil {
-		return nil, false, err
-	}
-	w = &work{engine: e, from: from, req: r, began: now, until: now.Add(r.Budget)}
-	if name, question, ok := r.asked(e.cfg.Tagged); ok {
-		w.name, w.question, w.handler = name, question, e.handlers[name]
-	}
-	w.ctx, w.cancel = context.WithDeadline(ctx, w.until)
-	w.parts.Store(2)
-	w.req.hold = w.hold
-	e.add(from, load{running: 1})
-	return w, false, nil
+	return fmt.Errorf("%w: %w", a, b)
 }
 
-// add changes what the queries that a peer brought take. The lock is held.
-func (e *Engine) add(from pki.ID, l load) {
-	sum := func(a load) load { return load{a.running + l.running, a.held + l.held} }
-	e.all, e.by[from] = sum(e.all), sum(e.by[from])
-	if e.by[from] == (load{}) {
-		delete(e.by, from)
-	}
-}
-
-// rotated is the order to ask in.
+// rotated returns the order in which a sampling query tries the peers.
 func (e *Engine) rotated(peers []Peer) []Peer {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -1,14 +1,14 @@
 // Package fanout implements queries: requests that spread from node to node and collect answers
 // within a time budget.
 //
-// A node that receives a query runs its own handler and forwards the query to a few peers from its
-// query order, which do the same. Each hop reduces the budget by the measured RTT plus a margin, so
-// that answers return before the deadline. Peers that are too distant to answer in time are
-// skipped.
+// By default, a query goes to every server-mode member, and its [Result] names the members that it
+// missed. In a small network, the originating node sends the query to each member directly. In a
+// large one, every node runs its handler and forwards the query to its active peers. A query with
+// an explicit fan-out samples the network instead: each node forwards it to a few peers from its
+// query order, and tries another peer if one fails, is slow or has already seen the query.
 //
-// Every query has a random ID. A node that has already seen the ID reports a duplicate, and the
-// sender tries the next peer in its order. The sender also tries the next peer when a peer fails or
-// is slow to acknowledge the query.
+// Each hop reduces the budget by the measured RTT plus a margin, so that answers return before the
+// deadline. Every query has a random ID, by which nodes recognize duplicates.
 //
 // Programs normally use Node.HandleQuery and Node.Query in package node instead of creating an
 // [Engine].
@@ -25,9 +25,15 @@ import (
 
 // Limits and defaults that apply to all queries.
 const (
-	// MaxFanout is the maximum number of peers to which a node initially sends a query. Fallback
-	// requests to other peers can double this number.
+	// MaxFanout is the maximum number of peers to which a node initially sends a sampling query.
+	// Fallback requests to other peers can double this number.
 	MaxFanout = 16
+
+	// MaxDirect is the maximum number of peers that a node queries directly instead of flooding.
+	MaxDirect = 256
+
+	// MaxMembers is the maximum number of members that a result lists, and of answers in it.
+	MaxMembers = 32768
 
 	// MaxHops is the maximum number of hops that a query travels from the originating node.
 	MaxHops = 16
@@ -44,7 +50,7 @@ const (
 	// MaxError is the maximum length of a handler's error message, in bytes.
 	MaxError = 4 << 10
 
-	// MaxAnswers is the maximum number of answers in one response.
+	// MaxAnswers is the maximum number of answers in one response to a sampling query.
 	MaxAnswers = 1024
 
 	// MaxRoom is the maximum total size of the answers in one response, in bytes, including their
@@ -76,20 +82,24 @@ const (
 	MaxRunningPeer = 32
 
 	// MaxSeen limits the number of query IDs that a node remembers to detect duplicates. An ID is
-	// kept until shortly after the query's budget expires. MaxSeenPeer is the corresponding limit
-	// for the queries received from a single peer.
-	MaxSeen     = 8192
+	// kept until shortly after the query's budget expires, or until newer queries need its slot.
+	MaxSeen = 8192
+
+	// MaxSeenPeer was the corresponding limit for the queries received from a single peer.
+	//
+	// Deprecated: Finished queries no longer count against a peer.
 	MaxSeenPeer = 1024
 
 	// MaxHandlers limits the number of query handlers that a program can register on a node.
 	MaxHandlers = 64
 
-	// DefaultFanout and DefaultBudget apply when a Query leaves Fanout or Budget at zero.
+	// DefaultFanout is the fan-out of a default query on nodes that can only sample the network.
 	DefaultFanout = 3
+
+	// DefaultBudget applies when a Query leaves Budget at zero.
 	DefaultBudget = 2 * time.Second
 
-	// maxResult and maxResultBytes are what the node that began a query keeps of it, which is not sent on.
-	maxResult      = 16 * MaxAnswers
+	// maxResultBytes limits the total size of the answers on the node that started the query.
 	maxResultBytes = 4 * MaxRoom
 )
 
@@ -102,8 +112,12 @@ var (
 	// ErrQuery means that the query is invalid and was not sent.
 	ErrQuery = errors.New("invalid query")
 
-	// ErrBusy means that the node rejected the query because too many others are in progress.
+	// ErrBusy means that this node or a member had too many other queries in progress.
 	ErrBusy = errors.New("too many queries are under way")
+
+	// ErrIncomplete means that Query.RequireAll was set, and that the result is not complete or a
+	// handler failed.
+	ErrIncomplete = errors.New("the result is incomplete")
 )
 
 // A Query is a named request that fans out across the network.
@@ -113,14 +127,24 @@ var (
 type Query struct {
 	Name     string            // name of the handler to run; defaults to the built-in "who"
 	Question []byte            // payload for the handler, at most 64 KiB
-	Fanout   int               // how many peers each node forwards to; default 3, at most 16
+	Fanout   int               // 0 queries every member; 1 to 16 samples that many peers per hop
 	Budget   time.Duration     // how long to wait for answers; default 2 s, at most 30 s
 	Links    bool              // include each node's connections in its answer
 	Tags     map[string]string // tags that a node must have in order to answer
+
+	// RequireAll makes the query fail with ErrIncomplete unless it reached every member and no
+	// handler failed. It cannot be combined with Fanout.
+	RequireAll bool
 }
 
-// normal is the query with what it leaves open.
+// normal validates the query, applies the defaults and wraps the tags into the payload.
 func (q Query) normal() (Query, error) {
+	switch {
+	case q.RequireAll && q.Fanout != 0:
+		return q, fmt.Errorf("%w: a query with a fan-out samples the network, so it cannot require all answers", ErrQuery)
+	case isLookup(q.Name):
+		return q, fmt.Errorf("%w: the name %q is reserved", ErrQuery, q.Name)
+	}
 	if q.Name == "" {
 		q.Name = Who
 	}
@@ -157,7 +181,33 @@ type Request struct {
 	// limits for older nodes apply: MaxBytes in total and ShortAnswer for each answer.
 	Room int
 
-	hold func(bytes int) bool // asks for memory for answers; nil where there is always some
+	// All asks the recipient to forward the query to all of its active peers, and to list the
+	// members that it reached and missed.
+	All bool
+
+	// Direct holds the sorted ID prefixes (see [pki.ID.Prefix]) of the originating node and of the
+	// members that it queries directly. The recipient does not forward the query to them.
+	Direct []uint64
+
+	issued time.Time            // when Budget was computed; zero for a received request
+	hold   func(bytes int) bool // reserves memory for answers; nil if there is no limit
+}
+
+// Remaining returns r with its budget reduced by the time since the engine passed it to
+// [Carrier.Ask]. A carrier calls it once the connection is ready, to account for the handshake.
+func (r Request) Remaining() Request {
+	if !r.issued.IsZero() {
+		r.Budget, r.issued = max(leastBudget, r.Budget-time.Since(r.issued)), time.Time{}
+	}
+	return r
+}
+
+// maxAnswers returns how many answers the response may hold.
+func (r Request) maxAnswers() int {
+	if r.All {
+		return MaxMembers
+	}
+	return MaxAnswers
 }
 
 // bounds are those of the answers to a request, in bytes: of one, and of all together.
@@ -183,6 +233,8 @@ func (r Request) Check() error {
 		return fmt.Errorf("hop count %d is out of range (1 to %d)", r.Hops, MaxHops)
 	case r.Room < 0 || r.Room > MaxRoom:
 		return fmt.Errorf("response size limit %d is out of range (0 to %d bytes)", r.Room, MaxRoom)
+	case len(r.Direct) > 1+MaxDirect:
+		return fmt.Errorf("too many directly queried members: %d (limit %d)", len(r.Direct), 1+MaxDirect)
 	}
 	return nil
 }
@@ -192,6 +244,16 @@ func (r Request) Check() error {
 type Response struct {
 	Answers []Answer
 	LeftOut int // number of answers dropped because of size limits
+
+	// Members lists the nodes that the peer reached or missed, if the request set All. It omits the
+	// nodes that have an answer.
+	Members []Member
+
+	// Coverage is Complete if Answers and Members account for the peer, for every node that got the
+	// query through it, and for their neighbors. It is Partial if part of that list was dropped.
+	Coverage Coverage
+
+	membersHeld int // bytes that a Gathering reserved for Members
 }
 
 // An Answer is one node's reply to a query. The identity of the answering node is authenticated
@@ -255,43 +317,22 @@ func (r Response) Check(req Request) error {
 		}
 		total += a.size()
 	}
+	for _, m := range r.Members {
+		if err := m.check(); err != nil {
+			return err
+		}
+	}
 	switch {
-	case len(r.Answers) > MaxAnswers:
-		return fmt.Errorf("too many answers: %d (limit %d)", len(r.Answers), MaxAnswers)
+	case len(r.Answers) > req.maxAnswers():
+		return fmt.Errorf("too many answers: %d (limit %d)", len(r.Answers), req.maxAnswers())
+	case len(r.Members) > MaxMembers:
+		return fmt.Errorf("too many members: %d (limit %d)", len(r.Members), MaxMembers)
 	case total > all:
 		return fmt.Errorf("response is too large: %d bytes (limit %d)", total, all)
 	case r.LeftOut < 0:
 		return errors.New("count of dropped answers is negative")
 	}
 	return nil
-}
-
-// A Result holds the answers to a query. Its peer counts cover only the originating node's direct
-// requests, so they do not show whether every member answered.
-type Result struct {
-	Answers []Answer // sorted by Hops, then by Elapsed; the local answer comes first
-	LeftOut int      // number of answers dropped because of size limits
-	Asked   int      // number of peers that this node queried directly
-	Seen    int      // number of queried peers that had already received the query
-	Failed  int      // number of queried peers that failed or timed out
-	Instead int      // number of peers queried as a fallback after a duplicate, failure or delay
-	Short   int      // number of peers skipped because their older version limits payloads to 4 KiB
-}
-
-// A Handler receives a query's payload and returns this node's answer. Handlers are called
-// concurrently.
-//
-// A handler must return promptly once ctx is done, which happens when the query's budget expires. A
-// late result is discarded, and the query counts toward [MaxRunning] until the handler returns.
-type Handler func(ctx context.Context, question []byte) ([]byte, error)
-
-// A Peer is a node to which a query can be forwarded. Peers come from the local node's query order.
-type Peer struct {
-	ID       pki.ID
-	Rank     int           // index of its latency group (0 is the farthest), or order.Unmeasured
-	Distance time.Duration // estimated RTT; zero if not measured
-	P99      time.Duration // 99th percentile RTT
-	Long     bool          // whether it accepts payloads larger than ShortQuestion
 }
 
 // A Carrier connects an [Engine] to the network. It lists the node's peers and sends requests to
@@ -306,7 +347,7 @@ type Carrier interface {
 	// Ask sends r to a peer and blocks until the response is complete or ctx is done. When the peer
 	// acknowledges the request, Ask calls the accepted callback, passing true if the peer had
 	// already seen the query. Ask must collect the response with [Request.Gather], which enforces
-	// the memory limits.
+	// the memory limits. If the peer is overloaded, the error must wrap [ErrBusy].
 	Ask(ctx context.Context, to pki.ID, r Request, accepted func(seen bool)) (Response, error)
 
 	// Links returns the node's current connections.

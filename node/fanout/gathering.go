@@ -1,6 +1,9 @@
 package fanout
 
-import "fmt"
+import (
+	"errors"
+	"fmt"
+)
 
 // A Gathering assembles a [Response] that arrives in chunks.
 //
@@ -11,6 +14,8 @@ type Gathering struct {
 	to       Request
 	response Response
 	answers  int  // that came
+	members  int  // that came
+	dropped  bool // a member did not fit
 	size     int  // of these, as Answer.size counts it
 	kept     bool // the answer that came last is the last one of the response
 }
@@ -22,8 +27,8 @@ func (r Request) Gather() *Gathering { return &Gathering{to: r} }
 // the request's limits.
 func (g *Gathering) Add(a Answer) error {
 	g.kept = false
-	if g.answers++; g.answers > MaxAnswers {
-		return fmt.Errorf("too many answers: %d (limit %d)", g.answers, MaxAnswers)
+	if g.answers++; g.answers > g.to.maxAnswers() {
+		return fmt.Errorf("too many answers: %d (limit %d)", g.answers, g.to.maxAnswers())
 	}
 	room, err := g.take(a.size())
 	switch {
@@ -61,6 +66,31 @@ func (g *Gathering) Extend(body []byte) error {
 	return nil
 }
 
+// AddMember adds a member that the peer reached or missed. It returns an error if the request did
+// not set All, or if the response lists too many members.
+func (g *Gathering) AddMember(m Member) error {
+	if err := m.check(); err != nil {
+		return err
+	}
+	switch g.members++; {
+	case !g.to.All:
+		return errors.New("received a member list that was not requested")
+	case g.members > MaxMembers:
+		return fmt.Errorf("too many members: %d (limit %d)", g.members, MaxMembers)
+	case g.to.hold == nil:
+	case g.to.hold(m.size()):
+		g.response.membersHeld += m.size()
+	default:
+		g.dropped = true
+		return nil
+	}
+	g.response.Members = append(g.response.Members, m)
+	return nil
+}
+
+// SetCoverage records the coverage that the peer reported.
+func (g *Gathering) SetCoverage(c Coverage) { g.response.Coverage = c }
+
 // LeaveOut records that this node or the peer dropped n answers because of size limits.
 func (g *Gathering) LeaveOut(n int) { g.response.LeftOut = min(g.response.LeftOut+n, MaxLeftOut) }
 
@@ -68,6 +98,9 @@ func (g *Gathering) LeaveOut(n int) { g.response.LeftOut = min(g.response.LeftOu
 func (g *Gathering) Response() (Response, error) {
 	if err := g.response.Check(g.to); err != nil {
 		return Response{}, err
+	}
+	if g.dropped {
+		g.response.Coverage = Partial
 	}
 	return g.response, nil
 }

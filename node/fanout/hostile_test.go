@@ -87,11 +87,11 @@ func TestForgedAnswers(t *testing.T) {
 
 // Others may say what they like of a peer: what it says itself counts.
 func TestOwnAnswerCounts(t *testing.T) {
-	h := heap{self: pki.ID{1}, most: 10, bytes: 1000}
-	h.add(Answer{ID: pki.ID{2}, Name: "forged"}, false)
-	h.add(Answer{ID: pki.ID{2}, Name: "true"}, true)
-	h.add(Answer{ID: pki.ID{2}, Name: "forged"}, false)
-	h.add(Answer{ID: pki.ID{2}, Name: "forged"}, true)
+	h := answerSet{most: 10, bytes: 1000}
+	h.add(Answer{ID: pki.ID{2}, Name: "forged"}, relayed)
+	h.add(Answer{ID: pki.ID{2}, Name: "true"}, firsthand)
+	h.add(Answer{ID: pki.ID{2}, Name: "forged"}, relayed)
+	h.add(Answer{ID: pki.ID{2}, Name: "forged"}, firsthand)
 	if len(h.answers) != 1 || h.answers[0].Name != "true" || h.size != h.answers[0].size() {
 		t.Errorf("%+v", h)
 	}
@@ -99,14 +99,14 @@ func TestOwnAnswerCounts(t *testing.T) {
 
 // No answer makes a response too long, whatever comes in which order, and what is left out is counted.
 func TestResponsesAreBounded(t *testing.T) {
-	h := heap{self: pki.ID{1}, most: MaxAnswers, bytes: MaxBytes} // of an asker that gave no room
+	h := answerSet{most: MaxAnswers, bytes: MaxBytes} // of an asker that gave no room
 	n := 0
 	for i := range 3000 {
 		a := Answer{ID: pki.ID{2, byte(i >> 8), byte(i)}, Name: "x", Hops: 1, Body: make([]byte, (i*37)%200)}
-		h.add(a, false)
+		h.add(a, relayed)
 		if n++; i%3 == 0 {
 			a.Body = make([]byte, ShortAnswer)
-			h.add(a, true)
+			h.add(a, firsthand)
 		}
 		total := 0
 		for _, a := range h.answers {
@@ -116,7 +116,7 @@ func TestResponsesAreBounded(t *testing.T) {
 			t.Fatalf("%d bytes, %d counted", total, h.size)
 		}
 	}
-	r := h.response()
+	r := Response{Answers: h.answers, LeftOut: h.leftOut}
 	if err := r.Check(Request{Hops: 1}); err != nil || r.LeftOut == 0 || len(r.Answers) == 0 {
 		t.Errorf("%v, %d answers, %d left out", err, len(r.Answers), r.LeftOut)
 	}
@@ -136,17 +136,19 @@ func TestFlood(t *testing.T) {
 			_, err = e.Serve(context.Background(), from, r, func(s bool) error { seen = s; return nil })
 			return seen, err
 		}
-		refused := 0
-		for i := range 3 * MaxSeenPeer {
-			if _, err := serve(flooder, i, Who); errors.Is(err, ErrBusy) {
-				refused++
+		if _, err := serve(other, 59999, Who); err != nil {
+			t.Fatal(err)
+		}
+		for i := range 3 * MaxSeen {
+			if _, err := serve(flooder, i, Who); err != nil {
+				t.Fatalf("finished queries blocked query %d: %v", i, err)
 			}
 		}
-		if refused != 2*MaxSeenPeer || e.remembered() != MaxSeenPeer {
-			t.Errorf("%d of %d refused, %d remembered", refused, 3*MaxSeenPeer, e.remembered())
+		if e.remembered() != MaxSeen {
+			t.Errorf("%d IDs remembered, want %d", e.remembered(), MaxSeen)
 		}
-		if seen, err := serve(other, 0, Who); !seen || err != nil {
-			t.Errorf("the first question was forgotten: %v, %v", seen, err)
+		if seen, err := serve(flooder, 59999, Who); !seen || err != nil {
+			t.Errorf("another peer's query was forgotten: %v, %v", seen, err)
 		}
 		if seen, err := serve(other, 60000, Who); seen || err != nil {
 			t.Errorf("another's question: %v, %v", seen, err)

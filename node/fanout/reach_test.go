@@ -126,8 +126,8 @@ func (g *graph) take(peers []latency.Peer) {
 	g.near, g.groups = append(g.near, near), append(g.groups, groups)
 }
 
-// outcome is what became of one question.
-type outcome struct {
+// reachResult is what became of one question.
+type reachResult struct {
 	t50, t90 float64 // ms until half and nine tenths had it; infinite for never
 	answered float64 // share of the nodes whose answer is back in time
 	regions  float64 // regions and racks that the first reachBudget messages got to
@@ -138,7 +138,7 @@ type outcome struct {
 
 // ask spreads questions from some nodes over engines that follow a policy, each of which draws its list anew for each, as nodes do that
 // rebuild it now and then.
-func (g *graph) ask(t *testing.T, seed uint64, origins int, q Query, p policy) (all []outcome) {
+func (g *graph) ask(t *testing.T, seed uint64, origins int, q Query, p policy) (all []reachResult) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{nodes: map[pki.ID]*node{}}
@@ -176,7 +176,7 @@ func (g *graph) peers(of int, r *rand.Rand, p policy) []Peer {
 }
 
 // one asks from one node.
-func (g *graph) one(t *testing.T, w *world, origin int, q Query) outcome {
+func (g *graph) one(t *testing.T, w *world, origin int, q Query) reachResult {
 	t.Helper()
 	began := time.Now()
 	var times []float64
@@ -195,7 +195,7 @@ func (g *graph) one(t *testing.T, w *world, origin int, q Query) outcome {
 	synctest.Wait()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	o := outcome{
+	o := reachResult{
 		t50: math.Inf(1), t90: math.Inf(1), answered: float64(len(r.Answers)-1) / (reachNodes - 1),
 		regions: float64(len(regions)), racks: float64(len(racks)), messages: float64(messages), leftOut: float64(r.LeftOut),
 	}
@@ -273,7 +273,7 @@ func TestReach(t *testing.T) {
 		t.Logf(reachRow, "", "t50 ms", "t90 ms", "got90", "answered %", "left out", "messages", "regions", "racks of 60")
 		answered := map[string]interval{}
 		for _, p := range policies {
-			var all []outcome
+			var all []reachResult
 			for seed := range uint64(graphs) {
 				g := newGraph(rand.New(rand.NewPCG(seed+1, 0)), c.view)
 				all = append(all, g.ask(t, seed+1, origins, c.query, p)...)
@@ -291,19 +291,19 @@ func TestReach(t *testing.T) {
 const reachRow = "%-26v %-12v %-12v %-6v %-12v %-10v %-13v %-10v %v"
 
 // tell prints a row, and returns how many have answered.
-func tell(t *testing.T, name string, all []outcome) interval {
+func tell(t *testing.T, name string, all []reachResult) interval {
 	t.Helper()
-	over := func(value func(outcome) float64) interval {
+	over := func(value func(reachResult) float64) interval {
 		var values []float64
 		for _, o := range all {
 			values = append(values, value(o))
 		}
 		return intervalOf(values)
 	}
-	t90 := over(func(o outcome) float64 { return o.t90 })
-	answered := over(func(o outcome) float64 { return 100 * o.answered })
-	t.Logf(reachRow, name, over(func(o outcome) float64 { return o.t50 }), t90, fmt.Sprintf("%.0f %%", 100*float64(t90.n)/float64(len(all))), answered,
-		over(func(o outcome) float64 { return o.leftOut }), over(func(o outcome) float64 { return o.messages }),
-		over(func(o outcome) float64 { return o.regions }), over(func(o outcome) float64 { return o.racks }))
+	t90 := over(func(o reachResult) float64 { return o.t90 })
+	answered := over(func(o reachResult) float64 { return 100 * o.answered })
+	t.Logf(reachRow, name, over(func(o reachResult) float64 { return o.t50 }), t90, fmt.Sprintf("%.0f %%", 100*float64(t90.n)/float64(len(all))), answered,
+		over(func(o reachResult) float64 { return o.leftOut }), over(func(o reachResult) float64 { return o.messages }),
+		over(func(o reachResult) float64 { return o.regions }), over(func(o reachResult) float64 { return o.racks }))
 	return answered
 }

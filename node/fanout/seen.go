@@ -1,69 +1,77 @@
 package fanout
 
 import (
+	"slices"
 	"time"
 
 	"github.com/g2g-net/g2g/pki"
 )
 
-// seen remembers queries until they are over, so that each is worked on once.
-//
-//  1. It holds at most MaxSeen, of one peer at most as many as add was told; of those counts has the sums.
-//  2. What is not over is never forgotten to make room: a peer that brings many could else have others' questions go round.
-type seen struct {
-	until  map[ID]entry
-	counts map[pki.ID]int
-	swept  time.Time
-}
-
-type entry struct {
-	until time.Time
-	from  pki.ID
-}
-
-func newSeen() *seen { return &seen{until: map[ID]entry{}, counts: map[pki.ID]int{}} }
-
-// sweepEvery is how often memory is looked through for what is over.
+// sweepEvery is how often expired IDs are removed.
 const sweepEvery = time.Second
 
-// add takes a query that a peer brought, who may have most of them here, and tells whether it was there. It fails where there is no room.
-func (s *seen) add(now time.Time, id ID, from pki.ID, most int, until time.Time) (known bool, err error) {
-	if s.knows(now, id) {
-		return true, nil
-	}
-	if now.Sub(s.swept) >= sweepEvery {
-		s.sweep(now)
-	}
-	s.drop(id)
-	if len(s.until) >= MaxSeen || s.counts[from] >= most {
-		return false, ErrBusy
-	}
-	s.until[id] = entry{until, from}
-	s.counts[from]++
-	return false, nil
+// seen remembers the IDs of up to MaxSeen queries, so that the node processes each query once.
+//
+// A full table forgets the oldest finished query of the sender that has the most. Finished queries
+// therefore never block new ones, and one sender cannot displace the IDs of the others. A running
+// query is never forgotten.
+type seen struct {
+	until    map[ID]time.Time
+	finished map[pki.ID][]ID // by sender, oldest first
+	swept    time.Time
 }
 
-func (s *seen) knows(now time.Time, id ID) bool {
-	e, ok := s.until[id]
-	return ok && now.Before(e.until)
+func newSeen() *seen { return &seen{until: map[ID]time.Time{}, finished: map[pki.ID][]ID{}} }
+
+func (s *seen) knows(id ID) bool {
+	_, ok := s.until[id]
+	return ok
 }
 
-func (s *seen) sweep(now time.Time) {
-	s.swept = now
-	for id, e := range s.until { // the order decides nothing: each is judged alone
-		if !now.Before(e.until) {
-			s.drop(id)
+// add records a query that starts now. The caller must call finish when it ends.
+func (s *seen) add(id ID, until time.Time) {
+	if len(s.until) >= MaxSeen {
+		s.makeRoom()
+	}
+	s.until[id] = until
+}
+
+func (s *seen) finish(id ID, from pki.ID) { s.finished[from] = append(s.finished[from], id) }
+
+// makeRoom forgets one finished query. There always is one, because MaxSeen exceeds MaxRunning.
+func (s *seen) makeRoom() {
+	var sender pki.ID
+	var most []ID
+	for from, ids := range s.finished { // the order only breaks ties
+		if len(ids) > len(most) {
+			sender, most = from, ids
 		}
 	}
+	delete(s.until, most[0])
+	s.keep(sender, most[1:])
 }
 
-func (s *seen) drop(id ID) {
-	e, ok := s.until[id]
-	if !ok {
+// sweep forgets the finished queries that have expired.
+func (s *seen) sweep(now time.Time) {
+	if now.Sub(s.swept) < sweepEvery {
 		return
 	}
-	delete(s.until, id)
-	if s.counts[e.from]--; s.counts[e.from] == 0 {
-		delete(s.counts, e.from)
+	s.swept = now
+	for from, ids := range s.finished { // the order does not matter
+		s.keep(from, slices.DeleteFunc(ids, func(id ID) bool {
+			expired := !now.Before(s.until[id])
+			if expired {
+				delete(s.until, id)
+			}
+			return expired
+		}))
+	}
+}
+
+func (s *seen) keep(from pki.ID, ids []ID) {
+	if len(ids) == 0 {
+		delete(s.finished, from)
+	} else {
+		s.finished[from] = ids
 	}
 }

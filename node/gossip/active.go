@@ -85,6 +85,7 @@ func (m *Machine) activate(id pki.ID) {
 	a := m.attempt(id)
 	a.mutual = false
 	m.active.insert(i, id, link{attempt: a})
+	m.effects.Links = true
 	if e := m.view.Get(id); e != nil {
 		e.Active = true
 	}
@@ -96,6 +97,7 @@ func (m *Machine) deactivate(id pki.ID) {
 		return
 	}
 	m.active.remove(i)
+	m.effects.Links = true
 	if e := m.view.Get(id); e != nil {
 		e.Active = false
 	}

@@ -27,6 +27,7 @@ func (m *Machine) learn(now time.Time, from pki.ID, c *view.Contact) view.Verdic
 	if c.ID != m.ID() && m.cut(now, c.Chain) != nil {
 		return view.Old // of a version that does not know the ruling, or has not heard of it
 	}
+	m.takeRevocations(now, from, c) // also if the view has no room for it
 	verdict := m.view.Judge(now, c)
 	switch verdict {
 	case view.Newer:

@@ -18,6 +18,7 @@ type Effects struct {
 	Visits  []Visit
 	Trust   bool // Machine.Trust has changed
 	Order   bool // Machine.Order has changed
+	Links   bool // the active peers have changed
 	Notices []Notice
 }
 
@@ -48,12 +49,15 @@ type Save struct {
 	RulingsChanged  bool
 	Heard           []broadcasts.ID // replaces all, if HeardChanged
 	HeardChanged    bool
+
+	Revocations        []*view.Contact // replaces all, if RevocationsChanged
+	RevocationsChanged bool
 }
 
 // IsZero tells whether there is nothing to save.
 func (s Save) IsZero() bool {
 	return s.Own == nil && len(s.Nominations) == 0 && len(s.DropNominations) == 0 && len(s.Claims) == 0 && !s.ReserveChanged && !s.ServicesChanged &&
-		!s.RulingsChanged && !s.HeardChanged
+		!s.RulingsChanged && !s.HeardChanged && !s.RevocationsChanged
 }
 
 // Own is this node's own numbers. None of them ever goes back.
@@ -87,6 +91,7 @@ type Saved struct {
 	Seeds       []Seed
 	Rulings     []rulings.Sealed
 	Heard       []broadcasts.ID
+	Revocations []*view.Contact
 }
 
 // Saved is all that this machine keeps on disk, for a driver that could not save what Effects named. It may be read until the next turn.
@@ -94,6 +99,7 @@ func (m *Machine) Saved() Saved {
 	return Saved{
 		Own: m.own, Nominations: m.tokens.Nominations(), Claims: m.tokens.Claims(),
 		Reserve: m.reserve.list(), Services: m.services.added(), Rulings: m.rulings.All(), Heard: m.broadcasts.Heard(),
+		Revocations: m.revoked.All(),
 	}
 }
 
@@ -177,6 +183,9 @@ func (m *Machine) Effects() Effects {
 	}
 	if m.effects.Save.HeardChanged {
 		m.effects.Save.Heard = m.broadcasts.Heard()
+	}
+	if m.effects.Save.RevocationsChanged {
+		m.effects.Save.Revocations = m.revoked.All()
 	}
 	e := m.effects
 	e.Save.Nominations, e.Save.DropNominations, e.Save.Claims = m.tokens.Changes()

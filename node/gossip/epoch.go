@@ -55,5 +55,8 @@ func (m *Machine) RevokeLeaves(now time.Time) error {
 	}
 	m.tellActive(now)
 	m.stir(now)
+	if m.takeRevocations(now, m.id, m.contact); !m.revoked.Covers(now, m.contact) {
+		return errRevocationsFull
+	}
 	return nil
 }

@@ -108,6 +108,7 @@ func (m *Machine) exchange(now time.Time, to pki.ID) {
 		AliveHash: m.alive(), NominationsHash: m.tokens.Hash(), Hints: m.judge.Named(now), Full: m.view.Full() || !whole,
 		Active: m.mode() == pki.Server && m.Active(to), Summary: m.summaryFor(now, to), SummaryHeld: m.heldSummary(to),
 		RulingsHash: m.rulings.Hash(), Gives: m.cfg.Gives, BroadcastsHash: m.broadcasts.Hash(), DataHash: m.held,
+		RevocationsHash: m.revoked.Hash(),
 	})
 	c.held = held
 	if a.warm { // else a connection is to be made first, and a dial that is given up on a busy machine is made anew
@@ -145,6 +146,7 @@ func (m *Machine) freshBeats(now time.Time, held []*view.Entry, since time.Time)
 func (m *Machine) receiveExchange(now time.Time, from pki.ID, req ExchangeRequest) Message {
 	m.told(now, from, req.AliveHash, req.NominationsHash)
 	m.toldRulings(now, from, req.RulingsHash)
+	m.toldRevocations(now, from, req.RevocationsHash)
 	m.toldBroadcasts(now, from, req.BroadcastsHash)
 	a := m.attempt(from)
 	a.gives, a.held = req.Gives, req.DataHash
@@ -161,6 +163,7 @@ func (m *Machine) receiveExchange(now time.Time, from pki.ID, req ExchangeReques
 		m.exchangeAtOnce(now, from)
 	}
 	if req.Full {
+		m.crowded = now
 		reader.Strangers(max(0, 1-m.cfg.Random.IntN(strangerEvery)))
 	}
 	m.summaryTold(from, req.Summary, req.SummaryHeld)
@@ -179,7 +182,10 @@ func (m *Machine) answer(now time.Time, reader *view.Reader) ExchangeResponse {
 		start = m.cfg.Random.IntN(n)
 	}
 	d := reader.Delta(now, m.ownEntry(), MaxBeats, MaxContacts, MaxContactBytes, start)
-	resp := ExchangeResponse{Contacts: d.Contacts, AliveHash: m.alive(), NominationsHash: m.tokens.Hash(), RulingsHash: m.rulings.Hash(), Gives: m.cfg.Gives, BroadcastsHash: m.broadcasts.Hash(), DataHash: m.held}
+	resp := ExchangeResponse{
+		Contacts: d.Contacts, AliveHash: m.alive(), NominationsHash: m.tokens.Hash(), RulingsHash: m.rulings.Hash(),
+		Gives: m.cfg.Gives, BroadcastsHash: m.broadcasts.Hash(), DataHash: m.held, RevocationsHash: m.revoked.Hash(),
+	}
 	resp.Beats = m.cfg.Spare.room(len(d.Beats))
 	for i, b := range d.Beats {
 		resp.Beats = append(resp.Beats, IndexedBeat{Index: d.Places[i], Contact: d.Low[i], Beat: b})
@@ -197,6 +203,7 @@ func (m *Machine) exchanged(now time.Time, c *call, resp ExchangeResponse) {
 	m.confirmed(now, c.to, resp)
 	m.told(now, c.to, resp.AliveHash, resp.NominationsHash)
 	m.toldRulings(now, c.to, resp.RulingsHash)
+	m.toldRevocations(now, c.to, resp.RevocationsHash)
 	m.toldBroadcasts(now, c.to, resp.BroadcastsHash)
 	a.gives, a.held = resp.Gives, resp.DataHash
 	m.summaryTold(c.to, resp.Summary, resp.SummaryHeld)

@@ -7,7 +7,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// What a simulator looks at, between two calls of the machine. All of it is the machine's own: whoever looks must neither keep
+// What the simulator and package overlay look at, between two calls of the machine. All of it is the machine's own: whoever looks must neither keep
 // nor change it. A Snapshot is for everybody else.
 
 // Entries are the peers held, ordered by ID.

@@ -146,6 +146,9 @@ type Machine struct {
 
 	tokens      *tokens.Table
 	rulings     ruled
+	revoked     revoked
+	pins        []pin     // least recently used first
+	crowded     time.Time // when this view or a partner's was last full
 	broadcasts  *broadcasts.Table
 	services    *services
 	distances   *distance.Tracker
@@ -204,6 +207,7 @@ func New(cfg Config, now time.Time, saved Saved) (*Machine, error) {
 	}, now)
 	m.tokens = m.newTokens(now, saved)
 	m.rulings.Table = rulings.New(cfg.Identity.Key(), saved.Rulings)
+	m.revoked = newRevoked(now, saved.Revocations)
 	m.broadcasts = broadcasts.New(saved.Heard)
 	m.view.Keep(cfg.DeadKeep)
 	m.view.Size(cfg.ViewSize)
@@ -216,6 +220,7 @@ func New(cfg Config, now time.Time, saved Saved) (*Machine, error) {
 	if err := m.climb(now); err != nil {
 		return nil, err
 	}
+	m.takeRevocations(now, m.id, m.contact) // one that a version without the table made
 	m.beatAt(now)
 	m.nextLook, m.reserve.nextDial, m.nextPrune = now, now, now
 	m.nextExchange = now.Add(m.interval(now))

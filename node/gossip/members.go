@@ -31,7 +31,11 @@ func (m *Machine) goRound(now time.Time) {
 	for _, id := range m.view.Look(now) {
 		m.forget(now, id)
 	}
+	if m.view.Full() {
+		m.crowded = now
+	}
 	m.tellLost(now)
+	m.tendPins(now)
 	m.unlink()
 	m.sweep()
 	m.seek(now)
@@ -47,9 +51,11 @@ func (m *Machine) goRound(now time.Time) {
 		m.tokens.Forget(now)
 		m.judge.Prune()
 		m.pruneRulings(now)
+		m.pruneRevocations(now)
 		m.forgetBroadcasts(now)
 	}
 	m.saveRulings(now, false)
+	m.saveRevocations(now, false)
 	if m.reserve.dirty && !now.Before(m.reserve.nextSave) {
 		m.saveReserve(now)
 	}
@@ -433,6 +439,7 @@ func (m *Machine) rebuildTrust() {
 			epochs[a.ID] = a.MinEpoch
 		}
 	}
+	m.revoked.Raise(epochs)
 	m.trust = &pki.Trust{Genesis: m.cfg.Genesis, MinEpoch: epochs, Rulings: m.rulings.Set()}
 	m.effects.Trust = true
 }

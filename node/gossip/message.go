@@ -65,6 +65,7 @@ type ExchangeRequest struct {
 	Gives           bool // data to who asks
 	BroadcastsHash  uint64
 	DataHash        uint64 // 0 where it is not known
+	RevocationsHash uint64
 }
 
 // ExchangeResponse is what the digest lacks.
@@ -81,6 +82,7 @@ type ExchangeResponse struct {
 	Gives           bool // data to who asks
 	BroadcastsHash  uint64
 	DataHash        uint64 // 0 where it is not known
+	RevocationsHash uint64
 }
 
 // ProbeRequest asks the peer itself for its newest beat. It tells the caller's, so that one question does for both.
@@ -115,7 +117,8 @@ type PushRequest struct {
 	Parted   bool // the caller has the answerer active no more
 	Rulings  []rulings.Sealed
 
-	Broadcasts []broadcasts.Sealed
+	Broadcasts  []broadcasts.Sealed
+	Revocations []*view.Contact // member records that revoke certificates
 }
 
 // PushResponse acknowledges.
@@ -139,6 +142,16 @@ type RulingsRequest struct {
 // RulingsResponse brings them.
 type RulingsResponse struct {
 	Rulings []rulings.Sealed
+}
+
+// RevocationsRequest asks for the certificate revocations whose hashes are not in Held.
+type RevocationsRequest struct {
+	Held []uint64
+}
+
+// RevocationsResponse carries member records that revoke certificates.
+type RevocationsResponse struct {
+	Revocations []*view.Contact
 }
 
 // BroadcastsRequest asks for the broadcasts that are not among these hashes. A client-mode member tells its own with it.
@@ -204,3 +217,5 @@ func (RulingsRequest) message()      {}
 func (RulingsResponse) message()     {}
 func (NominationsRequest) message()  {}
 func (NominationsResponse) message() {}
+func (RevocationsRequest) message()  {}
+func (RevocationsResponse) message() {}

@@ -22,6 +22,7 @@ func (m *Machine) Receive(now time.Time, from pki.ID, req Message) Message {
 		return m.receiveExchange(now, from, req)
 	case PushRequest:
 		m.takeRulings(now, from, req.Rulings)
+		m.takeRevocations(now, from, req.Revocations...)
 		m.takeBroadcasts(now, from, req.Broadcasts)
 		m.learnAll(now, from, req.Contacts)
 		m.hearAll(now, from, false, req.Beats, nil, req.Contacts)
@@ -49,6 +50,8 @@ func (m *Machine) Receive(now time.Time, from pki.ID, req Message) Message {
 		return BroadcastsResponse{Broadcasts: m.broadcasts.Missing(req.Held, m.cfg.Random)}
 	case RulingsRequest:
 		return RulingsResponse{Rulings: m.rulings.Missing(req.Held, m.cfg.Random)}
+	case RevocationsRequest:
+		return RevocationsResponse{Revocations: m.revoked.Missing(req.Held, m.cfg.Random)}
 	case SignatureRequest:
 		if !m.reads(from) {
 			return SignatureResponse{}
@@ -94,6 +97,8 @@ func (m *Machine) Reply(now time.Time, id uint64, resp Message) {
 		m.broughtBroadcasts(now, c.to, resp.Broadcasts)
 	case RulingsResponse:
 		m.broughtRulings(now, c.to, resp.Rulings)
+	case RevocationsResponse:
+		m.broughtRevocations(now, c.to, resp.Revocations)
 	case ProbeResponse:
 		m.probed(now, c, resp)
 	case HintResponse:

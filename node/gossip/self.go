@@ -88,6 +88,7 @@ func (m *Machine) Leave(now time.Time) {
 	m.judge.Rest()
 	m.saveReserve(now)
 	m.saveRulings(now, true)
+	m.saveRevocations(now, true)
 	m.outbox.pending = nil
 	m.tellActive(now)
 }

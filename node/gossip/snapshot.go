@@ -30,6 +30,7 @@ type Snapshot struct {
 	MemberUntil int64               // when its membership expires, in Unix seconds; 0 for never
 	Evicted     string              // why this node lost its membership; empty if it has not
 	Isolated    bool                // this node knows peers but cannot reach any
+	PartialView bool                // the network has more members than the view holds
 	Nominations []tokens.Sealed     // public records of the known tokens
 	Rulings     []rulings.Sealed    // revocation records, newest first
 	Bound       stale.Bound         // the most recently computed failure threshold
@@ -66,7 +67,7 @@ func (m *Machine) Snapshot(now time.Time) Snapshot {
 		Nominations: m.tokens.Nominations(), Rulings: m.rulings.All(),
 	}
 	s.MemberFrom, s.MemberUntil = m.Membership()
-	s.Evicted = cmp.Or(m.rulings.self, m.toldFromAbove(now), m.toldWhileCutOff())
+	s.Evicted = m.Evicted(now)
 	if said := m.said.Full(); said != nil {
 		s.Signature, s.Published = said.Signature, true
 	}
@@ -98,9 +99,14 @@ func (m *Machine) Snapshot(now time.Time) Snapshot {
 			s.Disagree = append(s.Disagree, id)
 		}
 	}
-	s.Isolated = m.Isolated()
+	s.Isolated, s.PartialView = m.Isolated(), !m.Whole(now)
 	s.Converged = len(s.Disagree) == 0 && !s.Isolated
 	return s
+}
+
+// Evicted returns why this node has lost its membership, or "" if it has not.
+func (m *Machine) Evicted(now time.Time) string {
+	return cmp.Or(m.rulings.self, m.toldFromAbove(now), m.toldWhileCutOff())
 }
 
 // Isolated tells whether peers are known and none is reached.

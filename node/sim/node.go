@@ -332,6 +332,9 @@ func (n *node) save(s gossip.Save) {
 		n.w.checks.own(n, n.disk.Own, *s.Own)
 		n.disk.Own = *s.Own
 	}
+	if s.RevocationsChanged {
+		n.disk.Revocations = s.Revocations
+	}
 	if s.HeardChanged {
 		n.disk.Heard = s.Heard
 	}

@@ -50,7 +50,7 @@ func (d *Dir) archive(unix int64) ([]string, error) {
 	if err := d.update("archive", func(tx *bbolt.Tx) error { return dropNetwork(tx, founder) }); err != nil {
 		return nil, err
 	}
-	for _, name := range []string{SeedsFile, RulingsFile, HeardFile} { // of this network, not of the next
+	for _, name := range []string{SeedsFile, RulingsFile, RevocationsFile, HeardFile} { // of this network, not of the next
 		if aside := fmt.Sprintf("%s-%d", name, unix); d.root.Rename(name, aside) == nil {
 			made = append(made, filepath.Join(d.path, aside))
 		}

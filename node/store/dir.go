@@ -20,14 +20,15 @@ import (
 
 // The files of a folder.
 const (
-	IdentityFile = "identity.key" // PEM, PKCS #8, mode 0600
-	FounderFile  = "founder.key"  // the same; only a founder's folder has one
-	ConfigFile   = "g2g.toml"
-	StateFile    = "state.db"
-	SamplesFile  = "samples.db" // the node's data; none before the first load
-	SeedsFile    = "seeds"      // ways back to the network; none needed
-	HeardFile    = "heard"      // broadcasts of the last minutes
-	RulingsFile  = "rulings.db" // who is out of the network; none before the first ruling
+	IdentityFile    = "identity.key" // PEM, PKCS #8, mode 0600
+	FounderFile     = "founder.key"  // the same; only a founder's folder has one
+	ConfigFile      = "g2g.toml"
+	StateFile       = "state.db"
+	SamplesFile     = "samples.db"     // the node's data; none before the first load
+	SeedsFile       = "seeds"          // ways back to the network; none needed
+	HeardFile       = "heard"          // broadcasts of the last minutes
+	RevocationsFile = "revocations.db" // revoked certificates; none before the first revocation
+	RulingsFile     = "rulings.db"     // who is out of the network; none before the first ruling
 )
 
 var (

@@ -29,7 +29,7 @@ func TestCutRulings(t *testing.T) {
 		if len(got) > 0 && !reflect.DeepEqual(got, want[:len(got)]) || n == len(whole) && len(got) != len(want) {
 			t.Fatalf("of %d bytes it reads %+v", n, got)
 		}
-		atEnd := n >= len(rulingsHead) && (n-len(rulingsHead))%((len(whole)-len(rulingsHead))/len(want)) == 0
+		atEnd := n >= len(rulingsFormat.header) && (n-len(rulingsFormat.header))%((len(whole)-len(rulingsFormat.header))/len(want)) == 0
 		if atEnd != (err == nil) || err != nil && !strings.HasPrefix(err.Error(), "rulings.db is damaged after ") {
 			t.Fatalf("of %d bytes it says %v", n, err)
 		}

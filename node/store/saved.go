@@ -31,6 +31,11 @@ func (d *Dir) Save(s gossip.Save) error {
 			return err
 		}
 	}
+	if s.RevocationsChanged {
+		if err := d.saveRevocations(s.Revocations); err != nil {
+			return err
+		}
+	}
 	if s.HeardChanged {
 		if err := d.saveHeard(s.Heard); err != nil {
 			return err
@@ -44,7 +49,7 @@ func (d *Dir) Save(s gossip.Save) error {
 
 // SaveAll makes the disk hold all of s and nothing else.
 func (d *Dir) SaveAll(s gossip.Saved) error {
-	if err := errors.Join(d.saveRulings(s.Rulings), d.saveHeard(s.Heard)); err != nil {
+	if err := errors.Join(d.saveRulings(s.Rulings), d.saveRevocations(s.Revocations), d.saveHeard(s.Heard)); err != nil {
 		return err
 	}
 	err := d.update("save all", func(tx *bbolt.Tx) error {

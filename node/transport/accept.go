@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"fmt"
 	"time"
 
 	"google.golang.org/grpc"
@@ -127,6 +126,9 @@ func (r *registering) decide(ctx context.Context, reg wire.Registration) error {
 
 // registrationRefusal is what the joiner is told.
 func registrationRefusal(err error, proven bool) error {
+	if errors.Is(err, ErrBusy) || status.Code(err) == codes.ResourceExhausted { // says nothing about the token
+		return status.Error(codes.ResourceExhausted, ErrBusy.Error())
+	}
 	if refusal, ok := errors.AsType[*pki.Refusal](err); ok {
 		proven = proven || refusal.Proven
 		if proven {
@@ -136,7 +138,7 @@ func registrationRefusal(err error, proven bool) error {
 	if !proven {
 		return status.Error(codes.PermissionDenied, pki.ErrUniform)
 	}
-	return status.Error(codes.PermissionDenied, fmt.Sprintf("registration refused: %v", err))
+	return status.Error(codes.PermissionDenied, undecidedPrefix+err.Error())
 }
 
 func (r *registering) ready(ctx context.Context, reg wire.Registration) error {

@@ -2,6 +2,7 @@ package transport
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"google.golang.org/grpc"
@@ -38,6 +39,9 @@ func Visit(ctx context.Context, c PoolConfig, address string) (*grpc.ClientConn,
 	conn, claims, err := peerCredentials{source: c.Source, registry: c.Registry}.greet(ctx, raw)
 	if err != nil {
 		_ = raw.Close()
+		if !errors.Is(err, pki.ErrStranger) {
+			err = handshakeFailure(err)
+		}
 		return nil, pki.ID{}, fmt.Errorf("connect to %s: %w", address, err)
 	}
 	client, err := overOne(ctx, conn)

@@ -294,13 +294,17 @@ func (p *Pool) Absent(id pki.ID, since time.Time) bool {
 // it, or of a dial that had failed before. Then a dial is under way, and the same call can be made again: with
 // grpc.WaitForReady, and the context that is returned, which also ends once all addresses have refused.
 func (p *Pool) Anew(ctx context.Context, id pki.ID, since time.Time, redialled bool) (context.Context, context.CancelFunc, bool) {
+	return p.anew(ctx, id, forGossip, since, redialled)
+}
+
+func (p *Pool) anew(ctx context.Context, id pki.ID, u use, since time.Time, redialled bool) (context.Context, context.CancelFunc, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	peer := p.peers[id]
-	if p.closed || peer == nil || peer.lines[forGossip].conn == nil || !peer.lines[forGossip].undialled(since) {
+	if p.closed || peer == nil || peer.lines[u].conn == nil || !peer.lines[u].undialled(since) {
 		return nil, nil, false
 	}
-	l, addresses := &peer.lines[forGossip], slices.Clone(peer.addresses)
+	l, addresses := &peer.lines[u], slices.Clone(peer.addresses)
 	if !redialled && l.conn.GetState() == connectivity.TransientFailure {
 		l.update(addresses, true)
 	}

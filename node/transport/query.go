@@ -26,9 +26,9 @@ type Queries interface {
 
 const (
 	// maxQuery bounds a request of the method Query, the only one of the node's own that may be over MaxMessage.
-	maxQuery = fanout.MaxQuestion + 1<<10
-	// maxParts bounds the messages that bring the answers to one. MaxRoom takes some 80.
-	maxParts = 128
+	maxQuery = fanout.MaxQuestion + 4<<10
+	// maxParts bounds the messages that bring the answers to one. MaxRoom and MaxMembers take some 150.
+	maxParts = 192
 	// queryGrace is how much longer than its time a query may take: whoever asked is gone then, and what was not sent is held for nobody.
 	queryGrace = time.Second
 )
@@ -77,15 +77,51 @@ func sendAnswers(stream grpc.ServerStreamingServer[gossippb.QueryResponse], r fa
 	return nil
 }
 
-// AskQuery passes a question on to the peer behind the connection. It calls accepted once the peer has said whether it takes it.
-func AskQuery(ctx context.Context, conn grpc.ClientConnInterface, r fanout.Request, accepted func(seen bool)) (fanout.Response, error) {
-	ctx, cancel := context.WithCancel(ctx) // whatever is left of the stream when this returns
-	defer cancel()
-	stream, err := gossippb.NewGossipClient(conn).Query(ctx, wire.EncodeQuery(r), grpc.MaxCallRecvMsgSize(MaxMessage))
+// Query sends a query to a peer and calls accepted when the peer acknowledges it. It uses the
+// connection for programs, so that gossip never waits for large answers. A search is the exception:
+// it is small and must be quick, and gossip's connection to an active peer is already open.
+func (p *Pool) Query(ctx context.Context, to pki.ID, addresses []string, r fanout.Request, accepted func(seen bool)) (fanout.Response, error) {
+	u, begun := forPrograms, time.Now()
+	if r.IsFind() {
+		u = forGossip
+	}
+	conn, err := p.get(to, u, addresses)
 	if err != nil {
 		return fanout.Response{}, err
 	}
+	acknowledged := false
+	response, err := askQuery(ctx, conn, r, func(seen bool) { acknowledged = true; accepted(seen) })
+	if acknowledged || !Unreached(err) {
+		return response, err
+	}
+	// The failure may be left over from before the peer restarted.
+	again, end, ok := p.anew(ctx, to, u, begun, false)
+	if !ok {
+		return response, err
+	}
+	defer end()
+	return askQuery(again, conn, r, accepted, grpc.WaitForReady(true))
+}
+
+var queryStream = &grpc.StreamDesc{StreamName: "Query", ServerStreams: true}
+
+func askQuery(ctx context.Context, conn *grpc.ClientConn, r fanout.Request, accepted func(seen bool), options ...grpc.CallOption) (fanout.Response, error) {
+	ctx, cancel := context.WithCancel(ctx) // whatever is left of the stream when this returns
+	defer cancel()
+	raw, err := conn.NewStream(ctx, queryStream, gossippb.Gossip_Query_FullMethodName,
+		append(options, grpc.StaticMethod(), grpc.MaxCallRecvMsgSize(MaxMessage), grpc.MaxCallSendMsgSize(maxQuery))...)
+	if err != nil {
+		return fanout.Response{}, err
+	}
+	stream := &grpc.GenericClientStream[gossippb.QueryRequest, gossippb.QueryResponse]{ClientStream: raw}
+	// The connection is ready only now. If the stream has failed, Recv returns the reason.
+	if err := stream.Send(wire.EncodeQuery(r.Remaining())); err != nil && !errors.Is(err, io.EOF) {
+		return fanout.Response{}, err
+	}
 	first, err := stream.Recv()
+	if status.Code(err) == codes.ResourceExhausted {
+		return fanout.Response{}, fmt.Errorf("%w: %w", fanout.ErrBusy, err)
+	}
 	if err != nil {
 		return fanout.Response{}, err
 	}

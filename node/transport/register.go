@@ -24,6 +24,13 @@ const greetTimeout = 5 * time.Second
 // ErrRefused is an acceptor's refusal, or an acceptor that is not what the token names. Nothing was changed here.
 var ErrRefused = errors.New("refused")
 
+// ErrUndecided is an ErrRefused for a valid token whose nominator could not be asked. A later
+// attempt may succeed.
+var ErrUndecided = fmt.Errorf("%w", ErrRefused)
+
+// undecidedPrefix starts the text of such a refusal. It is part of the wire protocol.
+const undecidedPrefix = "registration refused: "
+
 // Joining is what a joiner brings to a registration.
 type Joining struct {
 	Identity *pki.Identity
@@ -142,7 +149,7 @@ func claim(stream registerStream, welcome wire.Welcome, j Joining) (Admission, e
 	_ = stream.Send(&gossippb.RegisterRequest{Step: &gossippb.RegisterRequest_Claim{Claim: wire.EncodeRegisterClaim(c, contact, j.Token)}})
 	resp, err := stream.Recv()
 	if err != nil {
-		return Admission{}, remote("register", err)
+		return Admission{}, crowded(remote("register", err))
 	}
 	gate := wire.NewGate(welcome.Genesis)
 	admitted, err := gate.Admitted(time.Now(), resp.GetAdmitted(), j.Identity.Key(), j.Token.Mode, j.Token.Nominator)
@@ -157,8 +164,12 @@ func remote(what string, err error) error {
 	s := status.Convert(err)
 	switch s.Code() {
 	case codes.PermissionDenied, codes.InvalidArgument, codes.FailedPrecondition:
-		return fmt.Errorf("%s: %w: %s", what, ErrRefused, strings.TrimPrefix(s.Message(), "registration refused: "))
-	case codes.Unavailable, codes.DeadlineExceeded, codes.ResourceExhausted:
+		if reason, undecided := strings.CutPrefix(s.Message(), undecidedPrefix); undecided {
+			return fmt.Errorf("%s: %w: %s", what, ErrUndecided, reason)
+		}
+		return fmt.Errorf("%s: %w: %s", what, ErrRefused, s.Message())
+	case codes.Unavailable, codes.DeadlineExceeded, codes.ResourceExhausted,
+		codes.Canceled, codes.Internal, codes.Unknown: // gRPC also uses these for a connection that broke
 		return fmt.Errorf("%s: %w: %s", what, ErrUnreachable, s.Message())
 	}
 	return fmt.Errorf("%s: %w", what, err)

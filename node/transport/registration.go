@@ -105,13 +105,21 @@ func shakeRegistration(ctx context.Context, raw net.Conn, network pki.Pin) (*tls
 		return nil, pki.LeafClaims{}, refused
 	}
 	if err != nil {
-		err = fmt.Errorf("%w: %w", ErrUnreachable, err)
-		if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) {
-			err = crowded(err) // a full gate drops whom it took in
-		}
-		return nil, pki.LeafClaims{}, err
+		return nil, pki.LeafClaims{}, handshakeFailure(err)
 	}
 	return conn, claims, nil
+}
+
+// handshakeFailure marks a failed handshake as ErrUnreachable, and also as ErrCrowded if the other
+// end closed the connection, which is what a full gate does.
+func handshakeFailure(err error) error {
+	err = fmt.Errorf("%w: %w", ErrUnreachable, err)
+	for _, closed := range []error{io.EOF, io.ErrUnexpectedEOF, io.ErrClosedPipe, syscall.ECONNRESET, syscall.EPIPE} {
+		if errors.Is(err, closed) {
+			return crowded(err)
+		}
+	}
+	return err
 }
 
 // once dials by giving a connection away.

@@ -83,6 +83,11 @@ func (s *GossipService) Rulings(ctx context.Context, pb *gossippb.RulingsRequest
 	return serve[*gossippb.RulingsResponse](ctx, s, pb)
 }
 
+// Revocations answers one.
+func (s *GossipService) Revocations(ctx context.Context, pb *gossippb.RevocationsRequest) (*gossippb.RevocationsResponse, error) {
+	return serve[*gossippb.RevocationsResponse](ctx, s, pb)
+}
+
 // Broadcasts answers one.
 func (s *GossipService) Broadcasts(ctx context.Context, pb *gossippb.BroadcastsRequest) (*gossippb.BroadcastsResponse, error) {
 	return serve[*gossippb.BroadcastsResponse](ctx, s, pb)
@@ -192,6 +197,8 @@ func Ask(ctx context.Context, conn grpc.ClientConnInterface, gate *wire.Gate, re
 		pb, err = client.Hint(ctx, encoded, options...)
 	case *gossippb.RulingsRequest:
 		pb, err = client.Rulings(ctx, encoded, options...)
+	case *gossippb.RevocationsRequest:
+		pb, err = client.Revocations(ctx, encoded, options...)
 	case *gossippb.BroadcastsRequest:
 		pb, err = client.Broadcasts(ctx, encoded, options...)
 	case *gossippb.SignatureRequest:

@@ -27,8 +27,14 @@ const (
 	FeatureBroadcasts     = 8  // messages to all members
 	FeatureDigests        = 16 // digests of up to MaxLongDigest versions
 
+	// Bit 32 is reserved.
+
+	FeatureCompleteQueries = 64  // queries that reach every member, and lookups
+	FeatureRevocations     = 128 // the network-wide table of certificate revocations
+
 	// Features are all that this version understands.
-	Features = FeatureRulings | FeatureWideSignatures | FeatureLongQueries | FeatureBroadcasts | FeatureDigests
+	Features = FeatureRulings | FeatureWideSignatures | FeatureLongQueries | FeatureBroadcasts | FeatureDigests |
+		FeatureCompleteQueries | FeatureRevocations
 )
 
 // A Contact is the slow record that a peer seals about itself. It is immutable once made, and passed by pointer. What is asked for

@@ -61,10 +61,10 @@ func (t *twig) gives() *Entry {
 	}
 }
 
-// foremost is the entry of a branch that makes place first: an unheard one, then the one that was heard of longest ago. Active ones do not.
+// foremost is the entry of a branch that makes place first: an unheard one, then the one that was heard of longest ago. Active and pinned ones do not.
 func (t *twig) foremost(victim *Entry) *Entry {
 	for e := t.first; e != nil; e = e.kept.admission.beside {
-		if !e.Active && (victim == nil || rather(e, victim)) {
+		if !e.spared() && (victim == nil || rather(e, victim)) {
 			victim = e
 		}
 	}
@@ -115,10 +115,10 @@ func (v *View) nearest(c *Contact) *Entry {
 	return own.deepest().foremost(nil)
 }
 
-// weighActive takes the active peers out of the sizes of the tree, or puts them back.
+// weighActive takes the active and pinned peers out of the sizes of the tree, or puts them back.
 func (v *View) weighActive(by int) {
 	for _, e := range v.entries {
-		if e.Active {
+		if e.spared() {
 			for t := e.kept.admission.twig; t != nil; t = t.above {
 				t.size += by
 			}

@@ -38,6 +38,7 @@ type Entry struct {
 	State        State
 	Unreachable  bool
 	Active       bool  // an active peer of the owner's makes place for nobody
+	Pinned       bool  // in use after a lookup, so it is not dropped for another peer
 	Instead      bool  // it took the place of another in a full view, and no newer contact of it came since
 	beats        beats // what is claimed of the last one ends the line
 
@@ -90,6 +91,9 @@ func (*Entry) Touch() uint64 { return 0 }
 //
 // Deprecated: it has no use.
 func (*Entry) TouchProof(Beat) uint64 { return 0 }
+
+// spared reports whether the peer must not be dropped to make room for another.
+func (e *Entry) spared() bool { return e.Active || e.Pinned }
 
 // Server tells whether the peer is in server mode.
 func (e *Entry) Server() bool { return e.listing.server }

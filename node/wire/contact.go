@@ -142,9 +142,6 @@ func speaks(low, high uint32) bool { return low <= ProtocolVersion && ProtocolVe
 
 // checkFields reports what is wrong with the fields of a contact, whoever made it.
 func checkFields(c *view.Contact) error {
-	if err := pki.CheckName(c.Name); err != nil {
-		return err
-	}
 	switch {
 	case !c.Mode.Valid():
 		return fmt.Errorf("unknown %s", c.Mode)
@@ -156,7 +153,16 @@ func checkFields(c *view.Contact) error {
 		return fmt.Errorf("certificate epoch %d is below the record's minimum epoch %d", c.Epoch, c.MinEpoch)
 	case c.Period < view.MinPeriod || c.Period > view.MaxPeriod:
 		return fmt.Errorf("heartbeat interval %s is out of range (%s to %s)", c.Period, view.MinPeriod, view.MaxPeriod)
-	case c.Mode == pki.Client && len(c.Addresses) > 0:
+	}
+	return checkDescription(c)
+}
+
+// checkDescription validates the name, addresses, tags and gRPC services of a member record.
+func checkDescription(c *view.Contact) error {
+	if err := pki.CheckName(c.Name); err != nil {
+		return err
+	}
+	if c.Mode == pki.Client && len(c.Addresses) > 0 {
 		return errors.New("a client-mode member cannot advertise addresses")
 	}
 	if err := checkAddresses("addresses", c.Addresses, view.MaxAddresses); err != nil {

@@ -29,15 +29,20 @@ func Encode(m gossip.Message) proto.Message {
 			Salt: m.Salt, Digest: digestBytes(m.Digest), Beats: beatBytes(m.Beats),
 			AliveHash: m.AliveHash, NominationsHash: m.NominationsHash, Hints: hintBytes(m.Hints), Full: m.Full, Active: m.Active,
 			Signature: summaryEnvelope(m.Summary), SignatureHeld: m.SummaryHeld, RulingsHash: m.RulingsHash, Gives: m.Gives, BroadcastsHash: m.BroadcastsHash, DataHash: m.DataHash,
+			RevocationsHash: m.RevocationsHash,
 		}
 	case gossip.ExchangeResponse:
 		return &gossippb.ExchangeResponse{
 			Beats: beatBytes(m.Beats), Contacts: envelopes(m.Contacts),
 			AliveHash: m.AliveHash, NominationsHash: m.NominationsHash, Signature: summaryEnvelope(m.Summary), SignatureHeld: m.SummaryHeld,
 			Passive: m.Passive, Hints: hintBytes(m.Hints), RulingsHash: m.RulingsHash, Gives: m.Gives, BroadcastsHash: m.BroadcastsHash, DataHash: m.DataHash,
+			RevocationsHash: m.RevocationsHash,
 		}
 	case gossip.PushRequest:
-		return &gossippb.PushRequest{Contacts: envelopes(m.Contacts), Beats: beatBytes(m.Beats), Reached: m.Reached, Parted: m.Parted, Rulings: rulingList(m.Rulings), Broadcasts: broadcastList(m.Broadcasts)}
+		return &gossippb.PushRequest{
+			Contacts: envelopes(m.Contacts), Beats: beatBytes(m.Beats), Reached: m.Reached, Parted: m.Parted,
+			Rulings: rulingList(m.Rulings), Broadcasts: broadcastList(m.Broadcasts), Revocations: envelopes(m.Revocations),
+		}
 	case gossip.PushResponse:
 		return &gossippb.PushResponse{}
 	case gossip.NominationsRequest:
@@ -52,6 +57,10 @@ func Encode(m gossip.Message) proto.Message {
 		return &gossippb.RulingsRequest{Held: hashBytes(m.Held)}
 	case gossip.RulingsResponse:
 		return &gossippb.RulingsResponse{Rulings: rulingList(m.Rulings)}
+	case gossip.RevocationsRequest:
+		return &gossippb.RevocationsRequest{Held: hashBytes(m.Held)}
+	case gossip.RevocationsResponse:
+		return &gossippb.RevocationsResponse{Revocations: envelopes(m.Revocations)}
 	case gossip.ProbeRequest:
 		return &gossippb.ProbeRequest{Contact: uint32(m.Contact), Beat: wordBytes(m.Beat)}
 	case gossip.ProbeResponse:

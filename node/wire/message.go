@@ -36,6 +36,8 @@ func (g *Gate) Request(now time.Time, m proto.Message) (gossip.Message, error) {
 		return accept("broadcasts", func() (gossip.Message, error) { return g.broadcastsRequest(m) })
 	case *gossippb.RulingsRequest:
 		return accept("rulings", func() (gossip.Message, error) { return rulingsRequest(m) })
+	case *gossippb.RevocationsRequest:
+		return accept("certificate revocations", func() (gossip.Message, error) { return revocationsRequest(m) })
 	case *gossippb.SignatureRequest:
 		return gossip.SignatureRequest{}, nil
 	case *gossippb.ReachRequest:
@@ -91,6 +93,13 @@ func (g *Gate) Response(now time.Time, m proto.Message, sent gossip.Message) (go
 			return accept("revocation records response", func() (gossip.Message, error) {
 				list, err := g.rulings(m.GetRulings())
 				return gossip.RulingsResponse{Rulings: list}, err
+			})
+		}
+	case *gossippb.RevocationsResponse:
+		if _, ok := sent.(gossip.RevocationsRequest); ok {
+			return accept("certificate revocations response", func() (gossip.Message, error) {
+				list, err := g.revocations(now, m.GetRevocations())
+				return gossip.RevocationsResponse{Revocations: list}, err
 			})
 		}
 	case *gossippb.ReachResponse:
@@ -209,7 +218,7 @@ func timely(beats []gossip.IndexedBeat, first int, contacts []*view.Contact) ([]
 func (g *Gate) exchangeRequest(pb *gossippb.ExchangeRequest) (m gossip.ExchangeRequest, err error) {
 	m.Salt, m.AliveHash, m.NominationsHash, m.SummaryHeld, m.Full = pb.GetSalt(), pb.GetAliveHash(), pb.GetNominationsHash(), pb.GetSignatureHeld(), pb.GetFull()
 	m.Active, m.RulingsHash, m.Gives = pb.GetActive(), pb.GetRulingsHash(), pb.GetGives()
-	m.BroadcastsHash, m.DataHash = pb.GetBroadcastsHash(), pb.GetDataHash()
+	m.BroadcastsHash, m.DataHash, m.RevocationsHash = pb.GetBroadcastsHash(), pb.GetDataHash(), pb.GetRevocationsHash()
 	if m.Digest, err = parseDigest(pb.GetDigest()); err != nil {
 		return m, err
 	}
@@ -226,6 +235,7 @@ func (g *Gate) exchangeRequest(pb *gossippb.ExchangeRequest) (m gossip.ExchangeR
 func (g *Gate) exchangeResponse(now time.Time, pb *gossippb.ExchangeResponse, digest int) (m gossip.ExchangeResponse, err error) {
 	m.AliveHash, m.NominationsHash, m.SummaryHeld, m.Passive = pb.GetAliveHash(), pb.GetNominationsHash(), pb.GetSignatureHeld(), pb.GetPassive()
 	m.RulingsHash, m.Gives, m.BroadcastsHash, m.DataHash = pb.GetRulingsHash(), pb.GetGives(), pb.GetBroadcastsHash(), pb.GetDataHash()
+	m.RevocationsHash = pb.GetRevocationsHash()
 	if m.Beats, err = parseBeats(pb.GetBeats(), digest+len(pb.GetContacts())); err != nil {
 		return m, err
 	}
@@ -242,6 +252,9 @@ func (g *Gate) exchangeResponse(now time.Time, pb *gossippb.ExchangeResponse, di
 func (g *Gate) pushRequest(now time.Time, pb *gossippb.PushRequest) (m gossip.PushRequest, err error) {
 	m.Reached, m.Parted = pb.GetReached(), pb.GetParted()
 	if m.Rulings, err = g.rulings(pb.GetRulings()); err != nil {
+		return m, err
+	}
+	if m.Revocations, err = g.revocations(now, pb.GetRevocations()); err != nil {
 		return m, err
 	}
 	if m.Broadcasts, err = g.broadcasts(pb.GetBroadcasts()); err != nil {

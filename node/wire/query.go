@@ -28,6 +28,7 @@ func Query(pb *gossippb.QueryRequest) (fanout.Request, error) {
 			Name: pb.GetName(), Question: pb.GetQuestion(), Fanout: int(pb.GetFanout()), Budget: microseconds(pb.GetBudgetUs()), Links: pb.GetLinks(),
 		},
 		ID: fanout.ID(pb.GetId()), Hops: int(pb.GetHops()), Room: int(min(pb.GetRoom(), fanout.MaxRoom)),
+		All: pb.GetAll(), Direct: pb.GetDirect(),
 	}
 	if err := r.Check(); err != nil {
 		return fanout.Request{}, fmt.Errorf("read query: %w", err)
@@ -46,6 +47,7 @@ func EncodeQuery(r fanout.Request) *gossippb.QueryRequest {
 	return &gossippb.QueryRequest{
 		Id: r.ID[:], Name: r.Name, Question: r.Question, Fanout: uint32(r.Fanout), BudgetUs: uint64(r.Budget.Microseconds()), //nolint:gosec // checked
 		Hops: uint32(r.Hops), Links: r.Links, Room: uint32(r.Room), //nolint:gosec // checked
+		All: r.All, Direct: r.Direct,
 	}
 }
 
@@ -57,7 +59,23 @@ func QueryAnswers(pb *gossippb.QueryAnswers, into *fanout.Gathering) error {
 			return fmt.Errorf("read answers: %w", err)
 		}
 	}
+	for _, one := range pb.GetMembers() {
+		if len(one.GetNode()) != len(pki.ID{}) {
+			return fmt.Errorf("read answers: node ID is %d bytes long, expected %d", len(one.GetNode()), len(pki.ID{}))
+		}
+		reason := fanout.Reason(min(one.GetMissed(), math.MaxUint8))
+		if err := into.AddMember(fanout.Member{ID: pki.ID(one.GetNode()), Name: one.GetName(), Reason: reason}); err != nil {
+			return fmt.Errorf("read answers: %w", err)
+		}
+	}
+	into.SetCoverage(coverages[pb.GetCoverage()])
 	return nil
+}
+
+// coverages maps the values on the wire. Any other value is fanout.Unknown.
+var coverages = map[gossippb.Coverage]fanout.Coverage{
+	gossippb.Coverage_COVERAGE_COMPLETE: fanout.Complete,
+	gossippb.Coverage_COVERAGE_PARTIAL:  fanout.Partial,
 }
 
 func addAnswer(pb *gossippb.QueryAnswer, into *fanout.Gathering) error {
@@ -116,6 +134,20 @@ func EncodeQueryAnswers(r fanout.Response) iter.Seq[*gossippb.QueryAnswers] {
 				}
 			}
 		}
+		for _, m := range r.Members {
+			const frame = 4
+			one := &gossippb.QueryMember{Node: m.ID[:], Name: m.Name, Missed: uint32(m.Reason)}
+			size := frame + proto.Size(one)
+			if size > left {
+				if !yield(pb) {
+					return
+				}
+				pb, left = &gossippb.QueryAnswers{}, fanout.MaxBytes
+			}
+			pb.Members = append(pb.Members, one)
+			left -= size
+		}
+		pb.Coverage = gossippb.Coverage(r.Coverage) // the two use the same numbers
 		yield(pb)
 	}
 }

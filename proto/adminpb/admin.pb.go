@@ -358,6 +358,7 @@ type Self struct {
 	TakeRate      uint64 `protobuf:"varint,34,opt,name=take_rate,json=takeRate,proto3" json:"take_rate,omitempty"`             // Recent inbound replication rate, in bytes per second.
 	GiveRate      uint64 `protobuf:"varint,35,opt,name=give_rate,json=giveRate,proto3" json:"give_rate,omitempty"`             // Recent outbound replication rate, in bytes per second.
 	Evicted       string `protobuf:"bytes,39,opt,name=evicted,proto3" json:"evicted,omitempty"`                                // Why this node lost its membership; empty while it is a member.
+	PartialView   bool   `protobuf:"varint,40,opt,name=partial_view,json=partialView,proto3" json:"partial_view,omitempty"`    // True if the network has more members than the node's view holds.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -649,6 +650,13 @@ func (x *Self) GetEvicted() string {
 		return x.Evicted
 	}
 	return ""
+}
+
+func (x *Self) GetPartialView() bool {
+	if x != nil {
+		return x.PartialView
+	}
+	return false
 }
 
 // Group is a latency group: a set of peers with similar RTTs from this node.
@@ -4804,13 +4812,15 @@ func (x *Counter) GetValue() uint64 {
 }
 
 type QueryRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`                                                                           // Name of the query handler; defaults to the built-in "who".
-	Question      []byte                 `protobuf:"bytes,2,opt,name=question,proto3" json:"question,omitempty"`                                                                   // The query payload.
-	Fanout        uint32                 `protobuf:"varint,3,opt,name=fanout,proto3" json:"fanout,omitempty"`                                                                      // Number of peers that each node forwards the query to; defaults to 3.
-	TimeoutMs     int64                  `protobuf:"varint,4,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`                                               // Defaults to 2000.
-	Links         bool                   `protobuf:"varint,5,opt,name=links,proto3" json:"links,omitempty"`                                                                        // Asks each node to list the peers that it is connected to.
-	Tags          map[string]string      `protobuf:"bytes,6,rep,name=tags,proto3" json:"tags,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // Only nodes that have all of these tags answer.
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Name     string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`         // Name of the query handler; defaults to the built-in "who".
+	Question []byte                 `protobuf:"bytes,2,opt,name=question,proto3" json:"question,omitempty"` // The query payload.
+	// 0 queries every member. Any other value samples the network: each node forwards the query to
+	// that many peers.
+	Fanout        uint32            `protobuf:"varint,3,opt,name=fanout,proto3" json:"fanout,omitempty"`
+	TimeoutMs     int64             `protobuf:"varint,4,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`                                               // Defaults to 2000.
+	Links         bool              `protobuf:"varint,5,opt,name=links,proto3" json:"links,omitempty"`                                                                        // Asks each node to list the peers that it is connected to.
+	Tags          map[string]string `protobuf:"bytes,6,rep,name=tags,proto3" json:"tags,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // Only nodes that have all of these tags answer.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4900,7 +4910,15 @@ type QueryResponse struct {
 	Instead uint32 `protobuf:"varint,6,opt,name=instead,proto3" json:"instead,omitempty"`
 	// Number of peers in the query order that were skipped because their g2g version does not accept
 	// a payload this large.
-	Short         uint32 `protobuf:"varint,7,opt,name=short,proto3" json:"short,omitempty"`
+	Short uint32 `protobuf:"varint,7,opt,name=short,proto3" json:"short,omitempty"`
+	// "complete", "partial" or "unknown". Older nodes leave it empty. See docs/queries.md.
+	Coverage string         `protobuf:"bytes,8,opt,name=coverage,proto3" json:"coverage,omitempty"`
+	Reached  []*QueryMember `protobuf:"bytes,9,rep,name=reached,proto3" json:"reached,omitempty"` // Members that processed the query, sorted by name.
+	Missed   []*QueryMember `protobuf:"bytes,10,rep,name=missed,proto3" json:"missed,omitempty"`  // Members that did not, sorted by name.
+	// Number of members that were reached and missed. The lists are cut short if they do not fit.
+	ReachedCount  uint32 `protobuf:"varint,11,opt,name=reached_count,json=reachedCount,proto3" json:"reached_count,omitempty"`
+	MissedCount   uint32 `protobuf:"varint,12,opt,name=missed_count,json=missedCount,proto3" json:"missed_count,omitempty"`
+	Busy          bool   `protobuf:"varint,13,opt,name=busy,proto3" json:"busy,omitempty"` // True if the result is partial because a node was overloaded.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4984,6 +5002,339 @@ func (x *QueryResponse) GetShort() uint32 {
 	return 0
 }
 
+func (x *QueryResponse) GetCoverage() string {
+	if x != nil {
+		return x.Coverage
+	}
+	return ""
+}
+
+func (x *QueryResponse) GetReached() []*QueryMember {
+	if x != nil {
+		return x.Reached
+	}
+	return nil
+}
+
+func (x *QueryResponse) GetMissed() []*QueryMember {
+	if x != nil {
+		return x.Missed
+	}
+	return nil
+}
+
+func (x *QueryResponse) GetReachedCount() uint32 {
+	if x != nil {
+		return x.ReachedCount
+	}
+	return 0
+}
+
+func (x *QueryResponse) GetMissedCount() uint32 {
+	if x != nil {
+		return x.MissedCount
+	}
+	return 0
+}
+
+func (x *QueryResponse) GetBusy() bool {
+	if x != nil {
+		return x.Busy
+	}
+	return false
+}
+
+// QueryMember is a member that a query reached or missed.
+type QueryMember struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"` // Why the member was missed, such as "timeout"; empty if it was reached.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueryMember) Reset() {
+	*x = QueryMember{}
+	mi := &file_adminpb_admin_proto_msgTypes[71]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueryMember) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueryMember) ProtoMessage() {}
+
+func (x *QueryMember) ProtoReflect() protoreflect.Message {
+	mi := &file_adminpb_admin_proto_msgTypes[71]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueryMember.ProtoReflect.Descriptor instead.
+func (*QueryMember) Descriptor() ([]byte, []int) {
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{71}
+}
+
+func (x *QueryMember) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *QueryMember) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *QueryMember) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+type FindRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Peer          string                 `protobuf:"bytes,1,opt,name=peer,proto3" json:"peer,omitempty"`       // A name, an ID or an ID prefix. Set either peer or service.
+	Service       string                 `protobuf:"bytes,2,opt,name=service,proto3" json:"service,omitempty"` // A gRPC service, optionally with tags, as in "pkg.Search?zone=eu".
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FindRequest) Reset() {
+	*x = FindRequest{}
+	mi := &file_adminpb_admin_proto_msgTypes[72]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FindRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FindRequest) ProtoMessage() {}
+
+func (x *FindRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_adminpb_admin_proto_msgTypes[72]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FindRequest.ProtoReflect.Descriptor instead.
+func (*FindRequest) Descriptor() ([]byte, []int) {
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{72}
+}
+
+func (x *FindRequest) GetPeer() string {
+	if x != nil {
+		return x.Peer
+	}
+	return ""
+}
+
+func (x *FindRequest) GetService() string {
+	if x != nil {
+		return x.Service
+	}
+	return ""
+}
+
+type FindResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Why the search could not cover the network; empty if it found a match or ruled one out.
+	Incomplete    string `protobuf:"bytes,1,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FindResponse) Reset() {
+	*x = FindResponse{}
+	mi := &file_adminpb_admin_proto_msgTypes[73]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FindResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FindResponse) ProtoMessage() {}
+
+func (x *FindResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_adminpb_admin_proto_msgTypes[73]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FindResponse.ProtoReflect.Descriptor instead.
+func (*FindResponse) Descriptor() ([]byte, []int) {
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{73}
+}
+
+func (x *FindResponse) GetIncomplete() string {
+	if x != nil {
+		return x.Incomplete
+	}
+	return ""
+}
+
+type MembersRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Peer          string                 `protobuf:"bytes,1,opt,name=peer,proto3" json:"peer,omitempty"`                                                                           // If set, only members with this name, ID or ID prefix are listed.
+	Tags          map[string]string      `protobuf:"bytes,2,rep,name=tags,proto3" json:"tags,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // Only members that have all of these tags are listed.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MembersRequest) Reset() {
+	*x = MembersRequest{}
+	mi := &file_adminpb_admin_proto_msgTypes[74]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MembersRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MembersRequest) ProtoMessage() {}
+
+func (x *MembersRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_adminpb_admin_proto_msgTypes[74]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MembersRequest.ProtoReflect.Descriptor instead.
+func (*MembersRequest) Descriptor() ([]byte, []int) {
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{74}
+}
+
+func (x *MembersRequest) GetPeer() string {
+	if x != nil {
+		return x.Peer
+	}
+	return ""
+}
+
+func (x *MembersRequest) GetTags() map[string]string {
+	if x != nil {
+		return x.Tags
+	}
+	return nil
+}
+
+// MembersResponse is part of a member list. Only the last message has the fields after peers.
+type MembersResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Members other than this node. For those outside its view, only the identity, mode, state,
+	// reason, age, addresses, gRPC services, tags and depth are set.
+	Peers       []*Peer        `protobuf:"bytes,1,rep,name=peers,proto3" json:"peers,omitempty"`
+	Coverage    string         `protobuf:"bytes,2,opt,name=coverage,proto3" json:"coverage,omitempty"` // As in QueryResponse.
+	Missed      []*QueryMember `protobuf:"bytes,3,rep,name=missed,proto3" json:"missed,omitempty"`
+	MissedCount uint32         `protobuf:"varint,4,opt,name=missed_count,json=missedCount,proto3" json:"missed_count,omitempty"`
+	// True if the coverage is complete, or if this node's view holds the whole network and so makes
+	// up for the members that did not answer.
+	Exhaustive    bool `protobuf:"varint,5,opt,name=exhaustive,proto3" json:"exhaustive,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MembersResponse) Reset() {
+	*x = MembersResponse{}
+	mi := &file_adminpb_admin_proto_msgTypes[75]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MembersResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MembersResponse) ProtoMessage() {}
+
+func (x *MembersResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_adminpb_admin_proto_msgTypes[75]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
+func (*MembersResponse) Descriptor() ([]byte, []int) {
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{75}
+}
+
+func (x *MembersResponse) GetPeers() []*Peer {
+	if x != nil {
+		return x.Peers
+	}
+	return nil
+}
+
+func (x *MembersResponse) GetCoverage() string {
+	if x != nil {
+		return x.Coverage
+	}
+	return ""
+}
+
+func (x *MembersResponse) GetMissed() []*QueryMember {
+	if x != nil {
+		return x.Missed
+	}
+	return nil
+}
+
+func (x *MembersResponse) GetMissedCount() uint32 {
+	if x != nil {
+		return x.MissedCount
+	}
+	return 0
+}
+
+func (x *MembersResponse) GetExhaustive() bool {
+	if x != nil {
+		return x.Exhaustive
+	}
+	return false
+}
+
 type QueryAnswer struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -5000,7 +5351,7 @@ type QueryAnswer struct {
 
 func (x *QueryAnswer) Reset() {
 	*x = QueryAnswer{}
-	mi := &file_adminpb_admin_proto_msgTypes[71]
+	mi := &file_adminpb_admin_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5012,7 +5363,7 @@ func (x *QueryAnswer) String() string {
 func (*QueryAnswer) ProtoMessage() {}
 
 func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[71]
+	mi := &file_adminpb_admin_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5025,7 +5376,7 @@ func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryAnswer.ProtoReflect.Descriptor instead.
 func (*QueryAnswer) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{71}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *QueryAnswer) GetId() string {
@@ -5095,7 +5446,7 @@ type QueryLink struct {
 
 func (x *QueryLink) Reset() {
 	*x = QueryLink{}
-	mi := &file_adminpb_admin_proto_msgTypes[72]
+	mi := &file_adminpb_admin_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5107,7 +5458,7 @@ func (x *QueryLink) String() string {
 func (*QueryLink) ProtoMessage() {}
 
 func (x *QueryLink) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[72]
+	mi := &file_adminpb_admin_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5120,7 +5471,7 @@ func (x *QueryLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryLink.ProtoReflect.Descriptor instead.
 func (*QueryLink) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{72}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *QueryLink) GetIdBegins() []byte {
@@ -5162,7 +5513,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\n" +
 	"latency_ms\x18\x02 \x03(\x02R\tlatencyMs\x12\x15\n" +
 	"\x06age_ms\x18\x03 \x03(\x02R\x05ageMs\x12\x1a\n" +
-	"\bdistance\x18\x04 \x03(\x02R\bdistance\"\x89\t\n" +
+	"\bdistance\x18\x04 \x03(\x02R\bdistance\"\xac\t\n" +
 	"\x04Self\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -5205,7 +5556,8 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\rdata_received\x18! \x01(\x04R\fdataReceived\x12\x1b\n" +
 	"\ttake_rate\x18\" \x01(\x04R\btakeRate\x12\x1b\n" +
 	"\tgive_rate\x18# \x01(\x04R\bgiveRate\x12\x18\n" +
-	"\aevicted\x18' \x01(\tR\aevictedJ\x04\b\x0e\x10\x0f\"j\n" +
+	"\aevicted\x18' \x01(\tR\aevicted\x12!\n" +
+	"\fpartial_view\x18( \x01(\bR\vpartialViewJ\x04\b\x0e\x10\x0f\"j\n" +
 	"\x05Group\x12\x16\n" +
 	"\x06letter\x18\x01 \x01(\tR\x06letter\x12\x19\n" +
 	"\blabel_ms\x18\x02 \x01(\x01R\alabelMs\x12.\n" +
@@ -5542,7 +5894,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x04tags\x18\x06 \x03(\v2$.g2g.admin.v1.QueryRequest.TagsEntryR\x04tags\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xd1\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb1\x03\n" +
 	"\rQueryResponse\x123\n" +
 	"\aanswers\x18\x01 \x03(\v2\x19.g2g.admin.v1.QueryAnswerR\aanswers\x12\x19\n" +
 	"\bleft_out\x18\x02 \x01(\rR\aleftOut\x12\x14\n" +
@@ -5550,7 +5902,39 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x04seen\x18\x04 \x01(\rR\x04seen\x12\x16\n" +
 	"\x06failed\x18\x05 \x01(\rR\x06failed\x12\x18\n" +
 	"\ainstead\x18\x06 \x01(\rR\ainstead\x12\x14\n" +
-	"\x05short\x18\a \x01(\rR\x05short\"\xd7\x01\n" +
+	"\x05short\x18\a \x01(\rR\x05short\x12\x1a\n" +
+	"\bcoverage\x18\b \x01(\tR\bcoverage\x123\n" +
+	"\areached\x18\t \x03(\v2\x19.g2g.admin.v1.QueryMemberR\areached\x121\n" +
+	"\x06missed\x18\n" +
+	" \x03(\v2\x19.g2g.admin.v1.QueryMemberR\x06missed\x12#\n" +
+	"\rreached_count\x18\v \x01(\rR\freachedCount\x12!\n" +
+	"\fmissed_count\x18\f \x01(\rR\vmissedCount\x12\x12\n" +
+	"\x04busy\x18\r \x01(\bR\x04busy\"I\n" +
+	"\vQueryMember\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\";\n" +
+	"\vFindRequest\x12\x12\n" +
+	"\x04peer\x18\x01 \x01(\tR\x04peer\x12\x18\n" +
+	"\aservice\x18\x02 \x01(\tR\aservice\".\n" +
+	"\fFindResponse\x12\x1e\n" +
+	"\n" +
+	"incomplete\x18\x01 \x01(\tR\n" +
+	"incomplete\"\x99\x01\n" +
+	"\x0eMembersRequest\x12\x12\n" +
+	"\x04peer\x18\x01 \x01(\tR\x04peer\x12:\n" +
+	"\x04tags\x18\x02 \x03(\v2&.g2g.admin.v1.MembersRequest.TagsEntryR\x04tags\x1a7\n" +
+	"\tTagsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xcd\x01\n" +
+	"\x0fMembersResponse\x12(\n" +
+	"\x05peers\x18\x01 \x03(\v2\x12.g2g.admin.v1.PeerR\x05peers\x12\x1a\n" +
+	"\bcoverage\x18\x02 \x01(\tR\bcoverage\x121\n" +
+	"\x06missed\x18\x03 \x03(\v2\x19.g2g.admin.v1.QueryMemberR\x06missed\x12!\n" +
+	"\fmissed_count\x18\x04 \x01(\rR\vmissedCount\x12\x1e\n" +
+	"\n" +
+	"exhaustive\x18\x05 \x01(\bR\n" +
+	"exhaustive\"\xd7\x01\n" +
 	"\vQueryAnswer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -5564,7 +5948,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\tQueryLink\x12\x1b\n" +
 	"\tid_begins\x18\x01 \x01(\fR\bidBegins\x12\x1d\n" +
 	"\n" +
-	"latency_ms\x18\x02 \x01(\x01R\tlatencyMs2\xad\x10\n" +
+	"latency_ms\x18\x02 \x01(\x01R\tlatencyMs2\xb6\x11\n" +
 	"\x05Admin\x129\n" +
 	"\x04Show\x12\x19.g2g.admin.v1.ShowRequest\x1a\x16.g2g.admin.v1.Snapshot\x12=\n" +
 	"\x05Watch\x12\x1a.g2g.admin.v1.WatchRequest\x1a\x16.g2g.admin.v1.Snapshot0\x01\x12<\n" +
@@ -5579,7 +5963,9 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x05Found\x12\x1a.g2g.admin.v1.FoundRequest\x1a\x1b.g2g.admin.v1.FoundResponse\x12C\n" +
 	"\x06Rotate\x12\x1b.g2g.admin.v1.RotateRequest\x1a\x1c.g2g.admin.v1.RotateResponse\x12?\n" +
 	"\x04Ping\x12\x19.g2g.admin.v1.PingRequest\x1a\x1a.g2g.admin.v1.PingResponse0\x01\x12@\n" +
-	"\x05Query\x12\x1a.g2g.admin.v1.QueryRequest\x1a\x1b.g2g.admin.v1.QueryResponse\x12I\n" +
+	"\x05Query\x12\x1a.g2g.admin.v1.QueryRequest\x1a\x1b.g2g.admin.v1.QueryResponse\x12=\n" +
+	"\x04Find\x12\x19.g2g.admin.v1.FindRequest\x1a\x1a.g2g.admin.v1.FindResponse\x12H\n" +
+	"\aMembers\x12\x1c.g2g.admin.v1.MembersRequest\x1a\x1d.g2g.admin.v1.MembersResponse0\x01\x12I\n" +
 	"\bServices\x12\x1d.g2g.admin.v1.ServicesRequest\x1a\x1e.g2g.admin.v1.ServicesResponse\x12M\n" +
 	"\n" +
 	"AddService\x12\x1f.g2g.admin.v1.AddServiceRequest\x1a\x1e.g2g.admin.v1.ServicesResponse\x12S\n" +
@@ -5609,7 +5995,7 @@ func file_adminpb_admin_proto_rawDescGZIP() []byte {
 	return file_adminpb_admin_proto_rawDescData
 }
 
-var file_adminpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 76)
+var file_adminpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 82)
 var file_adminpb_admin_proto_goTypes = []any{
 	(*ShowRequest)(nil),              // 0: g2g.admin.v1.ShowRequest
 	(*WatchRequest)(nil),             // 1: g2g.admin.v1.WatchRequest
@@ -5682,11 +6068,17 @@ var file_adminpb_admin_proto_goTypes = []any{
 	(*Counter)(nil),                  // 68: g2g.admin.v1.Counter
 	(*QueryRequest)(nil),             // 69: g2g.admin.v1.QueryRequest
 	(*QueryResponse)(nil),            // 70: g2g.admin.v1.QueryResponse
-	(*QueryAnswer)(nil),              // 71: g2g.admin.v1.QueryAnswer
-	(*QueryLink)(nil),                // 72: g2g.admin.v1.QueryLink
-	nil,                              // 73: g2g.admin.v1.Peer.TagsEntry
-	nil,                              // 74: g2g.admin.v1.SetTagsRequest.SetEntry
-	nil,                              // 75: g2g.admin.v1.QueryRequest.TagsEntry
+	(*QueryMember)(nil),              // 71: g2g.admin.v1.QueryMember
+	(*FindRequest)(nil),              // 72: g2g.admin.v1.FindRequest
+	(*FindResponse)(nil),             // 73: g2g.admin.v1.FindResponse
+	(*MembersRequest)(nil),           // 74: g2g.admin.v1.MembersRequest
+	(*MembersResponse)(nil),          // 75: g2g.admin.v1.MembersResponse
+	(*QueryAnswer)(nil),              // 76: g2g.admin.v1.QueryAnswer
+	(*QueryLink)(nil),                // 77: g2g.admin.v1.QueryLink
+	nil,                              // 78: g2g.admin.v1.Peer.TagsEntry
+	nil,                              // 79: g2g.admin.v1.SetTagsRequest.SetEntry
+	nil,                              // 80: g2g.admin.v1.QueryRequest.TagsEntry
+	nil,                              // 81: g2g.admin.v1.MembersRequest.TagsEntry
 }
 var file_adminpb_admin_proto_depIdxs = []int32{
 	5,  // 0: g2g.admin.v1.Snapshot.self:type_name -> g2g.admin.v1.Self
@@ -5702,7 +6094,7 @@ var file_adminpb_admin_proto_depIdxs = []int32{
 	7,  // 10: g2g.admin.v1.Group.members:type_name -> g2g.admin.v1.Member
 	9,  // 11: g2g.admin.v1.Peer.leaf:type_name -> g2g.admin.v1.Leaf
 	11, // 12: g2g.admin.v1.Peer.chain:type_name -> g2g.admin.v1.ChainLink
-	73, // 13: g2g.admin.v1.Peer.tags:type_name -> g2g.admin.v1.Peer.TagsEntry
+	78, // 13: g2g.admin.v1.Peer.tags:type_name -> g2g.admin.v1.Peer.TagsEntry
 	19, // 14: g2g.admin.v1.NominateResponse.nomination:type_name -> g2g.admin.v1.Nomination
 	19, // 15: g2g.admin.v1.TokensResponse.nominations:type_name -> g2g.admin.v1.Nomination
 	20, // 16: g2g.admin.v1.Nomination.users:type_name -> g2g.admin.v1.TokenUse
@@ -5712,76 +6104,85 @@ var file_adminpb_admin_proto_depIdxs = []int32{
 	39, // 20: g2g.admin.v1.ServicesResponse.services:type_name -> g2g.admin.v1.Service
 	46, // 21: g2g.admin.v1.LoadDataRequest.samples:type_name -> g2g.admin.v1.Sample
 	52, // 22: g2g.admin.v1.LoadDataResponse.stat:type_name -> g2g.admin.v1.DataStatResponse
-	74, // 23: g2g.admin.v1.SetTagsRequest.set:type_name -> g2g.admin.v1.SetTagsRequest.SetEntry
+	79, // 23: g2g.admin.v1.SetTagsRequest.set:type_name -> g2g.admin.v1.SetTagsRequest.SetEntry
 	60, // 24: g2g.admin.v1.SetTagsResponse.tags:type_name -> g2g.admin.v1.Tag
 	63, // 25: g2g.admin.v1.WhyResponse.round_trips:type_name -> g2g.admin.v1.RoundTrip
 	68, // 26: g2g.admin.v1.CountersResponse.counters:type_name -> g2g.admin.v1.Counter
-	75, // 27: g2g.admin.v1.QueryRequest.tags:type_name -> g2g.admin.v1.QueryRequest.TagsEntry
-	71, // 28: g2g.admin.v1.QueryResponse.answers:type_name -> g2g.admin.v1.QueryAnswer
-	72, // 29: g2g.admin.v1.QueryAnswer.links:type_name -> g2g.admin.v1.QueryLink
-	0,  // 30: g2g.admin.v1.Admin.Show:input_type -> g2g.admin.v1.ShowRequest
-	1,  // 31: g2g.admin.v1.Admin.Watch:input_type -> g2g.admin.v1.WatchRequest
-	13, // 32: g2g.admin.v1.Admin.Events:input_type -> g2g.admin.v1.EventsRequest
-	15, // 33: g2g.admin.v1.Admin.Nominate:input_type -> g2g.admin.v1.NominateRequest
-	17, // 34: g2g.admin.v1.Admin.Tokens:input_type -> g2g.admin.v1.TokensRequest
-	21, // 35: g2g.admin.v1.Admin.RevokeToken:input_type -> g2g.admin.v1.RevokeTokenRequest
-	23, // 36: g2g.admin.v1.Admin.Evict:input_type -> g2g.admin.v1.EvictRequest
-	24, // 37: g2g.admin.v1.Admin.Vouch:input_type -> g2g.admin.v1.VouchRequest
-	26, // 38: g2g.admin.v1.Admin.Rulings:input_type -> g2g.admin.v1.RulingsRequest
-	29, // 39: g2g.admin.v1.Admin.Join:input_type -> g2g.admin.v1.JoinRequest
-	31, // 40: g2g.admin.v1.Admin.Found:input_type -> g2g.admin.v1.FoundRequest
-	33, // 41: g2g.admin.v1.Admin.Rotate:input_type -> g2g.admin.v1.RotateRequest
-	35, // 42: g2g.admin.v1.Admin.Ping:input_type -> g2g.admin.v1.PingRequest
-	69, // 43: g2g.admin.v1.Admin.Query:input_type -> g2g.admin.v1.QueryRequest
-	37, // 44: g2g.admin.v1.Admin.Services:input_type -> g2g.admin.v1.ServicesRequest
-	40, // 45: g2g.admin.v1.Admin.AddService:input_type -> g2g.admin.v1.AddServiceRequest
-	41, // 46: g2g.admin.v1.Admin.RemoveService:input_type -> g2g.admin.v1.RemoveServiceRequest
-	66, // 47: g2g.admin.v1.Admin.Counters:input_type -> g2g.admin.v1.CountersRequest
-	42, // 48: g2g.admin.v1.Admin.ShowSignature:input_type -> g2g.admin.v1.ShowSignatureRequest
-	44, // 49: g2g.admin.v1.Admin.PublishSignature:input_type -> g2g.admin.v1.PublishSignatureRequest
-	47, // 50: g2g.admin.v1.Admin.LoadData:input_type -> g2g.admin.v1.LoadDataRequest
-	49, // 51: g2g.admin.v1.Admin.ClearData:input_type -> g2g.admin.v1.ClearDataRequest
-	51, // 52: g2g.admin.v1.Admin.DataStat:input_type -> g2g.admin.v1.DataStatRequest
-	53, // 53: g2g.admin.v1.Admin.DrawData:input_type -> g2g.admin.v1.DrawDataRequest
-	56, // 54: g2g.admin.v1.Admin.Broadcast:input_type -> g2g.admin.v1.BroadcastRequest
-	58, // 55: g2g.admin.v1.Admin.SetTags:input_type -> g2g.admin.v1.SetTagsRequest
-	55, // 56: g2g.admin.v1.Admin.Items:input_type -> g2g.admin.v1.ItemsAnswer
-	61, // 57: g2g.admin.v1.Admin.Why:input_type -> g2g.admin.v1.WhyRequest
-	64, // 58: g2g.admin.v1.Admin.Leave:input_type -> g2g.admin.v1.LeaveRequest
-	2,  // 59: g2g.admin.v1.Admin.Show:output_type -> g2g.admin.v1.Snapshot
-	2,  // 60: g2g.admin.v1.Admin.Watch:output_type -> g2g.admin.v1.Snapshot
-	14, // 61: g2g.admin.v1.Admin.Events:output_type -> g2g.admin.v1.Event
-	16, // 62: g2g.admin.v1.Admin.Nominate:output_type -> g2g.admin.v1.NominateResponse
-	18, // 63: g2g.admin.v1.Admin.Tokens:output_type -> g2g.admin.v1.TokensResponse
-	22, // 64: g2g.admin.v1.Admin.RevokeToken:output_type -> g2g.admin.v1.RevokeTokenResponse
-	25, // 65: g2g.admin.v1.Admin.Evict:output_type -> g2g.admin.v1.EvictResponse
-	25, // 66: g2g.admin.v1.Admin.Vouch:output_type -> g2g.admin.v1.EvictResponse
-	27, // 67: g2g.admin.v1.Admin.Rulings:output_type -> g2g.admin.v1.RulingsResponse
-	30, // 68: g2g.admin.v1.Admin.Join:output_type -> g2g.admin.v1.JoinResponse
-	32, // 69: g2g.admin.v1.Admin.Found:output_type -> g2g.admin.v1.FoundResponse
-	34, // 70: g2g.admin.v1.Admin.Rotate:output_type -> g2g.admin.v1.RotateResponse
-	36, // 71: g2g.admin.v1.Admin.Ping:output_type -> g2g.admin.v1.PingResponse
-	70, // 72: g2g.admin.v1.Admin.Query:output_type -> g2g.admin.v1.QueryResponse
-	38, // 73: g2g.admin.v1.Admin.Services:output_type -> g2g.admin.v1.ServicesResponse
-	38, // 74: g2g.admin.v1.Admin.AddService:output_type -> g2g.admin.v1.ServicesResponse
-	38, // 75: g2g.admin.v1.Admin.RemoveService:output_type -> g2g.admin.v1.ServicesResponse
-	67, // 76: g2g.admin.v1.Admin.Counters:output_type -> g2g.admin.v1.CountersResponse
-	43, // 77: g2g.admin.v1.Admin.ShowSignature:output_type -> g2g.admin.v1.ShowSignatureResponse
-	45, // 78: g2g.admin.v1.Admin.PublishSignature:output_type -> g2g.admin.v1.PublishSignatureResponse
-	48, // 79: g2g.admin.v1.Admin.LoadData:output_type -> g2g.admin.v1.LoadDataResponse
-	50, // 80: g2g.admin.v1.Admin.ClearData:output_type -> g2g.admin.v1.ClearDataResponse
-	52, // 81: g2g.admin.v1.Admin.DataStat:output_type -> g2g.admin.v1.DataStatResponse
-	46, // 82: g2g.admin.v1.Admin.DrawData:output_type -> g2g.admin.v1.Sample
-	57, // 83: g2g.admin.v1.Admin.Broadcast:output_type -> g2g.admin.v1.BroadcastResponse
-	59, // 84: g2g.admin.v1.Admin.SetTags:output_type -> g2g.admin.v1.SetTagsResponse
-	54, // 85: g2g.admin.v1.Admin.Items:output_type -> g2g.admin.v1.ItemsTask
-	62, // 86: g2g.admin.v1.Admin.Why:output_type -> g2g.admin.v1.WhyResponse
-	65, // 87: g2g.admin.v1.Admin.Leave:output_type -> g2g.admin.v1.LeaveResponse
-	59, // [59:88] is the sub-list for method output_type
-	30, // [30:59] is the sub-list for method input_type
-	30, // [30:30] is the sub-list for extension type_name
-	30, // [30:30] is the sub-list for extension extendee
-	0,  // [0:30] is the sub-list for field type_name
+	80, // 27: g2g.admin.v1.QueryRequest.tags:type_name -> g2g.admin.v1.QueryRequest.TagsEntry
+	76, // 28: g2g.admin.v1.QueryResponse.answers:type_name -> g2g.admin.v1.QueryAnswer
+	71, // 29: g2g.admin.v1.QueryResponse.reached:type_name -> g2g.admin.v1.QueryMember
+	71, // 30: g2g.admin.v1.QueryResponse.missed:type_name -> g2g.admin.v1.QueryMember
+	81, // 31: g2g.admin.v1.MembersRequest.tags:type_name -> g2g.admin.v1.MembersRequest.TagsEntry
+	12, // 32: g2g.admin.v1.MembersResponse.peers:type_name -> g2g.admin.v1.Peer
+	71, // 33: g2g.admin.v1.MembersResponse.missed:type_name -> g2g.admin.v1.QueryMember
+	77, // 34: g2g.admin.v1.QueryAnswer.links:type_name -> g2g.admin.v1.QueryLink
+	0,  // 35: g2g.admin.v1.Admin.Show:input_type -> g2g.admin.v1.ShowRequest
+	1,  // 36: g2g.admin.v1.Admin.Watch:input_type -> g2g.admin.v1.WatchRequest
+	13, // 37: g2g.admin.v1.Admin.Events:input_type -> g2g.admin.v1.EventsRequest
+	15, // 38: g2g.admin.v1.Admin.Nominate:input_type -> g2g.admin.v1.NominateRequest
+	17, // 39: g2g.admin.v1.Admin.Tokens:input_type -> g2g.admin.v1.TokensRequest
+	21, // 40: g2g.admin.v1.Admin.RevokeToken:input_type -> g2g.admin.v1.RevokeTokenRequest
+	23, // 41: g2g.admin.v1.Admin.Evict:input_type -> g2g.admin.v1.EvictRequest
+	24, // 42: g2g.admin.v1.Admin.Vouch:input_type -> g2g.admin.v1.VouchRequest
+	26, // 43: g2g.admin.v1.Admin.Rulings:input_type -> g2g.admin.v1.RulingsRequest
+	29, // 44: g2g.admin.v1.Admin.Join:input_type -> g2g.admin.v1.JoinRequest
+	31, // 45: g2g.admin.v1.Admin.Found:input_type -> g2g.admin.v1.FoundRequest
+	33, // 46: g2g.admin.v1.Admin.Rotate:input_type -> g2g.admin.v1.RotateRequest
+	35, // 47: g2g.admin.v1.Admin.Ping:input_type -> g2g.admin.v1.PingRequest
+	69, // 48: g2g.admin.v1.Admin.Query:input_type -> g2g.admin.v1.QueryRequest
+	72, // 49: g2g.admin.v1.Admin.Find:input_type -> g2g.admin.v1.FindRequest
+	74, // 50: g2g.admin.v1.Admin.Members:input_type -> g2g.admin.v1.MembersRequest
+	37, // 51: g2g.admin.v1.Admin.Services:input_type -> g2g.admin.v1.ServicesRequest
+	40, // 52: g2g.admin.v1.Admin.AddService:input_type -> g2g.admin.v1.AddServiceRequest
+	41, // 53: g2g.admin.v1.Admin.RemoveService:input_type -> g2g.admin.v1.RemoveServiceRequest
+	66, // 54: g2g.admin.v1.Admin.Counters:input_type -> g2g.admin.v1.CountersRequest
+	42, // 55: g2g.admin.v1.Admin.ShowSignature:input_type -> g2g.admin.v1.ShowSignatureRequest
+	44, // 56: g2g.admin.v1.Admin.PublishSignature:input_type -> g2g.admin.v1.PublishSignatureRequest
+	47, // 57: g2g.admin.v1.Admin.LoadData:input_type -> g2g.admin.v1.LoadDataRequest
+	49, // 58: g2g.admin.v1.Admin.ClearData:input_type -> g2g.admin.v1.ClearDataRequest
+	51, // 59: g2g.admin.v1.Admin.DataStat:input_type -> g2g.admin.v1.DataStatRequest
+	53, // 60: g2g.admin.v1.Admin.DrawData:input_type -> g2g.admin.v1.DrawDataRequest
+	56, // 61: g2g.admin.v1.Admin.Broadcast:input_type -> g2g.admin.v1.BroadcastRequest
+	58, // 62: g2g.admin.v1.Admin.SetTags:input_type -> g2g.admin.v1.SetTagsRequest
+	55, // 63: g2g.admin.v1.Admin.Items:input_type -> g2g.admin.v1.ItemsAnswer
+	61, // 64: g2g.admin.v1.Admin.Why:input_type -> g2g.admin.v1.WhyRequest
+	64, // 65: g2g.admin.v1.Admin.Leave:input_type -> g2g.admin.v1.LeaveRequest
+	2,  // 66: g2g.admin.v1.Admin.Show:output_type -> g2g.admin.v1.Snapshot
+	2,  // 67: g2g.admin.v1.Admin.Watch:output_type -> g2g.admin.v1.Snapshot
+	14, // 68: g2g.admin.v1.Admin.Events:output_type -> g2g.admin.v1.Event
+	16, // 69: g2g.admin.v1.Admin.Nominate:output_type -> g2g.admin.v1.NominateResponse
+	18, // 70: g2g.admin.v1.Admin.Tokens:output_type -> g2g.admin.v1.TokensResponse
+	22, // 71: g2g.admin.v1.Admin.RevokeToken:output_type -> g2g.admin.v1.RevokeTokenResponse
+	25, // 72: g2g.admin.v1.Admin.Evict:output_type -> g2g.admin.v1.EvictResponse
+	25, // 73: g2g.admin.v1.Admin.Vouch:output_type -> g2g.admin.v1.EvictResponse
+	27, // 74: g2g.admin.v1.Admin.Rulings:output_type -> g2g.admin.v1.RulingsResponse
+	30, // 75: g2g.admin.v1.Admin.Join:output_type -> g2g.admin.v1.JoinResponse
+	32, // 76: g2g.admin.v1.Admin.Found:output_type -> g2g.admin.v1.FoundResponse
+	34, // 77: g2g.admin.v1.Admin.Rotate:output_type -> g2g.admin.v1.RotateResponse
+	36, // 78: g2g.admin.v1.Admin.Ping:output_type -> g2g.admin.v1.PingResponse
+	70, // 79: g2g.admin.v1.Admin.Query:output_type -> g2g.admin.v1.QueryResponse
+	73, // 80: g2g.admin.v1.Admin.Find:output_type -> g2g.admin.v1.FindResponse
+	75, // 81: g2g.admin.v1.Admin.Members:output_type -> g2g.admin.v1.MembersResponse
+	38, // 82: g2g.admin.v1.Admin.Services:output_type -> g2g.admin.v1.ServicesResponse
+	38, // 83: g2g.admin.v1.Admin.AddService:output_type -> g2g.admin.v1.ServicesResponse
+	38, // 84: g2g.admin.v1.Admin.RemoveService:output_type -> g2g.admin.v1.ServicesResponse
+	67, // 85: g2g.admin.v1.Admin.Counters:output_type -> g2g.admin.v1.CountersResponse
+	43, // 86: g2g.admin.v1.Admin.ShowSignature:output_type -> g2g.admin.v1.ShowSignatureResponse
+	45, // 87: g2g.admin.v1.Admin.PublishSignature:output_type -> g2g.admin.v1.PublishSignatureResponse
+	48, // 88: g2g.admin.v1.Admin.LoadData:output_type -> g2g.admin.v1.LoadDataResponse
+	50, // 89: g2g.admin.v1.Admin.ClearData:output_type -> g2g.admin.v1.ClearDataResponse
+	52, // 90: g2g.admin.v1.Admin.DataStat:output_type -> g2g.admin.v1.DataStatResponse
+	46, // 91: g2g.admin.v1.Admin.DrawData:output_type -> g2g.admin.v1.Sample
+	57, // 92: g2g.admin.v1.Admin.Broadcast:output_type -> g2g.admin.v1.BroadcastResponse
+	59, // 93: g2g.admin.v1.Admin.SetTags:output_type -> g2g.admin.v1.SetTagsResponse
+	54, // 94: g2g.admin.v1.Admin.Items:output_type -> g2g.admin.v1.ItemsTask
+	62, // 95: g2g.admin.v1.Admin.Why:output_type -> g2g.admin.v1.WhyResponse
+	65, // 96: g2g.admin.v1.Admin.Leave:output_type -> g2g.admin.v1.LeaveResponse
+	66, // [66:97] is the sub-list for method output_type
+	35, // [35:66] is the sub-list for method input_type
+	35, // [35:35] is the sub-list for extension type_name
+	35, // [35:35] is the sub-list for extension extendee
+	0,  // [0:35] is the sub-list for field type_name
 }
 
 func init() { file_adminpb_admin_proto_init() }
@@ -5798,7 +6199,7 @@ func file_adminpb_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_adminpb_admin_proto_rawDesc), len(file_adminpb_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   76,
+			NumMessages:   82,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

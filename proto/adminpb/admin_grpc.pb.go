@@ -36,6 +36,8 @@ const (
 	Admin_Rotate_FullMethodName           = "/g2g.admin.v1.Admin/Rotate"
 	Admin_Ping_FullMethodName             = "/g2g.admin.v1.Admin/Ping"
 	Admin_Query_FullMethodName            = "/g2g.admin.v1.Admin/Query"
+	Admin_Find_FullMethodName             = "/g2g.admin.v1.Admin/Find"
+	Admin_Members_FullMethodName          = "/g2g.admin.v1.Admin/Members"
 	Admin_Services_FullMethodName         = "/g2g.admin.v1.Admin/Services"
 	Admin_AddService_FullMethodName       = "/g2g.admin.v1.Admin/AddService"
 	Admin_RemoveService_FullMethodName    = "/g2g.admin.v1.Admin/RemoveService"
@@ -93,6 +95,10 @@ type AdminClient interface {
 	Ping(ctx context.Context, in *PingRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[PingResponse], error)
 	// Query sends a query across the network and returns the answers that arrive before the timeout.
 	Query(ctx context.Context, in *QueryRequest, opts ...grpc.CallOption) (*QueryResponse, error)
+	// Find looks up a peer or a service beyond the node's view, and adds what it finds to the view.
+	Find(ctx context.Context, in *FindRequest, opts ...grpc.CallOption) (*FindResponse, error)
+	// Members lists the members of the whole network by querying all of them.
+	Members(ctx context.Context, in *MembersRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[MembersResponse], error)
 	// Services lists the seed addresses known to this node and the result of the last attempt to dial
 	// each. It does not list gRPC services.
 	Services(ctx context.Context, in *ServicesRequest, opts ...grpc.CallOption) (*ServicesResponse, error)
@@ -303,6 +309,35 @@ func (c *adminClient) Query(ctx context.Context, in *QueryRequest, opts ...grpc.
 	return out, nil
 }
 
+func (c *adminClient) Find(ctx context.Context, in *FindRequest, opts ...grpc.CallOption) (*FindResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(FindResponse)
+	err := c.cc.Invoke(ctx, Admin_Find_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) Members(ctx context.Context, in *MembersRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[MembersResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[3], Admin_Members_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[MembersRequest, MembersResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Admin_MembersClient = grpc.ServerStreamingClient[MembersResponse]
+
 func (c *adminClient) Services(ctx context.Context, in *ServicesRequest, opts ...grpc.CallOption) (*ServicesResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ServicesResponse)
@@ -365,7 +400,7 @@ func (c *adminClient) PublishSignature(ctx context.Context, in *PublishSignature
 
 func (c *adminClient) LoadData(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[LoadDataRequest, LoadDataResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[3], Admin_LoadData_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[4], Admin_LoadData_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -398,7 +433,7 @@ func (c *adminClient) DataStat(ctx context.Context, in *DataStatRequest, opts ..
 
 func (c *adminClient) DrawData(ctx context.Context, in *DrawDataRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Sample], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[4], Admin_DrawData_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[5], Admin_DrawData_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -437,7 +472,7 @@ func (c *adminClient) SetTags(ctx context.Context, in *SetTagsRequest, opts ...g
 
 func (c *adminClient) Items(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ItemsAnswer, ItemsTask], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[5], Admin_Items_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[6], Admin_Items_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -508,6 +543,10 @@ type AdminServer interface {
 	Ping(*PingRequest, grpc.ServerStreamingServer[PingResponse]) error
 	// Query sends a query across the network and returns the answers that arrive before the timeout.
 	Query(context.Context, *QueryRequest) (*QueryResponse, error)
+	// Find looks up a peer or a service beyond the node's view, and adds what it finds to the view.
+	Find(context.Context, *FindRequest) (*FindResponse, error)
+	// Members lists the members of the whole network by querying all of them.
+	Members(*MembersRequest, grpc.ServerStreamingServer[MembersResponse]) error
 	// Services lists the seed addresses known to this node and the result of the last attempt to dial
 	// each. It does not list gRPC services.
 	Services(context.Context, *ServicesRequest) (*ServicesResponse, error)
@@ -592,6 +631,12 @@ func (UnimplementedAdminServer) Ping(*PingRequest, grpc.ServerStreamingServer[Pi
 }
 func (UnimplementedAdminServer) Query(context.Context, *QueryRequest) (*QueryResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Query not implemented")
+}
+func (UnimplementedAdminServer) Find(context.Context, *FindRequest) (*FindResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Find not implemented")
+}
+func (UnimplementedAdminServer) Members(*MembersRequest, grpc.ServerStreamingServer[MembersResponse]) error {
+	return status.Error(codes.Unimplemented, "method Members not implemented")
 }
 func (UnimplementedAdminServer) Services(context.Context, *ServicesRequest) (*ServicesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Services not implemented")
@@ -890,6 +935,35 @@ func _Admin_Query_Handler(srv interface{}, ctx context.Context, dec func(interfa
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Admin_Find_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(FindRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).Find(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_Find_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).Find(ctx, req.(*FindRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_Members_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(MembersRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(AdminServer).Members(m, &grpc.GenericServerStream[MembersRequest, MembersResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Admin_MembersServer = grpc.ServerStreamingServer[MembersResponse]
+
 func _Admin_Services_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ServicesRequest)
 	if err := dec(in); err != nil {
@@ -1183,6 +1257,10 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _Admin_Query_Handler,
 		},
 		{
+			MethodName: "Find",
+			Handler:    _Admin_Find_Handler,
+		},
+		{
 			MethodName: "Services",
 			Handler:    _Admin_Services_Handler,
 		},
@@ -1245,6 +1323,11 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Ping",
 			Handler:       _Admin_Ping_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "Members",
+			Handler:       _Admin_Members_Handler,
 			ServerStreams: true,
 		},
 		{

@@ -80,6 +80,56 @@ func (Mode) EnumDescriptor() ([]byte, []int) {
 	return file_gossippb_gossip_proto_rawDescGZIP(), []int{0}
 }
 
+// Coverage says whether a response to a query accounts for every node.
+type Coverage int32
+
+const (
+	Coverage_COVERAGE_UNSPECIFIED Coverage = 0
+	Coverage_COVERAGE_COMPLETE    Coverage = 1
+	Coverage_COVERAGE_PARTIAL     Coverage = 2
+)
+
+// Enum value maps for Coverage.
+var (
+	Coverage_name = map[int32]string{
+		0: "COVERAGE_UNSPECIFIED",
+		1: "COVERAGE_COMPLETE",
+		2: "COVERAGE_PARTIAL",
+	}
+	Coverage_value = map[string]int32{
+		"COVERAGE_UNSPECIFIED": 0,
+		"COVERAGE_COMPLETE":    1,
+		"COVERAGE_PARTIAL":     2,
+	}
+)
+
+func (x Coverage) Enum() *Coverage {
+	p := new(Coverage)
+	*p = x
+	return p
+}
+
+func (x Coverage) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Coverage) Descriptor() protoreflect.EnumDescriptor {
+	return file_gossippb_gossip_proto_enumTypes[1].Descriptor()
+}
+
+func (Coverage) Type() protoreflect.EnumType {
+	return &file_gossippb_gossip_proto_enumTypes[1]
+}
+
+func (x Coverage) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Coverage.Descriptor instead.
+func (Coverage) EnumDescriptor() ([]byte, []int) {
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{1}
+}
+
 // Envelope contains a payload and a signature over the payload exactly as transmitted. The
 // signature's domain string is implied by the field that contains the envelope.
 type Envelope struct {
@@ -183,8 +233,8 @@ type Contact struct {
 	// The node's tags as key=value strings, sorted by key. Keys must be unique.
 	Tags []string `protobuf:"bytes,19,rep,name=tags,proto3" json:"tags,omitempty"`
 	// A bit mask of the protocol extensions that the node supports: 1 for revocation records, 2 for
-	// data signatures with more than 1024 dimensions, 4 for large query payloads, 8 for broadcasts
-	// and 16 for large digests.
+	// data signatures with more than 1024 dimensions, 4 for large query payloads, 8 for broadcasts,
+	// 16 for large digests, 64 for complete queries and lookups, and 128 for certificate revocations.
 	Features uint32 `protobuf:"varint,20,opt,name=features,proto3" json:"features,omitempty"`
 	// The expiry time of the node's current certificate in Unix seconds, or 0 if not reported.
 	LeafNotAfter  int64 `protobuf:"varint,21,opt,name=leaf_not_after,json=leafNotAfter,proto3" json:"leaf_not_after,omitempty"`
@@ -1138,9 +1188,11 @@ type ExchangeRequest struct {
 	// A hash of the unexpired broadcasts that the caller stores, or 0 if it has none.
 	BroadcastsHash uint64 `protobuf:"fixed64,16,opt,name=broadcasts_hash,json=broadcastsHash,proto3" json:"broadcasts_hash,omitempty"`
 	// A hash of the caller's samples, or 0 if the hash is unknown.
-	DataHash      uint64 `protobuf:"fixed64,17,opt,name=data_hash,json=dataHash,proto3" json:"data_hash,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	DataHash uint64 `protobuf:"fixed64,17,opt,name=data_hash,json=dataHash,proto3" json:"data_hash,omitempty"`
+	// A hash of the sender's certificate revocations, or 0 if it has none.
+	RevocationsHash uint64 `protobuf:"fixed64,18,opt,name=revocations_hash,json=revocationsHash,proto3" json:"revocations_hash,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ExchangeRequest) Reset() {
@@ -1271,6 +1323,13 @@ func (x *ExchangeRequest) GetDataHash() uint64 {
 	return 0
 }
 
+func (x *ExchangeRequest) GetRevocationsHash() uint64 {
+	if x != nil {
+		return x.RevocationsHash
+	}
+	return 0
+}
+
 type ExchangeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The heartbeats that the caller is missing. A heartbeat's index is either a position in the
@@ -1295,9 +1354,11 @@ type ExchangeResponse struct {
 	// A hash of the unexpired broadcasts that the responder stores, or 0 if it has none.
 	BroadcastsHash uint64 `protobuf:"fixed64,16,opt,name=broadcasts_hash,json=broadcastsHash,proto3" json:"broadcasts_hash,omitempty"`
 	// A hash of the responder's samples, or 0 if the hash is unknown.
-	DataHash      uint64 `protobuf:"fixed64,17,opt,name=data_hash,json=dataHash,proto3" json:"data_hash,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	DataHash uint64 `protobuf:"fixed64,17,opt,name=data_hash,json=dataHash,proto3" json:"data_hash,omitempty"`
+	// A hash of the sender's certificate revocations, or 0 if it has none.
+	RevocationsHash uint64 `protobuf:"fixed64,18,opt,name=revocations_hash,json=revocationsHash,proto3" json:"revocations_hash,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ExchangeResponse) Reset() {
@@ -1414,6 +1475,13 @@ func (x *ExchangeResponse) GetDataHash() uint64 {
 	return 0
 }
 
+func (x *ExchangeResponse) GetRevocationsHash() uint64 {
+	if x != nil {
+		return x.RevocationsHash
+	}
+	return 0
+}
+
 type SignatureRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1508,7 +1576,10 @@ type PushRequest struct {
 	// New broadcasts. Sent only to peers that advertise support in Contact.features.
 	Broadcasts []*Broadcast `protobuf:"bytes,5,rep,name=broadcasts,proto3" json:"broadcasts,omitempty"`
 	// New revocation records. Sent only to peers that advertise support in Contact.features.
-	Rulings       []*Ruling `protobuf:"bytes,6,rep,name=rulings,proto3" json:"rulings,omitempty"`
+	Rulings []*Ruling `protobuf:"bytes,6,rep,name=rulings,proto3" json:"rulings,omitempty"`
+	// Member records that revoke certificates, as in RevocationsResponse. Sent only to peers that
+	// advertise support in Contact.features.
+	Revocations   []*Envelope `protobuf:"bytes,7,rep,name=revocations,proto3" json:"revocations,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1581,6 +1652,13 @@ func (x *PushRequest) GetBroadcasts() []*Broadcast {
 func (x *PushRequest) GetRulings() []*Ruling {
 	if x != nil {
 		return x.Rulings
+	}
+	return nil
+}
+
+func (x *PushRequest) GetRevocations() []*Envelope {
+	if x != nil {
+		return x.Revocations
 	}
 	return nil
 }
@@ -2306,6 +2384,97 @@ func (x *RulingsResponse) GetRulings() []*Ruling {
 	return nil
 }
 
+type RevocationsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The hashes of the certificate revocations that the caller already has, 8 bytes each.
+	Held          []byte `protobuf:"bytes,1,opt,name=held,proto3" json:"held,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RevocationsRequest) Reset() {
+	*x = RevocationsRequest{}
+	mi := &file_gossippb_gossip_proto_msgTypes[32]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RevocationsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RevocationsRequest) ProtoMessage() {}
+
+func (x *RevocationsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_gossippb_gossip_proto_msgTypes[32]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RevocationsRequest.ProtoReflect.Descriptor instead.
+func (*RevocationsRequest) Descriptor() ([]byte, []int) {
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{32}
+}
+
+func (x *RevocationsRequest) GetHeld() []byte {
+	if x != nil {
+		return x.Held
+	}
+	return nil
+}
+
+type RevocationsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The revocations that the request does not list, up to the response size limit. Each is a member
+	// record with min_epoch set. It is valid for this purpose even if the record has expired.
+	Revocations   []*Envelope `protobuf:"bytes,1,rep,name=revocations,proto3" json:"revocations,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RevocationsResponse) Reset() {
+	*x = RevocationsResponse{}
+	mi := &file_gossippb_gossip_proto_msgTypes[33]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RevocationsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RevocationsResponse) ProtoMessage() {}
+
+func (x *RevocationsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_gossippb_gossip_proto_msgTypes[33]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RevocationsResponse.ProtoReflect.Descriptor instead.
+func (*RevocationsResponse) Descriptor() ([]byte, []int) {
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{33}
+}
+
+func (x *RevocationsResponse) GetRevocations() []*Envelope {
+	if x != nil {
+		return x.Revocations
+	}
+	return nil
+}
+
 // Broadcast is a small, named message that is gossiped to all members.
 type Broadcast struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2319,7 +2488,7 @@ type Broadcast struct {
 
 func (x *Broadcast) Reset() {
 	*x = Broadcast{}
-	mi := &file_gossippb_gossip_proto_msgTypes[32]
+	mi := &file_gossippb_gossip_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2331,7 +2500,7 @@ func (x *Broadcast) String() string {
 func (*Broadcast) ProtoMessage() {}
 
 func (x *Broadcast) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[32]
+	mi := &file_gossippb_gossip_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2344,7 +2513,7 @@ func (x *Broadcast) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Broadcast.ProtoReflect.Descriptor instead.
 func (*Broadcast) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{32}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Broadcast) GetStatement() *Envelope {
@@ -2373,7 +2542,7 @@ type BroadcastsRequest struct {
 
 func (x *BroadcastsRequest) Reset() {
 	*x = BroadcastsRequest{}
-	mi := &file_gossippb_gossip_proto_msgTypes[33]
+	mi := &file_gossippb_gossip_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2385,7 +2554,7 @@ func (x *BroadcastsRequest) String() string {
 func (*BroadcastsRequest) ProtoMessage() {}
 
 func (x *BroadcastsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[33]
+	mi := &file_gossippb_gossip_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2398,7 +2567,7 @@ func (x *BroadcastsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BroadcastsRequest.ProtoReflect.Descriptor instead.
 func (*BroadcastsRequest) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{33}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *BroadcastsRequest) GetHeld() []byte {
@@ -2425,7 +2594,7 @@ type BroadcastsResponse struct {
 
 func (x *BroadcastsResponse) Reset() {
 	*x = BroadcastsResponse{}
-	mi := &file_gossippb_gossip_proto_msgTypes[34]
+	mi := &file_gossippb_gossip_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2437,7 +2606,7 @@ func (x *BroadcastsResponse) String() string {
 func (*BroadcastsResponse) ProtoMessage() {}
 
 func (x *BroadcastsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[34]
+	mi := &file_gossippb_gossip_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2450,7 +2619,7 @@ func (x *BroadcastsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BroadcastsResponse.ProtoReflect.Descriptor instead.
 func (*BroadcastsResponse) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{34}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *BroadcastsResponse) GetBroadcasts() []*Broadcast {
@@ -2475,7 +2644,7 @@ type TransferRequest struct {
 
 func (x *TransferRequest) Reset() {
 	*x = TransferRequest{}
-	mi := &file_gossippb_gossip_proto_msgTypes[35]
+	mi := &file_gossippb_gossip_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2487,7 +2656,7 @@ func (x *TransferRequest) String() string {
 func (*TransferRequest) ProtoMessage() {}
 
 func (x *TransferRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[35]
+	mi := &file_gossippb_gossip_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2500,7 +2669,7 @@ func (x *TransferRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRequest.ProtoReflect.Descriptor instead.
 func (*TransferRequest) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{35}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *TransferRequest) GetHave() []byte {
@@ -2533,7 +2702,7 @@ type TransferResponse struct {
 
 func (x *TransferResponse) Reset() {
 	*x = TransferResponse{}
-	mi := &file_gossippb_gossip_proto_msgTypes[36]
+	mi := &file_gossippb_gossip_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2545,7 +2714,7 @@ func (x *TransferResponse) String() string {
 func (*TransferResponse) ProtoMessage() {}
 
 func (x *TransferResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[36]
+	mi := &file_gossippb_gossip_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2558,7 +2727,7 @@ func (x *TransferResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferResponse.ProtoReflect.Descriptor instead.
 func (*TransferResponse) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{36}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *TransferResponse) GetItems() [][]byte {
@@ -2587,7 +2756,7 @@ type ClaimRequest struct {
 
 func (x *ClaimRequest) Reset() {
 	*x = ClaimRequest{}
-	mi := &file_gossippb_gossip_proto_msgTypes[37]
+	mi := &file_gossippb_gossip_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2599,7 +2768,7 @@ func (x *ClaimRequest) String() string {
 func (*ClaimRequest) ProtoMessage() {}
 
 func (x *ClaimRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[37]
+	mi := &file_gossippb_gossip_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2612,7 +2781,7 @@ func (x *ClaimRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimRequest.ProtoReflect.Descriptor instead.
 func (*ClaimRequest) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{37}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ClaimRequest) GetTokenKey() []byte {
@@ -2679,7 +2848,7 @@ type ClaimResponse struct {
 
 func (x *ClaimResponse) Reset() {
 	*x = ClaimResponse{}
-	mi := &file_gossippb_gossip_proto_msgTypes[38]
+	mi := &file_gossippb_gossip_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2691,7 +2860,7 @@ func (x *ClaimResponse) String() string {
 func (*ClaimResponse) ProtoMessage() {}
 
 func (x *ClaimResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[38]
+	mi := &file_gossippb_gossip_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2704,7 +2873,7 @@ func (x *ClaimResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimResponse.ProtoReflect.Descriptor instead.
 func (*ClaimResponse) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{38}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ClaimResponse) GetChain() []byte {
@@ -2746,14 +2915,20 @@ type QueryRequest struct {
 	Links bool `protobuf:"varint,7,opt,name=links,proto3" json:"links,omitempty"`
 	// The maximum total size of the answers that the caller accepts, in bytes. If 0, the answers must
 	// fit in one message and are limited to 4 KiB each.
-	Room          uint32 `protobuf:"varint,8,opt,name=room,proto3" json:"room,omitempty"`
+	Room uint32 `protobuf:"varint,8,opt,name=room,proto3" json:"room,omitempty"`
+	// Whether the responder should forward the query to all of its active peers and list the members
+	// that it reached and missed. Sent only to peers that advertise support in Contact.features.
+	All bool `protobuf:"varint,9,opt,name=all,proto3" json:"all,omitempty"`
+	// The first 8 bytes of the IDs of the node that started the query and of the members that it
+	// queries directly, in ascending order. The responder does not forward the query to them.
+	Direct        []uint64 `protobuf:"fixed64,10,rep,packed,name=direct,proto3" json:"direct,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *QueryRequest) Reset() {
 	*x = QueryRequest{}
-	mi := &file_gossippb_gossip_proto_msgTypes[39]
+	mi := &file_gossippb_gossip_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2765,7 +2940,7 @@ func (x *QueryRequest) String() string {
 func (*QueryRequest) ProtoMessage() {}
 
 func (x *QueryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[39]
+	mi := &file_gossippb_gossip_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2778,7 +2953,7 @@ func (x *QueryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryRequest.ProtoReflect.Descriptor instead.
 func (*QueryRequest) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{39}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *QueryRequest) GetId() []byte {
@@ -2837,6 +3012,20 @@ func (x *QueryRequest) GetRoom() uint32 {
 	return 0
 }
 
+func (x *QueryRequest) GetAll() bool {
+	if x != nil {
+		return x.All
+	}
+	return false
+}
+
+func (x *QueryRequest) GetDirect() []uint64 {
+	if x != nil {
+		return x.Direct
+	}
+	return nil
+}
+
 type QueryResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Step:
@@ -2850,7 +3039,7 @@ type QueryResponse struct {
 
 func (x *QueryResponse) Reset() {
 	*x = QueryResponse{}
-	mi := &file_gossippb_gossip_proto_msgTypes[40]
+	mi := &file_gossippb_gossip_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2862,7 +3051,7 @@ func (x *QueryResponse) String() string {
 func (*QueryResponse) ProtoMessage() {}
 
 func (x *QueryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[40]
+	mi := &file_gossippb_gossip_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2875,7 +3064,7 @@ func (x *QueryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryResponse.ProtoReflect.Descriptor instead.
 func (*QueryResponse) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{40}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *QueryResponse) GetStep() isQueryResponse_Step {
@@ -2932,7 +3121,7 @@ type QueryAccepted struct {
 
 func (x *QueryAccepted) Reset() {
 	*x = QueryAccepted{}
-	mi := &file_gossippb_gossip_proto_msgTypes[41]
+	mi := &file_gossippb_gossip_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2944,7 +3133,7 @@ func (x *QueryAccepted) String() string {
 func (*QueryAccepted) ProtoMessage() {}
 
 func (x *QueryAccepted) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[41]
+	mi := &file_gossippb_gossip_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2957,7 +3146,7 @@ func (x *QueryAccepted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryAccepted.ProtoReflect.Descriptor instead.
 func (*QueryAccepted) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{41}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *QueryAccepted) GetSeen() bool {
@@ -2971,14 +3160,20 @@ type QueryAnswers struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Answers []*QueryAnswer         `protobuf:"bytes,1,rep,name=answers,proto3" json:"answers,omitempty"`
 	// The number of answers that were omitted because they exceeded a limit.
-	LeftOut       uint32 `protobuf:"varint,2,opt,name=left_out,json=leftOut,proto3" json:"left_out,omitempty"`
+	LeftOut uint32 `protobuf:"varint,2,opt,name=left_out,json=leftOut,proto3" json:"left_out,omitempty"`
+	// The members that were reached or missed, except those that have an answer. Sent only if the
+	// request set all.
+	Members []*QueryMember `protobuf:"bytes,3,rep,name=members,proto3" json:"members,omitempty"`
+	// Whether the response accounts for every node that got the query through the responder, and for
+	// their neighbors. Set in the last message.
+	Coverage      Coverage `protobuf:"varint,4,opt,name=coverage,proto3,enum=g2g.gossip.v1.Coverage" json:"coverage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *QueryAnswers) Reset() {
 	*x = QueryAnswers{}
-	mi := &file_gossippb_gossip_proto_msgTypes[42]
+	mi := &file_gossippb_gossip_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2990,7 +3185,7 @@ func (x *QueryAnswers) String() string {
 func (*QueryAnswers) ProtoMessage() {}
 
 func (x *QueryAnswers) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[42]
+	mi := &file_gossippb_gossip_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3003,7 +3198,7 @@ func (x *QueryAnswers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryAnswers.ProtoReflect.Descriptor instead.
 func (*QueryAnswers) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{42}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *QueryAnswers) GetAnswers() []*QueryAnswer {
@@ -3016,6 +3211,330 @@ func (x *QueryAnswers) GetAnswers() []*QueryAnswer {
 func (x *QueryAnswers) GetLeftOut() uint32 {
 	if x != nil {
 		return x.LeftOut
+	}
+	return 0
+}
+
+func (x *QueryAnswers) GetMembers() []*QueryMember {
+	if x != nil {
+		return x.Members
+	}
+	return nil
+}
+
+func (x *QueryAnswers) GetCoverage() Coverage {
+	if x != nil {
+		return x.Coverage
+	}
+	return Coverage_COVERAGE_UNSPECIFIED
+}
+
+type QueryMember struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The member's ID, 32 bytes.
+	Node []byte `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// 0 if the member was reached. Otherwise, why it may have been missed: 1 not relayed, 2 lost,
+	// 3 late, 4 unreachable, 5 timeout, 6 too large or 7 busy.
+	Missed        uint32 `protobuf:"varint,3,opt,name=missed,proto3" json:"missed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueryMember) Reset() {
+	*x = QueryMember{}
+	mi := &file_gossippb_gossip_proto_msgTypes[45]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueryMember) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueryMember) ProtoMessage() {}
+
+func (x *QueryMember) ProtoReflect() protoreflect.Message {
+	mi := &file_gossippb_gossip_proto_msgTypes[45]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueryMember.ProtoReflect.Descriptor instead.
+func (*QueryMember) Descriptor() ([]byte, []int) {
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{45}
+}
+
+func (x *QueryMember) GetNode() []byte {
+	if x != nil {
+		return x.Node
+	}
+	return nil
+}
+
+func (x *QueryMember) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *QueryMember) GetMissed() uint32 {
+	if x != nil {
+		return x.Missed
+	}
+	return 0
+}
+
+// LookupRequest is the payload of the built-in queries g2g.find and g2g.list. A member must match
+// every field that is set.
+type LookupRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A name, or an ID or ID prefix in text form.
+	Peer string `protobuf:"bytes,1,opt,name=peer,proto3" json:"peer,omitempty"`
+	// The full name of a gRPC service.
+	Service string `protobuf:"bytes,2,opt,name=service,proto3" json:"service,omitempty"`
+	// Tags as key=value strings, sorted by key.
+	Tags []string `protobuf:"bytes,3,rep,name=tags,proto3" json:"tags,omitempty"`
+	// A node ID (32 bytes) or token ID (8 bytes) that must appear in the member's admission chain.
+	Through []byte `protobuf:"bytes,4,opt,name=through,proto3" json:"through,omitempty"`
+	// Member records that the caller already has. Only newer records of these members match.
+	Known []*RecordVersion `protobuf:"bytes,5,rep,name=known,proto3" json:"known,omitempty"`
+	// Whether each LookupRecord must carry the signed member record.
+	Signed        bool `protobuf:"varint,6,opt,name=signed,proto3" json:"signed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LookupRequest) Reset() {
+	*x = LookupRequest{}
+	mi := &file_gossippb_gossip_proto_msgTypes[46]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LookupRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LookupRequest) ProtoMessage() {}
+
+func (x *LookupRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_gossippb_gossip_proto_msgTypes[46]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LookupRequest.ProtoReflect.Descriptor instead.
+func (*LookupRequest) Descriptor() ([]byte, []int) {
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{46}
+}
+
+func (x *LookupRequest) GetPeer() string {
+	if x != nil {
+		return x.Peer
+	}
+	return ""
+}
+
+func (x *LookupRequest) GetService() string {
+	if x != nil {
+		return x.Service
+	}
+	return ""
+}
+
+func (x *LookupRequest) GetTags() []string {
+	if x != nil {
+		return x.Tags
+	}
+	return nil
+}
+
+func (x *LookupRequest) GetThrough() []byte {
+	if x != nil {
+		return x.Through
+	}
+	return nil
+}
+
+func (x *LookupRequest) GetKnown() []*RecordVersion {
+	if x != nil {
+		return x.Known
+	}
+	return nil
+}
+
+func (x *LookupRequest) GetSigned() bool {
+	if x != nil {
+		return x.Signed
+	}
+	return false
+}
+
+// RecordVersion identifies a member record.
+type RecordVersion struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The first 8 bytes of the member's ID.
+	Node          uint64 `protobuf:"fixed64,1,opt,name=node,proto3" json:"node,omitempty"`
+	Sequence      uint64 `protobuf:"varint,2,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordVersion) Reset() {
+	*x = RecordVersion{}
+	mi := &file_gossippb_gossip_proto_msgTypes[47]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordVersion) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordVersion) ProtoMessage() {}
+
+func (x *RecordVersion) ProtoReflect() protoreflect.Message {
+	mi := &file_gossippb_gossip_proto_msgTypes[47]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordVersion.ProtoReflect.Descriptor instead.
+func (*RecordVersion) Descriptor() ([]byte, []int) {
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{47}
+}
+
+func (x *RecordVersion) GetNode() uint64 {
+	if x != nil {
+		return x.Node
+	}
+	return 0
+}
+
+func (x *RecordVersion) GetSequence() uint64 {
+	if x != nil {
+		return x.Sequence
+	}
+	return 0
+}
+
+// LookupRecord is the body of an answer to g2g.find or g2g.list. The answer's node and name
+// identify the member that it describes.
+type LookupRecord struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The signed member record, if the request asked for it.
+	Contact *Envelope `protobuf:"bytes,1,opt,name=contact,proto3" json:"contact,omitempty"`
+	// Otherwise, these fields of the record: mode, sequence, addresses, serves and tags.
+	Summary *Contact `protobuf:"bytes,2,opt,name=summary,proto3" json:"summary,omitempty"`
+	// The member's state at the node that answered: 1 alive, 2 late, 3 dead, 4 left or 5 evicted.
+	State uint32 `protobuf:"varint,3,opt,name=state,proto3" json:"state,omitempty"`
+	// Whether a dead member was stalled rather than silent.
+	Stalled bool `protobuf:"varint,4,opt,name=stalled,proto3" json:"stalled,omitempty"`
+	// The age of the member's latest heartbeat, in milliseconds.
+	AgeMs uint64 `protobuf:"varint,5,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
+	// Whether the member itself answered.
+	Own bool `protobuf:"varint,6,opt,name=own,proto3" json:"own,omitempty"`
+	// The length of the member's admission chain.
+	Depth         uint32 `protobuf:"varint,7,opt,name=depth,proto3" json:"depth,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LookupRecord) Reset() {
+	*x = LookupRecord{}
+	mi := &file_gossippb_gossip_proto_msgTypes[48]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LookupRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LookupRecord) ProtoMessage() {}
+
+func (x *LookupRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_gossippb_gossip_proto_msgTypes[48]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LookupRecord.ProtoReflect.Descriptor instead.
+func (*LookupRecord) Descriptor() ([]byte, []int) {
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{48}
+}
+
+func (x *LookupRecord) GetContact() *Envelope {
+	if x != nil {
+		return x.Contact
+	}
+	return nil
+}
+
+func (x *LookupRecord) GetSummary() *Contact {
+	if x != nil {
+		return x.Summary
+	}
+	return nil
+}
+
+func (x *LookupRecord) GetState() uint32 {
+	if x != nil {
+		return x.State
+	}
+	return 0
+}
+
+func (x *LookupRecord) GetStalled() bool {
+	if x != nil {
+		return x.Stalled
+	}
+	return false
+}
+
+func (x *LookupRecord) GetAgeMs() uint64 {
+	if x != nil {
+		return x.AgeMs
+	}
+	return 0
+}
+
+func (x *LookupRecord) GetOwn() bool {
+	if x != nil {
+		return x.Own
+	}
+	return false
+}
+
+func (x *LookupRecord) GetDepth() uint32 {
+	if x != nil {
+		return x.Depth
 	}
 	return 0
 }
@@ -3044,7 +3563,7 @@ type QueryAnswer struct {
 
 func (x *QueryAnswer) Reset() {
 	*x = QueryAnswer{}
-	mi := &file_gossippb_gossip_proto_msgTypes[43]
+	mi := &file_gossippb_gossip_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3056,7 +3575,7 @@ func (x *QueryAnswer) String() string {
 func (*QueryAnswer) ProtoMessage() {}
 
 func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[43]
+	mi := &file_gossippb_gossip_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3069,7 +3588,7 @@ func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryAnswer.ProtoReflect.Descriptor instead.
 func (*QueryAnswer) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{43}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *QueryAnswer) GetNode() []byte {
@@ -3206,7 +3725,7 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\x04beat\x18\x02 \x01(\fR\x04beat\x12)\n" +
 	"\x10observed_address\x18\x03 \x01(\tR\x0fobservedAddress\x12\x16\n" +
 	"\x06active\x18\x04 \x01(\bR\x06active\x123\n" +
-	"\bcontacts\x18\x05 \x03(\v2\x17.g2g.gossip.v1.EnvelopeR\bcontacts\"\xbc\x03\n" +
+	"\bcontacts\x18\x05 \x03(\v2\x17.g2g.gossip.v1.EnvelopeR\bcontacts\"\xe7\x03\n" +
 	"\x0fExchangeRequest\x12\x12\n" +
 	"\x04salt\x18\x01 \x01(\x06R\x04salt\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\fR\x06digest\x12\x14\n" +
@@ -3223,7 +3742,8 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\frulings_hash\x18\x0e \x01(\x06R\vrulingsHash\x12\x14\n" +
 	"\x05gives\x18\x0f \x01(\bR\x05gives\x12'\n" +
 	"\x0fbroadcasts_hash\x18\x10 \x01(\x06R\x0ebroadcastsHash\x12\x1b\n" +
-	"\tdata_hash\x18\x11 \x01(\x06R\bdataHash\"\xb4\x03\n" +
+	"\tdata_hash\x18\x11 \x01(\x06R\bdataHash\x12)\n" +
+	"\x10revocations_hash\x18\x12 \x01(\x06R\x0frevocationsHash\"\xdf\x03\n" +
 	"\x10ExchangeResponse\x12\x14\n" +
 	"\x05beats\x18\x01 \x01(\fR\x05beats\x123\n" +
 	"\bcontacts\x18\x02 \x03(\v2\x17.g2g.gossip.v1.EnvelopeR\bcontacts\x12\x1d\n" +
@@ -3238,10 +3758,11 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\frulings_hash\x18\x0e \x01(\x06R\vrulingsHash\x12\x14\n" +
 	"\x05gives\x18\x0f \x01(\bR\x05gives\x12'\n" +
 	"\x0fbroadcasts_hash\x18\x10 \x01(\x06R\x0ebroadcastsHash\x12\x1b\n" +
-	"\tdata_hash\x18\x11 \x01(\x06R\bdataHash\"\x12\n" +
+	"\tdata_hash\x18\x11 \x01(\x06R\bdataHash\x12)\n" +
+	"\x10revocations_hash\x18\x12 \x01(\x06R\x0frevocationsHash\"\x12\n" +
 	"\x10SignatureRequest\"J\n" +
 	"\x11SignatureResponse\x125\n" +
-	"\tsignature\x18\x01 \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\tsignature\"\xf5\x01\n" +
+	"\tsignature\x18\x01 \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\tsignature\"\xb0\x02\n" +
 	"\vPushRequest\x123\n" +
 	"\bcontacts\x18\x01 \x03(\v2\x17.g2g.gossip.v1.EnvelopeR\bcontacts\x12\x14\n" +
 	"\x05beats\x18\x02 \x01(\fR\x05beats\x12\x18\n" +
@@ -3250,7 +3771,8 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\n" +
 	"broadcasts\x18\x05 \x03(\v2\x18.g2g.gossip.v1.BroadcastR\n" +
 	"broadcasts\x12/\n" +
-	"\arulings\x18\x06 \x03(\v2\x15.g2g.gossip.v1.RulingR\arulings\"\x0e\n" +
+	"\arulings\x18\x06 \x03(\v2\x15.g2g.gossip.v1.RulingR\arulings\x129\n" +
+	"\vrevocations\x18\a \x03(\v2\x17.g2g.gossip.v1.EnvelopeR\vrevocations\"\x0e\n" +
 	"\fPushResponse\"<\n" +
 	"\fProbeRequest\x12\x18\n" +
 	"\acontact\x18\x01 \x01(\rR\acontact\x12\x12\n" +
@@ -3285,7 +3807,11 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\x0eRulingsRequest\x12\x12\n" +
 	"\x04held\x18\x01 \x01(\fR\x04held\"B\n" +
 	"\x0fRulingsResponse\x12/\n" +
-	"\arulings\x18\x01 \x03(\v2\x15.g2g.gossip.v1.RulingR\arulings\"X\n" +
+	"\arulings\x18\x01 \x03(\v2\x15.g2g.gossip.v1.RulingR\arulings\"(\n" +
+	"\x12RevocationsRequest\x12\x12\n" +
+	"\x04held\x18\x01 \x01(\fR\x04held\"P\n" +
+	"\x13RevocationsResponse\x129\n" +
+	"\vrevocations\x18\x01 \x03(\v2\x17.g2g.gossip.v1.EnvelopeR\vrevocations\"X\n" +
 	"\tBroadcast\x125\n" +
 	"\tstatement\x18\x01 \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\tstatement\x12\x14\n" +
 	"\x05chain\x18\x02 \x01(\fR\x05chain\"U\n" +
@@ -3314,7 +3840,7 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\rClaimResponse\x12\x14\n" +
 	"\x05chain\x18\x01 \x01(\fR\x05chain\x12\x18\n" +
 	"\arefusal\x18\x02 \x01(\tR\arefusal\x12\x16\n" +
-	"\x06proven\x18\x03 \x01(\bR\x06proven\"\xc1\x01\n" +
+	"\x06proven\x18\x03 \x01(\bR\x06proven\"\xeb\x01\n" +
 	"\fQueryRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1a\n" +
@@ -3323,16 +3849,43 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\tbudget_us\x18\x05 \x01(\x04R\bbudgetUs\x12\x12\n" +
 	"\x04hops\x18\x06 \x01(\rR\x04hops\x12\x14\n" +
 	"\x05links\x18\a \x01(\bR\x05links\x12\x12\n" +
-	"\x04room\x18\b \x01(\rR\x04room\"\x8c\x01\n" +
+	"\x04room\x18\b \x01(\rR\x04room\x12\x10\n" +
+	"\x03all\x18\t \x01(\bR\x03all\x12\x16\n" +
+	"\x06direct\x18\n" +
+	" \x03(\x06R\x06direct\"\x8c\x01\n" +
 	"\rQueryResponse\x12:\n" +
 	"\baccepted\x18\x01 \x01(\v2\x1c.g2g.gossip.v1.QueryAcceptedH\x00R\baccepted\x127\n" +
 	"\aanswers\x18\x02 \x01(\v2\x1b.g2g.gossip.v1.QueryAnswersH\x00R\aanswersB\x06\n" +
 	"\x04step\"#\n" +
 	"\rQueryAccepted\x12\x12\n" +
-	"\x04seen\x18\x01 \x01(\bR\x04seen\"_\n" +
+	"\x04seen\x18\x01 \x01(\bR\x04seen\"\xca\x01\n" +
 	"\fQueryAnswers\x124\n" +
 	"\aanswers\x18\x01 \x03(\v2\x1a.g2g.gossip.v1.QueryAnswerR\aanswers\x12\x19\n" +
-	"\bleft_out\x18\x02 \x01(\rR\aleftOut\"\xc2\x01\n" +
+	"\bleft_out\x18\x02 \x01(\rR\aleftOut\x124\n" +
+	"\amembers\x18\x03 \x03(\v2\x1a.g2g.gossip.v1.QueryMemberR\amembers\x123\n" +
+	"\bcoverage\x18\x04 \x01(\x0e2\x17.g2g.gossip.v1.CoverageR\bcoverage\"M\n" +
+	"\vQueryMember\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\fR\x04node\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
+	"\x06missed\x18\x03 \x01(\rR\x06missed\"\xb7\x01\n" +
+	"\rLookupRequest\x12\x12\n" +
+	"\x04peer\x18\x01 \x01(\tR\x04peer\x12\x18\n" +
+	"\aservice\x18\x02 \x01(\tR\aservice\x12\x12\n" +
+	"\x04tags\x18\x03 \x03(\tR\x04tags\x12\x18\n" +
+	"\athrough\x18\x04 \x01(\fR\athrough\x122\n" +
+	"\x05known\x18\x05 \x03(\v2\x1c.g2g.gossip.v1.RecordVersionR\x05known\x12\x16\n" +
+	"\x06signed\x18\x06 \x01(\bR\x06signed\"?\n" +
+	"\rRecordVersion\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\x06R\x04node\x12\x1a\n" +
+	"\bsequence\x18\x02 \x01(\x04R\bsequence\"\xe2\x01\n" +
+	"\fLookupRecord\x121\n" +
+	"\acontact\x18\x01 \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\acontact\x120\n" +
+	"\asummary\x18\x02 \x01(\v2\x16.g2g.gossip.v1.ContactR\asummary\x12\x14\n" +
+	"\x05state\x18\x03 \x01(\rR\x05state\x12\x18\n" +
+	"\astalled\x18\x04 \x01(\bR\astalled\x12\x15\n" +
+	"\x06age_ms\x18\x05 \x01(\x04R\x05ageMs\x12\x10\n" +
+	"\x03own\x18\x06 \x01(\bR\x03own\x12\x14\n" +
+	"\x05depth\x18\a \x01(\rR\x05depth\"\xc2\x01\n" +
 	"\vQueryAnswer\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\fR\x04node\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -3346,9 +3899,13 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\x04Mode\x12\x14\n" +
 	"\x10MODE_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vMODE_SERVER\x10\x01\x12\x0f\n" +
-	"\vMODE_CLIENT\x10\x022_\n" +
+	"\vMODE_CLIENT\x10\x02*Q\n" +
+	"\bCoverage\x12\x18\n" +
+	"\x14COVERAGE_UNSPECIFIED\x10\x00\x12\x15\n" +
+	"\x11COVERAGE_COMPLETE\x10\x01\x12\x14\n" +
+	"\x10COVERAGE_PARTIAL\x10\x022_\n" +
 	"\fRegistration\x12O\n" +
-	"\bRegister\x12\x1e.g2g.gossip.v1.RegisterRequest\x1a\x1f.g2g.gossip.v1.RegisterResponse(\x010\x012\xff\a\n" +
+	"\bRegister\x12\x1e.g2g.gossip.v1.RegisterRequest\x1a\x1f.g2g.gossip.v1.RegisterResponse(\x010\x012\xd5\b\n" +
 	"\x06Gossip\x12?\n" +
 	"\x04Join\x12\x1a.g2g.gossip.v1.JoinRequest\x1a\x1b.g2g.gossip.v1.JoinResponse\x12K\n" +
 	"\bExchange\x12\x1e.g2g.gossip.v1.ExchangeRequest\x1a\x1f.g2g.gossip.v1.ExchangeResponse\x12?\n" +
@@ -3362,7 +3919,8 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\x05Query\x12\x1b.g2g.gossip.v1.QueryRequest\x1a\x1c.g2g.gossip.v1.QueryResponse0\x01\x12H\n" +
 	"\aRulings\x12\x1d.g2g.gossip.v1.RulingsRequest\x1a\x1e.g2g.gossip.v1.RulingsResponse\x12Q\n" +
 	"\n" +
-	"Broadcasts\x12 .g2g.gossip.v1.BroadcastsRequest\x1a!.g2g.gossip.v1.BroadcastsResponse\x12O\n" +
+	"Broadcasts\x12 .g2g.gossip.v1.BroadcastsRequest\x1a!.g2g.gossip.v1.BroadcastsResponse\x12T\n" +
+	"\vRevocations\x12!.g2g.gossip.v1.RevocationsRequest\x1a\".g2g.gossip.v1.RevocationsResponse\x12O\n" +
 	"\bTransfer\x12\x1e.g2g.gossip.v1.TransferRequest\x1a\x1f.g2g.gossip.v1.TransferResponse(\x010\x01\x12B\n" +
 	"\x05Claim\x12\x1b.g2g.gossip.v1.ClaimRequest\x1a\x1c.g2g.gossip.v1.ClaimResponseB'Z%github.com/g2g-net/g2g/proto/gossippbb\x06proto3"
 
@@ -3378,127 +3936,143 @@ func file_gossippb_gossip_proto_rawDescGZIP() []byte {
 	return file_gossippb_gossip_proto_rawDescData
 }
 
-var file_gossippb_gossip_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_gossippb_gossip_proto_msgTypes = make([]protoimpl.MessageInfo, 44)
+var file_gossippb_gossip_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_gossippb_gossip_proto_msgTypes = make([]protoimpl.MessageInfo, 50)
 var file_gossippb_gossip_proto_goTypes = []any{
 	(Mode)(0),                   // 0: g2g.gossip.v1.Mode
-	(*Envelope)(nil),            // 1: g2g.gossip.v1.Envelope
-	(*Contact)(nil),             // 2: g2g.gossip.v1.Contact
-	(*RegisterRequest)(nil),     // 3: g2g.gossip.v1.RegisterRequest
-	(*RegisterResponse)(nil),    // 4: g2g.gossip.v1.RegisterResponse
-	(*RegisterHello)(nil),       // 5: g2g.gossip.v1.RegisterHello
-	(*RegisterWelcome)(nil),     // 6: g2g.gossip.v1.RegisterWelcome
-	(*RegisterClaim)(nil),       // 7: g2g.gossip.v1.RegisterClaim
-	(*RegisterAdmitted)(nil),    // 8: g2g.gossip.v1.RegisterAdmitted
-	(*RegisterReady)(nil),       // 9: g2g.gossip.v1.RegisterReady
-	(*RegisterDone)(nil),        // 10: g2g.gossip.v1.RegisterDone
-	(*JoinRequest)(nil),         // 11: g2g.gossip.v1.JoinRequest
-	(*JoinResponse)(nil),        // 12: g2g.gossip.v1.JoinResponse
-	(*ExchangeRequest)(nil),     // 13: g2g.gossip.v1.ExchangeRequest
-	(*ExchangeResponse)(nil),    // 14: g2g.gossip.v1.ExchangeResponse
-	(*SignatureRequest)(nil),    // 15: g2g.gossip.v1.SignatureRequest
-	(*SignatureResponse)(nil),   // 16: g2g.gossip.v1.SignatureResponse
-	(*PushRequest)(nil),         // 17: g2g.gossip.v1.PushRequest
-	(*PushResponse)(nil),        // 18: g2g.gossip.v1.PushResponse
-	(*ProbeRequest)(nil),        // 19: g2g.gossip.v1.ProbeRequest
-	(*ProbeResponse)(nil),       // 20: g2g.gossip.v1.ProbeResponse
-	(*HintRequest)(nil),         // 21: g2g.gossip.v1.HintRequest
-	(*HintResponse)(nil),        // 22: g2g.gossip.v1.HintResponse
-	(*PingRequest)(nil),         // 23: g2g.gossip.v1.PingRequest
-	(*PingResponse)(nil),        // 24: g2g.gossip.v1.PingResponse
-	(*ReachRequest)(nil),        // 25: g2g.gossip.v1.ReachRequest
-	(*ReachResponse)(nil),       // 26: g2g.gossip.v1.ReachResponse
-	(*NominationsRequest)(nil),  // 27: g2g.gossip.v1.NominationsRequest
-	(*NominationVersion)(nil),   // 28: g2g.gossip.v1.NominationVersion
-	(*NominationsResponse)(nil), // 29: g2g.gossip.v1.NominationsResponse
-	(*Ruling)(nil),              // 30: g2g.gossip.v1.Ruling
-	(*RulingsRequest)(nil),      // 31: g2g.gossip.v1.RulingsRequest
-	(*RulingsResponse)(nil),     // 32: g2g.gossip.v1.RulingsResponse
-	(*Broadcast)(nil),           // 33: g2g.gossip.v1.Broadcast
-	(*BroadcastsRequest)(nil),   // 34: g2g.gossip.v1.BroadcastsRequest
-	(*BroadcastsResponse)(nil),  // 35: g2g.gossip.v1.BroadcastsResponse
-	(*TransferRequest)(nil),     // 36: g2g.gossip.v1.TransferRequest
-	(*TransferResponse)(nil),    // 37: g2g.gossip.v1.TransferResponse
-	(*ClaimRequest)(nil),        // 38: g2g.gossip.v1.ClaimRequest
-	(*ClaimResponse)(nil),       // 39: g2g.gossip.v1.ClaimResponse
-	(*QueryRequest)(nil),        // 40: g2g.gossip.v1.QueryRequest
-	(*QueryResponse)(nil),       // 41: g2g.gossip.v1.QueryResponse
-	(*QueryAccepted)(nil),       // 42: g2g.gossip.v1.QueryAccepted
-	(*QueryAnswers)(nil),        // 43: g2g.gossip.v1.QueryAnswers
-	(*QueryAnswer)(nil),         // 44: g2g.gossip.v1.QueryAnswer
+	(Coverage)(0),               // 1: g2g.gossip.v1.Coverage
+	(*Envelope)(nil),            // 2: g2g.gossip.v1.Envelope
+	(*Contact)(nil),             // 3: g2g.gossip.v1.Contact
+	(*RegisterRequest)(nil),     // 4: g2g.gossip.v1.RegisterRequest
+	(*RegisterResponse)(nil),    // 5: g2g.gossip.v1.RegisterResponse
+	(*RegisterHello)(nil),       // 6: g2g.gossip.v1.RegisterHello
+	(*RegisterWelcome)(nil),     // 7: g2g.gossip.v1.RegisterWelcome
+	(*RegisterClaim)(nil),       // 8: g2g.gossip.v1.RegisterClaim
+	(*RegisterAdmitted)(nil),    // 9: g2g.gossip.v1.RegisterAdmitted
+	(*RegisterReady)(nil),       // 10: g2g.gossip.v1.RegisterReady
+	(*RegisterDone)(nil),        // 11: g2g.gossip.v1.RegisterDone
+	(*JoinRequest)(nil),         // 12: g2g.gossip.v1.JoinRequest
+	(*JoinResponse)(nil),        // 13: g2g.gossip.v1.JoinResponse
+	(*ExchangeRequest)(nil),     // 14: g2g.gossip.v1.ExchangeRequest
+	(*ExchangeResponse)(nil),    // 15: g2g.gossip.v1.ExchangeResponse
+	(*SignatureRequest)(nil),    // 16: g2g.gossip.v1.SignatureRequest
+	(*SignatureResponse)(nil),   // 17: g2g.gossip.v1.SignatureResponse
+	(*PushRequest)(nil),         // 18: g2g.gossip.v1.PushRequest
+	(*PushResponse)(nil),        // 19: g2g.gossip.v1.PushResponse
+	(*ProbeRequest)(nil),        // 20: g2g.gossip.v1.ProbeRequest
+	(*ProbeResponse)(nil),       // 21: g2g.gossip.v1.ProbeResponse
+	(*HintRequest)(nil),         // 22: g2g.gossip.v1.HintRequest
+	(*HintResponse)(nil),        // 23: g2g.gossip.v1.HintResponse
+	(*PingRequest)(nil),         // 24: g2g.gossip.v1.PingRequest
+	(*PingResponse)(nil),        // 25: g2g.gossip.v1.PingResponse
+	(*ReachRequest)(nil),        // 26: g2g.gossip.v1.ReachRequest
+	(*ReachResponse)(nil),       // 27: g2g.gossip.v1.ReachResponse
+	(*NominationsRequest)(nil),  // 28: g2g.gossip.v1.NominationsRequest
+	(*NominationVersion)(nil),   // 29: g2g.gossip.v1.NominationVersion
+	(*NominationsResponse)(nil), // 30: g2g.gossip.v1.NominationsResponse
+	(*Ruling)(nil),              // 31: g2g.gossip.v1.Ruling
+	(*RulingsRequest)(nil),      // 32: g2g.gossip.v1.RulingsRequest
+	(*RulingsResponse)(nil),     // 33: g2g.gossip.v1.RulingsResponse
+	(*RevocationsRequest)(nil),  // 34: g2g.gossip.v1.RevocationsRequest
+	(*RevocationsResponse)(nil), // 35: g2g.gossip.v1.RevocationsResponse
+	(*Broadcast)(nil),           // 36: g2g.gossip.v1.Broadcast
+	(*BroadcastsRequest)(nil),   // 37: g2g.gossip.v1.BroadcastsRequest
+	(*BroadcastsResponse)(nil),  // 38: g2g.gossip.v1.BroadcastsResponse
+	(*TransferRequest)(nil),     // 39: g2g.gossip.v1.TransferRequest
+	(*TransferResponse)(nil),    // 40: g2g.gossip.v1.TransferResponse
+	(*ClaimRequest)(nil),        // 41: g2g.gossip.v1.ClaimRequest
+	(*ClaimResponse)(nil),       // 42: g2g.gossip.v1.ClaimResponse
+	(*QueryRequest)(nil),        // 43: g2g.gossip.v1.QueryRequest
+	(*QueryResponse)(nil),       // 44: g2g.gossip.v1.QueryResponse
+	(*QueryAccepted)(nil),       // 45: g2g.gossip.v1.QueryAccepted
+	(*QueryAnswers)(nil),        // 46: g2g.gossip.v1.QueryAnswers
+	(*QueryMember)(nil),         // 47: g2g.gossip.v1.QueryMember
+	(*LookupRequest)(nil),       // 48: g2g.gossip.v1.LookupRequest
+	(*RecordVersion)(nil),       // 49: g2g.gossip.v1.RecordVersion
+	(*LookupRecord)(nil),        // 50: g2g.gossip.v1.LookupRecord
+	(*QueryAnswer)(nil),         // 51: g2g.gossip.v1.QueryAnswer
 }
 var file_gossippb_gossip_proto_depIdxs = []int32{
 	0,  // 0: g2g.gossip.v1.Contact.mode:type_name -> g2g.gossip.v1.Mode
-	5,  // 1: g2g.gossip.v1.RegisterRequest.hello:type_name -> g2g.gossip.v1.RegisterHello
-	7,  // 2: g2g.gossip.v1.RegisterRequest.claim:type_name -> g2g.gossip.v1.RegisterClaim
-	9,  // 3: g2g.gossip.v1.RegisterRequest.ready:type_name -> g2g.gossip.v1.RegisterReady
-	6,  // 4: g2g.gossip.v1.RegisterResponse.welcome:type_name -> g2g.gossip.v1.RegisterWelcome
-	8,  // 5: g2g.gossip.v1.RegisterResponse.admitted:type_name -> g2g.gossip.v1.RegisterAdmitted
-	10, // 6: g2g.gossip.v1.RegisterResponse.done:type_name -> g2g.gossip.v1.RegisterDone
-	1,  // 7: g2g.gossip.v1.RegisterWelcome.contact:type_name -> g2g.gossip.v1.Envelope
+	6,  // 1: g2g.gossip.v1.RegisterRequest.hello:type_name -> g2g.gossip.v1.RegisterHello
+	8,  // 2: g2g.gossip.v1.RegisterRequest.claim:type_name -> g2g.gossip.v1.RegisterClaim
+	10, // 3: g2g.gossip.v1.RegisterRequest.ready:type_name -> g2g.gossip.v1.RegisterReady
+	7,  // 4: g2g.gossip.v1.RegisterResponse.welcome:type_name -> g2g.gossip.v1.RegisterWelcome
+	9,  // 5: g2g.gossip.v1.RegisterResponse.admitted:type_name -> g2g.gossip.v1.RegisterAdmitted
+	11, // 6: g2g.gossip.v1.RegisterResponse.done:type_name -> g2g.gossip.v1.RegisterDone
+	2,  // 7: g2g.gossip.v1.RegisterWelcome.contact:type_name -> g2g.gossip.v1.Envelope
 	0,  // 8: g2g.gossip.v1.RegisterClaim.mode:type_name -> g2g.gossip.v1.Mode
-	1,  // 9: g2g.gossip.v1.RegisterClaim.contact:type_name -> g2g.gossip.v1.Envelope
-	1,  // 10: g2g.gossip.v1.RegisterAdmitted.contacts:type_name -> g2g.gossip.v1.Envelope
-	1,  // 11: g2g.gossip.v1.RegisterReady.contact:type_name -> g2g.gossip.v1.Envelope
-	1,  // 12: g2g.gossip.v1.JoinRequest.contact:type_name -> g2g.gossip.v1.Envelope
-	1,  // 13: g2g.gossip.v1.JoinResponse.contact:type_name -> g2g.gossip.v1.Envelope
-	1,  // 14: g2g.gossip.v1.JoinResponse.contacts:type_name -> g2g.gossip.v1.Envelope
-	1,  // 15: g2g.gossip.v1.ExchangeRequest.signature:type_name -> g2g.gossip.v1.Envelope
-	1,  // 16: g2g.gossip.v1.ExchangeResponse.contacts:type_name -> g2g.gossip.v1.Envelope
-	1,  // 17: g2g.gossip.v1.ExchangeResponse.signature:type_name -> g2g.gossip.v1.Envelope
-	1,  // 18: g2g.gossip.v1.SignatureResponse.signature:type_name -> g2g.gossip.v1.Envelope
-	1,  // 19: g2g.gossip.v1.PushRequest.contacts:type_name -> g2g.gossip.v1.Envelope
-	33, // 20: g2g.gossip.v1.PushRequest.broadcasts:type_name -> g2g.gossip.v1.Broadcast
-	30, // 21: g2g.gossip.v1.PushRequest.rulings:type_name -> g2g.gossip.v1.Ruling
-	1,  // 22: g2g.gossip.v1.ProbeResponse.contact:type_name -> g2g.gossip.v1.Envelope
-	1,  // 23: g2g.gossip.v1.HintResponse.contacts:type_name -> g2g.gossip.v1.Envelope
-	28, // 24: g2g.gossip.v1.NominationsRequest.versions:type_name -> g2g.gossip.v1.NominationVersion
-	1,  // 25: g2g.gossip.v1.NominationsResponse.nominations:type_name -> g2g.gossip.v1.Envelope
-	1,  // 26: g2g.gossip.v1.Ruling.statement:type_name -> g2g.gossip.v1.Envelope
-	30, // 27: g2g.gossip.v1.RulingsResponse.rulings:type_name -> g2g.gossip.v1.Ruling
-	1,  // 28: g2g.gossip.v1.Broadcast.statement:type_name -> g2g.gossip.v1.Envelope
-	33, // 29: g2g.gossip.v1.BroadcastsRequest.told:type_name -> g2g.gossip.v1.Broadcast
-	33, // 30: g2g.gossip.v1.BroadcastsResponse.broadcasts:type_name -> g2g.gossip.v1.Broadcast
-	0,  // 31: g2g.gossip.v1.ClaimRequest.mode:type_name -> g2g.gossip.v1.Mode
-	1,  // 32: g2g.gossip.v1.ClaimRequest.contact:type_name -> g2g.gossip.v1.Envelope
-	42, // 33: g2g.gossip.v1.QueryResponse.accepted:type_name -> g2g.gossip.v1.QueryAccepted
-	43, // 34: g2g.gossip.v1.QueryResponse.answers:type_name -> g2g.gossip.v1.QueryAnswers
-	44, // 35: g2g.gossip.v1.QueryAnswers.answers:type_name -> g2g.gossip.v1.QueryAnswer
-	3,  // 36: g2g.gossip.v1.Registration.Register:input_type -> g2g.gossip.v1.RegisterRequest
-	11, // 37: g2g.gossip.v1.Gossip.Join:input_type -> g2g.gossip.v1.JoinRequest
-	13, // 38: g2g.gossip.v1.Gossip.Exchange:input_type -> g2g.gossip.v1.ExchangeRequest
-	17, // 39: g2g.gossip.v1.Gossip.Push:input_type -> g2g.gossip.v1.PushRequest
-	27, // 40: g2g.gossip.v1.Gossip.Nominations:input_type -> g2g.gossip.v1.NominationsRequest
-	23, // 41: g2g.gossip.v1.Gossip.Ping:input_type -> g2g.gossip.v1.PingRequest
-	19, // 42: g2g.gossip.v1.Gossip.Probe:input_type -> g2g.gossip.v1.ProbeRequest
-	21, // 43: g2g.gossip.v1.Gossip.Hint:input_type -> g2g.gossip.v1.HintRequest
-	25, // 44: g2g.gossip.v1.Gossip.Reach:input_type -> g2g.gossip.v1.ReachRequest
-	15, // 45: g2g.gossip.v1.Gossip.Signature:input_type -> g2g.gossip.v1.SignatureRequest
-	40, // 46: g2g.gossip.v1.Gossip.Query:input_type -> g2g.gossip.v1.QueryRequest
-	31, // 47: g2g.gossip.v1.Gossip.Rulings:input_type -> g2g.gossip.v1.RulingsRequest
-	34, // 48: g2g.gossip.v1.Gossip.Broadcasts:input_type -> g2g.gossip.v1.BroadcastsRequest
-	36, // 49: g2g.gossip.v1.Gossip.Transfer:input_type -> g2g.gossip.v1.TransferRequest
-	38, // 50: g2g.gossip.v1.Gossip.Claim:input_type -> g2g.gossip.v1.ClaimRequest
-	4,  // 51: g2g.gossip.v1.Registration.Register:output_type -> g2g.gossip.v1.RegisterResponse
-	12, // 52: g2g.gossip.v1.Gossip.Join:output_type -> g2g.gossip.v1.JoinResponse
-	14, // 53: g2g.gossip.v1.Gossip.Exchange:output_type -> g2g.gossip.v1.ExchangeResponse
-	18, // 54: g2g.gossip.v1.Gossip.Push:output_type -> g2g.gossip.v1.PushResponse
-	29, // 55: g2g.gossip.v1.Gossip.Nominations:output_type -> g2g.gossip.v1.NominationsResponse
-	24, // 56: g2g.gossip.v1.Gossip.Ping:output_type -> g2g.gossip.v1.PingResponse
-	20, // 57: g2g.gossip.v1.Gossip.Probe:output_type -> g2g.gossip.v1.ProbeResponse
-	22, // 58: g2g.gossip.v1.Gossip.Hint:output_type -> g2g.gossip.v1.HintResponse
-	26, // 59: g2g.gossip.v1.Gossip.Reach:output_type -> g2g.gossip.v1.ReachResponse
-	16, // 60: g2g.gossip.v1.Gossip.Signature:output_type -> g2g.gossip.v1.SignatureResponse
-	41, // 61: g2g.gossip.v1.Gossip.Query:output_type -> g2g.gossip.v1.QueryResponse
-	32, // 62: g2g.gossip.v1.Gossip.Rulings:output_type -> g2g.gossip.v1.RulingsResponse
-	35, // 63: g2g.gossip.v1.Gossip.Broadcasts:output_type -> g2g.gossip.v1.BroadcastsResponse
-	37, // 64: g2g.gossip.v1.Gossip.Transfer:output_type -> g2g.gossip.v1.TransferResponse
-	39, // 65: g2g.gossip.v1.Gossip.Claim:output_type -> g2g.gossip.v1.ClaimResponse
-	51, // [51:66] is the sub-list for method output_type
-	36, // [36:51] is the sub-list for method input_type
-	36, // [36:36] is the sub-list for extension type_name
-	36, // [36:36] is the sub-list for extension extendee
-	0,  // [0:36] is the sub-list for field type_name
+	2,  // 9: g2g.gossip.v1.RegisterClaim.contact:type_name -> g2g.gossip.v1.Envelope
+	2,  // 10: g2g.gossip.v1.RegisterAdmitted.contacts:type_name -> g2g.gossip.v1.Envelope
+	2,  // 11: g2g.gossip.v1.RegisterReady.contact:type_name -> g2g.gossip.v1.Envelope
+	2,  // 12: g2g.gossip.v1.JoinRequest.contact:type_name -> g2g.gossip.v1.Envelope
+	2,  // 13: g2g.gossip.v1.JoinResponse.contact:type_name -> g2g.gossip.v1.Envelope
+	2,  // 14: g2g.gossip.v1.JoinResponse.contacts:type_name -> g2g.gossip.v1.Envelope
+	2,  // 15: g2g.gossip.v1.ExchangeRequest.signature:type_name -> g2g.gossip.v1.Envelope
+	2,  // 16: g2g.gossip.v1.ExchangeResponse.contacts:type_name -> g2g.gossip.v1.Envelope
+	2,  // 17: g2g.gossip.v1.ExchangeResponse.signature:type_name -> g2g.gossip.v1.Envelope
+	2,  // 18: g2g.gossip.v1.SignatureResponse.signature:type_name -> g2g.gossip.v1.Envelope
+	2,  // 19: g2g.gossip.v1.PushRequest.contacts:type_name -> g2g.gossip.v1.Envelope
+	36, // 20: g2g.gossip.v1.PushRequest.broadcasts:type_name -> g2g.gossip.v1.Broadcast
+	31, // 21: g2g.gossip.v1.PushRequest.rulings:type_name -> g2g.gossip.v1.Ruling
+	2,  // 22: g2g.gossip.v1.PushRequest.revocations:type_name -> g2g.gossip.v1.Envelope
+	2,  // 23: g2g.gossip.v1.ProbeResponse.contact:type_name -> g2g.gossip.v1.Envelope
+	2,  // 24: g2g.gossip.v1.HintResponse.contacts:type_name -> g2g.gossip.v1.Envelope
+	29, // 25: g2g.gossip.v1.NominationsRequest.versions:type_name -> g2g.gossip.v1.NominationVersion
+	2,  // 26: g2g.gossip.v1.NominationsResponse.nominations:type_name -> g2g.gossip.v1.Envelope
+	2,  // 27: g2g.gossip.v1.Ruling.statement:type_name -> g2g.gossip.v1.Envelope
+	31, // 28: g2g.gossip.v1.RulingsResponse.rulings:type_name -> g2g.gossip.v1.Ruling
+	2,  // 29: g2g.gossip.v1.RevocationsResponse.revocations:type_name -> g2g.gossip.v1.Envelope
+	2,  // 30: g2g.gossip.v1.Broadcast.statement:type_name -> g2g.gossip.v1.Envelope
+	36, // 31: g2g.gossip.v1.BroadcastsRequest.told:type_name -> g2g.gossip.v1.Broadcast
+	36, // 32: g2g.gossip.v1.BroadcastsResponse.broadcasts:type_name -> g2g.gossip.v1.Broadcast
+	0,  // 33: g2g.gossip.v1.ClaimRequest.mode:type_name -> g2g.gossip.v1.Mode
+	2,  // 34: g2g.gossip.v1.ClaimRequest.contact:type_name -> g2g.gossip.v1.Envelope
+	45, // 35: g2g.gossip.v1.QueryResponse.accepted:type_name -> g2g.gossip.v1.QueryAccepted
+	46, // 36: g2g.gossip.v1.QueryResponse.answers:type_name -> g2g.gossip.v1.QueryAnswers
+	51, // 37: g2g.gossip.v1.QueryAnswers.answers:type_name -> g2g.gossip.v1.QueryAnswer
+	47, // 38: g2g.gossip.v1.QueryAnswers.members:type_name -> g2g.gossip.v1.QueryMember
+	1,  // 39: g2g.gossip.v1.QueryAnswers.coverage:type_name -> g2g.gossip.v1.Coverage
+	49, // 40: g2g.gossip.v1.LookupRequest.known:type_name -> g2g.gossip.v1.RecordVersion
+	2,  // 41: g2g.gossip.v1.LookupRecord.contact:type_name -> g2g.gossip.v1.Envelope
+	3,  // 42: g2g.gossip.v1.LookupRecord.summary:type_name -> g2g.gossip.v1.Contact
+	4,  // 43: g2g.gossip.v1.Registration.Register:input_type -> g2g.gossip.v1.RegisterRequest
+	12, // 44: g2g.gossip.v1.Gossip.Join:input_type -> g2g.gossip.v1.JoinRequest
+	14, // 45: g2g.gossip.v1.Gossip.Exchange:input_type -> g2g.gossip.v1.ExchangeRequest
+	18, // 46: g2g.gossip.v1.Gossip.Push:input_type -> g2g.gossip.v1.PushRequest
+	28, // 47: g2g.gossip.v1.Gossip.Nominations:input_type -> g2g.gossip.v1.NominationsRequest
+	24, // 48: g2g.gossip.v1.Gossip.Ping:input_type -> g2g.gossip.v1.PingRequest
+	20, // 49: g2g.gossip.v1.Gossip.Probe:input_type -> g2g.gossip.v1.ProbeRequest
+	22, // 50: g2g.gossip.v1.Gossip.Hint:input_type -> g2g.gossip.v1.HintRequest
+	26, // 51: g2g.gossip.v1.Gossip.Reach:input_type -> g2g.gossip.v1.ReachRequest
+	16, // 52: g2g.gossip.v1.Gossip.Signature:input_type -> g2g.gossip.v1.SignatureRequest
+	43, // 53: g2g.gossip.v1.Gossip.Query:input_type -> g2g.gossip.v1.QueryRequest
+	32, // 54: g2g.gossip.v1.Gossip.Rulings:input_type -> g2g.gossip.v1.RulingsRequest
+	37, // 55: g2g.gossip.v1.Gossip.Broadcasts:input_type -> g2g.gossip.v1.BroadcastsRequest
+	34, // 56: g2g.gossip.v1.Gossip.Revocations:input_type -> g2g.gossip.v1.RevocationsRequest
+	39, // 57: g2g.gossip.v1.Gossip.Transfer:input_type -> g2g.gossip.v1.TransferRequest
+	41, // 58: g2g.gossip.v1.Gossip.Claim:input_type -> g2g.gossip.v1.ClaimRequest
+	5,  // 59: g2g.gossip.v1.Registration.Register:output_type -> g2g.gossip.v1.RegisterResponse
+	13, // 60: g2g.gossip.v1.Gossip.Join:output_type -> g2g.gossip.v1.JoinResponse
+	15, // 61: g2g.gossip.v1.Gossip.Exchange:output_type -> g2g.gossip.v1.ExchangeResponse
+	19, // 62: g2g.gossip.v1.Gossip.Push:output_type -> g2g.gossip.v1.PushResponse
+	30, // 63: g2g.gossip.v1.Gossip.Nominations:output_type -> g2g.gossip.v1.NominationsResponse
+	25, // 64: g2g.gossip.v1.Gossip.Ping:output_type -> g2g.gossip.v1.PingResponse
+	21, // 65: g2g.gossip.v1.Gossip.Probe:output_type -> g2g.gossip.v1.ProbeResponse
+	23, // 66: g2g.gossip.v1.Gossip.Hint:output_type -> g2g.gossip.v1.HintResponse
+	27, // 67: g2g.gossip.v1.Gossip.Reach:output_type -> g2g.gossip.v1.ReachResponse
+	17, // 68: g2g.gossip.v1.Gossip.Signature:output_type -> g2g.gossip.v1.SignatureResponse
+	44, // 69: g2g.gossip.v1.Gossip.Query:output_type -> g2g.gossip.v1.QueryResponse
+	33, // 70: g2g.gossip.v1.Gossip.Rulings:output_type -> g2g.gossip.v1.RulingsResponse
+	38, // 71: g2g.gossip.v1.Gossip.Broadcasts:output_type -> g2g.gossip.v1.BroadcastsResponse
+	35, // 72: g2g.gossip.v1.Gossip.Revocations:output_type -> g2g.gossip.v1.RevocationsResponse
+	40, // 73: g2g.gossip.v1.Gossip.Transfer:output_type -> g2g.gossip.v1.TransferResponse
+	42, // 74: g2g.gossip.v1.Gossip.Claim:output_type -> g2g.gossip.v1.ClaimResponse
+	59, // [59:75] is the sub-list for method output_type
+	43, // [43:59] is the sub-list for method input_type
+	43, // [43:43] is the sub-list for extension type_name
+	43, // [43:43] is the sub-list for extension extendee
+	0,  // [0:43] is the sub-list for field type_name
 }
 
 func init() { file_gossippb_gossip_proto_init() }
@@ -3516,7 +4090,7 @@ func file_gossippb_gossip_proto_init() {
 		(*RegisterResponse_Admitted)(nil),
 		(*RegisterResponse_Done)(nil),
 	}
-	file_gossippb_gossip_proto_msgTypes[40].OneofWrappers = []any{
+	file_gossippb_gossip_proto_msgTypes[42].OneofWrappers = []any{
 		(*QueryResponse_Accepted)(nil),
 		(*QueryResponse_Answers)(nil),
 	}
@@ -3525,8 +4099,8 @@ func file_gossippb_gossip_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_gossippb_gossip_proto_rawDesc), len(file_gossippb_gossip_proto_rawDesc)),
-			NumEnums:      1,
-			NumMessages:   44,
+			NumEnums:      2,
+			NumMessages:   50,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -144,6 +144,7 @@ const (
 	Gossip_Query_FullMethodName       = "/g2g.gossip.v1.Gossip/Query"
 	Gossip_Rulings_FullMethodName     = "/g2g.gossip.v1.Gossip/Rulings"
 	Gossip_Broadcasts_FullMethodName  = "/g2g.gossip.v1.Gossip/Broadcasts"
+	Gossip_Revocations_FullMethodName = "/g2g.gossip.v1.Gossip/Revocations"
 	Gossip_Transfer_FullMethodName    = "/g2g.gossip.v1.Gossip/Transfer"
 	Gossip_Claim_FullMethodName       = "/g2g.gossip.v1.Gossip/Claim"
 )
@@ -185,6 +186,8 @@ type GossipClient interface {
 	Rulings(ctx context.Context, in *RulingsRequest, opts ...grpc.CallOption) (*RulingsResponse, error)
 	// Broadcasts returns the broadcasts from the last ten minutes that the caller is missing.
 	Broadcasts(ctx context.Context, in *BroadcastsRequest, opts ...grpc.CallOption) (*BroadcastsResponse, error)
+	// Revocations returns the certificate revocations that the caller is missing.
+	Revocations(ctx context.Context, in *RevocationsRequest, opts ...grpc.CallOption) (*RevocationsResponse, error)
 	// Transfer returns replicated data that the caller is missing.
 	Transfer(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[TransferRequest, TransferResponse], error)
 	// Claim asks the node that issued a token to admit or refuse a node that is joining with it.
@@ -328,6 +331,16 @@ func (c *gossipClient) Broadcasts(ctx context.Context, in *BroadcastsRequest, op
 	return out, nil
 }
 
+func (c *gossipClient) Revocations(ctx context.Context, in *RevocationsRequest, opts ...grpc.CallOption) (*RevocationsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RevocationsResponse)
+	err := c.cc.Invoke(ctx, Gossip_Revocations_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *gossipClient) Transfer(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[TransferRequest, TransferResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	stream, err := c.cc.NewStream(ctx, &Gossip_ServiceDesc.Streams[1], Gossip_Transfer_FullMethodName, cOpts...)
@@ -388,6 +401,8 @@ type GossipServer interface {
 	Rulings(context.Context, *RulingsRequest) (*RulingsResponse, error)
 	// Broadcasts returns the broadcasts from the last ten minutes that the caller is missing.
 	Broadcasts(context.Context, *BroadcastsRequest) (*BroadcastsResponse, error)
+	// Revocations returns the certificate revocations that the caller is missing.
+	Revocations(context.Context, *RevocationsRequest) (*RevocationsResponse, error)
 	// Transfer returns replicated data that the caller is missing.
 	Transfer(grpc.BidiStreamingServer[TransferRequest, TransferResponse]) error
 	// Claim asks the node that issued a token to admit or refuse a node that is joining with it.
@@ -437,6 +452,9 @@ func (UnimplementedGossipServer) Rulings(context.Context, *RulingsRequest) (*Rul
 }
 func (UnimplementedGossipServer) Broadcasts(context.Context, *BroadcastsRequest) (*BroadcastsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Broadcasts not implemented")
+}
+func (UnimplementedGossipServer) Revocations(context.Context, *RevocationsRequest) (*RevocationsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Revocations not implemented")
 }
 func (UnimplementedGossipServer) Transfer(grpc.BidiStreamingServer[TransferRequest, TransferResponse]) error {
 	return status.Error(codes.Unimplemented, "method Transfer not implemented")
@@ -674,6 +692,24 @@ func _Gossip_Broadcasts_Handler(srv interface{}, ctx context.Context, dec func(i
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Gossip_Revocations_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RevocationsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(GossipServer).Revocations(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Gossip_Revocations_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(GossipServer).Revocations(ctx, req.(*RevocationsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Gossip_Transfer_Handler(srv interface{}, stream grpc.ServerStream) error {
 	return srv.(GossipServer).Transfer(&grpc.GenericServerStream[TransferRequest, TransferResponse]{ServerStream: stream})
 }
@@ -749,6 +785,10 @@ var Gossip_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Broadcasts",
 			Handler:    _Gossip_Broadcasts_Handler,
+		},
+		{
+			MethodName: "Revocations",
+			Handler:    _Gossip_Revocations_Handler,
 		},
 		{
 			MethodName: "Claim",

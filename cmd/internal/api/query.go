@@ -1,9 +1,12 @@
 package api
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"time"
 
+	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
@@ -22,14 +25,53 @@ type AnswerView struct {
 	Links []*adminpb.QueryLink `json:"-"`
 }
 
-// QueryView is what a query came to. Without --map only the answers are printed.
+// QueryView is the result of a query. Without --map or --summary, only the answers are printed.
 type QueryView struct {
 	Answers    []AnswerView    `json:"answers"`
 	Links      []GraphLink     `json:"links"`
 	Components []ComponentView `json:"components"`
 	LeftOut    uint32          `json:"left_out"` // answers for which there was no room
 
+	Coverage     string       `json:"coverage"`
+	ReachedCount int          `json:"reached_count"`
+	MissedCount  int          `json:"missed_count"`
+	Reached      []MemberView `json:"reached"` // both lists are cut short if the result exceeds the size limit
+	Missed       []MemberView `json:"missed"`
+
+	Busy bool `json:"-"` // the result is partial because of overload
+
 	Asked, Seen, Failed, Instead, Short uint32 `json:"-"`
+}
+
+// Values of QueryView.Coverage.
+const (
+	Complete = "complete"
+	Partial  = "partial"
+	Unknown  = "unknown"
+)
+
+// MemberView is a member that a query reached or missed.
+type MemberView struct {
+	ID     string `json:"id"`
+	Name   string `json:"name"`
+	Reason string `json:"reason"` // why it was missed; empty if it was reached
+}
+
+func membersOf(members []*adminpb.QueryMember) []MemberView {
+	views := make([]MemberView, len(members))
+	for i, m := range members {
+		views[i] = MemberView{ID: m.GetId(), Name: m.GetName(), Reason: m.GetReason()}
+	}
+	return views
+}
+
+// ListMissed names the first few missed members, each with its reason.
+func ListMissed(missed []MemberView) string {
+	names := make([]string, len(missed))
+	for i, m := range missed {
+		names[i] = fmt.Sprintf("%s (%s)", m.Name, m.Reason)
+	}
+	return cli.ListFirst(names)
 }
 
 // GraphLink is a connection that one node keeps to another.
@@ -67,7 +109,10 @@ func (c *Client) Query(ctx context.Context, q *adminpb.QueryRequest) (QueryView,
 		return QueryView{}, err
 	}
 	v := QueryView{
-		Answers: []AnswerView{}, LeftOut: reply.GetLeftOut(),
+		Answers: []AnswerView{}, Links: []GraphLink{}, Components: []ComponentView{}, LeftOut: reply.GetLeftOut(),
+		Coverage: cmp.Or(reply.GetCoverage(), Unknown), Busy: reply.GetBusy(),
+		Reached: membersOf(reply.GetReached()), ReachedCount: int(reply.GetReachedCount()),
+		Missed: membersOf(reply.GetMissed()), MissedCount: int(reply.GetMissedCount()),
 		Asked: reply.GetAsked(), Seen: reply.GetSeen(), Failed: reply.GetFailed(), Instead: reply.GetInstead(), Short: reply.GetShort(),
 	}
 	for _, a := range reply.GetAnswers() {
@@ -84,6 +129,16 @@ func (v QueryView) Answered() (n int) {
 		}
 	}
 	return n
+}
+
+// Errors returns the names of the nodes whose handlers failed.
+func (v QueryView) Errors() (names []string) {
+	for _, one := range v.Answers {
+		if one.Error != "" {
+			names = append(names, one.Name)
+		}
+	}
+	return names
 }
 
 func answerOf(a *adminpb.QueryAnswer) AnswerView {

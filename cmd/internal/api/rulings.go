@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -125,26 +126,25 @@ func (c *Client) Rulings(ctx context.Context) ([]RulingView, error) {
 	return views, err
 }
 
-// Member finds the peer to rule on, also one that is no longer listed: a ruling names it, or its whole ID does. With out it looks among the evicted first,
-// else among the others. Two with one name, such as a stolen machine and the one that replaced it, are refused.
-func (c *Client) Member(ctx context.Context, text string, out bool) (PeerView, error) {
-	p, err := c.Picture(ctx)
-	if err != nil {
-		return PeerView{}, err
-	}
+// Kept returns how many members the latest revocation of a token has kept.
+func (c *Client) Kept(ctx context.Context, tokenID string) (int, error) {
 	rulings, err := c.Rulings(ctx)
+	for _, r := range rulings {
+		if r.TokenID == tokenID && r.Out {
+			return int(r.Kept), nil
+		}
+	}
+	return 0, err
+}
+
+// Member finds the peer to evict or, with out, to vouch for. It searches the whole network and the
+// revocation records, and accepts any full ID. With out, evicted peers take precedence; otherwise the
+// others do. It refuses a name that two peers have, such as a stolen machine and its replacement. For
+// an eviction, it also refuses a name or ID prefix that a member that did not answer could have.
+func (c *Client) Member(ctx context.Context, text string, out bool) (PeerView, error) {
+	known, gap, err := c.candidates(ctx, text)
 	if err != nil {
 		return PeerView{}, err
-	}
-	known := append([]PeerView{{ID: p.Self.ID, Name: p.Self.Name, State: StateAlive}}, p.Peers...)
-	for _, r := range rulings {
-		if r.ID != "" && !slices.ContainsFunc(known, func(p PeerView) bool { return p.ID == r.ID }) {
-			state := StateLeft
-			if r.Out {
-				state = StateEvicted
-			}
-			known = append(known, PeerView{ID: r.ID, Name: r.Name, State: state})
-		}
 	}
 	first := Matching(known, func(p PeerView) bool { return (p.State == StateEvicted) == out })
 	if named := Matching(first, func(p PeerView) bool { return p.Name == text }); len(named) > 1 {
@@ -154,8 +154,55 @@ func (c *Client) Member(ctx context.Context, text string, out bool) (PeerView, e
 	if err != nil && cli.CodeOf(err) == cli.ExitNobody {
 		found, err = Resolve(known, text)
 	}
-	if err != nil && cli.CheckID(text) == nil {
+	switch {
+	case err != nil && cli.CheckID(text) == nil:
 		return PeerView{ID: text, Name: text}, nil
+	case gap != "" && err != nil && cli.CodeOf(err) == cli.ExitNobody:
+		return PeerView{}, &cli.Failure{Why: fmt.Errorf("no peer matches %q, but %s", text, gap), Code: cli.ExitNobody}
+	case gap != "" && err == nil && !out && found.ID != text:
+		return PeerView{}, &cli.Failure{
+			Why:  fmt.Errorf("cannot confirm that only one member matches %q: %s", text, gap),
+			Hint: fmt.Sprintf("try again, or use the full ID; the match so far is %s (%s)", found.ID, Describe(found)),
+			Code: cli.ExitUnreachable,
+		}
 	}
 	return found, err
+}
+
+// candidates returns the members that text could mean, among others. Gap says why some may be
+// missing, or is empty.
+func (c *Client) candidates(ctx context.Context, text string) (known []PeerView, gap string, err error) {
+	p, err := c.Picture(ctx)
+	if err != nil {
+		return nil, "", err
+	}
+	rulings, err := c.Rulings(ctx)
+	if err != nil {
+		return nil, "", err
+	}
+	known = append([]PeerView{{ID: p.Self.ID, Name: p.Self.Name, State: StateAlive}}, p.Peers...)
+	listed := func(id string) bool { return slices.ContainsFunc(known, func(p PeerView) bool { return p.ID == id }) }
+	for _, r := range rulings {
+		if r.ID != "" && r.Out && !listed(r.ID) {
+			known = append(known, PeerView{ID: r.ID, Name: r.Name, State: StateEvicted})
+		}
+	}
+	if text != "" && !listed(text) {
+		members, err := c.Members(ctx, &adminpb.MembersRequest{Peer: text})
+		switch {
+		case ctx.Err() != nil:
+			return nil, "", context.Cause(ctx)
+		case err != nil && p.Self.PartialView:
+			gap = cli.Reason(err)
+		case err == nil && !members.Exhaustive:
+			gap = members.Gap()
+		}
+		known = append(known, Matching(members.Peers, func(p PeerView) bool { return !listed(p.ID) })...)
+	}
+	for _, r := range rulings {
+		if r.ID != "" && !listed(r.ID) { // it was vouched for
+			known = append(known, PeerView{ID: r.ID, Name: r.Name, State: StateLeft})
+		}
+	}
+	return known, gap, nil
 }

@@ -32,6 +32,7 @@ type selfView struct {
 	Chain       []linkView
 	Converged   bool
 	Disagree    []string
+	PartialView bool
 	Status      StatusView
 }
 
@@ -213,6 +214,7 @@ func selfOf(s *adminpb.Self, peers []PeerView) selfView {
 	return selfView{
 		ID: s.GetId(), Name: s.GetName(), Network: s.GetNetwork(), NetworkName: s.GetNetworkName(), Mode: s.GetMode(),
 		Leaf: leaf, Chain: linksOf(s.GetChain()), Converged: s.GetConverged(), Disagree: s.GetDisagree(),
+		PartialView: s.GetPartialView(),
 		Status: StatusView{
 			ID: s.GetId(), Name: s.GetName(), Network: s.GetNetwork(), NetworkName: s.GetNetworkName(), Mode: s.GetMode(),
 			Version: s.GetVersion(), UptimeS: s.GetUptimeMs() / 1000,

@@ -10,7 +10,7 @@ import (
 )
 
 // passages looks at both ends of routes and forwards: the programs that routes lead to, and the peers that forwards do.
-func (d *doctor) passages(ctx context.Context, c config.Config, p api.Picture) {
+func (d *doctor) passages(ctx context.Context, node *api.Client, c config.Config, p api.Picture) {
 	if p.Self.Mode != api.ModeServer && len(c.Routes) > 0 {
 		d.warn("route", "remove the routes, or rejoin with a server-mode token",
 			"routes have no effect because a client-mode node cannot serve calls")
@@ -20,10 +20,10 @@ func (d *doctor) passages(ctx context.Context, c config.Config, p api.Picture) {
 	if d.unread() {
 		unsure = "; routes added to " + config.FileName + " take effect on restart"
 	}
-	ctx, cancel := context.WithTimeout(ctx, answerTime)
+	dialing, cancel := context.WithTimeout(ctx, answerTime)
 	defer cancel()
 	for _, r := range c.Routes {
-		conn, err := new(net.Dialer).DialContext(ctx, "tcp", r.Address)
+		conn, err := new(net.Dialer).DialContext(dialing, "tcp", r.Address)
 		if err != nil {
 			d.warn("route", "start the backend, or correct the route's backend setting",
 				"cannot connect to the backend for %s: %s", r.Service, cli.Reason(err))
@@ -36,6 +36,11 @@ func (d *doctor) passages(ctx context.Context, c config.Config, p api.Picture) {
 		return // no peer is available to a non-member, whatever routes it has
 	}
 	for _, f := range c.Forwards {
+		if p.Self.PartialView {
+			if found, err := node.PictureServing(ctx, f.Service); err == nil {
+				p = found
+			}
+		}
 		if n := len(p.Serving(f.Service)); n > 0 {
 			d.ok("forward", "%s available for %s", cli.Count(n, "peer"), f.Service)
 			continue

@@ -1,0 +1,111 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+// findTime is longer than a node searches for one peer or service.
+const findTime = 20 * time.Second
+
+// find has the node look beyond its view. It returns why the search was incomplete, if it was.
+func (c *Client) find(ctx context.Context, req *adminpb.FindRequest) (incomplete string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, findTime)
+	defer cancel()
+	reply, err := c.RPC.Find(ctx, req)
+	if cannotLookUp(err) {
+		return "", nil
+	}
+	return reply.GetIncomplete(), err
+}
+
+// cannotLookUp reports whether the node runs an older version or has not joined a network.
+func cannotLookUp(err error) bool {
+	return status.Code(err) == codes.Unimplemented || status.Code(err) == codes.FailedPrecondition
+}
+
+// PictureWith returns the node's state after it has looked up the peer with the given name, ID or
+// ID prefix, which may have been outside its view.
+func (c *Client) PictureWith(ctx context.Context, peer string) (Picture, error) {
+	p, err := c.Picture(ctx)
+	if err != nil || peer == "" {
+		return p, err
+	}
+	if _, err := Resolve(p.Peers, peer); err == nil && !p.Self.PartialView {
+		return p, nil
+	}
+	incomplete, err := c.find(ctx, &adminpb.FindRequest{Peer: peer})
+	if err != nil {
+		return Picture{}, err
+	}
+	if incomplete != "" {
+		return Picture{}, &cli.Failure{
+			Why:  fmt.Errorf("no peer matches %q, but %s", peer, incomplete),
+			Hint: "try again, or run g2g peers --all to see which members do not answer", Code: cli.ExitNobody,
+		}
+	}
+	return c.Picture(ctx)
+}
+
+// PictureServing returns the node's state after it has looked up providers of a gRPC service, if
+// its view is partial and holds none.
+func (c *Client) PictureServing(ctx context.Context, service string) (Picture, error) {
+	p, err := c.Picture(ctx)
+	if _, invalid := pki.ParseSelector(service); err != nil || invalid != nil || !p.Self.PartialView || len(p.Serving(service)) > 0 {
+		return p, err
+	}
+	if _, err := c.find(ctx, &adminpb.FindRequest{Service: service}); err != nil {
+		return Picture{}, err
+	}
+	return c.Picture(ctx)
+}
+
+// MembersView lists members of the whole network.
+type MembersView struct {
+	Peers       []PeerView
+	Missed      []MemberView
+	MissedCount int
+	Exhaustive  bool // no member can be missing from Peers
+}
+
+// Members lists the members of the whole network that match the request.
+func (c *Client) Members(ctx context.Context, req *adminpb.MembersRequest) (MembersView, error) {
+	ctx, cancel := context.WithTimeout(ctx, findTime)
+	defer cancel()
+	stream, err := c.RPC.Members(ctx, req)
+	if err != nil {
+		return MembersView{}, err
+	}
+	var v MembersView
+	for {
+		part, err := stream.Recv()
+		if errors.Is(err, io.EOF) {
+			return v, nil
+		}
+		if err != nil {
+			return MembersView{}, err
+		}
+		for _, p := range part.GetPeers() {
+			v.Peers = append(v.Peers, peerOf(p))
+		}
+		v.Missed, v.MissedCount, v.Exhaustive = membersOf(part.GetMissed()), int(part.GetMissedCount()), part.GetExhaustive()
+	}
+}
+
+// Gap says why the list is not exhaustive.
+func (v MembersView) Gap() string {
+	if v.MissedCount == 0 {
+		return "this node is isolated, some members run an older version of g2g, or the list exceeded a size limit"
+	}
+	return fmt.Sprintf("%s did not answer: %s", cli.Count(v.MissedCount, "member"), ListMissed(v.Missed))
+}

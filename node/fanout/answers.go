@@ -1,0 +1,74 @@
+package fanout
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/g2g-net/g2g/pki"
+)
+
+// Ranks of ordinary answers. A peer's own answer replaces one that others relayed in its name.
+const (
+	relayed uint64 = iota
+	firsthand
+)
+
+// An answerSet holds one answer per node, within a limit on their number and total size. Of two
+// answers for the same node, it keeps the one with the higher rank, or else the first.
+type answerSet struct {
+	most  int
+	bytes int
+
+	answers []Answer
+	ranks   []uint64       // parallel to answers
+	at      map[pki.ID]int // index into answers
+	size    int
+	leftOut int
+}
+
+// add stores a, or counts it in leftOut and returns false if it does not fit.
+func (s *answerSet) add(a Answer, rank uint64) bool {
+	i, known := s.at[a.ID]
+	if known && rank <= s.ranks[i] {
+		return true
+	}
+	if known {
+		s.remove(i)
+	}
+	if len(s.answers) >= s.most || s.size+a.size() > s.bytes {
+		s.leaveOut(1)
+		return false
+	}
+	if s.at == nil {
+		s.at = map[pki.ID]int{}
+	}
+	s.at[a.ID] = len(s.answers)
+	s.answers, s.ranks = append(s.answers, a), append(s.ranks, rank)
+	s.size += a.size()
+	return true
+}
+
+func (s *answerSet) remove(i int) {
+	gone, last := s.answers[i], len(s.answers)-1
+	s.answers[i], s.ranks[i] = s.answers[last], s.ranks[last]
+	s.at[s.answers[i].ID] = i
+	s.answers, s.ranks = s.answers[:last], s.ranks[:last]
+	delete(s.at, gone.ID)
+	s.size -= gone.size()
+}
+
+func (s *answerSet) has(id pki.ID) bool {
+	_, ok := s.at[id]
+	return ok
+}
+
+func (s *answerSet) leaveOut(n int) { s.leftOut = min(s.leftOut+n, MaxLeftOut) }
+
+// sorted returns the answers by hop count, then by elapsed time.
+func (s *answerSet) sorted() []Answer {
+	out := slices.Clone(s.answers)
+	slices.SortStableFunc(out, func(a, b Answer) int {
+		return cmp.Or(cmp.Compare(a.Hops, b.Hops), cmp.Compare(a.Elapsed, b.Elapsed))
+	})
+	return out
+}

@@ -1,0 +1,151 @@
+package fanout
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"time"
+)
+
+const (
+	// baseMargin and a quarter of the RTT are deducted at each hop for local processing.
+	baseMargin = 5 * time.Millisecond
+	// marginShare sets the fraction of the remaining time that each hop also keeps. On a busy
+	// machine, a response sent at the last moment is late and loses all the answers in it.
+	marginShare = 32
+	// unknownDistance is the RTT assumed for a peer that has not been measured.
+	unknownDistance = 100 * time.Millisecond
+	// slowMargin is added to a peer's p99 RTT to get the time allowed for its acknowledgment.
+	slowMargin = 20 * time.Millisecond
+	// coldFactor scales that time for a call that needs a handshake.
+	coldFactor = 4
+	// leastBudget is the smallest budget with which a query is sent.
+	leastBudget = time.Millisecond
+
+	// The pause before retrying a busy node doubles from firstPause to lastPause.
+	firstPause = 2 * time.Millisecond
+	lastPause  = 100 * time.Millisecond
+)
+
+// An outcome is the result of sending the query to one peer.
+type outcome struct {
+	peer     Peer
+	missed   Reason        // zero if the peer returned a response; Lost if it had seen the query
+	busy     bool          // the peer refused at least once because of overload
+	sent     time.Duration // when the request was sent, since the work began
+	took     time.Duration // from then until the acknowledgment
+	response Response
+}
+
+// send starts a call to p, unless p is too far away to answer in time.
+func (w *work) send(p Peer) bool {
+	r, ok := w.requestFor(p)
+	if ok {
+		w.asked++
+		w.running++
+		go func() { w.outcomes <- w.call(p, r) }()
+	}
+	return ok
+}
+
+// requestFor returns the request to send to p now, and whether enough time is left.
+func (w *work) requestFor(p Peer) (Request, bool) {
+	r := w.req
+	r.issued = time.Now()
+	left := w.until.Sub(r.issued)
+	r.Hops, r.Budget = r.Hops+1, left-left/marginShare-p.costs()
+	if r.All && !p.All { // it will sample, so make the sample wide unless its peers are asked directly
+		if len(r.Direct) == 0 {
+			r.Fanout = MaxFanout
+		}
+		r.All, r.Direct = false, nil
+	}
+	return r, r.Budget >= leastBudget
+}
+
+// call sends r to p and waits for the response. Unless the query is a sample or a search, which can
+// do without p, it retries for as long as p is busy.
+func (w *work) call(p Peer, r Request) outcome {
+	pause, busy := firstPause, false
+	for {
+		out := w.callOnce(p, r)
+		out.busy = busy || out.missed == Busy
+		if out.missed != Busy || !w.req.All || !backOff(w.ctx, &pause) {
+			return out
+		}
+		var inTime bool
+		if r, inTime = w.requestFor(p); !inTime {
+			return out
+		}
+		busy = true
+	}
+}
+
+func (w *work) callOnce(p Peer, r Request) outcome {
+	sent, carrier := time.Now(), w.engine.cfg.Carrier
+	out := outcome{peer: p, sent: sent.Sub(w.began)}
+	var hedge *time.Timer
+	if w.sampling {
+		hedge = time.AfterFunc(p.patience(carrier.Warm(p.ID)), func() {
+			select {
+			case w.slow <- struct{}{}:
+			case <-w.ctx.Done():
+			}
+		})
+		defer hedge.Stop()
+	}
+	seen := false
+	response, err := carrier.Ask(w.ctx, p.ID, r, func(duplicate bool) {
+		if hedge != nil {
+			hedge.Stop()
+		}
+		out.took, seen = time.Since(sent), duplicate
+	})
+	switch {
+	case errors.Is(err, ErrBusy):
+		out.missed = Busy
+	case err != nil && !time.Now().Before(w.until):
+		out.missed = Timeout
+	case err == nil && seen:
+		out.missed = Lost
+	case err != nil || response.Check(r) != nil:
+		out.missed = Unreachable
+	default:
+		out.response = response
+	}
+	return out
+}
+
+// backOff sleeps for about *pause and then doubles it. It reports false if ctx is done first.
+func backOff(ctx context.Context, pause *time.Duration) bool {
+	timer := time.NewTimer(*pause/2 + rand.N(*pause))
+	defer timer.Stop()
+	*pause = min(2**pause, lastPause)
+	select {
+	case <-timer.C:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// costs returns how much of the budget a call to p uses up.
+func (p Peer) costs() time.Duration {
+	d := p.Distance
+	if d <= 0 {
+		d = unknownDistance
+	}
+	return d + d/4 + baseMargin
+}
+
+// patience returns how long p may take to acknowledge a query before another peer is tried too.
+func (p Peer) patience(warm bool) time.Duration {
+	d := max(p.P99, p.Distance)
+	if d <= 0 {
+		d = unknownDistance
+	}
+	if !warm {
+		d *= coldFactor
+	}
+	return d + slowMargin
+}

@@ -1,0 +1,158 @@
+package fanout
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/g2g-net/g2g/pki"
+)
+
+// Coverage says whether a query reached every member. Only server-mode members that are not dead
+// count, because the others cannot be queried.
+type Coverage uint8
+
+// The values of [Coverage].
+const (
+	// Unknown means that no member is known to be missing, but some may be. The query had an
+	// explicit fan-out, passed through an older node, or started on an isolated node.
+	Unknown Coverage = iota
+
+	// Complete means that every member processed the query and that no answer was dropped.
+	Complete
+
+	// Partial means that a member was missed or an answer was dropped.
+	Partial
+)
+
+// String returns "unknown", "complete" or "partial".
+func (c Coverage) String() string {
+	switch c {
+	case Complete:
+		return "complete"
+	case Partial:
+		return "partial"
+	}
+	return "unknown"
+}
+
+// MarshalText returns the same text as String.
+func (c Coverage) MarshalText() ([]byte, error) { return []byte(c.String()), nil }
+
+// A Reason says why a query missed a member. The zero value means that the member was reached.
+type Reason uint8
+
+// The values of [Reason]. If nodes report different reasons for one member, the last in this list
+// applies.
+const (
+	NotRelayed  Reason = iota + 1 // no node could forward the query to it within the time and hop limits
+	Lost                          // it received the query, but a relay did not return its answer
+	Late                          // its heartbeat is late, so it was not queried
+	Unreachable                   // the call to it failed
+	Timeout                       // it or its handler did not respond within the budget
+	TooLarge                      // the payload or its answer exceeded a size limit
+	Busy                          // it was processing too many other queries
+)
+
+// String returns a lowercase word or two, such as "timeout" or "too large".
+func (r Reason) String() string {
+	if r > Busy {
+		return fmt.Sprintf("reason %d", uint8(r))
+	}
+	return [...]string{"", "not relayed", "lost", "late", "unreachable", "timeout", "too large", "busy"}[r]
+}
+
+// MarshalText returns the same text as String.
+func (r Reason) MarshalText() ([]byte, error) { return []byte(r.String()), nil }
+
+// A Member is a node that a query reached or missed.
+type Member struct {
+	ID     pki.ID
+	Name   string
+	Reason Reason // why it was missed; zero if it was reached
+}
+
+// size is an upper bound on the member's encoded size.
+func (m Member) size() int {
+	const frame = 12
+	return frame + len(m.ID) + len(m.Name)
+}
+
+func (m Member) check() error {
+	if m.ID.IsZero() {
+		return errors.New("member has no node ID")
+	}
+	if err := pki.CheckName(m.Name); err != nil {
+		return fmt.Errorf("member: %w", err)
+	}
+	return nil
+}
+
+// A roster tracks which members a query has reached.
+//
+// Every node lists each of its neighbors as missed until it learns that the neighbor was reached,
+// and passes its list up with its answers. If no entry is still marked missed at the originating
+// node, the reached nodes have no link to any other node, so the query is complete. This holds even
+// if a relay fails after it has forwarded the query.
+type roster struct {
+	members map[pki.ID]Member
+	opaque  bool // part of the network was sampled, so members may be absent from the list
+	partial bool // something was lost that the list does not name
+}
+
+// note records that m was reached, or why it may have been missed. It reports whether m is new.
+func (r *roster) note(m Member) bool {
+	before, known := r.members[m.ID]
+	switch {
+	case known && (before.Reason == 0 || m.Reason != 0 && m.Reason <= before.Reason):
+		return false
+	case !known && len(r.members) >= MaxMembers:
+		r.partial = true
+		return false
+	case r.members == nil:
+		r.members = map[pki.ID]Member{}
+	}
+	r.members[m.ID] = m
+	return !known
+}
+
+func (r *roster) reached(id pki.ID) bool {
+	m, ok := r.members[id]
+	return ok && m.Reason == 0
+}
+
+// absorb takes over the coverage of a peer's response.
+func (r *roster) absorb(c Coverage) {
+	r.partial = r.partial || c == Partial
+	r.opaque = r.opaque || c == Unknown
+}
+
+// coverage says whether the list accounts for everything, regardless of what it says.
+func (r *roster) coverage() Coverage {
+	switch {
+	case r.partial:
+		return Partial
+	case r.opaque:
+		return Unknown
+	}
+	return Complete
+}
+
+// split returns the reached and the missed members, each sorted by name.
+func (r *roster) split() (reached, missed []Member) {
+	reached = make([]Member, 0, len(r.members))
+	for _, m := range r.members {
+		switch {
+		case m.Reason == 0:
+			reached = append(reached, m)
+		case m.Reason == Lost && r.opaque: // older relays do not list the nodes that had no answer
+		default:
+			missed = append(missed, m)
+		}
+	}
+	byName := func(a, b Member) int { return cmp.Or(cmp.Compare(a.Name, b.Name), a.ID.Compare(b.ID)) }
+	slices.SortFunc(reached, byName)
+	slices.SortFunc(missed, byName)
+	return reached, missed
+}

@@ -1,0 +1,68 @@
+package fanout
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"strings"
+	"time"
+)
+
+// A Handler receives a query's payload and returns this node's answer. Handlers are called
+// concurrently.
+//
+// A handler must return promptly once ctx is done, which happens when the query's budget expires. A
+// late result is discarded, and the query counts toward [MaxRunning] until the handler returns.
+type Handler func(ctx context.Context, question []byte) ([]byte, error)
+
+// panicText is all that other nodes learn about a handler that panicked.
+const panicText = "internal error"
+
+// answer starts the local handler and returns a channel that receives its answer.
+func (w *work) answer() <-chan Answer {
+	carrier, answered := w.engine.cfg.Carrier, make(chan Answer, 1)
+	a := Answer{ID: w.engine.cfg.ID, Name: carrier.Name(), Hops: w.req.Hops, Unknown: w.handler == nil}
+	if w.req.Links {
+		a.Links = carrier.Links()
+		a.Links = a.Links[:min(len(a.Links), MaxLinks)]
+	}
+	if w.handler == nil {
+		answered <- a
+		return answered
+	}
+	a.Error = panicText // remains if the handler exits its goroutine
+	w.parts.Add(1)
+	go func() {
+		defer func() {
+			a.Elapsed = min(time.Since(w.began), MaxBudget)
+			w.end()
+			answered <- a
+		}()
+		a.Body, a.Error = w.handle()
+	}()
+	return answered
+}
+
+// handle runs the handler and returns its answer or the text of its error. It copies the payload,
+// which is also sent to peers, and the answer, which the handler may reuse.
+func (w *work) handle() (body []byte, fault string) {
+	var panicked error
+	defer func() {
+		if panicked != nil {
+			body, fault = nil, panicText
+		}
+	}()
+	defer w.engine.panics.Catch("query "+w.name, &panicked)
+	answer, err := w.handler(w.ctx, bytes.Clone(w.question))
+	most, _ := w.req.bounds()
+	switch {
+	case err != nil:
+		text := err.Error()
+		return nil, cmp.Or(strings.ToValidUTF8(text[:min(len(text), MaxError)], ""), "handler returned an empty error")
+	case len(answer) > MaxAnswer:
+		return nil, "answer exceeds the size limit"
+	case len(answer) > most:
+		return nil, "answer is too large to return through a node that runs an older g2g version"
+	}
+	return bytes.Clone(answer), ""
+}

@@ -1,0 +1,91 @@
+package fanout
+
+import (
+	"context"
+	"time"
+
+	"github.com/g2g-net/g2g/pki"
+)
+
+// seenAfter is how long a query's ID is kept after its budget, while copies may still be in flight.
+const seenAfter = time.Second
+
+// load is the number of running queries and the bytes that they have reserved.
+type load struct{ running, held int }
+
+// begin admits a request from a peer or from the local node. It returns nil for a duplicate, and
+// [ErrBusy] if too many queries are running.
+func (e *Engine) begin(ctx context.Context, from pki.ID, r Request, began time.Time) (*work, error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.seen.sweep(time.Now())
+	if e.seen.knows(r.ID) {
+		return nil, nil
+	}
+	local := from == e.cfg.ID
+	if e.all.running >= MaxRunning || !local && e.by[from].running >= MaxRunningPeer {
+		return nil, ErrBusy
+	}
+	w := &work{engine: e, from: from, local: local, req: r, began: began, until: began.Add(r.Budget)}
+	e.seen.add(r.ID, w.until.Add(seenAfter))
+	if name, question, ok := r.asked(e.cfg.Tagged); ok {
+		w.name, w.question, w.handler = name, question, e.handlers[name]
+	}
+	w.ctx, w.cancel = context.WithDeadline(ctx, w.until)
+	w.parts.Store(1)
+	w.req.hold = w.hold
+	e.add(from, load{running: 1})
+	return w, nil
+}
+
+// add changes the load that is attributed to a sender. The caller holds the lock.
+func (e *Engine) add(from pki.ID, l load) {
+	sum := func(a load) load { return load{a.running + l.running, a.held + l.held} }
+	e.all, e.by[from] = sum(e.all), sum(e.by[from])
+	if e.by[from] == (load{}) {
+		delete(e.by, from)
+	}
+}
+
+// end is called when run or the handler has ended. The last call frees the query's slot.
+func (w *work) end() {
+	if w.parts.Add(-1) > 0 {
+		return
+	}
+	w.cancel()
+	w.engine.mu.Lock()
+	defer w.engine.mu.Unlock()
+	w.engine.add(w.from, load{running: -1})
+	w.engine.seen.finish(w.req.ID, w.from)
+}
+
+// hold reserves memory for answers, and reports whether enough was available.
+func (w *work) hold(bytes int) bool {
+	e := w.engine
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	most := MaxHeldPeer
+	if w.local {
+		most = MaxHeld
+	}
+	if e.all.held+bytes > MaxHeld || e.by[w.from].held+bytes > most {
+		return false
+	}
+	w.held += bytes
+	e.add(w.from, load{held: bytes})
+	return true
+}
+
+// release returns part of the reserved memory.
+func (w *work) release(bytes int) {
+	if bytes == 0 {
+		return
+	}
+	w.engine.mu.Lock()
+	defer w.engine.mu.Unlock()
+	w.held -= bytes
+	w.engine.add(w.from, load{held: -bytes})
+}
+
+// free returns all of the reserved memory. No call may be in flight.
+func (w *work) free() { w.release(w.held) }

@@ -1,0 +1,62 @@
+package fanout
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// A Result holds the answers to a query and says whether they are complete.
+type Result struct {
+	Answers []Answer // sorted by Hops, then by Elapsed; the local answer comes first
+	LeftOut int      // number of answers dropped because of size limits
+	Asked   int      // number of peers that this node queried directly
+	Seen    int      // number of queried peers that had already received the query
+	Failed  int      // number of queried peers that failed or timed out
+	Instead int      // number of peers queried as a fallback after a duplicate, failure or delay
+	Short   int      // number of peers skipped because their older version limits payloads to 4 KiB
+
+	Coverage Coverage // Complete, Partial or Unknown
+	Reached  []Member // members that processed the query, with or without a handler; sorted by name
+	Missed   []Member // members that did not, each with the reason; sorted by name
+}
+
+// err returns the error for a result that is incomplete because of overload, or that does not meet
+// Query.RequireAll. Waited says whether the query had to wait for the local node.
+func (r Result) err(requireAll, waited bool) error {
+	busy := func(m Member) bool { return m.Reason == Busy }
+	overloaded := r.Coverage == Partial && (waited || slices.ContainsFunc(r.Missed, busy))
+	failed := slices.IndexFunc(r.Answers, func(a Answer) bool { return a.Error != "" })
+	switch {
+	case overloaded && requireAll:
+		return fmt.Errorf("%w: %w: %s", ErrIncomplete, ErrBusy, r.gap())
+	case overloaded:
+		return fmt.Errorf("%w: %s", ErrBusy, r.gap())
+	case !requireAll:
+		return nil
+	case r.Coverage != Complete:
+		return fmt.Errorf("%w: %s", ErrIncomplete, r.gap())
+	case failed >= 0:
+		return fmt.Errorf("%w: the handler on %s failed: %q", ErrIncomplete, r.Answers[failed].Name, r.Answers[failed].Error)
+	}
+	return nil
+}
+
+// gap describes what a result that is not complete lacks.
+func (r Result) gap() string {
+	const maxNamed = 5
+	switch {
+	case len(r.Missed) > 0:
+		names := make([]string, 0, maxNamed+1)
+		for _, m := range r.Missed[:min(len(r.Missed), maxNamed)] {
+			names = append(names, fmt.Sprintf("%s (%s)", m.Name, m.Reason))
+		}
+		if more := len(r.Missed) - maxNamed; more > 0 {
+			names = append(names, fmt.Sprintf("and %d more", more))
+		}
+		return "missed " + strings.Join(names, ", ")
+	case r.Coverage == Partial:
+		return "part of the result exceeded a size limit"
+	}
+	return "cannot confirm that the query reached every member"
+}

@@ -1,0 +1,179 @@
+package fanout
+
+import (
+	"context"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/g2g-net/g2g/node/order"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// A Peer is a node to which a query can be forwarded. Peers come from the local node's query order.
+type Peer struct {
+	ID       pki.ID
+	Rank     int           // index of its latency group (0 is the farthest), or order.Unmeasured
+	Distance time.Duration // estimated RTT; zero if not measured
+	P99      time.Duration // 99th percentile RTT
+	Long     bool          // whether it accepts payloads larger than ShortQuestion
+
+	Name   string
+	Active bool   // whether the local node gossips with it directly
+	All    bool   // whether it supports Request.All
+	Skip   Reason // if not zero, why the local node must not query it
+}
+
+func (p Peer) member(why Reason) Member { return Member{ID: p.ID, Name: p.Name, Reason: why} }
+
+// A Neighborhood is what a node knows about the other members. It must not be modified.
+type Neighborhood struct {
+	Peers    []Peer // the live server-mode peers, starting with the query order
+	Whole    bool   // the network appears to be no larger than the node's view
+	Isolated bool   // the node knows that other members exist but has no link to any
+}
+
+// An Overlay is a [Carrier] that can send a query to every member. With any other Carrier, an
+// [Engine] samples the network, and its results have Unknown coverage.
+type Overlay interface {
+	// Neighborhood returns the node's current peers. It may block until ctx is done.
+	Neighborhood(ctx context.Context) (*Neighborhood, error)
+}
+
+// route sends the first requests.
+func (w *work) route() {
+	overlay, ok := w.engine.cfg.Carrier.(Overlay)
+	if !ok || !w.req.All && w.req.Name != findQuery {
+		w.sample()
+		return
+	}
+	near, err := overlay.Neighborhood(w.ctx)
+	if err != nil {
+		w.roster.partial = true
+		return
+	}
+	w.roster.opaque = w.local && near.Isolated
+	if w.local && w.req.All && near.Whole && len(near.Peers) <= MaxDirect {
+		w.askDirectly(near)
+	} else {
+		w.flood(near)
+	}
+}
+
+// askDirectly sends the query to every peer. The request lists these peers, so they forward it only
+// to neighbors that this node does not know or cannot reach.
+func (w *work) askDirectly(near *Neighborhood) {
+	w.req.Direct = append(make([]uint64, 0, 1+len(near.Peers)), w.engine.cfg.ID.Prefix())
+	for _, p := range near.Peers {
+		if p.Skip == 0 {
+			w.req.Direct = append(w.req.Direct, p.ID.Prefix())
+		}
+	}
+	slices.Sort(w.req.Direct)
+	for _, p := range near.Peers {
+		w.reach(p)
+	}
+}
+
+// flood sends the query to every active peer that does not get it from the originating node.
+func (w *work) flood(near *Neighborhood) {
+	if w.req.Name == findQuery && w.req.Hops == MaxHops {
+		return // the edge of the search
+	}
+	// In a small network, the first hop also checks the originating node's list against its own.
+	compare := near.Whole && w.req.Hops == 1 && len(w.req.Direct) > 0
+	for _, p := range near.Peers {
+		_, direct := slices.BinarySearch(w.req.Direct, p.ID.Prefix())
+		switch {
+		case direct || p.ID == w.from:
+		case p.Active:
+			w.reach(p)
+		case w.local && w.req.All:
+			w.note(p.member(max(p.Skip, NotRelayed)))
+			w.spare = append(w.spare, p)
+		case compare:
+			w.note(p.member(max(p.Skip, NotRelayed)))
+		}
+	}
+}
+
+// askMissed sends the query to the listed peers that the flood did not reach.
+func (w *work) askMissed() {
+	for _, p := range w.spare {
+		if !w.roster.reached(p.ID) && w.instead < MaxDirect && w.reach(p) {
+			w.instead++
+		}
+	}
+	w.spare = nil
+}
+
+// reach sends the query to p if possible, and otherwise records why not.
+func (w *work) reach(p Peer) (sent bool) {
+	switch {
+	case p.Skip != 0:
+		w.note(p.member(p.Skip))
+	case len(w.req.Question) > ShortQuestion && !p.Long:
+		w.short++
+		w.note(p.member(TooLarge))
+	case w.req.Hops == MaxHops || !w.send(p):
+		w.note(p.member(NotRelayed))
+	default:
+		return true
+	}
+	return false
+}
+
+// sample sends the query to the first Fanout peers of the rotated query order.
+func (w *work) sample() {
+	w.sampling, w.roster.opaque = true, true
+	if w.req.Hops == MaxHops {
+		return
+	}
+	for _, p := range w.engine.cfg.Carrier.Peers() {
+		switch {
+		case p.ID == w.from || p.ID == w.engine.cfg.ID:
+		case len(w.req.Question) > ShortQuestion && !p.Long:
+			w.short++
+		default:
+			w.spare = append(w.spare, p)
+		}
+	}
+	w.spare = w.engine.rotated(w.spare)
+	for range w.req.Fanout {
+		w.askNext()
+	}
+}
+
+// askNext sends a sampling query to the next peer that can answer in time. It reports false if
+// there is none, or if twice the fan-out has been tried.
+func (w *work) askNext() bool {
+	for len(w.spare) > 0 && w.asked < 2*w.req.Fanout {
+		p := w.spare[0]
+		w.spare = w.spare[1:]
+		if w.send(p) {
+			return true
+		}
+	}
+	return false
+}
+
+// fallBack makes a sampling query try another peer.
+func (w *work) fallBack() {
+	if w.sampling && w.ctx.Err() == nil && w.askNext() {
+		w.instead++
+	}
+}
+
+// rotate returns the order starting at a random pair of latency groups, so that nodes that ask only
+// a few peers still use every group.
+func rotate(peers []Peer, random *rand.Rand) []Peer {
+	places := make([]order.Place[Peer], len(peers))
+	for i, p := range peers {
+		places[i] = order.Place[Peer]{Peer: p, Group: p.Rank}
+	}
+	out := make([]Peer, 0, len(peers))
+	for _, p := range order.Rotate(places, random) {
+		out = append(out, p.Peer)
+	}
+	return out
+}

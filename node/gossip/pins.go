@@ -1,0 +1,129 @@
+package gossip
+
+import (
+	"slices"
+	"time"
+
+	"github.com/g2g-net/g2g/node/liveness"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+const (
+	// MaxPinned limits the peers that a full view keeps because they are in use.
+	MaxPinned = 128
+
+	// PinLife is how long a peer stays pinned after the last call to [Machine.Pin].
+	PinLife = 2 * time.Minute
+
+	// pinProbe is the interval between probes of a pinned peer. Gossip alone takes minutes to
+	// reveal the failure of a peer that is not active.
+	pinProbe = 10 * time.Second
+
+	// crowdedFor is how long a network counts as larger than the view after the last sign of that.
+	crowdedFor = time.Minute
+)
+
+// A pin keeps a peer in the view.
+type pin struct {
+	id     pki.ID
+	until  time.Time
+	probed time.Time
+}
+
+// Whole reports whether the view appears to hold every server-mode member: neither it nor the view
+// of an exchange partner has been full recently.
+func (m *Machine) Whole(now time.Time) bool {
+	return !m.view.Full() && (m.crowded.IsZero() || now.Sub(m.crowded) >= crowdedFor)
+}
+
+// Stranded reports whether the node has no active peer, although it knows of a member that it has
+// not seen fail or leave.
+func (m *Machine) Stranded() bool {
+	return len(m.active.ids) == 0 && slices.ContainsFunc(m.reserve.entries, func(a Address) bool {
+		e := m.view.Get(a.ID)
+		return e == nil || !e.State.Fallen()
+	})
+}
+
+// Pin adds a server-mode member to the view, even if the view is full, and keeps it there for
+// [PinLife]. It probes the member unless that has responded recently. If too many are pinned, the
+// one that was used least recently is released.
+func (m *Machine) Pin(now time.Time, c *view.Contact) {
+	if c.Mode != pki.Server || c.Left || c.ID == m.id || m.left || m.cut(now, c.Chain) != nil {
+		return
+	}
+	m.takeRevocations(now, c.ID, c)
+	if verdict := m.view.Judge(now, c); verdict == view.Newer || verdict == view.Full && m.makePlace(now, c) {
+		m.take(now, c).Instead = true // it is no news to the rest of the network
+	}
+	e := m.view.Get(c.ID)
+	if e == nil {
+		return
+	}
+	p := pin{id: c.ID}
+	if i := slices.IndexFunc(m.pins, func(p pin) bool { return p.id == c.ID }); i >= 0 {
+		p = m.pins[i]
+		m.pins = slices.Delete(m.pins, i, i+1)
+	} else if len(m.pins) == MaxPinned {
+		m.unpin(m.pins[0].id)
+		m.pins = slices.Delete(m.pins, 0, 1)
+	}
+	e.Pinned, p.until = true, now.Add(PinLife)
+	if !m.Responsive(now, c.ID) && now.Sub(p.probed) >= askSpacing {
+		p.probed = now
+		m.sendProbe(now, e)
+	}
+	m.pins = append(m.pins, p)
+}
+
+func (m *Machine) unpin(id pki.ID) {
+	if e := m.view.Get(id); e != nil {
+		e.Pinned = false
+	}
+}
+
+// tendPins releases the expired pins and probes the other pinned peers in turn.
+func (m *Machine) tendPins(now time.Time) {
+	for len(m.pins) > 0 && !now.Before(m.pins[0].until) {
+		m.unpin(m.pins[0].id)
+		m.pins = m.pins[1:]
+	}
+	for i := range m.pins {
+		p := &m.pins[i]
+		e := m.view.Get(p.id)
+		if e != nil && !e.Active && !e.State.Fallen() && now.Sub(latest(p.probed, earliest(e.Direct.Met, e.Direct.Answered))) >= pinProbe {
+			p.probed = now
+			m.sendProbe(now, e)
+		}
+	}
+}
+
+// Responsive reports whether a peer is alive and has recently responded to this node.
+func (m *Machine) Responsive(now time.Time, id pki.ID) bool {
+	e := m.view.Get(id)
+	return e != nil && e.State == view.Alive && !e.Unreachable && (e.Active || now.Sub(e.Direct.Answered) < 2*pinProbe)
+}
+
+// Probing reports whether a probe of the peer is in flight.
+func (m *Machine) Probing(id pki.ID) bool {
+	for _, c := range m.calls.open { // the order does not matter
+		if _, probe := c.req.(ProbeRequest); probe && c.to == id {
+			return true
+		}
+	}
+	return false
+}
+
+// Doubt probes a peer that did not respond to a query, so that a failure is detected soon and later
+// queries no longer wait for it.
+func (m *Machine) Doubt(now time.Time, id pki.ID) {
+	e := m.view.Get(id)
+	if !liveness.Judgeable(e) || m.left || e.Unreachable || m.judge.Suspects(id) {
+		return
+	}
+	if a := m.attempt(id); now.Sub(a.doubted) >= pinProbe {
+		a.doubted = now
+		m.sendProbe(now, e)
+	}
+}

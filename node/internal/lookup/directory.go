@@ -1,0 +1,175 @@
+// Package lookup finds members beyond a node's view.
+//
+// A [Directory] answers the lookups of other nodes from the local view. A [Finder] starts lookups.
+// It either searches wider and wider rings of active peers until one match is found, or lists the
+// matches of the whole network. See docs/design.md for the reasons and docs/protocol.md for the
+// messages.
+package lookup
+
+import (
+	"context"
+	"math/rand/v2"
+	"slices"
+	"strings"
+
+	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/internal/overlay"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/node/wire"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// MaxProviders is how many matches a node returns for a search, and how many providers of a service
+// it keeps in its view.
+const MaxProviders = 8
+
+// A Directory implements [fanout.Directory]. It is safe for concurrent use.
+type Directory struct {
+	peers    *overlay.Cache
+	verify   func(pki.Envelope) (*view.Contact, error)
+	throttle *throttle
+}
+
+// NewDirectory returns the directory of a node. Verify must validate a signed member record.
+func NewDirectory(peers *overlay.Cache, verify func(pki.Envelope) (*view.Contact, error)) *Directory {
+	return &Directory{peers: peers, verify: verify, throttle: newThrottle()}
+}
+
+// Find returns the signed records of up to MaxProviders live server-mode members that match.
+func (d *Directory) Find(ctx context.Context, question []byte, hops int) (fanout.Records, error) {
+	l, s, err := d.open(ctx, question)
+	if err != nil {
+		return fanout.Records{}, err
+	}
+	l.Signed = true
+	records := fanout.Records{Rank: func(a fanout.Answer) (uint64, bool) {
+		r, ok := d.read(l, a)
+		if !ok || r.Mode != pki.Server || r.Left {
+			return 0, false
+		}
+		return r.Sequence, true
+	}}
+	found := candidates(s, l)
+	if s.Self.Mode == pki.Server && !s.Self.Left && matches(l, s.Self.Contact) {
+		found = slices.Insert(found, 0, s.Self)
+	}
+	for _, e := range found[:min(len(found), MaxProviders)] {
+		records.Answers = append(records.Answers, answer(recordOf(e, e.ID == s.Self.ID), true))
+	}
+	records.Throttled = len(found) == 0 && hops > 0 && !d.throttle.allow(key(l), hops)
+	return records, nil
+}
+
+// candidates returns the live server-mode peers that match: pinned ones first, the others shuffled.
+func candidates(s *overlay.Snapshot, l wire.Lookup) []overlay.Entry {
+	var pinned, others []overlay.Entry
+	for _, e := range s.Entries {
+		switch {
+		case e.State != view.Alive || e.Unreachable || e.Mode != pki.Server || !matches(l, e.Contact):
+		case e.Pinned:
+			pinned = append(pinned, e)
+		default:
+			others = append(others, e)
+		}
+	}
+	rand.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
+	return append(pinned, others...)
+}
+
+// List returns the records of this node and of the peers that cannot answer for themselves.
+func (d *Directory) List(ctx context.Context, question []byte) (fanout.Records, error) {
+	l, s, err := d.open(ctx, question)
+	if err != nil {
+		return fanout.Records{}, err
+	}
+	records := fanout.Records{Rank: func(a fanout.Answer) (uint64, bool) {
+		r, ok := d.read(l, a)
+		if !ok {
+			return 0, false
+		}
+		return rank(r), true
+	}}
+	if matches(l, s.Self.Contact) {
+		records.Answers = append(records.Answers, answer(recordOf(s.Self, true), l.Signed))
+	}
+	for _, e := range s.Entries {
+		answers := e.State == view.Alive && !e.Unreachable && e.Mode == pki.Server &&
+			e.Features&view.FeatureCompleteQueries != 0
+		if !answers && e.State != view.Unheard && matches(l, e.Contact) {
+			records.Answers = append(records.Answers, answer(recordOf(e, false), l.Signed))
+		}
+	}
+	return records, nil
+}
+
+func (d *Directory) open(ctx context.Context, question []byte) (wire.Lookup, *overlay.Snapshot, error) {
+	l, err := wire.ParseLookup(question)
+	if err != nil {
+		return l, nil, err
+	}
+	s, err := d.peers.Get(ctx)
+	return l, s, err
+}
+
+// read validates an answer and checks that it matches the lookup. Every relay does this, so that a
+// forged answer cannot displace a true one or end a search.
+func (d *Directory) read(l wire.Lookup, a fanout.Answer) (wire.Record, bool) {
+	verify := d.verify
+	if !l.Signed {
+		verify = nil
+	}
+	r, err := wire.ParseRecord(a.ID, a.Name, a.Body, verify)
+	return r, err == nil && matches(l, r.Contact)
+}
+
+func matches(l wire.Lookup, c *view.Contact) bool {
+	if l.Peer != "" && c.Name != l.Peer && !hasPrefix(c.ID, l.Peer) {
+		return false
+	}
+	if l.Service != "" && !slices.Contains(c.Serves, l.Service) {
+		return false
+	}
+	if slices.ContainsFunc(l.Tags, func(tag string) bool { return !slices.Contains(c.Tags, tag) }) {
+		return false
+	}
+	if !l.Ancestor.IsZero() {
+		if _, ok := c.Chain.Place(l.Ancestor); !ok {
+			return false
+		}
+	}
+	if !l.Token.IsZero() {
+		if _, ok := c.Chain.PlaceOfToken(l.Token); !ok {
+			return false
+		}
+	}
+	return !slices.ContainsFunc(l.Known, func(v wire.Version) bool {
+		return v.Node == c.ID.Prefix() && v.Sequence >= c.Sequence
+	})
+}
+
+// hasPrefix is id.HasPrefix, but does not format the ID if text is a name.
+func hasPrefix(id pki.ID, text string) bool { return strings.Contains(text, "_") && id.HasPrefix(text) }
+
+func recordOf(e overlay.Entry, own bool) wire.Record {
+	return wire.Record{Contact: e.Contact, State: e.State, Stalled: e.Stalled, Age: e.Age, Own: own, Depth: e.Chain.Depth()}
+}
+
+func answer(r wire.Record, signed bool) fanout.Answer {
+	return fanout.Answer{ID: r.ID, Name: r.Name, Body: wire.EncodeRecord(r, signed)}
+}
+
+// rank orders reports about one member. The member's own report ranks highest, followed by the
+// newest member record. Of equal records, the worse state wins, because a live server would have
+// answered for itself. The exception is a client, which is dead to every server that it has left.
+func rank(r wire.Record) uint64 {
+	const stateBits, own = 3, 1 << 63
+	state := r.State
+	if r.Mode == pki.Client && state <= view.Dead {
+		state = view.Dead - state
+	}
+	rank := min(r.Sequence, own>>stateBits-1)<<stateBits | uint64(state)
+	if r.Own {
+		rank |= own
+	}
+	return rank
+}

@@ -1,0 +1,211 @@
+package lookup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/overlay"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/node/wire"
+)
+
+// Limits on the searches that a node starts.
+const (
+	SearchRate  = 10 // per second
+	SearchBurst = 32
+	MaxTargets  = 256 // that are being searched for or have a cached result
+
+	// A search that found nothing is not repeated for firstPause. The pause doubles with each
+	// further one, up to MissPause, or up to refreshPause if some providers are known.
+	firstPause   = time.Second
+	MissPause    = 15 * time.Second
+	refreshPause = 10 * time.Minute
+
+	// pinRefresh is how often the providers of a service in use are pinned again.
+	pinRefresh = gossip.PinLife / 4
+)
+
+// Errors of a search that did not find a member that responds.
+var (
+	ErrNotFound     = errors.New("no member matches")
+	ErrInconclusive = errors.New("part of the network could not be searched")
+	ErrUnresponsive = errors.New("it does not respond to this node")
+	ErrBusy         = errors.New("too many lookups are in progress")
+)
+
+// A Finder looks up members for one node. It is safe for concurrent use.
+type Finder struct {
+	directory *Directory
+	engine    *fanout.Engine
+	loop      overlay.Loop
+	starts    *rate.Limiter
+
+	mu      sync.Mutex
+	targets map[string]*target
+}
+
+// A target is the state that all searches for the same thing share.
+type target struct {
+	done  chan struct{} // closed when the running search ends; nil if there is none
+	err   error         // why the last search failed
+	had   int           // how many matches the node had then
+	pause time.Duration
+	next  time.Time // no new search before this, unless a match is lost
+}
+
+// NewFinder returns a finder that sends its lookups through engine.
+func NewFinder(d *Directory, engine *fanout.Engine, loop overlay.Loop) *Finder {
+	return &Finder{
+		directory: d, engine: engine, loop: loop,
+		starts: rate.NewLimiter(SearchRate, SearchBurst), targets: map[string]*target{},
+	}
+}
+
+// Find returns server-mode members that match l and respond, and pins them in the view. It searches
+// the network only if the view has none. A failed search is cached, and concurrent calls share one.
+func (f *Finder) Find(ctx context.Context, l wire.Lookup) ([]*view.Contact, error) {
+	var failed error
+	for {
+		// Look at the view even after a failed search, because gossip may have brought a match.
+		found, err := f.listed(ctx, l)
+		if len(found) > 0 {
+			return found, nil
+		}
+		if err = cmp.Or(failed, err); err != nil {
+			return nil, err
+		}
+		_, failed = f.extend(ctx, l, 0)
+	}
+}
+
+// Maintain keeps up to MaxProviders matches of l in the view until ctx is done. It calls ready as
+// soon as there is one, or when it is clear that there is none. Changed must return a channel that
+// is closed when the node's peers next change.
+func (f *Finder) Maintain(ctx context.Context, l wire.Lookup, changed func() <-chan struct{}, ready func()) {
+	for ctx.Err() == nil {
+		change, wait := changed(), pinRefresh
+		if s, err := f.directory.peers.Get(ctx); err == nil && !s.Whole {
+			found, _ := f.listed(ctx, l) // an error means that the node has stopped or ctx is done
+			if len(found) > 0 {
+				ready()
+			}
+			if len(found) < MaxProviders {
+				next, _ := f.extend(ctx, l, len(found)) // the pause covers any error
+				wait = min(wait, time.Until(next))
+			}
+		}
+		ready()
+		timer := time.NewTimer(wait)
+		select {
+		case <-change:
+		case <-timer.C:
+		case <-ctx.Done():
+		}
+		timer.Stop()
+	}
+}
+
+// listed pins up to MaxProviders matches in the view, and returns those that respond.
+func (f *Finder) listed(ctx context.Context, l wire.Lookup) ([]*view.Contact, error) {
+	s, err := f.directory.peers.Get(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var contacts []*view.Contact
+	for _, e := range candidates(s, l) {
+		if len(contacts) < MaxProviders {
+			contacts = append(contacts, e.Contact)
+		}
+	}
+	return f.confirm(ctx, contacts)
+}
+
+// extend searches for a match in addition to the given number that the node has, unless a search is
+// running or one ended recently. It returns the time from which another search is worthwhile. A nil
+// error means that the caller should look at the view again.
+func (f *Finder) extend(ctx context.Context, l wire.Lookup, have int) (next time.Time, err error) {
+	f.mu.Lock()
+	t := f.target(key(l))
+	switch {
+	case t == nil:
+		f.mu.Unlock()
+		return time.Now().Add(firstPause), ErrBusy
+	case t.done != nil:
+		done := t.done
+		f.mu.Unlock()
+		select {
+		case <-done:
+			return time.Now(), nil
+		case <-ctx.Done():
+			return time.Now(), ctx.Err()
+		}
+	case have >= t.had && time.Now().Before(t.next):
+		defer f.mu.Unlock()
+		return t.next, t.err
+	case have != t.had:
+		t.pause = 0
+	}
+	t.done = make(chan struct{})
+	first := t.pause == 0
+	f.mu.Unlock()
+
+	err = f.search(ctx, l, have > 0, first)
+
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	close(t.done)
+	if t.done = nil; ctx.Err() != nil {
+		return time.Now(), ctx.Err()
+	}
+	t.record(err, have)
+	return t.next, err
+}
+
+// record caches the outcome of a search that started when the node had the given number of matches.
+func (t *target) record(err error, have int) {
+	t.err, t.had = err, have
+	if err == nil {
+		t.pause, t.next = 0, time.Now()
+		return
+	}
+	limit := MissPause
+	if have > 0 {
+		limit = refreshPause
+	}
+	t.pause = min(max(firstPause, 2*t.pause), limit)
+	t.next = time.Now().Add(t.pause - rand.N(t.pause/4))
+}
+
+// target returns the state for a key, or nil if there is no room for it. The caller holds the lock.
+func (f *Finder) target(key string) *target {
+	t := f.targets[key]
+	if t != nil {
+		if t.done == nil && time.Since(t.next) > refreshPause {
+			t.pause = 0 // nobody has asked for a long time
+		}
+		return t
+	}
+	if len(f.targets) >= MaxTargets {
+		maps.DeleteFunc(f.targets, func(_ string, t *target) bool { return t.done == nil })
+	}
+	if len(f.targets) >= MaxTargets {
+		return nil
+	}
+	t = &target{}
+	f.targets[key] = t
+	return t
+}
+
+func unresponsive(c *view.Contact) error {
+	return fmt.Errorf("found %s (%s) at %v, but %w", c.Name, c.ID.Short(), c.Addresses, ErrUnresponsive)
+}

@@ -1,0 +1,82 @@
+package lookup
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/internal/overlay"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/node/wire"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// largeListBudget replaces the default budget of a query in a network larger than the view.
+const largeListBudget = 5 * time.Second
+
+// A Listing holds the members of the whole network that match a lookup.
+type Listing struct {
+	Records  []wire.Record // sorted by name, then by ID; without the local node
+	Coverage fanout.Coverage
+	Reached  int
+	Missed   []fanout.Member
+
+	// Exhaustive is true if the coverage is complete, or if the view holds the whole network and so
+	// makes up for the members that did not answer.
+	Exhaustive bool
+}
+
+// List asks every member for the records that match l, and adds the matches in the local view.
+func (f *Finder) List(ctx context.Context, l wire.Lookup) (Listing, error) {
+	question, err := wire.EncodeLookup(l)
+	if err != nil {
+		return Listing{}, fmt.Errorf("%w: %w", fanout.ErrQuery, err)
+	}
+	s, err := f.directory.peers.Get(ctx)
+	if err != nil {
+		return Listing{}, err
+	}
+	budget := largeListBudget
+	if s.Whole {
+		budget = fanout.DefaultBudget
+	}
+	result, err := f.engine.List(ctx, question, budget)
+	if err != nil && (len(result.Reached) == 0 || ctx.Err() != nil) {
+		return Listing{}, err
+	}
+	records := map[pki.ID]wire.Record{}
+	for _, a := range result.Answers {
+		if r, ok := f.directory.read(l, a); ok && r.ID != s.Self.ID {
+			records[r.ID] = r
+		}
+	}
+	for _, e := range s.Entries {
+		if e.State == view.Unheard || !matches(l, e.Contact) {
+			continue
+		}
+		local := recordOf(e, false)
+		if reported, ok := records[e.ID]; !ok || rank(local) > rank(reported) {
+			records[e.ID] = local
+		}
+	}
+	return Listing{
+		Records: slices.SortedFunc(maps.Values(records), func(a, b wire.Record) int {
+			return cmp.Or(cmp.Compare(a.Name, b.Name), a.ID.Compare(b.ID))
+		}),
+		Coverage: result.Coverage, Reached: len(result.Reached), Missed: result.Missed,
+		Exhaustive: exhaustive(s, result),
+	}, nil
+}
+
+func exhaustive(s *overlay.Snapshot, result fanout.Result) bool {
+	unlisted := func(m fanout.Member) bool {
+		_, ok := s.Get(m.ID)
+		return !ok && m.ID != s.Self.ID
+	}
+	return result.Coverage == fanout.Complete || s.Whole && !s.Isolated && result.LeftOut == 0 &&
+		!slices.ContainsFunc(result.Reached, unlisted) && !slices.ContainsFunc(result.Missed, unlisted)
+}

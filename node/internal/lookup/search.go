@@ -1,0 +1,167 @@
+package lookup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/node/wire"
+)
+
+// rings are the radius and the budget of each step of a search.
+var rings = []struct {
+	radius int
+	budget time.Duration
+}{
+	{1, 400 * time.Millisecond}, {2, 700 * time.Millisecond}, {3, time.Second}, {fanout.MaxHops, 3 * time.Second},
+}
+
+const (
+	// A first search that relays throttled is repeated after retryPause, which doubles, for
+	// retryTime. They throttle when many nodes search at once, and those that succeed can answer the
+	// others.
+	retryPause = 100 * time.Millisecond
+	retryTime  = 3 * time.Second
+
+	// A node that has some providers does not flood for more if another node did within quietTime.
+	quietTime = 30 * time.Second
+
+	// maxStale is how often a search continues after it has found only members that do not respond.
+	maxStale = 3
+
+	confirmTime = 1200 * time.Millisecond // longer than the timeout of a first probe
+	confirmPoll = 10 * time.Millisecond
+)
+
+// search looks for a match that is not in the view yet, and pins it. With optional set, the node
+// can do without one.
+func (f *Finder) search(ctx context.Context, l wire.Lookup, optional, retry bool) error {
+	if f.starts.Wait(ctx) != nil {
+		return ErrBusy
+	}
+	began := time.Now()
+	for pause := retryPause; ; pause *= 2 {
+		err := f.widen(ctx, l, optional)
+		if optional || !retry || !errors.Is(err, errThrottled) || time.Since(began)+pause > retryTime {
+			return err
+		}
+		if !sleep(ctx, pause/2+rand.N(pause)) {
+			return ctx.Err()
+		}
+	}
+}
+
+// errThrottled is a search that a relay throttled or that missed a node.
+var errThrottled = fmt.Errorf("%w; try again", ErrInconclusive)
+
+// widen searches one ring after another.
+func (f *Finder) widen(ctx context.Context, l wire.Lookup, optional bool) error {
+	s, err := f.directory.peers.Get(ctx)
+	if err != nil {
+		return err
+	}
+	l.Signed, l.Known = true, nil
+	known := []*view.Contact{s.Self.Contact}
+	for _, e := range s.Entries {
+		known = append(known, e.Contact)
+	}
+	known = slices.DeleteFunc(known, func(c *view.Contact) bool { return !matches(l, c) })
+	var stale []*view.Contact // the last member of each answer that did not respond
+	var coverage fanout.Coverage
+	for i := 0; i < len(rings) && len(stale) <= maxStale; {
+		if optional && i > 0 && f.directory.throttle.flooded(key(l), quietTime) {
+			break
+		}
+		var found []*view.Contact
+		if found, coverage, err = f.ask(ctx, l, known, i); err != nil {
+			return err
+		}
+		if len(found) == 0 {
+			i++
+			continue
+		}
+		if live, err := f.confirm(ctx, found); len(live) > 0 || err != nil {
+			return err
+		}
+		known, stale = append(known, found...), append(stale, found[0])
+	}
+	switch {
+	case len(stale) > 0:
+		return unresponsive(stale[len(stale)-1])
+	case coverage == fanout.Partial:
+		return errThrottled
+	case coverage == fanout.Unknown:
+		return fmt.Errorf("%w because this node is isolated or some members run an older version", ErrInconclusive)
+	}
+	return ErrNotFound
+}
+
+// ask searches one ring for matches other than the known ones.
+func (f *Finder) ask(ctx context.Context, l wire.Lookup, known []*view.Contact, ring int) ([]*view.Contact, fanout.Coverage, error) {
+	for _, c := range known[max(0, len(known)-wire.MaxKnown):] {
+		l.Known = append(l.Known, wire.Version{Node: c.ID.Prefix(), Sequence: c.Sequence})
+	}
+	question, err := wire.EncodeLookup(l)
+	if err != nil {
+		return nil, 0, ErrNotFound // no member can have an invalid name, service or tag
+	}
+	result, err := f.engine.Find(ctx, question, rings[ring].radius, rings[ring].budget)
+	if errors.Is(err, fanout.ErrBusy) {
+		return nil, 0, ErrBusy
+	}
+	var found []*view.Contact
+	for _, a := range result.Answers {
+		if r, ok := f.directory.read(l, a); ok {
+			found = append(found, r.Contact)
+		}
+	}
+	rand.Shuffle(len(found), func(i, j int) { found[i], found[j] = found[j], found[i] })
+	return found[:min(len(found), MaxProviders)], result.Coverage, err
+}
+
+// confirm pins the members, waits for their probes, and returns those that respond. Views can list
+// a member for minutes after it has stopped.
+func (f *Finder) confirm(ctx context.Context, contacts []*view.Contact) (live []*view.Contact, err error) {
+	began := time.Now()
+	for pinned, pending := false, len(contacts) > 0; pending; pinned = true {
+		live, pending = nil, false
+		err := f.loop(ctx, func(now time.Time, m *gossip.Machine) {
+			for _, c := range contacts {
+				if !pinned {
+					m.Pin(now, c)
+				}
+				if m.Responsive(now, c.ID) {
+					live = append(live, c)
+				} else {
+					pending = pending || m.Probing(c.ID)
+				}
+			}
+		})
+		if err != nil {
+			return nil, err
+		}
+		pending = pending && len(live) == 0 && time.Since(began) < confirmTime
+		if pending && !sleep(ctx, confirmPoll) {
+			return nil, ctx.Err()
+		}
+	}
+	return live, nil
+}
+
+// sleep reports false if ctx is done before d has passed.
+func sleep(ctx context.Context, d time.Duration) bool {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}

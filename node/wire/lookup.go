@@ -1,0 +1,175 @@
+package wire
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/gossippb"
+)
+
+const (
+	// MaxKnown limits the member records that a lookup excludes. With this many, a request still
+	// fits into the 4 KiB that the oldest nodes relay.
+	MaxKnown = 128
+
+	maxPeerText  = 128
+	maxRecordAge = 365 * 24 * time.Hour
+)
+
+// A Lookup is the payload of a query that looks up members. A member must match every field that is
+// set.
+type Lookup struct {
+	Peer     string // a name, an ID or an ID prefix
+	Service  string
+	Tags     []string // key=value, sorted by key
+	Ancestor pki.ID   // the member itself or a node in its admission chain
+	Token    pki.TokenID
+	Known    []Version // only newer records of these members match
+	Signed   bool      // records must be signed
+}
+
+// A Version identifies a member record.
+type Version struct {
+	Node     uint64 // prefix of the member's ID
+	Sequence uint64
+}
+
+// Check returns an error if a field is malformed or too large.
+func (l Lookup) Check() error {
+	switch {
+	case len(l.Peer) > maxPeerText:
+		return fmt.Errorf("peer name or ID is too long: %d bytes (limit %d)", len(l.Peer), maxPeerText)
+	case len(l.Known) > MaxKnown:
+		return fmt.Errorf("too many known members: %d (limit %d)", len(l.Known), MaxKnown)
+	case l.Service != "" && pki.CheckServiceName(l.Service) != nil:
+		return pki.CheckServiceName(l.Service)
+	}
+	return pki.CheckTags(l.Tags)
+}
+
+// EncodeLookup returns the payload for l. It fails if l is invalid.
+func EncodeLookup(l Lookup) ([]byte, error) {
+	if err := l.Check(); err != nil {
+		return nil, err
+	}
+	pb := &gossippb.LookupRequest{Peer: l.Peer, Service: l.Service, Tags: l.Tags, Signed: l.Signed}
+	if !l.Ancestor.IsZero() {
+		pb.Through = l.Ancestor[:]
+	} else if !l.Token.IsZero() {
+		pb.Through = l.Token[:]
+	}
+	for _, v := range l.Known {
+		pb.Known = append(pb.Known, &gossippb.RecordVersion{Node: v.Node, Sequence: v.Sequence})
+	}
+	return proto.Marshal(pb)
+}
+
+// ParseLookup validates the payload of a lookup.
+func ParseLookup(payload []byte) (Lookup, error) {
+	var pb gossippb.LookupRequest
+	if proto.Unmarshal(payload, &pb) != nil {
+		return Lookup{}, errors.New("read lookup: malformed protobuf payload")
+	}
+	l := Lookup{Peer: pb.GetPeer(), Service: pb.GetService(), Tags: pb.GetTags(), Signed: pb.GetSigned()}
+	switch through := pb.GetThrough(); len(through) {
+	case 0:
+	case len(l.Ancestor):
+		l.Ancestor = pki.ID(through)
+	case len(l.Token):
+		l.Token = pki.TokenID(through)
+	default:
+		return Lookup{}, fmt.Errorf("read lookup: a node or token ID cannot be %d bytes long", len(through))
+	}
+	for _, v := range pb.GetKnown() {
+		l.Known = append(l.Known, Version{v.GetNode(), v.GetSequence()})
+	}
+	if err := l.Check(); err != nil {
+		return Lookup{}, fmt.Errorf("read lookup: %w", err)
+	}
+	return l, nil
+}
+
+// A Record is what one node knows about a member.
+type Record struct {
+	// Contact is the member record. Unless the lookup asked for signed records, it is unverified
+	// and has only the ID, name, mode, sequence, addresses, gRPC services and tags.
+	*view.Contact
+
+	State   view.State
+	Stalled bool          // a dead member still responded
+	Age     time.Duration // of the latest heartbeat
+	Own     bool          // the member itself reported this
+	Depth   int           // length of the admission chain
+}
+
+// EncodeRecord returns the body of an answer to a lookup.
+func EncodeRecord(r Record, signed bool) []byte {
+	pb := &gossippb.LookupRecord{
+		State: uint32(r.State), Stalled: r.Stalled, Own: r.Own,
+		AgeMs: uint64(max(0, r.Age.Milliseconds())), Depth: uint32(r.Depth), //nolint:gosec // at most pki.MaxDepth
+	}
+	if signed {
+		pb.Contact = Envelope(r.Sealed)
+	} else {
+		pb.Summary = &gossippb.Contact{
+			Mode: gossippb.Mode(r.Mode), Sequence: r.Sequence, Addresses: r.Addresses, Serves: r.Serves, Tags: r.Tags,
+		}
+	}
+	body, _ := proto.Marshal(pb) // fails only for invalid UTF-8, which no member record contains
+	return body
+}
+
+// ParseRecord validates the body of an answer about the member with the given ID and name. If
+// verify is not nil, the answer must carry that member's signed record.
+func ParseRecord(id pki.ID, name string, body []byte, verify func(pki.Envelope) (*view.Contact, error)) (Record, error) {
+	var pb gossippb.LookupRecord
+	if proto.Unmarshal(body, &pb) != nil {
+		return Record{}, errors.New("read lookup result: malformed protobuf payload")
+	}
+	if pb.GetState() < uint32(view.Alive) || pb.GetState() > uint32(view.Evicted) {
+		return Record{}, fmt.Errorf("read lookup result: unknown state %d", pb.GetState())
+	}
+	r := Record{
+		State: view.State(pb.GetState()), Stalled: pb.GetStalled(), Own: pb.GetOwn(), //nolint:gosec // checked above
+		Age:   time.Duration(min(pb.GetAgeMs(), uint64(maxRecordAge/time.Millisecond))) * time.Millisecond,
+		Depth: int(min(pb.GetDepth(), pki.MaxDepth)),
+	}
+	var err error
+	if verify == nil {
+		r.Contact, err = parseSummary(id, name, pb.GetSummary())
+	} else {
+		r.Contact, err = parseSigned(pb.GetContact(), verify)
+	}
+	if err == nil && r.ID != id {
+		err = errors.New("the member record belongs to another node")
+	}
+	if err != nil {
+		return Record{}, fmt.Errorf("read lookup result: %w", err)
+	}
+	return r, nil
+}
+
+func parseSigned(pb *gossippb.Envelope, verify func(pki.Envelope) (*view.Contact, error)) (*view.Contact, error) {
+	e, err := ParseEnvelope(pb)
+	if err != nil {
+		return nil, err
+	}
+	return verify(e)
+}
+
+func parseSummary(id pki.ID, name string, pb *gossippb.Contact) (*view.Contact, error) {
+	mode, err := parseMode(pb.GetMode())
+	if err != nil {
+		return nil, err
+	}
+	c := &view.Contact{
+		ID: id, Name: name, Mode: mode, Sequence: pb.GetSequence(),
+		Addresses: pb.GetAddresses(), Serves: pb.GetServes(), Tags: pb.GetTags(),
+	}
+	return c, checkDescription(c)
+}

@@ -1,0 +1,60 @@
+package wire
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/revocations"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/gossippb"
+)
+
+// Revocation verifies a member record that revokes certificates. The record may have expired,
+// because the revocation outlives it.
+func (g *Gate) Revocation(e pki.Envelope) (*view.Contact, error) {
+	c, known := g.contacts.get(e.Key)
+	var err error
+	if !known || !sameEnvelope(c.Sealed, e) {
+		c, err = g.open(e)
+	}
+	if err == nil {
+		err = checkMember(c)
+	}
+	if err == nil && c.MinEpoch == 0 {
+		err = errors.New("the member record revokes nothing")
+	}
+	if err != nil {
+		return nil, fmt.Errorf("certificate revocation: %w", err)
+	}
+	return c, nil
+}
+
+// revocations verifies a list of revocations. Like contactList, it skips the records that are
+// invalid only by the local clock or by the limits of a standing token.
+func (g *Gate) revocations(now time.Time, list []*gossippb.Envelope) (records []*view.Contact, err error) {
+	if len(list) > revocations.MaxBatch {
+		return nil, fmt.Errorf("too many certificate revocations: %d (maximum %d)", len(list), revocations.MaxBatch)
+	}
+	for _, pb := range list {
+		e, err := ParseEnvelope(pb)
+		if err != nil {
+			return nil, fmt.Errorf("certificate revocation: %w", err)
+		}
+		switch c, err := g.Revocation(e); {
+		case errors.Is(err, pki.ErrBeyondToken):
+		case err != nil:
+			return nil, err
+		case c.NotAfter <= now.Add(MaxContactLife).Unix():
+			records = append(records, c)
+		}
+	}
+	return records, nil
+}
+
+func revocationsRequest(pb *gossippb.RevocationsRequest) (m gossip.RevocationsRequest, err error) {
+	m.Held, err = hashes(pb.GetHeld(), revocations.Max)
+	return m, err
+}
