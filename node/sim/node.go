@@ -35,6 +35,7 @@ type node struct {
 	chain    pki.Chain
 	parent   *node // who admitted it
 	disk     gossip.Saved
+	serves   []string // the gRPC services that it advertises
 
 	machine  *gossip.Machine // nil while it does not run
 	life     int             // counts starts: what belongs to an earlier one is void
@@ -113,9 +114,12 @@ func (w *world) admit() (n *node, err error) {
 		return nil, err
 	}
 	n.id = n.identity.ID()
-	if i == 0 {
+	switch {
+	case i == 0:
 		err = n.admitRoot()
-	} else {
+	case w.plan.Token:
+		err = n.admitByToken()
+	default:
 		err = n.admitBelow()
 	}
 	w.nodes, w.byID[n.id] = append(w.nodes, n), n
@@ -139,6 +143,27 @@ func (n *node) admitBelow() (err error) {
 	return err
 }
 
+// admitByToken admits the node with the first node's standing token, through a random member.
+func (n *node) admitByToken() (err error) {
+	w, root := n.w, n.w.nodes[0]
+	if n.index == 1 {
+		w.token, _, err = pki.NewStanding(secrets{w.r}, root.identity, root.chain, w.network, pki.Server,
+			epoch, 2*MaxLength, "", []string{root.host + ":7402"})
+		if err != nil {
+			return err
+		}
+	}
+	n.parent = w.nodes[w.r.IntN(n.index)]
+	for range n.index { // prefer one that runs
+		if w.now == 0 || n.parent.up() {
+			break
+		}
+		n.parent = w.nodes[w.r.IntN(n.index)]
+	}
+	n.chain, err = w.token.Admit(w.genesis, n.identity.Key(), epoch)
+	return err
+}
+
 // secrets is chance as an io.Reader: a simulated node has nothing to hide.
 type secrets struct{ r *rand.Rand }
 
@@ -157,7 +182,7 @@ func (w *world) start(n *node) {
 	n.inUse = n.skew
 	random := rand.New(rand.NewPCG(w.r.Uint64(), 2))
 	m, err := gossip.New(gossip.Config{
-		Identity: n.identity, Genesis: w.genesis, Chain: n.chain, Name: n.name, Addresses: []string{n.host + ":7401"},
+		Identity: n.identity, Genesis: w.genesis, Chain: n.chain, Name: n.name, Serves: n.serves, Addresses: []string{n.host + ":7401"},
 		Interval: w.plan.Interval, Period: w.plan.Period, LeafLife: leafLife, Strict: w.plan.Strict, ViewSize: w.plan.View,
 		Random: random, Secrets: secrets{random}, Seal: n.seal, SealSummary: n.sealSummary, OnlyPublish: true, Terse: true, Spare: w.spare,
 	}, n.clock(), n.disk)
@@ -304,6 +329,9 @@ func (n *node) timer() {
 // flush performs effects as a driver does: save, then send, then tell. Then it sets the timer.
 func (n *node) flush() {
 	e := n.machine.Effects()
+	if n.w.observe != nil {
+		n.w.observe(n, e)
+	}
 	n.save(e.Save)
 	n.beaten()
 	for _, s := range e.Sends {

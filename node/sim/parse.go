@@ -25,6 +25,7 @@ any order:
   length 5m           simulated duration
   start 30s           period over which the nodes start; each joins through its nominator
   joined              skip joining: nodes start within 1 s, with random views and active links
+  token               all nodes join with one standing token, each through a random member
   interval 1s         value of gossip.interval
   period 1s           value of signature.period
   strict              enable stale.strict (failure threshold of mean + 2 standard deviations)
@@ -259,6 +260,7 @@ func (p *parser) settings() map[string]func() {
 		"strict":   func() { s.Strict = true },
 		"view":     func() { s.View = p.number(view.MaxServers, view.MostServers) },
 		"joined":   p.joined,
+		"token":    func() { s.Token = true },
 		"jitter":   func() { s.Jitter = p.share() },
 		"loss":     func() { s.Loss = p.share() },
 	}

@@ -22,6 +22,7 @@ type Plan struct {
 	Length   time.Duration
 	Join     time.Duration // period over which the nodes start
 	Joined   bool          // start with an established network instead of simulating joins
+	Token    bool          // all nodes join with one standing token of the first node
 	Interval time.Duration // gossip.interval
 	Period   time.Duration // signature.period
 	Strict   bool          // stale.strict

@@ -60,6 +60,8 @@ type world struct {
 	running int
 	genesis pki.Genesis
 	network pki.NetworkID
+	token   pki.Token                   // of a plan with Token set
+	observe func(*node, gossip.Effects) // sees every turn, for tests
 	loss    float64
 	healed  int64         // when the last split or cut ended
 	joined  int64         // when the last start of the plan is

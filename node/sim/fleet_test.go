@@ -1,0 +1,203 @@
+package sim
+
+import (
+	"context"
+	crand "crypto/rand"
+	"errors"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/lookup"
+	"github.com/g2g-net/g2g/node/internal/overlay"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/node/wire"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// A fleet adds real query engines and lookups to the nodes of a simulated world. It must run in a
+// synctest bubble, whose clock drives the world.
+//
+// Query calls have the world's latencies. A call on a new connection takes two more round trips,
+// and a connection closes after a minute without calls. Bandwidth and CPU time are not modeled.
+type fleet struct {
+	mu      sync.Mutex // guards w, members, records and each member's used map
+	w       *world
+	members map[pki.ID]*member
+	records map[string]*view.Contact // by payload; simulated records have no signature
+	calls   atomic.Int64             // query and lookup calls
+	inbound map[pki.ID]int           // gossip calls received
+}
+
+type member struct {
+	*node
+	*overlay.Cache
+	f      *fleet
+	engine *fanout.Engine
+	finder *lookup.Finder
+	record *view.Contact
+	used   map[pki.ID]time.Time // connections for queries
+}
+
+func newFleet(t *testing.T, p Plan, seed uint64) *fleet {
+	w, err := newWorld(p, seed)
+	if err != nil {
+		t.Fatal(err)
+	}
+	w.keeps = true
+	f := &fleet{w: w, members: map[pki.ID]*member{}, records: map[string]*view.Contact{}, inbound: map[pki.ID]int{}}
+	w.observe = f.observe
+	var clock sync.WaitGroup
+	clock.Go(func() {
+		const tick = 2 * time.Millisecond
+		for t.Context().Err() == nil {
+			time.Sleep(tick)
+			f.locked(func() { w.run(time.Duration(w.now) + tick) })
+		}
+	})
+	t.Cleanup(func() {
+		clock.Wait()
+		time.Sleep(fanout.MaxBudget) // until the last calls have ended
+		if w.checks.failed > 0 {
+			t.Errorf("%d checks failed: %q", w.checks.failed, w.checks.failures)
+		}
+	})
+	return f
+}
+
+func (f *fleet) locked(do func()) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	do()
+}
+
+func (f *fleet) observe(n *node, e gossip.Effects) {
+	m := f.members[n.id]
+	if m == nil {
+		m = &member{node: n, f: f, used: map[pki.ID]time.Time{}}
+		m.Cache = overlay.NewCache(m.loop)
+		directory := lookup.NewDirectory(m.Cache, f.verify)
+		m.engine = fanout.New(fanout.Config{
+			ID: n.id, Carrier: m, Random: rand.New(rand.NewPCG(uint64(n.index), 3)), IDs: crand.Reader, Directory: directory,
+		})
+		m.finder = lookup.NewFinder(directory, m.engine, m.loop)
+		f.members[n.id] = m
+	}
+	m.Observe(e)
+	if c := n.machine.Contact(); c != m.record {
+		m.record, f.records[string(c.Sealed.Payload)] = c, c
+	}
+	for _, s := range e.Sends {
+		f.inbound[s.To]++
+	}
+}
+
+func (f *fleet) verify(e pki.Envelope) (c *view.Contact, err error) {
+	if f.locked(func() { c = f.records[string(e.Payload)] }); c == nil {
+		return nil, errors.New("no node published this record")
+	}
+	return c, nil
+}
+
+// running returns the members that are up, in the order in which they started.
+func (f *fleet) running() (members []*member) {
+	f.locked(func() {
+		for _, n := range f.w.nodes {
+			if n.up() {
+				members = append(members, f.members[n.id])
+			}
+		}
+	})
+	return members
+}
+
+// count returns for how many running nodes the condition holds.
+func (f *fleet) count(holds func(*gossip.Machine) bool) (count int) {
+	f.locked(func() {
+		for _, n := range f.w.nodes {
+			if n.up() && holds(n.machine) {
+				count++
+			}
+		}
+	})
+	return count
+}
+
+var errDown = errors.New("the node is down")
+
+func (m *member) loop(_ context.Context, do func(time.Time, *gossip.Machine)) (err error) {
+	m.f.locked(func() {
+		if !m.up() {
+			err = errDown
+			return
+		}
+		m.do(func(now time.Time) { do(now, m.machine) })
+	})
+	return err
+}
+
+func (m *member) Peers() []fanout.Peer { return nil }
+func (m *member) Warm(pki.ID) bool     { return true }
+func (m *member) Links() []fanout.Link { return nil }
+func (m *member) Name() string         { return m.name }
+
+// Ask carries a request and its response through the wire format.
+func (m *member) Ask(ctx context.Context, to pki.ID, r fanout.Request, accepted func(bool)) (fanout.Response, error) {
+	m.f.calls.Add(1)
+	var peer *member
+	var delay time.Duration
+	var cold, silent, down bool
+	m.f.locked(func() {
+		w := m.f.w
+		peer = m.f.members[to]
+		delay, silent, down = time.Duration(w.travel(m.node, peer.node)), peer.stopped || w.parted(m.node, peer.node), peer.machine == nil
+		if !r.IsFind() {
+			cold, m.used[to] = time.Since(m.used[to]) > time.Minute, time.Now()
+		}
+	})
+	switch {
+	case silent:
+		<-ctx.Done()
+		return fanout.Response{}, ctx.Err()
+	case down:
+		sleep(ctx, 2*delay)
+		return fanout.Response{}, errDown
+	case cold && !sleep(ctx, 4*delay):
+		return fanout.Response{}, ctx.Err()
+	}
+	received, err := wire.Query(wire.EncodeQuery(r.Remaining()))
+	if err != nil || !sleep(ctx, delay) {
+		return fanout.Response{}, errors.Join(err, ctx.Err())
+	}
+	remote, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	defer context.AfterFunc(ctx, func() { time.AfterFunc(delay, cancel) })()
+	seen := false
+	response, err := peer.engine.Serve(remote, m.id, received, func(duplicate bool) error { seen = duplicate; return nil })
+	if !sleep(ctx, delay) || err != nil {
+		return fanout.Response{}, errors.Join(err, ctx.Err())
+	}
+	accepted(seen)
+	gathered := r.Gather()
+	for part := range wire.EncodeQueryAnswers(response) {
+		if err := wire.QueryAnswers(part, gathered); err != nil {
+			return fanout.Response{}, err
+		}
+	}
+	return gathered.Response()
+}
+
+func sleep(ctx context.Context, d time.Duration) bool {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+		return ctx.Err() == nil
+	case <-ctx.Done():
+		return false
+	}
+}

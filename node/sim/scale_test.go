@@ -1,0 +1,276 @@
+package sim
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/lookup"
+	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/node/wire"
+	"github.com/g2g-net/g2g/pki"
+)
+
+var (
+	scaleNodes = flag.Int("nodes", 1000, "number of nodes in TestScale")
+	scaleChurn = flag.Int("churn", 0, "number of nodes that TestScale replaces at the end, two per second")
+	scaleSeed  = flag.Uint64("seed", 1, "seed of TestScale")
+)
+
+const lateService = "shop.Stock"
+
+// TestScale checks that every member is reachable in a network larger than the view (M13, M17). All
+// nodes join with one standing token, so the late ones appear in very few views. All times are
+// simulated. The figures in docs/scale.md come from this test's log.
+func TestScale(t *testing.T) {
+	testenv.Long(t)
+	synctest.Test(t, func(t *testing.T) {
+		s := scale{T: t, fleet: newFleet(t, plan(fmt.Sprintf("nodes %d\ntoken\nstart 60s\nlength 1h", *scaleNodes)), *scaleSeed)}
+		time.Sleep(70 * time.Second)
+		late := s.add(3, lateService)
+		time.Sleep(20 * time.Second)
+		s.idle(late)
+		s.queries()
+		s.lookups("one node finds a late member by name", 1, wire.Lookup{Peer: late[0].name})
+		s.lookups("50 nodes find a late member by ID at once", 50, wire.Lookup{Peer: late[1].id.String()})
+		s.lookups("every node finds a late service at once", *scaleNodes, wire.Lookup{Service: lateService})
+		s.missingService()
+		s.revocation(s.add(1)[0])
+		s.deaths()
+		s.churn()
+	})
+}
+
+type scale struct {
+	*testing.T
+	*fleet
+}
+
+// add starts more nodes, which serve the given services.
+func (s scale) add(count int, serves ...string) (added []*member) {
+	s.locked(func() {
+		for range count {
+			n, err := s.w.admit()
+			if err != nil {
+				s.Fatal(err)
+			}
+			n.serves = serves
+			s.w.start(n)
+			added = append(added, s.members[n.id])
+		}
+	})
+	return added
+}
+
+// spread returns count running members, evenly spaced from the first to start to the last.
+func (s scale) spread(count int) (members []*member) {
+	all := s.running()
+	for i := range count {
+		members = append(members, all[(2*i+1)*len(all)/(2*count)])
+	}
+	return members
+}
+
+// payload returns the gossip bytes per node and second while do runs.
+func (s scale) payload(do func()) (perSecond int) {
+	began := time.Now()
+	s.locked(func() { s.w.phase("measured"); clear(s.inbound) })
+	do()
+	s.locked(func() {
+		perSecond = int(float64(s.w.count().bytes) / time.Since(began).Seconds() / float64(s.w.running))
+	})
+	return perSecond
+}
+
+func (s scale) idle(late []*member) {
+	const period, limit = 20 * time.Second, 1500
+	payload := s.payload(func() { time.Sleep(period) })
+	listers := map[pki.ID]int{}
+	s.count(func(m *gossip.Machine) bool {
+		for _, e := range m.Entries() {
+			if e.State == view.Alive {
+				listers[e.ID]++
+			}
+		}
+		return true
+	})
+	var degrees, calls []int
+	for _, m := range s.running() {
+		s.locked(func() {
+			degrees, calls = append(degrees, listers[m.id]), append(calls, s.inbound[m.id]*int(time.Minute/period))
+		})
+	}
+	s.Logf("idle: %d B/s per node; views that list a node: %s; inbound calls per minute: %s; %d list %s",
+		payload, summarize(degrees), summarize(calls), listers[late[0].id], late[0].name)
+	if payload >= limit {
+		s.Errorf("idle payload is %d B/s per node, want less than %d", payload, limit)
+	}
+}
+
+func summarize(values []int) string {
+	slices.Sort(values)
+	return fmt.Sprintf("min %d, median %d, max %d", values[0], values[len(values)/2], values[len(values)-1])
+}
+
+// queries runs default queries, of which the first has to open every connection.
+func (s scale) queries() {
+	size := len(s.running())
+	for _, m := range s.spread(3) {
+		began, calls := time.Now(), s.calls.Load()
+		r, err := m.engine.Query(s.Context(), fanout.Query{RequireAll: true})
+		s.Logf("query from %s: %s, %d answers in %s, %.1f calls per node", m.name, r.Coverage, len(r.Answers),
+			time.Since(began).Round(time.Millisecond), float64(s.calls.Load()-calls)/float64(size))
+		if err != nil || len(r.Answers) != size {
+			s.Errorf("%d of %d answered: %v", len(r.Answers), size, err)
+		}
+	}
+}
+
+func (s scale) lookups(what string, callers int, l wire.Lookup) {
+	const limit = 3 * time.Second
+	var all sync.WaitGroup
+	calls, took, errs := s.calls.Load(), make([]time.Duration, callers), make([]error, callers)
+	for i, m := range s.spread(callers) {
+		all.Go(func() {
+			if l.Peer == m.name || l.Peer == m.id.String() {
+				return
+			}
+			began := time.Now()
+			_, errs[i] = m.finder.Find(s.Context(), l)
+			took[i] = time.Since(began)
+		})
+	}
+	all.Wait()
+	slices.Sort(took)
+	s.Logf("%s: median %s, slowest %s, %d calls per lookup", what, took[callers/2].Round(time.Millisecond),
+		took[callers-1].Round(time.Millisecond), int(s.calls.Load()-calls)/callers)
+	if errs = slices.DeleteFunc(errs, func(err error) bool { return err == nil }); len(errs) > 0 {
+		s.Errorf("%s: %d failed, the first with: %v", what, len(errs), errs[0])
+	}
+	if took[callers-1] > limit {
+		s.Errorf("%s: took %s, want at most %s", what, took[callers-1], limit)
+	}
+}
+
+// missingService has 200 nodes wait for a service that does not exist, and then starts it.
+func (s scale) missingService() {
+	const callers, period, service = 200, 30 * time.Second, "shop.Missing"
+	ctx, cancel := context.WithCancel(s.Context())
+	var all sync.WaitGroup
+	defer all.Wait()
+	defer cancel()
+	size, start := float64(len(s.running())), s.calls.Load()
+	waiting := s.spread(callers)
+	for _, m := range waiting {
+		all.Go(func() {
+			m.finder.Maintain(ctx, wire.Lookup{Service: service}, func() <-chan struct{} { return nil }, func() {})
+		})
+	}
+	time.Sleep(period)
+	middle := s.calls.Load()
+	time.Sleep(period)
+	first, steady := float64(middle-start)/size/period.Seconds(), float64(s.calls.Load()-middle)/size/period.Seconds()
+	s.Logf("%d callers of a missing service: %.1f calls per node and second at first, then %.1f", callers, first, steady)
+	// Each node relays three rings at a limited rate, and each caller tries four rings per pause.
+	relayed := 3 * gossip.MaxActive / lookup.RelayEvery.Seconds()
+	own := 4 * gossip.MaxActive * callers / size / (lookup.MissPause * 3 / 4).Seconds()
+	if steady > relayed+own {
+		s.Errorf("%.1f calls per node and second, want at most %.1f", steady, relayed+own)
+	}
+	provider := s.add(1, service)[0]
+	s.until("every caller finds the service once it exists", time.Minute, func() (missing int) {
+		s.locked(func() {
+			for _, m := range waiting {
+				if e := m.machine.Held(provider.id); e == nil || e.State != view.Alive {
+					missing++
+				}
+			}
+		})
+		return missing
+	})
+}
+
+// until waits until nothing is missing.
+func (s scale) until(what string, limit time.Duration, missing func() int) {
+	began := time.Now()
+	for n := missing(); n > 0; n = missing() {
+		if time.Since(began) > limit {
+			s.Errorf("%s: %d still missing after %s", what, n, limit)
+			return
+		}
+		time.Sleep(100 * time.Millisecond)
+	}
+	s.Logf("%s: %s", what, time.Since(began).Round(100*time.Millisecond))
+}
+
+// revocation has a new node revoke its certificates and stop, while another node is offline.
+func (s scale) revocation(revoker *member) {
+	time.Sleep(5 * time.Second)
+	offline := s.spread(1)[0]
+	s.locked(offline.leave)
+	if err := revoker.loop(s.Context(), func(now time.Time, m *gossip.Machine) {
+		if _, err := m.Rotate(now); err != nil || m.RevokeLeaves(now) != nil {
+			s.Error("cannot revoke")
+		}
+	}); err != nil {
+		s.Fatal(err)
+	}
+	unaware := func() int {
+		return s.count(func(m *gossip.Machine) bool { return m.Trust().MinEpoch[revoker.id] == 0 })
+	}
+	s.until("a revocation reaches every node", 15*time.Second, unaware)
+	s.locked(func() { revoker.leave(); s.w.start(offline.node) })
+	s.until("it reaches a node that was offline", 15*time.Second, unaware)
+}
+
+// deaths suspends 50 nodes. A query must name them, and one node must learn that all are dead.
+func (s scale) deaths() {
+	time.Sleep(5 * time.Second)
+	observer, size, hung := s.running()[0], len(s.running()), map[pki.ID]bool{}
+	for _, m := range s.spread(50) {
+		hung[m.id] = true
+		s.locked(m.stop)
+	}
+	began := time.Now()
+	r, err := observer.engine.Query(s.Context(), fanout.Query{})
+	named := 0
+	for _, m := range r.Missed {
+		if hung[m.ID] {
+			named++
+		}
+	}
+	s.Logf("query with %d suspended nodes: %s, %d answers, %d missed", len(hung), r.Coverage, len(r.Answers), len(r.Missed))
+	if err != nil || r.Coverage != fanout.Partial || len(r.Answers) != size-len(hung) || named != len(hung) {
+		s.Errorf("%d of %d answered and %d of %d were named: %v", len(r.Answers), size-len(hung), named, len(hung), err)
+	}
+	s.until("one node lists them all as dead", 30*time.Second-time.Since(began), func() int {
+		time.Sleep(5 * time.Second)
+		listing, _ := observer.finder.List(s.Context(), wire.Lookup{})
+		dead := slices.DeleteFunc(listing.Records, func(r wire.Record) bool { return r.State != view.Dead || !hung[r.ID] })
+		return len(hung) - len(dead)
+	})
+}
+
+// churn replaces the oldest nodes, as a rolling update does.
+func (s scale) churn() {
+	if *scaleChurn == 0 {
+		return
+	}
+	time.Sleep(time.Minute)
+	payload := s.payload(func() {
+		for _, m := range s.running()[1 : 1+*scaleChurn] {
+			s.add(1)
+			s.locked(m.leave)
+			time.Sleep(time.Second / 2)
+		}
+	})
+	s.Logf("while %d nodes are replaced: %d B/s per node", *scaleChurn, payload)
+}
