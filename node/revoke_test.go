@@ -304,3 +304,38 @@ func TestDialBackFails(t *testing.T) {
 		haltAll([]*actor{f, n})
 	})
 }
+
+// A revocation reaches a node that was offline, even after its author has stopped and been
+// forgotten, and survives restarts. This holds for the certificate of a client too.
+func TestRevocationReachesAnOfflineNode(t *testing.T) {
+	inWorld(t, time.Millisecond, func(w *world) {
+		nodes := w.network(3)
+		relay, offline := nodes[0], nodes[1]
+		offline.halt()
+		owners := []*actor{nodes[2], w.client(9, relay)}
+		w.pass(2 * time.Second) // past the second that the first epoch was named after
+		var thieves []thief
+		for _, owner := range owners {
+			thieves = append(thieves, thief{doors: doors{owner.Node}, stolen: owner.leaf.Load()})
+			if _, err := owner.Rotate(context.Background(), true); err != nil {
+				t.Fatal(err)
+			}
+		}
+		w.pass(time.Second)
+		haltAll(owners)
+		relay.halt()
+		relay.start() // its view is empty now
+		offline.start()
+		w.allAlive(30*time.Second, nodes[:2], 1)
+		w.pass(3 * time.Second)
+		haltAll(nodes[:2])
+		offline.start()
+		for _, th := range thieves {
+			pool := transport.NewPool(transport.PoolConfig{Source: th, Registry: transport.NewRegistry(), Dial: w.net.Host("10.9.9.9").Dial})
+			refused(t, th.call(offline, pool), offline)
+			pool.Close()
+		}
+		w.pass(time.Second) // the closes arrive
+		offline.halt()
+	})
+}

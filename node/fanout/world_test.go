@@ -1,6 +1,7 @@
 package fanout
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -38,6 +39,9 @@ type node struct {
 	lost   func(to pki.ID) bool // what it sends there never comes
 	forges func(Request, Response) Response
 	old    bool // it takes short questions, and gives and asks for short answers
+
+	samples bool // it knows nothing of Request.All
+	crashes bool // it accepts and forwards queries, but its responses never arrive
 }
 
 func newWorld(n, view int, random *rand.Rand, oneWay func(a, b pki.ID) time.Duration) *world {
@@ -107,6 +111,9 @@ func (a *node) Ask(ctx context.Context, to pki.ID, r Request, accepted func(bool
 	if b.old {
 		received.Room = 0
 	}
+	if b.samples {
+		received.All, received.Direct = false, nil
+	}
 	if err := received.Check(); err != nil || b.old && len(r.Question) > ShortQuestion {
 		return Response{}, fmt.Errorf("refused: %w", err)
 	}
@@ -114,6 +121,7 @@ func (a *node) Ask(ctx context.Context, to pki.ID, r Request, accepted func(bool
 		return Response{}, ctx.Err()
 	}
 	said, gave := make(chan arrival[bool], 1), make(chan arrival[Response], 1)
+	refused := make(chan arrival[Response], 1)
 	go func() {
 		out, err := b.engine.Serve(ctx, a.id, received, func(seen bool) error {
 			if !seen {
@@ -127,15 +135,21 @@ func (a *node) Ask(ctx context.Context, to pki.ID, r Request, accepted func(bool
 		if b.forges != nil {
 			out = b.forges(r, out)
 		}
-		gave <- arrival[Response]{out, err, time.Now().Add(delay)}
+		if err != nil {
+			refused <- arrival[Response]{out, err, time.Now().Add(delay)}
+		} else if !b.crashes {
+			gave <- arrival[Response]{out, err, time.Now().Add(delay)}
+		}
 	}()
 	select {
 	case seen := <-said:
 		if !sleep(ctx, time.Until(seen.at)) {
 			return Response{}, ctx.Err()
 		}
-		accepted(seen.value)
-	case out := <-gave: // refused
+		if accepted(seen.value); seen.value {
+			return Response{}, nil
+		}
+	case out := <-refused:
 		sleep(ctx, time.Until(out.at))
 		return Response{}, out.err
 	case <-ctx.Done():
@@ -161,7 +175,10 @@ func gathered(to Request, r Response, err error) (Response, error) {
 		a.Body = slices.Clone(body[:len(body)/2])
 		err = errors.Join(err, g.Add(a), g.Extend(body[len(body)/2:]))
 	}
-	if err != nil {
+	for _, m := range r.Members {
+		err = cmp.Or(err, g.AddMember(m))
+	}
+	if g.SetCoverage(r.Coverage); err != nil {
 		return Response{}, err
 	}
 	return g.Response()

@@ -251,6 +251,9 @@ func (a *actor) save(s Save) {
 	if s.ReserveChanged {
 		a.disk.Reserve = slices.Clone(s.Reserve)
 	}
+	if s.RevocationsChanged {
+		a.disk.Revocations = s.Revocations
+	}
 	if s.RulingsChanged {
 		a.disk.Rulings = slices.Clone(s.Rulings)
 		a.sent["saved rulings"]++

@@ -1,0 +1,238 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/testenv"
+)
+
+// network starts count nodes that all list each other.
+func (w *world) network(count int) []*actor {
+	nodes := []*actor{w.founder()}
+	for i := 1; i < count; i++ {
+		nodes = append(nodes, w.joiner(i, nodes[0]))
+	}
+	w.allAlive(30*time.Second, nodes, count-1)
+	return nodes
+}
+
+// mustReach fails the test unless a default query is complete and reaches want members.
+func (a *actor) mustReach(want int) {
+	a.w.t.Helper()
+	if r, err := a.Query(context.Background(), Query{RequireAll: true}); err != nil || len(r.Answers) != want {
+		a.w.t.Errorf("query from %s: %d answers, want %d: %v", a.name, len(r.Answers), want, err)
+	}
+}
+
+// A query is complete from the moment that a node has joined or restarted, on either side (M17).
+func TestQueriesAcrossJoinsAndRestarts(t *testing.T) {
+	inWorld(t, 40*time.Millisecond, func(w *world) {
+		nodes := []*actor{w.founder()}
+		nodes[0].mustReach(1)
+		for i := 1; i < 6; i++ {
+			nodes = append(nodes, w.joiner(i, nodes[i/2]))
+			nodes[0].mustReach(i + 1)
+			nodes[i].mustReach(i + 1)
+		}
+		w.pass(10 * time.Second)
+		nodes[3].kill()
+		r, err := nodes[0].Query(context.Background(), Query{})
+		if err != nil || r.Coverage != fanout.Partial || len(r.Missed) != 1 || r.Missed[0].Name != "n3" || len(r.Reached) != 5 {
+			t.Errorf("right after a crash: %v, %s, missed %v", err, r.Coverage, r.Missed)
+		}
+		w.allAlive(30*time.Second, nodes[:3], 4)
+		nodes[0].mustReach(5)
+		w.pass(20 * time.Second) // failed connections now wait for seconds between attempts
+		nodes[3].start()
+		nodes[3].mustReach(6)
+		w.allAlive(30*time.Second, nodes, 5)
+		for _, a := range nodes {
+			a.mustReach(6)
+		}
+		haltAll(nodes)
+		nodes[0].start()
+		if r, err := nodes[0].Query(context.Background(), Query{}); err != nil || r.Coverage != fanout.Unknown || len(r.Answers) != 1 {
+			t.Errorf("on an isolated node: %v, %s, %d answers", err, r.Coverage, len(r.Answers))
+		}
+		nodes[0].halt()
+	})
+}
+
+// One slow handler costs one answer, also over new connections with long round trips.
+func TestOneSlowHandler(t *testing.T) {
+	inWorld(t, 40*time.Millisecond, func(w *world) {
+		nodes := w.network(8)
+		for i, a := range nodes {
+			if err := a.HandleQuery("load", func(context.Context, []byte) ([]byte, error) {
+				if i == 7 {
+					time.Sleep(3 * time.Second)
+				}
+				return nil, nil
+			}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for _, a := range nodes {
+			r, err := a.Query(context.Background(), Query{Name: "load"})
+			if want := []fanout.Member{{ID: nodes[7].ID(), Name: "n7", Reason: fanout.Timeout}}; err != nil || len(r.Answers) != 7 || !slices.Equal(r.Missed, want) {
+				t.Errorf("from %s: %v, %d answers, missed %v", a.name, err, len(r.Answers), r.Missed)
+			}
+		}
+		w.pass(3 * time.Second)
+		haltAll(nodes)
+	})
+}
+
+func TestQueriesUnderLoad(t *testing.T) {
+	inWorld(t, time.Millisecond, func(w *world) {
+		nodes := w.network(2)
+		for i := range 2 * fanout.MaxSeenPeer { //nolint:staticcheck // the former limit
+			if _, err := nodes[0].Query(context.Background(), Query{Budget: fanout.MaxBudget, RequireAll: true}); err != nil {
+				t.Fatalf("sequential query %d: %v", i, err)
+			}
+		}
+		if err := nodes[1].HandleQuery("slow", func(context.Context, []byte) ([]byte, error) { time.Sleep(time.Second); return nil, nil }); err != nil {
+			t.Fatal(err)
+		}
+		for budget, wantBusy := range map[time.Duration]bool{10 * time.Second: false, 1500 * time.Millisecond: true} {
+			var all sync.WaitGroup
+			errs := make([]error, 3*fanout.MaxRunningPeer)
+			for i := range errs {
+				all.Go(func() {
+					var r Answers
+					r, errs[i] = nodes[0].Query(context.Background(), Query{Name: "slow", Budget: budget})
+					if (errs[i] == nil) != (len(r.Answers) == 1) || errs[i] != nil && !errors.Is(errs[i], ErrBusy) {
+						t.Errorf("%d answers, missed %v: %v", len(r.Answers), r.Missed, errs[i])
+					}
+				})
+			}
+			if all.Wait(); (errors.Join(errs...) != nil) != wantBusy {
+				t.Errorf("with a budget of %s: %v", budget, errors.Join(errs...))
+			}
+			w.pass(2 * time.Second)
+		}
+		haltAll(nodes)
+	})
+}
+
+// An evicted node says so, whether it was running or stopped at the time.
+func TestQueryOnAnEvictedNode(t *testing.T) {
+	inWorld(t, time.Millisecond, func(w *world) {
+		nodes := w.network(4)
+		running, stopped := nodes[2], nodes[3]
+		id := stopped.ID()
+		stopped.halt()
+		if err := errors.Join(nodes[0].Evict(context.Background(), running.ID(), ""), nodes[0].Evict(context.Background(), id, "")); err != nil {
+			t.Fatal(err)
+		}
+		w.pass(100 * time.Millisecond)
+		check := func(a *actor) {
+			t.Helper()
+			_, err := a.Query(context.Background(), Query{})
+			_, listErr := a.AllPeers(context.Background(), nil)
+			if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "no longer a member") || !errors.Is(listErr, ErrRefused) {
+				t.Errorf("%s: %v; %v", a.name, err, listErr)
+			}
+		}
+		check(running)
+		running.halt()
+		stopped.start()
+		check(stopped)
+		nodes[0].mustReach(2)
+		haltAll([]*actor{nodes[0], nodes[1], stopped})
+	})
+}
+
+// AllPeers includes a client that is connected only to other nodes.
+func TestAllPeers(t *testing.T) {
+	inWorld(t, time.Millisecond, func(w *world) {
+		nodes := w.network(6)
+		guest := w.client(9, nodes[0], func(a *actor) { a.cfg.Tags = []string{"role=laptop"} })
+		w.pass(2 * time.Minute)
+		nodes[5].halt()
+		w.pass(time.Second)
+		for _, a := range nodes[:5] {
+			list, err := a.AllPeers(context.Background(), nil)
+			var got []string
+			for _, p := range list.Peers {
+				got = append(got, fmt.Sprint(p.Name, " ", p.Mode, " ", p.State))
+			}
+			if err != nil || list.Coverage != fanout.Complete || len(got) != 6 || got[4] != "n5 server left" || got[5] != "n9 client alive" {
+				t.Errorf("%s: %v, %s, %q", a.name, err, list.Coverage, got)
+			}
+			if list, err := a.AllPeers(context.Background(), map[string]string{"role": "laptop"}); err != nil || len(list.Peers) != 1 {
+				t.Errorf("%s, by tag: %v, %+v", a.name, err, list)
+			}
+		}
+		if _, err := nodes[0].AllPeers(context.Background(), map[string]string{"": "x"}); !errors.Is(err, ErrInvalid) {
+			t.Errorf("with an invalid tag: %v", err)
+		}
+		haltAll(append(nodes[:5], guest))
+	})
+}
+
+// Fifty nodes behind one address start at the same moment, and all become members (B5).
+func TestFleetJoinsFromOneAddress(t *testing.T) {
+	testenv.Long(t)
+	const count = 50
+	for _, req := range []NominateRequest{{Standing: true, Life: time.Hour}, {Uses: count}} {
+		inWorld(t, time.Millisecond, func(w *world) {
+			nodes := []*actor{w.founder()}
+			token, host := nodes[0].token(req).Reveal(), w.net.Host("10.9.0.1")
+			var all sync.WaitGroup
+			for i := range count {
+				a := w.actor(1 + i)
+				a.host, a.bind, a.dial = host, host.Listen, host.Dial
+				a.cfg.Gossip.Listen, a.cfg.Register.Listen = "10.9.0.1:0", "10.9.0.1:0"
+				nodes = append(nodes, a)
+				all.Go(func() {
+					ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+					defer cancel()
+					if err := a.begin(ctx, Options{Token: token}); err != nil {
+						t.Errorf("standing %t: %s: %v", req.Standing, a.name, err)
+					}
+				})
+			}
+			if all.Wait(); !t.Failed() {
+				w.allAlive(time.Minute, nodes[:1], count)
+			}
+			for _, a := range nodes[1:] {
+				if a.Node != nil {
+					all.Go(func() { _ = a.Close() })
+				}
+			}
+			all.Wait()
+			nodes[0].halt()
+		})
+	}
+}
+
+// Start waits for a token's nominator that is down, although Join reports a refusal.
+func TestStartWaitsForTheNominator(t *testing.T) {
+	inWorld(t, time.Millisecond, func(w *world) {
+		nodes := w.network(2)
+		token := nodes[0].token(NominateRequest{})
+		w.pass(10 * time.Second)
+		nodes[0].kill()
+		a, started := w.actor(2), make(chan error, 1)
+		go func() {
+			started <- a.begin(context.Background(), Options{Token: token.Reveal(), At: nodes[1].Info().Register})
+		}()
+		w.pass(20 * time.Second)
+		nodes[0].start()
+		if err := <-started; err != nil {
+			t.Error(err)
+		} else if err := a.Close(); err != nil {
+			t.Error(err)
+		}
+		haltAll(nodes)
+	})
+}

@@ -1,0 +1,284 @@
+package fanout
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/g2g-net/g2g/pki"
+)
+
+// An overlayNode is a node of this version: it knows its neighborhood.
+type overlayNode struct {
+	*node
+	near Neighborhood
+}
+
+func (o *overlayNode) Neighborhood(context.Context) (*Neighborhood, error) { return &o.near, nil }
+
+// faults are the probabilities with which a network's nodes and links misbehave.
+type faults struct {
+	hung    float64 // never responds
+	crashes float64 // forwards the query and then never responds
+	slow    float64 // its handler misses the deadline
+	loss    float64 // of calls in one direction of a link
+	older   float64 // runs a version that can only sample
+	stale   float64 // of the peers that are not active, absent from a view
+	late    float64 // of the entries of a view
+}
+
+// A network is a world whose nodes have views and symmetric active links, in one or two partitions.
+type network struct {
+	*world
+	views   map[pki.ID]*overlayNode
+	side    map[pki.ID]int
+	hung    map[pki.ID]bool
+	handles map[pki.ID]*atomic.Int64 // calls of the handler; absent for a node without one
+}
+
+func newNetwork(t *testing.T, random *rand.Rand, size, viewSize, sides int, f faults) *network {
+	n := &network{
+		world: newWorld(size, 0, random, func(a, b pki.ID) time.Duration { return time.Duration(1+(a[2]^b[2])%20) * time.Millisecond }),
+		views: map[pki.ID]*overlayNode{}, side: map[pki.ID]int{}, hung: map[pki.ID]bool{}, handles: map[pki.ID]*atomic.Int64{},
+	}
+	active, lossy := map[[2]pki.ID]bool{}, map[[2]pki.ID]bool{}
+	for i, id := range n.ids {
+		a := n.nodes[id]
+		n.side[id], n.hung[id], a.samples = i%sides, i > 0 && random.Float64() < f.hung, i > 0 && random.Float64() < f.older
+		for range min(3, i/sides) { // to earlier nodes of its side, so that each side is connected
+			other := n.ids[i-sides*(1+random.IntN(i/sides))]
+			active[[2]pki.ID{id, other}], active[[2]pki.ID{other, id}] = true, true
+		}
+	}
+	for i, id := range n.ids {
+		a := &overlayNode{node: n.nodes[id], near: Neighborhood{Whole: size <= viewSize}}
+		for _, k := range random.Perm(size) {
+			other := n.nodes[n.ids[k]]
+			link := [2]pki.ID{id, other.id}
+			listed := n.side[id] == n.side[other.id] && len(a.near.Peers) < viewSize && random.Float64() >= f.stale
+			if other.id == id || !active[link] && !listed {
+				continue
+			}
+			p := Peer{ID: other.id, Name: other.Name(), Distance: 2 * n.oneWay(id, other.id), Long: true, Active: active[link], All: !other.samples}
+			if random.Float64() < f.late {
+				p.Skip = Late
+			} else {
+				a.peers = append(a.peers, p)
+			}
+			a.near.Peers, lossy[link] = append(a.near.Peers, p), random.Float64() < f.loss
+		}
+		a.lost = func(to pki.ID) bool { return n.hung[to] || lossy[[2]pki.ID{id, to}] }
+		a.crashes = i > 0 && random.Float64() < f.crashes
+		if n.views[id] = a; !a.samples {
+			a.engine.cfg.Carrier = a
+		}
+		n.addHandler(t, a.node, random, f)
+	}
+	return n
+}
+
+// addHandler gives most nodes a handler, of which some fail and some are slow.
+func (n *network) addHandler(t *testing.T, a *node, random *rand.Rand, f faults) {
+	if random.IntN(4) == 0 {
+		return
+	}
+	calls, fails, slow := new(atomic.Int64), random.IntN(10) == 0, random.Float64() < f.slow
+	n.handles[a.id] = calls
+	if err := a.engine.Handle("ask", func(context.Context, []byte) ([]byte, error) {
+		if calls.Add(1); slow {
+			time.Sleep(MaxBudget)
+		}
+		if fails {
+			return nil, errors.New("failed")
+		}
+		return []byte("yes"), nil
+	}); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// A result that is marked complete has an answer or an error from every live member in the asker's
+// partition, whatever the size of the network and whatever fails (M13, M17).
+func TestCompleteMeansEveryMember(t *testing.T) {
+	outcomes := map[Coverage]int{}
+	for seed := range uint64(300) {
+		synctest.Test(t, func(t *testing.T) {
+			defer time.Sleep(2 * MaxBudget)
+			random := rand.New(rand.NewPCG(seed, 32))
+			size := 2 + random.IntN([]int{6, 30, 120}[seed%3])
+			sometimes := func() float64 { return []float64{0, 0, 0, 0, 1 / float64(size), 0.2}[random.IntN(6)] }
+			f := faults{sometimes(), sometimes(), sometimes(), sometimes(), sometimes(), 3 * sometimes(), sometimes()}
+			n := newNetwork(t, random, size, []int{8, 256}[random.IntN(2)], 1+random.IntN(4)/3, f)
+			r, err := n.nodes[n.ids[0]].engine.Query(t.Context(), Query{Name: "ask"})
+			if err != nil {
+				t.Fatalf("seed %d: %v", seed, err)
+			}
+			outcomes[r.Coverage]++
+			for _, violation := range n.violations(r, f) {
+				t.Errorf("seed %d, %d nodes, %+v: the result is %s, but %s", seed, size, f, r.Coverage, violation)
+			}
+		})
+	}
+	if min(outcomes[Complete], outcomes[Partial], outcomes[Unknown]) < 10 {
+		t.Errorf("the seeds do not exercise every coverage: %v", outcomes)
+	}
+}
+
+func (n *network) violations(r Result, f faults) (out []string) {
+	for _, id := range n.ids {
+		is := func(m Member) bool { return m.ID == id }
+		name, calls := n.nodes[id].Name(), n.handles[id]
+		reached, missed := slices.ContainsFunc(r.Reached, is), slices.ContainsFunc(r.Missed, is)
+		answered := slices.ContainsFunc(r.Answers, func(a Answer) bool { return a.ID == id })
+		due := n.side[id] == 0 && !n.hung[id]
+		for text, violated := range map[string]bool{
+			"is missing":                      r.Coverage == Complete && due && !reached,
+			"is both reached and missed":      reached && missed,
+			"cannot have been reached":        reached && !due,
+			"was reached without its answer":  reached && calls != nil && !answered && !n.nodes[id].samples,
+			"answered without being reached":  answered && !reached,
+			"ran its handler twice":           calls != nil && calls.Load() > 1,
+			"is unaccounted for":              n.side[id] == 0 && !reached && !missed && f == faults{slow: f.slow, stale: f.stale},
+			"runs an older version, unproven": r.Coverage == Complete && due && n.nodes[id].samples,
+		} {
+			if violated {
+				out = append(out, name+" "+text)
+			}
+		}
+	}
+	if f == (faults{stale: f.stale}) && r.Coverage != Complete {
+		out = append(out, fmt.Sprintf("nothing failed; missed %v", r.Missed))
+	}
+	return out
+}
+
+// A small network costs one call per member, in the query order.
+func TestSmallNetworksAreAskedDirectly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNetwork(t, rand.New(rand.NewPCG(1, 1)), 50, 256, 1, faults{})
+		r, err := n.nodes[n.ids[0]].engine.Query(t.Context(), Query{RequireAll: true})
+		if err != nil || len(r.Answers) != 50 || len(n.asked) != 49 || n.most != 1 {
+			t.Errorf("%v: %d answers from %d calls over %d hops", err, len(r.Answers), len(n.asked), n.most)
+		}
+	})
+}
+
+// A relay that fails after forwarding takes the answers behind it along. Their nodes are named.
+func TestLostAnswersAreNamed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNetwork(t, rand.New(rand.NewPCG(2, 1)), 60, 8, 1, faults{})
+		n.nodes[n.ids[1]].crashes = true
+		r, err := n.nodes[n.ids[0]].engine.Query(t.Context(), Query{RequireAll: true})
+		lost := slices.ContainsFunc(r.Missed, func(m Member) bool { return m.Reason == Lost })
+		if !errors.Is(err, ErrIncomplete) || r.Coverage != Partial || !lost || len(r.Reached) != len(r.Answers) {
+			t.Errorf("%v: %d answers, %d reached, missed %v", err, len(r.Answers), len(r.Reached), r.Missed)
+		}
+	})
+}
+
+// Under overload, a query waits for its turn, or fails with ErrBusy. It is never silently partial.
+func TestOverloadWaitsOrFails(t *testing.T) {
+	for _, c := range []struct {
+		queries int
+		budget  time.Duration
+		busy    bool
+	}{{2 * MaxRunningPeer, 10 * time.Second, false}, {2 * MaxRunning, 30 * time.Second, false}, {2 * MaxRunning, 2 * time.Second, true}} {
+		synctest.Test(t, func(t *testing.T) {
+			defer time.Sleep(MaxBudget)
+			n := newNetwork(t, rand.New(rand.NewPCG(1, 1)), 3, 256, 1, faults{})
+			for _, a := range n.nodes {
+				a.engine.cfg.IDs = &countedIDs{}
+				if err := a.engine.Handle("slow", func(context.Context, []byte) ([]byte, error) { time.Sleep(time.Second); return nil, nil }); err != nil {
+					t.Fatal(err)
+				}
+			}
+			var all sync.WaitGroup
+			var busy atomic.Int64
+			for range c.queries {
+				all.Go(func() {
+					r, err := n.nodes[n.ids[0]].engine.Query(t.Context(), Query{Name: "slow", Budget: c.budget})
+					if errors.Is(err, ErrBusy) {
+						busy.Add(1)
+					} else if err != nil || r.Coverage != Complete || len(r.Answers) != 3 {
+						t.Errorf("%v: %s with %d answers, missed %v", err, r.Coverage, len(r.Answers), r.Missed)
+					}
+				})
+			}
+			if all.Wait(); (busy.Load() > 0) != c.busy || busy.Load() == int64(c.queries) {
+				t.Errorf("%d of %d queries with a budget of %s were refused", busy.Load(), c.queries, c.budget)
+			}
+		})
+	}
+}
+
+// countedIDs is a source of IDs that is safe for concurrent use.
+type countedIDs struct{ last atomic.Uint32 }
+
+func (c *countedIDs) Read(b []byte) (int, error) {
+	copy(b, fmt.Sprint(c.last.Add(1)))
+	return len(b), nil
+}
+
+func TestRequireAll(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNetwork(t, rand.New(rand.NewPCG(1, 1)), 3, 256, 1, faults{})
+		asker, other := n.views[n.ids[0]], n.nodes[n.ids[1]]
+		if err := other.engine.Handle("fails", func(context.Context, []byte) ([]byte, error) { return nil, errors.New("no disk") }); err != nil {
+			t.Fatal(err)
+		}
+		check := func(q Query, want string) {
+			t.Helper()
+			if _, err := asker.engine.Query(t.Context(), q); err != nil {
+				t.Errorf("without RequireAll: %v", err)
+			}
+			q.RequireAll = true
+			if _, err := asker.engine.Query(t.Context(), q); fmt.Sprint(err) != want {
+				t.Errorf("got %v, want %s", err, want)
+			}
+		}
+		check(Query{}, "<nil>")
+		check(Query{Name: "fails"}, `the result is incomplete: the handler on n1 failed: "no disk"`)
+		check(Query{Fanout: 2}, "invalid query: a query with a fan-out samples the network, so it cannot require all answers")
+		asker.near.Isolated = true
+		check(Query{}, "the result is incomplete: cannot confirm that the query reached every member")
+		n.hung[other.id] = true
+		check(Query{}, "the result is incomplete: missed n1 (timeout)")
+	})
+}
+
+// A peer's list of members is validated and limited, and it cannot speak for the asker.
+func TestForgedMembers(t *testing.T) {
+	many := make([]Member, MaxMembers+1)
+	for i := range many {
+		many[i] = Member{ID: pki.ID{9, byte(i >> 8), byte(i)}, Name: "x"}
+	}
+	for name, c := range map[string]struct {
+		members []Member
+		missed  string
+	}{
+		"no ID":     {[]Member{{Name: "x"}}, "[n1 unreachable]"},
+		"name":      {[]Member{{ID: pki.ID{9}, Name: "a\x1b[2J"}}, "[n1 unreachable]"},
+		"too many":  {many, "[n1 unreachable]"},
+		"the asker": {[]Member{{ID: pki.ID{1}, Name: "forged", Reason: Busy}}, "[]"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			n := newNetwork(t, rand.New(rand.NewPCG(1, 1)), 2, 256, 1, faults{})
+			n.nodes[n.ids[1]].forges = func(_ Request, r Response) Response { r.Members = c.members; return r }
+			r, err := n.nodes[n.ids[0]].engine.Query(t.Context(), Query{})
+			missed := []string{}
+			for _, m := range r.Missed {
+				missed = append(missed, m.Name, m.Reason.String())
+			}
+			if err != nil || fmt.Sprint(missed) != c.missed || n.nodes[n.ids[0]].engine.heldBytes() != 0 {
+				t.Errorf("%s: %v, missed %v", name, err, missed)
+			}
+		})
+	}
+}

@@ -1,0 +1,99 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"github.com/g2g-net/g2g/node/config"
+)
+
+// BenchmarkQuery compares complete queries on eight nodes with plain gRPC calls over mTLS to the
+// seven other hosts in parallel. Both echo 100 bytes. The two alternate, so that a busy machine
+// affects them alike. See docs/queries.md for results.
+func BenchmarkQuery(b *testing.B) {
+	const size = 8
+	ctx, payload := context.Background(), make([]byte, 100)
+	asker := queryNodes(b, size)[0]
+	query := func() error {
+		r, err := asker.Query(ctx, Query{Name: "echo", Question: payload, RequireAll: true})
+		if err == nil && len(r.Answers) != size {
+			err = fmt.Errorf("%d answers", len(r.Answers))
+		}
+		return err
+	}
+	static := credentials.NewTLS(staticTLS(b))
+	conns := make([]*grpc.ClientConn, size-1)
+	for i := range conns {
+		conns[i] = benchDial(b, benchServer(b, static), static)
+	}
+	plain := func() error {
+		errs := make(chan error, len(conns))
+		for _, conn := range conns {
+			go func() {
+				errs <- conn.Invoke(ctx, "/"+benchRouted+"/Call", wrapperspb.Bytes(payload), &wrapperspb.BytesValue{})
+			}()
+		}
+		var err error
+		for range conns {
+			err = firstOf(<-errs, err)
+		}
+		return err
+	}
+	for _, callers := range []int{1, 16} {
+		b.Run(fmt.Sprintf("callers=%d", callers), func(b *testing.B) {
+			const batch = 20
+			timed := func(do func() error) time.Duration {
+				var all sync.WaitGroup
+				began := time.Now()
+				for range callers {
+					all.Go(func() {
+						for range batch {
+							if err := do(); err != nil {
+								b.Error(err)
+							}
+						}
+					})
+				}
+				all.Wait()
+				return time.Since(began)
+			}
+			timed(query) // opens the connections
+			timed(plain)
+			var queries, calls time.Duration
+			for b.Loop() {
+				queries += timed(query)
+				calls += timed(plain)
+			}
+			rounds := float64(b.N * callers * batch)
+			b.ReportMetric(0, "ns/op")
+			b.ReportMetric(rounds/queries.Seconds(), "queries/s")
+			b.ReportMetric(rounds/calls.Seconds(), "plain/s")
+			b.ReportMetric(calls.Seconds()/queries.Seconds(), "ratio")
+		})
+	}
+}
+
+// queryNodes starts a network on loopback whose nodes answer the query "echo".
+func queryNodes(b *testing.B, size int) []*Node {
+	ctx := context.Background()
+	nodes := []*Node{benchNode(b, "far", Options{}, func(*config.Config) {})}
+	token, _, err := nodes[0].Nominate(ctx, NominateRequest{Uses: uint32(size)})
+	for i := 1; i < size && err == nil; i++ {
+		nodes = append(nodes, benchNode(b, fmt.Sprint("n", i), Options{}, func(*config.Config) {}))
+		_, err = nodes[i].Join(ctx, token, "")
+	}
+	for _, n := range nodes {
+		err = firstOf(err, n.HandleQuery("echo", func(_ context.Context, payload []byte) ([]byte, error) { return payload, nil }))
+	}
+	if err != nil {
+		b.Fatal(err)
+	}
+	return nodes
+}
