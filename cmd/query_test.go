@@ -1,6 +1,7 @@
 package cmd
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"strings"
@@ -46,13 +47,14 @@ func TestQueryCommand(t *testing.T) {
 	if q := f.LastQuery; q.GetName() != "inventory" || string(q.GetQuestion()) != "apples" || q.GetFanout() != 5 || q.GetTimeoutMs() != 1500 || q.GetLinks() {
 		t.Errorf("asked %v", q)
 	}
-	const note = "g2g: 3 answers; queried 3 peers directly (1 already had the query, 1 failed, 2 used as fallback); " +
-		"1 answer omitted because of the size limit; skipped 2 older peers that cannot accept payloads over 4 KiB\n"
+	const note = "g2g: 3 answers (1 error); coverage unknown: --fanout samples the network; " +
+		"1 answer omitted because of the size limit; skipped 2 older peers that cannot accept payloads over 4 KiB; " +
+		"queried 3 peers directly (1 already had the query, 1 failed, 2 used as fallback)\n"
 	if got.err != note {
 		t.Errorf("stderr %q, want %q", got.err, note)
 	}
 	got = run(t, "", nil, "query", "-q", "-o", "name", "--dir", f.Dir)
-	if got.out != "node-c\nnode-a\nnode-b\n" || got.err != "" || f.LastQuery.GetFanout() != 3 || f.LastQuery.GetTimeoutMs() != 2000 {
+	if got.out != "node-c\nnode-a\nnode-b\n" || got.err != "" || f.LastQuery.GetFanout() != 0 || f.LastQuery.GetTimeoutMs() != 2000 {
 		t.Errorf("%+v, asked %v", got, f.LastQuery)
 	}
 	var views []api.AnswerView
@@ -97,5 +99,37 @@ func TestQueryRefusals(t *testing.T) {
 	}
 	if got := run(t, "", nil, "query", "--dir", t.TempDir()); got.code != cli.ExitUnreachable {
 		t.Errorf("without a node: exit %d", got.code)
+	}
+}
+
+func TestQueryCoverage(t *testing.T) {
+	answers := []*adminpb.QueryAnswer{{Id: clitest.FakeID(1), Name: "node-a"}}
+	failed := []*adminpb.QueryAnswer{{Id: clitest.FakeID(1), Name: "node-a", Error: "no disk"}}
+	missed := []*adminpb.QueryMember{{Id: clitest.FakeID(2), Name: "node-b", Reason: "timeout"}}
+	for _, c := range []struct {
+		reply        *adminpb.QueryResponse
+		said         string
+		code, strict int // without and with --require-all
+	}{
+		{&adminpb.QueryResponse{Answers: answers, Coverage: "complete", ReachedCount: 2}, "1 answer; complete: reached 2 members\n", 0, 0},
+		{&adminpb.QueryResponse{Answers: failed, Coverage: "complete", ReachedCount: 2}, "1 answer (1 error); complete", 0, cli.ExitFailed},
+		{
+			&adminpb.QueryResponse{Answers: answers, Coverage: "partial", ReachedCount: 1, Missed: missed, MissedCount: 1},
+			"partial: reached 1 member, missed 1: node-b (timeout)\n", 0, cli.ExitUnreachable,
+		},
+		{&adminpb.QueryResponse{Coverage: "partial", Missed: missed, MissedCount: 1}, "missed 1: node-b (timeout)\n", cli.ExitNobody, cli.ExitNobody},
+		{&adminpb.QueryResponse{Answers: answers, Coverage: "partial", Busy: true}, "busy with other queries", cli.ExitFailed, cli.ExitFailed},
+		{&adminpb.QueryResponse{Answers: answers}, "coverage unknown", 0, cli.ExitUnreachable}, // from an older node
+	} {
+		f := clitest.ServeFake(t, &clitest.FakeNode{Answers: c.reply})
+		if got := run(t, "", nil, "query", "--dir", f.Dir); got.code != c.code || !strings.Contains(got.err, c.said) {
+			t.Errorf("%v: exit %d, %s", c.reply, got.code, got.err)
+		}
+		got := run(t, "", nil, "query", "--require-all", "--summary", "-o", "json", "--dir", f.Dir)
+		var v api.QueryView
+		if err := json.Unmarshal([]byte(got.out), &v); err != nil || got.code != c.strict ||
+			v.Coverage != cmp.Or(c.reply.GetCoverage(), "unknown") || len(v.Missed) != len(c.reply.GetMissed()) {
+			t.Errorf("%v with --require-all: exit %d, %v, %s", c.reply, got.code, err, got.out)
+		}
 	}
 }

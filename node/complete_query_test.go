@@ -2,8 +2,10 @@ package node
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
+	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -11,7 +13,9 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/pki"
 )
 
 // network starts count nodes that all list each other.
@@ -233,6 +237,41 @@ func TestStartWaitsForTheNominator(t *testing.T) {
 		} else if err := a.Close(); err != nil {
 			t.Error(err)
 		}
+		unknown := testutil.Must(pki.NewToken(rand.Reader, pki.Server, time.Now().Add(time.Hour),
+			nodes[0].member.Load().genesis.Network(), nodes[0].ID(), token.Addresses))
+		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+		defer cancel()
+		if err := w.actor(3).begin(ctx, Options{Token: unknown.Reveal()}); !errors.Is(err, ErrRefused) || ctx.Err() != nil {
+			t.Errorf("a token that nobody issued must be refused at once: %v", err)
+		}
 		haltAll(nodes)
+	})
+}
+
+// Revoking a standing token keeps a client that its issuer does not list.
+func TestRevokedTokenKeepsUnlistedMembers(t *testing.T) {
+	inWorld(t, time.Millisecond, func(w *world) {
+		nodes := w.network(2)
+		token := nodes[0].token(NominateRequest{Standing: true, Mode: pki.Client, Life: time.Hour})
+		w.pass(time.Second)
+		guest, blocked := w.actor(2), nodes[0].Info().Gossip
+		dial := guest.dial
+		guest.dial = func(ctx context.Context, address string) (net.Conn, error) {
+			if address == blocked {
+				return nil, net.ErrClosed
+			}
+			return dial(ctx, address)
+		}
+		guest.start()
+		testutil.Must(guest.Join(context.Background(), token, nodes[1].Info().Register))
+		w.pass(5 * time.Second)
+		if peers := testutil.Must(nodes[0].Peers(context.Background())); len(peers) != 1 {
+			t.Fatalf("the issuer lists %v", peers)
+		}
+		guest.mustReach(3) // itself, and the issuer through its only peer
+		testutil.Must(nodes[0].Revoke(context.Background(), token.ID().String()))
+		w.pass(5 * time.Second)
+		guest.mustReach(3)
+		haltAll(append(nodes, guest))
 	})
 }

@@ -68,10 +68,10 @@ func (n *Node) withOthers(ctx context.Context, req gossip.RuleRequest) (gossip.R
 	err := n.do(ctx, func(now time.Time, m *gossip.Machine) {
 		switch {
 		case req.Peer.IsZero():
-			if plan, err := m.Plan(now, req); errors.Is(err, gossip.ErrUnlisted) {
+			if plan, err := m.Plan(now, req); req.KeepOthers && (err == nil || errors.Is(err, gossip.ErrUnlisted)) {
 				l = &wire.Lookup{Token: plan.Token, Signed: true}
 			}
-		case req.KeepOthers && !m.Whole(now):
+		case req.KeepOthers:
 			l = &wire.Lookup{Ancestor: req.Peer, Signed: true}
 		case m.Held(req.Peer) == nil && req.Peer != n.ID():
 			l = &wire.Lookup{Peer: req.Peer.String(), Signed: true}

@@ -28,7 +28,8 @@ var ErrRefused = errors.New("refused")
 // attempt may succeed.
 var ErrUndecided = fmt.Errorf("%w", ErrRefused)
 
-// undecidedPrefix starts the text of such a refusal. It is part of the wire protocol.
+// undecidedPrefix starts the text of such a refusal, and of pki.ErrUniform. It is part of the wire
+// protocol.
 const undecidedPrefix = "registration refused: "
 
 // Joining is what a joiner brings to a registration.
@@ -164,10 +165,10 @@ func remote(what string, err error) error {
 	s := status.Convert(err)
 	switch s.Code() {
 	case codes.PermissionDenied, codes.InvalidArgument, codes.FailedPrecondition:
-		if reason, undecided := strings.CutPrefix(s.Message(), undecidedPrefix); undecided {
+		if reason, undecided := strings.CutPrefix(s.Message(), undecidedPrefix); undecided && s.Message() != pki.ErrUniform {
 			return fmt.Errorf("%s: %w: %s", what, ErrUndecided, reason)
 		}
-		return fmt.Errorf("%s: %w: %s", what, ErrRefused, s.Message())
+		return fmt.Errorf("%s: %w: %s", what, ErrRefused, strings.TrimPrefix(s.Message(), undecidedPrefix))
 	case codes.Unavailable, codes.DeadlineExceeded, codes.ResourceExhausted,
 		codes.Canceled, codes.Internal, codes.Unknown: // gRPC also uses these for a connection that broke
 		return fmt.Errorf("%s: %w: %s", what, ErrUnreachable, s.Message())

@@ -196,12 +196,10 @@ func (h *handlers) tell(p program, event string, err error) {
 // answer has the program answer to a name.
 func (q *handlerQueue) answer(name string) fanout.Handler {
 	return func(ctx context.Context, question []byte) ([]byte, error) {
-		select {
-		case q.queries <- struct{}{}:
-			defer func() { <-q.queries }()
-		default:
+		if !q.awaitSlot(ctx) {
 			return nil, errors.New("busy")
 		}
+		defer func() { <-q.queries }()
 		if q.ctx.Err() != nil {
 			return nil, errors.New("the node is shutting down")
 		}
@@ -221,6 +219,24 @@ func (q *handlerQueue) answer(name string) fanout.Handler {
 		}
 		return nil, errors.New("the handler did not respond") // why is for this node's operator
 	}
+}
+
+// awaitSlot takes a slot for a query handler. It waits for at most half of the query's remaining
+// time, so that the program can still run or the caller can learn that the node is busy.
+func (q *handlerQueue) awaitSlot(ctx context.Context) bool {
+	select {
+	case q.queries <- struct{}{}:
+		return true
+	default:
+	}
+	deadline, _ := ctx.Deadline() // a query always has one
+	select {
+	case q.queries <- struct{}{}:
+		return true
+	case <-time.After(time.Until(deadline) / 2):
+	case <-ctx.Done():
+	}
+	return false
 }
 
 // serfEvents are what Serf calls the kinds of events that it knows.

@@ -335,6 +335,7 @@ func TestQueriesToPrograms(t *testing.T) {
 		t.Errorf("%d bytes, %v: fanout must see that this is too long", len(answer), err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
 	var all sync.WaitGroup
 	for range queriesAtOnce {
 		all.Go(func() { _, _ = h.answers["slow"](ctx, nil) })
@@ -343,11 +344,13 @@ func TestQueriesToPrograms(t *testing.T) {
 	if _, err := h.answers["load"](t.Context(), nil); err == nil || err.Error() != "busy" {
 		t.Errorf("one too many: %v", err)
 	}
-	cancel()
-	all.Wait()
-	if _, err := h.answers["load"](t.Context(), nil); err != nil {
-		t.Errorf("afterwards: %v", err)
+	patient, stop := context.WithTimeout(t.Context(), time.Hour)
+	defer stop()
+	time.AfterFunc(50*time.Millisecond, cancel)
+	if _, err := h.answers["load"](patient, nil); err != nil {
+		t.Errorf("with time to wait for a slot: %v", err)
 	}
+	all.Wait()
 }
 
 // The fault: a stolen node is evicted. It is never dead and never leaves, yet a load balancer must drop it.

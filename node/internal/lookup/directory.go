@@ -28,6 +28,7 @@ type Directory struct {
 	peers    *overlay.Cache
 	verify   func(pki.Envelope) (*view.Contact, error)
 	throttle *throttle
+	recent   recent
 }
 
 // NewDirectory returns the directory of a node. Verify must validate a signed member record.
@@ -47,14 +48,25 @@ func (d *Directory) Find(ctx context.Context, question []byte, hops int) (fanout
 		if !ok || r.Mode != pki.Server || r.Left {
 			return 0, false
 		}
+		if _, listed := s.Get(r.ID); !listed && r.ID != s.Self.ID {
+			d.recent.add(r)
+		}
 		return r.Sequence, true
 	}}
-	found := candidates(s, l)
+	var found []wire.Record
 	if s.Self.Mode == pki.Server && !s.Self.Left && matches(l, s.Self.Contact) {
-		found = slices.Insert(found, 0, s.Self)
+		found = append(found, recordOf(s.Self, true))
 	}
-	for _, e := range found[:min(len(found), MaxProviders)] {
-		records.Answers = append(records.Answers, answer(recordOf(e, e.ID == s.Self.ID), true))
+	for _, e := range candidates(s, l) {
+		found = append(found, recordOf(e, false))
+	}
+	for _, r := range d.recent.matching(l) {
+		if _, listed := s.Get(r.ID); !listed { // otherwise, the view knows better
+			found = append(found, r)
+		}
+	}
+	for _, r := range found[:min(len(found), MaxProviders)] {
+		records.Answers = append(records.Answers, answer(r, true))
 	}
 	records.Throttled = len(found) == 0 && hops > 0 && !d.throttle.allow(key(l), hops)
 	return records, nil

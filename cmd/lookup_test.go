@@ -1,0 +1,102 @@
+package cmd
+
+import (
+	"context"
+	"strings"
+	"testing"
+
+	"google.golang.org/grpc"
+
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/clitest"
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+// largeNetwork is a node whose view holds only part of the network.
+type largeNetwork struct {
+	clitest.FakeRuler
+	outside    []*adminpb.Peer // members that only a lookup finds
+	exhaustive bool
+}
+
+func serveLargeNetwork(t *testing.T, outside ...*adminpb.Peer) *largeNetwork {
+	f := &largeNetwork{outside: outside, exhaustive: true}
+	f.Shows, f.Answer = []*adminpb.Snapshot{clitest.FakePicture()}, &adminpb.EvictResponse{}
+	f.Shows[0].Self.PartialView = true
+	clitest.ServeAdmin(t, &f.FakeNode, f)
+	return f
+}
+
+func (f *largeNetwork) Find(_ context.Context, r *adminpb.FindRequest) (*adminpb.FindResponse, error) {
+	for _, p := range f.outside {
+		if p.GetName() == r.GetPeer() {
+			f.Shows[0].Peers = append(f.Shows[0].Peers, p)
+			return &adminpb.FindResponse{}, nil
+		}
+	}
+	if f.exhaustive {
+		return &adminpb.FindResponse{}, nil
+	}
+	return &adminpb.FindResponse{Incomplete: "part of the network could not be searched"}, nil
+}
+
+func (f *largeNetwork) Members(_ *adminpb.MembersRequest, stream grpc.ServerStreamingServer[adminpb.MembersResponse]) error {
+	last := &adminpb.MembersResponse{Peers: f.outside, Exhaustive: f.exhaustive}
+	if !f.exhaustive {
+		last.Missed, last.MissedCount = []*adminpb.QueryMember{{Id: clitest.FakeID(30), Name: "hung", Reason: "timeout"}}, 1
+	}
+	return stream.Send(last)
+}
+
+func outsidePeer(n byte, name string) *adminpb.Peer {
+	return &adminpb.Peer{Id: clitest.FakeID(n), Name: name, Mode: "server", State: "alive"}
+}
+
+func TestEvictNeverGuessesAName(t *testing.T) {
+	for _, c := range []struct {
+		peer       string
+		exhaustive bool
+		code       int
+		said       string
+	}{
+		{"db", true, cli.ExitDone, "evicted db"},
+		{"node-c", true, cli.ExitUsage, `"node-c" matches 2 peers`},
+		{"db", false, cli.ExitUnreachable, `cannot confirm that only one member matches "db": 1 member did not answer: hung (timeout)`},
+		{"node-b", false, cli.ExitUnreachable, "the match so far is " + clitest.FakeID(2)},
+		{"nobody", false, cli.ExitNobody, "but 1 member did not answer"},
+		{clitest.FakeID(20), false, cli.ExitDone, "evicted db"},
+	} {
+		f := serveLargeNetwork(t, outsidePeer(20, "db"), outsidePeer(21, "node-c"))
+		f.exhaustive = c.exhaustive
+		got := run(t, "", nil, "evict", c.peer, "--yes", c.peer, "--dir", f.Dir)
+		if got.code != c.code || !strings.Contains(got.err, c.said) || (len(f.Evicts) == 1) != (c.code == cli.ExitDone) {
+			t.Errorf("%s, exhaustive %t: exit %d, %d evictions: %s", c.peer, c.exhaustive, got.code, len(f.Evicts), got.err)
+		}
+	}
+}
+
+func TestCommandsLookBeyondTheView(t *testing.T) {
+	for _, c := range []struct {
+		line       string
+		exhaustive bool
+		code       int
+		said       string
+	}{
+		{"ping db -c 1", true, cli.ExitDone, "db seq=1"},
+		{"why db", true, cli.ExitDone, clitest.FakeID(20)},
+		{"ping nobody", true, cli.ExitNobody, `no peer matches "nobody"` + "\n"},
+		{"ping nobody", false, cli.ExitNobody, "but part of the network could not be searched"},
+		{"peers", true, cli.ExitDone, "knows only part of the network; add --all"},
+		{"peers --all -o name", true, cli.ExitDone, "db\n"},
+		{"peers --all -f name:x", true, cli.ExitNobody, "no peers match"},
+		{"peers --all -o name", false, cli.ExitUnreachable, "db\ng2g: error: peers: the list may be incomplete: 1 member did not answer"},
+		{"peers --all --watch", true, cli.ExitUsage, "cannot be used with"},
+	} {
+		f := serveLargeNetwork(t, outsidePeer(20, "db"))
+		f.exhaustive, f.Trips = c.exhaustive, []*adminpb.PingResponse{{Seq: 1, RttUs: 100}}
+		got := run(t, "", nil, append(strings.Fields(c.line), "--dir", f.Dir)...)
+		if got.code != c.code || !strings.Contains(got.out+got.err, c.said) {
+			t.Errorf("%s, exhaustive %t: exit %d: %s%s", c.line, c.exhaustive, got.code, got.out, got.err)
+		}
+	}
+}

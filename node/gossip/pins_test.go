@@ -1,0 +1,40 @@
+package gossip
+
+import (
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/view"
+)
+
+// Pinned peers keep their slots in a full view, up to a limit and for a limited time.
+func TestPins(t *testing.T) {
+	w, a, b := pair(t)
+	if !a.Whole(w.now) {
+		t.Error("a view of two nodes is whole")
+	}
+	for i := 0; !a.view.Full(); i++ {
+		a.hold(b.invented(i), view.Alive)
+	}
+	pinned := func() (n int) {
+		for _, e := range a.Entries() {
+			if e.Pinned {
+				n++
+			}
+		}
+		return n
+	}
+	kept := b.invented(1000)
+	for i := range 3 * MaxPinned {
+		a.do(func() { a.Pin(w.now, kept); a.Pin(w.now, b.invented(2000+i)) })
+	}
+	if e := a.Held(kept.ID); e == nil || !e.Pinned || pinned() != MaxPinned || a.view.Room() != 0 || a.Held(b.ID()) == nil || a.Whole(w.now) {
+		t.Errorf("%d pinned, room for %d; the one in use: %v", pinned(), a.view.Room(), e)
+	}
+	if a.Responsive(w.now, kept.ID) || !a.Responsive(w.now, b.ID()) {
+		t.Error("only a peer that has answered is responsive")
+	}
+	if w.run(PinLife + 5*time.Second); pinned() != 0 || len(a.pins) != 0 {
+		t.Errorf("%d are still pinned", pinned())
+	}
+}

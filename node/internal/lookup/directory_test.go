@@ -1,0 +1,133 @@
+package lookup
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/node/wire"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// A genuine record of a member that was not asked for must not end a search.
+func TestAnswersMustMatch(t *testing.T) {
+	c := &view.Contact{
+		ID: pki.ID{1}, Name: "db", Mode: pki.Server, Sequence: 5, Serves: []string{"pkg.Search"}, Tags: []string{"zone=eu"},
+		Sealed: pki.Envelope{Payload: []byte("db"), Seal: make([]byte, pki.SealSize)},
+	}
+	d := NewDirectory(nil, func(pki.Envelope) (*view.Contact, error) { return c, nil })
+	a := answer(wire.Record{Contact: c, State: view.Alive}, true)
+	a.Name = "web" // not signed, so it must not count
+	for _, test := range []struct {
+		l    wire.Lookup
+		want bool
+	}{
+		{wire.Lookup{Peer: "db"}, true},
+		{wire.Lookup{Peer: c.ID.String()[:12]}, true},
+		{wire.Lookup{Service: "pkg.Search", Tags: []string{"zone=eu"}}, true},
+		{wire.Lookup{Known: []wire.Version{{Node: c.ID.Prefix(), Sequence: 4}}}, true},
+		{wire.Lookup{Known: []wire.Version{{Node: c.ID.Prefix(), Sequence: 5}}}, false},
+		{wire.Lookup{Peer: "web"}, false},
+		{wire.Lookup{Peer: pki.ID{2}.String()}, false},
+		{wire.Lookup{Service: "pkg.Other"}, false},
+		{wire.Lookup{Service: "pkg.Search", Tags: []string{"zone=us"}}, false},
+		{wire.Lookup{Ancestor: pki.ID{3}}, false},
+		{wire.Lookup{Token: pki.TokenID{3}}, false},
+	} {
+		test.l.Signed = true
+		if _, ok := d.read(test.l, a); ok != test.want {
+			t.Errorf("%+v: accepted %t, want %t", test.l, ok, test.want)
+		}
+	}
+}
+
+func TestRank(t *testing.T) {
+	record := func(mode pki.Mode, sequence uint64, state view.State, own bool) uint64 {
+		return rank(wire.Record{Contact: &view.Contact{Mode: mode, Sequence: sequence}, State: state, Own: own})
+	}
+	for what, pair := range map[string][2]uint64{
+		"a member's own report":       {record(pki.Server, 1, view.Alive, true), record(pki.Server, 1<<63, view.Dead, false)},
+		"a newer record":              {record(pki.Server, 2, view.Alive, false), record(pki.Server, 1, view.Dead, false)},
+		"the death of a server":       {record(pki.Server, 1, view.Dead, false), record(pki.Server, 1, view.Alive, false)},
+		"a client that is still seen": {record(pki.Client, 1, view.Alive, false), record(pki.Client, 1, view.Dead, false)},
+		"the eviction of a client":    {record(pki.Client, 1, view.Evicted, false), record(pki.Client, 1, view.Alive, false)},
+	} {
+		if pair[0] <= pair[1] {
+			t.Errorf("%s must take precedence", what)
+		}
+	}
+}
+
+func TestRelayedSearchesAreLimited(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		limit := newThrottle()
+		count := func(tries int, key func(int) string) (allowed int) {
+			for i := range tries {
+				if limit.allow(key(i), wide) {
+					allowed++
+				}
+			}
+			return allowed
+		}
+		one := func(int) string { return "one" }
+		if n := count(1000, one); n != RelayBurst || !limit.allow("one", 1) || !limit.allow("other", wide) {
+			t.Errorf("%d searches for one target were relayed, or they blocked others", n)
+		}
+		time.Sleep(RelayEvery)
+		if n := count(1000, one); n != 1 {
+			t.Errorf("%d were relayed after the interval", n)
+		}
+		for second := range 120 {
+			time.Sleep(time.Second)
+			n := count(1000, func(i int) string { return fmt.Sprint(second, " ", i) })
+			if second > 0 && n > RelayRate || len(limit.buckets) > maxBuckets {
+				t.Fatalf("%d searches were relayed in a second, and %d buckets are kept", n, len(limit.buckets))
+			}
+		}
+	})
+}
+
+func TestFailedSearchesAreCached(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, l := NewFinder(nil, nil, nil), wire.Lookup{Peer: "nobody"} // a search would panic
+		for range 10 {
+			f.target(key(l)).record(ErrNotFound, 0)
+		}
+		next, err := f.extend(t.Context(), l, 0)
+		if pause := time.Until(next); !errors.Is(err, ErrNotFound) || pause > MissPause || pause < MissPause/2 {
+			t.Errorf("%v, with the next search after %s", err, pause)
+		}
+		for i := range 2 * MaxTargets {
+			if target := f.target(fmt.Sprint(i)); target != nil {
+				target.done = make(chan struct{})
+			}
+		}
+		if _, err := f.extend(t.Context(), l, 0); !errors.Is(err, ErrBusy) || len(f.targets) > MaxTargets {
+			t.Errorf("%v with %d targets", err, len(f.targets))
+		}
+	})
+}
+
+func TestRelayedResultsExpire(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var a, b recent
+		for i := range 2 * maxRecent {
+			a.add(wire.Record{Contact: &view.Contact{ID: pki.ID{byte(i)}}})
+		}
+		if n := len(a.matching(wire.Lookup{})); n != maxRecent {
+			t.Errorf("%d records are cached", n)
+		}
+		for began := time.Now(); time.Since(began) < maxRecentAge; time.Sleep(time.Second) {
+			for _, r := range append(a.matching(wire.Lookup{}), b.matching(wire.Lookup{})...) {
+				a.add(r)
+				b.add(r)
+			}
+		}
+		if n := len(a.matching(wire.Lookup{})) + len(b.matching(wire.Lookup{})); n != 0 {
+			t.Errorf("two caches keep %d records alive", n)
+		}
+	})
+}

@@ -1,0 +1,91 @@
+package revocations
+
+import (
+	"bytes"
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+var now = time.Unix(1_800_000_000, 0)
+
+// chainFrom returns a chain whose nominator is determined by seed.
+func chainFrom(seed byte) pki.Chain {
+	founder := testutil.IdentityFromSeed(bytes.Repeat([]byte{seed}, 32))
+	genesis := testutil.Must(pki.Found(bytes.NewReader(make([]byte, 16)), founder, "home", now))
+	return testutil.Must(pki.AdmitRoot(founder, genesis, testutil.IdentityFromSeed(make([]byte, 32)).Key(), now))
+}
+
+func revocation(i int, at time.Time, chain pki.Chain) *view.Contact {
+	return &view.Contact{
+		ID: pki.ID{1, byte(i >> 8), byte(i)}, MinEpoch: uint64(at.Unix()), NotAfter: at.Add(72 * time.Hour).Unix(), Chain: chain,
+		Sealed: pki.Envelope{Payload: make([]byte, 1000)},
+	}
+}
+
+func TestRevocationsLastAsLongAsCertificates(t *testing.T) {
+	table, chain := New(), chainFrom(1)
+	first, second := revocation(1, now, chain), revocation(1, now.Add(time.Hour), chain)
+	if !table.Add(now, first) || table.Add(now, first) || !table.Add(now, second) || table.Add(now, first) {
+		t.Error("only a higher epoch replaces a revocation")
+	}
+	future := revocation(2, now, chain)
+	future.MinEpoch = 1 << 63
+	table.Add(now, future)
+	keep := func(pki.Chain) bool { return false }
+	epochs := map[pki.ID]uint64{}
+	table.Prune(now.Add(time.Hour+720*time.Hour), keep)
+	if table.Raise(epochs); epochs[first.ID] != second.MinEpoch || epochs[future.ID] != future.MinEpoch {
+		t.Errorf("while the longest certificate is valid: %v", epochs)
+	}
+	later := now.Add(72*time.Hour + Life + time.Second)
+	if !table.Prune(later, keep) || table.Hash() != 0 || table.Add(later, second) {
+		t.Errorf("%d revocations remain after their certificates have expired", len(table.All()))
+	}
+}
+
+func TestTableIsBounded(t *testing.T) {
+	table, chains := New(), []pki.Chain{chainFrom(1), chainFrom(2), chainFrom(3)}
+	added := make([]int, len(chains))
+	for i := range len(chains) * Max {
+		if table.Add(now, revocation(i, now, chains[i/Max])) {
+			added[i/Max]++
+		}
+	}
+	if added[0] != MaxPerIssuer || added[1] != Max-MaxPerIssuer || added[2] != 0 {
+		t.Errorf("added %v", added)
+	}
+	if !table.Add(now, revocation(0, now.Add(time.Second), chains[0])) {
+		t.Error("a full table must still raise an epoch")
+	}
+	table.Prune(now, func(c pki.Chain) bool { return c.Nominator() == chains[0].Nominator() })
+	if !table.Add(now, revocation(3*Max, now, chains[2])) {
+		t.Error("an eviction did not make room")
+	}
+}
+
+func TestTablesConverge(t *testing.T) {
+	random, chain := rand.New(rand.NewPCG(1, 1)), chainFrom(1)
+	a, b := New(), New()
+	for range 500 {
+		[]*Table{a, b}[random.IntN(2)].Add(now, revocation(random.IntN(300), now.Add(time.Duration(random.IntN(3))*time.Second), chain))
+	}
+	for round := 0; a.Hash() != b.Hash(); round++ {
+		if round == 20 {
+			t.Fatal("the tables did not converge")
+		}
+		size := 0
+		for _, c := range b.Missing(a.Held(), random) {
+			a.Add(now, c)
+			size += c.Size()
+		}
+		if size > MaxBatchBytes {
+			t.Fatalf("a batch has %d bytes", size)
+		}
+		a, b = b, a
+	}
+}

@@ -1,0 +1,220 @@
+package nodetest_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/health"
+	"google.golang.org/grpc/health/grpc_health_v1"
+
+	"github.com/g2g-net/g2g/node"
+	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/transport/memnet"
+	"github.com/g2g-net/g2g/node/view"
+)
+
+const stockService = "shop.Stock"
+
+// TestNetworkLargerThanTheView runs complete nodes with default settings in virtual time, through
+// the public API (M13). The last nodes to join appear in few views. The test is not in package node,
+// whose tests already take several minutes. TestScale in package sim covers larger networks.
+func TestNetworkLargerThanTheView(t *testing.T) {
+	testenv.Long(t)
+	synctest.Test(t, func(t *testing.T) {
+		f := &fleet{T: t, net: memnet.New(func(_, _ netip.Addr) time.Duration { return time.Millisecond / 2 })}
+		defer f.close()
+		founder := f.add("founder", node.Options{Found: "test"})
+		main, other := f.standingToken(), f.standingToken()
+		for len(f.nodes) < view.MaxServers+4 {
+			f.add(fmt.Sprint("web-", len(f.nodes)), node.Options{Token: main.Reveal()})
+		}
+		time.Sleep(5 * time.Second)
+		var stock []*node.Node
+		for i := range 3 {
+			stock = append(stock, f.add(fmt.Sprint("stock-", i), node.Options{Token: main.Reveal(), Services: serveStock}))
+		}
+		time.Sleep(3 * time.Second)
+		f.reachesAll(founder)
+		f.calls(stock)
+		f.listings(stock[0])
+		f.tokenRevocation(other)
+	})
+}
+
+type fleet struct {
+	*testing.T
+	net   *memnet.Network
+	added int
+	nodes []*node.Node // that are running
+}
+
+func (f *fleet) add(name string, opt node.Options) *node.Node {
+	ip := fmt.Sprintf("10.0.%d.%d", f.added/250, f.added%250+1)
+	host, cfg := f.net.Host(ip), node.DefaultConfig()
+	cfg.Name, cfg.Gossip.Listen, cfg.Register.Listen = name, ip+":0", ip+":0"
+	opt.NoAdmin, opt.Dial = true, host.Dial
+	opt.Listen = func(_, address string) (net.Listener, error) { return host.Listen(address) }
+	n, err := node.Start(f.Context(), f.TempDir(), cfg, opt)
+	if err != nil {
+		f.Fatalf("start %s: %v", name, err)
+	}
+	f.added, f.nodes = f.added+1, append(f.nodes, n)
+	return n
+}
+
+func (f *fleet) standingToken() node.Token {
+	token, _, err := f.nodes[0].Nominate(f.Context(), node.NominateRequest{Standing: true, Life: 24 * time.Hour})
+	if err != nil {
+		f.Fatal(err)
+	}
+	return token
+}
+
+func (f *fleet) close() {
+	var all sync.WaitGroup
+	for _, n := range f.nodes {
+		all.Go(func() { _ = n.Close() })
+	}
+	all.Wait()
+	time.Sleep(time.Minute)
+}
+
+func serveStock(r grpc.ServiceRegistrar) {
+	desc := grpc_health_v1.Health_ServiceDesc
+	desc.ServiceName = stockService
+	r.RegisterService(&desc, health.NewServer())
+}
+
+func callStock(ctx context.Context, conn grpc.ClientConnInterface) error {
+	return conn.Invoke(ctx, "/"+stockService+"/Check", &grpc_health_v1.HealthCheckRequest{}, &grpc_health_v1.HealthCheckResponse{})
+}
+
+func (f *fleet) reachesAll(from *node.Node) {
+	f.Helper()
+	if r, err := from.Query(f.Context(), node.Query{RequireAll: true}); err != nil || len(r.Answers) != len(f.nodes) {
+		f.Errorf("%d of %d answered: %v", len(r.Answers), len(f.nodes), err)
+	}
+}
+
+func (f *fleet) lists(n *node.Node, others ...*node.Node) bool {
+	peers, _ := n.Peers(f.Context())
+	return slices.ContainsFunc(others, func(o *node.Node) bool {
+		return o == n || slices.ContainsFunc(peers, func(p node.Peer) bool { return p.ID == o.ID() })
+	})
+}
+
+// strangers returns count nodes other than the founder that list none of the given ones.
+func (f *fleet) strangers(count int, to ...*node.Node) []*node.Node {
+	out := slices.DeleteFunc(slices.Clone(f.nodes[1:]), func(n *node.Node) bool { return f.lists(n, to...) })
+	if len(out) < count {
+		f.Fatalf("only %d nodes do not list the late ones", len(out))
+	}
+	return out[:count]
+}
+
+func (f *fleet) calls(stock []*node.Node) {
+	ctx, cancel := context.WithTimeout(f.Context(), 3*time.Second)
+	defer cancel()
+	dial := func(peer string) func(*node.Node) error {
+		return func(n *node.Node) error {
+			conn, err := n.Dial(ctx, peer)
+			if err != nil {
+				return err
+			}
+			return callStock(ctx, conn)
+		}
+	}
+	ways := map[string]func(*node.Node) error{
+		"call the service": func(n *node.Node) error {
+			conn, err := n.NewClient("g2g:///" + stockService)
+			if err != nil {
+				return err
+			}
+			defer conn.Close()
+			return callStock(ctx, conn)
+		},
+		"dial by name": dial("stock-1"),
+		"dial by ID":   dial(stock[2].ID().String()),
+		"ping": func(n *node.Node) error {
+			return n.Ping(ctx, stock[0].ID(), 1, func(_ time.Duration, err error) error { return err })
+		},
+	}
+	const each = 15
+	var all sync.WaitGroup
+	callers := f.strangers(each*len(ways), stock...)
+	for what, try := range ways {
+		for _, n := range callers[:each] {
+			all.Go(func() {
+				if err := try(n); err != nil {
+					f.Errorf("%s cannot %s: %v", n.Info().Name, what, err)
+				}
+			})
+		}
+		callers = callers[each:]
+	}
+	all.Wait()
+	if _, err := f.nodes[0].Dial(f.Context(), "nobody"); !errors.Is(err, node.ErrNoPeer) {
+		f.Errorf("dial a name that does not exist: %v", err)
+	}
+}
+
+// listings checks what a node learns about a member outside its view, and then stops that member.
+func (f *fleet) listings(late *node.Node) {
+	asker := f.strangers(1, late)[0]
+	if err := late.Close(); err != nil {
+		f.Fatal(err)
+	}
+	time.Sleep(time.Second)
+	list, err := asker.AllPeers(f.Context(), nil)
+	left := slices.ContainsFunc(list.Peers, func(p node.Peer) bool { return p.ID == late.ID() && p.State == node.StateLeft })
+	if err != nil || list.Coverage != fanout.Complete || len(list.Peers) != len(f.nodes)-1 || !left {
+		f.Errorf("%d of %d peers listed, %s, missed %v; the one that left: %t; %v",
+			len(list.Peers), len(f.nodes)-1, list.Coverage, list.Missed, left, err)
+	}
+	f.nodes = slices.DeleteFunc(f.nodes, func(n *node.Node) bool { return n == late })
+}
+
+// tokenRevocation revokes a token. Its members must be kept although its issuer does not list them all.
+func (f *fleet) tokenRevocation(token node.Token) {
+	founder := f.nodes[0]
+	inviter := f.add("inviter", node.Options{Token: f.singleToken(founder)})
+	register := f.nodes[len(f.nodes)-2].Info().Register
+	var members []*node.Node
+	for i := range 4 {
+		members = append(members, f.add(fmt.Sprint("db-", i), node.Options{Token: token.Reveal(), At: register}))
+	}
+	time.Sleep(3 * time.Second)
+	// The admission chain of a member outside the view decides who may evict it.
+	for _, n := range f.nodes[1:] {
+		if !f.lists(inviter, n) {
+			if err := inviter.Evict(f.Context(), n.ID(), ""); !errors.Is(err, gossip.ErrNotAbove) {
+				f.Errorf("an eviction without authority: %v", err)
+			}
+			break
+		}
+	}
+	if _, err := founder.Revoke(f.Context(), token.ID().String()); err != nil {
+		f.Fatal(err)
+	}
+	time.Sleep(time.Second)
+	f.reachesAll(members[3])
+}
+
+func (f *fleet) singleToken(from *node.Node) string {
+	token, _, err := from.Nominate(f.Context(), node.NominateRequest{})
+	if err != nil {
+		f.Fatal(err)
+	}
+	return token.Reveal()
+}

@@ -1,0 +1,111 @@
+package wire
+
+import (
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/gossippb"
+)
+
+func (w *world) verify(e pki.Envelope) (*view.Contact, error) {
+	return w.gate.Contact(now, Envelope(e))
+}
+
+func TestLookupRoundTrip(t *testing.T) {
+	known := slices.Repeat([]Version{{1 << 63, 1 << 62}}, MaxKnown)
+	for _, l := range []Lookup{{}, {Peer: "oak", Signed: true, Known: known}, {Service: "pkg.Search", Tags: []string{"a=b"}}, {Ancestor: pki.ID{1}}, {Token: pki.TokenID{2}}} {
+		payload := testutil.Must(EncodeLookup(l))
+		if got, err := ParseLookup(payload); err != nil || !reflect.DeepEqual(got, l) || len(payload) > fanout.ShortQuestion {
+			t.Errorf("%d bytes, %v: got %+v, want %+v", len(payload), err, got, l)
+		}
+	}
+	for _, l := range []Lookup{{Peer: strings.Repeat("a", 129)}, {Service: "a b"}, {Tags: []string{"b=1", "a=1"}}, {Known: append(known, Version{})}} {
+		if _, err := EncodeLookup(l); err == nil {
+			t.Errorf("accepted %+v", l)
+		}
+	}
+}
+
+// A signed record cannot be forged, left out or passed off as another member's.
+func TestLookupRecordsAreVerified(t *testing.T) {
+	w := newWorld()
+	oak := Record{Contact: w.oak(), State: view.Dead, Stalled: true, Age: time.Second, Depth: 1}
+	for _, signed := range []bool{true, false} {
+		verify := w.verify
+		if !signed {
+			verify = nil
+		}
+		got, err := ParseRecord(oak.ID, "oak", EncodeRecord(oak, signed), verify)
+		if err != nil || got.Name != "oak" || !slices.Equal(got.Serves, oak.Serves) || got.State != view.Dead || !got.Stalled || got.Age != time.Second {
+			t.Errorf("signed %t: %v, %+v", signed, err, got)
+		}
+	}
+	forged := *oak.Contact
+	forged.Sealed.Seal = make([]byte, pki.SealSize)
+	for what, c := range map[string]struct {
+		id   pki.ID
+		body []byte
+	}{
+		"another member's": {pki.ID{7}, EncodeRecord(oak, true)},
+		"unsigned":         {oak.ID, EncodeRecord(oak, false)},
+		"forged":           {oak.ID, EncodeRecord(Record{Contact: &forged, State: view.Alive}, true)},
+		"unknown state":    {oak.ID, EncodeRecord(Record{Contact: oak.Contact, State: 9}, true)},
+	} {
+		if _, err := ParseRecord(c.id, "oak", c.body, w.verify); err == nil {
+			t.Errorf("accepted a record that is %s", what)
+		}
+	}
+}
+
+// Only a member can revoke its certificates, and its record does so even after it has expired.
+func TestRevocationsAreVerified(t *testing.T) {
+	w := newWorld()
+	read := func(at time.Time, list ...*gossippb.Envelope) (int, error) {
+		m, err := w.gate.Request(at, &gossippb.PushRequest{Revocations: list})
+		push, _ := m.(gossip.PushRequest)
+		return len(push.Revocations), err
+	}
+	good := Envelope(w.oak().Sealed)
+	if n, err := read(now.Add(20*24*time.Hour), good); n != 1 || err != nil {
+		t.Errorf("an expired record: %d, %v", n, err)
+	}
+	if n, err := read(now.Add(-MaxContactLife), good); n != 0 || err != nil {
+		t.Errorf("a record from the far future: %d, %v", n, err)
+	}
+	forged := Envelope(w.oak().Sealed)
+	forged.Seal = make([]byte, pki.SealSize)
+	for what, list := range map[string][]*gossippb.Envelope{
+		"forged":          {forged},
+		"of a non-member": {Envelope(w.seal(w.joiner, w.joinerContact).Sealed)},
+		"without effect":  {w.changed(func(c *gossippb.Contact) { c.MinEpoch = 0 })},
+		"too many":        slices.Repeat([]*gossippb.Envelope{good}, 65),
+	} {
+		if _, err := read(now, list...); err == nil {
+			t.Errorf("accepted revocations that are %s", what)
+		}
+	}
+}
+
+func FuzzLookup(f *testing.F) {
+	w := newWorld()
+	f.Add(testutil.Must(EncodeLookup(Lookup{Peer: "oak", Tags: []string{"a=b"}, Known: []Version{{1, 2}}})))
+	f.Add(EncodeRecord(Record{Contact: w.oak(), State: view.Alive}, false))
+	f.Fuzz(func(t *testing.T, b []byte) {
+		if l, err := ParseLookup(b); err == nil {
+			if again, err := ParseLookup(testutil.Must(EncodeLookup(l))); err != nil || again.Peer != l.Peer || len(again.Known) != len(l.Known) {
+				t.Errorf("%+v does not survive a round trip: %v", l, err)
+			}
+		}
+		if r, err := ParseRecord(pki.ID{1}, "oak", b, nil); err == nil && (checkDescription(r.Contact) != nil || r.Age < 0) {
+			t.Errorf("accepted %+v", r)
+		}
+	})
+}
