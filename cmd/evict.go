@@ -28,11 +28,12 @@ func (a *app) evictCommand() *cobra.Command {
 		Use:   "evict [PEER]",
 		Short: "Evict a peer, or all nodes that joined with a token",
 		Long: `Revokes the membership of PEER so that all other members reject it. PEER is a node name, an ID or
-a unique ID prefix.
+a unique ID prefix. For a name or prefix, the command searches the whole network, and refuses unless
+it can confirm that exactly one member matches.
 
 Eviction also applies to the peer's descendants, which are the nodes that joined through it,
-directly or indirectly. With --keep-others, the descendants that this node knows about remain
-members.
+directly or indirectly. With --keep-others, the descendants that are running or stopped recently
+remain members.
 
 Review the result after using --keep-others, because the flag can also undo revocations that PEER
 made. Nodes that PEER had evicted can regain access, and standing (reusable) tokens that it had
@@ -49,7 +50,8 @@ ID. In scripts, pass that name or ID to --yes.
 To undo the eviction of a peer, use "g2g vouch". To stop a node without revoking its credentials,
 use "g2g leave".
 
-Exits with status 4 if the eviction is not permitted, or 5 if the peer or token is not found.`,
+Exits with status 3 if the search is incomplete, 4 if the eviction is not permitted, or 5 if the
+peer or token is not found.`,
 		Example: `  g2g evict node-c --reason "laptop stolen"
   g2g evict node-c --keep-others --yes node-c
   g2g evict --token 93f43563e7f08a56 --reason leaked --yes 93f43563e7f08a56

@@ -29,6 +29,7 @@ import (
 var update = flag.Bool("update", false, "rewrite what the pages have from the code")
 
 // limits are those that a user or another implementation can meet. The compiler holds them to the code.
+// The literal values belong to internal packages; TestInternalLimitsAreDocumented checks those.
 var limits = []struct {
 	subject string
 	rows    []limit
@@ -42,6 +43,8 @@ var limits = []struct {
 		{"Active peers per node", gossip.MaxActive, ""},
 		{"Entries in the address cache", gossip.MaxReserve, ""},
 		{"Lifetime of an address cache entry", gossip.ReserveLife, ""},
+		{"Members with a certificate revocation in the last 30 days", 4096, ""},
+		{"Of those, members that joined with the tokens of one node", 2048, ""},
 	}},
 	{"Names and addresses", []limit{
 		{"Length of a node or network name", pki.MaxName, "characters"},
@@ -116,14 +119,15 @@ var limits = []struct {
 	}},
 	{"Queries", []limit{
 		{"Maximum fan-out", fanout.MaxFanout, ""},
-		{"Default fan-out", fanout.DefaultFanout, ""},
+		{"Members that a node queries directly", fanout.MaxDirect, ""},
+		{"Members and answers in one result", fanout.MaxMembers, ""},
 		{"Hops per query", fanout.MaxHops, ""},
 		{"Maximum timeout", fanout.MaxBudget, ""},
 		{"Default timeout", fanout.DefaultBudget, ""},
 		{"Size of a query payload", fanout.MaxQuestion, "bytes"},
 		{"Size of one node's answer", fanout.MaxAnswer, "bytes"},
 		{"Size of the error message in an answer", fanout.MaxError, "bytes"},
-		{"Answers relayed per query", fanout.MaxAnswers, ""},
+		{"Answers relayed per sampling query", fanout.MaxAnswers, ""},
 		{"Total size of the answers relayed per query", fanout.MaxRoom, "bytes"},
 		{"Answers buffered on a node", fanout.MaxHeld, "bytes"},
 		{"Answers buffered on a node for one member's queries", fanout.MaxHeldPeer, "bytes"},
@@ -134,8 +138,20 @@ var limits = []struct {
 		{"Concurrent queries on a node", fanout.MaxRunning, ""},
 		{"Concurrent queries on a node from one member", fanout.MaxRunningPeer, ""},
 		{"Query IDs remembered for deduplication", fanout.MaxSeen, ""},
-		{"Query IDs remembered from one member", fanout.MaxSeenPeer, ""},
 		{"Query handlers per node", fanout.MaxHandlers, ""},
+	}},
+	{"Lookups", []limit{
+		{"Providers of a service that a node keeps in its view", 8, ""},
+		{"Peers that a node keeps in its view after lookups", gossip.MaxPinned, ""},
+		{"Time that such a peer is kept after its last use", gossip.PinLife, ""},
+		{"Longest pause after a search that found nothing", 15 * time.Second, ""},
+		{"Searches per second that a node starts", 10, ""},
+		{"Burst of searches that a node starts", 32, ""},
+		{"Concurrent searches on a node", 256, ""},
+		{"Burst of searches for one target that a node relays, per radius", 12, ""},
+		{"Interval between such searches after the burst", 10 * time.Second, ""},
+		{"Searches per second that a node relays for all targets", 20, ""},
+		{"Burst of searches that a node relays for all targets", 200, ""},
 	}},
 	{"Data", []limit{
 		{"Samples per node", store.MaxSamples, ""},
