@@ -247,6 +247,15 @@ func (a *app) pictureWith(ctx context.Context, peer string) (p api.Picture, err 
 	return p, err
 }
 
+// pictureServing is like picture, but first has the node look up a service that its view may lack.
+func (a *app) pictureServing(ctx context.Context, service string) (p api.Picture, err error) {
+	err = a.ask(ctx, func(c *api.Client) error {
+		p, err = c.PictureServing(ctx, service)
+		return err
+	})
+	return p, err
+}
+
 // completionPicture is the picture, or an empty one when the node does not show it in time.
 func (a *app) completionPicture(ctx context.Context) api.Picture {
 	ctx, cancel := context.WithTimeout(ctx, cli.CompletionTimeout)

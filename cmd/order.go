@@ -106,11 +106,7 @@ func (a *app) orderCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		var p api.Picture
-		err = a.ask(c.Context(), func(node *api.Client) (err error) {
-			p, err = node.PictureServing(c.Context(), *service)
-			return err
-		})
+		p, err := a.pictureServing(c.Context(), *service)
 		if err != nil {
 			return err
 		}

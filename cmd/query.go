@@ -99,7 +99,7 @@ func (a *app) queryCommand() *cobra.Command {
 		if len(args) == 1 {
 			q.Name = args[0]
 		}
-		q.Question, q.Fanout, q.TimeoutMs = []byte(*question), uint32(*fanout), timeout.Milliseconds()
+		q.Question, q.Fanout, q.TimeoutMs = []byte(*question), uint32(*fanout), timeout.Milliseconds() //nolint:gosec // checked above
 		q.Links, o.format = o.links, f.Value
 		return a.query(c.Context(), &q, o)
 	}

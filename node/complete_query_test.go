@@ -77,7 +77,7 @@ func TestOneSlowHandler(t *testing.T) {
 		for i, a := range nodes {
 			if err := a.HandleQuery("load", func(context.Context, []byte) ([]byte, error) {
 				if i == 7 {
-					time.Sleep(3 * time.Second)
+					w.pass(3 * time.Second)
 				}
 				return nil, nil
 			}); err != nil {
@@ -103,7 +103,7 @@ func TestQueriesUnderLoad(t *testing.T) {
 				t.Fatalf("sequential query %d: %v", i, err)
 			}
 		}
-		if err := nodes[1].HandleQuery("slow", func(context.Context, []byte) ([]byte, error) { time.Sleep(time.Second); return nil, nil }); err != nil {
+		if err := nodes[1].HandleQuery("slow", func(context.Context, []byte) ([]byte, error) { w.pass(time.Second); return nil, nil }); err != nil {
 			t.Fatal(err)
 		}
 		for budget, wantBusy := range map[time.Duration]bool{10 * time.Second: false, 1500 * time.Millisecond: true} {

@@ -55,13 +55,13 @@ func newFleet(t *testing.T, p Plan, seed uint64) *fleet {
 	clock.Go(func() {
 		const tick = 2 * time.Millisecond
 		for t.Context().Err() == nil {
-			time.Sleep(tick)
+			sleep(context.Background(), tick)
 			f.locked(func() { w.run(time.Duration(w.now) + tick) })
 		}
 	})
 	t.Cleanup(func() {
 		clock.Wait()
-		time.Sleep(fanout.MaxBudget) // until the last calls have ended
+		sleep(context.Background(), fanout.MaxBudget) // until the last calls have ended
 		if w.checks.failed > 0 {
 			t.Errorf("%d checks failed: %q", w.checks.failed, w.checks.failures)
 		}

@@ -81,7 +81,7 @@ func (f *Finder) Find(ctx context.Context, l wire.Lookup) ([]*view.Contact, erro
 		if len(found) > 0 {
 			return found, nil
 		}
-		if err = cmp.Or(failed, err); err != nil {
+		if err := cmp.Or(failed, err); err != nil {
 			return nil, err
 		}
 		_, failed = f.extend(ctx, l, 0)
