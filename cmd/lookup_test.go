@@ -41,8 +41,9 @@ func (f *largeNetwork) Find(_ context.Context, r *adminpb.FindRequest) (*adminpb
 }
 
 func (f *largeNetwork) Members(_ *adminpb.MembersRequest, stream grpc.ServerStreamingServer[adminpb.MembersResponse]) error {
-	last := &adminpb.MembersResponse{Peers: f.outside, Exhaustive: f.exhaustive}
+	last := &adminpb.MembersResponse{Peers: f.outside, Exhaustive: f.exhaustive, Coverage: "complete"}
 	if !f.exhaustive {
+		last.Coverage = "partial"
 		last.Missed, last.MissedCount = []*adminpb.QueryMember{{Id: clitest.FakeID(30), Name: "hung", Reason: "timeout"}}, 1
 	}
 	return stream.Send(last)

@@ -40,7 +40,7 @@ func (a *app) printAllPeers(ctx context.Context, f string, choice peerChoice) er
 	switch err := peerListing.Write(a.Out, f, peers); {
 	case err != nil:
 		return err
-	case !members.Exhaustive:
+	case !members.Complete:
 		return &cli.Failure{Why: fmt.Errorf("the list may be incomplete: %s", members.Gap()), Code: cli.ExitUnreachable}
 	case len(peers) == 0 && len(choice.filters) > 0:
 		return &cli.Failure{

@@ -141,7 +141,7 @@ func (a *app) query(ctx context.Context, q *adminpb.QueryRequest, o queryOptions
 			return err
 		}
 	}
-	if v.Answered() == 0 && !v.Busy {
+	if v.Answered() == 0 && !v.Busy && (!o.requireAll || v.Coverage == api.Complete) {
 		return noAnswers(v, q)
 	}
 	a.Note("%s", describeQuery(v, q))

@@ -117,7 +117,7 @@ func TestQueryCoverage(t *testing.T) {
 			&adminpb.QueryResponse{Answers: answers, Coverage: "partial", ReachedCount: 1, Missed: missed, MissedCount: 1},
 			"partial: reached 1 member, missed 1: node-b (timeout)\n", 0, cli.ExitUnreachable,
 		},
-		{&adminpb.QueryResponse{Coverage: "partial", Missed: missed, MissedCount: 1}, "missed 1: node-b (timeout)\n", cli.ExitNobody, cli.ExitNobody},
+		{&adminpb.QueryResponse{Coverage: "partial", Missed: missed, MissedCount: 1}, "missed 1: node-b (timeout)\n", cli.ExitNobody, cli.ExitUnreachable},
 		{&adminpb.QueryResponse{Answers: answers, Coverage: "partial", Busy: true}, "busy with other queries", cli.ExitFailed, cli.ExitFailed},
 		{&adminpb.QueryResponse{Answers: answers}, "coverage unknown", 0, cli.ExitUnreachable}, // from an older node
 	} {

@@ -12,7 +12,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/pki"
@@ -273,5 +275,31 @@ func TestRevokedTokenKeepsUnlistedMembers(t *testing.T) {
 		w.pass(5 * time.Second)
 		guest.mustReach(3)
 		haltAll(append(nodes, guest))
+	})
+}
+
+// Members are never dropped because they could not be listed, and an eviction by ID needs no list.
+func TestEvictionsWithoutAList(t *testing.T) {
+	inWorld(t, time.Millisecond, func(w *world) {
+		founder := w.founder()
+		token := founder.token(NominateRequest{Standing: true, Life: time.Hour})
+		parent := w.joiner(1, founder)
+		child, id := w.joiner(2, parent), parent.ID()
+		haltAll([]*actor{founder, parent, child})
+		founder.dial = func(ctx context.Context, _ string) (net.Conn, error) { <-ctx.Done(); return nil, ctx.Err() }
+		founder.start()
+		_, err := founder.Revoke(context.Background(), token.ID().String())
+		_, keepErr := doors{founder.Node}.Rule(context.Background(), admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: id, KeepOthers: true}})
+		if !errors.Is(err, ErrUnreachable) || !errors.Is(keepErr, ErrUnreachable) {
+			t.Errorf("on an isolated node: revoke: %v; evict and keep others: %v", err, keepErr)
+		}
+		founder.halt()
+		founder.start()
+		ctx, cancel := context.WithTimeout(context.Background(), 500*time.Millisecond)
+		defer cancel()
+		if err := founder.Evict(ctx, id, ""); err != nil {
+			t.Errorf("evict by ID: %v", err)
+		}
+		founder.halt()
 	})
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/lookup"
 	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/node/wire"
 	"github.com/g2g-net/g2g/pki"
@@ -62,31 +63,44 @@ func (n doors) Rule(ctx context.Context, req admin.RuleRequest) (out admin.Ruled
 }
 
 // withOthers adds the members beyond the view that a request concerns: its target, whose admission
-// chain decides who may evict it, or the members that are to be kept.
+// chain decides who may evict it, or the members that are to be kept. It fails if it cannot list all
+// of the latter, because the others would lose their membership.
 func (n *Node) withOthers(ctx context.Context, req gossip.RuleRequest) (gossip.RuleRequest, error) {
 	var l *wire.Lookup
 	err := n.do(ctx, func(now time.Time, m *gossip.Machine) {
 		switch {
-		case req.Peer.IsZero():
-			if plan, err := m.Plan(now, req); req.KeepOthers && (err == nil || errors.Is(err, gossip.ErrUnlisted)) {
-				l = &wire.Lookup{Token: plan.Token, Signed: true}
-			}
 		case req.KeepOthers:
-			l = &wire.Lookup{Ancestor: req.Peer, Signed: true}
-		case m.Held(req.Peer) == nil && req.Peer != n.ID():
+			if plan, err := m.Plan(now, req); err == nil { // otherwise, the caller reports the same error
+				l = &wire.Lookup{Ancestor: req.Peer, Token: plan.Ruling.Token, Signed: true}
+			}
+		case !req.Peer.IsZero() && req.Peer != n.ID() && m.Held(req.Peer) == nil:
 			l = &wire.Lookup{Peer: req.Peer.String(), Signed: true}
 		}
 	})
 	if err != nil || l == nil {
 		return req, err
 	}
-	// An eviction must not depend on the network, so a failed lookup only adds nothing.
-	listing, _ := n.list(ctx, *l)
+	listing, err := n.listWithinHalf(ctx, *l)
 	for _, r := range listing.Records {
 		req.Others = append(req.Others, r.Contact)
 	}
-	req.Listed = listing.Exhaustive
-	return req, ctx.Err()
+	if !req.KeepOthers || listing.Exhaustive { // a plain eviction must not depend on the network
+		return req, nil
+	}
+	if err == nil {
+		err = also{errors.New(listing.Gap()), ErrUnreachable}
+	}
+	return req, fmt.Errorf("cannot list the members to keep: %w; try again later, or evict them too", err)
+}
+
+// listWithinHalf is like list, but leaves half of the context's time to the caller.
+func (n *Node) listWithinHalf(ctx context.Context, l wire.Lookup) (lookup.Listing, error) {
+	if deadline, ok := ctx.Deadline(); ok {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, time.Until(deadline)/2)
+		defer cancel()
+	}
+	return n.list(ctx, l)
 }
 
 func ruleSealed(now time.Time, machine *gossip.Machine, b []byte) error {
@@ -142,7 +156,8 @@ func (n *Node) revoke(ctx context.Context, id string) (nomination pki.Nomination
 // Revoke revokes a token that this node issued, so that no more nodes can join with it. The id
 // argument is the token ID or a unique prefix of it. Revoke returns the token's updated record, or
 // [ErrNoToken] unless exactly one token matches. For a standing token, the record's TokenKey is
-// zero.
+// zero. Revoke keeps the members that joined with a standing token, and returns [ErrUnreachable] if
+// it cannot list them all.
 func (n *Node) Revoke(ctx context.Context, id string) (pki.Nomination, error) {
 	if _, err := n.membership(); err != nil {
 		return pki.Nomination{}, fmt.Errorf("revoke: %w", err)

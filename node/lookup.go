@@ -151,7 +151,7 @@ type PeerList struct {
 // Coverage. AllPeers returns the same errors as [Node.Query].
 func (n *Node) AllPeers(ctx context.Context, tags map[string]string) (PeerList, error) {
 	listing, err := n.list(ctx, wire.Lookup{Tags: pki.TagList(tags)})
-	if err != nil {
+	if err := firstOf(err, ctx.Err()); err != nil {
 		return PeerList{}, err
 	}
 	list := PeerList{Coverage: listing.Coverage, Missed: listing.Missed}

@@ -63,7 +63,7 @@ const (
 	mixEvery        = 5 * time.Minute  // after which a full set of active peers in a full view parts with one, half of that more or less
 	soughtAtOnce    = 8                // peers to join that one look draws
 	soughtFor       = 30 * time.Second // for how long these are as good as others
-	clientActive    = 3                // server-mode peers that a client-mode member exchanges with
+	ClientServers   = 3                // server-mode peers that a client-mode member exchanges with
 	fewActive       = 2                // active peers, below which joining is urgent
 	firstDials      = 4                // joins under way at once: a network that starts at one moment must not drown in handshakes
 	isolatedRetry   = 5 * time.Second  // the longest wait of a node that nobody is active with

@@ -254,7 +254,7 @@ func (m *Machine) askUnreachable(now time.Time) {
 func (m *Machine) wantActive(now time.Time) int {
 	switch {
 	case m.mode() == pki.Client:
-		return clientActive
+		return ClientServers
 	case m.judge.Busy(now):
 		return startActive
 	case len(m.active.ids) < soonActive:

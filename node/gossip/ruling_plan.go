@@ -24,10 +24,8 @@ type RuleRequest struct {
 	Founder    bool // the founder key is to seal it
 	Standing   bool // the token is to be a standing one
 
-	// Others are members that a lookup found beyond the view. Listed says that they include every
-	// member that joined with the token.
+	// Others are members that a lookup found beyond the view.
 	Others []*view.Contact
-	Listed bool
 }
 
 // Ruled is what a ruling comes to. Its names are of peers that are known here.
@@ -50,10 +48,6 @@ var (
 	// ErrNoPeer means that this node does not know a peer or its admission chain. Nothing was
 	// changed.
 	ErrNoPeer = errors.New("not known to this node")
-
-	// ErrUnlisted means that the members of a token cannot be kept because this node does not know
-	// them all. Nothing was changed.
-	ErrUnlisted = errors.New("this node could not list them all")
 )
 
 // notAbove is an ErrNotAbove with a text of its own.
@@ -200,9 +194,6 @@ func (p *planner) without(id pki.ID) *pki.Rulings {
 	return pki.NewRulings(list)
 }
 
-// moveMembers is the remedy if the members of a token cannot be kept.
-const moveMembers = "move the members that you want to keep to a new token, then run g2g evict --token to evict the rest"
-
 // evictToken rules on all that came by a token.
 func (p *planner) evictToken() (Ruled, error) {
 	about, err := p.token()
@@ -216,10 +207,6 @@ func (p *planner) evictToken() (Ruled, error) {
 	})
 	if mine < 0 {
 		return out, fmt.Errorf("evict token %s: the token's issuer %w%s", r.Token, ErrNotAbove, p.whoCan(about[0].Chain))
-	}
-	if p.req.KeepOthers && !p.req.Listed && !p.m.Whole(p.now) {
-		return out, fmt.Errorf("revoke token %s: cannot keep the token's members because %w; try again, or %s",
-			r.Token, ErrUnlisted, moveMembers)
 	}
 	r, own := p.m.rulings.Held(p.sealer, r)
 	if !own {
@@ -289,8 +276,8 @@ func (p *planner) finish(out Ruled, r pki.Ruling, place func(pki.Chain) (int, bo
 	}
 	slices.Sort(out.Below)
 	if len(r.Kept) > pki.MaxKept {
-		return out, fmt.Errorf("too many members to exempt from the revocation: %d (limit %d); %s",
-			len(r.Kept), pki.MaxKept, moveMembers)
+		return out, fmt.Errorf("too many members to exempt from the revocation: %d (limit %d); "+
+			"move the members that you want to keep to a new token, then evict the rest", len(r.Kept), pki.MaxKept)
 	}
 	return p.versioned(out, r)
 }

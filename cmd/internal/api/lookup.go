@@ -75,7 +75,8 @@ type MembersView struct {
 	Peers       []PeerView
 	Missed      []MemberView
 	MissedCount int
-	Exhaustive  bool // no member can be missing from Peers
+	Complete    bool // every server-mode member answered
+	Exhaustive  bool // Complete, or the view of a small network makes up for those that did not
 }
 
 // Members lists the members of the whole network that match the request.
@@ -99,10 +100,11 @@ func (c *Client) Members(ctx context.Context, req *adminpb.MembersRequest) (Memb
 			v.Peers = append(v.Peers, peerOf(p))
 		}
 		v.Missed, v.MissedCount, v.Exhaustive = membersOf(part.GetMissed()), int(part.GetMissedCount()), part.GetExhaustive()
+		v.Complete = part.GetCoverage() == Complete
 	}
 }
 
-// Gap says why the list is not exhaustive.
+// Gap says why the list is not complete.
 func (v MembersView) Gap() string {
 	if v.MissedCount == 0 {
 		return "this node is isolated, some members run an older version of g2g, or the list exceeded a size limit"

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/overlay"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/node/wire"
@@ -45,7 +46,7 @@ func (f *Finder) List(ctx context.Context, l wire.Lookup) (Listing, error) {
 		budget = fanout.DefaultBudget
 	}
 	result, err := f.engine.List(ctx, question, budget)
-	if err != nil && (len(result.Reached) == 0 || ctx.Err() != nil) {
+	if err != nil && len(result.Reached) == 0 { // otherwise, the coverage says what is missing
 		return Listing{}, err
 	}
 	records := map[pki.ID]wire.Record{}
@@ -72,11 +73,33 @@ func (f *Finder) List(ctx context.Context, l wire.Lookup) (Listing, error) {
 	}, nil
 }
 
+// exhaustive reports whether the view makes up for the members that did not answer. It must hold the
+// whole network. It does not hold the clients of other nodes, so at least one of each client's
+// servers must have answered.
 func exhaustive(s *overlay.Snapshot, result fanout.Result) bool {
-	unlisted := func(m fanout.Member) bool {
-		_, ok := s.Get(m.ID)
-		return !ok && m.ID != s.Self.ID
+	if result.Coverage == fanout.Complete {
+		return true
 	}
-	return result.Coverage == fanout.Complete || s.Whole && !s.Isolated && result.LeftOut == 0 &&
-		!slices.ContainsFunc(result.Reached, unlisted) && !slices.ContainsFunc(result.Missed, unlisted)
+	silent := 0
+	for _, m := range slices.Concat(result.Reached, result.Missed) {
+		e, listed := s.Get(m.ID)
+		if !listed && m.ID != s.Self.ID {
+			return false
+		}
+		if m.Reason != 0 && !e.Unreachable { // clients do not stay with a server that cannot be called
+			silent++
+		}
+	}
+	return s.Whole && !s.Isolated && result.LeftOut == 0 && silent < gossip.ClientServers
+}
+
+// Gap says why a listing is not exhaustive.
+func (l Listing) Gap() string {
+	switch len(l.Missed) {
+	case 0:
+		return "this node is isolated, some members run an older version of g2g, or the list exceeded a size limit"
+	case 1:
+		return fmt.Sprintf("%s did not answer (%s)", l.Missed[0].Name, l.Missed[0].Reason)
+	}
+	return fmt.Sprintf("%s and %d more did not answer", l.Missed[0].Name, len(l.Missed)-1)
 }

@@ -32,7 +32,8 @@ const (
 	// A node that has some providers does not flood for more if another node did within quietTime.
 	quietTime = 30 * time.Second
 
-	// maxStale is how often a search continues after it has found only members that do not respond.
+	// maxStale is how often a search continues after it has found only outdated records, or members that do
+	// not respond.
 	maxStale = 3
 
 	confirmTime = 1200 * time.Millisecond // longer than the timeout of a first probe
@@ -72,9 +73,9 @@ func (f *Finder) widen(ctx context.Context, l wire.Lookup, optional bool) error 
 		known = append(known, e.Contact)
 	}
 	known = slices.DeleteFunc(known, func(c *view.Contact) bool { return !matches(l, c) })
-	var stale []*view.Contact // the last member of each answer that did not respond
+	var silent *view.Contact // a match that did not respond
 	var coverage fanout.Coverage
-	for i := 0; i < len(rings) && len(stale) <= maxStale; {
+	for i, stale := 0, 0; i < len(rings) && stale <= maxStale; {
 		if optional && i > 0 && f.directory.throttle.flooded(key(l), quietTime) {
 			break
 		}
@@ -86,14 +87,22 @@ func (f *Finder) widen(ctx context.Context, l wire.Lookup, optional bool) error 
 			i++
 			continue
 		}
+		known, stale = append(known, found...), stale+1
+		// Others may still have a record that matches, although this node has a newer one that does not.
+		found = slices.DeleteFunc(found, func(c *view.Contact) bool {
+			e, listed := s.Get(c.ID)
+			return listed && e.Sequence > c.Sequence
+		})
 		if live, err := f.confirm(ctx, found); len(live) > 0 || err != nil {
 			return err
 		}
-		known, stale = append(known, found...), append(stale, found[0])
+		if len(found) > 0 {
+			silent = found[0]
+		}
 	}
 	switch {
-	case len(stale) > 0:
-		return unresponsive(stale[len(stale)-1])
+	case silent != nil:
+		return unresponsive(silent)
 	case coverage == fanout.Partial:
 		return errThrottled
 	case coverage == fanout.Unknown:

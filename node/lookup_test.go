@@ -1,0 +1,53 @@
+package node
+
+import (
+	"context"
+	crand "crypto/rand"
+	"errors"
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/internal/lookup"
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/node/wire"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// staleCarrier answers every search with the same member record.
+type staleCarrier struct {
+	asker
+	record *view.Contact
+}
+
+func (c staleCarrier) Ask(_ context.Context, _ pki.ID, r fanout.Request, accepted func(bool)) (fanout.Response, error) {
+	accepted(false)
+	body := wire.EncodeRecord(wire.Record{Contact: c.record, State: view.Alive}, true)
+	answer := fanout.Answer{ID: c.record.ID, Name: c.record.Name, Hops: r.Hops, Body: body}
+	return fanout.Response{Answers: []fanout.Answer{answer}, Coverage: fanout.Complete}, nil
+}
+
+// A record that matches a search, but that its member has since replaced, is not a result.
+func TestLookupIgnoresOutdatedRecords(t *testing.T) {
+	inWorld(t, time.Millisecond, func(w *world) {
+		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+		defer cancel()
+		nodes := w.network(2)
+		testutil.NoError(t, nodes[1].SetTags(ctx, map[string]string{"role": "primary"}))
+		outdated := nodes[1].contact.Load()
+		testutil.NoError(t, nodes[1].SetTags(ctx, map[string]string{"role": "replica"}))
+		w.pass(5 * time.Second)
+		n := nodes[0].Node
+		directory := lookup.NewDirectory(n.peers, func(pki.Envelope) (*view.Contact, error) { return outdated, nil })
+		engine := fanout.New(fanout.Config{
+			ID: n.ID(), Carrier: staleCarrier{asker{n}, outdated}, Random: rand.New(rand.NewPCG(1, 2)), IDs: crand.Reader, Directory: directory,
+		})
+		found, err := lookup.NewFinder(directory, engine, n.doWhenFree).Find(ctx, wire.Lookup{Tags: outdated.Tags})
+		if len(outdated.Tags) != 1 || !errors.Is(err, lookup.ErrNotFound) {
+			t.Errorf("found %d members with %v: %v", len(found), outdated.Tags, err)
+		}
+		haltAll(nodes)
+	})
+}
