@@ -1,6 +1,8 @@
 package cmd
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -23,6 +25,7 @@ and peers continue to accept the old certificate.
 If a certificate's private key may have leaked, you must use --revoke. All members then reject this
 node's older certificates, even on connections that are already open. The node reconnects to its
 peers before it revokes the old certificates, but calls in flight on the old connections may fail.
+If no peer responds, the revocation is recorded, but the command exits with status 3.
 
 If the node's permanent identity key has leaked, rotating the certificate is not enough. Remove the
 node from the network with "g2g evict".`,
@@ -33,19 +36,36 @@ node from the network with "g2g evict".`,
 	f := cli.Output(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		var made api.RotatedView
+		var unheard bool
 		err := a.ask(c.Context(), func(node *api.Client) (err error) {
 			progress := a.Progress("rotating the certificate")
 			defer progress.End()
-			made, err = node.Rotate(c.Context(), *revoke)
+			if made, err = node.Rotate(c.Context(), *revoke); err == nil && made.Revoked && made.Shown == 0 {
+				unheard, err = hasPeers(c.Context(), node)
+			}
 			return err
 		})
 		if err != nil {
 			return err
 		}
 		a.Note("rotated to epoch %d, valid until %s; %s", made.Epoch, cli.Moment(made.NotAfter), shownTo(made))
-		return cli.WriteObject(a.Out, f.Value, made, fmt.Sprint(made.Epoch), rotatedFields(made, time.Now()))
+		err = cli.WriteObject(a.Out, f.Value, made, fmt.Sprint(made.Epoch), rotatedFields(made, time.Now()))
+		if err != nil || !unheard {
+			return err
+		}
+		return &cli.Failure{
+			Why:  errors.New("no peer responded, so members may still accept the older certificates"),
+			Hint: "keep the node running; it sends the revocation as soon as it reaches a peer", Code: cli.ExitUnreachable,
+		}
 	}
 	return c
+}
+
+// hasPeers reports whether the node knows of server-mode members that may be running.
+func hasPeers(ctx context.Context, node *api.Client) (bool, error) {
+	p, err := node.Picture(ctx)
+	live := api.InState(p.Peers, api.StateAlive) + api.InState(p.Peers, api.StateLate)
+	return live > 0 || p.Self.Status.Isolated || p.Self.Status.Evicted != "", err
 }
 
 // shownTo says who has met the new leaf.

@@ -101,3 +101,11 @@ func TestCommandsLookBeyondTheView(t *testing.T) {
 		}
 	}
 }
+
+func TestRevocationThatReachedNobodyFails(t *testing.T) {
+	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakePicture()}, Unheard: context.DeadlineExceeded})
+	got := run(t, "", nil, "cert", "rotate", "--revoke", "--dir", f.Dir)
+	if got.code != cli.ExitUnreachable || !strings.Contains(got.err, "no peer responded") || !strings.Contains(got.out, "older revoked") {
+		t.Errorf("exit %d: %s%s", got.code, got.out, got.err)
+	}
+}

@@ -303,3 +303,26 @@ func TestEvictionsWithoutAList(t *testing.T) {
 		founder.halt()
 	})
 }
+
+// A node that keeps crashing stays marked dead for a while after each restart. Queries include it.
+func TestQueriesIncludeAFlappingNode(t *testing.T) {
+	inWorld(t, time.Millisecond, func(w *world) {
+		nodes, held := w.network(4), 0
+		for range 7 {
+			nodes[3].kill()
+			w.pass(3 * time.Second)
+			nodes[3].start()
+			w.pass(time.Second)
+			if nodes[0].alive() == 2 {
+				held++
+			}
+			nodes[0].mustReach(4)
+			w.allAlive(time.Minute, nodes, 3)
+			w.pass(2 * time.Second)
+		}
+		if held == 0 {
+			t.Error("the node was never held as dead, so the test shows nothing")
+		}
+		haltAll(nodes)
+	})
+}

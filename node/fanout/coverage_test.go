@@ -246,6 +246,12 @@ func TestRequireAll(t *testing.T) {
 		check(Query{}, "<nil>")
 		check(Query{Name: "fails"}, `the result is incomplete: the handler on n1 failed: "no disk"`)
 		check(Query{Fanout: 2}, "invalid query: a query with a fan-out samples the network, so it cannot require all answers")
+		if err := other.engine.Handle("busy", func(context.Context, []byte) ([]byte, error) { return nil, ErrBusy }); err != nil {
+			t.Fatal(err)
+		}
+		if r, err := asker.engine.Query(t.Context(), Query{Name: "busy"}); !errors.Is(err, ErrBusy) || len(r.Missed) != 1 {
+			t.Errorf("with a busy handler: %v, missed %v", err, r.Missed)
+		}
 		asker.near.Isolated = true
 		check(Query{}, "the result is incomplete: cannot confirm that the query reached every member")
 		n.hung[other.id] = true

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"strings"
 	"time"
 )
@@ -13,15 +14,23 @@ import (
 //
 // A handler must return promptly once ctx is done, which happens when the query's budget expires. A
 // late result is discarded, and the query counts toward [MaxRunning] until the handler returns.
+//
+// A handler that is overloaded can return [ErrBusy]. Its node then counts as missed.
 type Handler func(ctx context.Context, question []byte) ([]byte, error)
 
 // panicText is all that other nodes learn about a handler that panicked.
 const panicText = "internal error"
 
+// handled is the result of the local handler.
+type handled struct {
+	Answer
+	busy bool // the handler returned ErrBusy
+}
+
 // answer starts the local handler and returns a channel that receives its answer.
-func (w *work) answer() <-chan Answer {
-	carrier, answered := w.engine.cfg.Carrier, make(chan Answer, 1)
-	a := Answer{ID: w.engine.cfg.ID, Name: carrier.Name(), Hops: w.req.Hops, Unknown: w.handler == nil}
+func (w *work) answer() <-chan handled {
+	carrier, answered := w.engine.cfg.Carrier, make(chan handled, 1)
+	a := handled{Answer: Answer{ID: w.engine.cfg.ID, Name: carrier.Name(), Hops: w.req.Hops, Unknown: w.handler == nil}}
 	if w.req.Links {
 		a.Links = carrier.Links()
 		a.Links = a.Links[:min(len(a.Links), MaxLinks)]
@@ -38,14 +47,14 @@ func (w *work) answer() <-chan Answer {
 			w.end()
 			answered <- a
 		}()
-		a.Body, a.Error = w.handle()
+		a.Body, a.Error, a.busy = w.handle()
 	}()
 	return answered
 }
 
 // handle runs the handler and returns its answer or the text of its error. It copies the payload,
 // which is also sent to peers, and the answer, which the handler may reuse.
-func (w *work) handle() (body []byte, fault string) {
+func (w *work) handle() (body []byte, fault string, busy bool) {
 	var panicked error
 	defer func() {
 		if panicked != nil {
@@ -58,11 +67,12 @@ func (w *work) handle() (body []byte, fault string) {
 	switch {
 	case err != nil:
 		text := err.Error()
-		return nil, cmp.Or(strings.ToValidUTF8(text[:min(len(text), MaxError)], ""), "handler returned an empty error")
+		text = strings.ToValidUTF8(text[:min(len(text), MaxError)], "")
+		return nil, cmp.Or(text, "handler returned an empty error"), errors.Is(err, ErrBusy)
 	case len(answer) > MaxAnswer:
-		return nil, "answer exceeds the size limit"
+		return nil, "answer exceeds the size limit", false
 	case len(answer) > most:
-		return nil, "answer is too large to return through a node that runs an older g2g version"
+		return nil, "answer is too large to return through a node that runs an older g2g version", false
 	}
-	return bytes.Clone(answer), ""
+	return bytes.Clone(answer), "", false
 }

@@ -40,7 +40,7 @@ type work struct {
 // run collects answers until every call and the handler have ended, or the budget expires.
 func (w *work) run() {
 	w.outcomes, w.slow = make(chan outcome), make(chan struct{})
-	var answered <-chan Answer
+	var answered <-chan handled
 	if !isLookup(w.req.Name) || w.engine.cfg.Directory == nil {
 		answered = w.answer()
 		w.route()
@@ -69,7 +69,7 @@ func (w *work) run() {
 }
 
 // finish cancels the calls in flight and takes what arrived at the last moment.
-func (w *work) finish(answered <-chan Answer) {
+func (w *work) finish(answered <-chan handled) {
 	w.cancel()
 	for w.running > 0 {
 		w.take(<-w.outcomes)
@@ -98,10 +98,13 @@ func (w *work) note(m Member) (added bool) {
 }
 
 // takeOwn takes the result of the local handler.
-func (w *work) takeOwn(a Answer) {
-	if a.Unknown && !w.req.Links || w.keep(a, firsthand) {
+func (w *work) takeOwn(a handled) {
+	switch {
+	case a.busy && w.req.All: // in a sample, only an answer can carry the error
+		w.note(w.self(Busy))
+	case a.Unknown && !w.req.Links || w.keep(a.Answer, firsthand):
 		w.note(w.self(0))
-	} else {
+	default:
 		w.note(w.self(TooLarge))
 	}
 }

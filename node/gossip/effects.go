@@ -18,7 +18,7 @@ type Effects struct {
 	Visits  []Visit
 	Trust   bool // Machine.Trust has changed
 	Order   bool // Machine.Order has changed
-	Links   bool // the active peers have changed
+	Links   bool // the active peers have changed, or a dead peer has sent a heartbeat
 	Notices []Notice
 }
 

@@ -69,6 +69,7 @@ func (m *Machine) hearOf(now time.Time, from pki.ID, asked bool, e *view.Entry, 
 // revive brings a peer back that advanced, if the judge believes that.
 func (m *Machine) revive(now time.Time, e *view.Entry) {
 	if !m.judge.Returns(now, e) {
+		m.effects.Links = m.effects.Links || e.State == view.Dead
 		return
 	}
 	was, ok := m.resurrect(now, e)

@@ -87,7 +87,7 @@ func NoSuchPeer(peers []PeerView, text string) error {
 	for i, p := range peers {
 		names[i] = p.Name
 	}
-	hint := "run g2g peers to see the known peers"
+	hint := "run g2g peers --all to list the members"
 	if near := cli.Nearest(text, names); len(near) > 0 {
 		hint = cli.DidYouMean(near)
 	}

@@ -80,8 +80,8 @@ func TestResolveNobody(t *testing.T) {
 	peers := []PeerView{{ID: clitest.FakeID(1), Name: "node-a"}, {ID: clitest.FakeID(2), Name: "other"}}
 	for text, hint := range map[string]string{
 		"node-b": "did you mean node-a?",
-		"zzz":    "run g2g peers to see the known peers",
-		"g2gn1_": "run g2g peers to see the known peers", // what all IDs begin with means nobody
+		"zzz":    "run g2g peers --all to list the members",
+		"g2gn1_": "run g2g peers --all to list the members", // what all IDs begin with means nobody
 	} {
 		_, err := Resolve(peers, text)
 		if f := cli.Explain(err); f.Code != cli.ExitNobody || f.Hint != hint {

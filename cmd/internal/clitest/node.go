@@ -27,7 +27,7 @@ type FakeNode struct {
 	Revoked    string
 	LastRotate *adminpb.RotateRequest
 	Trips      []*adminpb.PingResponse
-	Unheard    error // what Ping ends with
+	Unheard    error // what Ping ends with; if set, Rotate reaches no peer
 	Shared     []*adminpb.Service
 	LastQuery  *adminpb.QueryRequest
 	Answers    *adminpb.QueryResponse
@@ -138,6 +138,9 @@ func (f *FakeNode) Rotate(ctx context.Context, r *adminpb.RotateRequest) (*admin
 	reply := &adminpb.RotateResponse{Leaf: &adminpb.Leaf{Epoch: 8, NotBefore: 1_700_000_000, NotAfter: 4_000_000_000, Fingerprint: "aabb"}, MinEpoch: 5}
 	if r.GetRevoke() {
 		reply.MinEpoch, reply.Redialled = 8, 2
+	}
+	if f.Unheard != nil {
+		reply.Redialled = 0
 	}
 	return reply, nil
 }

@@ -197,7 +197,7 @@ func (h *handlers) tell(p program, event string, err error) {
 func (q *handlerQueue) answer(name string) fanout.Handler {
 	return func(ctx context.Context, question []byte) ([]byte, error) {
 		if !q.awaitSlot(ctx) {
-			return nil, errors.New("busy")
+			return nil, busyError{}
 		}
 		defer func() { <-q.queries }()
 		if q.ctx.Err() != nil {
@@ -220,6 +220,12 @@ func (q *handlerQueue) answer(name string) fanout.Handler {
 		return nil, errors.New("the handler did not respond") // why is for this node's operator
 	}
 }
+
+// busyError means that no slot for a query handler became free.
+type busyError struct{}
+
+func (busyError) Error() string { return "busy" }
+func (busyError) Unwrap() error { return fanout.ErrBusy }
 
 // awaitSlot takes a slot for a query handler. It waits for at most half of the query's remaining
 // time, so that the program can still run or the caller can learn that the node is busy.

@@ -5,6 +5,7 @@ package serve
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"iter"
 	"log/slog"
@@ -341,7 +342,7 @@ func TestQueriesToPrograms(t *testing.T) {
 		all.Go(func() { _, _ = h.answers["slow"](ctx, nil) })
 	}
 	h.until("all places are taken", func() bool { return strings.Count(h.read("running"), "\n") == queriesAtOnce })
-	if _, err := h.answers["load"](t.Context(), nil); err == nil || err.Error() != "busy" {
+	if _, err := h.answers["load"](t.Context(), nil); !errors.Is(err, fanout.ErrBusy) || err.Error() != "busy" {
 		t.Errorf("one too many: %v", err)
 	}
 	patient, stop := context.WithTimeout(t.Context(), time.Hour)

@@ -20,6 +20,9 @@ import (
 // heartbeats in it.
 const maxAge = time.Second
 
+// recoveredFor allows for the time that a heartbeat takes to arrive.
+const recoveredFor = 3 * time.Second
+
 // A Snapshot is a node's view at one moment. It must not be modified.
 type Snapshot struct {
 	fanout.Neighborhood
@@ -65,11 +68,17 @@ func take(now time.Time, m *gossip.Machine) *Snapshot {
 		})
 		// These peers are not in the query order, but a complete result must account for them.
 		outside := e.State == view.Late || e.State == view.Alive && e.Unreachable || e.State == view.Unheard && e.Active
-		if outside && e.Server() {
+		if e.Server() && (outside || recovered(now, e)) {
 			s.Peers = append(s.Peers, peerOf(e, gossip.Place{Rank: order.Unmeasured}))
 		}
 	}
 	return s
+}
+
+// recovered reports whether a dead peer is producing heartbeats again. The failure detector keeps a
+// peer that fails repeatedly marked dead for a while, but a query must not leave it out.
+func recovered(now time.Time, e *view.Entry) bool {
+	return e.State == view.Dead && e.Born().After(e.Since) && e.Age(now) < recoveredFor+2*e.Period
 }
 
 func peerOf(e *view.Entry, place gossip.Place) fanout.Peer {
@@ -78,6 +87,7 @@ func peerOf(e *view.Entry, place gossip.Place) fanout.Peer {
 		Long: e.Features&view.FeatureLongQueries != 0, All: e.Features&view.FeatureCompleteQueries != 0,
 	}
 	switch {
+	case e.State == view.Dead: // recovered, whatever the calls from before say
 	case e.Unreachable:
 		p.Skip = fanout.Unreachable
 	case e.State == view.Late:
