@@ -100,10 +100,17 @@ func callStock(ctx context.Context, conn grpc.ClientConnInterface) error {
 	return conn.Invoke(ctx, "/"+stockService+"/Check", &grpc_health_v1.HealthCheckRequest{}, &grpc_health_v1.HealthCheckResponse{})
 }
 
+// reachesAll waits until a query is complete. A node that has just joined may not have a link yet.
 func (f *fleet) reachesAll(from *node.Node) {
 	f.Helper()
-	if r, err := from.Query(f.Context(), node.Query{RequireAll: true}); err != nil || len(r.Answers) != len(f.nodes) {
-		f.Errorf("%d of %d answered: %v", len(r.Answers), len(f.nodes), err)
+	for began := time.Now(); ; time.Sleep(2 * time.Second) {
+		r, err := from.Query(f.Context(), node.Query{RequireAll: true})
+		if err == nil && len(r.Answers) == len(f.nodes) {
+			return
+		}
+		if time.Since(began) > 20*time.Second {
+			f.Fatalf("%d of %d answered: %v", len(r.Answers), len(f.nodes), err)
+		}
 	}
 }
 
@@ -195,6 +202,7 @@ func (f *fleet) tokenRevocation(token node.Token) {
 		members = append(members, f.add(fmt.Sprint("db-", i), node.Options{Token: token.Reveal(), At: register}))
 	}
 	time.Sleep(3 * time.Second)
+	f.reachesAll(founder)
 	// The admission chain of a member outside the view decides who may evict it.
 	for _, n := range f.nodes[1:] {
 		if !f.lists(inviter, n) {

@@ -234,11 +234,7 @@ func (s scale) revocation(revoker *member) {
 // deaths suspends 50 nodes. A query must name them, and one node must learn that all are dead.
 func (s scale) deaths() {
 	time.Sleep(5 * time.Second)
-	observer, size, hung := s.running()[0], len(s.running()), map[pki.ID]bool{}
-	for _, m := range s.spread(50) {
-		hung[m.id] = true
-		s.locked(m.stop)
-	}
+	observer, size, hung := s.running()[0], len(s.running()), s.suspend(50)
 	began := time.Now()
 	r, err := observer.engine.Query(s.Context(), fanout.Query{})
 	named := 0
@@ -257,6 +253,26 @@ func (s scale) deaths() {
 		dead := slices.DeleteFunc(listing.Records, func(r wire.Record) bool { return r.State != view.Dead || !hung[r.ID] })
 		return len(hung) - len(dead)
 	})
+}
+
+// suspend stops up to count nodes. It skips any whose loss would leave a node without a running
+// active peer, because no query could reach or name that node.
+func (s scale) suspend(count int) map[pki.ID]bool {
+	hung := map[pki.ID]bool{}
+	linked := func(id pki.ID) bool {
+		n := s.w.byID[id]
+		return n.machine == nil || slices.ContainsFunc(n.machine.ActivePeers(), func(p pki.ID) bool { return s.w.byID[p].up() })
+	}
+	for _, m := range s.spread(count) {
+		s.locked(func() {
+			m.stopped = true
+			m.stopped = linked(m.id) && !slices.ContainsFunc(m.machine.ActivePeers(), func(p pki.ID) bool { return !linked(p) })
+			if m.stopped {
+				hung[m.id] = true
+			}
+		})
+	}
+	return hung
 }
 
 // churn replaces the oldest nodes, as a rolling update does.
