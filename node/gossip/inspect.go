@@ -7,8 +7,8 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// What the simulator and package overlay look at, between two calls of the machine. All of it is the machine's own: whoever looks must neither keep
-// nor change it. A Snapshot is for everybody else.
+// These methods let the simulator and package overlay inspect the machine between two calls. Their
+// results belong to the machine and must not be kept or changed. Other callers use a Snapshot.
 
 // Entries are the peers held, ordered by ID.
 func (m *Machine) Entries() []*view.Entry { return m.view.Entries() }

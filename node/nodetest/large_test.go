@@ -192,7 +192,7 @@ func (f *fleet) listings(late *node.Node) {
 	f.nodes = slices.DeleteFunc(f.nodes, func(n *node.Node) bool { return n == late })
 }
 
-// tokenRevocation revokes a token. Its members must be kept although its issuer does not list them all.
+// tokenRevocation revokes a token. Its members must be kept, also those outside the view.
 func (f *fleet) tokenRevocation(token node.Token) {
 	founder := f.nodes[0]
 	inviter := f.add("inviter", node.Options{Token: f.singleToken(founder)})

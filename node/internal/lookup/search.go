@@ -32,8 +32,8 @@ const (
 	// A node that has some providers does not flood for more if another node did within quietTime.
 	quietTime = 30 * time.Second
 
-	// maxStale is how often a search continues after it has found only outdated records, or members that do
-	// not respond.
+	// maxStale is how often a search continues after it has found only outdated records, or
+	// members that do not respond.
 	maxStale = 3
 
 	confirmTime = 1200 * time.Millisecond // longer than the timeout of a first probe
@@ -88,7 +88,7 @@ func (f *Finder) widen(ctx context.Context, l wire.Lookup, optional bool) error 
 			continue
 		}
 		known, stale = append(known, found...), stale+1
-		// Others may still have a record that matches, although this node has a newer one that does not.
+		// Others may still have a matching record, although this node has a newer one.
 		found = slices.DeleteFunc(found, func(c *view.Contact) bool {
 			e, listed := s.Get(c.ID)
 			return listed && e.Sequence > c.Sequence
