@@ -40,6 +40,7 @@ func (w *work) answer() <-chan handled {
 		return answered
 	}
 	a.Error = panicText // remains if the handler exits its goroutine
+	most, _ := w.req.bounds() // here, because routing changes w.req
 	w.parts.Add(1)
 	go func() {
 		defer func() {
@@ -47,14 +48,14 @@ func (w *work) answer() <-chan handled {
 			w.end()
 			answered <- a
 		}()
-		a.Body, a.Error, a.busy = w.handle()
+		a.Body, a.Error, a.busy = w.handle(most)
 	}()
 	return answered
 }
 
-// handle runs the handler and returns its answer or the text of its error. It copies the payload,
-// which is also sent to peers, and the answer, which the handler may reuse.
-func (w *work) handle() (body []byte, fault string, busy bool) {
+// handle runs the handler and returns its answer, of at most most bytes, or the text of its error.
+// It copies the payload, which is also sent to peers, and the answer, which the handler may reuse.
+func (w *work) handle(most int) (body []byte, fault string, busy bool) {
 	var panicked error
 	defer func() {
 		if panicked != nil {
@@ -63,7 +64,6 @@ func (w *work) handle() (body []byte, fault string, busy bool) {
 	}()
 	defer w.engine.panics.Catch("query "+w.name, &panicked)
 	answer, err := w.handler(w.ctx, bytes.Clone(w.question))
-	most, _ := w.req.bounds()
 	switch {
 	case err != nil:
 		text := err.Error()
