@@ -39,7 +39,7 @@ func (w *work) answer() <-chan handled {
 		answered <- a
 		return answered
 	}
-	a.Error = panicText // remains if the handler exits its goroutine
+	a.Error = panicText       // remains if the handler exits its goroutine
 	most, _ := w.req.bounds() // here, because routing changes w.req
 	w.parts.Add(1)
 	go func() {
