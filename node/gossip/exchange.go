@@ -108,21 +108,12 @@ func (m *Machine) exchange(now time.Time, to pki.ID) {
 		AliveHash: m.alive(), NominationsHash: m.tokens.Hash(), Hints: m.judge.Named(now), Full: m.view.Full() || !whole,
 		Active: m.mode() == pki.Server && m.Active(to), Summary: m.summaryFor(now, to), SummaryHeld: m.heldSummary(to),
 		RulingsHash: m.rulings.Hash(), Gives: m.cfg.Gives, BroadcastsHash: m.broadcasts.Hash(), DataHash: m.held,
-		RevocationsHash: m.revoked.Hash(), Room: m.freeSlots(now),
+		RevocationsHash: m.revoked.Hash(),
 	})
 	c.held = held
 	if a.warm { // else a connection is to be made first, and a dial that is given up on a busy machine is made anew
 		m.effects.Sends[len(m.effects.Sends)-1].Timeout = m.patience(to)
 	}
-}
-
-// freeSlots returns how many unknown members an exchange should bring at most, or 0 for no limit.
-// In a large network, a partner would otherwise send a full response for every slot that frees up.
-func (m *Machine) freeSlots(now time.Time) int {
-	if m.Whole(now) {
-		return 0
-	}
-	return min(max(0, m.view.Room()), MaxContacts)
 }
 
 // freshBeats are this node's own, and those of peers that advanced after since, as far as one message carries them.
@@ -174,8 +165,6 @@ func (m *Machine) receiveExchange(now time.Time, from pki.ID, req ExchangeReques
 	if req.Full {
 		m.crowded = now
 		reader.Strangers(max(0, 1-m.cfg.Random.IntN(strangerEvery)))
-	} else if req.Room > 0 {
-		reader.Strangers(req.Room)
 	}
 	m.summaryTold(from, req.Summary, req.SummaryHeld)
 	resp := m.answer(now, reader)

@@ -60,7 +60,6 @@ type ExchangeRequest struct {
 	Summary         *view.Summary // the caller's; nil where the answerer holds it
 	SummaryHeld     uint64        // hash of the answerer's that is held; 0 for none
 	Full            bool          // has hardly a place for contacts that the digest lacks
-	Room            int           // how many such contacts it can take if Full is not set; 0 for no limit
 	Active          bool          // has the answerer active
 	RulingsHash     uint64
 	Gives           bool // data to who asks

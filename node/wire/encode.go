@@ -29,7 +29,7 @@ func Encode(m gossip.Message) proto.Message {
 			Salt: m.Salt, Digest: digestBytes(m.Digest), Beats: beatBytes(m.Beats),
 			AliveHash: m.AliveHash, NominationsHash: m.NominationsHash, Hints: hintBytes(m.Hints), Full: m.Full, Active: m.Active,
 			Signature: summaryEnvelope(m.Summary), SignatureHeld: m.SummaryHeld, RulingsHash: m.RulingsHash, Gives: m.Gives, BroadcastsHash: m.BroadcastsHash, DataHash: m.DataHash,
-			RevocationsHash: m.RevocationsHash, Room: uint32(m.Room), //nolint:gosec // at most gossip.MaxContacts
+			RevocationsHash: m.RevocationsHash,
 		}
 	case gossip.ExchangeResponse:
 		return &gossippb.ExchangeResponse{

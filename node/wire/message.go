@@ -219,7 +219,6 @@ func (g *Gate) exchangeRequest(pb *gossippb.ExchangeRequest) (m gossip.ExchangeR
 	m.Salt, m.AliveHash, m.NominationsHash, m.SummaryHeld, m.Full = pb.GetSalt(), pb.GetAliveHash(), pb.GetNominationsHash(), pb.GetSignatureHeld(), pb.GetFull()
 	m.Active, m.RulingsHash, m.Gives = pb.GetActive(), pb.GetRulingsHash(), pb.GetGives()
 	m.BroadcastsHash, m.DataHash, m.RevocationsHash = pb.GetBroadcastsHash(), pb.GetDataHash(), pb.GetRevocationsHash()
-	m.Room = int(min(pb.GetRoom(), gossip.MaxContacts))
 	if m.Digest, err = parseDigest(pb.GetDigest()); err != nil {
 		return m, err
 	}

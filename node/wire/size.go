@@ -16,8 +16,7 @@ func Size(m gossip.Message) int {
 	switch m := m.(type) {
 	case gossip.ExchangeRequest: // a simulator asks for nothing as often as for these
 		return fixedSize(m.Salt, m.AliveHash, m.NominationsHash, m.SummaryHeld, m.RulingsHash) + longTagged(m.BroadcastsHash, m.DataHash, m.RevocationsHash) + bytesSize(digestSize(m.Digest)) +
-			bytesSize(len(m.Beats)*beatSize) + bytesSize(len(m.Hints)*hintSize) + summarySize(m.Summary) + flagSize(m.Full) + flagSize(m.Active) + flagSize(m.Gives) +
-			3*min(m.Room, 1) // a two-byte tag and a value below 128
+			bytesSize(len(m.Beats)*beatSize) + bytesSize(len(m.Hints)*hintSize) + summarySize(m.Summary) + flagSize(m.Full) + flagSize(m.Active) + flagSize(m.Gives)
 	case gossip.ExchangeResponse:
 		return fixedSize(m.AliveHash, m.NominationsHash, m.SummaryHeld, m.RulingsHash) + longTagged(m.BroadcastsHash, m.DataHash, m.RevocationsHash) + bytesSize(len(m.Beats)*beatSize) + envelopesSize(m.Contacts) +
 			bytesSize(len(m.Hints)*hintSize) + summarySize(m.Summary) + flagSize(m.Passive) + flagSize(m.Gives)

@@ -1191,11 +1191,8 @@ type ExchangeRequest struct {
 	DataHash uint64 `protobuf:"fixed64,17,opt,name=data_hash,json=dataHash,proto3" json:"data_hash,omitempty"`
 	// A hash of the sender's certificate revocations, or 0 if it has none.
 	RevocationsHash uint64 `protobuf:"fixed64,18,opt,name=revocations_hash,json=revocationsHash,proto3" json:"revocations_hash,omitempty"`
-	// The number of free slots in the caller's view, or 0 for no limit. Unless full is set, the
-	// responder returns at most this many members that are not in the digest.
-	Room          uint32 `protobuf:"varint,19,opt,name=room,proto3" json:"room,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ExchangeRequest) Reset() {
@@ -1329,13 +1326,6 @@ func (x *ExchangeRequest) GetDataHash() uint64 {
 func (x *ExchangeRequest) GetRevocationsHash() uint64 {
 	if x != nil {
 		return x.RevocationsHash
-	}
-	return 0
-}
-
-func (x *ExchangeRequest) GetRoom() uint32 {
-	if x != nil {
-		return x.Room
 	}
 	return 0
 }
@@ -3735,7 +3725,7 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\x04beat\x18\x02 \x01(\fR\x04beat\x12)\n" +
 	"\x10observed_address\x18\x03 \x01(\tR\x0fobservedAddress\x12\x16\n" +
 	"\x06active\x18\x04 \x01(\bR\x06active\x123\n" +
-	"\bcontacts\x18\x05 \x03(\v2\x17.g2g.gossip.v1.EnvelopeR\bcontacts\"\xfb\x03\n" +
+	"\bcontacts\x18\x05 \x03(\v2\x17.g2g.gossip.v1.EnvelopeR\bcontacts\"\xe7\x03\n" +
 	"\x0fExchangeRequest\x12\x12\n" +
 	"\x04salt\x18\x01 \x01(\x06R\x04salt\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\fR\x06digest\x12\x14\n" +
@@ -3753,8 +3743,7 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\x05gives\x18\x0f \x01(\bR\x05gives\x12'\n" +
 	"\x0fbroadcasts_hash\x18\x10 \x01(\x06R\x0ebroadcastsHash\x12\x1b\n" +
 	"\tdata_hash\x18\x11 \x01(\x06R\bdataHash\x12)\n" +
-	"\x10revocations_hash\x18\x12 \x01(\x06R\x0frevocationsHash\x12\x12\n" +
-	"\x04room\x18\x13 \x01(\rR\x04room\"\xdf\x03\n" +
+	"\x10revocations_hash\x18\x12 \x01(\x06R\x0frevocationsHash\"\xdf\x03\n" +
 	"\x10ExchangeResponse\x12\x14\n" +
 	"\x05beats\x18\x01 \x01(\fR\x05beats\x123\n" +
 	"\bcontacts\x18\x02 \x03(\v2\x17.g2g.gossip.v1.EnvelopeR\bcontacts\x12\x1d\n" +
