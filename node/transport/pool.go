@@ -294,10 +294,11 @@ func (p *Pool) Absent(id pki.ID, since time.Time) bool {
 // it, or of a dial that had failed before. Then a dial is under way, and the same call can be made again: with
 // grpc.WaitForReady, and the context that is returned, which also ends once all addresses have refused.
 func (p *Pool) Anew(ctx context.Context, id pki.ID, since time.Time, redialled bool) (context.Context, context.CancelFunc, bool) {
-	return p.anew(ctx, id, forGossip, since, redialled)
+	return p.awaitRedial(ctx, id, forGossip, since, redialled)
 }
 
-func (p *Pool) anew(ctx context.Context, id pki.ID, u use, since time.Time, redialled bool) (context.Context, context.CancelFunc, bool) {
+// awaitRedial is Anew for the connection with the given use.
+func (p *Pool) awaitRedial(ctx context.Context, id pki.ID, u use, since time.Time, redialled bool) (context.Context, context.CancelFunc, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	peer := p.peers[id]

@@ -95,7 +95,7 @@ func (p *Pool) Query(ctx context.Context, to pki.ID, addresses []string, r fanou
 		return response, err
 	}
 	// The failure may be left over from before the peer restarted.
-	again, end, ok := p.anew(ctx, to, u, begun, false)
+	again, end, ok := p.awaitRedial(ctx, to, u, begun, false)
 	if !ok {
 		return response, err
 	}

@@ -36,7 +36,7 @@ func (d *doctor) passages(ctx context.Context, node *api.Client, c config.Config
 		return // no peer is available to a non-member, whatever routes it has
 	}
 	for _, f := range c.Forwards {
-		if p.Self.PartialView {
+		if p.Self.PartialView && len(p.Serving(f.Service)) == 0 {
 			if found, err := node.PictureServing(ctx, f.Service); err == nil {
 				p = found
 			}
