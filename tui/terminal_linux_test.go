@@ -2,7 +2,11 @@ package tui
 
 import (
 	"errors"
+	"io"
+	"os"
+	"syscall"
 	"testing"
+	"testing/iotest"
 	"time"
 
 	"github.com/g2g-net/g2g/tui/ptytest"
@@ -41,5 +45,13 @@ func TestTerminalIsGone(t *testing.T) {
 	term.Hang()
 	if err := <-ended; !errors.Is(err, errGone) {
 		t.Errorf("ended with %v", err)
+	}
+}
+
+// A read that coincides with the hangup fails with EIO instead of reporting end of file.
+func TestReadDuringHangup(t *testing.T) {
+	in := iotest.ErrReader(&os.PathError{Op: "read", Path: "/dev/pts/0", Err: syscall.EIO})
+	if err := Run(t.Context(), Options{Replay: opened(t, "well"), In: in, Out: io.Discard}); !errors.Is(err, errGone) {
+		t.Errorf("Run returned %v, want %v", err, errGone)
 	}
 }

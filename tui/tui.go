@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"syscall"
 	"time"
 
 	tea "github.com/charmbracelet/bubbletea"
@@ -86,7 +87,7 @@ func (m *model) run(ctx context.Context) error {
 	switch {
 	case err != nil && cancelled:
 		return errors.Join(context.Cause(ctx), recorded)
-	case errors.Is(err, errGone):
+	case errors.Is(err, errGone), errors.Is(err, syscall.EIO): // Linux reports a hangup as either EOF or EIO
 		return errors.Join(errGone, recorded)
 	case errors.Is(err, tea.ErrProgramPanic):
 		return fmt.Errorf("internal dashboard error: %w", err)
