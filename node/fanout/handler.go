@@ -39,8 +39,8 @@ func (w *work) answer() <-chan handled {
 		answered <- a
 		return answered
 	}
-	a.Error = panicText       // remains if the handler exits its goroutine
-	most, _ := w.req.bounds() // here, because routing changes w.req
+	a.Error = panicText        // remains if the handler exits its goroutine
+	limit, _ := w.req.bounds() // here, because routing changes w.req
 	w.parts.Add(1)
 	go func() {
 		defer func() {
@@ -48,14 +48,14 @@ func (w *work) answer() <-chan handled {
 			w.end()
 			answered <- a
 		}()
-		a.Body, a.Error, a.busy = w.handle(most)
+		a.Body, a.Error, a.busy = w.handle(limit)
 	}()
 	return answered
 }
 
-// handle runs the handler and returns its answer, of at most most bytes, or the text of its error.
+// handle runs the handler and returns its answer, of at most limit bytes, or the text of its error.
 // It copies the payload, which is also sent to peers, and the answer, which the handler may reuse.
-func (w *work) handle(most int) (body []byte, fault string, busy bool) {
+func (w *work) handle(limit int) (body []byte, fault string, busy bool) {
 	var panicked error
 	defer func() {
 		if panicked != nil {
@@ -71,7 +71,7 @@ func (w *work) handle(most int) (body []byte, fault string, busy bool) {
 		return nil, cmp.Or(text, "handler returned an empty error"), errors.Is(err, ErrBusy)
 	case len(answer) > MaxAnswer:
 		return nil, "answer exceeds the size limit", false
-	case len(answer) > most:
+	case len(answer) > limit:
 		return nil, "answer is too large to return through a node that runs an older g2g version", false
 	}
 	return bytes.Clone(answer), "", false

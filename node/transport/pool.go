@@ -297,7 +297,8 @@ func (p *Pool) Anew(ctx context.Context, id pki.ID, since time.Time, redialled b
 	return p.awaitRedial(ctx, id, forGossip, since, redialled)
 }
 
-// awaitRedial is Anew for the connection with the given use.
+// awaitRedial reports whether a failed call on the peer's connection for u is worth retrying. If so,
+// it returns the context for the retry, which also ends once every address has refused.
 func (p *Pool) awaitRedial(ctx context.Context, id pki.ID, u use, since time.Time, redialled bool) (context.Context, context.CancelFunc, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
