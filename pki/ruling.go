@@ -20,6 +20,10 @@ const (
 // [Chain.Hash].
 type ChainPin [16]byte
 
+// expiryMarker encodes Ruling.KeepsExpiry as the last entry of the kept list. Older nodes reject a
+// record with an additional field, but they ignore an entry that matches no chain.
+var expiryMarker = ChainPin([]byte("g2g/keeps-expiry"))
+
 // A Ruling is a revocation record: a signed statement that evicts or reinstates its subject. The
 // subject is either a node or a token.
 //
@@ -47,6 +51,18 @@ type Ruling struct {
 	Name   string // node name or token label, for display
 	Reason string
 	Kept   []ChainPin // admission chains that are exempt from the eviction
+
+	// KeepsExpiry is true if the exempted members of a standing token still expire with that token.
+	// Otherwise, their memberships are permanent. Setting it lowers the limit on Kept by one.
+	KeepsExpiry bool
+}
+
+// pins returns the kept list as it is encoded.
+func (r Ruling) pins() []ChainPin {
+	if r.KeepsExpiry {
+		return append(slices.Clip(r.Kept), expiryMarker)
+	}
+	return r.Kept
 }
 
 // Check returns an error if any field is out of range or inconsistent with another.
@@ -65,9 +81,9 @@ func (r Ruling) Check() error {
 			len(r.Name), len(r.Reason), MaxReason)
 	case !printable(r.Name) || !printable(r.Reason):
 		return fmt.Errorf("name %q or reason %q contains non-printable characters", r.Name, r.Reason)
-	case len(r.Kept) > MaxKept:
-		return fmt.Errorf("too many members to keep: %d (maximum %d)", len(r.Kept), MaxKept)
-	case len(r.Kept) > 0 && r.Until != 0:
+	case len(r.pins()) > MaxKept:
+		return fmt.Errorf("too many members to keep: %d (maximum %d)", len(r.Kept), MaxKept-int(boolByte(r.KeepsExpiry)))
+	case len(r.pins()) > 0 && r.Until != 0:
 		return fmt.Errorf("a record that exempts members must not expire")
 	}
 	return nil
@@ -89,8 +105,8 @@ func (r Ruling) Payload() []byte {
 	w.time(r.Joins)
 	w.short([]byte(r.Name))
 	w.short([]byte(r.Reason))
-	w.u8(uint8(len(r.Kept))) //nolint:gosec // at most MaxKept
-	for _, k := range r.Kept {
+	w.u8(uint8(len(r.pins()))) //nolint:gosec // at most MaxKept
+	for _, k := range r.pins() {
 		w.raw(k[:])
 	}
 	return w
@@ -148,6 +164,9 @@ func parseRuling(b []byte) (out Ruling, err error) {
 	for range r.u8() {
 		out.Kept = append(out.Kept, ChainPin(r.raw(len(ChainPin{}))))
 	}
+	if last := len(out.Kept) - 1; last >= 0 && out.Kept[last] == expiryMarker {
+		out.Kept, out.KeepsExpiry = out.Kept[:last], true
+	}
 	return out, r.done()
 }
 
@@ -179,6 +198,12 @@ func (c Chain) PlaceOfToken(id TokenID) (i int, ok bool) {
 	return i, i >= 0
 }
 
+// Token returns the ID of the token behind link i. Standing is true if the link admits the key of
+// that token, rather than a node.
+func (c Chain) Token(i int) (id TokenID, standing bool) {
+	return c.links[i].token(), c.links[i].standing()
+}
+
 // subject is what a ruling names.
 type subject struct {
 	node  ID
@@ -207,6 +232,9 @@ func NewRulings(list []Ruling) *Rulings {
 	}
 	return out
 }
+
+// IsEmpty reports whether the set evicts nothing.
+func (r *Rulings) IsEmpty() bool { return r == nil || len(r.about) == 0 }
 
 // An Eviction is an error that reports that an admission chain no longer grants membership. Either
 // a revocation record applies to the chain, or the membership came from a standing token and has
@@ -250,8 +278,8 @@ func (e *Eviction) Error() string {
 //
 // If a standing token granted the membership, ends is the time at which the membership expires, in
 // Unix seconds. If the membership does not expire, ends is 0. It is also 0 if the standing token
-// was revoked but this member was exempted. Judge does not compare ends with the current time; use
-// [Over] for that.
+// was revoked by a record that exempts this member and does not set KeepsExpiry. Judge does not
+// compare ends with the current time; use [Over] for that.
 func (r *Rulings) Judge(c Chain) (ends int64, err error) {
 	var speakers []Key
 	kept := 0 // the first link that a ruling above it keeps: until then the subjects are out
@@ -267,7 +295,8 @@ func (r *Rulings) Judge(c Chain) (ends int64, err error) {
 			}
 			kept = max(kept, k)
 		}
-		if a.standing() && len(decisive) == 0 {
+		lifted := slices.ContainsFunc(decisive, func(r Ruling) bool { return !r.KeepsExpiry })
+		if a.standing() && !lifted {
 			ends = a.IssuedAt
 		}
 		if i >= kept && !a.standing() {
@@ -275,6 +304,34 @@ func (r *Rulings) Judge(c Chain) (ends int64, err error) {
 		}
 	}
 	return ends, nil
+}
+
+// JudgeSender returns an [*Eviction] if the member with the chain own, one of its ancestors or the
+// founder key has evicted the ID of the member with the chain sender.
+//
+// An evicted identity can become a member again through a branch in which the signer has no
+// authority. [Rulings.Judge] accepts its new chain. JudgeSender lets the signer and its descendants
+// refuse to act on the identity's behalf all the same.
+func (r *Rulings) JudgeSender(own, sender Chain) error {
+	if r == nil || own.IsZero() {
+		return nil
+	}
+	records := r.about[subject{node: sender.Subject().ID()}]
+	for i := -1; i < own.Depth() && len(records) > 0; i++ {
+		signer := own.links[0].Nominator
+		if i >= 0 {
+			signer = own.links[i].Subject
+		}
+		ruling, ok := records[signer]
+		if _, err := r.Judge(own.Until(i)); !ok || err != nil {
+			continue
+		}
+		if _, ancestor := sender.Place(signer.ID()); ancestor || i < 0 || slices.Contains(ruling.Kept, sender.Pin()) {
+			return nil // Judge has applied the record already
+		}
+		return &Eviction{Ruling: ruling}
+	}
+	return nil
 }
 
 // uppermost are the rulings that decide on a link: those of the first speaker that ruled on its subject or its token.

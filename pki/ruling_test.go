@@ -463,3 +463,16 @@ func TestNextRuling(t *testing.T) {
 		t.Errorf("the first version is %d before 1970", got)
 	}
 }
+
+// A record that keeps the expiry is one that older nodes accept: it only has one more kept entry.
+func TestKeepsExpiryEncoding(t *testing.T) {
+	r := Ruling{Token: TokenID{1}, Out: true, Version: 1, Kept: make([]ChainPin, MaxKept-1), KeepsExpiry: true}
+	plain := Ruling{Token: r.Token, Out: true, Version: 1, Kept: append(make([]ChainPin, MaxKept-1), ChainPin([]byte("g2g/keeps-expiry")))}
+	got, err := ParseRuling(r.Payload())
+	if err != nil || !reflect.DeepEqual(got, r) || !reflect.DeepEqual(r.Payload(), plain.Payload()) {
+		t.Errorf("%v, %+v", err, got)
+	}
+	if r.Kept = plain.Kept; r.Check() == nil {
+		t.Error("no room for the marker")
+	}
+}

@@ -28,6 +28,7 @@ const (
 	DomainSignature        Domain = "g2g/signature/v1"
 	DomainRuling           Domain = "g2g/ruling/v1"
 	DomainBroadcast        Domain = "g2g/broadcast/v1"
+	DomainQuery            Domain = "g2g/query/v1"
 	DomainRegisterToken    Domain = "g2g/register-token/v1"
 	DomainRegisterIdentity Domain = "g2g/register-identity/v1"
 )
