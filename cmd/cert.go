@@ -2,6 +2,7 @@ package cmd
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -107,6 +108,9 @@ func pickCert(p api.Picture, args []string) (api.ChainView, error) {
 	return api.ChainView{}, api.NoSuchPeer(p.Peers, args[0])
 }
 
+// standingMark starts the token ID field of a standing token's own link: "standin" in hexadecimal.
+const standingMark = "7374616e64696e"
+
 func certFields(c api.ChainView, p api.Picture) []cli.Field {
 	fields := []cli.Field{
 		{Label: "name", Value: c.Name},
@@ -122,6 +126,9 @@ func certFields(c api.ChainView, p api.Picture) []cli.Field {
 			nominator = "the founder key"
 		}
 		text := fmt.Sprintf("%s admitted by %s at %s as %s", api.NameOf(p, l.Subject), nominator, cli.Moment(l.IssuedAt), l.Mode)
+		if strings.HasPrefix(l.TokenID, standingMark) {
+			text = fmt.Sprintf("standing token issued by %s; its members expire at %s", nominator, cli.Moment(l.IssuedAt))
+		}
 		if !l.MayNominate {
 			text += ", may not nominate"
 		}

@@ -85,10 +85,14 @@ g2g.toml in the data directory. Exits with status 1 if the file is invalid or ca
 		if err != nil {
 			return err
 		}
-		if _, err := config.LoadFile(file); err != nil {
+		loaded, err := config.LoadFile(file)
+		if err != nil {
 			return &cli.Failure{Why: err, Hint: "run g2g help config for a list of settings", Code: cli.ExitFailed}
 		}
 		a.Note("%s is valid", file)
+		for _, warning := range loaded.Config.Warnings() {
+			a.Warn("%s", warning)
+		}
 		return nil
 	}
 	return c

@@ -1,11 +1,8 @@
 package cmd
 
 import (
-	"bufio"
 	"context"
 	"fmt"
-	"io"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -15,44 +12,48 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
+const evictHelp = `Revokes the membership of PEER so that all other members reject it. PEER is a node name, an ID or
+a unique ID prefix, and need not be running (see "g2g peers --admitted"). For a name or prefix, the
+command searches the whole network, and refuses unless exactly one member matches.
+
+Eviction also applies to the peer's descendants, which are the nodes that joined through it,
+directly or indirectly. With --token, the command revokes a token and evicts the members that joined
+with it.
+
+The command first lists every known member that it affects. With --dry-run, it stops there. On a
+terminal, it then asks you to confirm by typing the peer's name or the token ID. In scripts, pass
+that name or ID to --yes.
+
+With --keep-others, the known descendants remain members, even if they are absent. Review the list,
+because an attacker may have admitted some of them. Add --seen-within to leave out those that have
+been absent for long. The nodes and tokens that PEER evicted stay evicted, unless you add
+--reinstate. That flag also restores the descendants after an eviction without --keep-others.
+
+A node can evict only its own descendants, and the command fails unless it can prove that PEER is
+one. To evict any other peer, pass the network's founder key with --founder-key.
+
+To undo the eviction of a peer, use "g2g vouch". To stop a node without revoking its credentials,
+use "g2g leave".
+
+Exits with status 3 if the search is incomplete, 4 if the eviction is not permitted or this node
+cannot prove its authority, or 5 if the peer or token is not found.`
+
 // An eviction is what the operator asks of evict.
 type eviction struct {
-	peer, token string // one of them
-	reason      string
-	yes         string
-	keepOthers  bool
+	changeOptions
+	peer, token           string // one of them
+	reason                string
+	yes                   string
+	keepOthers, reinstate bool
 }
 
 func (a *app) evictCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "evict [PEER]",
 		Short: "Evict a peer, or all nodes that joined with a token",
-		Long: `Revokes the membership of PEER so that all other members reject it. PEER is a node name, an ID or
-a unique ID prefix. For a name or prefix, the command searches the whole network, and refuses unless
-it can confirm that exactly one member matches.
-
-Eviction also applies to the peer's descendants, which are the nodes that joined through it,
-directly or indirectly. With --keep-others, the descendants that are running or stopped recently
-remain members.
-
-Review the result after using --keep-others, because the flag can also undo revocations that PEER
-made. Nodes that PEER had evicted can regain access, and standing (reusable) tokens that it had
-revoked can work again.
-
-With --token, the command revokes a token and evicts the members that joined with it.
-
-A node can evict only its own descendants. To evict any other peer, pass the network's founder key
-with --founder-key.
-
-On a terminal, the command asks you to confirm the eviction by typing the peer's name or the token
-ID. In scripts, pass that name or ID to --yes.
-
-To undo the eviction of a peer, use "g2g vouch". To stop a node without revoking its credentials,
-use "g2g leave".
-
-Exits with status 3 if the search is incomplete, 4 if the eviction is not permitted, or 5 if the
-peer or token is not found.`,
-		Example: `  g2g evict node-c --reason "laptop stolen"
+		Long:  evictHelp,
+		Example: `  g2g evict node-c --dry-run
+  g2g evict node-c --reason "laptop stolen"
   g2g evict node-c --keep-others --yes node-c
   g2g evict --token 93f43563e7f08a56 --reason leaked --yes 93f43563e7f08a56
   g2g evict node-a --founder-key /media/key/founder.key`,
@@ -64,12 +65,18 @@ peer or token is not found.`,
 	c.Flags().StringVar(&e.reason, "reason", "", "reason for the eviction, visible to all members")
 	c.Flags().StringVar(&e.yes, "yes", "", "confirm without a prompt by repeating the peer name or token ID")
 	c.Flags().BoolVar(&e.keepOthers, "keep-others", false, "do not evict the known members that joined through the peer or with the token")
+	c.Flags().BoolVar(&e.reinstate, "reinstate", false,
+		"with --keep-others, restore the members that the peer evicted or that were evicted with it")
+	parsed := e.addKeepFlags(c, "proceed even if no member knows the peer, or the members to keep cannot all be listed")
 	key := founderFlag(c)
-	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
+	e.addFlags(c, cli.AsTable, cli.AsJSON, cli.AsLines)
 	cli.MustComplete(c, "token", a.completeTokens)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		e.peer = first(args)
-		if err := e.check(cli.IsTerminal(a.In) && cli.IsTerminal(a.Err)); err != nil {
+		if err := parsed(); err != nil {
+			return err
+		}
+		if err := e.check(a.interactive()); err != nil {
 			return err
 		}
 		var ruled api.RuledView
@@ -80,11 +87,11 @@ peer or token is not found.`,
 		if err != nil {
 			return err
 		}
-		a.tellEvicted(ruled, e.keepOthers)
-		if f.Value == cli.AsTable {
+		a.tellEvicted(ruled, e)
+		if e.format.Value == cli.AsTable {
 			return nil
 		}
-		return cli.WriteObject(a.Out, f.Value, ruled, "", nil)
+		return cli.WriteObject(a.Out, e.format.Value, ruled, "", nil)
 	}
 	return c
 }
@@ -98,75 +105,87 @@ func (e eviction) check(person bool) error {
 		return cli.WrongUsage("expected a token ID, not the token itself", "use g2g token inspect to find the token's ID")
 	case len(e.reason) > pki.MaxReason:
 		return cli.WrongUsage(fmt.Sprintf("--reason is %d bytes long; the maximum is %d", len(e.reason), pki.MaxReason), "")
-	case e.yes == "" && !person:
+	case !e.keepOthers && (e.reinstate || e.seenWithin != nil):
+		return cli.WrongUsage("--reinstate and --seen-within require --keep-others", "")
+	case e.yes == "" && !person && !e.dryRun:
 		return cli.WrongUsage("--yes is required when not running in a terminal",
 			"to confirm the eviction, add --yes "+cli.ShellWord(e.peer+e.token))
 	}
 	return nil
 }
 
-func (a *app) evict(ctx context.Context, node *api.Client, e eviction, founder *pki.Identity) (api.RuledView, error) {
-	req := &adminpb.EvictRequest{Reason: e.reason, KeepOthers: e.keepOthers}
+func (a *app) evict(ctx context.Context, node *api.Client, e eviction, founder *pki.Identity) (ruled api.RuledView, err error) {
+	req := e.request(e.keepOthers)
+	req.Reason, req.Reinstate, req.Founder = e.reason, e.reinstate, founder != nil
+	var peer api.PeerView
+	var names []string // that confirm the eviction
 	if e.token != "" {
-		id, err := node.TokenID(ctx, e.token)
-		if err == nil {
-			err = a.confirm(ctx, e.yes, id)
-		}
-		if err != nil {
-			return api.RuledView{}, err
-		}
-		req.Token = id
-		return node.Evict(ctx, req, founder)
+		req.Token, err = node.TokenID(ctx, e.token)
+		names = []string{req.GetToken()}
+	} else {
+		peer, err = node.Member(ctx, e.peer, false)
+		req.Peer, names = peer.ID, []string{peer.Name, peer.ID}
 	}
-	peer, err := node.Member(ctx, e.peer, false)
-	if err == nil {
-		err = a.confirm(ctx, e.yes, peer.Name, peer.ID)
+	if err == nil && e.yes != "" {
+		err = checkConfirmation(e.yes, names)
 	}
 	if err != nil {
-		return api.RuledView{}, err
+		return ruled, err
 	}
-	req.Peer = peer.ID
-	ruled, err := node.Evict(ctx, req, founder)
-	ruled.ID, ruled.Name = peer.ID, peer.Name
+	ruled, err = a.carryOut(ctx, node, change{
+		changeOptions: &e.changeOptions, asks: e.yes == "",
+		preview: &adminpb.PreviewRequest{Request: &adminpb.PreviewRequest_Evict{Evict: req}},
+		confirm: func(api.RuledView) error { return a.confirmEviction(ctx, e.yes, names) },
+		apply:   func() (api.RuledView, error) { return node.Evict(ctx, req, founder) },
+	})
+	if e.token == "" {
+		ruled.ID, ruled.Name = peer.ID, peer.Name
+	}
 	return ruled, err
 }
 
-// confirm holds what --yes says, or a person types, against the names of what is to go.
-func (a *app) confirm(ctx context.Context, yes string, names ...string) error {
-	if yes == "" {
-		fmt.Fprintf(a.Err, "g2g: evicting %s also evicts the nodes that joined through it, "+
-			"unless --keep-others is set.\nType %[1]s to confirm: ", cli.Printable(names[0]))
-		typed := make(chan string, 1)
-		go func() {
-			line, _ := bufio.NewReader(io.LimitReader(a.In, 1<<10)).ReadString('\n')
-			typed <- strings.TrimSpace(line)
-		}()
-		select {
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		case yes = <-typed:
-		}
+// confirmEviction asks for one of the names, unless --yes has given it.
+func (a *app) confirmEviction(ctx context.Context, yes string, names []string) error {
+	if yes != "" {
+		return nil
 	}
+	typed, err := a.prompt(ctx, fmt.Sprintf("Type %s to confirm the eviction: ", names[0]))
+	if err != nil {
+		return err
+	}
+	return checkConfirmation(typed, names)
+}
+
+func checkConfirmation(typed string, names []string) error {
 	for _, name := range names {
-		if yes == name && name != "" {
+		if typed == name && name != "" {
 			return nil
 		}
 	}
-	return cli.WrongUsage(fmt.Sprintf("confirmation %q does not match %q; nothing was evicted", yes, names[0]), "")
+	return cli.WrongUsage(fmt.Sprintf("confirmation %q does not match %q; nothing was evicted", typed, names[0]), "")
 }
 
-func (a *app) tellEvicted(r api.RuledView, keepOthers bool) {
+func (a *app) tellEvicted(r api.RuledView, e eviction) {
+	if r.DryRun {
+		a.Note("dry run; nothing was changed")
+		return
+	}
 	what, below, names := r.Name, "that joined through it", ": "+cli.ListFirst(r.Below)
 	if r.ID == "" {
 		what, below, names = "token "+r.TokenID, "that joined with it", ""
 	}
 	switch n := len(r.Below); {
+	case r.ID != "" && r.MemberCount == 0 && e.force:
+		a.Note("recorded the eviction of %s", what)
 	case n == 0:
 		a.Note("evicted %s", what)
-	case keepOthers:
+	case e.keepOthers:
 		a.Note("evicted %s; kept %s %s%s", what, cli.Count(n, "member"), below, names)
 	default:
 		a.Note("evicted %s and %s %s%s", what, cli.Count(n, "member"), below, names)
+	}
+	if e.keepOthers {
+		a.tellNotKept(r)
 	}
 	if r.ID != "" && r.TokenID != "" {
 		a.Hint("the evicted node still has standing token %s; replace the token, "+
@@ -175,9 +194,9 @@ func (a *app) tellEvicted(r api.RuledView, keepOthers bool) {
 	a.warnOld(r.Old)
 }
 
-// warnOld names the peers that a ruling does not reach.
-func (a *app) warnOld(old []string) {
-	if len(old) > 0 {
-		a.Hint("these peers run an older version of g2g and will ignore the eviction: %s", cli.ListFirst(old))
+// tellNotKept names the members that lost access although others were kept.
+func (a *app) tellNotKept(r api.RuledView) {
+	if names := withAction(r, "evict"); len(names) > 0 {
+		a.Note("did not keep %s: %s", cli.Count(len(names), "member"), cli.ListFirst(names))
 	}
 }

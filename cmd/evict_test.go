@@ -32,13 +32,13 @@ func TestEvict(t *testing.T) {
 		},
 		{
 			[]string{"node-c", "--keep-others", "--yes", clitest.FakeID(3)}, &adminpb.EvictResponse{Name: "node-c", Below: below},
-			"g2g: evicted node-c; kept 2 members that joined through it: node-d, node-e\n", &adminpb.EvictRequest{Peer: clitest.FakeID(3), KeepOthers: true},
+			"g2g: evicted node-c; kept 2 members that joined through it: node-d, node-e\n", &adminpb.EvictRequest{Peer: clitest.FakeID(3), KeepOthers: true, DropAbsent: true},
 		},
 		{
 			[]string{"node-b", "--yes", "node-b"}, &adminpb.EvictResponse{Name: "node-b", TokenId: "00000000000000cc", Old: []string{"node-d"}},
 			"g2g: evicted node-b\ng2g: hint: the evicted node still has standing token 00000000000000cc; " +
 				"replace the token, then revoke the old one with g2g evict --token\n" +
-				"g2g: hint: these peers run an older version of g2g and will ignore the eviction: node-d\n", &adminpb.EvictRequest{Peer: clitest.FakeID(2)},
+				"g2g: warning: these peers run an older version of g2g and will ignore the eviction: node-d\n", &adminpb.EvictRequest{Peer: clitest.FakeID(2)},
 		},
 		{
 			[]string{"--token", "00000000000000aa", "--yes", "00000000000000aa"}, &adminpb.EvictResponse{TokenId: "00000000000000aa", Below: make([]string, 12)},
@@ -68,7 +68,9 @@ func TestEvict(t *testing.T) {
 func TestEvictRefuses(t *testing.T) {
 	f := clitest.ServeRuler(t, nil)
 	for line, want := range map[string]call{
-		"":                                  {cli.ExitUsage, "", "specify either PEER or --token"},
+		"":                                {cli.ExitUsage, "", "specify either PEER or --token"},
+		"node-c --yes node-c --reinstate": {cli.ExitUsage, "", "require --keep-others"},
+		"node-c --yes node-c --keep-others --seen-within -1s": {cli.ExitUsage, "", "must not be negative"},
 		"node-c --token 00aa":               {cli.ExitUsage, "", "specify either PEER or --token"},
 		"node-c":                            {cli.ExitUsage, "", "hint: to confirm the eviction, add --yes node-c"},
 		"node-c --yes node-b":               {cli.ExitUsage, "", `"node-b" does not match "node-c"; nothing was evicted`},
@@ -169,6 +171,44 @@ func TestFounderKeySealsOnlyWhatWasAsked(t *testing.T) {
 	}
 }
 
+// The founder key signs further records only in place of those that the evicted node had signed.
+func TestFounderKeySignsOnlyCarriedRecords(t *testing.T) {
+	f := clitest.ServeRuler(t, &adminpb.EvictResponse{})
+	file, _ := f.FounderKey(t)
+	f.RulingList = append(f.RulingList, &adminpb.Ruling{Peer: clitest.FakeID(6), By: clitest.FakeID(4), Out: true})
+	f.Payload = pki.Ruling{Node: pki.ID{4}, Out: true, Version: 1, Kept: make([]pki.ChainPin, 1)}
+	for node, want := range map[byte]int{6: cli.ExitDone, 8: cli.ExitFailed, 2: cli.ExitFailed} {
+		f.More, f.Evicts = []pki.Ruling{{Node: pki.ID{node}, Out: true, Version: 1}}, nil
+		got := run(t, "", nil, "evict", "node-d", "--yes", "node-d", "--keep-others", "--dir", f.Dir, "--founder-key", file)
+		if signed := len(f.Evicts[len(f.Evicts)-1].GetMoreSealed()) == 1; got.code != want || signed != (want == cli.ExitDone) {
+			t.Errorf("a record about node %d: %+v", node, got)
+		}
+	}
+}
+
+// A dry run changes nothing, not even on a node that does not know about dry runs.
+func TestDryRun(t *testing.T) {
+	f := clitest.ServeRuler(t, &adminpb.EvictResponse{
+		Members: []*adminpb.Admission{{Id: clitest.FakeID(3), Name: "node-c", Action: "evict"}}, MemberCount: 3,
+	})
+	for _, f.Old = range []bool{false, true} {
+		for _, line := range []string{"evict node-c", "vouch node-c", "evict --token 00000000000000aa"} {
+			got := run(t, "", nil, append(strings.Fields(line), "--dry-run", "--dir", f.Dir)...)
+			listed := strings.Contains(got.out, "evict   node-c") && strings.Contains(got.err, "omits 2 members")
+			if (got.code == cli.ExitDone) == f.Old || listed == f.Old || len(f.Evicts)+len(f.Vouches) > 0 {
+				t.Errorf("%s, old node %t: %+v", line, f.Old, got)
+			}
+		}
+	}
+}
+
+func TestChangesAfterThePreviewAreReported(t *testing.T) {
+	f := clitest.ServeRuler(t, &adminpb.EvictResponse{Members: []*adminpb.Admission{{Id: clitest.FakeID(7), Name: "late", Action: "keep"}}})
+	f.Previewed = &adminpb.EvictResponse{}
+	got := run(t, "", nil, "evict", "node-c", "--yes", "node-c", "--keep-others", "-q", "--dir", f.Dir)
+	clitest.WantContains(t, got.err, "the network changed after the preview; also applied: keep late")
+}
+
 // The fault: a ruling of the founder key at an evicted node looks done, and reaches no member.
 func TestFounderKeyAtAnEvictedNode(t *testing.T) {
 	for why, warned := range map[string]bool{"": false, "evicted by node-a": true} {
@@ -243,10 +283,15 @@ func TestStandingTokenOfANode(t *testing.T) {
 
 func TestPeersEvicted(t *testing.T) {
 	f := clitest.ServeRuler(t, nil)
+	f.RulingList[0].Status, f.RulingList[0].Members, f.RulingList[0].MemberCount = "enforced", []string{"x", "y"}, 20
+	f.RulingList = append(f.RulingList,
+		&adminpb.Ruling{Peer: clitest.FakeID(5), Name: "ops", By: clitest.FakeID(2), ByName: "b", Out: true, Status: "void", WhyVoid: "why"},
+		&adminpb.Ruling{Peer: clitest.FakeID(6), Out: true, Status: "superseded"})
 	got := run(t, "", nil, "peers", "--evicted", "--dir", f.Dir)
-	want := "NAME    TARGET                  BY               REASON         WHEN\n" +
-		"node-h  node " + cli.ShortID(clitest.FakeID(8)) + "     node-a           laptop stolen  2023-11-14T22:13:21Z\n" +
-		"web     token 00000000000000bb  the founder key  leaked         2023-11-14T22:13:20Z\n"
+	want := "NAME    TARGET                  BY               REASON         WHEN                  STATUS    ALSO EVICTS\n" +
+		"node-h  node " + cli.ShortID(clitest.FakeID(8)) + "     node-a           laptop stolen  2023-11-14T22:13:21Z  enforced  x,y and 18 more\n" +
+		"web     token 00000000000000bb  the founder key  leaked         2023-11-14T22:13:20Z  -         -\n"
+	clitest.WantContains(t, got.err, "warning: ops has access although b evicted it: why")
 	if got.code != cli.ExitDone || got.out != want {
 		t.Errorf("%+v", got)
 	}

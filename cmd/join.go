@@ -126,6 +126,9 @@ func (a *app) joinedBefore(ctx context.Context, o joinOptions) (api.JoinedView, 
 	}
 	joined := held.Joined()
 	joined.Running = running
+	if held.Ignores(token) {
+		a.Warn("the token was not used; to switch a member to another standing token, start it with g2g serve --join @FILE")
+	}
 	return joined, held.CheckValid()
 }
 

@@ -49,6 +49,17 @@ func (f *largeNetwork) Members(_ *adminpb.MembersRequest, stream grpc.ServerStre
 	return stream.Send(last)
 }
 
+func (f *largeNetwork) Admissions(_ *adminpb.AdmissionsRequest, stream grpc.ServerStreamingServer[adminpb.AdmissionsResponse]) error {
+	last := &adminpb.AdmissionsResponse{}
+	for _, p := range f.outside {
+		last.Members = append(last.Members, &adminpb.Admission{Id: p.GetId(), Name: p.GetName(), State: "absent"})
+	}
+	if !f.exhaustive {
+		last.Gap = "hung (timeout) did not answer"
+	}
+	return stream.Send(last)
+}
+
 func outsidePeer(n byte, name string) *adminpb.Peer {
 	return &adminpb.Peer{Id: clitest.FakeID(n), Name: name, Mode: "server", State: "alive"}
 }
@@ -62,9 +73,9 @@ func TestEvictNeverGuessesAName(t *testing.T) {
 	}{
 		{"db", true, cli.ExitDone, "evicted db"},
 		{"node-c", true, cli.ExitUsage, `"node-c" matches 2 peers`},
-		{"db", false, cli.ExitUnreachable, `cannot confirm that only one member matches "db": 1 member did not answer: hung (timeout)`},
+		{"db", false, cli.ExitUnreachable, `cannot confirm that only one member matches "db": hung (timeout) did not answer`},
 		{"node-b", false, cli.ExitUnreachable, "the match so far is " + clitest.FakeID(2)},
-		{"nobody", false, cli.ExitNobody, "but 1 member did not answer"},
+		{"nobody", false, cli.ExitNobody, "but hung (timeout) did not answer"},
 		{clitest.FakeID(20), false, cli.ExitDone, "evicted db"},
 	} {
 		f := serveLargeNetwork(t, outsidePeer(20, "db"), outsidePeer(21, "node-c"))

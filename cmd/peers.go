@@ -44,10 +44,14 @@ client-mode members and those that recently died or left. Measurements such as l
 only for the peers that this node knows. If the list may be incomplete, the command prints it and
 exits with status 3.
 
-With --evicted, the command lists each evicted peer or token, along with who evicted it and why.
-This list includes peers that no longer appear in the regular output. It does not include nodes
-that lost their membership only because an ancestor or their token was evicted. To see those while
-this node still tracks them, use --filter state:evicted.`
+With --admitted, the command lists every member that any node has a record of, including this node
+and members that have been absent for a long time. It shows who admitted each one and when it was
+last seen. It exits with status 3 if some members could not be asked.
+
+With --evicted, the command lists each evicted peer or token, who evicted it and why, and the known
+members that lost access with it. The status is "enforced", or "unverified" if no member knows the
+peer's admission chain, which decides whether the eviction applies. An eviction that has no effect
+is not listed; the command prints a warning about it instead.`
 
 func (a *app) peersCommand() *cobra.Command {
 	c := &cobra.Command{
@@ -59,6 +63,7 @@ func (a *app) peersCommand() *cobra.Command {
   g2g peers --filter serves:pkg.Search --filter tag:zone=eu
   g2g peers --sort -age,name --watch
   g2g peers --all --filter state:dead
+  g2g peers --admitted
   g2g peers --evicted`,
 		Args: cli.ExactArgs(0),
 	}
@@ -69,12 +74,21 @@ func (a *app) peersCommand() *cobra.Command {
 	watch := c.Flags().BoolP("watch", "w", false, "print the list again whenever it changes")
 	all := c.Flags().Bool("all", false, "list the whole network, not only the peers that this node knows")
 	evicted := c.Flags().Bool("evicted", false, "list the recorded evictions of peers and tokens")
+	admitted := c.Flags().Bool("admitted", false, "list every known member, including absent ones")
 	f := cli.Output(c)
 	cli.MustComplete(c, "filter", a.completeFilter)
 	cli.MustComplete(c, "sort", cobra.FixedCompletions(cli.KeysOf(comparers), cobra.ShellCompDirectiveNoFileComp))
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if *all && (*evicted || *watch) {
 			return cli.WrongUsage("--all cannot be used with --evicted or --watch", "")
+		}
+		if *admitted {
+			for _, flag := range []string{"all", "evicted", "filter", "sort", "watch"} {
+				if c.Flags().Changed(flag) {
+					return cli.WrongUsage(fmt.Sprintf("--%s cannot be used with --admitted", flag), "")
+				}
+			}
+			return a.printAdmitted(c.Context(), f.Value)
 		}
 		if *evicted {
 			for _, flag := range []string{"filter", "sort", "watch"} {

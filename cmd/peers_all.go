@@ -29,9 +29,7 @@ func (a *app) printAllPeers(ctx context.Context, f string, choice peerChoice) er
 		return err
 	})
 	if status.Code(err) == codes.Unimplemented {
-		return &cli.Failure{
-			Why: errors.New("the running node does not support --all"), Hint: "restart it with this version of g2g",
-		}
+		return tooOld("--all")
 	}
 	if err != nil {
 		return err

@@ -36,6 +36,9 @@ members that were reached and missed. The table is followed by a list of the mis
 
 With --fanout, the query samples the network: each node forwards it to that many peers.
 
+Every query is signed, so that a handler with a "from" list can check who sent it. Older versions of
+g2g drop the signature when they relay a query, unless you pass --signed.
+
 Answers are limited to 1 MiB each and 4 MiB in total. Increase --timeout if you expect large
 answers. Peers that run an older version of g2g, without support for large queries, limit payloads
 and answers to 4 KiB.
@@ -68,6 +71,8 @@ func (a *app) queryCommand() *cobra.Command {
 		fmt.Sprintf("sample the network: each node forwards the query to this many peers (1 to %d)", api.MaxFanout))
 	c.Flags().BoolVar(&o.requireAll, "require-all", false, "fail unless every member is reached and no handler fails")
 	c.Flags().BoolVar(&o.summary, "summary", false, "also print the coverage and the missed members on standard output")
+	c.Flags().BoolVar(&q.Signed, "signed", false,
+		"keep the signature when older nodes relay the query; they then do not answer it")
 	var timeout time.Duration
 	cli.DurationFlag(c, &timeout, "timeout", 2*time.Second,
 		fmt.Sprintf("how long to wait for answers (at most %s)", api.MaxQueryTime))

@@ -81,13 +81,25 @@ const maxKeyText = 4 << 10
 func (a *app) printEvicted(ctx context.Context, f string) error {
 	var all []api.RulingView
 	err := a.ask(ctx, func(node *api.Client) (err error) {
-		all, err = node.Rulings(ctx)
+		all, err = node.Rulings(ctx, true)
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	return rulingListing.Write(a.Out, f, slices.DeleteFunc(all, func(r api.RulingView) bool { return !r.Out }))
+	for _, r := range all {
+		if r.Status == api.Void {
+			a.Warn("%s has access although %s evicted it: %s", rulingListing.Name(r), signerOf(r), r.WhyVoid)
+		}
+	}
+	return rulingListing.Write(a.Out, f, slices.DeleteFunc(all, func(r api.RulingView) bool { return !r.Evicts() }))
+}
+
+func signerOf(r api.RulingView) string {
+	if r.By == "" {
+		return "the founder key"
+	}
+	return cmp.Or(r.ByName, cli.ShortID(r.By))
 }
 
 var rulingListing = cli.Listing[api.RulingView]{
@@ -104,13 +116,16 @@ var rulingListing = cli.Listing[api.RulingView]{
 			}
 			return what
 		}},
-		{Title: "BY", Cell: func(r api.RulingView) string {
-			if r.By == "" {
-				return "the founder key"
-			}
-			return cmp.Or(r.ByName, cli.ShortID(r.By))
-		}},
+		{Title: "BY", Cell: signerOf},
 		{Title: "REASON", Cell: func(r api.RulingView) string { return r.Reason }},
 		{Title: "WHEN", Cell: func(r api.RulingView) string { return cli.Moment(r.Time) }},
+		{Title: "STATUS", Cell: func(r api.RulingView) string { return r.Status }},
+		{Title: "ALSO EVICTS", Cell: func(r api.RulingView) string {
+			named := r.Members[:min(len(r.Members), cli.MaxNamed)]
+			if more := r.MemberCount - len(named); more > 0 {
+				return fmt.Sprintf("%s and %d more", cli.List(named), more)
+			}
+			return cli.List(named)
+		}},
 	},
 }

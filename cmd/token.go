@@ -9,7 +9,6 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/pki"
 )
 
 func (a *app) tokenCommand() *cobra.Command {
@@ -102,65 +101,6 @@ func nominationState(n api.NominationView, now time.Time) string {
 		return "standing"
 	}
 	return "open"
-}
-
-func (a *app) tokenRevokeCommand() *cobra.Command {
-	c := &cobra.Command{
-		Use:   "revoke TOKEN-ID",
-		Short: "Revoke a token to prevent further joins",
-		Long: `Revokes a token so that no more nodes can join with it. TOKEN-ID is an ID from "g2g token list" or
-a unique prefix of one. Run the command on the node that issued the token, or pass --founder-key
-to revoke any token. Exits with status 5 if the token is not found.
-
-Nodes that already joined with the token remain members. Standing (reusable) tokens are an
-exception: a node that joined with one remains a member only if it is running or stopped recently.
-At most 255 members can be kept, and their memberships no longer expire.
-
-If the token has leaked, use "g2g evict --token" instead, which also evicts the nodes that joined
-with it.`,
-		Example: `  g2g token revoke 93f43563e7f08a56
-  g2g token revoke 93f43563e7f08a56 --founder-key /media/key/founder.key`,
-		Args:              cli.ExactArgs(1, "TOKEN-ID"),
-		ValidArgsFunction: a.completeTokens,
-	}
-	key := founderFlag(c)
-	f := cli.Output(c)
-	c.RunE = func(c *cobra.Command, args []string) error {
-		if cli.IsToken(args[0]) {
-			return cli.WrongUsage("expected a token ID, not the token itself", "use g2g token inspect to find the token's ID")
-		}
-		var revoked api.NominationView
-		var kept int
-		err := a.askAs(c.Context(), *key, func(node *api.Client, founder *pki.Identity) (err error) {
-			if revoked, err = node.Revoke(c.Context(), args[0], founder); err == nil && revoked.Standing {
-				kept, err = node.Kept(c.Context(), revoked.TokenID)
-			}
-			return err
-		})
-		if err != nil {
-			return withIssuerHint(err)
-		}
-		if revoked.Standing {
-			a.Note("revoked %s; kept %s that joined with it", revoked.TokenID, cli.Count(kept, "member"))
-		} else {
-			a.Note("revoked %s (uses: %d of %d)", revoked.TokenID, revoked.Used, revoked.Uses)
-		}
-		if f.Value == cli.AsTable {
-			return nil
-		}
-		return cli.WriteObject(a.Out, f.Value, revoked, revoked.TokenID, nil)
-	}
-	return c
-}
-
-// withIssuerHint says where to revoke a token that this node did not issue.
-func withIssuerHint(err error) error {
-	f := cli.Explain(err)
-	if f.Code != cli.ExitNobody || f.Hint != "" {
-		return err
-	}
-	f.Hint = "run this on the node that issued the token (see g2g token list), or pass --founder-key FILE"
-	return &f
 }
 
 // completeTokens offers the IDs of the nominations known here.

@@ -8,6 +8,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
 func (a *app) vouchCommand() *cobra.Command {
@@ -18,40 +19,65 @@ func (a *app) vouchCommand() *cobra.Command {
 admitted it), and it reconnects automatically. Nodes that were evicted because they had joined
 through the peer are also reinstated.
 
+The command first lists every known member that it affects. With --dry-run, it stops there. On a
+terminal, it then asks for confirmation. If the peer is not evicted, the command changes nothing.
+
 Run the command on the node that evicted the peer, or on one of that node's ancestors. A node's
 ancestors are the member that issued its token, the member that issued that member's token, and so
 on. To run the command on any other member, pass --founder-key.
 
 PEER is a node name, an ID or a unique ID prefix. Use "g2g peers --evicted" to list evicted peers.
-Exits with status 5 if the peer is not found.`,
-		Example: `  g2g vouch node-d
+Exits with status 4 if this node lacks the authority, or 5 if the peer is not found.`,
+		Example: `  g2g vouch node-d --dry-run
+  g2g vouch node-d
   g2g vouch node-d --founder-key /media/key/founder.key`,
 		Args:              cli.ExactArgs(1, "PEER"),
 		ValidArgsFunction: a.completeEvicted,
 	}
 	key := founderFlag(c)
-	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
+	yes := c.Flags().Bool("yes", false, "do not ask for confirmation")
+	var o changeOptions
+	o.addFlags(c, cli.AsTable, cli.AsJSON, cli.AsLines)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		var ruled api.RuledView
-		err := a.askAs(c.Context(), *key, func(node *api.Client, founder *pki.Identity) error {
-			peer, err := node.Member(c.Context(), args[0], true)
+		ctx, asks := c.Context(), a.interactive() && !*yes
+		err := a.askAs(ctx, *key, func(node *api.Client, founder *pki.Identity) error {
+			peer, err := node.Member(ctx, args[0], true)
 			if err != nil {
 				return err
 			}
-			ruled, err = node.Vouch(c.Context(), peer.ID, founder)
+			req := &adminpb.VouchRequest{Peer: peer.ID, Founder: founder != nil}
+			ruled, err = a.carryOut(ctx, node, change{
+				changeOptions: &o, asks: asks, confirm: a.askToProceed(ctx, asks, "Reinstate "+peer.Name+"?"),
+				preview: &adminpb.PreviewRequest{Request: &adminpb.PreviewRequest_Vouch{Vouch: req}},
+				apply:   func() (api.RuledView, error) { return node.Vouch(ctx, peer.ID, founder) },
+			})
 			ruled.ID, ruled.Name = peer.ID, peer.Name
 			return err
 		})
 		if err != nil {
 			return err
 		}
-		a.Note("%s is reinstated", ruled.Name)
-		if f.Value == cli.AsTable {
+		a.tellVouched(ruled)
+		if o.format.Value == cli.AsTable {
 			return nil
 		}
-		return cli.WriteObject(a.Out, f.Value, ruled, "", nil)
+		return cli.WriteObject(a.Out, o.format.Value, ruled, "", nil)
 	}
 	return c
+}
+
+func (a *app) tellVouched(r api.RuledView) {
+	switch others := withAction(r, "reinstate"); {
+	case r.Unchanged:
+		a.Note("%s is not evicted; nothing was changed", r.Name)
+	case r.DryRun:
+		a.Note("dry run; nothing was changed")
+	case len(others) > 0:
+		a.Note("%s is reinstated, with %s: %s", r.Name, cli.Count(len(others), "other member"), cli.ListFirst(others))
+	default:
+		a.Note("%s is reinstated", r.Name)
+	}
 }
 
 // completeEvicted offers the names of the peers that are out.
@@ -63,9 +89,9 @@ func (a *app) completeEvicted(c *cobra.Command, args []string, _ string) ([]cobr
 	defer cancel()
 	var names []cobra.Completion
 	_ = a.ask(ctx, func(node *api.Client) error {
-		rulings, err := node.Rulings(ctx)
+		rulings, err := node.Rulings(ctx, false)
 		for _, r := range rulings {
-			if r.Out && r.ID != "" {
+			if r.Evicts() && r.ID != "" {
 				names = append(names, cobra.CompletionWithDesc(rulingListing.Name(r), r.Reason))
 			}
 		}

@@ -153,6 +153,7 @@ type Service = gossip.Service
 //	Tags     map[string]string // tags that a node must have in order to answer
 //
 //	RequireAll bool // fail with ErrIncomplete unless every member is reached and no handler fails
+//	Signed     bool // keep the signature through older nodes, which then do not answer
 //
 // For example, to run the "stock" handler on the nodes in one zone:
 //

@@ -32,6 +32,8 @@ type Event struct {
 	// because they can arrive out of order. It increases with each broadcast unless the sender's
 	// clock is set back.
 	Number uint64
+
+	sender *pki.Chain // of a broadcast; see Node.CheckSender
 }
 
 // Common values of Event.Kind. See docs/monitoring.md for the full list.
@@ -139,6 +141,6 @@ func (n *Node) HandlerFailed(detail string, more ...any) {
 func eventOf(e admin.Event) Event {
 	return Event{
 		Sequence: e.Seq, Time: e.Time, Kind: string(e.Kind), Severity: string(e.Severity), Detail: e.Detail, Peer: e.Peer, Name: e.Name,
-		Broadcast: e.Broadcast, Payload: []byte(e.Payload), Number: e.Number,
+		Broadcast: e.Broadcast, Payload: []byte(e.Payload), Number: e.Number, sender: e.Sender,
 	}
 }

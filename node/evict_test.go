@@ -215,11 +215,11 @@ func TestFounderKeyEvictsTheFirstMember(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		sealed, err := key.Seal(pki.DomainRuling, planned.Network, planned.Payload)
+		sealed, err := key.Seal(pki.DomainRuling, planned.Network, planned.Rulings[0].Payload())
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := (doors{n1.Node}).Rule(context.Background(), admin.RuleRequest{Sealed: sealed.AppendBinary(nil)}); err != nil {
+		if _, err := (doors{n1.Node}).Rule(context.Background(), admin.RuleRequest{Sealed: [][]byte{sealed.AppendBinary(nil)}}); err != nil {
 			t.Fatal(err)
 		}
 		honest := []*actor{n1, n2, n3}
@@ -377,6 +377,12 @@ func (a *actor) kept(id pki.ID, genesis pki.Genesis) bool {
 	return slices.ContainsFunc(list, func(s rulings.Sealed) bool { return s.Node == id })
 }
 
+// force evicts an ID that nobody knows.
+func (a *actor) force(id pki.ID) error {
+	_, err := doors{a.Node}.Rule(context.Background(), admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: id, Force: true}})
+	return err
+}
+
 // The fault: the disk of a node fails, or the node dies, at each step while it evicts. What it said that it did, or told a peer, it has on its disk; and once
 // it is back both hold the same.
 func TestRulingsSurviveKills(t *testing.T) {
@@ -393,7 +399,7 @@ func TestRulingsSurviveKills(t *testing.T) {
 		d := a.breaks(step, dies)
 		done := false
 		err := a.during(func() error {
-			err := errors.Join(a.Evict(context.Background(), pki.ID{2, byte(step)}, ""), a.Evict(context.Background(), id, ""))
+			err := errors.Join(a.force(pki.ID{2, byte(step)}), a.force(id))
 			done = err == nil
 			w.pass(3 * time.Second)
 			return err
@@ -427,7 +433,7 @@ func TestDamagedRulings(t *testing.T) {
 		n1 := w.joiner(1, f)
 		w.allAlive(10*time.Second, []*actor{f, n1}, 1)
 		for i := range 5 {
-			if err := f.Evict(context.Background(), pki.ID{1, byte(i)}, ""); err != nil {
+			if err := f.force(pki.ID{1, byte(i)}); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -57,7 +57,7 @@ func TestMemberLivesOnAFullDisk(t *testing.T) {
 				defer undo()
 				full.Store(true)
 				learned := f.token(gossip.NominateRequest{})
-				if err := f.Evict(context.Background(), pki.ID{2}, ""); err != nil {
+				if err := f.force(pki.ID{2}); err != nil {
 					t.Fatal(err)
 				}
 				w.until(20*time.Second, "it learns of a nomination and a ruling", func() bool { return a.knows(learned) && a.holds(pki.ID{2}) })
@@ -98,7 +98,7 @@ func (a *actor) refusesWhatMustLast(open pki.TokenID, why error) {
 	_, _, nominate := a.Nominate(ctx, gossip.NominateRequest{Life: time.Hour, Uses: 1, Mode: pki.Server})
 	_, revoke := a.Revoke(ctx, open.String())
 	_, rotate := a.Rotate(ctx, true)
-	for what, err := range map[string]error{"nominate": nominate, "revoke": revoke, "revoke leaves": rotate, "add a service": a.AddService(ctx, "mesh.example:7401"), "evict": a.Evict(ctx, pki.ID{1}, "")} {
+	for what, err := range map[string]error{"nominate": nominate, "revoke": revoke, "revoke leaves": rotate, "add a service": a.AddService(ctx, "mesh.example:7401"), "evict": a.force(pki.ID{1})} {
 		if !errors.Is(err, ErrNoRoom) || !strings.Contains(err.Error(), why.Error()) {
 			t.Errorf("%s: %v", what, err)
 		}

@@ -6,7 +6,9 @@ import (
 	"regexp"
 	"testing"
 
+	"github.com/g2g-net/g2g/node/internal/admissions"
 	"github.com/g2g-net/g2g/node/internal/lookup"
+	"github.com/g2g-net/g2g/node/internal/replay"
 	"github.com/g2g-net/g2g/node/internal/revocations"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 )
@@ -15,17 +17,19 @@ import (
 func TestInternalLimitsAreDocumented(t *testing.T) {
 	page := testutil.Must(os.ReadFile("../docs/limits.md"))
 	for row, value := range map[string]float64{
-		"Members with a certificate revocation in the last 30 days":       revocations.Max,
-		"Of those, members that joined with the tokens of one node":       revocations.MaxPerIssuer,
-		"Providers of a service that a node keeps in its view":            lookup.MaxProviders,
-		"Longest pause after a search that found nothing":                 lookup.MissPause.Seconds(),
-		"Searches per second that a node starts":                          lookup.SearchRate,
-		"Burst of searches that a node starts":                            lookup.SearchBurst,
-		"Concurrent searches on a node":                                   lookup.MaxTargets,
-		"Burst of searches for one target that a node relays, per radius": lookup.RelayBurst,
-		"Interval between such searches after the burst":                  lookup.RelayEvery.Seconds(),
-		"Searches per second that a node relays for all targets":          lookup.RelayRate,
-		"Burst of searches that a node relays for all targets":            lookup.RelayBurstAll,
+		"Members with a certificate revocation in the last 30 days":          revocations.Max,
+		"Of those, members that joined with the tokens of one node":          revocations.MaxPerIssuer,
+		"Admission records on a node":                                        admissions.Max,
+		"Members that have run a restricted handler in the last 5.5 minutes": replay.MaxSenders,
+		"Providers of a service that a node keeps in its view":               lookup.MaxProviders,
+		"Longest pause after a search that found nothing":                    lookup.MissPause.Seconds(),
+		"Searches per second that a node starts":                             lookup.SearchRate,
+		"Burst of searches that a node starts":                               lookup.SearchBurst,
+		"Concurrent searches on a node":                                      lookup.MaxTargets,
+		"Burst of searches for one target that a node relays, per radius":    lookup.RelayBurst,
+		"Interval between such searches after the burst":                     lookup.RelayEvery.Seconds(),
+		"Searches per second that a node relays for all targets":             lookup.RelayRate,
+		"Burst of searches that a node relays for all targets":               lookup.RelayBurstAll,
 	} {
 		if !regexp.MustCompile(fmt.Sprintf(`\| %s \| %g( s)? \|`, regexp.QuoteMeta(row), value)).Match(page) {
 			t.Errorf("limits.md does not give %g for %q", value, row)

@@ -10,6 +10,7 @@ import (
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/admissions"
 	"github.com/g2g-net/g2g/node/internal/lookup"
 	"github.com/g2g-net/g2g/node/internal/overlay"
 	"github.com/g2g-net/g2g/node/view"
@@ -34,9 +35,13 @@ func (n *Node) openQueries() error {
 	n.peers = overlay.NewCache(n.doWhenFree)
 	directory := lookup.NewDirectory(n.peers, func(e pki.Envelope) (*view.Contact, error) {
 		return n.member.Load().gate.Contact(time.Now(), wire.Envelope(e))
+	}, func(body []byte, known admissions.Record) (wire.Admission, error) {
+		return n.member.Load().gate.Admission(body, known)
 	})
+	n.senders = newQuerySenders(n)
 	n.queries = fanout.New(fanout.Config{
 		ID: n.ID(), Carrier: asker{n}, Random: random, IDs: n.opt.Random, Log: n.opt.Log, Tagged: n, Directory: directory,
+		Authenticator: n.senders,
 	})
 	n.finder = lookup.NewFinder(directory, n.queries, n.doWhenFree)
 	return nil

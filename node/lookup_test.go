@@ -40,7 +40,7 @@ func TestLookupIgnoresOutdatedRecords(t *testing.T) {
 		testutil.NoError(t, nodes[1].SetTags(ctx, map[string]string{"role": "replica"}))
 		w.pass(5 * time.Second)
 		n := nodes[0].Node
-		directory := lookup.NewDirectory(n.peers, func(pki.Envelope) (*view.Contact, error) { return outdated, nil })
+		directory := lookup.NewDirectory(n.peers, func(pki.Envelope) (*view.Contact, error) { return outdated, nil }, nil)
 		engine := fanout.New(fanout.Config{
 			ID: n.ID(), Carrier: staleCarrier{asker{n}, outdated}, Random: rand.New(rand.NewPCG(1, 2)), IDs: crand.Reader, Directory: directory,
 		})

@@ -134,6 +134,9 @@ func (n *Node) startMember(genesis pki.Genesis, chain pki.Chain, p ports) (err e
 	if saved.Revocations, err = n.dir.Revocations(genesis); err != nil {
 		n.log.Warn("failed to load certificate revocations", "error", err)
 	}
+	if saved.Admissions, err = n.dir.Admissions(genesis); err != nil {
+		n.log.Warn("failed to load the record of admissions", "error", err)
+	}
 	m := &member{genesis: genesis, gate: wire.NewGate(genesis), registry: transport.NewRegistry(), serves: n.serves()}
 	m.chain.Store(&chain)
 	m.registry.VerifyChain = m.gate.VerifyChain
@@ -300,9 +303,12 @@ func (n *Node) broken(id pki.ID) {
 	n.offer(func(now time.Time, m *gossip.Machine) { m.Broken(now, id) })
 }
 
-// calledBy has the machine know that a member that is out still calls.
-func (n *Node) calledBy(id pki.ID) {
-	n.offer(func(now time.Time, m *gossip.Machine) { m.Refused(now, id) })
+// calledBy records a call from a node that has lost its membership.
+func (n *Node) calledBy(encoded []byte) {
+	member := n.member.Load()
+	if chain, err := member.gate.VerifyChain(encoded, member.genesis); err == nil {
+		n.offer(func(now time.Time, m *gossip.Machine) { m.Refused(now, chain) })
+	}
 }
 
 // Receive answers a member's request through the machine.

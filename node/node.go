@@ -177,12 +177,13 @@ type Options struct {
 	// What Start does with a folder that belongs to no network. Open and OpenWith pass by it.
 
 	// Token is a token as printed by "g2g nominate". Start uses it to join if the node does not yet
-	// belong to a network. Token and Found are mutually exclusive.
+	// belong to a network. A different standing token replaces the one that the node joined with.
+	// Token and Found are mutually exclusive.
 	Token string
 
 	// Renew returns the latest standing (reusable) token. A node that joined with a standing token
-	// calls Renew periodically during the last third of its membership, and uses the result to
-	// extend the membership.
+	// calls Renew about every 15 seconds. If the result is a different valid token, the node switches
+	// its membership to that token.
 	Renew func() (string, error)
 
 	// At is the registration address (host:port) of the member to join through. It overrides the
@@ -228,6 +229,7 @@ type Node struct {
 	isolated   isolation
 	programs   transport.Services
 	queries    *fanout.Engine
+	senders    *querySenders
 	peers      *overlay.Cache
 	finder     *lookup.Finder
 	trade      *trade

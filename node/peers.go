@@ -38,6 +38,8 @@ type Caller struct {
 // CallerFrom returns the member that made a gRPC call, given the context of a handler or
 // interceptor. The caller is authenticated by mTLS, and its membership is checked for every call.
 // CallerFrom reports false if ctx does not belong to a call on the gossip port.
+//
+// In a query handler, the caller is the previous hop. [SenderFrom] returns who started the query.
 func CallerFrom(ctx context.Context) (Caller, bool) {
 	m, ok := transport.MemberFrom(ctx)
 	if !ok {

@@ -27,6 +27,9 @@ const peerPoll = 10 * time.Millisecond
 // a query. A name consists of 1 to 63 lowercase letters, digits, hyphens and dots, and can be
 // registered only once. See [QueryHandler] for an example and package [fanout] for the limits.
 //
+// [SenderFrom] identifies the sender if it can. To act on who sent a query, use
+// [Node.HandleSignedQuery], which also rejects replays.
+//
 // A node forwards queries to its peers even if it has no handler for them.
 func (n *Node) HandleQuery(name string, h fanout.Handler) error {
 	if n.life.over() {
@@ -139,7 +142,7 @@ func (a asker) Peers() []fanout.Peer {
 	for i, p := range places {
 		peers[i] = fanout.Peer{
 			ID: p.ID, Name: p.Name, Rank: p.Rank, Distance: p.Distance, P99: p.P99,
-			Long: p.Features&view.FeatureLongQueries != 0,
+			Long: p.Features&view.FeatureLongQueries != 0, Signed: p.Features&view.FeatureSignedQueries != 0,
 		}
 	}
 	return peers

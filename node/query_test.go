@@ -185,7 +185,7 @@ func TestHostileQueries(t *testing.T) {
 			"InvalidArgument read query: payload is too large: 65537 bytes (limit 65536)":                                 func(q *gossippb.QueryRequest) { q.Question = make([]byte, 65537) },
 			"InvalidArgument read query: query ID is 15 bytes long, expected 16":                                          func(q *gossippb.QueryRequest) { q.Id = q.Id[1:] },
 			`InvalidArgument read query: query name "a b": must contain only lowercase letters, digits, hyphens and dots`: func(q *gossippb.QueryRequest) { q.Name = "a b" },
-			"ResourceExhausted grpc: received message larger than max (1000035 vs. 69632)":                                func(q *gossippb.QueryRequest) { q.Question = make([]byte, 1_000_000) },
+			"ResourceExhausted grpc: received message larger than max (1000035 vs. 73728)":                                func(q *gossippb.QueryRequest) { q.Question = make([]byte, 1_000_000) },
 			"OK ": func(*gossippb.QueryRequest) {},
 		} {
 			q := good()

@@ -2,7 +2,10 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -13,8 +16,8 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// renewAgain is the time between two looks for a newer standing token, in the last third of a membership.
-const renewAgain = time.Minute
+// renewAgain is the minimum time between two calls to Options.Renew. The loop checks every hostsEvery.
+const renewAgain = 12 * time.Second
 
 // joinStanding joins by a standing token: any member shows the network, and nobody has to admit. Before the admission is kept, that member must have
 // taken a call by it: it knows whether the token is out.
@@ -82,78 +85,106 @@ type trial struct {
 func (t trial) Leaf() *pki.Leaf   { return t.leaf }
 func (t trial) Trust() *pki.Trust { return t.trust }
 
-// renewBy goes on with a newer standing token: with the same identity and for longer. One that brings no later end changes nothing.
-func (n *Node) renewBy(ctx context.Context, token pki.Token) (renewed bool, err error) {
+// renewBy switches the node's membership to a different standing token. It returns nil if the node
+// has joined with that token already, and otherwise an error that says why it cannot switch.
+func (n *Node) renewBy(ctx context.Context, token pki.Token) error {
 	m, err := n.membership()
-	if err != nil || !token.Standing() || token.Nominator == n.ID().Pin() { // its own token admits others alone
-		return false, err
+	if err != nil {
+		return err
+	}
+	own := *m.chain.Load()
+	switch current, _ := own.Token(own.Depth() - 1); {
+	case token.Network != m.genesis.Network().Pin():
+		return errors.New("the token is for a different network")
+	case token.ID() == current:
+		return nil
+	case token.Nominator == n.ID().Pin():
+		return errors.New("this node issued the token")
+	case !token.Standing():
+		return errors.New("a member can switch only to a standing token; to use this one, join with an empty data directory")
 	}
 	chain, err := token.Admit(m.genesis, n.identity.Key(), time.Now())
 	if err != nil {
-		return false, err
+		return err
 	}
 	var verdict error
-	err = n.do(ctx, func(now time.Time, machine *gossip.Machine) {
-		if renewed, verdict = machine.Prolongs(chain); !renewed || verdict != nil {
+	err = n.doWhenFree(ctx, func(now time.Time, machine *gossip.Machine) {
+		if current, _ := m.chain.Load().StandingToken(); current == token.ID() {
+			return // a concurrent call has switched
+		}
+		if verdict = machine.CheckRenewal(now, chain); verdict != nil {
 			return
 		}
 		if verdict = n.dir.SaveMembership(m.genesis, chain); verdict != nil {
 			return
 		}
 		m.chain.Store(&chain)
-		machine.Prolong(chain)
+		machine.Prolong(now, chain)
 		verdict = n.rotate(now) // the new leaf carries the chain, as does the contact that goes with it
 	})
-	return renewed, firstOf(err, verdict)
+	return firstOf(err, verdict)
 }
 
-// A prolonging is what the loop knows of a membership that ends.
+// logUnusedToken logs why the node did not switch to a token, unless it logged the same last time.
+func (n *Node) logUnusedToken(err error) {
+	why := fmt.Sprint(err)
+	if last := n.prolong.logged.Swap(&why); err == nil || n.life.over() || last != nil && *last == why {
+		return
+	}
+	level := slog.LevelWarn
+	if _, standing := n.member.Load().chain.Load().StandingToken(); !standing {
+		level = slog.LevelInfo // it has no membership to renew
+	}
+	n.log.Log(context.Background(), level, "keeping the current membership instead of using the token", "reason", why)
+}
+
+// A prolonging is the state of watching for a new standing token.
 type prolonging struct {
-	look time.Time // for a newer token
-	told time.Time // that there is none
+	look   time.Time // when to read the token next
+	told   time.Time // when the last warning about the expiry was due
+	busy   atomic.Bool
+	logged atomic.Pointer[string] // why the last token was not used
 }
 
-// watchMembership looks for a newer standing token in the last third of a membership, where Options.Renew says where.
+// watchMembership reads the token of a node that joined with a standing token. In the last third of
+// the membership, it warns once a day if the token does not extend it.
 func (n *Node) watchMembership(now time.Time) {
-	from, until := n.machine.Membership()
-	if until == 0 || now.Before(n.prolong.look) || now.Unix() < until-(until-from)/3 {
+	current := n.member.Load().chain.Load()
+	if _, standing := current.StandingToken(); !standing || now.Before(n.prolong.look) || n.prolong.busy.Swap(true) {
 		return
 	}
 	n.prolong.look = now.Add(renewAgain)
-	warn := now.Sub(n.prolong.told) >= 24*time.Hour
+	from, until := n.machine.Membership()
+	warn := until != 0 && now.Unix() >= until-(until-from)/3 && now.Sub(n.prolong.told) >= 24*time.Hour
 	if warn {
 		n.prolong.told = now
 	}
 	n.tasks.Go(func() {
-		why := n.renewNow()
-		if why == "" || !warn {
-			return
+		defer n.prolong.busy.Store(false)
+		if remedy := n.renewNow(); warn && n.member.Load().chain.Load() == current {
+			n.events.tell(gossip.Notice{Kind: gossip.KindMembership, Severity: gossip.Warning, Detail: fmt.Sprintf(
+				"this node's membership expires at %s; %s", time.Unix(until, 0).UTC().Format(time.DateTime+" UTC"), remedy)})
 		}
-		n.events.tell(gossip.Notice{Kind: gossip.KindMembership, Severity: gossip.Warning, Detail: fmt.Sprintf(
-			"this node's membership expires at %s; %s", time.Unix(until, 0).UTC().Format(time.DateTime+" UTC"), why)})
 	})
 }
 
-// renewNow tells why there is no longer membership.
-func (n *Node) renewNow() (why string) {
+// renewNow tries the token from Options.Renew. It returns what to do if that changes nothing.
+func (n *Node) renewNow() (remedy string) {
 	if n.opt.Renew == nil {
 		return "restart the node with a newer standing token: g2g serve --join @FILE"
 	}
 	text, err := n.opt.Renew()
-	if err != nil {
+	var token pki.Token
+	if err == nil {
+		token, err = pki.ParseToken(text)
+	}
+	if err == nil {
+		ctx, cancel := context.WithTimeout(context.Background(), gossip.CallTimeout)
+		defer cancel()
+		err = n.renewBy(ctx, token)
+	}
+	if n.logUnusedToken(err); err != nil {
 		return fmt.Sprintf("renewal requires a newer standing token: %v", err)
 	}
-	token, err := pki.ParseToken(text)
-	if err != nil {
-		return fmt.Sprintf("renewal requires a newer standing token: %v", err)
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), gossip.CallTimeout)
-	defer cancel()
-	switch renewed, err := n.renewBy(ctx, token); {
-	case err != nil:
-		return fmt.Sprintf("renewal requires a newer standing token: %v", err)
-	case !renewed:
-		return "replace the standing token with a newer one, which this node will load automatically"
-	}
-	return ""
+	return "replace the standing token with a newer one, which this node will load automatically"
 }

@@ -3,12 +3,17 @@ package node
 import (
 	"context"
 	"errors"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -87,8 +92,8 @@ func TestStandingTokenNeedsNoNominator(t *testing.T) {
 	})
 }
 
-// The attack: a standing token leaked and was revoked, then it is used again, at whichever member. Those that came by it before stay, also beyond the token's
-// end. Once the token is evicted, these are out, too.
+// The attack: a standing token leaked and was revoked, then it is used again, at whichever member. Those that came by it before stay.
+// Once the token is evicted, these are out, too.
 func TestRevokedTokenKeepsItsMembers(t *testing.T) {
 	testenv.Long(t)
 	inWorld(t, 5*time.Millisecond, func(w *world) {
@@ -109,7 +114,7 @@ func TestRevokedTokenKeepsItsMembers(t *testing.T) {
 				t.Errorf("at %s the revoked token lets a node in: %v", at.name, err)
 			}
 		}
-		w.pass(10 * time.Minute) // past the end of all that came by it, and what clocks may be wrong
+		w.pass(time.Minute)
 		if got := w.allAlive(time.Second, nodes, 3); got > 0 {
 			t.Errorf("members by the revoked token were gone for a while: %s", got)
 		}
@@ -124,6 +129,78 @@ func TestRevokedTokenKeepsItsMembers(t *testing.T) {
 		})
 		pods[0].refusedBy("its token "+id.String()+" was evicted by "+f.ID().Short(), f, n1)
 		haltAll(append(nodes, late))
+	})
+}
+
+// Revoking a token keeps its members, running or not, but no longer than the token would have.
+func TestRevocationDoesNotExtendMemberships(t *testing.T) {
+	inWorld(t, 5*time.Millisecond, func(w *world) {
+		f := w.founder()
+		text := f.standing(time.Minute)
+		pods := w.pods(1, 2, text, f)
+		w.allAlive(time.Minute, append(pods, f), 2)
+		pods[0].halt()
+		f.halt()
+		f.start()
+		w.allAlive(time.Minute, []*actor{f}, 1)
+		testutil.Must(f.Revoke(context.Background(), parsed(t, text).ID().String()))
+		pods[0].start()
+		w.allAlive(time.Minute, append(pods, f), 2)
+		w.pass(82*time.Second + pki.Tolerance) // just past the expiry
+		for _, pod := range pods {
+			pod.refusedBy("its membership ended at ", f)
+		}
+		haltAll(append(pods, f))
+	})
+}
+
+// A different token replaces the old one whatever its lifetime, at the start or while the node runs.
+// Otherwise, the node logs why not, once.
+func TestTokenIsReplaced(t *testing.T) {
+	inWorld(t, 5*time.Millisecond, func(w *world) {
+		ctx := context.Background()
+		f := w.founder()
+		var mounted atomic.Pointer[string]
+		log := testutil.Must(os.Create(filepath.Join(t.TempDir(), "log")))
+		defer log.Close()
+		options := func(o *Options) {
+			o.Renew, o.Log = func() (string, error) { return *mounted.Load(), nil }, slog.New(slog.NewTextHandler(log, nil))
+		}
+		mounted.Store(new(f.standing(90 * 24 * time.Hour)))
+		pod := w.pods(1, 1, *mounted.Load(), f, func(a *actor) { a.options = options })[0]
+		uses := func(text string) bool {
+			id, _ := pod.member.Load().chain.Load().StandingToken()
+			return id == parsed(t, text).ID()
+		}
+		revoked, shorter := f.standing(time.Hour), f.standing(24*time.Hour)
+		testutil.Must(f.Revoke(ctx, parsed(t, revoked).ID().String()))
+		mounted.Store(&shorter)
+		w.until(20*time.Second, "the running pod switches", func() bool { return uses(shorter) })
+		expired := f.standing(time.Minute)
+		w.pass(time.Minute)
+		for why, text := range map[string]string{
+			"members would reject this node": revoked,
+			"the token expired":              expired,
+			"grants client mode":             f.token(gossip.NominateRequest{Mode: pki.Client, Standing: true}).Reveal(),
+			"only to a standing token":       f.token(gossip.NominateRequest{}).Reveal(),
+			"parse token":                    "nonsense",
+		} {
+			mounted.Store(&text)
+			w.pass(time.Minute)
+			logged := string(testutil.Must(os.ReadFile(log.Name())))
+			if n := strings.Count(logged, why); n != 1 || !uses(shorter) {
+				t.Errorf("%q was logged %d times:\n%s", why, n, logged)
+			}
+		}
+		pod.halt()
+		pod.options = nil
+		shortest := f.standing(time.Hour)
+		testutil.NoError(t, pod.begin(ctx, Options{Token: shortest}))
+		if !uses(shortest) {
+			t.Error("the token at the start was ignored")
+		}
+		testutil.NoError(t, pod.Close())
+		f.halt()
 	})
 }
 

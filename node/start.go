@@ -85,13 +85,12 @@ func (n *Node) enter(ctx context.Context) error {
 		return n.JoinUntil(ctx, token, n.opt.At)
 	case err == nil && token.Network != m.genesis.Network().Pin():
 		return fmt.Errorf("%w, and the token is for a different network", ErrHasNetwork)
-	case err == nil:
-		if _, err := n.renewBy(ctx, token); err != nil {
-			n.log.Warn("failed to extend membership with the standing token", "error", err)
-		}
-		return n.remember(ctx, token.Addresses)
+	case err != nil:
+		n.logUnusedToken(err)
+		return nil
 	}
-	return nil
+	n.logUnusedToken(n.renewBy(ctx, token))
+	return n.remember(ctx, token.Addresses)
 }
 
 // JoinUntil is like [Node.Join] but keeps trying if no member is reachable, or if the member that

@@ -100,12 +100,26 @@ func TestEvictAsksForTheName(t *testing.T) {
 	} {
 		term := ptytest.Open(t, 120, 36)
 		evict := onTerminal(t, term, t.TempDir(), "evict", "node-c", "--dir", f.Dir)
-		term.Until("Type node-c to confirm: ", terminalTime)
+		term.Until("Type node-c to confirm the eviction: ", terminalTime)
 		term.Type(c.typed)
 		term.Until(c.then, terminalTime)
 		_ = evict.Wait()
 		if code := evict.ProcessState.ExitCode(); code != c.code || len(f.Evicts) != c.calls {
 			t.Errorf("%q: exit %d, %d calls", c.typed, code, len(f.Evicts))
+		}
+	}
+}
+
+// On a terminal, vouch lists whom it would reinstate and asks, even with --quiet.
+func TestVouchAsksAfterThePreview(t *testing.T) {
+	f := clitest.ServeRuler(t, &adminpb.EvictResponse{Members: []*adminpb.Admission{{Name: "child", Action: "reinstate"}}})
+	for calls, typed := range []string{"\n", "y\n"} {
+		term := ptytest.Open(t, 120, 36)
+		vouch := onTerminal(t, term, t.TempDir(), "vouch", "node-h", "-q", "--dir", f.Dir)
+		term.Until(`(?s)reinstate +child.*Reinstate node-h\? \[y/N\] `, terminalTime)
+		term.Type(typed)
+		if err := vouch.Wait(); (err == nil) != (calls == 1) || len(f.Vouches) != calls {
+			t.Errorf("%q: %v, %d calls", typed, err, len(f.Vouches))
 		}
 	}
 }

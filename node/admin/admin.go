@@ -10,6 +10,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/access"
 	"github.com/g2g-net/g2g/node/signature"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -37,6 +38,10 @@ type Node interface {
 	Revoke(ctx context.Context, id string) (pki.Nomination, error)
 	// Rule evicts a member or a token, or vouches for a member.
 	Rule(ctx context.Context, req RuleRequest) (Ruled, error)
+	// Admissions lists the members that any node has a record of and that match peer, if it is set.
+	Admissions(ctx context.Context, peer string) (Admissions, error)
+	// Audit reports the effect of each revocation record. With verify, it also asks other members.
+	Audit(ctx context.Context, verify bool) (access.Audit, error)
 	// Join asks at the address instead of the token's, unless it is empty.
 	Join(ctx context.Context, token pki.Token, at string) (Joined, error)
 	// Found founds a network of this name, or of the node's where it is empty.
@@ -125,17 +130,26 @@ type Picture struct {
 	Leaving         bool                      // whether the node is shutting down
 }
 
-// A RuleRequest asks for a ruling on a peer or on a token. See EvictRequest in admin.proto.
+// A RuleRequest asks to evict or reinstate a peer or token. See EvictRequest in admin.proto.
 type RuleRequest struct {
 	gossip.RuleRequest
-	Sealed []byte // a payload that the founder key sealed: nothing else is read
+	DryRun bool     // return the plan without carrying it out
+	Sealed [][]byte // records that the founder key has signed, to be applied as they are
 }
 
-// Ruled is what a ruling comes to.
+// Ruled is the result of a [RuleRequest]. If the founder key is to sign, the plan has not been
+// carried out.
 type Ruled struct {
-	gossip.Ruled
-	Payload []byte // to be sealed by the founder key
+	access.Plan
+	Old     []string // names of the peers that ignore evictions
 	Network pki.NetworkID
+}
+
+// Admissions is a list of members that may be absent. See lookup.Admissions for Gap and Incomplete.
+type Admissions struct {
+	Members    []access.Member
+	Gap        string
+	Incomplete []string
 }
 
 // A Tag is a key=value label that a node sets on itself.

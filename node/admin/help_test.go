@@ -20,6 +20,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/access"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/signature"
 	"github.com/g2g-net/g2g/node/stale"
@@ -166,6 +167,10 @@ func (*fakeNode) Broadcast(context.Context, string, []byte) error { return nil }
 func (*fakeNode) Attach(Items) (func(), error) { return func() {}, nil }
 
 func (*fakeNode) Rule(context.Context, RuleRequest) (Ruled, error) { return Ruled{}, nil }
+
+func (*fakeNode) Admissions(context.Context, string) (Admissions, error) { return Admissions{}, nil }
+
+func (*fakeNode) Audit(context.Context, bool) (access.Audit, error) { return access.Audit{}, nil }
 
 func (f *fakeNode) Revoke(_ context.Context, id string) (pki.Nomination, error) {
 	f.text = id

@@ -1,8 +1,11 @@
 package admin
 
 import (
+	"maps"
+
 	"google.golang.org/protobuf/proto"
 
+	"github.com/g2g-net/g2g/node/internal/access"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
@@ -33,13 +36,28 @@ func (n names) all(ids []pki.ID) []string {
 }
 
 // tokensOf lists what the picture holds. Where the full table and all its users are over MaxMessage, the users are left out.
-func tokensOf(p Picture) *adminpb.TokensResponse {
-	known := namesOf(p)
+func tokensOf(p Picture, audit access.Audit) *adminpb.TokensResponse {
+	known := names{}
+	maps.Copy(known, audit.Names)
+	maps.Copy(known, namesOf(p))
 	r := &adminpb.TokensResponse{}
 	for _, n := range p.Gossip.Nominations {
 		r.Nominations = append(r.Nominations, nominationOf(n.Nomination, known))
 	}
-	r.Nominations = append(r.Nominations, standingOf(p)...)
+	r.Nominations = append(r.Nominations, standingOf(p, known)...)
+	statuses := map[string]access.TokenStatus{}
+	for id, status := range audit.Tokens {
+		statuses[id.String()] = status
+	}
+	for _, n := range r.Nominations {
+		status := statuses[n.GetTokenId()]
+		if n.GetStanding() || n.GetRevokedAt() == 0 { // only the audit knows whether a revocation record applies
+			n.RevokedAt = status.RevokedAt
+		}
+		if n.GetStanding() {
+			n.Ends = max(n.GetEnds(), status.Ends)
+		}
+	}
 	if proto.Size(r) > MaxMessage {
 		for _, n := range r.Nominations {
 			n.Users = nil

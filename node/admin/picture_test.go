@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/access"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/node/view"
@@ -166,7 +167,7 @@ func TestFullTokensFit(t *testing.T) {
 	}
 	for _, c := range []struct{ count, users int }{{500, pki.MaxUsers}, {tokens.MaxNominations, 0}} {
 		p.Gossip.Nominations = slices.Repeat([]tokens.Sealed{{Nomination: n}}, c.count)
-		r := tokensOf(p)
+		r := tokensOf(p, access.Audit{})
 		if size := proto.Size(r); size > MaxMessage || len(r.GetNominations()) != c.count || len(r.GetNominations()[0].GetUsers()) != c.users {
 			t.Errorf("%d nominations with %d users in %d bytes, want %d with %d", len(r.GetNominations()), len(r.GetNominations()[0].GetUsers()), size, c.count, c.users)
 		}

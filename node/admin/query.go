@@ -22,7 +22,7 @@ func (s *service) Query(ctx context.Context, pb *adminpb.QueryRequest) (*adminpb
 	}
 	r, err := s.node.Query(ctx, fanout.Query{
 		Name: pb.GetName(), Question: pb.GetQuestion(), Fanout: int(pb.GetFanout()), Links: pb.GetLinks(), Tags: pb.GetTags(),
-		Budget: time.Duration(pb.GetTimeoutMs()) * time.Millisecond,
+		Budget: time.Duration(pb.GetTimeoutMs()) * time.Millisecond, Signed: pb.GetSigned(),
 	})
 	busy := errors.Is(err, fanout.ErrBusy) && r.Coverage == fanout.Partial
 	if err != nil && !busy {

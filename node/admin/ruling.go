@@ -2,6 +2,10 @@ package admin
 
 import (
 	"context"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/view"
@@ -9,49 +13,128 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// Evict shuts a member or a token out.
+// membersNamed limits the names in a Ruling, so that a full table fits in one message.
+const membersNamed = 16
+
+// Evict revokes a member or a token.
 func (s *service) Evict(ctx context.Context, pb *adminpb.EvictRequest) (*adminpb.EvictResponse, error) {
-	req := RuleRequest{Sealed: pb.GetSealed(), RuleRequest: gossip.RuleRequest{
-		Token: pb.GetToken(), Reason: pb.GetReason(), KeepOthers: pb.GetKeepOthers(), Founder: pb.GetFounder(),
-	}}
-	if (pb.GetPeer() == "") == (pb.GetToken() == "") && len(req.Sealed) == 0 {
-		return nil, invalidf("evict: specify either a peer or a token")
+	req, err := evictRequest(pb)
+	if err != nil {
+		return nil, err
 	}
-	return s.rule(ctx, "evict", req, pb.GetPeer())
+	return s.rule(ctx, req)
 }
 
-// Vouch puts a wrong eviction right.
+// Vouch undoes an eviction.
 func (s *service) Vouch(ctx context.Context, pb *adminpb.VouchRequest) (*adminpb.EvictResponse, error) {
-	if pb.GetPeer() == "" && len(pb.GetSealed()) == 0 {
-		return nil, invalidf("vouch: a peer is required")
+	req, err := vouchRequest(pb)
+	if err != nil {
+		return nil, err
 	}
-	return s.rule(ctx, "vouch", RuleRequest{Sealed: pb.GetSealed(), RuleRequest: gossip.RuleRequest{Vouch: true, Founder: pb.GetFounder()}}, pb.GetPeer())
+	return s.rule(ctx, req)
 }
 
-func (s *service) rule(ctx context.Context, what string, req RuleRequest, peer string) (*adminpb.EvictResponse, error) {
-	if peer != "" {
-		id, err := pki.ParseID(peer)
-		if err != nil {
-			return nil, invalidf("%s: %w", what, err)
+// Preview reports what Evict or Vouch would do.
+func (s *service) Preview(ctx context.Context, pb *adminpb.PreviewRequest) (*adminpb.EvictResponse, error) {
+	req, err := evictRequest(pb.GetEvict())
+	if pb.GetVouch() != nil {
+		req, err = vouchRequest(pb.GetVouch())
+	}
+	if err != nil {
+		return nil, err
+	}
+	if len(req.Sealed) > 0 {
+		return nil, invalidf("preview: signed records cannot be previewed")
+	}
+	req.DryRun = true
+	return s.rule(ctx, req)
+}
+
+func evictRequest(pb *adminpb.EvictRequest) (req RuleRequest, err error) {
+	req.RuleRequest = gossip.RuleRequest{
+		Token: pb.GetToken(), Reason: pb.GetReason(), KeepOthers: pb.GetKeepOthers(), Founder: pb.GetFounder(),
+		Reinstate: pb.GetReinstate(), DropAbsent: pb.GetDropAbsent(), Force: pb.GetForce(),
+	}
+	req.Sealed = signedRecords(pb.GetSealed(), pb.GetMoreSealed())
+	if pb != nil && pb.SeenWithinMs != nil {
+		req.SeenWithin = new(time.Duration(min(pb.GetSeenWithinMs(), maxSince)) * time.Millisecond)
+	}
+	switch {
+	case len(req.Sealed) > 0:
+		return req, nil
+	case (pb.GetPeer() == "") == (pb.GetToken() == ""):
+		return req, invalidf("evict: specify either a peer or a token")
+	case len(req.Reason) > pki.MaxReason:
+		return req, invalidf("evict: reason is too long: %d bytes (limit %d)", len(req.Reason), pki.MaxReason)
+	case pb.GetSeenWithinMs() < 0:
+		return req, invalidf("evict: seen_within_ms must not be negative")
+	case !req.KeepOthers && (req.Reinstate || req.SeenWithin != nil):
+		return req, invalidf("evict: reinstate and seen_within_ms require keep_others")
+	case pb.GetPeer() != "":
+		if req.Peer, err = pki.ParseID(pb.GetPeer()); err != nil {
+			return req, invalidf("evict: %w", err)
 		}
-		req.Peer = id
 	}
-	if len(req.Reason) > pki.MaxReason {
-		return nil, invalidf("%s: reason is too long: %d bytes (limit %d)", what, len(req.Reason), pki.MaxReason)
+	return req, nil
+}
+
+func vouchRequest(pb *adminpb.VouchRequest) (req RuleRequest, err error) {
+	req.Vouch, req.Founder, req.Sealed = true, pb.GetFounder(), signedRecords(pb.GetSealed(), pb.GetMoreSealed())
+	if len(req.Sealed) > 0 {
+		return req, nil
 	}
+	if pb.GetPeer() == "" {
+		return req, invalidf("vouch: a peer is required")
+	}
+	if req.Peer, err = pki.ParseID(pb.GetPeer()); err != nil {
+		return req, invalidf("vouch: %w", err)
+	}
+	return req, nil
+}
+
+// signedRecords puts the record about the target last, as it is in a plan.
+func signedRecords(target []byte, more [][]byte) [][]byte {
+	if len(target) == 0 {
+		return nil
+	}
+	return append(slices.Clip(more), target)
+}
+
+func (s *service) rule(ctx context.Context, req RuleRequest) (*adminpb.EvictResponse, error) {
 	r, err := s.node.Rule(ctx, req)
 	if err != nil {
 		return nil, err
 	}
-	out := &adminpb.EvictResponse{Name: r.Name, Below: r.Below, Old: r.Old, Payload: r.Payload, Network: r.Network.String()}
+	out := &adminpb.EvictResponse{
+		Name: r.Name, Below: r.Below(req.RuleRequest), Old: r.Old, Network: r.Network.String(),
+		MemberCount: count(len(r.Members)), Unchanged: len(r.Rulings) == 0 && len(req.Sealed) == 0,
+	}
+	for _, warning := range r.Warnings {
+		out.Warnings = append(out.Warnings, utf8Of(warning))
+	}
 	if !r.Token.IsZero() {
 		out.TokenId = r.Token.String()
+	}
+	if last := len(r.Rulings) - 1; req.Founder && !req.DryRun && last >= 0 {
+		out.Payload = r.Rulings[last].Payload()
+		for _, ruling := range r.Rulings[:last] {
+			out.MorePayloads = append(out.MorePayloads, ruling.Payload())
+		}
+	}
+	room := MaxMessage - proto.Size(out)
+	for _, m := range r.Members {
+		const frame = 8
+		pb := admissionOf(m)
+		if room -= frame + proto.Size(pb); room < 0 {
+			break
+		}
+		out.Members = append(out.Members, pb)
 	}
 	return out, nil
 }
 
-// Rulings lists who is out, and which standing tokens there are.
-func (s *service) Rulings(ctx context.Context, _ *adminpb.RulingsRequest) (*adminpb.RulingsResponse, error) {
+// Rulings lists the revocation records and their effect.
+func (s *service) Rulings(ctx context.Context, req *adminpb.RulingsRequest) (*adminpb.RulingsResponse, error) {
 	p, err := s.node.Picture(ctx)
 	if err != nil {
 		return nil, err
@@ -59,16 +142,24 @@ func (s *service) Rulings(ctx context.Context, _ *adminpb.RulingsRequest) (*admi
 	if p.Gossip == nil {
 		return nil, ErrNoNetwork
 	}
-	known, out := namesOf(p), &adminpb.RulingsResponse{}
-	for _, r := range p.Gossip.Rulings {
-		pb := &adminpb.Ruling{Name: r.Name, Reason: r.Reason, TimeMs: int64(r.Version), Out: r.Out, Kept: count(len(r.Kept))} //nolint:gosec // milliseconds, or a lie
+	audit, err := s.node.Audit(ctx, req.GetVerify())
+	if err != nil {
+		return nil, err
+	}
+	out := &adminpb.RulingsResponse{}
+	for _, r := range audit.Verdicts {
+		pb := &adminpb.Ruling{
+			Name: r.Name, Reason: r.Reason, Out: r.Out, Kept: count(len(r.Kept)), Status: string(r.Status), WhyVoid: r.WhyVoid,
+			Members: r.Members[:min(len(r.Members), membersNamed)], MemberCount: count(len(r.Members)),
+			TimeMs: int64(r.Version), //nolint:gosec // milliseconds, or a lie
+		}
 		if r.Node.IsZero() {
 			pb.TokenId = r.Token.String()
 		} else {
 			pb.Peer = r.Node.String()
 		}
 		if r.Sealer != p.Genesis.Founder {
-			pb.By, pb.ByName = r.Sealer.ID().String(), known[r.Sealer.ID()]
+			pb.By, pb.ByName = r.Sealer.ID().String(), audit.Names[r.Sealer.ID()]
 		}
 		out.Rulings = append(out.Rulings, pb)
 	}
@@ -76,8 +167,8 @@ func (s *service) Rulings(ctx context.Context, _ *adminpb.RulingsRequest) (*admi
 }
 
 // standingOf lists the standing tokens that rulings make known, each once: as its maker said last, and revoked if anybody says that it is out.
-func standingOf(p Picture) (out []*adminpb.Nomination) {
-	known, listed := namesOf(p), map[pki.TokenID]*adminpb.Nomination{}
+func standingOf(p Picture, known names) (out []*adminpb.Nomination) {
+	listed := map[pki.TokenID]*adminpb.Nomination{}
 	for _, r := range p.Gossip.Rulings {
 		if r.Mode == 0 {
 			continue

@@ -76,7 +76,11 @@ func (s *service) Tokens(ctx context.Context, _ *adminpb.TokensRequest) (*adminp
 	if p.Gossip == nil {
 		return nil, ErrNoNetwork
 	}
-	return tokensOf(p), nil
+	audit, err := s.node.Audit(ctx, false)
+	if err != nil {
+		return nil, err
+	}
+	return tokensOf(p, audit), nil
 }
 
 // RevokeToken takes a token of this node back.
@@ -95,11 +99,12 @@ func (s *service) RevokeToken(ctx context.Context, pb *adminpb.RevokeTokenReques
 	if err != nil || p.Gossip == nil {
 		return nil, err
 	}
-	i := slices.IndexFunc(standingOf(p), func(t *adminpb.Nomination) bool { return strings.HasPrefix(t.GetTokenId(), pb.GetTokenId()) })
+	standing := standingOf(p, namesOf(p))
+	i := slices.IndexFunc(standing, func(t *adminpb.Nomination) bool { return strings.HasPrefix(t.GetTokenId(), pb.GetTokenId()) })
 	if i < 0 {
 		return nil, fmt.Errorf("revoke: %w", tokens.ErrNoToken)
 	}
-	return &adminpb.RevokeTokenResponse{Nomination: standingOf(p)[i]}, nil
+	return &adminpb.RevokeTokenResponse{Nomination: standing[i]}, nil
 }
 
 // names are for an answer to something already done, so a picture that fails costs the names and not the answer.

@@ -30,7 +30,8 @@ type Handler struct {
 	Timeout time.Duration
 
 	// From is a list of node IDs. If it is not empty, the program runs only for events about
-	// those nodes and for broadcasts that they sent.
+	// those nodes, and for the broadcasts and signed queries that they sent. An empty list restricts
+	// nothing; see [Config.Warnings].
 	From []string
 }
 
@@ -55,7 +56,7 @@ const onRule = `up to 64 tables. "event" lists what triggers the handler. Each e
 	`broadcast:NAME or query:NAME. The event kinds "handler" and "gap" are not allowed. "run" is a list that ` +
 	`holds the program's absolute path, followed by its arguments. "timeout" is optional, ranges from 1s to 1h ` +
 	`and defaults to 30s. "from" is an optional list of node IDs that limits the handler to events about those ` +
-	`nodes and broadcasts from them`
+	`nodes, and to broadcasts and queries from them`
 
 // kinds are the events that a program can be run for.
 var kinds = []string{
@@ -68,11 +69,11 @@ type handlerText struct {
 	Event   []string `json:"event"`
 	Run     []string `json:"run"`
 	Timeout string   `json:"timeout,omitempty"`
-	From    []string `json:"from,omitempty"`
+	From    []string `json:"from,omitzero"`
 }
 
 func (h Handler) text() string {
-	if len(h.Event) == 1 && len(h.Run) == 1 && h.Timeout == handlerTimeout && len(h.From) == 0 && !strings.ContainsAny(h.Event[0], "={") {
+	if len(h.Event) == 1 && len(h.Run) == 1 && h.Timeout == handlerTimeout && h.From == nil && !strings.ContainsAny(h.Event[0], "={") {
 		return h.Event[0] + "=" + h.Run[0]
 	}
 	long := handlerText{Event: h.Event, Run: h.Run, From: h.From}
@@ -123,7 +124,7 @@ func checkHandler(text string) string {
 		if slices.Contains(h.Event[:i], event) {
 			return quoted(event) + " is listed twice"
 		}
-		if reason := checkEvent(event, len(h.From) > 0); reason != "" {
+		if reason := checkEvent(event); reason != "" {
 			return reason
 		}
 	}
@@ -141,7 +142,7 @@ func checkHandler(text string) string {
 	return within(time.Second, time.Hour)(h.Timeout.String())
 }
 
-func checkEvent(event string, from bool) string {
+func checkEvent(event string) string {
 	name, broadcast := strings.CutPrefix(event, broadcastMark)
 	if !broadcast {
 		asked, query := strings.CutPrefix(event, queryMark)
@@ -151,10 +152,7 @@ func checkEvent(event string, from bool) string {
 			}
 			return ""
 		}
-		switch {
-		case from:
-			return "the from key cannot be used with " + event + " because query senders are not authenticated"
-		case name == "who" || strings.HasPrefix(name, "g2g."):
+		if name == "who" || strings.HasPrefix(name, "g2g.") {
 			return quoted(event) + " is reserved for built-in queries"
 		}
 	}
@@ -176,6 +174,17 @@ func crossHandlers(k Key, c Config) (faults []fault) {
 		}
 	}
 	return faults
+}
+
+// Warnings describes the settings that are valid but probably not what was intended.
+func (c Config) Warnings() (warnings []string) {
+	for _, h := range c.On {
+		if h.From != nil && len(h.From) == 0 {
+			warnings = append(warnings, fmt.Sprintf("the handler for %s has an empty from list, so every member can trigger it",
+				strings.Join(h.Event, ", ")))
+		}
+	}
+	return warnings
 }
 
 // Matches reports whether h should run for an event. The kind argument is the event's kind, and id

@@ -53,7 +53,6 @@ func TestHandlers(t *testing.T) {
 }
 
 func TestHandlerFaults(t *testing.T) {
-	id := pki.ID{1}.String()
 	for text, want := range map[string]string{
 		"event = ['dead']":                                                             "f:1:3: on: missing key \"run\"; expected [[on]] tables, each with event and run",
 		"event = 'dead'\nrun = ['/a']":                                                 `f:2:1: on.event: found a string; expected a list of strings such as ["..."]`,
@@ -66,7 +65,6 @@ func TestHandlerFaults(t *testing.T) {
 		"event = ['dead', 'dead']\nrun = ['/a']":                                       `"dead" is listed twice`,
 		"event = ['broadcast:A']\nrun = ['/a']":                                        `event "broadcast:A": name "A": must contain only lowercase letters, digits, hyphens and dots`,
 		"event = ['query:who']\nrun = ['/a']":                                          `"query:who" is reserved for built-in queries`,
-		"event = ['query:a']\nrun = ['/a']\nfrom = ['" + id + "']":                     "the from key cannot be used with query:a because query senders are not authenticated",
 		"event = ['dead']\nrun = ['a.sh']":                                             "run must start with an absolute path",
 		"event = ['dead']\nrun = []":                                                   "run must start with an absolute path",
 		"event = ['dead']\nrun = ['/a', \"a\\u0000\"]":                                 "run must not contain a NUL byte",
@@ -90,5 +88,21 @@ func TestTagsAreNoAddresses(t *testing.T) {
 	layer, err := Parse([]byte("tags = ['at=Some.Host.:07401']"), "f")
 	if c := layer.Apply(Default()); err != nil || !slices.Equal(c.Tags, []string{"at=Some.Host.:07401"}) {
 		t.Errorf("%q, %v", c.Tags, err)
+	}
+}
+
+// An empty from list, as a template renders it for an empty group, restricts nothing and gets a
+// warning. It must survive being written back to a file.
+func TestEmptyFromIsReported(t *testing.T) {
+	for from, want := range map[string]int{"": 0, "from = []": 1, "from = ['" + pki.ID{1}.String() + "']": 0} {
+		text := []byte("[[on]]\nevent = ['query:a']\nrun = ['/a']\n" + from)
+		for range 2 {
+			layer, err := Parse(text, "f")
+			c := layer.Apply(Default())
+			if err != nil || c.Validate() != nil || len(c.Warnings()) != want {
+				t.Errorf("%q: %v, %v, %q", from, err, c.Validate(), c.Warnings())
+			}
+			text = Template(c)
+		}
 	}
 }

@@ -91,6 +91,9 @@ func (e *entry) text() (string, error) {
 		return Passage{Service: e.first(serviceKey), Address: e.first(e.key.needs[1]), Pick: e.first(pickKey)}.text(), nil
 	}
 	h := Handler{Event: e.values[eventKey], Run: e.values[runKey], From: e.values[fromKey], Timeout: handlerTimeout}
+	if _, ok := e.values[fromKey]; ok && h.From == nil {
+		h.From = []string{}
+	}
 	if text, ok := e.values[timeoutKey]; ok {
 		var err error
 		if h.Timeout, err = time.ParseDuration(text[0]); err != nil {

@@ -113,7 +113,7 @@ func (h Handler) keys() []tableKey {
 	if h.Timeout != handlerTimeout {
 		keys = append(keys, tableKey{timeoutKey, tomlString(formatDuration(h.Timeout))})
 	}
-	if len(h.From) > 0 {
+	if h.From != nil {
 		keys = append(keys, tableKey{fromKey, tomlList(h.From)})
 	}
 	return keys

@@ -7,9 +7,11 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// Ranks of ordinary answers. A peer's own answer replaces one that others relayed in its name.
+// Ranks of ordinary answers. A peer's own answer replaces one that others relayed in its name. A node
+// that refused an unsigned copy of a query may also have answered the signed one.
 const (
-	relayed uint64 = iota
+	refused uint64 = iota
+	relayed
 	firsthand
 )
 

@@ -60,6 +60,9 @@ func (w *work) requestFor(p Peer) (Request, bool) {
 		}
 		r.All, r.Direct = false, nil
 	}
+	if !p.Signed {
+		r.Proof = nil
+	}
 	return r, r.Budget >= leastBudget
 }
 

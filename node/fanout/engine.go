@@ -33,6 +33,9 @@ type Config struct {
 
 	// Directory answers the built-in lookups. If it is nil, the node only forwards them.
 	Directory Directory
+
+	// Authenticator signs queries and checks their senders. If it is nil, the node does neither.
+	Authenticator Authenticator
 }
 
 // Tagged supplies a node's current tags, which determine whether the node answers a query with a
@@ -70,7 +73,7 @@ func (e *Engine) Handle(name string, h Handler) error {
 		return fmt.Errorf("handle query: %w", pki.CheckName(name))
 	case h == nil:
 		return fmt.Errorf("handle query %q: handler is nil", name)
-	case e.handlers[name] != nil || name == tagged || isLookup(name):
+	case e.handlers[name] != nil || name == tagged || name == signed || isLookup(name):
 		return fmt.Errorf("handle query %q: a handler is already registered", name)
 	case len(e.handlers) > MaxHandlers:
 		return fmt.Errorf("handle query %q: too many handlers (limit %d)", name, MaxHandlers)
@@ -105,6 +108,10 @@ func (e *Engine) start(ctx context.Context, r Request) (Result, error) {
 	}
 	if _, err := io.ReadFull(e.cfg.IDs, r.ID[:]); err != nil {
 		return Result{}, fmt.Errorf("generate query ID: %w", err)
+	}
+	r, err := e.sign(r)
+	if err != nil {
+		return Result{}, err
 	}
 	w, err := e.begin(ctx, e.cfg.ID, r, began)
 	waited := err != nil

@@ -135,6 +135,10 @@ type Query struct {
 	// RequireAll makes the query fail with ErrIncomplete unless it reached every member and no
 	// handler failed. It cannot be combined with Fanout.
 	RequireAll bool
+
+	// Signed keeps the sender's signature when older nodes relay the query. Those nodes then do not
+	// answer it. Every query is signed, but by default older nodes receive it without the signature.
+	Signed bool
 }
 
 // normal validates the query, applies the defaults and wraps the tags into the payload.
@@ -142,7 +146,7 @@ func (q Query) normal() (Query, error) {
 	switch {
 	case q.RequireAll && q.Fanout != 0:
 		return q, fmt.Errorf("%w: a query with a fan-out samples the network, so it cannot require all answers", ErrQuery)
-	case isLookup(q.Name):
+	case isLookup(q.Name) || q.Name == signed:
 		return q, fmt.Errorf("%w: the name %q is reserved", ErrQuery, q.Name)
 	}
 	if q.Name == "" {
@@ -189,6 +193,9 @@ type Request struct {
 	// members that it queries directly. The recipient does not forward the query to them.
 	Direct []uint64
 
+	// Proof is the encoded [pki.QueryProof] of the originating node; empty if the query is unsigned.
+	Proof []byte
+
 	issued time.Time            // when Budget was computed; zero for a received request
 	hold   func(bytes int) bool // reserves memory for answers; nil if there is no limit
 }
@@ -233,6 +240,8 @@ func (r Request) Check() error {
 		return fmt.Errorf("hop count %d is out of range (1 to %d)", r.Hops, MaxHops)
 	case r.Room < 0 || r.Room > MaxRoom:
 		return fmt.Errorf("response size limit %d is out of range (0 to %d bytes)", r.Room, MaxRoom)
+	case len(r.Proof) > MaxProof:
+		return fmt.Errorf("proof is too large: %d bytes (limit %d)", len(r.Proof), MaxProof)
 	case len(r.Direct) > 1+MaxDirect:
 		return fmt.Errorf("too many directly queried members: %d (limit %d)", len(r.Direct), 1+MaxDirect)
 	}

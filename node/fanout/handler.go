@@ -31,7 +31,7 @@ type handled struct {
 func (w *work) answer() <-chan handled {
 	carrier, answered := w.engine.cfg.Carrier, make(chan handled, 1)
 	a := handled{Answer: Answer{ID: w.engine.cfg.ID, Name: carrier.Name(), Hops: w.req.Hops, Unknown: w.handler == nil}}
-	if w.req.Links {
+	if w.req.Links && w.refusal == nil {
 		a.Links = carrier.Links()
 		a.Links = a.Links[:min(len(a.Links), MaxLinks)]
 	}

@@ -16,26 +16,39 @@ type load struct{ running, held int }
 // begin admits a request from a peer or from the local node. It returns nil for a duplicate, and
 // [ErrBusy] if too many queries are running.
 func (e *Engine) begin(ctx context.Context, from pki.ID, r Request, began time.Time) (*work, error) {
+	if e.hasSeen(r.ID) { // before the signature is checked
+		return nil, nil
+	}
+	ctx, t := e.admit(ctx, from, r)
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.seen.sweep(time.Now())
-	if e.seen.knows(r.ID) {
+	if e.seen.knows(r.ID) || e.seen.knows(t.seenAs(r.ID)) {
 		return nil, nil
 	}
 	local := from == e.cfg.ID
 	if e.all.running >= MaxRunning || !local && e.by[from].running >= MaxRunningPeer {
 		return nil, ErrBusy
 	}
-	w := &work{engine: e, from: from, local: local, req: r, began: began, until: began.Add(r.Budget)}
-	e.seen.add(r.ID, w.until.Add(seenAfter))
-	if name, question, ok := r.asked(e.cfg.Tagged); ok {
-		w.name, w.question, w.handler = name, question, e.handlers[name]
+	w := &work{engine: e, from: from, local: local, req: r, task: t, began: began, until: began.Add(r.Budget)}
+	e.seen.add(t.seenAs(r.ID), w.until.Add(seenAfter))
+	if t.matches {
+		w.handler = e.handlers[t.name]
+	}
+	if w.handler != nil && t.refusal != nil {
+		w.handler = func(context.Context, []byte) ([]byte, error) { return nil, Refusal(t.refusal) }
 	}
 	w.ctx, w.cancel = context.WithDeadline(ctx, w.until)
 	w.parts.Store(1)
 	w.req.hold = w.hold
 	e.add(from, load{running: 1})
 	return w, nil
+}
+
+func (e *Engine) hasSeen(id ID) bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.seen.sweep(time.Now())
+	return e.seen.knows(id)
 }
 
 // add changes the load that is attributed to a sender. The caller holds the lock.
@@ -56,7 +69,7 @@ func (w *work) end() {
 	w.engine.mu.Lock()
 	defer w.engine.mu.Unlock()
 	w.engine.add(w.from, load{running: -1})
-	w.engine.seen.finish(w.req.ID, w.from)
+	w.engine.seen.finish(w.seenAs(w.req.ID), w.from)
 }
 
 // hold reserves memory for answers, and reports whether enough was available.

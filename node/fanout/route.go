@@ -2,6 +2,7 @@ package fanout
 
 import (
 	"context"
+	"errors"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -21,6 +22,7 @@ type Peer struct {
 	Name   string
 	Active bool   // whether the local node gossips with it directly
 	All    bool   // whether it supports Request.All
+	Signed bool   // whether it supports Request.Proof
 	Skip   Reason // if not zero, why the local node must not query it
 }
 
@@ -42,6 +44,10 @@ type Overlay interface {
 
 // route sends the first requests.
 func (w *work) route() {
+	if w.refusal != nil && !errors.Is(w.refusal, ErrUnsigned) {
+		w.roster.partial = true
+		return
+	}
 	overlay, ok := w.engine.cfg.Carrier.(Overlay)
 	if !ok || !w.req.All && w.req.Name != findQuery {
 		w.sample()

@@ -2,6 +2,7 @@ package fanout
 
 import (
 	"context"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -11,20 +12,19 @@ import (
 // work is the state of one query on one node. Only the goroutine that calls run changes it, except
 // where noted.
 type work struct {
-	engine   *Engine
-	from     pki.ID // the sender, or the local node if it started the query
-	local    bool   // whether the local node started the query
-	req      Request
-	name     string // the handler's name and payload, without the wrapper for tags
-	question []byte
-	handler  Handler                     // nil if the node has none or does not match the tags
-	rank     func(Answer) (uint64, bool) // set for lookups only
-	began    time.Time
-	until    time.Time
-	ctx      context.Context //nolint:containedctx // ends with this query
-	cancel   context.CancelFunc
-	parts    atomic.Int32 // run and the handler; the query is running until both have ended
-	held     int          // bytes reserved for answers; guarded by the engine's lock
+	engine *Engine
+	from   pki.ID // the sender, or the local node if it started the query
+	local  bool   // whether the local node started the query
+	req    Request
+	task
+	handler Handler                     // nil if the node has none or does not match the tags
+	rank    func(Answer) (uint64, bool) // set for lookups only
+	began   time.Time
+	until   time.Time
+	ctx     context.Context //nolint:containedctx // ends with this query
+	cancel  context.CancelFunc
+	parts   atomic.Int32 // run and the handler; the query is running until both have ended
+	held    int          // bytes reserved for answers; guarded by the engine's lock
 
 	answers  answerSet
 	roster   roster
@@ -175,8 +175,11 @@ func (w *work) takeRelayed(a Answer, from pki.ID) {
 		return // only this node answers for itself
 	}
 	rank, m := relayed, Member{ID: a.ID, Name: a.Name}
-	if a.ID == from {
+	switch {
+	case a.ID == from:
 		rank = firsthand
+	case strings.HasPrefix(a.Error, refusalPrefix):
+		rank = refused
 	}
 	if !w.answers.add(a, rank) {
 		m.Reason = TooLarge

@@ -2,6 +2,7 @@ package gossip
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/g2g-net/g2g/node/broadcasts"
@@ -54,19 +55,39 @@ func (m *Machine) takeBroadcasts(now time.Time, from pki.ID, list []broadcasts.S
 		return changed
 	}
 	m.effects.Save.HeardChanged = true
-	for _, b := range news {
+	if from == m.ID() || m.CaughtUp(now) {
+		m.deliver(now, news)
+	} else {
+		m.catchUp.held = append(m.catchUp.held, news...)
+	}
+	m.spreadBroadcasts(now, from, news)
+	m.stir(now)
+	return true
+}
+
+// deliver emits an event for each broadcast whose sender is still a member.
+func (m *Machine) deliver(now time.Time, list []broadcasts.Sealed) {
+	for _, b := range list {
+		if m.cut(now, b.Chain) != nil {
+			continue
+		}
+		sender := b.Chain
 		n := Notice{
 			Kind: KindBroadcast, Severity: Info, Peer: b.Sender.ID(), Detail: b.Name + ", " + counted(len(b.Payload), "byte"),
-			Broadcast: b.Name, Payload: string(b.Payload), Number: b.Number,
+			Broadcast: b.Name, Payload: string(b.Payload), Number: b.Number, Sender: &sender,
 		}
 		if n.Peer == m.ID() {
 			n.Name = m.cfg.Name
 		}
 		m.report(n)
 	}
-	m.spreadBroadcasts(now, from, news)
-	m.stir(now)
-	return true
+}
+
+// delivered returns the broadcasts that must not be delivered again after a restart.
+func (m *Machine) delivered() []broadcasts.ID {
+	return slices.DeleteFunc(m.broadcasts.Heard(), func(id broadcasts.ID) bool {
+		return slices.ContainsFunc(m.catchUp.held, func(b broadcasts.Sealed) bool { return b.ID() == id })
+	})
 }
 
 // spreadBroadcasts passes news on to fanOut active peers. A client-mode member tells its own alone.

@@ -86,6 +86,7 @@ func (m *Machine) take(now time.Time, c *view.Contact) *view.Entry {
 		m.distances.ContactsChanged()
 		defer m.notice(KindTags, Info, c.ID, "%s", strings.Join(c.Tags, " "))
 	}
+	m.recordContact(now, c, c.Mode == pki.Client)
 	e, dropped := m.view.Put(now, c)
 	if !dropped.IsZero() {
 		m.forget(now, dropped)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/broadcasts"
+	"github.com/g2g-net/g2g/node/internal/admissions"
 	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/node/view"
@@ -52,12 +53,14 @@ type Save struct {
 
 	Revocations        []*view.Contact // replaces all, if RevocationsChanged
 	RevocationsChanged bool
+
+	Admissions admissions.Log
 }
 
 // IsZero tells whether there is nothing to save.
 func (s Save) IsZero() bool {
 	return s.Own == nil && len(s.Nominations) == 0 && len(s.DropNominations) == 0 && len(s.Claims) == 0 && !s.ReserveChanged && !s.ServicesChanged &&
-		!s.RulingsChanged && !s.HeardChanged && !s.RevocationsChanged
+		!s.RulingsChanged && !s.HeardChanged && !s.RevocationsChanged && s.Admissions.IsZero()
 }
 
 // Own is this node's own numbers. None of them ever goes back.
@@ -92,14 +95,15 @@ type Saved struct {
 	Rulings     []rulings.Sealed
 	Heard       []broadcasts.ID
 	Revocations []*view.Contact
+	Admissions  admissions.Log
 }
 
 // Saved is all that this machine keeps on disk, for a driver that could not save what Effects named. It may be read until the next turn.
 func (m *Machine) Saved() Saved {
 	return Saved{
 		Own: m.own, Nominations: m.tokens.Nominations(), Claims: m.tokens.Claims(),
-		Reserve: m.reserve.list(), Services: m.services.added(), Rulings: m.rulings.All(), Heard: m.broadcasts.Heard(),
-		Revocations: m.revoked.All(),
+		Reserve: m.reserve.list(), Services: m.services.added(), Rulings: m.rulings.All(), Heard: m.delivered(),
+		Revocations: m.revoked.All(), Admissions: m.admissions.All(),
 	}
 }
 
@@ -114,6 +118,8 @@ type Notice struct {
 	Payload   string // for KindBroadcast, the payload
 	Number    uint64 // for KindBroadcast, the sender's sequence number; see pki.Broadcast
 	Unproven  bool   // for KindRefused, the client did not prove that it holds a token
+
+	Sender *pki.Chain // for KindBroadcast, the sender's admission chain
 }
 
 // Kind identifies the type of an event.
@@ -182,10 +188,13 @@ func (m *Machine) Effects() Effects {
 		m.effects.Save.Rulings = m.rulings.All()
 	}
 	if m.effects.Save.HeardChanged {
-		m.effects.Save.Heard = m.broadcasts.Heard()
+		m.effects.Save.Heard = m.delivered()
 	}
 	if m.effects.Save.RevocationsChanged {
 		m.effects.Save.Revocations = m.revoked.All()
+	}
+	if m.admissions.due {
+		m.effects.Save.Admissions, m.admissions.due = m.admissions.Changes(m.left), false
 	}
 	e := m.effects
 	e.Save.Nominations, e.Save.DropNominations, e.Save.Claims = m.tokens.Changes()

@@ -13,6 +13,9 @@ func (m *Machine) receiveJoin(now time.Time, from pki.ID, req JoinRequest) Messa
 	if req.Contact.ID != from {
 		return resp // wire has seen to it; a join introduces nobody else
 	}
+	if req.Urgent {
+		m.recordContact(now, req.Contact, true)
+	}
 	if m.learn(now, from, req.Contact) == view.Full && (req.Urgent || req.Active && len(m.active.ids) < MaxActive) {
 		m.squeeze(now, from, req.Contact)
 	}

@@ -101,6 +101,9 @@ type Config struct {
 	// Terse leaves out notices of severity Info but for goodbyes, and what the order is now, for simulations: nobody reads them there.
 	Terse bool
 
+	// NoAdmissions disables the record of admissions, which large simulations have no memory for.
+	NoAdmissions bool
+
 	// Spare is where messages come from, for simulations; nil for new memory.
 	Spare *Spare
 
@@ -147,6 +150,8 @@ type Machine struct {
 	tokens      *tokens.Table
 	rulings     ruled
 	revoked     revoked
+	admissions  admissionRecord
+	catchUp     catchUp
 	pins        []pin     // least recently used first
 	crowded     time.Time // when this view or a partner's was last full
 	broadcasts  *broadcasts.Table
@@ -208,6 +213,8 @@ func New(cfg Config, now time.Time, saved Saved) (*Machine, error) {
 	m.tokens = m.newTokens(now, saved)
 	m.rulings.Table = rulings.New(cfg.Identity.Key(), saved.Rulings)
 	m.revoked = newRevoked(now, saved.Revocations)
+	m.openAdmissions(now, saved)
+	m.beginCatchUp()
 	m.broadcasts = broadcasts.New(saved.Heard)
 	m.view.Keep(cfg.DeadKeep)
 	m.view.Size(cfg.ViewSize)

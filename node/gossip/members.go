@@ -53,7 +53,10 @@ func (m *Machine) goRound(now time.Time) {
 		m.pruneRulings(now)
 		m.pruneRevocations(now)
 		m.forgetBroadcasts(now)
+		m.refreshAdmissions(now)
 	}
+	m.checkCatchUp(now)
+	m.saveAdmissions(now, false)
 	m.saveRulings(now, false)
 	m.saveRevocations(now, false)
 	if m.reserve.dirty && !now.Before(m.reserve.nextSave) {
@@ -380,6 +383,7 @@ func (m *Machine) Introduce(now time.Time, from pki.ID, contacts []*view.Contact
 // Meet takes a joiner that this node, as its acceptor, dialled back: the contact it was ready with and its answer. Only now
 // are its addresses passed on.
 func (m *Machine) Meet(now time.Time, contact *view.Contact, resp JoinResponse) {
+	m.recordContact(now, contact, true)
 	m.learn(now, contact.ID, contact)
 	m.joined(now, &call{to: contact.ID}, resp)
 }

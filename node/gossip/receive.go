@@ -11,6 +11,7 @@ import (
 // Receive answers a request of a member, whose mode the authorisation table has matched with the kind of request.
 func (m *Machine) Receive(now time.Time, from pki.ID, req Message) Message {
 	m.tick(now)
+	m.noteContact(now)
 	m.judge.Heard(now, from)
 	if e := m.view.Get(from); e != nil && (e.Unreachable || e.State == view.Dead) {
 		m.showLife(now)
@@ -68,6 +69,7 @@ func (m *Machine) Reply(now time.Time, id uint64, resp Message) {
 	if c == nil {
 		return
 	}
+	m.noteContact(now)
 	m.renewal.accepted = true
 	m.welcomed(now, c.to)
 	m.judge.HeardAnswer(now, c.to, c.begun)
@@ -137,6 +139,9 @@ func (m *Machine) Fail(now time.Time, id uint64, how Failure) {
 		a.next = now.Add(m.spread(firstRetry))
 		m.failed(now, c, how)
 		return // this node slept meanwhile, or may have
+	}
+	if how == Absent {
+		m.caughtUpWith(now, c.to, false)
 	}
 	a.failures++
 	a.delay = min(max(m.firstRetry(how), 2*a.delay), lastRetry)

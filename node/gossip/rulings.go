@@ -2,9 +2,11 @@ package gossip
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/admissions"
 	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -110,6 +112,7 @@ func (m *Machine) enforceRulings(now time.Time) {
 			m.deactivate(e.ID)
 			m.judge.Forget(e.ID)
 			m.reserve.drop(e.ID)
+			delete(m.catchUp.pending, e.ID)
 			m.aliveChanged(now)
 			m.notice(KindEvicted, Warning, e.ID, "%v", why)
 		case why == nil && e.State == view.Evicted:
@@ -200,21 +203,29 @@ func (m *Machine) Membership() (from, until int64) {
 	return m.cfg.Chain.IssuedAt(), until
 }
 
-// Prolongs tells whether this node stays a member for longer with another chain. It fails where that is cut.
-func (m *Machine) Prolongs(c pki.Chain) (bool, error) {
-	ends, err := m.rulings.Set().Judge(c)
-	until, _ := pki.NewRulings(nil).Judge(m.cfg.Chain) // its token's end, also where a revocation lifts it: that token may be evicted next
-	if m.rulings.self != "" {
-		until = 1
+// CheckRenewal returns an error that explains why this node must not switch to a chain from another
+// standing token, or nil if it can.
+func (m *Machine) CheckRenewal(now time.Time, c pki.Chain) error {
+	if _, standing := m.cfg.Chain.StandingToken(); !standing && m.cut(now, m.cfg.Chain) == nil {
+		return errors.New("this node's membership does not come from a standing token and does not expire")
 	}
-	return err == nil && until != 0 && (ends == 0 || ends > until) && c.Mode() == m.mode(), err
+	if c.Mode() != m.mode() {
+		return fmt.Errorf("the token grants %s mode, but this node is in %s mode", c.Mode(), m.mode())
+	}
+	if err := m.cut(now, c); err != nil {
+		return fmt.Errorf("members would reject this node: %w", err)
+	}
+	return nil
 }
 
 // Prolong has this node go on with another chain of its own. The next contact carries it.
-func (m *Machine) Prolong(c pki.Chain) {
+func (m *Machine) Prolong(now time.Time, c pki.Chain) {
 	m.cfg.Chain = c
 	_, until := m.Membership()
-	m.notice(KindMembership, Info, pki.ID{}, "renewed until %s", time.Unix(until, 0).UTC().Format(time.DateTime+" UTC"))
+	token, _ := c.StandingToken()
+	m.notice(KindMembership, Info, pki.ID{}, "renewed until %s with standing token %s",
+		time.Unix(until, 0).UTC().Format(time.DateTime+" UTC"), token)
+	m.enforceOwn(now)
 }
 
 // pruneRulings forgets those that ended, and shuts out whose membership did. It is called about once a minute.
@@ -225,8 +236,11 @@ func (m *Machine) pruneRulings(now time.Time) {
 	m.enforceRulings(now)
 }
 
-// Refused takes note that a member that is out called this node: it is listed for a while longer.
-func (m *Machine) Refused(now time.Time, id pki.ID) {
+// Refused records a call from a node that has lost its membership. It stays listed for a while
+// longer, and can be reinstated.
+func (m *Machine) Refused(now time.Time, c pki.Chain) {
+	m.recordAdmission(admissions.Record{Chain: c, Seen: now.UnixMilli(), Witnessed: true})
+	id := c.Subject().ID()
 	if e := m.view.Get(id); e != nil && e.State == view.Evicted {
 		m.view.Evict(now, id)
 	}
@@ -235,7 +249,11 @@ func (m *Machine) Refused(now time.Time, id pki.ID) {
 // toldRulings asks a partner for its rulings where they are others than those held here.
 func (m *Machine) toldRulings(now time.Time, from pki.ID, hash uint64) {
 	e := m.view.Get(from)
-	if hash == 0 || hash == m.rulings.Hash() || e == nil || e.Mode != pki.Server {
+	if e == nil || e.Mode != pki.Server {
+		return
+	}
+	if hash == 0 || hash == m.rulings.Hash() {
+		m.caughtUpWith(now, from, e.Features&view.FeatureRulings != 0)
 		return
 	}
 	if m.attempt(from).rulings.due(now, hash, m.rulings.Hash()) {
@@ -252,33 +270,9 @@ func (m *Machine) broughtRulings(now time.Time, from pki.ID, list []rulings.Seal
 	s := &m.attempt(from).rulings
 	if m.takeRulings(now, from, list) == 0 {
 		s.vain = [2]uint64{s.hash, m.rulings.Hash()}
+	} else if s.hash != m.rulings.Hash() {
+		m.askRulings(now, from)
 		return
 	}
-	if s.hash != m.rulings.Hash() {
-		m.askRulings(now, from)
-	}
-}
-
-// Rule takes a ruling that the founder key made, or this node.
-func (m *Machine) Rule(now time.Time, sealed pki.Envelope) (pki.Ruling, error) {
-	if m.mode() == pki.Client {
-		return pki.Ruling{}, errors.New(
-			"a client-mode node cannot distribute revocation records; use the founder key on a server-mode node")
-	}
-	r, err := pki.OpenRuling(sealed, m.cfg.Genesis.Network())
-	if err != nil {
-		return r, err
-	}
-	s := rulings.Sealed{Ruling: r, Statement: sealed}
-	switch r.Sealer {
-	case m.cfg.Genesis.Founder:
-	case m.cfg.Identity.Key():
-		s.Chain = m.cfg.Chain
-	default:
-		return r, errors.New("the revocation record was not signed by the founder key or by this node")
-	}
-	if m.takeRulings(now, m.ID(), []rulings.Sealed{s}) == 0 {
-		return r, errors.New("a newer revocation record already exists for this member or token")
-	}
-	return r, nil
+	m.caughtUpWith(now, from, true)
 }

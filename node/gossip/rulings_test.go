@@ -25,15 +25,14 @@ func (a *actor) rules(req RuleRequest) rulings.Sealed {
 	}
 	var out rulings.Sealed
 	a.do(func() {
-		planned, err := a.Plan(a.w.now, req)
-		if err != nil || !planned.Needed {
+		planned, err := a.Plan(a.w.now, req, nil)
+		if err != nil || len(planned.Rulings) == 0 {
 			a.w.t.Fatalf("%s plans %+v: %+v, %v", a.name, req, planned, err)
 		}
-		sealed := testutil.Must(planned.Ruling.Seal(by, a.w.genesis.Network()))
-		if _, err := a.Rule(a.w.now, sealed); err != nil {
-			a.w.t.Fatal(err)
+		for _, r := range planned.Rulings {
+			testutil.NoError(a.w.t, a.Rule(a.w.now, testutil.Must(r.Seal(by, a.w.genesis.Network()))))
+			out, _ = a.heldRuling(r)
 		}
-		out, _ = a.heldRuling(planned.Ruling)
 	})
 	return out
 }
@@ -294,11 +293,11 @@ func TestRevocationLosesNobody(t *testing.T) {
 	revoke := RuleRequest{Token: token.ID().String(), KeepOthers: true, Standing: true}
 	const few = 100
 	a.pods(token, 0, few)
-	if planned, err := a.Plan(w.now, revoke); err != nil || len(planned.Ruling.Kept) != few {
-		t.Errorf("it keeps %d of %d: %v", len(planned.Ruling.Kept), few, err)
+	if planned, err := a.Plan(w.now, revoke, nil); err != nil || len(planned.Members) != few {
+		t.Errorf("it keeps %d of %d: %v", len(planned.Members), few, err)
 	}
 	a.pods(token, few, view.MaxServers-few)
-	if _, err := a.Plan(w.now, revoke); err == nil {
+	if _, err := a.Plan(w.now, revoke, nil); err == nil {
 		t.Error("who came by the token may not be known here, and would be out")
 	}
 	a.rules(RuleRequest{Token: token.ID().String()})
@@ -342,12 +341,12 @@ func TestRefusalFromBelowStopsNoEviction(t *testing.T) {
 	thief := b.admits("thief", pki.Server)
 	evict := RuleRequest{Peer: thief.ID()}
 	b.Shunned(w.now, thief.ID(), "evicted by the founder key")
-	if _, err := b.Plan(w.now, evict); err != nil {
+	if _, err := b.Plan(w.now, evict, nil); err != nil {
 		t.Errorf("refused from below: %v", err)
 	}
 	b.Shunned(w.now, a.ID(), "evicted by the founder key")
 	b.Shunned(w.now, thief.ID(), "evicted by the founder key")
-	if _, err := b.Plan(w.now, evict); !errors.Is(err, ErrNotAbove) {
+	if _, err := b.Plan(w.now, evict, nil); !errors.Is(err, ErrNotAbove) {
 		t.Errorf("refused from above: %v", err)
 	}
 }
@@ -434,8 +433,8 @@ func TestVainRulingsAreRefused(t *testing.T) {
 		token := a.standing(time.Hour)
 		a.pods(token, 0, 2)
 		a.rules(RuleRequest{Token: token.ID().String(), KeepOthers: true, Founder: true})
-		if planned, err := a.Plan(w.now, RuleRequest{Token: token.ID().String()}); !errors.Is(err, ErrNotAbove) {
-			t.Errorf("it says that %v go: %v", planned.Below, err)
+		if planned, err := a.Plan(w.now, RuleRequest{Token: token.ID().String()}, nil); !errors.Is(err, ErrNotAbove) {
+			t.Errorf("it says that %v go: %v", planned.Members, err)
 		}
 	})
 	t.Run("the founder key at a client", func(t *testing.T) {
@@ -443,7 +442,7 @@ func TestVainRulingsAreRefused(t *testing.T) {
 		client := a.admits("client", pki.Client)
 		r := pki.Ruling{Node: b.ID(), Out: true, Version: 1}
 		var err error
-		client.do(func() { _, err = client.Rule(w.now, testutil.Must(r.Seal(w.founder, w.genesis.Network()))) })
+		client.do(func() { err = client.Rule(w.now, testutil.Must(r.Seal(w.founder, w.genesis.Network()))) })
 		w.run(time.Minute)
 		if err == nil && a.stateOf(b.ID()) != view.Evicted {
 			t.Error("it is done, and no other member hears of it")
@@ -452,7 +451,7 @@ func TestVainRulingsAreRefused(t *testing.T) {
 	t.Run("a membership that has ended", func(t *testing.T) {
 		w, a, _ := pair(t)
 		pod := a.pods(a.standing(time.Hour), 0, 1)[0]
-		if _, err := a.Plan(w.now.Add(2*time.Hour), RuleRequest{Peer: pod.ID, Vouch: true}); err == nil {
+		if _, err := a.Plan(w.now.Add(2*time.Hour), RuleRequest{Peer: pod.ID, Vouch: true}, nil); err == nil {
 			t.Error("it says that the pod stays")
 		}
 	})
@@ -466,12 +465,12 @@ func TestKeptPodTakesANewerToken(t *testing.T) {
 	by := func(token pki.Token) pki.Chain {
 		return testutil.Must(token.Admit(w.genesis, pod.identity.Key(), w.now))
 	}
-	if takes, _ := pod.Prolongs(by(newer)); takes {
+	if pod.CheckRenewal(w.now, by(newer)) == nil {
 		t.Error("a member for good takes a membership that ends")
 	}
-	pod.Prolong(by(old))
+	pod.Prolong(w.now, by(old))
 	pod.hears(a, a.seals(pki.Ruling{Token: old.ID(), Out: true, Version: 1 << 60, Kept: []pki.ChainPin{pod.cfg.Chain.Pin()}}))
-	if takes, err := pod.Prolongs(by(newer)); !takes {
+	if err := pod.CheckRenewal(w.now, by(newer)); err != nil {
 		t.Errorf("it stays with the revoked token: %v", err)
 	}
 }
@@ -499,15 +498,15 @@ func TestEvictedNeedsAPlaceToReturn(t *testing.T) {
 	}
 }
 
-// The attack: a stolen node evicts all below it. One eviction from above that keeps the others brings them back, but for one that was evicted from above.
+// The attack: a stolen node evicts all below it. One eviction from above that reinstates the others brings them back, but for one that was evicted from above.
 func TestKeepOthersRepairs(t *testing.T) {
 	w, a, rogue := pair(t)
 	victim, stolen := rogue.admits("victim", pki.Server), rogue.admits("stolen", pki.Server)
 	a.rules(RuleRequest{Peer: stolen.ID()})
 	rogue.rules(RuleRequest{Peer: victim.ID()})
 	w.becomes(2*time.Second, everywhere(victim, view.Evicted, a))
-	repair := RuleRequest{Peer: rogue.ID(), KeepOthers: true}
-	if below := testutil.Must(a.Plan(w.now, repair)).Below; !slices.Equal(below, []string{"victim"}) {
+	repair := RuleRequest{Peer: rogue.ID(), KeepOthers: true, Reinstate: true}
+	if below := testutil.Must(a.Plan(w.now, repair, nil)).Below(repair); !slices.Equal(below, []string{"victim"}) {
 		t.Errorf("it says that it keeps %v", below)
 	}
 	a.rules(repair)
@@ -522,6 +521,10 @@ func TestKeepOthersAfterwards(t *testing.T) {
 	low := b.admits("low", pki.Server)
 	a.rules(RuleRequest{Peer: b.ID()})
 	a.rules(RuleRequest{Peer: b.ID(), KeepOthers: true})
+	if a.cut(w.now, low.chain) == nil {
+		t.Error("an eviction gave access without being asked to")
+	}
+	a.rules(RuleRequest{Peer: b.ID(), KeepOthers: true, Reinstate: true})
 	if err := a.cut(w.now, low.chain); err != nil {
 		t.Error(err)
 	}
@@ -543,13 +546,13 @@ func TestEvictedPodStaysOut(t *testing.T) {
 
 // A peer of a version without rulings is named to the operator, and is sent none. .ci/upgrade runs the released binary itself.
 func TestReleasedNeighbour(t *testing.T) {
-	w, a, old := pair(t)
+	_, a, old := pair(t)
 	e := a.view.Get(old.ID())
 	released := *e.Contact
 	released.Features = 0
 	e.Contact = &released
-	evict := RuleRequest{Peer: nobody(1)}
-	if named := testutil.Must(a.Plan(w.now, evict)).Old; !slices.Equal(named, []string{old.name}) {
+	evict := RuleRequest{Peer: nobody(1), Force: true}
+	if named := a.PeersWithout(view.FeatureRulings); !slices.Equal(named, []string{old.name}) {
 		t.Errorf("it names %v", named)
 	}
 	a.requests(0)
@@ -576,11 +579,11 @@ func TestOneRefusalMakesNoNodeEvicted(t *testing.T) {
 func TestRepeatedEvictionKeepsReason(t *testing.T) {
 	w, a, _ := pair(t)
 	peer := pki.ID{1}
-	a.rules(RuleRequest{Peer: peer, Reason: "stolen"})
+	a.rules(RuleRequest{Peer: peer, Reason: "stolen", Force: true})
 	for given, want := range map[string]string{"": "stolen", "retired": "retired"} {
-		planned, err := a.Plan(w.now, RuleRequest{Peer: peer, Reason: given})
-		if err != nil || planned.Ruling.Reason != want {
-			t.Errorf("evicting again with reason %q: got %q, %v; want %q", given, planned.Ruling.Reason, err, want)
+		planned := testutil.Must(a.Plan(w.now, RuleRequest{Peer: peer, Reason: given, Force: true}, nil))
+		if got := planned.Rulings[0].Reason; got != want {
+			t.Errorf("evicting again with reason %q: got %q, want %q", given, got, want)
 		}
 	}
 }

@@ -89,6 +89,8 @@ func (m *Machine) Leave(now time.Time) {
 	m.saveReserve(now)
 	m.saveRulings(now, true)
 	m.saveRevocations(now, true)
+	m.refreshAdmissions(now)
+	m.saveAdmissions(now, true)
 	m.outbox.pending = nil
 	m.tellActive(now)
 }

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/access"
+	"github.com/g2g-net/g2g/node/internal/admissions"
 	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -38,7 +40,7 @@ func (m *Machine) newTokens(now time.Time, saved Saved) *tokens.Table {
 // Nominate makes a token of this node. Only its caller has the token afterwards; Effects save its public half.
 func (m *Machine) Nominate(now time.Time, req NominateRequest) (pki.Token, pki.Nomination, error) {
 	if why := m.lostMembership(now); why != "" {
-		return pki.Token{}, pki.Nomination{}, notAbove("nominate: this node is no longer a member: " + why)
+		return pki.Token{}, pki.Nomination{}, access.Refusal("nominate: this node is no longer a member: " + why)
 	}
 	if req.Standing {
 		return m.nominateStanding(now, req)
@@ -79,7 +81,7 @@ func (m *Machine) Nomination(token pki.TokenID) (pki.Nomination, bool) {
 // Admit judges a claim on a token of this node, and gives the joiner's chain. The use is counted once for a joiner,
 // however often it asks; what Effects save makes it durable before the answer leaves. A refusal is a *pki.Refusal and changes nothing.
 func (m *Machine) Admit(now time.Time, c pki.Claim) (pki.Chain, error) {
-	chain, first, err := m.tokens.Admit(now, c)
+	chain, first, err := m.admit(now, c)
 	if err != nil {
 		m.notice(KindRefused, Warning, c.Binding.Joiner, "token %s, presented to %s: %v",
 			c.Binding.Token, c.Binding.Acceptor.Short(), err)
@@ -88,10 +90,21 @@ func (m *Machine) Admit(now time.Time, c pki.Claim) (pki.Chain, error) {
 		return chain, err
 	}
 	if first {
+		m.recordAdmission(admissions.Record{Chain: chain, Seen: now.UnixMilli(), Witnessed: true})
+		m.saveAdmissions(now, true)
 		m.stir(now)
 		m.notice(KindAdmitted, Info, c.Binding.Joiner, "joined in %s mode with token %s", chain.Mode(), c.Binding.Token)
 	}
 	return chain, nil
+}
+
+// admit refuses if this node has been evicted, because the new member would be rejected everywhere.
+func (m *Machine) admit(now time.Time, c pki.Claim) (chain pki.Chain, first bool, err error) {
+	_, known := m.tokens.Nomination(c.Binding.Token)
+	if why := m.toldFromAbove(now); why != "" && known && c.Verify() == nil {
+		return chain, false, &pki.Refusal{Reason: "the token's issuer is no longer a member: " + why, Proven: true}
+	}
+	return m.tokens.Admit(now, c)
 }
 
 // Revoke takes a token of this node back. The text is its ID or a prefix that fits no other.
@@ -102,4 +115,23 @@ func (m *Machine) Revoke(now time.Time, text string) (pki.Nomination, error) {
 		m.notice(KindRevoked, Info, pki.ID{}, "token %s", n.TokenID())
 	}
 	return n, err
+}
+
+// nominateStanding makes a standing token, and has all members know of it.
+func (m *Machine) nominateStanding(now time.Time, req NominateRequest) (pki.Token, pki.Nomination, error) {
+	token, r, err := pki.NewStanding(m.cfg.Secrets, m.cfg.Identity, m.cfg.Chain, m.cfg.Genesis.Network(), req.Mode, now, req.Life, req.Label, req.Addresses)
+	if err == nil {
+		var sealed pki.Envelope
+		if sealed, err = r.Seal(m.cfg.Identity, m.cfg.Genesis.Network()); err == nil {
+			err = m.Rule(now, sealed)
+		}
+	}
+	if err != nil {
+		return pki.Token{}, pki.Nomination{}, fmt.Errorf("nominate: %w", err)
+	}
+	m.notice(KindNominated, Info, pki.ID{}, "standing token %s: %s mode, valid for %s",
+		r.Token, r.Mode, pki.Span(int64(req.Life.Seconds())))
+	return token, pki.Nomination{
+		Network: m.cfg.Genesis.Network(), Nominator: r.Sealer, TokenKey: token.Key(), Mode: r.Mode, NotBefore: now.Unix(), NotAfter: r.Joins, Label: r.Name,
+	}, nil
 }

@@ -60,12 +60,23 @@ type fleet struct {
 }
 
 func (f *fleet) add(name string, opt node.Options) *node.Node {
+	return f.start(name, f.TempDir(), opt)
+}
+
+func (f *fleet) stop(n *node.Node) {
+	if err := n.Close(); err != nil {
+		f.Fatal(err)
+	}
+	f.nodes = slices.DeleteFunc(f.nodes, func(other *node.Node) bool { return other == n })
+}
+
+func (f *fleet) start(name, dir string, opt node.Options) *node.Node {
 	ip := fmt.Sprintf("10.0.%d.%d", f.added/250, f.added%250+1)
 	host, cfg := f.net.Host(ip), node.DefaultConfig()
 	cfg.Name, cfg.Gossip.Listen, cfg.Register.Listen = name, ip+":0", ip+":0"
 	opt.NoAdmin, opt.Dial = true, host.Dial
 	opt.Listen = func(_, address string) (net.Listener, error) { return host.Listen(address) }
-	n, err := node.Start(f.Context(), f.TempDir(), cfg, opt)
+	n, err := node.Start(f.Context(), dir, cfg, opt)
 	if err != nil {
 		f.Fatalf("start %s: %v", name, err)
 	}
@@ -192,7 +203,7 @@ func (f *fleet) listings(late *node.Node) {
 	f.nodes = slices.DeleteFunc(f.nodes, func(n *node.Node) bool { return n == late })
 }
 
-// tokenRevocation revokes a token. Its members must be kept, also those outside the view.
+// tokenRevocation revokes a token. Its members must be kept, also absent ones outside the view.
 func (f *fleet) tokenRevocation(token node.Token) {
 	founder := f.nodes[0]
 	inviter := f.add("inviter", node.Options{Token: f.singleToken(founder)})
@@ -201,8 +212,17 @@ func (f *fleet) tokenRevocation(token node.Token) {
 	for i := range 4 {
 		members = append(members, f.add(fmt.Sprint("db-", i), node.Options{Token: token.Reveal(), At: register}))
 	}
+	absentDir := f.TempDir()
+	absent := f.start("absent", absentDir, node.Options{Token: token.Reveal(), At: register})
+	stolen := f.add("stolen", node.Options{Token: token.Reveal(), At: register})
 	time.Sleep(3 * time.Second)
+	f.stop(absent)
+	f.stop(stolen)
+	time.Sleep(time.Second)
 	f.reachesAll(founder)
+	if err := founder.Evict(f.Context(), stolen.ID(), ""); err != nil {
+		f.Errorf("evicting an absent member: %v", err)
+	}
 	// The admission chain of a member outside the view decides who may evict it.
 	for _, n := range f.nodes[1:] {
 		if !f.lists(inviter, n) {
@@ -216,6 +236,7 @@ func (f *fleet) tokenRevocation(token node.Token) {
 		f.Fatal(err)
 	}
 	time.Sleep(time.Second)
+	f.start("absent", absentDir, node.Options{})
 	f.reachesAll(members[3])
 }
 

@@ -80,7 +80,7 @@ func (f *fleet) observe(n *node, e gossip.Effects) {
 	if m == nil {
 		m = &member{node: n, f: f, used: map[pki.ID]time.Time{}}
 		m.Cache = overlay.NewCache(m.loop)
-		directory := lookup.NewDirectory(m.Cache, f.verify)
+		directory := lookup.NewDirectory(m.Cache, f.verify, nil)
 		m.engine = fanout.New(fanout.Config{
 			ID: n.id, Carrier: m, Random: rand.New(rand.NewPCG(uint64(n.index), 3)), IDs: crand.Reader, Directory: directory,
 		})

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"go.etcd.io/bbolt"
+
+	"github.com/g2g-net/g2g/node/internal/admissions"
 )
 
 // Archive ends the folder's membership, so that it can join another network, and returns the files that it made: a copy of
@@ -50,12 +52,13 @@ func (d *Dir) archive(unix int64) ([]string, error) {
 	if err := d.update("archive", func(tx *bbolt.Tx) error { return dropNetwork(tx, founder) }); err != nil {
 		return nil, err
 	}
-	for _, name := range []string{SeedsFile, RulingsFile, RevocationsFile, HeardFile} { // of this network, not of the next
+	for _, name := range networkFiles {
 		if aside := fmt.Sprintf("%s-%d", name, unix); d.root.Rename(name, aside) == nil {
 			made = append(made, filepath.Join(d.path, aside))
 		}
 	}
-	return made, d.finishArchive()
+	// Without a file, the next start would report its record as incomplete.
+	return made, errors.Join(d.saveAdmissions(admissions.Log{Rewrite: true}), d.finishArchive())
 }
 
 func noNetwork(has bool) error {

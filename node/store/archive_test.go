@@ -26,7 +26,7 @@ func TestArchive(t *testing.T) {
 	if got := testutil.Must(ReadKey(key)); got.ID() != founder.ID() {
 		t.Error("the archived founder key is another")
 	}
-	if got, want := files(t, d.Path()), []string{"archive-1800000000.db", "founder-1800000000.key", ConfigFile, IdentityFile, StateFile}; !slices.Equal(got, want) {
+	if got, want := files(t, d.Path()), []string{AdmissionsFile, "archive-1800000000.db", "founder-1800000000.key", ConfigFile, IdentityFile, StateFile}; !slices.Equal(got, want) {
 		t.Errorf("%q", got)
 	}
 	if _, _, ok, err := d.Membership(); ok || err != nil {

@@ -28,8 +28,13 @@ const (
 	SeedsFile       = "seeds"          // ways back to the network; none needed
 	HeardFile       = "heard"          // broadcasts of the last minutes
 	RevocationsFile = "revocations.db" // revoked certificates; none before the first revocation
+	AdmissionsFile  = "admissions.db"  // the members that the node has seen
+	QueriesFile     = "queries"        // the latest signed queries; none before the first restricted one
 	RulingsFile     = "rulings.db"     // who is out of the network; none before the first ruling
 )
+
+// networkFiles are the files other than the state that belong to one network.
+var networkFiles = []string{SeedsFile, RulingsFile, RevocationsFile, AdmissionsFile, HeardFile, QueriesFile}
 
 var (
 	// ErrBusy is a folder that another process, or another Dir of this one, holds open. Nothing was changed.

@@ -16,7 +16,8 @@ const temporarySuffix = ".new"
 
 // WriteFile puts a file into the folder, or replaces it: whoever reads it, also after a crash, finds the old or the new one.
 func (d *Dir) WriteFile(name string, data []byte, perm fs.FileMode) error {
-	if name == "." || name != filepath.Base(name) || !filepath.IsLocal(name) || slices.Contains([]string{IdentityFile, FounderFile, StateFile, SamplesFile, SeedsFile, RulingsFile, RevocationsFile, HeardFile}, name) {
+	reserved := append([]string{IdentityFile, FounderFile, StateFile, SamplesFile}, networkFiles...)
+	if name == "." || name != filepath.Base(name) || !filepath.IsLocal(name) || slices.Contains(reserved, name) {
 		return fmt.Errorf("write %q: invalid or reserved file name", name)
 	}
 	if err := d.place(name, perm, true, contents(data)); err != nil {

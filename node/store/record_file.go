@@ -5,8 +5,10 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"io/fs"
+	"os"
 )
 
 // A recordFormat describes a file that consists of a header line and a list of records, each
@@ -18,14 +20,45 @@ type recordFormat struct {
 	maxBytes   int64
 }
 
-// saveRecords replaces the file atomically.
-func (d *Dir) saveRecords(format recordFormat, records [][]byte) error {
-	b := []byte(format.header)
+func withChecksum(b []byte) []byte { return binary.BigEndian.AppendUint32(b, crc32.ChecksumIEEE(b)) }
+
+// cutChecksum undoes withChecksum, and reports whether the checksum is correct.
+func cutChecksum(record []byte) (content []byte, ok bool) {
+	end := len(record) - crc32.Size
+	if end < 0 {
+		return nil, false
+	}
+	return record[:end], crc32.ChecksumIEEE(record[:end]) == binary.BigEndian.Uint32(record[end:])
+}
+
+func encodeRecords(b []byte, records [][]byte) []byte {
 	for _, record := range records {
 		b = binary.BigEndian.AppendUint32(b, uint32(len(record))) //nolint:gosec // a few thousand at most
 		b = append(b, record...)
 	}
-	if err := d.place(format.name, 0o600, true, contents(b)); err != nil {
+	return b
+}
+
+// saveRecords replaces the file atomically.
+func (d *Dir) saveRecords(format recordFormat, records [][]byte) error {
+	if err := d.place(format.name, 0o600, true, contents(encodeRecords([]byte(format.header), records))); err != nil {
+		return fmt.Errorf("save %s: %w", format.name, asNoRoom(err))
+	}
+	return nil
+}
+
+// appendRecords adds records to an existing file. A crash can leave the last one truncated.
+func (d *Dir) appendRecords(format recordFormat, records [][]byte) error {
+	err := d.step("append to %s", format.name)
+	var f *os.File
+	if err == nil {
+		f, err = d.root.OpenFile(format.name, os.O_WRONLY|os.O_APPEND, 0)
+	}
+	if err == nil {
+		_, err = f.Write(encodeRecords(nil, records))
+		err = errors.Join(err, f.Sync(), f.Close())
+	}
+	if err != nil {
 		return fmt.Errorf("save %s: %w", format.name, asNoRoom(err))
 	}
 	return nil

@@ -7,6 +7,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/admissions"
 	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -36,6 +37,12 @@ func (d *Dir) Save(s gossip.Save) error {
 			return err
 		}
 	}
+	if err := d.saveAdmissions(s.Admissions); err != nil {
+		return err
+	}
+	if s.Admissions = (admissions.Log{}); s.IsZero() {
+		return nil
+	}
 	if s.HeardChanged {
 		if err := d.saveHeard(s.Heard); err != nil {
 			return err
@@ -49,10 +56,12 @@ func (d *Dir) Save(s gossip.Save) error {
 
 // SaveAll makes the disk hold all of s and nothing else.
 func (d *Dir) SaveAll(s gossip.Saved) error {
-	if err := errors.Join(d.saveRulings(s.Rulings), d.saveRevocations(s.Revocations), d.saveHeard(s.Heard)); err != nil {
+	err := errors.Join(
+		d.saveRulings(s.Rulings), d.saveRevocations(s.Revocations), d.saveAdmissions(s.Admissions), d.saveHeard(s.Heard))
+	if err != nil {
 		return err
 	}
-	err := d.update("save all", func(tx *bbolt.Tx) error {
+	err = d.update("save all", func(tx *bbolt.Tx) error {
 		if err := errors.Join(clearBucket(tx, bucketNominations), clearBucket(tx, bucketClaims)); err != nil {
 			return err
 		}

@@ -54,7 +54,7 @@ type authorizer struct {
 	source   Source
 	registry *Registry
 	rules    map[string]Rule
-	evicted  func(pki.ID)
+	evicted  func(chain []byte)
 	admit    func(ctx context.Context, rule Rule, open *connection) (context.Context, error)
 }
 
@@ -131,7 +131,7 @@ func (a *authorizer) admitMember(ctx context.Context, rule Rule, open *connectio
 	}
 	if err != nil {
 		if out(err) && a.evicted != nil {
-			a.evicted(open.claims.ID)
+			a.evicted(open.claims.Chain)
 		}
 		return nil, refusal.Status(codes.PermissionDenied, "refused "+rule.Method+": "+err.Error(), err)
 	}

@@ -26,7 +26,7 @@ type Queries interface {
 
 const (
 	// maxQuery bounds a request of the method Query, the only one of the node's own that may be over MaxMessage.
-	maxQuery = fanout.MaxQuestion + 4<<10
+	maxQuery = fanout.MaxQuestion + fanout.MaxProof + 4<<10
 	// maxParts bounds the messages that bring the answers to one. MaxRoom and MaxMembers take some 150.
 	maxParts = 192
 	// queryGrace is how much longer than its time a query may take: whoever asked is gone then, and what was not sent is held for nobody.

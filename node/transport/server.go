@@ -12,7 +12,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/internal/panics"
-	"github.com/g2g-net/g2g/pki"
 )
 
 // What every connection has, both ways. Nobody should change these.
@@ -66,8 +65,9 @@ type ServerConfig struct {
 	Services Services
 	// Routes are services of other programs, for members too; nil for none. With any, the port is as with Services.
 	Routes Routes
-	// Evicted is told of calls by nodes that are out of the network; nil for no listener. It must not wait.
-	Evicted func(pki.ID)
+	// Evicted, if not nil, receives the encoded admission chain of each caller that has lost its
+	// membership. It must not block.
+	Evicted func(chain []byte)
 	// Running counts the calls of Services and Routes that are under way; nil for nobody who asks.
 	Running *atomic.Int64
 }

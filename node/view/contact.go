@@ -31,10 +31,12 @@ const (
 
 	FeatureCompleteQueries = 64  // queries that reach every member, and lookups
 	FeatureRevocations     = 128 // the network-wide table of certificate revocations
+	FeatureAdmissions      = 256 // admission records, and token revocations that keep the expiry
+	FeatureSignedQueries   = 512 // the proof field of a query
 
 	// Features are all that this version understands.
 	Features = FeatureRulings | FeatureWideSignatures | FeatureLongQueries | FeatureBroadcasts | FeatureDigests |
-		FeatureCompleteQueries | FeatureRevocations
+		FeatureCompleteQueries | FeatureRevocations | FeatureAdmissions | FeatureSignedQueries
 )
 
 // A Contact is the slow record that a peer seals about itself. It is immutable once made, and passed by pointer. What is asked for

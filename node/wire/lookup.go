@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"time"
@@ -17,6 +18,9 @@ const (
 	// fits into the 4 KiB that the oldest nodes relay.
 	MaxKnown = 128
 
+	// MaxSubjects limits Lookup.Subjects, for the same reason.
+	MaxSubjects = 400
+
 	maxPeerText  = 128
 	maxRecordAge = 365 * 24 * time.Hour
 )
@@ -24,13 +28,17 @@ const (
 // A Lookup is the payload of a query that looks up members. A member must match every field that is
 // set.
 type Lookup struct {
-	Peer     string // a name, an ID or an ID prefix
-	Service  string
-	Tags     []string // key=value, sorted by key
-	Ancestor pki.ID   // the member itself or a node in its admission chain
-	Token    pki.TokenID
-	Known    []Version // only newer records of these members match
-	Signed   bool      // records must be signed
+	Peer    string // a name, an ID or an ID prefix
+	Service string
+	Tags    []string  // key=value, sorted by key
+	Known   []Version // only newer records of these members match
+	Signed  bool      // records must be signed
+
+	// Admissions asks for admission records instead of member records. Only Peer and Subjects apply.
+	Admissions bool
+
+	// Subjects holds ID prefixes of nodes and tokens. The admission chain must contain one of them.
+	Subjects []uint64
 }
 
 // A Version identifies a member record.
@@ -46,6 +54,8 @@ func (l Lookup) Check() error {
 		return fmt.Errorf("peer name or ID is too long: %d bytes (limit %d)", len(l.Peer), maxPeerText)
 	case len(l.Known) > MaxKnown:
 		return fmt.Errorf("too many known members: %d (limit %d)", len(l.Known), MaxKnown)
+	case len(l.Subjects) > MaxSubjects:
+		return fmt.Errorf("too many nodes and tokens: %d (limit %d)", len(l.Subjects), MaxSubjects)
 	case l.Service != "" && pki.CheckServiceName(l.Service) != nil:
 		return pki.CheckServiceName(l.Service)
 	}
@@ -57,11 +67,8 @@ func EncodeLookup(l Lookup) ([]byte, error) {
 	if err := l.Check(); err != nil {
 		return nil, err
 	}
-	pb := &gossippb.LookupRequest{Peer: l.Peer, Service: l.Service, Tags: l.Tags, Signed: l.Signed}
-	if !l.Ancestor.IsZero() {
-		pb.Through = l.Ancestor[:]
-	} else if !l.Token.IsZero() {
-		pb.Through = l.Token[:]
+	pb := &gossippb.LookupRequest{
+		Peer: l.Peer, Service: l.Service, Tags: l.Tags, Signed: l.Signed, Admissions: l.Admissions, Subjects: l.Subjects,
 	}
 	for _, v := range l.Known {
 		pb.Known = append(pb.Known, &gossippb.RecordVersion{Node: v.Node, Sequence: v.Sequence})
@@ -75,13 +82,14 @@ func ParseLookup(payload []byte) (Lookup, error) {
 	if proto.Unmarshal(payload, &pb) != nil {
 		return Lookup{}, errors.New("read lookup: malformed protobuf payload")
 	}
-	l := Lookup{Peer: pb.GetPeer(), Service: pb.GetService(), Tags: pb.GetTags(), Signed: pb.GetSigned()}
+	l := Lookup{
+		Peer: pb.GetPeer(), Service: pb.GetService(), Tags: pb.GetTags(), Signed: pb.GetSigned(),
+		Admissions: pb.GetAdmissions(), Subjects: pb.GetSubjects(),
+	}
 	switch through := pb.GetThrough(); len(through) {
 	case 0:
-	case len(l.Ancestor):
-		l.Ancestor = pki.ID(through)
-	case len(l.Token):
-		l.Token = pki.TokenID(through)
+	case len(pki.ID{}), len(pki.TokenID{}):
+		l.Subjects = append(l.Subjects, binary.BigEndian.Uint64(through))
 	default:
 		return Lookup{}, fmt.Errorf("read lookup: a node or token ID cannot be %d bytes long", len(through))
 	}

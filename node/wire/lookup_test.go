@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"bytes"
 	"reflect"
 	"slices"
 	"strings"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/admissions"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -21,13 +23,14 @@ func (w *world) verify(e pki.Envelope) (*view.Contact, error) {
 
 func TestLookupRoundTrip(t *testing.T) {
 	known := slices.Repeat([]Version{{1 << 63, 1 << 62}}, MaxKnown)
-	for _, l := range []Lookup{{}, {Peer: "oak", Signed: true, Known: known}, {Service: "pkg.Search", Tags: []string{"a=b"}}, {Ancestor: pki.ID{1}}, {Token: pki.TokenID{2}}} {
+	for _, l := range []Lookup{{}, {Peer: "oak", Signed: true, Known: known}, {Service: "pkg.Search", Tags: []string{"a=b"}}, {Admissions: true, Subjects: make([]uint64, MaxSubjects)}} {
 		payload := testutil.Must(EncodeLookup(l))
 		if got, err := ParseLookup(payload); err != nil || !reflect.DeepEqual(got, l) || len(payload) > fanout.ShortQuestion {
 			t.Errorf("%d bytes, %v: got %+v, want %+v", len(payload), err, got, l)
 		}
 	}
-	for _, l := range []Lookup{{Peer: strings.Repeat("a", 129)}, {Service: "a b"}, {Tags: []string{"b=1", "a=1"}}, {Known: append(known, Version{})}} {
+	for _, l := range []Lookup{{Peer: strings.Repeat("a", 129)}, {Service: "a b"}, {Tags: []string{"b=1", "a=1"}}, {Known: append(known, Version{})},
+		{Subjects: make([]uint64, MaxSubjects+1)}} {
 		if _, err := EncodeLookup(l); err == nil {
 			t.Errorf("accepted %+v", l)
 		}
@@ -108,4 +111,25 @@ func FuzzLookup(f *testing.F) {
 			t.Errorf("accepted %+v", r)
 		}
 	})
+}
+
+// A relay cannot attach a name to another member's chain, or invent a chain.
+func TestAdmissionRecordsAreVerified(t *testing.T) {
+	w := newWorld()
+	oak := w.oak()
+	signed := admissions.Record{Chain: oak.Chain, Name: oak.Name, Signed: oak.Sealed, Seen: 7, Witnessed: true}
+	for _, want := range []admissions.Record{signed, {Chain: oak.Chain, Running: true}} {
+		body := EncodeAdmission(Admission{Record: want, Since: 3})
+		got, err := NewGate(w.genesis).Admission(body, admissions.Record{})
+		if err != nil || !reflect.DeepEqual(got, Admission{want, 3}) {
+			t.Errorf("%v, %+v", err, got)
+		}
+		forged := bytes.Replace(body, []byte("oak"), []byte("elm"), 1)
+		if want.Name == "" {
+			forged[len(oak.Chain.Bytes())] ^= 1 // in the last signature
+		}
+		if got, err := NewGate(w.genesis).Admission(forged, signed); err == nil {
+			t.Errorf("accepted %+v", got)
+		}
+	}
 }

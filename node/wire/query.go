@@ -28,7 +28,7 @@ func Query(pb *gossippb.QueryRequest) (fanout.Request, error) {
 			Name: pb.GetName(), Question: pb.GetQuestion(), Fanout: int(pb.GetFanout()), Budget: microseconds(pb.GetBudgetUs()), Links: pb.GetLinks(),
 		},
 		ID: fanout.ID(pb.GetId()), Hops: int(pb.GetHops()), Room: int(min(pb.GetRoom(), fanout.MaxRoom)),
-		All: pb.GetAll(), Direct: pb.GetDirect(),
+		All: pb.GetAll(), Direct: pb.GetDirect(), Proof: pb.GetProof(),
 	}
 	if err := r.Check(); err != nil {
 		return fanout.Request{}, fmt.Errorf("read query: %w", err)
@@ -47,7 +47,7 @@ func EncodeQuery(r fanout.Request) *gossippb.QueryRequest {
 	return &gossippb.QueryRequest{
 		Id: r.ID[:], Name: r.Name, Question: r.Question, Fanout: uint32(r.Fanout), BudgetUs: uint64(r.Budget.Microseconds()), //nolint:gosec // checked
 		Hops: uint32(r.Hops), Links: r.Links, Room: uint32(r.Room), //nolint:gosec // checked
-		All: r.All, Direct: r.Direct,
+		All: r.All, Direct: r.Direct, Proof: r.Proof,
 	}
 }
 

@@ -2131,7 +2131,8 @@ func (x *RevokeTokenResponse) GetNomination() *Nomination {
 //
 // Evicting with the founder key takes two calls, so that the key is never sent to the node. First
 // call Evict with founder set to get a payload. Then sign the payload with the founder key and pass
-// the result in the sealed field of a second call.
+// the result in the sealed field of a second call. If the response has more_payloads, sign those too
+// and pass them in more_sealed.
 type EvictRequest struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Peer       string                 `protobuf:"bytes,1,opt,name=peer,proto3" json:"peer,omitempty"`   // Node ID.
@@ -2139,8 +2140,19 @@ type EvictRequest struct {
 	Reason     string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
 	KeepOthers bool                   `protobuf:"varint,4,opt,name=keep_others,json=keepOthers,proto3" json:"keep_others,omitempty"` // Exempts the target's descendants that are known to this node.
 	Founder    bool                   `protobuf:"varint,5,opt,name=founder,proto3" json:"founder,omitempty"`                         // Returns the payload for the founder key to sign, without evicting.
-	// The signed payload, as a binary pki.Envelope. If set, all other fields are ignored.
-	Sealed        []byte `protobuf:"bytes,6,opt,name=sealed,proto3" json:"sealed,omitempty"`
+	// The signed payload, as a binary pki.Envelope. If set, only more_sealed and reinstate are read.
+	Sealed     []byte   `protobuf:"bytes,6,opt,name=sealed,proto3" json:"sealed,omitempty"`
+	MoreSealed [][]byte `protobuf:"bytes,7,rep,name=more_sealed,json=moreSealed,proto3" json:"more_sealed,omitempty"`
+	// With keep_others, also reinstates the members that the target evicted, and those that this
+	// signer evicted together with the target.
+	Reinstate bool `protobuf:"varint,8,opt,name=reinstate,proto3" json:"reinstate,omitempty"`
+	// With keep_others, keeps only the members that are running or were seen within this time.
+	SeenWithinMs *int64 `protobuf:"varint,9,opt,name=seen_within_ms,json=seenWithinMs,proto3,oneof" json:"seen_within_ms,omitempty"`
+	// With keep_others and a standing token, drops the members that have been absent longest if there
+	// are too many to keep. Otherwise, the request fails.
+	DropAbsent bool `protobuf:"varint,10,opt,name=drop_absent,json=dropAbsent,proto3" json:"drop_absent,omitempty"`
+	// Proceeds even if no member knows the peer, or if the members to keep cannot all be listed.
+	Force         bool `protobuf:"varint,11,opt,name=force,proto3" json:"force,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2217,11 +2229,47 @@ func (x *EvictRequest) GetSealed() []byte {
 	return nil
 }
 
+func (x *EvictRequest) GetMoreSealed() [][]byte {
+	if x != nil {
+		return x.MoreSealed
+	}
+	return nil
+}
+
+func (x *EvictRequest) GetReinstate() bool {
+	if x != nil {
+		return x.Reinstate
+	}
+	return false
+}
+
+func (x *EvictRequest) GetSeenWithinMs() int64 {
+	if x != nil && x.SeenWithinMs != nil {
+		return *x.SeenWithinMs
+	}
+	return 0
+}
+
+func (x *EvictRequest) GetDropAbsent() bool {
+	if x != nil {
+		return x.DropAbsent
+	}
+	return false
+}
+
+func (x *EvictRequest) GetForce() bool {
+	if x != nil {
+		return x.Force
+	}
+	return false
+}
+
 type VouchRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Peer          string                 `protobuf:"bytes,1,opt,name=peer,proto3" json:"peer,omitempty"`        // Node ID. It may be a node that is known only from a revocation record.
-	Founder       bool                   `protobuf:"varint,2,opt,name=founder,proto3" json:"founder,omitempty"` // See EvictRequest.
-	Sealed        []byte                 `protobuf:"bytes,3,opt,name=sealed,proto3" json:"sealed,omitempty"`    // See EvictRequest.
+	Peer          string                 `protobuf:"bytes,1,opt,name=peer,proto3" json:"peer,omitempty"`                               // Node ID. It may be a node that is known only from a revocation record.
+	Founder       bool                   `protobuf:"varint,2,opt,name=founder,proto3" json:"founder,omitempty"`                        // See EvictRequest.
+	Sealed        []byte                 `protobuf:"bytes,3,opt,name=sealed,proto3" json:"sealed,omitempty"`                           // See EvictRequest.
+	MoreSealed    [][]byte               `protobuf:"bytes,4,rep,name=more_sealed,json=moreSealed,proto3" json:"more_sealed,omitempty"` // See EvictRequest.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2277,6 +2325,319 @@ func (x *VouchRequest) GetSealed() []byte {
 	return nil
 }
 
+func (x *VouchRequest) GetMoreSealed() [][]byte {
+	if x != nil {
+		return x.MoreSealed
+	}
+	return nil
+}
+
+type PreviewRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Types that are valid to be assigned to Request:
+	//
+	//	*PreviewRequest_Evict
+	//	*PreviewRequest_Vouch
+	Request       isPreviewRequest_Request `protobuf_oneof:"request"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PreviewRequest) Reset() {
+	*x = PreviewRequest{}
+	mi := &file_adminpb_admin_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PreviewRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PreviewRequest) ProtoMessage() {}
+
+func (x *PreviewRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_adminpb_admin_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PreviewRequest.ProtoReflect.Descriptor instead.
+func (*PreviewRequest) Descriptor() ([]byte, []int) {
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *PreviewRequest) GetRequest() isPreviewRequest_Request {
+	if x != nil {
+		return x.Request
+	}
+	return nil
+}
+
+func (x *PreviewRequest) GetEvict() *EvictRequest {
+	if x != nil {
+		if x, ok := x.Request.(*PreviewRequest_Evict); ok {
+			return x.Evict
+		}
+	}
+	return nil
+}
+
+func (x *PreviewRequest) GetVouch() *VouchRequest {
+	if x != nil {
+		if x, ok := x.Request.(*PreviewRequest_Vouch); ok {
+			return x.Vouch
+		}
+	}
+	return nil
+}
+
+type isPreviewRequest_Request interface {
+	isPreviewRequest_Request()
+}
+
+type PreviewRequest_Evict struct {
+	Evict *EvictRequest `protobuf:"bytes,1,opt,name=evict,proto3,oneof"`
+}
+
+type PreviewRequest_Vouch struct {
+	Vouch *VouchRequest `protobuf:"bytes,2,opt,name=vouch,proto3,oneof"`
+}
+
+func (*PreviewRequest_Evict) isPreviewRequest_Request() {}
+
+func (*PreviewRequest_Vouch) isPreviewRequest_Request() {}
+
+type AdmissionsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Peer          string                 `protobuf:"bytes,1,opt,name=peer,proto3" json:"peer,omitempty"` // If set, only members with this name, ID or ID prefix are listed.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AdmissionsRequest) Reset() {
+	*x = AdmissionsRequest{}
+	mi := &file_adminpb_admin_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AdmissionsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AdmissionsRequest) ProtoMessage() {}
+
+func (x *AdmissionsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_adminpb_admin_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AdmissionsRequest.ProtoReflect.Descriptor instead.
+func (*AdmissionsRequest) Descriptor() ([]byte, []int) {
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *AdmissionsRequest) GetPeer() string {
+	if x != nil {
+		return x.Peer
+	}
+	return ""
+}
+
+// AdmissionsResponse is part of a list. Only the last message has the fields after members.
+type AdmissionsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Members       []*Admission           `protobuf:"bytes,1,rep,name=members,proto3" json:"members,omitempty"`       // Sorted by name, then by ID. The list includes this node.
+	Gap           string                 `protobuf:"bytes,2,opt,name=gap,proto3" json:"gap,omitempty"`               // Why not all members could be asked; empty if they were.
+	Incomplete    []string               `protobuf:"bytes,3,rep,name=incomplete,proto3" json:"incomplete,omitempty"` // Why the records of those that answered may lack members.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AdmissionsResponse) Reset() {
+	*x = AdmissionsResponse{}
+	mi := &file_adminpb_admin_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AdmissionsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AdmissionsResponse) ProtoMessage() {}
+
+func (x *AdmissionsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_adminpb_admin_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AdmissionsResponse.ProtoReflect.Descriptor instead.
+func (*AdmissionsResponse) Descriptor() ([]byte, []int) {
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *AdmissionsResponse) GetMembers() []*Admission {
+	if x != nil {
+		return x.Members
+	}
+	return nil
+}
+
+func (x *AdmissionsResponse) GetGap() string {
+	if x != nil {
+		return x.Gap
+	}
+	return ""
+}
+
+func (x *AdmissionsResponse) GetIncomplete() []string {
+	if x != nil {
+		return x.Incomplete
+	}
+	return nil
+}
+
+// Admission describes a member that may be absent.
+type Admission struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"` // Empty if no signed member record is known.
+	Mode          string                 `protobuf:"bytes,3,opt,name=mode,proto3" json:"mode,omitempty"`
+	State         string                 `protobuf:"bytes,4,opt,name=state,proto3" json:"state,omitempty"`         // "running", "absent", "evicted" or "expired".
+	Nominator     string                 `protobuf:"bytes,5,opt,name=nominator,proto3" json:"nominator,omitempty"` // ID of the node or founder key that issued the member's token.
+	NominatorName string                 `protobuf:"bytes,6,opt,name=nominator_name,json=nominatorName,proto3" json:"nominator_name,omitempty"`
+	TokenId       string                 `protobuf:"bytes,7,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`
+	SeenMs        int64                  `protobuf:"varint,8,opt,name=seen_ms,json=seenMs,proto3" json:"seen_ms,omitempty"` // When the member was last seen, in Unix milliseconds; 0 if unknown.
+	Ends          int64                  `protobuf:"varint,9,opt,name=ends,proto3" json:"ends,omitempty"`                   // Expiry of the membership, in Unix seconds; 0 if it does not expire.
+	// In an EvictResponse, what happens to the member: "evict", "keep" or "reinstate". The state is
+	// the one before that.
+	Action        string `protobuf:"bytes,10,opt,name=action,proto3" json:"action,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Admission) Reset() {
+	*x = Admission{}
+	mi := &file_adminpb_admin_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Admission) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Admission) ProtoMessage() {}
+
+func (x *Admission) ProtoReflect() protoreflect.Message {
+	mi := &file_adminpb_admin_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Admission.ProtoReflect.Descriptor instead.
+func (*Admission) Descriptor() ([]byte, []int) {
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *Admission) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *Admission) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Admission) GetMode() string {
+	if x != nil {
+		return x.Mode
+	}
+	return ""
+}
+
+func (x *Admission) GetState() string {
+	if x != nil {
+		return x.State
+	}
+	return ""
+}
+
+func (x *Admission) GetNominator() string {
+	if x != nil {
+		return x.Nominator
+	}
+	return ""
+}
+
+func (x *Admission) GetNominatorName() string {
+	if x != nil {
+		return x.NominatorName
+	}
+	return ""
+}
+
+func (x *Admission) GetTokenId() string {
+	if x != nil {
+		return x.TokenId
+	}
+	return ""
+}
+
+func (x *Admission) GetSeenMs() int64 {
+	if x != nil {
+		return x.SeenMs
+	}
+	return 0
+}
+
+func (x *Admission) GetEnds() int64 {
+	if x != nil {
+		return x.Ends
+	}
+	return 0
+}
+
+func (x *Admission) GetAction() string {
+	if x != nil {
+		return x.Action
+	}
+	return ""
+}
+
 type EvictResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // Name of the target.
@@ -2285,16 +2646,23 @@ type EvictResponse struct {
 	// Names of peers whose g2g version does not support eviction. They continue to accept the target.
 	Old []string `protobuf:"bytes,3,rep,name=old,proto3" json:"old,omitempty"`
 	// ID of the evicted token, or of the standing token that the target joined with and still holds.
-	TokenId       string `protobuf:"bytes,4,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`
-	Payload       []byte `protobuf:"bytes,5,opt,name=payload,proto3" json:"payload,omitempty"` // The bytes to sign with the founder key, in the domain g2g/ruling/v1.
-	Network       string `protobuf:"bytes,6,opt,name=network,proto3" json:"network,omitempty"` // Network ID, which is needed to sign the payload.
+	TokenId      string   `protobuf:"bytes,4,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`
+	Payload      []byte   `protobuf:"bytes,5,opt,name=payload,proto3" json:"payload,omitempty"`                               // The bytes to sign with the founder key, in the domain g2g/ruling/v1.
+	Network      string   `protobuf:"bytes,6,opt,name=network,proto3" json:"network,omitempty"`                               // Network ID, which is needed to sign the payload.
+	MorePayloads [][]byte `protobuf:"bytes,7,rep,name=more_payloads,json=morePayloads,proto3" json:"more_payloads,omitempty"` // Further records that the founder key must sign.
+	// The known members that lose, keep or regain access, including the target. The list is cut short
+	// if it does not fit, starting with the members that are kept.
+	Members       []*Admission `protobuf:"bytes,8,rep,name=members,proto3" json:"members,omitempty"`
+	MemberCount   uint32       `protobuf:"varint,9,opt,name=member_count,json=memberCount,proto3" json:"member_count,omitempty"` // Length of the whole list.
+	Warnings      []string     `protobuf:"bytes,10,rep,name=warnings,proto3" json:"warnings,omitempty"`                          // For example, why the list of members may be incomplete.
+	Unchanged     bool         `protobuf:"varint,11,opt,name=unchanged,proto3" json:"unchanged,omitempty"`                       // True if no revocation record was needed.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *EvictResponse) Reset() {
 	*x = EvictResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[25]
+	mi := &file_adminpb_admin_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2306,7 +2674,7 @@ func (x *EvictResponse) String() string {
 func (*EvictResponse) ProtoMessage() {}
 
 func (x *EvictResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[25]
+	mi := &file_adminpb_admin_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2319,7 +2687,7 @@ func (x *EvictResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EvictResponse.ProtoReflect.Descriptor instead.
 func (*EvictResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{25}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *EvictResponse) GetName() string {
@@ -2364,15 +2732,51 @@ func (x *EvictResponse) GetNetwork() string {
 	return ""
 }
 
+func (x *EvictResponse) GetMorePayloads() [][]byte {
+	if x != nil {
+		return x.MorePayloads
+	}
+	return nil
+}
+
+func (x *EvictResponse) GetMembers() []*Admission {
+	if x != nil {
+		return x.Members
+	}
+	return nil
+}
+
+func (x *EvictResponse) GetMemberCount() uint32 {
+	if x != nil {
+		return x.MemberCount
+	}
+	return 0
+}
+
+func (x *EvictResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+func (x *EvictResponse) GetUnchanged() bool {
+	if x != nil {
+		return x.Unchanged
+	}
+	return false
+}
+
 type RulingsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
+	Verify        bool                   `protobuf:"varint,1,opt,name=verify,proto3" json:"verify,omitempty"` // Asks all members for the admission chains that the records refer to.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RulingsRequest) Reset() {
 	*x = RulingsRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[26]
+	mi := &file_adminpb_admin_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2384,7 +2788,7 @@ func (x *RulingsRequest) String() string {
 func (*RulingsRequest) ProtoMessage() {}
 
 func (x *RulingsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[26]
+	mi := &file_adminpb_admin_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2397,7 +2801,14 @@ func (x *RulingsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RulingsRequest.ProtoReflect.Descriptor instead.
 func (*RulingsRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{26}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *RulingsRequest) GetVerify() bool {
+	if x != nil {
+		return x.Verify
+	}
+	return false
 }
 
 type RulingsResponse struct {
@@ -2409,7 +2820,7 @@ type RulingsResponse struct {
 
 func (x *RulingsResponse) Reset() {
 	*x = RulingsResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[27]
+	mi := &file_adminpb_admin_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2421,7 +2832,7 @@ func (x *RulingsResponse) String() string {
 func (*RulingsResponse) ProtoMessage() {}
 
 func (x *RulingsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[27]
+	mi := &file_adminpb_admin_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2434,7 +2845,7 @@ func (x *RulingsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RulingsResponse.ProtoReflect.Descriptor instead.
 func (*RulingsResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{27}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *RulingsResponse) GetRulings() []*Ruling {
@@ -2446,23 +2857,29 @@ func (x *RulingsResponse) GetRulings() []*Ruling {
 
 // Ruling is a revocation record for a member or a token.
 type Ruling struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Peer          string                 `protobuf:"bytes,1,opt,name=peer,proto3" json:"peer,omitempty"` // Node ID; empty if the record is for a token.
-	TokenId       string                 `protobuf:"bytes,2,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`
-	Name          string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"` // The peer's name or the token's label.
-	By            string                 `protobuf:"bytes,4,opt,name=by,proto3" json:"by,omitempty"`     // ID of the signer; empty if the founder key signed the record.
-	ByName        string                 `protobuf:"bytes,5,opt,name=by_name,json=byName,proto3" json:"by_name,omitempty"`
-	Reason        string                 `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
-	TimeMs        int64                  `protobuf:"varint,7,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"` // Unix milliseconds on the signer's clock.
-	Out           bool                   `protobuf:"varint,8,opt,name=out,proto3" json:"out,omitempty"`                     // True if revoked; false for an undone eviction or a valid standing token.
-	Kept          uint32                 `protobuf:"varint,9,opt,name=kept,proto3" json:"kept,omitempty"`                   // Number of admission chains exempted from the revocation.
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Peer    string                 `protobuf:"bytes,1,opt,name=peer,proto3" json:"peer,omitempty"` // Node ID; empty if the record is for a token.
+	TokenId string                 `protobuf:"bytes,2,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`
+	Name    string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"` // The peer's name or the token's label.
+	By      string                 `protobuf:"bytes,4,opt,name=by,proto3" json:"by,omitempty"`     // ID of the signer; empty if the founder key signed the record.
+	ByName  string                 `protobuf:"bytes,5,opt,name=by_name,json=byName,proto3" json:"by_name,omitempty"`
+	Reason  string                 `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
+	TimeMs  int64                  `protobuf:"varint,7,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"` // Unix milliseconds on the signer's clock.
+	Out     bool                   `protobuf:"varint,8,opt,name=out,proto3" json:"out,omitempty"`                     // True if revoked; false for an undone eviction or a valid standing token.
+	Kept    uint32                 `protobuf:"varint,9,opt,name=kept,proto3" json:"kept,omitempty"`                   // Number of admission chains exempted from the revocation.
+	// If out is set: "enforced", "unverified" (the target's admission chain is not known),
+	// "superseded" (by another record) or "void" (the target has access).
+	Status        string   `protobuf:"bytes,10,opt,name=status,proto3" json:"status,omitempty"`
+	WhyVoid       string   `protobuf:"bytes,11,opt,name=why_void,json=whyVoid,proto3" json:"why_void,omitempty"`
+	Members       []string `protobuf:"bytes,12,rep,name=members,proto3" json:"members,omitempty"`                             // Names of up to 16 known members that are evicted with the target.
+	MemberCount   uint32   `protobuf:"varint,13,opt,name=member_count,json=memberCount,proto3" json:"member_count,omitempty"` // Number of all such members.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Ruling) Reset() {
 	*x = Ruling{}
-	mi := &file_adminpb_admin_proto_msgTypes[28]
+	mi := &file_adminpb_admin_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2474,7 +2891,7 @@ func (x *Ruling) String() string {
 func (*Ruling) ProtoMessage() {}
 
 func (x *Ruling) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[28]
+	mi := &file_adminpb_admin_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2487,7 +2904,7 @@ func (x *Ruling) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ruling.ProtoReflect.Descriptor instead.
 func (*Ruling) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{28}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Ruling) GetPeer() string {
@@ -2553,6 +2970,34 @@ func (x *Ruling) GetKept() uint32 {
 	return 0
 }
 
+func (x *Ruling) GetStatus() string {
+	if x != nil {
+		return x.Status
+	}
+	return ""
+}
+
+func (x *Ruling) GetWhyVoid() string {
+	if x != nil {
+		return x.WhyVoid
+	}
+	return ""
+}
+
+func (x *Ruling) GetMembers() []string {
+	if x != nil {
+		return x.Members
+	}
+	return nil
+}
+
+func (x *Ruling) GetMemberCount() uint32 {
+	if x != nil {
+		return x.MemberCount
+	}
+	return 0
+}
+
 type JoinRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Token         string                 `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
@@ -2563,7 +3008,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[29]
+	mi := &file_adminpb_admin_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2575,7 +3020,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[29]
+	mi := &file_adminpb_admin_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2588,7 +3033,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{29}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *JoinRequest) GetToken() string {
@@ -2620,7 +3065,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[30]
+	mi := &file_adminpb_admin_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2632,7 +3077,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[30]
+	mi := &file_adminpb_admin_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2645,7 +3090,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{30}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *JoinResponse) GetNetwork() string {
@@ -2706,7 +3151,7 @@ type FoundRequest struct {
 
 func (x *FoundRequest) Reset() {
 	*x = FoundRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[31]
+	mi := &file_adminpb_admin_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2718,7 +3163,7 @@ func (x *FoundRequest) String() string {
 func (*FoundRequest) ProtoMessage() {}
 
 func (x *FoundRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[31]
+	mi := &file_adminpb_admin_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2731,7 +3176,7 @@ func (x *FoundRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FoundRequest.ProtoReflect.Descriptor instead.
 func (*FoundRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{31}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *FoundRequest) GetNetwork() string {
@@ -2756,7 +3201,7 @@ type FoundResponse struct {
 
 func (x *FoundResponse) Reset() {
 	*x = FoundResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[32]
+	mi := &file_adminpb_admin_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2768,7 +3213,7 @@ func (x *FoundResponse) String() string {
 func (*FoundResponse) ProtoMessage() {}
 
 func (x *FoundResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[32]
+	mi := &file_adminpb_admin_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2781,7 +3226,7 @@ func (x *FoundResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FoundResponse.ProtoReflect.Descriptor instead.
 func (*FoundResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{32}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *FoundResponse) GetId() string {
@@ -2842,7 +3287,7 @@ type RotateRequest struct {
 
 func (x *RotateRequest) Reset() {
 	*x = RotateRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[33]
+	mi := &file_adminpb_admin_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2854,7 +3299,7 @@ func (x *RotateRequest) String() string {
 func (*RotateRequest) ProtoMessage() {}
 
 func (x *RotateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[33]
+	mi := &file_adminpb_admin_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2867,7 +3312,7 @@ func (x *RotateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateRequest.ProtoReflect.Descriptor instead.
 func (*RotateRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{33}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *RotateRequest) GetRevoke() bool {
@@ -2889,7 +3334,7 @@ type RotateResponse struct {
 
 func (x *RotateResponse) Reset() {
 	*x = RotateResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[34]
+	mi := &file_adminpb_admin_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2901,7 +3346,7 @@ func (x *RotateResponse) String() string {
 func (*RotateResponse) ProtoMessage() {}
 
 func (x *RotateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[34]
+	mi := &file_adminpb_admin_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2914,7 +3359,7 @@ func (x *RotateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateResponse.ProtoReflect.Descriptor instead.
 func (*RotateResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{34}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *RotateResponse) GetLeaf() *Leaf {
@@ -2948,7 +3393,7 @@ type PingRequest struct {
 
 func (x *PingRequest) Reset() {
 	*x = PingRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[35]
+	mi := &file_adminpb_admin_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2960,7 +3405,7 @@ func (x *PingRequest) String() string {
 func (*PingRequest) ProtoMessage() {}
 
 func (x *PingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[35]
+	mi := &file_adminpb_admin_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2973,7 +3418,7 @@ func (x *PingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingRequest.ProtoReflect.Descriptor instead.
 func (*PingRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{35}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *PingRequest) GetPeer() string {
@@ -3003,7 +3448,7 @@ type PingResponse struct {
 
 func (x *PingResponse) Reset() {
 	*x = PingResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[36]
+	mi := &file_adminpb_admin_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3015,7 +3460,7 @@ func (x *PingResponse) String() string {
 func (*PingResponse) ProtoMessage() {}
 
 func (x *PingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[36]
+	mi := &file_adminpb_admin_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3028,7 +3473,7 @@ func (x *PingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingResponse.ProtoReflect.Descriptor instead.
 func (*PingResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{36}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *PingResponse) GetSeq() uint32 {
@@ -3067,7 +3512,7 @@ type ServicesRequest struct {
 
 func (x *ServicesRequest) Reset() {
 	*x = ServicesRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[37]
+	mi := &file_adminpb_admin_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3079,7 +3524,7 @@ func (x *ServicesRequest) String() string {
 func (*ServicesRequest) ProtoMessage() {}
 
 func (x *ServicesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[37]
+	mi := &file_adminpb_admin_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3092,7 +3537,7 @@ func (x *ServicesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServicesRequest.ProtoReflect.Descriptor instead.
 func (*ServicesRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{37}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{41}
 }
 
 type ServicesResponse struct {
@@ -3104,7 +3549,7 @@ type ServicesResponse struct {
 
 func (x *ServicesResponse) Reset() {
 	*x = ServicesResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[38]
+	mi := &file_adminpb_admin_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3116,7 +3561,7 @@ func (x *ServicesResponse) String() string {
 func (*ServicesResponse) ProtoMessage() {}
 
 func (x *ServicesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[38]
+	mi := &file_adminpb_admin_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3129,7 +3574,7 @@ func (x *ServicesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServicesResponse.ProtoReflect.Descriptor instead.
 func (*ServicesResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{38}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ServicesResponse) GetServices() []*Service {
@@ -3157,7 +3602,7 @@ type Service struct {
 
 func (x *Service) Reset() {
 	*x = Service{}
-	mi := &file_adminpb_admin_proto_msgTypes[39]
+	mi := &file_adminpb_admin_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3169,7 +3614,7 @@ func (x *Service) String() string {
 func (*Service) ProtoMessage() {}
 
 func (x *Service) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[39]
+	mi := &file_adminpb_admin_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3182,7 +3627,7 @@ func (x *Service) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Service.ProtoReflect.Descriptor instead.
 func (*Service) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{39}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Service) GetAddress() string {
@@ -3257,7 +3702,7 @@ type AddServiceRequest struct {
 
 func (x *AddServiceRequest) Reset() {
 	*x = AddServiceRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[40]
+	mi := &file_adminpb_admin_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3269,7 +3714,7 @@ func (x *AddServiceRequest) String() string {
 func (*AddServiceRequest) ProtoMessage() {}
 
 func (x *AddServiceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[40]
+	mi := &file_adminpb_admin_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3282,7 +3727,7 @@ func (x *AddServiceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddServiceRequest.ProtoReflect.Descriptor instead.
 func (*AddServiceRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{40}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *AddServiceRequest) GetAddress() string {
@@ -3301,7 +3746,7 @@ type RemoveServiceRequest struct {
 
 func (x *RemoveServiceRequest) Reset() {
 	*x = RemoveServiceRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[41]
+	mi := &file_adminpb_admin_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3313,7 +3758,7 @@ func (x *RemoveServiceRequest) String() string {
 func (*RemoveServiceRequest) ProtoMessage() {}
 
 func (x *RemoveServiceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[41]
+	mi := &file_adminpb_admin_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3326,7 +3771,7 @@ func (x *RemoveServiceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServiceRequest.ProtoReflect.Descriptor instead.
 func (*RemoveServiceRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{41}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *RemoveServiceRequest) GetAddress() string {
@@ -3345,7 +3790,7 @@ type ShowSignatureRequest struct {
 
 func (x *ShowSignatureRequest) Reset() {
 	*x = ShowSignatureRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[42]
+	mi := &file_adminpb_admin_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3357,7 +3802,7 @@ func (x *ShowSignatureRequest) String() string {
 func (*ShowSignatureRequest) ProtoMessage() {}
 
 func (x *ShowSignatureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[42]
+	mi := &file_adminpb_admin_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3370,7 +3815,7 @@ func (x *ShowSignatureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShowSignatureRequest.ProtoReflect.Descriptor instead.
 func (*ShowSignatureRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{42}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ShowSignatureRequest) GetPeer() string {
@@ -3402,7 +3847,7 @@ type ShowSignatureResponse struct {
 
 func (x *ShowSignatureResponse) Reset() {
 	*x = ShowSignatureResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[43]
+	mi := &file_adminpb_admin_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3414,7 +3859,7 @@ func (x *ShowSignatureResponse) String() string {
 func (*ShowSignatureResponse) ProtoMessage() {}
 
 func (x *ShowSignatureResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[43]
+	mi := &file_adminpb_admin_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3427,7 +3872,7 @@ func (x *ShowSignatureResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShowSignatureResponse.ProtoReflect.Descriptor instead.
 func (*ShowSignatureResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{43}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ShowSignatureResponse) GetId() string {
@@ -3518,7 +3963,7 @@ type PublishSignatureRequest struct {
 
 func (x *PublishSignatureRequest) Reset() {
 	*x = PublishSignatureRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[44]
+	mi := &file_adminpb_admin_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3530,7 +3975,7 @@ func (x *PublishSignatureRequest) String() string {
 func (*PublishSignatureRequest) ProtoMessage() {}
 
 func (x *PublishSignatureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[44]
+	mi := &file_adminpb_admin_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3543,7 +3988,7 @@ func (x *PublishSignatureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishSignatureRequest.ProtoReflect.Descriptor instead.
 func (*PublishSignatureRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{44}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *PublishSignatureRequest) GetMean() []float64 {
@@ -3576,7 +4021,7 @@ type PublishSignatureResponse struct {
 
 func (x *PublishSignatureResponse) Reset() {
 	*x = PublishSignatureResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[45]
+	mi := &file_adminpb_admin_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3588,7 +4033,7 @@ func (x *PublishSignatureResponse) String() string {
 func (*PublishSignatureResponse) ProtoMessage() {}
 
 func (x *PublishSignatureResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[45]
+	mi := &file_adminpb_admin_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3601,7 +4046,7 @@ func (x *PublishSignatureResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishSignatureResponse.ProtoReflect.Descriptor instead.
 func (*PublishSignatureResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{45}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *PublishSignatureResponse) GetSequence() uint64 {
@@ -3620,7 +4065,7 @@ type Sample struct {
 
 func (x *Sample) Reset() {
 	*x = Sample{}
-	mi := &file_adminpb_admin_proto_msgTypes[46]
+	mi := &file_adminpb_admin_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3632,7 +4077,7 @@ func (x *Sample) String() string {
 func (*Sample) ProtoMessage() {}
 
 func (x *Sample) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[46]
+	mi := &file_adminpb_admin_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3645,7 +4090,7 @@ func (x *Sample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Sample.ProtoReflect.Descriptor instead.
 func (*Sample) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{46}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Sample) GetValues() []float32 {
@@ -3669,7 +4114,7 @@ type LoadDataRequest struct {
 
 func (x *LoadDataRequest) Reset() {
 	*x = LoadDataRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[47]
+	mi := &file_adminpb_admin_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3681,7 +4126,7 @@ func (x *LoadDataRequest) String() string {
 func (*LoadDataRequest) ProtoMessage() {}
 
 func (x *LoadDataRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[47]
+	mi := &file_adminpb_admin_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3694,7 +4139,7 @@ func (x *LoadDataRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadDataRequest.ProtoReflect.Descriptor instead.
 func (*LoadDataRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{47}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *LoadDataRequest) GetSamples() []*Sample {
@@ -3730,7 +4175,7 @@ type LoadDataResponse struct {
 
 func (x *LoadDataResponse) Reset() {
 	*x = LoadDataResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[48]
+	mi := &file_adminpb_admin_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3742,7 +4187,7 @@ func (x *LoadDataResponse) String() string {
 func (*LoadDataResponse) ProtoMessage() {}
 
 func (x *LoadDataResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[48]
+	mi := &file_adminpb_admin_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3755,7 +4200,7 @@ func (x *LoadDataResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadDataResponse.ProtoReflect.Descriptor instead.
 func (*LoadDataResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{48}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *LoadDataResponse) GetAdded() uint32 {
@@ -3797,7 +4242,7 @@ type ClearDataRequest struct {
 
 func (x *ClearDataRequest) Reset() {
 	*x = ClearDataRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[49]
+	mi := &file_adminpb_admin_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3809,7 +4254,7 @@ func (x *ClearDataRequest) String() string {
 func (*ClearDataRequest) ProtoMessage() {}
 
 func (x *ClearDataRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[49]
+	mi := &file_adminpb_admin_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3822,7 +4267,7 @@ func (x *ClearDataRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearDataRequest.ProtoReflect.Descriptor instead.
 func (*ClearDataRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{49}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ClearDataRequest) GetReceived() bool {
@@ -3841,7 +4286,7 @@ type ClearDataResponse struct {
 
 func (x *ClearDataResponse) Reset() {
 	*x = ClearDataResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[50]
+	mi := &file_adminpb_admin_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3853,7 +4298,7 @@ func (x *ClearDataResponse) String() string {
 func (*ClearDataResponse) ProtoMessage() {}
 
 func (x *ClearDataResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[50]
+	mi := &file_adminpb_admin_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3866,7 +4311,7 @@ func (x *ClearDataResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearDataResponse.ProtoReflect.Descriptor instead.
 func (*ClearDataResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{50}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ClearDataResponse) GetRemoved() uint32 {
@@ -3884,7 +4329,7 @@ type DataStatRequest struct {
 
 func (x *DataStatRequest) Reset() {
 	*x = DataStatRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[51]
+	mi := &file_adminpb_admin_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3896,7 +4341,7 @@ func (x *DataStatRequest) String() string {
 func (*DataStatRequest) ProtoMessage() {}
 
 func (x *DataStatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[51]
+	mi := &file_adminpb_admin_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3909,7 +4354,7 @@ func (x *DataStatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataStatRequest.ProtoReflect.Descriptor instead.
 func (*DataStatRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{51}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{55}
 }
 
 type DataStatResponse struct {
@@ -3924,7 +4369,7 @@ type DataStatResponse struct {
 
 func (x *DataStatResponse) Reset() {
 	*x = DataStatResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[52]
+	mi := &file_adminpb_admin_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3936,7 +4381,7 @@ func (x *DataStatResponse) String() string {
 func (*DataStatResponse) ProtoMessage() {}
 
 func (x *DataStatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[52]
+	mi := &file_adminpb_admin_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3949,7 +4394,7 @@ func (x *DataStatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataStatResponse.ProtoReflect.Descriptor instead.
 func (*DataStatResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{52}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *DataStatResponse) GetCount() uint32 {
@@ -3989,7 +4434,7 @@ type DrawDataRequest struct {
 
 func (x *DrawDataRequest) Reset() {
 	*x = DrawDataRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[53]
+	mi := &file_adminpb_admin_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4001,7 +4446,7 @@ func (x *DrawDataRequest) String() string {
 func (*DrawDataRequest) ProtoMessage() {}
 
 func (x *DrawDataRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[53]
+	mi := &file_adminpb_admin_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4014,7 +4459,7 @@ func (x *DrawDataRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrawDataRequest.ProtoReflect.Descriptor instead.
 func (*DrawDataRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{53}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *DrawDataRequest) GetCount() uint32 {
@@ -4043,7 +4488,7 @@ type ItemsTask struct {
 
 func (x *ItemsTask) Reset() {
 	*x = ItemsTask{}
-	mi := &file_adminpb_admin_proto_msgTypes[54]
+	mi := &file_adminpb_admin_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4055,7 +4500,7 @@ func (x *ItemsTask) String() string {
 func (*ItemsTask) ProtoMessage() {}
 
 func (x *ItemsTask) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[54]
+	mi := &file_adminpb_admin_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4068,7 +4513,7 @@ func (x *ItemsTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemsTask.ProtoReflect.Descriptor instead.
 func (*ItemsTask) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{54}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ItemsTask) GetNumber() uint64 {
@@ -4127,7 +4572,7 @@ type ItemsAnswer struct {
 
 func (x *ItemsAnswer) Reset() {
 	*x = ItemsAnswer{}
-	mi := &file_adminpb_admin_proto_msgTypes[55]
+	mi := &file_adminpb_admin_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4139,7 +4584,7 @@ func (x *ItemsAnswer) String() string {
 func (*ItemsAnswer) ProtoMessage() {}
 
 func (x *ItemsAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[55]
+	mi := &file_adminpb_admin_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4152,7 +4597,7 @@ func (x *ItemsAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemsAnswer.ProtoReflect.Descriptor instead.
 func (*ItemsAnswer) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{55}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ItemsAnswer) GetNumber() uint64 {
@@ -4200,7 +4645,7 @@ type BroadcastRequest struct {
 
 func (x *BroadcastRequest) Reset() {
 	*x = BroadcastRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[56]
+	mi := &file_adminpb_admin_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4212,7 +4657,7 @@ func (x *BroadcastRequest) String() string {
 func (*BroadcastRequest) ProtoMessage() {}
 
 func (x *BroadcastRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[56]
+	mi := &file_adminpb_admin_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4225,7 +4670,7 @@ func (x *BroadcastRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BroadcastRequest.ProtoReflect.Descriptor instead.
 func (*BroadcastRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{56}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *BroadcastRequest) GetName() string {
@@ -4250,7 +4695,7 @@ type BroadcastResponse struct {
 
 func (x *BroadcastResponse) Reset() {
 	*x = BroadcastResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[57]
+	mi := &file_adminpb_admin_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4262,7 +4707,7 @@ func (x *BroadcastResponse) String() string {
 func (*BroadcastResponse) ProtoMessage() {}
 
 func (x *BroadcastResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[57]
+	mi := &file_adminpb_admin_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4275,7 +4720,7 @@ func (x *BroadcastResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BroadcastResponse.ProtoReflect.Descriptor instead.
 func (*BroadcastResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{57}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{61}
 }
 
 type SetTagsRequest struct {
@@ -4288,7 +4733,7 @@ type SetTagsRequest struct {
 
 func (x *SetTagsRequest) Reset() {
 	*x = SetTagsRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[58]
+	mi := &file_adminpb_admin_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4300,7 +4745,7 @@ func (x *SetTagsRequest) String() string {
 func (*SetTagsRequest) ProtoMessage() {}
 
 func (x *SetTagsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[58]
+	mi := &file_adminpb_admin_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4313,7 +4758,7 @@ func (x *SetTagsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTagsRequest.ProtoReflect.Descriptor instead.
 func (*SetTagsRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{58}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *SetTagsRequest) GetSet() map[string]string {
@@ -4339,7 +4784,7 @@ type SetTagsResponse struct {
 
 func (x *SetTagsResponse) Reset() {
 	*x = SetTagsResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[59]
+	mi := &file_adminpb_admin_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4351,7 +4796,7 @@ func (x *SetTagsResponse) String() string {
 func (*SetTagsResponse) ProtoMessage() {}
 
 func (x *SetTagsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[59]
+	mi := &file_adminpb_admin_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4364,7 +4809,7 @@ func (x *SetTagsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTagsResponse.ProtoReflect.Descriptor instead.
 func (*SetTagsResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{59}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *SetTagsResponse) GetTags() []*Tag {
@@ -4385,7 +4830,7 @@ type Tag struct {
 
 func (x *Tag) Reset() {
 	*x = Tag{}
-	mi := &file_adminpb_admin_proto_msgTypes[60]
+	mi := &file_adminpb_admin_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4397,7 +4842,7 @@ func (x *Tag) String() string {
 func (*Tag) ProtoMessage() {}
 
 func (x *Tag) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[60]
+	mi := &file_adminpb_admin_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4410,7 +4855,7 @@ func (x *Tag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tag.ProtoReflect.Descriptor instead.
 func (*Tag) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{60}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Tag) GetKey() string {
@@ -4443,7 +4888,7 @@ type WhyRequest struct {
 
 func (x *WhyRequest) Reset() {
 	*x = WhyRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[61]
+	mi := &file_adminpb_admin_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4455,7 +4900,7 @@ func (x *WhyRequest) String() string {
 func (*WhyRequest) ProtoMessage() {}
 
 func (x *WhyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[61]
+	mi := &file_adminpb_admin_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4468,7 +4913,7 @@ func (x *WhyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhyRequest.ProtoReflect.Descriptor instead.
 func (*WhyRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{61}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *WhyRequest) GetPeer() string {
@@ -4489,7 +4934,7 @@ type WhyResponse struct {
 
 func (x *WhyResponse) Reset() {
 	*x = WhyResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[62]
+	mi := &file_adminpb_admin_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4501,7 +4946,7 @@ func (x *WhyResponse) String() string {
 func (*WhyResponse) ProtoMessage() {}
 
 func (x *WhyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[62]
+	mi := &file_adminpb_admin_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4514,7 +4959,7 @@ func (x *WhyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhyResponse.ProtoReflect.Descriptor instead.
 func (*WhyResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{62}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *WhyResponse) GetRoundTrips() []*RoundTrip {
@@ -4548,7 +4993,7 @@ type RoundTrip struct {
 
 func (x *RoundTrip) Reset() {
 	*x = RoundTrip{}
-	mi := &file_adminpb_admin_proto_msgTypes[63]
+	mi := &file_adminpb_admin_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4560,7 +5005,7 @@ func (x *RoundTrip) String() string {
 func (*RoundTrip) ProtoMessage() {}
 
 func (x *RoundTrip) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[63]
+	mi := &file_adminpb_admin_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4573,7 +5018,7 @@ func (x *RoundTrip) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoundTrip.ProtoReflect.Descriptor instead.
 func (*RoundTrip) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{63}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *RoundTrip) GetAgeMs() int64 {
@@ -4598,7 +5043,7 @@ type LeaveRequest struct {
 
 func (x *LeaveRequest) Reset() {
 	*x = LeaveRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[64]
+	mi := &file_adminpb_admin_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4610,7 +5055,7 @@ func (x *LeaveRequest) String() string {
 func (*LeaveRequest) ProtoMessage() {}
 
 func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[64]
+	mi := &file_adminpb_admin_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4623,7 +5068,7 @@ func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveRequest.ProtoReflect.Descriptor instead.
 func (*LeaveRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{64}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{68}
 }
 
 type LeaveResponse struct {
@@ -4634,7 +5079,7 @@ type LeaveResponse struct {
 
 func (x *LeaveResponse) Reset() {
 	*x = LeaveResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[65]
+	mi := &file_adminpb_admin_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4646,7 +5091,7 @@ func (x *LeaveResponse) String() string {
 func (*LeaveResponse) ProtoMessage() {}
 
 func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[65]
+	mi := &file_adminpb_admin_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4659,7 +5104,7 @@ func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveResponse.ProtoReflect.Descriptor instead.
 func (*LeaveResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{65}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{69}
 }
 
 type CountersRequest struct {
@@ -4670,7 +5115,7 @@ type CountersRequest struct {
 
 func (x *CountersRequest) Reset() {
 	*x = CountersRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[66]
+	mi := &file_adminpb_admin_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4682,7 +5127,7 @@ func (x *CountersRequest) String() string {
 func (*CountersRequest) ProtoMessage() {}
 
 func (x *CountersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[66]
+	mi := &file_adminpb_admin_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4695,7 +5140,7 @@ func (x *CountersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountersRequest.ProtoReflect.Descriptor instead.
 func (*CountersRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{66}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{70}
 }
 
 type CountersResponse struct {
@@ -4708,7 +5153,7 @@ type CountersResponse struct {
 
 func (x *CountersResponse) Reset() {
 	*x = CountersResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[67]
+	mi := &file_adminpb_admin_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4720,7 +5165,7 @@ func (x *CountersResponse) String() string {
 func (*CountersResponse) ProtoMessage() {}
 
 func (x *CountersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[67]
+	mi := &file_adminpb_admin_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4733,7 +5178,7 @@ func (x *CountersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountersResponse.ProtoReflect.Descriptor instead.
 func (*CountersResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{67}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *CountersResponse) GetUptimeUs() int64 {
@@ -4762,7 +5207,7 @@ type Counter struct {
 
 func (x *Counter) Reset() {
 	*x = Counter{}
-	mi := &file_adminpb_admin_proto_msgTypes[68]
+	mi := &file_adminpb_admin_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4774,7 +5219,7 @@ func (x *Counter) String() string {
 func (*Counter) ProtoMessage() {}
 
 func (x *Counter) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[68]
+	mi := &file_adminpb_admin_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4787,7 +5232,7 @@ func (x *Counter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Counter.ProtoReflect.Descriptor instead.
 func (*Counter) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{68}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Counter) GetName() string {
@@ -4817,17 +5262,19 @@ type QueryRequest struct {
 	Question []byte                 `protobuf:"bytes,2,opt,name=question,proto3" json:"question,omitempty"` // The query payload.
 	// 0 queries every member. Any other value samples the network: each node forwards the query to
 	// that many peers.
-	Fanout        uint32            `protobuf:"varint,3,opt,name=fanout,proto3" json:"fanout,omitempty"`
-	TimeoutMs     int64             `protobuf:"varint,4,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`                                               // Defaults to 2000.
-	Links         bool              `protobuf:"varint,5,opt,name=links,proto3" json:"links,omitempty"`                                                                        // Asks each node to list the peers that it is connected to.
-	Tags          map[string]string `protobuf:"bytes,6,rep,name=tags,proto3" json:"tags,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // Only nodes that have all of these tags answer.
+	Fanout    uint32            `protobuf:"varint,3,opt,name=fanout,proto3" json:"fanout,omitempty"`
+	TimeoutMs int64             `protobuf:"varint,4,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`                                               // Defaults to 2000.
+	Links     bool              `protobuf:"varint,5,opt,name=links,proto3" json:"links,omitempty"`                                                                        // Asks each node to list the peers that it is connected to.
+	Tags      map[string]string `protobuf:"bytes,6,rep,name=tags,proto3" json:"tags,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // Only nodes that have all of these tags answer.
+	// Keeps the query signed when older nodes relay it. Those nodes then do not answer it.
+	Signed        bool `protobuf:"varint,7,opt,name=signed,proto3" json:"signed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *QueryRequest) Reset() {
 	*x = QueryRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[69]
+	mi := &file_adminpb_admin_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4839,7 +5286,7 @@ func (x *QueryRequest) String() string {
 func (*QueryRequest) ProtoMessage() {}
 
 func (x *QueryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[69]
+	mi := &file_adminpb_admin_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4852,7 +5299,7 @@ func (x *QueryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryRequest.ProtoReflect.Descriptor instead.
 func (*QueryRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{69}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *QueryRequest) GetName() string {
@@ -4897,6 +5344,13 @@ func (x *QueryRequest) GetTags() map[string]string {
 	return nil
 }
 
+func (x *QueryRequest) GetSigned() bool {
+	if x != nil {
+		return x.Signed
+	}
+	return false
+}
+
 type QueryResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Sorted by hop count, then by elapsed time. The local node's answer comes first.
@@ -4925,7 +5379,7 @@ type QueryResponse struct {
 
 func (x *QueryResponse) Reset() {
 	*x = QueryResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[70]
+	mi := &file_adminpb_admin_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4937,7 +5391,7 @@ func (x *QueryResponse) String() string {
 func (*QueryResponse) ProtoMessage() {}
 
 func (x *QueryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[70]
+	mi := &file_adminpb_admin_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4950,7 +5404,7 @@ func (x *QueryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryResponse.ProtoReflect.Descriptor instead.
 func (*QueryResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{70}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *QueryResponse) GetAnswers() []*QueryAnswer {
@@ -5056,7 +5510,7 @@ type QueryMember struct {
 
 func (x *QueryMember) Reset() {
 	*x = QueryMember{}
-	mi := &file_adminpb_admin_proto_msgTypes[71]
+	mi := &file_adminpb_admin_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5068,7 +5522,7 @@ func (x *QueryMember) String() string {
 func (*QueryMember) ProtoMessage() {}
 
 func (x *QueryMember) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[71]
+	mi := &file_adminpb_admin_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5081,7 +5535,7 @@ func (x *QueryMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryMember.ProtoReflect.Descriptor instead.
 func (*QueryMember) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{71}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *QueryMember) GetId() string {
@@ -5115,7 +5569,7 @@ type FindRequest struct {
 
 func (x *FindRequest) Reset() {
 	*x = FindRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[72]
+	mi := &file_adminpb_admin_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5127,7 +5581,7 @@ func (x *FindRequest) String() string {
 func (*FindRequest) ProtoMessage() {}
 
 func (x *FindRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[72]
+	mi := &file_adminpb_admin_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5140,7 +5594,7 @@ func (x *FindRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindRequest.ProtoReflect.Descriptor instead.
 func (*FindRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{72}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *FindRequest) GetPeer() string {
@@ -5167,7 +5621,7 @@ type FindResponse struct {
 
 func (x *FindResponse) Reset() {
 	*x = FindResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[73]
+	mi := &file_adminpb_admin_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5179,7 +5633,7 @@ func (x *FindResponse) String() string {
 func (*FindResponse) ProtoMessage() {}
 
 func (x *FindResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[73]
+	mi := &file_adminpb_admin_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5192,7 +5646,7 @@ func (x *FindResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindResponse.ProtoReflect.Descriptor instead.
 func (*FindResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{73}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *FindResponse) GetIncomplete() string {
@@ -5212,7 +5666,7 @@ type MembersRequest struct {
 
 func (x *MembersRequest) Reset() {
 	*x = MembersRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[74]
+	mi := &file_adminpb_admin_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5224,7 +5678,7 @@ func (x *MembersRequest) String() string {
 func (*MembersRequest) ProtoMessage() {}
 
 func (x *MembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[74]
+	mi := &file_adminpb_admin_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5237,7 +5691,7 @@ func (x *MembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersRequest.ProtoReflect.Descriptor instead.
 func (*MembersRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{74}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *MembersRequest) GetPeer() string {
@@ -5272,7 +5726,7 @@ type MembersResponse struct {
 
 func (x *MembersResponse) Reset() {
 	*x = MembersResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[75]
+	mi := &file_adminpb_admin_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5284,7 +5738,7 @@ func (x *MembersResponse) String() string {
 func (*MembersResponse) ProtoMessage() {}
 
 func (x *MembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[75]
+	mi := &file_adminpb_admin_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5297,7 +5751,7 @@ func (x *MembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
 func (*MembersResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{75}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *MembersResponse) GetPeers() []*Peer {
@@ -5351,7 +5805,7 @@ type QueryAnswer struct {
 
 func (x *QueryAnswer) Reset() {
 	*x = QueryAnswer{}
-	mi := &file_adminpb_admin_proto_msgTypes[76]
+	mi := &file_adminpb_admin_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5363,7 +5817,7 @@ func (x *QueryAnswer) String() string {
 func (*QueryAnswer) ProtoMessage() {}
 
 func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[76]
+	mi := &file_adminpb_admin_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5376,7 +5830,7 @@ func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryAnswer.ProtoReflect.Descriptor instead.
 func (*QueryAnswer) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{76}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *QueryAnswer) GetId() string {
@@ -5446,7 +5900,7 @@ type QueryLink struct {
 
 func (x *QueryLink) Reset() {
 	*x = QueryLink{}
-	mi := &file_adminpb_admin_proto_msgTypes[77]
+	mi := &file_adminpb_admin_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5458,7 +5912,7 @@ func (x *QueryLink) String() string {
 func (*QueryLink) ProtoMessage() {}
 
 func (x *QueryLink) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[77]
+	mi := &file_adminpb_admin_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5471,7 +5925,7 @@ func (x *QueryLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryLink.ProtoReflect.Descriptor instead.
 func (*QueryLink) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{77}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *QueryLink) GetIdBegins() []byte {
@@ -5701,7 +6155,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x13RevokeTokenResponse\x128\n" +
 	"\n" +
 	"nomination\x18\x01 \x01(\v2\x18.g2g.admin.v1.NominationR\n" +
-	"nomination\"\xa3\x01\n" +
+	"nomination\"\xd7\x02\n" +
 	"\fEvictRequest\x12\x12\n" +
 	"\x04peer\x18\x01 \x01(\tR\x04peer\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12\x16\n" +
@@ -5709,21 +6163,63 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\vkeep_others\x18\x04 \x01(\bR\n" +
 	"keepOthers\x12\x18\n" +
 	"\afounder\x18\x05 \x01(\bR\afounder\x12\x16\n" +
-	"\x06sealed\x18\x06 \x01(\fR\x06sealed\"T\n" +
+	"\x06sealed\x18\x06 \x01(\fR\x06sealed\x12\x1f\n" +
+	"\vmore_sealed\x18\a \x03(\fR\n" +
+	"moreSealed\x12\x1c\n" +
+	"\treinstate\x18\b \x01(\bR\treinstate\x12)\n" +
+	"\x0eseen_within_ms\x18\t \x01(\x03H\x00R\fseenWithinMs\x88\x01\x01\x12\x1f\n" +
+	"\vdrop_absent\x18\n" +
+	" \x01(\bR\n" +
+	"dropAbsent\x12\x14\n" +
+	"\x05force\x18\v \x01(\bR\x05forceB\x11\n" +
+	"\x0f_seen_within_ms\"u\n" +
 	"\fVouchRequest\x12\x12\n" +
 	"\x04peer\x18\x01 \x01(\tR\x04peer\x12\x18\n" +
 	"\afounder\x18\x02 \x01(\bR\afounder\x12\x16\n" +
-	"\x06sealed\x18\x03 \x01(\fR\x06sealed\"\x9a\x01\n" +
+	"\x06sealed\x18\x03 \x01(\fR\x06sealed\x12\x1f\n" +
+	"\vmore_sealed\x18\x04 \x03(\fR\n" +
+	"moreSealed\"\x83\x01\n" +
+	"\x0ePreviewRequest\x122\n" +
+	"\x05evict\x18\x01 \x01(\v2\x1a.g2g.admin.v1.EvictRequestH\x00R\x05evict\x122\n" +
+	"\x05vouch\x18\x02 \x01(\v2\x1a.g2g.admin.v1.VouchRequestH\x00R\x05vouchB\t\n" +
+	"\arequest\"'\n" +
+	"\x11AdmissionsRequest\x12\x12\n" +
+	"\x04peer\x18\x01 \x01(\tR\x04peer\"y\n" +
+	"\x12AdmissionsResponse\x121\n" +
+	"\amembers\x18\x01 \x03(\v2\x17.g2g.admin.v1.AdmissionR\amembers\x12\x10\n" +
+	"\x03gap\x18\x02 \x01(\tR\x03gap\x12\x1e\n" +
+	"\n" +
+	"incomplete\x18\x03 \x03(\tR\n" +
+	"incomplete\"\xfe\x01\n" +
+	"\tAdmission\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
+	"\x04mode\x18\x03 \x01(\tR\x04mode\x12\x14\n" +
+	"\x05state\x18\x04 \x01(\tR\x05state\x12\x1c\n" +
+	"\tnominator\x18\x05 \x01(\tR\tnominator\x12%\n" +
+	"\x0enominator_name\x18\x06 \x01(\tR\rnominatorName\x12\x19\n" +
+	"\btoken_id\x18\a \x01(\tR\atokenId\x12\x17\n" +
+	"\aseen_ms\x18\b \x01(\x03R\x06seenMs\x12\x12\n" +
+	"\x04ends\x18\t \x01(\x03R\x04ends\x12\x16\n" +
+	"\x06action\x18\n" +
+	" \x01(\tR\x06action\"\xcf\x02\n" +
 	"\rEvictResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05below\x18\x02 \x03(\tR\x05below\x12\x10\n" +
 	"\x03old\x18\x03 \x03(\tR\x03old\x12\x19\n" +
 	"\btoken_id\x18\x04 \x01(\tR\atokenId\x12\x18\n" +
 	"\apayload\x18\x05 \x01(\fR\apayload\x12\x18\n" +
-	"\anetwork\x18\x06 \x01(\tR\anetwork\"\x10\n" +
-	"\x0eRulingsRequest\"A\n" +
+	"\anetwork\x18\x06 \x01(\tR\anetwork\x12#\n" +
+	"\rmore_payloads\x18\a \x03(\fR\fmorePayloads\x121\n" +
+	"\amembers\x18\b \x03(\v2\x17.g2g.admin.v1.AdmissionR\amembers\x12!\n" +
+	"\fmember_count\x18\t \x01(\rR\vmemberCount\x12\x1a\n" +
+	"\bwarnings\x18\n" +
+	" \x03(\tR\bwarnings\x12\x1c\n" +
+	"\tunchanged\x18\v \x01(\bR\tunchanged\"(\n" +
+	"\x0eRulingsRequest\x12\x16\n" +
+	"\x06verify\x18\x01 \x01(\bR\x06verify\"A\n" +
 	"\x0fRulingsResponse\x12.\n" +
-	"\arulings\x18\x01 \x03(\v2\x14.g2g.admin.v1.RulingR\arulings\"\xcb\x01\n" +
+	"\arulings\x18\x01 \x03(\v2\x14.g2g.admin.v1.RulingR\arulings\"\xbb\x02\n" +
 	"\x06Ruling\x12\x12\n" +
 	"\x04peer\x18\x01 \x01(\tR\x04peer\x12\x19\n" +
 	"\btoken_id\x18\x02 \x01(\tR\atokenId\x12\x12\n" +
@@ -5733,7 +6229,12 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x06reason\x18\x06 \x01(\tR\x06reason\x12\x17\n" +
 	"\atime_ms\x18\a \x01(\x03R\x06timeMs\x12\x10\n" +
 	"\x03out\x18\b \x01(\bR\x03out\x12\x12\n" +
-	"\x04kept\x18\t \x01(\rR\x04kept\"3\n" +
+	"\x04kept\x18\t \x01(\rR\x04kept\x12\x16\n" +
+	"\x06status\x18\n" +
+	" \x01(\tR\x06status\x12\x19\n" +
+	"\bwhy_void\x18\v \x01(\tR\awhyVoid\x12\x18\n" +
+	"\amembers\x18\f \x03(\tR\amembers\x12!\n" +
+	"\fmember_count\x18\r \x01(\rR\vmemberCount\"3\n" +
 	"\vJoinRequest\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\tR\x05token\x12\x0e\n" +
 	"\x02at\x18\x02 \x01(\tR\x02at\"\xd1\x01\n" +
@@ -5883,7 +6384,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\aCounter\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06method\x18\x02 \x01(\tR\x06method\x12\x14\n" +
-	"\x05value\x18\x03 \x01(\x04R\x05value\"\xfe\x01\n" +
+	"\x05value\x18\x03 \x01(\x04R\x05value\"\x96\x02\n" +
 	"\fQueryRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\bquestion\x18\x02 \x01(\fR\bquestion\x12\x16\n" +
@@ -5891,7 +6392,8 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\n" +
 	"timeout_ms\x18\x04 \x01(\x03R\ttimeoutMs\x12\x14\n" +
 	"\x05links\x18\x05 \x01(\bR\x05links\x128\n" +
-	"\x04tags\x18\x06 \x03(\v2$.g2g.admin.v1.QueryRequest.TagsEntryR\x04tags\x1a7\n" +
+	"\x04tags\x18\x06 \x03(\v2$.g2g.admin.v1.QueryRequest.TagsEntryR\x04tags\x12\x16\n" +
+	"\x06signed\x18\a \x01(\bR\x06signed\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb1\x03\n" +
@@ -5948,7 +6450,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\tQueryLink\x12\x1b\n" +
 	"\tid_begins\x18\x01 \x01(\fR\bidBegins\x12\x1d\n" +
 	"\n" +
-	"latency_ms\x18\x02 \x01(\x01R\tlatencyMs2\xb6\x11\n" +
+	"latency_ms\x18\x02 \x01(\x01R\tlatencyMs2\xcf\x12\n" +
 	"\x05Admin\x129\n" +
 	"\x04Show\x12\x19.g2g.admin.v1.ShowRequest\x1a\x16.g2g.admin.v1.Snapshot\x12=\n" +
 	"\x05Watch\x12\x1a.g2g.admin.v1.WatchRequest\x1a\x16.g2g.admin.v1.Snapshot0\x01\x12<\n" +
@@ -5957,7 +6459,10 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x06Tokens\x12\x1b.g2g.admin.v1.TokensRequest\x1a\x1c.g2g.admin.v1.TokensResponse\x12R\n" +
 	"\vRevokeToken\x12 .g2g.admin.v1.RevokeTokenRequest\x1a!.g2g.admin.v1.RevokeTokenResponse\x12@\n" +
 	"\x05Evict\x12\x1a.g2g.admin.v1.EvictRequest\x1a\x1b.g2g.admin.v1.EvictResponse\x12@\n" +
-	"\x05Vouch\x12\x1a.g2g.admin.v1.VouchRequest\x1a\x1b.g2g.admin.v1.EvictResponse\x12F\n" +
+	"\x05Vouch\x12\x1a.g2g.admin.v1.VouchRequest\x1a\x1b.g2g.admin.v1.EvictResponse\x12D\n" +
+	"\aPreview\x12\x1c.g2g.admin.v1.PreviewRequest\x1a\x1b.g2g.admin.v1.EvictResponse\x12Q\n" +
+	"\n" +
+	"Admissions\x12\x1f.g2g.admin.v1.AdmissionsRequest\x1a .g2g.admin.v1.AdmissionsResponse0\x01\x12F\n" +
 	"\aRulings\x12\x1c.g2g.admin.v1.RulingsRequest\x1a\x1d.g2g.admin.v1.RulingsResponse\x12=\n" +
 	"\x04Join\x12\x19.g2g.admin.v1.JoinRequest\x1a\x1a.g2g.admin.v1.JoinResponse\x12@\n" +
 	"\x05Found\x12\x1a.g2g.admin.v1.FoundRequest\x1a\x1b.g2g.admin.v1.FoundResponse\x12C\n" +
@@ -5995,7 +6500,7 @@ func file_adminpb_admin_proto_rawDescGZIP() []byte {
 	return file_adminpb_admin_proto_rawDescData
 }
 
-var file_adminpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 82)
+var file_adminpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 86)
 var file_adminpb_admin_proto_goTypes = []any{
 	(*ShowRequest)(nil),              // 0: g2g.admin.v1.ShowRequest
 	(*WatchRequest)(nil),             // 1: g2g.admin.v1.WatchRequest
@@ -6022,63 +6527,67 @@ var file_adminpb_admin_proto_goTypes = []any{
 	(*RevokeTokenResponse)(nil),      // 22: g2g.admin.v1.RevokeTokenResponse
 	(*EvictRequest)(nil),             // 23: g2g.admin.v1.EvictRequest
 	(*VouchRequest)(nil),             // 24: g2g.admin.v1.VouchRequest
-	(*EvictResponse)(nil),            // 25: g2g.admin.v1.EvictResponse
-	(*RulingsRequest)(nil),           // 26: g2g.admin.v1.RulingsRequest
-	(*RulingsResponse)(nil),          // 27: g2g.admin.v1.RulingsResponse
-	(*Ruling)(nil),                   // 28: g2g.admin.v1.Ruling
-	(*JoinRequest)(nil),              // 29: g2g.admin.v1.JoinRequest
-	(*JoinResponse)(nil),             // 30: g2g.admin.v1.JoinResponse
-	(*FoundRequest)(nil),             // 31: g2g.admin.v1.FoundRequest
-	(*FoundResponse)(nil),            // 32: g2g.admin.v1.FoundResponse
-	(*RotateRequest)(nil),            // 33: g2g.admin.v1.RotateRequest
-	(*RotateResponse)(nil),           // 34: g2g.admin.v1.RotateResponse
-	(*PingRequest)(nil),              // 35: g2g.admin.v1.PingRequest
-	(*PingResponse)(nil),             // 36: g2g.admin.v1.PingResponse
-	(*ServicesRequest)(nil),          // 37: g2g.admin.v1.ServicesRequest
-	(*ServicesResponse)(nil),         // 38: g2g.admin.v1.ServicesResponse
-	(*Service)(nil),                  // 39: g2g.admin.v1.Service
-	(*AddServiceRequest)(nil),        // 40: g2g.admin.v1.AddServiceRequest
-	(*RemoveServiceRequest)(nil),     // 41: g2g.admin.v1.RemoveServiceRequest
-	(*ShowSignatureRequest)(nil),     // 42: g2g.admin.v1.ShowSignatureRequest
-	(*ShowSignatureResponse)(nil),    // 43: g2g.admin.v1.ShowSignatureResponse
-	(*PublishSignatureRequest)(nil),  // 44: g2g.admin.v1.PublishSignatureRequest
-	(*PublishSignatureResponse)(nil), // 45: g2g.admin.v1.PublishSignatureResponse
-	(*Sample)(nil),                   // 46: g2g.admin.v1.Sample
-	(*LoadDataRequest)(nil),          // 47: g2g.admin.v1.LoadDataRequest
-	(*LoadDataResponse)(nil),         // 48: g2g.admin.v1.LoadDataResponse
-	(*ClearDataRequest)(nil),         // 49: g2g.admin.v1.ClearDataRequest
-	(*ClearDataResponse)(nil),        // 50: g2g.admin.v1.ClearDataResponse
-	(*DataStatRequest)(nil),          // 51: g2g.admin.v1.DataStatRequest
-	(*DataStatResponse)(nil),         // 52: g2g.admin.v1.DataStatResponse
-	(*DrawDataRequest)(nil),          // 53: g2g.admin.v1.DrawDataRequest
-	(*ItemsTask)(nil),                // 54: g2g.admin.v1.ItemsTask
-	(*ItemsAnswer)(nil),              // 55: g2g.admin.v1.ItemsAnswer
-	(*BroadcastRequest)(nil),         // 56: g2g.admin.v1.BroadcastRequest
-	(*BroadcastResponse)(nil),        // 57: g2g.admin.v1.BroadcastResponse
-	(*SetTagsRequest)(nil),           // 58: g2g.admin.v1.SetTagsRequest
-	(*SetTagsResponse)(nil),          // 59: g2g.admin.v1.SetTagsResponse
-	(*Tag)(nil),                      // 60: g2g.admin.v1.Tag
-	(*WhyRequest)(nil),               // 61: g2g.admin.v1.WhyRequest
-	(*WhyResponse)(nil),              // 62: g2g.admin.v1.WhyResponse
-	(*RoundTrip)(nil),                // 63: g2g.admin.v1.RoundTrip
-	(*LeaveRequest)(nil),             // 64: g2g.admin.v1.LeaveRequest
-	(*LeaveResponse)(nil),            // 65: g2g.admin.v1.LeaveResponse
-	(*CountersRequest)(nil),          // 66: g2g.admin.v1.CountersRequest
-	(*CountersResponse)(nil),         // 67: g2g.admin.v1.CountersResponse
-	(*Counter)(nil),                  // 68: g2g.admin.v1.Counter
-	(*QueryRequest)(nil),             // 69: g2g.admin.v1.QueryRequest
-	(*QueryResponse)(nil),            // 70: g2g.admin.v1.QueryResponse
-	(*QueryMember)(nil),              // 71: g2g.admin.v1.QueryMember
-	(*FindRequest)(nil),              // 72: g2g.admin.v1.FindRequest
-	(*FindResponse)(nil),             // 73: g2g.admin.v1.FindResponse
-	(*MembersRequest)(nil),           // 74: g2g.admin.v1.MembersRequest
-	(*MembersResponse)(nil),          // 75: g2g.admin.v1.MembersResponse
-	(*QueryAnswer)(nil),              // 76: g2g.admin.v1.QueryAnswer
-	(*QueryLink)(nil),                // 77: g2g.admin.v1.QueryLink
-	nil,                              // 78: g2g.admin.v1.Peer.TagsEntry
-	nil,                              // 79: g2g.admin.v1.SetTagsRequest.SetEntry
-	nil,                              // 80: g2g.admin.v1.QueryRequest.TagsEntry
-	nil,                              // 81: g2g.admin.v1.MembersRequest.TagsEntry
+	(*PreviewRequest)(nil),           // 25: g2g.admin.v1.PreviewRequest
+	(*AdmissionsRequest)(nil),        // 26: g2g.admin.v1.AdmissionsRequest
+	(*AdmissionsResponse)(nil),       // 27: g2g.admin.v1.AdmissionsResponse
+	(*Admission)(nil),                // 28: g2g.admin.v1.Admission
+	(*EvictResponse)(nil),            // 29: g2g.admin.v1.EvictResponse
+	(*RulingsRequest)(nil),           // 30: g2g.admin.v1.RulingsRequest
+	(*RulingsResponse)(nil),          // 31: g2g.admin.v1.RulingsResponse
+	(*Ruling)(nil),                   // 32: g2g.admin.v1.Ruling
+	(*JoinRequest)(nil),              // 33: g2g.admin.v1.JoinRequest
+	(*JoinResponse)(nil),             // 34: g2g.admin.v1.JoinResponse
+	(*FoundRequest)(nil),             // 35: g2g.admin.v1.FoundRequest
+	(*FoundResponse)(nil),            // 36: g2g.admin.v1.FoundResponse
+	(*RotateRequest)(nil),            // 37: g2g.admin.v1.RotateRequest
+	(*RotateResponse)(nil),           // 38: g2g.admin.v1.RotateResponse
+	(*PingRequest)(nil),              // 39: g2g.admin.v1.PingRequest
+	(*PingResponse)(nil),             // 40: g2g.admin.v1.PingResponse
+	(*ServicesRequest)(nil),          // 41: g2g.admin.v1.ServicesRequest
+	(*ServicesResponse)(nil),         // 42: g2g.admin.v1.ServicesResponse
+	(*Service)(nil),                  // 43: g2g.admin.v1.Service
+	(*AddServiceRequest)(nil),        // 44: g2g.admin.v1.AddServiceRequest
+	(*RemoveServiceRequest)(nil),     // 45: g2g.admin.v1.RemoveServiceRequest
+	(*ShowSignatureRequest)(nil),     // 46: g2g.admin.v1.ShowSignatureRequest
+	(*ShowSignatureResponse)(nil),    // 47: g2g.admin.v1.ShowSignatureResponse
+	(*PublishSignatureRequest)(nil),  // 48: g2g.admin.v1.PublishSignatureRequest
+	(*PublishSignatureResponse)(nil), // 49: g2g.admin.v1.PublishSignatureResponse
+	(*Sample)(nil),                   // 50: g2g.admin.v1.Sample
+	(*LoadDataRequest)(nil),          // 51: g2g.admin.v1.LoadDataRequest
+	(*LoadDataResponse)(nil),         // 52: g2g.admin.v1.LoadDataResponse
+	(*ClearDataRequest)(nil),         // 53: g2g.admin.v1.ClearDataRequest
+	(*ClearDataResponse)(nil),        // 54: g2g.admin.v1.ClearDataResponse
+	(*DataStatRequest)(nil),          // 55: g2g.admin.v1.DataStatRequest
+	(*DataStatResponse)(nil),         // 56: g2g.admin.v1.DataStatResponse
+	(*DrawDataRequest)(nil),          // 57: g2g.admin.v1.DrawDataRequest
+	(*ItemsTask)(nil),                // 58: g2g.admin.v1.ItemsTask
+	(*ItemsAnswer)(nil),              // 59: g2g.admin.v1.ItemsAnswer
+	(*BroadcastRequest)(nil),         // 60: g2g.admin.v1.BroadcastRequest
+	(*BroadcastResponse)(nil),        // 61: g2g.admin.v1.BroadcastResponse
+	(*SetTagsRequest)(nil),           // 62: g2g.admin.v1.SetTagsRequest
+	(*SetTagsResponse)(nil),          // 63: g2g.admin.v1.SetTagsResponse
+	(*Tag)(nil),                      // 64: g2g.admin.v1.Tag
+	(*WhyRequest)(nil),               // 65: g2g.admin.v1.WhyRequest
+	(*WhyResponse)(nil),              // 66: g2g.admin.v1.WhyResponse
+	(*RoundTrip)(nil),                // 67: g2g.admin.v1.RoundTrip
+	(*LeaveRequest)(nil),             // 68: g2g.admin.v1.LeaveRequest
+	(*LeaveResponse)(nil),            // 69: g2g.admin.v1.LeaveResponse
+	(*CountersRequest)(nil),          // 70: g2g.admin.v1.CountersRequest
+	(*CountersResponse)(nil),         // 71: g2g.admin.v1.CountersResponse
+	(*Counter)(nil),                  // 72: g2g.admin.v1.Counter
+	(*QueryRequest)(nil),             // 73: g2g.admin.v1.QueryRequest
+	(*QueryResponse)(nil),            // 74: g2g.admin.v1.QueryResponse
+	(*QueryMember)(nil),              // 75: g2g.admin.v1.QueryMember
+	(*FindRequest)(nil),              // 76: g2g.admin.v1.FindRequest
+	(*FindResponse)(nil),             // 77: g2g.admin.v1.FindResponse
+	(*MembersRequest)(nil),           // 78: g2g.admin.v1.MembersRequest
+	(*MembersResponse)(nil),          // 79: g2g.admin.v1.MembersResponse
+	(*QueryAnswer)(nil),              // 80: g2g.admin.v1.QueryAnswer
+	(*QueryLink)(nil),                // 81: g2g.admin.v1.QueryLink
+	nil,                              // 82: g2g.admin.v1.Peer.TagsEntry
+	nil,                              // 83: g2g.admin.v1.SetTagsRequest.SetEntry
+	nil,                              // 84: g2g.admin.v1.QueryRequest.TagsEntry
+	nil,                              // 85: g2g.admin.v1.MembersRequest.TagsEntry
 }
 var file_adminpb_admin_proto_depIdxs = []int32{
 	5,  // 0: g2g.admin.v1.Snapshot.self:type_name -> g2g.admin.v1.Self
@@ -6090,99 +6599,107 @@ var file_adminpb_admin_proto_depIdxs = []int32{
 	11, // 6: g2g.admin.v1.Self.chain:type_name -> g2g.admin.v1.ChainLink
 	6,  // 7: g2g.admin.v1.Self.groups:type_name -> g2g.admin.v1.Group
 	8,  // 8: g2g.admin.v1.Self.order:type_name -> g2g.admin.v1.Place
-	60, // 9: g2g.admin.v1.Self.tags:type_name -> g2g.admin.v1.Tag
+	64, // 9: g2g.admin.v1.Self.tags:type_name -> g2g.admin.v1.Tag
 	7,  // 10: g2g.admin.v1.Group.members:type_name -> g2g.admin.v1.Member
 	9,  // 11: g2g.admin.v1.Peer.leaf:type_name -> g2g.admin.v1.Leaf
 	11, // 12: g2g.admin.v1.Peer.chain:type_name -> g2g.admin.v1.ChainLink
-	78, // 13: g2g.admin.v1.Peer.tags:type_name -> g2g.admin.v1.Peer.TagsEntry
+	82, // 13: g2g.admin.v1.Peer.tags:type_name -> g2g.admin.v1.Peer.TagsEntry
 	19, // 14: g2g.admin.v1.NominateResponse.nomination:type_name -> g2g.admin.v1.Nomination
 	19, // 15: g2g.admin.v1.TokensResponse.nominations:type_name -> g2g.admin.v1.Nomination
 	20, // 16: g2g.admin.v1.Nomination.users:type_name -> g2g.admin.v1.TokenUse
 	19, // 17: g2g.admin.v1.RevokeTokenResponse.nomination:type_name -> g2g.admin.v1.Nomination
-	28, // 18: g2g.admin.v1.RulingsResponse.rulings:type_name -> g2g.admin.v1.Ruling
-	9,  // 19: g2g.admin.v1.RotateResponse.leaf:type_name -> g2g.admin.v1.Leaf
-	39, // 20: g2g.admin.v1.ServicesResponse.services:type_name -> g2g.admin.v1.Service
-	46, // 21: g2g.admin.v1.LoadDataRequest.samples:type_name -> g2g.admin.v1.Sample
-	52, // 22: g2g.admin.v1.LoadDataResponse.stat:type_name -> g2g.admin.v1.DataStatResponse
-	79, // 23: g2g.admin.v1.SetTagsRequest.set:type_name -> g2g.admin.v1.SetTagsRequest.SetEntry
-	60, // 24: g2g.admin.v1.SetTagsResponse.tags:type_name -> g2g.admin.v1.Tag
-	63, // 25: g2g.admin.v1.WhyResponse.round_trips:type_name -> g2g.admin.v1.RoundTrip
-	68, // 26: g2g.admin.v1.CountersResponse.counters:type_name -> g2g.admin.v1.Counter
-	80, // 27: g2g.admin.v1.QueryRequest.tags:type_name -> g2g.admin.v1.QueryRequest.TagsEntry
-	76, // 28: g2g.admin.v1.QueryResponse.answers:type_name -> g2g.admin.v1.QueryAnswer
-	71, // 29: g2g.admin.v1.QueryResponse.reached:type_name -> g2g.admin.v1.QueryMember
-	71, // 30: g2g.admin.v1.QueryResponse.missed:type_name -> g2g.admin.v1.QueryMember
-	81, // 31: g2g.admin.v1.MembersRequest.tags:type_name -> g2g.admin.v1.MembersRequest.TagsEntry
-	12, // 32: g2g.admin.v1.MembersResponse.peers:type_name -> g2g.admin.v1.Peer
-	71, // 33: g2g.admin.v1.MembersResponse.missed:type_name -> g2g.admin.v1.QueryMember
-	77, // 34: g2g.admin.v1.QueryAnswer.links:type_name -> g2g.admin.v1.QueryLink
-	0,  // 35: g2g.admin.v1.Admin.Show:input_type -> g2g.admin.v1.ShowRequest
-	1,  // 36: g2g.admin.v1.Admin.Watch:input_type -> g2g.admin.v1.WatchRequest
-	13, // 37: g2g.admin.v1.Admin.Events:input_type -> g2g.admin.v1.EventsRequest
-	15, // 38: g2g.admin.v1.Admin.Nominate:input_type -> g2g.admin.v1.NominateRequest
-	17, // 39: g2g.admin.v1.Admin.Tokens:input_type -> g2g.admin.v1.TokensRequest
-	21, // 40: g2g.admin.v1.Admin.RevokeToken:input_type -> g2g.admin.v1.RevokeTokenRequest
-	23, // 41: g2g.admin.v1.Admin.Evict:input_type -> g2g.admin.v1.EvictRequest
-	24, // 42: g2g.admin.v1.Admin.Vouch:input_type -> g2g.admin.v1.VouchRequest
-	26, // 43: g2g.admin.v1.Admin.Rulings:input_type -> g2g.admin.v1.RulingsRequest
-	29, // 44: g2g.admin.v1.Admin.Join:input_type -> g2g.admin.v1.JoinRequest
-	31, // 45: g2g.admin.v1.Admin.Found:input_type -> g2g.admin.v1.FoundRequest
-	33, // 46: g2g.admin.v1.Admin.Rotate:input_type -> g2g.admin.v1.RotateRequest
-	35, // 47: g2g.admin.v1.Admin.Ping:input_type -> g2g.admin.v1.PingRequest
-	69, // 48: g2g.admin.v1.Admin.Query:input_type -> g2g.admin.v1.QueryRequest
-	72, // 49: g2g.admin.v1.Admin.Find:input_type -> g2g.admin.v1.FindRequest
-	74, // 50: g2g.admin.v1.Admin.Members:input_type -> g2g.admin.v1.MembersRequest
-	37, // 51: g2g.admin.v1.Admin.Services:input_type -> g2g.admin.v1.ServicesRequest
-	40, // 52: g2g.admin.v1.Admin.AddService:input_type -> g2g.admin.v1.AddServiceRequest
-	41, // 53: g2g.admin.v1.Admin.RemoveService:input_type -> g2g.admin.v1.RemoveServiceRequest
-	66, // 54: g2g.admin.v1.Admin.Counters:input_type -> g2g.admin.v1.CountersRequest
-	42, // 55: g2g.admin.v1.Admin.ShowSignature:input_type -> g2g.admin.v1.ShowSignatureRequest
-	44, // 56: g2g.admin.v1.Admin.PublishSignature:input_type -> g2g.admin.v1.PublishSignatureRequest
-	47, // 57: g2g.admin.v1.Admin.LoadData:input_type -> g2g.admin.v1.LoadDataRequest
-	49, // 58: g2g.admin.v1.Admin.ClearData:input_type -> g2g.admin.v1.ClearDataRequest
-	51, // 59: g2g.admin.v1.Admin.DataStat:input_type -> g2g.admin.v1.DataStatRequest
-	53, // 60: g2g.admin.v1.Admin.DrawData:input_type -> g2g.admin.v1.DrawDataRequest
-	56, // 61: g2g.admin.v1.Admin.Broadcast:input_type -> g2g.admin.v1.BroadcastRequest
-	58, // 62: g2g.admin.v1.Admin.SetTags:input_type -> g2g.admin.v1.SetTagsRequest
-	55, // 63: g2g.admin.v1.Admin.Items:input_type -> g2g.admin.v1.ItemsAnswer
-	61, // 64: g2g.admin.v1.Admin.Why:input_type -> g2g.admin.v1.WhyRequest
-	64, // 65: g2g.admin.v1.Admin.Leave:input_type -> g2g.admin.v1.LeaveRequest
-	2,  // 66: g2g.admin.v1.Admin.Show:output_type -> g2g.admin.v1.Snapshot
-	2,  // 67: g2g.admin.v1.Admin.Watch:output_type -> g2g.admin.v1.Snapshot
-	14, // 68: g2g.admin.v1.Admin.Events:output_type -> g2g.admin.v1.Event
-	16, // 69: g2g.admin.v1.Admin.Nominate:output_type -> g2g.admin.v1.NominateResponse
-	18, // 70: g2g.admin.v1.Admin.Tokens:output_type -> g2g.admin.v1.TokensResponse
-	22, // 71: g2g.admin.v1.Admin.RevokeToken:output_type -> g2g.admin.v1.RevokeTokenResponse
-	25, // 72: g2g.admin.v1.Admin.Evict:output_type -> g2g.admin.v1.EvictResponse
-	25, // 73: g2g.admin.v1.Admin.Vouch:output_type -> g2g.admin.v1.EvictResponse
-	27, // 74: g2g.admin.v1.Admin.Rulings:output_type -> g2g.admin.v1.RulingsResponse
-	30, // 75: g2g.admin.v1.Admin.Join:output_type -> g2g.admin.v1.JoinResponse
-	32, // 76: g2g.admin.v1.Admin.Found:output_type -> g2g.admin.v1.FoundResponse
-	34, // 77: g2g.admin.v1.Admin.Rotate:output_type -> g2g.admin.v1.RotateResponse
-	36, // 78: g2g.admin.v1.Admin.Ping:output_type -> g2g.admin.v1.PingResponse
-	70, // 79: g2g.admin.v1.Admin.Query:output_type -> g2g.admin.v1.QueryResponse
-	73, // 80: g2g.admin.v1.Admin.Find:output_type -> g2g.admin.v1.FindResponse
-	75, // 81: g2g.admin.v1.Admin.Members:output_type -> g2g.admin.v1.MembersResponse
-	38, // 82: g2g.admin.v1.Admin.Services:output_type -> g2g.admin.v1.ServicesResponse
-	38, // 83: g2g.admin.v1.Admin.AddService:output_type -> g2g.admin.v1.ServicesResponse
-	38, // 84: g2g.admin.v1.Admin.RemoveService:output_type -> g2g.admin.v1.ServicesResponse
-	67, // 85: g2g.admin.v1.Admin.Counters:output_type -> g2g.admin.v1.CountersResponse
-	43, // 86: g2g.admin.v1.Admin.ShowSignature:output_type -> g2g.admin.v1.ShowSignatureResponse
-	45, // 87: g2g.admin.v1.Admin.PublishSignature:output_type -> g2g.admin.v1.PublishSignatureResponse
-	48, // 88: g2g.admin.v1.Admin.LoadData:output_type -> g2g.admin.v1.LoadDataResponse
-	50, // 89: g2g.admin.v1.Admin.ClearData:output_type -> g2g.admin.v1.ClearDataResponse
-	52, // 90: g2g.admin.v1.Admin.DataStat:output_type -> g2g.admin.v1.DataStatResponse
-	46, // 91: g2g.admin.v1.Admin.DrawData:output_type -> g2g.admin.v1.Sample
-	57, // 92: g2g.admin.v1.Admin.Broadcast:output_type -> g2g.admin.v1.BroadcastResponse
-	59, // 93: g2g.admin.v1.Admin.SetTags:output_type -> g2g.admin.v1.SetTagsResponse
-	54, // 94: g2g.admin.v1.Admin.Items:output_type -> g2g.admin.v1.ItemsTask
-	62, // 95: g2g.admin.v1.Admin.Why:output_type -> g2g.admin.v1.WhyResponse
-	65, // 96: g2g.admin.v1.Admin.Leave:output_type -> g2g.admin.v1.LeaveResponse
-	66, // [66:97] is the sub-list for method output_type
-	35, // [35:66] is the sub-list for method input_type
-	35, // [35:35] is the sub-list for extension type_name
-	35, // [35:35] is the sub-list for extension extendee
-	0,  // [0:35] is the sub-list for field type_name
+	23, // 18: g2g.admin.v1.PreviewRequest.evict:type_name -> g2g.admin.v1.EvictRequest
+	24, // 19: g2g.admin.v1.PreviewRequest.vouch:type_name -> g2g.admin.v1.VouchRequest
+	28, // 20: g2g.admin.v1.AdmissionsResponse.members:type_name -> g2g.admin.v1.Admission
+	28, // 21: g2g.admin.v1.EvictResponse.members:type_name -> g2g.admin.v1.Admission
+	32, // 22: g2g.admin.v1.RulingsResponse.rulings:type_name -> g2g.admin.v1.Ruling
+	9,  // 23: g2g.admin.v1.RotateResponse.leaf:type_name -> g2g.admin.v1.Leaf
+	43, // 24: g2g.admin.v1.ServicesResponse.services:type_name -> g2g.admin.v1.Service
+	50, // 25: g2g.admin.v1.LoadDataRequest.samples:type_name -> g2g.admin.v1.Sample
+	56, // 26: g2g.admin.v1.LoadDataResponse.stat:type_name -> g2g.admin.v1.DataStatResponse
+	83, // 27: g2g.admin.v1.SetTagsRequest.set:type_name -> g2g.admin.v1.SetTagsRequest.SetEntry
+	64, // 28: g2g.admin.v1.SetTagsResponse.tags:type_name -> g2g.admin.v1.Tag
+	67, // 29: g2g.admin.v1.WhyResponse.round_trips:type_name -> g2g.admin.v1.RoundTrip
+	72, // 30: g2g.admin.v1.CountersResponse.counters:type_name -> g2g.admin.v1.Counter
+	84, // 31: g2g.admin.v1.QueryRequest.tags:type_name -> g2g.admin.v1.QueryRequest.TagsEntry
+	80, // 32: g2g.admin.v1.QueryResponse.answers:type_name -> g2g.admin.v1.QueryAnswer
+	75, // 33: g2g.admin.v1.QueryResponse.reached:type_name -> g2g.admin.v1.QueryMember
+	75, // 34: g2g.admin.v1.QueryResponse.missed:type_name -> g2g.admin.v1.QueryMember
+	85, // 35: g2g.admin.v1.MembersRequest.tags:type_name -> g2g.admin.v1.MembersRequest.TagsEntry
+	12, // 36: g2g.admin.v1.MembersResponse.peers:type_name -> g2g.admin.v1.Peer
+	75, // 37: g2g.admin.v1.MembersResponse.missed:type_name -> g2g.admin.v1.QueryMember
+	81, // 38: g2g.admin.v1.QueryAnswer.links:type_name -> g2g.admin.v1.QueryLink
+	0,  // 39: g2g.admin.v1.Admin.Show:input_type -> g2g.admin.v1.ShowRequest
+	1,  // 40: g2g.admin.v1.Admin.Watch:input_type -> g2g.admin.v1.WatchRequest
+	13, // 41: g2g.admin.v1.Admin.Events:input_type -> g2g.admin.v1.EventsRequest
+	15, // 42: g2g.admin.v1.Admin.Nominate:input_type -> g2g.admin.v1.NominateRequest
+	17, // 43: g2g.admin.v1.Admin.Tokens:input_type -> g2g.admin.v1.TokensRequest
+	21, // 44: g2g.admin.v1.Admin.RevokeToken:input_type -> g2g.admin.v1.RevokeTokenRequest
+	23, // 45: g2g.admin.v1.Admin.Evict:input_type -> g2g.admin.v1.EvictRequest
+	24, // 46: g2g.admin.v1.Admin.Vouch:input_type -> g2g.admin.v1.VouchRequest
+	25, // 47: g2g.admin.v1.Admin.Preview:input_type -> g2g.admin.v1.PreviewRequest
+	26, // 48: g2g.admin.v1.Admin.Admissions:input_type -> g2g.admin.v1.AdmissionsRequest
+	30, // 49: g2g.admin.v1.Admin.Rulings:input_type -> g2g.admin.v1.RulingsRequest
+	33, // 50: g2g.admin.v1.Admin.Join:input_type -> g2g.admin.v1.JoinRequest
+	35, // 51: g2g.admin.v1.Admin.Found:input_type -> g2g.admin.v1.FoundRequest
+	37, // 52: g2g.admin.v1.Admin.Rotate:input_type -> g2g.admin.v1.RotateRequest
+	39, // 53: g2g.admin.v1.Admin.Ping:input_type -> g2g.admin.v1.PingRequest
+	73, // 54: g2g.admin.v1.Admin.Query:input_type -> g2g.admin.v1.QueryRequest
+	76, // 55: g2g.admin.v1.Admin.Find:input_type -> g2g.admin.v1.FindRequest
+	78, // 56: g2g.admin.v1.Admin.Members:input_type -> g2g.admin.v1.MembersRequest
+	41, // 57: g2g.admin.v1.Admin.Services:input_type -> g2g.admin.v1.ServicesRequest
+	44, // 58: g2g.admin.v1.Admin.AddService:input_type -> g2g.admin.v1.AddServiceRequest
+	45, // 59: g2g.admin.v1.Admin.RemoveService:input_type -> g2g.admin.v1.RemoveServiceRequest
+	70, // 60: g2g.admin.v1.Admin.Counters:input_type -> g2g.admin.v1.CountersRequest
+	46, // 61: g2g.admin.v1.Admin.ShowSignature:input_type -> g2g.admin.v1.ShowSignatureRequest
+	48, // 62: g2g.admin.v1.Admin.PublishSignature:input_type -> g2g.admin.v1.PublishSignatureRequest
+	51, // 63: g2g.admin.v1.Admin.LoadData:input_type -> g2g.admin.v1.LoadDataRequest
+	53, // 64: g2g.admin.v1.Admin.ClearData:input_type -> g2g.admin.v1.ClearDataRequest
+	55, // 65: g2g.admin.v1.Admin.DataStat:input_type -> g2g.admin.v1.DataStatRequest
+	57, // 66: g2g.admin.v1.Admin.DrawData:input_type -> g2g.admin.v1.DrawDataRequest
+	60, // 67: g2g.admin.v1.Admin.Broadcast:input_type -> g2g.admin.v1.BroadcastRequest
+	62, // 68: g2g.admin.v1.Admin.SetTags:input_type -> g2g.admin.v1.SetTagsRequest
+	59, // 69: g2g.admin.v1.Admin.Items:input_type -> g2g.admin.v1.ItemsAnswer
+	65, // 70: g2g.admin.v1.Admin.Why:input_type -> g2g.admin.v1.WhyRequest
+	68, // 71: g2g.admin.v1.Admin.Leave:input_type -> g2g.admin.v1.LeaveRequest
+	2,  // 72: g2g.admin.v1.Admin.Show:output_type -> g2g.admin.v1.Snapshot
+	2,  // 73: g2g.admin.v1.Admin.Watch:output_type -> g2g.admin.v1.Snapshot
+	14, // 74: g2g.admin.v1.Admin.Events:output_type -> g2g.admin.v1.Event
+	16, // 75: g2g.admin.v1.Admin.Nominate:output_type -> g2g.admin.v1.NominateResponse
+	18, // 76: g2g.admin.v1.Admin.Tokens:output_type -> g2g.admin.v1.TokensResponse
+	22, // 77: g2g.admin.v1.Admin.RevokeToken:output_type -> g2g.admin.v1.RevokeTokenResponse
+	29, // 78: g2g.admin.v1.Admin.Evict:output_type -> g2g.admin.v1.EvictResponse
+	29, // 79: g2g.admin.v1.Admin.Vouch:output_type -> g2g.admin.v1.EvictResponse
+	29, // 80: g2g.admin.v1.Admin.Preview:output_type -> g2g.admin.v1.EvictResponse
+	27, // 81: g2g.admin.v1.Admin.Admissions:output_type -> g2g.admin.v1.AdmissionsResponse
+	31, // 82: g2g.admin.v1.Admin.Rulings:output_type -> g2g.admin.v1.RulingsResponse
+	34, // 83: g2g.admin.v1.Admin.Join:output_type -> g2g.admin.v1.JoinResponse
+	36, // 84: g2g.admin.v1.Admin.Found:output_type -> g2g.admin.v1.FoundResponse
+	38, // 85: g2g.admin.v1.Admin.Rotate:output_type -> g2g.admin.v1.RotateResponse
+	40, // 86: g2g.admin.v1.Admin.Ping:output_type -> g2g.admin.v1.PingResponse
+	74, // 87: g2g.admin.v1.Admin.Query:output_type -> g2g.admin.v1.QueryResponse
+	77, // 88: g2g.admin.v1.Admin.Find:output_type -> g2g.admin.v1.FindResponse
+	79, // 89: g2g.admin.v1.Admin.Members:output_type -> g2g.admin.v1.MembersResponse
+	42, // 90: g2g.admin.v1.Admin.Services:output_type -> g2g.admin.v1.ServicesResponse
+	42, // 91: g2g.admin.v1.Admin.AddService:output_type -> g2g.admin.v1.ServicesResponse
+	42, // 92: g2g.admin.v1.Admin.RemoveService:output_type -> g2g.admin.v1.ServicesResponse
+	71, // 93: g2g.admin.v1.Admin.Counters:output_type -> g2g.admin.v1.CountersResponse
+	47, // 94: g2g.admin.v1.Admin.ShowSignature:output_type -> g2g.admin.v1.ShowSignatureResponse
+	49, // 95: g2g.admin.v1.Admin.PublishSignature:output_type -> g2g.admin.v1.PublishSignatureResponse
+	52, // 96: g2g.admin.v1.Admin.LoadData:output_type -> g2g.admin.v1.LoadDataResponse
+	54, // 97: g2g.admin.v1.Admin.ClearData:output_type -> g2g.admin.v1.ClearDataResponse
+	56, // 98: g2g.admin.v1.Admin.DataStat:output_type -> g2g.admin.v1.DataStatResponse
+	50, // 99: g2g.admin.v1.Admin.DrawData:output_type -> g2g.admin.v1.Sample
+	61, // 100: g2g.admin.v1.Admin.Broadcast:output_type -> g2g.admin.v1.BroadcastResponse
+	63, // 101: g2g.admin.v1.Admin.SetTags:output_type -> g2g.admin.v1.SetTagsResponse
+	58, // 102: g2g.admin.v1.Admin.Items:output_type -> g2g.admin.v1.ItemsTask
+	66, // 103: g2g.admin.v1.Admin.Why:output_type -> g2g.admin.v1.WhyResponse
+	69, // 104: g2g.admin.v1.Admin.Leave:output_type -> g2g.admin.v1.LeaveResponse
+	72, // [72:105] is the sub-list for method output_type
+	39, // [39:72] is the sub-list for method input_type
+	39, // [39:39] is the sub-list for extension type_name
+	39, // [39:39] is the sub-list for extension extendee
+	0,  // [0:39] is the sub-list for field type_name
 }
 
 func init() { file_adminpb_admin_proto_init() }
@@ -6192,14 +6709,19 @@ func file_adminpb_admin_proto_init() {
 	}
 	file_adminpb_admin_proto_msgTypes[10].OneofWrappers = []any{}
 	file_adminpb_admin_proto_msgTypes[12].OneofWrappers = []any{}
-	file_adminpb_admin_proto_msgTypes[43].OneofWrappers = []any{}
+	file_adminpb_admin_proto_msgTypes[23].OneofWrappers = []any{}
+	file_adminpb_admin_proto_msgTypes[25].OneofWrappers = []any{
+		(*PreviewRequest_Evict)(nil),
+		(*PreviewRequest_Vouch)(nil),
+	}
+	file_adminpb_admin_proto_msgTypes[47].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_adminpb_admin_proto_rawDesc), len(file_adminpb_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   82,
+			NumMessages:   86,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -30,6 +30,8 @@ const (
 	Admin_RevokeToken_FullMethodName      = "/g2g.admin.v1.Admin/RevokeToken"
 	Admin_Evict_FullMethodName            = "/g2g.admin.v1.Admin/Evict"
 	Admin_Vouch_FullMethodName            = "/g2g.admin.v1.Admin/Vouch"
+	Admin_Preview_FullMethodName          = "/g2g.admin.v1.Admin/Preview"
+	Admin_Admissions_FullMethodName       = "/g2g.admin.v1.Admin/Admissions"
 	Admin_Rulings_FullMethodName          = "/g2g.admin.v1.Admin/Rulings"
 	Admin_Join_FullMethodName             = "/g2g.admin.v1.Admin/Join"
 	Admin_Found_FullMethodName            = "/g2g.admin.v1.Admin/Found"
@@ -81,6 +83,10 @@ type AdminClient interface {
 	Evict(ctx context.Context, in *EvictRequest, opts ...grpc.CallOption) (*EvictResponse, error)
 	// Vouch undoes the eviction of a member.
 	Vouch(ctx context.Context, in *VouchRequest, opts ...grpc.CallOption) (*EvictResponse, error)
+	// Preview reports what an Evict or Vouch request would do, without changing anything.
+	Preview(ctx context.Context, in *PreviewRequest, opts ...grpc.CallOption) (*EvictResponse, error)
+	// Admissions lists every member that some node has a record of, including absent ones.
+	Admissions(ctx context.Context, in *AdmissionsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[AdmissionsResponse], error)
 	// Rulings lists the revocation records, which cover evictions and standing tokens.
 	Rulings(ctx context.Context, in *RulingsRequest, opts ...grpc.CallOption) (*RulingsResponse, error)
 	// Join uses a token to join a network. The node must not already belong to a network.
@@ -240,6 +246,35 @@ func (c *adminClient) Vouch(ctx context.Context, in *VouchRequest, opts ...grpc.
 	return out, nil
 }
 
+func (c *adminClient) Preview(ctx context.Context, in *PreviewRequest, opts ...grpc.CallOption) (*EvictResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(EvictResponse)
+	err := c.cc.Invoke(ctx, Admin_Preview_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) Admissions(ctx context.Context, in *AdmissionsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[AdmissionsResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[2], Admin_Admissions_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[AdmissionsRequest, AdmissionsResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Admin_AdmissionsClient = grpc.ServerStreamingClient[AdmissionsResponse]
+
 func (c *adminClient) Rulings(ctx context.Context, in *RulingsRequest, opts ...grpc.CallOption) (*RulingsResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(RulingsResponse)
@@ -282,7 +317,7 @@ func (c *adminClient) Rotate(ctx context.Context, in *RotateRequest, opts ...grp
 
 func (c *adminClient) Ping(ctx context.Context, in *PingRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[PingResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[2], Admin_Ping_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[3], Admin_Ping_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -321,7 +356,7 @@ func (c *adminClient) Find(ctx context.Context, in *FindRequest, opts ...grpc.Ca
 
 func (c *adminClient) Members(ctx context.Context, in *MembersRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[MembersResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[3], Admin_Members_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[4], Admin_Members_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -400,7 +435,7 @@ func (c *adminClient) PublishSignature(ctx context.Context, in *PublishSignature
 
 func (c *adminClient) LoadData(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[LoadDataRequest, LoadDataResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[4], Admin_LoadData_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[5], Admin_LoadData_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -433,7 +468,7 @@ func (c *adminClient) DataStat(ctx context.Context, in *DataStatRequest, opts ..
 
 func (c *adminClient) DrawData(ctx context.Context, in *DrawDataRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Sample], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[5], Admin_DrawData_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[6], Admin_DrawData_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -472,7 +507,7 @@ func (c *adminClient) SetTags(ctx context.Context, in *SetTagsRequest, opts ...g
 
 func (c *adminClient) Items(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ItemsAnswer, ItemsTask], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[6], Admin_Items_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[7], Admin_Items_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -529,6 +564,10 @@ type AdminServer interface {
 	Evict(context.Context, *EvictRequest) (*EvictResponse, error)
 	// Vouch undoes the eviction of a member.
 	Vouch(context.Context, *VouchRequest) (*EvictResponse, error)
+	// Preview reports what an Evict or Vouch request would do, without changing anything.
+	Preview(context.Context, *PreviewRequest) (*EvictResponse, error)
+	// Admissions lists every member that some node has a record of, including absent ones.
+	Admissions(*AdmissionsRequest, grpc.ServerStreamingServer[AdmissionsResponse]) error
 	// Rulings lists the revocation records, which cover evictions and standing tokens.
 	Rulings(context.Context, *RulingsRequest) (*RulingsResponse, error)
 	// Join uses a token to join a network. The node must not already belong to a network.
@@ -613,6 +652,12 @@ func (UnimplementedAdminServer) Evict(context.Context, *EvictRequest) (*EvictRes
 }
 func (UnimplementedAdminServer) Vouch(context.Context, *VouchRequest) (*EvictResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Vouch not implemented")
+}
+func (UnimplementedAdminServer) Preview(context.Context, *PreviewRequest) (*EvictResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Preview not implemented")
+}
+func (UnimplementedAdminServer) Admissions(*AdmissionsRequest, grpc.ServerStreamingServer[AdmissionsResponse]) error {
+	return status.Error(codes.Unimplemented, "method Admissions not implemented")
 }
 func (UnimplementedAdminServer) Rulings(context.Context, *RulingsRequest) (*RulingsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Rulings not implemented")
@@ -833,6 +878,35 @@ func _Admin_Vouch_Handler(srv interface{}, ctx context.Context, dec func(interfa
 	}
 	return interceptor(ctx, in, info, handler)
 }
+
+func _Admin_Preview_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PreviewRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).Preview(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_Preview_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).Preview(ctx, req.(*PreviewRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_Admissions_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(AdmissionsRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(AdminServer).Admissions(m, &grpc.GenericServerStream[AdmissionsRequest, AdmissionsResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Admin_AdmissionsServer = grpc.ServerStreamingServer[AdmissionsResponse]
 
 func _Admin_Rulings_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(RulingsRequest)
@@ -1237,6 +1311,10 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _Admin_Vouch_Handler,
 		},
 		{
+			MethodName: "Preview",
+			Handler:    _Admin_Preview_Handler,
+		},
+		{
 			MethodName: "Rulings",
 			Handler:    _Admin_Rulings_Handler,
 		},
@@ -1318,6 +1396,11 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Events",
 			Handler:       _Admin_Events_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "Admissions",
+			Handler:       _Admin_Admissions_Handler,
 			ServerStreams: true,
 		},
 		{

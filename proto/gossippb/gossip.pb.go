@@ -2921,7 +2921,10 @@ type QueryRequest struct {
 	All bool `protobuf:"varint,9,opt,name=all,proto3" json:"all,omitempty"`
 	// The first 8 bytes of the IDs of the node that started the query and of the members that it
 	// queries directly, in ascending order. The responder does not forward the query to them.
-	Direct        []uint64 `protobuf:"fixed64,10,rep,packed,name=direct,proto3" json:"direct,omitempty"`
+	Direct []uint64 `protobuf:"fixed64,10,rep,packed,name=direct,proto3" json:"direct,omitempty"`
+	// The signature and admission chain of the node that started the query. Sent only to peers that
+	// advertise support in Contact.features.
+	Proof         []byte `protobuf:"bytes,11,opt,name=proof,proto3" json:"proof,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3022,6 +3025,13 @@ func (x *QueryRequest) GetAll() bool {
 func (x *QueryRequest) GetDirect() []uint64 {
 	if x != nil {
 		return x.Direct
+	}
+	return nil
+}
+
+func (x *QueryRequest) GetProof() []byte {
+	if x != nil {
+		return x.Proof
 	}
 	return nil
 }
@@ -3302,12 +3312,17 @@ type LookupRequest struct {
 	Service string `protobuf:"bytes,2,opt,name=service,proto3" json:"service,omitempty"`
 	// Tags as key=value strings, sorted by key.
 	Tags []string `protobuf:"bytes,3,rep,name=tags,proto3" json:"tags,omitempty"`
-	// A node ID (32 bytes) or token ID (8 bytes) that must appear in the member's admission chain.
+	// A node ID (32 bytes) or token ID (8 bytes) that counts as an entry of subjects.
 	Through []byte `protobuf:"bytes,4,opt,name=through,proto3" json:"through,omitempty"`
 	// Member records that the caller already has. Only newer records of these members match.
 	Known []*RecordVersion `protobuf:"bytes,5,rep,name=known,proto3" json:"known,omitempty"`
 	// Whether each LookupRecord must carry the signed member record.
-	Signed        bool `protobuf:"varint,6,opt,name=signed,proto3" json:"signed,omitempty"`
+	Signed bool `protobuf:"varint,6,opt,name=signed,proto3" json:"signed,omitempty"`
+	// Asks g2g.list for AdmissionRecords instead of LookupRecords. Only peer and subjects apply.
+	Admissions bool `protobuf:"varint,7,opt,name=admissions,proto3" json:"admissions,omitempty"`
+	// If not empty, the admission chain must contain one of these nodes or tokens. Each entry is the
+	// first 8 bytes of an ID.
+	Subjects      []uint64 `protobuf:"fixed64,8,rep,packed,name=subjects,proto3" json:"subjects,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3384,6 +3399,113 @@ func (x *LookupRequest) GetSigned() bool {
 	return false
 }
 
+func (x *LookupRequest) GetAdmissions() bool {
+	if x != nil {
+		return x.Admissions
+	}
+	return false
+}
+
+func (x *LookupRequest) GetSubjects() []uint64 {
+	if x != nil {
+		return x.Subjects
+	}
+	return nil
+}
+
+// AdmissionRecord is the body of an answer to g2g.list, if the request asked for admissions. The
+// answer's node field holds the hash of the admission chain.
+type AdmissionRecord struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A signed member record, which may have expired. It proves the member's name.
+	Contact *Envelope `protobuf:"bytes,1,opt,name=contact,proto3" json:"contact,omitempty"`
+	// The admission chain, if no member record is known.
+	Chain []byte `protobuf:"bytes,2,opt,name=chain,proto3" json:"chain,omitempty"`
+	// When the member was last seen with this chain, in Unix milliseconds; 0 if unknown.
+	SeenMs int64 `protobuf:"varint,3,opt,name=seen_ms,json=seenMs,proto3" json:"seen_ms,omitempty"`
+	// Whether the member is alive now.
+	Running bool `protobuf:"varint,4,opt,name=running,proto3" json:"running,omitempty"`
+	// Whether the answering node admitted the member or was one of its first peers.
+	Witnessed bool `protobuf:"varint,5,opt,name=witnessed,proto3" json:"witnessed,omitempty"`
+	// In a node's record of itself: the node may have no record of the members that were last seen
+	// before this time, in Unix milliseconds.
+	CompleteSinceMs int64 `protobuf:"varint,6,opt,name=complete_since_ms,json=completeSinceMs,proto3" json:"complete_since_ms,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *AdmissionRecord) Reset() {
+	*x = AdmissionRecord{}
+	mi := &file_gossippb_gossip_proto_msgTypes[47]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AdmissionRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AdmissionRecord) ProtoMessage() {}
+
+func (x *AdmissionRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_gossippb_gossip_proto_msgTypes[47]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AdmissionRecord.ProtoReflect.Descriptor instead.
+func (*AdmissionRecord) Descriptor() ([]byte, []int) {
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{47}
+}
+
+func (x *AdmissionRecord) GetContact() *Envelope {
+	if x != nil {
+		return x.Contact
+	}
+	return nil
+}
+
+func (x *AdmissionRecord) GetChain() []byte {
+	if x != nil {
+		return x.Chain
+	}
+	return nil
+}
+
+func (x *AdmissionRecord) GetSeenMs() int64 {
+	if x != nil {
+		return x.SeenMs
+	}
+	return 0
+}
+
+func (x *AdmissionRecord) GetRunning() bool {
+	if x != nil {
+		return x.Running
+	}
+	return false
+}
+
+func (x *AdmissionRecord) GetWitnessed() bool {
+	if x != nil {
+		return x.Witnessed
+	}
+	return false
+}
+
+func (x *AdmissionRecord) GetCompleteSinceMs() int64 {
+	if x != nil {
+		return x.CompleteSinceMs
+	}
+	return 0
+}
+
 // RecordVersion identifies a member record.
 type RecordVersion struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3396,7 +3518,7 @@ type RecordVersion struct {
 
 func (x *RecordVersion) Reset() {
 	*x = RecordVersion{}
-	mi := &file_gossippb_gossip_proto_msgTypes[47]
+	mi := &file_gossippb_gossip_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3408,7 +3530,7 @@ func (x *RecordVersion) String() string {
 func (*RecordVersion) ProtoMessage() {}
 
 func (x *RecordVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[47]
+	mi := &file_gossippb_gossip_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3421,7 +3543,7 @@ func (x *RecordVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordVersion.ProtoReflect.Descriptor instead.
 func (*RecordVersion) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{47}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *RecordVersion) GetNode() uint64 {
@@ -3462,7 +3584,7 @@ type LookupRecord struct {
 
 func (x *LookupRecord) Reset() {
 	*x = LookupRecord{}
-	mi := &file_gossippb_gossip_proto_msgTypes[48]
+	mi := &file_gossippb_gossip_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3474,7 +3596,7 @@ func (x *LookupRecord) String() string {
 func (*LookupRecord) ProtoMessage() {}
 
 func (x *LookupRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[48]
+	mi := &file_gossippb_gossip_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3487,7 +3609,7 @@ func (x *LookupRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupRecord.ProtoReflect.Descriptor instead.
 func (*LookupRecord) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{48}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *LookupRecord) GetContact() *Envelope {
@@ -3563,7 +3685,7 @@ type QueryAnswer struct {
 
 func (x *QueryAnswer) Reset() {
 	*x = QueryAnswer{}
-	mi := &file_gossippb_gossip_proto_msgTypes[49]
+	mi := &file_gossippb_gossip_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3575,7 +3697,7 @@ func (x *QueryAnswer) String() string {
 func (*QueryAnswer) ProtoMessage() {}
 
 func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[49]
+	mi := &file_gossippb_gossip_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3588,7 +3710,7 @@ func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryAnswer.ProtoReflect.Descriptor instead.
 func (*QueryAnswer) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{49}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *QueryAnswer) GetNode() []byte {
@@ -3840,7 +3962,7 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\rClaimResponse\x12\x14\n" +
 	"\x05chain\x18\x01 \x01(\fR\x05chain\x12\x18\n" +
 	"\arefusal\x18\x02 \x01(\tR\arefusal\x12\x16\n" +
-	"\x06proven\x18\x03 \x01(\bR\x06proven\"\xeb\x01\n" +
+	"\x06proven\x18\x03 \x01(\bR\x06proven\"\x81\x02\n" +
 	"\fQueryRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1a\n" +
@@ -3852,7 +3974,8 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\x04room\x18\b \x01(\rR\x04room\x12\x10\n" +
 	"\x03all\x18\t \x01(\bR\x03all\x12\x16\n" +
 	"\x06direct\x18\n" +
-	" \x03(\x06R\x06direct\"\x8c\x01\n" +
+	" \x03(\x06R\x06direct\x12\x14\n" +
+	"\x05proof\x18\v \x01(\fR\x05proof\"\x8c\x01\n" +
 	"\rQueryResponse\x12:\n" +
 	"\baccepted\x18\x01 \x01(\v2\x1c.g2g.gossip.v1.QueryAcceptedH\x00R\baccepted\x127\n" +
 	"\aanswers\x18\x02 \x01(\v2\x1b.g2g.gossip.v1.QueryAnswersH\x00R\aanswersB\x06\n" +
@@ -3867,14 +3990,25 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\vQueryMember\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\fR\x04node\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
-	"\x06missed\x18\x03 \x01(\rR\x06missed\"\xb7\x01\n" +
+	"\x06missed\x18\x03 \x01(\rR\x06missed\"\xf3\x01\n" +
 	"\rLookupRequest\x12\x12\n" +
 	"\x04peer\x18\x01 \x01(\tR\x04peer\x12\x18\n" +
 	"\aservice\x18\x02 \x01(\tR\aservice\x12\x12\n" +
 	"\x04tags\x18\x03 \x03(\tR\x04tags\x12\x18\n" +
 	"\athrough\x18\x04 \x01(\fR\athrough\x122\n" +
 	"\x05known\x18\x05 \x03(\v2\x1c.g2g.gossip.v1.RecordVersionR\x05known\x12\x16\n" +
-	"\x06signed\x18\x06 \x01(\bR\x06signed\"?\n" +
+	"\x06signed\x18\x06 \x01(\bR\x06signed\x12\x1e\n" +
+	"\n" +
+	"admissions\x18\a \x01(\bR\n" +
+	"admissions\x12\x1a\n" +
+	"\bsubjects\x18\b \x03(\x06R\bsubjects\"\xd7\x01\n" +
+	"\x0fAdmissionRecord\x121\n" +
+	"\acontact\x18\x01 \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\acontact\x12\x14\n" +
+	"\x05chain\x18\x02 \x01(\fR\x05chain\x12\x17\n" +
+	"\aseen_ms\x18\x03 \x01(\x03R\x06seenMs\x12\x18\n" +
+	"\arunning\x18\x04 \x01(\bR\arunning\x12\x1c\n" +
+	"\twitnessed\x18\x05 \x01(\bR\twitnessed\x12*\n" +
+	"\x11complete_since_ms\x18\x06 \x01(\x03R\x0fcompleteSinceMs\"?\n" +
 	"\rRecordVersion\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\x06R\x04node\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x04R\bsequence\"\xe2\x01\n" +
@@ -3937,7 +4071,7 @@ func file_gossippb_gossip_proto_rawDescGZIP() []byte {
 }
 
 var file_gossippb_gossip_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_gossippb_gossip_proto_msgTypes = make([]protoimpl.MessageInfo, 50)
+var file_gossippb_gossip_proto_msgTypes = make([]protoimpl.MessageInfo, 51)
 var file_gossippb_gossip_proto_goTypes = []any{
 	(Mode)(0),                   // 0: g2g.gossip.v1.Mode
 	(Coverage)(0),               // 1: g2g.gossip.v1.Coverage
@@ -3988,9 +4122,10 @@ var file_gossippb_gossip_proto_goTypes = []any{
 	(*QueryAnswers)(nil),        // 46: g2g.gossip.v1.QueryAnswers
 	(*QueryMember)(nil),         // 47: g2g.gossip.v1.QueryMember
 	(*LookupRequest)(nil),       // 48: g2g.gossip.v1.LookupRequest
-	(*RecordVersion)(nil),       // 49: g2g.gossip.v1.RecordVersion
-	(*LookupRecord)(nil),        // 50: g2g.gossip.v1.LookupRecord
-	(*QueryAnswer)(nil),         // 51: g2g.gossip.v1.QueryAnswer
+	(*AdmissionRecord)(nil),     // 49: g2g.gossip.v1.AdmissionRecord
+	(*RecordVersion)(nil),       // 50: g2g.gossip.v1.RecordVersion
+	(*LookupRecord)(nil),        // 51: g2g.gossip.v1.LookupRecord
+	(*QueryAnswer)(nil),         // 52: g2g.gossip.v1.QueryAnswer
 }
 var file_gossippb_gossip_proto_depIdxs = []int32{
 	0,  // 0: g2g.gossip.v1.Contact.mode:type_name -> g2g.gossip.v1.Mode
@@ -4030,49 +4165,50 @@ var file_gossippb_gossip_proto_depIdxs = []int32{
 	2,  // 34: g2g.gossip.v1.ClaimRequest.contact:type_name -> g2g.gossip.v1.Envelope
 	45, // 35: g2g.gossip.v1.QueryResponse.accepted:type_name -> g2g.gossip.v1.QueryAccepted
 	46, // 36: g2g.gossip.v1.QueryResponse.answers:type_name -> g2g.gossip.v1.QueryAnswers
-	51, // 37: g2g.gossip.v1.QueryAnswers.answers:type_name -> g2g.gossip.v1.QueryAnswer
+	52, // 37: g2g.gossip.v1.QueryAnswers.answers:type_name -> g2g.gossip.v1.QueryAnswer
 	47, // 38: g2g.gossip.v1.QueryAnswers.members:type_name -> g2g.gossip.v1.QueryMember
 	1,  // 39: g2g.gossip.v1.QueryAnswers.coverage:type_name -> g2g.gossip.v1.Coverage
-	49, // 40: g2g.gossip.v1.LookupRequest.known:type_name -> g2g.gossip.v1.RecordVersion
-	2,  // 41: g2g.gossip.v1.LookupRecord.contact:type_name -> g2g.gossip.v1.Envelope
-	3,  // 42: g2g.gossip.v1.LookupRecord.summary:type_name -> g2g.gossip.v1.Contact
-	4,  // 43: g2g.gossip.v1.Registration.Register:input_type -> g2g.gossip.v1.RegisterRequest
-	12, // 44: g2g.gossip.v1.Gossip.Join:input_type -> g2g.gossip.v1.JoinRequest
-	14, // 45: g2g.gossip.v1.Gossip.Exchange:input_type -> g2g.gossip.v1.ExchangeRequest
-	18, // 46: g2g.gossip.v1.Gossip.Push:input_type -> g2g.gossip.v1.PushRequest
-	28, // 47: g2g.gossip.v1.Gossip.Nominations:input_type -> g2g.gossip.v1.NominationsRequest
-	24, // 48: g2g.gossip.v1.Gossip.Ping:input_type -> g2g.gossip.v1.PingRequest
-	20, // 49: g2g.gossip.v1.Gossip.Probe:input_type -> g2g.gossip.v1.ProbeRequest
-	22, // 50: g2g.gossip.v1.Gossip.Hint:input_type -> g2g.gossip.v1.HintRequest
-	26, // 51: g2g.gossip.v1.Gossip.Reach:input_type -> g2g.gossip.v1.ReachRequest
-	16, // 52: g2g.gossip.v1.Gossip.Signature:input_type -> g2g.gossip.v1.SignatureRequest
-	43, // 53: g2g.gossip.v1.Gossip.Query:input_type -> g2g.gossip.v1.QueryRequest
-	32, // 54: g2g.gossip.v1.Gossip.Rulings:input_type -> g2g.gossip.v1.RulingsRequest
-	37, // 55: g2g.gossip.v1.Gossip.Broadcasts:input_type -> g2g.gossip.v1.BroadcastsRequest
-	34, // 56: g2g.gossip.v1.Gossip.Revocations:input_type -> g2g.gossip.v1.RevocationsRequest
-	39, // 57: g2g.gossip.v1.Gossip.Transfer:input_type -> g2g.gossip.v1.TransferRequest
-	41, // 58: g2g.gossip.v1.Gossip.Claim:input_type -> g2g.gossip.v1.ClaimRequest
-	5,  // 59: g2g.gossip.v1.Registration.Register:output_type -> g2g.gossip.v1.RegisterResponse
-	13, // 60: g2g.gossip.v1.Gossip.Join:output_type -> g2g.gossip.v1.JoinResponse
-	15, // 61: g2g.gossip.v1.Gossip.Exchange:output_type -> g2g.gossip.v1.ExchangeResponse
-	19, // 62: g2g.gossip.v1.Gossip.Push:output_type -> g2g.gossip.v1.PushResponse
-	30, // 63: g2g.gossip.v1.Gossip.Nominations:output_type -> g2g.gossip.v1.NominationsResponse
-	25, // 64: g2g.gossip.v1.Gossip.Ping:output_type -> g2g.gossip.v1.PingResponse
-	21, // 65: g2g.gossip.v1.Gossip.Probe:output_type -> g2g.gossip.v1.ProbeResponse
-	23, // 66: g2g.gossip.v1.Gossip.Hint:output_type -> g2g.gossip.v1.HintResponse
-	27, // 67: g2g.gossip.v1.Gossip.Reach:output_type -> g2g.gossip.v1.ReachResponse
-	17, // 68: g2g.gossip.v1.Gossip.Signature:output_type -> g2g.gossip.v1.SignatureResponse
-	44, // 69: g2g.gossip.v1.Gossip.Query:output_type -> g2g.gossip.v1.QueryResponse
-	33, // 70: g2g.gossip.v1.Gossip.Rulings:output_type -> g2g.gossip.v1.RulingsResponse
-	38, // 71: g2g.gossip.v1.Gossip.Broadcasts:output_type -> g2g.gossip.v1.BroadcastsResponse
-	35, // 72: g2g.gossip.v1.Gossip.Revocations:output_type -> g2g.gossip.v1.RevocationsResponse
-	40, // 73: g2g.gossip.v1.Gossip.Transfer:output_type -> g2g.gossip.v1.TransferResponse
-	42, // 74: g2g.gossip.v1.Gossip.Claim:output_type -> g2g.gossip.v1.ClaimResponse
-	59, // [59:75] is the sub-list for method output_type
-	43, // [43:59] is the sub-list for method input_type
-	43, // [43:43] is the sub-list for extension type_name
-	43, // [43:43] is the sub-list for extension extendee
-	0,  // [0:43] is the sub-list for field type_name
+	50, // 40: g2g.gossip.v1.LookupRequest.known:type_name -> g2g.gossip.v1.RecordVersion
+	2,  // 41: g2g.gossip.v1.AdmissionRecord.contact:type_name -> g2g.gossip.v1.Envelope
+	2,  // 42: g2g.gossip.v1.LookupRecord.contact:type_name -> g2g.gossip.v1.Envelope
+	3,  // 43: g2g.gossip.v1.LookupRecord.summary:type_name -> g2g.gossip.v1.Contact
+	4,  // 44: g2g.gossip.v1.Registration.Register:input_type -> g2g.gossip.v1.RegisterRequest
+	12, // 45: g2g.gossip.v1.Gossip.Join:input_type -> g2g.gossip.v1.JoinRequest
+	14, // 46: g2g.gossip.v1.Gossip.Exchange:input_type -> g2g.gossip.v1.ExchangeRequest
+	18, // 47: g2g.gossip.v1.Gossip.Push:input_type -> g2g.gossip.v1.PushRequest
+	28, // 48: g2g.gossip.v1.Gossip.Nominations:input_type -> g2g.gossip.v1.NominationsRequest
+	24, // 49: g2g.gossip.v1.Gossip.Ping:input_type -> g2g.gossip.v1.PingRequest
+	20, // 50: g2g.gossip.v1.Gossip.Probe:input_type -> g2g.gossip.v1.ProbeRequest
+	22, // 51: g2g.gossip.v1.Gossip.Hint:input_type -> g2g.gossip.v1.HintRequest
+	26, // 52: g2g.gossip.v1.Gossip.Reach:input_type -> g2g.gossip.v1.ReachRequest
+	16, // 53: g2g.gossip.v1.Gossip.Signature:input_type -> g2g.gossip.v1.SignatureRequest
+	43, // 54: g2g.gossip.v1.Gossip.Query:input_type -> g2g.gossip.v1.QueryRequest
+	32, // 55: g2g.gossip.v1.Gossip.Rulings:input_type -> g2g.gossip.v1.RulingsRequest
+	37, // 56: g2g.gossip.v1.Gossip.Broadcasts:input_type -> g2g.gossip.v1.BroadcastsRequest
+	34, // 57: g2g.gossip.v1.Gossip.Revocations:input_type -> g2g.gossip.v1.RevocationsRequest
+	39, // 58: g2g.gossip.v1.Gossip.Transfer:input_type -> g2g.gossip.v1.TransferRequest
+	41, // 59: g2g.gossip.v1.Gossip.Claim:input_type -> g2g.gossip.v1.ClaimRequest
+	5,  // 60: g2g.gossip.v1.Registration.Register:output_type -> g2g.gossip.v1.RegisterResponse
+	13, // 61: g2g.gossip.v1.Gossip.Join:output_type -> g2g.gossip.v1.JoinResponse
+	15, // 62: g2g.gossip.v1.Gossip.Exchange:output_type -> g2g.gossip.v1.ExchangeResponse
+	19, // 63: g2g.gossip.v1.Gossip.Push:output_type -> g2g.gossip.v1.PushResponse
+	30, // 64: g2g.gossip.v1.Gossip.Nominations:output_type -> g2g.gossip.v1.NominationsResponse
+	25, // 65: g2g.gossip.v1.Gossip.Ping:output_type -> g2g.gossip.v1.PingResponse
+	21, // 66: g2g.gossip.v1.Gossip.Probe:output_type -> g2g.gossip.v1.ProbeResponse
+	23, // 67: g2g.gossip.v1.Gossip.Hint:output_type -> g2g.gossip.v1.HintResponse
+	27, // 68: g2g.gossip.v1.Gossip.Reach:output_type -> g2g.gossip.v1.ReachResponse
+	17, // 69: g2g.gossip.v1.Gossip.Signature:output_type -> g2g.gossip.v1.SignatureResponse
+	44, // 70: g2g.gossip.v1.Gossip.Query:output_type -> g2g.gossip.v1.QueryResponse
+	33, // 71: g2g.gossip.v1.Gossip.Rulings:output_type -> g2g.gossip.v1.RulingsResponse
+	38, // 72: g2g.gossip.v1.Gossip.Broadcasts:output_type -> g2g.gossip.v1.BroadcastsResponse
+	35, // 73: g2g.gossip.v1.Gossip.Revocations:output_type -> g2g.gossip.v1.RevocationsResponse
+	40, // 74: g2g.gossip.v1.Gossip.Transfer:output_type -> g2g.gossip.v1.TransferResponse
+	42, // 75: g2g.gossip.v1.Gossip.Claim:output_type -> g2g.gossip.v1.ClaimResponse
+	60, // [60:76] is the sub-list for method output_type
+	44, // [44:60] is the sub-list for method input_type
+	44, // [44:44] is the sub-list for extension type_name
+	44, // [44:44] is the sub-list for extension extendee
+	0,  // [0:44] is the sub-list for field type_name
 }
 
 func init() { file_gossippb_gossip_proto_init() }
@@ -4100,7 +4236,7 @@ func file_gossippb_gossip_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_gossippb_gossip_proto_rawDesc), len(file_gossippb_gossip_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   50,
+			NumMessages:   51,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -128,22 +128,16 @@ func (c *Client) Nominations(ctx context.Context) ([]NominationView, error) {
 	return views, nil
 }
 
-// Revoke voids a token, by its ID or a prefix of it. The founder key does so by an eviction that keeps the members by the token.
-func (c *Client) Revoke(ctx context.Context, text string, founder *pki.Identity) (NominationView, error) {
-	id, err := c.TokenID(ctx, text)
-	if err != nil {
-		return NominationView{}, err
-	}
+// Revoke revokes a token that this node issued and that is not a standing one.
+func (c *Client) Revoke(ctx context.Context, id string) error {
 	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
 	defer cancel()
-	if founder != nil {
-		_, err = c.Evict(ctx, &adminpb.EvictRequest{Token: id, KeepOthers: true}, founder)
-	} else {
-		_, err = c.RPC.RevokeToken(ctx, &adminpb.RevokeTokenRequest{TokenId: id})
-	}
-	if err != nil {
-		return NominationView{}, err
-	}
+	_, err := c.RPC.RevokeToken(ctx, &adminpb.RevokeTokenRequest{TokenId: id})
+	return err
+}
+
+// Nomination returns what the node knows about the token with the given ID, which may be nothing.
+func (c *Client) Nomination(ctx context.Context, id string) (NominationView, error) {
 	all, err := c.Nominations(ctx)
 	for _, n := range all {
 		if n.TokenID == id {

@@ -3,7 +3,6 @@ package api
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
@@ -12,197 +11,172 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// RuledView is what a ruling came to.
+// RuledView is the effect of an eviction, a token revocation or a reinstatement.
 type RuledView struct {
 	ID      string   `json:"id"`   // of the peer; empty for a token
 	Name    string   `json:"name"` // empty for a token
 	TokenID string   `json:"token_id"`
-	Below   []string `json:"below"`     // the members that the peer or the token let in
-	Old     []string `json:"old_peers"` // do not know rulings
+	Below   []string `json:"below"`     // the members that joined through the peer or with the token
+	Old     []string `json:"old_peers"` // the peers that ignore evictions
+	EffectView
 }
 
-// RulingView says that a peer or a token is out, or is so no longer.
+// EffectView lists the members that a change affects.
+type EffectView struct {
+	Members     []AdmissionView `json:"members"` // cut short if the list exceeds the size limit
+	MemberCount int             `json:"member_count"`
+	Warnings    []string        `json:"warnings"`
+	Unchanged   bool            `json:"unchanged"` // there was nothing to do
+	DryRun      bool            `json:"dry_run"`
+}
+
+// Values of RulingView.Status.
+const (
+	Void       = "void"
+	superseded = "superseded"
+)
+
+// RulingView is a revocation record.
 type RulingView struct {
-	ID      string     `json:"id"` // of the peer; empty for a token
-	TokenID string     `json:"token_id"`
-	Name    string     `json:"name"`
-	By      string     `json:"by"` // empty for the founder key
-	ByName  string     `json:"by_name"`
-	Reason  string     `json:"reason"`
-	Time    *time.Time `json:"time"`
-	Kept    uint32     `json:"kept"` // members below it that stay
+	ID          string     `json:"id"` // of the peer; empty for a token
+	TokenID     string     `json:"token_id"`
+	Name        string     `json:"name"`
+	By          string     `json:"by"` // empty for the founder key
+	ByName      string     `json:"by_name"`
+	Reason      string     `json:"reason"`
+	Time        *time.Time `json:"time"`
+	Kept        uint32     `json:"kept"`    // number of exempted admission chains
+	Status      string     `json:"status"`  // enforced or unverified; empty on an older node
+	Members     []string   `json:"members"` // the first names of those evicted with the target
+	MemberCount int        `json:"member_count"`
 
-	Out bool `json:"-"`
+	Out     bool   `json:"-"`
+	WhyVoid string `json:"-"`
 }
 
-// Evict shuts a peer or a token out.
-func (c *Client) Evict(ctx context.Context, req *adminpb.EvictRequest, founder *pki.Identity) (RuledView, error) {
-	wanted := func(r pki.Ruling) bool {
-		if len(r.Kept) > 0 && !req.GetKeepOthers() {
-			return false
-		}
-		return r.Out && (req.GetToken() == "" && r.Node.String() == req.GetPeer() || r.Token.String() == req.GetToken())
+// Evicts reports whether the record is an eviction that is not known to have no effect.
+func (r RulingView) Evicts() bool { return r.Out && r.Status != Void && r.Status != superseded }
+
+func ruledOf(reply *adminpb.EvictResponse) RuledView {
+	return RuledView{
+		Name: reply.GetName(), TokenID: reply.GetTokenId(), Below: cli.NonNil(reply.GetBelow()), Old: cli.NonNil(reply.GetOld()),
+		EffectView: EffectView{
+			Members: admissionsOf(reply.GetMembers()), MemberCount: int(reply.GetMemberCount()),
+			Warnings: cli.NonNil(reply.GetWarnings()), Unchanged: reply.GetUnchanged(),
+		},
 	}
-	ruled, _, err := rule(ctx, founder, wanted, func(ctx context.Context, founder bool, sealed []byte) (*adminpb.EvictResponse, error) {
-		req.Founder, req.Sealed = founder, sealed
-		return c.RPC.Evict(ctx, req)
-	})
+}
+
+// Preview returns what a request would do.
+func (c *Client) Preview(ctx context.Context, req *adminpb.PreviewRequest) (RuledView, error) {
+	ctx, cancel := context.WithTimeout(ctx, findTime)
+	defer cancel()
+	reply, err := c.RPC.Preview(ctx, req)
+	ruled := ruledOf(reply)
+	ruled.DryRun = true
 	return ruled, err
 }
 
-// Vouch puts a wrong eviction right. Some rulings are about another peer, which let this one in: these name this one as kept. The founder key overrules
-// one ruling at a time, until the peer is back.
-func (c *Client) Vouch(ctx context.Context, peer string, founder *pki.Identity) (ruled RuledView, err error) {
-	wanted := func(r pki.Ruling) bool { return !r.Out && r.Node.String() == peer || r.Out && len(r.Kept) > 0 }
-	for range pki.MaxDepth {
-		var sealed bool
-		ruled, sealed, err = rule(ctx, founder, wanted, func(ctx context.Context, founder bool, sealed []byte) (*adminpb.EvictResponse, error) {
-			return c.RPC.Vouch(ctx, &adminpb.VouchRequest{Peer: peer, Founder: founder, Sealed: sealed})
-		})
-		if err != nil || !sealed {
-			return ruled, err
-		}
-		p, err := c.Picture(ctx)
-		if err != nil || !slices.ContainsFunc(p.Peers, func(p PeerView) bool { return p.ID == peer && p.State == StateEvicted }) {
-			return ruled, err
-		}
-	}
-	return ruled, errors.New("the peer is still evicted by other revocation records; run the command again")
-}
-
-// rule asks a node for a ruling. One of the founder key takes two calls, with its seal between them; none where all is so already.
-func rule(
-	ctx context.Context, founder *pki.Identity, wanted func(pki.Ruling) bool,
-	call func(ctx context.Context, founder bool, sealed []byte) (*adminpb.EvictResponse, error),
-) (ruled RuledView, sealed bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
+// Evict revokes a peer or a token. If founder is not nil, that key signs the records.
+func (c *Client) Evict(ctx context.Context, req *adminpb.EvictRequest, founder *pki.Identity) (RuledView, error) {
+	ctx, cancel := context.WithTimeout(ctx, findTime)
 	defer cancel()
-	reply, err := call(ctx, founder != nil, nil)
-	if err != nil {
-		return RuledView{}, false, err
+	req.Founder = founder != nil
+	reply, err := c.RPC.Evict(ctx, req)
+	if err != nil || founder == nil {
+		return ruledOf(reply), err
 	}
-	if len(reply.GetPayload()) > 0 && founder != nil {
-		seal, err := sealRuling(founder, reply, wanted)
-		if err == nil {
-			_, err = call(ctx, false, seal)
-		}
-		if err != nil {
-			return RuledView{}, false, err
-		}
-		sealed = true
+	wanted := func(r pki.Ruling) bool {
+		target := req.GetToken() == "" && r.Node.String() == req.GetPeer() || r.Token.String() == req.GetToken()
+		return target && r.Out && (len(r.Kept) == 0 || req.GetKeepOthers())
 	}
-	return RuledView{Name: reply.GetName(), TokenID: reply.GetTokenId(), Below: cli.NonNil(reply.GetBelow()), Old: cli.NonNil(reply.GetOld())}, sealed, nil
+	carried := func(r pki.Ruling, earlier RulingView) bool {
+		return r.Out && req.GetKeepOthers() && earlier.By == req.GetPeer()
+	}
+	signed := &adminpb.EvictRequest{Reinstate: req.GetReinstate()}
+	if signed.Sealed, signed.MoreSealed, err = c.sign(ctx, founder, reply, wanted, carried); err == nil {
+		_, err = c.RPC.Evict(ctx, signed)
+	}
+	return ruledOf(reply), err
 }
 
-// sealRuling seals what a node asks to have sealed, if it is what was wanted.
-func sealRuling(founder *pki.Identity, asked *adminpb.EvictResponse, wanted func(pki.Ruling) bool) ([]byte, error) {
-	r, err := pki.ParseRuling(asked.GetPayload())
+// Vouch reinstates a peer. If founder is not nil, that key signs the records.
+func (c *Client) Vouch(ctx context.Context, peer string, founder *pki.Identity) (RuledView, error) {
+	ctx, cancel := context.WithTimeout(ctx, findTime)
+	defer cancel()
+	wanted := func(r pki.Ruling) bool { return !r.Out && r.Node.String() == peer || r.Out && len(r.Kept) > 0 }
+	carried := func(r pki.Ruling, _ RulingView) bool { return r.Out || r.Node.String() == peer }
+	reply, err := c.RPC.Vouch(ctx, &adminpb.VouchRequest{Peer: peer, Founder: founder != nil})
+	if err != nil || founder == nil || len(reply.GetPayload()) == 0 {
+		return ruledOf(reply), err
+	}
+	signed := &adminpb.VouchRequest{}
+	if signed.Sealed, signed.MoreSealed, err = c.sign(ctx, founder, reply, wanted, carried); err == nil {
+		_, err = c.RPC.Vouch(ctx, signed)
+	}
 	if err != nil {
-		return nil, err
+		return RuledView{}, err
 	}
-	if !wanted(r) {
-		return nil, errors.New("refusing to sign: the node's revocation record does not match the request")
+	p, err := c.Picture(ctx) // an older node overrides only one record at a time
+	if slices.ContainsFunc(p.Peers, func(p PeerView) bool { return p.ID == peer && p.State == StateEvicted }) {
+		err = errors.New("the peer is still evicted by other revocation records; run the command again")
 	}
+	return ruledOf(reply), err
+}
+
+// sign signs the payloads in a response with the founder key, after checking that the node asks for
+// no more than the operator did. Each additional payload must replace an eviction that is listed.
+func (c *Client) sign(
+	ctx context.Context, founder *pki.Identity, asked *adminpb.EvictResponse,
+	wanted func(pki.Ruling) bool, carried func(r pki.Ruling, earlier RulingView) bool,
+) (target []byte, more [][]byte, err error) {
 	network, err := pki.ParseNetworkID(asked.GetNetwork())
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	e, err := founder.Seal(pki.DomainRuling, network, asked.GetPayload())
-	return e.AppendBinary(nil), err
+	signIf := func(payload []byte, ok func(pki.Ruling) bool) ([]byte, error) {
+		r, err := pki.ParseRuling(payload)
+		if err != nil {
+			return nil, err
+		}
+		if !ok(r) {
+			return nil, errors.New("refusing to sign: the node's revocation record does not match the request")
+		}
+		e, err := founder.Seal(pki.DomainRuling, network, payload)
+		return e.AppendBinary(nil), err
+	}
+	listed, err := c.Rulings(ctx, false)
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, payload := range asked.GetMorePayloads() {
+		signed, err := signIf(payload, func(r pki.Ruling) bool {
+			return slices.ContainsFunc(listed, func(v RulingView) bool {
+				return v.Out && (v.ID == r.Node.String() || v.TokenID == r.Token.String()) && carried(r, v)
+			})
+		})
+		if err != nil {
+			return nil, nil, err
+		}
+		more = append(more, signed)
+	}
+	target, err = signIf(asked.GetPayload(), wanted)
+	return target, more, err
 }
 
-// Rulings lists those that the node knows, newest first.
-func (c *Client) Rulings(ctx context.Context) ([]RulingView, error) {
+// Rulings lists the revocation records, newest first. With verify, the node asks the other members
+// for the admission chains that determine their status.
+func (c *Client) Rulings(ctx context.Context, verify bool) ([]RulingView, error) {
 	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
 	defer cancel()
-	reply, err := c.RPC.Rulings(ctx, &adminpb.RulingsRequest{})
+	reply, err := c.RPC.Rulings(ctx, &adminpb.RulingsRequest{Verify: verify})
 	views := make([]RulingView, 0, len(reply.GetRulings()))
 	for _, r := range reply.GetRulings() {
 		views = append(views, RulingView{
 			ID: r.GetPeer(), TokenID: r.GetTokenId(), Name: r.GetName(), By: r.GetBy(), ByName: r.GetByName(), Reason: r.GetReason(),
-			Time: atMilli(r.GetTimeMs()), Kept: r.GetKept(), Out: r.GetOut(),
+			Time: atMilli(r.GetTimeMs()), Kept: r.GetKept(), Out: r.GetOut(), Status: r.GetStatus(), WhyVoid: r.GetWhyVoid(),
+			Members: cli.NonNil(r.GetMembers()), MemberCount: int(r.GetMemberCount()),
 		})
 	}
 	return views, err
-}
-
-// Kept returns how many members the latest revocation of a token has kept.
-func (c *Client) Kept(ctx context.Context, tokenID string) (int, error) {
-	rulings, err := c.Rulings(ctx)
-	for _, r := range rulings {
-		if r.TokenID == tokenID && r.Out {
-			return int(r.Kept), nil
-		}
-	}
-	return 0, err
-}
-
-// Member finds the peer to evict or, with out, to vouch for. It searches the whole network and the
-// revocation records, and accepts any full ID. With out, evicted peers take precedence; otherwise the
-// others do. It refuses a name that two peers have, such as a stolen machine and its replacement. For
-// an eviction, it also refuses a name or ID prefix that a member that did not answer could have.
-func (c *Client) Member(ctx context.Context, text string, out bool) (PeerView, error) {
-	known, gap, err := c.candidates(ctx, text)
-	if err != nil {
-		return PeerView{}, err
-	}
-	first := Matching(known, func(p PeerView) bool { return (p.State == StateEvicted) == out })
-	if named := Matching(first, func(p PeerView) bool { return p.Name == text }); len(named) > 1 {
-		return PeerView{}, ambiguous(named, text)
-	}
-	found, err := Resolve(first, text)
-	if err != nil && cli.CodeOf(err) == cli.ExitNobody {
-		found, err = Resolve(known, text)
-	}
-	switch {
-	case err != nil && cli.CheckID(text) == nil:
-		return PeerView{ID: text, Name: text}, nil
-	case gap != "" && err != nil && cli.CodeOf(err) == cli.ExitNobody:
-		return PeerView{}, &cli.Failure{Why: fmt.Errorf("no peer matches %q, but %s", text, gap), Code: cli.ExitNobody}
-	case gap != "" && err == nil && !out && found.ID != text:
-		return PeerView{}, &cli.Failure{
-			Why:  fmt.Errorf("cannot confirm that only one member matches %q: %s", text, gap),
-			Hint: fmt.Sprintf("try again, or use the full ID; the match so far is %s (%s)", found.ID, Describe(found)),
-			Code: cli.ExitUnreachable,
-		}
-	}
-	return found, err
-}
-
-// candidates returns the members that text could mean, among others. Gap says why some may be
-// missing, or is empty.
-func (c *Client) candidates(ctx context.Context, text string) (known []PeerView, gap string, err error) {
-	p, err := c.Picture(ctx)
-	if err != nil {
-		return nil, "", err
-	}
-	rulings, err := c.Rulings(ctx)
-	if err != nil {
-		return nil, "", err
-	}
-	known = append([]PeerView{{ID: p.Self.ID, Name: p.Self.Name, State: StateAlive}}, p.Peers...)
-	listed := func(id string) bool { return slices.ContainsFunc(known, func(p PeerView) bool { return p.ID == id }) }
-	for _, r := range rulings {
-		if r.ID != "" && r.Out && !listed(r.ID) {
-			known = append(known, PeerView{ID: r.ID, Name: r.Name, State: StateEvicted})
-		}
-	}
-	if text != "" && !listed(text) {
-		members, err := c.Members(ctx, &adminpb.MembersRequest{Peer: text})
-		switch {
-		case ctx.Err() != nil:
-			return nil, "", context.Cause(ctx)
-		case err != nil && p.Self.PartialView:
-			gap = cli.Reason(err)
-		case err == nil && !members.Exhaustive:
-			gap = members.Gap()
-		}
-		known = append(known, Matching(members.Peers, func(p PeerView) bool { return !listed(p.ID) })...)
-	}
-	for _, r := range rulings {
-		if r.ID != "" && !listed(r.ID) { // it was vouched for
-			known = append(known, PeerView{ID: r.ID, Name: r.Name, State: StateLeft})
-		}
-	}
-	return known, gap, nil
 }

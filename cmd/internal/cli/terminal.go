@@ -85,12 +85,17 @@ func (t *Terminal) Note(format string, args ...any) {
 }
 
 // Hint writes advice that no error came with.
-func (t *Terminal) Hint(format string, args ...any) {
+func (t *Terminal) Hint(format string, args ...any) { t.flag("hint:", format, args...) }
+
+// Warn reports a limitation of a result. Unlike a note, it is also written with --quiet.
+func (t *Terminal) Warn(format string, args ...any) { t.flag("warning:", format, args...) }
+
+func (t *Terminal) flag(label, format string, args ...any) {
 	if log := t.lines(); log != nil {
 		log.Warn(fmt.Sprintf(format, args...))
 		return
 	}
-	fmt.Fprintln(t.Err, "g2g: "+t.paint(bold, "hint:")+" "+tidy(fmt.Sprintf(format, args...)))
+	fmt.Fprintln(t.Err, "g2g: "+t.paint(bold, label)+" "+tidy(fmt.Sprintf(format, args...)))
 }
 
 const (

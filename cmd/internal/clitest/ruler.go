@@ -1,11 +1,15 @@
 package clitest
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"os"
 	"path/filepath"
 	"testing"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
@@ -18,7 +22,10 @@ type FakeRuler struct {
 	Evicts     []*adminpb.EvictRequest
 	Vouches    []*adminpb.VouchRequest
 	Answer     *adminpb.EvictResponse
+	Previewed  *adminpb.EvictResponse
 	Payload    pki.Ruling
+	More       []pki.Ruling // further payloads
+	Old        bool         // whether it lacks Preview
 }
 
 // ServeRuler serves a FakeRuler with three revocation records until the test ends.
@@ -46,6 +53,14 @@ func (f *FakeRuler) Evict(_ context.Context, r *adminpb.EvictRequest) (*adminpb.
 	return f.reply(r.GetFounder())
 }
 
+// Preview returns Previewed, or else Answer.
+func (f *FakeRuler) Preview(context.Context, *adminpb.PreviewRequest) (*adminpb.EvictResponse, error) {
+	if f.Old {
+		return nil, status.Error(codes.Unimplemented, "unknown method Preview")
+	}
+	return cmp.Or(f.Previewed, f.Answer), nil
+}
+
 // Vouch records the request and replies as Evict does.
 func (f *FakeRuler) Vouch(_ context.Context, r *adminpb.VouchRequest) (*adminpb.EvictResponse, error) {
 	f.Vouches = append(f.Vouches, r)
@@ -54,7 +69,11 @@ func (f *FakeRuler) Vouch(_ context.Context, r *adminpb.VouchRequest) (*adminpb.
 
 func (f *FakeRuler) reply(founder bool) (*adminpb.EvictResponse, error) {
 	if founder {
-		return &adminpb.EvictResponse{Payload: f.Payload.Payload(), Network: pki.NetworkID{9}.String()}, nil
+		reply := &adminpb.EvictResponse{Payload: f.Payload.Payload(), Network: pki.NetworkID{9}.String()}
+		for _, r := range f.More {
+			reply.MorePayloads = append(reply.MorePayloads, r.Payload())
+		}
+		return reply, nil
 	}
 	return f.Answer, f.Refuse
 }

@@ -12,6 +12,9 @@ import (
 
 // programs looks at what [[on]] runs. A user who can change it can do all that the node's user can.
 func (d *doctor) programs(c config.Config) {
+	for _, warning := range c.Warnings() {
+		d.warn("on", "list the node IDs that may trigger the handler, or remove from", "%s", warning)
+	}
 	sound := 0
 	for _, h := range c.On {
 		if _, err := exec.LookPath(h.Run[0]); err != nil {

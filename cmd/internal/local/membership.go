@@ -17,6 +17,7 @@ import (
 type Membership struct {
 	ID, name, Mode, nominator string
 	depth                     int
+	token                     string // ID of the token that it joined with
 	evicted                   string // why a running node is no longer a member; empty for a stopped node
 }
 
@@ -42,8 +43,10 @@ func MembershipIn(dir string) (Membership, error) {
 	if err != nil || !member {
 		return Membership{}, err
 	}
+	token, _ := chain.Token(chain.Depth() - 1)
 	return Membership{
 		ID: genesis.Network().String(), name: genesis.Name, Mode: chain.Mode().String(), nominator: chain.Nominator().String(), depth: chain.Depth(),
+		token: token.String(),
 	}, nil
 }
 
@@ -53,7 +56,7 @@ func membershipOf(p api.Picture) Membership {
 	m.evicted = p.Self.Status.Evicted
 	for _, link := range p.Self.Chain {
 		if link.Subject == p.Self.ID {
-			m.nominator = link.Nominator
+			m.nominator, m.token = link.Nominator, link.TokenID
 		}
 	}
 	return m
@@ -61,6 +64,9 @@ func membershipOf(p api.Picture) Membership {
 
 // Holds says whether a join with the token would bring no more than there is.
 func (m Membership) Holds(t TokenView) bool { return t.Fits(m.ID) && t.Mode == m.Mode }
+
+// Ignores reports whether t is a standing token other than the one that the node joined with.
+func (m Membership) Ignores(t TokenView) bool { return t.Standing && t.TokenID != m.token }
 
 // CheckValid returns an error if the node is known to have lost its membership.
 func (m Membership) CheckValid() error {

@@ -33,6 +33,9 @@ type eventful interface {
 	Tags() map[string]string
 	Info() node.Info
 	HandleQuery(name string, h fanout.Handler) error
+	HandleSignedQuery(name string, h fanout.Handler, from ...pki.ID) error
+	CheckSender(e node.Event) error
+	CheckQuerySender(ctx context.Context) error
 	HandlerFailed(detail string, more ...any)
 }
 
@@ -59,7 +62,7 @@ func startHandlers(n eventful, list []config.Handler, dir string, environ []stri
 		queues = append(queues, q)
 		h.all.Go(q.work)
 		for _, name := range c.Queries() {
-			if err := n.HandleQuery(name, q.answer(name)); err != nil {
+			if err := q.register(name); err != nil {
 				n.HandlerFailed(err.Error())
 			}
 		}
@@ -68,6 +71,31 @@ func startHandlers(n eventful, list []config.Handler, dir string, environ []stri
 		h.all.Go(func() { h.listen(queues) })
 	}
 	return h
+}
+
+// register makes the program answer a query, from any member or only from those in its from list.
+func (q *handlerQueue) register(name string) error {
+	if len(q.From) == 0 {
+		return q.node.HandleQuery(name, q.answer(name))
+	}
+	var from []pki.ID
+	for _, text := range q.From {
+		id, err := pki.ParseID(text)
+		if err != nil {
+			return err
+		}
+		from = append(from, id)
+	}
+	return q.node.HandleSignedQuery(name, q.answer(name), from...)
+}
+
+// refusal filters the result of checking a sender. An evicted ID that has joined again is a member
+// like any other, except to a handler that trusts IDs.
+func (q *handlerQueue) refusal(err error) error {
+	if errors.Is(err, node.ErrEvictedID) && len(q.From) == 0 {
+		return nil
+	}
+	return err
 }
 
 // stop ends all programs. It returns when none runs any more.
@@ -175,6 +203,11 @@ func (q *handlerQueue) react(batch []node.Event) {
 	} else {
 		p.in = q.lines(batch)
 	}
+	if err := q.refusal(q.node.CheckSender(e)); err != nil {
+		q.node.HandlerFailed(fmt.Sprintf("handler %s did not run for broadcast %s from %s: %v",
+			q.Run[0], e.Broadcast, e.Peer.Short(), err))
+		return
+	}
 	ctx, cancel := context.WithTimeoutCause(q.ctx, q.Timeout, fmt.Errorf("timed out after %s", q.Timeout))
 	defer cancel()
 	q.tell(p, e.Kind, p.execute(ctx))
@@ -209,6 +242,12 @@ func (q *handlerQueue) answer(name string) fanout.Handler {
 		p := program{run: q.Run, in: ended(question), answer: &beginning{most: fanout.MaxAnswer + 1}}
 		p.environ = append(q.about("query"), "G2G_EVENT=query", "G2G_EVENT_NAME="+name, "SERF_QUERY_NAME="+name,
 			fmt.Sprintf("SERF_QUERY_LTIME=%d", time.Now().UnixMilli()))
+		if sender, ok := node.SenderFrom(ctx); ok {
+			p.environ = append(p.environ, "G2G_EVENT_FROM="+sender.ID.String())
+		}
+		if err := q.refusal(q.node.CheckQuerySender(ctx)); err != nil {
+			return nil, fanout.Refusal(err)
+		}
 		err := p.execute(ctx)
 		q.tell(p, "query:"+name, err)
 		if err == nil {

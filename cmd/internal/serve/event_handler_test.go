@@ -34,6 +34,7 @@ type eventfulNode struct {
 	answers  map[string]fanout.Handler
 	failures []string
 	printed  string // by the last that failed
+	sender   error  // the result of checking any sender
 }
 
 func (n *eventfulNode) EventsAfter(ctx context.Context, _ uint64) iter.Seq[node.Event] {
@@ -60,6 +61,24 @@ func (n *eventfulNode) Info() node.Info { return node.Info{Name: "self"} }
 func (n *eventfulNode) HandleQuery(name string, h fanout.Handler) error {
 	n.answers[name] = h
 	return nil
+}
+
+func (n *eventfulNode) HandleSignedQuery(name string, h fanout.Handler, from ...pki.ID) error {
+	return n.HandleQuery(fmt.Sprint(name, " from ", from), h)
+}
+
+func (n *eventfulNode) CheckQuerySender(context.Context) error { return n.CheckSender(node.Event{}) }
+
+func (n *eventfulNode) CheckSender(node.Event) error {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.sender
+}
+
+func (n *eventfulNode) judgeSenders(err error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.sender = err
 }
 
 func (n *eventfulNode) HandlerFailed(detail string, more ...any) {
@@ -374,5 +393,36 @@ func TestEvictedMembersLeave(t *testing.T) {
 	}
 	if got := h.read("both"); got != "evicted member-leave node-0\ndead member-failed node-2\n" {
 		t.Errorf("a program for both kinds was told %q", got)
+	}
+}
+
+// A broadcast that is queued when its sender is evicted does not run. Nor does a query's handler.
+func TestSenderIsCheckedBeforeEachRun(t *testing.T) {
+	sender := pki.ID{1, 0}
+	h := handle(t,
+		config.Handler{Event: []string{"broadcast:slow"}, Run: script(`cat >>$OUT/slow; until [ -e $OUT/go ]; do sleep 0.01; done`)},
+		config.Handler{Event: []string{"broadcast:deploy", "query:open"}, Run: script(`cat >>$OUT/open`)},
+		config.Handler{Event: []string{"broadcast:deploy", "query:from"}, Run: script(`cat >>$OUT/from`), From: []string{sender.String()}},
+	)
+	broadcast := func(name, payload string) {
+		h.events <- node.Event{Kind: node.EventBroadcast, Peer: sender, Broadcast: name, Payload: []byte(payload)}
+	}
+	broadcast("slow", "first")
+	broadcast("slow", "queued")
+	h.until("the first run", func() bool { return h.read("slow") != "" })
+	h.judgeSenders(errors.New("evicted"))
+	if err := os.WriteFile(filepath.Join(h.folder, "go"), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	h.until("the refusal", func() bool { return strings.Contains(h.failed(), "did not run for broadcast slow") })
+	if _, err := h.answers["open"](t.Context(), []byte("query")); err == nil || h.read("slow")+h.read("open") != "first\n" {
+		t.Errorf("the query returned %v; the handlers read %q and %q", err, h.read("slow"), h.read("open"))
+	}
+
+	h.judgeSenders(node.ErrEvictedID) // only a handler that trusts IDs cares
+	broadcast("deploy", "again")
+	h.until("both handlers", func() bool { return h.read("open") != "" && strings.Contains(h.failed(), "broadcast deploy") })
+	if _, err := h.answers[fmt.Sprint("from from ", []pki.ID{sender})](t.Context(), []byte("query")); err == nil || h.read("from") != "" {
+		t.Errorf("the query returned %v; the restricted handler read %q", err, h.read("from"))
 	}
 }

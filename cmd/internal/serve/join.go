@@ -74,7 +74,7 @@ func joinLater(ctx context.Context, a *cli.App, r *local.Running, o serveOptions
 	return joined
 }
 
-// newestToken reads the token's file again, for a node whose standing token is to be renewed. It is nil where the token came from no file.
+// newestToken reads the token's file again, so that a node can switch to a new standing token. It is nil where the token came from no file.
 func newestToken(a *cli.App, given string) func() (string, error) {
 	if !strings.HasPrefix(given, "@") && (given != "" || !strings.HasPrefix(a.Getenv("G2G_TOKEN"), "@")) {
 		return nil

@@ -41,7 +41,8 @@ the same data directory. A node that has already joined does not need a token to
 
 To join a network automatically, provide a token with --join or the G2G_TOKEN environment variable.
 The node keeps trying to join until a member accepts or rejects the token. With --join @FILE, the
-node waits for the file if it does not exist yet.
+node waits for the file if it does not exist yet. A node that joined with a standing token switches
+to a different standing token that it is given at startup or later finds in that file.
 
 On SIGINT or SIGTERM, the node leaves gracefully and exits with status 0. A second signal, sent at
 least half a second after the first, makes it exit immediately.
@@ -102,6 +103,9 @@ func serve(ctx context.Context, a *cli.App, o serveOptions) error {
 	log.TakeAll(a.Getenv)
 	if names := config.ForeignVariables(a.Environ); len(names) > 0 {
 		log.Debug("ignoring unrecognized environment variables", "names", cli.List(names))
+	}
+	for _, warning := range loaded.Config.Warnings() {
+		log.Warn("check the configuration", "detail", warning)
 	}
 	var shown monitored
 	endMonitor, err := shown.open(loaded.Config.Monitor.Listen, log.Logger)

@@ -27,13 +27,14 @@ const MaxProviders = 8
 type Directory struct {
 	peers    *overlay.Cache
 	verify   func(pki.Envelope) (*view.Contact, error)
+	admitted AdmissionVerifier
 	throttle *throttle
 	recent   recent
 }
 
 // NewDirectory returns the directory of a node. Verify must validate a signed member record.
-func NewDirectory(peers *overlay.Cache, verify func(pki.Envelope) (*view.Contact, error)) *Directory {
-	return &Directory{peers: peers, verify: verify, throttle: newThrottle()}
+func NewDirectory(peers *overlay.Cache, verify func(pki.Envelope) (*view.Contact, error), admitted AdmissionVerifier) *Directory {
+	return &Directory{peers: peers, verify: verify, admitted: admitted, throttle: newThrottle()}
 }
 
 // Find returns the signed records of up to MaxProviders live server-mode members that match.
@@ -94,6 +95,9 @@ func (d *Directory) List(ctx context.Context, question []byte) (fanout.Records, 
 	if err != nil {
 		return fanout.Records{}, err
 	}
+	if l.Admissions {
+		return d.listAdmissions(ctx, l, s)
+	}
 	records := fanout.Records{Rank: func(a fanout.Answer) (uint64, bool) {
 		r, ok := d.read(l, a)
 		if !ok {
@@ -105,13 +109,16 @@ func (d *Directory) List(ctx context.Context, question []byte) (fanout.Records, 
 		records.Answers = append(records.Answers, answer(recordOf(s.Self, true), l.Signed))
 	}
 	for _, e := range s.Entries {
-		answers := e.State == view.Alive && !e.Unreachable && e.Mode == pki.Server &&
-			e.Features&view.FeatureCompleteQueries != 0
-		if !answers && e.State != view.Unheard && matches(l, e.Contact) {
+		if !answersItself(e, view.FeatureCompleteQueries) && e.State != view.Unheard && matches(l, e.Contact) {
 			records.Answers = append(records.Answers, answer(recordOf(e, false), l.Signed))
 		}
 	}
 	return records, nil
+}
+
+// answersItself reports whether a peer can be expected to answer a lookup that needs a feature.
+func answersItself(e overlay.Entry, feature uint32) bool {
+	return e.State == view.Alive && !e.Unreachable && e.Mode == pki.Server && e.Features&feature != 0
 }
 
 func (d *Directory) open(ctx context.Context, question []byte) (wire.Lookup, *overlay.Snapshot, error) {
@@ -144,15 +151,8 @@ func matches(l wire.Lookup, c *view.Contact) bool {
 	if slices.ContainsFunc(l.Tags, func(tag string) bool { return !slices.Contains(c.Tags, tag) }) {
 		return false
 	}
-	if !l.Ancestor.IsZero() {
-		if _, ok := c.Chain.Place(l.Ancestor); !ok {
-			return false
-		}
-	}
-	if !l.Token.IsZero() {
-		if _, ok := c.Chain.PlaceOfToken(l.Token); !ok {
-			return false
-		}
+	if !containsSubject(c.Chain, l.Subjects) {
+		return false
 	}
 	return !slices.ContainsFunc(l.Known, func(v wire.Version) bool {
 		return v.Node == c.ID.Prefix() && v.Sequence >= c.Sequence

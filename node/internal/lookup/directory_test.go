@@ -18,7 +18,7 @@ func TestAnswersMustMatch(t *testing.T) {
 		ID: pki.ID{1}, Name: "db", Mode: pki.Server, Sequence: 5, Serves: []string{"pkg.Search"}, Tags: []string{"zone=eu"},
 		Sealed: pki.Envelope{Payload: []byte("db"), Seal: make([]byte, pki.SealSize)},
 	}
-	d := NewDirectory(nil, func(pki.Envelope) (*view.Contact, error) { return c, nil })
+	d := NewDirectory(nil, func(pki.Envelope) (*view.Contact, error) { return c, nil }, nil)
 	a := answer(wire.Record{Contact: c, State: view.Alive}, true)
 	a.Name = "web" // not signed, so it must not count
 	for _, test := range []struct {
@@ -34,8 +34,7 @@ func TestAnswersMustMatch(t *testing.T) {
 		{wire.Lookup{Peer: pki.ID{2}.String()}, false},
 		{wire.Lookup{Service: "pkg.Other"}, false},
 		{wire.Lookup{Service: "pkg.Search", Tags: []string{"zone=us"}}, false},
-		{wire.Lookup{Ancestor: pki.ID{3}}, false},
-		{wire.Lookup{Token: pki.TokenID{3}}, false},
+		{wire.Lookup{Subjects: []uint64{3}}, false},
 	} {
 		test.l.Signed = true
 		if _, ok := d.read(test.l, a); ok != test.want {

@@ -31,22 +31,31 @@ type Listing struct {
 	Exhaustive bool
 }
 
-// List asks every member for the records that match l, and adds the matches in the local view.
-func (f *Finder) List(ctx context.Context, l wire.Lookup) (Listing, error) {
+// askAll sends a lookup to every member.
+func (f *Finder) askAll(ctx context.Context, l wire.Lookup) (*overlay.Snapshot, fanout.Result, error) {
 	question, err := wire.EncodeLookup(l)
 	if err != nil {
-		return Listing{}, fmt.Errorf("%w: %w", fanout.ErrQuery, err)
+		return nil, fanout.Result{}, fmt.Errorf("%w: %w", fanout.ErrQuery, err)
 	}
 	s, err := f.directory.peers.Get(ctx)
 	if err != nil {
-		return Listing{}, err
+		return nil, fanout.Result{}, err
 	}
 	budget := largeListBudget
-	if s.Whole {
+	if s.Whole && !l.Admissions { // thousands of admissions take seconds to verify
 		budget = fanout.DefaultBudget
 	}
 	result, err := f.engine.List(ctx, question, budget)
-	if err != nil && len(result.Reached) == 0 { // otherwise, the coverage says what is missing
+	if len(result.Reached) > 0 { // the coverage says what is missing
+		err = nil
+	}
+	return s, result, err
+}
+
+// List asks every member for the records that match l, and adds the matches in the local view.
+func (f *Finder) List(ctx context.Context, l wire.Lookup) (Listing, error) {
+	s, result, err := f.askAll(ctx, l)
+	if err != nil {
 		return Listing{}, err
 	}
 	records := map[pki.ID]wire.Record{}
@@ -91,15 +100,4 @@ func exhaustive(s *overlay.Snapshot, result fanout.Result) bool {
 		}
 	}
 	return s.Whole && !s.Isolated && result.LeftOut == 0 && silent < gossip.ClientServers
-}
-
-// Gap says why a listing is not exhaustive.
-func (l Listing) Gap() string {
-	switch len(l.Missed) {
-	case 0:
-		return "this node is isolated, some members run an older version of g2g, or the list exceeded a size limit"
-	case 1:
-		return fmt.Sprintf("%s did not answer (%s)", l.Missed[0].Name, l.Missed[0].Reason)
-	}
-	return fmt.Sprintf("%s and %d more did not answer", l.Missed[0].Name, len(l.Missed)-1)
 }

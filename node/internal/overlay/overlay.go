@@ -10,6 +10,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/admissions"
 	"github.com/g2g-net/g2g/node/order"
 	"github.com/g2g-net/g2g/node/stale"
 	"github.com/g2g-net/g2g/node/view"
@@ -85,6 +86,7 @@ func peerOf(e *view.Entry, place gossip.Place) fanout.Peer {
 	p := fanout.Peer{
 		ID: e.ID, Name: e.Name, Rank: place.Rank, Distance: place.Distance, P99: place.P99, Active: e.Active,
 		Long: e.Features&view.FeatureLongQueries != 0, All: e.Features&view.FeatureCompleteQueries != 0,
+		Signed: e.Features&view.FeatureSignedQueries != 0,
 	}
 	switch {
 	case e.State == view.Dead: // recovered, whatever the calls from before say
@@ -144,6 +146,13 @@ func (c *Cache) fresh() *Snapshot {
 		return s
 	}
 	return nil
+}
+
+// Admissions returns a copy of the node's record of admissions. It is too large and too rarely
+// needed to be part of a snapshot.
+func (c *Cache) Admissions(ctx context.Context) (l admissions.Log, err error) {
+	err = c.loop(ctx, func(now time.Time, m *gossip.Machine) { l = m.Admissions(now) })
+	return l, err
 }
 
 // Neighborhood implements [fanout.Overlay].

@@ -1,0 +1,189 @@
+package cmd
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+// changeOptions are the flags that evict, vouch and token revoke share.
+type changeOptions struct {
+	dryRun, force bool
+	seenWithin    *time.Duration // nil unless the flag is set
+	format        *cli.Format
+}
+
+func (o *changeOptions) addFlags(c *cobra.Command, formats ...string) {
+	c.Flags().BoolVar(&o.dryRun, "dry-run", false, "list the affected members without changing anything")
+	o.format = cli.Output(c, formats...)
+}
+
+// addKeepFlags adds the flags of a command that can keep members. Call the result once they are parsed.
+func (o *changeOptions) addKeepFlags(c *cobra.Command, forceUsage string) (parsed func() error) {
+	var within time.Duration
+	cli.DurationFlag(c, &within, "seen-within", 0, "keep only the members that are running or were seen within this time")
+	c.Flags().BoolVar(&o.force, "force", false, forceUsage)
+	return func() error {
+		if within < 0 {
+			return cli.WrongUsage("--seen-within must not be negative", "")
+		}
+		if c.Flags().Changed("seen-within") {
+			o.seenWithin = &within
+		}
+		return nil
+	}
+}
+
+// request returns an eviction request with the options set.
+func (o *changeOptions) request(keepOthers bool) *adminpb.EvictRequest {
+	req := &adminpb.EvictRequest{KeepOthers: keepOthers, DropAbsent: keepOthers, Force: o.force}
+	if o.seenWithin != nil {
+		req.SeenWithinMs = new(o.seenWithin.Milliseconds())
+	}
+	return req
+}
+
+// A change is an operation that affects who is a member.
+type change struct {
+	*changeOptions
+	preview *adminpb.PreviewRequest
+	asks    bool                      // whether confirm prompts, so that the list must be shown
+	confirm func(api.RuledView) error // receives the preview
+	apply   func() (api.RuledView, error)
+}
+
+// carryOut lists the members that a change affects, has it confirmed and applies it.
+func (a *app) carryOut(ctx context.Context, node *api.Client, c change) (api.RuledView, error) {
+	preview, err := node.Preview(ctx, c.preview)
+	needed := c.dryRun || c.seenWithin != nil || c.preview.GetEvict().GetReinstate()
+	switch {
+	case status.Code(err) == codes.Unimplemented && needed:
+		return preview, tooOld("these flags")
+	case status.Code(err) == codes.Unimplemented:
+		preview.Warnings = []string{"the running node is too old to list or check absent members; restart it with this version of g2g"}
+	case err != nil:
+		return preview, err
+	}
+	if err := a.showPreview(preview, c); err != nil || c.dryRun {
+		return preview, err
+	}
+	if err := c.confirm(preview); err != nil {
+		return api.RuledView{}, err
+	}
+	done, err := c.apply()
+	if err == nil {
+		a.reportDifferences(preview, done)
+	}
+	return done, err
+}
+
+func tooOld(feature string) error {
+	return &cli.Failure{
+		Why: errors.New("the running node does not support " + feature), Hint: "restart it with this version of g2g",
+	}
+}
+
+// showPreview prints the affected members. They are the result of a dry run, and otherwise a message.
+func (a *app) showPreview(preview api.RuledView, c change) error {
+	to := a.Err
+	if c.dryRun {
+		to = a.Out
+	}
+	if len(preview.Members) > 0 && (c.dryRun && c.format.Value == cli.AsTable || !c.dryRun && (c.asks || !a.Quiet)) {
+		if err := admissionListing(time.Now(), true).Write(to, cli.AsTable, preview.Members); err != nil {
+			return err
+		}
+	}
+	if more := preview.MemberCount - len(preview.Members); more > 0 {
+		a.Warn("the list omits %s because of its size limit", cli.Count(more, "member"))
+	}
+	for _, warning := range preview.Warnings {
+		a.Warn("%s", warning)
+	}
+	if len(preview.Old) > 0 && c.dryRun {
+		a.warnOld(preview.Old)
+	}
+	return nil
+}
+
+// reportDifferences reports what a change did beyond its preview.
+func (a *app) reportDifferences(preview, done api.RuledView) {
+	type effect struct{ id, action string }
+	listed := map[effect]bool{}
+	for _, m := range preview.Members {
+		listed[effect{m.ID, m.Action}] = true
+	}
+	for _, m := range done.Members {
+		if !listed[effect{m.ID, m.Action}] {
+			a.Warn("the network changed after the preview; also applied: %s %s (%s)", m.Action, m.Label(), m.ID)
+		}
+	}
+	for _, warning := range done.Warnings {
+		if !slices.Contains(preview.Warnings, warning) {
+			a.Warn("%s", warning)
+		}
+	}
+}
+
+// warnOld names the peers that ignore evictions.
+func (a *app) warnOld(old []string) {
+	if len(old) > 0 {
+		a.Warn("these peers run an older version of g2g and will ignore the eviction: %s", cli.ListFirst(old))
+	}
+}
+
+// interactive reports whether a person can be asked.
+func (a *app) interactive() bool { return cli.IsTerminal(a.In) && cli.IsTerminal(a.Err) }
+
+// prompt prints a question and returns the line that is typed.
+func (a *app) prompt(ctx context.Context, question string) (string, error) {
+	fmt.Fprint(a.Err, cli.Printable(question))
+	typed := make(chan string, 1)
+	go func() {
+		line, _ := bufio.NewReader(io.LimitReader(a.In, 1<<10)).ReadString('\n')
+		typed <- strings.TrimSpace(line)
+	}()
+	select {
+	case <-ctx.Done():
+		return "", context.Cause(ctx)
+	case line := <-typed:
+		return line, nil
+	}
+}
+
+// askToProceed returns a confirmation that prompts if asks is set and any member is affected.
+func (a *app) askToProceed(ctx context.Context, asks bool, question string) func(api.RuledView) error {
+	return func(preview api.RuledView) error {
+		if !asks || len(preview.Members) == 0 {
+			return nil
+		}
+		answer, err := a.prompt(ctx, question+" [y/N] ")
+		if err == nil && !strings.EqualFold(answer, "y") && !strings.EqualFold(answer, "yes") {
+			return cli.WrongUsage("not confirmed; nothing was changed", "")
+		}
+		return err
+	}
+}
+
+// withAction returns the names of the members that a change treats in the given way.
+func withAction(r api.RuledView, action string) (names []string) {
+	for _, m := range r.Members {
+		if m.Action == action && m.ID != r.ID {
+			names = append(names, m.Label())
+		}
+	}
+	return names
+}

@@ -1,0 +1,263 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/access"
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/transport"
+	"github.com/g2g-net/g2g/pki"
+)
+
+var modelSeeds = flag.Uint64("model-seeds", 4, "number of random networks in TestAccessModel")
+
+// A modelMember is a node of TestAccessModel, with the credentials that outlive its process.
+type modelMember struct {
+	*actor
+	id      pki.ID
+	chain   pki.Chain
+	stolen  *pki.Leaf
+	backup  string
+	running bool
+}
+
+type accessModel struct {
+	*world
+	random    *rand.Rand
+	members   []*modelMember // the first is never evicted, stopped or restored
+	tokens    []string       // the standing ones
+	newcomers []pki.Chain    // for each of those, a node that nobody knows
+	trace     []string
+}
+
+// Real nodes are admitted, stopped, forgotten, evicted, kept, vouched for, restarted and restored in
+// random order. Whenever the network has settled, whoever is listed as evicted is refused by every
+// node, nobody outside a preview has lost access, and no eviction has given or extended access.
+func TestAccessModel(t *testing.T) {
+	testenv.Long(t)
+	seeds := *modelSeeds
+	if testenv.Race {
+		seeds = 1
+	}
+	for seed := range seeds {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			t.Parallel()
+			inWorld(t, time.Millisecond, func(w *world) {
+				m := &accessModel{world: w, random: rand.New(rand.NewPCG(seed, 33))}
+				m.enroll(w.founder(forgetsSoon))
+				for step := 0; step < 36 && !t.Failed(); step++ {
+					m.step(step)
+				}
+				if t.Failed() {
+					t.Log(strings.Join(m.trace, "\n"))
+				}
+				for _, x := range m.choices(isRunning) {
+					x.halt()
+				}
+			})
+		})
+	}
+}
+
+func forgetsSoon(a *actor) { a.cfg.Dead.Keep = time.Minute }
+
+func isRunning(x *modelMember) bool { return x.running }
+
+func (m *accessModel) note(format string, args ...any) {
+	m.trace = append(m.trace, fmt.Sprintf(format, args...))
+}
+
+func (m *accessModel) enroll(a *actor) {
+	m.members = append(m.members, &modelMember{
+		actor: a, id: a.ID(), chain: *a.member.Load().chain.Load(), stolen: a.leaf.Load(), running: true,
+	})
+}
+
+func (m *accessModel) choices(ok func(*modelMember) bool) []*modelMember {
+	return slices.DeleteFunc(slices.Clone(m.members), func(x *modelMember) bool { return !ok(x) })
+}
+
+// pick returns a random member that passes the test, or nil.
+func (m *accessModel) pick(ok func(*modelMember) bool) *modelMember {
+	list := m.choices(ok)
+	if len(list) == 0 {
+		return nil
+	}
+	return list[m.random.IntN(len(list))]
+}
+
+func (m *accessModel) judge(c pki.Chain) (ends int64, ok bool) {
+	ends, err := m.members[0].trust.Load().Rulings.Judge(c)
+	return ends, err == nil
+}
+
+// isActive reports whether x is running and has access.
+func (m *accessModel) isActive(x *modelMember) bool {
+	_, ok := m.judge(x.chain)
+	return ok && x.running
+}
+
+func (m *accessModel) step(step int) {
+	other := m.pick(func(x *modelMember) bool { return x != m.members[0] })
+	switch n := m.random.IntN(16); {
+	case step < 6 || n < 2:
+		m.admit()
+	case n < 7:
+		m.disturb(other)
+	case n == 7:
+		m.note("the stopped nodes are forgotten")
+		m.members[0].kill()
+		m.members[0].start()
+		m.pass(90 * time.Second)
+	default:
+		m.change(other)
+	}
+	m.settleDown()
+	m.checkListing()
+}
+
+func (m *accessModel) admit() {
+	issuer := m.pick(func(x *modelMember) bool { return m.isActive(x) && x.chain.MayNominate() })
+	req := gossip.NominateRequest{Mode: pki.Server, Life: 24 * time.Hour, Standing: m.random.IntN(3) == 0}
+	if m.random.IntN(5) == 0 {
+		req.Mode = pki.Client
+	}
+	token := issuer.token(req)
+	if text := token.Reveal(); req.Standing {
+		chain := testutil.Must(token.Admit(issuer.member.Load().genesis, testutil.Identity("newcomer").Key(), time.Now()))
+		m.tokens, m.newcomers = append(m.tokens, text), append(m.newcomers, chain)
+	} else if i := m.random.IntN(2*len(m.tokens) + 1); i < len(m.tokens) {
+		if _, ok := m.judge(m.newcomers[i]); ok {
+			token = parsed(m.t, m.tokens[i])
+		}
+	}
+	a, err := m.pod(len(m.members), token.Reveal(), issuer.actor, forgetsSoon)
+	testutil.NoError(m.t, err)
+	m.enroll(a)
+	m.note("%s joins at %s in %s mode with token %s (standing: %t)", a.name, issuer.name, token.Mode, token.ID(), token.Standing())
+}
+
+// disturb stops or kills a running node. It starts a stopped one, perhaps from its first backup.
+func (m *accessModel) disturb(x *modelMember) {
+	restore := !x.running && m.random.IntN(2) == 0
+	m.note("%s: running %t, restored %t", x.name, !x.running, restore)
+	switch {
+	case x.running && m.random.IntN(2) == 0:
+		x.halt()
+	case x.running:
+		x.kill()
+	case restore:
+		x.dir = copyFolder(m.t, x.backup)
+		fallthrough
+	default:
+		x.start()
+	}
+	if x.running = !x.running; x.backup == "" {
+		x.backup = copyFolder(m.t, x.dir)
+	}
+}
+
+// settleDown waits until the running members hold the same revocation records and list each other.
+func (m *accessModel) settleDown() {
+	m.pass(3 * time.Second)
+	root := m.members[0]
+	for range 120 {
+		unsettled := m.choices(func(x *modelMember) bool {
+			if x == root || !m.isActive(x) {
+				return false
+			}
+			s := x.snapshot()
+			return s.Evicted != "" || s.Isolated || fmt.Sprint(s.Rulings) != fmt.Sprint(root.snapshot().Rulings) ||
+				x.chain.Mode() == pki.Server && !(listed(root.actor, x.actor) && listed(x.actor, root.actor))
+		})
+		if len(unsettled) == 0 {
+			return
+		}
+		m.pass(time.Second)
+	}
+	m.t.Error("the network does not settle")
+}
+
+func (m *accessModel) randomRequest(target *modelMember) gossip.RuleRequest {
+	req := gossip.RuleRequest{Peer: target.id, KeepOthers: m.random.IntN(2) == 0}
+	token, _ := target.chain.Token(target.chain.Depth() - 1)
+	if _, ok := m.judge(target.chain); !ok && m.random.IntN(4) > 0 {
+		return gossip.RuleRequest{Peer: target.id, Vouch: true}
+	}
+	if m.random.IntN(3) == 0 {
+		req.Peer, req.Token = pki.ID{}, token.String()
+	}
+	return req
+}
+
+// change previews and applies a random request, and checks what it did.
+func (m *accessModel) change(target *modelMember) {
+	req := m.randomRequest(target)
+	operator := m.pick(func(x *modelMember) bool {
+		_, ancestor := target.chain.Place(x.id)
+		return m.isActive(x) && (x == m.members[0] || x != target && (ancestor || m.random.IntN(6) == 0))
+	})
+	chains := slices.Clone(m.newcomers)
+	for _, x := range m.members {
+		chains = append(chains, x.chain)
+	}
+	before := m.members[0].trust.Load().Rulings
+	rule := doors{operator.Node}.Rule
+	preview, err := rule(context.Background(), admin.RuleRequest{RuleRequest: req, DryRun: true})
+	if err == nil {
+		_, err = rule(context.Background(), admin.RuleRequest{RuleRequest: req})
+	}
+	m.note("%s, about %s: %+v: %v", operator.name, target.name, req, err)
+	if err != nil && !errors.Is(err, gossip.ErrNotAbove) && !errors.Is(err, ErrUnreachable) {
+		m.t.Errorf("unexpected error: %v", err)
+	}
+	m.settleDown()
+	for i, c := range chains {
+		endedAt, denied := before.Judge(c)
+		ends, has := m.judge(c)
+		had, id := denied == nil, c.Subject().ID()
+		previewed := err == nil && slices.ContainsFunc(preview.Members, func(p access.Member) bool {
+			return p.ID == id && (p.Action == access.Evict) == !has
+		})
+		switch {
+		case has && (!had && !req.Vouch || had && ends != endedAt):
+			m.t.Errorf("chain %d: access was given or extended", i)
+		case i >= len(m.newcomers) && had != has && !previewed:
+			m.t.Errorf("%s is not in the preview, but its access changed to %t", m.members[i-len(m.newcomers)].name, has)
+		case err == nil && id == req.Peer && has != req.Vouch:
+			m.t.Error("the request succeeded without effect")
+		}
+	}
+}
+
+// checkListing calls every running server with the credentials of each node that is listed as evicted.
+func (m *accessModel) checkListing() {
+	audit := testutil.Must(doors{m.pick(m.isActive).Node}.Audit(context.Background(), true))
+	for _, x := range m.members {
+		if !slices.ContainsFunc(audit.Verdicts, func(v access.Verdict) bool {
+			listed := v.Status == access.Enforced || v.Status == access.Unverified
+			return listed && (v.Node == x.id || slices.Contains(v.Members, x.name))
+		}) {
+			continue
+		}
+		caller := thief{doors{m.members[0].Node}, x.stolen}
+		pool := transport.NewPool(transport.PoolConfig{Source: caller, Registry: transport.NewRegistry(), Dial: x.host.Dial})
+		for _, server := range m.choices(func(s *modelMember) bool { return m.isActive(s) && s.chain.Mode() == pki.Server }) {
+			if _, refused := transport.Shunned(caller.call(server.actor, pool)); !refused {
+				m.t.Errorf("%s is listed as evicted, but %s does not refuse it", x.name, server.name)
+			}
+		}
+		pool.Close()
+	}
+}

@@ -1,0 +1,128 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/access"
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+func (a *actor) admissions(peer string) admin.Admissions {
+	return testutil.Must(doors{a.Node}.Admissions(context.Background(), peer))
+}
+
+// A laptop is switched off and forgotten, and its servers crash. It can still be listed by name,
+// evicted and reinstated, but only by an ancestor. A node that joins later learns of it from others.
+func TestAbsentMember(t *testing.T) {
+	inWorld(t, time.Millisecond, func(w *world) {
+		ctx := context.Background()
+		nodes := w.network(2)
+		root, sibling := nodes[0], nodes[1]
+		laptop := testutil.Must(w.pod(2, root.token(gossip.NominateRequest{Mode: pki.Client}).Reveal(), root))
+		id := laptop.ID()
+		w.pass(5 * time.Second)
+		laptop.kill()
+		w.pass(11 * time.Minute)
+		for _, a := range nodes {
+			a.kill()
+			a.start()
+		}
+		nodes = append(nodes, w.joiner(3, root))
+		w.allAlive(time.Minute, nodes, 2)
+		for _, a := range nodes {
+			got := a.admissions(laptop.name)
+			if len(got.Members) != 1 || got.Members[0].ID != id || got.Members[0].State != access.Absent ||
+				got.Gap != "" || len(got.Incomplete) > 0 {
+				t.Errorf("%s lists %+v", a.name, got)
+			}
+		}
+		for _, a := range nodes[1:] {
+			if err := a.Evict(ctx, id, ""); !errors.Is(err, gossip.ErrNotAbove) || !strings.Contains(err.Error(), "run this on n0") {
+				t.Errorf("evicting at %s: %v", a.name, err)
+			}
+		}
+		testutil.NoError(t, root.Evict(ctx, id, ""))
+		laptop.start()
+		w.pass(time.Second)
+		laptop.refusedBy("evicted by", nodes...)
+		laptop.halt()
+		testutil.NoError(t, root.Vouch(ctx, id))
+		laptop.start()
+		w.until(time.Minute, "it is back", func() bool { return states([]*actor{sibling}, laptop)[0] == view.Alive })
+		haltAll(append(nodes, laptop))
+	})
+}
+
+// A directory of an earlier release has no record of admissions. The node fills it from its claims
+// and from the members that it refuses, and says that it may be incomplete.
+func TestAdmissionsAfterAnUpgrade(t *testing.T) {
+	for _, content := range []string{"", "g2g admissions 1\ndamaged"} {
+		inWorld(t, time.Millisecond, func(w *world) {
+			ctx := context.Background()
+			nodes := w.network(2)
+			root, claimed := nodes[0], nodes[1]
+			text := root.standing(time.Hour)
+			pod := w.pods(2, 1, text, root)[0]
+			claimedID, podID := claimed.ID(), pod.ID()
+			haltAll([]*actor{pod, claimed, root})
+			file := filepath.Join(root.dir, store.AdmissionsFile)
+			testutil.NoError(t, os.Remove(file))
+			if content != "" {
+				testutil.NoError(t, os.WriteFile(file, []byte(content), 0o600))
+			}
+			for range 2 { // it still says so after the next restart
+				root.start()
+				got := root.admissions("")
+				if !slices.ContainsFunc(got.Members, func(m access.Member) bool { return m.ID == claimedID }) ||
+					len(got.Incomplete) != 1 || !strings.Contains(got.Incomplete[0], "this node") {
+					t.Errorf("listed %+v", got)
+				}
+				root.halt()
+			}
+			root.start()
+			if err := root.Evict(ctx, podID, ""); !errors.Is(err, gossip.ErrNotAbove) {
+				t.Errorf("evicting an unknown ID: %v", err)
+			}
+			revoke := admin.RuleRequest{RuleRequest: gossip.RuleRequest{Token: parsed(t, text).ID().String(), KeepOthers: true}}
+			if _, err := (doors{root.Node}).Rule(ctx, revoke); !errors.Is(err, ErrUnreachable) {
+				t.Errorf("revoking on an isolated node: %v", err)
+			}
+			revoke.Force = true
+			if ruled := testutil.Must(doors{root.Node}.Rule(ctx, revoke)); len(ruled.Warnings) != 3 {
+				t.Errorf("warnings: %q", ruled.Warnings)
+			}
+			pod.start()
+			w.until(time.Minute, "the pod is refused", func() bool { return pod.snapshot().Evicted != "" })
+			testutil.NoError(t, root.Vouch(ctx, podID))
+			w.allAlive(time.Minute, []*actor{root, pod}, 1)
+			haltAll([]*actor{root, pod})
+		})
+	}
+}
+
+// A node that has been told of its eviction admits nobody, because no member would accept them.
+func TestEvictedIssuerAdmitsNobody(t *testing.T) {
+	inWorld(t, time.Millisecond, func(w *world) {
+		nodes := w.network(2)
+		token := nodes[1].token(gossip.NominateRequest{})
+		nodes[0].evicts(nodes[1], nodes[0])
+		w.until(time.Minute, "it is told", func() bool { return nodes[1].snapshot().Evicted != "" })
+		late, err := w.pod(2, token.Reveal(), nodes[1])
+		if !errors.Is(err, ErrRefused) {
+			t.Errorf("joining: %v", err)
+		}
+		haltAll(append(nodes, late))
+	})
+}

@@ -1,0 +1,123 @@
+package fanout
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/g2g-net/g2g/pki"
+)
+
+// MaxProof is the maximum size of a request's proof, in bytes.
+const MaxProof = 4 << 10
+
+// signed is the name of a query with Query.Signed set. Its payload holds the proof and the real name
+// and payload, because older nodes drop Request.Proof when they relay a query.
+const signed = "g2g.signed"
+
+// refusalPrefix starts the error of an answer from a node that refused to run its handler.
+const refusalPrefix = "refused: "
+
+// ErrUnsigned is the error with which an [Authenticator] refuses a query only because the local
+// handler needs a signature. The node still relays the query.
+var ErrUnsigned = errors.New("the query is not signed; upgrade its sender, or use --signed if older nodes relay it")
+
+// A Delivery is a query as an [Authenticator] sees it.
+type Delivery struct {
+	From    pki.ID    // the peer that delivered the query, or the local node
+	Hops    int       // from the originating node
+	Query   pki.Query // without the time, which is in the proof
+	Proof   []byte    // empty if the query is not signed
+	Handler string    // the name of the handler that the query is for
+}
+
+// An Authenticator signs the queries that a node starts, and checks the senders of all queries.
+// Lookups are neither signed nor checked.
+type Authenticator interface {
+	// Sign returns the proof for a query that the local node starts now.
+	Sign(q pki.Query) ([]byte, error)
+
+	// Admit returns the context for the query's handler. An error refuses the query, and its text
+	// goes to the sender.
+	Admit(ctx context.Context, d Delivery) (context.Context, error)
+}
+
+// sign adds the proof to a request that starts here.
+func (e *Engine) sign(r Request) (Request, error) {
+	if e.cfg.Authenticator == nil || isLookup(r.Name) {
+		return r, nil
+	}
+	proof, err := e.cfg.Authenticator.Sign(pki.Query{ID: r.ID, Name: r.Name, Payload: r.Question})
+	if err != nil || !r.Signed {
+		r.Proof = proof
+		return r, err
+	}
+	b := binary.BigEndian.AppendUint16(nil, uint16(len(proof))) //nolint:gosec // at most MaxProof
+	b = append(append(append(b, proof...), r.Name+"\n"...), r.Question...)
+	if len(b) > MaxQuestion {
+		return r, fmt.Errorf("%w: payload and signature are too large: %d bytes (limit %d)", ErrQuery, len(b), MaxQuestion)
+	}
+	r.Name, r.Question = signed, b
+	return r, nil
+}
+
+// unwrapped returns the request inside the wrapper for signed queries, or r if it has none. A
+// malformed wrapper yields a request without a name, which no handler matches.
+func (r Request) unwrapped() Request {
+	if r.Name != signed {
+		return r
+	}
+	b := r.Question
+	if len(b) < 2 || int(binary.BigEndian.Uint16(b)) > len(b)-2 {
+		return Request{}
+	}
+	end := 2 + int(binary.BigEndian.Uint16(b))
+	name, _, found := strings.Cut(string(b[end:min(len(b), end+pki.MaxLabel+1)]), "\n")
+	if !found {
+		return Request{}
+	}
+	r.Proof, r.Name, r.Question = b[2:end], name, b[end+len(name)+1:]
+	return r
+}
+
+// A task is what a request asks of the local node.
+type task struct {
+	name     string
+	question []byte
+	matches  bool  // whether the node has the query's tags
+	refusal  error // why the handler must not run
+}
+
+// admit unwraps a request and checks its sender.
+func (e *Engine) admit(ctx context.Context, from pki.ID, r Request) (context.Context, task) {
+	inner := r.unwrapped()
+	var t task
+	t.name, t.question, t.matches = inner.asked(e.cfg.Tagged)
+	if e.cfg.Authenticator == nil || isLookup(r.Name) {
+		return ctx, t
+	}
+	d := Delivery{
+		From: from, Hops: r.Hops, Proof: inner.Proof, Handler: t.name,
+		Query: pki.Query{ID: r.ID, Name: inner.Name, Payload: inner.Question},
+	}
+	admitted, err := e.cfg.Authenticator.Admit(ctx, d)
+	if err != nil {
+		t.refusal = err
+		return ctx, t
+	}
+	return admitted, t
+}
+
+// seenAs returns the ID under which a query is remembered. A refused copy has its own, so that an
+// unsigned or altered copy that arrives first does not make the genuine one a duplicate.
+func (t task) seenAs(id ID) ID {
+	if t.refusal != nil {
+		id[0] = ^id[0]
+	}
+	return id
+}
+
+// Refusal returns the error with which a handler reports that it refuses a query's sender.
+func Refusal(why error) error { return fmt.Errorf("%s%w", refusalPrefix, why) }

@@ -1,0 +1,103 @@
+package gossip
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/admissions"
+	"github.com/g2g-net/g2g/node/tokens"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// admissionSaves is the minimum time between two saves of the admissions that peers report.
+const admissionSaves = time.Second
+
+// admissionRecord is the table of admissions and the state of saving it.
+type admissionRecord struct {
+	*admissions.Table
+	due      bool // save at the end of this turn
+	nextSave time.Time
+}
+
+// openAdmissions loads the table. If the node has run before but has no intact file, the table
+// starts with the chains in its other files and is marked as incomplete.
+func (m *Machine) openAdmissions(now time.Time, saved Saved) {
+	if saved.Admissions.Rewrite && saved.Own.Incarnation != 0 {
+		saved.Admissions.Since = now.UnixMilli()
+	}
+	m.admissions = admissionRecord{Table: admissions.New(saved.Admissions), due: true}
+	newestFirst := slices.SortedFunc(slices.Values(saved.Claims), func(a, b tokens.ClaimRecord) int {
+		return cmp.Compare(b.At, a.At)
+	})
+	for _, c := range newestFirst[:min(len(newestFirst), admissions.Max/2)] { // an older version may have run since
+		if chain, err := pki.VerifyChainKnowing(c.Chain, m.cfg.Genesis, admissions.Trusted{}); err == nil {
+			m.recordAdmission(admissions.Record{Chain: chain, Seen: c.At * 1000, Witnessed: true})
+		}
+	}
+}
+
+func (m *Machine) recordAdmission(r admissions.Record) {
+	if !m.cfg.NoAdmissions {
+		m.admissions.Add(r)
+	}
+}
+
+func admissionOf(c *view.Contact, seen time.Time) admissions.Record {
+	return admissions.Record{Chain: c.Chain, Name: c.Name, Signed: c.Sealed, Seen: seen.UnixMilli()}
+}
+
+func (m *Machine) recordContact(now time.Time, c *view.Contact, witnessed bool) {
+	r := admissionOf(c, now)
+	r.Witnessed = witnessed
+	m.recordAdmission(r)
+}
+
+// RecordAdmissions stores admissions that other nodes reported.
+func (m *Machine) RecordAdmissions(now time.Time, reported []admissions.Record) {
+	for _, r := range reported {
+		m.recordAdmission(r)
+	}
+	m.saveAdmissions(now, true)
+}
+
+// refreshAdmissions copies the last-seen times from the view, and drops outdated records.
+func (m *Machine) refreshAdmissions(now time.Time) {
+	if m.cfg.NoAdmissions {
+		return
+	}
+	for _, e := range m.view.Entries() {
+		m.admissions.Add(admissionOf(e.Contact, e.Born()))
+	}
+	m.admissions.Prune(now, m.rulings.Set())
+}
+
+func (m *Machine) saveAdmissions(now time.Time, urgent bool) {
+	if urgent || m.admissions.Unsaved() && !now.Before(m.admissions.nextSave) {
+		m.admissions.due, m.admissions.nextSave = true, now.Add(admissionSaves)
+	}
+}
+
+// Admissions returns the members that this node knows of, present or absent. The first record is
+// the node's own.
+func (m *Machine) Admissions(now time.Time) admissions.Log {
+	own := admissionOf(m.contact, now)
+	own.Running = !m.left
+	l := m.admissions.All()
+	l.Records = slices.Insert(l.Records, 0, own)
+	index := make(map[pki.ChainPin]int, len(l.Records))
+	for i, r := range l.Records {
+		index[r.Chain.Pin()] = i
+	}
+	for _, e := range m.view.Entries() {
+		r := admissionOf(e.Contact, e.Born())
+		r.Running = e.State == view.Alive || e.State == view.Late
+		if i, ok := index[r.Chain.Pin()]; ok {
+			l.Records[i] = l.Records[i].Merge(r)
+		} else {
+			l.Records = append(l.Records, r)
+		}
+	}
+	return l
+}

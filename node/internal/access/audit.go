@@ -1,0 +1,157 @@
+package access
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/g2g-net/g2g/node/rulings"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// Status says whether a record that evicts a node or token does so.
+type Status string
+
+// The statuses of a record.
+const (
+	Enforced   Status = "enforced"
+	Unverified Status = "unverified" // the target's admission chain is not known
+	Superseded Status = "superseded" // another record decides, for example one that reinstates the target
+	Void       Status = "void"       // the target has access, although nobody reinstated it
+)
+
+// A Verdict is a revocation record with its effect.
+type Verdict struct {
+	pki.Ruling
+	Status  Status   // empty if the record evicts nothing
+	WhyVoid string   // set if Status is Void
+	Members []string // sorted names of the known members that are evicted with the target
+}
+
+// A TokenStatus is what revocation records and admission chains show about a token.
+type TokenStatus struct {
+	RevokedAt int64 // Unix seconds; 0 if nothing has revoked the token or evicted its issuer
+	Ends      int64 // when its remaining members expire, in Unix seconds; 0 if not known or never
+}
+
+// An Audit describes the effect of all revocation records.
+type Audit struct {
+	Verdicts []Verdict // in the order of Facts.Rulings
+	Tokens   map[pki.TokenID]TokenStatus
+	Names    map[pki.ID]string // of the known members, running or not
+}
+
+func (n *Network) isRevoked(s subject) bool {
+	return slices.ContainsFunc(n.about[s], func(r rulings.Sealed) bool { return r.Out })
+}
+
+// Revoked returns the ID prefixes of the nodes and tokens that records evict, newest first.
+func (n *Network) Revoked() (prefixes []uint64) {
+	for _, s := range n.Rulings {
+		if s.Out {
+			prefixes = append(prefixes, subjectOf(s.Ruling).prefix())
+		}
+	}
+	return prefixes
+}
+
+// Audit checks every revocation record against the known admission chains.
+func (n *Network) Audit() Audit {
+	a := Audit{Tokens: map[pki.TokenID]TokenStatus{}, Names: map[pki.ID]string{}}
+	for _, l := range n.links {
+		if l.Name != "" {
+			a.Names[l.id] = l.Name
+		}
+	}
+	for _, nomination := range n.Nominations {
+		a.Tokens[nomination.TokenID()] = n.tokenStatus(nomination.TokenID(), nomination.Nominator)
+	}
+	for _, s := range n.Rulings {
+		if !s.Token.IsZero() && !s.Out {
+			a.Tokens[s.Token] = n.tokenStatus(s.Token, s.Sealer)
+		}
+	}
+	evicted := n.evictedBy()
+	for _, s := range n.Rulings {
+		v := Verdict{Ruling: s.Ruling}
+		if s.Out {
+			v.Status, v.WhyVoid = n.status(s)
+			v.Members = slices.Sorted(slices.Values(evicted[recordKey{s.Sealer, subjectOf(s.Ruling)}]))
+		}
+		if s.Out && !s.Token.IsZero() && v.Status != Void {
+			token := n.tokenStatus(s.Token, pki.Key{})
+			token.RevokedAt = signedAt(s.Ruling)
+			a.Tokens[s.Token] = token
+		}
+		a.Verdicts = append(a.Verdicts, v)
+	}
+	return a
+}
+
+// signedAt returns the time in a record's version, in Unix seconds.
+func signedAt(r pki.Ruling) int64 { return max(1, int64(r.Version/1000)) } //nolint:gosec // below 2^54
+
+type recordKey struct {
+	signer pki.Key
+	subject
+}
+
+// evictedBy returns the names of the members that each record evicts, other than its subject.
+func (n *Network) evictedBy() map[recordKey][]string {
+	names := map[recordKey][]string{}
+	for _, l := range n.links {
+		if e, ok := errors.AsType[*pki.Eviction](l.denied); ok && e.Ended == 0 && e.Ruling.Node != l.id && n.isCurrent(l) {
+			key := recordKey{e.Ruling.Sealer, subjectOf(e.Ruling)}
+			names[key] = append(names[key], n.label(l.id))
+		}
+	}
+	return names
+}
+
+func (n *Network) status(s rulings.Sealed) (status Status, whyVoid string) {
+	links := n.bySubject[subjectOf(s.Ruling)]
+	signerEvicted := !s.Chain.IsZero() && n.byChain[s.Chain.Hash()].denied != nil
+	status = Enforced
+	for _, l := range links {
+		switch {
+		case l.denied != nil:
+		case n.hasAuthority(s.Sealer, l) && s.Node.IsZero(): // a member that a revocation keeps
+		case n.hasAuthority(s.Sealer, l):
+			status = Superseded
+		case l.ancestor(s.Sealer) == nil:
+			return Void, fmt.Sprintf("it was admitted through %s, over which the signer has no authority",
+				n.label(l.Chain.Nominator()))
+		case !slices.Contains(s.Kept, l.Chain.Pin()):
+			return Void, "the signer has been evicted"
+		default:
+			status = Superseded
+		}
+	}
+	switch {
+	case signerEvicted && n.overridden(s.Ruling, n.byChain[s.Chain.Hash()]):
+		return Superseded, ""
+	case len(links) > 0:
+		return status, ""
+	case s.Node.IsZero() && !signerEvicted, s.Sealer == n.Founder && len(s.Kept) == 0:
+		return Enforced, ""
+	}
+	return Unverified, ""
+}
+
+// tokenStatus returns the expiry of a token's members, and the time of its issuer's eviction if
+// that has made the token unusable.
+func (n *Network) tokenStatus(id pki.TokenID, issuer pki.Key) (status TokenStatus) {
+	usable := false
+	for _, l := range n.bySubject[subject{token: id}] {
+		usable = usable || l.standing && l.denied == nil
+		for _, member := range l.children {
+			status.Ends = max(status.Ends, member.ends)
+		}
+	}
+	if l := n.current(issuer.ID()); l != nil && !usable {
+		if e, ok := errors.AsType[*pki.Eviction](l.denied); ok && e.Ended == 0 {
+			status.RevokedAt = signedAt(e.Ruling)
+		}
+	}
+	return status
+}

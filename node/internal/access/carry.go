@@ -1,0 +1,80 @@
+package access
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/g2g-net/g2g/node/rulings"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// maxCarried limits the records of evicted members that one plan signs again.
+const maxCarried = 256
+
+// takeOver returns a copy of another signer's record that exempts exactly the known members for
+// which wanted is true. A plain copy could affect others, because the new signer has authority over
+// more chains and overrides the records of its descendants.
+func (p *planner) takeOver(r pki.Ruling, wanted func(*link) bool) pki.Ruling {
+	r.Until = 0
+	return p.exempt(r, append(p.unknownPins(r.Kept), pinsOf(p.branches(subjectOf(r), wanted, true))...))
+}
+
+// carryOver signs the revocation records of an evicted member again. They are void without it, so
+// keeping or reinstating its descendants would also restore the nodes and tokens that it evicted.
+// Only the records that pass the filter and may apply below an opened link are signed.
+func (p *planner) carryOver(evicted pki.ID, filter func(rulings.Sealed) bool, opened func(*link) bool) error {
+	after := p.after()
+	var names []string
+	for _, s := range p.Network.Rulings {
+		if !s.Out || s.Sealer.ID() != evicted || s.Node == evicted || !filter(s) || !p.appliesBelow(s, opened) ||
+			slices.ContainsFunc(p.Plan.Rulings, func(r pki.Ruling) bool { return subjectOf(r) == subjectOf(s.Ruling) }) {
+			continue
+		}
+		if len(p.Plan.Rulings) > maxCarried {
+			return fmt.Errorf("more than %d revocation records of %s would have to be signed again; to discard them, "+
+				"evict %[2]s with --keep-others --reinstate", maxCarried, p.label(evicted))
+		}
+		alone := pki.NewRulings([]pki.Ruling{s.Ruling})
+		p.add(p.takeOver(s.Ruling, func(l *link) bool {
+			return hasAccess(l) || p.req.Vouch && p.allows(after, l) && p.allows(alone, l)
+		}))
+		if s.Node.IsZero() {
+			names = append(names, "token "+s.Token.String())
+		} else {
+			names = append(names, cmp.Or(p.name(s.Node), s.Node.Short()))
+		}
+	}
+	if len(names) > 0 {
+		p.warn("what %s evicted or revoked stays so: %s", p.label(evicted), strings.Join(names, ", "))
+	}
+	return nil
+}
+
+// appliesBelow reports whether s may decide on a chain that continues from an opened link.
+func (p *planner) appliesBelow(s rulings.Sealed, opened func(*link) bool) bool {
+	links := p.bySubject[subjectOf(s.Ruling)]
+	if len(links) == 0 {
+		return !p.held(p.signer, subjectOf(s.Ruling)).Out
+	}
+	return slices.ContainsFunc(links, func(l *link) bool {
+		signer := l.ancestor(s.Sealer)
+		if signer == nil || p.overridden(s.Ruling, signer) || p.held(p.signer, subjectOf(s.Ruling)).Out {
+			return false
+		}
+		for above := l.parent; above != signer; above = above.parent {
+			if opened(above) {
+				return true
+			}
+		}
+		return false
+	})
+}
+
+// overridden reports whether an authority over the signer of r has a record about the same subject.
+func (n *Network) overridden(r pki.Ruling, signer *link) bool {
+	return slices.ContainsFunc(n.about[subjectOf(r)], func(s rulings.Sealed) bool {
+		return s.Out && n.hasAuthority(s.Sealer, signer)
+	})
+}

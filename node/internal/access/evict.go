@@ -1,0 +1,166 @@
+package access
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/g2g-net/g2g/node/rulings"
+	"github.com/g2g-net/g2g/node/tokens"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// evictNode plans the eviction of a member. It succeeds only if none of the member's known chains
+// grants access afterward.
+func (p *planner) evictNode() error {
+	id := p.req.Peer
+	links := p.bySubject[subject{node: id}]
+	p.Name = p.label(id)
+	switch {
+	case len(links) == 0 && p.signer == p.Founder:
+		p.warn("no member has a record of %s; check that the ID is correct", p.Name)
+	case len(links) == 0 && p.req.Force:
+		p.warn("no member has a record of %s; the eviction takes effect only if it joined through this node", p.Name)
+	case len(links) == 0:
+		return Refusal(fmt.Sprintf("evict: cannot prove that %s joined through this node, because no member that "+
+			"answered has a record of it; run this on the node that admitted it, pass --founder-key FILE, "+
+			"or pass --force to record the eviction anyway", p.Name))
+	case !slices.ContainsFunc(links, func(l *link) bool { return p.hasAuthority(p.signer, l) }):
+		return fmt.Errorf("evict: %s %w%s", p.Name, ErrNotAbove, p.whereToRun(links...))
+	}
+	if l := p.current(id); l != nil && l.parent != nil && l.parent.standing && l.parent.denied == nil {
+		p.Token = l.token
+	}
+	if err := p.revoke(pki.Ruling{Node: id, Name: p.name(id)}); err != nil {
+		return err
+	}
+	return p.checkCut("evict", links)
+}
+
+// evictToken plans the eviction or revocation of a token.
+func (p *planner) evictToken() error {
+	id, err := p.findToken(p.req)
+	if err != nil {
+		return err
+	}
+	p.Name, p.Token = id.String(), id
+	r, err := p.describeToken(id)
+	if err != nil {
+		return err
+	}
+	if err := p.revoke(r); err != nil {
+		return err
+	}
+	links := p.bySubject[subject{token: id}]
+	if p.req.KeepOthers { // members stay, but a standing token must admit no more
+		return p.checkCut("revoke token "+p.Name, slices.DeleteFunc(slices.Clone(links), func(l *link) bool { return !l.standing }))
+	}
+	var all []*link
+	for _, l := range links {
+		all = slices.AppendSeq(all, l.subtree())
+	}
+	return p.checkCut("evict token "+p.Name, all)
+}
+
+// checkCut returns an error if one of the links still grants access after the plan.
+func (p *planner) checkCut(operation string, links []*link) error {
+	after := p.after()
+	for _, l := range links {
+		if !p.allows(after, l) {
+			continue
+		}
+		if !p.hasAuthority(p.signer, l) {
+			return Refusal(fmt.Sprintf("%s: %s has also joined through %s%s",
+				operation, p.label(l.id), p.label(l.Chain.Nominator()), p.whereToRun(links...)))
+		}
+		return Refusal(fmt.Sprintf("%s: an ancestor of this node or the founder key has vouched for %s%s",
+			operation, p.label(l.id), p.whereToRun(cmp.Or(l.ancestor(p.signer), l))))
+	}
+	return nil
+}
+
+// findToken returns the only known token that matches the request.
+func (n *Network) findToken(req Request) (pki.TokenID, error) {
+	var found []pki.TokenID
+	consider := func(id pki.TokenID, standing bool) {
+		if req.Token != "" && !id.IsZero() && (standing || !req.Standing) && strings.HasPrefix(id.String(), req.Token) &&
+			!slices.Contains(found, id) {
+			found = append(found, id)
+		}
+	}
+	for _, nomination := range n.Nominations {
+		consider(nomination.TokenID(), false)
+	}
+	for _, s := range n.Rulings {
+		consider(s.Token, s.Mode != 0)
+	}
+	for _, l := range n.links {
+		consider(l.token, l.standing)
+	}
+	if len(found) != 1 {
+		return pki.TokenID{}, fmt.Errorf("token %.32q: %w", req.Token, tokens.NoMatch(len(found)))
+	}
+	return found[0], nil
+}
+
+// describeToken returns a record with what is known about a token. It fails unless the signer has
+// authority over the token.
+func (p *planner) describeToken(id pki.TokenID) (pki.Ruling, error) {
+	var statements []rulings.Sealed
+	for _, n := range p.Nominations {
+		if n.TokenID() == id {
+			statements = append(statements, rulings.Sealed{Ruling: pki.Ruling{Sealer: n.Nominator, Token: id, Name: n.Label}})
+		}
+	}
+	statements = append(statements, p.about[subject{token: id}]...)
+	trusted := slices.IndexFunc(statements, func(s rulings.Sealed) bool {
+		issuer := p.current(s.Sealer.ID())
+		return p.signer == p.Founder || s.Sealer == p.signer || issuer != nil && p.hasAuthority(p.signer, issuer)
+	})
+	// A chain proves who issued the token. Any member could sign a record about it.
+	links, where := p.bySubject[subject{token: id}], "; pass --founder-key FILE"
+	authorized := trusted >= 0
+	if len(links) > 0 {
+		authorized = slices.ContainsFunc(links, func(l *link) bool { return p.hasAuthority(p.signer, l) })
+		where = p.whereToRun(links[0])
+	} else if issuer := p.current(statements[len(statements)-1].Sealer.ID()); issuer != nil {
+		where = p.whereToRun(&link{parent: issuer})
+	}
+	switch own := p.held(p.signer, subject{token: id}); {
+	case !authorized:
+		return pki.Ruling{}, fmt.Errorf("evict token %s: the token's issuer %w%s", id, ErrNotAbove, where)
+	case own.Version != 0:
+		return own, nil
+	case trusted < 0:
+		return pki.Ruling{Token: id}, nil
+	}
+	r := statements[trusted].Ruling
+	r.Until = 0 // another member must not decide when this record is discarded
+	return r, nil
+}
+
+// revoke adds the record that evicts the subject of r.
+func (p *planner) revoke(r pki.Ruling) error {
+	held := p.held(p.signer, subjectOf(r))
+	r.Out, r.Reason, r.Kept, r.KeepsExpiry = true, p.req.Reason, nil, false
+	if held.Out {
+		r.Reason = cmp.Or(r.Reason, held.Reason) // repeating an eviction keeps its reason
+	}
+	if p.req.KeepOthers {
+		pins, err := p.chooseKept(r, held.Kept)
+		if err != nil {
+			return err
+		}
+		r = p.exempt(r, pins)
+	}
+	p.add(r)
+	if len(r.Kept) == 0 || r.Node.IsZero() || p.req.Reinstate {
+		return nil
+	}
+	after := p.after()
+	inEffect := func(s rulings.Sealed) bool { return !s.Chain.IsZero() && hasAccess(p.byChain[s.Chain.Hash()]) }
+	err := p.carryOver(r.Node, inEffect, func(l *link) bool { return p.allows(after, l) })
+	p.add(r) // last, so that no peer applies it before the others
+	return err
+}

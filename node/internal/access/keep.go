@@ -1,0 +1,116 @@
+package access
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/g2g-net/g2g/pki"
+)
+
+// keptWhenCrowded is how many members a revocation keeps if it cannot keep all, unless more are
+// running. It leaves room in the record to vouch for members that were dropped.
+const keptWhenCrowded = 192
+
+// branches returns the links that a record about s must exempt so that no member below s loses
+// access. Each is the first link with access on its path, so exempting it gives nobody access.
+func (p *planner) branches(s subject, hasAccess func(*link) bool, includeSubject bool) (found []*link) {
+	var descend func(l *link, eligible bool)
+	descend = func(l *link, eligible bool) {
+		if eligible && hasAccess(l) {
+			found = append(found, l)
+			return
+		}
+		for _, child := range l.children {
+			descend(child, true)
+		}
+	}
+	for _, l := range p.bySubject[s] {
+		if p.hasAuthority(p.signer, l) {
+			descend(l, !l.standing && includeSubject)
+		}
+	}
+	return found
+}
+
+func hasAccess(l *link) bool { return l.denied == nil }
+
+// unknownPins returns the pins that match no known chain. Their members may be absent, so a new
+// version of a record retains them.
+func (n *Network) unknownPins(pins []pki.ChainPin) []pki.ChainPin {
+	pins = slices.Clone(pins)
+	for _, l := range n.links {
+		if i := slices.Index(pins, l.Chain.Pin()); i >= 0 {
+			pins = slices.Delete(pins, i, i+1)
+		}
+	}
+	return pins
+}
+
+func pinsOf(links []*link) (pins []pki.ChainPin) {
+	for _, l := range links {
+		pins = append(pins, l.Chain.Pin())
+	}
+	return pins
+}
+
+func (n *Network) isStanding(r pki.Ruling) bool {
+	return r.Mode != 0 || slices.ContainsFunc(n.bySubject[subjectOf(r)], func(l *link) bool { return l.standing })
+}
+
+// exempt returns r with the given kept list. The members of a standing token keep their expiry,
+// unless r is a record of an earlier version that has already made them permanent.
+func (n *Network) exempt(r pki.Ruling, pins []pki.ChainPin) pki.Ruling {
+	r.KeepsExpiry = len(pins) > 0 && (r.KeepsExpiry || len(r.Kept) == 0 && n.isStanding(r))
+	if r.Kept = pins; len(pins) > 0 {
+		r.Until = 0
+	}
+	return r
+}
+
+// chooseKept returns the kept list for the eviction r, given that of its previous version.
+func (p *planner) chooseKept(r pki.Ruling, previous []pki.ChainPin) ([]pki.ChainPin, error) {
+	eligible := hasAccess
+	if p.req.Reinstate {
+		set := p.without(func(other pki.Ruling) bool {
+			return other.Sealer.ID() == r.Node || other.Sealer == p.signer && subjectOf(other) == subjectOf(r)
+		})
+		eligible = func(l *link) bool { return p.allows(set, l) }
+	}
+	kept := p.branches(subjectOf(r), eligible, r.Node.IsZero())
+	seen := map[*link]int64{}
+	for _, branch := range kept {
+		for l := range branch.subtree() {
+			if eligible(l) {
+				seen[branch] = max(seen[branch], l.recency())
+			}
+		}
+	}
+	slices.SortStableFunc(kept, func(a, b *link) int { return cmp.Compare(seen[b], seen[a]) })
+	pins := p.unknownPins(previous)
+	if within := p.req.SeenWithin; within != nil {
+		pins = nil
+		kept = slices.DeleteFunc(kept, func(l *link) bool { return seen[l] <= p.Now.Add(-*within).UnixMilli() })
+	}
+	limit := pki.MaxKept
+	if p.isStanding(r) {
+		limit--
+	}
+	if total := len(pins) + len(kept); total > limit && p.req.DropAbsent && p.isStanding(r) {
+		for len(kept) > 0 && len(pins)+len(kept) > keptWhenCrowded && seen[kept[len(kept)-1]] != running {
+			kept = kept[:len(kept)-1]
+		}
+		p.warn("a revocation cannot keep more than %d members, so the %d that have been absent longest lose access; "+
+			"use g2g vouch to reinstate any that you still need", limit, total-len(pins)-len(kept))
+	}
+	if total := len(pins) + len(kept); total > limit {
+		return nil, fmt.Errorf("too many members to keep: %d (limit %d); leave out absent members with --seen-within, "+
+			"or move the members that you want to keep to a new token and evict the rest", total, limit)
+	}
+	for _, l := range kept {
+		if l.standing {
+			p.warn("standing token %s remains valid and can admit more nodes, because kept members joined with it", l.token)
+		}
+	}
+	return append(pins, pinsOf(kept)...), nil
+}

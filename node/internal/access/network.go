@@ -1,0 +1,273 @@
+// Package access works out who is a member, and what an eviction, a token revocation or a
+// reinstatement changes.
+//
+// It arranges the known admission chains in a tree and judges every branch before and after a
+// change. A preview is therefore the result of the same check that nodes apply to callers.
+package access
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"errors"
+	"iter"
+	"slices"
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/admissions"
+	"github.com/g2g-net/g2g/node/rulings"
+	"github.com/g2g-net/g2g/node/tokens"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// Facts is what a node knows about the network's membership.
+type Facts struct {
+	Now         time.Time
+	Founder     pki.Key
+	Rulings     []rulings.Sealed
+	Nominations []tokens.Sealed
+	Admissions  []admissions.Record
+}
+
+// A subject is the node or token that a revocation record names.
+type subject struct {
+	node  pki.ID
+	token pki.TokenID
+}
+
+func subjectOf(r pki.Ruling) subject { return subject{r.Node, r.Token} }
+
+// A link is a node of the admission tree: the admission of a member or of a standing token.
+type link struct {
+	admissions.Record
+	id       pki.ID
+	token    pki.TokenID
+	standing bool // the link admits the key of a standing token
+	parent   *link
+	children []*link
+	ends     int64 // when the membership expires; 0 for never
+	denied   error // why the chain grants no access now; nil if it does
+}
+
+// subtree yields l and its descendants.
+func (l *link) subtree() iter.Seq[*link] {
+	return func(yield func(*link) bool) { l.walk(yield) }
+}
+
+func (l *link) walk(yield func(*link) bool) bool {
+	return yield(l) && !slices.ContainsFunc(l.children, func(c *link) bool { return !c.walk(yield) })
+}
+
+// ancestor returns the link that admits key, if it is above l.
+func (l *link) ancestor(key pki.Key) *link {
+	for l = l.parent; l != nil && l.Chain.Subject() != key; {
+		l = l.parent
+	}
+	return l
+}
+
+// A Network is an index of [Facts].
+type Network struct {
+	Facts
+	links     []*link // parents before their children
+	byChain   map[[sha256.Size]byte]*link
+	bySubject map[subject][]*link // for a standing token, only its own link
+	about     map[subject][]rulings.Sealed
+}
+
+// New indexes the facts.
+func New(f Facts) *Network {
+	n := &Network{
+		Facts: f, byChain: map[[sha256.Size]byte]*link{}, bySubject: map[subject][]*link{},
+		about: map[subject][]rulings.Sealed{},
+	}
+	for _, r := range f.Admissions {
+		l := n.insert(r.Chain)
+		l.Record = l.Merge(r)
+	}
+	for _, s := range f.Rulings {
+		n.about[subjectOf(s.Ruling)] = append(n.about[subjectOf(s.Ruling)], s)
+		if !s.Chain.IsZero() {
+			n.insert(s.Chain)
+		}
+	}
+	set := n.with()
+	for _, l := range n.links {
+		l.ends, l.denied = n.judge(set, l)
+	}
+	return n
+}
+
+func (n *Network) insert(c pki.Chain) *link {
+	if l := n.byChain[c.Hash()]; l != nil {
+		return l
+	}
+	l := &link{Record: admissions.Record{Chain: c}, id: c.Subject().ID()}
+	l.token, l.standing = c.Token(c.Depth() - 1)
+	if c.Depth() > 1 {
+		l.parent = n.insert(c.Until(c.Depth() - 2))
+		l.parent.children = append(l.parent.children, l)
+	}
+	if !l.standing {
+		n.bySubject[subject{node: l.id}] = append(n.bySubject[subject{node: l.id}], l)
+	}
+	if !l.token.IsZero() && (l.parent == nil || !l.parent.standing) {
+		n.bySubject[subject{token: l.token}] = append(n.bySubject[subject{token: l.token}], l)
+	}
+	n.links, n.byChain[c.Hash()] = append(n.links, l), l
+	return l
+}
+
+func (n *Network) judge(set *pki.Rulings, l *link) (ends int64, err error) {
+	if ends, err = set.Judge(l.Chain); err == nil {
+		err = pki.Over(ends, n.Now)
+	}
+	return ends, err
+}
+
+func (n *Network) allows(set *pki.Rulings, l *link) bool {
+	_, err := n.judge(set, l)
+	return err == nil
+}
+
+// with returns the revocation records in effect once the given ones have been added.
+func (n *Network) with(added ...pki.Ruling) *pki.Rulings {
+	return n.without(func(pki.Ruling) bool { return false }, added...)
+}
+
+func (n *Network) without(omit func(pki.Ruling) bool, added ...pki.Ruling) *pki.Rulings {
+	list := slices.Clone(added)
+	for _, s := range n.Rulings {
+		if !omit(s.Ruling) && !slices.ContainsFunc(added, sameAs(s.Ruling)) {
+			list = append(list, s.Ruling)
+		}
+	}
+	return pki.NewRulings(list)
+}
+
+// sameAs returns a test for the records that have the signer and subject of r.
+func sameAs(r pki.Ruling) func(pki.Ruling) bool {
+	return func(other pki.Ruling) bool { return other.Sealer == r.Sealer && subjectOf(other) == subjectOf(r) }
+}
+
+// held returns a signer's record about a subject, or the zero record.
+func (n *Network) held(signer pki.Key, s subject) pki.Ruling {
+	for _, r := range n.about[s] {
+		if r.Sealer == signer {
+			return r.Ruling
+		}
+	}
+	return pki.Ruling{}
+}
+
+// hasAuthority reports whether the records of signer apply to l.
+func (n *Network) hasAuthority(signer pki.Key, l *link) bool {
+	above := l.ancestor(signer)
+	return signer == n.Founder || above != nil && above.denied == nil
+}
+
+// current returns the chain that a member used last, or nil if none is known.
+func (n *Network) current(id pki.ID) *link {
+	links := n.bySubject[subject{node: id}]
+	if len(links) == 0 {
+		return nil
+	}
+	return slices.MaxFunc(links, func(a, b *link) int {
+		return cmp.Or(cmp.Compare(a.recency(), b.recency()), cmp.Compare(a.Seen, b.Seen),
+			cmp.Compare(a.Chain.IssuedAt(), b.Chain.IssuedAt()))
+	})
+}
+
+const running = 1 << 62
+
+// recency is the last-seen time, or a later one if the member is running.
+func (l *link) recency() int64 {
+	if l.Running {
+		return running
+	}
+	return l.Seen
+}
+
+// name returns a member's name, or the empty string if it is not known.
+func (n *Network) name(id pki.ID) string {
+	if l := n.current(id); l != nil && l.Name != "" {
+		return l.Name
+	}
+	for _, l := range n.bySubject[subject{node: id}] {
+		if l.Name != "" {
+			return l.Name
+		}
+	}
+	return ""
+}
+
+// label returns a member's name or short ID.
+func (n *Network) label(id pki.ID) string { return cmp.Or(n.name(id), id.Short()) }
+
+// State summarizes a member's access.
+type State string
+
+// The states of a member.
+const (
+	Running State = "running"
+	Absent  State = "absent" // it is a member, but no node reports it as alive
+	Evicted State = "evicted"
+	Expired State = "expired"
+)
+
+// Action is what a [Plan] does to a member.
+type Action string
+
+// The actions of a plan.
+const (
+	Evict     Action = "evict"
+	Keep      Action = "keep"
+	Reinstate Action = "reinstate"
+)
+
+// A Member describes a node with the admission chain that it used last.
+type Member struct {
+	ID            pki.ID
+	Name          string // empty if not known
+	Mode          pki.Mode
+	State         State
+	Nominator     pki.ID
+	NominatorName string
+	Token         pki.TokenID
+	Seen          int64  // Unix milliseconds; 0 if not known
+	Ends          int64  // Unix seconds; 0 if the membership does not expire
+	Action        Action // set only in a Plan
+}
+
+// Label returns the member's name or short ID.
+func (m Member) Label() string { return cmp.Or(m.Name, m.ID.Short()) }
+
+func (n *Network) member(l *link) Member {
+	m := Member{
+		ID: l.id, Name: n.name(l.id), Mode: l.Chain.Mode(), State: Absent, Nominator: l.Chain.Nominator(),
+		NominatorName: n.name(l.Chain.Nominator()), Token: l.token, Seen: l.Seen, Ends: l.ends,
+	}
+	switch eviction, denied := errors.AsType[*pki.Eviction](l.denied); {
+	case denied && eviction.Ended != 0:
+		m.State = Expired
+	case denied:
+		m.State = Evicted
+	case l.Running:
+		m.State = Running
+	}
+	return m
+}
+
+func (n *Network) isCurrent(l *link) bool { return !l.standing && n.current(l.id) == l }
+
+// Members returns the known members, sorted by name and then by ID.
+func (n *Network) Members() (members []Member) {
+	for _, l := range n.links {
+		if n.isCurrent(l) {
+			members = append(members, n.member(l))
+		}
+	}
+	slices.SortFunc(members, byName)
+	return members
+}
+
+func byName(a, b Member) int { return cmp.Or(cmp.Compare(a.Label(), b.Label()), a.ID.Compare(b.ID)) }

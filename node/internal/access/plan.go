@@ -1,0 +1,240 @@
+package access
+
+import (
+	"cmp"
+	"encoding/binary"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/g2g-net/g2g/pki"
+)
+
+var (
+	// ErrNotAbove means that the signer lacks the authority for a request.
+	ErrNotAbove = errors.New("did not join through this node")
+
+	// ErrNoPeer means that the admission chain of a request's target is not known.
+	ErrNoPeer = errors.New("not known to this node")
+)
+
+// Refusal is an [ErrNotAbove] with its own text.
+type Refusal string
+
+func (r Refusal) Error() string { return string(r) }
+
+// Unwrap returns [ErrNotAbove].
+func (Refusal) Unwrap() error { return ErrNotAbove }
+
+// A Request asks to evict a member or a token, or to reinstate a member.
+type Request struct {
+	Vouch    bool   // reinstate Peer instead of evicting it
+	Peer     pki.ID // zero for a token
+	Token    string // a token ID or a prefix of one
+	Reason   string
+	Founder  bool // the founder key signs
+	Standing bool // Token must be a standing token
+	Force    bool // proceed even if the chain of Peer, or the members to keep, cannot be looked up
+
+	// KeepOthers exempts the members that joined through the target and have access now.
+	KeepOthers bool
+
+	// Reinstate makes KeepOthers disregard the target's own revocation records, and the signer's
+	// earlier record about the target.
+	Reinstate bool
+
+	// SeenWithin, if not nil, limits KeepOthers to the members that are running or were seen within
+	// that time.
+	SeenWithin *time.Duration
+
+	// DropAbsent lets KeepOthers drop the members of a standing token that have been absent longest,
+	// if there are too many to keep.
+	DropAbsent bool
+}
+
+// A Plan holds the revocation records that a request needs, and their effect.
+type Plan struct {
+	// Rulings are the records to sign. The last one is about the target. There are none if nothing
+	// needs to change.
+	Rulings []pki.Ruling
+
+	Name     string      // of the target
+	Token    pki.TokenID // the target, or the valid standing token that it joined with
+	Members  []Member    // the known members that lose, keep or regain access, in that order
+	Warnings []string
+}
+
+// Below returns the names of the members other than the target that are kept, if the request keeps
+// any, and otherwise of those that are evicted.
+func (p Plan) Below(req Request) (names []string) {
+	for _, m := range p.Members {
+		if m.ID != req.Peer && !req.Vouch && req.KeepOthers == (m.Action != Evict) {
+			names = append(names, m.Label())
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// A planner makes one plan.
+type planner struct {
+	*Network
+	Plan
+	signer pki.Key
+	req    Request
+}
+
+// Plan returns what signer must sign to carry out a request. It changes nothing.
+func (n *Network) Plan(signer pki.Key, req Request) (Plan, error) {
+	p := &planner{Network: n, signer: signer, req: req}
+	var err error
+	switch {
+	case req.Vouch:
+		err = p.vouch()
+	case req.Peer.IsZero():
+		err = p.evictToken()
+	default:
+		err = p.evictNode()
+	}
+	if err != nil {
+		return Plan{}, err
+	}
+	for i := range p.Plan.Rulings {
+		r := &p.Plan.Rulings[i]
+		r.Version = n.held(signer, subjectOf(*r)).Next(n.Now)
+		if err := r.Check(); err != nil {
+			return Plan{}, err
+		}
+	}
+	if !req.Vouch && !req.Reinstate {
+		if err := n.CheckNoGain(p.Plan.Rulings); err != nil {
+			return Plan{}, err
+		}
+	}
+	p.listMembers()
+	return p.Plan, nil
+}
+
+// add puts a record in the plan, in place of an earlier one about the same subject.
+func (p *planner) add(r pki.Ruling) {
+	r.Sealer = p.signer
+	p.Plan.Rulings = append(slices.DeleteFunc(p.Plan.Rulings, sameAs(r)), r)
+}
+
+func (p *planner) after() *pki.Rulings { return p.with(p.Plan.Rulings...) }
+
+func (p *planner) warn(format string, args ...any) {
+	p.Warnings = append(p.Warnings, fmt.Sprintf(format, args...))
+}
+
+// CheckNoGain returns an error if the records would give access to a known member or token.
+func (n *Network) CheckNoGain(records []pki.Ruling) error {
+	after := n.with(records...)
+	for _, l := range n.links {
+		if l.denied != nil && n.allows(after, l) {
+			name := n.label(l.id)
+			if l.standing {
+				name = "token " + l.token.String()
+			}
+			return Refusal(fmt.Sprintf("the eviction would reinstate %s; run the command again", name))
+		}
+	}
+	return nil
+}
+
+func (p *planner) listMembers() {
+	below := map[*link]bool{}
+	if p.req.KeepOthers && len(p.Plan.Rulings) > 0 {
+		for _, target := range p.bySubject[subjectOf(p.Plan.Rulings[len(p.Plan.Rulings)-1])] {
+			for l := range target.subtree() {
+				below[l] = true
+			}
+		}
+	}
+	after := p.after()
+	for _, l := range p.links {
+		ends, err := p.judge(after, l)
+		var action Action
+		switch {
+		case l.denied == nil && err != nil:
+			action = Evict
+		case l.denied != nil && err == nil:
+			action = Reinstate
+		case err == nil && below[l]:
+			action = Keep
+		}
+		if action == "" || !p.isCurrent(l) {
+			continue
+		}
+		m := p.member(l)
+		if m.Action = action; err == nil {
+			m.Ends = ends
+		}
+		p.Plan.Members = append(p.Plan.Members, m)
+	}
+	order := []Action{Evict, Reinstate, Keep}
+	slices.SortFunc(p.Plan.Members, func(a, b Member) int {
+		return cmp.Or(cmp.Compare(slices.Index(order, a.Action), slices.Index(order, b.Action)), byName(a, b))
+	})
+}
+
+// whereToRun names the members that have authority over all of the links, as a suffix for an error.
+func (n *Network) whereToRun(links ...*link) string {
+	var names []string
+	for above := links[0].parent; above != nil; above = above.parent {
+		lacks := func(l *link) bool { return !n.hasAuthority(above.Chain.Subject(), l) }
+		if !above.standing && !slices.ContainsFunc(links, lacks) {
+			names = append(names, n.label(above.id))
+		}
+	}
+	if len(names) == 0 {
+		return "; pass --founder-key FILE"
+	}
+	slices.Reverse(names)
+	return fmt.Sprintf("; run this on %s, or pass --founder-key FILE", strings.Join(names, " or "))
+}
+
+// prefix returns the first 8 bytes of the subject's ID.
+func (s subject) prefix() uint64 {
+	if s.token.IsZero() {
+		return s.node.Prefix()
+	}
+	return binary.BigEndian.Uint64(s.token[:])
+}
+
+// Scope returns the ID prefixes of the nodes and tokens whose descendants a request can affect. The
+// result can grow once those descendants are known.
+func (n *Network) Scope(req Request) []uint64 {
+	if req.Peer.IsZero() {
+		if id, err := n.findToken(req); err == nil {
+			return []uint64{subject{token: id}.prefix()}
+		}
+		if id, err := hex.DecodeString(req.Token); err == nil && len(id) == len(pki.TokenID{}) {
+			return []uint64{subject{token: pki.TokenID(id)}.prefix()} // other nodes may know it
+		}
+		return nil
+	}
+	scope := []uint64{req.Peer.Prefix()}
+	include := func(s subject) {
+		if n.isRevoked(s) && !slices.Contains(scope, s.prefix()) {
+			scope = append(scope, s.prefix())
+		}
+	}
+	signers := []pki.ID{req.Peer}
+	for l := n.current(req.Peer); l != nil && req.Vouch; l = l.parent {
+		if l.denied != nil {
+			signers = append(signers, l.id)
+		}
+		include(subject{node: l.id})
+		include(subject{token: l.token})
+	}
+	for _, s := range n.Rulings {
+		if (req.KeepOthers || req.Vouch) && slices.Contains(signers, s.Sealer.ID()) {
+			include(subjectOf(s.Ruling))
+		}
+	}
+	return scope
+}

@@ -1,0 +1,188 @@
+package access
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/admissions"
+	"github.com/g2g-net/g2g/pki"
+)
+
+func TestAuthorityMustBeProven(t *testing.T) {
+	w, root := newWorld(t)
+	b, laptop := w.admit(root, "b", 1), w.admit(root, "laptop", 2)
+	w.stop(laptop, time.Hour)
+	for peer, want := range map[pki.ID]string{laptop.ID(): "run this on root, or pass", {1}: "cannot prove"} {
+		if _, err := w.try(b, Request{Peer: peer}); !errors.Is(err, ErrNotAbove) || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want a refusal with %q", err, want)
+		}
+	}
+	if _, err := w.try(b, Request{Peer: laptop.ID(), Force: true}); !errors.Is(err, ErrNotAbove) {
+		t.Errorf("an eviction that is known to have no effect was forced: %v", err)
+	}
+	if plan := w.do(b, Request{Peer: pki.ID{1}, Force: true}); len(plan.Warnings) != 1 {
+		t.Errorf("warnings of a forced eviction: %q", plan.Warnings)
+	}
+	if got := New(w.Facts).Audit().Verdicts; len(got) != 1 || got[0].Status != Unverified {
+		t.Errorf("audit: %+v", got)
+	}
+}
+
+// Any member can sign a record about a token. That gives it no authority over the token.
+func TestAnnouncingATokenGivesNoAuthority(t *testing.T) {
+	w, root := newWorld(t)
+	token, b := w.standing(root), w.admit(root, "b", 1)
+	w.pod(token, "pod")
+	w.store(b, pki.Ruling{Token: token.ID(), Version: 1, Mode: pki.Server})
+	if _, err := w.try(b, revoke(token)); !errors.Is(err, ErrNotAbove) {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestEvictionCoversEveryChain(t *testing.T) {
+	w, root := newWorld(t)
+	b := w.admit(root, "b", 1)
+	ops := w.admit(b, "ops", 1)
+	w.do(b, Request{Peer: ops.ID()})
+	w.pod(w.standing(root), "ops")
+	if got := New(w.Facts).Audit().Verdicts[1]; got.Status != Void || !strings.Contains(got.WhyVoid, "through root") {
+		t.Errorf("after it joined again: %+v", got)
+	}
+	if _, err := w.try(b, Request{Peer: ops.ID()}); err == nil || !strings.Contains(err.Error(), "run this on root") {
+		t.Errorf("evicting it again at b: %v", err)
+	}
+	w.do(root, Request{Peer: ops.ID()})
+	w.wantAccess("root", "b")
+}
+
+// What b evicted or revoked stays so when its descendants are kept or reinstated.
+func TestRecordsOfTheEvictedAreCarriedOver(t *testing.T) {
+	for _, how := range []string{"keep", "vouch", "keep, chain unknown"} {
+		w, root := newWorld(t)
+		b := w.admit(root, "b", 1)
+		c := w.admit(b, "c", 1)
+		stolen, token := w.admit(c, "stolen", 1), w.standing(c)
+		w.pod(token, "pod")
+		w.do(b, Request{Peer: stolen.ID()})
+		w.do(b, revoke(token))
+		if how == "keep, chain unknown" {
+			w.Admissions = slices.DeleteFunc(w.Admissions, func(r admissions.Record) bool { return r.Name == "stolen" })
+		}
+		w.do(root, Request{Peer: b.ID(), KeepOthers: how != "vouch"})
+		if how == "vouch" {
+			w.do(root, Request{Peer: c.ID(), Vouch: true})
+		}
+		w.wantAccess("root", "c", "pod")
+		if _, ok := w.judge(w.newcomer(token)); ok {
+			t.Errorf("%s: the revoked token admits nodes again", how)
+		}
+	}
+}
+
+// A member can sign an admission and an eviction for any key. Signing its records again must not
+// turn them against a node in another branch.
+func TestCarriedRecordsSpareOtherBranches(t *testing.T) {
+	w, root := newWorld(t)
+	rogue := w.admit(root, "rogue", 1)
+	forged := w.admit(w.admit(rogue, "accomplice", 1), "victim", 1)
+	w.do(rogue, Request{Peer: forged.ID()})
+	w.admit(root, "victim", 2)
+	w.store(rogue, pki.Ruling{Node: w.admit(root, "other", 3).ID(), Out: true, Version: 1})
+	w.do(root, Request{Peer: rogue.ID(), KeepOthers: true})
+	w.wantAccess("root", "accomplice", "victim", "other")
+}
+
+func TestCarriedRecordsAreLimited(t *testing.T) {
+	w, root := newWorld(t)
+	rogue := w.admit(root, "rogue", 1)
+	w.admit(rogue, "kept", 1)
+	for i := range maxCarried + 1 {
+		w.store(rogue, pki.Ruling{Node: pki.ID{1, byte(i), byte(i >> 8)}, Out: true, Version: 1})
+	}
+	if _, err := w.try(root, Request{Peer: rogue.ID(), KeepOthers: true}); err == nil {
+		t.Error("a flood of records was signed again")
+	}
+	if plan := w.do(root, Request{Peer: rogue.ID(), KeepOthers: true, Reinstate: true}); len(plan.Rulings) != 1 {
+		t.Errorf("%d records", len(plan.Rulings))
+	}
+}
+
+func TestIncompleteSetOfRecordsIsRefused(t *testing.T) {
+	w, root := newWorld(t)
+	b := w.admit(root, "b", 1)
+	w.do(b, Request{Peer: w.admit(w.admit(b, "c", 1), "stolen", 1).ID()})
+	n := New(w.Facts)
+	plan, err := n.Plan(w.Founder, Request{Peer: b.ID(), KeepOthers: true})
+	if err != nil || n.CheckNoGain(plan.Rulings) != nil || n.CheckNoGain(plan.Rulings[1:]) == nil {
+		t.Errorf("%v, %+v", err, plan.Rulings)
+	}
+}
+
+func TestRevocationKeepsTheExpiry(t *testing.T) {
+	w, root := newWorld(t)
+	token := w.standing(root)
+	pod := w.pod(token, "pod")
+	for _, reqs := range [][]Request{{revoke(token)}, {{Token: token.ID().String()}, {Peer: pod.ID(), Vouch: true}}} {
+		for _, req := range reqs {
+			w.do(root, req)
+		}
+		if ends, ok := w.judge(pod.chain); !ok || ends != token.Ends() {
+			t.Errorf("after %+v: access %t until %d, want until %d", reqs, ok, ends, token.Ends())
+		}
+	}
+	if got := New(w.Facts).Audit().Tokens[token.ID()]; got.Ends != token.Ends() || got.RevokedAt == 0 {
+		t.Errorf("the token is listed as %+v", got)
+	}
+}
+
+// Thousands of pods have come and gone, and one is running.
+func TestRevocationAfterManyGenerations(t *testing.T) {
+	w, root := newWorld(t)
+	token := w.standing(root)
+	w.pod(token, "stays")
+	const departed = 2000
+	for i := range departed {
+		w.stop(w.pod(token, fmt.Sprint("p", i)), 0)
+	}
+	if _, err := w.try(root, revoke(token)); err == nil {
+		t.Fatal("members were dropped without being asked to")
+	}
+	req := revoke(token)
+	req.DropAbsent = true
+	plan := w.do(root, req)
+	kept := plan.Below(req)
+	if len(plan.Members) != departed+1 || len(kept) != keptWhenCrowded || len(plan.Warnings) != 1 ||
+		!slices.Contains(kept, "stays") || !slices.Contains(kept, fmt.Sprint("p", departed-1)) {
+		t.Errorf("listed %d and kept %d; warnings: %q", len(plan.Members), len(kept), plan.Warnings)
+	}
+	w.do(root, Request{Peer: w.members[2].ID(), Vouch: true})
+	req.SeenWithin = new(time.Duration(0))
+	w.do(root, req)
+	w.wantAccess("root", "stays")
+}
+
+func TestTokensOfAnEvictedIssuerAreListedAsRevoked(t *testing.T) {
+	w, root := newWorld(t)
+	b := w.admit(root, "b", 1)
+	used, unused := w.standing(b), w.standing(b)
+	w.pod(used, "pod")
+	plan := w.do(root, Request{Peer: b.ID(), KeepOthers: true})
+	tokens := New(w.Facts).Audit().Tokens
+	if tokens[used.ID()].RevokedAt != 0 || tokens[unused.ID()].RevokedAt == 0 {
+		t.Errorf("used: %+v, unused: %+v", tokens[used.ID()], tokens[unused.ID()])
+	}
+	if len(plan.Warnings) != 1 || !strings.Contains(plan.Warnings[0], used.ID().String()+" remains valid") {
+		t.Errorf("warnings: %q", plan.Warnings)
+	}
+}
+
+func TestVouchForAMemberChangesNothing(t *testing.T) {
+	w, root := newWorld(t)
+	if plan := w.do(root, Request{Peer: w.admit(root, "b", 1).ID(), Vouch: true}); len(plan.Rulings) > 0 {
+		t.Errorf("%+v", plan)
+	}
+}

@@ -1,0 +1,141 @@
+package access
+
+import (
+	"bytes"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/admissions"
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/rulings"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// A world is a network in which every revocation record reaches everyone at once.
+type world struct {
+	Facts
+	t       *testing.T
+	random  *rand.ChaCha8
+	founder *pki.Identity
+	genesis pki.Genesis
+	members []*member
+	tokens  []pki.Token // the standing ones
+}
+
+type member struct {
+	*pki.Identity
+	name  string
+	chain pki.Chain
+}
+
+func newWorld(t *testing.T) (w *world, root *member) {
+	t.Helper()
+	w = &world{t: t, random: rand.NewChaCha8([32]byte{}), founder: testutil.Identity("founder")}
+	w.Now, w.Founder = time.Unix(1_800_000_000, 0), w.founder.Key()
+	w.genesis = testutil.Must(pki.Found(bytes.NewReader(make([]byte, 16)), w.founder, "test", w.Now))
+	return w, w.join("root", func(key pki.Key) (pki.Chain, error) { return pki.AdmitRoot(w.founder, w.genesis, key, w.Now) })
+}
+
+// join adds a running member, or gives the member with that name another chain.
+func (w *world) join(name string, admit func(pki.Key) (pki.Chain, error)) *member {
+	i := slices.IndexFunc(w.members, func(m *member) bool { return m.name == name })
+	if i < 0 {
+		i, w.members = len(w.members), append(w.members, &member{Identity: testutil.Identity(name), name: name})
+	}
+	m := w.members[i]
+	w.stop(m, 0)
+	w.Now = w.Now.Add(time.Second)
+	m.chain = testutil.Must(admit(m.Key()))
+	w.Admissions = append(w.Admissions, admissions.Record{Chain: m.chain, Name: name, Seen: w.Now.UnixMilli(), Running: true})
+	return m
+}
+
+// admit adds a member with the issuer's token of the given number.
+func (w *world) admit(issuer *member, name string, token int) *member {
+	n := pki.Nomination{Mode: pki.Server, MayNominate: true, TokenKey: testutil.Identity(fmt.Sprint("token", token)).Key()}
+	return w.join(name, func(key pki.Key) (pki.Chain, error) { return issuer.chain.Admit(issuer.Identity, key, n, w.Now) })
+}
+
+func (w *world) standing(issuer *member) pki.Token {
+	token, r, err := pki.NewStanding(w.random, issuer.Identity, issuer.chain, w.genesis.Network(), pki.Server, w.Now, 90*24*time.Hour, "", nil)
+	testutil.NoError(w.t, err)
+	w.store(issuer, r)
+	w.tokens = append(w.tokens, token)
+	return token
+}
+
+func (w *world) pod(token pki.Token, name string) *member {
+	return w.join(name, func(key pki.Key) (pki.Chain, error) { return token.Admit(w.genesis, key, w.Now) })
+}
+
+// stop marks a member as absent since some time ago.
+func (w *world) stop(m *member, ago time.Duration) {
+	for i, r := range w.Admissions {
+		if r.Chain.Hash() == m.chain.Hash() {
+			w.Admissions[i].Running, w.Admissions[i].Seen = false, w.Now.Add(-ago).UnixMilli()
+		}
+	}
+}
+
+// store adds a record of a member, or of the founder key if signer is nil.
+func (w *world) store(signer *member, r pki.Ruling) {
+	s := rulings.Sealed{Ruling: testutil.Must(pki.ParseRuling(r.Payload()))}
+	if s.Sealer = w.Founder; signer != nil {
+		s.Sealer, s.Chain = signer.Key(), signer.chain
+	}
+	w.Rulings = slices.Insert(slices.DeleteFunc(w.Rulings, func(old rulings.Sealed) bool { return sameAs(s.Ruling)(old.Ruling) }), 0, s)
+}
+
+func (w *world) try(signer *member, req Request) (Plan, error) {
+	w.Now = w.Now.Add(time.Second)
+	key := w.Founder
+	if signer != nil {
+		key = signer.Key()
+	}
+	plan, err := New(w.Facts).Plan(key, req)
+	for _, r := range plan.Rulings {
+		w.store(signer, r)
+	}
+	return plan, err
+}
+
+func (w *world) do(signer *member, req Request) Plan {
+	w.t.Helper()
+	plan, err := w.try(signer, req)
+	testutil.NoError(w.t, err)
+	return plan
+}
+
+// judge applies the records as a node does to a caller.
+func (w *world) judge(c pki.Chain) (ends int64, ok bool) {
+	var list []pki.Ruling
+	for _, s := range w.Rulings {
+		list = append(list, s.Ruling)
+	}
+	ends, err := pki.NewRulings(list).Judge(c)
+	return ends, err == nil && pki.Over(ends, w.Now) == nil
+}
+
+// newcomer returns the chain of a node that joins with a standing token and that nobody knows.
+func (w *world) newcomer(token pki.Token) pki.Chain {
+	return testutil.Must(token.Admit(w.genesis, testutil.Identity("newcomer").Key(), time.Unix(token.NotAfter-1, 0)))
+}
+
+// wantAccess checks that exactly the named members have access.
+func (w *world) wantAccess(want ...string) {
+	w.t.Helper()
+	var got []string
+	for _, m := range w.members {
+		if _, ok := w.judge(m.chain); ok {
+			got = append(got, m.name)
+		}
+	}
+	if !slices.Equal(got, want) {
+		w.t.Errorf("%v have access, want %v", got, want)
+	}
+}
+
+func revoke(token pki.Token) Request { return Request{Token: token.ID().String(), KeepOthers: true} }

@@ -1,0 +1,228 @@
+// Package admissions records the members that a node has seen, so that they can be listed, evicted,
+// kept and reinstated while they are absent. A view forgets a member minutes after it stops.
+package admissions
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"slices"
+	"time"
+
+	"github.com/g2g-net/g2g/pki"
+)
+
+// Limits of a [Table].
+const (
+	Max      = 4096    // records
+	MaxBytes = 8 << 20 // their total encoded size
+)
+
+const (
+	// seenPrecision limits how often the record of a running member is saved again.
+	seenPrecision = time.Hour
+
+	// expiredFor is how long a record is kept after the membership has expired.
+	expiredFor = 30 * 24 * time.Hour
+)
+
+// A Record describes one admission chain. A member that has renewed its membership or joined again
+// has several.
+type Record struct {
+	Chain  pki.Chain
+	Name   string       // empty if Signed is
+	Signed pki.Envelope // a member record with this chain and name, if one is known
+	Seen   int64        // when the member was last seen with this chain, in Unix milliseconds
+
+	// Witnessed is true if this node admitted the member or was one of its first peers, so that few
+	// other nodes may know of it.
+	Witnessed bool
+
+	// Running is true if the member is alive. A table does not store it.
+	Running bool
+}
+
+// Merge combines two records of the same chain.
+func (r Record) Merge(other Record) Record {
+	if other.Name != "" && (r.Name == "" || other.Name != r.Name && other.Seen >= r.Seen) {
+		r.Name, r.Signed = other.Name, other.Signed
+	}
+	r.Seen = max(r.Seen, other.Seen)
+	r.Witnessed, r.Running = r.Witnessed || other.Witnessed, r.Running || other.Running
+	return r
+}
+
+func (r Record) size() int {
+	const linkSize, overhead = 192, 128
+	return overhead + max(len(r.Signed.Payload), linkSize*r.Chain.Depth())
+}
+
+// A Log is the stored form of a table, or an addition to it.
+type Log struct {
+	Records []Record
+
+	// Since is the time before which records may be missing, in Unix milliseconds; 0 if none are.
+	Since int64
+
+	// Rewrite is true if the file is to be replaced, instead of appended to.
+	Rewrite bool
+}
+
+// IsZero reports whether there is nothing to write.
+func (l Log) IsZero() bool { return len(l.Records) == 0 && !l.Rewrite }
+
+type entry struct {
+	Record
+	savedSeen int64
+	unsaved   bool
+}
+
+// A Table holds a limited number of records. It is not safe for concurrent use.
+type Table struct {
+	entries []*entry
+	byChain map[[sha256.Size]byte]*entry
+	bytes   int
+	since   int64
+	stored  int // records in the file, including superseded ones
+	unsaved bool
+	rewrite bool
+}
+
+// New returns a table with the contents of a saved log.
+func New(saved Log) *Table {
+	t := &Table{byChain: map[[sha256.Size]byte]*entry{}, since: saved.Since, rewrite: saved.Rewrite}
+	for _, r := range saved.Records {
+		t.Add(r)
+	}
+	for _, e := range t.entries {
+		e.savedSeen, e.unsaved = e.Seen, false
+	}
+	t.stored, t.unsaved = len(saved.Records), false
+	return t
+}
+
+// Add stores r, or merges it into the record of the same chain.
+func (t *Table) Add(r Record) {
+	e, known := t.byChain[r.Chain.Hash()]
+	if !known {
+		e = &entry{Record: Record{Chain: r.Chain}}
+		t.entries, t.byChain[r.Chain.Hash()] = append(t.entries, e), e
+		t.bytes += e.size()
+	}
+	before := e.Record
+	e.Record = before.Merge(r)
+	e.Running = false
+	t.bytes += e.size() - before.size()
+	if !known || e.Name != before.Name || e.Witnessed != before.Witnessed ||
+		e.Seen-e.savedSeen > seenPrecision.Milliseconds() {
+		e.unsaved, t.unsaved = true, true
+	}
+	if len(t.entries) > Max || t.bytes > MaxBytes {
+		t.trim()
+	}
+}
+
+// trim drops a sixteenth of a full table, so that the cost is shared by many additions.
+func (t *Table) trim() {
+	ordered := byPriority(t.entries, 0)
+	t.entries, t.bytes, t.rewrite = nil, 0, true
+	for _, e := range ordered {
+		if len(t.entries) < Max-Max/16 && t.bytes < MaxBytes-MaxBytes/16 {
+			t.entries, t.bytes = append(t.entries, e), t.bytes+e.size()
+			continue
+		}
+		delete(t.byChain, e.Chain.Hash())
+		t.since = max(t.since, e.Seen+1)
+	}
+}
+
+// byPriority orders entries whose chains are the same up to the given depth. The branches of the
+// admission tree take turns, so a member that admits thousands of nodes displaces only its own.
+// Otherwise, recently seen members come first.
+func byPriority(entries []*entry, depth int) []*entry {
+	if len(entries) <= 1 {
+		return entries
+	}
+	var branches [][]*entry
+	index := map[pki.Key]int{}
+	for _, e := range entries {
+		if e.Chain.Depth() <= depth {
+			branches = append(branches, []*entry{e})
+			continue
+		}
+		i, ok := index[e.Chain.Member(depth)]
+		if !ok {
+			i = len(branches)
+			index[e.Chain.Member(depth)], branches = i, append(branches, nil)
+		}
+		branches[i] = append(branches[i], e)
+	}
+	turn := make(map[*entry]int, len(entries))
+	for _, branch := range branches {
+		for i, e := range byPriority(branch, depth+1) {
+			turn[e] = i
+		}
+	}
+	return slices.SortedStableFunc(slices.Values(entries), func(a, b *entry) int {
+		return cmp.Or(cmp.Compare(turn[a], turn[b]), cmp.Compare(b.Seen, a.Seen))
+	})
+}
+
+// Prune drops the records of memberships that expired long ago.
+func (t *Table) Prune(now time.Time, rulings *pki.Rulings) {
+	longAgo := now.Add(-expiredFor)
+	t.entries = slices.DeleteFunc(t.entries, func(e *entry) bool {
+		if e.Seen > longAgo.UnixMilli() {
+			return false
+		}
+		ends, err := rulings.Judge(e.Chain)
+		if err != nil { // an eviction can be undone, but not beyond the expiry
+			ends, _ = (*pki.Rulings)(nil).Judge(e.Chain)
+		}
+		if pki.Over(ends, longAgo) == nil {
+			return false
+		}
+		delete(t.byChain, e.Chain.Hash())
+		t.bytes, t.rewrite = t.bytes-e.size(), true
+		return true
+	})
+}
+
+// All returns a copy of the whole table.
+func (t *Table) All() Log {
+	l := Log{Records: make([]Record, len(t.entries)), Since: t.since, Rewrite: true}
+	for i, e := range t.entries {
+		l.Records[i] = e.Record
+	}
+	return l
+}
+
+// Unsaved reports whether there are changes that should be saved soon.
+func (t *Table) Unsaved() bool { return t.unsaved || t.rewrite }
+
+// Changes returns what has changed since the last call. If exact is set, that includes every change
+// of a last-seen time.
+func (t *Table) Changes(exact bool) (l Log) {
+	for _, e := range t.entries {
+		if e.unsaved || exact && e.Seen != e.savedSeen {
+			l.Records = append(l.Records, e.Record)
+			e.savedSeen, e.unsaved = e.Seen, false
+		}
+	}
+	t.stored += len(l.Records)
+	const slack = 64
+	if t.rewrite || t.stored > len(t.entries)+len(t.entries)/2+slack {
+		l, t.stored = t.All(), len(t.entries)
+	}
+	t.unsaved, t.rewrite = false, false
+	return l
+}
+
+// Trusted is a [pki.Links] for the chains in a node's own files. They were verified before they were
+// saved, and verifying thousands again would delay the start by seconds.
+type Trusted struct{}
+
+// Known implements [pki.Links].
+func (Trusted) Known([sha256.Size]byte) bool { return true }
+
+// Verified implements [pki.Links].
+func (Trusted) Verified([sha256.Size]byte) {}

@@ -1,0 +1,92 @@
+package admissions
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/pki"
+)
+
+var start = time.Unix(1_800_000_000, 0)
+
+func root() (pki.Genesis, Record) {
+	founder := testutil.Identity("founder")
+	genesis := testutil.Must(pki.Found(bytes.NewReader(make([]byte, 16)), founder, "test", start))
+	return genesis, Record{Name: "root", Chain: testutil.Must(pki.AdmitRoot(founder, genesis, testutil.Identity("root").Key(), start))}
+}
+
+func (r Record) admit(name string, seen time.Time) Record {
+	n := pki.Nomination{Mode: pki.Server, MayNominate: true}
+	chain := testutil.Must(r.Chain.Admit(testutil.Identity(r.Name), testutil.Identity(name).Key(), n, start))
+	return Record{Chain: chain, Name: name, Seen: seen.UnixMilli()}
+}
+
+func has(t *Table, name string) bool {
+	return slices.ContainsFunc(t.All().Records, func(r Record) bool { return r.Name == name })
+}
+
+// A member that admits thousands of nodes, directly or through others, displaces only its own.
+func TestFloodOfAdmissions(t *testing.T) {
+	testenv.Long(t)
+	_, root := root()
+	table, rogue := New(Log{}), root.admit("rogue", start)
+	table.Add(root.admit("laptop", start.Add(-time.Hour)))
+	for i := range Max {
+		child := rogue.admit(fmt.Sprint("x", i), start.Add(time.Duration(i)*time.Second))
+		table.Add(child)
+		table.Add(child.admit(fmt.Sprint("y", i), start))
+	}
+	all := table.All()
+	if len(all.Records) > Max || !has(table, "laptop") || !has(table, fmt.Sprint("x", Max-1)) || all.Since == 0 {
+		t.Errorf("%d records, laptop: %t, complete since %d", len(all.Records), has(table, "laptop"), all.Since)
+	}
+	for i := range Max / 2 {
+		large := rogue.admit(fmt.Sprint("z", i), start.Add(24*time.Hour))
+		large.Signed.Payload = make([]byte, pki.MaxPayload)
+		table.Add(large)
+	}
+	if table.bytes > MaxBytes || !has(table, "laptop") {
+		t.Errorf("%d bytes, laptop: %t", table.bytes, has(table, "laptop"))
+	}
+}
+
+// The log reproduces the table, and stays proportional to it.
+func TestChanges(t *testing.T) {
+	_, root := root()
+	table, file := New(Log{}), Log{}
+	member := root.admit("member", start)
+	for minute := range 100 * 60 {
+		member.Seen = start.Add(time.Duration(minute) * time.Minute).UnixMilli()
+		table.Add(member)
+		changes := table.Changes(minute == 100*60-1)
+		if !changes.Rewrite {
+			changes.Records = append(file.Records, changes.Records...)
+		}
+		if file = changes; len(file.Records) > 70 {
+			t.Fatalf("the file has %d records of one member", len(file.Records))
+		}
+	}
+	if got := New(file).All().Records; len(got) != 1 || got[0].Seen != member.Seen {
+		t.Errorf("loaded %+v", got)
+	}
+}
+
+func TestPruneDropsOnlyExpiredMemberships(t *testing.T) {
+	genesis, root := root()
+	token, _, err := pki.NewStanding(bytes.NewReader(make([]byte, 64)), testutil.Identity("root"), root.Chain,
+		genesis.Network(), pki.Server, start, time.Hour, "", nil)
+	testutil.NoError(t, err)
+	pod := Record{Name: "pod", Chain: testutil.Must(token.Admit(genesis, testutil.Identity("pod").Key(), start))}
+	table := New(Log{Records: []Record{pod, root.admit("laptop", start)}})
+	if table.Prune(start.Add(expiredFor), nil); !has(table, "pod") {
+		t.Error("the pod was dropped early")
+	}
+	if table.Prune(start.AddDate(10, 0, 0), nil); has(table, "pod") || !has(table, "laptop") {
+		t.Errorf("after ten years: %+v", table.All().Records)
+	}
+}

@@ -1,0 +1,116 @@
+// Package replay makes sure that a node acts on each signed query at most once, also across restarts.
+package replay
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/g2g-net/g2g/pki"
+)
+
+// Limits of a [Guard].
+const (
+	MaxSenders   = 1024 // with a recent query
+	MaxPerSender = 256  // queries that are remembered individually
+
+	// Life is how long a signed query is valid: the longest budget, plus the clock tolerance.
+	Life = 30*time.Second + pki.Tolerance
+)
+
+// lease is how far a saved mark is ahead of its sender's latest query. It limits the writes to ten a
+// second per sender.
+const lease = 100 * time.Millisecond
+
+// Errors returned by [Guard.Accept].
+var (
+	ErrExpired  = errors.New("the query has expired; check the clocks of both nodes")
+	ErrReplayed = errors.New("the query has been received before, or is older than those that have")
+)
+
+// Marks maps each sender to a time, in Unix milliseconds on its clock. No query that it sent later
+// has been accepted. The mark of the zero ID applies to all senders.
+type Marks map[pki.ID]int64
+
+type query struct {
+	id   [16]byte
+	time int64
+}
+
+type sender struct {
+	floor  int64 // queries up to this time are rejected
+	mark   int64
+	recent []query
+}
+
+// A Guard remembers the queries that a node has accepted. It is safe for concurrent use.
+type Guard struct {
+	save func(Marks) error
+
+	mu      sync.Mutex
+	senders map[pki.ID]*sender
+}
+
+// New returns a guard that rejects all queries up to the saved marks. It calls save before it
+// accepts a query that the saved marks do not cover.
+func New(saved Marks, save func(Marks) error) *Guard {
+	g := &Guard{save: save, senders: map[pki.ID]*sender{}}
+	for id, mark := range saved {
+		g.senders[id] = &sender{floor: mark, mark: mark}
+	}
+	return g
+}
+
+// CheckTime returns [ErrExpired] if a query with the given time is not valid now.
+func CheckTime(now time.Time, sent int64) error {
+	if sent < now.Add(-Life).UnixMilli() || sent > now.Add(pki.Tolerance).UnixMilli() {
+		return ErrExpired
+	}
+	return nil
+}
+
+// Accept records a query, or returns an error if it must not be acted on.
+func (g *Guard) Accept(now time.Time, from pki.ID, id [16]byte, sent int64) error {
+	if err := CheckTime(now, sent); err != nil {
+		return err
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if all := g.senders[pki.ID{}]; all != nil && sent <= all.floor {
+		return ErrReplayed
+	}
+	s, q := cmp.Or(g.senders[from], &sender{}), query{id, sent}
+	if sent <= s.floor || slices.Contains(s.recent, q) {
+		return ErrReplayed
+	}
+	if sent > s.mark {
+		if err := g.advance(now, from, sent+lease.Milliseconds()); err != nil {
+			return err
+		}
+		s.mark, g.senders[from] = sent+lease.Milliseconds(), s
+	}
+	if s.recent = append(s.recent, q); len(s.recent) > MaxPerSender {
+		s.floor, s.recent = max(s.floor, s.recent[0].time), s.recent[1:]
+	}
+	return nil
+}
+
+// advance saves a new mark for a sender, and forgets the senders whose queries have all expired.
+func (g *Guard) advance(now time.Time, from pki.ID, mark int64) error {
+	maps.DeleteFunc(g.senders, func(_ pki.ID, s *sender) bool { return s.mark < now.Add(-Life).UnixMilli() })
+	marks := Marks{}
+	for id, s := range g.senders {
+		marks[id] = s.mark
+	}
+	if marks[from] = mark; len(marks) > MaxSenders {
+		return fmt.Errorf("more than %d members have sent a signed query recently", MaxSenders)
+	}
+	if err := g.save(marks); err != nil {
+		return fmt.Errorf("cannot record the query: %w", err)
+	}
+	return nil
+}

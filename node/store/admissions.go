@@ -1,0 +1,66 @@
+package store
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io/fs"
+
+	"github.com/g2g-net/g2g/node/internal/admissions"
+	"github.com/g2g-net/g2g/node/wire"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// admissionsFormat describes AdmissionsFile. Each record ends with a CRC-32 of its content. The
+// first holds Log.Since in eight bytes, and the others are the results of wire.EncodeAdmission.
+var admissionsFormat = recordFormat{
+	name: AdmissionsFile, header: "g2g admissions 1\n", maxRecords: 2 * admissions.Max, maxBytes: 64 << 20,
+}
+
+func sinceRecord(since int64) []byte {
+	return withChecksum(binary.BigEndian.AppendUint64(nil, uint64(since))) //nolint:gosec // never negative
+}
+
+func (d *Dir) saveAdmissions(l admissions.Log) error {
+	if l.IsZero() {
+		return nil
+	}
+	records := [][]byte{sinceRecord(l.Since)}
+	for _, r := range l.Records {
+		records = append(records, withChecksum(wire.EncodeAdmission(wire.Admission{Record: r})))
+	}
+	if l.Rewrite {
+		return d.saveRecords(admissionsFormat, records)
+	}
+	err := d.appendRecords(admissionsFormat, records[1:])
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil // it was deleted, which the next start reports
+	}
+	return err
+}
+
+// Admissions reads the record of admissions. If the file is missing or damaged, the result has
+// Rewrite set. A damaged file also yields an error, along with the records before the damage.
+func (d *Dir) Admissions(genesis pki.Genesis) (l admissions.Log, err error) {
+	l.Rewrite = true // until the first record has been read
+	err = d.readRecords(admissionsFormat, func(record []byte) error {
+		content, ok := cutChecksum(record)
+		if !ok || l.Rewrite && len(content) != 8 {
+			return errors.New("invalid checksum")
+		}
+		if l.Rewrite {
+			l.Since, l.Rewrite = int64(binary.BigEndian.Uint64(content)), false //nolint:gosec // as saved
+			return nil
+		}
+		a, err := wire.ParseStoredAdmission(content, genesis)
+		if err == nil {
+			l.Records = append(l.Records, a.Record)
+		}
+		return err
+	})
+	if err != nil {
+		l.Rewrite = true
+		return l, fmt.Errorf("%s is damaged after %d records: %w", AdmissionsFile, len(l.Records), err)
+	}
+	return l, nil
+}

@@ -1,0 +1,42 @@
+package store
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"reflect"
+	"testing"
+
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/admissions"
+	"github.com/g2g-net/g2g/node/internal/testutil"
+)
+
+// Appended records are read back. Signatures are not verified when the file is read, so a change to
+// any byte must be detected otherwise.
+func TestAdmissionsLog(t *testing.T) {
+	d := founded(t)
+	genesis, chain, _, err := d.Membership()
+	testutil.NoError(t, err)
+	if got := testutil.Must(d.Admissions(genesis)); !got.Rewrite {
+		t.Error("a missing file counts as complete")
+	}
+	want := admissions.Log{Since: 5, Records: []admissions.Record{{Chain: chain, Seen: 1}, {Chain: chain, Seen: 2, Witnessed: true}}}
+	for _, l := range []admissions.Log{{Since: 5, Records: want.Records[:1], Rewrite: true}, {Records: want.Records[1:]}} {
+		testutil.NoError(t, d.Save(gossip.Save{Admissions: l}))
+	}
+	if got := testutil.Must(d.Admissions(genesis)); !reflect.DeepEqual(got, want) {
+		t.Fatalf("got %+v", got)
+	}
+	file := filepath.Join(d.Path(), AdmissionsFile)
+	whole := testutil.Must(os.ReadFile(file))
+	for i := range whole {
+		damaged := bytes.Clone(whole)
+		damaged[i] ^= 1
+		testutil.NoError(t, os.WriteFile(file, damaged, 0o600))
+		got, err := d.Admissions(genesis)
+		if err == nil || !got.Rewrite || len(got.Records) > 0 && !reflect.DeepEqual(got.Records, want.Records[:1]) {
+			t.Fatalf("with byte %d changed: %v, %+v", i, err, got)
+		}
+	}
+}
