@@ -179,7 +179,7 @@ func (m *accessModel) settleDown() {
 			}
 			s := x.snapshot()
 			return s.Evicted != "" || s.Isolated || fmt.Sprint(s.Rulings) != fmt.Sprint(root.snapshot().Rulings) ||
-				x.chain.Mode() == pki.Server && !(listed(root.actor, x.actor) && listed(x.actor, root.actor))
+				x.chain.Mode() == pki.Server && (!listed(root.actor, x.actor) || !listed(x.actor, root.actor))
 		})
 		if len(unsettled) == 0 {
 			return

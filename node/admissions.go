@@ -48,7 +48,7 @@ func (n doors) Admissions(ctx context.Context, peer string) (admin.Admissions, e
 	if err != nil {
 		return admin.Admissions{}, fmt.Errorf("list admissions: %w", err)
 	}
-	members := slices.DeleteFunc(network.Members(), func(m access.Member) bool {
+	members := slices.DeleteFunc(network.List(), func(m access.Member) bool {
 		return peer != "" && m.Name != peer && !m.ID.HasPrefix(peer)
 	})
 	return admin.Admissions{Members: members, Gap: found.Gap, Incomplete: found.Incomplete}, nil
@@ -68,7 +68,12 @@ func (n doors) Audit(ctx context.Context, verify bool) (access.Audit, error) {
 
 // gather collects the admissions that a request can affect.
 func (n *Node) gather(ctx context.Context, req gossip.RuleRequest) (found lookup.Admissions, err error) {
-	const rounds = 3 // the target, the records that apply to it, and the records of their subjects
+	const rounds = 3    // the target, the records that apply to it, and the records of their subjects
+	if req.KeepOthers { // an eviction that this node has missed decides who may be kept
+		if s, err := n.awaitPeer(ctx, lookupPatience); err == nil && len(s.Peers) > 0 && !s.Isolated && s.Evicted == "" {
+			n.awaitCatchUp(ctx, false)
+		}
+	}
 	var asked []uint64
 	for range rounds {
 		network, err := n.network(ctx, found.Records)

@@ -113,6 +113,7 @@ func TestAdmissionsAfterAnUpgrade(t *testing.T) {
 }
 
 // A node that has been told of its eviction admits nobody, because no member would accept them.
+// Nor can it deliver an eviction by the founder key.
 func TestEvictedIssuerAdmitsNobody(t *testing.T) {
 	inWorld(t, time.Millisecond, func(w *world) {
 		nodes := w.network(2)
@@ -123,6 +124,63 @@ func TestEvictedIssuerAdmitsNobody(t *testing.T) {
 		if !errors.Is(err, ErrRefused) {
 			t.Errorf("joining: %v", err)
 		}
+		founder := admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: nodes[0].ID(), Founder: true}}
+		if _, err := (doors{nodes[1].Node}).Rule(context.Background(), founder); !errors.Is(err, gossip.ErrNotAbove) {
+			t.Errorf("an eviction that no peer would receive: %v", err)
+		}
 		haltAll(append(nodes, late))
+	})
+}
+
+// A client that signs only the main record of a plan must not reinstate what the target had evicted.
+func TestFounderKeyMustSignAllRecords(t *testing.T) {
+	inWorld(t, time.Millisecond, func(w *world) {
+		ctx := context.Background()
+		root := w.founder()
+		b := w.joiner(1, root)
+		c := w.joiner(2, b)
+		stolen := w.joiner(3, c)
+		nodes := []*actor{root, b, c, stolen}
+		w.allAlive(time.Minute, nodes, 3)
+		b.evicts(stolen, root)
+		rule := doors{root.Node}.Rule
+		plan := testutil.Must(rule(ctx, admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: b.ID(), KeepOthers: true, Founder: true}}))
+		var signed [][]byte
+		for _, r := range plan.Rulings {
+			signed = append(signed, testutil.Must(r.Seal(root.founderKey(), plan.Network)).AppendBinary(nil))
+		}
+		if _, err := rule(ctx, admin.RuleRequest{Sealed: signed[1:]}); !errors.Is(err, gossip.ErrNotAbove) {
+			t.Errorf("with one record: %v", err)
+		}
+		testutil.Must(rule(ctx, admin.RuleRequest{Sealed: signed}))
+		w.pass(time.Second)
+		stolen.refusedBy("evicted by the founder key", root, c)
+		haltAll(nodes)
+	})
+}
+
+// A node that is restored from a backup fetches its own later records before it keeps anyone.
+func TestRestoredNodeKeepsNoEvictedMember(t *testing.T) {
+	inWorld(t, 50*time.Millisecond, func(w *world) {
+		ctx := context.Background()
+		nodes := w.network(2)
+		root := nodes[0]
+		text := root.standing(time.Hour)
+		id, pod := parsed(t, text).ID().String(), w.pods(2, 1, text, root)[0]
+		w.allAlive(time.Minute, append(nodes, pod), 2)
+		pod.halt()
+		root.halt()
+		backup := copyFolder(t, root.dir)
+		root.start()
+		testutil.Must(doors{root.Node}.Rule(ctx, admin.RuleRequest{RuleRequest: gossip.RuleRequest{Token: id}}))
+		w.pass(time.Minute)
+		root.halt()
+		root.dir = backup
+		root.start()
+		testutil.Must(root.Revoke(ctx, id))
+		w.pass(time.Minute)
+		pod.start()
+		pod.refusedBy("was evicted", nodes...)
+		haltAll(append(nodes, pod))
 	})
 }

@@ -197,7 +197,7 @@ func (s *querySenders) authorize(ctx context.Context, allowed []pki.ID) error {
 	if len(allowed) > 0 && !slices.Contains(allowed, id) {
 		return fmt.Errorf("this handler does not accept queries from %s", id.Short())
 	}
-	if !sender.local && !s.node.awaitCatchUp(ctx) {
+	if !sender.local && !s.node.awaitCatchUp(ctx, true) {
 		return errors.New("this node has just reconnected and is still fetching evictions; try again")
 	}
 	err := s.guard().Accept(time.Now(), id, sender.signed.ID, sender.signed.Time)
@@ -208,11 +208,18 @@ func (s *querySenders) authorize(ctx context.Context, allowed []pki.ID) error {
 }
 
 // awaitCatchUp waits until the node has the evictions that it missed while it was away. It gives up
-// after half of the context's time, so that the sender still receives the refusal.
-func (n *Node) awaitCatchUp(ctx context.Context) (caughtUp bool) {
+// after half of the context's time, which leaves time to report that. Contacted says whether the
+// caller is handling a request from a peer.
+func (n *Node) awaitCatchUp(ctx context.Context, contacted bool) (caughtUp bool) {
 	ctx, cancel := withinHalf(ctx)
 	defer cancel()
-	for n.doWhenFree(ctx, func(now time.Time, m *gossip.Machine) { caughtUp = m.CaughtUp(now) }) == nil && !caughtUp {
+	check := func(now time.Time, m *gossip.Machine) {
+		if contacted {
+			m.NoteContact(now)
+		}
+		caughtUp = m.CaughtUp(now)
+	}
+	for n.doWhenFree(ctx, check) == nil && !caughtUp {
 		select {
 		case <-time.After(peerPoll):
 		case <-ctx.Done():

@@ -192,6 +192,13 @@ func TestTokenIsReplaced(t *testing.T) {
 				t.Errorf("%q was logged %d times:\n%s", why, n, logged)
 			}
 		}
+		evict := gossip.RuleRequest{Token: parsed(t, shorter).ID().String()}
+		testutil.Must(doors{f.Node}.Rule(ctx, admin.RuleRequest{RuleRequest: evict}))
+		w.until(time.Minute, "the pod is told", func() bool { return pod.snapshot().Evicted != "" })
+		mounted.Store(new(f.standing(2 * time.Hour)))
+		w.until(time.Minute, "the pod of an evicted token recovers", func() bool {
+			return listed(f, pod) && listed(pod, f) && pod.snapshot().Evicted == ""
+		})
 		pod.halt()
 		pod.options = nil
 		shortest := f.standing(time.Hour)

@@ -11,8 +11,9 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// admissionSaves is the minimum time between two saves of the admissions that peers report.
-const admissionSaves = time.Second
+// Saves that are not urgent are a second apart, plus this much per record, because a full table is
+// often rewritten.
+const savePausePerAdmission = 5 * time.Millisecond
 
 // admissionRecord is the table of admissions and the state of saving it.
 type admissionRecord struct {
@@ -75,7 +76,8 @@ func (m *Machine) refreshAdmissions(now time.Time) {
 
 func (m *Machine) saveAdmissions(now time.Time, urgent bool) {
 	if urgent || m.admissions.Unsaved() && !now.Before(m.admissions.nextSave) {
-		m.admissions.due, m.admissions.nextSave = true, now.Add(admissionSaves)
+		pause := time.Second + time.Duration(m.admissions.Len())*savePausePerAdmission
+		m.admissions.due, m.admissions.nextSave = true, now.Add(pause)
 	}
 }
 

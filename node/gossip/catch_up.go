@@ -40,8 +40,8 @@ func (m *Machine) beginCatchUp() {
 	}
 }
 
-// noteContact records a request or response from a peer.
-func (m *Machine) noteContact(now time.Time) {
+// NoteContact records a request or response from a peer.
+func (m *Machine) NoteContact(now time.Time) {
 	c, wall := &m.catchUp, now.Round(0)
 	if !c.lastContact.IsZero() && wall.Sub(c.lastContact) > awayAfter {
 		m.beginCatchUp()
@@ -79,10 +79,8 @@ func (m *Machine) checkCatchUp(now time.Time) {
 	c.pending, c.held = nil, nil
 }
 
-// CaughtUp reports whether the node can act on a message that has just arrived from a peer, or must
-// first fetch the evictions that it may have missed.
+// CaughtUp reports whether the node has fetched the evictions that it may have missed.
 func (m *Machine) CaughtUp(now time.Time) bool {
-	m.noteContact(now)
 	m.checkCatchUp(now)
 	return m.catchUp.pending == nil
 }

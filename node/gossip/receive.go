@@ -11,7 +11,7 @@ import (
 // Receive answers a request of a member, whose mode the authorisation table has matched with the kind of request.
 func (m *Machine) Receive(now time.Time, from pki.ID, req Message) Message {
 	m.tick(now)
-	m.noteContact(now)
+	m.NoteContact(now)
 	m.judge.Heard(now, from)
 	if e := m.view.Get(from); e != nil && (e.Unreachable || e.State == view.Dead) {
 		m.showLife(now)
@@ -69,7 +69,7 @@ func (m *Machine) Reply(now time.Time, id uint64, resp Message) {
 	if c == nil {
 		return
 	}
-	m.noteContact(now)
+	m.NoteContact(now)
 	m.renewal.accepted = true
 	m.welcomed(now, c.to)
 	m.judge.HeardAnswer(now, c.to, c.begun)

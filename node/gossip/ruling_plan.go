@@ -32,7 +32,7 @@ var (
 // nodes reported. The result can be used after the turn has ended.
 func (m *Machine) Facts(now time.Time, reported []admissions.Record) access.Facts {
 	return access.Facts{
-		Now: now, Founder: m.cfg.Genesis.Founder, Rulings: m.rulings.All(), Nominations: m.tokens.Nominations(),
+		Now: now, Founder: m.cfg.Genesis.Founder, Existing: m.rulings.All(), Nominations: m.tokens.Nominations(),
 		Admissions: slices.Concat(m.Admissions(now).Records, reported),
 	}
 }
@@ -44,6 +44,11 @@ func (m *Machine) Plan(now time.Time, req RuleRequest, reported []admissions.Rec
 	if req.Founder {
 		if m.mode() == pki.Client {
 			return access.Plan{}, errClientRules
+		}
+		// If every node has been evicted, the repair has to begin at one of them.
+		if why := m.lostMembership(now); why != "" && !req.Vouch && !req.Reinstate {
+			return access.Plan{}, access.Refusal(
+				"this node is no longer a member, so no peer would receive the eviction; run this on a member: " + why)
 		}
 		signer = m.cfg.Genesis.Founder
 	} else if err := m.cfg.Chain.NominateError(); err != nil { // members would reject its records

@@ -36,7 +36,7 @@ type TokenStatus struct {
 
 // An Audit describes the effect of all revocation records.
 type Audit struct {
-	Verdicts []Verdict // in the order of Facts.Rulings
+	Verdicts []Verdict // in the order of Facts.Existing
 	Tokens   map[pki.TokenID]TokenStatus
 	Names    map[pki.ID]string // of the known members, running or not
 }
@@ -47,7 +47,7 @@ func (n *Network) isRevoked(s subject) bool {
 
 // Revoked returns the ID prefixes of the nodes and tokens that records evict, newest first.
 func (n *Network) Revoked() (prefixes []uint64) {
-	for _, s := range n.Rulings {
+	for _, s := range n.Existing {
 		if s.Out {
 			prefixes = append(prefixes, subjectOf(s.Ruling).prefix())
 		}
@@ -66,13 +66,13 @@ func (n *Network) Audit() Audit {
 	for _, nomination := range n.Nominations {
 		a.Tokens[nomination.TokenID()] = n.tokenStatus(nomination.TokenID(), nomination.Nominator)
 	}
-	for _, s := range n.Rulings {
+	for _, s := range n.Existing {
 		if !s.Token.IsZero() && !s.Out {
 			a.Tokens[s.Token] = n.tokenStatus(s.Token, s.Sealer)
 		}
 	}
 	evicted := n.evictedBy()
-	for _, s := range n.Rulings {
+	for _, s := range n.Existing {
 		v := Verdict{Ruling: s.Ruling}
 		if s.Out {
 			v.Status, v.WhyVoid = n.status(s)

@@ -27,12 +27,12 @@ func (p *planner) takeOver(r pki.Ruling, wanted func(*link) bool) pki.Ruling {
 func (p *planner) carryOver(evicted pki.ID, filter func(rulings.Sealed) bool, opened func(*link) bool) error {
 	after := p.after()
 	var names []string
-	for _, s := range p.Network.Rulings {
+	for _, s := range p.Existing {
 		if !s.Out || s.Sealer.ID() != evicted || s.Node == evicted || !filter(s) || !p.appliesBelow(s, opened) ||
-			slices.ContainsFunc(p.Plan.Rulings, func(r pki.Ruling) bool { return subjectOf(r) == subjectOf(s.Ruling) }) {
+			slices.ContainsFunc(p.Rulings, func(r pki.Ruling) bool { return subjectOf(r) == subjectOf(s.Ruling) }) {
 			continue
 		}
-		if len(p.Plan.Rulings) > maxCarried {
+		if len(p.Rulings) > maxCarried {
 			return fmt.Errorf("more than %d revocation records of %s would have to be signed again; to discard them, "+
 				"evict %[2]s with --keep-others --reinstate", maxCarried, p.label(evicted))
 		}

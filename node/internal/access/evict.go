@@ -92,7 +92,7 @@ func (n *Network) findToken(req Request) (pki.TokenID, error) {
 	for _, nomination := range n.Nominations {
 		consider(nomination.TokenID(), false)
 	}
-	for _, s := range n.Rulings {
+	for _, s := range n.Existing {
 		consider(s.Token, s.Mode != 0)
 	}
 	for _, l := range n.links {

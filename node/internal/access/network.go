@@ -23,7 +23,7 @@ import (
 type Facts struct {
 	Now         time.Time
 	Founder     pki.Key
-	Rulings     []rulings.Sealed
+	Existing    []rulings.Sealed // the revocation records, newest first
 	Nominations []tokens.Sealed
 	Admissions  []admissions.Record
 }
@@ -84,7 +84,7 @@ func New(f Facts) *Network {
 		l := n.insert(r.Chain)
 		l.Record = l.Merge(r)
 	}
-	for _, s := range f.Rulings {
+	for _, s := range f.Existing {
 		n.about[subjectOf(s.Ruling)] = append(n.about[subjectOf(s.Ruling)], s)
 		if !s.Chain.IsZero() {
 			n.insert(s.Chain)
@@ -136,7 +136,7 @@ func (n *Network) with(added ...pki.Ruling) *pki.Rulings {
 
 func (n *Network) without(omit func(pki.Ruling) bool, added ...pki.Ruling) *pki.Rulings {
 	list := slices.Clone(added)
-	for _, s := range n.Rulings {
+	for _, s := range n.Existing {
 		if !omit(s.Ruling) && !slices.ContainsFunc(added, sameAs(s.Ruling)) {
 			list = append(list, s.Ruling)
 		}
@@ -259,8 +259,8 @@ func (n *Network) member(l *link) Member {
 
 func (n *Network) isCurrent(l *link) bool { return !l.standing && n.current(l.id) == l }
 
-// Members returns the known members, sorted by name and then by ID.
-func (n *Network) Members() (members []Member) {
+// List returns the known members, sorted by name and then by ID.
+func (n *Network) List() (members []Member) {
 	for _, l := range n.links {
 		if n.isCurrent(l) {
 			members = append(members, n.member(l))

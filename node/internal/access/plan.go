@@ -102,15 +102,15 @@ func (n *Network) Plan(signer pki.Key, req Request) (Plan, error) {
 	if err != nil {
 		return Plan{}, err
 	}
-	for i := range p.Plan.Rulings {
-		r := &p.Plan.Rulings[i]
+	for i := range p.Rulings {
+		r := &p.Rulings[i]
 		r.Version = n.held(signer, subjectOf(*r)).Next(n.Now)
 		if err := r.Check(); err != nil {
 			return Plan{}, err
 		}
 	}
 	if !req.Vouch && !req.Reinstate {
-		if err := n.CheckNoGain(p.Plan.Rulings); err != nil {
+		if err := n.CheckNoGain(p.Rulings); err != nil {
 			return Plan{}, err
 		}
 	}
@@ -121,10 +121,10 @@ func (n *Network) Plan(signer pki.Key, req Request) (Plan, error) {
 // add puts a record in the plan, in place of an earlier one about the same subject.
 func (p *planner) add(r pki.Ruling) {
 	r.Sealer = p.signer
-	p.Plan.Rulings = append(slices.DeleteFunc(p.Plan.Rulings, sameAs(r)), r)
+	p.Rulings = append(slices.DeleteFunc(p.Rulings, sameAs(r)), r)
 }
 
-func (p *planner) after() *pki.Rulings { return p.with(p.Plan.Rulings...) }
+func (p *planner) after() *pki.Rulings { return p.with(p.Rulings...) }
 
 func (p *planner) warn(format string, args ...any) {
 	p.Warnings = append(p.Warnings, fmt.Sprintf(format, args...))
@@ -147,8 +147,8 @@ func (n *Network) CheckNoGain(records []pki.Ruling) error {
 
 func (p *planner) listMembers() {
 	below := map[*link]bool{}
-	if p.req.KeepOthers && len(p.Plan.Rulings) > 0 {
-		for _, target := range p.bySubject[subjectOf(p.Plan.Rulings[len(p.Plan.Rulings)-1])] {
+	if p.req.KeepOthers && len(p.Rulings) > 0 {
+		for _, target := range p.bySubject[subjectOf(p.Rulings[len(p.Rulings)-1])] {
 			for l := range target.subtree() {
 				below[l] = true
 			}
@@ -173,10 +173,10 @@ func (p *planner) listMembers() {
 		if m.Action = action; err == nil {
 			m.Ends = ends
 		}
-		p.Plan.Members = append(p.Plan.Members, m)
+		p.Members = append(p.Members, m)
 	}
 	order := []Action{Evict, Reinstate, Keep}
-	slices.SortFunc(p.Plan.Members, func(a, b Member) int {
+	slices.SortFunc(p.Members, func(a, b Member) int {
 		return cmp.Or(cmp.Compare(slices.Index(order, a.Action), slices.Index(order, b.Action)), byName(a, b))
 	})
 }
@@ -231,7 +231,7 @@ func (n *Network) Scope(req Request) []uint64 {
 		include(subject{node: l.id})
 		include(subject{token: l.token})
 	}
-	for _, s := range n.Rulings {
+	for _, s := range n.Existing {
 		if (req.KeepOthers || req.Vouch) && slices.Contains(signers, s.Sealer.ID()) {
 			include(subjectOf(s.Ruling))
 		}

@@ -21,7 +21,7 @@ func (p *planner) vouch() error {
 		p.add(p.exempt(own, nil))
 	}
 	switch {
-	case l == nil && len(p.Plan.Rulings) == 0:
+	case l == nil && len(p.Rulings) == 0:
 		return fmt.Errorf("vouch: the admission chain of %s is %w; "+
 			"run this on the node that evicted it, or try again while it is running", p.Name, ErrNoPeer)
 	case l == nil:
@@ -65,7 +65,7 @@ func (p *planner) protectBelow(l *link) error {
 	if hasAccess(l) || !l.Chain.MayNominate() {
 		return nil
 	}
-	own, after := slices.Clone(p.Plan.Rulings), p.after()
+	own, after := slices.Clone(p.Rulings), p.after()
 	spares := func(s rulings.Sealed) bool { return p.allows(pki.NewRulings([]pki.Ruling{s.Ruling}), l) }
 	for above := l.parent; above != nil; above = above.parent {
 		if p.allows(after, above) {

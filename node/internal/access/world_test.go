@@ -36,7 +36,8 @@ func newWorld(t *testing.T) (w *world, root *member) {
 	w = &world{t: t, random: rand.NewChaCha8([32]byte{}), founder: testutil.Identity("founder")}
 	w.Now, w.Founder = time.Unix(1_800_000_000, 0), w.founder.Key()
 	w.genesis = testutil.Must(pki.Found(bytes.NewReader(make([]byte, 16)), w.founder, "test", w.Now))
-	return w, w.join("root", func(key pki.Key) (pki.Chain, error) { return pki.AdmitRoot(w.founder, w.genesis, key, w.Now) })
+	root = w.join("root", func(key pki.Key) (pki.Chain, error) { return pki.AdmitRoot(w.founder, w.genesis, key, w.Now) })
+	return w, root
 }
 
 // join adds a running member, or gives the member with that name another chain.
@@ -86,7 +87,7 @@ func (w *world) store(signer *member, r pki.Ruling) {
 	if s.Sealer = w.Founder; signer != nil {
 		s.Sealer, s.Chain = signer.Key(), signer.chain
 	}
-	w.Rulings = slices.Insert(slices.DeleteFunc(w.Rulings, func(old rulings.Sealed) bool { return sameAs(s.Ruling)(old.Ruling) }), 0, s)
+	w.Existing = slices.Insert(slices.DeleteFunc(w.Existing, func(old rulings.Sealed) bool { return sameAs(s.Ruling)(old.Ruling) }), 0, s)
 }
 
 func (w *world) try(signer *member, req Request) (Plan, error) {
@@ -112,7 +113,7 @@ func (w *world) do(signer *member, req Request) Plan {
 // judge applies the records as a node does to a caller.
 func (w *world) judge(c pki.Chain) (ends int64, ok bool) {
 	var list []pki.Ruling
-	for _, s := range w.Rulings {
+	for _, s := range w.Existing {
 		list = append(list, s.Ruling)
 	}
 	ends, err := pki.NewRulings(list).Judge(c)

@@ -196,6 +196,9 @@ func (t *Table) All() Log {
 	return l
 }
 
+// Len returns the number of records.
+func (t *Table) Len() int { return len(t.entries) }
+
 // Unsaved reports whether there are changes that should be saved soon.
 func (t *Table) Unsaved() bool { return t.unsaved || t.rewrite }
 
