@@ -167,7 +167,7 @@ func checkConfirmation(typed string, names []string) error {
 
 func (a *app) tellEvicted(r api.RuledView, e eviction) {
 	if r.DryRun {
-		a.Note("dry run; nothing was changed")
+		a.tellDryRun(r)
 		return
 	}
 	what, below, names := r.Name, "that joined through it", ": "+cli.ListFirst(r.Below)
@@ -188,8 +188,8 @@ func (a *app) tellEvicted(r api.RuledView, e eviction) {
 		a.tellNotKept(r)
 	}
 	if r.ID != "" && r.TokenID != "" {
-		a.Hint("the evicted node still has standing token %s; replace the token, "+
-			"then revoke the old one with g2g evict --token", r.TokenID)
+		a.Hint("the evicted node still has standing token %s; stop the node so that it cannot read a new token, "+
+			"then replace this one and evict it with g2g evict --token", r.TokenID)
 	}
 	a.warnOld(r.Old)
 }

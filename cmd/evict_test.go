@@ -37,7 +37,7 @@ func TestEvict(t *testing.T) {
 		{
 			[]string{"node-b", "--yes", "node-b"}, &adminpb.EvictResponse{Name: "node-b", TokenId: "00000000000000cc", Old: []string{"node-d"}},
 			"g2g: evicted node-b\ng2g: hint: the evicted node still has standing token 00000000000000cc; " +
-				"replace the token, then revoke the old one with g2g evict --token\n" +
+				"stop the node so that it cannot read a new token, then replace this one and evict it with g2g evict --token\n" +
 				"g2g: warning: these peers run an older version of g2g and will ignore the eviction: node-d\n", &adminpb.EvictRequest{Peer: clitest.FakeID(2)},
 		},
 		{
@@ -287,7 +287,10 @@ func TestPeersEvicted(t *testing.T) {
 	f.RulingList = append(f.RulingList,
 		&adminpb.Ruling{Peer: clitest.FakeID(5), Name: "ops", By: clitest.FakeID(2), ByName: "b", Out: true, Status: "void", WhyVoid: "why"},
 		&adminpb.Ruling{Peer: clitest.FakeID(6), Out: true, Status: "superseded"})
+	f.Shows[0].Self.Evicted, f.Answer = "evicted by a", &adminpb.EvictResponse{Old: []string{"old"}}
 	got := run(t, "", nil, "peers", "--evicted", "--dir", f.Dir)
+	clitest.WantContains(t, got.err, "the list may be out of date")
+	clitest.WantContains(t, got.err, "will ignore the eviction: old")
 	want := "NAME    TARGET                  BY               REASON         WHEN                  STATUS    ALSO EVICTS\n" +
 		"node-h  node " + cli.ShortID(clitest.FakeID(8)) + "     node-a           laptop stolen  2023-11-14T22:13:21Z  enforced  x,y and 18 more\n" +
 		"web     token 00000000000000bb  the founder key  leaked         2023-11-14T22:13:20Z  -         -\n"

@@ -138,6 +138,10 @@ func (a *app) reportDifferences(preview, done api.RuledView) {
 	}
 }
 
+func (a *app) tellDryRun(r api.RuledView) {
+	a.Note("dry run, so nothing was changed; known members affected: %d", r.MemberCount)
+}
+
 // warnOld names the peers that ignore evictions.
 func (a *app) warnOld(old []string) {
 	if len(old) > 0 {

@@ -80,12 +80,22 @@ const maxKeyText = 4 << 10
 
 func (a *app) printEvicted(ctx context.Context, f string) error {
 	var all []api.RulingView
+	var old []string
+	var p api.Picture
 	err := a.ask(ctx, func(node *api.Client) (err error) {
-		all, err = node.Rulings(ctx, true)
+		if all, old, err = node.VerifiedRulings(ctx); err == nil {
+			p, err = node.Picture(ctx)
+		}
 		return err
 	})
 	if err != nil {
 		return err
+	}
+	if why := p.Self.Status.Evicted; why != "" {
+		a.Warn("the list may be out of date, because this node is no longer a member: %s", why)
+	}
+	if slices.ContainsFunc(all, api.RulingView.Evicts) {
+		a.warnOld(old)
 	}
 	for _, r := range all {
 		if r.Status == api.Void {
@@ -112,7 +122,7 @@ var rulingListing = cli.Listing[api.RulingView]{
 				what = "token " + r.TokenID
 			}
 			if r.Kept > 0 {
-				what += fmt.Sprintf(", %d kept", r.Kept)
+				what += fmt.Sprintf(", kept branches: %d", r.Kept)
 			}
 			return what
 		}},

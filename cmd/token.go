@@ -27,7 +27,7 @@ shows a token's ID, issuer, mode, use count and expiry. It also lists the nodes 
 token. The secret part of a token is never stored.
 
 A standing token admits any number of nodes until it expires. The MEMBERS UNTIL column shows when
-the memberships of those nodes expire.`,
+the memberships of those nodes expire, and USED counts those of them that this node has seen.`,
 		Example: "  g2g token list\n  g2g token list -o json | jq '.[] | select(.uses_left > 0)'",
 		Args:    cli.ExactArgs(0),
 	}

@@ -14,19 +14,20 @@ import (
 
 const tokenRevokeHelp = `Revokes a token so that no more nodes can join with it. TOKEN-ID is an ID from "g2g token list" or
 a unique prefix of one. Run the command on the node that issued the token, or pass --founder-key
-to revoke any token.
+to revoke any token. An ancestor of the issuer can also revoke a standing token.
 
 Nodes that already joined with the token remain members. If the token has leaked, use
 "g2g evict --token" instead, which also evicts them.
 
 For a standing (reusable) token, the command first lists the known members that joined with it,
-running or not. With --dry-run, it stops there. On a terminal, it then asks for confirmation. The
-members that it keeps expire at the same time as before. Add --seen-within to leave out those that
-have been absent for long. At most 254 members can be kept; if there are more, those that have been
-absent longest lose access, and the command says so.
+running or not. With --dry-run, it stops there. On a terminal, it then asks for confirmation; in
+a script, it proceeds. The members that it keeps expire at the same time as before. Add
+--seen-within to leave out those that have been absent for long. At most 254 members can be kept; if
+there are more, those that have been absent longest lose access, and the command says so.
 
-Exits with status 3 if the members to keep cannot all be listed, 4 if this node lacks the authority,
-or 5 if the token is not found.`
+Exits with status 3 if the members to keep cannot all be listed, or 4 if this node has no authority
+over a standing token. Exits with status 5 if the token is not found, or if it is not a standing
+token and another node issued it.`
 
 // revokedView is the result of g2g token revoke.
 type revokedView struct {
@@ -62,8 +63,11 @@ func (a *app) tokenRevokeCommand() *cobra.Command {
 			revoked, err = a.revoke(c.Context(), node, args[0], &o, founder, a.interactive() && !*yes)
 			return err
 		})
-		if err != nil {
+		if err != nil && *key == "" {
 			return withIssuerHint(err)
+		}
+		if err != nil {
+			return err
 		}
 		if o.format.Value == cli.AsTable {
 			return nil
@@ -124,7 +128,7 @@ func revokeAtIssuer(ctx context.Context, node *api.Client, token api.NominationV
 func (a *app) tellRevoked(token api.NominationView, r api.RuledView) {
 	switch {
 	case r.DryRun:
-		a.Note("dry run; nothing was changed")
+		a.tellDryRun(r)
 		return
 	case token.Standing:
 		a.Note("revoked %s; kept %s that joined with it", token.TokenID, cli.Count(len(r.Below), "member"))

@@ -20,7 +20,8 @@ admitted it), and it reconnects automatically. Nodes that were evicted because t
 through the peer are also reinstated.
 
 The command first lists every known member that it affects. With --dry-run, it stops there. On a
-terminal, it then asks for confirmation. If the peer is not evicted, the command changes nothing.
+terminal, it then asks for confirmation; in a script, it proceeds. If the peer is not evicted, the
+command changes nothing.
 
 Run the command on the node that evicted the peer, or on one of that node's ancestors. A node's
 ancestors are the member that issued its token, the member that issued that member's token, and so
@@ -72,11 +73,14 @@ func (a *app) tellVouched(r api.RuledView) {
 	case r.Unchanged:
 		a.Note("%s is not evicted; nothing was changed", r.Name)
 	case r.DryRun:
-		a.Note("dry run; nothing was changed")
+		a.tellDryRun(r)
 	case len(others) > 0:
 		a.Note("%s is reinstated, with %s: %s", r.Name, cli.Count(len(others), "other member"), cli.ListFirst(others))
 	default:
 		a.Note("%s is reinstated", r.Name)
+	}
+	if names := withAction(r, "evict"); len(names) > 0 && !r.DryRun {
+		a.Warn("the evictions that reinstated members had signed apply again, so these lost access: %s", cli.ListFirst(names))
 	}
 }
 
@@ -89,7 +93,7 @@ func (a *app) completeEvicted(c *cobra.Command, args []string, _ string) ([]cobr
 	defer cancel()
 	var names []cobra.Completion
 	_ = a.ask(ctx, func(node *api.Client) error {
-		rulings, err := node.Rulings(ctx, false)
+		rulings, err := node.Rulings(ctx)
 		for _, r := range rulings {
 			if r.Evicts() && r.ID != "" {
 				names = append(names, cobra.CompletionWithDesc(rulingListing.Name(r), r.Reason))

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"os"
 	"path/filepath"
@@ -15,6 +16,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/access"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -125,8 +127,10 @@ func TestEvictedIssuerAdmitsNobody(t *testing.T) {
 			t.Errorf("joining: %v", err)
 		}
 		founder := admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: nodes[0].ID(), Founder: true}}
-		if _, err := (doors{nodes[1].Node}).Rule(context.Background(), founder); !errors.Is(err, gossip.ErrNotAbove) {
-			t.Errorf("an eviction that no peer would receive: %v", err)
+		for _, founder.Vouch = range []bool{false, true} {
+			if _, err := (doors{nodes[1].Node}).Rule(context.Background(), founder); !errors.Is(err, gossip.ErrNotAbove) {
+				t.Errorf("with the founder key, vouch %t: %v", founder.Vouch, err)
+			}
 		}
 		haltAll(append(nodes, late))
 	})
@@ -161,26 +165,52 @@ func TestFounderKeyMustSignAllRecords(t *testing.T) {
 
 // A node that is restored from a backup fetches its own later records before it keeps anyone.
 func TestRestoredNodeKeepsNoEvictedMember(t *testing.T) {
-	inWorld(t, 50*time.Millisecond, func(w *world) {
+	inWorld(t, time.Millisecond, func(w *world) {
 		ctx := context.Background()
-		nodes := w.network(2)
-		root := nodes[0]
+		nodes := w.network(3)
+		root, informed, stale := nodes[0], nodes[1], nodes[2]
 		text := root.standing(time.Hour)
-		id, pod := parsed(t, text).ID().String(), w.pods(2, 1, text, root)[0]
-		w.allAlive(time.Minute, append(nodes, pod), 2)
-		pod.halt()
-		root.halt()
+		id, pod := parsed(t, text).ID().String(), w.pods(3, 1, text, root)[0]
+		w.allAlive(time.Minute, append(nodes, pod), 3)
+		haltAll([]*actor{pod, stale, root})
 		backup := copyFolder(t, root.dir)
 		root.start()
 		testutil.Must(doors{root.Node}.Rule(ctx, admin.RuleRequest{RuleRequest: gossip.RuleRequest{Token: id}}))
 		w.pass(time.Minute)
 		root.halt()
 		root.dir = backup
+		informed.cut.Store(true)
+		time.AfterFunc(3*time.Second, func() { informed.cut.Store(false) })
+		stale.start()
 		root.start()
 		testutil.Must(root.Revoke(ctx, id))
 		w.pass(time.Minute)
 		pod.start()
 		pod.refusedBy("was evicted", nodes...)
 		haltAll(append(nodes, pod))
+	})
+}
+
+// An evicted identity makes one call with a chain from another branch, and does not gossip. It must
+// not be reported as evicted.
+func TestRejoinedCallerIsNoticed(t *testing.T) {
+	inWorld(t, time.Millisecond, func(w *world) {
+		root := w.founder()
+		b := w.joiner(1, root)
+		pod := w.joiner(2, b)
+		identity := pod.identity
+		w.allAlive(time.Minute, []*actor{root, b, pod}, 2)
+		b.evicts(pod, root, b)
+		pod.halt()
+		chain := testutil.Must(parsed(t, root.standing(time.Hour)).Admit(root.genesis(), identity.Key(), time.Now()))
+		leaf := testutil.Must(pki.MintLeaf(rand.Reader, identity, root.genesis().Network(), chain, 1<<40, time.Now(), time.Hour))
+		caller := thief{doors{root.Node}, leaf}
+		pool := transport.NewPool(transport.PoolConfig{Source: caller, Registry: transport.NewRegistry(), Dial: pod.host.Dial})
+		defer pool.Close()
+		testutil.NoError(t, caller.call(root, pool))
+		if err := b.Evict(context.Background(), identity.ID(), ""); !errors.Is(err, gossip.ErrNotAbove) {
+			t.Errorf("evicting it again: %v", err)
+		}
+		haltAll([]*actor{root, b})
 	})
 }

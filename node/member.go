@@ -220,6 +220,7 @@ func (n *Node) serve(m *member, p ports) {
 		Source: doors{n}, Registry: m.registry, Log: n.log,
 		MaxConnectionAge: life / 6, MaxConnectionAgeGrace: min(10*time.Minute, life/24),
 		Services: n.programs, Running: &n.running, Evicted: n.calledBy,
+		Accepted: func(c pki.Chain) { n.offer(func(now time.Time, m *gossip.Machine) { m.Accepted(now, c) }) },
 	}
 	if m.routes != nil { // else it would be an interface with nothing in it
 		sc.Routes = m.routes

@@ -146,7 +146,11 @@ func TestRevocationDoesNotExtendMemberships(t *testing.T) {
 		testutil.Must(f.Revoke(context.Background(), parsed(t, text).ID().String()))
 		pods[0].start()
 		w.allAlive(time.Minute, append(pods, f), 2)
+		testutil.NoError(t, pods[0].Broadcast(context.Background(), "deploy", nil))
 		w.pass(82*time.Second + pki.Tolerance) // just past the expiry
+		if f.CheckSender(f.broadcasts()[0]) == nil {
+			t.Error("a queued broadcast of an expired member would still run")
+		}
 		for _, pod := range pods {
 			pod.refusedBy("its membership ended at ", f)
 		}

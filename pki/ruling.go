@@ -236,6 +236,9 @@ func NewRulings(list []Ruling) *Rulings {
 // IsEmpty reports whether the set evicts nothing.
 func (r *Rulings) IsEmpty() bool { return r == nil || len(r.about) == 0 }
 
+// Names reports whether any record evicts the ID, whether or not its signer has the authority.
+func (r *Rulings) Names(id ID) bool { return r != nil && len(r.about[subject{node: id}]) > 0 }
+
 // An Eviction is an error that reports that an admission chain no longer grants membership. Either
 // a revocation record applies to the chain, or the membership came from a standing token and has
 // expired. The node can regain membership by obtaining a new chain, or by being reinstated in a

@@ -18,7 +18,7 @@ const scriptDir = "testdata/script"
 
 // scriptTools lists the programs that scripts may run. No other program is in a script's PATH, so
 // a missing entry shows on every machine, not only on one that lacks the program.
-var scriptTools = strings.Fields(`g2g awk cat chmod cp cut diff env find grep gzip head ls mkdir mv
+var scriptTools = strings.Fields(`g2g awk base64 cat chmod cp cut diff env find grep gzip head ls mkdir mv
 	paste rm sed seq sh sort split tail tar timeout touch tr wc`)
 
 // programLine matches the lines of a script that run a program, and the files at its end.

@@ -55,7 +55,7 @@ func tokensOf(p Picture, audit access.Audit) *adminpb.TokensResponse {
 			n.RevokedAt = status.RevokedAt
 		}
 		if n.GetStanding() {
-			n.Ends = max(n.GetEnds(), status.Ends)
+			n.Ends, n.Used = max(n.GetEnds(), status.Ends), count(status.Members)
 		}
 	}
 	if proto.Size(r) > MaxMessage {

@@ -146,7 +146,7 @@ func (s *service) Rulings(ctx context.Context, req *adminpb.RulingsRequest) (*ad
 	if err != nil {
 		return nil, err
 	}
-	out := &adminpb.RulingsResponse{}
+	out := &adminpb.RulingsResponse{Old: oldPeers(p.Gossip.Peers)}
 	for _, r := range audit.Verdicts {
 		pb := &adminpb.Ruling{
 			Name: r.Name, Reason: r.Reason, Out: r.Out, Kept: count(len(r.Kept)), Status: string(r.Status), WhyVoid: r.WhyVoid,

@@ -55,6 +55,15 @@ func (m *Machine) recordContact(now time.Time, c *view.Contact, witnessed bool) 
 	m.recordAdmission(r)
 }
 
+// Accepted records the chain on a member's new connection, if that member may be listed as evicted.
+// Its member record can take seconds to arrive, and does not if the member only makes one call.
+func (m *Machine) Accepted(now time.Time, c pki.Chain) {
+	id := c.Subject().ID()
+	if e := m.view.Get(id); e != nil && e.Chain.Hash() != c.Hash() || e == nil && m.rulings.Set().Names(id) {
+		m.recordAdmission(admissions.Record{Chain: c, Seen: now.UnixMilli(), Witnessed: true})
+	}
+}
+
 // RecordAdmissions stores admissions that other nodes reported.
 func (m *Machine) RecordAdmissions(now time.Time, reported []admissions.Record) {
 	for _, r := range reported {

@@ -59,6 +59,10 @@ func (m *Machine) Plan(now time.Time, req RuleRequest, reported []admissions.Rec
 			"this node cannot evict or vouch for others because it is no longer a member: " + why)
 	}
 	plan, err := access.New(m.Facts(now, reported)).Plan(signer, req)
+	if why := m.lostMembership(now); err == nil && len(plan.Rulings) == 0 && why != "" {
+		return plan, access.Refusal("this node is no longer a member and has not received the later evictions; " +
+			"run this on a member: " + why)
+	}
 	if err != nil || len(plan.Rulings) == 0 {
 		return plan, err
 	}

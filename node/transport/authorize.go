@@ -55,11 +55,12 @@ type authorizer struct {
 	registry *Registry
 	rules    map[string]Rule
 	evicted  func(chain []byte)
+	accepted func(pki.Chain)
 	admit    func(ctx context.Context, rule Rule, open *connection) (context.Context, error)
 }
 
 func newAuthorizer(c ServerConfig) *authorizer {
-	a := &authorizer{source: c.Source, registry: c.Registry, evicted: c.Evicted, rules: make(map[string]Rule)}
+	a := &authorizer{source: c.Source, registry: c.Registry, evicted: c.Evicted, accepted: c.Accepted, rules: make(map[string]Rule)}
 	for _, rule := range Table() {
 		a.rules[rule.Method] = rule
 	}
@@ -134,6 +135,9 @@ func (a *authorizer) admitMember(ctx context.Context, rule Rule, open *connectio
 			a.evicted(open.claims.Chain)
 		}
 		return nil, refusal.Status(codes.PermissionDenied, "refused "+rule.Method+": "+err.Error(), err)
+	}
+	if a.accepted != nil {
+		open.announced.Do(func() { a.accepted(member.Chain) })
 	}
 	if !rule.allows(member.Mode()) {
 		return nil, refuse(rule.Method, "not allowed in "+member.Mode().String()+" mode")

@@ -25,6 +25,8 @@ type connection struct {
 	verdict  atomic.Pointer[verdict]
 	ending   sync.Once
 	pings    pings
+
+	announced sync.Once // to ServerConfig.Accepted
 }
 
 // verdict is what a Trust says of the connection. It holds as long as the Trust is the current one.

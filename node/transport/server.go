@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/internal/panics"
+	"github.com/g2g-net/g2g/pki"
 )
 
 // What every connection has, both ways. Nobody should change these.
@@ -68,6 +69,10 @@ type ServerConfig struct {
 	// Evicted, if not nil, receives the encoded admission chain of each caller that has lost its
 	// membership. It must not block.
 	Evicted func(chain []byte)
+
+	// Accepted, if not nil, receives the admission chain at a member's first call on a connection. It
+	// must not block.
+	Accepted func(pki.Chain)
 	// Running counts the calls of Services and Routes that are under way; nil for nobody who asks.
 	Running *atomic.Int64
 }

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/admissions"
@@ -131,5 +133,13 @@ func TestAdmissionRecordsAreVerified(t *testing.T) {
 		if got, err := NewGate(w.genesis).Admission(forged, signed); err == nil {
 			t.Errorf("accepted %+v", got)
 		}
+	}
+	other := identity(77)
+	var pb gossippb.Contact
+	testutil.NoError(t, proto.Unmarshal(oak.Sealed.Payload, &pb))
+	pb.Key, pb.Name = bytesOf(other.Key()), "laptop"
+	signed.Signed = testutil.Must(ParseEnvelope(w.sealPayload(other, testutil.Must(proto.Marshal(&pb)))))
+	if got, err := NewGate(w.genesis).Admission(EncodeAdmission(Admission{Record: signed}), admissions.Record{}); err == nil {
+		t.Errorf("another key named the chain %q", got.Name)
 	}
 }

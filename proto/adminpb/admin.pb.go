@@ -2814,6 +2814,7 @@ func (x *RulingsRequest) GetVerify() bool {
 type RulingsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Rulings       []*Ruling              `protobuf:"bytes,1,rep,name=rulings,proto3" json:"rulings,omitempty"` // Newest first.
+	Old           []string               `protobuf:"bytes,2,rep,name=old,proto3" json:"old,omitempty"`         // Names of peers whose g2g version does not support eviction.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2851,6 +2852,13 @@ func (*RulingsResponse) Descriptor() ([]byte, []int) {
 func (x *RulingsResponse) GetRulings() []*Ruling {
 	if x != nil {
 		return x.Rulings
+	}
+	return nil
+}
+
+func (x *RulingsResponse) GetOld() []string {
+	if x != nil {
+		return x.Old
 	}
 	return nil
 }
@@ -6217,9 +6225,10 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	" \x03(\tR\bwarnings\x12\x1c\n" +
 	"\tunchanged\x18\v \x01(\bR\tunchanged\"(\n" +
 	"\x0eRulingsRequest\x12\x16\n" +
-	"\x06verify\x18\x01 \x01(\bR\x06verify\"A\n" +
+	"\x06verify\x18\x01 \x01(\bR\x06verify\"S\n" +
 	"\x0fRulingsResponse\x12.\n" +
-	"\arulings\x18\x01 \x03(\v2\x14.g2g.admin.v1.RulingR\arulings\"\xbb\x02\n" +
+	"\arulings\x18\x01 \x03(\v2\x14.g2g.admin.v1.RulingR\arulings\x12\x10\n" +
+	"\x03old\x18\x02 \x03(\tR\x03old\"\xbb\x02\n" +
 	"\x06Ruling\x12\x12\n" +
 	"\x04peer\x18\x01 \x01(\tR\x04peer\x12\x19\n" +
 	"\btoken_id\x18\x02 \x01(\tR\atokenId\x12\x12\n" +

@@ -130,7 +130,7 @@ func (c *Client) candidates(ctx context.Context, text string) (known []PeerView,
 	if err != nil {
 		return nil, list, err
 	}
-	rulings, err := c.Rulings(ctx, false)
+	rulings, err := c.Rulings(ctx)
 	if err != nil {
 		return nil, list, err
 	}

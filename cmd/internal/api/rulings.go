@@ -145,7 +145,7 @@ func (c *Client) sign(
 		e, err := founder.Seal(pki.DomainRuling, network, payload)
 		return e.AppendBinary(nil), err
 	}
-	listed, err := c.Rulings(ctx, false)
+	listed, err := c.Rulings(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -164,9 +164,19 @@ func (c *Client) sign(
 	return target, more, err
 }
 
-// Rulings lists the revocation records, newest first. With verify, the node asks the other members
-// for the admission chains that determine their status.
-func (c *Client) Rulings(ctx context.Context, verify bool) ([]RulingView, error) {
+// Rulings lists the revocation records, newest first.
+func (c *Client) Rulings(ctx context.Context) ([]RulingView, error) {
+	views, _, err := c.rulings(ctx, false)
+	return views, err
+}
+
+// VerifiedRulings is like Rulings, but has the node ask the other members for the admission chains
+// that determine each status. It also names the peers that ignore evictions.
+func (c *Client) VerifiedRulings(ctx context.Context) (views []RulingView, old []string, err error) {
+	return c.rulings(ctx, true)
+}
+
+func (c *Client) rulings(ctx context.Context, verify bool) ([]RulingView, []string, error) {
 	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
 	defer cancel()
 	reply, err := c.RPC.Rulings(ctx, &adminpb.RulingsRequest{Verify: verify})
@@ -178,5 +188,5 @@ func (c *Client) Rulings(ctx context.Context, verify bool) ([]RulingView, error)
 			Members: cli.NonNil(r.GetMembers()), MemberCount: int(r.GetMemberCount()),
 		})
 	}
-	return views, err
+	return views, reply.GetOld(), err
 }

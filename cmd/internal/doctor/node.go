@@ -197,7 +197,7 @@ const manyRulings = 1536
 
 // rulings looks at how many evictions the network keeps.
 func (d *doctor) rulings(ctx context.Context, node *api.Client) {
-	all, err := node.Rulings(ctx, false)
+	all, err := node.Rulings(ctx)
 	switch {
 	case status.Code(err) == codes.Unimplemented: // an older version, of which running tells
 	case err != nil:

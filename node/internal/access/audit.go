@@ -32,6 +32,7 @@ type Verdict struct {
 type TokenStatus struct {
 	RevokedAt int64 // Unix seconds; 0 if nothing has revoked the token or evicted its issuer
 	Ends      int64 // when its remaining members expire, in Unix seconds; 0 if not known or never
+	Members   int   // the known members whose membership comes from a standing token
 }
 
 // An Audit describes the effect of all revocation records.
@@ -146,6 +147,9 @@ func (n *Network) tokenStatus(id pki.TokenID, issuer pki.Key) (status TokenStatu
 		usable = usable || l.standing && l.denied == nil
 		for _, member := range l.children {
 			status.Ends = max(status.Ends, member.ends)
+			if l.standing && member.Name != "" && n.isCurrent(member) {
+				status.Members++
+			}
 		}
 	}
 	if l := n.current(issuer.ID()); l != nil && !usable {

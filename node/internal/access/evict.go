@@ -153,6 +153,9 @@ func (p *planner) revoke(r pki.Ruling) error {
 			return err
 		}
 		r = p.exempt(r, pins)
+		if held.Out && !r.Node.IsZero() && !p.req.Reinstate {
+			p.warn("%s is already evicted; to restore the members that were evicted with it, add --reinstate", p.Name)
+		}
 	}
 	p.add(r)
 	if len(r.Kept) == 0 || r.Node.IsZero() || p.req.Reinstate {

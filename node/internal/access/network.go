@@ -165,15 +165,19 @@ func (n *Network) hasAuthority(signer pki.Key, l *link) bool {
 	return signer == n.Founder || above != nil && above.denied == nil
 }
 
-// current returns the chain that a member used last, or nil if none is known.
+// current returns the chain that a member uses, or nil if none is known. That is the newest one,
+// unless the member is running with another. Last-seen times do not tell, because connections with
+// the previous chain outlive a switch.
 func (n *Network) current(id pki.ID) *link {
 	links := n.bySubject[subject{node: id}]
 	if len(links) == 0 {
 		return nil
 	}
 	return slices.MaxFunc(links, func(a, b *link) int {
-		return cmp.Or(cmp.Compare(a.recency(), b.recency()), cmp.Compare(a.Seen, b.Seen),
-			cmp.Compare(a.Chain.IssuedAt(), b.Chain.IssuedAt()))
+		if a.Running != b.Running {
+			return cmp.Compare(a.recency(), b.recency())
+		}
+		return cmp.Or(cmp.Compare(a.Chain.IssuedAt(), b.Chain.IssuedAt()), cmp.Compare(a.Seen, b.Seen))
 	})
 }
 
@@ -189,6 +193,9 @@ func (l *link) recency() int64 {
 
 // name returns a member's name, or the empty string if it is not known.
 func (n *Network) name(id pki.ID) string {
+	if id == n.Founder.ID() {
+		return "the founder key"
+	}
 	if l := n.current(id); l != nil && l.Name != "" {
 		return l.Name
 	}

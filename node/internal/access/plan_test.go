@@ -180,6 +180,18 @@ func TestTokensOfAnEvictedIssuerAreListedAsRevoked(t *testing.T) {
 	}
 }
 
+// A node still makes calls with its old chain for a moment after it has switched to a new one.
+func TestNewestChainCounts(t *testing.T) {
+	w, root := newWorld(t)
+	w.pod(w.standing(root), "pod")
+	token := w.standing(root)
+	w.stop(w.pod(token, "pod"), 0)
+	w.Admissions[1].Seen += 5000
+	if plan := w.do(root, Request{Token: token.ID().String()}); len(plan.Members) != 1 {
+		t.Errorf("the preview lists %+v", plan.Members)
+	}
+}
+
 func TestVouchForAMemberChangesNothing(t *testing.T) {
 	w, root := newWorld(t)
 	if plan := w.do(root, Request{Peer: w.admit(root, "b", 1).ID(), Vouch: true}); len(plan.Rulings) > 0 {

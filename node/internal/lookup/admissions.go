@@ -57,7 +57,7 @@ func (f *Finder) Admissions(ctx context.Context, peer string, subjects []uint64)
 	}
 	out := Admissions{Reached: len(result.Reached), Missed: result.Missed}
 	if !exhaustive(s, result) {
-		out.Gap = gap(result.Missed)
+		out.Gap = gap(s, result)
 	}
 	read := f.directory.admissionReader(l, local)
 	since, incomplete := local.Since, []string{}
@@ -104,12 +104,19 @@ func nameSome(names []string) string {
 	return strings.Join(names, ", ")
 }
 
-func gap(missed []fanout.Member) string {
-	if len(missed) == 0 {
-		return "this node is isolated, some members run an older version of g2g, or the list exceeded a size limit"
+// gap says why a result is not exhaustive.
+func gap(s *overlay.Snapshot, result fanout.Result) string {
+	switch {
+	case len(result.Missed) > 0:
+	case s.Isolated:
+		return "this node is not connected to any other server"
+	case result.Coverage == fanout.Partial:
+		return "the list exceeded a size limit"
+	default:
+		return "some members run an older version of g2g"
 	}
 	var names []string
-	for _, m := range missed {
+	for _, m := range result.Missed {
 		names = append(names, fmt.Sprintf("%s (%s)", m.Name, m.Reason))
 	}
 	return nameSome(names) + " did not answer"

@@ -1,12 +1,16 @@
 package lookup
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/internal/admissions"
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/node/wire"
 	"github.com/g2g-net/g2g/pki"
@@ -129,4 +133,28 @@ func TestRelayedResultsExpire(t *testing.T) {
 			t.Errorf("two caches keep %d records alive", n)
 		}
 	})
+}
+
+// An answer must be the chain that it claims to be, match the lookup and have no time in the future.
+func TestAdmissionAnswersMustMatch(t *testing.T) {
+	founder := testutil.Identity("founder")
+	genesis := testutil.Must(pki.Found(bytes.NewReader(make([]byte, 16)), founder, "test", time.Now()))
+	chain := testutil.Must(pki.AdmitRoot(founder, genesis, testutil.Identity("db").Key(), time.Now()))
+	d := NewDirectory(nil, nil, wire.NewGate(genesis).Admission)
+	body := wire.EncodeAdmission(wire.Admission{Record: admissions.Record{Chain: chain, Seen: 1 << 62}})
+	for _, test := range []struct {
+		id   pki.ID
+		l    wire.Lookup
+		want bool
+	}{
+		{chain.Hash(), wire.Lookup{Subjects: []uint64{1, chain.Subject().ID().Prefix()}}, true},
+		{chain.Hash(), wire.Lookup{Subjects: []uint64{1}}, false},
+		{chain.Hash(), wire.Lookup{Peer: "db"}, false}, // the name in an answer is not signed
+		{pki.ID{1}, wire.Lookup{}, false},
+	} {
+		got, ok := d.admissionReader(test.l, admissions.Log{})(fanout.Answer{ID: test.id, Name: "db", Body: body})
+		if ok != test.want || got.Seen > time.Now().UnixMilli() {
+			t.Errorf("%+v: accepted %t, seen at %d", test.l, ok, got.Seen)
+		}
+	}
 }

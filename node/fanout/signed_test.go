@@ -1,0 +1,67 @@
+package fanout
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// needsProof is an Authenticator that refuses unsigned queries.
+type needsProof struct{}
+
+func (needsProof) Sign(pki.Query) ([]byte, error) { return []byte("proof"), nil }
+
+func (needsProof) Admit(ctx context.Context, d Delivery) (context.Context, error) {
+	if string(d.Proof) != "proof" {
+		return ctx, ErrUnsigned
+	}
+	return ctx, nil
+}
+
+// A peer that does not support proofs gets none. Only the wrapper carries one past it.
+func TestProofAndOlderRelays(t *testing.T) {
+	inWorld(t, 3, 2, 1, time.Millisecond, func(w *world) {
+		nodes := w.chain()
+		for _, a := range []*node{nodes[0], nodes[2]} {
+			a.engine.cfg.Authenticator = needsProof{}
+		}
+		nodes[1].peers[0].Signed = true
+		testutil.NoError(t, nodes[2].engine.Handle("echo", func(_ context.Context, q []byte) ([]byte, error) { return q, nil }))
+		for signed, want := range map[bool]string{false: "refused: the query is not signed", true: "a\nb"} {
+			r := testutil.Must(nodes[0].engine.Query(context.Background(), Query{Name: "echo", Question: []byte("a\nb"), Fanout: 1, Signed: signed}))
+			if len(r.Answers) != 1 || !strings.HasPrefix(string(r.Answers[0].Body)+r.Answers[0].Error, want) {
+				t.Errorf("signed %t: %+v", signed, r.Answers)
+			}
+		}
+	})
+}
+
+// A node can receive an unsigned copy and then the signed one. Its real answer counts, in any order.
+func TestAnswerReplacesRefusal(t *testing.T) {
+	refusal, answer := Answer{ID: pki.ID{2}, Error: Refusal(ErrUnsigned).Error()}, Answer{ID: pki.ID{2}, Body: []byte("ok")}
+	for _, order := range [][]Answer{{refusal, answer}, {answer, refusal}} {
+		w := &work{engine: New(Config{}), answers: answerSet{most: 2, bytes: MaxBytes}}
+		for _, a := range order {
+			w.takeRelayed(a, pki.ID{3})
+		}
+		if got := w.answers.answers; len(got) != 1 || got[0].Error != "" {
+			t.Errorf("got %+v", got)
+		}
+	}
+}
+
+func TestMalformedProofs(t *testing.T) {
+	for _, payload := range []string{"", "\x00", "\x00\x09short", "\x00\x01pno newline", "\x00\x00" + strings.Repeat("a", 99) + "\n"} {
+		if got := (Request{Query: Query{Name: signed, Question: []byte(payload)}}).unwrapped(); got.Name != "" {
+			t.Errorf("%q runs the handler %q", payload, got.Name)
+		}
+	}
+	r := Request{Query: Query{Name: "a", Fanout: 1, Budget: time.Second}, Hops: 1, Proof: make([]byte, MaxProof+1)}
+	if r.Check() == nil {
+		t.Error("accepted an oversized proof")
+	}
+}
