@@ -1,6 +1,7 @@
 package node
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -132,15 +133,18 @@ func (s *querySenders) Admit(ctx context.Context, d fanout.Delivery) (context.Co
 }
 
 // verify identifies the sender of a signed query, which must be a member.
-func (s *querySenders) verify(_ context.Context, d fanout.Delivery) (querySender, error) {
-	m := s.node.member.Load()
+func (s *querySenders) verify(ctx context.Context, d fanout.Delivery) (querySender, error) {
 	proof, err := pki.ParseQueryProof(d.Proof)
+	d.Query.Time = proof.Time
+	if peer, ok := transport.MemberFrom(ctx); ok && err == nil && bytes.Equal(proof.Chain, peer.Leaf.Chain) {
+		return querySender{chain: &peer.Chain, signed: &d.Query}, nil // mTLS has authenticated the sender
+	}
+	m, local := s.node.member.Load(), d.From == s.node.ID()
 	var chain pki.Chain
 	if err == nil {
 		chain, err = m.gate.VerifyChain(proof.Chain, m.genesis)
 	}
-	d.Query.Time = proof.Time
-	if err == nil && chain.Subject().ID() != d.From { // otherwise, mTLS has authenticated the sender
+	if err == nil && !local {
 		err = d.Query.Verify(chain.Subject(), m.genesis.Network(), proof.Signature)
 	}
 	if err != nil {
@@ -149,8 +153,8 @@ func (s *querySenders) verify(_ context.Context, d fanout.Delivery) (querySender
 	if err := s.node.checkSender(&chain); err != nil && !errors.Is(err, ErrEvictedID) {
 		return querySender{}, err
 	}
-	sender := querySender{chain: &chain, local: d.From == s.node.ID(), signed: &d.Query}
-	if replay.CheckTime(time.Now(), proof.Time) != nil && chain.Subject().ID() != d.From {
+	sender := querySender{chain: &chain, local: local, signed: &d.Query}
+	if replay.CheckTime(time.Now(), proof.Time) != nil {
 		sender.chain = nil // anyone could be repeating it
 	}
 	return sender, nil
