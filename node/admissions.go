@@ -68,12 +68,12 @@ func (n doors) Audit(ctx context.Context, verify bool) (access.Audit, error) {
 
 // gather collects the admissions that a request can affect.
 func (n *Node) gather(ctx context.Context, req gossip.RuleRequest) (found lookup.Admissions, err error) {
-	const rounds = 3    // the target, the records that apply to it, and the records of their subjects
 	if req.KeepOthers { // an eviction that this node has missed decides who may be kept
 		if s, err := n.awaitPeer(ctx, lookupPatience); err == nil && len(s.Peers) > 0 && !s.Isolated && s.Evicted == "" {
 			n.awaitCatchUp(ctx, false)
 		}
 	}
+	const rounds = 3 // the target, the records that apply to it, and the records of their subjects
 	var asked []uint64
 	for range rounds {
 		network, err := n.network(ctx, found.Records)
