@@ -104,8 +104,8 @@ func TestEvictAsksForTheName(t *testing.T) {
 		term.Type(c.typed)
 		term.Until(c.then, terminalTime)
 		_ = evict.Wait()
-		if code := evict.ProcessState.ExitCode(); code != c.code || len(f.Evicts) != c.calls {
-			t.Errorf("%q: exit %d, %d calls", c.typed, code, len(f.Evicts))
+		if code := evict.ProcessState.ExitCode(); code != c.code || int(f.Changes.Load()) != c.calls {
+			t.Errorf("%q: exit %d, %d calls", c.typed, code, int(f.Changes.Load()))
 		}
 	}
 }
@@ -118,8 +118,8 @@ func TestVouchAsksAfterThePreview(t *testing.T) {
 		vouch := onTerminal(t, term, t.TempDir(), "vouch", "node-h", "-q", "--dir", f.Dir)
 		term.Until(`(?s)reinstate +child.*Reinstate node-h\? \[y/N\] `, terminalTime)
 		term.Type(typed)
-		if err := vouch.Wait(); (err == nil) != (calls == 1) || len(f.Vouches) != calls {
-			t.Errorf("%q: %v, %d calls", typed, err, len(f.Vouches))
+		if err := vouch.Wait(); (err == nil) != (calls == 1) || int(f.Changes.Load()) != calls {
+			t.Errorf("%q: %v, %d calls", typed, err, int(f.Changes.Load()))
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 	"testing"
 
 	"google.golang.org/grpc/codes"
@@ -26,6 +27,10 @@ type FakeRuler struct {
 	Payload    pki.Ruling
 	More       []pki.Ruling // further payloads
 	Old        bool         // whether it lacks Preview
+
+	// Changes counts the Evict and Vouch calls. Tests that run g2g as a process read it instead of
+	// the lists, because nothing else synchronizes them with the server.
+	Changes atomic.Int32
 }
 
 // ServeRuler serves a FakeRuler with three revocation records until the test ends.
@@ -50,6 +55,7 @@ func (f *FakeRuler) Rulings(context.Context, *adminpb.RulingsRequest) (*adminpb.
 // Evict records the request and returns Answer, or Payload for the founder key to sign.
 func (f *FakeRuler) Evict(_ context.Context, r *adminpb.EvictRequest) (*adminpb.EvictResponse, error) {
 	f.Evicts = append(f.Evicts, r)
+	f.Changes.Add(1)
 	return f.reply(r.GetFounder())
 }
 
@@ -64,6 +70,7 @@ func (f *FakeRuler) Preview(context.Context, *adminpb.PreviewRequest) (*adminpb.
 // Vouch records the request and replies as Evict does.
 func (f *FakeRuler) Vouch(_ context.Context, r *adminpb.VouchRequest) (*adminpb.EvictResponse, error) {
 	f.Vouches = append(f.Vouches, r)
+	f.Changes.Add(1)
 	return f.reply(r.GetFounder())
 }
 
