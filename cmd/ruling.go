@@ -79,11 +79,10 @@ func (a *app) founderKey(ctx context.Context, file string) (*pki.Identity, error
 const maxKeyText = 4 << 10
 
 func (a *app) printEvicted(ctx context.Context, f string) error {
-	var all []api.RulingView
-	var old []string
+	var list api.RulingList
 	var p api.Picture
 	err := a.ask(ctx, func(node *api.Client) (err error) {
-		if all, old, err = node.VerifiedRulings(ctx); err == nil {
+		if list, err = node.VerifiedRulings(ctx); err == nil {
 			p, err = node.Picture(ctx)
 		}
 		return err
@@ -91,11 +90,14 @@ func (a *app) printEvicted(ctx context.Context, f string) error {
 	if err != nil {
 		return err
 	}
+	all := list.Rulings
 	if why := p.Self.Status.Evicted; why != "" {
 		a.Warn("the list may be out of date, because this node is no longer a member: %s", why)
+	} else if list.Gap != "" {
+		a.Warn("cannot rule out that a listed node has joined again: %s", list.Gap)
 	}
 	if slices.ContainsFunc(all, api.RulingView.Evicts) {
-		a.warnOld(old)
+		a.warnOld(list.Old)
 	}
 	for _, r := range all {
 		if r.Status == api.Void {

@@ -42,8 +42,8 @@ type accessModel struct {
 }
 
 // Real nodes are admitted, stopped, forgotten, evicted, kept, vouched for, restarted and restored in
-// random order. Whenever the network has settled, whoever is listed as evicted is refused by every
-// node, nobody outside a preview has lost access, and no eviction has given or extended access.
+// random order. Whenever the network has settled, every node refuses the members listed as evicted,
+// no member outside a preview has lost access, and no eviction has given or extended access.
 func TestAccessModel(t *testing.T) {
 	testenv.Long(t)
 	seeds := *modelSeeds

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -12,6 +13,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/access"
 	"github.com/g2g-net/g2g/node/internal/admissions"
 	"github.com/g2g-net/g2g/node/internal/lookup"
+	"github.com/g2g-net/g2g/node/wire"
 )
 
 // askAdmissions collects admission records from the whole network, within half of the context's
@@ -56,14 +58,21 @@ func (n doors) Admissions(ctx context.Context, peer string) (admin.Admissions, e
 
 // Audit implements [admin.Node].
 func (n doors) Audit(ctx context.Context, verify bool) (access.Audit, error) {
+	var found lookup.Admissions
 	network, err := n.network(ctx, nil)
 	if err == nil && verify && len(network.Revoked()) > 0 {
-		network, err = n.network(ctx, n.askAdmissions(ctx, "", network.Revoked()).Records)
+		subjects := network.Revoked()
+		if found = n.askAdmissions(ctx, "", subjects); len(subjects) > wire.MaxSubjects {
+			found.Gap = cmp.Or(found.Gap, fmt.Sprintf("only the latest %d were looked up", wire.MaxSubjects))
+		}
+		network, err = n.network(ctx, found.Records)
 	}
 	if err != nil {
 		return access.Audit{}, fmt.Errorf("check revocation records: %w", err)
 	}
-	return network.Audit(), nil
+	audit := network.Audit()
+	audit.Gap = found.Gap
+	return audit, nil
 }
 
 // gather collects the admissions that a request can affect.

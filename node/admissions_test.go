@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -93,17 +94,27 @@ func TestAdmissionsAfterAnUpgrade(t *testing.T) {
 				}
 				root.halt()
 			}
+			log := testutil.Must(os.Create(filepath.Join(t.TempDir(), "log")))
+			defer log.Close()
+			root.options = func(o *Options) { o.Log = slog.New(slog.NewTextHandler(log, nil)) }
 			root.start()
 			if err := root.Evict(ctx, podID, ""); !errors.Is(err, gossip.ErrNotAbove) {
 				t.Errorf("evicting an unknown ID: %v", err)
 			}
 			revoke := admin.RuleRequest{RuleRequest: gossip.RuleRequest{Token: parsed(t, text).ID().String(), KeepOthers: true}}
+			testutil.NoError(t, root.Evict(ctx, claimedID, ""))
+			if logged := testutil.Must(os.ReadFile(log.Name())); !strings.Contains(string(logged), "may be missing") {
+				t.Errorf("Evict did not log its warnings: %s", logged)
+			}
 			if _, err := (doors{root.Node}).Rule(ctx, revoke); !errors.Is(err, ErrUnreachable) {
 				t.Errorf("revoking on an isolated node: %v", err)
 			}
 			revoke.Force = true
 			if ruled := testutil.Must(doors{root.Node}.Rule(ctx, revoke)); len(ruled.Warnings) != 3 {
 				t.Errorf("warnings: %q", ruled.Warnings)
+			}
+			if testutil.Must(doors{root.Node}.Audit(ctx, true)).Gap == "" {
+				t.Error("an isolated node claims to have verified its records")
 			}
 			pod.start()
 			w.until(time.Minute, "the pod is refused", func() bool { return pod.snapshot().Evicted != "" })

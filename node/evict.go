@@ -22,8 +22,11 @@ import (
 // A node can evict only its own descendants, which are the nodes that joined with a token issued by
 // it or by another of its descendants. For any other ID, and for one that no member has a record
 // of, Evict returns an error that wraps [gossip.ErrNotAbove].
+//
+// Evict, Vouch and [Node.Revoke] log the warnings that the commands print, for example if this node
+// is isolated or its record of absent members may be incomplete.
 func (n *Node) Evict(ctx context.Context, id pki.ID, reason string) error {
-	_, err := doors{n}.Rule(ctx, admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: id, Reason: reason}})
+	_, err := n.rule(ctx, gossip.RuleRequest{Peer: id, Reason: reason})
 	return err
 }
 
@@ -31,8 +34,23 @@ func (n *Node) Evict(ctx context.Context, id pki.ID, reason string) error {
 // that node's ancestors (the nodes that come before it in its admission chain). It does nothing if
 // the member is not evicted.
 func (n *Node) Vouch(ctx context.Context, id pki.ID) error {
-	_, err := doors{n}.Rule(ctx, admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: id, Vouch: true}})
+	_, err := n.rule(ctx, gossip.RuleRequest{Peer: id, Vouch: true})
 	return err
+}
+
+// rule carries out a request for a caller that has no other way to receive its warnings.
+func (n *Node) rule(ctx context.Context, req gossip.RuleRequest) (admin.Ruled, error) {
+	out, err := doors{n}.Rule(ctx, admin.RuleRequest{RuleRequest: req})
+	if err != nil {
+		return out, err
+	}
+	for _, warning := range out.Warnings {
+		n.log.Warn("membership change has a limitation", "target", out.Name, "detail", warning)
+	}
+	if len(out.Old) > 0 && !req.Vouch {
+		n.log.Warn("older peers will ignore the eviction", "target", out.Name, "peers", out.Old)
+	}
+	return out, nil
 }
 
 // Rule implements [admin.Node]. The revocation records are on disk before any peer hears of them.
@@ -117,7 +135,7 @@ func applySigned(now time.Time, machine *gossip.Machine, req admin.RuleRequest) 
 
 // revokeStanding stops a standing token from admitting nodes, and keeps its members.
 func (n *Node) revokeStanding(ctx context.Context, id string) (pki.Nomination, error) {
-	out, err := doors{n}.Rule(ctx, admin.RuleRequest{RuleRequest: gossip.RuleRequest{Token: id, KeepOthers: true, Standing: true}})
+	out, err := n.rule(ctx, gossip.RuleRequest{Token: id, KeepOthers: true, Standing: true})
 	if err != nil {
 		return pki.Nomination{}, err
 	}

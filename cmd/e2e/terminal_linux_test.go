@@ -110,7 +110,7 @@ func TestEvictAsksForTheName(t *testing.T) {
 	}
 }
 
-// On a terminal, vouch lists whom it would reinstate and asks, even with --quiet.
+// On a terminal, vouch lists the affected members and prompts, even with --quiet.
 func TestVouchAsksAfterThePreview(t *testing.T) {
 	f := clitest.ServeRuler(t, &adminpb.EvictResponse{Members: []*adminpb.Admission{{Name: "child", Action: "reinstate"}}})
 	for calls, typed := range []string{"\n", "y\n"} {

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"maps"
 
 	"google.golang.org/protobuf/proto"
@@ -42,22 +43,10 @@ func tokensOf(p Picture, audit access.Audit) *adminpb.TokensResponse {
 	maps.Copy(known, namesOf(p))
 	r := &adminpb.TokensResponse{}
 	for _, n := range p.Gossip.Nominations {
+		n.RevokedAt = cmp.Or(n.RevokedAt, audit.Tokens[n.TokenID()].RevokedAt)
 		r.Nominations = append(r.Nominations, nominationOf(n.Nomination, known))
 	}
-	r.Nominations = append(r.Nominations, standingOf(p, known)...)
-	statuses := map[string]access.TokenStatus{}
-	for id, status := range audit.Tokens {
-		statuses[id.String()] = status
-	}
-	for _, n := range r.Nominations {
-		status := statuses[n.GetTokenId()]
-		if n.GetStanding() || n.GetRevokedAt() == 0 { // only the audit knows whether a revocation record applies
-			n.RevokedAt = status.RevokedAt
-		}
-		if n.GetStanding() {
-			n.Ends, n.Used = max(n.GetEnds(), status.Ends), count(status.Members)
-		}
-	}
+	r.Nominations = append(r.Nominations, standingOf(p, known, audit)...)
 	if proto.Size(r) > MaxMessage {
 		for _, n := range r.Nominations {
 			n.Users = nil

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/access"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
@@ -146,7 +147,7 @@ func (s *service) Rulings(ctx context.Context, req *adminpb.RulingsRequest) (*ad
 	if err != nil {
 		return nil, err
 	}
-	out := &adminpb.RulingsResponse{Old: oldPeers(p.Gossip.Peers)}
+	out := &adminpb.RulingsResponse{Old: oldPeers(p.Gossip.Peers), Gap: utf8Of(audit.Gap)}
 	for _, r := range audit.Verdicts {
 		pb := &adminpb.Ruling{
 			Name: r.Name, Reason: r.Reason, Out: r.Out, Kept: count(len(r.Kept)), Status: string(r.Status), WhyVoid: r.WhyVoid,
@@ -166,8 +167,8 @@ func (s *service) Rulings(ctx context.Context, req *adminpb.RulingsRequest) (*ad
 	return out, nil
 }
 
-// standingOf lists the standing tokens that rulings make known, each once: as its maker said last, and revoked if anybody says that it is out.
-func standingOf(p Picture, known names) (out []*adminpb.Nomination) {
+// standingOf lists the standing tokens that revocation records mention, each once.
+func standingOf(p Picture, known names, audit access.Audit) (out []*adminpb.Nomination) {
 	listed := map[pki.TokenID]*adminpb.Nomination{}
 	for _, r := range p.Gossip.Rulings {
 		if r.Mode == 0 {
@@ -175,22 +176,19 @@ func standingOf(p Picture, known names) (out []*adminpb.Nomination) {
 		}
 		n := listed[r.Token]
 		if n == nil {
-			n = &adminpb.Nomination{TokenId: r.Token.String(), Mode: r.Mode.String(), NotAfter: r.Joins, Label: r.Name, Standing: true}
+			status := audit.Tokens[r.Token]
+			n = &adminpb.Nomination{
+				TokenId: r.Token.String(), Mode: r.Mode.String(), NotAfter: r.Joins, Label: r.Name, Standing: true,
+				RevokedAt: status.RevokedAt, Ends: status.Ends, Used: count(status.Members),
+			}
 			listed[r.Token], out = n, append(out, n)
 		}
 		if !r.Out || n.Nominator == "" {
 			n.Nominator, n.NominatorName = r.Sealer.ID().String(), known[r.Sealer.ID()]
 		}
 		n.Ends = max(n.Ends, r.Until)
-		if r.Out {
-			n.RevokedAt = int64(r.Version / 1000) //nolint:gosec // as above
-		} else {
-			n.NotBefore = int64(r.Version / 1000) //nolint:gosec // as above
-		}
-	}
-	for _, peer := range p.Gossip.Peers {
-		if id, ok := peer.Chain.StandingToken(); ok && listed[id] != nil {
-			listed[id].Used++
+		if !r.Out {
+			n.NotBefore = int64(r.Version / 1000) //nolint:gosec // below 2^54
 		}
 	}
 	return out

@@ -95,16 +95,17 @@ func (s *service) RevokeToken(ctx context.Context, pb *adminpb.RevokeTokenReques
 	if !n.TokenKey.IsZero() {
 		return &adminpb.RevokeTokenResponse{Nomination: nominationOf(n, s.names(ctx))}, nil
 	}
-	p, err := s.node.Picture(ctx) // a standing token stands in the rulings alone
-	if err != nil || p.Gossip == nil {
+	list, err := s.Tokens(ctx, nil) // a standing token has no nomination
+	if err != nil {
 		return nil, err
 	}
-	standing := standingOf(p, namesOf(p))
-	i := slices.IndexFunc(standing, func(t *adminpb.Nomination) bool { return strings.HasPrefix(t.GetTokenId(), pb.GetTokenId()) })
+	i := slices.IndexFunc(list.GetNominations(), func(t *adminpb.Nomination) bool {
+		return t.GetStanding() && strings.HasPrefix(t.GetTokenId(), pb.GetTokenId())
+	})
 	if i < 0 {
 		return nil, fmt.Errorf("revoke: %w", tokens.ErrNoToken)
 	}
-	return &adminpb.RevokeTokenResponse{Nomination: standing[i]}, nil
+	return &adminpb.RevokeTokenResponse{Nomination: list.GetNominations()[i]}, nil
 }
 
 // names are for an answer to something already done, so a picture that fails costs the names and not the answer.

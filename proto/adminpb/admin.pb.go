@@ -2815,6 +2815,7 @@ type RulingsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Rulings       []*Ruling              `protobuf:"bytes,1,rep,name=rulings,proto3" json:"rulings,omitempty"` // Newest first.
 	Old           []string               `protobuf:"bytes,2,rep,name=old,proto3" json:"old,omitempty"`         // Names of peers whose g2g version does not support eviction.
+	Gap           string                 `protobuf:"bytes,3,opt,name=gap,proto3" json:"gap,omitempty"`         // With verify, why not every record could be checked with all members.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2861,6 +2862,13 @@ func (x *RulingsResponse) GetOld() []string {
 		return x.Old
 	}
 	return nil
+}
+
+func (x *RulingsResponse) GetGap() string {
+	if x != nil {
+		return x.Gap
+	}
+	return ""
 }
 
 // Ruling is a revocation record for a member or a token.
@@ -6225,10 +6233,11 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	" \x03(\tR\bwarnings\x12\x1c\n" +
 	"\tunchanged\x18\v \x01(\bR\tunchanged\"(\n" +
 	"\x0eRulingsRequest\x12\x16\n" +
-	"\x06verify\x18\x01 \x01(\bR\x06verify\"S\n" +
+	"\x06verify\x18\x01 \x01(\bR\x06verify\"e\n" +
 	"\x0fRulingsResponse\x12.\n" +
 	"\arulings\x18\x01 \x03(\v2\x14.g2g.admin.v1.RulingR\arulings\x12\x10\n" +
-	"\x03old\x18\x02 \x03(\tR\x03old\"\xbb\x02\n" +
+	"\x03old\x18\x02 \x03(\tR\x03old\x12\x10\n" +
+	"\x03gap\x18\x03 \x01(\tR\x03gap\"\xbb\x02\n" +
 	"\x06Ruling\x12\x12\n" +
 	"\x04peer\x18\x01 \x01(\tR\x04peer\x12\x19\n" +
 	"\btoken_id\x18\x02 \x01(\tR\atokenId\x12\x12\n" +

@@ -76,7 +76,6 @@ type MembersView struct {
 	Missed      []MemberView
 	MissedCount int
 	Complete    bool // every server-mode member answered
-	Exhaustive  bool // Complete, or the view of a small network makes up for those that did not
 }
 
 // Members lists the members of the whole network that match the request.
@@ -99,7 +98,7 @@ func (c *Client) Members(ctx context.Context, req *adminpb.MembersRequest) (Memb
 		for _, p := range part.GetPeers() {
 			v.Peers = append(v.Peers, peerOf(p))
 		}
-		v.Missed, v.MissedCount, v.Exhaustive = membersOf(part.GetMissed()), int(part.GetMissedCount()), part.GetExhaustive()
+		v.Missed, v.MissedCount = membersOf(part.GetMissed()), int(part.GetMissedCount())
 		v.Complete = part.GetCoverage() == Complete
 	}
 }

@@ -166,17 +166,24 @@ func (c *Client) sign(
 
 // Rulings lists the revocation records, newest first.
 func (c *Client) Rulings(ctx context.Context) ([]RulingView, error) {
-	views, _, err := c.rulings(ctx, false)
-	return views, err
+	list, err := c.rulings(ctx, false)
+	return list.Rulings, err
+}
+
+// RulingList holds the revocation records and the limits of their statuses.
+type RulingList struct {
+	Rulings []RulingView
+	Old     []string // the peers that ignore evictions
+	Gap     string   // why not every record could be checked with all members
 }
 
 // VerifiedRulings is like Rulings, but has the node ask the other members for the admission chains
-// that determine each status. It also names the peers that ignore evictions.
-func (c *Client) VerifiedRulings(ctx context.Context) (views []RulingView, old []string, err error) {
+// that determine each status.
+func (c *Client) VerifiedRulings(ctx context.Context) (RulingList, error) {
 	return c.rulings(ctx, true)
 }
 
-func (c *Client) rulings(ctx context.Context, verify bool) ([]RulingView, []string, error) {
+func (c *Client) rulings(ctx context.Context, verify bool) (RulingList, error) {
 	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
 	defer cancel()
 	reply, err := c.RPC.Rulings(ctx, &adminpb.RulingsRequest{Verify: verify})
@@ -188,5 +195,5 @@ func (c *Client) rulings(ctx context.Context, verify bool) ([]RulingView, []stri
 			Members: cli.NonNil(r.GetMembers()), MemberCount: int(r.GetMemberCount()),
 		})
 	}
-	return views, reply.GetOld(), err
+	return RulingList{views, reply.GetOld(), reply.GetGap()}, err
 }

@@ -27,6 +27,7 @@ type FakeRuler struct {
 	Payload    pki.Ruling
 	More       []pki.Ruling // further payloads
 	Old        bool         // whether it lacks Preview
+	Gap        string       // of the list of revocation records
 
 	// Changes counts the Evict and Vouch calls. Tests that run g2g as a process read it instead of
 	// the lists, because nothing else synchronizes them with the server.
@@ -49,7 +50,7 @@ func ServeRuler(t *testing.T, answer *adminpb.EvictResponse) *FakeRuler {
 
 // Rulings lists RulingList.
 func (f *FakeRuler) Rulings(context.Context, *adminpb.RulingsRequest) (*adminpb.RulingsResponse, error) {
-	return &adminpb.RulingsResponse{Rulings: f.RulingList, Old: f.Answer.GetOld()}, nil
+	return &adminpb.RulingsResponse{Rulings: f.RulingList, Old: f.Answer.GetOld(), Gap: f.Gap}, nil
 }
 
 // Evict records the request and returns Answer, or Payload for the founder key to sign.

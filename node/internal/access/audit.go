@@ -40,6 +40,10 @@ type Audit struct {
 	Verdicts []Verdict // in the order of Facts.Existing
 	Tokens   map[pki.TokenID]TokenStatus
 	Names    map[pki.ID]string // of the known members, running or not
+
+	// Gap says why a verdict may be wrong because admissions could not be collected. The caller that
+	// collects them sets it.
+	Gap string
 }
 
 func (n *Network) isRevoked(s subject) bool {
