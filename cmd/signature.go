@@ -3,6 +3,8 @@ package cmd
 import (
 	"bytes"
 	"cmp"
+	"crypto/sha256"
+	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -109,11 +111,22 @@ func someOf(numbers []float32) string {
 	return text
 }
 
-// A publication is what a file says that is published.
+// A publication is the parsed input of "g2g signature publish".
 type publication struct {
 	Mean      []float64 `json:"mean"`
 	Histogram []float64 `json:"histogram"`
 	Count     uint64    `json:"count"`
+	Hash      uint64    `json:"-"` // see contentHash
+}
+
+// contentHash reduces s to the first 64 bits of its SHA-256 digest. It returns 0, which means no
+// hash, for the empty string.
+func contentHash(s string) uint64 {
+	if s == "" {
+		return 0
+	}
+	sum := sha256.Sum256([]byte(s))
+	return binary.BigEndian.Uint64(sum[:])
 }
 
 func (a *app) signaturePublishCommand() *cobra.Command {
@@ -123,13 +136,19 @@ func (a *app) signaturePublishCommand() *cobra.Command {
 		Long: `Publishes a data signature on behalf of an application. The signature is read from FILE, or from
 standard input if FILE is -, in this JSON format:
 
-  {"mean": [...], "histogram": [...], "count": N}
+  {"mean": [...], "histogram": [...], "count": N, "hash": "..."}
+
+The hash is optional. It is any string that identifies the content of the data, such as the output
+of sha256sum, and lets peers detect a change that leaves the signature the same. Nodes that hold the
+same data must publish the same string. If the running node is too old to support hashes, it
+publishes the signature alone and the command exits with status 1.
 
 The node must be configured with signature.source = "application". With that setting, the node
 produces a heartbeat only when the application publishes a signature. Publish one at least once per
 signature.period, even if the data has not changed. Do this from the application's work loop so that
 peers can detect when the application hangs.`,
-		Example: `  echo '{"mean": [0.5, 2], "histogram": [3, 9, 1], "count": 13}' | g2g signature publish -`,
+		Example: `  echo '{"mean": [0.5, 2], "histogram": [3, 9, 1], "count": 13}' | g2g signature publish -
+  jq --arg hash "$(sha256sum < items.txt)" '.hash = $hash' signature.json | g2g signature publish -`,
 		Args:    cli.ExactArgs(1, "FILE"),
 	}
 	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
@@ -144,9 +163,17 @@ peers can detect when the application hangs.`,
 			return err
 		}
 		return a.ask(c.Context(), func(node *api.Client) error {
-			reply, err := node.RPC.PublishSignature(c.Context(), &adminpb.PublishSignatureRequest{Mean: p.Mean, Histogram: p.Histogram, Count: p.Count})
+			reply, err := node.RPC.PublishSignature(c.Context(), &adminpb.PublishSignatureRequest{
+				Mean: p.Mean, Histogram: p.Histogram, Count: p.Count, Hash: p.Hash,
+			})
 			if err != nil {
 				return err
+			}
+			if reply.GetHash() != p.Hash {
+				return &cli.Failure{
+					Why:  errors.New("the running node published the data signature but ignored its hash"),
+					Hint: `restart the node with this version of g2g, or omit "hash"`, Code: cli.ExitFailed,
+				}
 			}
 			a.Note("published data signature %d", reply.GetSequence())
 			if f.Value == cli.AsTable {
@@ -183,11 +210,15 @@ func strictJSON(b []byte, p *publication) error {
 		Mean      []*float64 `json:"mean"`
 		Histogram []*float64 `json:"histogram"`
 		Count     *float64   `json:"count"`
+		Hash      string     `json:"hash"`
 	}
 	d := json.NewDecoder(bytes.NewReader(b))
 	d.DisallowUnknownFields()
 	var wrong *json.UnmarshalTypeError
 	if err := d.Decode(&q); errors.As(err, &wrong) {
+		if wrong.Field == "hash" {
+			return fmt.Errorf("hash must be a string, got %s", wrong.Value)
+		}
 		return fmt.Errorf("unexpected %s for %s", wrong.Value, cmp.Or(wrong.Field, "the top-level object"))
 	} else if err != nil {
 		return err
@@ -201,6 +232,7 @@ func strictJSON(b []byte, p *publication) error {
 	if p.Count = uint64(max(0, *q.Count)); float64(p.Count) != *q.Count {
 		return fmt.Errorf("count must be a non-negative integer, got %v", *q.Count)
 	}
+	p.Hash = contentHash(q.Hash)
 	for _, list := range []struct {
 		from []*float64
 		to   *[]float64

@@ -30,30 +30,57 @@ var ErrSource = errors.New("this node computes its data signature from its own s
 //
 // Unless count is 0, mean must not be empty and histogram must have a nonzero bin. For data that is
 // not numeric, derive the mean and histogram from hashes of the items, so that different data has
-// different signatures.
+// different signatures. If the data can change while its signature stays the same, use
+// [Node.PublishSummary] to publish a content hash as well.
 func (n *Node) Publish(ctx context.Context, mean, histogram []float64, count uint64) (sequence uint64, err error) {
+	return n.PublishSummary(ctx, Summary{Mean: mean, Histogram: histogram, Count: count})
+}
+
+// A Summary describes an application's data for [Node.PublishSummary].
+type Summary struct {
+	// Mean, Histogram and Count form the data signature. See [Node.Publish].
+	Mean, Histogram []float64
+	Count           uint64
+
+	// Hash is a hash of the data's content, or 0 for none. It lets peers detect a change that leaves
+	// the data signature the same, such as a new label or version. Nodes that hold the same data must
+	// compute the same hash, regardless of the order in which they received it. One way is to XOR a
+	// 64-bit hash of each item's key and version.
+	Hash uint64
+}
+
+// PublishSummary is like [Node.Publish] but also publishes a content hash. Each call to either
+// method replaces the previous hash.
+func (n *Node) PublishSummary(ctx context.Context, summary Summary) (sequence uint64, err error) {
 	if n.life.over() {
 		return 0, fmt.Errorf("publish signature: %w", ErrStopped)
 	}
 	if n.cfg.Load().Signature.Source != config.SourceApplication {
 		return 0, fmt.Errorf("publish signature: %w: %w", admin.ErrInvalid, ErrSource)
 	}
-	s, err := signature.Of(mean, histogram, count)
+	s, err := signature.Of(summary.Mean, summary.Histogram, summary.Count)
 	if err != nil {
 		return 0, fmt.Errorf("publish signature: %w: %w", admin.ErrInvalid, err)
 	}
-	return n.publish(ctx, s)
+	return n.publish(ctx, s, summary.Hash)
 }
 
-// publish waits for a place in the inbox: whoever fills it must not stop this node's beat.
-func (n *Node) publish(ctx context.Context, s signature.Signature) (sequence uint64, err error) {
+// PublishWithHash is [Node.PublishSummary] for the admin API.
+func (n doors) PublishWithHash(ctx context.Context, mean, histogram []float64, count, hash uint64) (uint64, error) {
+	return n.PublishSummary(ctx, Summary{Mean: mean, Histogram: histogram, Count: count, Hash: hash})
+}
+
+// publish sets the data signature and the content hash. It blocks while the inbox is full, so that
+// a flood of requests cannot stop the node's heartbeat.
+func (n *Node) publish(ctx context.Context, s signature.Signature, hash uint64) (sequence uint64, err error) {
 	if _, err := n.membership(); err != nil {
 		return 0, fmt.Errorf("publish signature: %w", err)
 	}
 	var fault error
 	j := &job{done: make(chan struct{}), run: func(now time.Time, m *gossip.Machine) {
-		m.Hold(n.dir.Samples().Hash())
-		sequence, fault = m.Publish(now, s)
+		if sequence, fault = m.Publish(now, s); fault == nil {
+			m.Hold(hash)
+		}
 	}}
 	select {
 	case n.inbox <- j:
@@ -88,7 +115,7 @@ func (n *Node) publishData() {
 		}
 		sum, err := n.dir.Samples().Pass()
 		if err == nil {
-			_, err = n.publish(context.Background(), sum.Signature())
+			_, err = n.publish(context.Background(), sum.Signature(), n.dir.Samples().Hash())
 		}
 		if errors.Is(err, gossip.ErrHasty) {
 			err = nil // the loop did it a moment ago, as the process had slept

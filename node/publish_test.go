@@ -169,3 +169,40 @@ func TestApplicationPublishes(t *testing.T) {
 		}
 	})
 }
+
+// TestContentHashReachesPeers checks the hash that an application node reports in gossip. It is the
+// hash that the application published, even if samples.db holds samples.
+func TestContentHashReachesPeers(t *testing.T) {
+	inWorld(t, time.Millisecond, func(w *world) {
+		a := w.founder()
+		b := w.joinerWith(1, a, func(b *actor) { b.cfg.Signature.Source = config.SourceApplication })
+		defer haltAll([]*actor{a, b})
+		if _, err := b.loads([]float32{1, 2}, []float32{3, 4}); err != nil {
+			t.Fatal(err)
+		}
+		ctx, one := context.Background(), []float64{1}
+		wantHash := func(want uint64) {
+			t.Helper()
+			to := gossip.Send{To: b.ID(), Addresses: b.contact.Load().Addresses, Request: gossip.ExchangeRequest{}}
+			answer, err := a.member.Load().askIn(ctx, to)
+			if resp, ok := answer.(gossip.ExchangeResponse); !ok || resp.DataHash != want {
+				t.Errorf("got hash %d, error %v; want %d", resp.DataHash, err, want)
+			}
+		}
+		for range 3 {
+			w.pass(time.Second)
+			if _, err := b.PublishSummary(ctx, Summary{Mean: one, Histogram: one, Count: 1, Hash: 42}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if _, err := b.PublishSummary(ctx, Summary{Hash: 43}); !errors.Is(err, ErrBusy) {
+			t.Errorf("second call at the same time: got %v, want ErrBusy", err)
+		}
+		wantHash(42)
+		w.pass(time.Second)
+		if _, err := b.Publish(ctx, one, one, 1); err != nil {
+			t.Fatal(err)
+		}
+		wantHash(0)
+	})
+}

@@ -62,8 +62,8 @@ type Node interface {
 	RemoveService(ctx context.Context, address string) error
 	// Counters tells how much of what the node did since it started, in a fixed order.
 	Counters() []Counter
-	// Publish is an application's sign of life.
-	Publish(ctx context.Context, mean, histogram []float64, count uint64) (sequence uint64, err error)
+	// PublishWithHash publishes an application's data signature and content hash (0 for none).
+	PublishWithHash(ctx context.Context, mean, histogram []float64, count, hash uint64) (sequence uint64, err error)
 	// ShowSignature asks a peer, or takes this node's own for the zero ID.
 	ShowSignature(ctx context.Context, id pki.ID) (Signature, error)
 	// LoadData takes batches of samples from next until it says that there are no more: then all count. An error of next's, or a sample

@@ -37,13 +37,13 @@ func (s *service) ShowSignature(ctx context.Context, pb *adminpb.ShowSignatureRe
 	return resp, nil
 }
 
-// PublishSignature is an application's sign of life.
+// PublishSignature publishes an application's data signature and echoes its content hash.
 func (s *service) PublishSignature(ctx context.Context, pb *adminpb.PublishSignatureRequest) (*adminpb.PublishSignatureResponse, error) {
-	sequence, err := s.node.Publish(ctx, pb.GetMean(), pb.GetHistogram(), pb.GetCount())
+	sequence, err := s.node.PublishWithHash(ctx, pb.GetMean(), pb.GetHistogram(), pb.GetCount(), pb.GetHash())
 	if err != nil {
 		return nil, err
 	}
-	return &adminpb.PublishSignatureResponse{Sequence: sequence}, nil
+	return &adminpb.PublishSignatureResponse{Sequence: sequence, Hash: pb.GetHash()}, nil
 }
 
 // errCut is a load whose stream ends without a commit.

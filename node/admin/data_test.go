@@ -34,9 +34,9 @@ func TestSignaturesAreShown(t *testing.T) {
 func TestSignatureIsPublished(t *testing.T) {
 	node := &fakeNode{}
 	api, _ := serve(t, node)
-	reply, err := api.PublishSignature(t.Context(), &adminpb.PublishSignatureRequest{Mean: []float64{1}, Histogram: []float64{2, 3}, Count: 4})
+	reply, err := api.PublishSignature(t.Context(), &adminpb.PublishSignatureRequest{Mean: []float64{1}, Histogram: []float64{2, 3}, Count: 4, Hash: 5})
 	testutil.NoError(t, err)
-	if reply.GetSequence() != 8 || node.text != "[1] [2 3] 4" {
+	if reply.GetSequence() != 8 || reply.GetHash() != 5 || node.text != "[1] [2 3] 4 5" {
 		t.Errorf("%v, %s", reply, node.text)
 	}
 }

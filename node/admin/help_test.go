@@ -288,8 +288,8 @@ func (f *fakeNode) Services(context.Context) ([]gossip.Service, error) {
 
 func (f *fakeNode) AddService(context.Context, string) error { return f.err }
 
-func (f *fakeNode) Publish(_ context.Context, mean, histogram []float64, count uint64) (uint64, error) {
-	f.text = fmt.Sprint(mean, histogram, count)
+func (f *fakeNode) PublishWithHash(_ context.Context, mean, histogram []float64, count, hash uint64) (uint64, error) {
+	f.text = fmt.Sprint(mean, histogram, count, hash)
 	return 8, f.err
 }
 

@@ -3969,10 +3969,13 @@ func (x *ShowSignatureResponse) GetPublished() bool {
 }
 
 type PublishSignatureRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Mean          []float64              `protobuf:"fixed64,1,rep,packed,name=mean,proto3" json:"mean,omitempty"`
-	Histogram     []float64              `protobuf:"fixed64,2,rep,packed,name=histogram,proto3" json:"histogram,omitempty"`
-	Count         uint64                 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Mean      []float64              `protobuf:"fixed64,1,rep,packed,name=mean,proto3" json:"mean,omitempty"`
+	Histogram []float64              `protobuf:"fixed64,2,rep,packed,name=histogram,proto3" json:"histogram,omitempty"`
+	Count     uint64                 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
+	// Hash of the data's content, or 0 for none. It lets peers detect a change that leaves the data
+	// signature the same. Nodes that hold the same data must publish the same hash.
+	Hash          uint64 `protobuf:"fixed64,4,opt,name=hash,proto3" json:"hash,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4028,9 +4031,18 @@ func (x *PublishSignatureRequest) GetCount() uint64 {
 	return 0
 }
 
+func (x *PublishSignatureRequest) GetHash() uint64 {
+	if x != nil {
+		return x.Hash
+	}
+	return 0
+}
+
 type PublishSignatureResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Sequence      uint64                 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Sequence uint64                 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	// The hash from the request. An older node ignores the hash and returns 0.
+	Hash          uint64 `protobuf:"fixed64,2,opt,name=hash,proto3" json:"hash,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4068,6 +4080,13 @@ func (*PublishSignatureResponse) Descriptor() ([]byte, []int) {
 func (x *PublishSignatureResponse) GetSequence() uint64 {
 	if x != nil {
 		return x.Sequence
+	}
+	return 0
+}
+
+func (x *PublishSignatureResponse) GetHash() uint64 {
+	if x != nil {
+		return x.Hash
 	}
 	return 0
 }
@@ -6321,13 +6340,15 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x05short\x18\n" +
 	" \x01(\bR\x05short\x12\x1c\n" +
 	"\tpublished\x18\v \x01(\bR\tpublishedB\v\n" +
-	"\t_distance\"a\n" +
+	"\t_distance\"u\n" +
 	"\x17PublishSignatureRequest\x12\x12\n" +
 	"\x04mean\x18\x01 \x03(\x01R\x04mean\x12\x1c\n" +
 	"\thistogram\x18\x02 \x03(\x01R\thistogram\x12\x14\n" +
-	"\x05count\x18\x03 \x01(\x04R\x05count\"6\n" +
+	"\x05count\x18\x03 \x01(\x04R\x05count\x12\x12\n" +
+	"\x04hash\x18\x04 \x01(\x06R\x04hash\"J\n" +
 	"\x18PublishSignatureResponse\x12\x1a\n" +
-	"\bsequence\x18\x01 \x01(\x04R\bsequence\" \n" +
+	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x12\n" +
+	"\x04hash\x18\x02 \x01(\x06R\x04hash\" \n" +
 	"\x06Sample\x12\x16\n" +
 	"\x06values\x18\x01 \x03(\x02R\x06values\"s\n" +
 	"\x0fLoadDataRequest\x12.\n" +
