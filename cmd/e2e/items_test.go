@@ -2,11 +2,13 @@ package e2e
 
 import (
 	"bufio"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/g2g-net/g2g/cmd/internal/bench"
 	"github.com/g2g-net/g2g/node/testenv"
@@ -45,7 +47,8 @@ func TestAdminAPIInPython(t *testing.T) {
 	t.Error("it did not hear the broadcast")
 }
 
-// TestItemsOfPrograms has the two programs that docs/programs.md prints, one in Go and one in Python, exchange their words.
+// TestItemsOfPrograms checks that the Go and Python programs in docs/programs.md converge. Their sets
+// need several transfers and start with the same data signature, so only the content hashes differ.
 func TestItemsOfPrograms(t *testing.T) {
 	t.Parallel()
 	testenv.NeedPrograms(t, "go")
@@ -71,13 +74,29 @@ func TestItemsOfPrograms(t *testing.T) {
 			_ = c.Wait()
 		})
 	}
-	start("PYTHONPATH="+modules, interpreter, "testdata/python/items.py", far.dir, "ash", "oak", "elm")
+	words := func(prefix string) []string {
+		list := []string{"oak"}
+		for i := range 2000 {
+			list = append(list, fmt.Sprintf("%s-%040d", prefix, i))
+		}
+		return list
+	}
+	start("PYTHONPATH="+modules, append([]string{interpreter, "testdata/python/items.py", far.dir}, words("ash")...)...)
 	far.run("wait", "--for", "joined", "--timeout", "60s")
-	start("TOKEN="+far.run("nominate"), binary, near.dir, "birch", "oak")
+	start("TOKEN="+far.run("nominate"), append([]string{binary, near.dir}, words("asp")...)...)
+	deadline := time.After(2 * time.Minute)
 	for _, s := range []*site{far, near} {
-		s.run("wait", "--for", "alive==1", "--for", "signatures<0.0001", "--timeout", "60s")
-		if out := s.run("status", "-o", "json"); !strings.Contains(out, `"count": 4`) {
-			t.Errorf("%s has other words: %s", s.name, out)
+		s.run("wait", "--for", "alive==1", "--timeout", "60s")
+		for {
+			out := s.run("status", "-o", "json")
+			if strings.Contains(out, `"count": 4001`) {
+				break
+			}
+			select {
+			case <-time.After(200 * time.Millisecond):
+			case <-deadline:
+				t.Fatalf("%s does not have all 4001 words: %s", s.name, out)
+			}
 		}
 	}
 }

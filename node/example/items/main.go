@@ -7,8 +7,11 @@ package main
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/binary"
 	"errors"
 	"log"
+	"math/rand/v2"
 	"os"
 	"os/signal"
 	"path/filepath"
@@ -25,20 +28,48 @@ type words struct {
 	all map[string]bool
 }
 
-// Have returns an empty summary, so peers may resend words that this node already has. A larger
-// data set needs a real summary to converge quickly.
-func (w *words) Have(context.Context, node.ID) ([]byte, error) { return nil, nil }
+// The result of Have is a random salt followed by a Bloom filter with one bit per word.
+const (
+	saltSize = 8
+	haveSize = 4096
+)
 
-// Offer returns up to room bytes of words. Map iteration order is random, so successive calls offer
-// different words when the set does not fit.
-func (w *words) Offer(_ context.Context, _ node.ID, _ []byte, room int) (items [][]byte, err error) {
+func hash(salt []byte, word string) uint64 {
+	sum := sha256.Sum256(slices.Concat(salt, []byte(word)))
+	return binary.BigEndian.Uint64(sum[:])
+}
+
+// bit returns the position of a word's bit in have.
+func bit(have []byte, word string) (index uint64, mask byte) {
+	n := hash(have[:saltSize], word) % (8 * (haveSize - saltSize))
+	return saltSize + n/8, 1 << (n % 8)
+}
+
+// Have returns a Bloom filter of the words. A collision hides a missing word from one transfer only,
+// because the next filter has another salt.
+func (w *words) Have(context.Context, node.ID) ([]byte, error) {
+	have := make([]byte, haveSize)
+	binary.BigEndian.PutUint64(have, rand.Uint64())
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for word := range w.all {
-		if room -= len(word); room < 0 {
-			break
+		index, mask := bit(have, word)
+		have[index] |= mask
+	}
+	return have, nil
+}
+
+// Offer returns words that are not in the peer's filter, up to room bytes.
+func (w *words) Offer(_ context.Context, _ node.ID, have []byte, room int) (items [][]byte, err error) {
+	if len(have) != haveSize {
+		return nil, errors.New("invalid Bloom filter")
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for word := range w.all {
+		if index, mask := bit(have, word); have[index]&mask == 0 && len(word)+4 <= room {
+			items, room = append(items, []byte(word)), room-len(word)-4
 		}
-		items = append(items, []byte(word))
 	}
 	return items, nil
 }
@@ -47,7 +78,7 @@ func (w *words) Offer(_ context.Context, _ node.ID, _ []byte, room int) (items [
 // send nothing new.
 func (w *words) Accept(_ context.Context, _ node.ID, items [][]byte) (fresh int, err error) {
 	if slices.ContainsFunc(items, func(word []byte) bool { return len(word) == 0 }) {
-		return 0, errors.New("an empty word") // rejects the batch; the node skips this peer for an hour
+		return 0, errors.New("empty word") // rejects the batch; the node skips this peer for an hour
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -61,23 +92,28 @@ func (w *words) Accept(_ context.Context, _ node.ID, items [][]byte) (fresh int,
 // Accepted does nothing, because this program keeps its words after a peer has copied them.
 func (w *words) Accepted(node.ID, [][]byte) {}
 
-// signature returns the data signature of the set: the mean word length, a histogram of first
-// letters, and the number of words.
-func (w *words) signature() (mean, histogram []float64, count uint64) {
+// summary returns the mean word length, a histogram of first letters, the number of words and a
+// content hash. The hash tells apart sets that agree in the other three, such as {ash} and {asp}.
+func (w *words) summary() node.Summary {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if len(w.all) == 0 {
-		return nil, nil, 0
+		return node.Summary{}
 	}
-	mean, histogram = []float64{0}, make([]float64, 32)
+	s := node.Summary{Mean: []float64{0}, Histogram: make([]float64, 32), Count: uint64(len(w.all))}
 	for word := range w.all {
-		mean[0] += float64(len(word)) / float64(len(w.all))
-		histogram[word[0]%32]++
+		s.Mean[0] += float64(len(word))
+		s.Histogram[word[0]%32]++
+		s.Hash ^= hash(nil, word)
 	}
-	return mean, histogram, uint64(len(w.all))
+	s.Mean[0] /= float64(s.Count)
+	return s
 }
 
 func main() {
+	if len(os.Args) < 2 || slices.Contains(os.Args, "") {
+		log.Fatal("usage: items DATA_DIR [WORD...]")
+	}
 	if err := run(os.Args[1], os.Args[2:]); err != nil {
 		log.Fatal(err)
 	}
@@ -99,8 +135,7 @@ func run(dir string, own []string) error {
 	}
 	defer n.Close()
 	for {
-		mean, histogram, count := w.signature()
-		if _, err := n.Publish(ctx, mean, histogram, count); err != nil && ctx.Err() == nil {
+		if _, err := n.PublishSummary(ctx, w.summary()); err != nil && ctx.Err() == nil {
 			return err
 		}
 		select {
