@@ -11,7 +11,8 @@ import (
 )
 
 // ErrNoRoom is returned when an operation needs to write to disk, but the data directory is full or
-// read-only.
+// read-only. It is also returned if a database cannot grow because the process has reached its
+// virtual memory limit.
 var ErrNoRoom = store.ErrNoRoom
 
 // saveAgain is the time between two tries of a disk that takes no writes.
@@ -33,6 +34,9 @@ func (d *diskState) err() error {
 
 // save brings what the machine wants kept to the disk, and all that it keeps after saves have failed. An error is the node's end.
 func (n *Node) save(now time.Time, s gossip.Save) error {
+	if err := n.dir.Err(); err != nil {
+		return err
+	}
 	failed := n.disk.err() != nil
 	if n.machine == nil || s.IsZero() && !failed || failed && now.Before(n.disk.again) {
 		return nil
@@ -49,9 +53,13 @@ func (n *Node) save(now time.Time, s gossip.Save) error {
 		n.disk.fault.Store(&err)
 		n.disk.again = now.Add(saveAgain)
 		if !failed {
+			advice := "; free up space or make the disk writable"
+			if errors.Is(err, store.ErrNoMemory) {
+				advice = "" // the error has its own
+			}
 			n.events.tell(gossip.Notice{Kind: gossip.KindDisk, Severity: gossip.Error, Detail: fmt.Sprintf(
-				"%v; free up space or make the disk writable. Until then, this node keeps its state in memory "+
-					"and cannot issue tokens, admit nodes or revoke access", err)})
+				"%v%s. Until then, this node keeps its state in memory "+
+					"and cannot issue tokens, admit nodes or revoke access", err, advice)})
 		}
 		return nil //nolint:nilerr // the node goes on
 	case err == nil && failed:

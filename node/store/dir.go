@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"go.etcd.io/bbolt"
 )
@@ -58,6 +59,9 @@ type Dir struct {
 	root *os.Root
 	file *os.File // under db: it holds the lock
 	db   *bbolt.DB
+
+	database string                // name of the file under db
+	lost     atomic.Pointer[error] // why db could not be reopened; see Err
 
 	mu     sync.Mutex
 	broken error // set by the first access that found the file's pages damaged; nothing touches db afterwards

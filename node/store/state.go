@@ -108,9 +108,18 @@ func (d *Dir) options(name string, flags int, opened **os.File) *bbolt.Options {
 }
 
 func (d *Dir) openState(name string) error {
-	var file *os.File
+	d.database = name
+	return d.openDatabase(nil)
+}
+
+// openDatabase opens d.database. If file is not nil, bbolt takes it over instead of opening its own.
+func (d *Dir) openDatabase(file *os.File) error {
+	options := d.options(d.database, 0, &file)
+	if file != nil {
+		options.OpenFile = func(string, int, fs.FileMode) (*os.File, error) { return file, nil }
+	}
 	err := guard(func() (err error) {
-		d.db, err = bbolt.Open(filepath.Join(d.path, name), 0o600, d.options(name, 0, &file))
+		d.db, err = bbolt.Open(filepath.Join(d.path, d.database), 0o600, options)
 		return err
 	})
 	switch {
@@ -155,17 +164,93 @@ func (d *Dir) update(what string, write func(*bbolt.Tx) error) error {
 		if err := d.step("begin %s", what); err != nil {
 			return err
 		}
+		var committed int64
 		err := db.Update(func(tx *bbolt.Tx) error {
+			committed = tx.Size()
 			if err := write(tx); err != nil {
 				return err
 			}
 			return d.step("commit %s", what)
 		})
+		if err != nil && committed > 0 && isUnmapped(db) {
+			return d.recoverMapping(committed, err)
+		}
 		if err != nil {
 			return err
 		}
 		return d.step("end %s", what)
 	}))
+}
+
+// isUnmapped reports whether db has lost its memory map. To grow the map, bbolt releases it first.
+// If the larger one is then refused, every later transaction fails.
+func isUnmapped(db *bbolt.DB) bool {
+	return errors.Is(db.View(func(*bbolt.Tx) error { return nil }), bbolterrors.ErrInvalidMapping)
+}
+
+// recoverMapping reopens the database after a write lost the memory map, and returns the error for
+// that write. The first committed bytes of the file hold all of its data. The caller holds d.mu.
+func (d *Dir) recoverMapping(committed int64, cause error) error {
+	if err := d.reopen(committed); err != nil {
+		lost := fmt.Errorf("cannot reopen %s after failing to map it into memory: %w; %s, then restart the node",
+			d.database, err, memoryAdvice)
+		d.broken = lost
+		d.lost.Store(&lost)
+		return lost
+	}
+	return mappingError{cause}
+}
+
+func (d *Dir) reopen(committed int64) error {
+	if err := d.step("reopen %s", d.database); err != nil {
+		return err
+	}
+	// bbolt extends the file ahead of its data and maps the whole file when it opens. Without the
+	// truncation, it could ask for the very size that was just refused.
+	if err := d.file.Truncate(committed); err != nil {
+		return err
+	}
+	// The old handle owns nothing but the file. Reusing the file keeps the data directory locked.
+	db, file := d.db, d.file
+	d.db, d.file = nil, nil
+	if !canRelock {
+		if err := db.Close(); err != nil {
+			return err
+		}
+		file = nil
+	}
+	return d.openDatabase(file)
+}
+
+// ErrNoMemory means that a database could not grow because the system refused a larger memory map.
+// Nothing was changed, and the database remains usable. Such an error also matches [ErrNoRoom].
+var ErrNoMemory = errors.New("cannot map more of the database into memory")
+
+const memoryAdvice = "raise the process's virtual memory limit (ulimit -v, or LimitAS in systemd)"
+
+type mappingError struct{ cause error }
+
+func (e mappingError) Error() string {
+	return fmt.Sprintf("%v (%v); %s", ErrNoMemory, e.cause, memoryAdvice)
+}
+
+func (e mappingError) Unwrap() []error { return []error{ErrNoMemory, ErrNoRoom, e.cause} }
+
+// Err returns an error if state.db or samples.db lost its memory map and could not be reopened. The
+// directory is then unusable and must be closed. Err does not block, so it may miss a failure of
+// samples.db while another goroutine is using that database.
+func (d *Dir) Err() error {
+	if lost := d.lost.Load(); lost != nil {
+		return *lost
+	}
+	if !d.samples.mu.TryLock() {
+		return nil
+	}
+	defer d.samples.mu.Unlock()
+	if d.samples.inner == nil {
+		return nil
+	}
+	return d.samples.inner.Err()
 }
 
 // access keeps to one transaction at a time: a node has few, and a broken file must not be touched a second time.

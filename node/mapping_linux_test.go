@@ -1,0 +1,48 @@
+package node
+
+import (
+	"errors"
+	"reflect"
+	"strings"
+	"testing"
+	"time"
+
+	"go.etcd.io/bbolt"
+
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/store"
+)
+
+func TestNodeStopsIfSamplesCannotBeReopened(t *testing.T) {
+	inWorld(t, time.Millisecond, func(w *world) {
+		a := w.founder()
+		defer a.stop()
+		_, err := a.loads([]float32{1}, []float32{2})
+		testutil.NoError(t, err)
+		defer store.InjectFaults(func(path, step string) error {
+			if path == a.dir && step == "reopen "+store.SamplesFile {
+				return errors.New("injected")
+			}
+			return nil
+		})()
+		// Invalid flags make the kernel refuse the next memory map.
+		db := reflect.ValueOf(a.Node.dir.Samples()).Elem().FieldByName("inner").Elem().FieldByName("db")
+		(*bbolt.DB)(db.UnsafePointer()).MmapFlags = -1
+		samples := make([][]float32, 20_000)
+		for i := range samples {
+			samples[i] = []float32{float32(i)}
+		}
+		const want = "cannot reopen samples.db"
+		if _, err := a.loads(samples...); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("load: got %v, want %q", err, want)
+		}
+		select {
+		case <-a.Done():
+		case <-time.After(10 * time.Second):
+			t.Error("the node is still running")
+		}
+		if err := a.Close(); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("Close: got %v, want %q", err, want)
+		}
+	})
+}
