@@ -21,7 +21,7 @@ import (
 //
 // A node can evict only its own descendants, which are the nodes that joined with a token issued by
 // it or by another of its descendants. For any other ID, and for one that no member has a record
-// of, Evict returns an error that wraps [gossip.ErrNotAbove].
+// of, Evict returns an error that wraps both [ErrRefused] and [gossip.ErrNotAbove].
 //
 // Evict, Vouch and [Node.Revoke] log the warnings that the commands print, for example if this node
 // is isolated or its record of absent members may be incomplete.
@@ -32,7 +32,7 @@ func (n *Node) Evict(ctx context.Context, id pki.ID, reason string) error {
 
 // Vouch reinstates an evicted member. Call it on the node that evicted the member, or on one of
 // that node's ancestors (the nodes that come before it in its admission chain). It does nothing if
-// the member is not evicted.
+// the member is not evicted. On a node without that authority, it returns [ErrRefused].
 func (n *Node) Vouch(ctx context.Context, id pki.ID) error {
 	_, err := n.rule(ctx, gossip.RuleRequest{Peer: id, Vouch: true})
 	return err
@@ -41,6 +41,9 @@ func (n *Node) Vouch(ctx context.Context, id pki.ID) error {
 // rule carries out a request for a caller that has no other way to receive its warnings.
 func (n *Node) rule(ctx context.Context, req gossip.RuleRequest) (admin.Ruled, error) {
 	out, err := doors{n}.Rule(ctx, admin.RuleRequest{RuleRequest: req})
+	if errors.Is(err, gossip.ErrNotAbove) {
+		return out, also{err, ErrRefused}
+	}
 	if err != nil {
 		return out, err
 	}

@@ -464,3 +464,28 @@ func TestDamagedRulings(t *testing.T) {
 		f.halt()
 	})
 }
+
+func TestEvictWithoutAuthorityIsRefused(t *testing.T) {
+	inWorld(t, time.Millisecond, func(w *world) {
+		ctx := context.Background()
+		f := w.founder()
+		pods := w.pods(1, 2, f.standing(time.Hour), f)
+		all := append(pods, f)
+		defer haltAll(all)
+		w.allAlive(20*time.Second, all, 2)
+		refused := func(what string, err error) {
+			t.Helper()
+			if !errors.Is(err, ErrRefused) || !errors.Is(err, gossip.ErrNotAbove) {
+				t.Errorf("%s: got %v, want ErrRefused and ErrNotAbove", what, err)
+			}
+		}
+		refused("evict a member of the same token", pods[0].Evict(ctx, pods[1].ID(), ""))
+		refused("evict the token's issuer", pods[0].Evict(ctx, f.ID(), ""))
+		refused("evict an unknown node", pods[0].Evict(ctx, ID{1}, ""))
+		if err := f.Evict(ctx, pods[1].ID(), ""); err != nil {
+			t.Fatal(err)
+		}
+		w.pass(5 * time.Second)
+		refused("undo the issuer's eviction", pods[0].Vouch(ctx, pods[1].ID()))
+	})
+}

@@ -72,9 +72,9 @@ var (
 	// ErrHasNetwork means that the node already belongs to a network.
 	ErrHasNetwork = admin.ErrHasNetwork
 
-	// ErrRefused means that a request to join or to issue a token was rejected, or that a query
-	// failed because this node is no longer a member. A join can be rejected by the member that the
-	// node connected to, or by the member that issued the token.
+	// ErrRefused means that a request to join, to issue a token, or to evict or reinstate a member
+	// was rejected, or that a query failed because this node is no longer a member. A join can be
+	// rejected by the member that the node connected to, or by the member that issued the token.
 	ErrRefused = admin.ErrRefused
 
 	// ErrUnreachable means that the node could not reach another node. [Node.Join] returns it if
