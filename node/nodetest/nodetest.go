@@ -10,30 +10,39 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node"
+	"github.com/g2g-net/g2g/node/config"
 )
 
 // startTime bounds the start of one network, on a machine that is busy with other tests, too.
 const startTime = time.Minute
 
+// publishSpacing is the minimum time between two calls to [node.Node.Publish].
+const publishSpacing = 50 * time.Millisecond
+
 // Start creates a network of count nodes, named node-0, node-1 and so on, and blocks until every
 // node sees all the others as alive. It fails the test if that takes more than a minute.
 //
 // Before each node starts, every function in changes is called with the node's index i, and may
-// modify the node's configuration and options. If a function sets signature.source to
-// "application", it must also arrange for [node.Node.Publish] to be called while Start waits, for
-// example from a goroutine started in Options.Setup.
+// modify the node's configuration and options.
+//
+// A node whose signature.source is "application" produces a heartbeat only when it publishes. If
+// such a node has published nothing after one and a half signature.period, Start publishes an empty
+// data signature for it until the network is complete. After Start returns, the test must call
+// [node.Node.Publish] regularly, or the node's peers will consider it failed.
 //
 // The nodes are closed when the test ends. It is safe to close a node earlier.
 func Start(t testing.TB, count int, changes ...func(i int, cfg *node.Config, opt *node.Options)) []*node.Node {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), startTime)
-	defer cancel()
 	dirs, nodes := make([]string, count), make([]*node.Node, 0, count)
 	for i := range dirs {
 		dirs[i] = t.TempDir()
 	}
 	t.Cleanup(func() { closeAll(t, nodes) }) // before the folders go, which were made first
 	var token string
+	var publishers sync.WaitGroup
+	defer publishers.Wait()
+	defer cancel() // before the wait
 	for i, dir := range dirs {
 		cfg := node.DefaultConfig()
 		cfg.Name, cfg.Gossip.Listen, cfg.Register.Listen = fmt.Sprintf("node-%d", i), "127.0.0.1:0", "127.0.0.1:0"
@@ -49,6 +58,9 @@ func Start(t testing.TB, count int, changes ...func(i int, cfg *node.Config, opt
 			t.Fatalf("start %s: %v", cfg.Name, err)
 		}
 		nodes = append(nodes, n)
+		if cfg.Signature.Source == config.SourceApplication {
+			publishers.Go(func() { publishPlaceholder(ctx, n, cfg.Signature.Period) })
+		}
 		if i == 0 {
 			token = mint(ctx, t, n, count)
 		}
@@ -59,6 +71,30 @@ func Start(t testing.TB, count int, changes ...func(i int, cfg *node.Config, opt
 		}
 	}
 	return nodes
+}
+
+// publishPlaceholder publishes an empty data signature every period, until ctx is done or the test
+// publishes one itself. It starts late to give a test that has its own publisher the first turn.
+func publishPlaceholder(ctx context.Context, n *node.Node, period time.Duration) {
+	var sequence uint64
+	for wait := period * 3 / 2; ; wait = period - publishSpacing {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(wait):
+		}
+		own, err := n.ShowSignature(ctx, node.ID{})
+		if err != nil {
+			continue
+		}
+		if own.Published && own.Sequence != sequence {
+			return
+		}
+		if next, err := n.Publish(ctx, nil, nil, 0); err == nil {
+			sequence = next
+			time.Sleep(publishSpacing) // so that the test's first Publish is not refused as too soon
+		}
+	}
 }
 
 func mint(ctx context.Context, t testing.TB, n *node.Node, count int) string {

@@ -31,3 +31,38 @@ func TestFiveNodes(t *testing.T) {
 		}
 	}
 }
+
+// Application nodes start without a publisher, and accept the test's first Publish right away.
+func TestApplicationNodes(t *testing.T) {
+	nodes := nodetest.Start(t, 3, func(_ int, cfg *node.Config, _ *node.Options) { cfg.Signature.Source = "application" })
+	for _, n := range nodes {
+		if _, err := n.Publish(t.Context(), []float64{1}, []float64{1}, 1); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+// Start must not overwrite a data signature that the test published, even while it waits for another node.
+func TestApplicationNodeWithItsOwnPublisher(t *testing.T) {
+	published := make(chan error, 1)
+	nodes := nodetest.Start(t, 2, func(i int, cfg *node.Config, opt *node.Options) {
+		cfg.Signature.Source = "application"
+		if i > 0 {
+			return
+		}
+		opt.Setup = func(n *node.Node) error {
+			go func() {
+				<-n.Entered()
+				_, err := n.Publish(t.Context(), []float64{1}, []float64{1}, 7)
+				published <- err
+			}()
+			return nil
+		}
+	})
+	if err := <-published; err != nil {
+		t.Fatal(err)
+	}
+	if s, err := nodes[0].ShowSignature(t.Context(), node.ID{}); err != nil || s.Count != 7 {
+		t.Errorf("got count %d, error %v; want 7", s.Count, err)
+	}
+}
