@@ -162,6 +162,7 @@ func (n *Node) tidy(now time.Time) {
 	n.hosts.lookAt = now.Add(hostsEvery)
 	n.keepSeeds()
 	n.watchMembership(now)
+	n.checkDimensions(now)
 	hosts := n.machine.Hosts()
 	n.hosts.Store(&hosts)
 	n.member.Load().pool.Sweep(idleConnection, n.machine.Warm)

@@ -247,13 +247,14 @@ type Node struct {
 	hosts   memberHosts
 
 	// The loop's own.
-	machine   *gossip.Machine
-	renewal   renewal // of the leaf
-	prolong   prolonging
-	addresses ownAddresses
-	seeds     []gossip.Seed    // on disk
-	readings  []gossip.Reading // room for the next
-	fatal     error
+	machine    *gossip.Machine
+	renewal    renewal // of the leaf
+	prolong    prolonging
+	addresses  ownAddresses
+	seeds      []gossip.Seed    // on disk
+	readings   []gossip.Reading // room for the next
+	dimensions dimensionWatch
+	fatal      error
 }
 
 // memberHosts are the addresses of members, as they were when the loop last looked.

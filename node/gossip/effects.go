@@ -155,6 +155,7 @@ const (
 	KindBroadcast  Kind = "broadcast"   // a member sent a broadcast
 	KindTags       Kind = "tags"        // a peer changed its tags
 	KindHandler    Kind = "handler"     // an event handler failed
+	KindDimension  Kind = "dimension"   // peers hold data of another dimension, or no longer do
 )
 
 // Kinds returns all event kinds that this package defines.
@@ -162,7 +163,7 @@ func Kinds() []Kind {
 	return []Kind{
 		KindAlive, KindLate, KindDead, KindForgotten, KindLeft, KindReachable, KindUnreached, KindNominated, KindAdmitted, KindRefused, KindRevoked,
 		KindRotated, KindAddress, KindClone, KindMisbehaved, KindHalted, KindRegrouped, KindOrder, KindIsolated, KindDisk, KindEvicted, KindVouched,
-		KindMembership, KindDiffering, KindAlike, KindBroadcast, KindTags, KindHandler,
+		KindMembership, KindDiffering, KindAlike, KindBroadcast, KindTags, KindHandler, KindDimension,
 	}
 }
 

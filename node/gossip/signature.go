@@ -81,3 +81,19 @@ func (m *Machine) heldSummary(id pki.ID) uint64 {
 	}
 	return 0
 }
+
+// OtherDimensions returns the dimension of this node's data and the alive peers whose data has a
+// different one. A node without data has no dimension, and client-mode nodes do not replicate, so
+// both are left out. Callers must not modify or keep the entries.
+func (m *Machine) OtherDimensions() (own int, peers []*view.Entry) {
+	s := m.said.Full()
+	if s == nil || s.Count == 0 || m.mode() != pki.Server {
+		return 0, nil
+	}
+	for _, e := range m.view.Entries() {
+		if e.State == view.Alive && e.Summary != nil && e.Summary.Count > 0 && e.Summary.Dimension != s.Dimension {
+			peers = append(peers, e)
+		}
+	}
+	return s.Dimension, peers
+}

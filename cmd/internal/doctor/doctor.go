@@ -38,8 +38,9 @@ func NewCommand(a *cli.App) *cobra.Command {
 		Long: `Checks a node for common problems and suggests how to fix them.
 
 The checks cover the data directory, the configuration and the system clock. If the node is running,
-they also cover its ports, certificate, membership, advertised addresses, connections to peers and
-recent warnings. If the node is not running, the command checks whether it could start.
+they also cover its ports, certificate, membership, advertised addresses, connections to peers, the
+dimension of their data, and recent warnings. If the node is not running, the command checks whether
+it could start.
 
 Each finding has one of three levels:
 

@@ -3,6 +3,7 @@ package doctor
 import (
 	"context"
 	"fmt"
+	"maps"
 	"net"
 	"net/netip"
 	"slices"
@@ -124,6 +125,40 @@ func (d *doctor) peers(ctx context.Context, node *api.Client, p api.Picture) {
 	}
 	d.names(p)
 	d.call(ctx, node, alive[:min(len(alive), maxPinged)])
+	if p.Self.Status.Mode != api.ModeClient {
+		d.dimensions(ctx, node, alive)
+	}
+}
+
+// dimensions warns about peers whose data has a different dimension than this node's.
+func (d *doctor) dimensions(ctx context.Context, node *api.Client, alive []api.PeerView) {
+	own, err := node.Signature(ctx, "")
+	if err != nil || own.Count == 0 {
+		return // other checks report a node that does not respond
+	}
+	ctx, cancel := context.WithTimeout(ctx, api.CallTimeout)
+	defer cancel()
+	names := map[int][]string{} // by dimension
+	incomparable := api.Matching(alive, func(q api.PeerView) bool { return q.Distance == nil })
+	for batch := range slices.Chunk(incomparable, maxPinged) {
+		signatures := make([]api.ShownSignature, len(batch))
+		var wait sync.WaitGroup
+		for i, q := range batch {
+			wait.Go(func() { signatures[i], _ = node.Signature(ctx, q.ID) }) // a failure leaves Count at 0
+		}
+		wait.Wait()
+		for i, s := range signatures {
+			if s.Count > 0 && s.Dimension != own.Dimension {
+				names[s.Dimension] = append(names[s.Dimension], batch[i].Name)
+			}
+		}
+	}
+	for _, dimension := range slices.Sorted(maps.Keys(names)) {
+		d.warn("data", "on the nodes that have the wrong data, run g2g data load --replace or g2g data clear, "+
+			"or correct the signature that the application publishes",
+			"the data of %s has dimension %d but this node's has %d, so it is not replicated between them",
+			cli.List(names[dimension]), dimension, own.Dimension)
+	}
 }
 
 // names tells of living peers that have one name, which no command takes then.
@@ -227,7 +262,9 @@ func (d *doctor) services(ctx context.Context, node *api.Client) {
 }
 
 // ordinary are the kinds of events that the other checks have the present state of.
-var ordinary = []string{api.StateAlive, api.StateLate, api.StateDead, api.StateLeft, "reachable", api.Unreachable, "gap", "disk", "isolated"}
+var ordinary = []string{
+	api.StateAlive, api.StateLate, api.StateDead, api.StateLeft, "reachable", api.Unreachable, "gap", "disk", "isolated", "dimension",
+}
 
 // events reports the most recent warning or error event of each kind. If the node is not a member,
 // it omits the node's own eviction, which the membership check already reports.
