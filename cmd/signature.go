@@ -149,7 +149,7 @@ signature.period, even if the data has not changed. Do this from the application
 peers can detect when the application hangs.`,
 		Example: `  echo '{"mean": [0.5, 2], "histogram": [3, 9, 1], "count": 13}' | g2g signature publish -
   jq --arg hash "$(sha256sum < items.txt)" '.hash = $hash' signature.json | g2g signature publish -`,
-		Args:    cli.ExactArgs(1, "FILE"),
+		Args: cli.ExactArgs(1, "FILE"),
 	}
 	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
 	c.RunE = func(c *cobra.Command, args []string) error {
