@@ -18,6 +18,7 @@ var floors = map[string]int{
 	"node/spelling":             0,
 	"node/testenv":              0,
 	"node/text":                 0,
+	"node/internal/linked":      0,
 	"node/internal/refusal":     1,
 	"node/signature":            1,
 	"node/latency":              1,

@@ -42,7 +42,8 @@ import (
 //	Forwards   local ports that proxy calls to services on other members
 //
 // The fields Monitor, Log and On apply to "g2g serve" and have no effect on an embedded node. Use
-// package monitor, Options.Log and [Node.Events] instead.
+// [github.com/g2g-net/g2g/node/monitor], Options.Log and [Node.Events] instead. The node logs a
+// warning if Monitor.Listen is set in a program that does not import package monitor.
 type Config = config.Config
 
 // An ID permanently identifies a node. It is the hash of the node's public identity key. IDs are

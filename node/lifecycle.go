@@ -16,6 +16,9 @@ var (
 	ErrRunning = errors.New("the node is already running")
 )
 
+// errNotRunning is the [ErrNoNetwork] of a node that has not loaded its membership yet.
+var errNotRunning = also{errors.New("the node is not running yet; wait until Start returns or Node.Entered is closed"), ErrNoNetwork}
+
 // life is how far a node has come, from Open to its end.
 //
 //  1. begun is set once, by Run or by the Close of a node that never ran: only that one ends the life.
@@ -209,6 +212,9 @@ func (n *Node) membership() (*member, error) {
 	}
 	if m := n.member.Load(); m != nil {
 		return m, nil
+	}
+	if n.life.before(func() {}) {
+		return nil, errNotRunning
 	}
 	return nil, ErrNoNetwork
 }

@@ -50,6 +50,7 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/linked"
 	"github.com/g2g-net/g2g/node/internal/lookup"
 	"github.com/g2g-net/g2g/node/internal/overlay"
 	"github.com/g2g-net/g2g/node/internal/panics"
@@ -166,8 +167,8 @@ type Options struct {
 	StreamInterceptors []grpc.StreamServerInterceptor
 
 	// Items gives the node access to the application's data for replication. The node exchanges
-	// items with peers whose data signatures differ from its own. Items is ignored unless
-	// signature.source is "application".
+	// items with peers whose data signatures differ from its own. Unless signature.source is
+	// "application", the node ignores Items and logs a warning.
 	Items Items
 
 	// Version is the program version that "g2g status" shows. It defaults to the package variable
@@ -198,8 +199,10 @@ type Options struct {
 	Unjoined bool
 
 	// Setup is called before the node starts serving. Use it to pass the node to your service
-	// implementations and to call [Node.HandleQuery]. Do not call methods that wait for the running
-	// node, such as [Node.SetTags]. If Setup returns an error, Start fails.
+	// implementations and to call [Node.HandleQuery] or [Node.SetTags]. Methods that need the
+	// network, such as [Node.Peers] and [Node.Publish], fail with [ErrNoNetwork] until
+	// [Node.Entered] is closed. The node does not run until Setup returns, so wait for that channel
+	// or for events only in another goroutine. If Setup returns an error, Start fails.
 	Setup func(*Node) error
 }
 
@@ -305,6 +308,7 @@ func OpenWith(dir string, cfg config.Config, opt Options) (*Node, error) {
 	for _, note := range d.Notes() {
 		n.log.Warn("data directory permissions allowed group access", "detail", note)
 	}
+	n.warnIgnored(cfg)
 	n.cfg.Store(&cfg)
 	n.trade = newTrade(cfg, n.ownItems(cfg))
 	n.order.now.Store(newQueryOrder(nil))
@@ -312,6 +316,18 @@ func OpenWith(dir string, cfg config.Config, opt Options) (*Node, error) {
 		return nil, errors.Join(fmt.Errorf("open node: %w", err), d.Close())
 	}
 	return n, nil
+}
+
+// warnIgnored logs the options and settings that are set but have no effect.
+func (n *Node) warnIgnored(cfg config.Config) {
+	if n.opt.Items != nil && cfg.Signature.Source != config.SourceApplication {
+		n.log.Warn(`ignoring Options.Items; set Config.Signature.Source to "application" and call Node.Publish`,
+			"source", cfg.Signature.Source)
+	}
+	if cfg.Monitor.Listen != "" && !linked.Monitor {
+		n.log.Warn("ignoring Config.Monitor.Listen; serve monitor.Handler from package node/monitor on that address",
+			"address", cfg.Monitor.Listen)
+	}
 }
 
 func (o Options) withDefaults() Options {

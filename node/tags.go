@@ -45,7 +45,8 @@ func (o *ownTags) with(configured []string) map[string]string {
 func (n *Node) Tags() map[string]string { return n.tags.with(n.cfg.Load().Tags) }
 
 // SetTags atomically adds or replaces tags. These tags override those in the configuration and are
-// lost on restart. Peers see the change within a second or two.
+// lost on restart. Peers see the change within a second or two. SetTags can be called before the
+// node runs, for example in Options.Setup.
 func (n *Node) SetTags(ctx context.Context, tags map[string]string) error {
 	return n.changeTags(ctx, func(set map[string]string) error {
 		maps.Copy(set, tags)
@@ -77,7 +78,7 @@ func (n *Node) removeTags(set map[string]string, keys []string) error {
 // changeTags makes another set of tags count, or none of the change.
 func (n *Node) changeTags(ctx context.Context, change func(set map[string]string) error) error {
 	var fault error
-	err := n.do(ctx, func(now time.Time, machine *gossip.Machine) {
+	apply := func(now time.Time, machine *gossip.Machine) {
 		n.tags.mu.Lock()
 		before := n.tags.set
 		next := maps.Clone(before)
@@ -96,8 +97,11 @@ func (n *Node) changeTags(ctx context.Context, change func(set map[string]string
 			n.tags.set = before
 			n.tags.mu.Unlock()
 		}
-	})
-	if err != nil {
+	}
+	if n.life.before(func() { apply(time.Now(), nil) }) {
+		return fault
+	}
+	if err := n.do(ctx, apply); err != nil {
 		return fmt.Errorf("change tags: %w", err)
 	}
 	return fault

@@ -2,6 +2,12 @@
 //
 // The responses contain no node names, addresses or IDs, so they can be served to a metrics scraper
 // without revealing the network's members.
+//
+// An embedded node does not open a monitoring port, even if Config.Monitor.Listen is set. Serve
+// [Handler] from your own HTTP server instead:
+//
+//	server := &http.Server{Addr: cfg.Monitor.Listen, Handler: monitor.Handler(n)}
+//	err := server.ListenAndServe()
 package monitor
 
 import (
@@ -17,7 +23,12 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/internal/linked"
 )
+
+// A program usually calls Handler after its node has started, which is too late to suppress the
+// node's warning that nothing serves Config.Monitor.Listen.
+func init() { linked.Monitor = true }
 
 const (
 	// lookTime is how long a node that works takes at most to answer.

@@ -1,0 +1,6 @@
+// Package linked records which optional packages a program imports, so that package node can tell
+// without depending on them.
+package linked
+
+// Monitor is true if the program imports node/monitor. It is set during package initialization.
+var Monitor bool

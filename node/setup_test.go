@@ -1,0 +1,93 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"maps"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/linked"
+	"github.com/g2g-net/g2g/node/internal/testutil"
+)
+
+func TestTagsSetInSetupReachPeers(t *testing.T) {
+	inWorld(t, time.Millisecond, func(w *world) {
+		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+		defer cancel()
+		a, b := w.founder(), w.actor(1)
+		defer a.halt()
+		testutil.NoError(t, b.begin(ctx, Options{Token: a.token(NominateRequest{}).Reveal(), Setup: func(n *Node) error {
+			if err := n.SetTags(ctx, map[string]string{"a=b": "c"}); !errors.Is(err, ErrInvalid) {
+				t.Errorf("invalid tag: got %v, want ErrInvalid", err)
+			}
+			return errors.Join(n.SetTags(ctx, map[string]string{"zone": "eu", "draft": "yes"}), n.RemoveTags(ctx, "draft"))
+		}}))
+		defer b.Close()
+		w.until(10*time.Second, "the peer sees the tags", func() bool {
+			peers, err := a.Peers(ctx)
+			return err == nil && len(peers) == 1 && maps.Equal(peers[0].Tags, map[string]string{"zone": "eu"})
+		})
+	})
+}
+
+// The event loop starts after Setup returns, so a method that waited for it would hang Start.
+func TestNoMethodBlocksInSetup(t *testing.T) {
+	calls := map[string]func(context.Context, *Node) error{
+		"AllPeers":  func(ctx context.Context, n *Node) error { _, err := n.AllPeers(ctx, nil); return err },
+		"Broadcast": func(ctx context.Context, n *Node) error { return n.Broadcast(ctx, "hello", nil) },
+		"Evict":     func(ctx context.Context, n *Node) error { return n.Evict(ctx, ID{1}, "") },
+		"Vouch":     func(ctx context.Context, n *Node) error { return n.Vouch(ctx, ID{1}) },
+		"SetTags":   func(ctx context.Context, n *Node) error { return n.SetTags(ctx, map[string]string{"a": "b"}) },
+	}
+	maps.Copy(calls, uses)
+	delete(calls, "Run")
+	inWorld(t, time.Millisecond, func(w *world) {
+		a := w.actor(0)
+		a.cfg.Signature.Source = config.SourceApplication
+		testutil.NoError(t, a.begin(context.Background(), Options{Found: "test", Setup: func(n *Node) error {
+			for name, call := range calls {
+				ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+				err := call(ctx, n)
+				if ctx.Err() != nil {
+					t.Errorf("%s blocked: %v", name, err)
+				}
+				if errors.Is(err, ErrNoNetwork) && !strings.Contains(err.Error(), "not running yet") {
+					t.Errorf("%s does not name the cause: %v", name, err)
+				}
+				cancel()
+			}
+			return nil
+		}}))
+		testutil.NoError(t, a.Close())
+	})
+}
+
+func TestIgnoredSettingsAreLogged(t *testing.T) {
+	defer func(was bool) { linked.Monitor = was }(linked.Monitor)
+	for _, c := range []struct {
+		name, source, listen string
+		items                Items
+		monitorLinked        bool
+		want                 string
+	}{
+		{name: "items with the default source", source: config.SourceData, items: struct{ Items }{}, want: "ignoring Options.Items"},
+		{name: "items with the application source", source: config.SourceApplication, items: struct{ Items }{}},
+		{name: "monitor address", source: config.SourceData, listen: "127.0.0.1:0", want: "node/monitor"},
+		{name: "monitor address with package monitor", source: config.SourceData, listen: "127.0.0.1:0", monitorLinked: true},
+		{name: "defaults", source: config.SourceData},
+	} {
+		var log strings.Builder
+		cfg := DefaultConfig()
+		cfg.Signature.Source, cfg.Monitor.Listen, linked.Monitor = c.source, c.listen, c.monitorLinked
+		n, err := OpenWith(t.TempDir(), cfg, Options{Items: c.items, Log: slog.New(slog.NewTextHandler(&log, nil))})
+		testutil.NoError(t, err)
+		testutil.NoError(t, n.Close())
+		if got := log.String(); strings.Contains(got, "ignoring") != (c.want != "") || !strings.Contains(got, c.want) {
+			t.Errorf("%s: logged %q, want %q", c.name, got, c.want)
+		}
+	}
+}
