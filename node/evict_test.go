@@ -470,7 +470,7 @@ func TestEvictWithoutAuthorityIsRefused(t *testing.T) {
 		ctx := context.Background()
 		f := w.founder()
 		pods := w.pods(1, 2, f.standing(time.Hour), f)
-		all := append(pods, f)
+		all := []*actor{f, pods[0], pods[1]}
 		defer haltAll(all)
 		w.allAlive(20*time.Second, all, 2)
 		refused := func(what string, err error) {
