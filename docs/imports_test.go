@@ -34,6 +34,7 @@ var floors = map[string]int{
 	"node/internal/summary":     3,
 	"node/internal/revocations": 3,
 	"node/internal/admissions":  1,
+	"node/internal/manifest":    1,
 	"node/internal/replay":      1,
 	"node/internal/access":      2,
 	"node/internal/overlay":     5,

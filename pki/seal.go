@@ -29,6 +29,7 @@ const (
 	DomainRuling           Domain = "g2g/ruling/v1"
 	DomainBroadcast        Domain = "g2g/broadcast/v1"
 	DomainQuery            Domain = "g2g/query/v1"
+	DomainManifest         Domain = "g2g/manifest/v1"
 	DomainRegisterToken    Domain = "g2g/register-token/v1"
 	DomainRegisterIdentity Domain = "g2g/register-identity/v1"
 )

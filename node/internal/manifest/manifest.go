@@ -1,0 +1,123 @@
+// Package manifest implements the signed records that say which of a node's samples exist.
+//
+// The node that loads a sample is its origin and gives it a serial number. The origin's manifest
+// lists the serial numbers that are still in use. A deletion is therefore the absence of a number,
+// and takes no space however many samples were deleted.
+package manifest
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/g2g-net/g2g/pki"
+)
+
+const (
+	// MaxSet is the maximum size of a manifest's encoded set, in bytes.
+	MaxSet = 32 << 10
+
+	purgeSize  = len(pki.ID{}) + 8
+	headerSize = purgeSize + len(pki.Key{}) + pki.SealSize
+)
+
+// A Header identifies one version of an origin's manifest.
+type Header struct {
+	Origin pki.ID
+	// Version increases with each change and exceeds every serial number that the origin has used.
+	Version uint64
+	// Purge marks a manifest that another member issued to delete the origin's samples. It is empty
+	// and unsigned, and the origin can override it.
+	Purge bool
+}
+
+// Clock returns the version that corresponds to a time. Versions follow the clock so that a node
+// does not reuse serial numbers after it is restored from a backup.
+func Clock(now time.Time) uint64 { return uint64(max(0, now.UnixMicro())) }
+
+// Supersedes reports whether h is newer than other, which may be the zero Header.
+func (h Header) Supersedes(other Header) bool {
+	return h.Version > other.Version || h.Version == other.Version && h.Purge && !other.Purge
+}
+
+// Hash returns a hash of the header.
+func (h Header) Hash() uint64 {
+	b := h.append(nil)
+	if h.Purge {
+		b = append(b, 1)
+	}
+	sum := sha256.Sum256(b)
+	return binary.BigEndian.Uint64(sum[:])
+}
+
+func (h Header) append(b []byte) []byte {
+	return binary.BigEndian.AppendUint64(append(b, h.Origin[:]...), h.Version)
+}
+
+// A Manifest lists the serial numbers of the samples that an origin has not deleted.
+type Manifest struct {
+	Header
+	Live    Set
+	Encoded []byte
+}
+
+// Sign returns the identity's manifest. All numbers in live must be below version.
+func Sign(identity *pki.Identity, version uint64, live Set) (Manifest, error) {
+	h, set := Header{Origin: identity.ID(), Version: version}, live.encode()
+	signed, err := identity.Seal(pki.DomainManifest, pki.NetworkID{}, payload(h, set))
+	if err != nil {
+		return Manifest{}, fmt.Errorf("sign manifest: %w", err)
+	}
+	return Manifest{h, live, slices.Concat(h.append(nil), signed.Key[:], signed.Seal, set)}, nil
+}
+
+// Purge returns a manifest that deletes the origin's samples up to a version.
+func Purge(origin pki.ID, version uint64) Manifest {
+	h := Header{Origin: origin, Version: version, Purge: true}
+	return Manifest{Header: h, Encoded: h.append(nil)}
+}
+
+func payload(h Header, set []byte) []byte {
+	sum := sha256.Sum256(set)
+	return append(h.append(nil), sum[:]...)
+}
+
+// ParseHeader reads the header of an encoded manifest without verifying it.
+func ParseHeader(b []byte) (Header, error) {
+	if len(b) != purgeSize && len(b) < headerSize || len(b) > headerSize+MaxSet {
+		return Header{}, fmt.Errorf("invalid manifest length (%d bytes)", len(b))
+	}
+	h := Header{Origin: pki.ID(b), Version: binary.BigEndian.Uint64(b[len(pki.ID{}):]), Purge: len(b) == purgeSize}
+	if h.Origin.IsZero() || h.Version == 0 || h.Version > math.MaxInt64 {
+		return Header{}, errors.New("invalid manifest origin or version")
+	}
+	return h, nil
+}
+
+// Parse verifies and decodes a manifest. The result does not share memory with b.
+func Parse(b []byte) (Manifest, error) {
+	h, err := ParseHeader(b)
+	if err != nil {
+		return Manifest{}, err
+	}
+	m := Manifest{Header: h, Encoded: slices.Clone(b)}
+	if h.Purge {
+		return m, nil
+	}
+	set := b[headerSize:]
+	signed := pki.Envelope{Key: pki.Key(b[purgeSize:]), Payload: payload(h, set), Seal: b[headerSize-pki.SealSize : headerSize]}
+	if signed.Key.ID() != h.Origin {
+		return Manifest{}, errors.New("the manifest is not signed by its origin")
+	}
+	if err := signed.Verify(pki.DomainManifest, pki.NetworkID{}); err != nil {
+		return Manifest{}, fmt.Errorf("verify manifest: %w", err)
+	}
+	if m.Live, err = decodeSet(set, h.Version); err != nil {
+		return Manifest{}, err
+	}
+	return m, nil
+}

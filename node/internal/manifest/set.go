@@ -1,0 +1,131 @@
+package manifest
+
+import (
+	"cmp"
+	"errors"
+	"math/bits"
+	"slices"
+)
+
+// A Run is the serial numbers from From up to, but not including, To.
+type Run struct{ From, To uint64 }
+
+// A Set is a set of serial numbers. Its runs are sorted, are not empty and do not touch each other.
+type Set []Run
+
+// SetOf returns the set of the given numbers. It sorts its argument.
+func SetOf(serials []uint64) (s Set) {
+	slices.Sort(serials)
+	for _, n := range serials {
+		s = s.extend(Run{n, n + 1})
+	}
+	return s
+}
+
+// With returns the union of s and r, which must not start before the last run of s does.
+func (s Set) With(r Run) Set { return slices.Clone(s).extend(r) }
+
+func (s Set) extend(r Run) Set {
+	last := len(s) - 1
+	switch {
+	case r.From >= r.To:
+	case last >= 0 && r.From <= s[last].To:
+		s[last].To = max(s[last].To, r.To)
+	default:
+		s = append(s, r)
+	}
+	return s
+}
+
+// Has reports whether the set contains a number.
+func (s Set) Has(serial uint64) bool {
+	i, found := slices.BinarySearchFunc(s, serial, func(r Run, n uint64) int { return cmp.Compare(r.From, n) })
+	return found || i > 0 && serial < s[i-1].To
+}
+
+// Minus returns the numbers of s that are not in other.
+func (s Set) Minus(other Set) (rest Set) {
+	for _, r := range s {
+		for ; len(other) > 0 && other[0].From < r.To; other = other[1:] {
+			rest = rest.extend(Run{r.From, other[0].From})
+			r.From = max(r.From, other[0].To)
+			if other[0].To > r.To {
+				break // it may also cover part of the next run
+			}
+		}
+		rest = rest.extend(r)
+	}
+	return rest
+}
+
+// Shrink returns s if its encoding fits in limit bytes. Otherwise it omits the shortest runs until a
+// quarter of the limit is free.
+func (s Set) Shrink(limit int) Set {
+	if len(s.encode()) <= limit {
+		return s
+	}
+	longest := slices.Clone(s)
+	slices.SortStableFunc(longest, func(a, b Run) int { return cmp.Compare(b.To-b.From, a.To-a.From) })
+	for len(s.encode()) > limit*3/4 {
+		longest = longest[:len(longest)*9/10]
+		s = slices.SortedFunc(slices.Values(longest), func(a, b Run) int { return cmp.Compare(a.From, b.From) })
+	}
+	return s
+}
+
+// encode returns the lengths of the gaps and runs, alternating, in the Elias gamma code. The first
+// gap starts at -1, so that no length is 0.
+func (s Set) encode() (b []byte) {
+	used := 0
+	write := func(n uint64) {
+		width := bits.Len64(n)
+		for i := 2*width - 2; i >= 0; i-- {
+			if used%8 == 0 {
+				b = append(b, 0)
+			}
+			b[used/8] |= byte(n>>i&1) << (7 - used%8)
+			used++
+		}
+	}
+	end := ^uint64(0)
+	for _, r := range s {
+		write(r.From - end)
+		write(r.To - r.From)
+		end = r.To
+	}
+	return b
+}
+
+var errSet = errors.New("malformed set of serial numbers")
+
+// decodeSet parses the result of encode. All numbers must be below limit.
+func decodeSet(b []byte, limit uint64) (s Set, err error) {
+	var (
+		n            uint64 // the length that is being read
+		zeros, width int    // leading zeros of its code, and bits read after them
+		from         uint64
+		inRun        bool
+	)
+	at := ^uint64(0)
+	for i := range 8 * len(b) {
+		bit := uint64(b[i/8] >> (7 - i%8) & 1)
+		if width == 0 && bit == 0 {
+			zeros++
+			continue
+		}
+		if n, width = n<<1|bit, width+1; width <= zeros {
+			continue
+		}
+		if at += n; zeros > 62 || at > limit {
+			return nil, errSet
+		}
+		if inRun {
+			s = append(s, Run{from, at})
+		}
+		from, inRun, n, zeros, width = at, !inRun, 0, 0, 0
+	}
+	if inRun || width > 0 || zeros > 7 {
+		return nil, errSet
+	}
+	return s, nil
+}
