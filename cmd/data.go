@@ -49,9 +49,10 @@ func (a *app) dataCommand() *cobra.Command {
 	return cli.Group(&cobra.Command{
 		Use:     "data",
 		Short:   "Load and inspect replicated data",
-		Long:    "Loads, inspects and deletes data. These commands also work while the node is stopped.\n\n" + dataLong,
+		Long:    "Loads, inspects and deletes data. All but origins and purge also work while the node is stopped.\n\n" + dataLong,
 		Example: "  g2g data load vectors.csv\n  g2g data stat",
-	}, a.dataLoadCommand(), a.dataStatCommand(), a.dataSampleCommand(), a.dataClearCommand())
+	}, a.dataLoadCommand(), a.dataStatCommand(), a.dataSampleCommand(), a.dataClearCommand(),
+		a.dataOriginsCommand(), a.dataPurgeCommand())
 }
 
 // A dataFolder is a folder's data, through the node that runs there or without one.
@@ -60,6 +61,8 @@ type dataFolder interface {
 	Draw(ctx context.Context, n int) ([][]float32, error)
 	// Begin begins a load. Its Add may keep the sample; Commit or Abort ends it.
 	Begin(ctx context.Context, replace bool) (dataLoad, error)
+	// Preview is like Begin, but its Commit only returns the counts and changes nothing.
+	Preview(ctx context.Context, replace bool) (dataLoad, error)
 	// Clear removes what was loaded here, or with received what peers gave.
 	Clear(ctx context.Context, received bool) (removed int, err error)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"time"
 
 	"google.golang.org/grpc"
 
@@ -14,11 +15,14 @@ import (
 // chunkBytes is how much of a load travels in one message: well below what the node takes.
 const chunkBytes = 1 << 20
 
+// statTimeout is long because the node answers only after a large deletion has finished.
+const statTimeout = 2 * time.Minute
+
 // nodeData is the data of a node that runs.
 type nodeData struct{ *api.Client }
 
 func (c nodeData) Stat(ctx context.Context) (dataView, error) {
-	ctx, cancel := context.WithTimeout(ctx, api.CallTimeout)
+	ctx, cancel := context.WithTimeout(ctx, statTimeout)
 	defer cancel()
 	stat, err := c.RPC.DataStat(ctx, &adminpb.DataStatRequest{})
 	return dataOf(stat), err
@@ -52,8 +56,18 @@ func (c nodeData) Clear(ctx context.Context, received bool) (int, error) {
 }
 
 func (c nodeData) Begin(ctx context.Context, replace bool) (dataLoad, error) {
+	return beginLoad(ctx, c.RPC.LoadData, replace)
+}
+
+func (c nodeData) Preview(ctx context.Context, replace bool) (dataLoad, error) {
+	return beginLoad(ctx, c.RPC.PreviewData, replace)
+}
+
+type loadStream = grpc.ClientStreamingClient[adminpb.LoadDataRequest, adminpb.LoadDataResponse]
+
+func beginLoad(ctx context.Context, open func(context.Context, ...grpc.CallOption) (loadStream, error), replace bool) (dataLoad, error) {
 	ctx, cancel := context.WithCancel(ctx)
-	stream, err := c.RPC.LoadData(ctx)
+	stream, err := open(ctx)
 	if err != nil {
 		cancel()
 		return nil, err
@@ -63,7 +77,7 @@ func (c nodeData) Begin(ctx context.Context, replace bool) (dataLoad, error) {
 
 // nodeLoad streams samples to the node in chunks.
 type nodeLoad struct {
-	stream  grpc.ClientStreamingClient[adminpb.LoadDataRequest, adminpb.LoadDataResponse]
+	stream  loadStream
 	cancel  context.CancelFunc
 	replace bool
 	chunk   []*adminpb.Sample
@@ -85,7 +99,7 @@ func (l *nodeLoad) send(commit bool) error {
 	if errors.Is(err, io.EOF) {
 		_, err = l.stream.CloseAndRecv()
 	}
-	return err
+	return orTooOld(err, "--dry-run")
 }
 
 func (l *nodeLoad) Commit() (loadedView, error) {
@@ -95,7 +109,7 @@ func (l *nodeLoad) Commit() (loadedView, error) {
 	}
 	reply, err := l.stream.CloseAndRecv()
 	if err != nil {
-		return loadedView{}, err
+		return loadedView{}, orTooOld(err, "--dry-run")
 	}
 	stat := dataOf(reply.GetStat())
 	return loadedView{

@@ -42,11 +42,15 @@ func (s stoppedData) Clear(_ context.Context, received bool) (int, error) {
 }
 
 func (s stoppedData) Begin(_ context.Context, replace bool) (dataLoad, error) {
-	begin := s.samples.Begin
-	if replace {
-		begin = func() (*store.Load, error) { return s.samples.Replace(time.Now()) }
-	}
-	load, err := begin()
+	return s.begin(store.LoadOptions{Replace: replace})
+}
+
+func (s stoppedData) Preview(_ context.Context, replace bool) (dataLoad, error) {
+	return s.begin(store.LoadOptions{Replace: replace, DryRun: true})
+}
+
+func (s stoppedData) begin(opt store.LoadOptions) (dataLoad, error) {
+	load, err := s.samples.Begin(time.Now(), opt)
 	if err != nil {
 		return nil, err
 	}

@@ -66,7 +66,7 @@ func admissionListing(now time.Time, withAction bool) cli.Listing[api.AdmissionV
 
 func lastSeen(m api.AdmissionView, now time.Time) string {
 	switch {
-	case m.State == "running":
+	case m.State == api.StateRunning:
 		return "now"
 	case m.LastSeen == nil:
 		return ""

@@ -96,6 +96,14 @@ func tooOld(feature string) error {
 	}
 }
 
+// orTooOld returns err, or explains it if the running node lacks the RPC that a feature needs.
+func orTooOld(err error, feature string) error {
+	if status.Code(err) == codes.Unimplemented {
+		return tooOld(feature)
+	}
+	return err
+}
+
 // showPreview prints the affected members. They are the result of a dry run, and otherwise a message.
 func (a *app) showPreview(preview api.RuledView, c change) error {
 	to := a.Err
@@ -174,12 +182,17 @@ func (a *app) askToProceed(ctx context.Context, asks bool, question string) func
 		if !asks || len(preview.Members) == 0 {
 			return nil
 		}
-		answer, err := a.prompt(ctx, question+" [y/N] ")
-		if err == nil && !strings.EqualFold(answer, "y") && !strings.EqualFold(answer, "yes") {
-			return cli.WrongUsage("not confirmed; nothing was changed", "")
-		}
-		return err
+		return a.confirm(ctx, question)
 	}
+}
+
+// confirm asks a yes-or-no question and returns an error unless the answer is yes.
+func (a *app) confirm(ctx context.Context, question string) error {
+	answer, err := a.prompt(ctx, question+" [y/N] ")
+	if err == nil && !strings.EqualFold(answer, "y") && !strings.EqualFold(answer, "yes") {
+		return cli.WrongUsage("not confirmed; nothing was changed", "")
+	}
+	return err
 }
 
 // withAction returns the names of the members that a change treats in the given way.

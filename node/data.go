@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/signature"
 	"github.com/g2g-net/g2g/node/store"
 )
@@ -20,13 +22,18 @@ import (
 // which next returns more == false. The load is atomic: nothing changes if next returns an error,
 // if next panics, or if a sample is invalid.
 func (n *Node) LoadData(ctx context.Context, next func() (samples [][]float32, more bool, err error)) (admin.Loaded, error) {
-	return n.load(ctx, (*store.Samples).Begin, next)
+	return n.load(ctx, store.LoadOptions{}, next)
 }
 
 // ReplaceData is like [Node.LoadData] but also deletes old samples. A sample is deleted if it was
 // loaded on this node earlier and is not part of the new data.
 func (n *Node) ReplaceData(ctx context.Context, next func() (samples [][]float32, more bool, err error)) (admin.Loaded, error) {
-	return n.load(ctx, func(s *store.Samples) (*store.Load, error) { return s.Replace(time.Now()) }, next)
+	return n.load(ctx, store.LoadOptions{Replace: true}, next)
+}
+
+// PreviewData returns what LoadData, or with replace ReplaceData, would do, and changes nothing.
+func (n doors) PreviewData(ctx context.Context, replace bool, next func() ([][]float32, bool, error)) (admin.Loaded, error) {
+	return n.load(ctx, store.LoadOptions{Replace: replace, DryRun: true}, next)
 }
 
 // ClearData deletes samples and returns how many it deleted. If received is false, it deletes the
@@ -41,6 +48,55 @@ func (n *Node) ClearData(_ context.Context, received bool) (removed int, err err
 	return removed, orBusy(err)
 }
 
+// A DataOrigin is a node that loaded some of the stored samples. It has these fields:
+//
+//	ID    ID  // zero for samples that came from a g2g version that does not record origins
+//	Count int // the number of its samples that this node stores
+type DataOrigin = admin.DataOrigin
+
+// DataOrigins lists the nodes that loaded the stored samples, those with the most samples first.
+func (n *Node) DataOrigins(context.Context) ([]DataOrigin, error) {
+	if n.life.over() {
+		return nil, ErrStopped
+	}
+	stored, err := n.dir.Samples().Origins(time.Now())
+	origins := make([]DataOrigin, len(stored))
+	for i, o := range stored {
+		origins[i] = DataOrigin(o)
+	}
+	return origins, err
+}
+
+// PurgeData deletes the samples that a retired or evicted node loaded. It returns how many it
+// deleted here; the deletion then replicates to all members. If the origin was not evicted and
+// starts again, its samples replicate again.
+//
+// The zero ID selects the samples on this node whose origin is unknown.
+//
+// PurgeData fails with [ErrInvalid] if the origin is this node or a peer that is running, or if this
+// node does not replicate samples.
+func (n *Node) PurgeData(ctx context.Context, origin ID) (removed int, err error) {
+	m, err := n.membership()
+	if err != nil {
+		return 0, fmt.Errorf("purge data: %w", err)
+	}
+	s, err := n.snapshot(ctx)
+	if err != nil {
+		return 0, fmt.Errorf("purge data: %w", err)
+	}
+	running := slices.ContainsFunc(s.Peers, func(p gossip.Peer) bool { return p.ID == origin && !p.State.Fallen() })
+	_, replicates := n.trade.now().(sampleSource)
+	switch {
+	case origin == n.ID() || running:
+		return 0, fmt.Errorf("purge data: %w: %s is running; clear its data there, or evict it first", ErrInvalid, origin.Short())
+	case !replicates || m.gossipAt == "":
+		return 0, fmt.Errorf("purge data: %w: this node does not replicate samples, so no peer would learn of the purge; "+
+			`use a server-mode node with signature.source = "data" and a data.rate above 0`, ErrInvalid)
+	}
+	removed, err = n.dir.Samples().Purge(time.Now(), origin)
+	return removed, orBusy(err)
+}
+
 // orBusy tells callers of the API that a load is under way.
 func orBusy(err error) error {
 	if errors.Is(err, store.ErrLoading) {
@@ -50,12 +106,12 @@ func orBusy(err error) error {
 }
 
 func (n *Node) load(
-	ctx context.Context, begin func(*store.Samples) (*store.Load, error), next func() (samples [][]float32, more bool, err error),
+	ctx context.Context, opt store.LoadOptions, next func() (samples [][]float32, more bool, err error),
 ) (loaded admin.Loaded, err error) {
 	if n.life.over() {
 		return loaded, ErrStopped
 	}
-	load, err := begin(n.dir.Samples())
+	load, err := n.dir.Samples().Begin(time.Now(), opt)
 	if err != nil {
 		return loaded, orBusy(err)
 	}

@@ -310,7 +310,7 @@ func OpenWith(dir string, cfg config.Config, opt Options) (*Node, error) {
 	}
 	n.warnIgnored(cfg)
 	n.cfg.Store(&cfg)
-	n.trade = newTrade(cfg, n.ownItems(cfg))
+	n.trade = newTrade(cfg, n.ownData(cfg), n.log)
 	n.order.now.Store(newQueryOrder(nil))
 	if err := n.openQueries(); err != nil {
 		return nil, errors.Join(fmt.Errorf("open node: %w", err), d.Close())

@@ -4,12 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
+	"maps"
+	"slices"
 	"time"
 
-	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
-	"github.com/g2g-net/g2g/node/internal/panics"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/transfers"
 	"github.com/g2g-net/g2g/node/transport"
@@ -23,18 +22,18 @@ const (
 	tellOfData  = time.Minute            // between two events of a kind
 )
 
-// ownItems are the data that this node exchanges: the samples in its folder, or a program's.
-func (n *Node) ownItems(cfg config.Config) Items {
-	if cfg.Signature.Source == config.SourceData {
-		return &sampleItems{node: n, next: map[pki.ID]uint64{}}
-	}
-	return n.opt.Items
+// A puller holds what the node remembers about fetching from one peer.
+type puller struct {
+	id      pki.ID
+	link    transfers.Link
+	samples store.Pull
 }
 
 // A taker asks peers for data, one after the other.
 type taker struct {
 	node    *Node
 	chooser *transfers.Chooser
+	pullers map[pki.ID]*puller
 	began   time.Time // when the first news of late came; zero while there are none
 	latest  time.Time
 	items   int  // that were news since it began
@@ -49,7 +48,9 @@ func (n *Node) takeData() {
 		n.log.Error("failed to start data replication", "error", err)
 		return
 	}
-	t := &taker{node: n, chooser: transfers.NewChooser(random), told: map[gossip.Kind]time.Time{}}
+	t := &taker{
+		node: n, chooser: transfers.NewChooser(random), pullers: map[pki.ID]*puller{}, told: map[gossip.Kind]time.Time{},
+	}
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	defer n.life.whenStopped(cancel)()
@@ -68,8 +69,8 @@ func (n *Node) takeData() {
 // step does one transfer, if one is due, and tells how long to wait for the next.
 func (t *taker) step(ctx context.Context) time.Duration {
 	t.quiet(time.Now())
-	items := t.node.trade.now()
-	if items == nil {
+	source := t.node.trade.now()
+	if source == nil {
 		return lookForData
 	}
 	if wait := debt(t.node.trade.take); wait > 0 {
@@ -84,75 +85,123 @@ func (t *taker) step(ctx context.Context) time.Duration {
 		if !ok {
 			return lookForData
 		}
-		switch fresh, err := t.transfer(ctx, items, next); {
+		switch fresh, pause, err := t.transfer(ctx, source, next, t.pullerOf(next, givers)); {
 		case err == nil:
 			t.news(time.Now(), fresh, givers)
-			return 0
+			return pause
 		case errors.Is(err, ErrBusy): // it is this node that cannot take any now
 			return lookForData
 		case !errors.Is(err, transport.ErrBusy):
-			t.node.log.Debug("failed to fetch data from peer", "peer", next.ID.Short(), "error", err)
-			return 0
+			return pause
 		}
 	}
 	return askAgain
 }
 
-// transfer asks one peer, and tells how many items were news.
-func (t *taker) transfer(ctx context.Context, items Items, from transfers.Candidate) (count int, err error) {
-	ctx, cancel := context.WithTimeout(ctx, transport.TransferTime)
-	defer cancel()
-	have, err := items.Have(ctx, from.ID)
-	if errors.Is(err, ErrBusy) {
-		return 0, err
+// pullerOf returns the state for a peer. If there are too many, it forgets the former candidates.
+func (t *taker) pullerOf(peer transfers.Candidate, candidates []transfers.Candidate) *puller {
+	if len(t.pullers) > 2*gossip.MaxActive {
+		maps.DeleteFunc(t.pullers, func(id pki.ID, _ *puller) bool {
+			return !slices.ContainsFunc(candidates, func(c transfers.Candidate) bool { return c.ID == id })
+		})
 	}
-	if err == nil && len(have) > transport.MaxHave {
-		err = fmt.Errorf("Items.Have returned %d bytes (limit %d)", len(have), transport.MaxHave)
-		t.node.log.Warn("cannot request data from peers", "error", err)
+	p := t.pullers[peer.ID]
+	if p == nil {
+		p = &puller{id: peer.ID}
+		t.pullers[peer.ID] = p
 	}
-	if err != nil {
-		t.chooser.Ended(time.Now(), from, 0, 0)
-		return 0, err
-	}
-	m := t.node.member.Load()
-	newest := func(ctx context.Context) []string { return t.node.addressesOf(ctx, from.ID) }
-	size, fresh := 0, 0
-	var refused error
-	err = transport.AskTransfer(ctx, m.pool.Channel(from.ID, newest(ctx), newest), have, transport.MaxRoom, func(got [][]byte) error {
-		size = bytesOf(got)
-		if len(got) == 0 {
-			return nil
-		}
-		count, refused = items.Accept(ctx, from.ID, got)
-		count = min(max(0, count), len(got))
-		fresh = size * count / len(got)
-		return refused
-	})
-	t.node.trade.taken.add(time.Now(), size)
-	spend(t.node.trade.take, len(have)+size)
-	walk, _ := items.(*sampleItems)
-	switch {
-	case refused != nil && isPeersFault(ctx, items, refused):
-		t.chooser.Misbehaved(time.Now(), from)
-		t.tell(time.Now(), gossip.Notice{Kind: gossip.KindMisbehaved, Severity: gossip.Warning, Peer: from.ID,
-			Detail: fmt.Sprintf("rejected data from this peer: %v", refused)})
-	case errors.Is(err, transport.ErrBusy), errors.Is(refused, ErrBusy):
-		t.chooser.Busy(time.Now(), from)
-	case err == nil && walk != nil && walk.midway(from.ID):
-		t.chooser.Part(time.Now(), from, len(have)+size, fresh)
-	default:
-		t.chooser.Ended(time.Now(), from, len(have)+size, fresh)
-	}
-	return count, err
+	p.samples.Legacy = !peer.Manifests
+	return p
 }
 
-// isPeersFault tells what a peer gave from what went wrong here.
-func isPeersFault(ctx context.Context, items Items, refused error) bool {
-	if _, samples := items.(*sampleItems); samples {
-		return errors.Is(refused, store.ErrItems)
+// transfer fetches one batch from a peer. It returns how many items were new, and how long to leave
+// the link idle.
+func (t *taker) transfer(
+	ctx context.Context, source dataSource, from transfers.Candidate, p *puller,
+) (fresh int, pause time.Duration, err error) {
+	step, cancel := context.WithTimeout(ctx, transport.TransferTime)
+	defer cancel()
+	have, err := source.request(step, p)
+	if err != nil {
+		if !errors.Is(err, ErrBusy) && ctx.Err() == nil {
+			t.node.trade.warn("cannot request data from peers", "error", err)
+			t.chooser.Failed(time.Now(), from)
+		}
+		return 0, 0, err
 	}
-	_, panicked := errors.AsType[*panics.Error](refused)
-	return !panicked && !errors.Is(refused, ErrBusy) && ctx.Err() == nil
+	newest := func(ctx context.Context) []string { return t.node.addressesOf(ctx, from.ID) }
+	conn := t.node.member.Load().pool.Channel(from.ID, newest(ctx), newest)
+	var (
+		result      batchResult
+		size, count int
+		answered    bool
+	)
+	room, start := p.link.Batch(), time.Now()
+	err = transport.AskTransfer(ctx, conn, have, room, func(items [][]byte) (err error) {
+		elapsed := time.Since(start)
+		step, cancel := context.WithTimeout(ctx, transport.TransferTime)
+		defer cancel()
+		answered, size, count = true, bytesOf(items), len(items)
+		result, err = source.accept(step, p, items)
+		pause = p.link.Received(size, roomForLargest(items), elapsed)
+		return err
+	})
+	t.node.trade.taken.add(time.Now(), size)
+	if !answered && !errors.Is(err, transport.ErrBusy) {
+		size = room // any part of it may have crossed the link
+	}
+	spend(t.node.trade.take, len(have)+size)
+	if err != nil {
+		if ctx.Err() == nil {
+			pause = max(pause, t.failed(from, p, err, answered))
+		}
+		return 0, pause, err
+	}
+	freshBytes := size * min(result.fresh, count) / max(1, count)
+	if enlarged := result.larger && p.link.Enlarge(); result.more || enlarged {
+		t.chooser.Part(time.Now(), from, len(have)+size, freshBytes)
+	} else {
+		t.chooser.Ended(time.Now(), from, len(have)+size, freshBytes)
+	}
+	return result.fresh, pause, nil
+}
+
+// roomForLargest returns a batch size that holds the largest of the items and a cursor.
+func roomForLargest(items [][]byte) (room int) {
+	for _, item := range items {
+		room = max(room, len(item)+64)
+	}
+	return room
+}
+
+// failed reports a failed transfer and backs off from the peer. It returns how long to leave the
+// link idle.
+func (t *taker) failed(from transfers.Candidate, p *puller, err error, answered bool) (pause time.Duration) {
+	now := time.Now()
+	if _, bad := errors.AsType[badItems](err); bad {
+		t.chooser.Misbehaved(now, from)
+		t.tell(now, gossip.Notice{Kind: gossip.KindMisbehaved, Severity: gossip.Warning, Peer: from.ID,
+			Detail: fmt.Sprintf("rejected data from this peer: %v", err)})
+		return 0
+	}
+	if errors.Is(err, transport.ErrBusy) || errors.Is(err, ErrBusy) {
+		t.chooser.Busy(now, from)
+		return 0
+	}
+	t.chooser.Failed(now, from)
+	switch {
+	case answered:
+		t.node.trade.warn("failed to store data from a peer", "peer", from.ID.Short(), "error", err)
+	case errors.Is(err, context.DeadlineExceeded):
+		p.link.TimedOut()
+		t.node.trade.warn("timed out fetching data from a peer", "peer", from.ID.Short())
+		return lookForData // the rest of the response may still be in transit
+	case errors.Is(err, transport.ErrOffer):
+		t.node.trade.warn("failed to fetch data from a peer", "peer", from.ID.Short(), "error", err)
+	default: // failure detection reports a peer that cannot be reached
+		t.node.log.Debug("failed to reach a peer for data", "peer", from.ID.Short(), "error", err)
+	}
+	return 0
 }
 
 // news takes note of what came, and tells people once it begins.
@@ -195,49 +244,3 @@ func (t *taker) tell(now time.Time, notice gossip.Notice) (told bool) {
 	t.node.events.tell(notice)
 	return true
 }
-
-// sampleItems are the samples in the node's folder. A question to a peer goes on where the last one ended.
-type sampleItems struct {
-	node *Node
-	mu   sync.Mutex
-	next map[pki.ID]uint64
-}
-
-// midway tells whether the peer has more to say than its last answer.
-func (s *sampleItems) midway(from pki.ID) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.next[from] != 0
-}
-
-// Have names samples from where the peer's last answer ended.
-func (s *sampleItems) Have(_ context.Context, from pki.ID) ([]byte, error) {
-	s.mu.Lock()
-	next := s.next[from]
-	s.mu.Unlock()
-	have, err := s.node.dir.Samples().Question(next)
-	return have, orBusy(err)
-}
-
-// Offer gives what was not named.
-func (s *sampleItems) Offer(_ context.Context, _ pki.ID, have []byte, room int) ([][]byte, error) {
-	return s.node.dir.Samples().Answer(have, room)
-}
-
-// Accept keeps what is new.
-func (s *sampleItems) Accept(_ context.Context, from pki.ID, items [][]byte) (fresh int, err error) {
-	took, err := s.node.dir.Samples().Accept(time.Now(), items)
-	if err != nil {
-		return 0, orBusy(err)
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if len(s.next) > 2*gossip.MaxActive {
-		clear(s.next)
-	}
-	s.next[from] = took.End
-	return took.Fresh, nil
-}
-
-// Accepted changes nothing: samples stay where they were loaded.
-func (s *sampleItems) Accepted(pki.ID, [][]byte) {}

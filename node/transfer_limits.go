@@ -2,7 +2,9 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"log/slog"
 	"sync"
 	"time"
 
@@ -16,45 +18,6 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// Items is the interface that an application implements to replicate its own data. An item is an
-// opaque byte string. The node decides when to transfer items, with which peer, and how many bytes
-// to allow. The application decides which items to send. Items is an alias for [admin.Items] and
-// has these methods:
-//
-//	Have(ctx context.Context, from ID) ([]byte, error)
-//	Offer(ctx context.Context, to ID, have []byte, room int) ([][]byte, error)
-//	Accept(ctx context.Context, from ID, items [][]byte) (fresh int, err error)
-//	Accepted(to ID, items [][]byte)
-//
-// A node pulls items from a peer in four steps:
-//
-//   - Have runs on the receiver. It returns a description of the data that the receiver already
-//     has, so that the sender can skip that data. The application defines the format. The result
-//     may be empty and must not exceed 4 KiB.
-//   - Offer runs on the sender with the result of Have, and returns the items to send. The room
-//     argument, which is at most 56 KiB, limits their total size. Each item counts as its length
-//     plus 4 bytes. The first item that does not fit is dropped, along with all later ones. Do not
-//     modify the items afterward.
-//   - Accept runs on the receiver. It stores the items and returns how many were new. If it returns
-//     an error, the whole batch is rejected and the node stops requesting data from that peer for
-//     an hour. Return [ErrBusy] to decline a batch without this penalty.
-//   - Accepted runs on the sender once the receiver has accepted the items. It can be a no-op.
-//     Never delete offered items before this call. Deleting them afterward is safe only if the
-//     receiver cannot offer them back, because otherwise both nodes may delete their copies.
-//
-// The methods are called concurrently and must return when ctx is done. A transfer times out after
-// 2 seconds.
-//
-// To enable replication, set Options.Items and select the "application" source:
-//
-//	cfg := node.DefaultConfig()
-//	cfg.Signature.Source = "application"
-//	n, err := node.Start(ctx, dir, cfg, node.Options{Token: token, Items: myStore})
-//
-// Then call [Node.Publish] regularly. Nodes transfer items only while their data signatures differ,
-// so a change that does not affect the data signature is not replicated.
-type Items = admin.Items
-
 const (
 	maxGiving  = 4  // transfers to peers at once, one a peer
 	rateWindow = 10 // seconds over which the rates that people see are taken
@@ -64,15 +27,20 @@ const (
 type trade struct {
 	take, give   *rate.Limiter // bytes a second
 	taken, given meter
+	log          *slog.Logger
 
 	mu     sync.Mutex
-	items  Items // nil for none
+	source dataSource // nil for none
 	rate   config.Bytes
 	giving map[pki.ID]bool
+	warned map[string]time.Time // when each warning was last logged
 }
 
-func newTrade(cfg config.Config, items Items) *trade {
-	t := &trade{take: rate.NewLimiter(0, 0), give: rate.NewLimiter(0, 0), items: items, giving: map[pki.ID]bool{}}
+func newTrade(cfg config.Config, source dataSource, log *slog.Logger) *trade {
+	t := &trade{
+		take: rate.NewLimiter(0, 0), give: rate.NewLimiter(0, 0), log: log, source: source,
+		giving: map[pki.ID]bool{}, warned: map[string]time.Time{},
+	}
 	t.limit(cfg.Data.Rate)
 	return t
 }
@@ -88,35 +56,48 @@ func (t *trade) limit(most config.Bytes) {
 	}
 }
 
+// warn logs a warning unless it logged the same message within the last minute.
+func (t *trade) warn(message string, attrs ...any) {
+	t.mu.Lock()
+	due := time.Since(t.warned[message]) >= tellOfData
+	if due {
+		t.warned[message] = time.Now()
+	}
+	t.mu.Unlock()
+	if due {
+		t.log.Warn(message, attrs...)
+	}
+}
+
 // open tells whether a node with this configuration gives data.
 func (t *trade) open(cfg config.Config) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return cfg.Data.Rate > 0 && t.items != nil
+	return cfg.Data.Rate > 0 && t.source != nil
 }
 
 // now is whose data are exchanged; nil for none.
-func (t *trade) now() Items {
+func (t *trade) now() dataSource {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.rate == 0 {
 		return nil
 	}
-	return t.items
+	return t.source
 }
 
 // attach exchanges the data of another program, until detach. There is place for one.
 func (t *trade) attach(items Items) (detach func(), err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.items != nil {
+	if t.source != nil {
 		return nil, ErrBusy
 	}
-	t.items = items
+	t.source = newProgramSource(items)
 	return func() {
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		t.items = nil
+		t.source = nil
 	}, nil
 }
 
@@ -142,14 +123,14 @@ func (n doors) Attach(items admin.Items) (detach func(), err error) {
 }
 
 // begin takes one of the places for peers that are given data.
-func (t *trade) begin(to pki.ID) (Items, bool) {
+func (t *trade) begin(to pki.ID) (dataSource, bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.rate == 0 || t.items == nil || t.giving[to] || len(t.giving) >= maxGiving || t.give.Tokens() <= 0 {
+	if t.rate == 0 || t.source == nil || t.giving[to] || len(t.giving) >= maxGiving || t.give.Tokens() <= 0 {
 		return nil, false
 	}
 	t.giving[to] = true
-	return t.items, true
+	return t.source, true
 }
 
 func (t *trade) end(to pki.ID) {
@@ -160,25 +141,53 @@ func (t *trade) end(to pki.ID) {
 
 // Give offers this node's data to a member.
 func (t *trade) Give(ctx context.Context, to pki.ID, have []byte, room int) ([][]byte, func(bool), error) {
-	items, ok := t.begin(to)
+	source, ok := t.begin(to)
 	if !ok {
 		return nil, nil, transport.ErrBusy
 	}
-	offered, err := items.Offer(ctx, to, have, room)
+	ctx, cancel := context.WithTimeout(ctx, transport.TransferTime)
+	defer cancel()
+	late := time.AfterFunc(transport.TransferTime, func() { // the program may never return
+		t.warn("timed out offering data to a peer", "peer", to.Short(), "limit", transport.TransferTime.String())
+	})
+	offered, done, err := source.offer(ctx, to, have, room)
+	if !errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		late.Stop()
+	}
+	offered = t.fit(offered, room)
+	size := bytesOf(offered)
+	spend(t.give, max(size, transport.MaxHave)) // a search that finds nothing has a cost too
 	if err != nil {
 		t.end(to)
+		if errors.Is(err, ErrBusy) {
+			return nil, nil, transport.ErrBusy
+		}
+		if ctx.Err() == nil {
+			t.warn("failed to offer data to a peer", "peer", to.Short(), "error", err)
+		}
 		return nil, nil, err
 	}
-	offered = atMostBytes(offered, room)
-	size := bytesOf(offered)
-	spend(t.give, max(size, transport.MaxHave)) // looking for nothing costs something, too
 	t.given.add(time.Now(), size)
 	return offered, func(taken bool) {
 		defer t.end(to)
-		if taken {
-			items.Accepted(to, offered)
-		}
+		done(offered, taken)
 	}, nil
+}
+
+// fit returns the leading items that fit in room, except for those that no batch can hold.
+func (t *trade) fit(items [][]byte, room int) (fitting [][]byte) {
+	room += store.ItemFrame // a message has space for the first item's overhead
+	for _, item := range items {
+		if len(item) > transport.MaxRoom {
+			t.warn("skipped an item that is too large to replicate", "bytes", len(item), "limit", transport.MaxRoom)
+			continue
+		}
+		if room -= len(item) + store.ItemFrame; room < 0 {
+			break
+		}
+		fitting = append(fitting, item)
+	}
+	return fitting
 }
 
 // spend takes bytes from a budget, which may be in debt afterwards: what an answer comes to is known only when it is there.
@@ -197,16 +206,6 @@ func bytesOf(items [][]byte) (n int) {
 		n += len(i)
 	}
 	return n
-}
-
-// atMostBytes cuts what a program offered to the room that there is, with what the message needs beside it.
-func atMostBytes(items [][]byte, room int) [][]byte {
-	for i, item := range items {
-		if room -= len(item) + store.ItemFrame; room < 0 {
-			return items[:i]
-		}
-	}
-	return items
 }
 
 // A meter tells how many bytes a second there were in the last rateWindow.

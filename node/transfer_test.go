@@ -20,6 +20,7 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/transfers"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
@@ -479,14 +480,14 @@ func TestQuestionsAreForgotten(t *testing.T) {
 	testenv.Long(t)
 	inWorld(t, 5*time.Millisecond, func(w *world) {
 		f := w.founder()
-		samples := f.trade.now().(*sampleItems)
+		taker := &taker{node: f.Node, pullers: map[pki.ID]*puller{}}
+		active := transfers.Candidate{ID: pki.ID{0, 1}}
+		kept := taker.pullerOf(active, nil)
 		for i := range 200 {
-			if _, err := samples.Accept(context.Background(), pki.ID{byte(i)}, [][]byte{item(1, float32(i))}); err != nil {
-				t.Fatal(err)
-			}
+			taker.pullerOf(transfers.Candidate{ID: pki.ID{byte(i)}}, []transfers.Candidate{active})
 		}
-		if n := len(samples.next); n > 3*gossip.MaxActive {
-			t.Errorf("it remembers %d peers", n)
+		if n := len(taker.pullers); n > 3*gossip.MaxActive || taker.pullers[active.ID] != kept {
+			t.Errorf("it remembers %d peers, or forgot an active one", n)
 		}
 		haltAll([]*actor{f})
 	})

@@ -73,6 +73,11 @@ type Node interface {
 	ReplaceData(ctx context.Context, next func() (samples [][]float32, more bool, err error)) (Loaded, error)
 	// ClearData deletes the samples that were loaded here, or with received drops those of peers.
 	ClearData(ctx context.Context, received bool) (removed int, err error)
+	// PreviewData returns what LoadData or ReplaceData would do.
+	PreviewData(ctx context.Context, replace bool, next func() (samples [][]float32, more bool, err error)) (Loaded, error)
+	// PurgeData deletes the samples that an absent node loaded.
+	PurgeData(ctx context.Context, origin pki.ID) (removed int, err error)
+	DataOrigins(ctx context.Context) ([]DataOrigin, error)
 	DataStat(ctx context.Context) (DataStat, error)
 	// DrawData draws at most n different samples at random.
 	DrawData(ctx context.Context, n int) ([][]float32, error)
@@ -223,4 +228,10 @@ type Loaded struct {
 	Duplicates int      // number of samples that were already present
 	Stat       DataStat // totals after the load
 	Removed    int      // number of samples that ReplaceData deleted
+}
+
+// A DataOrigin is a node that loaded some of the stored samples.
+type DataOrigin struct {
+	ID    pki.ID // zero for samples that came from a g2g version that does not record origins
+	Count int    // the number of its samples that this node stores
 }

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
@@ -56,17 +57,33 @@ func cut(err error) error {
 	return err
 }
 
+type (
+	loadStream = grpc.ClientStreamingServer[adminpb.LoadDataRequest, adminpb.LoadDataResponse]
+	nextBatch  = func() (samples [][]float32, more bool, err error)
+)
+
 // LoadData takes a stream of samples.
-func (s *service) LoadData(stream grpc.ClientStreamingServer[adminpb.LoadDataRequest, adminpb.LoadDataResponse]) error {
+func (s *service) LoadData(stream loadStream) error {
+	return receiveSamples(stream, func(ctx context.Context, replace bool, next nextBatch) (Loaded, error) {
+		if replace {
+			return s.node.ReplaceData(ctx, next)
+		}
+		return s.node.LoadData(ctx, next)
+	})
+}
+
+// PreviewData is LoadData without the effect.
+func (s *service) PreviewData(stream loadStream) error {
+	return receiveSamples(stream, s.node.PreviewData)
+}
+
+func receiveSamples(stream loadStream, load func(ctx context.Context, replace bool, next nextBatch) (Loaded, error)) error {
 	first, err := stream.Recv()
 	if err != nil {
 		return cut(err)
 	}
-	load, done := s.node.LoadData, false
-	if first.GetReplace() {
-		load = s.node.ReplaceData
-	}
-	loaded, err := load(stream.Context(), func() (samples [][]float32, more bool, err error) {
+	done := false
+	loaded, err := load(stream.Context(), first.GetReplace(), func() (samples [][]float32, more bool, err error) {
 		if done {
 			return nil, false, nil
 		}
@@ -97,6 +114,46 @@ func (s *service) ClearData(ctx context.Context, req *adminpb.ClearDataRequest) 
 		return nil, err
 	}
 	return &adminpb.ClearDataResponse{Removed: count(removed)}, nil
+}
+
+// PurgeData deletes the samples of an absent node.
+func (s *service) PurgeData(ctx context.Context, req *adminpb.PurgeDataRequest) (*adminpb.PurgeDataResponse, error) {
+	var origin pki.ID
+	if req.GetUnknown() != (req.GetOrigin() == "") {
+		return nil, invalidf("purge data: set either origin or unknown")
+	}
+	if !req.GetUnknown() {
+		var err error
+		if origin, err = pki.ParseID(req.GetOrigin()); err != nil {
+			return nil, invalidf("purge data: %v", err)
+		}
+	}
+	removed, err := s.node.PurgeData(ctx, origin)
+	if err != nil {
+		return nil, err
+	}
+	resp := &adminpb.PurgeDataResponse{Removed: count(removed)}
+	if p, err := s.node.Picture(ctx); err == nil && p.Gossip != nil {
+		for _, peer := range p.Gossip.Peers {
+			if peer.Mode == pki.Server && !peer.State.Fallen() && peer.Features&view.FeatureManifests == 0 {
+				resp.Old = append(resp.Old, peer.Name)
+			}
+		}
+	}
+	return resp, nil
+}
+
+// DataOrigins streams the nodes that loaded the stored samples.
+func (s *service) DataOrigins(_ *adminpb.DataOriginsRequest, stream grpc.ServerStreamingServer[adminpb.DataOrigin]) error {
+	origins, err := s.node.DataOrigins(stream.Context())
+	for i := 0; err == nil && i < len(origins); i++ {
+		pb := &adminpb.DataOrigin{Count: count(origins[i].Count)}
+		if !origins[i].ID.IsZero() {
+			pb.Id = origins[i].ID.String()
+		}
+		err = stream.Send(pb)
+	}
+	return err
 }
 
 // DataStat tells how much data there is.

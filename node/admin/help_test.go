@@ -331,6 +331,14 @@ func (f *fakeNode) ClearData(_ context.Context, received bool) (int, error) {
 	return 9, f.err
 }
 
+func (f *fakeNode) PreviewData(context.Context, bool, nextBatch) (Loaded, error) {
+	return Loaded{}, f.err
+}
+
+func (f *fakeNode) PurgeData(context.Context, pki.ID) (int, error) { return 0, f.err }
+
+func (f *fakeNode) DataOrigins(context.Context) ([]DataOrigin, error) { return nil, f.err }
+
 func (f *fakeNode) DataStat(context.Context) (DataStat, error) {
 	return DataStat{Count: 9, Dimension: 2, Bytes: 72}, f.err
 }

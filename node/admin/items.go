@@ -86,6 +86,9 @@ func (p *remoteItems) ask(ctx context.Context, task *adminpb.ItemsTask) (*adminp
 	}()
 	select {
 	case answer := <-answered:
+		if answer.GetBusy() {
+			return nil, fmt.Errorf("%w: %s", ErrBusy, answer.GetError())
+		}
 		if answer.GetError() != "" {
 			return nil, errors.New(answer.GetError())
 		}

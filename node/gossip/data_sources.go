@@ -29,23 +29,30 @@ func (m *Machine) Give(gives bool) { m.cfg.Gives = gives }
 // Hold says what the hash of this node's data is: two nodes can hold others with one signature. 0 is one that is not known.
 func (m *Machine) Hold(hash uint64) { m.held = hash }
 
-// giver compares a peer's data with this node's. Those of which one has none are as far apart as data can be: a new node gets all, and one that was
-// cleared tells what it deleted. So does one whose samples have another dimension: they may have replaced those held here.
+// giver compares a peer's data with this node's. If only one of them has data, they are as far apart
+// as possible: a new node needs everything, and one that was cleared has deletions to report. So may
+// a peer with another dimension, because its data may have replaced the data held here.
 func (m *Machine) giver(e *view.Entry) (c transfers.Candidate, ok bool) {
 	own := m.said.Full()
 	if own == nil || e.Summary == nil {
 		return c, false
 	}
-	c = transfers.Candidate{ID: e.ID, Distance: 1}
-	if own.Count == 0 || e.Summary.Count == 0 {
-		return c, own.Count != e.Summary.Count
-	}
-	c.Distance, ok = m.said.Distance(e)
 	held := m.attempt(e.ID).held
-	if own.Dimension != e.Summary.Dimension && held != 0 && m.held != 0 { // only samples have a hash, a program's data have none
+	c = transfers.Candidate{ID: e.ID, Distance: 1, Hash: held, Manifests: e.Features&view.FeatureManifests != 0}
+	switch {
+	case own.Count == 0 && e.Summary.Count == 0: // the peer may still know of deletions
+		c.Distance = 0
+		return c, held != 0 && held != m.held
+	case own.Count == 0 || e.Summary.Count == 0:
+		return c, true
+	case own.Dimension != e.Summary.Dimension && held != 0 && m.held != 0:
 		c.Distance = 0.25 // below a half, so that the peer's rest ends when one of the two sets becomes empty
 		return c, true
 	}
+	c.Distance, ok = m.said.Distance(e)
 	c.Same = own.Count == e.Summary.Count && slices.Equal(own.Histogram, e.Summary.Histogram) && (held == m.held || held == 0 || m.held == 0)
+	if c.Same && m.held == 0 {
+		c.Hash = 0 // it proves nothing without a hash to compare it with
+	}
 	return c, ok
 }

@@ -3,6 +3,7 @@ package store
 import (
 	"bufio"
 	"crypto/rand"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"os"
@@ -90,7 +91,7 @@ var operations = map[string]func(*Dir) error{
 	},
 	"receive": receive,
 	"replace": func(d *Dir) error { // one of its own, the one of the peer, and a new one
-		l, err := d.Samples().Replace(today0)
+		l, err := d.Samples().Begin(today0, LoadOptions{Replace: true})
 		for _, x := range []float32{1, 100, 200} {
 			if err == nil {
 				err = l.Add([]float32{x})
@@ -109,11 +110,12 @@ var operations = map[string]func(*Dir) error{
 
 // receive takes new samples of a peer, and the deletion of an older one.
 func receive(d *Dir) error {
-	items := [][]byte{append([]byte{itemDeletion, 0, 2, 0, 0, 0xff, 0xff}, sum(itemFor(1, 100)[3:])...)}
+	key := sha256.Sum256(itemFor(1, 100)[3:])
+	items := [][]byte{entry{key: key[:], version: 2, day: 0xffff}.encode()}
 	for _, sample := range series(101, 40, 1) {
 		items = append(items, itemFor(1, sample...))
 	}
-	_, err := d.Samples().Accept(today0, items)
+	_, err := d.Samples().Accept(today0, &Pull{}, items)
 	return err
 }
 
@@ -122,7 +124,7 @@ func withData(t *testing.T, d *Dir) {
 	t.Helper()
 	_, _, err := fill(d.Samples(), series(1, 5, 1))
 	testutil.NoError(t, err)
-	_, err = d.Samples().Accept(today0, [][]byte{itemFor(1, 100)})
+	_, err = d.Samples().Accept(today0, &Pull{}, [][]byte{itemFor(1, 100)})
 	testutil.NoError(t, err)
 }
 

@@ -90,7 +90,7 @@ func Open(path string) (*Dir, error) {
 		return nil, fmt.Errorf("open data directory: %w", err)
 	}
 	d := &Dir{path: absolute, root: root}
-	d.samples.folder = d
+	d.samples.folder, d.samples.limits = d, defaultLimits
 	if err := d.open(); err != nil {
 		_ = d.Close()
 		return nil, fmt.Errorf("open data directory %s: %w", absolute, err)

@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"crypto/sha256"
 	"encoding/binary"
 	"errors"
 	"math"
@@ -10,30 +11,31 @@ import (
 	"testing"
 	"time"
 
-	"go.etcd.io/bbolt"
-
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/signature"
-	"github.com/g2g-net/g2g/node/testenv"
 )
 
 var today0 = time.Unix(1_790_000_000, 0)
 
-// pull has a node ask another until it has gone round once, and returns how much was new.
+// pull runs one round of requests and returns how many samples changed.
 func pull(t *testing.T, asker, giver *Samples) (fresh int) {
 	t.Helper()
-	for from := uint64(0); ; {
-		asked, err := asker.Question(from)
+	return pullWith(t, &Pull{}, asker, giver).Fresh
+}
+
+func pullWith(t *testing.T, p *Pull, asker, giver *Samples) (all Took) {
+	t.Helper()
+	for more := true; more; {
+		request, err := asker.Request(today0, p, 56<<10)
 		testutil.NoError(t, err)
-		items, err := giver.Answer(asked, 56<<10)
+		items, err := giver.Answer(today0, request, 56<<10)
 		testutil.NoError(t, err)
-		took, err := asker.Accept(today0, items)
+		took, err := asker.Accept(today0, p, items)
 		testutil.NoError(t, err)
-		fresh += took.Fresh
-		if from = took.End; from == 0 {
-			return fresh
-		}
+		all.Fresh, all.Overrode, all.NoRoom = all.Fresh+took.Fresh, all.Overrode || took.Overrode, all.NoRoom || took.NoRoom
+		more = took.More
 	}
+	return all
 }
 
 func loaded(t *testing.T, seed uint64, n int) *Samples {
@@ -104,13 +106,12 @@ func TestTwoFoldersGrowAlike(t *testing.T) {
 	}
 }
 
-// around has all nodes ask each other in a ring until nothing is new any more.
+// around has all nodes ask each other in a ring, often enough for a change and its response to go around.
 func around(t *testing.T, nodes ...*Samples) {
 	t.Helper()
-	for fresh := 1; fresh > 0; {
-		fresh = 0
+	for range 3 * len(nodes) {
 		for i, s := range nodes {
-			fresh += pull(t, s, nodes[(i+1)%len(nodes)])
+			pull(t, s, nodes[(i+1)%len(nodes)])
 		}
 	}
 }
@@ -188,13 +189,9 @@ func TestCopiesComeBack(t *testing.T) {
 	}
 }
 
-// crowd makes a set seem to hold so many samples more than it does.
-func crowd(t *testing.T, s *Samples, n int) {
-	t.Helper()
-	testutil.NoError(t, s.change("crowd", func(r *received) error {
-		r.change = true
-		return r.stat.Sum.Merge(sumOf(t, series(0, n, 1)))
-	}))
+// editSamples runs a transaction on the samples.
+func editSamples(s *Samples, f func(*sampleTx) error) error {
+	return s.change("edit", today0, func() error { return s.write("edit", today0, f) })
 }
 
 func offer(t *testing.T, s *Samples, all [][]float32) (fresh int) {
@@ -203,7 +200,7 @@ func offer(t *testing.T, s *Samples, all [][]float32) (fresh int) {
 	for i, sample := range all {
 		items[i] = itemFor(1, sample...)
 	}
-	took, err := s.Accept(today0, items)
+	took, err := s.Accept(today0, &Pull{}, items)
 	testutil.NoError(t, err)
 	return took.Fresh
 }
@@ -216,19 +213,13 @@ func itemFor(version uint16, sample ...float32) []byte {
 	return b
 }
 
-// held lists the samples, by their only value.
+// held lists the samples, by their first value.
 func held(t *testing.T, s *Samples) map[int]bool {
 	t.Helper()
 	all := map[int]bool{}
-	testutil.NoError(t, s.use("list", func(d *Dir) error {
-		return d.view(func(tx *bbolt.Tx) error {
-			along(tx, math.MaxUint64, 0, math.MaxInt, func(k known) bool {
-				all[int(math.Float32frombits(binary.BigEndian.Uint32(k.values)))] = true
-				return true
-			})
-			return nil
-		})
-	}))
+	for _, sample := range testutil.Must(s.Draw(rand.New(rand.NewPCG(1, 1)), MaxSamples)) {
+		all[int(sample[0])] = true
+	}
 	return all
 }
 
@@ -240,7 +231,7 @@ func TestFullSetIsUniform(t *testing.T) {
 		s := open(t, t.TempDir()).Samples()
 		_, _, err := fill(s, series(10_000, own, 1))
 		testutil.NoError(t, err)
-		crowd(t, s, MaxSamples-own-places)
+		s.limits.samples = own + places
 		for range 5 { // the first third comes five times, and before the others
 			offer(t, s, series(1, offered/3, 1))
 		}
@@ -272,7 +263,7 @@ func TestFullSetIsUniform(t *testing.T) {
 		giver := open(t, t.TempDir()).Samples()
 		_, _, err = fill(giver, series(1, offered, 1))
 		testutil.NoError(t, err)
-		items, err := giver.Answer(testutil.Must(s.Question(0)), 1<<20)
+		items, err := giver.Answer(today0, testutil.Must(s.Request(today0, &Pull{Legacy: true}, 4096)), 1<<20)
 		if err != nil || len(items) != 1 {
 			t.Errorf("a peer sends %d items for which there is no place: %v", len(items)-1, err)
 		}
@@ -292,8 +283,8 @@ func TestLoadTakesPlacesOfReceived(t *testing.T) {
 	_, _, err := fill(s, series(10_000, 10, 1))
 	testutil.NoError(t, err)
 	offer(t, s, series(1, 50, 1))
-	crowd(t, s, MaxSamples-60)
-	l, err := s.Begin()
+	s.limits.samples = 60
+	l, err := s.Begin(today0, LoadOptions{})
 	testutil.NoError(t, err)
 	for _, sample := range append(series(20_000, 45, 1), series(1, 6, 1)...) { // 45 make place, of which six may be wanted after all
 		testutil.NoError(t, l.Add(sample))
@@ -308,7 +299,7 @@ func TestLoadTakesPlacesOfReceived(t *testing.T) {
 	_, l, err = fill(s, append(series(20_000, 44, 1), series(1, 6, 1)...))
 	testutil.NoError(t, err)
 	all, st := held(t, s), stat(t, s)
-	if l.Added != 44 || l.Duplicate != 6 || len(all) != 60 || st.Count != MaxSamples || st.Received != 0 {
+	if l.Added != 44 || l.Duplicate != 6 || len(all) != 60 || st.Count != 60 || st.Received != 0 {
 		t.Errorf("%d added, %d there; %d held, %+v", l.Added, l.Duplicate, len(all), st.Received)
 	}
 	for _, own := range append(append(series(10_000, 10, 1), series(1, 6, 1)...), series(20_000, 44, 1)...) {
@@ -324,12 +315,12 @@ func TestWalkDuringLoad(t *testing.T) {
 	offer(t, s, series(0, 2500, 1))
 	_, err := s.Pass()
 	testutil.NoError(t, err)
-	l, err := s.Begin()
+	l, err := s.Begin(today0, LoadOptions{})
 	testutil.NoError(t, err)
 	testutil.NoError(t, l.Add([]float32{1, 2})) // of another dimension: all others go
 	testutil.NoError(t, l.flush())
 	testutil.NoError(t, walk(s))
-	if _, err := s.Accept(today0, [][]byte{itemFor(1, 5)}); !errors.Is(err, ErrLoading) {
+	if _, err := s.Accept(today0, &Pull{}, [][]byte{itemFor(1, 5)}); !errors.Is(err, ErrLoading) {
 		t.Errorf("data of peers during a load: %v", err)
 	}
 	st, err := l.Commit()
@@ -351,9 +342,10 @@ func TestPassDuringLongChange(t *testing.T) {
 	_, err = s.Pass()
 	testutil.NoError(t, err)
 	after := make(chan signature.Sum, 1)
-	testutil.NoError(t, s.change("remove slowly", func(r *received) error {
-		for _, key := range r.pick(func([]byte) bool { return true })[:2] {
-			testutil.NoError(t, r.remove(key))
+	testutil.NoError(t, editSamples(s, func(tx *sampleTx) error {
+		for range 2 {
+			key, _ := tx.bucket(bucketSamples).Cursor().First()
+			testutil.NoError(t, tx.remove(bytes.Clone(key)))
 			if n := testutil.Must(s.Pass()).Count(); n != 5 {
 				t.Errorf("half of a change is told: %d", n)
 			}
@@ -372,7 +364,7 @@ func TestItemsAreRefused(t *testing.T) {
 	s := loaded(t, 1, 5)
 	good := itemFor(1, make([]float32, 20)...)
 	deletion := make([]byte, 39)
-	deletion[0], deletion[2] = itemDeletion, 2
+	deletion[0], deletion[2] = itemTombstone, 2
 	nan := make([]float32, 20)
 	nan[3] = float32(math.NaN())
 	minus := make([]float32, 20)
@@ -385,17 +377,17 @@ func TestItemsAreRefused(t *testing.T) {
 		"dimension 21, but the other samples have dimension 20": itemFor(1, make([]float32, 21)...),
 		"no values":                     itemFor(1),
 		"a sample or":                   itemFor(2, make([]float32, 20)...),
-		"or a deletion":                 append([]byte{itemDeletion, 0, 3}, deletion[3:]...),
+		"or a deletion":                 append([]byte{itemTombstone, 0, 3}, deletion[3:]...),
 		"item 2: not a":                 deletion[:38],
-		"item 2: not a sample or a del": {itemEnd, 1, 2, 3},
+		"item 2: not a sample or a del": {itemLegacyEnd, 1, 2, 3},
 	} {
-		took, err := s.Accept(today0, [][]byte{good, item})
+		took, err := s.Accept(today0, &Pull{}, [][]byte{good, item})
 		if !errors.Is(err, ErrItems) || !strings.Contains(err.Error(), what) || took.Fresh != 0 {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
 	empty := open(t, t.TempDir()).Samples()
-	if _, err := empty.Accept(today0, [][]byte{itemFor(1, 1), itemFor(1, 1, 2)}); !errors.Is(err, ErrItems) {
+	if _, err := empty.Accept(today0, &Pull{}, [][]byte{itemFor(1, 1), itemFor(1, 1, 2)}); !errors.Is(err, ErrItems) {
 		t.Errorf("two dimensions at once: %v", err)
 	}
 	holdCount(t, 5, s)
@@ -406,19 +398,19 @@ func TestItemsAreRefused(t *testing.T) {
 // The attack: a question that is none, or whose range and names are false. What it gets has a bound, and fits into the room.
 func TestQuestionsAreRefused(t *testing.T) {
 	s := loaded(t, 1, 3000)
-	good, err := s.Question(0)
+	good, err := s.Request(today0, &Pull{Legacy: true}, 4096)
 	testutil.NoError(t, err)
-	for _, bad := range [][]byte{nil, append(good[:questionHead:questionHead], make([]byte, 4*(maxNamed+1))...), good[:10], good[:len(good)-1], append(append([]byte{}, good...), 1, 2, 3, 4), append([]byte{2}, good[1:]...)} {
-		if _, err := s.Answer(bad, 1000); !errors.Is(err, ErrItems) {
+	for _, bad := range [][]byte{nil, append(good[:requestHead:requestHead], make([]byte, 4*(maxNamed+1))...), good[:10], good[:len(good)-1], append(append([]byte{}, good...), 1, 2, 3, 4), append([]byte{4}, good[1:]...)} {
+		if _, err := s.Answer(today0, bad, 1000); !errors.Is(err, ErrItems) {
 			t.Errorf("%d bytes: %v", len(bad), err)
 		}
 	}
-	backwards := make([]byte, questionHead)
-	backwards[0] = questionVersion
+	backwards := make([]byte, requestHead)
+	backwards[0] = requestLegacy
 	copy(backwards[5:], "\xff\xff\xff\xff\xff\xff\xff\xff\x00\x00\x00\x00\x00\x00\x00\x01")
 	for _, room := range []int{-5, 0, 20, 1000, 56 << 10} {
-		for _, asked := range [][]byte{backwards, append([]byte{questionVersion}, make([]byte, questionHead-1)...)} {
-			items, err := s.Answer(asked, room)
+		for _, asked := range [][]byte{backwards, append([]byte{requestLegacy}, make([]byte, requestHead-1)...)} {
+			items, err := s.Answer(today0, asked, room)
 			testutil.NoError(t, err)
 			size := 0
 			for _, item := range items {
@@ -436,11 +428,11 @@ func TestAnswersAreBounded(t *testing.T) {
 	s := open(t, t.TempDir()).Samples()
 	_, _, err := fill(s, series(0, maxWalk+2000, 1))
 	testutil.NoError(t, err)
-	asked := make([]byte, questionHead)
-	asked[0], asked[5+2*8+7] = questionVersion, 1 // its set is full of samples of rank 0
+	asked := make([]byte, requestHead)
+	asked[0], asked[5+2*8+7] = requestLegacy, 1 // its set is full of samples of rank 0
 	parts := 0
 	for end := uint64(1); end != 0; parts++ {
-		items, err := s.Answer(asked, 56<<10)
+		items, err := s.Answer(today0, asked, 56<<10)
 		testutil.NoError(t, err)
 		if len(items) != 1 {
 			t.Fatalf("%d items", len(items))
@@ -451,87 +443,44 @@ func TestAnswersAreBounded(t *testing.T) {
 	if parts != 2 {
 		t.Errorf("it looked at all in %d parts", parts)
 	}
-	if items, err := s.Answer(testutil.Must(loaded(t, 1, 1).Question(0)), 56<<10); err != nil || len(items) != 1 || items[0][0] != itemEnd {
+	if items, err := s.Answer(today0, testutil.Must(loaded(t, 1, 1).Request(today0, &Pull{Legacy: true}, 4096)), 56<<10); err != nil || len(items) != 1 || items[0][0] != itemLegacyEnd {
 		t.Errorf("%d items of another dimension, %v", len(items), err)
 	}
 }
 
-// The attack: invented deletions by the hundred thousand, also of times to come. They do not pile up, the oldest make place, and what is deleted here after
-// all that reaches peers.
-func TestInventedDeletions(t *testing.T) {
-	testenv.Long(t)
-	s, peer := loaded(t, 1, 100), loaded(t, 2, 0)
-	around(t, s, peer)
-	deletion := func(i int, day uint32) []byte {
-		b := binary.BigEndian.AppendUint32([]byte{itemDeletion, 0, 2}, day)
-		return append(b, sum(binary.BigEndian.AppendUint32(nil, uint32(i)))...)
-	}
-	day := today(today0)
-	took, err := s.Accept(today0, [][]byte{deletion(-1, day-1), deletion(-2, math.MaxUint32)})
-	testutil.NoError(t, err)
-	if took.Fresh != 0 {
-		t.Errorf("%d changed something", took.Fresh)
-	}
-	for from := 0; from < maxDeletions+maxDeletions/10; from += 10_000 {
-		items := make([][]byte, 10_000)
-		for i := range items {
-			items[i] = deletion(from+i, day)
+// Tombstones that a peer invents or echoes stay within the limit, and do not displace those that
+// the node still has to deliver.
+func TestRelayedTombstonesDisplaceNone(t *testing.T) {
+	s, old := loaded(t, 1, 100), loaded(t, 2, 0)
+	s.limits.tombstones = 150
+	pullWith(t, &Pull{Legacy: true}, old, s)
+	flood := func(from int) {
+		var items [][]byte
+		for i := range 200 {
+			key := sha256.Sum256(binary.BigEndian.AppendUint32(nil, uint32(from+i)))
+			items = append(items, entry{key: key[:], version: 2, day: math.MaxUint32}.encode())
 		}
-		_, err := s.Accept(today0, items)
-		testutil.NoError(t, err)
-	}
-	counted := func(r *received) {
-		if n := r.bucket(bucketVersions).Stats().KeyN; n > maxDeletions || uint64(n) != r.gone {
-			t.Errorf("%d deletions are kept, and %d counted", n, r.gone)
+		if took := testutil.Must(s.Accept(today0, &Pull{Legacy: true}, items)); took.Fresh != 0 {
+			t.Errorf("%d samples changed", took.Fresh)
 		}
 	}
-	testutil.NoError(t, s.change("count", func(r *received) error {
-		counted(r)
-		if r.version(deletion(-1, 0)[7:]) != 0 {
-			t.Error("the oldest is kept")
-		}
-		for k, v := range map[int]uint32{-2: day, 1: day} {
-			if got := r.bucket(bucketVersions).Get(deletion(k, 0)[7:]); got != nil && binary.BigEndian.Uint32(got[2:]) != v {
-				t.Errorf("one has day %x", got[2:])
+	flood(0)
+	testutil.Must(s.Clear(today0, false))
+	flood(1000)
+	testutil.NoError(t, editSamples(s, func(tx *sampleTx) error {
+		tx.walk(0, func(e entry) bool {
+			if e.day != dayOf(today0) {
+				t.Errorf("a tombstone has day %d", e.day)
 			}
-		}
-		for i := r.gone; i < maxDeletions; i++ {
-			testutil.NoError(t, r.setVersion(deletion(int(i)+maxDeletions, 0)[7:], 2, day))
+			return true
+		})
+		if n := tx.bucket(bucketVersions).Stats().KeyN; n != 150 || tx.deletions != 150 {
+			t.Errorf("%d tombstones are stored, and %d counted", n, tx.deletions)
 		}
 		return nil
 	}))
-	_, err = s.Clear(today0, false)
-	testutil.NoError(t, err)
-	testutil.NoError(t, s.change("count", func(r *received) error { counted(r); return nil }))
-	pull(t, peer, s)
-	holdCount(t, 0, s, peer)
-}
-
-// An older g2g loads a sample that was deleted, and knows nothing of deletions: it is there again, for peers, too.
-func TestOlderLoadsDeletedSamples(t *testing.T) {
-	a, b := loaded(t, 1, 30), loaded(t, 2, 0)
-	around(t, a, b)
-	_, err := a.Clear(today0, false)
-	testutil.NoError(t, err)
-	around(t, a, b)
-	holdCount(t, 0, a, b)
-	older := map[string][]byte{}
-	bucket := func(change func(*bbolt.Bucket) error) func(*received) error {
-		return func(r *received) error { return change(r.bucket(bucketVersions)) }
-	}
-	testutil.NoError(t, a.change("put aside", bucket(func(versions *bbolt.Bucket) error {
-		return versions.ForEach(func(k, v []byte) error { older[string(k)] = bytes.Clone(v); return nil })
-	})))
-	_, _, err = fill(a, samplesOf(1, 30))
-	testutil.NoError(t, err)
-	testutil.NoError(t, a.change("put back", bucket(func(versions *bbolt.Bucket) error {
-		for k, v := range older {
-			testutil.NoError(t, versions.Put([]byte(k), v))
-		}
-		return nil
-	})))
-	around(t, a, b)
-	holdCount(t, 30, a, b)
+	pullWith(t, &Pull{Legacy: true}, old, s)
+	holdCount(t, 0, s, old)
 }
 
 // A load that replaces others deletes their samples everywhere, and leaves those of peers, of which it may bring some itself.
@@ -545,7 +494,7 @@ func TestReplaceReachesAll(t *testing.T) {
 		{append(samplesOf(1, 20), samplesOf(2, 4)...), 10, 30, 6, 30},
 		{samplesOf(3, 7), 24, 13, 6, 17}, // four that b has loaded, too, come back
 	} {
-		l, err := a.Replace(today0)
+		l, err := a.Begin(today0, LoadOptions{Replace: true})
 		testutil.NoError(t, err)
 		for _, sample := range c.all {
 			testutil.NoError(t, l.Add(sample))

@@ -1,298 +1,291 @@
 package store
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
-	"go.etcd.io/bbolt"
-
+	"github.com/g2g-net/g2g/node/internal/manifest"
 	"github.com/g2g-net/g2g/node/signature"
 )
 
-const (
-	loadBytes  = 4 << 20 // that a load writes in one transaction, and so what of it is in memory at once
-	loadAtOnce = 10_000  // samples that a load writes in one transaction: bbolt parts a full page only at its end
-	dropAtOnce = 10_000  // samples that are removed in one transaction
-)
+// LoadOptions select what a load does.
+type LoadOptions struct {
+	Replace bool // delete the samples of earlier loads that are not in this one
+	DryRun  bool // count the changes without making them
+}
 
-// A Load brings samples in, all of them or none. Nobody but its beginner uses it. End it by Commit or Abort.
+type sampleHash = [sha256.Size]byte
+
+// A Load adds samples atomically. It is not safe for concurrent use. End it with Commit or Abort.
 type Load struct {
+	Added     int // samples that are new
+	Duplicate int // samples that were already stored, or repeated in the load
+	Removed   int // samples of earlier loads that a replacing load deleted
+
 	s         *Samples
-	number    uint64
-	sum       signature.Sum // of what was there and what is new
-	batch     [][]byte
-	bytes     int
-	now       time.Time                  // of a load that replaces others
-	kept      map[[sha256.Size]byte]bool // samples of earlier loads that are in this one; nil where all stay
-	Added     int                        // samples that are new
-	Duplicate int                        // samples that are there already, or were in the same load
-	Removed   int                        // samples that were there, and are not in the load
-	err       error
+	opt       LoadOptions
+	now       time.Time
+	before    Stat
+	dimension int
+	number    uint64 // marks the stored samples of this load, which do not count yet
+	first     uint64 // the load's first serial number
+	next      uint64
 
-	others bool // no sample was loaded here before: the dimension is the load's to say
-	claims claims
+	batch      []stagedSample
+	seen       map[sampleHash]struct{}
+	staged     signature.Sum // of the new samples
+	stagedHash uint64
+	kept       []uint64     // the serial numbers of samples that an earlier load added too
+	claimed    []sampleHash // received samples that become this node's own
+	err        error
+	ended      bool
 }
 
-// Begin begins a load. Only one is under way at a time: another is ErrLoading.
-func (s *Samples) Begin() (*Load, error) { return s.begin(&Load{s: s}) }
-
-// Replace begins a load whose Commit deletes the samples of earlier loads that are not in it.
-func (s *Samples) Replace(now time.Time) (*Load, error) {
-	return s.begin(&Load{s: s, now: now, kept: map[[sha256.Size]byte]bool{}})
+type stagedSample struct {
+	key   sampleHash
+	value []byte
 }
 
-func (s *Samples) begin(l *Load) (*Load, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.loading {
-		return nil, fmt.Errorf("load data: %w", ErrLoading)
-	}
-	d, err := s.database(true)
-	if err == nil {
-		err = d.update("load", l.begin)
+// Begin starts a load. It returns ErrLoading if another one is in progress.
+func (s *Samples) Begin(now time.Time, opt LoadOptions) (l *Load, err error) {
+	l = &Load{s: s, opt: opt, now: now, seen: map[sampleHash]struct{}{}}
+	if opt.DryRun {
+		l.before, err = s.Stat()
+	} else {
+		err = s.change("load data", now, func() error {
+			err := s.write("load", now, l.begin)
+			s.loading = err == nil
+			return err
+		})
 	}
 	if err != nil {
-		return nil, fmt.Errorf("load data: %w", inFile(err))
+		return nil, err
 	}
-	s.loading = true
+	if !opt.Replace && l.before.Count > l.before.Received {
+		l.dimension = l.before.Dimension
+	}
 	return l, nil
 }
 
-func (l *Load) begin(tx *bbolt.Tx) error {
-	stat, load, err := readState(tx)
+func (l *Load) begin(t *sampleTx) error {
+	own, err := t.manifest(t.index.Owner)
 	if err != nil {
 		return err
 	}
-	l.number, l.sum, l.others = load+1, stat.Sum, stat.Received == stat.Count
-	if l.kept != nil && !l.others {
-		l.others = true
-		if l.sum, err = l.s.sumOfPeers(tx); err != nil {
-			return err
-		}
+	l.before, l.number = t.stat, t.load+1
+	l.first = max(own.Version, manifest.Clock(l.now))
+	l.next = l.first
+	if err := t.endLoad(); err != nil { // an earlier g2g version may have left a pending commit
+		return err
 	}
-	return put(tx, bucketMeta, keyLoading, binary.BigEndian.AppendUint64(nil, l.number))
+	return t.setNumber(keyLoading, l.number)
 }
 
-// Add takes one sample. An error says what is wrong with it; the load can then only be given up.
+// Dimension returns the dimension that the next sample must have, or 0 if it may have any.
+func (l *Load) Dimension() int { return l.dimension }
+
+// Add adds one sample. After an error, the load can only be aborted.
 func (l *Load) Add(sample []float32) error {
+	if l.err == nil {
+		l.err = signature.CheckSample(sample, l.dimension)
+	}
 	if l.err != nil {
 		return l.err
 	}
-	l.overOthers(sample)
-	if err := signature.CheckSample(sample, l.sum.Dimension()); err != nil {
-		l.err = err
-		return err
-	}
-	if l.sum.Dimension() == 0 && l.Dimension() != 0 && l.Dimension() != len(sample) {
-		l.err = fmt.Errorf("sample has %d values, but the first sample has %d", len(sample), l.Dimension())
-		return l.err
-	}
-	b := make([]byte, 8, 8+valueSize*len(sample))
-	binary.BigEndian.PutUint64(b, l.number)
+	l.dimension = len(sample)
+	b := binary.BigEndian.AppendUint64(make([]byte, 0, 8+valueSize*len(sample)), l.number)
 	for _, x := range sample {
 		if x == 0 {
-			x = 0 // the negative one is the same value
+			x = 0 // negative zero is the same value
 		}
 		b = binary.BigEndian.AppendUint32(b, math.Float32bits(x))
 	}
-	l.batch, l.bytes = append(l.batch, b), l.bytes+len(b)
-	if l.bytes < loadBytes && len(l.batch) < loadAtOnce {
+	key := sha256.Sum256(b[8:])
+	if _, repeated := l.seen[key]; repeated {
+		l.Duplicate++
 		return nil
 	}
-	return l.flush()
-}
-
-// Dimension is that of the set, or of the first sample of an empty one; 0 before there is any.
-func (l *Load) Dimension() int {
-	if l.others {
-		return 0
+	l.seen[key] = struct{}{}
+	if l.batch = append(l.batch, stagedSample{key, b}); len(l.batch) >= l.s.batchSize(l.dimension) {
+		l.err = l.flush()
 	}
-	if d := l.sum.Dimension(); d != 0 || len(l.batch) == 0 {
-		return d
-	}
-	return (len(l.batch[0]) - 8) / valueSize
-}
-
-// flush writes what has gathered, as samples that do not count yet.
-func (l *Load) flush() error {
-	l.err = l.write(func(tx *bbolt.Tx) error {
-		peers, err := l.s.ofPeers(tx)
-		for i := 0; err == nil && i < len(l.batch); i++ {
-			err = l.put(tx, peers, l.batch[i])
-		}
-		return err
-	})
-	l.batch, l.bytes = nil, 0
 	return l.err
 }
 
-func (l *Load) write(change func(*bbolt.Tx) error) error {
+// flush stores the batch as samples that do not count yet.
+func (l *Load) flush() (err error) {
+	slices.SortFunc(l.batch, func(a, b stagedSample) int { return bytes.Compare(a.key[:], b.key[:]) })
+	stage := func(t *sampleTx) error {
+		for _, sample := range l.batch {
+			if err := l.stage(t, sample); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
 	l.s.mu.Lock()
 	defer l.s.mu.Unlock()
-	err := l.s.inner.update("load", change)
-	if err != nil && !errors.Is(err, ErrFull) {
-		err = inFile(err)
-	}
-	return err
-}
-
-func (l *Load) put(tx *bbolt.Tx, peers *received, b []byte) error {
-	l.s.steps.Add(1)
-	hash, samples := sha256.Sum256(b[8:]), tx.Bucket([]byte(bucketSamples))
-	l.claims.claim(peers, hash)
-	there := samples.Get(hash[:])
-	stays := l.kept != nil && !l.kept[hash] && counts(there, l.number-1) && (peers == nil || !peers.isReceived(hash[:]))
-	if there != nil {
-		l.Duplicate++
-		if !stays && !l.claims.gone[hash] {
-			return nil
-		}
-	}
-	if l.sum.Count() == MaxSamples {
-		sample, err := l.claims.makeRoom(peers)
-		if err == nil {
-			err = l.sum.Remove(sample)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	sample, err := sampleOf(hash[:], b)
-	if err != nil {
-		return err
-	}
-	if err := l.sum.Add(sample); err != nil {
-		return err
-	}
 	switch {
-	case stays:
-		l.kept[hash] = true
-	case there != nil: // it was to make place for others
-		delete(l.claims.gone, hash)
+	case l.s.inner == nil: // a dry run without a database
+		l.Added += len(l.batch)
+	case l.opt.DryRun:
+		err = l.s.read(stage)
 	default:
-		l.Added++
-		return samples.Put(hash[:], b)
+		err = l.s.write("load", l.now, stage)
+	}
+	l.batch = nil
+	if err != nil {
+		return inFile(err)
+	}
+	if l.own() > l.s.limits.samples {
+		return ErrFull
 	}
 	return nil
 }
 
-// Commit makes the samples count, all at once. An error means that none does.
-func (l *Load) Commit() (stat Stat, err error) {
-	if l.err == nil {
-		_ = l.flush() // it is in l.err
+// own returns how many loaded samples the node has if the load is committed now.
+func (l *Load) own() int {
+	if l.opt.Replace {
+		return len(l.kept) + len(l.claimed) + l.Added
 	}
-	if l.err == nil {
-		l.err = l.write(func(tx *bbolt.Tx) error {
-			if err := l.deleteOthers(tx); err != nil {
-				return err
-			}
-			peers, err := l.s.ofPeers(tx)
-			if err != nil {
-				return err
-			}
-			if err := l.claims.settle(peers); err != nil {
-				return err
-			}
-			if err := put(tx, bucketMeta, keySum, l.sum.AppendBinary(nil)); err != nil {
-				return err
-			}
-			if err := put(tx, bucketMeta, keyLoad, binary.BigEndian.AppendUint64(nil, l.number)); err != nil {
-				return err
-			}
-			return tx.Bucket([]byte(bucketMeta)).Delete([]byte(keyLoading))
-		})
-	}
-	if l.err != nil {
-		fault := fmt.Errorf("load data: %w", l.err)
-		return Stat{}, errors.Join(fault, l.Abort())
-	}
-	l.end()
-	return l.s.Stat()
+	return l.before.Count - l.before.Received + len(l.claimed) + l.Added
 }
 
-// deleteOthers deletes the samples of earlier loads that are not in one that replaces them, also at peers. What these loaded themselves stays.
-func (l *Load) deleteOthers(tx *bbolt.Tx) error {
-	if l.kept == nil {
+func (l *Load) stage(t *sampleTx, s stagedSample) error {
+	l.s.steps.Add(1)
+	key := s.key[:]
+	if t.holds(key) {
+		l.Duplicate++
+		if t.isReceived(key) {
+			l.claimed = append(l.claimed, s.key)
+			return nil
+		}
+		own, _ := t.label(key)
+		l.kept = append(l.kept, own.serial)
 		return nil
 	}
-	r := &received{tx: tx, steps: &l.s.steps}
-	err := r.begin()
-	if err == nil {
-		l.Removed, err = r.deleteOwn(l.now, func(key []byte) bool { return !l.kept[[sha256.Size]byte(key)] })
+	l.Added++
+	if l.opt.DryRun {
+		return nil
 	}
+	sample, err := sampleOf(key, s.value)
 	if err != nil {
 		return err
 	}
-	return r.end()
+	if err := l.staged.Add(sample); err != nil {
+		return err
+	}
+	l.stagedHash ^= hashOf(key)
+	if err := l.label(t, key); err != nil {
+		return err
+	}
+	return t.bucket(bucketSamples).Put(key, s.value)
 }
 
-func (l *Load) end() {
+func (l *Load) label(t *sampleTx, key []byte) error {
+	l.next++
+	return t.setLabel(key, label{t.index.Owner, l.next - 1})
+}
+
+// Commit makes all samples of the load count. After an error nothing has changed, unless the error
+// says that the change is recorded. A dry run returns what the statistics would be, without the sum.
+func (l *Load) Commit() (Stat, error) {
+	if l.err == nil {
+		l.err = l.flush()
+	}
+	if l.err != nil {
+		return Stat{}, errors.Join(fmt.Errorf("load data: %w", l.err), l.Abort())
+	}
+	l.ended, l.err, l.seen = true, errors.New("the data load has already finished"), nil
+	if l.opt.Replace {
+		l.Removed = max(0, l.before.Count-l.before.Received-len(l.kept))
+	}
+	if l.opt.DryRun {
+		return l.predict(), nil
+	}
 	l.s.mu.Lock()
 	defer l.s.mu.Unlock()
 	l.s.loading = false
-	l.err = errors.New("the data load has already finished")
+	var stat Stat
+	err := l.s.write("load", l.now, l.decide)
+	if err != nil {
+		err = errors.Join(err, l.s.settle(l.now))
+	} else if err = l.s.settleDecided(l.now); err == nil {
+		err = l.s.read(func(t *sampleTx) error { stat = t.stat; return nil })
+	}
+	if err != nil {
+		return Stat{}, fmt.Errorf("load data: %w", inFile(err))
+	}
+	return stat, nil
 }
 
-// Abort drops what the load has brought. After Commit it does nothing.
+// decide is the transaction after which the load is certain to take effect.
+func (l *Load) decide(t *sampleTx) error {
+	slices.SortFunc(l.claimed, func(a, b sampleHash) int { return bytes.Compare(a[:], b[:]) })
+	for _, key := range l.claimed {
+		l.s.steps.Add(1)
+		if _, labeled := t.label(key[:]); !labeled {
+			t.index.Unlabeled--
+		}
+		if err := t.unmarkReceived(key[:]); err != nil {
+			return err
+		}
+		if err := l.label(t, key[:]); err != nil {
+			return err
+		}
+	}
+	own, err := t.manifest(t.index.Owner)
+	if err != nil {
+		return err
+	}
+	version := max(l.next, own.Version+1)
+	// After a restore from a backup, peers may hold samples with the numbers between the manifest's
+	// version and this load. Only a replacing load deletes those.
+	live := own.Live.With(manifest.Run{From: own.Version, To: version})
+	if l.opt.Replace {
+		live = manifest.SetOf(l.kept).With(manifest.Run{From: l.first, To: l.next})
+	}
+	if l.opt.Replace || l.next > l.first {
+		if err := t.sign(version, live); err != nil {
+			return err
+		}
+	}
+	return put(t.Tx, bucketMeta, keyCommit, l.staged.AppendBinary(binary.BigEndian.AppendUint64(nil, l.stagedHash)))
+}
+
+func (l *Load) predict() Stat {
+	received := min(l.before.Received-len(l.claimed), l.s.limits.samples-l.own())
+	dimension := l.before.Dimension
+	if l.dimension != 0 && l.dimension != dimension {
+		received, dimension = 0, l.dimension
+	}
+	count := l.own() + received
+	if count == 0 {
+		return Stat{}
+	}
+	return Stat{Count: count, Dimension: dimension, Received: received, Bytes: int64(count) * int64(dimension) * valueSize}
+}
+
+// Abort discards the load. It does nothing after Commit.
 func (l *Load) Abort() error {
-	l.s.mu.Lock()
-	defer l.s.mu.Unlock()
-	if !l.s.loading {
+	if l.ended {
 		return nil
 	}
+	l.ended, l.err = true, errors.New("the data load was aborted")
+	if l.opt.DryRun {
+		return nil
+	}
+	l.s.mu.Lock()
+	defer l.s.mu.Unlock()
 	l.s.loading = false
-	l.err = errors.New("the data load was aborted")
-	if err := dropUnfinished(l.s.inner); err != nil {
+	if err := l.s.settle(l.now); err != nil {
 		return fmt.Errorf("abort data load: %w", inFile(err))
 	}
 	return nil
-}
-
-// dropUnfinished removes the samples of a load that is not whole, some in each transaction.
-func dropUnfinished(d *Dir) error {
-	for more := true; more; {
-		var load, loading uint64
-		err := d.view(func(tx *bbolt.Tx) (err error) {
-			if load, err = number(tx, keyLoad); err == nil {
-				loading, err = number(tx, keyLoading)
-			}
-			return err
-		})
-		if err != nil || loading == 0 {
-			return err
-		}
-		err = d.update("end of load", func(tx *bbolt.Tx) (err error) {
-			more, err = dropSome(tx, load)
-			return err
-		})
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// dropSome removes at most dropAtOnce samples that do not count, and with the last one the mark of the load.
-func dropSome(tx *bbolt.Tx, load uint64) (more bool, err error) {
-	samples := tx.Bucket([]byte(bucketSamples))
-	var gone [][]byte
-	c := samples.Cursor()
-	for k, v := c.First(); k != nil && len(gone) < dropAtOnce; k, v = c.Next() {
-		if !counts(v, load) {
-			gone = append(gone, k)
-		}
-	}
-	for _, k := range gone {
-		if err := samples.Delete(k); err != nil {
-			return false, err
-		}
-	}
-	if len(gone) == dropAtOnce {
-		return true, nil
-	}
-	return false, tx.Bucket([]byte(bucketMeta)).Delete([]byte(keyLoading))
 }

@@ -1,7 +1,7 @@
 package store
 
 import (
-	"encoding/binary"
+	"errors"
 	"fmt"
 	"time"
 
@@ -18,12 +18,7 @@ type pass struct {
 	load uint64        // the walk is over what counted at this load; another begins anew
 	next []byte        // key to go on from; nil for the first
 	sum  signature.Sum // of what was read
-	hash uint64        // of what was read
-	all  uint64        // hash of all samples, as the last walk found them and changes left them; 0 before its end
 }
-
-// hashOf is a sample's part in the hash of a set, which is the exclusive or of all.
-func hashOf(key []byte) uint64 { return signature.Mix(binary.BigEndian.Uint64(key)) }
 
 // passed is what came of the last Pass.
 type passed struct {
@@ -46,6 +41,10 @@ func (s *Samples) Pass() (sum signature.Sum, err error) {
 	}
 	defer s.mu.Unlock()
 	err = s.locked("scan data", func(d *Dir) error {
+		// A full disk must not stop the heartbeats of a node whose samples are readable.
+		if err := s.prepare(time.Now()); err != nil && !errors.Is(err, ErrNoRoom) {
+			return err
+		}
 		return d.view(func(tx *bbolt.Tx) error {
 			stat, load, err := readState(tx)
 			if err != nil {
@@ -57,8 +56,9 @@ func (s *Samples) Pass() (sum signature.Sum, err error) {
 			sum = stat.Sum
 			err = s.pass.step(tx, stat)
 			s.received.Store(int64(stat.Received))
-			s.hash.Store(s.pass.all)
-			return err
+			index, _, unreadable := readIndex(tx)
+			s.hash.Store(index.hash())
+			return errors.Join(err, unreadable)
 		})
 	})
 	if err != nil {
@@ -71,7 +71,7 @@ func (s *Samples) Pass() (sum signature.Sum, err error) {
 // Received is how many of the samples that the last Pass summed came from peers.
 func (s *Samples) Received() int { return int(s.received.Load()) }
 
-// Hash is over all samples at the last Pass. It is 0 until all were read once after a load.
+// Hash returns a hash of the samples and manifests as of the last Pass, or 0 if it is unknown.
 func (s *Samples) Hash() uint64 { return s.hash.Load() }
 
 func (p *pass) step(tx *bbolt.Tx, stat Stat) error {
@@ -92,7 +92,6 @@ func (p *pass) step(tx *bbolt.Tx, stat Stat) error {
 		if err := p.sum.Add(sample); err != nil {
 			return damaged(bucketSamples, string(k), "%w", err)
 		}
-		p.hash ^= hashOf(k)
 		read, size = read+1, size+len(v)
 	}
 	if k != nil {
@@ -100,7 +99,7 @@ func (p *pass) step(tx *bbolt.Tx, stat Stat) error {
 		return nil
 	}
 	done := p.sum
-	*p = pass{load: p.load, all: p.hash}
+	*p = pass{load: p.load}
 	if !done.SameSamples(stat.Sum) {
 		return fmt.Errorf("%w: the %d stored samples do not match the saved summary of %d samples",
 			ErrDamaged, done.Count(), stat.Count)

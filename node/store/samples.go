@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	crand "crypto/rand"
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
@@ -13,30 +14,59 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"go.etcd.io/bbolt"
 
+	"github.com/g2g-net/g2g/node/internal/manifest"
 	"github.com/g2g-net/g2g/node/signature"
+	"github.com/g2g-net/g2g/pki"
 )
 
 // Bounds of a node's samples.
 const (
 	MaxSamples     = 100_000
 	MaxSampleBytes = MaxSamples * signature.MaxDimension * valueSize // of values; the file is larger: its pages are partly full, and those that became free stay in it
+	MaxTombstones  = 100_000
 
+	batchBytes    = 4 << 20 // of values that one transaction adds or removes
 	valueSize     = 4
 	samplesSchema = 1
 	passSamples   = 1000      // that one Pass reads
 	passBytes     = 256 << 10 // of values that one Pass reads
 )
 
-// The buckets and keys of samples.db.
+// The buckets and keys of samples.db. Earlier g2g versions ignore those that they do not know.
 const (
-	bucketSamples = "samples" // SHA-256 of the values -> number of the load, values
-	keyLoad       = "load"    // number of the last load that is whole
-	keySum        = "sum"     // of all samples of whole loads
-	keyLoading    = "loading" // number of a load that has begun
+	bucketSamples   = "samples"   // SHA-256 of the values -> number of the load, values
+	bucketReceived  = "received"  // rank, hash -> nothing, for the samples that came from peers
+	bucketVersions  = "versions"  // hash -> version, day of the deletion, unless the version is 1
+	bucketQueue     = "queue"     // priority, position -> version, hash of a tombstone
+	bucketLabels    = "labels"    // hash -> label
+	bucketManifests = "manifests" // origin -> manifest
+
+	keyLoad      = "load"      // the number of the last committed load
+	keySum       = "sum"       // the summary of all samples that count
+	keyLoading   = "loading"   // the number of a load that has begun
+	keyCommit    = "commit"    // the hash and summary of that load's samples, once it is decided
+	keyRanks     = "ranks"     // the salt of the ranks
+	keyReceived  = "received"  // the number of received samples
+	keyDeletions = "deletions" // the number of tombstones
+	keyIndex     = "index"
 )
+
+// sampleLimits are the limits of a store. Tests lower them.
+type sampleLimits struct {
+	samples       int
+	tombstones    int
+	batch         int // samples per transaction
+	setBytes      int // of the node's own manifest
+	manifestBytes int64
+}
+
+var defaultLimits = sampleLimits{
+	samples: MaxSamples, tombstones: MaxTombstones, batch: 10_000, setBytes: manifest.MaxSet, manifestBytes: MaxManifestBytes,
+}
 
 // ErrLoading is a load that begins while another one is under way. Nothing was changed.
 var ErrLoading = errors.New("another data load is in progress")
@@ -51,14 +81,18 @@ var ErrFull = fmt.Errorf("too many samples (maximum %d)", MaxSamples)
 //  2. A sample counts once its load is whole: its number is at most keyLoad's. The others are dropped when the load is given up,
 //     or at the first use after the process was killed.
 //  3. keySum is the sum of all that count, written in the transaction that makes them count.
+//  4. Once the index is valid and no sweep is pending, every loaded sample has a label, and the
+//     origin's manifest lists every label of a sample that counts.
 type Samples struct {
 	folder *Dir
+	limits sampleLimits
 
-	mu      sync.Mutex
-	inner   *Dir // the database; nil before it is there
-	absent  bool // there is none: whoever has the folder open has it alone, and only a load makes one
-	loading bool
-	pass    pass
+	mu       sync.Mutex
+	inner    *Dir // the database; nil before it is there
+	absent   bool // there is none: whoever has the folder open has it alone, and only a load makes one
+	loading  bool
+	identity *pki.Identity // signs the node's manifest; nil until it is needed
+	pass     pass
 
 	received atomic.Int64 // at the last Pass, as hash
 	hash     atomic.Uint64
@@ -115,13 +149,15 @@ func (s *Samples) database(create bool) (*Dir, error) {
 	if err == nil {
 		err = d.view(checkSamples)
 	}
-	if err == nil {
-		err = dropUnfinished(d)
-	}
 	if err != nil {
 		return nil, errors.Join(err, d.closeState())
 	}
 	s.inner = d
+	// On a full disk the samples stay readable, and the next change tries again.
+	if err := s.settle(time.Now()); err != nil && !errors.Is(err, ErrNoRoom) {
+		s.inner = nil
+		return nil, errors.Join(err, d.closeState())
+	}
 	return d, nil
 }
 
@@ -168,6 +204,59 @@ func (s *Samples) locked(what string, read func(*Dir) error) error {
 		return fmt.Errorf("%s: %w", what, inFile(err))
 	}
 	return nil
+}
+
+// change calls f once the database exists and is ready. It returns ErrLoading during a load.
+func (s *Samples) change(what string, now time.Time, f func() error) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.loading {
+		return fmt.Errorf("%s: %w", what, ErrLoading)
+	}
+	_, err := s.database(true)
+	if err == nil {
+		err = s.prepare(now)
+	}
+	if err == nil {
+		err = f()
+	}
+	if err != nil {
+		return fmt.Errorf("%s: %w", what, inFile(err))
+	}
+	return nil
+}
+
+// inspect is like use, but for reads that need the labels and manifests.
+func (s *Samples) inspect(what string, now time.Time, f func(*sampleTx) error) error {
+	return s.use(what, func(*Dir) error {
+		if err := s.prepare(now); err != nil {
+			return err
+		}
+		return s.read(f)
+	})
+}
+
+// prepare finishes any interrupted change and makes sure that the index is valid.
+func (s *Samples) prepare(now time.Time) (err error) {
+	if s.loading { // Begin has prepared the database
+		return nil
+	}
+	if s.identity == nil {
+		if s.identity, err = s.folder.EnsureIdentity(crand.Reader); err != nil {
+			return err
+		}
+	}
+	if err := s.settle(now); err != nil {
+		return err
+	}
+	var owner pki.ID
+	if err := s.read(func(t *sampleTx) error { owner = t.index.Owner; return nil }); err != nil || owner == s.identity.ID() {
+		return err
+	}
+	if err := s.write("index samples", now, func(t *sampleTx) error { return t.reindex(now) }); err != nil {
+		return err
+	}
+	return s.settle(now)
 }
 
 // Stat tells how much data there is.
@@ -261,9 +350,13 @@ func sampleOf(k, v []byte) ([]float32, error) {
 	if hash := sha256.Sum256(v[8:]); !bytes.Equal(hash[:], k) {
 		return nil, damaged(bucketSamples, string(k), "sample does not match its hash")
 	}
-	sample := make([]float32, 0, (len(v)-8)/valueSize)
-	for b := v[8:]; len(b) > 0; b = b[valueSize:] {
+	return decodeValues(v[8:]), nil
+}
+
+func decodeValues(b []byte) []float32 {
+	sample := make([]float32, 0, len(b)/valueSize)
+	for ; len(b) > 0; b = b[valueSize:] {
 		sample = append(sample, math.Float32frombits(binary.BigEndian.Uint32(b)))
 	}
-	return sample, nil
+	return sample
 }

@@ -28,7 +28,7 @@ func series(from, n, dimension int) [][]float32 {
 }
 
 func fill(s *Samples, all [][]float32) (Stat, *Load, error) {
-	l, err := s.Begin()
+	l, err := s.Begin(today0, LoadOptions{})
 	if err != nil {
 		return Stat{}, nil, err
 	}
@@ -135,9 +135,9 @@ func TestLoadsAreAllOrNothing(t *testing.T) {
 			t.Errorf("got %v, want %q", err, want)
 		}
 	}
-	l, err := s.Begin()
+	l, err := s.Begin(today0, LoadOptions{})
 	testutil.NoError(t, err)
-	if _, err := s.Begin(); !errors.Is(err, ErrLoading) {
+	if _, err := s.Begin(today0, LoadOptions{}); !errors.Is(err, ErrLoading) {
 		t.Errorf("a second load: %v", err)
 	}
 	testutil.NoError(t, l.Add(series(99, 1, 4)[0]))
@@ -157,7 +157,7 @@ func TestLoadsAreAllOrNothing(t *testing.T) {
 		t.Errorf("got %+v, %v, want %+v", stat, err, before)
 	}
 	empty := open(t, t.TempDir()).Samples()
-	if _, _, err := fill(empty, [][]float32{{1, 2}, {1}}); err == nil || err.Error() != "sample has 1 values, but the first sample has 2" {
+	if _, _, err := fill(empty, [][]float32{{1, 2}, {1}}); err == nil || err.Error() != "sample has dimension 1, but the other samples have dimension 2" {
 		t.Errorf("got %v", err)
 	}
 }
@@ -171,7 +171,7 @@ func TestReplace(t *testing.T) {
 		before, err := s.Stat()
 		testutil.NoError(t, err)
 		for _, commit := range []bool{false, true} {
-			l, err := s.Replace(today0)
+			l, err := s.Begin(today0, LoadOptions{Replace: true})
 			testutil.NoError(t, err)
 			for _, sample := range all {
 				testutil.NoError(t, l.Add(sample))
@@ -204,30 +204,18 @@ func TestReplace(t *testing.T) {
 	}
 }
 
-// TestLoadIsBounded: MaxSamples and not one more.
 func TestLoadIsBounded(t *testing.T) {
 	s := open(t, t.TempDir()).Samples()
+	s.limits.samples = 8
 	_, _, err := fill(s, series(0, 3, 1))
 	testutil.NoError(t, err)
-	for more, want := range map[int]string{0: "", 1: "load data: too many samples (maximum 100000)"} {
-		l, err := s.Begin()
-		testutil.NoError(t, err)
-		testutil.NoError(t, l.sum.Merge(sumOf(t, series(0, MaxSamples-3-5, 1)))) // as if so many were there
-		for _, sample := range series(0, 3+5+more, 1) {
-			testutil.NoError(t, l.Add(sample))
-		}
-		if err = l.flush(); err == nil {
-			testutil.NoError(t, l.Abort())
-		} else {
-			_, err = l.Commit()
-		}
-		if want == "" && err != nil || want != "" && (!errors.Is(err, ErrFull) || err.Error() != want) {
-			t.Errorf("got %v, want %q", err, want)
-		}
-		if stat, err := s.Stat(); err != nil || stat.Count != 3 {
-			t.Errorf("%+v, %v", stat, err)
-		}
+	if _, _, err := fill(s, series(0, 9, 1)); !errors.Is(err, ErrFull) || err.Error() != "load data: too many samples (maximum 100000)" {
+		t.Errorf("one sample too many: %v", err)
 	}
+	holdCount(t, 3, s)
+	_, _, err = fill(s, series(0, 8, 1))
+	testutil.NoError(t, err)
+	holdCount(t, 8, s)
 }
 
 // TestLoadFailsAtEveryStep: whatever step of a load fails, the next Open finds the set as it was, or as the load wanted it.
@@ -324,7 +312,7 @@ func TestSamplesFileIsDamaged(t *testing.T) {
 		return put(tx, bucketMeta, keySchema, binary.BigEndian.AppendUint32(nil, 2))
 	}))
 	testutil.NoError(t, d.Close())
-	if _, err := open(t, path).Samples().Begin(); err == nil || !strings.Contains(err.Error(), "unsupported schema version 2 (expected 1)") {
+	if _, err := open(t, path).Samples().Begin(today0, LoadOptions{}); err == nil || !strings.Contains(err.Error(), "unsupported schema version 2 (expected 1)") {
 		t.Errorf("got %v", err)
 	}
 }

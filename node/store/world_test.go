@@ -156,11 +156,9 @@ func state(d *Dir) string {
 	if err := walk(d.Samples()); err != nil {
 		s += err.Error()
 	}
-	_ = d.Samples().use("list", func(d *Dir) error {
-		return d.view(func(tx *bbolt.Tx) error {
-			along(tx, 1, 0, MaxSamples, func(k known) bool { s += fmt.Sprintf("%x %d %d\n", k.prefix(), k.version, k.day); return true })
-			return nil
-		})
+	_ = d.Samples().inspect("list", today0, func(tx *sampleTx) error {
+		tx.walk(0, func(e entry) bool { s += fmt.Sprintf("%x %d\n", e.prefix(), e.version); return true })
+		return nil
 	})
 	for _, name := range []string{IdentityFile, FounderFile, ConfigFile} {
 		data, err := os.ReadFile(filepath.Join(d.path, name))

@@ -2,7 +2,6 @@
 package transfers
 
 import (
-	"math"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -13,19 +12,28 @@ import (
 const (
 	firstRest = time.Second
 	lastRest  = time.Hour
-	otherRest = time.Minute     // at most, of a peer whose distance is another one since: it, or this node, has other data
-	busyRest  = 8 * time.Second // at most, of a peer that was busy
-	maxParts  = 200             // transfers without news that may go over parts of a peer's data before it rests
-	alike     = 0.000001        // a distance below which rounding may be all that differs
-	farther   = 2               // times the distance of the last transfer, from which a peer need not rest any more
+	otherRest = time.Minute      // at most, of a peer whose distance is another one since: it, or this node, has other data
+	hashRest  = 10 * time.Second // at most, of a peer whose content hash has changed
+	pollRest  = time.Minute      // at most, of a peer that publishes no content hash
+	sameRest  = 10 * time.Minute // of a peer with the same data signature and content hash
+	busyRest  = 8 * time.Second  // at most, of a peer that was busy
+	maxParts  = 200              // transfers without news that may go over parts of a peer's data before it rests
+	alike     = 0.000001         // a distance below which rounding may be all that differs
+	farther   = 2                // times the distance of the last transfer, from which a peer need not rest any more
 )
 
 // A Candidate is an active peer that gives data. Distance is that between its data and this node's, 1 where one of the two has none.
 type Candidate struct {
 	ID       pki.ID
 	Distance float64
-	Same     bool // both have as many samples, spread alike
+	Same     bool   // both have as many samples, spread alike, and no content hashes that differ
+	Hash     uint64 // the peer's content hash, or 0 for none
+
+	Manifests bool // whether the peer supports sample manifests
 }
+
+// inSync reports whether the peer seems to have the same data as this node.
+func (c Candidate) inSync() bool { return c.Same && c.Distance < alike }
 
 // A Chooser remembers what came of asking each peer. Like a machine it has no clock, and is not safe for concurrent use.
 type Chooser struct {
@@ -36,9 +44,10 @@ type Chooser struct {
 
 // A rest is how long a peer is left alone.
 type rest struct {
-	until    time.Time
-	length   time.Duration
-	distance float64 // at the last transfer
+	until  time.Time
+	length time.Duration
+	seen   Candidate // at the last transfer
+	banned bool      // the peer misbehaved, so no change ends the rest
 
 	parts, bytes, fresh int // of transfers since it last rested
 }
@@ -52,11 +61,8 @@ func NewChooser(random *rand.Rand) *Chooser {
 func (c *Chooser) Next(now time.Time, candidates []Candidate) (next Candidate, ok bool) {
 	due := make([]Candidate, 0, len(candidates))
 	for _, p := range candidates {
-		if p.Same && p.Distance < alike {
-			continue
-		}
 		r := c.peers[p.ID]
-		if r == nil || r.over(now, p.Distance) {
+		if r == nil || r.over(now, p) {
 			due = append(due, p)
 		}
 	}
@@ -76,12 +82,21 @@ func (c *Chooser) Next(now time.Time, candidates []Candidate) (next Candidate, o
 	return Candidate{}, false
 }
 
-func (r *rest) over(now time.Time, distance float64) bool {
+// over reports whether the peer is due. A change in its data shortens the rest or ends it.
+func (r *rest) over(now time.Time, p Candidate) bool {
 	left := r.until.Sub(now)
-	if distance != r.distance && !math.IsInf(r.distance, 1) {
+	switch {
+	case r.banned, p.inSync() && r.seen.inSync():
+	case p.inSync():
+		left -= max(0, r.length-otherRest)
+	case r.seen.inSync(), p.Distance > farther*r.seen.Distance:
+		return true
+	case p.Hash != r.seen.Hash:
+		left -= max(0, r.length-hashRest)
+	case p.Distance != r.seen.Distance:
 		left -= max(0, r.length-otherRest)
 	}
-	return left <= 0 || distance > farther*r.distance
+	return left <= 0
 }
 
 // of is what is remembered of a peer, which was asked just now.
@@ -92,7 +107,10 @@ func (c *Chooser) of(with Candidate) *rest {
 		r = &rest{}
 		c.peers[with.ID] = r
 	}
-	r.distance = with.Distance
+	if r.seen.inSync() && !with.inSync() {
+		r.length = 0
+	}
+	r.seen, r.banned = with, false
 	return r
 }
 
@@ -108,7 +126,7 @@ func (c *Chooser) Part(now time.Time, with Candidate, bytes, fresh int) {
 	r.until = now
 }
 
-// Ended takes note of a transfer: how many bytes went both ways, and how many of these were news. One that failed brought none.
+// Ended takes note of a transfer: how many bytes went both ways, and how many of these were news.
 func (c *Chooser) Ended(now time.Time, with Candidate, bytes, fresh int) {
 	r := c.of(with)
 	bytes, fresh = bytes+r.bytes, fresh+r.fresh
@@ -118,9 +136,21 @@ func (c *Chooser) Ended(now time.Time, with Candidate, bytes, fresh int) {
 		r.length = 0
 	case fresh > 0:
 		r.length = max(firstRest, r.length)
+	case with.Hash == 0:
+		r.length = min(max(firstRest, 2*r.length), pollRest)
+	case with.inSync():
+		r.length = sameRest
 	default:
 		r.length = min(max(firstRest, 2*r.length), lastRest)
 	}
+	r.until = now.Add(r.length)
+}
+
+// Failed records a transfer that failed. The peer may still have data, so it is tried again within
+// pollRest.
+func (c *Chooser) Failed(now time.Time, with Candidate) {
+	r := c.of(with)
+	r.length = min(max(firstRest, 2*r.length), pollRest)
 	r.until = now.Add(r.length)
 }
 
@@ -135,7 +165,7 @@ func (c *Chooser) Busy(now time.Time, with Candidate) {
 func (c *Chooser) Misbehaved(now time.Time, with Candidate) {
 	c.Ended(now, with, 0, 0)
 	c.peers[with.ID].length, c.peers[with.ID].until = lastRest, now.Add(lastRest)
-	c.peers[with.ID].distance = math.Inf(1) // no distance ends it
+	c.peers[with.ID].banned = true
 }
 
 // Forget drops what is remembered of peers that are no candidates any more and whose rest is over.

@@ -10,7 +10,7 @@ import (
 
 // How long a peer is left alone after a transfer, whatever others do.
 func TestRests(t *testing.T) {
-	peer := Candidate{ID: pki.ID{1}, Distance: 0.2}
+	peer := Candidate{ID: pki.ID{1}, Distance: 0.2, Hash: 1}
 	rest := func(c *Chooser, from time.Time, p Candidate) time.Duration {
 		for d := time.Duration(0); ; d += time.Second {
 			if _, ok := c.Next(from.Add(d), []Candidate{p}); ok || d > 2*lastRest {
@@ -74,14 +74,32 @@ func TestRests(t *testing.T) {
 	for range 100 {
 		c.Ended(now, peer, 100, 0)
 	}
-	if other := (Candidate{ID: peer.ID, Distance: 0.1}); rest(c, now, other) != time.Minute {
+	if other := (Candidate{ID: peer.ID, Distance: 0.1, Hash: 1}); rest(c, now, other) != time.Minute {
 		t.Errorf("a peer with other data that are no farther rests for %s", rest(c, now, other))
 	}
 	if c.Misbehaved(now, peer); rest(c, now, Candidate{ID: peer.ID, Distance: 1}) != time.Hour {
 		t.Error("another signature ends the rest of a peer that misbehaved")
 	}
-	if far := (Candidate{ID: pki.ID{1}, Distance: 0, Same: true}); rest(c, now, far) <= lastRest {
-		t.Error("a peer with the same data is asked")
+	same, unhashed := Candidate{ID: peer.ID, Same: true, Hash: 1}, Candidate{ID: peer.ID, Same: true}
+	for what, test := range map[string]struct {
+		before, after Candidate
+		want          time.Duration
+	}{
+		"in sync":                           {same, same, 10 * time.Minute},
+		"in sync without a content hash":    {unhashed, unhashed, time.Minute},
+		"only the content hash now differs": {same, Candidate{ID: peer.ID, Hash: 2}, 0},
+		"the content hash changed":          {peer, Candidate{ID: peer.ID, Distance: peer.Distance, Hash: 2}, 10 * time.Second},
+	} {
+		c := NewChooser(rand.New(rand.NewPCG(1, 1)))
+		if got := rest(c, now, test.before); got != 0 {
+			t.Errorf("%s: the first transfer waits for %s", what, got)
+		}
+		for range 100 {
+			c.Ended(now, test.before, 100, 0)
+		}
+		if got := rest(c, now, test.after); got != test.want {
+			t.Errorf("%s: it rests for %s, want %s", what, got, test.want)
+		}
 	}
 }
 

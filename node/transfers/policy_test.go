@@ -14,21 +14,22 @@ import (
 
 // A trader is a simulated node with samples, each of which is a number that stands for the same values everywhere.
 type trader struct {
-	id      pki.ID
-	held    map[int]bool
-	sum     signature.Sum
-	said    signature.Signature // as its peers know it
-	chooser *Chooser
-	peers   []*trader
-	next    time.Duration // transfer
-	sent    int           // bytes
-	liar    bool
+	id             pki.ID
+	held           map[int]bool
+	sum            signature.Sum
+	said           signature.Signature // as its peers know it
+	hash, saidHash uint64
+	chooser        *Chooser
+	links          map[pki.ID]*Link
+	peers          []*trader
+	next           time.Duration // transfer
+	sent           int           // bytes
+	liar           bool
 }
 
 // What the simulation takes for a transfer: as a node does it with samples of 100 values.
 const (
-	sampleBytes  = 3 + 4*100
-	answerBytes  = 56 << 10
+	sampleBytes  = 43 + 4*100
 	rateOfAll    = 256 << 10 // bytes a second
 	roundTrip    = 50 * time.Millisecond
 	tellEvery    = 2 * time.Second // that peers hear of a signature
@@ -46,7 +47,7 @@ func market(random *rand.Rand, nodes, liars int) (all []*trader, values [][]floa
 	}
 	slices.SortFunc(values, func(a, b []float32) int { return int(math.Copysign(1, float64(a[0]-b[0]))) })
 	for i := range nodes {
-		t := &trader{id: pki.ID{byte(i >> 8), byte(i)}, held: map[int]bool{}, chooser: NewChooser(random), liar: i < liars}
+		t := &trader{id: pki.ID{byte(i >> 8), byte(i)}, held: map[int]bool{}, links: map[pki.ID]*Link{}, chooser: NewChooser(random), liar: i < liars}
 		for k := i * samplesOfAll / nodes; k < (i+1)*samplesOfAll/nodes; k++ {
 			t.take(k, values)
 		}
@@ -55,7 +56,7 @@ func market(random *rand.Rand, nodes, liars int) (all []*trader, values [][]floa
 	for _, t := range all {
 		for _, i := range random.Perm(nodes) {
 			if p := all[i]; p != t && len(t.peers) < 12 {
-				t.peers = append(t.peers, p)
+				t.peers, t.links[p.id] = append(t.peers, p), &Link{}
 			}
 		}
 	}
@@ -64,13 +65,14 @@ func market(random *rand.Rand, nodes, liars int) (all []*trader, values [][]floa
 
 func (t *trader) take(k int, values [][]float32) {
 	t.held[k] = true
+	t.hash ^= signature.Mix(uint64(k))
 	if err := t.sum.Add(values[k]); err != nil {
 		panic(err)
 	}
 }
 
 func (t *trader) tell() {
-	t.said = t.sum.Signature()
+	t.said, t.saidHash = t.sum.Signature(), t.hash
 	if t.liar { // whatever its data are, it seems to be far away
 		for i := range t.said.Mean {
 			t.said.Mean[i] += 100
@@ -83,7 +85,7 @@ func (t *trader) step(now time.Duration, values [][]float32) {
 	var givers []Candidate
 	for _, p := range t.peers {
 		distance, _ := signature.Distance(t.said, p.said)
-		givers = append(givers, Candidate{ID: p.id, Distance: distance, Same: t.said.Count == p.said.Count && slices.Equal(t.said.Histogram, p.said.Histogram)})
+		givers = append(givers, Candidate{ID: p.id, Distance: distance, Same: t.saidHash == p.saidHash, Hash: p.saidHash})
 	}
 	at := time.Unix(0, 0).Add(now)
 	with, ok := t.chooser.Next(at, givers)
@@ -92,9 +94,12 @@ func (t *trader) step(now time.Duration, values [][]float32) {
 		return
 	}
 	i := slices.IndexFunc(t.peers, func(p *trader) bool { return p.id == with.ID })
-	bytes, fresh := 39+4*min(len(t.held), 1000), 0
+	link, bytes, fresh := t.links[with.ID], 39+4*min(len(t.held), 1000), 0
+	if t.hash == t.peers[i].hash && !t.peers[i].liar { // only the manifests are compared
+		bytes = 39 + 4*len(t.peers)
+	}
 	for k := range samplesOfAll {
-		if t.peers[i].liar || fresh+sampleBytes > answerBytes {
+		if t.peers[i].liar || fresh+sampleBytes > link.Batch() {
 			break
 		}
 		if t.peers[i].held[k] && !t.held[k] {
@@ -104,6 +109,7 @@ func (t *trader) step(now time.Duration, values [][]float32) {
 	}
 	bytes += fresh
 	t.sent += bytes
+	link.Received(fresh, sampleBytes, roundTrip)
 	t.chooser.Ended(at, with, bytes, fresh)
 	t.next = now + max(roundTrip, time.Duration(bytes)*time.Second/rateOfAll)
 }
@@ -160,7 +166,7 @@ func trade(t *testing.T, seed uint64, nodes, liars int) (alike time.Duration, un
 	return alike, until, (sent() - before) / 60
 }
 
-// Data that differ grow alike soon, cost little more than themselves, and nothing once they are alike. Peers that seem to be far and have nothing hold
+// Data that differ grow alike soon, cost little more than themselves, and almost nothing once they are alike. Peers that seem to be far and have nothing hold
 // that up, and do not prevent it.
 func TestPolicy(t *testing.T) {
 	fmt.Println("nodes  liars  seconds to a tenth  MB a node until then  B/s a node later")
@@ -173,7 +179,7 @@ func TestPolicy(t *testing.T) {
 		}
 		alike, until, later := trade(t, 1, c.nodes, c.liars)
 		fmt.Printf("%5d  %5d  %18.1f  %20.2f  %16d\n", c.nodes, c.liars, alike.Seconds(), float64(until)/1e6, later)
-		if alike > c.most || later > 200 || c.liars == 0 && later > 0 {
+		if alike > c.most || later > 200 || c.liars == 0 && later > 20 {
 			t.Errorf("%d nodes, %d liars: %s to a tenth, %d B/s later", c.nodes, c.liars, alike, later)
 		}
 	}

@@ -10,17 +10,35 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/g2g-net/g2g/node/transfers"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
 // Bounds of a transfer.
 const (
-	MaxHave = 4 << 10  // bytes of what the asker has
-	MaxRoom = 56 << 10 // bytes of items
-	// TransferTime is how long one may take, on either side.
+	MaxHave = 4 << 10            // bytes of what the asker has
+	MaxRoom = transfers.MaxBatch // bytes of items
+	// TransferTime limits each step of a transfer: building the request, offering and accepting.
 	TransferTime = 2 * time.Second
+
+	slowestLink = 8 << 10 // bytes per second
 )
+
+// ErrOffer means that the peer was reached but could not provide its data.
+var ErrOffer = errors.New("the peer failed to offer its data")
+
+// responseTime returns how long to allow for one step and for sending size bytes.
+func responseTime(size int) time.Duration {
+	return TransferTime + time.Second/2 + time.Duration(size)*time.Second/slowestLink
+}
+
+func itemBytes(items [][]byte) (size int) {
+	for _, item := range items {
+		size += len(item)
+	}
+	return size
+}
 
 // A Giver gives a node's data to members that ask for it.
 type Giver interface {
@@ -35,7 +53,7 @@ func (s *GossipService) Transfer(stream grpc.BidiStreamingServer[gossippb.Transf
 	if !ok {
 		return status.Error(codes.PermissionDenied, "members only")
 	}
-	ctx, cancel := context.WithTimeout(stream.Context(), TransferTime)
+	ctx, cancel := context.WithCancel(stream.Context())
 	defer cancel()
 	requests := make(chan *gossippb.TransferRequest)
 	go func() { // it ends with the call
@@ -52,7 +70,7 @@ func (s *GossipService) Transfer(stream grpc.BidiStreamingServer[gossippb.Transf
 			}
 		}
 	}()
-	next := func() (*gossippb.TransferRequest, error) {
+	next := func(limit time.Duration) (*gossippb.TransferRequest, error) {
 		select {
 		case req, open := <-requests:
 			if !open {
@@ -61,9 +79,11 @@ func (s *GossipService) Transfer(stream grpc.BidiStreamingServer[gossippb.Transf
 			return req, nil
 		case <-ctx.Done():
 			return nil, status.FromContextError(ctx.Err()).Err()
+		case <-time.After(limit):
+			return nil, status.FromContextError(context.DeadlineExceeded).Err()
 		}
 	}
-	req, err := next()
+	req, err := next(responseTime(MaxHave))
 	if err != nil {
 		return err
 	}
@@ -71,15 +91,18 @@ func (s *GossipService) Transfer(stream grpc.BidiStreamingServer[gossippb.Transf
 		return status.Errorf(codes.InvalidArgument, "read transfer: %d bytes and room for %d are over the bounds of %d and %d", n, room, MaxHave, MaxRoom)
 	}
 	items, done, err := s.Giver.Give(ctx, member.ID, req.GetHave(), int(req.GetRoom()))
-	if err != nil {
+	if errors.Is(err, ErrBusy) {
 		return handlerError(err)
+	}
+	if err != nil {
+		return status.Error(codes.Aborted, err.Error())
 	}
 	taken := false
 	defer func() { done(taken) }()
 	if err := stream.Send(&gossippb.TransferResponse{Items: items}); err != nil {
 		return err
 	}
-	if req, err = next(); err != nil {
+	if req, err = next(responseTime(itemBytes(items))); err != nil {
 		return err
 	}
 	taken = req.GetAccepted()
@@ -88,27 +111,27 @@ func (s *GossipService) Transfer(stream grpc.BidiStreamingServer[gossippb.Transf
 
 // AskTransfer asks the peer behind the connection for data. Take gets the items: where it returns no error, the peer is told that they are in good hands.
 func AskTransfer(ctx context.Context, conn grpc.ClientConnInterface, have []byte, room int, take func(items [][]byte) error) error {
-	ctx, cancel := context.WithTimeout(ctx, TransferTime)
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	deadline := time.AfterFunc(responseTime(len(have)+room), cancel)
+	defer deadline.Stop()
 	stream, err := gossippb.NewGossipClient(conn).Transfer(ctx, grpc.MaxCallRecvMsgSize(MaxMessage))
 	if err != nil {
-		return busy(err)
+		return transferError(err, deadline)
 	}
 	_ = stream.Send(&gossippb.TransferRequest{Have: have, Room: uint32(room)}) //nolint:gosec // at most MaxRoom; Recv tells an error
 	resp, err := stream.Recv()
 	if err != nil {
-		return busy(err)
+		return transferError(err, deadline)
 	}
-	size := 0
-	for _, item := range resp.GetItems() {
-		size += len(item)
-	}
-	if size > room {
+	deadline.Stop()
+	if size := itemBytes(resp.GetItems()); size > room {
 		return fmt.Errorf("request data: the peer sent %d bytes, more than the requested maximum of %d", size, room)
 	}
 	if err := take(resp.GetItems()); err != nil {
 		return err
 	}
+	deadline.Reset(TransferTime)
 	_ = stream.Send(&gossippb.TransferRequest{Accepted: true})
 	_ = stream.CloseSend()
 	_, _ = stream.Recv() // the peer has read it then
@@ -121,4 +144,15 @@ func busy(err error) error {
 		return errors.Join(ErrBusy, err)
 	}
 	return err
+}
+
+// transferError classifies the failure of a request whose deadline is enforced by a timer.
+func transferError(err error, deadline *time.Timer) error {
+	switch {
+	case !deadline.Stop(), status.Code(err) == codes.DeadlineExceeded:
+		return fmt.Errorf("request data: %w", context.DeadlineExceeded)
+	case status.Code(err) == codes.Aborted:
+		return fmt.Errorf("%w: %s", ErrOffer, status.Convert(err).Message())
+	}
+	return busy(err)
 }

@@ -29,14 +29,15 @@ const (
 
 	// Bit 32 is reserved.
 
-	FeatureCompleteQueries = 64  // queries that reach every member, and lookups
-	FeatureRevocations     = 128 // the network-wide table of certificate revocations
-	FeatureAdmissions      = 256 // admission records, and token revocations that keep the expiry
-	FeatureSignedQueries   = 512 // the proof field of a query
+	FeatureCompleteQueries = 64   // queries that reach every member, and lookups
+	FeatureRevocations     = 128  // the network-wide table of certificate revocations
+	FeatureAdmissions      = 256  // admission records, and token revocations that keep the expiry
+	FeatureSignedQueries   = 512  // the proof field of a query
+	FeatureManifests       = 1024 // sample labels and manifests in transfers
 
 	// Features are all that this version understands.
 	Features = FeatureRulings | FeatureWideSignatures | FeatureLongQueries | FeatureBroadcasts | FeatureDigests |
-		FeatureCompleteQueries | FeatureRevocations | FeatureAdmissions | FeatureSignedQueries
+		FeatureCompleteQueries | FeatureRevocations | FeatureAdmissions | FeatureSignedQueries | FeatureManifests
 )
 
 // A Contact is the slow record that a peer seals about itself. It is immutable once made, and passed by pointer. What is asked for

@@ -4356,6 +4356,198 @@ func (x *ClearDataResponse) GetRemoved() uint32 {
 	return 0
 }
 
+type PurgeDataRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Origin        string                 `protobuf:"bytes,1,opt,name=origin,proto3" json:"origin,omitempty"`    // Node ID. Set either origin or unknown.
+	Unknown       bool                   `protobuf:"varint,2,opt,name=unknown,proto3" json:"unknown,omitempty"` // Selects the samples on this node whose origin is unknown.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PurgeDataRequest) Reset() {
+	*x = PurgeDataRequest{}
+	mi := &file_adminpb_admin_proto_msgTypes[55]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PurgeDataRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PurgeDataRequest) ProtoMessage() {}
+
+func (x *PurgeDataRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_adminpb_admin_proto_msgTypes[55]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PurgeDataRequest.ProtoReflect.Descriptor instead.
+func (*PurgeDataRequest) Descriptor() ([]byte, []int) {
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{55}
+}
+
+func (x *PurgeDataRequest) GetOrigin() string {
+	if x != nil {
+		return x.Origin
+	}
+	return ""
+}
+
+func (x *PurgeDataRequest) GetUnknown() bool {
+	if x != nil {
+		return x.Unknown
+	}
+	return false
+}
+
+type PurgeDataResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Removed       uint32                 `protobuf:"varint,1,opt,name=removed,proto3" json:"removed,omitempty"` // Number of samples removed from this node.
+	Old           []string               `protobuf:"bytes,2,rep,name=old,proto3" json:"old,omitempty"`          // Names of the peers whose g2g version does not record origins.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PurgeDataResponse) Reset() {
+	*x = PurgeDataResponse{}
+	mi := &file_adminpb_admin_proto_msgTypes[56]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PurgeDataResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PurgeDataResponse) ProtoMessage() {}
+
+func (x *PurgeDataResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_adminpb_admin_proto_msgTypes[56]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PurgeDataResponse.ProtoReflect.Descriptor instead.
+func (*PurgeDataResponse) Descriptor() ([]byte, []int) {
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{56}
+}
+
+func (x *PurgeDataResponse) GetRemoved() uint32 {
+	if x != nil {
+		return x.Removed
+	}
+	return 0
+}
+
+func (x *PurgeDataResponse) GetOld() []string {
+	if x != nil {
+		return x.Old
+	}
+	return nil
+}
+
+type DataOriginsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DataOriginsRequest) Reset() {
+	*x = DataOriginsRequest{}
+	mi := &file_adminpb_admin_proto_msgTypes[57]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DataOriginsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DataOriginsRequest) ProtoMessage() {}
+
+func (x *DataOriginsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_adminpb_admin_proto_msgTypes[57]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DataOriginsRequest.ProtoReflect.Descriptor instead.
+func (*DataOriginsRequest) Descriptor() ([]byte, []int) {
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{57}
+}
+
+type DataOrigin struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`        // Node ID; empty for the samples whose origin is unknown.
+	Count         uint32                 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"` // Number of its samples that this node stores.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DataOrigin) Reset() {
+	*x = DataOrigin{}
+	mi := &file_adminpb_admin_proto_msgTypes[58]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DataOrigin) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DataOrigin) ProtoMessage() {}
+
+func (x *DataOrigin) ProtoReflect() protoreflect.Message {
+	mi := &file_adminpb_admin_proto_msgTypes[58]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DataOrigin.ProtoReflect.Descriptor instead.
+func (*DataOrigin) Descriptor() ([]byte, []int) {
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{58}
+}
+
+func (x *DataOrigin) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *DataOrigin) GetCount() uint32 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
 type DataStatRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -4364,7 +4556,7 @@ type DataStatRequest struct {
 
 func (x *DataStatRequest) Reset() {
 	*x = DataStatRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[55]
+	mi := &file_adminpb_admin_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4376,7 +4568,7 @@ func (x *DataStatRequest) String() string {
 func (*DataStatRequest) ProtoMessage() {}
 
 func (x *DataStatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[55]
+	mi := &file_adminpb_admin_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4389,7 +4581,7 @@ func (x *DataStatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataStatRequest.ProtoReflect.Descriptor instead.
 func (*DataStatRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{55}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{59}
 }
 
 type DataStatResponse struct {
@@ -4404,7 +4596,7 @@ type DataStatResponse struct {
 
 func (x *DataStatResponse) Reset() {
 	*x = DataStatResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[56]
+	mi := &file_adminpb_admin_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4416,7 +4608,7 @@ func (x *DataStatResponse) String() string {
 func (*DataStatResponse) ProtoMessage() {}
 
 func (x *DataStatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[56]
+	mi := &file_adminpb_admin_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4429,7 +4621,7 @@ func (x *DataStatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataStatResponse.ProtoReflect.Descriptor instead.
 func (*DataStatResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{56}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *DataStatResponse) GetCount() uint32 {
@@ -4469,7 +4661,7 @@ type DrawDataRequest struct {
 
 func (x *DrawDataRequest) Reset() {
 	*x = DrawDataRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[57]
+	mi := &file_adminpb_admin_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4481,7 +4673,7 @@ func (x *DrawDataRequest) String() string {
 func (*DrawDataRequest) ProtoMessage() {}
 
 func (x *DrawDataRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[57]
+	mi := &file_adminpb_admin_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4494,7 +4686,7 @@ func (x *DrawDataRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrawDataRequest.ProtoReflect.Descriptor instead.
 func (*DrawDataRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{57}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *DrawDataRequest) GetCount() uint32 {
@@ -4523,7 +4715,7 @@ type ItemsTask struct {
 
 func (x *ItemsTask) Reset() {
 	*x = ItemsTask{}
-	mi := &file_adminpb_admin_proto_msgTypes[58]
+	mi := &file_adminpb_admin_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4535,7 +4727,7 @@ func (x *ItemsTask) String() string {
 func (*ItemsTask) ProtoMessage() {}
 
 func (x *ItemsTask) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[58]
+	mi := &file_adminpb_admin_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4548,7 +4740,7 @@ func (x *ItemsTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemsTask.ProtoReflect.Descriptor instead.
 func (*ItemsTask) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{58}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ItemsTask) GetNumber() uint64 {
@@ -4595,19 +4787,22 @@ func (x *ItemsTask) GetItems() [][]byte {
 
 // ItemsAnswer is the application's response to an ItemsTask.
 type ItemsAnswer struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"` // Number of the task being answered; 0 in the first message.
-	Have          []byte                 `protobuf:"bytes,2,opt,name=have,proto3" json:"have,omitempty"`      // For "have": an application-defined summary of the local items, up to 4 KiB.
-	Items         [][]byte               `protobuf:"bytes,3,rep,name=items,proto3" json:"items,omitempty"`    // For "offer": the items to send to the peer.
-	Fresh         uint32                 `protobuf:"varint,4,opt,name=fresh,proto3" json:"fresh,omitempty"`   // For "accept": the number of items that were new.
-	Error         string                 `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`    // Set if the task failed. For "accept", an error rejects all the items.
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Number uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"` // Number of the task being answered; 0 in the first message.
+	Have   []byte                 `protobuf:"bytes,2,opt,name=have,proto3" json:"have,omitempty"`      // For "have": an application-defined summary of the local items, up to 4 KiB.
+	Items  [][]byte               `protobuf:"bytes,3,rep,name=items,proto3" json:"items,omitempty"`    // For "offer": the items to send to the peer.
+	Fresh  uint32                 `protobuf:"varint,4,opt,name=fresh,proto3" json:"fresh,omitempty"`   // For "accept": the number of items that were new.
+	Error  string                 `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`    // Set if the task failed. For "accept", an error rejects all the items.
+	// Set together with error if the failure is temporary and not the peer's fault. The node then tries
+	// again within seconds. Older nodes ignore it.
+	Busy          bool `protobuf:"varint,6,opt,name=busy,proto3" json:"busy,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ItemsAnswer) Reset() {
 	*x = ItemsAnswer{}
-	mi := &file_adminpb_admin_proto_msgTypes[59]
+	mi := &file_adminpb_admin_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4619,7 +4814,7 @@ func (x *ItemsAnswer) String() string {
 func (*ItemsAnswer) ProtoMessage() {}
 
 func (x *ItemsAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[59]
+	mi := &file_adminpb_admin_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4632,7 +4827,7 @@ func (x *ItemsAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemsAnswer.ProtoReflect.Descriptor instead.
 func (*ItemsAnswer) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{59}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ItemsAnswer) GetNumber() uint64 {
@@ -4670,6 +4865,13 @@ func (x *ItemsAnswer) GetError() string {
 	return ""
 }
 
+func (x *ItemsAnswer) GetBusy() bool {
+	if x != nil {
+		return x.Busy
+	}
+	return false
+}
+
 type BroadcastRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -4680,7 +4882,7 @@ type BroadcastRequest struct {
 
 func (x *BroadcastRequest) Reset() {
 	*x = BroadcastRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[60]
+	mi := &file_adminpb_admin_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4692,7 +4894,7 @@ func (x *BroadcastRequest) String() string {
 func (*BroadcastRequest) ProtoMessage() {}
 
 func (x *BroadcastRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[60]
+	mi := &file_adminpb_admin_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4705,7 +4907,7 @@ func (x *BroadcastRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BroadcastRequest.ProtoReflect.Descriptor instead.
 func (*BroadcastRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{60}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *BroadcastRequest) GetName() string {
@@ -4730,7 +4932,7 @@ type BroadcastResponse struct {
 
 func (x *BroadcastResponse) Reset() {
 	*x = BroadcastResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[61]
+	mi := &file_adminpb_admin_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4742,7 +4944,7 @@ func (x *BroadcastResponse) String() string {
 func (*BroadcastResponse) ProtoMessage() {}
 
 func (x *BroadcastResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[61]
+	mi := &file_adminpb_admin_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4755,7 +4957,7 @@ func (x *BroadcastResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BroadcastResponse.ProtoReflect.Descriptor instead.
 func (*BroadcastResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{61}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{65}
 }
 
 type SetTagsRequest struct {
@@ -4768,7 +4970,7 @@ type SetTagsRequest struct {
 
 func (x *SetTagsRequest) Reset() {
 	*x = SetTagsRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[62]
+	mi := &file_adminpb_admin_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4780,7 +4982,7 @@ func (x *SetTagsRequest) String() string {
 func (*SetTagsRequest) ProtoMessage() {}
 
 func (x *SetTagsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[62]
+	mi := &file_adminpb_admin_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4793,7 +4995,7 @@ func (x *SetTagsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTagsRequest.ProtoReflect.Descriptor instead.
 func (*SetTagsRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{62}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *SetTagsRequest) GetSet() map[string]string {
@@ -4819,7 +5021,7 @@ type SetTagsResponse struct {
 
 func (x *SetTagsResponse) Reset() {
 	*x = SetTagsResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[63]
+	mi := &file_adminpb_admin_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4831,7 +5033,7 @@ func (x *SetTagsResponse) String() string {
 func (*SetTagsResponse) ProtoMessage() {}
 
 func (x *SetTagsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[63]
+	mi := &file_adminpb_admin_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4844,7 +5046,7 @@ func (x *SetTagsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTagsResponse.ProtoReflect.Descriptor instead.
 func (*SetTagsResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{63}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *SetTagsResponse) GetTags() []*Tag {
@@ -4865,7 +5067,7 @@ type Tag struct {
 
 func (x *Tag) Reset() {
 	*x = Tag{}
-	mi := &file_adminpb_admin_proto_msgTypes[64]
+	mi := &file_adminpb_admin_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4877,7 +5079,7 @@ func (x *Tag) String() string {
 func (*Tag) ProtoMessage() {}
 
 func (x *Tag) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[64]
+	mi := &file_adminpb_admin_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4890,7 +5092,7 @@ func (x *Tag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tag.ProtoReflect.Descriptor instead.
 func (*Tag) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{64}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Tag) GetKey() string {
@@ -4923,7 +5125,7 @@ type WhyRequest struct {
 
 func (x *WhyRequest) Reset() {
 	*x = WhyRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[65]
+	mi := &file_adminpb_admin_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4935,7 +5137,7 @@ func (x *WhyRequest) String() string {
 func (*WhyRequest) ProtoMessage() {}
 
 func (x *WhyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[65]
+	mi := &file_adminpb_admin_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4948,7 +5150,7 @@ func (x *WhyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhyRequest.ProtoReflect.Descriptor instead.
 func (*WhyRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{65}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *WhyRequest) GetPeer() string {
@@ -4969,7 +5171,7 @@ type WhyResponse struct {
 
 func (x *WhyResponse) Reset() {
 	*x = WhyResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[66]
+	mi := &file_adminpb_admin_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4981,7 +5183,7 @@ func (x *WhyResponse) String() string {
 func (*WhyResponse) ProtoMessage() {}
 
 func (x *WhyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[66]
+	mi := &file_adminpb_admin_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4994,7 +5196,7 @@ func (x *WhyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhyResponse.ProtoReflect.Descriptor instead.
 func (*WhyResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{66}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *WhyResponse) GetRoundTrips() []*RoundTrip {
@@ -5028,7 +5230,7 @@ type RoundTrip struct {
 
 func (x *RoundTrip) Reset() {
 	*x = RoundTrip{}
-	mi := &file_adminpb_admin_proto_msgTypes[67]
+	mi := &file_adminpb_admin_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5040,7 +5242,7 @@ func (x *RoundTrip) String() string {
 func (*RoundTrip) ProtoMessage() {}
 
 func (x *RoundTrip) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[67]
+	mi := &file_adminpb_admin_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5053,7 +5255,7 @@ func (x *RoundTrip) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoundTrip.ProtoReflect.Descriptor instead.
 func (*RoundTrip) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{67}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *RoundTrip) GetAgeMs() int64 {
@@ -5078,7 +5280,7 @@ type LeaveRequest struct {
 
 func (x *LeaveRequest) Reset() {
 	*x = LeaveRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[68]
+	mi := &file_adminpb_admin_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5090,7 +5292,7 @@ func (x *LeaveRequest) String() string {
 func (*LeaveRequest) ProtoMessage() {}
 
 func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[68]
+	mi := &file_adminpb_admin_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5103,7 +5305,7 @@ func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveRequest.ProtoReflect.Descriptor instead.
 func (*LeaveRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{68}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{72}
 }
 
 type LeaveResponse struct {
@@ -5114,7 +5316,7 @@ type LeaveResponse struct {
 
 func (x *LeaveResponse) Reset() {
 	*x = LeaveResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[69]
+	mi := &file_adminpb_admin_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5126,7 +5328,7 @@ func (x *LeaveResponse) String() string {
 func (*LeaveResponse) ProtoMessage() {}
 
 func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[69]
+	mi := &file_adminpb_admin_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5139,7 +5341,7 @@ func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveResponse.ProtoReflect.Descriptor instead.
 func (*LeaveResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{69}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{73}
 }
 
 type CountersRequest struct {
@@ -5150,7 +5352,7 @@ type CountersRequest struct {
 
 func (x *CountersRequest) Reset() {
 	*x = CountersRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[70]
+	mi := &file_adminpb_admin_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5162,7 +5364,7 @@ func (x *CountersRequest) String() string {
 func (*CountersRequest) ProtoMessage() {}
 
 func (x *CountersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[70]
+	mi := &file_adminpb_admin_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5175,7 +5377,7 @@ func (x *CountersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountersRequest.ProtoReflect.Descriptor instead.
 func (*CountersRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{70}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{74}
 }
 
 type CountersResponse struct {
@@ -5188,7 +5390,7 @@ type CountersResponse struct {
 
 func (x *CountersResponse) Reset() {
 	*x = CountersResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[71]
+	mi := &file_adminpb_admin_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5200,7 +5402,7 @@ func (x *CountersResponse) String() string {
 func (*CountersResponse) ProtoMessage() {}
 
 func (x *CountersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[71]
+	mi := &file_adminpb_admin_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5213,7 +5415,7 @@ func (x *CountersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountersResponse.ProtoReflect.Descriptor instead.
 func (*CountersResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{71}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *CountersResponse) GetUptimeUs() int64 {
@@ -5242,7 +5444,7 @@ type Counter struct {
 
 func (x *Counter) Reset() {
 	*x = Counter{}
-	mi := &file_adminpb_admin_proto_msgTypes[72]
+	mi := &file_adminpb_admin_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5254,7 +5456,7 @@ func (x *Counter) String() string {
 func (*Counter) ProtoMessage() {}
 
 func (x *Counter) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[72]
+	mi := &file_adminpb_admin_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5267,7 +5469,7 @@ func (x *Counter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Counter.ProtoReflect.Descriptor instead.
 func (*Counter) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{72}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *Counter) GetName() string {
@@ -5309,7 +5511,7 @@ type QueryRequest struct {
 
 func (x *QueryRequest) Reset() {
 	*x = QueryRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[73]
+	mi := &file_adminpb_admin_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5321,7 +5523,7 @@ func (x *QueryRequest) String() string {
 func (*QueryRequest) ProtoMessage() {}
 
 func (x *QueryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[73]
+	mi := &file_adminpb_admin_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5334,7 +5536,7 @@ func (x *QueryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryRequest.ProtoReflect.Descriptor instead.
 func (*QueryRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{73}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *QueryRequest) GetName() string {
@@ -5414,7 +5616,7 @@ type QueryResponse struct {
 
 func (x *QueryResponse) Reset() {
 	*x = QueryResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[74]
+	mi := &file_adminpb_admin_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5426,7 +5628,7 @@ func (x *QueryResponse) String() string {
 func (*QueryResponse) ProtoMessage() {}
 
 func (x *QueryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[74]
+	mi := &file_adminpb_admin_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5439,7 +5641,7 @@ func (x *QueryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryResponse.ProtoReflect.Descriptor instead.
 func (*QueryResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{74}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *QueryResponse) GetAnswers() []*QueryAnswer {
@@ -5545,7 +5747,7 @@ type QueryMember struct {
 
 func (x *QueryMember) Reset() {
 	*x = QueryMember{}
-	mi := &file_adminpb_admin_proto_msgTypes[75]
+	mi := &file_adminpb_admin_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5557,7 +5759,7 @@ func (x *QueryMember) String() string {
 func (*QueryMember) ProtoMessage() {}
 
 func (x *QueryMember) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[75]
+	mi := &file_adminpb_admin_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5570,7 +5772,7 @@ func (x *QueryMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryMember.ProtoReflect.Descriptor instead.
 func (*QueryMember) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{75}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *QueryMember) GetId() string {
@@ -5604,7 +5806,7 @@ type FindRequest struct {
 
 func (x *FindRequest) Reset() {
 	*x = FindRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[76]
+	mi := &file_adminpb_admin_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5616,7 +5818,7 @@ func (x *FindRequest) String() string {
 func (*FindRequest) ProtoMessage() {}
 
 func (x *FindRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[76]
+	mi := &file_adminpb_admin_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5629,7 +5831,7 @@ func (x *FindRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindRequest.ProtoReflect.Descriptor instead.
 func (*FindRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{76}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *FindRequest) GetPeer() string {
@@ -5656,7 +5858,7 @@ type FindResponse struct {
 
 func (x *FindResponse) Reset() {
 	*x = FindResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[77]
+	mi := &file_adminpb_admin_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5668,7 +5870,7 @@ func (x *FindResponse) String() string {
 func (*FindResponse) ProtoMessage() {}
 
 func (x *FindResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[77]
+	mi := &file_adminpb_admin_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5681,7 +5883,7 @@ func (x *FindResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindResponse.ProtoReflect.Descriptor instead.
 func (*FindResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{77}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *FindResponse) GetIncomplete() string {
@@ -5701,7 +5903,7 @@ type MembersRequest struct {
 
 func (x *MembersRequest) Reset() {
 	*x = MembersRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[78]
+	mi := &file_adminpb_admin_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5713,7 +5915,7 @@ func (x *MembersRequest) String() string {
 func (*MembersRequest) ProtoMessage() {}
 
 func (x *MembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[78]
+	mi := &file_adminpb_admin_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5726,7 +5928,7 @@ func (x *MembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersRequest.ProtoReflect.Descriptor instead.
 func (*MembersRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{78}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *MembersRequest) GetPeer() string {
@@ -5761,7 +5963,7 @@ type MembersResponse struct {
 
 func (x *MembersResponse) Reset() {
 	*x = MembersResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[79]
+	mi := &file_adminpb_admin_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5773,7 +5975,7 @@ func (x *MembersResponse) String() string {
 func (*MembersResponse) ProtoMessage() {}
 
 func (x *MembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[79]
+	mi := &file_adminpb_admin_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5786,7 +5988,7 @@ func (x *MembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
 func (*MembersResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{79}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *MembersResponse) GetPeers() []*Peer {
@@ -5840,7 +6042,7 @@ type QueryAnswer struct {
 
 func (x *QueryAnswer) Reset() {
 	*x = QueryAnswer{}
-	mi := &file_adminpb_admin_proto_msgTypes[80]
+	mi := &file_adminpb_admin_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5852,7 +6054,7 @@ func (x *QueryAnswer) String() string {
 func (*QueryAnswer) ProtoMessage() {}
 
 func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[80]
+	mi := &file_adminpb_admin_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5865,7 +6067,7 @@ func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryAnswer.ProtoReflect.Descriptor instead.
 func (*QueryAnswer) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{80}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *QueryAnswer) GetId() string {
@@ -5935,7 +6137,7 @@ type QueryLink struct {
 
 func (x *QueryLink) Reset() {
 	*x = QueryLink{}
-	mi := &file_adminpb_admin_proto_msgTypes[81]
+	mi := &file_adminpb_admin_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5947,7 +6149,7 @@ func (x *QueryLink) String() string {
 func (*QueryLink) ProtoMessage() {}
 
 func (x *QueryLink) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[81]
+	mi := &file_adminpb_admin_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5960,7 +6162,7 @@ func (x *QueryLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryLink.ProtoReflect.Descriptor instead.
 func (*QueryLink) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{81}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *QueryLink) GetIdBegins() []byte {
@@ -6365,7 +6567,18 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x10ClearDataRequest\x12\x1a\n" +
 	"\breceived\x18\x01 \x01(\bR\breceived\"-\n" +
 	"\x11ClearDataResponse\x12\x18\n" +
-	"\aremoved\x18\x01 \x01(\rR\aremoved\"\x11\n" +
+	"\aremoved\x18\x01 \x01(\rR\aremoved\"D\n" +
+	"\x10PurgeDataRequest\x12\x16\n" +
+	"\x06origin\x18\x01 \x01(\tR\x06origin\x12\x18\n" +
+	"\aunknown\x18\x02 \x01(\bR\aunknown\"?\n" +
+	"\x11PurgeDataResponse\x12\x18\n" +
+	"\aremoved\x18\x01 \x01(\rR\aremoved\x12\x10\n" +
+	"\x03old\x18\x02 \x03(\tR\x03old\"\x14\n" +
+	"\x12DataOriginsRequest\"2\n" +
+	"\n" +
+	"DataOrigin\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
+	"\x05count\x18\x02 \x01(\rR\x05count\"\x11\n" +
 	"\x0fDataStatRequest\"x\n" +
 	"\x10DataStatResponse\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\rR\x05count\x12\x1c\n" +
@@ -6380,13 +6593,14 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x04peer\x18\x03 \x01(\tR\x04peer\x12\x12\n" +
 	"\x04have\x18\x04 \x01(\fR\x04have\x12\x12\n" +
 	"\x04room\x18\x05 \x01(\rR\x04room\x12\x14\n" +
-	"\x05items\x18\x06 \x03(\fR\x05items\"{\n" +
+	"\x05items\x18\x06 \x03(\fR\x05items\"\x8f\x01\n" +
 	"\vItemsAnswer\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x12\n" +
 	"\x04have\x18\x02 \x01(\fR\x04have\x12\x14\n" +
 	"\x05items\x18\x03 \x03(\fR\x05items\x12\x14\n" +
 	"\x05fresh\x18\x04 \x01(\rR\x05fresh\x12\x14\n" +
-	"\x05error\x18\x05 \x01(\tR\x05error\"@\n" +
+	"\x05error\x18\x05 \x01(\tR\x05error\x12\x12\n" +
+	"\x04busy\x18\x06 \x01(\bR\x04busy\"@\n" +
 	"\x10BroadcastRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\apayload\x18\x02 \x01(\fR\apayload\"\x13\n" +
@@ -6489,7 +6703,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\tQueryLink\x12\x1b\n" +
 	"\tid_begins\x18\x01 \x01(\fR\bidBegins\x12\x1d\n" +
 	"\n" +
-	"latency_ms\x18\x02 \x01(\x01R\tlatencyMs2\xcf\x12\n" +
+	"latency_ms\x18\x02 \x01(\x01R\tlatencyMs2\xba\x14\n" +
 	"\x05Admin\x129\n" +
 	"\x04Show\x12\x19.g2g.admin.v1.ShowRequest\x1a\x16.g2g.admin.v1.Snapshot\x12=\n" +
 	"\x05Watch\x12\x1a.g2g.admin.v1.WatchRequest\x1a\x16.g2g.admin.v1.Snapshot0\x01\x12<\n" +
@@ -6518,7 +6732,10 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\rShowSignature\x12\".g2g.admin.v1.ShowSignatureRequest\x1a#.g2g.admin.v1.ShowSignatureResponse\x12a\n" +
 	"\x10PublishSignature\x12%.g2g.admin.v1.PublishSignatureRequest\x1a&.g2g.admin.v1.PublishSignatureResponse\x12K\n" +
 	"\bLoadData\x12\x1d.g2g.admin.v1.LoadDataRequest\x1a\x1e.g2g.admin.v1.LoadDataResponse(\x01\x12L\n" +
-	"\tClearData\x12\x1e.g2g.admin.v1.ClearDataRequest\x1a\x1f.g2g.admin.v1.ClearDataResponse\x12I\n" +
+	"\tClearData\x12\x1e.g2g.admin.v1.ClearDataRequest\x1a\x1f.g2g.admin.v1.ClearDataResponse\x12N\n" +
+	"\vPreviewData\x12\x1d.g2g.admin.v1.LoadDataRequest\x1a\x1e.g2g.admin.v1.LoadDataResponse(\x01\x12L\n" +
+	"\tPurgeData\x12\x1e.g2g.admin.v1.PurgeDataRequest\x1a\x1f.g2g.admin.v1.PurgeDataResponse\x12K\n" +
+	"\vDataOrigins\x12 .g2g.admin.v1.DataOriginsRequest\x1a\x18.g2g.admin.v1.DataOrigin0\x01\x12I\n" +
 	"\bDataStat\x12\x1d.g2g.admin.v1.DataStatRequest\x1a\x1e.g2g.admin.v1.DataStatResponse\x12A\n" +
 	"\bDrawData\x12\x1d.g2g.admin.v1.DrawDataRequest\x1a\x14.g2g.admin.v1.Sample0\x01\x12L\n" +
 	"\tBroadcast\x12\x1e.g2g.admin.v1.BroadcastRequest\x1a\x1f.g2g.admin.v1.BroadcastResponse\x12F\n" +
@@ -6539,7 +6756,7 @@ func file_adminpb_admin_proto_rawDescGZIP() []byte {
 	return file_adminpb_admin_proto_rawDescData
 }
 
-var file_adminpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 86)
+var file_adminpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 90)
 var file_adminpb_admin_proto_goTypes = []any{
 	(*ShowRequest)(nil),              // 0: g2g.admin.v1.ShowRequest
 	(*WatchRequest)(nil),             // 1: g2g.admin.v1.WatchRequest
@@ -6596,37 +6813,41 @@ var file_adminpb_admin_proto_goTypes = []any{
 	(*LoadDataResponse)(nil),         // 52: g2g.admin.v1.LoadDataResponse
 	(*ClearDataRequest)(nil),         // 53: g2g.admin.v1.ClearDataRequest
 	(*ClearDataResponse)(nil),        // 54: g2g.admin.v1.ClearDataResponse
-	(*DataStatRequest)(nil),          // 55: g2g.admin.v1.DataStatRequest
-	(*DataStatResponse)(nil),         // 56: g2g.admin.v1.DataStatResponse
-	(*DrawDataRequest)(nil),          // 57: g2g.admin.v1.DrawDataRequest
-	(*ItemsTask)(nil),                // 58: g2g.admin.v1.ItemsTask
-	(*ItemsAnswer)(nil),              // 59: g2g.admin.v1.ItemsAnswer
-	(*BroadcastRequest)(nil),         // 60: g2g.admin.v1.BroadcastRequest
-	(*BroadcastResponse)(nil),        // 61: g2g.admin.v1.BroadcastResponse
-	(*SetTagsRequest)(nil),           // 62: g2g.admin.v1.SetTagsRequest
-	(*SetTagsResponse)(nil),          // 63: g2g.admin.v1.SetTagsResponse
-	(*Tag)(nil),                      // 64: g2g.admin.v1.Tag
-	(*WhyRequest)(nil),               // 65: g2g.admin.v1.WhyRequest
-	(*WhyResponse)(nil),              // 66: g2g.admin.v1.WhyResponse
-	(*RoundTrip)(nil),                // 67: g2g.admin.v1.RoundTrip
-	(*LeaveRequest)(nil),             // 68: g2g.admin.v1.LeaveRequest
-	(*LeaveResponse)(nil),            // 69: g2g.admin.v1.LeaveResponse
-	(*CountersRequest)(nil),          // 70: g2g.admin.v1.CountersRequest
-	(*CountersResponse)(nil),         // 71: g2g.admin.v1.CountersResponse
-	(*Counter)(nil),                  // 72: g2g.admin.v1.Counter
-	(*QueryRequest)(nil),             // 73: g2g.admin.v1.QueryRequest
-	(*QueryResponse)(nil),            // 74: g2g.admin.v1.QueryResponse
-	(*QueryMember)(nil),              // 75: g2g.admin.v1.QueryMember
-	(*FindRequest)(nil),              // 76: g2g.admin.v1.FindRequest
-	(*FindResponse)(nil),             // 77: g2g.admin.v1.FindResponse
-	(*MembersRequest)(nil),           // 78: g2g.admin.v1.MembersRequest
-	(*MembersResponse)(nil),          // 79: g2g.admin.v1.MembersResponse
-	(*QueryAnswer)(nil),              // 80: g2g.admin.v1.QueryAnswer
-	(*QueryLink)(nil),                // 81: g2g.admin.v1.QueryLink
-	nil,                              // 82: g2g.admin.v1.Peer.TagsEntry
-	nil,                              // 83: g2g.admin.v1.SetTagsRequest.SetEntry
-	nil,                              // 84: g2g.admin.v1.QueryRequest.TagsEntry
-	nil,                              // 85: g2g.admin.v1.MembersRequest.TagsEntry
+	(*PurgeDataRequest)(nil),         // 55: g2g.admin.v1.PurgeDataRequest
+	(*PurgeDataResponse)(nil),        // 56: g2g.admin.v1.PurgeDataResponse
+	(*DataOriginsRequest)(nil),       // 57: g2g.admin.v1.DataOriginsRequest
+	(*DataOrigin)(nil),               // 58: g2g.admin.v1.DataOrigin
+	(*DataStatRequest)(nil),          // 59: g2g.admin.v1.DataStatRequest
+	(*DataStatResponse)(nil),         // 60: g2g.admin.v1.DataStatResponse
+	(*DrawDataRequest)(nil),          // 61: g2g.admin.v1.DrawDataRequest
+	(*ItemsTask)(nil),                // 62: g2g.admin.v1.ItemsTask
+	(*ItemsAnswer)(nil),              // 63: g2g.admin.v1.ItemsAnswer
+	(*BroadcastRequest)(nil),         // 64: g2g.admin.v1.BroadcastRequest
+	(*BroadcastResponse)(nil),        // 65: g2g.admin.v1.BroadcastResponse
+	(*SetTagsRequest)(nil),           // 66: g2g.admin.v1.SetTagsRequest
+	(*SetTagsResponse)(nil),          // 67: g2g.admin.v1.SetTagsResponse
+	(*Tag)(nil),                      // 68: g2g.admin.v1.Tag
+	(*WhyRequest)(nil),               // 69: g2g.admin.v1.WhyRequest
+	(*WhyResponse)(nil),              // 70: g2g.admin.v1.WhyResponse
+	(*RoundTrip)(nil),                // 71: g2g.admin.v1.RoundTrip
+	(*LeaveRequest)(nil),             // 72: g2g.admin.v1.LeaveRequest
+	(*LeaveResponse)(nil),            // 73: g2g.admin.v1.LeaveResponse
+	(*CountersRequest)(nil),          // 74: g2g.admin.v1.CountersRequest
+	(*CountersResponse)(nil),         // 75: g2g.admin.v1.CountersResponse
+	(*Counter)(nil),                  // 76: g2g.admin.v1.Counter
+	(*QueryRequest)(nil),             // 77: g2g.admin.v1.QueryRequest
+	(*QueryResponse)(nil),            // 78: g2g.admin.v1.QueryResponse
+	(*QueryMember)(nil),              // 79: g2g.admin.v1.QueryMember
+	(*FindRequest)(nil),              // 80: g2g.admin.v1.FindRequest
+	(*FindResponse)(nil),             // 81: g2g.admin.v1.FindResponse
+	(*MembersRequest)(nil),           // 82: g2g.admin.v1.MembersRequest
+	(*MembersResponse)(nil),          // 83: g2g.admin.v1.MembersResponse
+	(*QueryAnswer)(nil),              // 84: g2g.admin.v1.QueryAnswer
+	(*QueryLink)(nil),                // 85: g2g.admin.v1.QueryLink
+	nil,                              // 86: g2g.admin.v1.Peer.TagsEntry
+	nil,                              // 87: g2g.admin.v1.SetTagsRequest.SetEntry
+	nil,                              // 88: g2g.admin.v1.QueryRequest.TagsEntry
+	nil,                              // 89: g2g.admin.v1.MembersRequest.TagsEntry
 }
 var file_adminpb_admin_proto_depIdxs = []int32{
 	5,  // 0: g2g.admin.v1.Snapshot.self:type_name -> g2g.admin.v1.Self
@@ -6638,11 +6859,11 @@ var file_adminpb_admin_proto_depIdxs = []int32{
 	11, // 6: g2g.admin.v1.Self.chain:type_name -> g2g.admin.v1.ChainLink
 	6,  // 7: g2g.admin.v1.Self.groups:type_name -> g2g.admin.v1.Group
 	8,  // 8: g2g.admin.v1.Self.order:type_name -> g2g.admin.v1.Place
-	64, // 9: g2g.admin.v1.Self.tags:type_name -> g2g.admin.v1.Tag
+	68, // 9: g2g.admin.v1.Self.tags:type_name -> g2g.admin.v1.Tag
 	7,  // 10: g2g.admin.v1.Group.members:type_name -> g2g.admin.v1.Member
 	9,  // 11: g2g.admin.v1.Peer.leaf:type_name -> g2g.admin.v1.Leaf
 	11, // 12: g2g.admin.v1.Peer.chain:type_name -> g2g.admin.v1.ChainLink
-	82, // 13: g2g.admin.v1.Peer.tags:type_name -> g2g.admin.v1.Peer.TagsEntry
+	86, // 13: g2g.admin.v1.Peer.tags:type_name -> g2g.admin.v1.Peer.TagsEntry
 	19, // 14: g2g.admin.v1.NominateResponse.nomination:type_name -> g2g.admin.v1.Nomination
 	19, // 15: g2g.admin.v1.TokensResponse.nominations:type_name -> g2g.admin.v1.Nomination
 	20, // 16: g2g.admin.v1.Nomination.users:type_name -> g2g.admin.v1.TokenUse
@@ -6655,19 +6876,19 @@ var file_adminpb_admin_proto_depIdxs = []int32{
 	9,  // 23: g2g.admin.v1.RotateResponse.leaf:type_name -> g2g.admin.v1.Leaf
 	43, // 24: g2g.admin.v1.ServicesResponse.services:type_name -> g2g.admin.v1.Service
 	50, // 25: g2g.admin.v1.LoadDataRequest.samples:type_name -> g2g.admin.v1.Sample
-	56, // 26: g2g.admin.v1.LoadDataResponse.stat:type_name -> g2g.admin.v1.DataStatResponse
-	83, // 27: g2g.admin.v1.SetTagsRequest.set:type_name -> g2g.admin.v1.SetTagsRequest.SetEntry
-	64, // 28: g2g.admin.v1.SetTagsResponse.tags:type_name -> g2g.admin.v1.Tag
-	67, // 29: g2g.admin.v1.WhyResponse.round_trips:type_name -> g2g.admin.v1.RoundTrip
-	72, // 30: g2g.admin.v1.CountersResponse.counters:type_name -> g2g.admin.v1.Counter
-	84, // 31: g2g.admin.v1.QueryRequest.tags:type_name -> g2g.admin.v1.QueryRequest.TagsEntry
-	80, // 32: g2g.admin.v1.QueryResponse.answers:type_name -> g2g.admin.v1.QueryAnswer
-	75, // 33: g2g.admin.v1.QueryResponse.reached:type_name -> g2g.admin.v1.QueryMember
-	75, // 34: g2g.admin.v1.QueryResponse.missed:type_name -> g2g.admin.v1.QueryMember
-	85, // 35: g2g.admin.v1.MembersRequest.tags:type_name -> g2g.admin.v1.MembersRequest.TagsEntry
+	60, // 26: g2g.admin.v1.LoadDataResponse.stat:type_name -> g2g.admin.v1.DataStatResponse
+	87, // 27: g2g.admin.v1.SetTagsRequest.set:type_name -> g2g.admin.v1.SetTagsRequest.SetEntry
+	68, // 28: g2g.admin.v1.SetTagsResponse.tags:type_name -> g2g.admin.v1.Tag
+	71, // 29: g2g.admin.v1.WhyResponse.round_trips:type_name -> g2g.admin.v1.RoundTrip
+	76, // 30: g2g.admin.v1.CountersResponse.counters:type_name -> g2g.admin.v1.Counter
+	88, // 31: g2g.admin.v1.QueryRequest.tags:type_name -> g2g.admin.v1.QueryRequest.TagsEntry
+	84, // 32: g2g.admin.v1.QueryResponse.answers:type_name -> g2g.admin.v1.QueryAnswer
+	79, // 33: g2g.admin.v1.QueryResponse.reached:type_name -> g2g.admin.v1.QueryMember
+	79, // 34: g2g.admin.v1.QueryResponse.missed:type_name -> g2g.admin.v1.QueryMember
+	89, // 35: g2g.admin.v1.MembersRequest.tags:type_name -> g2g.admin.v1.MembersRequest.TagsEntry
 	12, // 36: g2g.admin.v1.MembersResponse.peers:type_name -> g2g.admin.v1.Peer
-	75, // 37: g2g.admin.v1.MembersResponse.missed:type_name -> g2g.admin.v1.QueryMember
-	81, // 38: g2g.admin.v1.QueryAnswer.links:type_name -> g2g.admin.v1.QueryLink
+	79, // 37: g2g.admin.v1.MembersResponse.missed:type_name -> g2g.admin.v1.QueryMember
+	85, // 38: g2g.admin.v1.QueryAnswer.links:type_name -> g2g.admin.v1.QueryLink
 	0,  // 39: g2g.admin.v1.Admin.Show:input_type -> g2g.admin.v1.ShowRequest
 	1,  // 40: g2g.admin.v1.Admin.Watch:input_type -> g2g.admin.v1.WatchRequest
 	13, // 41: g2g.admin.v1.Admin.Events:input_type -> g2g.admin.v1.EventsRequest
@@ -6683,59 +6904,65 @@ var file_adminpb_admin_proto_depIdxs = []int32{
 	35, // 51: g2g.admin.v1.Admin.Found:input_type -> g2g.admin.v1.FoundRequest
 	37, // 52: g2g.admin.v1.Admin.Rotate:input_type -> g2g.admin.v1.RotateRequest
 	39, // 53: g2g.admin.v1.Admin.Ping:input_type -> g2g.admin.v1.PingRequest
-	73, // 54: g2g.admin.v1.Admin.Query:input_type -> g2g.admin.v1.QueryRequest
-	76, // 55: g2g.admin.v1.Admin.Find:input_type -> g2g.admin.v1.FindRequest
-	78, // 56: g2g.admin.v1.Admin.Members:input_type -> g2g.admin.v1.MembersRequest
+	77, // 54: g2g.admin.v1.Admin.Query:input_type -> g2g.admin.v1.QueryRequest
+	80, // 55: g2g.admin.v1.Admin.Find:input_type -> g2g.admin.v1.FindRequest
+	82, // 56: g2g.admin.v1.Admin.Members:input_type -> g2g.admin.v1.MembersRequest
 	41, // 57: g2g.admin.v1.Admin.Services:input_type -> g2g.admin.v1.ServicesRequest
 	44, // 58: g2g.admin.v1.Admin.AddService:input_type -> g2g.admin.v1.AddServiceRequest
 	45, // 59: g2g.admin.v1.Admin.RemoveService:input_type -> g2g.admin.v1.RemoveServiceRequest
-	70, // 60: g2g.admin.v1.Admin.Counters:input_type -> g2g.admin.v1.CountersRequest
+	74, // 60: g2g.admin.v1.Admin.Counters:input_type -> g2g.admin.v1.CountersRequest
 	46, // 61: g2g.admin.v1.Admin.ShowSignature:input_type -> g2g.admin.v1.ShowSignatureRequest
 	48, // 62: g2g.admin.v1.Admin.PublishSignature:input_type -> g2g.admin.v1.PublishSignatureRequest
 	51, // 63: g2g.admin.v1.Admin.LoadData:input_type -> g2g.admin.v1.LoadDataRequest
 	53, // 64: g2g.admin.v1.Admin.ClearData:input_type -> g2g.admin.v1.ClearDataRequest
-	55, // 65: g2g.admin.v1.Admin.DataStat:input_type -> g2g.admin.v1.DataStatRequest
-	57, // 66: g2g.admin.v1.Admin.DrawData:input_type -> g2g.admin.v1.DrawDataRequest
-	60, // 67: g2g.admin.v1.Admin.Broadcast:input_type -> g2g.admin.v1.BroadcastRequest
-	62, // 68: g2g.admin.v1.Admin.SetTags:input_type -> g2g.admin.v1.SetTagsRequest
-	59, // 69: g2g.admin.v1.Admin.Items:input_type -> g2g.admin.v1.ItemsAnswer
-	65, // 70: g2g.admin.v1.Admin.Why:input_type -> g2g.admin.v1.WhyRequest
-	68, // 71: g2g.admin.v1.Admin.Leave:input_type -> g2g.admin.v1.LeaveRequest
-	2,  // 72: g2g.admin.v1.Admin.Show:output_type -> g2g.admin.v1.Snapshot
-	2,  // 73: g2g.admin.v1.Admin.Watch:output_type -> g2g.admin.v1.Snapshot
-	14, // 74: g2g.admin.v1.Admin.Events:output_type -> g2g.admin.v1.Event
-	16, // 75: g2g.admin.v1.Admin.Nominate:output_type -> g2g.admin.v1.NominateResponse
-	18, // 76: g2g.admin.v1.Admin.Tokens:output_type -> g2g.admin.v1.TokensResponse
-	22, // 77: g2g.admin.v1.Admin.RevokeToken:output_type -> g2g.admin.v1.RevokeTokenResponse
-	29, // 78: g2g.admin.v1.Admin.Evict:output_type -> g2g.admin.v1.EvictResponse
-	29, // 79: g2g.admin.v1.Admin.Vouch:output_type -> g2g.admin.v1.EvictResponse
-	29, // 80: g2g.admin.v1.Admin.Preview:output_type -> g2g.admin.v1.EvictResponse
-	27, // 81: g2g.admin.v1.Admin.Admissions:output_type -> g2g.admin.v1.AdmissionsResponse
-	31, // 82: g2g.admin.v1.Admin.Rulings:output_type -> g2g.admin.v1.RulingsResponse
-	34, // 83: g2g.admin.v1.Admin.Join:output_type -> g2g.admin.v1.JoinResponse
-	36, // 84: g2g.admin.v1.Admin.Found:output_type -> g2g.admin.v1.FoundResponse
-	38, // 85: g2g.admin.v1.Admin.Rotate:output_type -> g2g.admin.v1.RotateResponse
-	40, // 86: g2g.admin.v1.Admin.Ping:output_type -> g2g.admin.v1.PingResponse
-	74, // 87: g2g.admin.v1.Admin.Query:output_type -> g2g.admin.v1.QueryResponse
-	77, // 88: g2g.admin.v1.Admin.Find:output_type -> g2g.admin.v1.FindResponse
-	79, // 89: g2g.admin.v1.Admin.Members:output_type -> g2g.admin.v1.MembersResponse
-	42, // 90: g2g.admin.v1.Admin.Services:output_type -> g2g.admin.v1.ServicesResponse
-	42, // 91: g2g.admin.v1.Admin.AddService:output_type -> g2g.admin.v1.ServicesResponse
-	42, // 92: g2g.admin.v1.Admin.RemoveService:output_type -> g2g.admin.v1.ServicesResponse
-	71, // 93: g2g.admin.v1.Admin.Counters:output_type -> g2g.admin.v1.CountersResponse
-	47, // 94: g2g.admin.v1.Admin.ShowSignature:output_type -> g2g.admin.v1.ShowSignatureResponse
-	49, // 95: g2g.admin.v1.Admin.PublishSignature:output_type -> g2g.admin.v1.PublishSignatureResponse
-	52, // 96: g2g.admin.v1.Admin.LoadData:output_type -> g2g.admin.v1.LoadDataResponse
-	54, // 97: g2g.admin.v1.Admin.ClearData:output_type -> g2g.admin.v1.ClearDataResponse
-	56, // 98: g2g.admin.v1.Admin.DataStat:output_type -> g2g.admin.v1.DataStatResponse
-	50, // 99: g2g.admin.v1.Admin.DrawData:output_type -> g2g.admin.v1.Sample
-	61, // 100: g2g.admin.v1.Admin.Broadcast:output_type -> g2g.admin.v1.BroadcastResponse
-	63, // 101: g2g.admin.v1.Admin.SetTags:output_type -> g2g.admin.v1.SetTagsResponse
-	58, // 102: g2g.admin.v1.Admin.Items:output_type -> g2g.admin.v1.ItemsTask
-	66, // 103: g2g.admin.v1.Admin.Why:output_type -> g2g.admin.v1.WhyResponse
-	69, // 104: g2g.admin.v1.Admin.Leave:output_type -> g2g.admin.v1.LeaveResponse
-	72, // [72:105] is the sub-list for method output_type
-	39, // [39:72] is the sub-list for method input_type
+	51, // 65: g2g.admin.v1.Admin.PreviewData:input_type -> g2g.admin.v1.LoadDataRequest
+	55, // 66: g2g.admin.v1.Admin.PurgeData:input_type -> g2g.admin.v1.PurgeDataRequest
+	57, // 67: g2g.admin.v1.Admin.DataOrigins:input_type -> g2g.admin.v1.DataOriginsRequest
+	59, // 68: g2g.admin.v1.Admin.DataStat:input_type -> g2g.admin.v1.DataStatRequest
+	61, // 69: g2g.admin.v1.Admin.DrawData:input_type -> g2g.admin.v1.DrawDataRequest
+	64, // 70: g2g.admin.v1.Admin.Broadcast:input_type -> g2g.admin.v1.BroadcastRequest
+	66, // 71: g2g.admin.v1.Admin.SetTags:input_type -> g2g.admin.v1.SetTagsRequest
+	63, // 72: g2g.admin.v1.Admin.Items:input_type -> g2g.admin.v1.ItemsAnswer
+	69, // 73: g2g.admin.v1.Admin.Why:input_type -> g2g.admin.v1.WhyRequest
+	72, // 74: g2g.admin.v1.Admin.Leave:input_type -> g2g.admin.v1.LeaveRequest
+	2,  // 75: g2g.admin.v1.Admin.Show:output_type -> g2g.admin.v1.Snapshot
+	2,  // 76: g2g.admin.v1.Admin.Watch:output_type -> g2g.admin.v1.Snapshot
+	14, // 77: g2g.admin.v1.Admin.Events:output_type -> g2g.admin.v1.Event
+	16, // 78: g2g.admin.v1.Admin.Nominate:output_type -> g2g.admin.v1.NominateResponse
+	18, // 79: g2g.admin.v1.Admin.Tokens:output_type -> g2g.admin.v1.TokensResponse
+	22, // 80: g2g.admin.v1.Admin.RevokeToken:output_type -> g2g.admin.v1.RevokeTokenResponse
+	29, // 81: g2g.admin.v1.Admin.Evict:output_type -> g2g.admin.v1.EvictResponse
+	29, // 82: g2g.admin.v1.Admin.Vouch:output_type -> g2g.admin.v1.EvictResponse
+	29, // 83: g2g.admin.v1.Admin.Preview:output_type -> g2g.admin.v1.EvictResponse
+	27, // 84: g2g.admin.v1.Admin.Admissions:output_type -> g2g.admin.v1.AdmissionsResponse
+	31, // 85: g2g.admin.v1.Admin.Rulings:output_type -> g2g.admin.v1.RulingsResponse
+	34, // 86: g2g.admin.v1.Admin.Join:output_type -> g2g.admin.v1.JoinResponse
+	36, // 87: g2g.admin.v1.Admin.Found:output_type -> g2g.admin.v1.FoundResponse
+	38, // 88: g2g.admin.v1.Admin.Rotate:output_type -> g2g.admin.v1.RotateResponse
+	40, // 89: g2g.admin.v1.Admin.Ping:output_type -> g2g.admin.v1.PingResponse
+	78, // 90: g2g.admin.v1.Admin.Query:output_type -> g2g.admin.v1.QueryResponse
+	81, // 91: g2g.admin.v1.Admin.Find:output_type -> g2g.admin.v1.FindResponse
+	83, // 92: g2g.admin.v1.Admin.Members:output_type -> g2g.admin.v1.MembersResponse
+	42, // 93: g2g.admin.v1.Admin.Services:output_type -> g2g.admin.v1.ServicesResponse
+	42, // 94: g2g.admin.v1.Admin.AddService:output_type -> g2g.admin.v1.ServicesResponse
+	42, // 95: g2g.admin.v1.Admin.RemoveService:output_type -> g2g.admin.v1.ServicesResponse
+	75, // 96: g2g.admin.v1.Admin.Counters:output_type -> g2g.admin.v1.CountersResponse
+	47, // 97: g2g.admin.v1.Admin.ShowSignature:output_type -> g2g.admin.v1.ShowSignatureResponse
+	49, // 98: g2g.admin.v1.Admin.PublishSignature:output_type -> g2g.admin.v1.PublishSignatureResponse
+	52, // 99: g2g.admin.v1.Admin.LoadData:output_type -> g2g.admin.v1.LoadDataResponse
+	54, // 100: g2g.admin.v1.Admin.ClearData:output_type -> g2g.admin.v1.ClearDataResponse
+	52, // 101: g2g.admin.v1.Admin.PreviewData:output_type -> g2g.admin.v1.LoadDataResponse
+	56, // 102: g2g.admin.v1.Admin.PurgeData:output_type -> g2g.admin.v1.PurgeDataResponse
+	58, // 103: g2g.admin.v1.Admin.DataOrigins:output_type -> g2g.admin.v1.DataOrigin
+	60, // 104: g2g.admin.v1.Admin.DataStat:output_type -> g2g.admin.v1.DataStatResponse
+	50, // 105: g2g.admin.v1.Admin.DrawData:output_type -> g2g.admin.v1.Sample
+	65, // 106: g2g.admin.v1.Admin.Broadcast:output_type -> g2g.admin.v1.BroadcastResponse
+	67, // 107: g2g.admin.v1.Admin.SetTags:output_type -> g2g.admin.v1.SetTagsResponse
+	62, // 108: g2g.admin.v1.Admin.Items:output_type -> g2g.admin.v1.ItemsTask
+	70, // 109: g2g.admin.v1.Admin.Why:output_type -> g2g.admin.v1.WhyResponse
+	73, // 110: g2g.admin.v1.Admin.Leave:output_type -> g2g.admin.v1.LeaveResponse
+	75, // [75:111] is the sub-list for method output_type
+	39, // [39:75] is the sub-list for method input_type
 	39, // [39:39] is the sub-list for extension type_name
 	39, // [39:39] is the sub-list for extension extendee
 	0,  // [0:39] is the sub-list for field type_name
@@ -6760,7 +6987,7 @@ func file_adminpb_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_adminpb_admin_proto_rawDesc), len(file_adminpb_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   86,
+			NumMessages:   90,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -48,6 +48,9 @@ const (
 	Admin_PublishSignature_FullMethodName = "/g2g.admin.v1.Admin/PublishSignature"
 	Admin_LoadData_FullMethodName         = "/g2g.admin.v1.Admin/LoadData"
 	Admin_ClearData_FullMethodName        = "/g2g.admin.v1.Admin/ClearData"
+	Admin_PreviewData_FullMethodName      = "/g2g.admin.v1.Admin/PreviewData"
+	Admin_PurgeData_FullMethodName        = "/g2g.admin.v1.Admin/PurgeData"
+	Admin_DataOrigins_FullMethodName      = "/g2g.admin.v1.Admin/DataOrigins"
 	Admin_DataStat_FullMethodName         = "/g2g.admin.v1.Admin/DataStat"
 	Admin_DrawData_FullMethodName         = "/g2g.admin.v1.Admin/DrawData"
 	Admin_Broadcast_FullMethodName        = "/g2g.admin.v1.Admin/Broadcast"
@@ -123,6 +126,12 @@ type AdminClient interface {
 	// ClearData deletes the samples that were loaded on this node, including their replicas on peers.
 	// If received is set, it instead drops this node's copies of samples from peers.
 	ClearData(ctx context.Context, in *ClearDataRequest, opts ...grpc.CallOption) (*ClearDataResponse, error)
+	// PreviewData returns what LoadData would do with the same messages, and changes nothing.
+	PreviewData(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[LoadDataRequest, LoadDataResponse], error)
+	// PurgeData deletes the samples that a retired or evicted node loaded, including their replicas.
+	PurgeData(ctx context.Context, in *PurgeDataRequest, opts ...grpc.CallOption) (*PurgeDataResponse, error)
+	// DataOrigins streams the nodes that loaded the stored samples, those with the most samples first.
+	DataOrigins(ctx context.Context, in *DataOriginsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[DataOrigin], error)
 	// DataStat returns the number, dimension and size of the stored samples.
 	DataStat(ctx context.Context, in *DataStatRequest, opts ...grpc.CallOption) (*DataStatResponse, error)
 	// DrawData streams a random selection of the stored samples.
@@ -456,6 +465,48 @@ func (c *adminClient) ClearData(ctx context.Context, in *ClearDataRequest, opts 
 	return out, nil
 }
 
+func (c *adminClient) PreviewData(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[LoadDataRequest, LoadDataResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[6], Admin_PreviewData_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[LoadDataRequest, LoadDataResponse]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Admin_PreviewDataClient = grpc.ClientStreamingClient[LoadDataRequest, LoadDataResponse]
+
+func (c *adminClient) PurgeData(ctx context.Context, in *PurgeDataRequest, opts ...grpc.CallOption) (*PurgeDataResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PurgeDataResponse)
+	err := c.cc.Invoke(ctx, Admin_PurgeData_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) DataOrigins(ctx context.Context, in *DataOriginsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[DataOrigin], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[7], Admin_DataOrigins_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[DataOriginsRequest, DataOrigin]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Admin_DataOriginsClient = grpc.ServerStreamingClient[DataOrigin]
+
 func (c *adminClient) DataStat(ctx context.Context, in *DataStatRequest, opts ...grpc.CallOption) (*DataStatResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(DataStatResponse)
@@ -468,7 +519,7 @@ func (c *adminClient) DataStat(ctx context.Context, in *DataStatRequest, opts ..
 
 func (c *adminClient) DrawData(ctx context.Context, in *DrawDataRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Sample], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[6], Admin_DrawData_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[8], Admin_DrawData_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -507,7 +558,7 @@ func (c *adminClient) SetTags(ctx context.Context, in *SetTagsRequest, opts ...g
 
 func (c *adminClient) Items(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ItemsAnswer, ItemsTask], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[7], Admin_Items_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[9], Admin_Items_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -604,6 +655,12 @@ type AdminServer interface {
 	// ClearData deletes the samples that were loaded on this node, including their replicas on peers.
 	// If received is set, it instead drops this node's copies of samples from peers.
 	ClearData(context.Context, *ClearDataRequest) (*ClearDataResponse, error)
+	// PreviewData returns what LoadData would do with the same messages, and changes nothing.
+	PreviewData(grpc.ClientStreamingServer[LoadDataRequest, LoadDataResponse]) error
+	// PurgeData deletes the samples that a retired or evicted node loaded, including their replicas.
+	PurgeData(context.Context, *PurgeDataRequest) (*PurgeDataResponse, error)
+	// DataOrigins streams the nodes that loaded the stored samples, those with the most samples first.
+	DataOrigins(*DataOriginsRequest, grpc.ServerStreamingServer[DataOrigin]) error
 	// DataStat returns the number, dimension and size of the stored samples.
 	DataStat(context.Context, *DataStatRequest) (*DataStatResponse, error)
 	// DrawData streams a random selection of the stored samples.
@@ -706,6 +763,15 @@ func (UnimplementedAdminServer) LoadData(grpc.ClientStreamingServer[LoadDataRequ
 }
 func (UnimplementedAdminServer) ClearData(context.Context, *ClearDataRequest) (*ClearDataResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ClearData not implemented")
+}
+func (UnimplementedAdminServer) PreviewData(grpc.ClientStreamingServer[LoadDataRequest, LoadDataResponse]) error {
+	return status.Error(codes.Unimplemented, "method PreviewData not implemented")
+}
+func (UnimplementedAdminServer) PurgeData(context.Context, *PurgeDataRequest) (*PurgeDataResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method PurgeData not implemented")
+}
+func (UnimplementedAdminServer) DataOrigins(*DataOriginsRequest, grpc.ServerStreamingServer[DataOrigin]) error {
+	return status.Error(codes.Unimplemented, "method DataOrigins not implemented")
 }
 func (UnimplementedAdminServer) DataStat(context.Context, *DataStatRequest) (*DataStatResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DataStat not implemented")
@@ -1171,6 +1237,42 @@ func _Admin_ClearData_Handler(srv interface{}, ctx context.Context, dec func(int
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Admin_PreviewData_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(AdminServer).PreviewData(&grpc.GenericServerStream[LoadDataRequest, LoadDataResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Admin_PreviewDataServer = grpc.ClientStreamingServer[LoadDataRequest, LoadDataResponse]
+
+func _Admin_PurgeData_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PurgeDataRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).PurgeData(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_PurgeData_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).PurgeData(ctx, req.(*PurgeDataRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_DataOrigins_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(DataOriginsRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(AdminServer).DataOrigins(m, &grpc.GenericServerStream[DataOriginsRequest, DataOrigin]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Admin_DataOriginsServer = grpc.ServerStreamingServer[DataOrigin]
+
 func _Admin_DataStat_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(DataStatRequest)
 	if err := dec(in); err != nil {
@@ -1367,6 +1469,10 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _Admin_ClearData_Handler,
 		},
 		{
+			MethodName: "PurgeData",
+			Handler:    _Admin_PurgeData_Handler,
+		},
+		{
 			MethodName: "DataStat",
 			Handler:    _Admin_DataStat_Handler,
 		},
@@ -1417,6 +1523,16 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 			StreamName:    "LoadData",
 			Handler:       _Admin_LoadData_Handler,
 			ClientStreams: true,
+		},
+		{
+			StreamName:    "PreviewData",
+			Handler:       _Admin_PreviewData_Handler,
+			ClientStreams: true,
+		},
+		{
+			StreamName:    "DataOrigins",
+			Handler:       _Admin_DataOrigins_Handler,
+			ServerStreams: true,
 		},
 		{
 			StreamName:    "DrawData",

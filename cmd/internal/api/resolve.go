@@ -71,8 +71,8 @@ func beginsWith(id, text string) bool {
 }
 
 // Matching returns the peers for which fits is true.
-func Matching(peers []PeerView, fits func(PeerView) bool) []PeerView {
-	var found []PeerView
+func Matching[Peer any](peers []Peer, fits func(Peer) bool) []Peer {
+	var found []Peer
 	for _, p := range peers {
 		if fits(p) {
 			found = append(found, p)

@@ -1,0 +1,78 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+// StateRunning is the state of an AdmissionView or OriginView whose node is up.
+const StateRunning = "running"
+
+// OriginView describes a node that loaded some of the stored samples.
+type OriginView struct {
+	ID      string `json:"id"`    // empty for the samples whose origin is unknown
+	Name    string `json:"name"`  // empty if not known
+	State   string `json:"state"` // as in AdmissionView; empty if not known
+	Samples int    `json:"samples"`
+}
+
+// Label returns the origin's name, or its short ID if the name is not known.
+func (v OriginView) Label() string { return cmp.Or(v.Name, cli.ShortID(v.ID), "(unknown)") }
+
+// Origins lists the origins of the node's samples. It also returns all known members, as origins
+// without samples if they have none.
+func (c *Client) Origins(ctx context.Context) (origins, members []OriginView, err error) {
+	stream, err := c.RPC.DataOrigins(ctx, &adminpb.DataOriginsRequest{})
+	index := map[string]int{}
+	for err == nil {
+		var o *adminpb.DataOrigin
+		if o, err = stream.Recv(); err == nil {
+			index[o.GetId()] = len(origins)
+			origins = append(origins, OriginView{ID: o.GetId(), Samples: int(o.GetCount())})
+		}
+	}
+	if !errors.Is(err, io.EOF) {
+		return nil, nil, err
+	}
+	list, err := c.Admissions(ctx, "")
+	for _, m := range list.Members {
+		member := OriginView{ID: m.ID, Name: m.Name, State: m.State}
+		if i, ok := index[m.ID]; ok {
+			member.Samples = origins[i].Samples
+			origins[i] = member
+		}
+		members = append(members, member)
+	}
+	return origins, members, err
+}
+
+// PurgeTarget finds the node that text names. Of several nodes with that name, such as a replaced
+// machine and its replacement, it selects the only one that is not running and has samples here.
+func (c *Client) PurgeTarget(ctx context.Context, text string) (OriginView, error) {
+	origins, members, err := c.Origins(ctx)
+	if err != nil {
+		return OriginView{}, err
+	}
+	named := func(o OriginView) bool { return o.ID != "" && text != "" && (o.Name == text || beginsWith(o.ID, text)) }
+	if found := Matching(origins, func(o OriginView) bool { return named(o) && o.State != StateRunning }); len(found) == 1 {
+		return found[0], nil
+	}
+	switch found := Matching(members, named); len(found) {
+	case 0:
+	case 1:
+		return found[0], nil
+	default:
+		peers := make([]PeerView, len(found))
+		for i, o := range found {
+			peers[i] = PeerView{ID: o.ID, Name: o.Name, State: o.State}
+		}
+		return OriginView{}, ambiguousMember(peers, text)
+	}
+	peer, err := c.Member(ctx, text, true)
+	return OriginView{ID: peer.ID}, err
+}

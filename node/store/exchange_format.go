@@ -1,0 +1,207 @@
+package store
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/g2g-net/g2g/node/internal/manifest"
+	"github.com/g2g-net/g2g/node/signature"
+)
+
+// This file encodes the messages of the sample exchange. See "Transfer" in docs/protocol.md.
+
+// The kinds of requests.
+const (
+	requestLegacy    = 1 // samples and tombstones, without labels
+	requestSamples   = 2
+	requestManifests = 3
+)
+
+// The kinds of items.
+const (
+	itemSample    = 1 // version, values
+	itemTombstone = 2 // version, day, hash
+	itemLegacyEnd = 3 // cursor
+	itemManifest  = 4 // manifest
+	itemLabeled   = 5 // version, label, values
+	itemLabel     = 6 // label, hash
+	itemEnd       = 7 // cursor, hash of the manifests, hash of all data
+)
+
+const (
+	requestHead = 1 + 4 + 4*8 + 2
+	maxNamed    = 1000   // entries that a request names
+	maxWalk     = 10_000 // entries that are read for one request or answer
+
+	// ItemFrame is the overhead of an item in a message, in bytes.
+	ItemFrame = 4
+)
+
+// ErrItems means that a peer sent a malformed request or malformed items. Nothing was changed.
+var ErrItems = errors.New("invalid sample data")
+
+// A request names the entries that a node has in a range of keys, so that a peer can send the rest.
+type request struct {
+	kind      byte
+	salt      uint32 // differs in each request, so that a collision of names does not persist
+	from, to  uint64 // key prefixes; to is exclusive, and 0 for no limit
+	ranks     uint64 // the salt of the ranks if the store is full, and otherwise 0
+	highest   uint64 // the highest rank that a full store accepts
+	dimension uint16 // 0 for any
+	names     []uint32
+}
+
+// name returns the fingerprint of one variant of an entry.
+func (r *request) name(prefix uint64, variant uint16) uint32 {
+	return uint32(signature.Mix(prefix ^ uint64(r.salt)<<32 ^ uint64(variant))) //nolint:gosec // 32 bits are intended
+}
+
+// has reports whether a parsed request names an entry.
+func (r *request) has(prefix uint64, variant uint16) bool {
+	_, found := slices.BinarySearch(r.names, r.name(prefix, variant))
+	return found
+}
+
+func (r *request) encode() []byte {
+	b := binary.BigEndian.AppendUint32([]byte{r.kind}, r.salt)
+	for _, x := range []uint64{r.from, r.to, r.ranks, r.highest} {
+		b = binary.BigEndian.AppendUint64(b, x)
+	}
+	b = binary.BigEndian.AppendUint16(b, r.dimension)
+	for _, name := range r.names {
+		b = binary.BigEndian.AppendUint32(b, name)
+	}
+	return b
+}
+
+func parseRequest(b []byte) (*request, error) {
+	size := len(b) - requestHead
+	if size < 0 || size%4 != 0 || size > 4*maxNamed || b[0] < requestLegacy || b[0] > requestManifests {
+		return nil, fmt.Errorf("malformed data request (%d bytes): %w", len(b), ErrItems)
+	}
+	at := func(i int) uint64 { return binary.BigEndian.Uint64(b[5+8*i:]) }
+	r := &request{
+		kind: b[0], salt: binary.BigEndian.Uint32(b[1:]), from: at(0), to: at(1), ranks: at(2), highest: at(3),
+		dimension: binary.BigEndian.Uint16(b[requestHead-2:]),
+	}
+	for name := range slices.Chunk(b[requestHead:], 4) {
+		r.names = append(r.names, binary.BigEndian.Uint32(name))
+	}
+	slices.Sort(r.names)
+	return r, nil
+}
+
+// An entry is a sample, a tombstone, or just the label of a sample.
+type entry struct {
+	key     []byte
+	version uint16 // 0 for a label alone
+	day     uint32 // of a tombstone
+	values  []byte // of a sample
+	label   label
+	labeled bool
+}
+
+func (e entry) prefix() uint64 { return binary.BigEndian.Uint64(e.key) }
+
+func (e entry) encode() []byte {
+	versioned := func(kind byte) []byte { return binary.BigEndian.AppendUint16([]byte{kind}, e.version) }
+	switch {
+	case e.version == 0:
+		return append(e.label.append([]byte{itemLabel}), e.key...)
+	case e.values == nil:
+		return append(binary.BigEndian.AppendUint32(versioned(itemTombstone), e.day), e.key...)
+	case e.labeled:
+		return append(e.label.append(versioned(itemLabeled)), e.values...)
+	}
+	return append(versioned(itemSample), e.values...)
+}
+
+// An ending is the last item of an answer.
+type ending struct {
+	Cursor       uint64 // the key prefix at which the sender stopped, or 0 if it reached the end
+	ManifestHash uint64
+	Hash         uint64
+}
+
+const endingSize = 1 + 3*8
+
+func (e ending) encode(requestKind byte) []byte {
+	if requestKind == requestLegacy {
+		return binary.BigEndian.AppendUint64([]byte{itemLegacyEnd}, e.Cursor)
+	}
+	b := binary.BigEndian.AppendUint64([]byte{itemEnd}, e.Cursor)
+	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, e.ManifestHash), e.Hash)
+}
+
+// An answer holds the validated items of a transfer.
+type answer struct {
+	manifests []manifest.Manifest
+	entries   []entry
+	dimension int // of the samples among the entries
+	ending
+}
+
+func parseAnswer(items [][]byte) (a answer, err error) {
+	for i, item := range items {
+		if err := a.parse(item); err != nil {
+			return answer{}, fmt.Errorf("item %d: %w: %w", i+1, err, ErrItems)
+		}
+	}
+	return a, nil
+}
+
+func (a *answer) parse(item []byte) error {
+	if len(item) < 3 {
+		return errors.New("truncated record")
+	}
+	at := func(i int) uint64 { return binary.BigEndian.Uint64(item[1+8*i:]) }
+	kind, e, body := item[0], entry{version: binary.BigEndian.Uint16(item[1:])}, item[3:]
+	switch {
+	case kind == itemLegacyEnd && len(item) == 1+8:
+		a.Cursor = at(0)
+	case kind == itemEnd && len(item) == endingSize:
+		a.ending = ending{at(0), at(1), at(2)}
+	case kind == itemManifest:
+		m, err := manifest.Parse(item[1:])
+		a.manifests = append(a.manifests, m)
+		return err
+	case kind == itemLabel && len(item) == 1+labelSize+sha256.Size:
+		l, _ := parseLabel(item[1 : 1+labelSize])
+		a.entries = append(a.entries, entry{key: item[1+labelSize:], label: l, labeled: true})
+	case kind == itemTombstone && len(body) == 4+sha256.Size && isTombstone(e.version):
+		e.day, e.key = binary.BigEndian.Uint32(body), body[4:]
+		a.entries = append(a.entries, e)
+	case kind == itemLabeled && len(body) >= labelSize:
+		e.label, e.labeled = parseLabel(body[:labelSize])
+		return a.parseSample(e, body[labelSize:])
+	case kind == itemSample:
+		return a.parseSample(e, body)
+	default:
+		return errItemKind
+	}
+	return nil
+}
+
+var errItemKind = errors.New("not a sample or a deletion record")
+
+func (a *answer) parseSample(e entry, values []byte) error {
+	if e.version%2 == 0 || len(values)%valueSize != 0 {
+		return errItemKind
+	}
+	sample := decodeValues(values)
+	if err := signature.CheckSample(sample, a.dimension); err != nil {
+		return err
+	}
+	// A load stores positive zero only, so that equal samples have one hash.
+	if slices.ContainsFunc(sample, func(x float32) bool { return x == 0 && math.Signbit(float64(x)) }) {
+		return errors.New("sample contains a negative zero")
+	}
+	key := sha256.Sum256(values)
+	e.key, e.values, a.dimension = key[:], values, len(sample)
+	a.entries = append(a.entries, e)
+	return nil
+}

@@ -1,0 +1,205 @@
+package store
+
+import (
+	"encoding/binary"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/manifest"
+)
+
+const minNamed = 16
+
+// A Pull is the progress of fetching from one peer. A round of requests covers the peer's manifests
+// and then its samples. The zero Pull starts a round.
+type Pull struct {
+	// Legacy selects the requests for a peer that does not know manifests.
+	Legacy bool
+
+	last         request // without its names
+	samples      uint64  // cursor
+	manifests    uint64  // cursor
+	inSamples    bool    // whether the manifests are done
+	manifestHash uint64  // the peer's, when the scan of its manifests started
+	unused       int     // how many times the number of names is halved
+}
+
+// Request returns the next request of a pull, in at most size bytes if that leaves room for a few
+// names. It returns ErrLoading during a load, because Accept would.
+func (s *Samples) Request(now time.Time, p *Pull, size int) ([]byte, error) {
+	r := &request{kind: requestManifests, salt: rand.Uint32(), from: p.manifests}
+	if p.Legacy {
+		r.kind, r.from = requestLegacy, p.samples
+	} else if p.inSamples {
+		r.kind, r.from = requestSamples, p.samples
+	}
+	most := max(minNamed, min(maxNamed>>p.unused, (size-requestHead)/4))
+	name := func(prefix uint64, variant uint16) (more bool) {
+		if more = len(r.names) < most; more {
+			r.names = append(r.names, r.name(prefix, variant))
+		}
+		return more
+	}
+	err := s.inspect("build data request", now, func(t *sampleTx) (err error) {
+		if s.loading {
+			return ErrLoading
+		}
+		if r.kind == requestManifests {
+			r.to, err = t.walkManifests(r.from, func(h manifest.Header, _ []byte) bool { return name(h.Hash(), 0) })
+			return err
+		}
+		r.dimension = uint16(t.stat.Dimension) //nolint:gosec // at most signature.MaxDimension
+		if t.stat.Count >= s.limits.samples {
+			r.ranks, r.highest = t.salt, t.highestRank()
+		}
+		r.to = t.walk(r.from, func(e entry) bool {
+			switch {
+			case p.Legacy:
+				return name(e.prefix(), e.version)
+			case e.labeled:
+				return name(e.prefix(), variantLabeled)
+			}
+			return e.values == nil || name(e.prefix(), variantUnlabeled)
+		})
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	encoded := r.encode()
+	p.last, p.last.names = *r, nil
+	return encoded, nil
+}
+
+// highestRank returns the rank of the received sample that is discarded first, or 0 if there is none.
+func (t *sampleTx) highestRank() uint64 {
+	if k, _ := t.bucket(bucketReceived).Cursor().Last(); k != nil {
+		return binary.BigEndian.Uint64(k)
+	}
+	return 0
+}
+
+// Took is the result of accepting an answer.
+type Took struct {
+	Fresh    int  // the number of samples that were added or deleted
+	More     bool // the round continues with another request
+	Stuck    bool // the peer's next item did not fit in the answer
+	Overrode bool // the node overrode a purge of its own samples
+	NoRoom   bool // a manifest was ignored because of MaxManifestBytes
+}
+
+// Accept stores a peer's answer to the pull's last request. If any item is malformed, it stores
+// nothing and returns ErrItems.
+func (s *Samples) Accept(now time.Time, p *Pull, items [][]byte) (took Took, err error) {
+	a, err := parseAnswer(items)
+	if err != nil {
+		return Took{}, err
+	}
+	const what = "store received data"
+	if len(a.manifests)+len(a.entries) > 0 {
+		var swept int
+		var delta int // the change in the number of samples before the sweep
+		swept, err = s.removing(what, now, func() error {
+			return s.write(what, now, func(t *sampleTx) error {
+				delta = -t.stat.Count
+				err := t.accept(now, a, &took)
+				delta += t.stat.Count
+				return err
+			})
+		})
+		took.Fresh += swept + delta
+	}
+	var own index
+	if err == nil {
+		err = s.inspect(what, now, func(t *sampleTx) error { own = t.index; return nil })
+	}
+	if err != nil {
+		return Took{}, err
+	}
+	took.Stuck = len(items) == 1 && a.Cursor != 0 && a.Cursor == p.last.from
+	took.More = p.advance(a.ending, own)
+	return took, nil
+}
+
+// advance moves the pull to its next request, and reports whether that continues the same round.
+func (p *Pull) advance(end ending, own index) (more bool) {
+	if p.last.kind == requestManifests {
+		if p.last.from == 0 {
+			p.manifestHash = end.ManifestHash
+		}
+		if p.manifests = end.Cursor; end.ManifestHash == own.ManifestHash {
+			p.manifests = 0
+		}
+		if p.manifests != 0 {
+			return true
+		}
+		p.inSamples = end.Hash != own.hash()
+		if !p.inSamples {
+			p.samples = 0
+		}
+		return p.inSamples
+	}
+	// Names beyond the point where the answer stopped were sent in vain.
+	if end.Cursor != 0 && (p.last.to == 0 || end.Cursor < p.last.to) {
+		p.unused = min(p.unused+1, 6)
+	} else {
+		p.unused = max(p.unused-1, 0)
+	}
+	p.samples = end.Cursor
+	p.inSamples = p.samples != 0 && (end.ManifestHash == p.manifestHash || end.ManifestHash == own.ManifestHash)
+	return p.samples != 0
+}
+
+func (t *sampleTx) accept(now time.Time, a answer, took *Took) error {
+	if a.dimension != 0 && t.stat.Dimension != 0 && a.dimension != t.stat.Dimension {
+		return fmt.Errorf("received sample has %d values, but local samples have %d: %w",
+			a.dimension, t.stat.Dimension, ErrItems)
+	}
+	for _, m := range a.manifests {
+		if err := t.acceptManifest(now, m, took); err != nil {
+			return err
+		}
+	}
+	for _, e := range a.entries {
+		accept := t.acceptSample
+		if isTombstone(e.version) {
+			accept = t.acceptTombstone
+		}
+		changed, err := accept(e)
+		if err != nil {
+			return err
+		}
+		if changed {
+			took.Fresh++
+		}
+	}
+	return nil
+}
+
+// acceptSample stores a sample or its label, and reports whether anything changed. A labeled sample
+// needs a manifest that lists it. An unlabeled one needs a version above its tombstone's.
+func (t *sampleTx) acceptSample(e entry) (changed bool, err error) {
+	if e.labeled {
+		if live, err := t.isLive(e.label); err != nil || !live {
+			return false, err
+		}
+	} else if e.version <= t.version(e.key) {
+		return false, nil
+	}
+	if changed = e.values != nil && (!t.holds(e.key) || !e.labeled); changed {
+		if !t.holds(e.key) {
+			if added, err := t.add(e.key, e.values); err != nil || !added {
+				return false, err
+			}
+		}
+		if err := t.setVersion(e.key, e.version, 0); err != nil {
+			return false, err
+		}
+	}
+	if _, labeled := t.label(e.key); labeled || !e.labeled || !t.holds(e.key) {
+		return changed, nil
+	}
+	t.index.Unlabeled--
+	return true, t.setLabel(e.key, e.label)
+}

@@ -1,0 +1,133 @@
+package store
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/manifest"
+)
+
+// In a requestSamples, the variant of a name says whether the sample has a label.
+const (
+	variantUnlabeled = 0
+	variantLabeled   = 1
+)
+
+// walk calls f for the samples and tombstones from a key prefix on, in the order of their keys,
+// until f returns false or maxWalk entries were read. It returns the prefix at which to continue,
+// or 0 if it reached the end.
+func (t *sampleTx) walk(from uint64, f func(entry) bool) (cursor uint64) {
+	start := binary.BigEndian.AppendUint64(nil, from)
+	samples, versions := t.bucket(bucketSamples).Cursor(), t.bucket(bucketVersions).Cursor()
+	sk, sv := samples.Seek(start)
+	vk, vv := versions.Seek(start)
+	for seen := 0; sk != nil || vk != nil; seen++ {
+		order := cmp.Compare(len(vk), len(sk)) // a cursor that has ended comes last
+		if sk != nil && vk != nil {
+			order = bytes.Compare(sk, vk)
+		}
+		e := entry{key: sk}
+		if order >= 0 {
+			e.key = vk
+			e.version, e.day = parseVersion(vv)
+			vk, vv = versions.Next()
+		}
+		if order <= 0 {
+			if counts(sv, t.load) {
+				e.values, e.version = sv[8:], e.version|1
+				e.label, e.labeled = t.label(e.key)
+			}
+			sk, sv = samples.Next()
+		}
+		if seen == maxWalk || (e.values != nil || isTombstone(e.version)) && !f(e) {
+			return e.prefix()
+		}
+	}
+	return 0
+}
+
+// walkManifests is like walk for the manifests, in the order of their origins.
+func (t *sampleTx) walkManifests(from uint64, f func(h manifest.Header, encoded []byte) bool) (cursor uint64, err error) {
+	c := t.bucket(bucketManifests).Cursor()
+	seen := 0
+	for k, v := c.Seek(binary.BigEndian.AppendUint64(nil, from)); k != nil; k, v = c.Next() {
+		h, err := manifest.ParseHeader(v)
+		if err != nil {
+			return 0, damaged(bucketManifests, string(k), "%w", err)
+		}
+		if seen++; seen > maxWalk || !f(h, v) {
+			return h.Origin.Prefix(), nil
+		}
+	}
+	return 0, nil
+}
+
+// Answer returns the items that a peer's request asks for. They take at most room bytes, counting
+// ItemFrame for each.
+func (s *Samples) Answer(now time.Time, encoded []byte, room int) (items [][]byte, err error) {
+	r, err := parseRequest(encoded)
+	if err != nil {
+		return nil, err
+	}
+	room -= len(ending{}.encode(r.kind)) + ItemFrame
+	send := func(prefix uint64, item []byte) (more bool) {
+		if r.to != 0 && prefix >= r.to {
+			return false
+		}
+		if item == nil {
+			return true
+		}
+		if room -= len(item) + ItemFrame; room >= 0 {
+			items = append(items, item)
+		}
+		return room >= 0
+	}
+	var end ending
+	err = s.inspect("read data for peer", now, func(t *sampleTx) (err error) {
+		end = ending{ManifestHash: t.index.ManifestHash, Hash: t.index.hash()}
+		if r.kind != requestManifests {
+			end.Cursor = t.walk(r.from, func(e entry) bool { return send(e.prefix(), r.missing(e)) })
+			return nil
+		}
+		end.Cursor, err = t.walkManifests(r.from, func(h manifest.Header, encoded []byte) bool {
+			if r.has(h.Hash(), 0) {
+				return send(h.Origin.Prefix(), nil)
+			}
+			return send(h.Origin.Prefix(), append([]byte{itemManifest}, encoded...))
+		})
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return append(items, end.encode(r.kind)), nil
+}
+
+// missing returns the item that the requester needs for an entry, or nil if it needs none.
+func (r *request) missing(e entry) []byte {
+	p := e.prefix()
+	if e.values != nil {
+		otherDimension := r.dimension != 0 && int(r.dimension)*valueSize != len(e.values)
+		if otherDimension || r.ranks != 0 && rank(r.ranks, e.key) > r.highest {
+			return nil
+		}
+	}
+	if r.kind == requestLegacy {
+		if r.has(p, e.version) || r.has(p, e.version+1) {
+			return nil
+		}
+		e.labeled = false
+		return e.encode()
+	}
+	switch unlabeled := r.has(p, variantUnlabeled); {
+	case e.values == nil && unlabeled:
+		return e.encode()
+	case e.values == nil, r.has(p, variantLabeled), unlabeled && !e.labeled:
+		return nil
+	case unlabeled:
+		e.version = 0 // the label is enough
+	}
+	return e.encode()
+}

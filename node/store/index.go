@@ -1,0 +1,140 @@
+package store
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/binary"
+	"time"
+
+	"go.etcd.io/bbolt"
+
+	"github.com/g2g-net/g2g/node/internal/manifest"
+	"github.com/g2g-net/g2g/node/signature"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// An index holds the totals of the labels, manifests and tombstone queue. Earlier g2g versions
+// change the samples without maintaining any of these, which Check reveals.
+type index struct {
+	Check         [sha256.Size]byte
+	Owner         pki.ID // the origin of the samples that were loaded here
+	SampleHash    uint64 // the exclusive or of hashOf over all samples
+	ManifestHash  uint64 // the exclusive or of the hashes of all manifest headers
+	ManifestBytes int64
+	Unlabeled     int64 // the number of samples without a label
+	Queued        int64 // the length of bucketQueue
+	Sweep         bool  // whether samples remain that their origin's manifest no longer lists
+}
+
+// hashOf returns a sample's contribution to the hash of a set.
+func hashOf(key []byte) uint64 { return signature.Mix(binary.BigEndian.Uint64(key)) }
+
+// hash returns a value that is equal on two nodes if neither has anything to fetch from the other.
+func (x index) hash() uint64 {
+	hash := x.SampleHash ^ x.ManifestHash
+	if x.Unlabeled > 0 {
+		hash ^= signature.Mix(uint64(x.Unlabeled))
+	}
+	return hash
+}
+
+// checkOf hashes the values that every g2g version updates when it changes the samples.
+func checkOf(tx *bbolt.Tx) [sha256.Size]byte {
+	var b []byte
+	for _, key := range []string{keyLoad, keyLoading, keySum, keyReceived, keyDeletions} {
+		b = append(append(b, key...), tx.Bucket([]byte(bucketMeta)).Get([]byte(key))...)
+	}
+	return sha256.Sum256(b)
+}
+
+// readIndex returns the index, or a zero one if it is missing or out of date.
+func readIndex(tx *bbolt.Tx) (x index, valid bool, err error) {
+	b, err := get(tx, bucketMeta, keyIndex)
+	if err != nil || b == nil {
+		return index{}, false, err
+	}
+	if _, err := binary.Decode(b, binary.BigEndian, &x); err != nil {
+		return index{}, false, damaged(bucketMeta, keyIndex, "%w", err)
+	}
+	if x.Check != checkOf(tx) {
+		return index{}, false, nil
+	}
+	return x, true, nil
+}
+
+func (x index) save(tx *bbolt.Tx) error {
+	x.Check = checkOf(tx)
+	b, err := binary.Append(nil, binary.BigEndian, x)
+	if err != nil {
+		return err
+	}
+	return put(tx, bucketMeta, keyIndex, b)
+}
+
+// reindex rebuilds the index of a file that an earlier g2g version or another node wrote. It keeps
+// every sample, and labels the loaded ones that lack a valid label.
+func (t *sampleTx) reindex(now time.Time) error {
+	t.index, t.indexed = index{Owner: t.s.identity.ID(), Sweep: true}, true
+	if err := t.rebuildQueue(); err != nil {
+		return err
+	}
+	if err := t.eachHeader(func(h manifest.Header, size int) { t.countManifest(h, size, +1) }); err != nil {
+		return err
+	}
+	own, err := t.manifest(t.index.Owner)
+	if err != nil {
+		return err
+	}
+	deleted, err := t.dropStaleLabels()
+	if err != nil {
+		return err
+	}
+	live := own.Live.Minus(deleted)
+	first := max(own.Version, manifest.Clock(now))
+	next := first
+	c := t.bucket(bucketSamples).Cursor()
+	for k, _ := c.First(); k != nil; k, _ = c.Next() {
+		t.s.steps.Add(1)
+		t.index.SampleHash ^= hashOf(k)
+		l, labeled := t.label(k)
+		switch received := t.isReceived(k); {
+		case received && !labeled:
+			t.index.Unlabeled++
+		case !received && (l.origin != t.index.Owner || !live.Has(l.serial)):
+			if err := t.setLabel(k, label{t.index.Owner, next}); err != nil {
+				return err
+			}
+			next++
+		}
+	}
+	if next == first && len(deleted) == 0 {
+		return nil
+	}
+	return t.sign(next+1, live.With(manifest.Run{From: first, To: next}))
+}
+
+// dropStaleLabels removes the labels of samples that are gone, and this node's own labels from
+// samples that are now copies. It returns the serial numbers of the own labels that it removed.
+func (t *sampleTx) dropStaleLabels() (manifest.Set, error) {
+	var stale [][]byte
+	var serials []uint64
+	c := t.bucket(bucketLabels).Cursor()
+	for k, v := c.First(); k != nil; k, v = c.Next() {
+		t.s.steps.Add(1)
+		l, _ := parseLabel(v)
+		own := l.origin == t.index.Owner
+		if t.holds(k) && (!own || !t.isReceived(k)) {
+			continue
+		}
+		stale = append(stale, bytes.Clone(k))
+		if own {
+			serials = append(serials, l.serial)
+		}
+	}
+	for _, k := range stale {
+		if err := t.bucket(bucketLabels).Delete(k); err != nil {
+			return nil, err
+		}
+	}
+	return manifest.SetOf(serials), nil
+}

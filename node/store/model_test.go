@@ -1,0 +1,250 @@
+package store
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/pki"
+)
+
+var modelSeeds = flag.Uint64("model-seeds", 9, "number of random histories in TestSampleModel")
+
+// A modelNode is a store and the samples that the model says were loaded there.
+type modelNode struct {
+	dir     *Dir
+	id      pki.ID
+	own     map[int]bool
+	pulls   map[*modelNode]*Pull
+	retired bool
+}
+
+type sampleModel struct {
+	t      *testing.T
+	random *rand.Rand
+	limits sampleLimits
+	now    time.Time
+	nodes  []*modelNode
+}
+
+const modelValues = 300 // few enough that nodes load the same samples, and load them again
+
+// TestSampleModel runs random loads, replacements, deletions, purges and partial transfers, and
+// crashes nodes at random writes. Once the nodes have settled, each must hold exactly the samples
+// that the remaining nodes loaded, or as many of them as fit.
+func TestSampleModel(t *testing.T) {
+	for seed := range *modelSeeds {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			m := &sampleModel{t: t, random: rand.New(rand.NewPCG(seed, 34)), now: today0}
+			m.limits = sampleLimits{samples: modelValues, tombstones: 5, batch: 16, setBytes: 24, manifestBytes: MaxManifestBytes}
+			if seed%3 == 0 {
+				m.limits.samples = 70
+			}
+			for range 4 {
+				n := &modelNode{own: map[int]bool{}}
+				m.open(n, t.TempDir())
+				n.id = testutil.Must(n.dir.EnsureIdentity(rand.NewChaCha8([32]byte{byte(seed), byte(len(m.nodes))}))).ID()
+				m.nodes = append(m.nodes, n)
+			}
+			for range 3 {
+				for range 40 {
+					m.step()
+				}
+				m.settle()
+				m.check()
+			}
+		})
+	}
+}
+
+func (m *sampleModel) open(n *modelNode, path string) {
+	n.dir, n.pulls = open(m.t, path), map[*modelNode]*Pull{}
+	n.dir.samples.limits = m.limits
+}
+
+func (m *sampleModel) running() []*modelNode {
+	return slices.DeleteFunc(slices.Clone(m.nodes), func(n *modelNode) bool { return n.retired })
+}
+
+func (m *sampleModel) step() {
+	m.now = m.now.Add(time.Duration(m.random.IntN(2000)) * time.Microsecond)
+	nodes := m.running()
+	n, peer := nodes[m.random.IntN(len(nodes))], nodes[m.random.IntN(len(nodes))]
+	s := n.dir.Samples()
+	switch op := m.random.IntN(100); {
+	case op < 25:
+		m.load(n, op < 15)
+	case op < 30:
+		m.change(n, map[int]bool{}, func() error { _, err := s.Clear(m.now, false); return err })
+	case op < 33:
+		m.change(n, n.own, func() error { _, err := s.Clear(m.now, true); return err })
+	case op < 37 && n != peer: // the peer keeps running, so it overrides the purge
+		m.change(n, n.own, func() error { _, err := s.Purge(m.now, peer.id); return err })
+	case op < 39 && n != peer && len(nodes) > 3:
+		peer.retired = true
+		m.now = m.now.Add(time.Second)
+		testutil.Must(s.Purge(m.now, peer.id))
+	case n != peer: // pairs that are not drawn are partitioned, and a round may be left unfinished
+		m.change(n, n.own, func() (err error) {
+			for i := m.random.IntN(8); i >= 0 && err == nil; i-- {
+				_, err = m.transfer(n, peer, 400+m.random.IntN(2000))
+			}
+			return err
+		})
+	}
+}
+
+func (m *sampleModel) load(n *modelNode, replace bool) {
+	after, file := map[int]bool{}, [][]float32{}
+	for _, v := range slices.Sorted(maps.Keys(n.own)) {
+		if !replace {
+			after[v] = true
+		} else if m.random.IntN(3) > 0 {
+			after[v], file = true, append(file, []float32{float32(v)})
+		}
+	}
+	for range m.random.IntN(45) {
+		v := m.random.IntN(modelValues)
+		after[v], file = true, append(file, []float32{float32(v)})
+	}
+	load := func(dryRun bool) (result string, err error) {
+		l, err := n.dir.Samples().Begin(m.now, LoadOptions{Replace: replace, DryRun: dryRun})
+		if err != nil {
+			return "", err
+		}
+		for _, sample := range file {
+			_ = l.Add(sample) // Commit returns the error too
+		}
+		stat, err := l.Commit()
+		return fmt.Sprint(l.Added, l.Duplicate, l.Removed, stat.Count, stat.Received, stat.Dimension), err
+	}
+	predicted, err := load(true)
+	if len(after) > m.limits.samples {
+		if _, errLoad := load(false); !errors.Is(err, ErrFull) || !errors.Is(errLoad, ErrFull) {
+			m.t.Fatalf("a load of %d samples returned %v, and its dry run %v", len(after), errLoad, err)
+		}
+		return
+	}
+	testutil.NoError(m.t, err)
+	m.change(n, after, func() error {
+		result, err := load(false)
+		if err == nil && result != predicted {
+			m.t.Fatalf("the load returned %s, but its dry run %s", result, predicted)
+		}
+		return err
+	})
+}
+
+var errCrash = errors.New("crashed")
+
+// change runs an operation, sometimes with a crash. The node's own samples must then be those in
+// after or, if the operation failed, those from before.
+func (m *sampleModel) change(n *modelNode, after map[int]bool, op func() error) {
+	m.t.Helper()
+	steps, path := m.random.IntN(120), n.dir.Path()
+	undo := InjectFaults(func(folder, _ string) error {
+		if folder == path {
+			if steps--; steps < 0 {
+				return errCrash
+			}
+		}
+		return nil
+	})
+	err := op()
+	undo()
+	if err != nil && !errors.Is(err, errCrash) {
+		m.t.Fatal(err)
+	}
+	if steps < 0 {
+		testutil.NoError(m.t, n.dir.Close())
+		m.open(n, path)
+	}
+	if own := m.loadedAt(n); maps.Equal(own, after) {
+		n.own = after
+	} else if err == nil || !maps.Equal(own, n.own) {
+		m.t.Fatalf("the node has %d own samples after error %v, want %d, or %d as before", len(own), err, len(after), len(n.own))
+	}
+}
+
+// loadedAt returns a node's own samples, and checks its index against its contents.
+func (m *sampleModel) loadedAt(n *modelNode) map[int]bool {
+	m.t.Helper()
+	own := map[int]bool{}
+	testutil.NoError(m.t, n.dir.Samples().inspect("check", m.now, func(tx *sampleTx) error {
+		var hash uint64
+		count := 0
+		tx.walk(0, func(e entry) bool {
+			if e.values == nil {
+				return true
+			}
+			hash, count = hash^hashOf(e.key), count+1
+			if !testutil.Must(tx.isLive(e.label)) {
+				m.t.Errorf("a sample's label is not in its manifest")
+			}
+			if !tx.isReceived(e.key) {
+				own[int(decodeValues(e.values)[0])] = true
+			}
+			return true
+		})
+		labels, rows := tx.bucket(bucketLabels).Stats().KeyN, tx.bucket(bucketSamples).Stats().KeyN
+		if hash != tx.index.SampleHash || count != tx.stat.Count || labels != count || rows != count || count > m.limits.samples ||
+			tx.index.Unlabeled != 0 || tx.deletions > uint64(m.limits.tombstones) || count-len(own) != tx.stat.Received {
+			m.t.Errorf("%d samples in %d rows with %d labels do not match %+v", count, rows, labels, tx.index)
+		}
+		return nil
+	}))
+	return own
+}
+
+func (m *sampleModel) transfer(n, peer *modelNode, room int) (Took, error) {
+	if n.pulls[peer] == nil {
+		n.pulls[peer] = &Pull{}
+	}
+	request, err := n.dir.Samples().Request(m.now, n.pulls[peer], room)
+	if err != nil {
+		return Took{}, err
+	}
+	return n.dir.Samples().Accept(m.now, n.pulls[peer], testutil.Must(peer.dir.Samples().Answer(m.now, request, room)))
+}
+
+// settle replicates around a ring, so that most changes must be relayed.
+func (m *sampleModel) settle() {
+	nodes := m.running()
+	for range 4 * len(nodes) {
+		for i, n := range nodes {
+			for testutil.Must(m.transfer(n, nodes[(i+1)%len(nodes)], 4096)).More {
+			}
+		}
+	}
+}
+
+func (m *sampleModel) check() {
+	all := map[int]bool{}
+	for _, n := range m.running() {
+		maps.Copy(all, n.own)
+	}
+	hashes := map[uint64]bool{}
+	for i, n := range m.running() {
+		s := n.dir.Samples()
+		got := held(m.t, s)
+		for v := range got {
+			if !all[v] {
+				m.t.Fatalf("node %d has the deleted sample %d", i, v)
+			}
+		}
+		if want := min(len(all), m.limits.samples); len(got) != want || !maps.Equal(m.loadedAt(n), n.own) {
+			m.t.Fatalf("node %d has %d samples, want %d including its own", i, len(got), want)
+		}
+		testutil.NoError(m.t, errors.Join(walk(s), walk(s)))
+		hashes[s.Hash()] = true
+	}
+	if len(all) <= m.limits.samples && len(hashes) != 1 {
+		m.t.Errorf("nodes with the same samples have %d different hashes", len(hashes))
+	}
+}

@@ -1,0 +1,253 @@
+package store
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/manifest"
+	"github.com/g2g-net/g2g/pki"
+)
+
+const (
+	// MaxManifestBytes limits the total size of the manifests that a node stores.
+	MaxManifestBytes = 64 << 20
+	// manifestOverhead is added to the size of each manifest, which limits their number too.
+	manifestOverhead = 512
+	// maxCachedRuns limits the memory that a transaction uses for decoded manifests.
+	maxCachedRuns = 1 << 20
+	// purgeSkew is how far a purge may be ahead of the clock. Without a limit, a purge with the highest
+	// version could never be overridden.
+	purgeSkew = 24 * time.Hour
+
+	labelSize = len(pki.ID{}) + 8
+)
+
+// A label names the node that loaded a sample and the serial number that it gave to the sample. A
+// sample that came from an earlier g2g version has none.
+type label struct {
+	origin pki.ID
+	serial uint64
+}
+
+func parseLabel(b []byte) (l label, ok bool) {
+	if len(b) != labelSize {
+		return label{}, false
+	}
+	return label{pki.ID(b), binary.BigEndian.Uint64(b[len(l.origin):])}, true
+}
+
+func (l label) append(b []byte) []byte {
+	return binary.BigEndian.AppendUint64(append(b, l.origin[:]...), l.serial)
+}
+
+func (t *sampleTx) label(key []byte) (l label, ok bool) {
+	if labels := t.bucket(bucketLabels); labels != nil {
+		return parseLabel(labels.Get(key))
+	}
+	return label{}, false
+}
+
+func (t *sampleTx) setLabel(key []byte, l label) error {
+	return t.bucket(bucketLabels).Put(key, l.append(nil))
+}
+
+// manifest returns an origin's manifest, or the zero Manifest if the node has none.
+func (t *sampleTx) manifest(origin pki.ID) (manifest.Manifest, error) {
+	if m, ok := t.manifests[origin]; ok {
+		return m, nil
+	}
+	b := t.bucket(bucketManifests).Get(origin[:])
+	if b == nil {
+		return manifest.Manifest{}, nil
+	}
+	m, err := manifest.Parse(b)
+	if err != nil {
+		return m, damaged(bucketManifests, string(origin[:]), "%w", err)
+	}
+	if t.manifests == nil || t.cachedRuns > maxCachedRuns {
+		t.manifests, t.cachedRuns = map[pki.ID]manifest.Manifest{}, 0
+	}
+	t.manifests[origin] = m
+	t.cachedRuns += len(m.Live)
+	return m, nil
+}
+
+// isLive reports whether the origin's manifest lists a label.
+func (t *sampleTx) isLive(l label) (bool, error) {
+	m, err := t.manifest(l.origin)
+	return m.Live.Has(l.serial), err
+}
+
+func (t *sampleTx) eachHeader(f func(h manifest.Header, size int)) error {
+	return t.bucket(bucketManifests).ForEach(func(k, v []byte) error {
+		h, err := manifest.ParseHeader(v)
+		if err != nil {
+			return damaged(bucketManifests, string(k), "%w", err)
+		}
+		f(h, len(v))
+		return nil
+	})
+}
+
+// countManifest adds a manifest to the index if sign is 1, and removes it if sign is -1.
+func (t *sampleTx) countManifest(h manifest.Header, size int, sign int64) {
+	t.index.ManifestHash ^= h.Hash()
+	t.index.ManifestBytes += sign * int64(size+manifestOverhead)
+}
+
+// setManifest stores a manifest, and schedules a sweep if it deletes anything.
+func (t *sampleTx) setManifest(m manifest.Manifest) error {
+	old, err := t.manifest(m.Origin)
+	if err != nil {
+		return err
+	}
+	if old.Encoded != nil {
+		t.countManifest(old.Header, len(old.Encoded), -1)
+	}
+	t.countManifest(m.Header, len(m.Encoded), +1)
+	t.index.Sweep = t.index.Sweep || len(old.Live.Minus(m.Live)) > 0
+	delete(t.manifests, m.Origin)
+	return t.bucket(bucketManifests).Put(m.Origin[:], m.Encoded)
+}
+
+// sign stores a new manifest for this node. If the set is too fragmented to encode, the samples in
+// its shortest runs get new serial numbers, and peers fetch them again.
+func (t *sampleTx) sign(version uint64, live manifest.Set) error {
+	kept := live.Shrink(t.s.limits.setBytes)
+	if len(kept) < len(live) {
+		var moved [][]byte
+		c := t.bucket(bucketLabels).Cursor()
+		for k, v := c.First(); k != nil; k, v = c.Next() {
+			if l, _ := parseLabel(v); l.origin == t.index.Owner && live.Has(l.serial) && !kept.Has(l.serial) {
+				moved = append(moved, bytes.Clone(k))
+			}
+		}
+		first := version
+		for _, key := range moved {
+			if err := t.setLabel(key, label{t.index.Owner, version}); err != nil {
+				return err
+			}
+			version++
+		}
+		kept = kept.With(manifest.Run{From: first, To: version})
+	}
+	m, err := manifest.Sign(t.s.identity, version, kept)
+	if err != nil {
+		return err
+	}
+	return t.setManifest(m)
+}
+
+// acceptManifest stores a peer's manifest if it is newer than the stored one. This includes the
+// node's own manifest, which can be out of date after a restore from a backup.
+func (t *sampleTx) acceptManifest(now time.Time, m manifest.Manifest, took *Took) error {
+	held, err := t.manifest(m.Origin)
+	switch {
+	case err != nil || !m.Supersedes(held.Header):
+		return err
+	case m.Purge && m.Version > max(manifest.Clock(now.Add(purgeSkew)), held.Version):
+		return nil
+	case m.Purge && m.Origin == t.index.Owner && len(held.Live) > 0:
+		took.Overrode = true
+		return t.sign(m.Version+1, held.Live)
+	}
+	growth := int64(len(m.Encoded) - len(held.Encoded))
+	if held.Encoded == nil {
+		growth += manifestOverhead
+	}
+	if growth > 0 && t.index.ManifestBytes+growth > t.s.limits.manifestBytes && !took.NoRoom {
+		if err := t.forgetManifests(m.Origin); err != nil {
+			return err
+		}
+	}
+	if growth > 0 && t.index.ManifestBytes+growth > t.s.limits.manifestBytes {
+		took.NoRoom = true
+		return nil
+	}
+	return t.setManifest(m)
+}
+
+// forgetManifests frees up to a tenth of the space for manifests. It drops the oldest ones among
+// those whose origin has no samples here.
+func (t *sampleTx) forgetManifests(except pki.ID) error {
+	type stored struct {
+		manifest.Header
+		size int
+	}
+	samples := t.countByOrigin()
+	var unused []stored
+	err := t.eachHeader(func(h manifest.Header, size int) {
+		if samples[h.Origin] == 0 && h.Origin != t.index.Owner && h.Origin != except {
+			unused = append(unused, stored{h, size})
+		}
+	})
+	slices.SortFunc(unused, func(a, b stored) int { return cmp.Compare(a.Version, b.Version) })
+	for _, m := range unused {
+		if err != nil || t.index.ManifestBytes <= t.s.limits.manifestBytes*9/10 {
+			break
+		}
+		t.countManifest(m.Header, m.size, -1)
+		delete(t.manifests, m.Origin)
+		err = t.bucket(bucketManifests).Delete(m.Origin[:])
+	}
+	return err
+}
+
+// countByOrigin counts the labels of each origin.
+func (t *sampleTx) countByOrigin() map[pki.ID]int {
+	counts := map[pki.ID]int{}
+	c := t.bucket(bucketLabels).Cursor()
+	for k, v := c.First(); k != nil; k, v = c.Next() {
+		if l, ok := parseLabel(v); ok && (!t.s.loading || t.holds(k)) {
+			counts[l.origin]++
+		}
+	}
+	return counts
+}
+
+// An Origin is a node whose samples are stored here.
+type Origin struct {
+	ID    pki.ID // zero for the samples whose origin is unknown
+	Count int
+}
+
+// Origins lists the nodes that loaded the stored samples, those with the most samples first.
+func (s *Samples) Origins(now time.Time) (origins []Origin, err error) {
+	err = s.inspect("list data origins", now, func(t *sampleTx) error {
+		counts := t.countByOrigin()
+		if t.index.Unlabeled > 0 {
+			counts[pki.ID{}] = int(t.index.Unlabeled)
+		}
+		for _, id := range slices.SortedFunc(maps.Keys(counts), pki.ID.Compare) {
+			origins = append(origins, Origin{id, counts[id]})
+		}
+		return nil
+	})
+	slices.SortStableFunc(origins, func(a, b Origin) int { return cmp.Compare(b.Count, a.Count) })
+	return origins, err
+}
+
+// Purge deletes the samples of another origin, here and on every peer that pulls from this node.
+// The zero ID selects the stored samples whose origin is unknown. Purge returns how many samples it
+// removed here.
+func (s *Samples) Purge(now time.Time, origin pki.ID) (removed int, err error) {
+	return s.removing("purge data", now, func() error {
+		if origin.IsZero() {
+			return s.inBatches("purge data", now, bucketReceived, func(t *sampleTx, k, _ []byte) (bool, error) {
+				_, labeled := t.label(k[8:])
+				return !labeled, nil
+			}, func(t *sampleTx, k []byte) error { return t.delete(k[8:]) })
+		}
+		return s.write("purge data", now, func(t *sampleTx) error {
+			held, err := t.manifest(origin)
+			if err != nil {
+				return err
+			}
+			return t.setManifest(manifest.Purge(origin, max(held.Version, manifest.Clock(now))))
+		})
+	})
+}

@@ -1,0 +1,219 @@
+package store
+
+import (
+	"bytes"
+	"crypto/rand"
+	"encoding/binary"
+	"time"
+
+	"go.etcd.io/bbolt"
+
+	"github.com/g2g-net/g2g/node/internal/manifest"
+	"github.com/g2g-net/g2g/node/signature"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// A sampleTx is a transaction on samples.db that keeps the summary and the index consistent with
+// the samples. Only a writable one is guaranteed to find all buckets.
+type sampleTx struct {
+	*bbolt.Tx
+	s         *Samples
+	day       uint32 // the date to give to tombstones
+	stat      Stat
+	load      uint64 // the number of the last committed load
+	salt      uint64 // of the ranks
+	deletions uint64 // the number of tombstones
+	index     index
+	indexed   bool // whether index describes the samples
+
+	manifests  map[pki.ID]manifest.Manifest // a cache
+	cachedRuns int
+}
+
+// read runs a read-only transaction. The caller holds s.mu and has opened the database.
+func (s *Samples) read(f func(*sampleTx) error) error {
+	return s.inner.view(func(tx *bbolt.Tx) error {
+		t := &sampleTx{Tx: tx, s: s}
+		if err := t.begin(); err != nil {
+			return err
+		}
+		return f(t)
+	})
+}
+
+// write runs a writable transaction. The caller holds s.mu and has opened the database.
+func (s *Samples) write(what string, now time.Time, f func(*sampleTx) error) error {
+	before := s.pass
+	before.sum = before.sum.Clone()
+	committed := false
+	err := s.inner.update(what, func(tx *bbolt.Tx) error {
+		tx.OnCommit(func() { committed = true })
+		t := &sampleTx{Tx: tx, s: s, day: dayOf(now)}
+		if err := t.begin(); err != nil {
+			return err
+		}
+		if err := t.createBuckets(); err != nil {
+			return err
+		}
+		if err := f(t); err != nil {
+			return err
+		}
+		return t.end()
+	})
+	if !committed {
+		s.pass = before
+	}
+	return err
+}
+
+func (t *sampleTx) begin() (err error) {
+	if t.stat, t.load, err = readState(t.Tx); err != nil {
+		return err
+	}
+	if t.deletions, err = number(t.Tx, keyDeletions); err != nil {
+		return err
+	}
+	if t.salt, err = number(t.Tx, keyRanks); err != nil {
+		return err
+	}
+	t.index, t.indexed, err = readIndex(t.Tx)
+	return err
+}
+
+func (t *sampleTx) createBuckets() error {
+	for _, bucket := range []string{bucketReceived, bucketVersions, bucketLabels, bucketManifests, bucketQueue} {
+		if _, err := t.CreateBucketIfNotExists([]byte(bucket)); err != nil {
+			return err
+		}
+	}
+	if t.salt != 0 {
+		return nil
+	}
+	var b [8]byte
+	_, _ = rand.Read(b[:]) // never fails
+	t.salt = binary.BigEndian.Uint64(b[:]) | 1
+	return t.setNumber(keyRanks, t.salt)
+}
+
+func (t *sampleTx) end() error {
+	if err := t.trimTombstones(); err != nil {
+		return err
+	}
+	if err := t.setNumber(keyDeletions, t.deletions); err != nil {
+		return err
+	}
+	if err := t.setNumber(keyReceived, uint64(t.stat.Received)); err != nil { //nolint:gosec // at most MaxSamples
+		return err
+	}
+	if err := put(t.Tx, bucketMeta, keySum, t.stat.Sum.AppendBinary(nil)); err != nil || !t.indexed {
+		return err
+	}
+	return t.index.save(t.Tx)
+}
+
+func (t *sampleTx) setNumber(key string, n uint64) error {
+	return put(t.Tx, bucketMeta, key, binary.BigEndian.AppendUint64(nil, n))
+}
+
+func (t *sampleTx) bucket(name string) *bbolt.Bucket { return t.Bucket([]byte(name)) }
+
+// holds reports whether a sample is stored and belongs to a committed load.
+func (t *sampleTx) holds(key []byte) bool { return counts(t.bucket(bucketSamples).Get(key), t.load) }
+
+// rank orders the received samples of a full store: the highest rank is discarded first. It depends
+// only on the sample, so the samples that remain are a uniform selection of all that were offered.
+func rank(salt uint64, key []byte) uint64 { return signature.Mix(salt ^ binary.BigEndian.Uint64(key)) }
+
+// rankedKey returns a sample's key in bucketReceived.
+func (t *sampleTx) rankedKey(key []byte) []byte {
+	return append(binary.BigEndian.AppendUint64(nil, rank(t.salt, key)), key...)
+}
+
+func (t *sampleTx) isReceived(key []byte) bool {
+	received := t.bucket(bucketReceived)
+	if received == nil {
+		return false
+	}
+	ranked := t.rankedKey(key)
+	k, _ := received.Cursor().Seek(ranked)
+	return bytes.Equal(k, ranked)
+}
+
+// unmarkReceived records that a sample is not, or is no longer, a copy from a peer.
+func (t *sampleTx) unmarkReceived(key []byte) error {
+	if !t.isReceived(key) {
+		return nil
+	}
+	t.stat.Received--
+	return t.bucket(bucketReceived).Delete(t.rankedKey(key))
+}
+
+// add stores a received sample without a label. A full store makes room only for a lower rank.
+func (t *sampleTx) add(key []byte, values []byte) (added bool, err error) {
+	b := append(binary.BigEndian.AppendUint64(nil, t.load), values...)
+	sample, err := sampleOf(key, b)
+	if err != nil {
+		return false, err
+	}
+	if t.stat.Count >= t.s.limits.samples {
+		worst, _ := t.bucket(bucketReceived).Cursor().Last()
+		if worst == nil || bytes.Compare(worst, t.rankedKey(key)) <= 0 {
+			return false, nil
+		}
+		if err := t.remove(bytes.Clone(worst[8:])); err != nil {
+			return false, err
+		}
+	}
+	if err := t.count(key, sample, (*signature.Sum).Add); err != nil {
+		return false, err
+	}
+	t.stat.Received++
+	t.index.Unlabeled++
+	if err := t.bucket(bucketReceived).Put(t.rankedKey(key), nil); err != nil {
+		return false, err
+	}
+	return true, t.bucket(bucketSamples).Put(key, b)
+}
+
+// remove drops a sample without leaving a tombstone, so the node accepts it again.
+func (t *sampleTx) remove(key []byte) error {
+	if err := t.unmarkReceived(key); err != nil {
+		return err
+	}
+	v := t.bucket(bucketSamples).Get(key)
+	if !counts(v, t.load) {
+		return nil
+	}
+	sample, err := sampleOf(key, v)
+	if err != nil {
+		return err
+	}
+	if err := t.count(key, sample, (*signature.Sum).Remove); err != nil {
+		return err
+	}
+	if _, labeled := t.label(key); !labeled {
+		t.index.Unlabeled--
+	}
+	if err := t.bucket(bucketLabels).Delete(key); err != nil {
+		return err
+	}
+	if err := t.bucket(bucketSamples).Delete(key); err != nil {
+		return err
+	}
+	return t.setVersion(key, 1, 0)
+}
+
+// count applies the addition or removal of a sample to the summary, to the hash, and to the sum of
+// a scan that has already passed the sample.
+func (t *sampleTx) count(key []byte, sample []float32, apply func(*signature.Sum, []float32) error) error {
+	t.s.steps.Add(1)
+	t.index.SampleHash ^= hashOf(key)
+	if p := &t.s.pass; p.load == t.load && p.next != nil && bytes.Compare(key, p.next) < 0 {
+		if err := apply(&p.sum, sample); err != nil {
+			return err
+		}
+	}
+	err := apply(&t.stat.Sum, sample)
+	t.stat.Count, t.stat.Dimension = int(t.stat.Sum.Count()), t.stat.Sum.Dimension() //nolint:gosec // at most MaxSamples
+	return err
+}

@@ -1,0 +1,212 @@
+package store
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/manifest"
+	"github.com/g2g-net/g2g/node/signature"
+)
+
+// A change of many samples does not fit in the memory of one transaction. One small transaction
+// therefore decides it, by storing a manifest or a pending commit, and settle carries it out in
+// batches. If the process is killed in between, the next use of the file resumes the work.
+
+// Clear deletes the samples that were loaded here, also on peers. With received, it instead drops
+// the local copies of other nodes' samples. It returns how many samples it removed.
+func (s *Samples) Clear(now time.Time, received bool) (removed int, err error) {
+	if stat, err := s.Stat(); err != nil || stat.Count == 0 {
+		return 0, err
+	}
+	return s.removing("clear data", now, func() error {
+		if received {
+			return s.inBatches("clear data", now, bucketReceived,
+				func(*sampleTx, []byte, []byte) (bool, error) { return true, nil },
+				func(t *sampleTx, k []byte) error { return t.remove(k[8:]) })
+		}
+		return s.write("clear data", now, func(t *sampleTx) error {
+			own, err := t.manifest(t.index.Owner)
+			if err != nil || len(own.Live) == 0 {
+				return err
+			}
+			return t.sign(max(own.Version+1, manifest.Clock(now)), nil)
+		})
+	})
+}
+
+// removing runs a change and returns by how much the number of samples fell.
+func (s *Samples) removing(what string, now time.Time, f func() error) (removed int, err error) {
+	err = s.change(what, now, func() error {
+		if err := s.read(func(t *sampleTx) error { removed = t.stat.Count; return nil }); err != nil {
+			return err
+		}
+		if err := f(); err != nil {
+			return err
+		}
+		if err := s.settleDecided(now); err != nil {
+			return err
+		}
+		return s.read(func(t *sampleTx) error { removed -= t.stat.Count; return nil })
+	})
+	if err != nil {
+		return 0, err
+	}
+	return removed, nil
+}
+
+// batchSize returns how many samples one transaction may add or remove.
+func (s *Samples) batchSize(dimension int) int {
+	return max(1, min(s.limits.batch, batchBytes/(8+dimension*valueSize)))
+}
+
+// inBatches applies a change to the selected keys of a bucket, using as many transactions as needed.
+func (s *Samples) inBatches(
+	what string, now time.Time, bucket string,
+	selected func(t *sampleTx, k, v []byte) (bool, error), apply func(t *sampleTx, k []byte) error,
+) error {
+	for from := []byte{}; from != nil; {
+		err := s.write(what, now, func(t *sampleTx) error {
+			var keys [][]byte
+			c, size := t.bucket(bucket).Cursor(), 0
+			k, v := c.Seek(from)
+			for ; k != nil && len(keys) < s.batchSize(t.stat.Dimension) && size < batchBytes; k, v = c.Next() {
+				s.steps.Add(1)
+				ok, err := selected(t, k, v)
+				if err != nil {
+					return err
+				}
+				if ok {
+					keys, size = append(keys, bytes.Clone(k)), size+len(v)
+				}
+			}
+			from = bytes.Clone(k)
+			for _, k := range keys {
+				if err := apply(t, k); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// settleDecided is settle for a caller that has just decided a change.
+func (s *Samples) settleDecided(now time.Time) error {
+	if err := s.settle(now); err != nil {
+		return fmt.Errorf("the change is recorded but unfinished, and resumes when the disk allows: %w", err)
+	}
+	return nil
+}
+
+// settle finishes the changes that were decided, and rolls back a load that was not. No load may be
+// in progress.
+func (s *Samples) settle(now time.Time) error {
+	var sweep, loading, commit bool
+	err := s.read(func(t *sampleTx) error {
+		meta := t.bucket(bucketMeta)
+		sweep, loading = t.index.Sweep, meta.Get([]byte(keyLoading)) != nil
+		commit = t.indexed && loading && meta.Get([]byte(keyCommit)) != nil
+		return nil
+	})
+	if err == nil && sweep {
+		err = s.sweep(now)
+	}
+	switch {
+	case err != nil || !loading:
+		return err
+	case !commit:
+		return s.rollBack(now)
+	}
+	for done := false; !done && err == nil; {
+		err = s.write("commit load", now, func(t *sampleTx) (err error) { done, err = t.commitLoad(); return err })
+	}
+	return err
+}
+
+// sweep deletes the samples that their origin's manifest no longer lists.
+func (s *Samples) sweep(now time.Time) error {
+	err := s.inBatches("delete samples", now, bucketLabels, func(t *sampleTx, k, v []byte) (bool, error) {
+		l, _ := parseLabel(v)
+		live, err := t.isLive(l)
+		return !live && t.holds(k), err
+	}, (*sampleTx).delete)
+	if err != nil {
+		return err
+	}
+	return s.write("end of deletion", now, func(t *sampleTx) error { t.index.Sweep = false; return nil })
+}
+
+// rollBack removes the samples of a load that was not committed.
+func (s *Samples) rollBack(now time.Time) error {
+	err := s.inBatches("end of load", now, bucketSamples,
+		func(t *sampleTx, _, v []byte) (bool, error) { return !counts(v, t.load), nil },
+		func(t *sampleTx, k []byte) error {
+			if err := t.bucket(bucketLabels).Delete(k); err != nil {
+				return err
+			}
+			return t.bucket(bucketSamples).Delete(k)
+		})
+	if err != nil {
+		return err
+	}
+	return s.write("end of load", now, (*sampleTx).endLoad)
+}
+
+// commitLoad drops one batch of received samples that are in the way of a pending load. Once none
+// is left, it makes the load's samples count and reports that it is done.
+func (t *sampleTx) commitLoad() (done bool, err error) {
+	b, err := get(t.Tx, bucketMeta, keyCommit)
+	if err != nil {
+		return false, err
+	}
+	staged, err := signature.ParseSum(b[min(8, len(b)):])
+	if err != nil {
+		return false, damaged(bucketMeta, keyCommit, "%w", err)
+	}
+	excess := t.stat.Count + int(staged.Count()) - t.s.limits.samples //nolint:gosec // at most MaxSamples
+	if staged.Count() > 0 && staged.Dimension() != t.stat.Dimension {
+		excess = t.stat.Count
+	}
+	if excess > 0 {
+		return false, t.evict(min(excess, t.s.batchSize(t.stat.Dimension)))
+	}
+	t.index.SampleHash ^= binary.BigEndian.Uint64(b)
+	if err := t.stat.Sum.Merge(staged); err != nil {
+		return false, err
+	}
+	if err := t.setNumber(keyLoad, t.load+1); err != nil {
+		return false, err
+	}
+	return true, t.endLoad()
+}
+
+// evict drops the n received samples with the highest ranks.
+func (t *sampleTx) evict(n int) error {
+	var keys [][]byte
+	c := t.bucket(bucketReceived).Cursor()
+	for k, _ := c.Last(); k != nil && len(keys) < n; k, _ = c.Prev() {
+		keys = append(keys, bytes.Clone(k[8:]))
+	}
+	if len(keys) == 0 {
+		return fmt.Errorf("%w: no received sample can make room for the pending load", ErrDamaged)
+	}
+	for _, key := range keys {
+		if err := t.remove(key); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (t *sampleTx) endLoad() error {
+	if err := t.bucket(bucketMeta).Delete([]byte(keyCommit)); err != nil {
+		return err
+	}
+	return t.bucket(bucketMeta).Delete([]byte(keyLoading))
+}
