@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -45,6 +46,16 @@ func kindOf(cell string) kind {
 	return words
 }
 
+// holdsData reports whether a cell holds a number or a vector that must not be dropped silently.
+func holdsData(cell string) bool {
+	held := kindOf(cell)
+	if held == words {
+		p := inspect(cell)
+		return p.fractions && p.length > 2
+	}
+	return held == number || held == vector && slices.ContainsFunc(splitValues(strings.Trim(cell, "[]{} ")), isFraction)
+}
+
 func isMissing(cell string) bool { return slices.Contains(missing, strings.ToLower(cell)) }
 
 // isVector tells whether a cell is a list whose first proper value is a number. Values before it may be missing or NaN: these are faults to name.
@@ -84,12 +95,18 @@ func elements(cell string) ([]string, error) {
 	return strings.Fields(inner), nil
 }
 
+// scalarCall matches how Python prints a scalar of NumPy, PyTorch or the decimal module.
+var scalarCall = regexp.MustCompile(`\b(?:(?:np|numpy)\.(?:float|u?int)\d+|tensor|Decimal)\('?([-+.\w]+)'?\)`)
+
 // parseNumber reads a finite number, with decimalCommas also 0,5.
 func parseNumber(cell string, decimalCommas bool) (float32, error) {
 	cell = strings.TrimSpace(cell)
 	x, err := strconv.ParseFloat(cell, 32)
 	if errors.Is(err, strconv.ErrSyntax) && cell != "" {
 		plain := strings.Replace(cell, "\u2212", "-", 1) // the minus sign of typesetters
+		if strings.HasSuffix(cell, ")") {
+			plain = scalarCall.ReplaceAllString(plain, "$1")
+		}
 		if decimalCommas && !strings.Contains(cell, ".") && !strings.HasSuffix(cell, ",") {
 			plain = strings.Replace(plain, ",", ".", 1)
 		}

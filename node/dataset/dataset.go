@@ -1,11 +1,14 @@
-// Package dataset parses samples from delimited text, such as CSV, and from JSON.
+// Package dataset parses samples from delimited text, such as CSV, and from JSON, .npy and
+// .fvecs files.
 package dataset
 
 import (
 	"bufio"
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"unicode/utf8"
@@ -24,6 +27,14 @@ const (
 	maxQuoted = 40  // bytes of a value that a fault shows
 )
 
+// Values of [Report.Format].
+const (
+	FormatTable = "table"
+	FormatJSON  = "json"
+	FormatNpy   = "npy"
+	FormatFvecs = "fvecs"
+)
+
 // Options overrule what Read finds out itself.
 type Options struct {
 	Separator string // one character; a blank stands for any white space
@@ -31,11 +42,15 @@ type Options struct {
 	NoHeader  bool   // no line is one
 	Columns   string // numbers from 1, ranges and names, as in "2-4,x"
 	Dimension int    // of the samples that are there; 0 for any
+	Name      string // file name, if any; its extension identifies formats without a magic number
 }
 
 // A Report is what Read found.
 type Report struct {
-	Samples   int // good ones
+	Format    string
+	Columns   []Column // the columns that make up a sample, in order
+	Warnings  []string // signs that the samples are not what the user intended
+	Samples   int      // good ones
 	Dimension int
 	Header    bool     // the text begins with lines that are no samples
 	Labels    bool     // a column of text was left out
@@ -44,18 +59,38 @@ type Report struct {
 	Faults    []Fault
 }
 
+// A Column identifies a column of the input.
+type Column struct {
+	Number int    // from 1
+	Name   string // empty if the input has no names
+}
+
+// ColumnRanges returns r.Columns in the syntax of [Options.Columns], such as "2-4,7".
+func (r Report) ColumnRanges() string {
+	columns := make([]int, len(r.Columns))
+	for i, c := range r.Columns {
+		columns[i] = c.Number - 1
+	}
+	return ranges(columns)
+}
+
 // A Fault is what is wrong with a record.
 type Fault struct {
 	Line   int    // from 1
 	Column string // its number from 1, and its name; empty for the whole record
 	Why    string
+	Binary bool // Line counts the rows of a binary file
 }
 
 func (f Fault) String() string {
-	if f.Column == "" {
-		return fmt.Sprintf("line %d: %s", f.Line, f.Why)
+	unit := "line"
+	if f.Binary {
+		unit = "row"
 	}
-	return fmt.Sprintf("line %d, column %s: %s", f.Line, f.Column, f.Why)
+	if f.Column == "" {
+		return fmt.Sprintf("%s %d: %s", unit, f.Line, f.Why)
+	}
+	return fmt.Sprintf("%s %d, column %s: %s", unit, f.Line, f.Column, f.Why)
 }
 
 // A Refusal is a text that cannot be read as samples.
@@ -80,15 +115,46 @@ type source interface {
 	keys() []string
 }
 
-// Read hands over each sample of a table or of JSON. The first records decide how the text is read. After the first bad record none is handed
-// over any more, but all are looked at. The error is a Refusal, or the text's reader's, or take's.
+// Read detects the format of the input and calls take for each sample. After the first invalid
+// record, it stops calling take but continues to count faults. The error is a *Refusal, a read
+// error or the error from take.
+//
+// Some problems, such as truncation, show only at the end of the input. The caller must discard the
+// samples if Read returns an error or Report.Bad is not zero.
 func Read(from io.Reader, o Options, take func(sample []float32) error) (Report, error) {
-	raw := bufio.NewReader(from)
-	if err := checkFormat(raw); err != nil {
+	file, err := section(from)
+	if err != nil {
 		return Report{}, err
 	}
-	in := bufio.NewReaderSize(text.NewReader(raw), MaxRecord)
-	records, separator, err := open(in, o.Separator)
+	raw := bufio.NewReaderSize(from, 64<<10)
+	head, err := raw.Peek(fvecsPeek)
+	if errors.Is(err, io.EOF) {
+		// A terminal reports the end of the input only once.
+		raw = bufio.NewReader(bytes.NewReader(head))
+	} else if err != nil {
+		return Report{}, fmt.Errorf("read data: %w", err)
+	}
+	var m matrix
+	switch extension, refusal := strings.ToLower(filepath.Ext(o.Name)), checkMagic(head); {
+	case bytes.HasPrefix(head, []byte(npyMagic)):
+		m, err = openNpy(raw, file)
+	case refusal != nil && !isFvecs(head): // some dimensions begin like a pickle
+		err = refusal
+	case extension == ".ivecs" || extension == ".bvecs":
+		err = errIntegerVecs
+	case isFvecs(head), extension == ".fvecs" && len(head) >= 4 && head[3] == 0:
+		m, err = openFvecs(raw, head)
+	default:
+		return readText(raw, o, take)
+	}
+	if err != nil {
+		return Report{}, err
+	}
+	return m.read(o, take)
+}
+
+func readText(raw io.Reader, o Options, take func([]float32) error) (Report, error) {
+	records, separator, err := open(bufio.NewReaderSize(text.NewReader(raw), MaxRecord), o.Separator)
 	if err != nil {
 		return Report{}, err
 	}
@@ -96,34 +162,38 @@ func Read(from io.Reader, o Options, take func(sample []float32) error) (Report,
 	if err != nil {
 		return Report{}, err
 	}
-	l, err := settle(first, records.keys(), separator, o)
+	l, err := settle(first, records, separator, o)
 	if err != nil {
 		return Report{}, err
 	}
 	p := &reader{layout: l, take: take}
 	p.Dimension, p.Header, p.Labels, p.LeftOut = o.Dimension, l.skip > 0, l.labels, l.leftOut
+	p.Format, p.Columns, p.Warnings = FormatTable, l.used(), l.warnings
+	if l.json {
+		p.Format = FormatJSON
+	}
 	err = p.all(first[l.skip:], records)
 	if p.comments > 0 {
 		p.LeftOut = append(p.LeftOut, fmt.Sprintf("comment lines (%d)", p.comments))
 	}
+	if err == nil {
+		err = p.checkCount(o)
+	}
 	return p.Report, err
 }
 
-// formats that are no text, by what they begin with.
-var formats = map[string]Refusal{
-	"\x1f\x8b":         {"the input is compressed", "decompress it first: zcat FILE | g2g data load -"},
-	"\x28\xb5\x2f\xfd": {"the input is compressed", "decompress it first: zstdcat FILE | g2g data load -"},
-	"PK\x03\x04":       {"spreadsheets and ZIP archives are not supported", "export the data as CSV"},
-	"PAR1":             {"Parquet files are not supported", "export the data as CSV"},
-	"\x93NUMPY":        {"NumPy binary files are not supported", "export the array with numpy.savetxt"},
-}
-
-func checkFormat(raw *bufio.Reader) error {
-	head, _ := raw.Peek(8) // an error comes again with the next read
-	for begin, refusal := range formats {
-		if strings.HasPrefix(string(head), begin) {
-			return &refusal
+// checkCount compares the number of records with what the header declares.
+func (p *reader) checkCount(o Options) error {
+	switch {
+	case p.counted && !o.Header && p.records < p.declared:
+		return &Refusal{
+			fmt.Sprintf("the input is truncated: its header declares %d rows, but it has %d", p.declared, p.records),
+			"download the file again; if you shortened it on purpose, use --header to ignore the count",
 		}
+	case p.counted && !o.Header && p.records > p.declared:
+		p.Warnings = append(p.Warnings, fmt.Sprintf("the header declares %d rows, but the input has %d", p.declared, p.records))
+	case p.records == 1 && p.Dimension == 1 && len(p.LeftOut) > 0 && o.Columns == "":
+		p.Warnings = append(p.Warnings, "only one number was found in the input; check that this is the right file")
 	}
 	return nil
 }
@@ -136,6 +206,9 @@ func open(in *bufio.Reader, separator string) (source, rune, error) {
 	head, err := in.Peek(MaxRecord)
 	if err != nil && !errors.Is(err, io.EOF) {
 		return nil, 0, fmt.Errorf("read data: %w", err)
+	}
+	if err := checkText(head); err != nil {
+		return nil, 0, err
 	}
 	if separator != "" {
 		r, _ := utf8.DecodeRuneInString(separator)
@@ -169,6 +242,7 @@ type reader struct {
 	take           func([]float32) error
 	commas, points bool // seen within numbers
 	comments       int
+	records        int64 // valid or not
 }
 
 func (p *reader) all(first []record, rest source) error {
@@ -198,9 +272,17 @@ func (p *reader) record(r record) error {
 		return nil
 	}
 	sample, fault := p.sample(r)
+	if fault != nil {
+		fault.Line = r.line
+	}
+	return p.accept(sample, fault)
+}
+
+// accept records the fault if there is one, and otherwise passes the sample to take.
+func (p *reader) accept(sample []float32, fault *Fault) error {
+	p.records++
 	switch {
 	case fault != nil:
-		fault.Line = r.line
 		if p.Bad++; len(p.Faults) < MaxFaults {
 			p.Faults = append(p.Faults, *fault)
 		}
@@ -236,7 +318,7 @@ func (p *reader) row(cells []string) ([]float32, *Fault) {
 		return nil, &Fault{Why: fmt.Sprintf("%s, but other rows have %d", columns(len(cells)), p.width)}
 	}
 	for _, c := range p.empty {
-		if cells[c] != "" && kindOf(cells[c]) == number {
+		if cells[c] != "" && holdsData(cells[c]) {
 			return nil, p.fault(c, fmt.Errorf("unexpected value %s in a column that is empty in earlier rows", quoted(cells[c])))
 		}
 	}
@@ -263,12 +345,19 @@ func (p *reader) vector(cells []string) ([]float32, *Fault) {
 	if c >= len(cells) {
 		return nil, p.fault(c, errors.New("missing value"))
 	}
-	texts, err := elements(cells[c])
+	split := elements
+	if p.packing.readable {
+		split = p.packing.unpack
+	}
+	texts, err := split(cells[c])
 	if err != nil {
 		return nil, p.fault(c, err)
 	}
 	sample := make([]float32, len(texts))
 	for i, text := range texts {
+		if strings.TrimSpace(text) == "..." {
+			return nil, p.fault(c, errors.New(`the vector was abbreviated with "..." when it was written; export it with tolist()`))
+		}
 		if sample[i], err = parseNumber(text, false); err != nil {
 			return nil, p.fault(c, fmt.Errorf("value %d: %w", i+1, err))
 		}

@@ -1,6 +1,8 @@
 package dataset
 
 import (
+	"cmp"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -16,6 +18,15 @@ import (
 
 func read(text string, o Options) (samples [][]float32, r Report, err error) {
 	r, err = Read(strings.NewReader(text), o, func(s []float32) error {
+		samples = append(samples, s)
+		return nil
+	})
+	return samples, r, err
+}
+
+// readStream is like read, but the input cannot seek and arrives in pieces, like a pipe.
+func readStream(text string, o Options) (samples [][]float32, r Report, err error) {
+	r, err = Read(iotest.HalfReader(strings.NewReader(text)), o, func(s []float32) error {
 		samples = append(samples, s)
 		return nil
 	})
@@ -51,7 +62,7 @@ func TestFilesThatPeopleHave(t *testing.T) {
 		"first-cell-NA.csv":       {fault: `line 2, column 1 (x): "NA" is not a number`, leftOut: []string{header}},
 		"semi-one-row.csv":        {fault: `no numeric columns found; line 1 starts with "1;2;3"`},
 		"gz.csv.gz":               {fault: "the input is compressed"},
-		"page1.html":              {fault: `no numeric columns found; line 1 starts with "<html><body>404 Not Found</body></html>"`},
+		"page1.html":              {fault: "the input is an HTML or XML document, not data"},
 	} {
 		b, err := os.ReadFile("testdata/" + file)
 		if err != nil {
@@ -179,7 +190,7 @@ func TestReadRefuses(t *testing.T) {
 		"a,b\n1,2\n3,4\n":             {options: Options{Columns: "3"}, want: `column "3" not found; the last column is 2`},
 		"PK\x03\x04....":              {want: "spreadsheets and ZIP archives are not supported"},
 		`{"a":[1],"b":[2]}`:           {want: "columns 1 (a) and 2 (b) both contain vectors"},
-		`{"data":[{"v":[1]}]}`:        {want: `no numeric columns found; line 1 starts with "[{\"v\":[1]}]"`},
+		`{"data":[{"v":[1]}]}`:        {want: "column 1 (data) holds records inside nested JSON"},
 		`{"x":{"0":0.5},"y":{"0":1}}`: {want: `no numeric columns found; line 1 starts with "{\"0\":0.5} {\"0\":1}"`},
 	} {
 		var refusal *Refusal
@@ -204,24 +215,34 @@ func FuzzRead(f *testing.F) {
 	f.Add("[1,2]\n[3,4e5]\n", 2)
 	f.Add("id;v;\n7;\"[0,5 \n1]\";\n#8;[1 2];\n", 0)
 	f.Add("// x\n[{\"a\":[1],\"b\":\"\\\"\"},{\"b\":null,\"c\":1}]", 1)
+	f.Add(npyFile(1, "<f4", "False", "(2, 2)", encode(binary.LittleEndian, []float32{1, 2, 3, 4})), 0)
+	f.Add(npyFile(2, ">i2", "True", "(2, 3)", encode(binary.BigEndian, []int16{1, 2, 3, 4, 5, 6})), 3)
+	f.Add(npyFile(3, "<f2", "False", "(2,)", "\x00\x3c\x00\x7c"), 0)
+	f.Add(fvecsFile([]float32{1, 2}, []float32{3, 4}), 2)
+	f.Add(`{"a":1}[1,2]`, 0) // more cells than keys
+	for _, c := range vectorForms {
+		f.Add(c, 0)
+	}
+	for _, c := range refusedInputs {
+		f.Add(c.text, 0)
+	}
 	f.Fuzz(func(t *testing.T, text string, dimension int) {
-		n := 0
-		r, err := Read(strings.NewReader(text), Options{Dimension: max(0, dimension)}, func(s []float32) error {
-			n++
-			if fault := signature.CheckSample(s, 0); fault != nil {
-				return fault
+		o := Options{Dimension: max(0, dimension)}
+		samples, r, err := read(text, o)
+		for _, s := range samples {
+			if err := signature.CheckSample(s, cmp.Or(o.Dimension, len(samples[0]))); err != nil {
+				t.Fatal(err)
 			}
-			if n > 1 && len(s) == 0 {
-				return fmt.Errorf("an empty sample")
-			}
-			return nil
-		})
-		var refusal *Refusal
-		if errors.As(err, &refusal) && n == 0 {
+		}
+		streamed, _, streamErr := readStream(text, o)
+		if (err == nil) != (streamErr == nil) || !reflect.DeepEqual(samples, streamed) {
+			t.Fatalf("file: %v, %v; stream: %v, %v", samples, err, streamed, streamErr)
+		}
+		if _, refused := errors.AsType[*Refusal](err); refused {
 			return
 		}
-		if err != nil || n != r.Samples || len(r.Faults) > MaxFaults || len(r.Faults) > r.Bad || (r.Bad > 0) != (len(r.Faults) > 0) {
-			t.Fatalf("%d samples, %+v, %v", n, r, err)
+		if err != nil || len(samples) != r.Samples || len(r.Faults) != min(r.Bad, MaxFaults) || r.Samples+r.Bad == 0 {
+			t.Fatalf("%d samples, %+v, %v", len(samples), r, err)
 		}
 	})
 }

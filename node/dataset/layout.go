@@ -19,11 +19,21 @@ type layout struct {
 	skip          int  // records before the samples
 	labels        bool
 	leftOut       []string
+	warnings      []string
+	packing       packing // of the vectors, if they are not plain lists
+	counted       bool    // a word2vec header declares the number of rows and the dimension
+	declared      int64   // rows, according to that header
+	json          bool
+	inArray       bool // the JSON records are elements of an array
 }
 
 // settle finds the layout by the first records. JSON has the separator 0, and keys if it is of objects.
-func settle(first []record, keys []string, separator rune, o Options) (layout, error) {
+func settle(first []record, from source, separator rune, o Options) (layout, error) {
+	keys := from.keys()
 	l := layout{names: keys, width: max(len(keys), usualWidth(first)), decimalCommas: separator != ',' && separator != 0}
+	if v, ok := from.(*values); ok {
+		l.json, l.inArray = true, v.inArray
+	}
 	for i, r := range first {
 		if n := len(keys) - len(r.cells); n > 0 && r.fault == "" {
 			first[i].cells = slices.Concat(r.cells, make([]string, n))
@@ -36,7 +46,11 @@ func settle(first []record, keys []string, separator rune, o Options) (layout, e
 		l.header(first, o.Header)
 	}
 	body := slices.DeleteFunc(slices.Clone(first[l.skip:]), func(r record) bool { return len(r.cells) != l.width || isComment(r, l.width) })
-	if err := l.choose(body, separator, o); err != nil {
+	candidates, err := l.choose(body, separator, o)
+	if err == nil && o.Columns == "" {
+		err = l.checkChoice(first, body, candidates)
+	}
+	if err != nil {
 		return l, err
 	}
 	switch {
@@ -44,17 +58,70 @@ func settle(first []record, keys []string, separator rune, o Options) (layout, e
 		return l, noNumbers(first)
 	case separator == ',' && o.Separator == "" && l.names == nil && isDecimal(body):
 		return l, &Refusal{"cannot tell whether commas separate columns or mark decimals", "use --sep ';' for decimal commas, or --sep , for two columns"}
-	case !l.vectors && o.Dimension != 0 && o.Dimension != len(l.columns):
-		why := fmt.Sprintf("%s of numbers, but the existing samples have dimension %d", columns(len(l.columns)), o.Dimension)
-		return l, &Refusal{why, "select columns with --columns, or replace the existing data with --replace"}
+	case l.vectors:
+		if c := l.columns[0]; o.Columns == "" && axisName.MatchString(snakeCase(l.name(c))) {
+			l.warnings = append(l.warnings, fmt.Sprintf("column %s looks like a list of IDs but is loaded as the vector", l.title(c)))
+		}
+		return l, nil
+	case o.Columns == "":
+		for _, c := range l.empty {
+			if vectorName.MatchString(snakeCase(l.name(c))) {
+				l.warnings = append(l.warnings, fmt.Sprintf("column %s is empty, so other columns are loaded", l.title(c)))
+			}
+		}
+		l.warnOfKeys(l.numbersIn(body))
 	}
-	return l, nil
+	err = l.checkDimension(o.Dimension)
+	return l, err
+}
+
+// checkChoice verifies that the automatically selected columns are the data of the input.
+func (l *layout) checkChoice(first, body []record, candidates []candidate) error {
+	if len(candidates) == 0 && !l.json && !l.vectors {
+		if err := checkSparse(first); err != nil {
+			return err
+		}
+	}
+	if !slices.ContainsFunc(candidates, func(c candidate) bool { return c.fractions }) {
+		if err := l.checkErrorResponse(body); err != nil {
+			return err
+		}
+	}
+	if err := l.resolve(body, candidates); err != nil {
+		return err
+	}
+	if err := l.checkEnvelope(body); err != nil {
+		return err
+	}
+	return l.checkFragments(body)
+}
+
+// checkDimension compares the number of columns with the dimension of the stored samples, if any.
+func (l *layout) checkDimension(stored int) error {
+	if stored == 0 || stored == len(l.columns) {
+		return nil
+	}
+	why := fmt.Sprintf("%s of numbers, but the existing samples have dimension %d", columns(len(l.columns)), stored)
+	return &Refusal{why, "select columns with --columns, or replace the existing data with --replace"}
+}
+
+// used returns the columns that make up a sample.
+func (l *layout) used() []Column {
+	used := make([]Column, len(l.columns))
+	for i, c := range l.columns {
+		used[i] = Column{Number: c + 1, Name: strings.Join(append([]string{l.name(c)}, l.packing.keys...), ".")}
+	}
+	return used
 }
 
 // header finds the records above the samples: a title, names, units.
 func (l *layout) header(first []record, forced bool) {
 	for l.skip < len(first) && l.isAbove(first[l.skip], l.skip) {
 		l.skip++
+	}
+	if l.skip > 0 && l.isCounts(first[0]) {
+		l.counted = true
+		l.declared, _ = strconv.ParseInt(strings.TrimSpace(first[0].cells[0]), 10, 64) // isCounts has parsed it
 	}
 	if forced {
 		l.skip = max(l.skip, min(1, len(first)))
@@ -91,7 +158,7 @@ func (l *layout) isAbove(r record, place int) bool {
 	if isComment(r, l.width) {
 		return true
 	}
-	if place == 0 && len(r.cells) == 2 && l.width > 2 && isWhole(r.cells[0]) && strings.TrimSpace(r.cells[1]) == strconv.Itoa(l.width-1) {
+	if place == 0 && l.isCounts(r) {
 		return true
 	}
 	var numbers []string
@@ -101,6 +168,10 @@ func (l *layout) isAbove(r record, place int) bool {
 			numbers = append(numbers, cell)
 		case vector:
 			return false
+		case words:
+			if len(r.cells) == l.width && isPackedValue(cell) {
+				return false
+			}
 		case nothing:
 			if strings.TrimSpace(cell) != "" {
 				return false
@@ -108,6 +179,18 @@ func (l *layout) isAbove(r record, place int) bool {
 		}
 	}
 	return numbers == nil || place == 0 && (len(numbers) > 2 || l.fractions) && countsFrom(numbers, 0)
+}
+
+// isPackedValue reports whether a cell holds a vector and so cannot be a column name.
+func isPackedValue(cell string) bool {
+	p := inspect(cell)
+	return p.length > 2 && (p.fractions || p.readable) || p.length > 0 && (p.filter != "" || p.fractions && callPrefix.MatchString(cell))
+}
+
+// isCounts reports whether r is a word2vec header: the number of rows, then the number of values
+// that follow the key in each row.
+func (l *layout) isCounts(r record) bool {
+	return len(r.cells) == 2 && l.width > 2 && isWhole(r.cells[0]) && strings.TrimSpace(r.cells[1]) == strconv.Itoa(l.width-1)
 }
 
 // countsFrom tells whether cells are a number, the next one and so on.
@@ -148,12 +231,13 @@ func namesOf(r record) []string {
 	return names
 }
 
-// choose settles which columns make the sample.
-func (l *layout) choose(body []record, separator rune, o Options) error {
+// choose selects the columns of the sample. It returns the skipped text columns that appear to hold
+// vectors.
+func (l *layout) choose(body []record, separator rune, o Options) (candidates []candidate, err error) {
 	var vectors, numeric []int
 	chosen, err := l.parseColumns(o.Columns)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	all := chosen
 	for c := range l.width {
@@ -165,6 +249,12 @@ func (l *layout) choose(body []record, separator rune, o Options) error {
 		switch held := holds(body, c); {
 		case held == vector:
 			vectors = append(vectors, c)
+		case len(chosen) == 1 && held == words:
+			if found, ok := l.candidateIn(body, c); ok && found.readable {
+				vectors, l.packing = chosen, found.packing
+			} else {
+				numeric = chosen
+			}
 		case chosen != nil:
 			numeric = append(numeric, c)
 		case held == nothing:
@@ -175,23 +265,38 @@ func (l *layout) choose(body []record, separator rune, o Options) error {
 		case held == words:
 			l.labels = true
 			l.leftOut = append(l.leftOut, "text in column "+l.title(c))
+			if found, ok := l.candidateIn(body, c); ok {
+				candidates = append(candidates, found)
+			}
+		case c == 0 && l.counted:
+			l.leftOut = append(l.leftOut, "IDs in column "+l.title(c))
 		case (separator != 0 || l.names != nil) && l.isIndex(body, c):
 			l.leftOut = append(l.leftOut, "row numbers in column "+l.title(c))
 		default:
 			numeric = append(numeric, c)
 		}
 	}
+	if len(vectors) > 1 && chosen == nil && axisName.MatchString(snakeCase(l.name(vectors[0]))) {
+		if err := l.checkEnvelope(body); err != nil {
+			return nil, err
+		}
+	}
 	if len(vectors) > 1 || chosen != nil && len(vectors) == 1 && len(numeric) > 0 {
-		return &Refusal{fmt.Sprintf("columns %s and %s both contain vectors", l.title(vectors[0]), l.title(append(vectors, numeric...)[1])), "choose one with --columns"}
+		return nil, &Refusal{fmt.Sprintf("columns %s and %s both contain vectors", l.title(vectors[0]), l.title(append(vectors, numeric...)[1])), "choose one with --columns"}
 	}
 	l.columns = numeric
 	if len(vectors) == 1 {
-		l.columns, l.vectors = vectors, true
-		for _, c := range numeric {
-			l.leftOut = append(l.leftOut, "numbers in column "+l.title(c))
-		}
+		l.selectVector(vectors[0], numeric)
 	}
-	return nil
+	return candidates, nil
+}
+
+// selectVector makes the vectors in a column the samples, and skips the numeric columns.
+func (l *layout) selectVector(column int, numeric []int) {
+	l.columns, l.vectors = []int{column}, true
+	for _, c := range numeric {
+		l.leftOut = append(l.leftOut, "numbers in column "+l.title(c))
+	}
 }
 
 // holds tells what most cells of a column hold. On a tie between numbers and words the first column is one of words.
@@ -207,6 +312,8 @@ func holds(body []record, c int) kind {
 		return words
 	case times[number] > 0:
 		return number
+	case times[vector] > 0: // as many vectors as words
+		return words
 	}
 	return nothing
 }
@@ -224,7 +331,7 @@ func (l *layout) isIndex(body []record, c int) bool {
 	if l.names == nil {
 		return c == 0 && l.fractions && len(body) > 2 && (countsFrom(cells, 0) || countsFrom(cells, 1))
 	}
-	return slices.Contains([]string{"", "id", "_id", "index", "unnamed: 0"}, strings.ToLower(l.names[c])) &&
+	return c < len(l.names) && slices.Contains([]string{"", "id", "_id", "index", "unnamed: 0"}, strings.ToLower(l.names[c])) &&
 		!slices.ContainsFunc(cells, func(cell string) bool { return !isWhole(cell) })
 }
 
@@ -233,6 +340,14 @@ func isDecimal(body []record) bool {
 	return !slices.ContainsFunc(body, func(r record) bool {
 		return len(r.cells) != 2 || !isWhole(r.cells[0]) || strings.Trim(r.cells[1], "0123456789") != "" || r.cells[1] == ""
 	})
+}
+
+// name returns the name of a column, or "" if it has none.
+func (l *layout) name(c int) string {
+	if c >= len(l.names) {
+		return ""
+	}
+	return l.names[c]
 }
 
 // title is a column's number, with its name where it has one.
@@ -281,7 +396,11 @@ func noNumbers(first []record) error {
 		return &Refusal{"the input is empty", ""}
 	}
 	if first[0].fault != "" {
-		return &Refusal{Fault{Line: first[0].line, Why: first[0].fault}.String(), ""}
+		hint := ""
+		if strings.HasPrefix(first[0].fault, "sample exceeds") {
+			hint = "if one JSON object wraps all the vectors, extract them first, for example with jq -c '.data[]' FILE"
+		}
+		return &Refusal{Fault{Line: first[0].line, Why: first[0].fault}.String(), hint}
 	}
 	begin := quoted(strings.Join(first[0].cells, " "))
 	return &Refusal{fmt.Sprintf("no numeric columns found; line %d starts with %s", first[0].line, begin), "specify the column separator, for example --sep ';'"}

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 )
 
@@ -98,20 +99,64 @@ func isBlank(cells []string) bool {
 	return true
 }
 
-// findSeparator returns the separator by which the first records have most numbers in equally many columns.
+// findSeparator returns the separator of a table. It avoids one that would split a vector.
 func findSeparator(head []byte) rune {
-	found, most := ',', 0.0
+	tables := map[rune][]record{}
 	for _, separator := range "\t;, " {
 		t := table{text: bufio.NewReaderSize(bytes.NewReader(head), len(head)), separator: separator}
-		first, _ := lookAt(&t) // bytes in memory can be read
+		tables[separator], _ = lookAt(&t) // reading from memory cannot fail
+	}
+	isBracketed := func(cell string) bool {
+		texts, bracketed := splitList(strings.TrimSpace(cell))
+		return bracketed && len(texts) > 2 && isNumbers(texts) || isVector(cell)
+	}
+	if separator, ok := keepingWhole(tables, 1, isBracketed); ok {
+		return separator
+	}
+	found, share := mostNumeric(tables)
+	if share > 0 && splitVector(tables[found], found != ',') < 0 {
+		return found
+	}
+	isPacked := func(cell string) bool {
+		p := inspect(cell)
+		return p.length > 0 && (!p.readable || isWholeList(cell))
+	}
+	if separator, ok := keepingWhole(tables, 2, isPacked); ok {
+		return separator
+	}
+	return found
+}
+
+// keepingWhole returns the separator that yields the most columns, at least minWidth, while leaving
+// a cell that satisfies whole in at least half of the records.
+func keepingWhole(tables map[rune][]record, minWidth int, whole func(cell string) bool) (found rune, ok bool) {
+	for _, separator := range ",\t;" {
+		width, n := usualWidth(tables[separator]), 0
+		for _, r := range tables[separator] {
+			if len(r.cells) == width && slices.ContainsFunc(r.cells, whole) {
+				n++
+			}
+		}
+		if width >= minWidth && 2*n >= len(tables[separator]) {
+			found, ok, minWidth = separator, true, width+1
+		}
+	}
+	return found, ok
+}
+
+// mostNumeric returns the separator that yields the largest share of numbers, and that share.
+func mostNumeric(tables map[rune][]record) (rune, float64) {
+	found, most := ',', 0.0
+	for _, separator := range "\t;, " {
+		first := tables[separator]
 		if len(first) == 1 {
-			return ','
+			return ',', 0
 		}
 		if share := numbers(first, separator != ','); share > most {
 			found, most = separator, share
 		}
 	}
-	return found
+	return found, most
 }
 
 // numbers is the share of cells that hold numbers, in records of the usual width. It is 0 where there is one column.

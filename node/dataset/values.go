@@ -11,11 +11,13 @@ import (
 
 // values gives the records of JSON: arrays and objects, one after the other or in an array. The keys of objects are columns.
 type values struct {
-	text   *bufio.Reader
-	line   int
-	names  []string
-	column map[string]int
-	closed bool // to new keys
+	text    *bufio.Reader
+	line    int
+	names   []string
+	column  map[string]int
+	closed  bool // to new keys
+	depth   int  // of the open arrays around the records
+	inArray bool // the records are elements of an array
 }
 
 func (v *values) keys() []string {
@@ -25,6 +27,10 @@ func (v *values) keys() []string {
 
 func (v *values) next() (record, error) {
 	c, err := v.begin()
+	if errors.Is(err, io.EOF) && v.depth > 0 {
+		v.depth = 0
+		return record{line: v.line, fault: "the input is truncated: the outer JSON array is not closed"}, nil
+	}
 	if err != nil {
 		return record{}, err
 	}
@@ -53,12 +59,15 @@ func (v *values) begin() (byte, error) {
 		switch {
 		case err != nil:
 			return 0, err
-		case strings.IndexByte(" \t\n,]", c) >= 0:
+		case c == ']':
+			v.depth = max(0, v.depth-1)
+		case strings.IndexByte(" \t\n,", c) >= 0:
 		case strings.IndexByte("/#`", c) >= 0: // as beginsJSON
 			if err := v.skipLine(); err != nil {
 				return 0, err
 			}
 		case c == '[' && v.isList():
+			v.depth, v.inArray = v.depth+1, true
 		default:
 			return c, nil
 		}
@@ -106,6 +115,7 @@ func (v *values) value(first byte) (text, fault string, err error) {
 	for depth > 0 {
 		c, err := v.char()
 		if errors.Is(err, io.EOF) {
+			v.depth = 0 // one fault is enough
 			return "", "unterminated JSON array or object", nil
 		}
 		if err != nil {
@@ -176,7 +186,7 @@ func (v *values) object(text string) (cells []string, fault string) {
 			}
 			v.column[name] = len(v.names)
 			v.names, cells = append(v.names, name), append(cells, scalar(value))
-		case kindOf(scalar(value)) == number: // a column too many
+		case holdsData(scalar(value)): // a column too many
 			cells = append(cells, scalar(value))
 		}
 	}

@@ -1,0 +1,164 @@
+package dataset
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// The checks in this file reject input that parses as a table but whose numeric columns are not
+// its data. They do not apply if the user selects the columns.
+
+// These patterns match JSON keys after snakeCase.
+var (
+	errorKey   = regexp.MustCompile(`^(errors?|error_(message|msg|description)|errmsg|exception|fault)$`)
+	messageKey = regexp.MustCompile(`^(message|msg|detail|reason|title|description|status_(message|text))$`)
+	statusKey  = regexp.MustCompile(`^((http_|error_|err)?(status|code|status_code)|errno|retry_after)$`)
+)
+
+// checkErrorResponse refuses JSON that is an error response from a web API.
+func (l *layout) checkErrorResponse(body []record) error {
+	if !l.json || l.names == nil || len(body) == 0 || l.vectors {
+		return nil
+	}
+	statuses := 0
+	for _, c := range l.columns {
+		if statusKey.MatchString(snakeCase(l.name(c))) {
+			statuses++
+		}
+	}
+	single, onlyStatus := len(body) == 1, statuses > 0 && statuses == len(l.columns)
+	for c, cell := range body[0].cells {
+		if kindOf(cell) != words || slices.Contains([]string{"false", "[]", "{}"}, cell) {
+			continue
+		}
+		name := snakeCase(l.name(c))
+		isError, isMessage := errorKey.MatchString(name), messageKey.MatchString(name)
+		if isError && (single || onlyStatus) || isMessage && (onlyStatus || single && (statuses > 0 || len(l.columns) < 2)) {
+			why := fmt.Sprintf("the input is an error response, not data: %s is %s", quoted(l.name(c)), quoted(cell))
+			return &Refusal{why, downloadHint}
+		}
+	}
+	if single && onlyStatus {
+		return &Refusal{"the input is a status response, not data", downloadHint}
+	}
+	return nil
+}
+
+var (
+	listOfRecords = regexp.MustCompile(`^\[\s*[\[{]`)
+	// axisName matches the keys of lists that describe the data, as in the "split" JSON of pandas.
+	axisName = regexp.MustCompile(`(^|_)(ids?|index|indices|columns|labels|shape)$`)
+)
+
+// checkEnvelope refuses a single JSON object that wraps a list of records, as in
+// {"count": 2, "items": [{"x": 1}, {"x": 2}]}.
+func (l *layout) checkEnvelope(body []record) error {
+	if !l.json || l.names == nil || len(body) != 1 {
+		return nil
+	}
+	if l.vectors && !axisName.MatchString(snakeCase(l.name(l.columns[0]))) {
+		return nil
+	}
+	for c, cell := range body[0].cells {
+		if listOfRecords.MatchString(cell) && strings.ContainsAny(cell, "0123456789") {
+			return &Refusal{fmt.Sprintf("column %s holds records inside nested JSON", l.title(c)), l.jqHint(c, "[]")}
+		}
+	}
+	return nil
+}
+
+var (
+	sparsePair = regexp.MustCompile(`^(\d+|qid):` + numberPattern + `$`)
+	clockTime  = regexp.MustCompile(`^\d\d?:[0-5]\d$`)
+)
+
+// checkSparse refuses the LIBSVM format, in which a class label precedes index:value pairs.
+func checkSparse(first []record) error {
+	sparse := 0
+	for _, r := range first {
+		line, _, _ := strings.Cut(strings.Join(r.cells, " "), "#")
+		fields := strings.Fields(line)
+		if len(fields) < 2 {
+			continue
+		}
+		pairs := fields[1:]
+		if !slices.ContainsFunc(pairs, func(s string) bool { return !sparsePair.MatchString(s) }) &&
+			slices.ContainsFunc(pairs, func(s string) bool { return !clockTime.MatchString(s) }) {
+			sparse++
+		}
+	}
+	if 2*sparse <= len(first) {
+		return nil
+	}
+	return &Refusal{
+		"sparse index:value vectors, as in LIBSVM files, are not supported",
+		"convert them to dense rows, for example with sklearn.datasets.load_svmlight_file and numpy.save",
+	}
+}
+
+// These patterns match the first and last value of a vector when the wrong separator has left them
+// attached to a bracket or to the neighboring column.
+var (
+	vectorStart = regexp.MustCompile(`(\[\s*` + numberPattern + `|[({\t,;|]\s*"?` + fractionPattern + `)[,;]?$`)
+	vectorEnd   = regexp.MustCompile(`^(` + numberPattern + `\s*\]|` + fractionPattern + `(\s*[)}]|"?[\t,;|]\S))`)
+	// labeledValue matches a label and a value that only a space separates.
+	labeledValue = regexp.MustCompile(`\S ` + fractionPattern + `$`)
+)
+
+// isWholeList reports whether a cell is a complete list, rather than an ID followed by one value.
+func isWholeList(cell string) bool {
+	texts, bracketed := splitList(cell)
+	return isNumbers(texts) && (bracketed || len(texts) > 2 || len(texts) == 2 && !isWhole(texts[0])) || interval.MatchString(cell)
+}
+
+// splitVector returns the column in which most records hold a fragment of a vector next to a
+// number, or -1 if there is none.
+func splitVector(records []record, decimalCommas bool) int {
+	column, found := -1, 0
+	for _, r := range records {
+		isNumber := func(c int) bool {
+			if c < 0 || c >= len(r.cells) {
+				return false
+			}
+			_, err := parseNumber(r.cells[c], decimalCommas)
+			return err == nil
+		}
+		for c, cell := range r.cells {
+			if kindOf(cell) != words || isWholeList(strings.TrimSpace(cell)) {
+				continue
+			}
+			cell = scalarCall.ReplaceAllString(strings.TrimSpace(cell), "$1")
+			continues := isNumber(c+1) || c+1 < len(r.cells) && vectorEnd.MatchString(strings.TrimSpace(r.cells[c+1]))
+			if continues && vectorStart.MatchString(cell) || isNumber(c-1) && vectorEnd.MatchString(cell) {
+				column, found = c, found+1
+				break
+			}
+		}
+	}
+	if 2*found < len(records) {
+		return -1
+	}
+	return column
+}
+
+// checkFragments refuses a table whose separator cuts through its vectors.
+func (l *layout) checkFragments(body []record) error {
+	if l.json || l.vectors || len(l.columns) == 0 {
+		return nil
+	}
+	c := splitVector(body, l.decimalCommas)
+	if next := l.columns[0]; c < 0 && next > 0 && l.names == nil && !slices.ContainsFunc(body, func(r record) bool {
+		return !labeledValue.MatchString(r.cells[next-1]) || isWholeList(r.cells[next-1]) || !hasFraction(r.cells[next])
+	}) {
+		c = next - 1
+	}
+	if c >= 0 {
+		return &Refusal{
+			fmt.Sprintf("column %s appears to hold part of a vector that the separator splits", l.title(c)),
+			"put each vector in double quotes, set the separator with --sep, or select the columns with --columns",
+		}
+	}
+	return nil
+}

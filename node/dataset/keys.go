@@ -1,0 +1,125 @@
+package dataset
+
+import (
+	"fmt"
+	"math"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// maxKeyWarnings bounds the columns that are reported as IDs or timestamps.
+const maxKeyWarnings = 5
+
+// These patterns match column names after snakeCase.
+var (
+	idName   = regexp.MustCompile(`(^|_)(id|uid|idx|key|pk|rowid|userid|itemid)$|^id_|^(row|no|nr|row_(num|number|index))$`)
+	timeName = regexp.MustCompile(`(^|_)(ts|timestamp|date|datetime|unixtime)(_|$)|ed_at$|^(time|created|updated|event_time)$`)
+
+	wordBoundary = regexp.MustCompile(`([a-z])([A-Z])`)
+	nonWord      = regexp.MustCompile(`[^a-z0-9]+`)
+)
+
+func snakeCase(name string) string {
+	name = strings.ToLower(wordBoundary.ReplaceAllString(name, "${1}_$2"))
+	return strings.Trim(nonWord.ReplaceAllString(name, "_"), "_")
+}
+
+// numbersIn returns the valid numbers in each column of the sample, indexed by column.
+func (l *layout) numbersIn(body []record) [][]float64 {
+	values := make([][]float64, l.width)
+	for _, r := range body {
+		for _, c := range l.columns {
+			if x, err := strconv.ParseFloat(strings.TrimSpace(r.cells[c]), 64); err == nil {
+				values[c] = append(values[c], x)
+			} else if x, err := parseNumber(r.cells[c], l.decimalCommas); err == nil {
+				values[c] = append(values[c], float64(x))
+			}
+		}
+	}
+	return values
+}
+
+// warnOfKeys adds a warning for each column of the sample that looks like an ID or a timestamp.
+// values holds the first values of each column.
+func (l *layout) warnOfKeys(values [][]float64) {
+	fractional := 0
+	for _, c := range l.columns {
+		if !allWhole(values[c]) {
+			fractional++
+		}
+	}
+	var found []string
+	var others []int
+	for _, c := range l.columns {
+		name, v := snakeCase(l.name(c)), values[c]
+		switch {
+		case len(v) == 0:
+			others = append(others, c)
+		case allWhole(v) && idName.MatchString(name):
+			found = append(found, l.title(c)+" looks like an ID")
+		case timeName.MatchString(name) || isTimestamps(v):
+			found = append(found, l.title(c)+" looks like a timestamp")
+		case allWhole(v) && isSerial(v, c == 0 && name == "" && fractional == len(l.columns)-1) && fractional > 0:
+			found = append(found, l.title(c)+" looks like an ID")
+		default:
+			others = append(others, c)
+		}
+	}
+	advice := "select the columns with --columns"
+	if len(others) > 0 {
+		advice = "to load only the other columns, use --columns " + ranges(others)
+	}
+	for _, text := range found[:min(len(found), maxKeyWarnings)] {
+		l.warnings = append(l.warnings, fmt.Sprintf("column %s but is used as a coordinate; %s", text, advice))
+	}
+}
+
+func allWhole(values []float64) bool {
+	return !slices.ContainsFunc(values, func(x float64) bool { return x != math.Trunc(x) })
+}
+
+// isSerial reports whether whole numbers count up like row IDs. If anyOrder is set, they only need
+// to be distinct.
+func isSerial(values []float64, anyOrder bool) bool {
+	sorted := slices.Sorted(slices.Values(values))
+	n := len(values)
+	if n < 3 || sorted[0] < 0 || len(slices.Compact(slices.Clone(sorted))) < n {
+		return false
+	}
+	consecutive := sorted[n-1]-sorted[0] == float64(n-1)
+	return anyOrder || slices.IsSorted(values) && (consecutive || n >= 8)
+}
+
+// isTimestamps reports whether all values are dates such as 20240131, or Unix times from 2000 to
+// 2049 in seconds, milliseconds, microseconds or nanoseconds.
+func isTimestamps(values []float64) bool {
+	low, high := slices.Min(values), slices.Max(values)
+	for _, unit := range []float64{1, 1e3, 1e6, 1e9} {
+		if low >= 946_684_800*unit && high < 2_524_608_000*unit {
+			return true
+		}
+	}
+	return low >= 1970_01_01 && high <= 2049_12_31 && allWhole(values) && !slices.ContainsFunc(values, func(x float64) bool {
+		month, day := int(x)/100%100, int(x)%100
+		return month < 1 || month > 12 || day < 1 || day > 31
+	})
+}
+
+// ranges formats zero-based columns as a value for Options.Columns, such as "2-4,7".
+func ranges(columns []int) string {
+	var parts []string
+	for i := 0; i < len(columns); i++ {
+		start := i
+		for i+1 < len(columns) && columns[i+1] == columns[i]+1 {
+			i++
+		}
+		part := strconv.Itoa(columns[start] + 1)
+		if i > start {
+			part += "-" + strconv.Itoa(columns[i]+1)
+		}
+		parts = append(parts, part)
+	}
+	return strings.Join(parts, ",")
+}

@@ -1,0 +1,96 @@
+package dataset
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"strconv"
+
+	"github.com/g2g-net/g2g/node/signature"
+)
+
+// A matrix is a binary input whose rows all have the same width.
+type matrix struct {
+	format string
+	width  int
+	// next fills row with the next row. It returns io.EOF after the last one.
+	next func(row []float64) error
+}
+
+// read passes the rows of m to take, as Read does.
+func (m matrix) read(o Options, take func([]float32) error) (Report, error) {
+	p := &reader{layout: layout{width: m.width}, take: take}
+	p.Format, p.Dimension = m.format, o.Dimension
+	if err := m.selectColumns(&p.layout, o); err != nil {
+		return p.Report, err
+	}
+	p.Columns = p.used()
+	row, first := make([]float64, m.width), make([][]float64, m.width)
+	for n := 1; ; n++ {
+		if err := m.next(row); errors.Is(err, io.EOF) {
+			break
+		} else if err != nil {
+			return p.Report, err
+		}
+		if n <= looked {
+			for c, x := range row {
+				first[c] = append(first[c], x)
+			}
+		}
+		sample, fault := narrow(row, p.columns)
+		if fault != nil {
+			fault.Line, fault.Binary = n, true
+		}
+		if err := p.accept(sample, fault); err != nil {
+			return p.Report, err
+		}
+	}
+	if o.Columns == "" {
+		p.warnOfKeys(first)
+	}
+	p.Warnings = p.warnings
+	return p.Report, nil
+}
+
+func (m matrix) selectColumns(l *layout, o Options) (err error) {
+	if o.Separator != "" || o.Header {
+		return &Refusal{fmt.Sprintf("a .%s file has no separator or header line", m.format), "remove --sep and --header"}
+	}
+	if l.columns, err = l.parseColumns(o.Columns); err != nil {
+		return err
+	}
+	if l.columns == nil {
+		for c := range m.width {
+			l.columns = append(l.columns, c)
+		}
+	}
+	return l.checkDimension(o.Dimension)
+}
+
+// narrow converts the selected columns of a row to a sample.
+func narrow(row []float64, columns []int) ([]float32, *Fault) {
+	sample := make([]float32, len(columns))
+	for i, c := range columns {
+		x := row[c]
+		switch sample[i] = float32(x); {
+		case math.IsNaN(x) || math.IsInf(x, 0):
+			return nil, &Fault{Column: strconv.Itoa(c + 1), Why: fmt.Sprintf("%v is not finite", x)}
+		case math.IsInf(float64(sample[i]), 0):
+			return nil, &Fault{Column: strconv.Itoa(c + 1), Why: fmt.Sprintf("%v is too large for a float32", x)}
+		}
+	}
+	return sample, nil
+}
+
+func tooWide(n int64, hint string) error {
+	return &Refusal{fmt.Sprintf("vectors of %d values exceed the limit of %d", n, signature.MaxDimension), hint}
+}
+
+// truncated returns a refusal if err means that the input ended early, and otherwise the read error.
+func truncated(err error, format string, args ...any) error {
+	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+		return &Refusal{"the input is truncated: " + fmt.Sprintf(format, args...), "download or export the file again"}
+	}
+	return fmt.Errorf("read data: %w", err)
+}

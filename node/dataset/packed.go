@@ -1,0 +1,361 @@
+package dataset
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// A packing describes a vector inside a cell that kindOf classifies as text, such as
+// "tensor([0.5, 1.])", "0.5 1.0" or a nested JSON object. The zero value means no vector.
+type packing struct {
+	length    int      // number of values; an estimate unless readable
+	fractions bool     // some value is not an integer
+	readable  bool     // unpack can extract the values
+	keys      []string // object keys that lead to a readable nested vector
+	filter    string   // jq path from the cell to the vectors, if the cell is JSON
+}
+
+const (
+	numberPattern   = `[-+]?(?:\d+\.?\d*|\.\d+)(?:[eE][-+]?\d+)?`
+	fractionPattern = `[-+]?\d*\.\d+(?:[eE][-+]?\d+)?`
+
+	// minBareIntegers is the length from which integers without brackets count as a vector rather
+	// than, for example, a phone number.
+	minBareIntegers = 8
+	maxNesting      = 16
+)
+
+var (
+	callPrefix = regexp.MustCompile(`^[A-Za-z_][\w.]*\(`)
+	// callSuffix matches trailing arguments such as dtype=float32.
+	callSuffix = regexp.MustCompile(`^\s*(,\s*[a-z_]+=.*)?$`)
+	// numberRun matches two or more numbers or index:value pairs after an opening bracket.
+	numberRun = regexp.MustCompile(`[\[({<]\s*(?:\d+: ?)?` + numberPattern + `(?:[\s,;]+(?:\d+: ?)?` + numberPattern + `)+`)
+	// sparsePairs matches a cell of index:value pairs.
+	sparsePairs = regexp.MustCompile(`^\d+:` + numberPattern + `(?:[\s,;]+\d+:` + numberPattern + `)+$`)
+	// interval matches a half-open interval, such as the bins of pandas.cut.
+	interval = regexp.MustCompile(`^(\([^,]+,[^,]+\]|\[[^,]+,[^,)]+\))$`)
+	// encoded matches Base64, hexadecimal and Python bytes literals.
+	encoded    = regexp.MustCompile(`^([A-Za-z0-9+/]{16,}={0,2}|[A-Za-z0-9+/]{6,}={1,2}|\\x[0-9a-f]{8,}|b['"].*\\x.*)$`)
+	vectorName = regexp.MustCompile(`(^|_)(embeddings?|vectors?|vec|emb|features)$`)
+	identifier = regexp.MustCompile(`^[A-Za-z_]\w*$`)
+)
+
+func hasFraction(text string) bool { return strings.ContainsAny(text, ".eE") }
+
+// inspect looks for a vector in a cell.
+func inspect(cell string) packing {
+	cell = strings.TrimSpace(cell)
+	if cell == "" || interval.MatchString(cell) {
+		return packing{}
+	}
+	if texts, bracketed := splitList(cell); len(texts) > 1 && isNumbers(texts) {
+		p := packing{length: len(texts), fractions: slices.ContainsFunc(texts, isFraction), readable: true}
+		if bracketed || p.fractions || p.length >= minBareIntegers {
+			return p
+		}
+		return packing{}
+	}
+	var value any
+	if (cell[0] == '{' || cell[0] == '[') && json.Unmarshal([]byte(cell), &value) == nil {
+		return inspectJSON(value)
+	}
+	var p packing
+	switch {
+	case strings.IndexByte("[({<", cell[0]) >= 0 || callPrefix.MatchString(cell) || strings.HasPrefix(cell, "list"):
+		for _, run := range numberRun.FindAllString(cell, -1) {
+			p.length, p.fractions = p.length+len(splitValues(run[1:])), p.fractions || hasFraction(run)
+		}
+	case sparsePairs.MatchString(cell) && hasFraction(cell):
+		p.length, p.fractions = len(splitValues(cell)), true
+	}
+	return p
+}
+
+// inspectNamed is like inspect. If the name of the cell suggests a vector, it also accepts encoded
+// binary data.
+func inspectNamed(cell string, named bool) packing {
+	p := inspect(cell)
+	if p.length == 0 && named && encoded.MatchString(cell) {
+		return packing{length: max(3, len(cell)*3/16), fractions: true} // as float32 values in Base64
+	}
+	return p
+}
+
+func isFraction(cell string) bool {
+	x, err := parseNumber(cell, false)
+	return err == nil && x != float32(int64(x))
+}
+
+// isNumbers reports whether texts are numbers. Missing and non-finite values are allowed among
+// them, so that they are reported as faults later.
+func isNumbers(texts []string) bool {
+	found := false
+	for _, text := range texts {
+		_, err := parseNumber(text, false)
+		if found = found || err == nil; err != nil && !isPlaceholder(text) {
+			return false
+		}
+	}
+	return found
+}
+
+func isPlaceholder(text string) bool {
+	text = strings.ToLower(strings.TrimSpace(text))
+	return isMissing(text) || slices.Contains([]string{"nan", "inf", "-inf", "..."}, text)
+}
+
+// splitList strips calls and brackets from a list and splits it into values.
+func splitList(cell string) (texts []string, bracketed bool) {
+	if call := callPrefix.FindString(cell); call != "" && strings.HasSuffix(cell, ")") {
+		cell = cell[len(call)-1:]
+		if end := strings.LastIndexByte(cell, ']'); end > 0 && callSuffix.MatchString(cell[end+1:len(cell)-1]) {
+			cell = cell[1 : end+1]
+		}
+	}
+	for len(cell) >= 2 && slices.Contains([]string{"[]", "()", "{}", "<>"}, cell[:1]+cell[len(cell)-1:]) {
+		cell, bracketed = strings.TrimSpace(cell[1:len(cell)-1]), true
+	}
+	if bracketed {
+		cell = strings.ReplaceAll(cell, "'", "") // Python quotes numbers that are strings
+	}
+	return splitValues(cell), bracketed
+}
+
+func splitValues(text string) []string {
+	if i := strings.IndexAny(text, ";|"); i >= 0 {
+		return strings.Split(text, text[i:i+1])
+	}
+	if strings.Contains(text, ",") {
+		return strings.Split(text, ",")
+	}
+	return strings.Fields(text)
+}
+
+// inspectJSON describes the longest vector in a decoded JSON value. The result is readable only if
+// there is exactly one vector and objects alone lead to it.
+func inspectJSON(value any) (best packing) {
+	found := map[string]packing{}
+	findVectors(value, packing{readable: true}, 0, found)
+	maps.DeleteFunc(found, func(_ string, p packing) bool { return p.length < 2 })
+	for _, filter := range slices.Sorted(maps.Keys(found)) {
+		if p := found[filter]; p.outranks(best) {
+			best = p
+		}
+	}
+	best.readable = best.readable && len(found) == 1 && len(best.keys) > 0
+	return best
+}
+
+// outranks reports whether p is more likely than other to be the data.
+func (p packing) outranks(other packing) bool {
+	if p.fractions != other.fractions {
+		return p.fractions
+	}
+	return p.length > other.length
+}
+
+// findVectors adds the numbers in the arrays within value to found, by jq path. at locates value.
+func findVectors(value any, at packing, depth int, found map[string]packing) {
+	if depth > maxNesting {
+		return
+	}
+	add := func(element any, readable bool) {
+		x, ok := element.(float64)
+		if text, isText := element.(string); isText {
+			parsed, err := parseNumber(text, false)
+			x, ok = float64(parsed), err == nil
+		}
+		if ok {
+			sum, p := found[at.filter], at
+			p.length, p.fractions = sum.length+1, sum.fractions || x != float64(int64(x))
+			p.readable = p.readable && readable
+			found[at.filter] = p
+		}
+	}
+	switch value := value.(type) {
+	case string:
+		named := len(at.keys) > 0 && vectorName.MatchString(snakeCase(at.keys[len(at.keys)-1]))
+		if p := inspectNamed(value, named); p.length > 0 {
+			at.length, at.fractions, at.readable = p.length, p.fractions, at.readable && isVector(value)
+			found[at.filter] = at
+		}
+	case []any:
+		inner := packing{filter: at.filter + "[]"}
+		for _, element := range value {
+			add(element, true)
+			findVectors(element, inner, depth+1, found)
+		}
+	case map[string]any:
+		for key, element := range value {
+			if isWhole(key) { // a typed array from JavaScript, or a sparse vector
+				add(element, false)
+			}
+			inner := packing{readable: at.readable, keys: append(slices.Clip(at.keys), key), filter: at.filter + jqKey(key)}
+			findVectors(element, inner, depth+1, found)
+		}
+	}
+}
+
+// jqKey returns the jq filter for a key. Hints suggest it as a shell command, so a key that would
+// need quoting is replaced with a placeholder.
+func jqKey(key string) string {
+	if len(key) > maxQuoted || !identifier.MatchString(key) {
+		return ".KEY"
+	}
+	return "." + key
+}
+
+// unpack returns the values of a cell that is packed like p.
+func (p packing) unpack(cell string) ([]string, error) {
+	if strings.TrimSpace(cell) == "" {
+		return nil, errors.New("missing value")
+	}
+	if len(p.keys) == 0 {
+		texts, _ := splitList(strings.TrimSpace(cell))
+		return texts, nil
+	}
+	for _, key := range p.keys {
+		var object map[string]json.RawMessage
+		if json.Unmarshal([]byte(cell), &object) != nil || object[key] == nil {
+			return nil, fmt.Errorf("missing key %s", quoted(key))
+		}
+		cell = scalar(object[key])
+	}
+	return elements(cell)
+}
+
+// A candidate is a text column that appears to hold vectors.
+type candidate struct {
+	packing
+	column int
+	ragged bool // the lengths differ between records
+}
+
+// candidateIn examines text column c. It reports false if the column is ordinary text.
+func (l *layout) candidateIn(body []record, c int) (candidate, bool) {
+	found := candidate{column: c}
+	named := vectorName.MatchString(snakeCase(l.name(c)))
+	filled, packed, certain := 0, 0, false
+	for _, r := range body {
+		cell := strings.TrimSpace(r.cells[c])
+		if isMissing(cell) {
+			continue
+		}
+		filled++
+		p := inspectNamed(cell, named)
+		if p.length == 0 {
+			continue
+		}
+		packed++
+		// Such a cell is a vector even if most records have an error message or nothing instead.
+		certain = certain || p.fractions && (named || p.filter != "" || p.length > 2 && isVector(cell))
+		found.ragged = found.ragged || packed > 1 && p.length != found.length
+		if p.outranks(found.packing) {
+			found.packing = p
+		}
+	}
+	return found, certain || 2*packed > filled
+}
+
+// isMinor reports whether the candidate is more likely metadata, such as a list of tags or a
+// location, than the data of a file with the given number of numeric columns.
+func (c candidate) isMinor(numeric int) bool {
+	if c.fractions {
+		return c.length == 2 && numeric >= 2
+	}
+	return c.ragged && numeric >= 1 || c.length <= numeric
+}
+
+// resolve decides between the candidates and the columns that would otherwise be loaded. It selects
+// a candidate that is clearly the data, and refuses the input if it cannot tell.
+func (l *layout) resolve(body []record, candidates []candidate) error {
+	if l.vectors {
+		return l.checkRivals(body, candidates)
+	}
+	candidates = slices.DeleteFunc(candidates, func(c candidate) bool {
+		minor := c.isMinor(len(l.columns))
+		if minor {
+			l.warnSkipped(c)
+		}
+		return minor
+	})
+	if len(candidates) == 0 {
+		return nil
+	}
+	best := candidates[0]
+	for _, c := range candidates {
+		if c.outranks(best.packing) {
+			best = c
+		}
+	}
+	obvious := len(l.columns) == 0 || best.fractions && best.length > len(l.columns)
+	if l.json && len(body) == 1 && len(candidates) > 1 && !strings.Contains(best.filter, "[]") {
+		return &Refusal{
+			"the input is a single JSON object that holds several vectors",
+			"write one record per sample, for example with to_json(orient='records') in pandas",
+		}
+	}
+	if len(candidates) > 1 || !best.readable || !obvious {
+		return l.refuseCandidate(best)
+	}
+	l.leftOut = slices.DeleteFunc(l.leftOut, func(text string) bool { return text == "text in column "+l.title(best.column) })
+	l.labels = slices.ContainsFunc(l.leftOut, func(text string) bool { return strings.HasPrefix(text, "text in") })
+	l.selectVector(best.column, l.columns)
+	l.packing = best.packing
+	return nil
+}
+
+// checkRivals refuses the input if a candidate is more likely the data than the selected column of
+// plain vectors.
+func (l *layout) checkRivals(body []record, candidates []candidate) error {
+	chosen, _ := l.candidateIn(body, l.columns[0])
+	for _, c := range candidates {
+		rival := c.outranks(chosen.packing) && (c.fractions || !c.ragged)
+		named := vectorName.MatchString(snakeCase(l.name(c.column)+c.filter)) && !vectorName.MatchString(snakeCase(l.name(chosen.column)))
+		switch {
+		case rival && named, !chosen.fractions && (rival || c.filter == "[]"):
+			return l.refuseCandidate(c)
+		case rival:
+			l.warnSkipped(c)
+		}
+	}
+	return nil
+}
+
+func (l *layout) warnSkipped(c candidate) {
+	l.warnings = append(l.warnings, fmt.Sprintf("column %s holds lists of numbers but is skipped", l.title(c.column)))
+}
+
+func (l *layout) refuseCandidate(c candidate) error {
+	why := fmt.Sprintf("column %s appears to hold vectors in a form that is not supported", l.title(c.column))
+	hint := "write each vector as [0.25, -0.5] or as one column per value"
+	switch {
+	case c.readable:
+		why = fmt.Sprintf("cannot tell whether to load the vectors in column %s or other columns", l.title(c.column))
+		hint = fmt.Sprintf("use --columns %d to load these vectors", c.column+1)
+	case c.filter != "" && l.json && l.names != nil:
+		why = fmt.Sprintf("column %s holds vectors inside nested JSON", l.title(c.column))
+		return &Refusal{why, l.jqHint(c.column, c.filter)}
+	}
+	if len(l.columns) > 0 {
+		hint += "; to load the other numbers instead, use --columns " + ranges(l.columns)
+	}
+	return &Refusal{why, hint}
+}
+
+func (l *layout) jqHint(column int, filter string) string {
+	if strings.HasSuffix(filter, "[][]") {
+		filter = strings.TrimSuffix(filter, "[]") // a row can hold other values beside its vector
+	}
+	filter = jqKey(l.name(column)) + filter
+	if l.inArray {
+		filter = ".[]" + filter
+	}
+	return fmt.Sprintf("extract them first: jq -c '%s' FILE | g2g data load -", filter)
+}
