@@ -6,43 +6,71 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"runtime"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/local"
+	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/dataset"
+	"github.com/g2g-net/g2g/pki"
 )
+
+const dataLoadLong = `The input can be a table, JSON, a NumPy .npy array or an .fvecs file. Table columns can be separated
+by commas, tabs, semicolons or spaces. The command skips headers, comments, text columns and row
+numbers, and reports what it skipped. If one column holds an entire vector in each cell, such as
+"[0.25, -0.5]", only that column is loaded. The command warns if it loads a column that looks like
+an ID or a timestamp.
+
+Samples that the node already has are skipped and counted as duplicates.
+
+Loading is atomic. If any value is invalid, or the input is truncated or is not data, the command
+loads nothing, reports the problem and exits with status 1.
+
+With --replace, the command also deletes any sample that was loaded on this node earlier and is not
+in FILE. These deletions replicate to peers too. If the replacement changes the dimension, the
+command prints a warning. On a terminal, it also asks for confirmation unless you pass --yes.`
 
 type loadOptions struct {
 	dataset.Options
-	replace bool
+	replace, yes bool
+	fromStdin    bool
+	output       string
+	local        []string // reasons why the node does not replicate
+}
+
+// A loadResultView is the JSON output of g2g data load.
+type loadResultView struct {
+	loadedView
+	Format      string       `json:"format"`
+	Columns     []columnView `json:"columns"`
+	FirstSample []float32    `json:"first_sample"`
+	Warnings    []string     `json:"warnings"`
+}
+
+type columnView struct {
+	Number int    `json:"number"`
+	Name   string `json:"name"`
 }
 
 func (a *app) dataLoadCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "load FILE|-",
 		Short: "Load samples from a file and replicate them",
-		Long: "Loads samples from FILE, or from standard input if FILE is -.\n\n" + dataLong + `
-
-The input can be JSON or a table. Table columns can be separated by commas, tabs, semicolons or
-spaces. The command skips headers, comments, text columns and row numbers, and reports what it
-skipped. If one column holds an entire vector in each cell, such as "[0.25, -0.5]", only that column
-is loaded.
-
-Samples that the node already has are skipped and counted as duplicates.
-
-Loading is atomic. If any value is invalid, the command loads nothing, reports the invalid lines
-and exits with status 1.
-
-With --replace, the command also deletes any sample that was loaded on this node earlier and is not
-in FILE. These deletions replicate to peers too.`,
-		Example: "  g2g data load vectors.csv\n  g2g data load --sep ';' --columns 2-4,x export.txt\n  g2g data load --replace vectors.csv\n  zcat vectors.jsonl.gz | g2g data load -",
-		Args:    cli.ExactArgs(1, "FILE"),
+		Long:  "Loads samples from FILE, or from standard input if FILE is -.\n\n" + dataLong + "\n\n" + dataLoadLong,
+		Example: `  g2g data load vectors.csv
+  g2g data load --sep ';' --columns 2-4,x export.txt
+  g2g data load --replace embeddings.npy
+  zcat vectors.jsonl.gz | g2g data load -`,
+		Args: cli.ExactArgs(1, "FILE"),
 	}
 	var o loadOptions
 	c.Flags().BoolVar(&o.replace, "replace", false, "delete previously loaded samples that are not in the file")
+	c.Flags().BoolVar(&o.yes, "yes", false, "do not ask for confirmation if --replace changes the dimension")
 	c.Flags().StringVar(&o.Separator, "sep", "",
 		"column separator: a single character, tab or space (default: auto-detect)")
 	c.Flags().BoolVar(&o.Header, "header", false, "treat the first line as a header")
@@ -61,14 +89,50 @@ in FILE. These deletions replicate to peers too.`,
 		if o.Header && o.NoHeader {
 			return cli.WrongUsage("--header and --no-header cannot be used together", "")
 		}
-		text, err := a.open(args[0])
+		o.Name, o.output = args[0], f.Value
+		return a.loadFile(c.Context(), o)
+	}
+	return c
+}
+
+func (a *app) loadFile(ctx context.Context, o loadOptions) error {
+	input := a.In // not wrapped, so that a redirected file remains seekable
+	if o.fromStdin = o.Name == "-" || o.Name == "/dev/stdin"; o.Name != "-" {
+		file, err := os.Open(o.Name)
 		if err != nil {
 			return err
 		}
-		defer func() { _ = text.Close() }()
-		return a.withData(c.Context(), func(d dataFolder) error { return a.loadData(c.Context(), d, text, o, f.Value) })
+		defer file.Close()
+		input = file
 	}
-	return c
+	o.local = a.whyDataStaysLocal(ctx) // before withData locks the directory
+	return a.withData(ctx, func(d dataFolder) error { return a.loadData(ctx, d, input, o) })
+}
+
+// whyDataStaysLocal returns the reasons why the node does not replicate its samples. It ignores
+// what it cannot read, because that need not prevent a load.
+//
+// The settings come from g2g.toml and this command's environment. The admin API does not report
+// those of a running node.
+func (a *app) whyDataStaysLocal(ctx context.Context) (reasons []string) {
+	dir, err := a.Dir()
+	if err != nil {
+		return nil
+	}
+	if m, _, err := local.CurrentMembership(ctx, dir); err == nil && m.Mode == pki.Client.String() {
+		reasons = append(reasons, "the node is in client mode")
+	}
+	loaded, err := config.Load(dir, a.Getenv, nil)
+	if err != nil {
+		return reasons
+	}
+	if loaded.Config.Signature.Source == config.SourceApplication {
+		reasons = append(reasons, fmt.Sprintf(`signature.source is "application" (%s)`, loaded.Origin("signature.source")))
+	}
+	if loaded.Config.Data.Rate == 0 {
+		reasons = append(reasons, fmt.Sprintf(`data.rate is "0" (%s)`, loaded.Origin("data.rate")))
+	}
+	return reasons
 }
 
 // open opens a file, or stdin for -.
@@ -83,24 +147,60 @@ func (a *app) open(name string) (io.ReadCloser, error) {
 	return file, nil
 }
 
-func (a *app) loadData(ctx context.Context, d dataFolder, text io.Reader, o loadOptions, f string) error {
+func (a *app) loadData(ctx context.Context, d dataFolder, input io.Reader, o loadOptions) error {
 	before, err := d.Stat(ctx)
 	if err != nil {
 		return err
 	}
-	if o.replace || before.Received == before.Count {
-		before.Dimension = 0 // what is there makes place
+	if !o.replace && before.Received < before.Count {
+		o.Dimension = before.Dimension // otherwise the stored samples give way to the new ones
 	}
-	o.Dimension = before.Dimension
 	load, err := d.Begin(ctx, o.replace)
 	if err != nil {
 		return err
 	}
+	report, first, err := a.readSamples(ctx, input, o.Options, load)
+	if err != nil || report.Bad > 0 {
+		return errors.Join(readFailure(err, report, o.Dimension), load.Abort())
+	}
+	result := loadResultView{Format: report.Format, FirstSample: first, Warnings: cli.NonNil(report.Warnings)}
+	for _, c := range report.Columns {
+		result.Columns = append(result.Columns, columnView(c))
+	}
+	changesDimension := before.Count > 0 && before.Dimension != report.Dimension
+	if changesDimension {
+		result.Warnings = append(result.Warnings, dimensionWarning(before, report.Dimension))
+	}
+	if len(o.local) > 0 {
+		result.Warnings = append(result.Warnings, "the samples stay on this node and do not replicate, because "+strings.Join(o.local, " and "))
+	}
+	for _, warning := range result.Warnings {
+		a.Warn("%s", warning)
+	}
+	if changesDimension && o.replace && !o.yes {
+		if err := a.confirmReplace(ctx, o.fromStdin); err != nil {
+			return errors.Join(err, load.Abort())
+		}
+	}
+	if result.loadedView, err = load.Commit(); err != nil {
+		return err
+	}
+	result.Header, result.Labels, result.Faults = report.Header, report.Labels, []string{}
+	result.LeftOut = cli.NonNil(report.LeftOut)
+	return a.printLoad(result, o)
+}
+
+// readSamples adds the samples of the input to load, and returns the first of them.
+func (a *app) readSamples(
+	ctx context.Context, input io.Reader, o dataset.Options, load dataLoad,
+) (report dataset.Report, first []float32, err error) {
 	p := a.Progress("loading")
 	defer p.End()
 	n := 0
-	report, err := dataset.Read(text, o.Options, func(sample []float32) error {
-		if n++; n%10_000 == 0 {
+	report, err = dataset.Read(input, o, func(sample []float32) error {
+		if n++; n == 1 {
+			first = slices.Clone(sample)
+		} else if n%10_000 == 0 {
 			p.Step("loading: %d samples", n)
 		}
 		if err := context.Cause(ctx); err != nil {
@@ -108,45 +208,75 @@ func (a *app) loadData(ctx context.Context, d dataFolder, text io.Reader, o load
 		}
 		return load.Add(sample)
 	})
-	p.End()
-	if err != nil || report.Bad > 0 {
-		return errors.Join(refused(err), badLines(report, before), load.Abort())
+	return report, first, err
+}
+
+// dimensionWarning describes what a load of another dimension does to the stored samples.
+func dimensionWarning(before dataView, dimension int) string {
+	var effects []string
+	if own := before.Count - before.Received; own > 0 {
+		effects = append(effects, fmt.Sprintf("deletes the %s loaded on this node, including any replicas", cli.Count(own, "sample")))
 	}
-	loaded, err := load.Commit()
+	if before.Received > 0 {
+		effects = append(effects, fmt.Sprintf("drops the %s received from peers", cli.Count(before.Received, "sample")))
+	}
+	return fmt.Sprintf("this load changes the dimension from %d to %d, which %s",
+		before.Dimension, dimension, strings.Join(effects, " and "))
+}
+
+// confirmReplace asks for confirmation if there is a terminal to ask on. If standard input carried
+// the data, the answer is read from the controlling terminal instead.
+func (a *app) confirmReplace(ctx context.Context, fromStdin bool) error {
+	if fromStdin && !a.interactive() && cli.IsTerminal(a.Err) {
+		name := "/dev/tty"
+		if runtime.GOOS == "windows" {
+			name = "CONIN$"
+		}
+		if terminal, err := os.Open(name); err == nil {
+			defer terminal.Close()
+			a.In = terminal
+		}
+	}
+	if !a.interactive() {
+		return nil
+	}
+	answer, err := a.prompt(ctx, "Replace the stored samples? [y/N] ")
+	if err == nil && !strings.EqualFold(answer, "y") && !strings.EqualFold(answer, "yes") {
+		return &cli.Failure{Why: errors.New("not confirmed; nothing was changed"), Code: cli.ExitUsage}
+	}
+	return err
+}
+
+func (a *app) printLoad(r loadResultView, o loadOptions) error {
+	removed := ""
+	if o.replace {
+		removed = fmt.Sprintf(", %d removed", r.Removed)
+	}
+	a.Note("%s added, %d already present%s; the node now has %s of dimension %d",
+		cli.Count(r.Added, "sample"), r.Duplicates, removed, cli.Count(r.Count, "sample"), r.Dimension)
+	if len(o.local) == 0 {
+		a.Note("loaded data replicates between server-mode members unless data.rate = \"0\" is set in g2g.toml")
+	}
+	if len(r.LeftOut) > 0 {
+		a.Note("skipped: %s", strings.Join(r.LeftOut, ", "))
+	}
+	if o.output == cli.AsTable {
+		return nil
+	}
+	return cli.WriteObject(a.Out, o.output, r, "", nil)
+}
+
+// readFailure explains why the input was rejected. dimension is what the stored samples require, or 0.
+func readFailure(err error, r dataset.Report, dimension int) error {
+	if refusal, ok := errors.AsType[*dataset.Refusal](err); ok {
+		return &cli.Failure{Why: fmt.Errorf("nothing was loaded: %w", err), Hint: refusal.Hint, Code: cli.ExitFailed}
+	}
 	if err != nil {
 		return err
 	}
-	loaded.Header, loaded.Labels, loaded.Faults = report.Header, report.Labels, []string{}
-	loaded.LeftOut = cli.NonNil(report.LeftOut)
-	removed := ""
-	if o.replace {
-		removed = fmt.Sprintf(", %d removed", loaded.Removed)
-	}
-	a.Note("%s added, %d already present%s; the node now has %s of dimension %d",
-		cli.Count(loaded.Added, "sample"), loaded.Duplicates, removed, cli.Count(loaded.Count, "sample"), loaded.Dimension)
-	a.Note("loaded data replicates between server-mode members unless data.rate = \"0\" is set in g2g.toml")
-	if len(report.LeftOut) > 0 {
-		a.Note("skipped: %s", strings.Join(report.LeftOut, ", "))
-	}
-	if f == cli.AsTable {
-		return nil
-	}
-	return cli.WriteObject(a.Out, f, loaded, "", nil)
-}
-
-// refused gives a text that is none of samples its hint.
-func refused(err error) error {
-	var refusal *dataset.Refusal
-	if !errors.As(err, &refusal) {
-		return err
-	}
-	return &cli.Failure{Why: fmt.Errorf("nothing was loaded: %w", err), Hint: refusal.Hint, Code: cli.ExitFailed}
-}
-
-// badLines is the failure that names them.
-func badLines(r dataset.Report, before dataView) error {
-	if r.Bad == 0 {
-		return nil
+	unit := "line"
+	if r.Faults[0].Binary {
+		unit = "row"
 	}
 	var lines strings.Builder
 	for _, fault := range r.Faults {
@@ -155,12 +285,12 @@ func badLines(r dataset.Report, before dataView) error {
 	if more := r.Bad - len(r.Faults); more > 0 {
 		fmt.Fprintf(&lines, "\n  and %d more", more)
 	}
-	hint := "fix these lines and load the file again"
-	if before.Dimension > 0 {
-		hint += fmt.Sprintf("; the existing samples have %d values each", before.Dimension)
+	hint := "fix these " + unit + "s and load the file again"
+	if dimension > 0 {
+		hint += fmt.Sprintf("; the existing samples have %d values each", dimension)
 	}
 	return &cli.Failure{
-		Why:  fmt.Errorf("%s; nothing was loaded%s", cli.Count(r.Bad, "invalid line"), lines.String()),
+		Why:  fmt.Errorf("%s; nothing was loaded%s", cli.Count(r.Bad, "invalid "+unit), lines.String()),
 		Hint: hint,
 		Code: cli.ExitFailed,
 	}
