@@ -8,6 +8,7 @@ import (
 	"os"
 	"runtime"
 	"slices"
+	"strconv"
 	"strings"
 	"unicode/utf8"
 
@@ -33,11 +34,15 @@ loads nothing, reports the problem and exits with status 1.
 
 With --replace, the command also deletes any sample that was loaded on this node earlier and is not
 in FILE. These deletions replicate to peers too. If the replacement changes the dimension, the
-command prints a warning. On a terminal, it also asks for confirmation unless you pass --yes.`
+command prints a warning. On a terminal, it also asks for confirmation unless you pass --yes.
+
+With --dry-run, the command validates the whole file and reports what it would load, but changes
+nothing.`
 
 type loadOptions struct {
 	dataset.Options
 	replace, yes bool
+	dryRun       bool
 	fromStdin    bool
 	output       string
 	local        []string // reasons why the node does not replicate
@@ -46,6 +51,7 @@ type loadOptions struct {
 // A loadResultView is the JSON output of g2g data load.
 type loadResultView struct {
 	loadedView
+	DryRun      bool         `json:"dry_run"`
 	Format      string       `json:"format"`
 	Columns     []columnView `json:"columns"`
 	FirstSample []float32    `json:"first_sample"`
@@ -64,12 +70,13 @@ func (a *app) dataLoadCommand() *cobra.Command {
 		Long:  "Loads samples from FILE, or from standard input if FILE is -.\n\n" + dataLong + "\n\n" + dataLoadLong,
 		Example: `  g2g data load vectors.csv
   g2g data load --sep ';' --columns 2-4,x export.txt
-  g2g data load --replace embeddings.npy
+  g2g data load --replace --dry-run embeddings.npy
   zcat vectors.jsonl.gz | g2g data load -`,
 		Args: cli.ExactArgs(1, "FILE"),
 	}
 	var o loadOptions
 	c.Flags().BoolVar(&o.replace, "replace", false, "delete previously loaded samples that are not in the file")
+	c.Flags().BoolVar(&o.dryRun, "dry-run", false, "report what would be loaded without changing anything")
 	c.Flags().BoolVar(&o.yes, "yes", false, "do not ask for confirmation if --replace changes the dimension")
 	c.Flags().StringVar(&o.Separator, "sep", "",
 		"column separator: a single character, tab or space (default: auto-detect)")
@@ -155,7 +162,11 @@ func (a *app) loadData(ctx context.Context, d dataFolder, input io.Reader, o loa
 	if !o.replace && before.Received < before.Count {
 		o.Dimension = before.Dimension // otherwise the stored samples give way to the new ones
 	}
-	load, err := d.Begin(ctx, o.replace)
+	begin := d.Begin
+	if o.dryRun {
+		begin = d.Preview
+	}
+	load, err := begin(ctx, o.replace)
 	if err != nil {
 		return err
 	}
@@ -163,7 +174,7 @@ func (a *app) loadData(ctx context.Context, d dataFolder, input io.Reader, o loa
 	if err != nil || report.Bad > 0 {
 		return errors.Join(readFailure(err, report, o.Dimension), load.Abort())
 	}
-	result := loadResultView{Format: report.Format, FirstSample: first, Warnings: cli.NonNil(report.Warnings)}
+	result := loadResultView{DryRun: o.dryRun, Format: report.Format, FirstSample: first, Warnings: cli.NonNil(report.Warnings)}
 	for _, c := range report.Columns {
 		result.Columns = append(result.Columns, columnView(c))
 	}
@@ -177,7 +188,7 @@ func (a *app) loadData(ctx context.Context, d dataFolder, input io.Reader, o loa
 	for _, warning := range result.Warnings {
 		a.Warn("%s", warning)
 	}
-	if changesDimension && o.replace && !o.yes {
+	if changesDimension && o.replace && !o.yes && !o.dryRun {
 		if err := a.confirmReplace(ctx, o.fromStdin); err != nil {
 			return errors.Join(err, load.Abort())
 		}
@@ -187,6 +198,9 @@ func (a *app) loadData(ctx context.Context, d dataFolder, input io.Reader, o loa
 	}
 	result.Header, result.Labels, result.Faults = report.Header, report.Labels, []string{}
 	result.LeftOut = cli.NonNil(report.LeftOut)
+	if o.dryRun {
+		return a.printDryRun(result, report, o.output)
+	}
 	return a.printLoad(result, o)
 }
 
@@ -264,6 +278,43 @@ func (a *app) printLoad(r loadResultView, o loadOptions) error {
 		return nil
 	}
 	return cli.WriteObject(a.Out, o.output, r, "", nil)
+}
+
+func (a *app) printDryRun(r loadResultView, report dataset.Report, output string) error {
+	var names, values []string
+	for _, c := range r.Columns {
+		if c.Name != "" {
+			names = append(names, c.Name)
+		}
+	}
+	columns := report.ColumnRanges()
+	if len(names) > 0 {
+		columns += " (" + abbreviate(names) + ")"
+	}
+	for _, x := range r.FirstSample {
+		values = append(values, strconv.FormatFloat(float64(x), 'g', -1, 32))
+	}
+	a.Note("dry run, so nothing was changed")
+	return cli.WriteObject(a.Out, output, r, "", []cli.Field{
+		{Label: "format", Value: r.Format},
+		{Label: "columns", Value: columns},
+		{Label: "skipped", Value: strings.Join(r.LeftOut, ", ")},
+		{Label: "dimension", Value: strconv.Itoa(r.Dimension)},
+		{Label: "first sample", Value: abbreviate(values)},
+		{Label: "would add", Value: strconv.Itoa(r.Added)},
+		{Label: "already present", Value: strconv.Itoa(r.Duplicates)},
+		{Label: "would remove", Value: strconv.Itoa(r.Removed)},
+		{Label: "would store", Value: strconv.Itoa(r.Count)},
+	})
+}
+
+// abbreviate joins items with commas. It omits the middle of a long list.
+func abbreviate(items []string) string {
+	const head, tail = 5, 2
+	if len(items) > head+tail+1 {
+		items = slices.Concat(items[:head], []string{"..."}, items[len(items)-tail:])
+	}
+	return strings.Join(items, ", ")
 }
 
 // readFailure explains why the input was rejected. dimension is what the stored samples require, or 0.

@@ -34,6 +34,7 @@ func TestReplaceAsksBeforeChangingTheDimension(t *testing.T) {
 		{named, "\x03", cli.ExitInterrupted, before},
 		{named, "y\n", cli.ExitDone, after},
 		{named + " --yes", "", cli.ExitDone, after},
+		{named + " --dry-run", "", cli.ExitDone, before},
 		{piped, "n\n", cli.ExitUsage, before},
 		{piped, "yes\n", cli.ExitDone, after},
 	} {
@@ -47,7 +48,7 @@ func TestReplaceAsksBeforeChangingTheDimension(t *testing.T) {
 		}
 		t.Cleanup(func() { _ = load.Process.Kill() })
 		if c.typed == "" {
-			term.Until(`(?s)from 2 to 3.*1 sample added`, terminalTime)
+			term.Until(`(?s)from 2 to 3.*(1 sample added|would store)`, terminalTime)
 		} else {
 			term.Until(`(?s)from 2 to 3.*Replace the stored samples\? \[y/N\] `, terminalTime)
 			term.Type(c.typed)
