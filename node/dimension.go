@@ -31,7 +31,7 @@ func (n *Node) checkDimensions(now time.Time) {
 	case len(peers) > 0 && w.seen && !w.warned && !now.Before(w.next):
 		w.warned, w.next = true, now.Add(dimensionSpacing)
 		e := peers[0]
-		detail := fmt.Sprintf("the peer's data has dimension %d but this node's has %d, so it is not replicated between them",
+		detail := fmt.Sprintf("the peer's data has dimension %d but this node's has %d, so the two are incompatible",
 			e.Summary.Dimension, own)
 		if len(peers) > 1 {
 			detail += fmt.Sprintf(" (%d peers differ; g2g doctor lists them)", len(peers))

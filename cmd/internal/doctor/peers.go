@@ -156,7 +156,7 @@ func (d *doctor) dimensions(ctx context.Context, node *api.Client, alive []api.P
 	for _, dimension := range slices.Sorted(maps.Keys(names)) {
 		d.warn("data", "on the nodes that have the wrong data, run g2g data load --replace or g2g data clear, "+
 			"or correct the signature that the application publishes",
-			"the data of %s has dimension %d but this node's has %d, so it is not replicated between them",
+			"the data of %s has dimension %d but this node's has %d, so the two are incompatible",
 			cli.List(names[dimension]), dimension, own.Dimension)
 	}
 }
