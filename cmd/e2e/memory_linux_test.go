@@ -27,21 +27,18 @@ func TestLoadBeyondTheVirtualMemoryLimit(t *testing.T) {
 	s.env = []string{"MALLOC_ARENA_MAX=1"} // otherwise, glibc reserves 128 MiB for a new thread
 	s.found()
 	s.start()
-	const kept, headroom = 500, 112 << 20
-	if _, err := loadSeries(s, 0, kept, true); err != nil {
+	// These samples need a map of at least 128 MiB. The headroom lets the heap grow, but does not let
+	// the map double.
+	const kept, headroom = 20_000, 112 << 20
+	if _, err := loadSeries(s, 0, kept); err != nil {
 		t.Fatal(err)
-	}
-	// An abandoned load grows the map to at least 128 MiB. The headroom then lets the heap grow, but
-	// does not let the map double.
-	if _, err := loadSeries(s, kept, 20_000, false); err == nil {
-		t.Fatal("a load without a commit succeeded")
 	}
 	limitVirtualMemory(t, s.process.Process.Pid, headroom)
 
-	if _, err := loadSeries(s, kept, 90_000, true); err == nil || !strings.Contains(err.Error(), "ulimit -v") {
+	if _, err := loadSeries(s, kept, 70_000); err == nil || !strings.Contains(err.Error(), "ulimit -v") {
 		t.Fatalf("got %v, want an error that names the limit", err)
 	}
-	if count, err := loadSeries(s, kept, 10, true); err != nil || count != kept+10 {
+	if count, err := loadSeries(s, kept, 10); err != nil || count != kept+10 {
 		t.Fatalf("next load: got %d samples, error %v; want %d", count, err, kept+10)
 	}
 	deadline, poll := time.Now().Add(clitest.Timeout), time.NewTicker(50*time.Millisecond)
@@ -54,7 +51,7 @@ func TestLoadBeyondTheVirtualMemoryLimit(t *testing.T) {
 	}
 	s.stop()
 	s.start()
-	if count, err := loadSeries(s, 0, 10, true); err != nil || count != kept+10 {
+	if count, err := loadSeries(s, 0, 10); err != nil || count != kept+10 {
 		t.Errorf("after a restart: got %d samples, error %v; want %d", count, err, kept+10)
 	}
 }
@@ -77,7 +74,7 @@ func limitVirtualMemory(t *testing.T, pid int, headroom uint64) {
 }
 
 // loadSeries loads n distinct samples of 768 values, and returns how many samples the node then has.
-func loadSeries(s *site, from, n int, commit bool) (count uint32, err error) {
+func loadSeries(s *site, from, n int) (count uint32, err error) {
 	s.ask(func(ctx context.Context, c *api.Client) error {
 		stream, openErr := c.RPC.LoadData(ctx)
 		if openErr != nil {
@@ -86,7 +83,7 @@ func loadSeries(s *site, from, n int, commit bool) (count uint32, err error) {
 		for i := range n {
 			values := make([]float32, 768)
 			values[0] = float32(from + i)
-			err := stream.Send(&adminpb.LoadDataRequest{Samples: []*adminpb.Sample{{Values: values}}, Commit: commit && i == n-1})
+			err := stream.Send(&adminpb.LoadDataRequest{Samples: []*adminpb.Sample{{Values: values}}, Commit: i == n-1})
 			if errors.Is(err, io.EOF) {
 				break // CloseAndRecv has the cause
 			} else if err != nil {
