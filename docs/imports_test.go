@@ -94,6 +94,11 @@ var guests = map[string][]string{
 // testOnly lists helper packages that must stay out of the product.
 var testOnly = []string{"cmd/internal/clitest", "node/internal/testutil", "node/testenv", "tui/ptytest"}
 
+// stable lists the packages with a stable API that the neighbors example may import. Users copy it.
+var stable = []string{"node", "node/client", "node/config", "node/fanout", "node/nodetest", "pki"}
+
+const neighbors = "node/example/neighbors"
+
 // floor is the height of a room; a sub-package stands where its nearest named parent does.
 func floor(room string) int {
 	for r := room; r != "."; r = path.Dir(r) {
@@ -153,6 +158,8 @@ func refuse(s source, target string) string {
 		return ""
 	case inside(room, "tui") && (inside(ours, "node") || inside(ours, "pki")):
 		return "tui imports neither node nor pki"
+	case inside(room, neighbors) && !inside(ours, neighbors) && !slices.Contains(stable, ours):
+		return "the example uses only the public API"
 	case readers[ours] != nil && !mayRead(readers[ours], room):
 		return "only these may: " + strings.Join(readers[ours], ", ")
 	case slices.Contains(testOnly, ours):
@@ -200,6 +207,7 @@ func TestImportsRuleBites(t *testing.T) {
 		{"cmd/internal/demo/a.go", file("demo", ours+"cmd/internal/serve"), []string{"cmd/internal/demo/a.go:2: cmd/internal/demo imports " + ours + "cmd/internal/serve: imports point from cmd down to pki"}},
 		{"cmd/internal/clitest/a.go", file("clitest", ours+"cmd"), []string{"cmd/internal/clitest/a.go:2: cmd/internal/clitest imports " + ours + "cmd: only main may"}},
 		{"cmd/a.go", file("cmd", ours+"cmd/internal/clitest"), []string{"cmd/a.go:2: cmd imports " + ours + "cmd/internal/clitest: only tests may"}},
+		{neighbors + "/a.go", file("main", ours+"node", ours+"node/signature"), []string{neighbors + "/a.go:3: " + neighbors + " imports " + ours + "node/signature: the example uses only the public API"}},
 		{"main.go", file("main", ours+"cmd"), nil},
 		{"main.go", file("main", ours+"node"), []string{"main.go:2: main imports " + ours + "node: " + nodeReaders}},
 		{"node/order/o.go", file("order", ours+"node/latency", ours+"node/order/internal/ring"), nil},
