@@ -20,7 +20,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-var modelSeeds = flag.Uint64("model-seeds", 4, "number of random networks in TestAccessModel")
+var modelSeeds = flag.Uint64("model-seeds", 4, "number of random networks in each model test")
 
 // A modelMember is a node of TestAccessModel, with the credentials that outlive its process.
 type modelMember struct {

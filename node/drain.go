@@ -44,6 +44,7 @@ func (n *Node) stopServing(ctx context.Context) {
 		all.Go(func() { finish(ctx, m.gossip, func() int { return int(n.running.Load()) }) })
 	}
 	all.Wait()
+	n.trade.close(ctx)
 	for _, f := range n.local.forwards {
 		all.Go(func() { finish(ctx, f, f.Calls) })
 	}

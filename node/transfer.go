@@ -59,6 +59,8 @@ func (n *Node) takeData() {
 	for {
 		select {
 		case <-timer.C:
+		case <-ctx.Done():
+			return
 		case <-n.life.said:
 			return
 		}

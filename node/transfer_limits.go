@@ -27,11 +27,13 @@ const (
 type trade struct {
 	take, give   *rate.Limiter // bytes a second
 	taken, given meter
+	accepted     sync.WaitGroup // the running calls to Items.Accepted
 	log          *slog.Logger
 
 	mu     sync.Mutex
 	source dataSource // nil for none
 	rate   config.Bytes
+	closed bool
 	giving map[pki.ID]bool
 	warned map[string]time.Time // when each warning was last logged
 }
@@ -170,8 +172,38 @@ func (t *trade) Give(ctx context.Context, to pki.ID, have []byte, room int) ([][
 	t.given.add(time.Now(), size)
 	return offered, func(taken bool) {
 		defer t.end(to)
+		if taken = taken && t.beginAccepted(); taken {
+			defer t.accepted.Done()
+		}
 		done(offered, taken)
 	}, nil
+}
+
+// beginAccepted reports whether the program may still be notified of an acknowledgment.
+func (t *trade) beginAccepted() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !t.closed {
+		t.accepted.Add(1)
+	}
+	return !t.closed
+}
+
+// close prevents further calls to Items.Accepted and waits for the running ones until ctx is done.
+// A late call could delete an item that the program has received again after restarting the node.
+func (t *trade) close(ctx context.Context) {
+	t.mu.Lock()
+	t.closed = true
+	t.mu.Unlock()
+	idle := make(chan struct{})
+	go func() {
+		t.accepted.Wait()
+		close(idle)
+	}()
+	select {
+	case <-idle:
+	case <-ctx.Done():
+	}
 }
 
 // fit returns the leading items that fit in room, except for those that no batch can hold.

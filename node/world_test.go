@@ -42,12 +42,15 @@ type actor struct {
 	bind func(address string) (net.Listener, error)
 	cut  atomic.Bool // it dials and sends no more
 
+	partitioned atomic.Bool // each of its connections breaks at the next write
+
 	hosts   func() []netip.Addr                                          // nil for what the interfaces say
 	resolve func(ctx context.Context, host string) ([]netip.Addr, error) // nil for no names
 	stop    context.CancelFunc
 	done    chan error
 
 	services func(grpc.ServiceRegistrar) // the program's; nil for none
+	started  func(*Node)                 // runs in a goroutine after each start; nil for none
 	options  func(*Options)              // changes more of them; nil for none
 }
 
@@ -87,6 +90,10 @@ type line struct {
 
 // Write sends, unless the actor is cut.
 func (l line) Write(b []byte) (int, error) {
+	if l.by.partitioned.Load() {
+		_ = l.Close()
+		return 0, net.ErrClosed
+	}
 	if l.by.cut.Load() {
 		return 0, net.ErrClosed
 	}
@@ -151,6 +158,9 @@ func (a *actor) open() error {
 	n, err := OpenWith(a.dir, a.cfg, opt)
 	if err != nil {
 		return err
+	}
+	if a.started != nil {
+		go a.started(n)
 	}
 	ctx, stop := context.WithCancel(context.Background())
 	done := make(chan error, 1)

@@ -49,7 +49,7 @@ func (l *Link) Received(size, least int, elapsed time.Duration) (pause time.Dura
 	if busy < batchTime/3 {
 		return 0
 	}
-	return min(busy/2, slowTransfer)
+	return min(busy, 2*slowTransfer)
 }
 
 // TimedOut records a transfer that did not finish in time.

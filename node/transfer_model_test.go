@@ -1,0 +1,304 @@
+package node
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/transport"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// An itemSet is a program's durable store. If it moves, it gives away whatever a peer asks for and
+// is slow to delete it.
+type itemSet struct {
+	w        *world
+	mu       sync.Mutex
+	items    map[string]bool
+	moves    bool
+	hashed   bool
+	released int
+}
+
+func (s *itemSet) list() []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Sorted(maps.Keys(s.items))
+}
+
+func (s *itemSet) Have(context.Context, pki.ID) ([]byte, error) { return nil, nil }
+
+func (s *itemSet) Offer(context.Context, pki.ID, []byte, int) (items [][]byte, err error) {
+	for _, item := range s.list() {
+		if !s.moves || rand.IntN(3) == 0 {
+			items = append(items, []byte(item))
+		}
+	}
+	return items, nil
+}
+
+func (s *itemSet) Accept(_ context.Context, _ pki.ID, items [][]byte) (fresh int, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	before := len(s.items)
+	for _, item := range items {
+		s.items[string(item)] = true
+	}
+	return len(s.items) - before, nil
+}
+
+func (s *itemSet) Accepted(_ pki.ID, items [][]byte) {
+	if !s.moves {
+		return
+	}
+	s.w.pass(rand.N(1500 * time.Millisecond))
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, item := range items {
+		delete(s.items, string(item))
+		s.released++
+	}
+}
+
+// program makes a node exchange items, and publish a data signature that never changes.
+func program(mean float64, items Items, log *slog.Logger) func(*actor) {
+	return func(a *actor) {
+		a.cfg.Signature.Source = config.SourceApplication
+		a.options = func(o *Options) { o.Items, o.Log = items, log }
+		a.started = func(n *Node) {
+			for {
+				summary := Summary{Mean: []float64{mean}, Histogram: []float64{1}, Count: 1}
+				if s, ok := items.(*itemSet); ok && s.hashed {
+					summary.Hash = uint64(1 + len(s.list()))
+				}
+				_, _ = n.PublishSummary(context.Background(), summary)
+				select {
+				case <-time.After(time.Second):
+				case <-n.Stopping():
+					return
+				}
+			}
+		}
+	}
+}
+
+// disturb crashes or partitions a random node for a while.
+func (w *world) disturb(random *rand.Rand, nodes []*actor) {
+	n, outage := nodes[random.IntN(len(nodes))], time.Duration(random.IntN(8000))*time.Millisecond
+	if random.IntN(2) == 0 {
+		n.kill()
+		w.pass(outage)
+		n.start()
+		return
+	}
+	n.partitioned.Store(true)
+	w.pass(outage)
+	n.partitioned.Store(false)
+}
+
+// Items that all nodes keep moving survive crashes, partitions and lost acknowledgments.
+func TestMovedItemsSurvive(t *testing.T) {
+	testenv.Long(t)
+	for seed := range *modelSeeds {
+		inWorld(t, 100*time.Millisecond, func(w *world) {
+			random := rand.New(rand.NewPCG(seed, 3))
+			var nodes []*actor
+			var sets []*itemSet
+			for i := range 3 {
+				s := &itemSet{w: w, items: map[string]bool{}, moves: true}
+				for k := range 50 {
+					s.items[fmt.Sprint(i, "-", k)] = true
+				}
+				if sets = append(sets, s); i == 0 {
+					nodes = append(nodes, w.founder(program(0, s, nil)))
+				} else {
+					nodes = append(nodes, w.joinerWith(i, nodes[0], program(float64(i), s, nil)))
+				}
+			}
+			for range 6 {
+				w.pass(time.Duration(random.IntN(15_000)) * time.Millisecond)
+				w.disturb(random, nodes)
+			}
+			haltAll(nodes)
+			left, moved := map[string]bool{}, 0
+			for _, s := range sets {
+				maps.Copy(left, s.items)
+				moved += s.released
+			}
+			if len(left) != 150 || moved < 150 {
+				t.Errorf("seed %d: %d of 150 items are left after %d moves", seed, len(left), moved)
+			}
+		})
+	}
+}
+
+// Whole nodes end up with exactly the samples that are loaded somewhere, after random loads,
+// replacements, deletions, crashes and partitions. TestSampleModel in package store adds the limits.
+func TestDataModel(t *testing.T) {
+	testenv.Long(t)
+	for seed := range *modelSeeds {
+		inWorld(t, 20*time.Millisecond, func(w *world) {
+			random, ctx := rand.New(rand.NewPCG(seed, 4)), context.Background()
+			f := w.founder()
+			nodes := []*actor{f, w.joiner(1, f), w.joiner(2, f), w.joiner(3, f)}
+			own := make([][]float32, len(nodes))
+			for range 20 {
+				i, op := random.IntN(len(nodes)), random.IntN(10)
+				var file [][]float32
+				for range 1 + random.IntN(200) {
+					file = append(file, []float32{float32(random.IntN(1000))})
+				}
+				next := func() ([][]float32, bool, error) { return file, false, nil }
+				var err error
+				switch {
+				case op < 2:
+					_, err = nodes[i].LoadData(ctx, next)
+					own[i] = append(own[i], slices.Concat(file...)...)
+				case op < 5:
+					_, err = nodes[i].ReplaceData(ctx, next)
+					own[i] = slices.Concat(file...)
+				case op < 7:
+					_, err = nodes[i].ClearData(ctx, false)
+					own[i] = nil
+				default:
+					w.disturb(random, nodes)
+				}
+				if err != nil {
+					t.Fatal(err)
+				}
+				w.pass(time.Duration(random.IntN(3000)) * time.Millisecond)
+			}
+			want := slices.Compact(slices.Sorted(slices.Values(slices.Concat(own...))))
+			settled := func() bool {
+				return !slices.ContainsFunc(nodes, func(n *actor) bool {
+					all, err := n.DrawData(ctx, 1000)
+					return err != nil || !slices.Equal(slices.Sorted(slices.Values(slices.Concat(all...))), want)
+				})
+			}
+			w.until(2*time.Minute, fmt.Sprintf("seed %d: every node has the samples of the model", seed), settled)
+			if w.pass(30 * time.Second); !settled() {
+				t.Errorf("seed %d: the samples changed after settling", seed)
+			}
+			haltAll(nodes)
+		})
+	}
+}
+
+// A change that leaves the data signature the same spreads at once with a content hash, and by
+// polling without one.
+func TestEqualSignaturesStillExchange(t *testing.T) {
+	testenv.Long(t)
+	for hashed, limit := range map[bool]time.Duration{true: 10 * time.Second, false: 70 * time.Second} {
+		inWorld(t, 5*time.Millisecond, func(w *world) {
+			a, b := &itemSet{items: map[string]bool{}, hashed: hashed}, &itemSet{items: map[string]bool{}, hashed: hashed}
+			f := w.founder(program(0, a, nil))
+			n := w.joinerWith(1, f, program(0, b, nil))
+			w.pass(5 * time.Minute)
+			_, _ = a.Accept(context.Background(), pki.ID{}, [][]byte{[]byte("a new label")})
+			w.until(limit, "the item arrives", func() bool { return len(b.list()) == 1 })
+			haltAll([]*actor{f, n})
+		})
+	}
+}
+
+// A syncBuffer collects the log of a running node.
+type syncBuffer struct {
+	mu sync.Mutex
+	b  bytes.Buffer
+}
+
+func (s *syncBuffer) Write(p []byte) (int, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.b.Write(p)
+}
+
+func (s *syncBuffer) count(text string) int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return strings.Count(s.b.String(), text)
+}
+
+// An item of the maximum size arrives. A larger one is reported, and does not hold back the others.
+func TestLargeItems(t *testing.T) {
+	inWorld(t, 5*time.Millisecond, func(w *world) {
+		var log syncBuffer
+		large, tooLarge := strings.Repeat("b", transport.MaxRoom), strings.Repeat("a", transport.MaxRoom+1)
+		a, b := &itemSet{items: map[string]bool{large: true, tooLarge: true}}, &itemSet{items: map[string]bool{}}
+		f := w.founder(program(0, a, slog.New(slog.NewTextHandler(&log, nil))))
+		n := w.joinerWith(1, f, program(1, b, nil))
+		w.until(20*time.Second, "the item arrives", func() bool { return slices.Equal(b.list(), []string{large}) })
+		if log.count("too large to replicate") != 1 {
+			t.Error("the skipped item was not reported exactly once")
+		}
+		haltAll([]*actor{f, n})
+	})
+}
+
+// Both nodes report an Offer that fails or hangs, and the receiver pays for the attempts.
+func TestFailedOffersAreReported(t *testing.T) {
+	for want, items := range map[string]*traded{
+		"the index is corrupt": {offer: func([]byte, int) ([][]byte, error) { return nil, errors.New("the index is corrupt") }},
+		"deadline exceeded":    {},
+	} {
+		inWorld(t, 5*time.Millisecond, func(w *world) {
+			var sender, receiver syncBuffer
+			f := w.founder(program(0, items, slog.New(slog.NewTextHandler(&sender, nil))))
+			n := w.joinerWith(1, f, func(a *actor) {
+				program(1, &itemSet{}, slog.New(slog.NewTextHandler(&receiver, nil)))(a)
+				a.cfg.Data.Rate = 1 << 10
+			})
+			w.until(time.Minute, "the receiver warns", func() bool { return receiver.count(want) > 0 })
+			if w.pass(10 * time.Second); sender.count("data to a peer") != 1 || receiver.count(want) != 1 {
+				t.Errorf("%s: each node should warn once", want)
+			}
+			if left := n.trade.take.Tokens(); left > transport.MaxMessage-(4<<10) {
+				t.Errorf("%s: %.0f bytes of the budget are left", want, left)
+			}
+			haltAll([]*actor{f, n})
+		})
+	}
+}
+
+// A purge reaches a node that was away, and is refused wherever it would have no effect.
+func TestPurgeData(t *testing.T) {
+	inWorld(t, 5*time.Millisecond, func(w *world) {
+		ctx, f := context.Background(), w.founder()
+		retired, away := w.joiner(1, f), w.joiner(2, f)
+		local := w.joinerWith(3, f, func(a *actor) { a.cfg.Data.Rate = 0 })
+		id := retired.ID()
+		retired.load(1, 30, 0)
+		f.load(2, 10, 0)
+		w.allHave(time.Minute, []*actor{f, retired, away}, 40)
+		for _, origin := range []ID{id, f.ID()} {
+			if _, err := f.PurgeData(ctx, origin); !errors.Is(err, ErrInvalid) {
+				t.Errorf("purging a running node returned %v", err)
+			}
+		}
+		haltAll([]*actor{retired, away})
+		w.allAlive(time.Minute, []*actor{f, local}, 1)
+		if _, err := local.PurgeData(ctx, id); !errors.Is(err, ErrInvalid) {
+			t.Errorf("purging on a node that does not replicate returned %v", err)
+		}
+		if removed, err := f.PurgeData(ctx, id); removed != 30 || err != nil {
+			t.Errorf("removed %d samples: %v", removed, err)
+		}
+		away.start()
+		w.allHave(time.Minute, []*actor{f, away}, 10)
+		if origins, err := away.DataOrigins(ctx); err != nil || !slices.Equal(origins, []DataOrigin{{ID: f.ID(), Count: 10}}) {
+			t.Errorf("the origins are %v: %v", origins, err)
+		}
+		haltAll([]*actor{f, away, local})
+	})
+}

@@ -1,0 +1,55 @@
+package transfers
+
+import (
+	"testing"
+	"time"
+)
+
+// A batch fills a fast link, whatever its latency, and leaves a slow one idle for gossip.
+func TestLinkAdapts(t *testing.T) {
+	for _, c := range []struct {
+		name           string
+		bytesPerSecond int
+		rtt            time.Duration
+		least, most    int
+	}{
+		{"LAN", 100 << 20, time.Millisecond, MaxBatch, MaxBatch},
+		{"intercontinental", 10 << 20, 400 * time.Millisecond, MaxBatch, MaxBatch},
+		{"128 kbit/s", 16_000, 20 * time.Millisecond, MinBatch, 6 << 10},
+		{"512 kbit/s", 64_000, 100 * time.Millisecond, 8 << 10, 24 << 10},
+	} {
+		var link Link
+		var sending, total time.Duration
+		link.Received(100, 100, c.rtt)
+		for range 100 {
+			busy := time.Duration(link.Batch()) * time.Second / time.Duration(c.bytesPerSecond)
+			sending, total = sending+busy, total+c.rtt+busy+link.Received(link.Batch(), 300, c.rtt+busy)
+		}
+		if got := link.Batch(); got < c.least || got > c.most {
+			t.Errorf("%s: the batch is %d bytes, want %d to %d", c.name, got, c.least, c.most)
+		}
+		if c.most < MaxBatch && sending > total*6/10 {
+			t.Errorf("%s: the link is in use for %s out of %s", c.name, sending, total)
+		}
+	}
+}
+
+func TestLinkRecovers(t *testing.T) {
+	var link Link
+	link.Received(100, 100, time.Millisecond)
+	for range 3 {
+		link.TimedOut()
+	}
+	if link.Batch() != MinBatch {
+		t.Errorf("the batch is %d bytes after timeouts", link.Batch())
+	}
+	for range 20 { // the route has become longer, but no narrower
+		link.Received(link.Batch(), 100, 600*time.Millisecond)
+	}
+	if link.Batch() != MaxBatch || link.Enlarge() {
+		t.Errorf("the batch is %d bytes on a fast link", link.Batch())
+	}
+	if link.Received(40<<10, 40<<10, 5*time.Second); link.Batch() < 40<<10 {
+		t.Errorf("a batch of %d bytes does not hold the last item", link.Batch())
+	}
+}
