@@ -163,8 +163,13 @@ func TestOwnersAnswerDeletions(t *testing.T) {
 	}
 	_, err := a.Clear(today0, false)
 	testutil.NoError(t, err)
+	pullWith(t, &Pull{Legacy: true}, b, a) // the same through tombstones
+	holdCount(t, 30, b)
+	pullWith(t, &Pull{Legacy: true}, a, b)
+	holdCount(t, 30, a)
 	_, err = b.Clear(today0, false)
 	testutil.NoError(t, err)
+	pullWith(t, &Pull{Legacy: true}, a, b)
 	around(t, a, b, c)
 	holdCount(t, 0, a, b, c)
 }

@@ -1,0 +1,94 @@
+package manifest
+
+import (
+	"bytes"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"github.com/g2g-net/g2g/node/internal/testutil"
+)
+
+func randomSet(random *rand.Rand, size int) (Set, map[uint64]bool) {
+	var serials []uint64
+	members, density := map[uint64]bool{}, random.Float64()
+	for n := range uint64(size) {
+		if random.Float64() < density {
+			serials, members[n] = append(serials, n), true
+		}
+	}
+	return SetOf(serials), members
+}
+
+func TestSetsMatchMaps(t *testing.T) {
+	random, origin := rand.New(rand.NewPCG(1, 1)), testutil.Identity("origin")
+	for range 300 {
+		a, inA := randomSet(random, 200)
+		b, inB := randomSet(random, 200)
+		parsed := testutil.Must(Parse(testutil.Must(Sign(origin, 200, a)).Encoded))
+		if !slices.Equal(parsed.Live, a) || parsed.Origin != origin.ID() || parsed.Purge {
+			t.Fatalf("%v was parsed as %+v", a, parsed)
+		}
+		rest, more, small := a.Minus(b), a.With(Run{200, 205}), a.Shrink(16)
+		for n := range uint64(210) {
+			if a.Has(n) != inA[n] || rest.Has(n) != (inA[n] && !inB[n]) || more.Has(n) != (inA[n] || n >= 200 && n < 205) ||
+				small.Has(n) && !inA[n] {
+				t.Fatalf("wrong result for %d in %v and %v", n, a, b)
+			}
+		}
+		if len(small.encode()) > 16 {
+			t.Fatalf("%v does not fit", small)
+		}
+	}
+}
+
+// Replacing a random half of a full store, the worst case for one load, needs no renumbering.
+func TestHalfOfAFullStoreFits(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 1))
+	var kept []uint64
+	for n := range uint64(100_000) {
+		if random.IntN(2) == 0 {
+			kept = append(kept, 1<<50+n)
+		}
+	}
+	if size := len(SetOf(kept).encode()); size > MaxSet/2 {
+		t.Errorf("the set takes %d bytes", size)
+	}
+}
+
+func TestForgedManifestsAreRejected(t *testing.T) {
+	victim, attacker := testutil.Identity("victim"), testutil.Identity("attacker")
+	good := testutil.Must(Sign(victim, 100, Set{{3, 9}})).Encoded
+	id := victim.ID()
+	forged := Header{Origin: id, Version: 101}
+	signed := testutil.Must(attacker.Seal("g2g/manifest/v1", [32]byte{}, payload(forged, nil)))
+	bad := map[string][]byte{
+		"another signer":                slices.Concat(forged.append(nil), signed.Key[:], signed.Seal),
+		"an emptied set":                good[:headerSize],
+		"a truncated header":            good[:headerSize-1],
+		"numbers beyond its version":    testutil.Must(Sign(victim, 5, Set{{3, 9}})).Encoded,
+		"a version that cannot grow":    Purge(id, 1<<63).Encoded,
+		"a purge of the unknown origin": Purge([32]byte{}, 1).Encoded,
+	}
+	for what, b := range bad {
+		if _, err := Parse(b); err == nil {
+			t.Errorf("a manifest with %s was accepted", what)
+		}
+	}
+	for i := range good {
+		changed := bytes.Clone(good)
+		changed[i] ^= 1
+		if _, err := Parse(changed); err == nil {
+			t.Errorf("a change of byte %d was accepted", i)
+		}
+	}
+}
+
+func FuzzSet(f *testing.F) {
+	f.Add(Set{{0, 1}, {5, 900}, {1 << 50, 1<<50 + 7}}.encode())
+	f.Fuzz(func(t *testing.T, b []byte) {
+		if s, err := decodeSet(b, 1<<63-1); err == nil && !bytes.Equal(s.encode(), b) {
+			t.Errorf("%x decodes to %v, which encodes to %x", b, s, s.encode())
+		}
+	})
+}

@@ -1,0 +1,193 @@
+package store
+
+import (
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"go.etcd.io/bbolt"
+
+	"github.com/g2g-net/g2g/node/internal/manifest"
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/pki"
+)
+
+func idOf(s *Samples) pki.ID { return testutil.Must(s.folder.Identity()).ID() }
+
+func loadAt(t *testing.T, s *Samples, after time.Duration, opt LoadOptions, all [][]float32) {
+	t.Helper()
+	l := testutil.Must(s.Begin(today0.Add(after), opt))
+	for _, sample := range all {
+		testutil.NoError(t, l.Add(sample))
+	}
+	testutil.Must(l.Commit())
+}
+
+// copyFiles returns the samples of a new data directory that has some files of another.
+func copyFiles(t *testing.T, from *Samples, names ...string) *Samples {
+	t.Helper()
+	path := t.TempDir()
+	for _, name := range names {
+		data := testutil.Must(os.ReadFile(filepath.Join(from.folder.path, name)))
+		testutil.NoError(t, os.WriteFile(filepath.Join(path, name), data, 0o600))
+	}
+	return open(t, path).Samples()
+}
+
+// downgrade removes from the file what earlier g2g versions do not write.
+func downgrade(t *testing.T, s *Samples) {
+	t.Helper()
+	testutil.NoError(t, s.inner.update("downgrade", func(tx *bbolt.Tx) error {
+		return errors.Join(tx.DeleteBucket([]byte(bucketLabels)), tx.DeleteBucket([]byte(bucketManifests)),
+			tx.DeleteBucket([]byte(bucketQueue)), tx.Bucket([]byte(bucketMeta)).Delete([]byte(keyIndex)))
+	}))
+}
+
+func wantOrigins(t *testing.T, s *Samples, want ...Origin) {
+	t.Helper()
+	if got := testutil.Must(s.Origins(today0)); !slices.Equal(got, want) {
+		t.Errorf("the origins are %v, want %v", got, want)
+	}
+}
+
+// A node that missed any number of replacements does not bring the old samples back.
+func TestDeletionsOutliveTombstones(t *testing.T) {
+	a, b, away := loaded(t, 1, 50), loaded(t, 2, 0), loaded(t, 3, 0)
+	a.limits.tombstones, b.limits.tombstones = 0, 0
+	around(t, a, b, away)
+	for seed := range uint64(3) {
+		loadAt(t, a, 0, LoadOptions{Replace: true}, append(samplesOf(10+seed, 30), samplesOf(1, 5)...))
+		if n := pull(t, b, a); seed > 0 && n != 60 {
+			t.Errorf("%d samples changed, want only the 30 deleted and the 30 new ones", n)
+		}
+	}
+	pull(t, b, away)
+	holdCount(t, 35, b)
+	pull(t, away, b)
+	holdCount(t, 35, away)
+}
+
+// After an upgrade, copies get their labels without being sent again, and can then be purged.
+func TestUpgradedFilesGetOrigins(t *testing.T) {
+	a, b, retired := loaded(t, 1, 50), loaded(t, 2, 20), loaded(t, 3, 7)
+	around(t, a, b, retired)
+	downgrade(t, a)
+	downgrade(t, b)
+	holdCount(t, 77, a, b)
+	wantOrigins(t, b, Origin{Count: 57}, Origin{idOf(b), 20})
+	var p Pull
+	for more := true; more; {
+		items := testutil.Must(a.Answer(today0, testutil.Must(b.Request(today0, &p, 4096)), 56<<10))
+		if slices.ContainsFunc(items, func(item []byte) bool { return item[0] == itemLabeled || item[0] == itemSample }) {
+			t.Error("the values of a sample were sent again")
+		}
+		more = testutil.Must(b.Accept(today0, &p, items)).More
+	}
+	around(t, a, b)
+	wantOrigins(t, b, Origin{idOf(a), 50}, Origin{idOf(b), 20}, Origin{Count: 7})
+	if n := testutil.Must(b.Purge(today0, pki.ID{})); n != 7 {
+		t.Errorf("purged %d samples of unknown origin", n)
+	}
+	around(t, a, b)
+	holdCount(t, 70, a, b)
+}
+
+// A copy of samples.db in another node's directory holds that node's own samples.
+func TestCopiedFileChangesOwner(t *testing.T) {
+	a := loaded(t, 1, 10)
+	b := copyFiles(t, a, SamplesFile)
+	testutil.Must(b.Origins(today0))
+	wantOrigins(t, b, Origin{idOf(b), 10})
+	testutil.Must(a.Clear(today0, false))
+	around(t, a, b)
+	holdCount(t, 10, a, b)
+}
+
+// A restored node deletes what it had deleted, and peers keep what it had loaded since the backup.
+func TestRestoreLosesNothing(t *testing.T) {
+	for name, c := range map[string]struct {
+		files     []string
+		loadFirst int
+		want      int
+	}{
+		"an old backup":                   {[]string{IdentityFile, SamplesFile}, 0, 25},
+		"a backup without samples":        {[]string{IdentityFile}, 0, 25},
+		"a load before the first contact": {[]string{IdentityFile}, 3, 28},
+	} {
+		t.Run(name, func(t *testing.T) {
+			a, b := loaded(t, 1, 10), loaded(t, 2, 0)
+			restored := copyFiles(t, a, c.files...)
+			loadAt(t, a, time.Hour, LoadOptions{Replace: true}, append(samplesOf(1, 5), samplesOf(3, 20)...))
+			around(t, a, b)
+			loadAt(t, restored, 2*time.Hour, LoadOptions{}, samplesOf(4, c.loadFirst))
+			around(t, restored, b)
+			holdCount(t, c.want, restored, b)
+			if n := testutil.Must(restored.Clear(today0.Add(3*time.Hour), false)); n != c.want {
+				t.Errorf("cleared %d samples", n)
+			}
+			around(t, restored, b)
+			holdCount(t, 0, restored, b)
+		})
+	}
+}
+
+// No member can delete the samples of a running origin permanently.
+func TestOriginOverridesPurges(t *testing.T) {
+	a, b := loaded(t, 1, 10), loaded(t, 2, 0)
+	around(t, a, b)
+	endless := append([]byte{itemManifest}, manifest.Purge(idOf(a), 1<<63-1).Encoded...)
+	testutil.Must(b.Accept(today0, &Pull{}, [][]byte{endless}))
+	key := sha256.Sum256(itemFor(1, samplesOf(1, 1)[0]...)[3:])
+	testutil.Must(b.Accept(today0, &Pull{}, [][]byte{entry{key: key[:], version: 2}.encode()}))
+	holdCount(t, 10, b)
+	if n := testutil.Must(b.Purge(today0.Add(time.Hour), idOf(a))); n != 10 {
+		t.Errorf("purged %d samples", n)
+	}
+	if !pullWith(t, &Pull{}, a, b).Overrode {
+		t.Error("the origin did not report the purge")
+	}
+	around(t, a, b)
+	holdCount(t, 10, a, b)
+}
+
+// A peer without manifests learns of a purge, and cannot bring the samples back.
+func TestPurgeReachesOlderPeers(t *testing.T) {
+	retired, s, old := loaded(t, 1, 10), loaded(t, 2, 0), loaded(t, 3, 0)
+	pull(t, s, retired)
+	pullWith(t, &Pull{Legacy: true}, old, retired)
+	testutil.Must(s.Purge(today0.Add(time.Second), idOf(retired)))
+	pullWith(t, &Pull{Legacy: true}, s, old)
+	pullWith(t, &Pull{Legacy: true}, old, s)
+	holdCount(t, 0, s, old)
+}
+
+func TestManifestsAreBounded(t *testing.T) {
+	s, origin := loaded(t, 1, 0), loaded(t, 2, 10)
+	s.limits.manifestBytes = 10 * (manifestOverhead + 200)
+	pull(t, s, origin)
+	for i := range 100 {
+		invented := manifest.Purge(testutil.Identity(fmt.Sprint(i)).ID(), manifest.Clock(today0)+uint64(i))
+		if testutil.Must(s.Accept(today0, &Pull{}, [][]byte{append([]byte{itemManifest}, invented.Encoded...)})).NoRoom {
+			t.Fatal("manifests without samples were not forgotten")
+		}
+	}
+	testutil.NoError(t, s.inspect("check", today0, func(tx *sampleTx) error {
+		if n := tx.bucket(bucketManifests).Stats().KeyN; n > 13 {
+			t.Errorf("%d manifests are stored", n)
+		}
+		return nil
+	}))
+	wantOrigins(t, s, Origin{idOf(origin), 10})
+	testutil.Must(s.Purge(today0.Add(time.Second), idOf(origin)))
+	holdCount(t, 0, s)
+	full := loaded(t, 3, 0)
+	full.limits.manifestBytes = manifestOverhead + 200
+	if pullWith(t, &Pull{}, full, origin).NoRoom || !pullWith(t, &Pull{}, full, loaded(t, 4, 5)).NoRoom {
+		t.Error("only the second origin should be reported as not fitting")
+	}
+}
