@@ -136,12 +136,19 @@ Peers are not affected, and the node fetches the samples again unless data.rate 
 	received := c.Flags().Bool("received", false, "delete only the local copies of samples received from peers")
 	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
 	c.RunE = func(c *cobra.Command, _ []string) error {
+		var local []string
+		if !*received {
+			local = a.whyDataStaysLocal(c.Context())
+		}
 		return a.withData(c.Context(), func(d dataFolder) error {
 			removed, err := d.Clear(c.Context(), *received)
 			if err != nil {
 				return err
 			}
 			a.Note("%s removed", cli.Count(removed, "sample"))
+			if len(local) > 0 && removed > 0 {
+				a.Warn("the deletion does not replicate, because %s", strings.Join(local, " and "))
+			}
 			if f.Value == cli.AsTable {
 				return nil
 			}

@@ -22,10 +22,14 @@ const statTimeout = 2 * time.Minute
 type nodeData struct{ *api.Client }
 
 func (c nodeData) Stat(ctx context.Context) (dataView, error) {
+	stat, err := c.stat(ctx)
+	return dataOf(stat), err
+}
+
+func (c nodeData) stat(ctx context.Context) (*adminpb.DataStatResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, statTimeout)
 	defer cancel()
-	stat, err := c.RPC.DataStat(ctx, &adminpb.DataStatRequest{})
-	return dataOf(stat), err
+	return c.RPC.DataStat(ctx, &adminpb.DataStatRequest{})
 }
 
 func dataOf(s *adminpb.DataStatResponse) dataView {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/local"
 	"github.com/g2g-net/g2g/node/config"
@@ -118,9 +119,6 @@ func (a *app) loadFile(ctx context.Context, o loadOptions) error {
 
 // whyDataStaysLocal returns the reasons why the node does not replicate its samples. It ignores
 // what it cannot read, because that need not prevent a load.
-//
-// The settings come from g2g.toml and this command's environment. The admin API does not report
-// those of a running node.
 func (a *app) whyDataStaysLocal(ctx context.Context) (reasons []string) {
 	dir, err := a.Dir()
 	if err != nil {
@@ -129,17 +127,30 @@ func (a *app) whyDataStaysLocal(ctx context.Context) (reasons []string) {
 	if m, _, err := local.CurrentMembership(ctx, dir); err == nil && m.Mode == pki.Client.String() {
 		reasons = append(reasons, "the node is in client mode")
 	}
-	loaded, err := config.Load(dir, a.Getenv, nil)
-	if err != nil {
-		return reasons
+	source, rate := a.dataSettings(ctx, dir)
+	if source == config.SourceApplication {
+		reasons = append(reasons, `signature.source is "application"`)
 	}
-	if loaded.Config.Signature.Source == config.SourceApplication {
-		reasons = append(reasons, fmt.Sprintf(`signature.source is "application" (%s)`, loaded.Origin("signature.source")))
-	}
-	if loaded.Config.Data.Rate == 0 {
-		reasons = append(reasons, fmt.Sprintf(`data.rate is "0" (%s)`, loaded.Origin("data.rate")))
+	if source != "" && rate == 0 {
+		reasons = append(reasons, `data.rate is "0"`)
 	}
 	return reasons
+}
+
+// dataSettings returns signature.source and data.rate of the running node, or else of the
+// configuration. The source is empty if neither can be read.
+func (a *app) dataSettings(ctx context.Context, dir string) (source string, rate uint64) {
+	if node, err := api.Dial(ctx, dir); err == nil {
+		defer node.Close()
+		if stat, err := (nodeData{node}).stat(ctx); err == nil && stat.GetSource() != "" {
+			return stat.GetSource(), stat.GetRate()
+		}
+	}
+	loaded, err := config.Load(dir, a.Getenv, nil)
+	if err != nil {
+		return "", 0
+	}
+	return loaded.Config.Signature.Source, uint64(max(0, loaded.Config.Data.Rate))
 }
 
 // open opens a file, or stdin for -.
@@ -254,11 +265,7 @@ func (a *app) confirmReplace(ctx context.Context, fromStdin bool) error {
 	if !a.interactive() {
 		return nil
 	}
-	answer, err := a.prompt(ctx, "Replace the stored samples? [y/N] ")
-	if err == nil && !strings.EqualFold(answer, "y") && !strings.EqualFold(answer, "yes") {
-		return &cli.Failure{Why: errors.New("not confirmed; nothing was changed"), Code: cli.ExitUsage}
-	}
-	return err
+	return a.confirm(ctx, "Replace the stored samples?")
 }
 
 func (a *app) printLoad(r loadResultView, o loadOptions) error {

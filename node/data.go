@@ -164,6 +164,12 @@ func (n *Node) DataStat(context.Context) (admin.DataStat, error) {
 	return statOf(stat), err
 }
 
+// DataSettings returns signature.source and data.rate.
+func (n doors) DataSettings() (source string, bytesPerSecond uint64) {
+	cfg := n.cfg.Load()
+	return cfg.Signature.Source, uint64(max(0, cfg.Data.Rate))
+}
+
 func statOf(s store.Stat) admin.DataStat {
 	return admin.DataStat{Count: s.Count, Dimension: s.Dimension, Bytes: s.Bytes, Received: s.Received}
 }

@@ -79,6 +79,8 @@ type Node interface {
 	PurgeData(ctx context.Context, origin pki.ID) (removed int, err error)
 	DataOrigins(ctx context.Context) ([]DataOrigin, error)
 	DataStat(ctx context.Context) (DataStat, error)
+	// DataSettings returns signature.source and data.rate.
+	DataSettings() (source string, bytesPerSecond uint64)
 	// DrawData draws at most n different samples at random.
 	DrawData(ctx context.Context, n int) ([][]float32, error)
 	// ChangeTags changes this node's tags, in one change, and gives all that it has then.

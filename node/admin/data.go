@@ -162,7 +162,9 @@ func (s *service) DataStat(ctx context.Context, _ *adminpb.DataStatRequest) (*ad
 	if err != nil {
 		return nil, err
 	}
-	return statOf(stat), nil
+	resp := statOf(stat)
+	resp.Source, resp.Rate = s.node.DataSettings()
+	return resp, nil
 }
 
 func statOf(stat DataStat) *adminpb.DataStatResponse {

@@ -339,6 +339,8 @@ func (f *fakeNode) PurgeData(context.Context, pki.ID) (int, error) { return 0, f
 
 func (f *fakeNode) DataOrigins(context.Context) ([]DataOrigin, error) { return nil, f.err }
 
+func (f *fakeNode) DataSettings() (string, uint64) { return "", 0 }
+
 func (f *fakeNode) DataStat(context.Context) (DataStat, error) {
 	return DataStat{Count: 9, Dimension: 2, Bytes: 72}, f.err
 }

@@ -4585,11 +4585,15 @@ func (*DataStatRequest) Descriptor() ([]byte, []int) {
 }
 
 type DataStatResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Count         uint32                 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"` // Total number of samples.
-	Dimension     uint32                 `protobuf:"varint,2,opt,name=dimension,proto3" json:"dimension,omitempty"`
-	Bytes         int64                  `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`       // Total size of the sample values.
-	Received      uint32                 `protobuf:"varint,4,opt,name=received,proto3" json:"received,omitempty"` // How many of the samples came from peers.
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Count     uint32                 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"` // Total number of samples.
+	Dimension uint32                 `protobuf:"varint,2,opt,name=dimension,proto3" json:"dimension,omitempty"`
+	Bytes     int64                  `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`       // Total size of the sample values.
+	Received  uint32                 `protobuf:"varint,4,opt,name=received,proto3" json:"received,omitempty"` // How many of the samples came from peers.
+	// The node's signature.source and data.rate settings, which determine whether samples replicate.
+	// Only DataStat sets them. Older nodes leave source empty.
+	Source        string `protobuf:"bytes,5,opt,name=source,proto3" json:"source,omitempty"`
+	Rate          uint64 `protobuf:"varint,6,opt,name=rate,proto3" json:"rate,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4648,6 +4652,20 @@ func (x *DataStatResponse) GetBytes() int64 {
 func (x *DataStatResponse) GetReceived() uint32 {
 	if x != nil {
 		return x.Received
+	}
+	return 0
+}
+
+func (x *DataStatResponse) GetSource() string {
+	if x != nil {
+		return x.Source
+	}
+	return ""
+}
+
+func (x *DataStatResponse) GetRate() uint64 {
+	if x != nil {
+		return x.Rate
 	}
 	return 0
 }
@@ -6579,12 +6597,14 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"DataOrigin\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\rR\x05count\"\x11\n" +
-	"\x0fDataStatRequest\"x\n" +
+	"\x0fDataStatRequest\"\xa4\x01\n" +
 	"\x10DataStatResponse\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\rR\x05count\x12\x1c\n" +
 	"\tdimension\x18\x02 \x01(\rR\tdimension\x12\x14\n" +
 	"\x05bytes\x18\x03 \x01(\x03R\x05bytes\x12\x1a\n" +
-	"\breceived\x18\x04 \x01(\rR\breceived\"'\n" +
+	"\breceived\x18\x04 \x01(\rR\breceived\x12\x16\n" +
+	"\x06source\x18\x05 \x01(\tR\x06source\x12\x12\n" +
+	"\x04rate\x18\x06 \x01(\x04R\x04rate\"'\n" +
 	"\x0fDrawDataRequest\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\rR\x05count\"\x89\x01\n" +
 	"\tItemsTask\x12\x16\n" +

@@ -1187,7 +1187,7 @@ type ExchangeRequest struct {
 	Gives bool `protobuf:"varint,15,opt,name=gives,proto3" json:"gives,omitempty"`
 	// A hash of the unexpired broadcasts that the caller stores, or 0 if it has none.
 	BroadcastsHash uint64 `protobuf:"fixed64,16,opt,name=broadcasts_hash,json=broadcastsHash,proto3" json:"broadcasts_hash,omitempty"`
-	// A hash of the caller's samples, or 0 if the hash is unknown.
+	// A hash of the caller's samples or of its application's data, or 0 if it has no hash.
 	DataHash uint64 `protobuf:"fixed64,17,opt,name=data_hash,json=dataHash,proto3" json:"data_hash,omitempty"`
 	// A hash of the sender's certificate revocations, or 0 if it has none.
 	RevocationsHash uint64 `protobuf:"fixed64,18,opt,name=revocations_hash,json=revocationsHash,proto3" json:"revocations_hash,omitempty"`
@@ -1353,7 +1353,7 @@ type ExchangeResponse struct {
 	Gives bool `protobuf:"varint,15,opt,name=gives,proto3" json:"gives,omitempty"`
 	// A hash of the unexpired broadcasts that the responder stores, or 0 if it has none.
 	BroadcastsHash uint64 `protobuf:"fixed64,16,opt,name=broadcasts_hash,json=broadcastsHash,proto3" json:"broadcasts_hash,omitempty"`
-	// A hash of the responder's samples, or 0 if the hash is unknown.
+	// A hash of the responder's samples or of its application's data, or 0 if it has no hash.
 	DataHash uint64 `protobuf:"fixed64,17,opt,name=data_hash,json=dataHash,proto3" json:"data_hash,omitempty"`
 	// A hash of the sender's certificate revocations, or 0 if it has none.
 	RevocationsHash uint64 `protobuf:"fixed64,18,opt,name=revocations_hash,json=revocationsHash,proto3" json:"revocations_hash,omitempty"`
