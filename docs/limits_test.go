@@ -158,6 +158,8 @@ var limits = []struct {
 	}},
 	{"Data", []limit{
 		{"Samples per node", store.MaxSamples, ""},
+		{"Tombstones per node", store.MaxTombstones, ""},
+		{"Total size of the manifests on a node", store.MaxManifestBytes, "bytes"},
 		{"Dimensions per sample", signature.MaxDimension, ""},
 		{"Size of one record in an input file, including labels", dataset.MaxRecord, "bytes"},
 		{"Bins per histogram", signature.MaxBins, ""},
