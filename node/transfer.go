@@ -160,7 +160,7 @@ func (t *taker) transfer(
 		return 0, pause, err
 	}
 	freshBytes := size * min(result.fresh, count) / max(1, count)
-	if enlarged := result.larger && p.link.Enlarge(); result.more || enlarged {
+	if enlarged := result.larger && p.link.Enlarge(room); result.more || enlarged {
 		t.chooser.Part(time.Now(), from, len(have)+size, freshBytes)
 	} else {
 		t.chooser.Ended(time.Now(), from, len(have)+size, freshBytes)

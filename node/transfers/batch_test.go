@@ -16,7 +16,7 @@ func TestLinkAdapts(t *testing.T) {
 		{"LAN", 100 << 20, time.Millisecond, MaxBatch, MaxBatch},
 		{"intercontinental", 10 << 20, 400 * time.Millisecond, MaxBatch, MaxBatch},
 		{"128 kbit/s", 16_000, 20 * time.Millisecond, MinBatch, 6 << 10},
-		{"512 kbit/s", 64_000, 100 * time.Millisecond, 8 << 10, 24 << 10},
+		{"512 kbit/s", 64_000, 100 * time.Millisecond, 6 << 10, 16 << 10},
 	} {
 		var link Link
 		var sending, total time.Duration
@@ -46,10 +46,21 @@ func TestLinkRecovers(t *testing.T) {
 	for range 20 { // the route has become longer, but no narrower
 		link.Received(link.Batch(), 100, 600*time.Millisecond)
 	}
-	if link.Batch() != MaxBatch || link.Enlarge() {
+	if link.Batch() != MaxBatch || link.Enlarge(MaxBatch) {
 		t.Errorf("the batch is %d bytes on a fast link", link.Batch())
 	}
 	if link.Received(40<<10, 40<<10, 5*time.Second); link.Batch() < 40<<10 {
 		t.Errorf("a batch of %d bytes does not hold the last item", link.Batch())
+	}
+}
+
+// Asking for more room in vain does not cause a large batch on a link that may be slow.
+func TestEnlargingIsTemporary(t *testing.T) {
+	var link Link
+	for room := link.Batch(); link.Enlarge(room); link.Received(0, 0, time.Millisecond) {
+		room = link.Batch()
+	}
+	if link.Batch() != firstBatch {
+		t.Errorf("the batch is %d bytes after empty responses", link.Batch())
 	}
 }

@@ -1,0 +1,73 @@
+package node
+
+import (
+	"context"
+	"net"
+	"testing"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/testenv"
+)
+
+const packetSize = 1400
+
+// A slowConn receives at the rate of a link that it shares with other connections.
+type slowConn struct {
+	net.Conn
+	link *rate.Limiter
+}
+
+func (c slowConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b[:min(len(b), packetSize)])
+	_ = c.link.WaitN(context.Background(), n) // it fails only beyond the burst
+	return n, err
+}
+
+type slowListener struct {
+	net.Listener
+	link *rate.Limiter
+}
+
+func (l slowListener) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
+	return slowConn{c, l.link}, err
+}
+
+// At 128 kbit/s, samples arrive at a fair share of the link's rate and gossip keeps working.
+func TestSlowLink(t *testing.T) {
+	testenv.Long(t)
+	inWorld(t, 5*time.Millisecond, func(w *world) {
+		f, link := w.founder(), rate.NewLimiter(rate.Inf, packetSize)
+		slow := w.joinerWith(2, f, func(a *actor) {
+			dial, bind := a.dial, a.bind
+			a.dial = func(ctx context.Context, address string) (net.Conn, error) {
+				c, err := dial(ctx, address)
+				return slowConn{c, link}, err
+			}
+			a.bind = func(address string) (net.Listener, error) {
+				l, err := bind(address)
+				return slowListener{l, link}, err
+			}
+		})
+		nodes := []*actor{f, w.joiner(1, f), slow}
+		w.allAlive(time.Minute, nodes, 2)
+		link.SetLimit(16_000)
+		w.pass(10 * time.Second)
+		f.load(1, 5000, 0)
+		w.pass(40 * time.Second)
+		if got := slow.samples(); got < 500 || got > 2000 { // the link can carry 2,600
+			t.Errorf("%d samples arrived", got)
+		}
+		for _, n := range nodes {
+			if dead := n.notices(gossip.KindDead); len(dead) > 0 {
+				t.Errorf("%s reported %q", n.name, dead)
+			}
+		}
+		link.SetLimit(rate.Inf)
+		haltAll(nodes)
+		w.pass(time.Second) // for the reads that are still waiting for the link
+	})
+}
