@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"fmt"
 	"net"
 	"testing"
 	"time"
@@ -36,22 +37,42 @@ func (l slowListener) Accept() (net.Conn, error) {
 	return slowConn{c, l.link}, err
 }
 
+// behind makes all of a node's connections receive through a link.
+func (a *actor) behind(link *rate.Limiter) {
+	dial, bind := a.dial, a.bind
+	a.dial = func(ctx context.Context, address string) (net.Conn, error) {
+		c, err := dial(ctx, address)
+		return slowConn{c, link}, err
+	}
+	a.bind = func(address string) (net.Listener, error) {
+		l, err := bind(address)
+		return slowListener{l, link}, err
+	}
+}
+
+// A program that always offers its whole set in the same order converges if the set fits in the
+// largest batch, even on a link that calls for smaller ones.
+func TestWholeSetArrivesOnASlowLink(t *testing.T) {
+	inWorld(t, 5*time.Millisecond, func(w *world) {
+		a, b := &itemSet{items: map[string]bool{}}, &itemSet{items: map[string]bool{}}
+		for i := range 400 {
+			a.items[fmt.Sprintf("%0100d", i)] = true
+		}
+		f, link := w.founder(program(0, a, nil)), rate.NewLimiter(64_000, packetSize)
+		n := w.joinerWith(1, f, func(n *actor) { program(1, b, nil)(n); n.behind(link) })
+		w.until(time.Minute, "all items arrive", func() bool { return len(b.list()) == 400 })
+		link.SetLimit(rate.Inf)
+		haltAll([]*actor{f, n})
+		w.pass(time.Second)
+	})
+}
+
 // At 128 kbit/s, samples arrive at a fair share of the link's rate and gossip keeps working.
 func TestSlowLink(t *testing.T) {
 	testenv.Long(t)
 	inWorld(t, 5*time.Millisecond, func(w *world) {
 		f, link := w.founder(), rate.NewLimiter(rate.Inf, packetSize)
-		slow := w.joinerWith(2, f, func(a *actor) {
-			dial, bind := a.dial, a.bind
-			a.dial = func(ctx context.Context, address string) (net.Conn, error) {
-				c, err := dial(ctx, address)
-				return slowConn{c, link}, err
-			}
-			a.bind = func(address string) (net.Listener, error) {
-				l, err := bind(address)
-				return slowListener{l, link}, err
-			}
-		})
+		slow := w.joinerWith(2, f, func(a *actor) { a.behind(link) })
 		nodes := []*actor{f, w.joiner(1, f), slow}
 		w.allAlive(time.Minute, nodes, 2)
 		link.SetLimit(16_000)

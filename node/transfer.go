@@ -27,6 +27,7 @@ type puller struct {
 	id      pki.ID
 	link    transfers.Link
 	samples store.Pull
+	blind   bool // the last request did not describe any data
 }
 
 // A taker asks peers for data, one after the other.
@@ -109,7 +110,7 @@ func (t *taker) pullerOf(peer transfers.Candidate, candidates []transfers.Candid
 	}
 	p := t.pullers[peer.ID]
 	if p == nil {
-		p = &puller{id: peer.ID}
+		p = &puller{id: peer.ID, samples: store.Pull{Peer: peer.ID}}
 		t.pullers[peer.ID] = p
 	}
 	p.samples.Legacy = !peer.Manifests
@@ -160,7 +161,8 @@ func (t *taker) transfer(
 		return 0, pause, err
 	}
 	freshBytes := size * min(result.fresh, count) / max(1, count)
-	if enlarged := result.larger && p.link.Enlarge(room); result.more || enlarged {
+	identical := from.Same && from.Hash != 0
+	if enlarged := result.larger && !identical && p.link.Enlarge(room); result.more || enlarged {
 		t.chooser.Part(time.Now(), from, len(have)+size, freshBytes)
 	} else {
 		t.chooser.Ended(time.Now(), from, len(have)+size, freshBytes)

@@ -104,6 +104,7 @@ func (s programSource) request(ctx context.Context, p *puller) ([]byte, error) {
 	if err == nil && len(have) > transport.MaxHave {
 		err = fmt.Errorf("Items.Have returned %d bytes (limit %d)", len(have), transport.MaxHave)
 	}
+	p.blind = len(have) == 0
 	return have, err
 }
 
@@ -118,7 +119,8 @@ func (s programSource) accept(ctx context.Context, p *puller, items [][]byte) (r
 		err = badItems{err}
 	}
 	r.fresh = min(max(0, r.fresh), len(items))
-	r.larger = r.fresh == 0 && 2*bytesOf(items) < p.link.Batch()
+	// A sender that knows nothing about the receiver may fill every small batch with the same items.
+	r.larger = r.fresh == 0 && (p.blind || 2*bytesOf(items) < p.link.Batch())
 	return r, err
 }
 

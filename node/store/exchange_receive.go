@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/manifest"
+	"github.com/g2g-net/g2g/pki"
 )
 
 const minNamed = 16
@@ -14,6 +15,7 @@ const minNamed = 16
 // A Pull is the progress of fetching from one peer. A round of requests covers the peer's manifests
 // and then its samples. The zero Pull starts a round.
 type Pull struct {
+	Peer pki.ID
 	// Legacy selects the requests for a peer that does not know manifests.
 	Legacy bool
 
@@ -103,7 +105,7 @@ func (s *Samples) Accept(now time.Time, p *Pull, items [][]byte) (took Took, err
 		swept, err = s.removing(what, now, func() error {
 			return s.write(what, now, func(t *sampleTx) error {
 				delta = -t.stat.Count
-				err := t.accept(now, a, &took)
+				err := t.accept(now, p.Peer, a, &took)
 				delta += t.stat.Count
 				return err
 			})
@@ -151,7 +153,7 @@ func (p *Pull) advance(end ending, own index) (more bool) {
 	return p.samples != 0
 }
 
-func (t *sampleTx) accept(now time.Time, a answer, took *Took) error {
+func (t *sampleTx) accept(now time.Time, from pki.ID, a answer, took *Took) error {
 	if a.dimension != 0 && t.stat.Dimension != 0 && a.dimension != t.stat.Dimension {
 		return fmt.Errorf("received sample has %d values, but local samples have %d: %w",
 			a.dimension, t.stat.Dimension, ErrItems)
@@ -162,11 +164,13 @@ func (t *sampleTx) accept(now time.Time, a answer, took *Took) error {
 		}
 	}
 	for _, e := range a.entries {
-		accept := t.acceptSample
+		var changed bool
+		var err error
 		if isTombstone(e.version) {
-			accept = t.acceptTombstone
+			changed, err = t.acceptTombstone(now, from, e)
+		} else {
+			changed, err = t.acceptSample(e)
 		}
-		changed, err := accept(e)
 		if err != nil {
 			return err
 		}
@@ -193,7 +197,8 @@ func (t *sampleTx) acceptSample(e entry) (changed bool, err error) {
 				return false, err
 			}
 		}
-		if err := t.setVersion(e.key, e.version, 0); err != nil {
+		// A version above its tombstone's restores a labeled sample on older peers too.
+		if err := t.setVersion(e.key, max(e.version, t.version(e.key)), 0); err != nil {
 			return false, err
 		}
 	}

@@ -110,24 +110,23 @@ func (t *sampleTx) reindex(now time.Time) error {
 	if next == first && len(deleted) == 0 {
 		return nil
 	}
-	return t.sign(next+1, live.With(manifest.Run{From: first, To: next}))
+	// As in a load, numbers that the file does not know stay listed, in case it came from a backup.
+	return t.sign(next+1, live.With(manifest.Run{From: own.Version, To: next}))
 }
 
-// dropStaleLabels removes the labels of samples that are gone, and this node's own labels from
-// samples that are now copies. It returns the serial numbers of the own labels that it removed.
+// dropStaleLabels removes the labels of samples that are gone. It returns the serial numbers of
+// those that were this node's own.
 func (t *sampleTx) dropStaleLabels() (manifest.Set, error) {
 	var stale [][]byte
 	var serials []uint64
 	c := t.bucket(bucketLabels).Cursor()
 	for k, v := c.First(); k != nil; k, v = c.Next() {
 		t.s.steps.Add(1)
-		l, _ := parseLabel(v)
-		own := l.origin == t.index.Owner
-		if t.holds(k) && (!own || !t.isReceived(k)) {
+		if t.holds(k) {
 			continue
 		}
 		stale = append(stale, bytes.Clone(k))
-		if own {
+		if l, _ := parseLabel(v); l.origin == t.index.Owner {
 			serials = append(serials, l.serial)
 		}
 	}

@@ -242,12 +242,14 @@ func (s *Samples) Purge(now time.Time, origin pki.ID) (removed int, err error) {
 				return !labeled, nil
 			}, func(t *sampleTx, k []byte) error { return t.delete(k[8:]) })
 		}
-		return s.write("purge data", now, func(t *sampleTx) error {
-			held, err := t.manifest(origin)
-			if err != nil {
-				return err
-			}
-			return t.setManifest(manifest.Purge(origin, max(held.Version, manifest.Clock(now))))
-		})
+		return s.write("purge data", now, func(t *sampleTx) error { return t.purge(now, origin) })
 	})
+}
+
+func (t *sampleTx) purge(now time.Time, origin pki.ID) error {
+	held, err := t.manifest(origin)
+	if err != nil {
+		return err
+	}
+	return t.setManifest(manifest.Purge(origin, max(held.Version, manifest.Clock(now))))
 }

@@ -191,3 +191,53 @@ func TestManifestsAreBounded(t *testing.T) {
 		t.Error("only the second origin should be reported as not fitting")
 	}
 }
+
+// invalidateIndex has the effect of any change by an earlier g2g version.
+func invalidateIndex(t *testing.T, s *Samples) {
+	t.Helper()
+	testutil.NoError(t, s.inner.update("invalidate", func(tx *bbolt.Tx) error {
+		return tx.Bucket([]byte(bucketMeta)).Delete([]byte(keyIndex))
+	}))
+}
+
+// Neither a backup from before the upgrade nor a later rollback deletes what was loaded since.
+func TestRestoreAcrossVersionsLosesNothing(t *testing.T) {
+	a, b := loaded(t, 1, 10), loaded(t, 2, 0)
+	downgrade(t, a)
+	restored := copyFiles(t, a, IdentityFile, SamplesFile)
+	loadAt(t, a, time.Hour, LoadOptions{}, samplesOf(3, 20))
+	around(t, a, b)
+	testutil.Must(restored.Origins(today0.Add(2 * time.Hour)))
+	around(t, restored, b)
+	holdCount(t, 30, restored, b)
+	invalidateIndex(t, restored)
+	testutil.Must(restored.Origins(today0.Add(3 * time.Hour)))
+	around(t, restored, b)
+	holdCount(t, 30, restored, b)
+}
+
+// The deletions of an origin that can only send tombstones reach nodes that are not its peers.
+func TestRolledBackOriginDeletes(t *testing.T) {
+	origin, near, far := loaded(t, 1, 10), loaded(t, 2, 0), loaded(t, 3, 0)
+	around(t, origin, near, far)
+	loadAt(t, origin, 0, LoadOptions{Replace: true}, samplesOf(1, 4))
+	for range 2 {
+		pullWith(t, &Pull{Legacy: true, Peer: idOf(origin)}, near, origin)
+		around(t, near, far)
+		pullWith(t, &Pull{Legacy: true}, origin, near)
+	}
+	holdCount(t, 4, origin, near, far)
+}
+
+// An older peer gets the samples back after an overridden purge, even if it only knows a relay.
+func TestOlderPeerRecoversThroughRelay(t *testing.T) {
+	origin, relay, old := loaded(t, 1, 10), loaded(t, 2, 0), loaded(t, 3, 0)
+	around(t, origin, relay)
+	pullWith(t, &Pull{Legacy: true}, old, relay)
+	testutil.Must(relay.Purge(today0.Add(time.Second), idOf(origin)))
+	pullWith(t, &Pull{Legacy: true}, old, relay)
+	holdCount(t, 0, old)
+	around(t, origin, relay)
+	pullWith(t, &Pull{Legacy: true}, old, relay)
+	holdCount(t, 10, origin, relay, old)
+}

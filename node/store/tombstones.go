@@ -7,6 +7,8 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"github.com/g2g-net/g2g/pki"
 )
 
 // Tombstones delete samples that have no label, and all samples on peers that do not know manifests.
@@ -145,12 +147,15 @@ func (t *sampleTx) rebuildQueue() error {
 
 // acceptTombstone applies a peer's tombstone and reports whether a sample changed. A sample that
 // was loaded here stays and gets the next version. Only a manifest deletes other labeled samples.
-func (t *sampleTx) acceptTombstone(e entry) (changed bool, err error) {
+//
+// An origin that was rolled back to an earlier g2g version cannot sign a manifest for its deletions.
+// Its tombstone therefore purges its labeled samples, and it restores the others without labels.
+func (t *sampleTx) acceptTombstone(now time.Time, from pki.ID, e entry) (changed bool, err error) {
 	if e.version <= t.version(e.key) {
 		return false, nil
 	}
 	day := min(e.day, t.day)
-	_, labeled := t.label(e.key)
+	l, labeled := t.label(e.key)
 	switch {
 	case !t.holds(e.key) && t.index.Queued >= int64(t.s.limits.tombstones):
 		return false, nil
@@ -158,6 +163,8 @@ func (t *sampleTx) acceptTombstone(e entry) (changed bool, err error) {
 		return false, t.addTombstone(e.key, e.version, day, priorityRelayed)
 	case !t.isReceived(e.key):
 		return true, t.setVersion(e.key, e.version+1, 0)
+	case labeled && l.origin == from:
+		return false, t.purge(now, from)
 	case labeled:
 		return false, nil
 	}
