@@ -137,8 +137,9 @@ Peers are not affected, and the node fetches the samples again unless data.rate 
 	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		var local []string
+		var stopped bool
 		if !*received {
-			local = a.whyDataStaysLocal(c.Context())
+			local, stopped = a.whyDataStaysLocal(c.Context())
 		}
 		return a.withData(c.Context(), func(d dataFolder) error {
 			removed, err := d.Clear(c.Context(), *received)
@@ -146,8 +147,12 @@ Peers are not affected, and the node fetches the samples again unless data.rate 
 				return err
 			}
 			a.Note("%s removed", cli.Count(removed, "sample"))
-			if len(local) > 0 && removed > 0 {
+			switch {
+			case removed == 0:
+			case len(local) > 0:
 				a.Warn("the deletion does not replicate, because %s", strings.Join(local, " and "))
+			case stopped:
+				a.Note(`peers keep their copies until this node runs again; if it never will, use "g2g data purge" on another node`)
 			}
 			if f.Value == cli.AsTable {
 				return nil

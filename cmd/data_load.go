@@ -113,19 +113,25 @@ func (a *app) loadFile(ctx context.Context, o loadOptions) error {
 		defer file.Close()
 		input = file
 	}
-	o.local = a.whyDataStaysLocal(ctx) // before withData locks the directory
+	o.local, _ = a.whyDataStaysLocal(ctx) // before withData locks the directory
 	return a.withData(ctx, func(d dataFolder) error { return a.loadData(ctx, d, input, o) })
 }
 
-// whyDataStaysLocal returns the reasons why the node does not replicate its samples. It ignores
-// what it cannot read, because that need not prevent a load.
-func (a *app) whyDataStaysLocal(ctx context.Context) (reasons []string) {
+// whyDataStaysLocal returns the reasons why the node does not replicate its samples, and whether it
+// is a member that is not running. It ignores what it cannot read, because that need not prevent a load.
+func (a *app) whyDataStaysLocal(ctx context.Context) (reasons []string, stopped bool) {
 	dir, err := a.Dir()
 	if err != nil {
-		return nil
+		return nil, false
 	}
-	if m, _, err := local.CurrentMembership(ctx, dir); err == nil && m.Mode == pki.Client.String() {
-		reasons = append(reasons, "the node is in client mode")
+	if m, running, err := local.CurrentMembership(ctx, dir); err == nil {
+		stopped = !running && m.ID != ""
+		if m.Mode == pki.Client.String() {
+			reasons = append(reasons, "the node is in client mode")
+		}
+		if m.Evicted() {
+			reasons = append(reasons, "the node is no longer a member")
+		}
 	}
 	source, rate := a.dataSettings(ctx, dir)
 	if source == config.SourceApplication {
@@ -134,7 +140,7 @@ func (a *app) whyDataStaysLocal(ctx context.Context) (reasons []string) {
 	if source != "" && rate == 0 {
 		reasons = append(reasons, `data.rate is "0"`)
 	}
-	return reasons
+	return reasons, stopped
 }
 
 // dataSettings returns signature.source and data.rate of the running node, or else of the

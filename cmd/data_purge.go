@@ -57,7 +57,8 @@ they replicate, and on absent members when they return. Run the command on any r
 replicates samples. On a terminal, it asks for confirmation.
 
 PEER must not be running; use "g2g data clear" on a node that is. A node always keeps the samples
-that it loaded, so they replicate again if PEER starts again without having been evicted.
+that it loaded, so they replicate again if PEER starts again without having been evicted. A sample
+that another node also loaded may be deleted too, until that node replicates it again.
 
 With --unknown, the command instead deletes the samples whose origin is unknown, because they came
 from a g2g version that does not record origins. It covers those that this node stores. Running
@@ -129,7 +130,13 @@ func (a *app) purge(ctx context.Context, node *api.Client, target api.OriginView
 	} else {
 		a.Warn(`this node has none of %s; see "g2g data origins"`, what)
 	}
+	if p, err := node.Picture(ctx); err == nil && p.Self.Status.Isolated {
+		a.Warn("this node is not connected to any peer, so the purge spreads only once it is")
+	}
 	if target.ID == "" {
+		if purged.Removed > 0 {
+			a.Note("any of these samples that a running node loaded will replicate again")
+		}
 		return purged, nil
 	}
 	if left, err := purgeTarget(ctx, node, nil); err == nil && left.Samples > 0 {

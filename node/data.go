@@ -74,7 +74,7 @@ func (n *Node) DataOrigins(context.Context) ([]DataOrigin, error) {
 // The zero ID selects the samples on this node whose origin is unknown.
 //
 // PurgeData fails with [ErrInvalid] if the origin is this node or a peer that is running, or if this
-// node does not replicate samples.
+// node does not replicate samples. It fails with [ErrRefused] if this node is no longer a member.
 func (n *Node) PurgeData(ctx context.Context, origin ID) (removed int, err error) {
 	m, err := n.membership()
 	if err != nil {
@@ -83,6 +83,9 @@ func (n *Node) PurgeData(ctx context.Context, origin ID) (removed int, err error
 	s, err := n.snapshot(ctx)
 	if err != nil {
 		return 0, fmt.Errorf("purge data: %w", err)
+	}
+	if s.Evicted != "" {
+		return 0, fmt.Errorf("purge data: %w", notMember(s.Evicted))
 	}
 	running := slices.ContainsFunc(s.Peers, func(p gossip.Peer) bool { return p.ID == origin && !p.State.Fallen() })
 	_, replicates := n.trade.now().(sampleSource)

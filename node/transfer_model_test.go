@@ -299,6 +299,13 @@ func TestPurgeData(t *testing.T) {
 		if origins, err := away.DataOrigins(ctx); err != nil || !slices.Equal(origins, []DataOrigin{{ID: f.ID(), Count: 10}}) {
 			t.Errorf("the origins are %v: %v", origins, err)
 		}
+		if err := f.Evict(ctx, away.ID(), "stolen"); err != nil {
+			t.Error(err)
+		}
+		w.until(time.Minute, "the evicted node refuses to purge", func() bool {
+			_, err := away.PurgeData(ctx, id)
+			return errors.Is(err, ErrRefused)
+		})
 		haltAll([]*actor{f, away, local})
 	})
 }

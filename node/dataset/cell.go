@@ -21,7 +21,7 @@ const (
 )
 
 // missing are the words that programs write for no value, in lower case.
-var missing = []string{"", "na", "n/a", "#n/a", "null", "none", "nil"}
+var missing = []string{"", "?", "na", "n/a", "#n/a", "null", "none", "nil"}
 
 // amount drops what people write round numbers: signs for money and thousands, and brackets for less than nothing.
 var amount = strings.NewReplacer(",", "", " ", "", "\u00a0", "", "'", "", "(", "", ")", "", "%", "", "$", "", "€", "", "£", "")

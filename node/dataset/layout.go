@@ -403,7 +403,7 @@ func noNumbers(first []record) error {
 		return &Refusal{Fault{Line: first[0].line, Why: first[0].fault}.String(), hint}
 	}
 	begin := quoted(strings.Join(first[0].cells, " "))
-	return &Refusal{fmt.Sprintf("no numeric columns found; line %d starts with %s", first[0].line, begin), "specify the column separator, for example --sep ';'"}
+	return &Refusal{fmt.Sprintf("no numeric columns found; line %d starts with %s", first[0].line, begin), "check that the input has rows of numbers, or specify the column separator, for example --sep ';'"}
 }
 
 func columns(n int) string {

@@ -29,6 +29,9 @@ func (m Membership) Network() string {
 	return cli.Named(m.ID, m.name)
 }
 
+// Evicted reports whether a running node is no longer a member.
+func (m Membership) Evicted() bool { return m.evicted != "" }
+
 // MembershipIn reads what the state of a stopped node says.
 func MembershipIn(dir string) (Membership, error) {
 	if _, err := os.Lstat(filepath.Join(dir, store.StateFile)); errors.Is(err, fs.ErrNotExist) {
