@@ -253,6 +253,13 @@ type Picture = admin.Picture
 //	Value  uint64 // never decreases while the node runs
 type Counter = admin.Counter
 
+// A DataOrigin is a node that loaded some of the stored samples, as returned by [Node.DataOrigins].
+// It is an alias for [admin.DataOrigin] and has these fields:
+//
+//	ID    ID  // zero for samples that came from a g2g version that does not record origins
+//	Count int // the number of its samples that this node stores
+type DataOrigin = admin.DataOrigin
+
 // DataStat describes the samples that a node stores, as returned by [Node.DataStat]. It is an alias
 // for [admin.DataStat] and has these fields:
 //

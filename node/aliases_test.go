@@ -21,7 +21,7 @@ func TestAliasDocs(t *testing.T) {
 		"Items": new(Items), "Joined": new(Joined), "Loaded": new(Loaded), "Mode": new(Mode),
 		"NominateRequest": new(NominateRequest), "Nomination": new(Nomination), "Picture": new(Picture),
 		"Place": new(Place), "Query": new(Query), "QueryHandler": new(QueryHandler), "Rotated": new(Rotated),
-		"Service": new(Service), "Signature": new(Signature), "Token": new(Token),
+		"Service": new(Service), "Signature": new(Signature), "Token": new(Token), "DataOrigin": new(DataOrigin),
 	}
 	for _, typ := range packageDoc(t).Types {
 		spec := typ.Decl.Specs[0].(*ast.TypeSpec)

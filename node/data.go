@@ -48,12 +48,6 @@ func (n *Node) ClearData(_ context.Context, received bool) (removed int, err err
 	return removed, orBusy(err)
 }
 
-// A DataOrigin is a node that loaded some of the stored samples. It has these fields:
-//
-//	ID    ID  // zero for samples that came from a g2g version that does not record origins
-//	Count int // the number of its samples that this node stores
-type DataOrigin = admin.DataOrigin
-
 // DataOrigins lists the nodes that loaded the stored samples, those with the most samples first.
 func (n *Node) DataOrigins(context.Context) ([]DataOrigin, error) {
 	if n.life.over() {

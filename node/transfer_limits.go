@@ -149,12 +149,13 @@ func (t *trade) Give(ctx context.Context, to pki.ID, have []byte, room int) ([][
 	}
 	ctx, cancel := context.WithTimeout(ctx, transport.TransferTime)
 	defer cancel()
-	late := time.AfterFunc(transport.TransferTime, func() { // the program may never return
+	warnLate := sync.OnceFunc(func() {
 		t.warn("timed out offering data to a peer", "peer", to.Short(), "limit", transport.TransferTime.String())
 	})
+	late := time.AfterFunc(transport.TransferTime, warnLate) // the program may never return
 	offered, done, err := source.offer(ctx, to, have, room)
-	if !errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		late.Stop()
+	if !late.Stop() || errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		warnLate()
 	}
 	offered = t.fit(offered, room)
 	size := bytesOf(offered)
