@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -39,6 +40,7 @@ const modelValues = 300 // few enough that nodes load the same samples, and load
 // crashes nodes at random writes. Once the nodes have settled, each must hold exactly the samples
 // that the remaining nodes loaded, or as many of them as fit.
 func TestSampleModel(t *testing.T) {
+	testenv.Long(t)
 	for seed := range *modelSeeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			m := &sampleModel{t: t, random: rand.New(rand.NewPCG(seed, 34)), now: today0}
