@@ -40,8 +40,11 @@ const modelValues = 300 // few enough that nodes load the same samples, and load
 // crashes nodes at random writes. Once the nodes have settled, each must hold exactly the samples
 // that the remaining nodes loaded, or as many of them as fit.
 func TestSampleModel(t *testing.T) {
-	testenv.Long(t)
-	for seed := range *modelSeeds {
+	seeds := *modelSeeds
+	if testenv.Race || testing.Short() {
+		seeds = 1
+	}
+	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			m := &sampleModel{t: t, random: rand.New(rand.NewPCG(seed, 34)), now: today0}
 			m.limits = sampleLimits{samples: modelValues, tombstones: 5, batch: 16, setBytes: 24, manifestBytes: MaxManifestBytes}

@@ -34,6 +34,9 @@ func peakHeap(f func()) (peak uint64) {
 func TestResources(t *testing.T) {
 	testenv.Long(t)
 	path, n := t.TempDir(), *resourceSamples
+	if testenv.Race {
+		n /= 5 // the detector makes the full size take minutes
+	}
 	s := open(t, path).Samples()
 	load := func(from int, opt LoadOptions) {
 		l, sample := testutil.Must(s.Begin(today0, opt)), make([]float32, 768)

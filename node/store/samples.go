@@ -89,7 +89,7 @@ type Samples struct {
 
 	mu       sync.Mutex
 	inner    *Dir // the database; nil before it is there
-	absent   bool // there is none: whoever has the folder open has it alone, and only a load makes one
+	absent   bool // the file does not exist; the directory is locked, so only this process can create it
 	loading  bool
 	identity *pki.Identity // signs the node's manifest; nil until it is needed
 	pass     pass

@@ -166,8 +166,8 @@ func trade(t *testing.T, seed uint64, nodes, liars int) (alike time.Duration, un
 	return alike, until, (sent() - before) / 60
 }
 
-// Data that differ grow alike soon, cost little more than themselves, and almost nothing once they are alike. Peers that seem to be far and have nothing hold
-// that up, and do not prevent it.
+// Nodes converge quickly, send little more than the data itself, and stay quiet between polls once they
+// are in sync. Peers with false data signatures delay convergence but do not prevent it.
 func TestPolicy(t *testing.T) {
 	fmt.Println("nodes  liars  seconds to a tenth  MB a node until then  B/s a node later")
 	for _, c := range []struct {
@@ -179,7 +179,7 @@ func TestPolicy(t *testing.T) {
 		}
 		alike, until, later := trade(t, 1, c.nodes, c.liars)
 		fmt.Printf("%5d  %5d  %18.1f  %20.2f  %16d\n", c.nodes, c.liars, alike.Seconds(), float64(until)/1e6, later)
-		if alike > c.most || later > 200 || c.liars == 0 && later > 20 {
+		if alike > c.most || later > 200 || c.liars == 0 && later > 0 {
 			t.Errorf("%d nodes, %d liars: %s to a tenth, %d B/s later", c.nodes, c.liars, alike, later)
 		}
 	}
