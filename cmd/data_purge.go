@@ -25,7 +25,7 @@ came from a g2g version that does not record origins. The node must be running.`
 	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		return a.ask(c.Context(), func(node *api.Client) error {
-			origins, _, err := node.Origins(c.Context())
+			list, err := a.origins(c.Context(), node)
 			if err != nil {
 				return orTooOld(err, "data origins")
 			}
@@ -34,7 +34,7 @@ came from a g2g version that does not record origins. The node must be running.`
 				{Title: "ID", Cell: func(o api.OriginView) string { return cli.ShortID(o.ID) }},
 				{Title: "STATE", Cell: func(o api.OriginView) string { return o.State }},
 				{Title: "SAMPLES", Cell: func(o api.OriginView) string { return strconv.Itoa(o.Samples) }},
-			}}.Write(a.Out, f.Value, origins)
+			}}.Write(a.Out, f.Value, list.Origins)
 		})
 	}
 	return c
@@ -78,9 +78,16 @@ status 5 if the peer is not found.`,
 		}
 		var purged purgedView
 		err := a.ask(c.Context(), func(node *api.Client) error {
-			target, err := purgeTarget(c.Context(), node, args)
+			list, err := a.origins(c.Context(), node)
+			target := list.Unknown()
+			if err == nil && !*unknown {
+				target, err = node.PurgeTarget(c.Context(), list, args[0])
+			}
 			if err == nil {
 				purged, err = a.purge(c.Context(), node, target, a.interactive() && !*yes)
+			}
+			if left := list.Unknown().Samples; err == nil && !*unknown && left > 0 {
+				a.Warn("the origin of %s is unknown, and the purge does not cover them; see --unknown", cli.Count(left, "sample"))
 			}
 			return orTooOld(err, "data purge")
 		})
@@ -92,18 +99,13 @@ status 5 if the peer is not found.`,
 	return c
 }
 
-// purgeTarget returns the origin that args name, or the unknown origin if there are no args.
-func purgeTarget(ctx context.Context, node *api.Client, args []string) (api.OriginView, error) {
-	if len(args) > 0 {
-		return node.PurgeTarget(ctx, args[0])
+// origins lists the origins of the node's samples, and warns if their states may be out of date.
+func (a *app) origins(ctx context.Context, node *api.Client) (api.OriginList, error) {
+	list, err := node.Origins(ctx)
+	if list.Gap != "" {
+		a.Warn("a node that seems absent may be running, and would then restore its samples after a purge: %s", list.Gap)
 	}
-	origins, _, err := node.Origins(ctx)
-	for _, o := range origins {
-		if o.ID == "" {
-			return o, err
-		}
-	}
-	return api.OriginView{}, err
+	return list, err
 }
 
 func (a *app) purge(ctx context.Context, node *api.Client, target api.OriginView, asks bool) (purgedView, error) {
@@ -138,9 +140,6 @@ func (a *app) purge(ctx context.Context, node *api.Client, target api.OriginView
 			a.Note("any of these samples that a running node loaded will replicate again")
 		}
 		return purged, nil
-	}
-	if left, err := purgeTarget(ctx, node, nil); err == nil && left.Samples > 0 {
-		a.Warn("the origin of %s is unknown, and the purge does not cover them; see --unknown", cli.Count(left.Samples, "sample"))
 	}
 	if len(purged.Old) > 0 {
 		a.Warn("these peers run an older version of g2g and delete only the samples that a newer peer also had: %s",

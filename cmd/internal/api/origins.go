@@ -24,9 +24,24 @@ type OriginView struct {
 // Label returns the origin's name, or its short ID if the name is not known.
 func (v OriginView) Label() string { return cmp.Or(v.Name, cli.ShortID(v.ID), "(unknown)") }
 
-// Origins lists the origins of the node's samples. It also returns all known members, as origins
-// without samples if they have none.
-func (c *Client) Origins(ctx context.Context) (origins, members []OriginView, err error) {
+// OriginList holds the origins of a node's samples.
+type OriginList struct {
+	Origins []OriginView
+	Members []OriginView // all known members, with or without samples
+	Gap     string       // why not all members could be asked, so that names and states may be wrong
+}
+
+// Unknown returns the samples whose origin is unknown.
+func (l OriginList) Unknown() OriginView {
+	if found := Matching(l.Origins, func(o OriginView) bool { return o.ID == "" }); len(found) > 0 {
+		return found[0]
+	}
+	return OriginView{}
+}
+
+// Origins lists the origins of the node's samples.
+func (c *Client) Origins(ctx context.Context) (OriginList, error) {
+	var origins, members []OriginView
 	stream, err := c.RPC.DataOrigins(ctx, &adminpb.DataOriginsRequest{})
 	index := map[string]int{}
 	for err == nil {
@@ -37,7 +52,7 @@ func (c *Client) Origins(ctx context.Context) (origins, members []OriginView, er
 		}
 	}
 	if !errors.Is(err, io.EOF) {
-		return nil, nil, err
+		return OriginList{}, err
 	}
 	list, err := c.Admissions(ctx, "")
 	for _, m := range list.Members {
@@ -48,21 +63,17 @@ func (c *Client) Origins(ctx context.Context) (origins, members []OriginView, er
 		}
 		members = append(members, member)
 	}
-	return origins, members, err
+	return OriginList{origins, members, list.Gap}, err
 }
 
 // PurgeTarget finds the node that text names. Of several nodes with that name, such as a replaced
 // machine and its replacement, it selects the only one that is not running and has samples here.
-func (c *Client) PurgeTarget(ctx context.Context, text string) (OriginView, error) {
-	origins, members, err := c.Origins(ctx)
-	if err != nil {
-		return OriginView{}, err
-	}
+func (c *Client) PurgeTarget(ctx context.Context, list OriginList, text string) (OriginView, error) {
 	named := func(o OriginView) bool { return o.ID != "" && text != "" && (o.Name == text || beginsWith(o.ID, text)) }
-	if found := Matching(origins, func(o OriginView) bool { return named(o) && o.State != StateRunning }); len(found) == 1 {
+	if found := Matching(list.Origins, func(o OriginView) bool { return named(o) && o.State != StateRunning }); len(found) == 1 {
 		return found[0], nil
 	}
-	switch found := Matching(members, named); len(found) {
+	switch found := Matching(list.Members, named); len(found) {
 	case 0:
 	case 1:
 		return found[0], nil
