@@ -70,7 +70,7 @@ const docsReference = `
 ## Setting reference
 
 For examples, see [Services in any language](services.md) (~route~ and ~forward~) and
-[Event handlers](operations.md#event-handlers) (~on~).
+[Event handlers](handlers.md) (~on~).
 `
 
 // typeNames holds the display names of types whose values do not read well in a table.
