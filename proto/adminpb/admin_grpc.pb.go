@@ -57,6 +57,7 @@ const (
 	Admin_SetTags_FullMethodName          = "/g2g.admin.v1.Admin/SetTags"
 	Admin_Items_FullMethodName            = "/g2g.admin.v1.Admin/Items"
 	Admin_Why_FullMethodName              = "/g2g.admin.v1.Admin/Why"
+	Admin_Backup_FullMethodName           = "/g2g.admin.v1.Admin/Backup"
 	Admin_Leave_FullMethodName            = "/g2g.admin.v1.Admin/Leave"
 )
 
@@ -145,6 +146,8 @@ type AdminClient interface {
 	Items(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ItemsAnswer, ItemsTask], error)
 	// Why returns the RTT measurements that determine a peer's latency group.
 	Why(ctx context.Context, in *WhyRequest, opts ...grpc.CallOption) (*WhyResponse, error)
+	// Backup streams an archive of the data directory, which includes the node's private keys.
+	Backup(ctx context.Context, in *BackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[BackupResponse], error)
 	// Leave announces a graceful leave and stops the node. The node's credentials remain valid.
 	Leave(ctx context.Context, in *LeaveRequest, opts ...grpc.CallOption) (*LeaveResponse, error)
 }
@@ -579,6 +582,25 @@ func (c *adminClient) Why(ctx context.Context, in *WhyRequest, opts ...grpc.Call
 	return out, nil
 }
 
+func (c *adminClient) Backup(ctx context.Context, in *BackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[BackupResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[10], Admin_Backup_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[BackupRequest, BackupResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Admin_BackupClient = grpc.ServerStreamingClient[BackupResponse]
+
 func (c *adminClient) Leave(ctx context.Context, in *LeaveRequest, opts ...grpc.CallOption) (*LeaveResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(LeaveResponse)
@@ -674,6 +696,8 @@ type AdminServer interface {
 	Items(grpc.BidiStreamingServer[ItemsAnswer, ItemsTask]) error
 	// Why returns the RTT measurements that determine a peer's latency group.
 	Why(context.Context, *WhyRequest) (*WhyResponse, error)
+	// Backup streams an archive of the data directory, which includes the node's private keys.
+	Backup(*BackupRequest, grpc.ServerStreamingServer[BackupResponse]) error
 	// Leave announces a graceful leave and stops the node. The node's credentials remain valid.
 	Leave(context.Context, *LeaveRequest) (*LeaveResponse, error)
 	mustEmbedUnimplementedAdminServer()
@@ -790,6 +814,9 @@ func (UnimplementedAdminServer) Items(grpc.BidiStreamingServer[ItemsAnswer, Item
 }
 func (UnimplementedAdminServer) Why(context.Context, *WhyRequest) (*WhyResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Why not implemented")
+}
+func (UnimplementedAdminServer) Backup(*BackupRequest, grpc.ServerStreamingServer[BackupResponse]) error {
+	return status.Error(codes.Unimplemented, "method Backup not implemented")
 }
 func (UnimplementedAdminServer) Leave(context.Context, *LeaveRequest) (*LeaveResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Leave not implemented")
@@ -1363,6 +1390,17 @@ func _Admin_Why_Handler(srv interface{}, ctx context.Context, dec func(interface
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Admin_Backup_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(BackupRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(AdminServer).Backup(m, &grpc.GenericServerStream[BackupRequest, BackupResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Admin_BackupServer = grpc.ServerStreamingServer[BackupResponse]
+
 func _Admin_Leave_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(LeaveRequest)
 	if err := dec(in); err != nil {
@@ -1544,6 +1582,11 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 			Handler:       _Admin_Items_Handler,
 			ServerStreams: true,
 			ClientStreams: true,
+		},
+		{
+			StreamName:    "Backup",
+			Handler:       _Admin_Backup_Handler,
+			ServerStreams: true,
 		},
 	},
 	Metadata: "adminpb/admin.proto",

@@ -53,11 +53,11 @@ type handlers struct {
 }
 
 // startHandlers runs programs for a node until stop, which ends those that run and waits for them.
-func startHandlers(n eventful, list []config.Handler, dir string, environ []string, log *slog.Logger) *handlers {
+func startHandlers(n eventful, cfg config.Config, dir string, environ []string, log *slog.Logger) *handlers {
 	h := &handlers{node: n, log: log, dir: dir, environ: inherited(environ), queries: make(chan struct{}, queriesAtOnce)}
 	h.ctx, h.cancel = context.WithCancel(context.Background())
 	var queues []*handlerQueue
-	for _, c := range list {
+	for _, c := range cfg.On {
 		q := &handlerQueue{Handler: c, handlers: h, events: make(chan node.Event, waitingEvents)}
 		queues = append(queues, q)
 		h.all.Go(q.work)

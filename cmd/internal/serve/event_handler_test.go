@@ -121,7 +121,7 @@ func handle(t *testing.T, list ...config.Handler) *handlerTest {
 		}
 	}
 	environ := []string{"PATH=" + os.Getenv("PATH"), "OUT=" + h.folder, "G2G_TOKEN=secret", "NOTIFY_SOCKET=/x", "WATCHDOG_USEC=1", "SERF_EVENT=old"}
-	h.handlers = startHandlers(h, list, "/var/lib/g2g", environ, slog.New(slog.NewTextHandler(&h.log, &slog.HandlerOptions{Level: slog.LevelDebug})))
+	h.handlers = startHandlers(h, config.Config{On: list}, "/var/lib/g2g", environ, slog.New(slog.NewTextHandler(&h.log, &slog.HandlerOptions{Level: slog.LevelDebug})))
 	h.end = sync.OnceFunc(h.stop)
 	t.Cleanup(h.end)
 	return h

@@ -132,7 +132,7 @@ func serve(ctx context.Context, a *cli.App, o serveOptions) error {
 	if err != nil {
 		return cli.IgnoreInterrupt(ctx, local.StartFailure(err))
 	}
-	on := startHandlers(r.Node, loaded.Config.On, o.dir, a.Environ, log.Logger)
+	on := startHandlers(r.Node, loaded.Config, o.dir, a.Environ, log.Logger)
 	defer on.stop()
 	defer context.AfterFunc(ctx, on.cancel)()
 	var joined <-chan error
