@@ -196,8 +196,8 @@ func (a *app) addCommands(root *cobra.Command) {
 			root.AddCommand(c)
 		}
 	}
-	add(groupSetUp, a.initCommand(), serve.NewCommand(a.App), a.nominateCommand(), a.joinCommand(), a.tokenCommand(), a.leaveCommand(), a.evictCommand(),
-		a.vouchCommand(), a.certCommand(), a.tagsCommand(), a.dataCommand())
+	add(groupSetUp, a.initCommand(), serve.NewCommand(a.App), a.nominateCommand(), a.joinCommand(), a.tokenCommand(),
+		a.reloadCommand(), a.leaveCommand(), a.evictCommand(), a.vouchCommand(), a.certCommand(), a.tagsCommand(), a.dataCommand())
 	add(groupLook, a.topCommand(), a.statusCommand(), a.peersCommand(), a.groupsCommand(), a.orderCommand(), a.whyCommand(), a.stalenessCommand(),
 		a.eventsCommand(), a.waitCommand(), a.servicesCommand(), a.signatureCommand(), a.pingCommand(), a.queryCommand(), a.broadcastCommand(),
 		doctor.NewCommand(a.App))

@@ -175,6 +175,10 @@ type Options struct {
 	// [Version].
 	Version string
 
+	// Reloader lets "g2g reload" reload the program's configuration. If it is nil, that command
+	// fails, and "g2g config view" shows the node's settings without their origins.
+	Reloader admin.Reloader
+
 	// What Start does with a folder that belongs to no network. Open and OpenWith pass by it.
 
 	// Token is a token as printed by "g2g nominate". Start uses it to join if the node does not yet

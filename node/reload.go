@@ -2,9 +2,11 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
+	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/pki"
@@ -25,6 +27,29 @@ func (n *Node) Reload(ctx context.Context, cfg config.Config) error {
 		return fmt.Errorf("reload: %w", err)
 	}
 	return nil
+}
+
+// Config returns the settings in effect.
+func (n doors) Config() admin.Config {
+	if n.opt.Reloader != nil {
+		settings, err := n.opt.Reloader.Settings()
+		return admin.Config{Settings: settings, Reloadable: true, LoadError: err}
+	}
+	var c admin.Config
+	keys := config.Keys()
+	for i, e := range (config.Loaded{Config: *n.cfg.Load()}).Entries() {
+		c.Settings = append(c.Settings, admin.Setting{Key: e.Key, Value: e.Value, Origin: "program", Live: keys[i].Live})
+	}
+	return c
+}
+
+// ReloadConfig reloads the configuration through Options.Reloader.
+func (n doors) ReloadConfig(ctx context.Context) ([]admin.Setting, error) {
+	if n.opt.Reloader == nil {
+		return nil, errors.New("the node is embedded in a program that does not support reloading; " +
+			"change the program's own configuration instead")
+	}
+	return n.opt.Reloader.Reload(ctx)
 }
 
 // configure is the loop's, so that no two run at once.

@@ -2,10 +2,12 @@ package e2e
 
 import (
 	"bufio"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
@@ -13,8 +15,8 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
 )
 
-// A node without a network is not ready, and systemd knows what it waits for. To found one in its folder is enough; scripts find the
-// admin socket open before.
+// A node without a network does not block systemd, and prints its ready line once g2g init has
+// created one.
 func TestServeWaitsForANetwork(t *testing.T) {
 	t.Parallel()
 	socket, path := clitest.ListenNotify(t)
@@ -30,8 +32,11 @@ func TestServeWaitsForANetwork(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer k.kill(node)
-	if said := clitest.ReadNotification(t, socket); said != "STATUS=waiting for g2g join or g2g init in "+dir+"\nEXTEND_TIMEOUT_USEC=30000000" {
+	if said := clitest.ReadNotification(t, socket); said != "STATUS=waiting for g2g join or g2g init in "+dir {
 		t.Errorf("first it told %q", said)
+	}
+	if said := clitest.ReadNotification(t, socket); said != "READY=1" {
+		t.Errorf("then it told %q", said)
 	}
 	if seen := k.must("status", "--dir", dir, "-o", "json"); !strings.Contains(seen, `"network": ""`) {
 		t.Errorf("before there is a network: %s", seen)
@@ -45,11 +50,46 @@ func TestServeWaitsForANetwork(t *testing.T) {
 	if err != nil || !strings.HasPrefix(line, "ready name=n id="+founded.ID+" gossip=127.0.0.1:") {
 		t.Errorf("%q, %v", line, err)
 	}
-	for said := ""; said != "READY=1"; said = clitest.ReadNotification(t, socket) {
+	for said := ""; said != "STATUS=running as a network member"; said = clitest.ReadNotification(t, socket) {
 	}
 	if _, stderr, code := runG2G("init", "--dir", dir); code != cli.ExitFailed || !strings.Contains(stderr, "this node already belongs to a network") {
 		t.Errorf("a second init: exit %d: %s", code, stderr)
 	}
 	joiner := filepath.Join(clitest.ShortTempDir(t), "j") // the first token holds, though no port was settled
 	k.must("join", founded.ServerToken, "--dir", joiner, "--name", "j", "--listen", "127.0.0.1:0", "--register", "127.0.0.1:0")
+}
+
+// A node that cannot reach the network of its token is started as far as systemd is concerned, so it
+// must also satisfy the watchdog and respond to reloads.
+func TestServeIsReadyWhileJoining(t *testing.T) {
+	t.Parallel()
+	socket, path := clitest.ListenNotify(t)
+	k := &killer{t: t}
+	silent, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer silent.Close()
+	var founded api.FoundedView
+	k.decode(k.must("init", "--dir", filepath.Join(clitest.ShortTempDir(t), "a"), "-o", "json",
+		"--listen", "127.0.0.1:1", "--register", silent.Addr().String()), &founded)
+	dir := filepath.Join(clitest.ShortTempDir(t), "b")
+	node := exec.Command("g2g", "serve", "--dir", dir, "--join", founded.ServerToken,
+		"--listen", "127.0.0.1:0", "--register", "127.0.0.1:0")
+	node.Env = append(os.Environ(), "NOTIFY_SOCKET="+path, "WATCHDOG_USEC=400000")
+	if err := node.Start(); err != nil {
+		t.Fatal(err)
+	}
+	defer k.kill(node)
+	for _, want := range []string{"STATUS=joining a network", "READY=1", "WATCHDOG=1"} {
+		if said := clitest.ReadNotification(t, socket); said != want {
+			t.Fatalf("got %q, want %q", said, want)
+		}
+	}
+	k.must("reload", "--dir", dir)
+	if err := node.Process.Signal(syscall.SIGHUP); err != nil {
+		t.Fatal(err)
+	}
+	for said := ""; !strings.HasPrefix(said, "RELOADING=1"); said = clitest.ReadNotification(t, socket) {
+	}
 }

@@ -89,6 +89,10 @@ type Node interface {
 	Broadcast(ctx context.Context, name string, payload []byte) error
 	// Attach has the node exchange a program's data until detach.
 	Attach(items Items) (detach func(), err error)
+	// Config returns the settings in effect.
+	Config() Config
+	// ReloadConfig reloads the configuration, and returns the settings as they were before.
+	ReloadConfig(ctx context.Context) ([]Setting, error)
 	// Leave returns when goodbye was said. The node stops afterwards.
 	Leave(ctx context.Context) error
 }

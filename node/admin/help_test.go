@@ -354,3 +354,7 @@ func (f *fakeNode) RemoveService(context.Context, string) error { return f.err }
 func (f *fakeNode) Counters() []Counter {
 	return []Counter{{Name: "saves", Value: 3}, {Name: "asked", Method: "/g2g.v1.Gossip/Ping", Value: 5}}
 }
+
+func (f *fakeNode) Config() Config { return Config{} }
+
+func (f *fakeNode) ReloadConfig(context.Context) ([]Setting, error) { return nil, f.answer() }

@@ -215,9 +215,10 @@ func calls(ctx context.Context, client adminpb.AdminClient, token pki.Token) map
 			_, err := client.RevokeToken(ctx, &adminpb.RevokeTokenRequest{TokenId: "0a"})
 			return err
 		},
-		"Join":  func() error { _, err := client.Join(ctx, &adminpb.JoinRequest{Token: token.Reveal()}); return err },
-		"Found": func() error { _, err := client.Found(ctx, &adminpb.FoundRequest{}); return err },
-		"Leave": func() error { _, err := client.Leave(ctx, &adminpb.LeaveRequest{}); return err },
+		"Join":   func() error { _, err := client.Join(ctx, &adminpb.JoinRequest{Token: token.Reveal()}); return err },
+		"Found":  func() error { _, err := client.Found(ctx, &adminpb.FoundRequest{}); return err },
+		"Reload": func() error { _, err := client.Reload(ctx, &adminpb.ReloadRequest{}); return err },
+		"Leave":  func() error { _, err := client.Leave(ctx, &adminpb.LeaveRequest{}); return err },
 	}
 }
 

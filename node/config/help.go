@@ -12,7 +12,7 @@ func Help() string {
 variables, which override the file, which overrides the defaults. Unknown keys are errors.
 
 A dotted name refers to a key in a TOML table: gossip.listen is the listen key under [gossip].
-Durations need a unit, as in 500ms, 10s, 5m or 1h. To reload the file, send the node SIGHUP.
+Durations need a unit, as in 500ms, 10s, 5m or 1h. To reload the file, run "g2g reload".
 `)
 	for _, k := range Keys() {
 		fmt.Fprintf(&b, "\n%s\n", k.Path)

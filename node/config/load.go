@@ -16,6 +16,7 @@ import (
 type Loaded struct {
 	Config   Config
 	settings map[string]setting // by key path; a key that is absent has its default
+	file     Layer              // the settings in the file, including overridden ones
 }
 
 // An Entry is a setting formatted for display. Value uses environment variable syntax: lists are
@@ -66,9 +67,9 @@ func parseFile(path string) (Layer, []error, error) {
 }
 
 // stack lays layers over the defaults, the last one uppermost, and validates what comes out. The errors are those of the layers.
-func stack(errs []error, layers ...Layer) (Loaded, error) {
-	l := Loaded{Config: Default(), settings: make(map[string]setting)}
-	for _, layer := range layers {
+func stack(errs []error, file Layer, overrides ...Layer) (Loaded, error) {
+	l := Loaded{Config: Default(), settings: make(map[string]setting), file: file}
+	for _, layer := range append([]Layer{file}, overrides...) {
 		l.Config = layer.Apply(l.Config)
 		maps.Copy(l.settings, layer.settings)
 	}
@@ -97,6 +98,20 @@ func (l Loaded) Origin(path string) string {
 		return s.origin
 	}
 	return "default"
+}
+
+// Overridden returns the value that the file gives a setting, if a flag or environment variable
+// replaces it with a different one.
+func (l Loaded) Overridden(path string) (value string, ok bool) {
+	k, known := lookUp(path)
+	if _, inFile := l.file.settings[path]; !known || !inFile {
+		return "", false
+	}
+	texts := k.texts(l.file.Apply(l.Config))
+	if slices.Equal(texts, k.texts(l.Config)) {
+		return "", false
+	}
+	return strings.Join(texts, ","), true
 }
 
 // Entries returns every setting with its value and origin, in the same order as [Keys].

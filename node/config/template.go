@@ -10,7 +10,7 @@ import (
 const templateHead = `# Configuration file for a g2g node. Flags override environment variables, which override this file.
 # Commented-out settings show their default values. To change a setting, uncomment and edit it.
 # Run "g2g config view --origin" to see each value and its source, and "g2g config check FILE" to
-# validate a file. To reload the file in a running node, send the node SIGHUP.
+# validate a file. To apply changes to a running node, run "g2g reload".
 `
 
 // laterTables are refused by the binaries of format 1, also while they are empty. Their keys stand before all tables, with their paths: behind a # such

@@ -688,10 +688,11 @@ func (x *Self) GetPid() uint32 {
 type Finding struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`         // For example, "stalled" or "partitioned".
-	Severity      string                 `protobuf:"bytes,2,opt,name=severity,proto3" json:"severity,omitempty"` // "warning" or "error". A node with an error is not ready.
+	Severity      string                 `protobuf:"bytes,2,opt,name=severity,proto3" json:"severity,omitempty"` // "warning" or "error".
 	Summary       string                 `protobuf:"bytes,3,opt,name=summary,proto3" json:"summary,omitempty"`   // A few words that name the problem.
 	Detail        string                 `protobuf:"bytes,4,opt,name=detail,proto3" json:"detail,omitempty"`     // The evidence.
 	Advice        string                 `protobuf:"bytes,5,opt,name=advice,proto3" json:"advice,omitempty"`     // What to do about it.
+	Unready       bool                   `protobuf:"varint,6,opt,name=unready,proto3" json:"unready,omitempty"`  // True if the problem makes the node fail its readiness check.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -759,6 +760,13 @@ func (x *Finding) GetAdvice() string {
 		return x.Advice
 	}
 	return ""
+}
+
+func (x *Finding) GetUnready() bool {
+	if x != nil {
+		return x.Unready
+	}
+	return false
 }
 
 // Group is a latency group: a set of peers with similar RTTs from this node.
@@ -5582,6 +5590,423 @@ func (x *BackupResponse) GetData() []byte {
 	return nil
 }
 
+type ConfigRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConfigRequest) Reset() {
+	*x = ConfigRequest{}
+	mi := &file_adminpb_admin_proto_msgTypes[76]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConfigRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConfigRequest) ProtoMessage() {}
+
+func (x *ConfigRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_adminpb_admin_proto_msgTypes[76]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConfigRequest.ProtoReflect.Descriptor instead.
+func (*ConfigRequest) Descriptor() ([]byte, []int) {
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{76}
+}
+
+type ConfigResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Settings      []*Setting             `protobuf:"bytes,1,rep,name=settings,proto3" json:"settings,omitempty"`      // Every setting, in the order of docs/config.md.
+	Reloadable    bool                   `protobuf:"varint,2,opt,name=reloadable,proto3" json:"reloadable,omitempty"` // False if the node is embedded in a program that does not support Reload.
+	Error         string                 `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`            // Why g2g.toml cannot be loaded. If set, no setting has a pending value.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConfigResponse) Reset() {
+	*x = ConfigResponse{}
+	mi := &file_adminpb_admin_proto_msgTypes[77]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConfigResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConfigResponse) ProtoMessage() {}
+
+func (x *ConfigResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_adminpb_admin_proto_msgTypes[77]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConfigResponse.ProtoReflect.Descriptor instead.
+func (*ConfigResponse) Descriptor() ([]byte, []int) {
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{77}
+}
+
+func (x *ConfigResponse) GetSettings() []*Setting {
+	if x != nil {
+		return x.Settings
+	}
+	return nil
+}
+
+func (x *ConfigResponse) GetReloadable() bool {
+	if x != nil {
+		return x.Reloadable
+	}
+	return false
+}
+
+func (x *ConfigResponse) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+// Setting is one setting of a running node. Values use the syntax of environment variables.
+type Setting struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Key           string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Value         string                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`           // The value in effect.
+	Origin        string                 `protobuf:"bytes,3,opt,name=origin,proto3" json:"origin,omitempty"`         // For example, "flag --name", "file /path/g2g.toml:7" or "default".
+	Live          bool                   `protobuf:"varint,4,opt,name=live,proto3" json:"live,omitempty"`            // True if a change takes effect on reload rather than on restart.
+	Pending       *string                `protobuf:"bytes,5,opt,name=pending,proto3,oneof" json:"pending,omitempty"` // The value after a reload or restart; unset if it is the same.
+	PendingOrigin string                 `protobuf:"bytes,6,opt,name=pending_origin,json=pendingOrigin,proto3" json:"pending_origin,omitempty"`
+	// The value in g2g.toml, if a flag or environment variable overrides it with a different one.
+	Overridden    *string `protobuf:"bytes,7,opt,name=overridden,proto3,oneof" json:"overridden,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Setting) Reset() {
+	*x = Setting{}
+	mi := &file_adminpb_admin_proto_msgTypes[78]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Setting) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Setting) ProtoMessage() {}
+
+func (x *Setting) ProtoReflect() protoreflect.Message {
+	mi := &file_adminpb_admin_proto_msgTypes[78]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Setting.ProtoReflect.Descriptor instead.
+func (*Setting) Descriptor() ([]byte, []int) {
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{78}
+}
+
+func (x *Setting) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *Setting) GetValue() string {
+	if x != nil {
+		return x.Value
+	}
+	return ""
+}
+
+func (x *Setting) GetOrigin() string {
+	if x != nil {
+		return x.Origin
+	}
+	return ""
+}
+
+func (x *Setting) GetLive() bool {
+	if x != nil {
+		return x.Live
+	}
+	return false
+}
+
+func (x *Setting) GetPending() string {
+	if x != nil && x.Pending != nil {
+		return *x.Pending
+	}
+	return ""
+}
+
+func (x *Setting) GetPendingOrigin() string {
+	if x != nil {
+		return x.PendingOrigin
+	}
+	return ""
+}
+
+func (x *Setting) GetOverridden() string {
+	if x != nil && x.Overridden != nil {
+		return *x.Overridden
+	}
+	return ""
+}
+
+type ReloadRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReloadRequest) Reset() {
+	*x = ReloadRequest{}
+	mi := &file_adminpb_admin_proto_msgTypes[79]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReloadRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReloadRequest) ProtoMessage() {}
+
+func (x *ReloadRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_adminpb_admin_proto_msgTypes[79]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReloadRequest.ProtoReflect.Descriptor instead.
+func (*ReloadRequest) Descriptor() ([]byte, []int) {
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{79}
+}
+
+// ReloadResponse describes settings as they were before the reload.
+type ReloadResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Changed       []*Setting             `protobuf:"bytes,1,rep,name=changed,proto3" json:"changed,omitempty"`       // Their pending values are in effect.
+	Waiting       []*Setting             `protobuf:"bytes,2,rep,name=waiting,proto3" json:"waiting,omitempty"`       // Their pending values take effect on restart.
+	Overridden    []*Setting             `protobuf:"bytes,3,rep,name=overridden,proto3" json:"overridden,omitempty"` // Their values in g2g.toml are ignored.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReloadResponse) Reset() {
+	*x = ReloadResponse{}
+	mi := &file_adminpb_admin_proto_msgTypes[80]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReloadResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReloadResponse) ProtoMessage() {}
+
+func (x *ReloadResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_adminpb_admin_proto_msgTypes[80]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReloadResponse.ProtoReflect.Descriptor instead.
+func (*ReloadResponse) Descriptor() ([]byte, []int) {
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{80}
+}
+
+func (x *ReloadResponse) GetChanged() []*Setting {
+	if x != nil {
+		return x.Changed
+	}
+	return nil
+}
+
+func (x *ReloadResponse) GetWaiting() []*Setting {
+	if x != nil {
+		return x.Waiting
+	}
+	return nil
+}
+
+func (x *ReloadResponse) GetOverridden() []*Setting {
+	if x != nil {
+		return x.Overridden
+	}
+	return nil
+}
+
+type ForgetRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Peers         []string               `protobuf:"bytes,1,rep,name=peers,proto3" json:"peers,omitempty"` // Full node IDs; at most 64.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ForgetRequest) Reset() {
+	*x = ForgetRequest{}
+	mi := &file_adminpb_admin_proto_msgTypes[81]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ForgetRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ForgetRequest) ProtoMessage() {}
+
+func (x *ForgetRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_adminpb_admin_proto_msgTypes[81]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ForgetRequest.ProtoReflect.Descriptor instead.
+func (*ForgetRequest) Descriptor() ([]byte, []int) {
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{81}
+}
+
+func (x *ForgetRequest) GetPeers() []string {
+	if x != nil {
+		return x.Peers
+	}
+	return nil
+}
+
+// ForgetResponse is a complete success if coverage is "complete" and failed_count is 0.
+type ForgetResponse struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Forgot   uint32                 `protobuf:"varint,1,opt,name=forgot,proto3" json:"forgot,omitempty"`     // Number of nodes that listed one of the peers and removed it.
+	Unlisted uint32                 `protobuf:"varint,2,opt,name=unlisted,proto3" json:"unlisted,omitempty"` // Number of nodes that did not list any of them.
+	// Server-mode members that may still list a peer, with the reason. Cut short if it does not fit.
+	Failed        []*QueryMember `protobuf:"bytes,3,rep,name=failed,proto3" json:"failed,omitempty"`
+	FailedCount   uint32         `protobuf:"varint,4,opt,name=failed_count,json=failedCount,proto3" json:"failed_count,omitempty"`
+	Coverage      string         `protobuf:"bytes,5,opt,name=coverage,proto3" json:"coverage,omitempty"` // As in QueryResponse.
+	Clients       bool           `protobuf:"varint,6,opt,name=clients,proto3" json:"clients,omitempty"`  // True if the network has client-mode members, which receive no queries.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ForgetResponse) Reset() {
+	*x = ForgetResponse{}
+	mi := &file_adminpb_admin_proto_msgTypes[82]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ForgetResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ForgetResponse) ProtoMessage() {}
+
+func (x *ForgetResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_adminpb_admin_proto_msgTypes[82]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ForgetResponse.ProtoReflect.Descriptor instead.
+func (*ForgetResponse) Descriptor() ([]byte, []int) {
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{82}
+}
+
+func (x *ForgetResponse) GetForgot() uint32 {
+	if x != nil {
+		return x.Forgot
+	}
+	return 0
+}
+
+func (x *ForgetResponse) GetUnlisted() uint32 {
+	if x != nil {
+		return x.Unlisted
+	}
+	return 0
+}
+
+func (x *ForgetResponse) GetFailed() []*QueryMember {
+	if x != nil {
+		return x.Failed
+	}
+	return nil
+}
+
+func (x *ForgetResponse) GetFailedCount() uint32 {
+	if x != nil {
+		return x.FailedCount
+	}
+	return 0
+}
+
+func (x *ForgetResponse) GetCoverage() string {
+	if x != nil {
+		return x.Coverage
+	}
+	return ""
+}
+
+func (x *ForgetResponse) GetClients() bool {
+	if x != nil {
+		return x.Clients
+	}
+	return false
+}
+
 type LeaveRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -5590,7 +6015,7 @@ type LeaveRequest struct {
 
 func (x *LeaveRequest) Reset() {
 	*x = LeaveRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[76]
+	mi := &file_adminpb_admin_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5602,7 +6027,7 @@ func (x *LeaveRequest) String() string {
 func (*LeaveRequest) ProtoMessage() {}
 
 func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[76]
+	mi := &file_adminpb_admin_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5615,7 +6040,7 @@ func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveRequest.ProtoReflect.Descriptor instead.
 func (*LeaveRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{76}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{83}
 }
 
 type LeaveResponse struct {
@@ -5626,7 +6051,7 @@ type LeaveResponse struct {
 
 func (x *LeaveResponse) Reset() {
 	*x = LeaveResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[77]
+	mi := &file_adminpb_admin_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5638,7 +6063,7 @@ func (x *LeaveResponse) String() string {
 func (*LeaveResponse) ProtoMessage() {}
 
 func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[77]
+	mi := &file_adminpb_admin_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5651,7 +6076,7 @@ func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveResponse.ProtoReflect.Descriptor instead.
 func (*LeaveResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{77}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{84}
 }
 
 type CountersRequest struct {
@@ -5662,7 +6087,7 @@ type CountersRequest struct {
 
 func (x *CountersRequest) Reset() {
 	*x = CountersRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[78]
+	mi := &file_adminpb_admin_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5674,7 +6099,7 @@ func (x *CountersRequest) String() string {
 func (*CountersRequest) ProtoMessage() {}
 
 func (x *CountersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[78]
+	mi := &file_adminpb_admin_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5687,7 +6112,7 @@ func (x *CountersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountersRequest.ProtoReflect.Descriptor instead.
 func (*CountersRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{78}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{85}
 }
 
 type CountersResponse struct {
@@ -5700,7 +6125,7 @@ type CountersResponse struct {
 
 func (x *CountersResponse) Reset() {
 	*x = CountersResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[79]
+	mi := &file_adminpb_admin_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5712,7 +6137,7 @@ func (x *CountersResponse) String() string {
 func (*CountersResponse) ProtoMessage() {}
 
 func (x *CountersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[79]
+	mi := &file_adminpb_admin_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5725,7 +6150,7 @@ func (x *CountersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountersResponse.ProtoReflect.Descriptor instead.
 func (*CountersResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{79}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *CountersResponse) GetUptimeUs() int64 {
@@ -5754,7 +6179,7 @@ type Counter struct {
 
 func (x *Counter) Reset() {
 	*x = Counter{}
-	mi := &file_adminpb_admin_proto_msgTypes[80]
+	mi := &file_adminpb_admin_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5766,7 +6191,7 @@ func (x *Counter) String() string {
 func (*Counter) ProtoMessage() {}
 
 func (x *Counter) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[80]
+	mi := &file_adminpb_admin_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5779,7 +6204,7 @@ func (x *Counter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Counter.ProtoReflect.Descriptor instead.
 func (*Counter) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{80}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *Counter) GetName() string {
@@ -5821,7 +6246,7 @@ type QueryRequest struct {
 
 func (x *QueryRequest) Reset() {
 	*x = QueryRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[81]
+	mi := &file_adminpb_admin_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5833,7 +6258,7 @@ func (x *QueryRequest) String() string {
 func (*QueryRequest) ProtoMessage() {}
 
 func (x *QueryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[81]
+	mi := &file_adminpb_admin_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5846,7 +6271,7 @@ func (x *QueryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryRequest.ProtoReflect.Descriptor instead.
 func (*QueryRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{81}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *QueryRequest) GetName() string {
@@ -5926,7 +6351,7 @@ type QueryResponse struct {
 
 func (x *QueryResponse) Reset() {
 	*x = QueryResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[82]
+	mi := &file_adminpb_admin_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5938,7 +6363,7 @@ func (x *QueryResponse) String() string {
 func (*QueryResponse) ProtoMessage() {}
 
 func (x *QueryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[82]
+	mi := &file_adminpb_admin_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5951,7 +6376,7 @@ func (x *QueryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryResponse.ProtoReflect.Descriptor instead.
 func (*QueryResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{82}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *QueryResponse) GetAnswers() []*QueryAnswer {
@@ -6057,7 +6482,7 @@ type QueryMember struct {
 
 func (x *QueryMember) Reset() {
 	*x = QueryMember{}
-	mi := &file_adminpb_admin_proto_msgTypes[83]
+	mi := &file_adminpb_admin_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6069,7 +6494,7 @@ func (x *QueryMember) String() string {
 func (*QueryMember) ProtoMessage() {}
 
 func (x *QueryMember) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[83]
+	mi := &file_adminpb_admin_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6082,7 +6507,7 @@ func (x *QueryMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryMember.ProtoReflect.Descriptor instead.
 func (*QueryMember) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{83}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *QueryMember) GetId() string {
@@ -6116,7 +6541,7 @@ type FindRequest struct {
 
 func (x *FindRequest) Reset() {
 	*x = FindRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[84]
+	mi := &file_adminpb_admin_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6128,7 +6553,7 @@ func (x *FindRequest) String() string {
 func (*FindRequest) ProtoMessage() {}
 
 func (x *FindRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[84]
+	mi := &file_adminpb_admin_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6141,7 +6566,7 @@ func (x *FindRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindRequest.ProtoReflect.Descriptor instead.
 func (*FindRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{84}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *FindRequest) GetPeer() string {
@@ -6168,7 +6593,7 @@ type FindResponse struct {
 
 func (x *FindResponse) Reset() {
 	*x = FindResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[85]
+	mi := &file_adminpb_admin_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6180,7 +6605,7 @@ func (x *FindResponse) String() string {
 func (*FindResponse) ProtoMessage() {}
 
 func (x *FindResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[85]
+	mi := &file_adminpb_admin_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6193,7 +6618,7 @@ func (x *FindResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindResponse.ProtoReflect.Descriptor instead.
 func (*FindResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{85}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *FindResponse) GetIncomplete() string {
@@ -6213,7 +6638,7 @@ type MembersRequest struct {
 
 func (x *MembersRequest) Reset() {
 	*x = MembersRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[86]
+	mi := &file_adminpb_admin_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6225,7 +6650,7 @@ func (x *MembersRequest) String() string {
 func (*MembersRequest) ProtoMessage() {}
 
 func (x *MembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[86]
+	mi := &file_adminpb_admin_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6238,7 +6663,7 @@ func (x *MembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersRequest.ProtoReflect.Descriptor instead.
 func (*MembersRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{86}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *MembersRequest) GetPeer() string {
@@ -6273,7 +6698,7 @@ type MembersResponse struct {
 
 func (x *MembersResponse) Reset() {
 	*x = MembersResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[87]
+	mi := &file_adminpb_admin_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6285,7 +6710,7 @@ func (x *MembersResponse) String() string {
 func (*MembersResponse) ProtoMessage() {}
 
 func (x *MembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[87]
+	mi := &file_adminpb_admin_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6298,7 +6723,7 @@ func (x *MembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
 func (*MembersResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{87}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *MembersResponse) GetPeers() []*Peer {
@@ -6352,7 +6777,7 @@ type QueryAnswer struct {
 
 func (x *QueryAnswer) Reset() {
 	*x = QueryAnswer{}
-	mi := &file_adminpb_admin_proto_msgTypes[88]
+	mi := &file_adminpb_admin_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6364,7 +6789,7 @@ func (x *QueryAnswer) String() string {
 func (*QueryAnswer) ProtoMessage() {}
 
 func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[88]
+	mi := &file_adminpb_admin_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6377,7 +6802,7 @@ func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryAnswer.ProtoReflect.Descriptor instead.
 func (*QueryAnswer) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{88}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *QueryAnswer) GetId() string {
@@ -6447,7 +6872,7 @@ type QueryLink struct {
 
 func (x *QueryLink) Reset() {
 	*x = QueryLink{}
-	mi := &file_adminpb_admin_proto_msgTypes[89]
+	mi := &file_adminpb_admin_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6459,7 +6884,7 @@ func (x *QueryLink) String() string {
 func (*QueryLink) ProtoMessage() {}
 
 func (x *QueryLink) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[89]
+	mi := &file_adminpb_admin_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6472,7 +6897,7 @@ func (x *QueryLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryLink.ProtoReflect.Descriptor instead.
 func (*QueryLink) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{89}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *QueryLink) GetIdBegins() []byte {
@@ -6562,13 +6987,14 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\fpartial_view\x18( \x01(\bR\vpartialView\x121\n" +
 	"\bfindings\x18) \x03(\v2\x15.g2g.admin.v1.FindingR\bfindings\x12\x1c\n" +
 	"\tdiagnosed\x18* \x01(\bR\tdiagnosed\x12\x10\n" +
-	"\x03pid\x18+ \x01(\rR\x03pidJ\x04\b\x0e\x10\x0f\"\x83\x01\n" +
+	"\x03pid\x18+ \x01(\rR\x03pidJ\x04\b\x0e\x10\x0f\"\x9d\x01\n" +
 	"\aFinding\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x1a\n" +
 	"\bseverity\x18\x02 \x01(\tR\bseverity\x12\x18\n" +
 	"\asummary\x18\x03 \x01(\tR\asummary\x12\x16\n" +
 	"\x06detail\x18\x04 \x01(\tR\x06detail\x12\x16\n" +
-	"\x06advice\x18\x05 \x01(\tR\x06advice\"j\n" +
+	"\x06advice\x18\x05 \x01(\tR\x06advice\x12\x18\n" +
+	"\aunready\x18\x06 \x01(\bR\aunready\"j\n" +
 	"\x05Group\x12\x16\n" +
 	"\x06letter\x18\x01 \x01(\tR\x06letter\x12\x19\n" +
 	"\blabel_ms\x18\x02 \x01(\x01R\alabelMs\x12.\n" +
@@ -6962,7 +7388,43 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\rBackupRequest\x12!\n" +
 	"\fskip_samples\x18\x01 \x01(\bR\vskipSamples\"$\n" +
 	"\x0eBackupResponse\x12\x12\n" +
-	"\x04data\x18\x01 \x01(\fR\x04data\"\x0e\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\"\x0f\n" +
+	"\rConfigRequest\"y\n" +
+	"\x0eConfigResponse\x121\n" +
+	"\bsettings\x18\x01 \x03(\v2\x15.g2g.admin.v1.SettingR\bsettings\x12\x1e\n" +
+	"\n" +
+	"reloadable\x18\x02 \x01(\bR\n" +
+	"reloadable\x12\x14\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\"\xe3\x01\n" +
+	"\aSetting\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value\x12\x16\n" +
+	"\x06origin\x18\x03 \x01(\tR\x06origin\x12\x12\n" +
+	"\x04live\x18\x04 \x01(\bR\x04live\x12\x1d\n" +
+	"\apending\x18\x05 \x01(\tH\x00R\apending\x88\x01\x01\x12%\n" +
+	"\x0epending_origin\x18\x06 \x01(\tR\rpendingOrigin\x12#\n" +
+	"\n" +
+	"overridden\x18\a \x01(\tH\x01R\n" +
+	"overridden\x88\x01\x01B\n" +
+	"\n" +
+	"\b_pendingB\r\n" +
+	"\v_overridden\"\x0f\n" +
+	"\rReloadRequest\"\xa9\x01\n" +
+	"\x0eReloadResponse\x12/\n" +
+	"\achanged\x18\x01 \x03(\v2\x15.g2g.admin.v1.SettingR\achanged\x12/\n" +
+	"\awaiting\x18\x02 \x03(\v2\x15.g2g.admin.v1.SettingR\awaiting\x125\n" +
+	"\n" +
+	"overridden\x18\x03 \x03(\v2\x15.g2g.admin.v1.SettingR\n" +
+	"overridden\"%\n" +
+	"\rForgetRequest\x12\x14\n" +
+	"\x05peers\x18\x01 \x03(\tR\x05peers\"\xd0\x01\n" +
+	"\x0eForgetResponse\x12\x16\n" +
+	"\x06forgot\x18\x01 \x01(\rR\x06forgot\x12\x1a\n" +
+	"\bunlisted\x18\x02 \x01(\rR\bunlisted\x121\n" +
+	"\x06failed\x18\x03 \x03(\v2\x19.g2g.admin.v1.QueryMemberR\x06failed\x12!\n" +
+	"\ffailed_count\x18\x04 \x01(\rR\vfailedCount\x12\x1a\n" +
+	"\bcoverage\x18\x05 \x01(\tR\bcoverage\x12\x18\n" +
+	"\aclients\x18\x06 \x01(\bR\aclients\"\x0e\n" +
 	"\fLeaveRequest\"\x0f\n" +
 	"\rLeaveResponse\"\x11\n" +
 	"\x0fCountersRequest\"b\n" +
@@ -7038,7 +7500,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\tQueryLink\x12\x1b\n" +
 	"\tid_begins\x18\x01 \x01(\fR\bidBegins\x12\x1d\n" +
 	"\n" +
-	"latency_ms\x18\x02 \x01(\x01R\tlatencyMs2\x81\x15\n" +
+	"latency_ms\x18\x02 \x01(\x01R\tlatencyMs2\xd0\x16\n" +
 	"\x05Admin\x129\n" +
 	"\x04Show\x12\x19.g2g.admin.v1.ShowRequest\x1a\x16.g2g.admin.v1.Snapshot\x12=\n" +
 	"\x05Watch\x12\x1a.g2g.admin.v1.WatchRequest\x1a\x16.g2g.admin.v1.Snapshot0\x01\x12<\n" +
@@ -7077,7 +7539,10 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\aSetTags\x12\x1c.g2g.admin.v1.SetTagsRequest\x1a\x1d.g2g.admin.v1.SetTagsResponse\x12?\n" +
 	"\x05Items\x12\x19.g2g.admin.v1.ItemsAnswer\x1a\x17.g2g.admin.v1.ItemsTask(\x010\x01\x12:\n" +
 	"\x03Why\x12\x18.g2g.admin.v1.WhyRequest\x1a\x19.g2g.admin.v1.WhyResponse\x12E\n" +
-	"\x06Backup\x12\x1b.g2g.admin.v1.BackupRequest\x1a\x1c.g2g.admin.v1.BackupResponse0\x01\x12@\n" +
+	"\x06Backup\x12\x1b.g2g.admin.v1.BackupRequest\x1a\x1c.g2g.admin.v1.BackupResponse0\x01\x12C\n" +
+	"\x06Config\x12\x1b.g2g.admin.v1.ConfigRequest\x1a\x1c.g2g.admin.v1.ConfigResponse\x12C\n" +
+	"\x06Reload\x12\x1b.g2g.admin.v1.ReloadRequest\x1a\x1c.g2g.admin.v1.ReloadResponse\x12C\n" +
+	"\x06Forget\x12\x1b.g2g.admin.v1.ForgetRequest\x1a\x1c.g2g.admin.v1.ForgetResponse\x12@\n" +
 	"\x05Leave\x12\x1a.g2g.admin.v1.LeaveRequest\x1a\x1b.g2g.admin.v1.LeaveResponseB&Z$github.com/g2g-net/g2g/proto/adminpbb\x06proto3"
 
 var (
@@ -7092,7 +7557,7 @@ func file_adminpb_admin_proto_rawDescGZIP() []byte {
 	return file_adminpb_admin_proto_rawDescData
 }
 
-var file_adminpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 94)
+var file_adminpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 101)
 var file_adminpb_admin_proto_goTypes = []any{
 	(*ShowRequest)(nil),              // 0: g2g.admin.v1.ShowRequest
 	(*WatchRequest)(nil),             // 1: g2g.admin.v1.WatchRequest
@@ -7170,146 +7635,164 @@ var file_adminpb_admin_proto_goTypes = []any{
 	(*RoundTrip)(nil),                // 73: g2g.admin.v1.RoundTrip
 	(*BackupRequest)(nil),            // 74: g2g.admin.v1.BackupRequest
 	(*BackupResponse)(nil),           // 75: g2g.admin.v1.BackupResponse
-	(*LeaveRequest)(nil),             // 76: g2g.admin.v1.LeaveRequest
-	(*LeaveResponse)(nil),            // 77: g2g.admin.v1.LeaveResponse
-	(*CountersRequest)(nil),          // 78: g2g.admin.v1.CountersRequest
-	(*CountersResponse)(nil),         // 79: g2g.admin.v1.CountersResponse
-	(*Counter)(nil),                  // 80: g2g.admin.v1.Counter
-	(*QueryRequest)(nil),             // 81: g2g.admin.v1.QueryRequest
-	(*QueryResponse)(nil),            // 82: g2g.admin.v1.QueryResponse
-	(*QueryMember)(nil),              // 83: g2g.admin.v1.QueryMember
-	(*FindRequest)(nil),              // 84: g2g.admin.v1.FindRequest
-	(*FindResponse)(nil),             // 85: g2g.admin.v1.FindResponse
-	(*MembersRequest)(nil),           // 86: g2g.admin.v1.MembersRequest
-	(*MembersResponse)(nil),          // 87: g2g.admin.v1.MembersResponse
-	(*QueryAnswer)(nil),              // 88: g2g.admin.v1.QueryAnswer
-	(*QueryLink)(nil),                // 89: g2g.admin.v1.QueryLink
-	nil,                              // 90: g2g.admin.v1.Peer.TagsEntry
-	nil,                              // 91: g2g.admin.v1.SetTagsRequest.SetEntry
-	nil,                              // 92: g2g.admin.v1.QueryRequest.TagsEntry
-	nil,                              // 93: g2g.admin.v1.MembersRequest.TagsEntry
+	(*ConfigRequest)(nil),            // 76: g2g.admin.v1.ConfigRequest
+	(*ConfigResponse)(nil),           // 77: g2g.admin.v1.ConfigResponse
+	(*Setting)(nil),                  // 78: g2g.admin.v1.Setting
+	(*ReloadRequest)(nil),            // 79: g2g.admin.v1.ReloadRequest
+	(*ReloadResponse)(nil),           // 80: g2g.admin.v1.ReloadResponse
+	(*ForgetRequest)(nil),            // 81: g2g.admin.v1.ForgetRequest
+	(*ForgetResponse)(nil),           // 82: g2g.admin.v1.ForgetResponse
+	(*LeaveRequest)(nil),             // 83: g2g.admin.v1.LeaveRequest
+	(*LeaveResponse)(nil),            // 84: g2g.admin.v1.LeaveResponse
+	(*CountersRequest)(nil),          // 85: g2g.admin.v1.CountersRequest
+	(*CountersResponse)(nil),         // 86: g2g.admin.v1.CountersResponse
+	(*Counter)(nil),                  // 87: g2g.admin.v1.Counter
+	(*QueryRequest)(nil),             // 88: g2g.admin.v1.QueryRequest
+	(*QueryResponse)(nil),            // 89: g2g.admin.v1.QueryResponse
+	(*QueryMember)(nil),              // 90: g2g.admin.v1.QueryMember
+	(*FindRequest)(nil),              // 91: g2g.admin.v1.FindRequest
+	(*FindResponse)(nil),             // 92: g2g.admin.v1.FindResponse
+	(*MembersRequest)(nil),           // 93: g2g.admin.v1.MembersRequest
+	(*MembersResponse)(nil),          // 94: g2g.admin.v1.MembersResponse
+	(*QueryAnswer)(nil),              // 95: g2g.admin.v1.QueryAnswer
+	(*QueryLink)(nil),                // 96: g2g.admin.v1.QueryLink
+	nil,                              // 97: g2g.admin.v1.Peer.TagsEntry
+	nil,                              // 98: g2g.admin.v1.SetTagsRequest.SetEntry
+	nil,                              // 99: g2g.admin.v1.QueryRequest.TagsEntry
+	nil,                              // 100: g2g.admin.v1.MembersRequest.TagsEntry
 }
 var file_adminpb_admin_proto_depIdxs = []int32{
-	5,  // 0: g2g.admin.v1.Snapshot.self:type_name -> g2g.admin.v1.Self
-	13, // 1: g2g.admin.v1.Snapshot.peers:type_name -> g2g.admin.v1.Peer
-	3,  // 2: g2g.admin.v1.Snapshot.history:type_name -> g2g.admin.v1.History
-	4,  // 3: g2g.admin.v1.History.peers:type_name -> g2g.admin.v1.Series
-	10, // 4: g2g.admin.v1.Self.leaf:type_name -> g2g.admin.v1.Leaf
-	11, // 5: g2g.admin.v1.Self.signature:type_name -> g2g.admin.v1.Signature
-	12, // 6: g2g.admin.v1.Self.chain:type_name -> g2g.admin.v1.ChainLink
-	7,  // 7: g2g.admin.v1.Self.groups:type_name -> g2g.admin.v1.Group
-	9,  // 8: g2g.admin.v1.Self.order:type_name -> g2g.admin.v1.Place
-	69, // 9: g2g.admin.v1.Self.tags:type_name -> g2g.admin.v1.Tag
-	6,  // 10: g2g.admin.v1.Self.findings:type_name -> g2g.admin.v1.Finding
-	8,  // 11: g2g.admin.v1.Group.members:type_name -> g2g.admin.v1.Member
-	10, // 12: g2g.admin.v1.Peer.leaf:type_name -> g2g.admin.v1.Leaf
-	12, // 13: g2g.admin.v1.Peer.chain:type_name -> g2g.admin.v1.ChainLink
-	90, // 14: g2g.admin.v1.Peer.tags:type_name -> g2g.admin.v1.Peer.TagsEntry
-	20, // 15: g2g.admin.v1.NominateResponse.nomination:type_name -> g2g.admin.v1.Nomination
-	20, // 16: g2g.admin.v1.TokensResponse.nominations:type_name -> g2g.admin.v1.Nomination
-	21, // 17: g2g.admin.v1.Nomination.users:type_name -> g2g.admin.v1.TokenUse
-	20, // 18: g2g.admin.v1.RevokeTokenResponse.nomination:type_name -> g2g.admin.v1.Nomination
-	24, // 19: g2g.admin.v1.PreviewRequest.evict:type_name -> g2g.admin.v1.EvictRequest
-	25, // 20: g2g.admin.v1.PreviewRequest.vouch:type_name -> g2g.admin.v1.VouchRequest
-	29, // 21: g2g.admin.v1.AdmissionsResponse.members:type_name -> g2g.admin.v1.Admission
-	29, // 22: g2g.admin.v1.EvictResponse.members:type_name -> g2g.admin.v1.Admission
-	33, // 23: g2g.admin.v1.RulingsResponse.rulings:type_name -> g2g.admin.v1.Ruling
-	10, // 24: g2g.admin.v1.RotateResponse.leaf:type_name -> g2g.admin.v1.Leaf
-	44, // 25: g2g.admin.v1.ServicesResponse.services:type_name -> g2g.admin.v1.Service
-	51, // 26: g2g.admin.v1.LoadDataRequest.samples:type_name -> g2g.admin.v1.Sample
-	61, // 27: g2g.admin.v1.LoadDataResponse.stat:type_name -> g2g.admin.v1.DataStatResponse
-	91, // 28: g2g.admin.v1.SetTagsRequest.set:type_name -> g2g.admin.v1.SetTagsRequest.SetEntry
-	69, // 29: g2g.admin.v1.SetTagsResponse.tags:type_name -> g2g.admin.v1.Tag
-	73, // 30: g2g.admin.v1.WhyResponse.round_trips:type_name -> g2g.admin.v1.RoundTrip
-	72, // 31: g2g.admin.v1.WhyResponse.verdict:type_name -> g2g.admin.v1.Verdict
-	80, // 32: g2g.admin.v1.CountersResponse.counters:type_name -> g2g.admin.v1.Counter
-	92, // 33: g2g.admin.v1.QueryRequest.tags:type_name -> g2g.admin.v1.QueryRequest.TagsEntry
-	88, // 34: g2g.admin.v1.QueryResponse.answers:type_name -> g2g.admin.v1.QueryAnswer
-	83, // 35: g2g.admin.v1.QueryResponse.reached:type_name -> g2g.admin.v1.QueryMember
-	83, // 36: g2g.admin.v1.QueryResponse.missed:type_name -> g2g.admin.v1.QueryMember
-	93, // 37: g2g.admin.v1.MembersRequest.tags:type_name -> g2g.admin.v1.MembersRequest.TagsEntry
-	13, // 38: g2g.admin.v1.MembersResponse.peers:type_name -> g2g.admin.v1.Peer
-	83, // 39: g2g.admin.v1.MembersResponse.missed:type_name -> g2g.admin.v1.QueryMember
-	89, // 40: g2g.admin.v1.QueryAnswer.links:type_name -> g2g.admin.v1.QueryLink
-	0,  // 41: g2g.admin.v1.Admin.Show:input_type -> g2g.admin.v1.ShowRequest
-	1,  // 42: g2g.admin.v1.Admin.Watch:input_type -> g2g.admin.v1.WatchRequest
-	14, // 43: g2g.admin.v1.Admin.Events:input_type -> g2g.admin.v1.EventsRequest
-	16, // 44: g2g.admin.v1.Admin.Nominate:input_type -> g2g.admin.v1.NominateRequest
-	18, // 45: g2g.admin.v1.Admin.Tokens:input_type -> g2g.admin.v1.TokensRequest
-	22, // 46: g2g.admin.v1.Admin.RevokeToken:input_type -> g2g.admin.v1.RevokeTokenRequest
-	24, // 47: g2g.admin.v1.Admin.Evict:input_type -> g2g.admin.v1.EvictRequest
-	25, // 48: g2g.admin.v1.Admin.Vouch:input_type -> g2g.admin.v1.VouchRequest
-	26, // 49: g2g.admin.v1.Admin.Preview:input_type -> g2g.admin.v1.PreviewRequest
-	27, // 50: g2g.admin.v1.Admin.Admissions:input_type -> g2g.admin.v1.AdmissionsRequest
-	31, // 51: g2g.admin.v1.Admin.Rulings:input_type -> g2g.admin.v1.RulingsRequest
-	34, // 52: g2g.admin.v1.Admin.Join:input_type -> g2g.admin.v1.JoinRequest
-	36, // 53: g2g.admin.v1.Admin.Found:input_type -> g2g.admin.v1.FoundRequest
-	38, // 54: g2g.admin.v1.Admin.Rotate:input_type -> g2g.admin.v1.RotateRequest
-	40, // 55: g2g.admin.v1.Admin.Ping:input_type -> g2g.admin.v1.PingRequest
-	81, // 56: g2g.admin.v1.Admin.Query:input_type -> g2g.admin.v1.QueryRequest
-	84, // 57: g2g.admin.v1.Admin.Find:input_type -> g2g.admin.v1.FindRequest
-	86, // 58: g2g.admin.v1.Admin.Members:input_type -> g2g.admin.v1.MembersRequest
-	42, // 59: g2g.admin.v1.Admin.Services:input_type -> g2g.admin.v1.ServicesRequest
-	45, // 60: g2g.admin.v1.Admin.AddService:input_type -> g2g.admin.v1.AddServiceRequest
-	46, // 61: g2g.admin.v1.Admin.RemoveService:input_type -> g2g.admin.v1.RemoveServiceRequest
-	78, // 62: g2g.admin.v1.Admin.Counters:input_type -> g2g.admin.v1.CountersRequest
-	47, // 63: g2g.admin.v1.Admin.ShowSignature:input_type -> g2g.admin.v1.ShowSignatureRequest
-	49, // 64: g2g.admin.v1.Admin.PublishSignature:input_type -> g2g.admin.v1.PublishSignatureRequest
-	52, // 65: g2g.admin.v1.Admin.LoadData:input_type -> g2g.admin.v1.LoadDataRequest
-	54, // 66: g2g.admin.v1.Admin.ClearData:input_type -> g2g.admin.v1.ClearDataRequest
-	52, // 67: g2g.admin.v1.Admin.PreviewData:input_type -> g2g.admin.v1.LoadDataRequest
-	56, // 68: g2g.admin.v1.Admin.PurgeData:input_type -> g2g.admin.v1.PurgeDataRequest
-	58, // 69: g2g.admin.v1.Admin.DataOrigins:input_type -> g2g.admin.v1.DataOriginsRequest
-	60, // 70: g2g.admin.v1.Admin.DataStat:input_type -> g2g.admin.v1.DataStatRequest
-	62, // 71: g2g.admin.v1.Admin.DrawData:input_type -> g2g.admin.v1.DrawDataRequest
-	65, // 72: g2g.admin.v1.Admin.Broadcast:input_type -> g2g.admin.v1.BroadcastRequest
-	67, // 73: g2g.admin.v1.Admin.SetTags:input_type -> g2g.admin.v1.SetTagsRequest
-	64, // 74: g2g.admin.v1.Admin.Items:input_type -> g2g.admin.v1.ItemsAnswer
-	70, // 75: g2g.admin.v1.Admin.Why:input_type -> g2g.admin.v1.WhyRequest
-	74, // 76: g2g.admin.v1.Admin.Backup:input_type -> g2g.admin.v1.BackupRequest
-	76, // 77: g2g.admin.v1.Admin.Leave:input_type -> g2g.admin.v1.LeaveRequest
-	2,  // 78: g2g.admin.v1.Admin.Show:output_type -> g2g.admin.v1.Snapshot
-	2,  // 79: g2g.admin.v1.Admin.Watch:output_type -> g2g.admin.v1.Snapshot
-	15, // 80: g2g.admin.v1.Admin.Events:output_type -> g2g.admin.v1.Event
-	17, // 81: g2g.admin.v1.Admin.Nominate:output_type -> g2g.admin.v1.NominateResponse
-	19, // 82: g2g.admin.v1.Admin.Tokens:output_type -> g2g.admin.v1.TokensResponse
-	23, // 83: g2g.admin.v1.Admin.RevokeToken:output_type -> g2g.admin.v1.RevokeTokenResponse
-	30, // 84: g2g.admin.v1.Admin.Evict:output_type -> g2g.admin.v1.EvictResponse
-	30, // 85: g2g.admin.v1.Admin.Vouch:output_type -> g2g.admin.v1.EvictResponse
-	30, // 86: g2g.admin.v1.Admin.Preview:output_type -> g2g.admin.v1.EvictResponse
-	28, // 87: g2g.admin.v1.Admin.Admissions:output_type -> g2g.admin.v1.AdmissionsResponse
-	32, // 88: g2g.admin.v1.Admin.Rulings:output_type -> g2g.admin.v1.RulingsResponse
-	35, // 89: g2g.admin.v1.Admin.Join:output_type -> g2g.admin.v1.JoinResponse
-	37, // 90: g2g.admin.v1.Admin.Found:output_type -> g2g.admin.v1.FoundResponse
-	39, // 91: g2g.admin.v1.Admin.Rotate:output_type -> g2g.admin.v1.RotateResponse
-	41, // 92: g2g.admin.v1.Admin.Ping:output_type -> g2g.admin.v1.PingResponse
-	82, // 93: g2g.admin.v1.Admin.Query:output_type -> g2g.admin.v1.QueryResponse
-	85, // 94: g2g.admin.v1.Admin.Find:output_type -> g2g.admin.v1.FindResponse
-	87, // 95: g2g.admin.v1.Admin.Members:output_type -> g2g.admin.v1.MembersResponse
-	43, // 96: g2g.admin.v1.Admin.Services:output_type -> g2g.admin.v1.ServicesResponse
-	43, // 97: g2g.admin.v1.Admin.AddService:output_type -> g2g.admin.v1.ServicesResponse
-	43, // 98: g2g.admin.v1.Admin.RemoveService:output_type -> g2g.admin.v1.ServicesResponse
-	79, // 99: g2g.admin.v1.Admin.Counters:output_type -> g2g.admin.v1.CountersResponse
-	48, // 100: g2g.admin.v1.Admin.ShowSignature:output_type -> g2g.admin.v1.ShowSignatureResponse
-	50, // 101: g2g.admin.v1.Admin.PublishSignature:output_type -> g2g.admin.v1.PublishSignatureResponse
-	53, // 102: g2g.admin.v1.Admin.LoadData:output_type -> g2g.admin.v1.LoadDataResponse
-	55, // 103: g2g.admin.v1.Admin.ClearData:output_type -> g2g.admin.v1.ClearDataResponse
-	53, // 104: g2g.admin.v1.Admin.PreviewData:output_type -> g2g.admin.v1.LoadDataResponse
-	57, // 105: g2g.admin.v1.Admin.PurgeData:output_type -> g2g.admin.v1.PurgeDataResponse
-	59, // 106: g2g.admin.v1.Admin.DataOrigins:output_type -> g2g.admin.v1.DataOrigin
-	61, // 107: g2g.admin.v1.Admin.DataStat:output_type -> g2g.admin.v1.DataStatResponse
-	51, // 108: g2g.admin.v1.Admin.DrawData:output_type -> g2g.admin.v1.Sample
-	66, // 109: g2g.admin.v1.Admin.Broadcast:output_type -> g2g.admin.v1.BroadcastResponse
-	68, // 110: g2g.admin.v1.Admin.SetTags:output_type -> g2g.admin.v1.SetTagsResponse
-	63, // 111: g2g.admin.v1.Admin.Items:output_type -> g2g.admin.v1.ItemsTask
-	71, // 112: g2g.admin.v1.Admin.Why:output_type -> g2g.admin.v1.WhyResponse
-	75, // 113: g2g.admin.v1.Admin.Backup:output_type -> g2g.admin.v1.BackupResponse
-	77, // 114: g2g.admin.v1.Admin.Leave:output_type -> g2g.admin.v1.LeaveResponse
-	78, // [78:115] is the sub-list for method output_type
-	41, // [41:78] is the sub-list for method input_type
-	41, // [41:41] is the sub-list for extension type_name
-	41, // [41:41] is the sub-list for extension extendee
-	0,  // [0:41] is the sub-list for field type_name
+	5,   // 0: g2g.admin.v1.Snapshot.self:type_name -> g2g.admin.v1.Self
+	13,  // 1: g2g.admin.v1.Snapshot.peers:type_name -> g2g.admin.v1.Peer
+	3,   // 2: g2g.admin.v1.Snapshot.history:type_name -> g2g.admin.v1.History
+	4,   // 3: g2g.admin.v1.History.peers:type_name -> g2g.admin.v1.Series
+	10,  // 4: g2g.admin.v1.Self.leaf:type_name -> g2g.admin.v1.Leaf
+	11,  // 5: g2g.admin.v1.Self.signature:type_name -> g2g.admin.v1.Signature
+	12,  // 6: g2g.admin.v1.Self.chain:type_name -> g2g.admin.v1.ChainLink
+	7,   // 7: g2g.admin.v1.Self.groups:type_name -> g2g.admin.v1.Group
+	9,   // 8: g2g.admin.v1.Self.order:type_name -> g2g.admin.v1.Place
+	69,  // 9: g2g.admin.v1.Self.tags:type_name -> g2g.admin.v1.Tag
+	6,   // 10: g2g.admin.v1.Self.findings:type_name -> g2g.admin.v1.Finding
+	8,   // 11: g2g.admin.v1.Group.members:type_name -> g2g.admin.v1.Member
+	10,  // 12: g2g.admin.v1.Peer.leaf:type_name -> g2g.admin.v1.Leaf
+	12,  // 13: g2g.admin.v1.Peer.chain:type_name -> g2g.admin.v1.ChainLink
+	97,  // 14: g2g.admin.v1.Peer.tags:type_name -> g2g.admin.v1.Peer.TagsEntry
+	20,  // 15: g2g.admin.v1.NominateResponse.nomination:type_name -> g2g.admin.v1.Nomination
+	20,  // 16: g2g.admin.v1.TokensResponse.nominations:type_name -> g2g.admin.v1.Nomination
+	21,  // 17: g2g.admin.v1.Nomination.users:type_name -> g2g.admin.v1.TokenUse
+	20,  // 18: g2g.admin.v1.RevokeTokenResponse.nomination:type_name -> g2g.admin.v1.Nomination
+	24,  // 19: g2g.admin.v1.PreviewRequest.evict:type_name -> g2g.admin.v1.EvictRequest
+	25,  // 20: g2g.admin.v1.PreviewRequest.vouch:type_name -> g2g.admin.v1.VouchRequest
+	29,  // 21: g2g.admin.v1.AdmissionsResponse.members:type_name -> g2g.admin.v1.Admission
+	29,  // 22: g2g.admin.v1.EvictResponse.members:type_name -> g2g.admin.v1.Admission
+	33,  // 23: g2g.admin.v1.RulingsResponse.rulings:type_name -> g2g.admin.v1.Ruling
+	10,  // 24: g2g.admin.v1.RotateResponse.leaf:type_name -> g2g.admin.v1.Leaf
+	44,  // 25: g2g.admin.v1.ServicesResponse.services:type_name -> g2g.admin.v1.Service
+	51,  // 26: g2g.admin.v1.LoadDataRequest.samples:type_name -> g2g.admin.v1.Sample
+	61,  // 27: g2g.admin.v1.LoadDataResponse.stat:type_name -> g2g.admin.v1.DataStatResponse
+	98,  // 28: g2g.admin.v1.SetTagsRequest.set:type_name -> g2g.admin.v1.SetTagsRequest.SetEntry
+	69,  // 29: g2g.admin.v1.SetTagsResponse.tags:type_name -> g2g.admin.v1.Tag
+	73,  // 30: g2g.admin.v1.WhyResponse.round_trips:type_name -> g2g.admin.v1.RoundTrip
+	72,  // 31: g2g.admin.v1.WhyResponse.verdict:type_name -> g2g.admin.v1.Verdict
+	78,  // 32: g2g.admin.v1.ConfigResponse.settings:type_name -> g2g.admin.v1.Setting
+	78,  // 33: g2g.admin.v1.ReloadResponse.changed:type_name -> g2g.admin.v1.Setting
+	78,  // 34: g2g.admin.v1.ReloadResponse.waiting:type_name -> g2g.admin.v1.Setting
+	78,  // 35: g2g.admin.v1.ReloadResponse.overridden:type_name -> g2g.admin.v1.Setting
+	90,  // 36: g2g.admin.v1.ForgetResponse.failed:type_name -> g2g.admin.v1.QueryMember
+	87,  // 37: g2g.admin.v1.CountersResponse.counters:type_name -> g2g.admin.v1.Counter
+	99,  // 38: g2g.admin.v1.QueryRequest.tags:type_name -> g2g.admin.v1.QueryRequest.TagsEntry
+	95,  // 39: g2g.admin.v1.QueryResponse.answers:type_name -> g2g.admin.v1.QueryAnswer
+	90,  // 40: g2g.admin.v1.QueryResponse.reached:type_name -> g2g.admin.v1.QueryMember
+	90,  // 41: g2g.admin.v1.QueryResponse.missed:type_name -> g2g.admin.v1.QueryMember
+	100, // 42: g2g.admin.v1.MembersRequest.tags:type_name -> g2g.admin.v1.MembersRequest.TagsEntry
+	13,  // 43: g2g.admin.v1.MembersResponse.peers:type_name -> g2g.admin.v1.Peer
+	90,  // 44: g2g.admin.v1.MembersResponse.missed:type_name -> g2g.admin.v1.QueryMember
+	96,  // 45: g2g.admin.v1.QueryAnswer.links:type_name -> g2g.admin.v1.QueryLink
+	0,   // 46: g2g.admin.v1.Admin.Show:input_type -> g2g.admin.v1.ShowRequest
+	1,   // 47: g2g.admin.v1.Admin.Watch:input_type -> g2g.admin.v1.WatchRequest
+	14,  // 48: g2g.admin.v1.Admin.Events:input_type -> g2g.admin.v1.EventsRequest
+	16,  // 49: g2g.admin.v1.Admin.Nominate:input_type -> g2g.admin.v1.NominateRequest
+	18,  // 50: g2g.admin.v1.Admin.Tokens:input_type -> g2g.admin.v1.TokensRequest
+	22,  // 51: g2g.admin.v1.Admin.RevokeToken:input_type -> g2g.admin.v1.RevokeTokenRequest
+	24,  // 52: g2g.admin.v1.Admin.Evict:input_type -> g2g.admin.v1.EvictRequest
+	25,  // 53: g2g.admin.v1.Admin.Vouch:input_type -> g2g.admin.v1.VouchRequest
+	26,  // 54: g2g.admin.v1.Admin.Preview:input_type -> g2g.admin.v1.PreviewRequest
+	27,  // 55: g2g.admin.v1.Admin.Admissions:input_type -> g2g.admin.v1.AdmissionsRequest
+	31,  // 56: g2g.admin.v1.Admin.Rulings:input_type -> g2g.admin.v1.RulingsRequest
+	34,  // 57: g2g.admin.v1.Admin.Join:input_type -> g2g.admin.v1.JoinRequest
+	36,  // 58: g2g.admin.v1.Admin.Found:input_type -> g2g.admin.v1.FoundRequest
+	38,  // 59: g2g.admin.v1.Admin.Rotate:input_type -> g2g.admin.v1.RotateRequest
+	40,  // 60: g2g.admin.v1.Admin.Ping:input_type -> g2g.admin.v1.PingRequest
+	88,  // 61: g2g.admin.v1.Admin.Query:input_type -> g2g.admin.v1.QueryRequest
+	91,  // 62: g2g.admin.v1.Admin.Find:input_type -> g2g.admin.v1.FindRequest
+	93,  // 63: g2g.admin.v1.Admin.Members:input_type -> g2g.admin.v1.MembersRequest
+	42,  // 64: g2g.admin.v1.Admin.Services:input_type -> g2g.admin.v1.ServicesRequest
+	45,  // 65: g2g.admin.v1.Admin.AddService:input_type -> g2g.admin.v1.AddServiceRequest
+	46,  // 66: g2g.admin.v1.Admin.RemoveService:input_type -> g2g.admin.v1.RemoveServiceRequest
+	85,  // 67: g2g.admin.v1.Admin.Counters:input_type -> g2g.admin.v1.CountersRequest
+	47,  // 68: g2g.admin.v1.Admin.ShowSignature:input_type -> g2g.admin.v1.ShowSignatureRequest
+	49,  // 69: g2g.admin.v1.Admin.PublishSignature:input_type -> g2g.admin.v1.PublishSignatureRequest
+	52,  // 70: g2g.admin.v1.Admin.LoadData:input_type -> g2g.admin.v1.LoadDataRequest
+	54,  // 71: g2g.admin.v1.Admin.ClearData:input_type -> g2g.admin.v1.ClearDataRequest
+	52,  // 72: g2g.admin.v1.Admin.PreviewData:input_type -> g2g.admin.v1.LoadDataRequest
+	56,  // 73: g2g.admin.v1.Admin.PurgeData:input_type -> g2g.admin.v1.PurgeDataRequest
+	58,  // 74: g2g.admin.v1.Admin.DataOrigins:input_type -> g2g.admin.v1.DataOriginsRequest
+	60,  // 75: g2g.admin.v1.Admin.DataStat:input_type -> g2g.admin.v1.DataStatRequest
+	62,  // 76: g2g.admin.v1.Admin.DrawData:input_type -> g2g.admin.v1.DrawDataRequest
+	65,  // 77: g2g.admin.v1.Admin.Broadcast:input_type -> g2g.admin.v1.BroadcastRequest
+	67,  // 78: g2g.admin.v1.Admin.SetTags:input_type -> g2g.admin.v1.SetTagsRequest
+	64,  // 79: g2g.admin.v1.Admin.Items:input_type -> g2g.admin.v1.ItemsAnswer
+	70,  // 80: g2g.admin.v1.Admin.Why:input_type -> g2g.admin.v1.WhyRequest
+	74,  // 81: g2g.admin.v1.Admin.Backup:input_type -> g2g.admin.v1.BackupRequest
+	76,  // 82: g2g.admin.v1.Admin.Config:input_type -> g2g.admin.v1.ConfigRequest
+	79,  // 83: g2g.admin.v1.Admin.Reload:input_type -> g2g.admin.v1.ReloadRequest
+	81,  // 84: g2g.admin.v1.Admin.Forget:input_type -> g2g.admin.v1.ForgetRequest
+	83,  // 85: g2g.admin.v1.Admin.Leave:input_type -> g2g.admin.v1.LeaveRequest
+	2,   // 86: g2g.admin.v1.Admin.Show:output_type -> g2g.admin.v1.Snapshot
+	2,   // 87: g2g.admin.v1.Admin.Watch:output_type -> g2g.admin.v1.Snapshot
+	15,  // 88: g2g.admin.v1.Admin.Events:output_type -> g2g.admin.v1.Event
+	17,  // 89: g2g.admin.v1.Admin.Nominate:output_type -> g2g.admin.v1.NominateResponse
+	19,  // 90: g2g.admin.v1.Admin.Tokens:output_type -> g2g.admin.v1.TokensResponse
+	23,  // 91: g2g.admin.v1.Admin.RevokeToken:output_type -> g2g.admin.v1.RevokeTokenResponse
+	30,  // 92: g2g.admin.v1.Admin.Evict:output_type -> g2g.admin.v1.EvictResponse
+	30,  // 93: g2g.admin.v1.Admin.Vouch:output_type -> g2g.admin.v1.EvictResponse
+	30,  // 94: g2g.admin.v1.Admin.Preview:output_type -> g2g.admin.v1.EvictResponse
+	28,  // 95: g2g.admin.v1.Admin.Admissions:output_type -> g2g.admin.v1.AdmissionsResponse
+	32,  // 96: g2g.admin.v1.Admin.Rulings:output_type -> g2g.admin.v1.RulingsResponse
+	35,  // 97: g2g.admin.v1.Admin.Join:output_type -> g2g.admin.v1.JoinResponse
+	37,  // 98: g2g.admin.v1.Admin.Found:output_type -> g2g.admin.v1.FoundResponse
+	39,  // 99: g2g.admin.v1.Admin.Rotate:output_type -> g2g.admin.v1.RotateResponse
+	41,  // 100: g2g.admin.v1.Admin.Ping:output_type -> g2g.admin.v1.PingResponse
+	89,  // 101: g2g.admin.v1.Admin.Query:output_type -> g2g.admin.v1.QueryResponse
+	92,  // 102: g2g.admin.v1.Admin.Find:output_type -> g2g.admin.v1.FindResponse
+	94,  // 103: g2g.admin.v1.Admin.Members:output_type -> g2g.admin.v1.MembersResponse
+	43,  // 104: g2g.admin.v1.Admin.Services:output_type -> g2g.admin.v1.ServicesResponse
+	43,  // 105: g2g.admin.v1.Admin.AddService:output_type -> g2g.admin.v1.ServicesResponse
+	43,  // 106: g2g.admin.v1.Admin.RemoveService:output_type -> g2g.admin.v1.ServicesResponse
+	86,  // 107: g2g.admin.v1.Admin.Counters:output_type -> g2g.admin.v1.CountersResponse
+	48,  // 108: g2g.admin.v1.Admin.ShowSignature:output_type -> g2g.admin.v1.ShowSignatureResponse
+	50,  // 109: g2g.admin.v1.Admin.PublishSignature:output_type -> g2g.admin.v1.PublishSignatureResponse
+	53,  // 110: g2g.admin.v1.Admin.LoadData:output_type -> g2g.admin.v1.LoadDataResponse
+	55,  // 111: g2g.admin.v1.Admin.ClearData:output_type -> g2g.admin.v1.ClearDataResponse
+	53,  // 112: g2g.admin.v1.Admin.PreviewData:output_type -> g2g.admin.v1.LoadDataResponse
+	57,  // 113: g2g.admin.v1.Admin.PurgeData:output_type -> g2g.admin.v1.PurgeDataResponse
+	59,  // 114: g2g.admin.v1.Admin.DataOrigins:output_type -> g2g.admin.v1.DataOrigin
+	61,  // 115: g2g.admin.v1.Admin.DataStat:output_type -> g2g.admin.v1.DataStatResponse
+	51,  // 116: g2g.admin.v1.Admin.DrawData:output_type -> g2g.admin.v1.Sample
+	66,  // 117: g2g.admin.v1.Admin.Broadcast:output_type -> g2g.admin.v1.BroadcastResponse
+	68,  // 118: g2g.admin.v1.Admin.SetTags:output_type -> g2g.admin.v1.SetTagsResponse
+	63,  // 119: g2g.admin.v1.Admin.Items:output_type -> g2g.admin.v1.ItemsTask
+	71,  // 120: g2g.admin.v1.Admin.Why:output_type -> g2g.admin.v1.WhyResponse
+	75,  // 121: g2g.admin.v1.Admin.Backup:output_type -> g2g.admin.v1.BackupResponse
+	77,  // 122: g2g.admin.v1.Admin.Config:output_type -> g2g.admin.v1.ConfigResponse
+	80,  // 123: g2g.admin.v1.Admin.Reload:output_type -> g2g.admin.v1.ReloadResponse
+	82,  // 124: g2g.admin.v1.Admin.Forget:output_type -> g2g.admin.v1.ForgetResponse
+	84,  // 125: g2g.admin.v1.Admin.Leave:output_type -> g2g.admin.v1.LeaveResponse
+	86,  // [86:126] is the sub-list for method output_type
+	46,  // [46:86] is the sub-list for method input_type
+	46,  // [46:46] is the sub-list for extension type_name
+	46,  // [46:46] is the sub-list for extension extendee
+	0,   // [0:46] is the sub-list for field type_name
 }
 
 func init() { file_adminpb_admin_proto_init() }
@@ -7325,13 +7808,14 @@ func file_adminpb_admin_proto_init() {
 		(*PreviewRequest_Vouch)(nil),
 	}
 	file_adminpb_admin_proto_msgTypes[48].OneofWrappers = []any{}
+	file_adminpb_admin_proto_msgTypes[78].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_adminpb_admin_proto_rawDesc), len(file_adminpb_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   94,
+			NumMessages:   101,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -94,9 +94,6 @@ func BusyHint(err error) error {
 	return err
 }
 
-// Reload makes the settings count that can change while the node runs.
-func (r *Running) Reload(ctx context.Context, c config.Config) error { return r.Node.Reload(ctx, c) }
-
 // Alive asks the node's loop for a sign of life.
 func (r *Running) Alive(ctx context.Context) error {
 	_, err := r.Node.Picture(ctx)

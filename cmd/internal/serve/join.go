@@ -3,10 +3,11 @@ package serve
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 	"log/slog"
+	"os"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
@@ -89,24 +90,31 @@ func newestToken(a *cli.App, given string) func() (string, error) {
 // readTime is how long a token's file may take.
 const readTime = 10 * time.Second
 
-const (
-	standByTime   = 30 * time.Second // that the service manager is asked to wait on, again and again
-	standByPeriod = standByTime / 3
-)
-
-// standBy tells the service manager what the node waits for before it is ready, and to be as patient, until end is called.
-func standBy(a *cli.App, what string) (end func()) {
-	if a.Getenv("NOTIFY_SOCKET") == "" {
-		return func() {}
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	gone := make(chan struct{})
-	go func() {
-		defer close(gone)
-		for ctx.Err() == nil {
-			notifySystemd(a, fmt.Sprintf("STATUS=%s\nEXTEND_TIMEOUT_USEC=%d", what, standByTime.Microseconds()))
-			cli.Pause(ctx, standByPeriod)
+// standBy supervises a node that is still trying to join with its token, until end is called. The
+// service manager considers the node started as soon as its admin socket is open, because a unit
+// that waits for other machines would block the boot.
+func standBy(ctx context.Context, a *cli.App, r *local.Running, reload *reloader, hangups <-chan os.Signal) (end func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		select {
+		case <-r.Node.Ready():
+		case <-ctx.Done():
+			return
 		}
-	}()
-	return func() { cancel(); <-gone }
+		if r.Entered() {
+			return
+		}
+		notifyReady(a, "joining a network")
+		defer watchdog(a, r)()
+		for {
+			select {
+			case <-hangups:
+				reload.onHangup(context.WithoutCancel(ctx))
+			case <-ctx.Done():
+				return
+			}
+		}
+	})
+	return func() { cancel(); wg.Wait() }
 }

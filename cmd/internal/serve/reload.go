@@ -3,7 +3,9 @@ package serve
 import (
 	"context"
 	"os"
+	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
@@ -11,18 +13,20 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 )
 
-// reloadTime bounds how long a node that is busy is waited for.
-const reloadTime = 10 * time.Second
+// reloadTimeout limits how long a reload waits for a busy node.
+const reloadTimeout = 10 * time.Second
 
-// A reloading reads the configuration of a running node again.
-type reloading struct {
-	a       *cli.App
-	dir     string
-	flags   config.Values // as serve was given them: they still go before the file
-	log     cli.NodeLog
-	node    configurable
-	current config.Config // what counts now
-	ready   bool          // the service manager was told so
+// A reloader implements [admin.Reloader] for the node of g2g serve.
+type reloader struct {
+	a     *cli.App
+	dir   string
+	flags config.Values // the flags of g2g serve, which still override the file
+	log   cli.NodeLog
+	node  configurable // set before the node runs
+
+	mu      sync.Mutex
+	current config.Config     // the settings in effect
+	origins map[string]string // of current, by key
 }
 
 // A configurable is a node whose settings can change while it runs.
@@ -30,51 +34,60 @@ type configurable interface {
 	Reload(context.Context, config.Config) error
 }
 
-// run reads the configuration and applies what it can. One that is wrong changes nothing.
-func (r *reloading) run(ctx context.Context) {
-	if r.ready {
-		notifySystemd(r.a, "RELOADING=1"+monotonicLine())
-		defer notifySystemd(r.a, "READY=1")
+func newReloader(a *cli.App, o serveOptions, log cli.NodeLog, loaded config.Loaded) *reloader {
+	r := &reloader{a: a, dir: o.dir, flags: o.flags, log: log, current: loaded.Config, origins: map[string]string{}}
+	for _, e := range loaded.Entries() {
+		r.origins[e.Key] = e.Origin
 	}
-	next, err := r.a.Load(r.dir, r.flags)
+	return r
+}
+
+// onHangup handles SIGHUP. Reload logs the result.
+func (r *reloader) onHangup(ctx context.Context) {
+	notifySystemd(r.a, "RELOADING=1"+monotonicLine())
+	defer notifySystemd(r.a, "READY=1")
+	_, _ = r.Reload(ctx)
+}
+
+// Settings implements [admin.Reloader].
+func (r *reloader) Settings() ([]admin.Setting, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	next, err := config.Load(r.dir, r.a.Getenv, r.flags)
+	if err != nil {
+		next = config.Loaded{Config: r.current}
+	}
+	return r.compare(next), err
+}
+
+// Reload implements [admin.Reloader].
+func (r *reloader) Reload(ctx context.Context) ([]admin.Setting, error) {
+	defer r.mark()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	next, err := config.Load(r.dir, r.a.Getenv, r.flags)
 	if err == nil {
 		err = r.apply(ctx, next.Config)
 	}
 	if err != nil {
 		r.log.Error("failed to reload configuration, keeping the current settings", "error", cli.Reason(err))
-		return
+		return nil, err
 	}
-	live, waiting := differences(r.current, next)
-	for _, d := range live {
-		r.log.Info("setting changed", "key", d.Key, "was", d.Running, "is", d.Wanted, "origin", d.Origin)
-	}
-	if len(waiting) > 0 {
-		r.log.Warn("some changed settings require a restart", "keys", namesOf(waiting))
-	}
-	for _, d := range waiting {
-		r.log.Info("setting takes effect on restart", "key", d.Key,
-			"running", d.Running, "wanted", d.Wanted, "origin", d.Origin)
-	}
+	before := r.compare(next)
 	r.current = r.current.WithLive(next.Config)
-	r.mark()
-	r.log.Info("configuration reloaded", "changed", len(live), "waiting", len(waiting))
+	for _, s := range before {
+		if s.Live || s.Pending == nil {
+			r.origins[s.Key] = next.Origin(s.Key)
+		}
+	}
+	r.logChanges(before)
+	return before, nil
 }
 
-// mark tells g2g doctor that the node runs with all of g2g.toml as it stands: the admin socket, made at each start, becomes the younger of the two.
-func (r *reloading) mark() {
-	began := time.Now()
-	next, err := r.a.Load(r.dir, r.flags)
-	if err != nil {
-		return
-	}
-	if live, waiting := differences(r.current, next); len(live)+len(waiting) == 0 {
-		_ = os.Chtimes(admin.SocketPath(r.dir), began, began) // without it doctor warns once too often
-	}
-}
-
-// apply makes what can change count: the node's settings first, which may be refused, then the log's, which cannot.
-func (r *reloading) apply(ctx context.Context, next config.Config) error {
-	ctx, cancel := context.WithTimeout(ctx, reloadTime)
+// apply changes the node's settings first, because only the node can reject them. It ignores the
+// cancellation of ctx, so that a client that disconnects cannot leave a change half applied.
+func (r *reloader) apply(ctx context.Context, next config.Config) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), reloadTimeout)
 	defer cancel()
 	if err := r.node.Reload(ctx, next); err != nil {
 		return err
@@ -82,30 +95,48 @@ func (r *reloading) apply(ctx context.Context, next config.Config) error {
 	return r.log.Set(next.Log)
 }
 
-// A difference is a setting that counts one way and is wanted another way.
-type difference struct{ Key, Running, Wanted, Origin string }
-
-// differences are in the order of the file: those that a reload settles, and those that wait for a restart.
-func differences(running config.Config, wanted config.Loaded) (live, waiting []difference) {
-	before := config.Loaded{Config: running}.Entries() // the same keys in the same order, whatever the values
-	for i, e := range wanted.Entries() {
-		if e.Value == before[i].Value {
-			continue
+// compare returns the settings in effect, with their differences from next. The caller holds mu.
+func (r *reloader) compare(next config.Loaded) []admin.Setting {
+	keys, running := config.Keys(), config.Loaded{Config: r.current}.Entries()
+	settings := make([]admin.Setting, len(keys))
+	for i, e := range next.Entries() {
+		s := admin.Setting{Key: e.Key, Value: running[i].Value, Origin: r.origins[e.Key], Live: keys[i].Live}
+		if e.Value != s.Value {
+			s.Pending, s.PendingOrigin = &e.Value, e.Origin
 		}
-		d := difference{e.Key, before[i].Value, e.Value, e.Origin}
-		if config.Keys()[i].Live {
-			live = append(live, d)
-		} else {
-			waiting = append(waiting, d)
+		if value, ok := next.Overridden(e.Key); ok {
+			s.Overridden = &value
 		}
+		settings[i] = s
 	}
-	return live, waiting
+	return settings
 }
 
-func namesOf(all []difference) string {
-	keys := make([]string, 0, len(all))
-	for _, d := range all {
-		keys = append(keys, d.Key)
+func (r *reloader) logChanges(before []admin.Setting) {
+	var changed, waiting []string
+	for _, s := range before {
+		switch {
+		case s.Pending == nil:
+		case s.Live:
+			changed = append(changed, s.Key)
+			r.log.Info("setting changed", "key", s.Key, "was", s.Value, "is", *s.Pending, "origin", s.PendingOrigin)
+		default:
+			waiting = append(waiting, s.Key)
+			r.log.Info("setting takes effect on restart", "key", s.Key,
+				"running", s.Value, "wanted", *s.Pending, "origin", s.PendingOrigin)
+		}
 	}
-	return strings.Join(keys, ", ")
+	if len(waiting) > 0 {
+		r.log.Warn("some changed settings require a restart", "keys", strings.Join(waiting, ", "))
+	}
+	r.log.Info("configuration reloaded", "changed", len(changed), "waiting", len(waiting))
+}
+
+// mark touches the admin socket if all of g2g.toml is in effect. g2g doctor compares their times.
+func (r *reloader) mark() {
+	began := time.Now()
+	settings, err := r.Settings()
+	if err == nil && !slices.ContainsFunc(settings, func(s admin.Setting) bool { return s.Pending != nil }) {
+		_ = os.Chtimes(admin.SocketPath(r.dir), began, began) // without it doctor warns once too often
+	}
 }

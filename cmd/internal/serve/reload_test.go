@@ -32,14 +32,15 @@ func TestReload(t *testing.T) {
 		t.Fatal(err)
 	}
 	node := &configured{}
-	r := &reloading{a: a, dir: dir, flags: config.Values{"name": {"flagged"}}, log: lines, node: node, current: loaded.Config, ready: true}
+	r := newReloader(a, serveOptions{dir: dir, flags: config.Values{"name": {"flagged"}}}, lines, loaded)
+	r.node = node
 	again := func(text string) string {
 		t.Helper()
 		if err := clitest.WriteFile(dir, config.FileName, text); err != nil {
 			t.Fatal(err)
 		}
 		log.Reset()
-		r.run(t.Context())
+		r.onHangup(t.Context())
 		reloading, ready := clitest.ReadNotification(t, socket), clitest.ReadNotification(t, socket)
 		if runtime.GOOS == "linux" && !strings.HasPrefix(reloading, "RELOADING=1\nMONOTONIC_USEC=") || ready != "READY=1" {
 			t.Errorf("told %q, then %q", reloading, ready)

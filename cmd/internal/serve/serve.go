@@ -47,11 +47,13 @@ to a different standing token that it is given at startup or later finds in that
 On SIGINT or SIGTERM, the node leaves gracefully and exits with status 0. A second signal, sent at
 least half a second after the first, makes it exit immediately.
 
-On SIGHUP, the node reloads its configuration. If the new configuration is invalid, the node logs
-the error and keeps its current settings. Run "g2g help config" to see which settings require a
-restart.
+On "g2g reload" or SIGHUP, the node reloads its configuration. If the new configuration is invalid,
+the node logs the error and keeps its current settings. Run "g2g help config" to see which settings
+require a restart.
 
-Under systemd, the node sends readiness, reload, shutdown and watchdog notifications.`,
+Under systemd, the node sends readiness, reload, shutdown and watchdog notifications. It reports
+readiness as soon as it accepts commands, even if it has not joined a network. To wait until it has,
+run "g2g wait --for joined".`,
 		Example: `  g2g serve
   g2g serve --dir /var/lib/g2g --log-format json
   g2g serve --join @/run/secrets/g2g-token --advertise 192.0.2.7:7401`,
@@ -119,13 +121,18 @@ func serve(ctx context.Context, a *cli.App, o serveOptions) error {
 		return cli.IgnoreInterrupt(ctx, err)
 	}
 	defer spareGarbage()()
-	ready := func() {}
-	if token != "" {
-		ready = standBy(a, "joining a network")
-	}
-	options := node.Options{Log: log.Logger, Token: token, Renew: newestToken(a, o.given), At: o.at, Setup: shown.set}
-	r, err := local.StartWith(ctx, o.dir, loaded.Config, options)
-	ready()
+	reload := newReloader(a, o, log, loaded)
+	endStandBy := func() {}
+	r, err := local.StartWith(ctx, o.dir, loaded.Config, node.Options{
+		Log: log.Logger, Token: token, Renew: newestToken(a, o.given), At: o.at, Reloader: reload,
+		Setup: func(n *node.Node) error {
+			if reload.node = n; token != "" {
+				endStandBy = standBy(ctx, a, &local.Running{Node: n}, reload, hangups)
+			}
+			return shown.set(n)
+		},
+	})
+	endStandBy()
 	if errors.Is(err, node.ErrStopped) {
 		return nil // by g2g leave, before it was a member
 	}
@@ -139,28 +146,25 @@ func serve(ctx context.Context, a *cli.App, o serveOptions) error {
 	if later {
 		joined = joinLater(ctx, a, r, o)
 	}
-	return attend(ctx, a, r, &reloading{a: a, dir: o.dir, flags: o.flags, log: log, node: r, current: loaded.Config}, hangups, joined)
+	return attend(ctx, a, r, reload, hangups, joined)
 }
 
-// attend looks after a node that runs until it ends, or ctx. It is ready once it is a member. joined tells how a join ended that goes on beside.
-func attend(ctx context.Context, a *cli.App, r *local.Running, reload *reloading, hangups <-chan os.Signal, joined <-chan error) error {
+// attend supervises a running node until it stops or ctx is done. The joined channel delivers the
+// result of a join that continues in the background.
+func attend(ctx context.Context, a *cli.App, r *local.Running, reload *reloader, hangups <-chan os.Signal, joined <-chan error) error {
 	defer watchdog(a, r)()
-	ready := func() {}
 	if !r.Info().Member {
 		reload.log.Info("waiting to join or create a network", "for",
 			"g2g join"+a.AtDir(reload.dir)+" or g2g init"+a.AtDir(reload.dir))
-		ready = standBy(a, "waiting for g2g join or g2g init in "+reload.dir)
+		notifyReady(a, "waiting for g2g join or g2g init in "+reload.dir)
 	}
-	defer func() { ready() }()
 	entered := r.Node.Entered()
 	for {
 		select {
 		case <-entered:
 			entered = nil
-			ready()
 			reload.mark() // a node that has founded its network wrote the file itself
 			tellReady(a, r, reload.log)
-			reload.ready = true
 		case err := <-joined:
 			if joined = nil; err != nil {
 				return errors.Join(err, r.Stop())
@@ -172,7 +176,7 @@ func attend(ctx context.Context, a *cli.App, r *local.Running, reload *reloading
 			notifySystemd(a, "STOPPING=1")
 			return r.Stop()
 		case <-hangups:
-			reload.run(ctx)
+			reload.onHangup(ctx)
 		}
 	}
 }
@@ -182,8 +186,7 @@ func tellReady(a *cli.App, r *local.Running, log cli.NodeLog) {
 	if _, err := fmt.Fprintln(a.Out, readyLine(r.Info())); err != nil {
 		log.Warn("failed to write the ready line", "error", err) // its reader is gone; the node's peers are not
 	}
-	notifySystemd(a, "STATUS=running as a network member")
-	notifySystemd(a, "READY=1")
+	notifyReady(a, "running as a network member")
 }
 
 const (

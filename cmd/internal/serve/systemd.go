@@ -28,6 +28,12 @@ func notifySystemd(a *cli.App, state string) {
 	_, _ = conn.Write([]byte(state))
 }
 
+// notifyReady reports that the node has started, with a status for systemctl to show.
+func notifyReady(a *cli.App, status string) {
+	notifySystemd(a, "STATUS="+status)
+	notifySystemd(a, "READY=1")
+}
+
 // watchdogPeriod is how often the service manager wants a sign of life, 0 for never.
 func watchdogPeriod(a *cli.App) time.Duration {
 	if pid := a.Getenv("WATCHDOG_PID"); pid != "" && pid != strconv.Itoa(os.Getpid()) {

@@ -1,0 +1,75 @@
+package api
+
+import (
+	"context"
+
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+// SettingView is one setting of a node.
+type SettingView struct {
+	Key           string  `json:"key"`
+	Value         string  `json:"value"`
+	Origin        string  `json:"origin"`
+	Running       bool    `json:"running"`        // whether a running node reported the value
+	Reloadable    bool    `json:"reloadable"`     // whether a change takes effect on reload
+	Pending       *string `json:"pending"`        // the value after a reload or restart, if it differs
+	PendingOrigin string  `json:"pending_origin"` // empty without a pending value
+	Overridden    *string `json:"overridden"`     // the ignored value in g2g.toml, if there is one
+}
+
+// ConfigView is the configuration of a running node.
+type ConfigView struct {
+	Settings   []SettingView
+	Reloadable bool   // false for a node that is embedded in a program
+	Error      string // why the node cannot load g2g.toml
+}
+
+// Config returns the settings that the node is using.
+func (c *Client) Config(ctx context.Context) (ConfigView, error) {
+	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
+	defer cancel()
+	reply, err := c.RPC.Config(ctx, &adminpb.ConfigRequest{})
+	v := ConfigView{Reloadable: reply.GetReloadable(), Error: reply.GetError()}
+	for _, s := range reply.GetSettings() {
+		v.Settings = append(v.Settings, SettingView{
+			Key: s.GetKey(), Value: s.GetValue(), Origin: s.GetOrigin(), Running: true, Reloadable: s.GetLive(),
+			Pending: s.Pending, PendingOrigin: s.GetPendingOrigin(), Overridden: s.Overridden,
+		})
+	}
+	return v, err
+}
+
+// Values of ChangeView.Status.
+const (
+	ChangeApplied    = "applied"    // the new value is in effect
+	ChangeRestart    = "restart"    // it takes effect when the node restarts
+	ChangeOverridden = "overridden" // a flag or environment variable takes precedence over it
+)
+
+// ChangeView is a difference between g2g.toml and the settings that a node was using.
+type ChangeView struct {
+	Key    string `json:"key"`
+	Old    string `json:"old"`
+	New    string `json:"new"`
+	Status string `json:"status"`
+	Origin string `json:"origin"` // the source of the new value, or of the one that overrides it
+}
+
+// Reload makes the node reload its configuration.
+func (c *Client) Reload(ctx context.Context) ([]ChangeView, error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*CallTimeout) // longer than the node waits for its event loop
+	defer cancel()
+	reply, err := c.RPC.Reload(ctx, &adminpb.ReloadRequest{})
+	var changes []ChangeView
+	for _, s := range reply.GetChanged() {
+		changes = append(changes, ChangeView{s.GetKey(), s.GetValue(), s.GetPending(), ChangeApplied, s.GetPendingOrigin()})
+	}
+	for _, s := range reply.GetWaiting() {
+		changes = append(changes, ChangeView{s.GetKey(), s.GetValue(), s.GetPending(), ChangeRestart, s.GetPendingOrigin()})
+	}
+	for _, s := range reply.GetOverridden() {
+		changes = append(changes, ChangeView{s.GetKey(), s.GetValue(), s.GetOverridden(), ChangeOverridden, s.GetOrigin()})
+	}
+	return changes, err
+}
