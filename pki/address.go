@@ -27,8 +27,9 @@ func CheckAddress(s string) error {
 }
 
 // CleanAddress converts s to the canonical form that [CheckAddress] requires. It lowercases a DNS
-// name, removes its trailing dot, and writes an IP address in its shortest form. If s cannot be
-// parsed, it is returned unchanged.
+// name, removes its trailing dot, and writes an IP address in its shortest form. It removes brackets
+// around an IPv4 address, so that a template such as "[$IP]:7401" works for both address families.
+// If s cannot be parsed, it is returned unchanged.
 func CleanAddress(s string) string {
 	i := strings.LastIndexByte(s, ':')
 	if i < 0 || strings.Trim(s[i+1:], "0123456789") != "" {
@@ -44,9 +45,9 @@ func CleanAddress(s string) string {
 	}
 	a, err := netip.ParseAddr(strings.TrimSuffix(inner, "]"))
 	switch {
-	case err != nil || !strings.HasSuffix(inner, "]") || !a.Is6():
+	case err != nil || !strings.HasSuffix(inner, "]"):
 		return s
-	case a.Is4In6():
+	case a.Unmap().Is4():
 		return a.Unmap().String() + port
 	}
 	return "[" + a.String() + "]" + port

@@ -31,7 +31,7 @@ func TestCleanAddress(t *testing.T) {
 	for given, want := range map[string]string{
 		"Mesh.Example.:7401": "mesh.example:7401", "[2001:DB8:0:0::1]:7401": "[2001:db8::1]:7401", "[::ffff:192.0.2.1]:80": "192.0.2.1:80",
 		"LOCALHOST:0": "localhost:0", ":7401": ":7401", "192.0.2.1:80": "192.0.2.1:80", "[a]:1": "[a]:1", "http://X:2": "http://X:2", "X": "X", "a..:1": "a..:1",
-		"[::1:80": "[::1:80", "::1:80": "::1:80",
+		"[::1:80": "[::1:80", "::1:80": "::1:80", "[192.0.2.1]:80": "192.0.2.1:80", "[192.0.2.1:80": "[192.0.2.1:80",
 	} {
 		if got := CleanAddress(given); got != want || CleanAddress(got) != want {
 			t.Errorf("%q: %q, want %q", given, got, want)
