@@ -32,6 +32,7 @@ var dataless = []string{
 	"g2g demo stop", "g2g demo stall", "g2g demo cut", "g2g demo heal", "g2g demo restart", "g2g demo rotate",
 	"g2g docs man",
 	"g2g generate systemd", "g2g generate kubernetes", "g2g generate container", "g2g generate compose", "g2g generate alerts",
+	"g2g generate secret", "g2g founder-key export", "g2g founder-key remove",
 	"g2g completion bash", "g2g completion zsh", "g2g completion fish", "g2g completion powershell",
 }
 

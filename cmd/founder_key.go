@@ -1,0 +1,135 @@
+package cmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/pki"
+)
+
+func (a *app) founderKeyCommand() *cobra.Command {
+	return cli.Group(&cobra.Command{
+		Use:   "founder-key",
+		Short: "Move the founder key to secure storage",
+	}, &cobra.Command{
+		Use:   "export",
+		Short: "Print the founder key",
+		Long: `Prints the founder key in the data directory to stdout, for example to copy it out of a container.
+The key stays in place. After you have stored the copy, run "g2g founder-key remove".
+
+Anyone who has the founder key can admit or evict any node.`,
+		Example: "  (umask 077; set -C; g2g founder-key export > /media/safe/founder.key)   # set -C: never overwrite",
+		Args:    cli.ExactArgs(0),
+		RunE:    func(*cobra.Command, []string) error { return a.exportFounderKey() },
+	}, &cobra.Command{
+		Use:   "remove COPY",
+		Short: "Delete the founder key after verifying a copy",
+		Long: `Deletes the founder key from the data directory, but only if the file COPY contains the same key.
+Pass - to read the copy from standard input. The node does not need the key to run.
+
+If the key is already gone, the command verifies the copy against the running node's network, so it
+is safe to repeat. It exits with status 4 if the copy is a different key.`,
+		Example: `  g2g founder-key remove /media/safe/founder.key
+  ssh safe-machine cat founder.key | g2g founder-key remove -`,
+		Args: cli.ExactArgs(1, "COPY"),
+		RunE: func(c *cobra.Command, args []string) error { return a.removeFounderKey(c.Context(), args[0]) },
+	})
+}
+
+// storedFounderKey returns the founder key in the data directory, and the path of its file.
+func (a *app) storedFounderKey() (key *pki.Identity, path string, err error) {
+	dir, err := a.Dir()
+	if err != nil {
+		return nil, "", err
+	}
+	path = filepath.Join(dir, store.FounderFile)
+	key, err = store.ReadKey(path)
+	return key, path, err
+}
+
+func (a *app) exportFounderKey() error {
+	key, path, err := a.storedFounderKey()
+	if errors.Is(err, fs.ErrNotExist) {
+		return &cli.Failure{
+			Why:  fmt.Errorf("%s does not exist", path),
+			Hint: "only the node that ran g2g init has the founder key, until the key is removed", Code: cli.ExitFailed,
+		}
+	}
+	if err != nil {
+		return err
+	}
+	text, err := key.MarshalPEM()
+	if err != nil {
+		return err
+	}
+	return a.print(string(text))
+}
+
+func (a *app) removeFounderKey(ctx context.Context, copyFile string) error {
+	key, path, err := a.storedFounderKey()
+	if errors.Is(err, fs.ErrNotExist) {
+		return a.verifyFounderKey(ctx, copyFile)
+	}
+	if err != nil {
+		return err
+	}
+	if a.isSameFile(copyFile, path) {
+		return cli.WrongUsage(fmt.Sprintf("the copy is %s itself; nothing was removed", path),
+			"copy the key to secure storage first")
+	}
+	copied, err := a.founderKey(ctx, copyFile)
+	if err != nil {
+		return fmt.Errorf("%w; nothing was removed", err)
+	}
+	if copied.ID() != key.ID() {
+		return &cli.Failure{
+			Why:  fmt.Errorf("the copy is a different key than %s; nothing was removed", path),
+			Hint: "the copy may belong to another network; keep it, and export this key to a new file",
+			Code: cli.ExitRefused,
+		}
+	}
+	if err := os.Remove(path); err != nil {
+		return fmt.Errorf("remove the founder key: %w", err)
+	}
+	a.Note("removed %s; keep your copy safe, because the key cannot be regenerated", path)
+	return nil
+}
+
+// verifyFounderKey checks that a file contains the founder key of the running node's network.
+func (a *app) verifyFounderKey(ctx context.Context, file string) error {
+	if file == "" { // askAs would skip the check
+		return cli.WrongUsage("COPY must not be empty", "")
+	}
+	return a.askAs(ctx, file, func(node *api.Client, _ *pki.Identity) error {
+		p, err := node.Picture(ctx)
+		if err != nil {
+			return err
+		}
+		if len(p.Self.Chain) == 0 {
+			return errors.New("cannot verify the copy: this node has not joined a network")
+		}
+		a.Note("the copy is the network's founder key, and the data directory does not contain the key")
+		return nil
+	})
+}
+
+// isSameFile reports whether a file argument, which may be - for standard input, refers to path.
+func (a *app) isSameFile(argument, path string) bool {
+	var given fs.FileInfo
+	if stdin, ok := a.In.(*os.File); ok && argument == "-" {
+		given, _ = stdin.Stat()
+	} else if name, err := cli.ExpandHome(argument); err == nil {
+		given, _ = os.Stat(name) // reading the file reports the error
+	}
+	info, err := os.Stat(path)
+	return err == nil && os.SameFile(given, info)
+}
