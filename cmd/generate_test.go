@@ -1,13 +1,17 @@
 package cmd
 
 import (
+	"crypto/rand"
+	"encoding/base64"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/pki"
 )
 
 // fileBlock finds the files on a page of the manual.
@@ -72,6 +76,8 @@ func TestUnit(t *testing.T) {
 		{"/var/lib/mesh/a", "\nStateDirectory=mesh/a\n", "ReadWritePaths"},
 		{"/srv/g2g", "\nReadWritePaths=/srv/g2g\n", "StateDirectory"},
 		{"/home/ann/.g2g", "\nReadWritePaths=/home/ann/.g2g\n", "ProtectHome"},
+		{"/run/user/1000/g2g", "\nPrivateTmp=yes\n", "ProtectHome"},
+		{"/var/tmp/g2g", "\nProtectHome=yes\n", "PrivateTmp"},
 	} {
 		unit, err := unitFor("/opt/g2g", c.dir)
 		if err != nil || !strings.Contains(unit, "\nExecStart=/opt/g2g serve --dir "+c.dir+"\n") || !strings.Contains(unit, c.has) || strings.Contains(unit, c.lack) {
@@ -81,6 +87,98 @@ func TestUnit(t *testing.T) {
 	for _, dir := range []string{"/srv/my nodes", "/srv/%h", "/srv/a\nUser=root", "relative"} {
 		if unit, err := unitFor(unitBinary, dir); err == nil {
 			t.Errorf("%q was accepted:\n%s", dir, unit)
+		}
+	}
+}
+
+func TestUnitCanExecuteItsBinary(t *testing.T) {
+	for _, c := range []struct{ binary, dir, hiddenBy string }{
+		{"/home/ann/go/bin/g2g", unitDir, "ProtectHome"},
+		{"/root/g2g", unitDir, "ProtectHome"},
+		{"/run/user/1000/g2g", "/srv/g2g", "ProtectHome"},
+		{"/opt/../home/ann/g2g", unitDir, "ProtectHome"},
+		{"/tmp/g2g", unitDir, "PrivateTmp"},
+		{"/var/tmp/g2g", "/home/ann/.g2g", "PrivateTmp"},
+		{"/home/ann/go/bin/g2g", "/home/ann/.g2g", ""}, // this unit has no ProtectHome
+		{"/homebrew/bin/g2g", unitDir, ""},
+	} {
+		got := run(t, "", nil, "generate", "systemd", "--binary", c.binary, "--dir", c.dir)
+		if c.hiddenBy == "" {
+			if got.code != cli.ExitDone || !strings.Contains(got.out, "\nExecStart="+c.binary+" serve ") {
+				t.Errorf("%v: exit %d, %s%s", c, got.code, got.out, got.err)
+			}
+		} else if got.code != cli.ExitUsage || got.out != "" || !strings.Contains(got.err, c.hiddenBy) ||
+			!strings.Contains(got.err, "install -m 755") {
+			t.Errorf("%v: exit %d, %s%s", c, got.code, got.out, got.err)
+		}
+	}
+
+	hidden, link := t.TempDir(), filepath.Join(t.TempDir(), "g2g")
+	if err := os.Symlink(hidden, link); err != nil {
+		t.Fatal(err)
+	}
+	if !(sandboxRule{hidden: []string{hidden}}).hides(link) {
+		t.Error("a link into a hidden directory counts as visible")
+	}
+}
+
+func TestKubernetesFlags(t *testing.T) {
+	generate := func(flags ...string) call {
+		return run(t, "", nil, append([]string{"generate", "kubernetes", "--image", anImage}, flags...)...)
+	}
+	if got := generate(); got.out != template("kubernetes.yaml") {
+		t.Errorf("the defaults differ from the template:\n%s%s", got.out, got.err)
+	}
+	got := generate("--replicas", "12", "--storage", "5Gi")
+	if !strings.Contains(got.out, " replicas: 12\n") || !strings.Contains(got.out, "{storage: 5Gi}") {
+		t.Errorf("exit %d, %s%s", got.code, got.out, got.err)
+	}
+	for _, flag := range []string{
+		"--replicas=0", "--replicas=-1", "--replicas=4294967297", "--storage=", "--storage=5", "--storage=5GB",
+		"--storage=0Gi", "--storage=500m", "--storage=1Gi}\n",
+	} {
+		if got := generate(flag); got.code != cli.ExitUsage || got.out != "" {
+			t.Errorf("%q: exit %d", flag, got.code)
+		}
+	}
+}
+
+func TestSecretNeedsACompleteStandingToken(t *testing.T) {
+	founder, err := pki.NewIdentity(rand.Reader)
+	if err != nil {
+		t.Fatal(err)
+	}
+	network, at := pki.NetworkID{1}, []string{"g2g:7402"}
+	standing := func(issued time.Time) string {
+		token, _, err := pki.NewStanding(rand.Reader, founder, pki.Chain{}, network, pki.Server, issued, time.Hour, "", at)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return token.Reveal()
+	}
+	token := standing(time.Now())
+	got := run(t, token+"\n", nil, "generate", "secret", "--name", "123")
+	if !strings.Contains(got.out, "  name: \"123\"\n") ||
+		!strings.HasSuffix(got.out, "  token: "+base64.StdEncoding.EncodeToString([]byte(token))+"\n") {
+		t.Errorf("exit %d, %s%s", got.code, got.out, got.err)
+	}
+
+	once, err := pki.NewToken(rand.Reader, pki.Server, time.Now().Add(time.Hour), network, founder.ID(), at)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, in := range []string{
+		"", "\n", token[:len(token)-1], token[:len(token)/2], "error: connection refused", once.Reveal(),
+		standing(time.Now().Add(-2 * time.Hour)),
+	} {
+		// A token in the environment must not hide that the previous command of the pipeline failed.
+		if got := run(t, in, []string{"G2G_TOKEN=" + token}, "generate", "secret"); got.code == cli.ExitDone || got.out != "" {
+			t.Errorf("%q: exit %d, %s", in, got.code, got.out)
+		}
+	}
+	for _, name := range []string{"", "Web", "a\nkind: Pod", "a..b", "-a", strings.Repeat("a", maxObjectName+1)} {
+		if got := run(t, token, nil, "generate", "secret", "--name="+name); got.code != cli.ExitUsage || got.out != "" {
+			t.Errorf("--name %q: exit %d", name, got.code)
 		}
 	}
 }

@@ -2,7 +2,8 @@ services:
   g2g:
     image: IMAGE
     network_mode: host
-    restart: on-failure
+    restart: unless-stopped
+    stop_grace_period: 30s # longer than stop.timeout
     read_only: true
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]
