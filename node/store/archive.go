@@ -43,7 +43,7 @@ func (d *Dir) archive(unix int64) ([]string, error) {
 	case err != nil:
 		return nil, err
 	default:
-		if err := d.place(founder, 0o600, false, contents(key)); err != nil {
+		if err := d.place(founder, 0o600, false, private(contents(key))); err != nil {
 			return nil, fmt.Errorf("copy %s to %s: %w", FounderFile, founder, err)
 		}
 		clear(key)

@@ -66,13 +66,20 @@ type Dir struct {
 	mu     sync.Mutex
 	broken error // set by the first access that found the file's pages damaged; nothing touches db afterwards
 
-	samples Samples
-	notes   []string // Open's own
+	samples   Samples
+	snapshots []*snapshot // those that still read samples.db itself; guarded by samples.mu
+	notes     []string    // Open's own
 }
 
-// Create makes a folder, with those above it, that only this user can enter. One that is there stays as it is.
+// Create creates a directory that only this user can access, along with any missing parents. An
+// existing directory keeps its permissions.
 func Create(path string) error {
-	if err := os.MkdirAll(path, 0o700); err != nil {
+	_, missing := os.Stat(path)
+	err := os.MkdirAll(path, 0o700)
+	if err == nil && missing != nil {
+		err = restrictAccess(path)
+	}
+	if err != nil {
 		return fmt.Errorf("create data directory: %w", err)
 	}
 	return nil
@@ -89,13 +96,18 @@ func Open(path string) (*Dir, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open data directory: %w", err)
 	}
-	d := &Dir{path: absolute, root: root}
-	d.samples.folder, d.samples.limits = d, defaultLimits
+	d := newDir(absolute, root)
 	if err := d.open(); err != nil {
 		_ = d.Close()
 		return nil, fmt.Errorf("open data directory %s: %w", absolute, err)
 	}
 	return d, nil
+}
+
+func newDir(path string, root *os.Root) *Dir {
+	d := &Dir{path: path, root: root}
+	d.samples.folder, d.samples.limits = d, defaultLimits
+	return d
 }
 
 func (d *Dir) open() error {
@@ -112,7 +124,7 @@ func (d *Dir) open() error {
 	case info.Size() == 0: // bbolt would take it for a new one
 		return fmt.Errorf("%w: the file is empty", ErrDamaged)
 	}
-	if err := d.openState(StateFile); err != nil {
+	if err := d.lockState(); err != nil {
 		return err
 	}
 	if err := d.checkSchema(); err != nil {
@@ -125,6 +137,22 @@ func (d *Dir) open() error {
 		return err
 	}
 	return d.sweep()
+}
+
+// lockState opens state.db, which locks the directory.
+func (d *Dir) lockState() error {
+	if err := d.openState(StateFile); err != nil {
+		return err
+	}
+	// A restore may have replaced the file while this process was waiting for its lock.
+	locked, err := d.file.Stat()
+	if err != nil {
+		return err
+	}
+	if current, err := d.root.Stat(StateFile); err != nil || !os.SameFile(locked, current) {
+		return ErrBusy
+	}
+	return d.checkRestoring()
 }
 
 // Close lets go of the folder.

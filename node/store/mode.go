@@ -3,6 +3,7 @@ package store
 import (
 	"fmt"
 	"io/fs"
+	"os"
 	"runtime"
 )
 
@@ -47,4 +48,14 @@ func checkMode(info fs.FileInfo, path string) error {
 		return nil
 	}
 	return fmt.Errorf("permissions %04o allow access by other users; run chmod 600 %s", perm, path)
+}
+
+// private restricts a new file to its owner before write fills it. Windows ignores the file's mode.
+func private(write func(*os.File) error) func(*os.File) error {
+	return func(f *os.File) error {
+		if err := restrictAccess(f.Name()); err != nil {
+			return err
+		}
+		return write(f)
+	}
 }

@@ -6,3 +6,6 @@ import "io/fs"
 
 // ofOwnGroup has no meaning where files have no group.
 func ofOwnGroup(fs.FileInfo) bool { return false }
+
+// inheritOwner does nothing where files have no Unix owner.
+func inheritOwner(fs.FileInfo, string, func(string, int, int) error) error { return nil }

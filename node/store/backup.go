@@ -1,0 +1,185 @@
+package store
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"go.etcd.io/bbolt"
+)
+
+const maxLeftOut = 100
+
+// socketFiles are the files that package admin recreates at every start.
+var socketFiles = []string{"admin.sock", "admin.path"}
+
+// BackupOptions select what a backup contains.
+type BackupOptions struct {
+	SkipSamples bool
+}
+
+// Backup writes an archive of the directory to w. It fails if [Restore] would refuse the result.
+// The directory remains usable, and no lock is held while Backup writes to w.
+//
+// Each file is copied as of one moment. state.db is copied first because Save writes it last, so
+// the other files are at least as recent, just as they are after a crash.
+func (d *Dir) Backup(ctx context.Context, w io.Writer, now time.Time, opt BackupOptions) error {
+	m := BackupManifest{Format: backupFormat, Created: now.UTC().Truncate(time.Second)}
+	genesis, chain, member, err := d.Membership()
+	if err != nil {
+		return err
+	}
+	if !member {
+		return ErrNoNetwork
+	}
+	m.ID, m.Network, m.NetworkName = chain.Subject().ID().String(), genesis.Network().String(), genesis.Name
+	if !opt.SkipSamples {
+		if err := d.samples.verify(ctx); err != nil {
+			return err
+		}
+	}
+	files, err := d.readSmallFiles()
+	if err != nil {
+		return err
+	}
+	sources := map[string]io.Reader{}
+	for _, name := range slices.Sorted(maps.Keys(files)) {
+		m.Files, sources[name] = append(m.Files, BackupFile{name, int64(len(files[name]))}), bytes.NewReader(files[name])
+	}
+	if !opt.SkipSamples {
+		samples, err := d.samples.snapshot()
+		if err != nil {
+			return err
+		}
+		if samples != nil {
+			defer samples.close()
+			m.Files, sources[SamplesFile] = append(m.Files, BackupFile{SamplesFile, samples.size}), samples
+		}
+	}
+	if err := m.check(); err != nil {
+		return err
+	}
+	if err := d.listLeftOut(&m); err != nil {
+		return err
+	}
+	return writeBackup(contextWriter{ctx, w}, m, sources)
+}
+
+// A contextWriter fails once its context is done.
+type contextWriter struct {
+	ctx context.Context
+	w   io.Writer
+}
+
+func (c contextWriter) Write(p []byte) (int, error) {
+	if err := context.Cause(c.ctx); err != nil {
+		return 0, err
+	}
+	return c.w.Write(p)
+}
+
+// readSmallFiles returns the contents of all files of a backup except samples.db.
+func (d *Dir) readSmallFiles() (map[string][]byte, error) {
+	var state bytes.Buffer
+	err := d.view(func(tx *bbolt.Tx) error {
+		_, err := tx.WriteTo(&state)
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("read %s: %w", StateFile, err)
+	}
+	if _, err := d.Load(); err != nil {
+		return nil, err
+	}
+	if _, err := d.Founder(); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	files := map[string][]byte{StateFile: state.Bytes()}
+	for name := range backupLimits {
+		if name == StateFile || name == SamplesFile {
+			continue
+		}
+		data, err := d.readSmallFile(name)
+		switch {
+		case errors.Is(err, fs.ErrNotExist):
+		case err != nil:
+			return nil, err
+		case name == AdmissionsFile:
+			files[name] = wholeRecords(admissionsFormat, data)
+		default:
+			files[name] = data
+		}
+	}
+	return files, nil
+}
+
+// readSmallFile reads up to one byte more than a backup allows for the file.
+func (d *Dir) readSmallFile(name string) ([]byte, error) {
+	open := d.root.Open
+	if name == ConfigFile { // it may be a symbolic link to a file elsewhere
+		open = func(name string) (*os.File, error) { return os.Open(filepath.Join(d.path, name)) }
+	}
+	f, err := open(name)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	return io.ReadAll(io.LimitReader(f, backupLimits[name]+1))
+}
+
+// wholeRecords cuts off a last record that is still being appended.
+func wholeRecords(format recordFormat, file []byte) []byte {
+	rest, ok := bytes.CutPrefix(file, []byte(format.header))
+	if !ok {
+		return file
+	}
+	for len(rest) >= 4 && int64(binary.BigEndian.Uint32(rest)) <= int64(len(rest)-4) {
+		rest = rest[4+binary.BigEndian.Uint32(rest):]
+	}
+	return file[:len(file)-len(rest)]
+}
+
+// listLeftOut records the files that are neither in the backup nor the state of a running node.
+func (d *Dir) listLeftOut(m *BackupManifest) error {
+	entries, err := fs.ReadDir(d.root.FS(), ".")
+	if err != nil {
+		return err
+	}
+	m.LeftOut = []string{}
+	for _, e := range entries {
+		if name := e.Name(); m.Has(name) || isDisposable(name) || slices.Contains(networkFiles, name) {
+			continue
+		}
+		if m.LeftOutCount++; len(m.LeftOut) < maxLeftOut {
+			m.LeftOut = append(m.LeftOut, e.Name())
+		}
+	}
+	return nil
+}
+
+// isDisposable reports whether a directory entry holds nothing of the node or its operator.
+func isDisposable(name string) bool {
+	return isTemporary(name) || slices.Contains(socketFiles, name) || name == "lost+found"
+}
+
+// WritePrivateFile creates a file that only its owner can access, and has write fill it. The file
+// appears at path only once it is complete and on disk. Unless replace is set, an existing file is
+// left alone and the error is fs.ErrExist.
+func WritePrivateFile(path string, replace bool, write func(*os.File) error) error {
+	root, err := os.OpenRoot(filepath.Dir(path))
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	d := &Dir{path: root.Name(), root: root}
+	return d.place(filepath.Base(path), 0o600, replace, private(write))
+}

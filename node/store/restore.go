@@ -1,0 +1,339 @@
+package store
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/revocations"
+	"github.com/g2g-net/g2g/node/rulings"
+	"github.com/g2g-net/g2g/node/tokens"
+	"github.com/g2g-net/g2g/pki"
+)
+
+var (
+	// ErrOccupied means that a restore would replace a node's files. Nothing was changed.
+	ErrOccupied = errors.New("the data directory is not empty")
+	// ErrRestoreInterrupted means that a directory is unusable until a restore has been repeated.
+	ErrRestoreInterrupted = errors.New("a restore was interrupted; run g2g restore again to finish it")
+)
+
+// RestoreOptions control [Restore].
+type RestoreOptions struct {
+	Replace bool // restore even if the directory holds keys or samples
+}
+
+// Restored describes a completed restore.
+type Restored struct {
+	BackupManifest
+	RevokedTokens  []string // IDs of the unexpired tokens that the restore revoked
+	StandingTokens []string // IDs of this node's standing tokens that are still valid
+	Previous       string   // path of the directory with the replaced files; empty if there were none
+	Warnings       []string
+}
+
+// A restore is the state of one call of Restore.
+type restore struct {
+	Restored
+	now time.Time
+
+	target      *Dir        // its database is open, and thus locked, if it exists and is intact
+	state       fs.FileInfo // of the target's state.db; nil if it has none
+	interrupted bool        // an earlier restore has left its marker in the target
+
+	staging  *Dir // a temporary subdirectory of the target
+	identity *pki.Identity
+	genesis  pki.Genesis
+	staged   []string // the files to install, except state.db
+	sameNode bool     // the target holds the node that is in the backup
+}
+
+// Restore turns path into the data directory that the backup in r describes, and revokes the
+// node's outstanding tokens. It creates the directory if necessary, and returns [ErrBusy] if a node
+// is running in it.
+//
+// Nothing changes until the whole backup has been validated. If Restore fails or is killed after
+// that, Open returns either the previous node, the restored node or [ErrRestoreInterrupted].
+// Files that are replaced remain in a subdirectory.
+func Restore(ctx context.Context, path string, r io.Reader, now time.Time, opt RestoreOptions) (Restored, error) {
+	path, err := filepath.Abs(path)
+	if err != nil {
+		return Restored{}, err
+	}
+	created, err := createForOwner(path)
+	if err == nil {
+		var restored Restored
+		if restored, err = restoreInto(ctx, path, r, now, opt); err == nil {
+			return restored, nil
+		}
+	}
+	for _, dir := range slices.Backward(created) {
+		_ = os.Remove(dir) // only if it is empty
+	}
+	return Restored{}, err
+}
+
+// createForOwner creates a directory and its parents, and returns those that were missing. If root
+// creates them, they get the owner of the directory that contains them.
+func createForOwner(path string) (created []string, err error) {
+	parent, err := os.Stat(path)
+	for dir := path; errors.Is(err, fs.ErrNotExist) && dir != filepath.Dir(dir); parent, err = os.Stat(dir) {
+		created, dir = slices.Insert(created, 0, dir), filepath.Dir(dir)
+	}
+	if err != nil || len(created) == 0 {
+		return nil, err
+	}
+	if err := Create(path); err != nil {
+		return created, err
+	}
+	for _, dir := range created {
+		if err := inheritOwner(parent, dir, os.Lchown); err != nil {
+			return created, err
+		}
+	}
+	return created, nil
+}
+
+func restoreInto(ctx context.Context, path string, archive io.Reader, now time.Time, opt RestoreOptions) (Restored, error) {
+	root, err := os.OpenRoot(path)
+	if err != nil {
+		return Restored{}, err
+	}
+	r := &restore{now: now, target: newDir(path, root)}
+	defer r.target.Close()
+	if err := r.lockTarget(); err != nil {
+		return Restored{}, err
+	}
+	protected := !opt.Replace && !r.interrupted
+	for _, name := range []string{IdentityFile, SamplesFile} {
+		if protected && r.target.has(name) {
+			return Restored{}, fmt.Errorf("%w: %s exists", ErrOccupied, filepath.Join(path, name))
+		}
+	}
+	if err := r.target.sweep(); err != nil {
+		return Restored{}, err
+	}
+	staging := "restore." + rand.Text() + temporarySuffix
+	defer func() { _ = root.RemoveAll(staging) }()
+	if r.staging, err = r.target.subdirectory(staging); err != nil {
+		return Restored{}, err
+	}
+	defer r.staging.Close()
+	if err := r.stage(ctx, archive); err != nil {
+		return Restored{}, err
+	}
+	if protected && r.target.has(FounderFile) && !r.isFounder(r.target) {
+		return Restored{}, fmt.Errorf("%w: %s is not the founder key of the backup's network",
+			ErrOccupied, filepath.Join(path, FounderFile))
+	}
+	if err := context.Cause(ctx); err != nil {
+		return Restored{}, err
+	}
+	if err := r.install(staging); err != nil {
+		return Restored{}, err
+	}
+	return r.Restored, nil
+}
+
+// lockTarget keeps nodes from starting in the target. None can start if state.db is damaged.
+func (r *restore) lockTarget() error {
+	info, err := r.target.root.Stat(StateFile)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if r.state = info; err != nil || info.Size() == 0 {
+		return err
+	}
+	err = r.target.lockState()
+	if r.interrupted = errors.Is(err, ErrRestoreInterrupted); r.interrupted || errors.Is(err, ErrDamaged) {
+		return nil
+	}
+	return err
+}
+
+func (d *Dir) has(name string) bool {
+	_, err := d.root.Lstat(name)
+	return !errors.Is(err, fs.ErrNotExist)
+}
+
+// subdirectory creates a private directory with the same owner as d.
+func (d *Dir) subdirectory(name string) (*Dir, error) {
+	if err := d.root.Mkdir(name, 0o700); err != nil {
+		return nil, err
+	}
+	path := filepath.Join(d.path, name)
+	if err := errors.Join(restrictAccess(path), d.adopt(name)); err != nil {
+		return nil, err
+	}
+	root, err := d.root.OpenRoot(name)
+	if err != nil {
+		return nil, err
+	}
+	return newDir(path, root), nil
+}
+
+// adopt gives a file that root has created to the owner of the directory.
+func (d *Dir) adopt(name string) error {
+	info, err := d.root.Stat(".")
+	if err != nil {
+		return err
+	}
+	return inheritOwner(info, name, d.root.Lchown)
+}
+
+// stage extracts and validates the backup, and makes all changes to its files.
+func (r *restore) stage(ctx context.Context, archive io.Reader) (err error) {
+	r.BackupManifest, err = readBackup(archive, func(name string, contents io.Reader) error {
+		if name != StateFile {
+			r.staged = append(r.staged, name)
+		}
+		return asNoRoom(r.staging.place(name, 0o600, false, func(f *os.File) error {
+			_, err := io.Copy(contextWriter{ctx, f}, contents)
+			return err
+		}))
+	})
+	if err != nil {
+		return err
+	}
+	saved, err := r.validate(ctx)
+	if err != nil {
+		return fmt.Errorf("cannot use the backup: %w", err)
+	}
+	// Errors mean that the target is empty or damaged, which is what a restore is for.
+	var newer gossip.Saved
+	if identity, err := r.target.Identity(); err == nil && identity.Key() == r.identity.Key() {
+		r.sameNode = true
+		if r.target.db != nil && !r.interrupted {
+			genesis, _, member, _ := r.target.Membership()
+			r.sameNode = !member || genesis.Network() == r.genesis.Network()
+			newer, _ = r.target.Load()
+		}
+	}
+	if err := r.revokeTokens(saved.Nominations, newer.Nominations); err != nil {
+		return err
+	}
+	if err := errors.Join(r.mergeRulings(), r.mergeRevocations()); err != nil {
+		return err
+	}
+	r.compareConfig()
+	return errors.Join(r.staging.samples.close(), r.staging.closeState())
+}
+
+// validate opens the staged files as a node would, and returns the saved state.
+func (r *restore) validate(ctx context.Context) (saved gossip.Saved, err error) {
+	if err := r.staging.open(); err != nil {
+		return saved, err
+	}
+	if r.identity, err = r.staging.Identity(); err != nil {
+		return saved, err
+	}
+	var member bool
+	r.genesis, _, member, err = r.staging.Membership()
+	switch {
+	case err != nil:
+		return saved, err
+	case !member:
+		return saved, ErrNoNetwork
+	case r.ID != r.identity.ID().String() || r.Network != r.genesis.Network().String():
+		return saved, errors.New(backupManifest + " describes a different node")
+	}
+	if _, err := r.staging.Founder(); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return saved, err
+	}
+	if err := r.staging.samples.verify(ctx); err != nil {
+		return saved, err
+	}
+	return r.staging.Load()
+}
+
+// isFounder reports whether d holds the founder key of the backup's network.
+func (r *restore) isFounder(d *Dir) bool {
+	key, err := d.Founder()
+	return err == nil && key.Key() == r.genesis.Founder
+}
+
+// revokeTokens revokes the tokens that the backup, or the state that it replaces, lists as usable.
+func (r *restore) revokeTokens(saved, newer []tokens.Sealed) error {
+	table := tokens.New(tokens.Config{
+		Identity: r.identity, Genesis: r.genesis,
+		Member: func(pki.ID) (pki.Chain, bool) { return pki.Chain{}, false }, // so Take ignores other issuers
+	}, r.now, saved, nil)
+	if r.sameNode {
+		table.Take(r.now, newer)
+	}
+	revoked, err := table.RevokeOutstanding(r.now)
+	if err != nil {
+		return err
+	}
+	for _, n := range revoked {
+		if r.now.Unix() < n.NotAfter {
+			r.RevokedTokens = append(r.RevokedTokens, n.TokenID().String())
+		}
+	}
+	put, drop, _ := table.Changes()
+	return r.staging.Save(gossip.Save{Nominations: put, DropNominations: drop})
+}
+
+// mergeRulings adds the target's revocation records to those of the backup. Both files may be
+// damaged, or the target's may be from another network; only the valid records count.
+func (r *restore) mergeRulings() error {
+	saved, _ := r.staging.Rulings(r.genesis)
+	newer, _ := r.target.Rulings(r.genesis)
+	table := rulings.New(r.identity.Key(), saved)
+	changed := len(table.Take(r.now, newer)) > 0
+	for _, s := range table.All() {
+		if s.Sealer == r.identity.Key() && !s.Out && r.now.Unix() < s.Joins {
+			r.StandingTokens = append(r.StandingTokens, s.Token.String())
+		}
+	}
+	if !changed {
+		return nil
+	}
+	r.addStaged(RulingsFile)
+	return r.staging.saveRulings(table.All())
+}
+
+// mergeRevocations is like mergeRulings for revoked certificates.
+func (r *restore) mergeRevocations() error {
+	saved, _ := r.staging.Revocations(r.genesis)
+	newer, _ := r.target.Revocations(r.genesis)
+	if len(newer) == 0 {
+		return nil
+	}
+	table := revocations.New()
+	for _, c := range slices.Concat(newer, saved) {
+		table.Add(r.now, c)
+	}
+	r.addStaged(RevocationsFile)
+	return r.staging.saveRevocations(table.All())
+}
+
+func (r *restore) addStaged(name string) {
+	if !slices.Contains(r.staged, name) {
+		r.staged = append(r.staged, name)
+	}
+}
+
+// compareConfig leaves an identical configuration alone, since it may be a link or a mount.
+func (r *restore) compareConfig() {
+	current, err := r.target.readSmallFile(ConfigFile)
+	if err != nil {
+		return
+	}
+	switch backup, err := r.staging.readSmallFile(ConfigFile); {
+	case err != nil:
+	case bytes.Equal(current, backup):
+		r.staged = slices.DeleteFunc(r.staged, func(name string) bool { return name == ConfigFile })
+	default:
+		r.Warnings = append(r.Warnings, "replaced "+ConfigFile+" with the different one from the backup")
+	}
+}

@@ -1,0 +1,199 @@
+package store
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"math"
+	"os"
+	"path/filepath"
+	"runtime"
+	"slices"
+
+	"go.etcd.io/bbolt"
+)
+
+// While a restore replaces files, state.db is a marker: an empty database with restoringSchema. No
+// version of g2g starts with it, so none can run on a mix of old and new files.
+const (
+	restoringSchema = math.MaxUint32
+	markerFile      = "marker.db"
+)
+
+// checkRestoring returns ErrRestoreInterrupted if the open database is a marker.
+func (d *Dir) checkRestoring() error {
+	return d.view(func(tx *bbolt.Tx) error {
+		b, err := get(tx, bucketMeta, keySchema)
+		if len(b) == 4 && binary.BigEndian.Uint32(b) == restoringSchema {
+			return ErrRestoreInterrupted
+		}
+		return err
+	})
+}
+
+// install moves the files from the named staging directory into the target.
+func (r *restore) install(staging string) error {
+	added, removed := r.plan()
+	marker := newDir(r.staging.path, r.staging.root)
+	defer func() { _ = marker.closeState() }()
+	if err := marker.createState(markerFile, restoringSchema, []string{bucketMeta}); err != nil {
+		return err
+	}
+	if err := marker.openState(markerFile); err != nil { // its lock takes over from that of the target
+		return err
+	}
+	for _, name := range append([]string{markerFile, StateFile}, added...) {
+		if err := r.staging.adopt(name); err != nil {
+			return err
+		}
+	}
+	if err := r.protectTarget(); err != nil {
+		return err
+	}
+	err := r.keepPrevious(slices.Concat(added, removed))
+	if err == nil {
+		if runtime.GOOS == "windows" { // it cannot rename a mapped file, so a running node is safe too
+			_, _ = marker.closeState(), r.target.closeState()
+		}
+		err = r.placeMarker(filepath.Join(staging, markerFile))
+	}
+	if err != nil {
+		if r.Previous != "" { // the originals are still in place
+			_ = r.target.root.RemoveAll(filepath.Base(r.Previous))
+		}
+		return err
+	}
+	if err := r.replaceFiles(staging, added, removed); err != nil {
+		return fmt.Errorf("%w; the node cannot start until a restore has succeeded", err)
+	}
+	return nil
+}
+
+// plan returns the files to install and those to remove, not counting state.db. If the target holds
+// the same node, files that the backup lacks stay, as do its newer records against replays.
+func (r *restore) plan() (added, removed []string) {
+	added = slices.DeleteFunc(slices.Clone(r.staged), func(name string) bool {
+		return r.sameNode && (name == HeardFile || name == QueriesFile) && r.target.has(name)
+	})
+	var obsolete []string
+	if !r.sameNode {
+		obsolete = append([]string{SamplesFile}, networkFiles...)
+	}
+	if !r.isFounder(r.target) {
+		obsolete = append(obsolete, FounderFile)
+	}
+	return added, slices.DeleteFunc(obsolete, func(name string) bool {
+		return slices.Contains(added, name) || !r.target.has(name)
+	})
+}
+
+// protectTarget closes the directory to other users, unless it seems to have another purpose too.
+func (r *restore) protectTarget() error {
+	info, err := r.target.root.Stat(".")
+	if err != nil || info.Mode().Perm()&(groupBits|otherBits) == 0 {
+		return err
+	}
+	entries, err := fs.ReadDir(r.target.root.FS(), ".")
+	if err != nil {
+		return err
+	}
+	shared := !r.target.has(IdentityFile) && !r.interrupted && slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
+		_, known := backupLimits[e.Name()]
+		return !known && !isDisposable(e.Name())
+	})
+	if shared || errors.Join(r.target.root.Chmod(".", 0o700), restrictAccess(r.target.path)) != nil {
+		r.Warnings = append(r.Warnings, fmt.Sprintf("%s keeps its mode %04o, but the restored files are private",
+			r.target.path, info.Mode().Perm()))
+	}
+	return nil
+}
+
+// keepPrevious links or copies state.db and the named files into a new subdirectory.
+func (r *restore) keepPrevious(names []string) error {
+	if !r.interrupted {
+		names = append(names, StateFile)
+	}
+	names = slices.DeleteFunc(names, func(name string) bool { return !r.target.has(name) })
+	if len(names) == 0 {
+		return nil
+	}
+	base := "before-restore-" + r.now.UTC().Format("20060102T150405Z")
+	dir := base
+	for i := 2; r.target.has(dir); i++ {
+		dir = fmt.Sprintf("%s-%d", base, i)
+	}
+	previous, err := r.target.subdirectory(dir)
+	if err != nil {
+		return err
+	}
+	defer previous.Close()
+	r.Previous = previous.path
+	for _, name := range names {
+		if r.target.step("link %s", name) == nil && r.target.root.Link(name, filepath.Join(dir, name)) == nil {
+			continue
+		}
+		if err := copyFile(previous, r.target, name); err != nil {
+			return fmt.Errorf("keep the previous %s: %w", name, err)
+		}
+	}
+	return errors.Join(previous.syncFolder(dir), r.target.syncFolder(dir))
+}
+
+func copyFile(to, from *Dir, name string) error {
+	source, err := from.root.Open(name)
+	if err != nil {
+		return err
+	}
+	defer source.Close()
+	err = to.place(name, 0o600, false, func(f *os.File) error {
+		_, err := io.Copy(f, source)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return to.adopt(name)
+}
+
+// placeMarker makes the marker the target's state.db, unless another process has put its own there.
+func (r *restore) placeMarker(marker string) error {
+	if r.state != nil {
+		if current, err := r.target.root.Stat(StateFile); err != nil || !os.SameFile(current, r.state) {
+			return ErrBusy
+		}
+	}
+	err := r.target.name(marker, StateFile, r.state != nil)
+	if errors.Is(err, fs.ErrExist) {
+		return ErrBusy
+	}
+	return err
+}
+
+// replaceFiles does the work between placing the marker and replacing it with the real state.db.
+func (r *restore) replaceFiles(staging string, added, removed []string) error {
+	d := r.target
+	if err := d.syncFolder(markerFile); err != nil {
+		return err
+	}
+	for _, name := range removed { // first, while identity.key still shows whose they are
+		if err := d.step("remove %s", name); err != nil {
+			return err
+		}
+		if err := d.root.Remove(name); err != nil {
+			return err
+		}
+	}
+	for _, names := range [][]string{added, {StateFile}} {
+		for _, name := range names {
+			if err := d.name(filepath.Join(staging, name), name, true); err != nil {
+				return err
+			}
+		}
+		if err := d.syncFolder(StateFile); err != nil {
+			return err
+		}
+	}
+	return nil
+}
