@@ -1,10 +1,15 @@
 package cmd
 
 import (
+	"context"
+	"errors"
+	"fmt"
 	"path/filepath"
+	"slices"
 
 	"github.com/spf13/cobra"
 
+	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node/config"
 )
@@ -12,63 +17,112 @@ import (
 func (a *app) configCommand() *cobra.Command {
 	return cli.Group(&cobra.Command{
 		Use:   "config",
-		Short: "View and validate the configuration",
+		Short: "View, change and validate the configuration",
 		Long:  configHelp(),
-	}, a.configViewCommand(), a.configCheckCommand())
-}
-
-type settingView struct {
-	Key    string `json:"key"`
-	Value  string `json:"value"`
-	Origin string `json:"origin"`
+	}, a.configViewCommand(), a.configSetCommand(), a.configUnsetCommand(), a.configCheckCommand())
 }
 
 func (a *app) configViewCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "view",
-		Short: "Show the settings that a node would start with",
-		Long: `Shows the value of every setting. Each value comes from the first of these sources that sets it: the
-flags passed to this command, the current environment, g2g.toml, or the defaults.
+		Short: "Show the node's settings",
+		Long: `Shows the value of every setting. Each value comes from the first of these sources that sets it:
+flags, the environment, g2g.toml, or the defaults.
 
-This command does not contact the node. A running node may be using different values if it was
-started with other flags or environment variables, or if g2g.toml has changed since the node last
-loaded the file.`,
+If the node is running, the command shows the values that it is using, which reflect the flags and
+environment that it was started with. A NOTE column marks each value that differs from g2g.toml. In
+JSON, "pending" is the value that a reload or restart would apply, and "overridden" is a value in the
+file that a flag or environment variable replaces.
+
+If the node is not running, or with --offline or any configuration flag, the command shows the
+values that a node would start with, given this command's flags and environment.`,
 		Example: "  g2g config view --origin\n  g2g config view -o json | jq -r '.[] | select(.origin != \"default\") | .key'",
 		Args:    cli.ExactArgs(0),
 	}
 	origin := c.Flags().Bool("origin", false, "show where each value comes from")
+	offline := c.Flags().Bool("offline", false, "do not ask the running node")
 	f := cli.Output(c)
 	flags := cli.WithNodeFlags(c)
-	c.RunE = func(*cobra.Command, []string) error {
-		dir, err := a.Dir()
+	c.RunE = func(c *cobra.Command, _ []string) (err error) {
+		var settings []api.SettingView
+		if !*offline && len(flags.Values()) == 0 {
+			settings, err = a.runningSettings(c.Context())
+		}
+		if settings == nil && err == nil {
+			settings, err = a.startupSettings(flags.Values())
+		}
 		if err != nil {
 			return err
 		}
-		loaded, err := a.Load(dir, flags.Values())
-		if err != nil {
-			return err
-		}
-		views := make([]settingView, 0, len(flags.Keys))
-		for _, e := range loaded.Entries() {
-			views = append(views, settingView{e.Key, e.Value, e.Origin})
-		}
-		return settingListing(*origin).Write(a.Out, f.Value, views)
+		return settingListing(settings, *origin).Write(a.Out, f.Value, settings)
 	}
 	return c
 }
 
-func settingListing(origin bool) cli.Listing[settingView] {
-	l := cli.Listing[settingView]{
-		Columns: []cli.Column[settingView]{
-			{Title: "KEY", Cell: func(s settingView) string { return s.Key }},
-			{Title: "VALUE", Cell: func(s settingView) string { return s.Value }},
+// runningSettings returns the settings of the running node, or nil if there is none that reports them.
+func (a *app) runningSettings(ctx context.Context) ([]api.SettingView, error) {
+	var running api.ConfigView
+	err := a.ask(ctx, func(node *api.Client) (err error) {
+		running, err = node.Config(ctx)
+		return err
+	})
+	switch {
+	case errors.Is(err, api.ErrNoNode):
+		return nil, nil
+	case err != nil && ctx.Err() == nil:
+		a.Warn("showing the settings that a node would start with: %s", cli.Reason(orTooOld(err, "reporting its settings")))
+		return nil, nil
+	case running.Error != "":
+		a.Warn("the node cannot reload or restart until this is fixed: %s", running.Error)
+	}
+	return running.Settings, err
+}
+
+// startupSettings returns the settings that a node would start with.
+func (a *app) startupSettings(flags config.Values) (settings []api.SettingView, err error) {
+	dir, err := a.Dir()
+	if err != nil {
+		return nil, err
+	}
+	loaded, err := a.Load(dir, flags)
+	if err != nil {
+		return nil, err
+	}
+	for _, e := range loaded.Entries() {
+		settings = append(settings, api.SettingView{Key: e.Key, Value: e.Value, Origin: e.Origin})
+	}
+	return settings, nil
+}
+
+func settingListing(settings []api.SettingView, origin bool) cli.Listing[api.SettingView] {
+	type column = cli.Column[api.SettingView]
+	l := cli.Listing[api.SettingView]{
+		Columns: []column{
+			{Title: "KEY", Cell: func(s api.SettingView) string { return s.Key }},
+			{Title: "VALUE", Cell: func(s api.SettingView) string { return s.Value }},
 		},
-		Name: func(s settingView) string { return s.Key },
+		Name: func(s api.SettingView) string { return s.Key },
 	}
 	if origin {
-		l.Columns = append(l.Columns, cli.Column[settingView]{Title: "ORIGIN", Cell: func(s settingView) string { return s.Origin }})
+		l.Columns = append(l.Columns, column{Title: "ORIGIN", Cell: func(s api.SettingView) string { return s.Origin }})
+	}
+	if slices.ContainsFunc(settings, func(s api.SettingView) bool { return settingNote(s) != "" }) {
+		l.Columns = append(l.Columns, column{Title: "NOTE", Cell: settingNote})
 	}
 	return l
+}
+
+// settingNote says how a running node's setting differs from g2g.toml.
+func settingNote(s api.SettingView) string {
+	switch {
+	case s.Pending != nil && s.Reloadable:
+		return fmt.Sprintf("%q after g2g reload", *s.Pending)
+	case s.Pending != nil:
+		return fmt.Sprintf("%q after a restart", *s.Pending)
+	case s.Overridden != nil:
+		return fmt.Sprintf("overrides %q in %s", *s.Overridden, config.FileName)
+	}
+	return ""
 }
 
 func (a *app) configCheckCommand() *cobra.Command {

@@ -39,8 +39,8 @@ A node reads its settings from ~g2g.toml~ in its data directory. ~g2g init~ crea
 every setting. Commented-out settings show their default values.
 
 Flags override environment variables, which override the file, which overrides the defaults. Run
-~g2g config view --origin~ to see each value and its source. That command does not contact the running node, so its
-output does not reflect the flags that the node was started with.
+~g2g config view --origin~ to see each value and its source, and ~g2g config set KEY VALUE~ to change one. See
+[Operations](operations.md#changing-settings) for when a change takes effect.
 
 ## Syntax and validation
 

@@ -33,9 +33,12 @@ func Parse(data []byte, file string) (Layer, error) {
 // parse is Parse, with a Layer of what is good beside the errors.
 func parse(data []byte, file string) (Layer, []error) {
 	if len(data) > MaxFileSize {
-		return Layer{}, []error{fmt.Errorf("%s: file is larger than %d bytes", file, MaxFileSize)}
+		return Layer{}, []error{errTooLarge(file)}
 	}
 	data = text.Plain(data)
+	if err := misplaced(data, file); err != nil {
+		return Layer{}, []error{err}
+	}
 	// The full decoder refuses what is no TOML, a key given twice among it; the walk below sees only the syntax.
 	var whole map[string]any
 	if err := toml.Unmarshal(data, &whole); err != nil {
@@ -48,6 +51,10 @@ func parse(data []byte, file string) (Layer, []error) {
 		return Layer{}, []error{fmt.Errorf("%s: %w", file, err)}
 	}
 	return w.layer, w.errs
+}
+
+func errTooLarge(file string) error {
+	return fmt.Errorf("%s: file is larger than %d bytes", file, MaxFileSize)
 }
 
 func syntaxError(file string, err error) error {

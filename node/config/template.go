@@ -9,8 +9,8 @@ import (
 
 const templateHead = `# Configuration file for a g2g node. Flags override environment variables, which override this file.
 # Commented-out settings show their default values. To change a setting, uncomment and edit it.
-# Run "g2g config view --origin" to see each value and its source, and "g2g config check FILE" to
-# validate a file. To apply changes to a running node, run "g2g reload".
+# Then run "g2g reload" to apply the change. "g2g config set KEY VALUE" does both. Run
+# "g2g config view --origin" to see each value and its source.
 `
 
 // laterTables are refused by the binaries of format 1, also while they are empty. Their keys stand before all tables, with their paths: behind a # such

@@ -8,14 +8,15 @@ import (
 
 // SettingView is one setting of a node.
 type SettingView struct {
-	Key           string  `json:"key"`
-	Value         string  `json:"value"`
-	Origin        string  `json:"origin"`
-	Running       bool    `json:"running"`        // whether a running node reported the value
-	Reloadable    bool    `json:"reloadable"`     // whether a change takes effect on reload
-	Pending       *string `json:"pending"`        // the value after a reload or restart, if it differs
-	PendingOrigin string  `json:"pending_origin"` // empty without a pending value
-	Overridden    *string `json:"overridden"`     // the ignored value in g2g.toml, if there is one
+	Key    string `json:"key"`
+	Value  string `json:"value"`
+	Origin string `json:"origin"`
+
+	// The remaining fields are set only for a running node.
+	Running    bool    `json:"running,omitempty"`
+	Reloadable bool    `json:"reloadable,omitempty"` // a change takes effect on reload
+	Pending    *string `json:"pending,omitempty"`    // the value after a reload or restart, if it differs
+	Overridden *string `json:"overridden,omitempty"` // the ignored value in g2g.toml, if there is one
 }
 
 // ConfigView is the configuration of a running node.
@@ -34,7 +35,7 @@ func (c *Client) Config(ctx context.Context) (ConfigView, error) {
 	for _, s := range reply.GetSettings() {
 		v.Settings = append(v.Settings, SettingView{
 			Key: s.GetKey(), Value: s.GetValue(), Origin: s.GetOrigin(), Running: true, Reloadable: s.GetLive(),
-			Pending: s.Pending, PendingOrigin: s.GetPendingOrigin(), Overridden: s.Overridden,
+			Pending: s.Pending, Overridden: s.Overridden,
 		})
 	}
 	return v, err

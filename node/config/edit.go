@@ -1,0 +1,144 @@
+package config
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/g2g-net/g2g/node/text"
+)
+
+// An Edit is a change to one setting in a configuration file.
+type Edit struct {
+	key   Key
+	texts []string
+	unset bool
+}
+
+// Set returns an edit that sets the key with the given dotted name. A list takes several values,
+// each of which may contain comma-separated items. Set fails if the key or the value is invalid.
+func Set(path string, values ...string) (Edit, error) {
+	e, err := Unset(path)
+	if err != nil {
+		return Edit{}, err
+	}
+	texts := values
+	if e.key.isList() {
+		texts = nil
+		for _, value := range values {
+			if value != "" {
+				texts = append(texts, splitList(e.key, value)...)
+			}
+		}
+	}
+	var c Config
+	if err := e.key.assign(&c, texts); err != nil {
+		return Edit{}, err
+	}
+	if faults := e.key.faults(c); len(faults) > 0 {
+		return Edit{}, errors.New(faults[0].text)
+	}
+	return Edit{key: e.key, texts: e.key.texts(c)}, nil
+}
+
+// Unset returns an edit that removes the key with the given dotted name, which restores its default.
+func Unset(path string) (Edit, error) {
+	k, ok := lookUp(path)
+	switch {
+	case !ok:
+		return Edit{}, errors.New("unknown key " + quoted(path) + suggestion(path, paths()))
+	case k.isTables():
+		return Edit{}, fmt.Errorf("%s consists of [[%s]] tables; change them in %s with an editor", path, path, FileName)
+	}
+	return Edit{key: k, unset: true}, nil
+}
+
+// Apply returns the edited contents of a configuration file, and the settings in them. It keeps
+// comments and Windows line endings, and fails unless the result is valid. The file name is used
+// only in errors and origins.
+func (e Edit) Apply(data []byte, file string) ([]byte, Loaded, error) {
+	if len(data) > MaxFileSize {
+		return nil, Loaded{}, errTooLarge(file)
+	}
+	edited := text.Plain(data)
+	if len(edited) > 0 && !bytes.HasSuffix(edited, []byte("\n")) {
+		edited = append(edited, '\n')
+	}
+	o := outlineOf(edited)
+	table, _ := splitPath(e.key.Path)
+	if s, inline := o.find(func(s statement) bool { return !s.header && s.path() == table }); inline {
+		return nil, Loaded{}, fmt.Errorf("%s:%d: %s is not a [%s] table; change it with an editor",
+			file, lineAt(edited, s.start), table, table)
+	}
+	if s, found := o.find(func(s statement) bool { return !s.header && s.path() == e.key.Path }); found {
+		edited = e.replace(edited, s)
+	} else if !e.unset {
+		edited = e.insert(edited, o)
+	}
+	if bytes.Contains(data, []byte("\r\n")) {
+		edited = bytes.ReplaceAll(edited, []byte("\n"), []byte("\r\n"))
+	}
+	layer, errs := parse(edited, file)
+	loaded, err := stack(errs, layer)
+	if err != nil {
+		// If the file has errors already, report them with the line numbers that it has on disk.
+		layer, errs = parse(data, file)
+		if _, before := stack(errs, layer); before != nil {
+			err = before
+		}
+		return nil, Loaded{}, err
+	}
+	return edited, loaded, nil
+}
+
+func (e Edit) assignment(key string) string { return key + " = " + e.key.literal(e.texts) }
+
+// replace changes or removes an existing statement.
+func (e Edit) replace(data []byte, s statement) []byte {
+	start, end := lineStart(data, s.start), nextLine(data, s.end)
+	indent, old, rest := string(data[start:s.start]), string(data[s.start:s.end]), string(data[s.end:end])
+	var lines string
+	if strings.Contains(old, "\n") && strings.Contains(old, "#") { // a list with comments between its items
+		lines = indent + "#" + strings.ReplaceAll(old, "\n", "\n#") + "\n"
+	}
+	switch {
+	case !e.unset:
+		lines += indent + e.assignment(s.key) + rest
+	case strings.TrimSpace(rest) != "": // a trailing comment
+		lines += indent + strings.TrimLeft(rest, " \t")
+	}
+	return slices.Concat(data[:start], []byte(lines), data[end:])
+}
+
+// insert adds a statement, after its commented-out default if the file has one.
+func (e Edit) insert(data []byte, o outline) []byte {
+	table, key := splitPath(e.key.Path)
+	header, inTable := o.header(table)
+	from, to := 0, len(data) // the part of the file that the statement belongs in
+	if inTable = inTable && table != ""; inTable {
+		from = nextLine(data, header.start)
+	} else {
+		key = e.key.Path
+	}
+	if next, ok := o.find(func(s statement) bool { return s.header && s.start >= from }); ok {
+		to = lineStart(data, next.start)
+	}
+	at := from // after the last statement, so that it does not separate a comment from the next table
+	var inside outline
+	for _, s := range o {
+		if !s.header && s.start >= from && s.start < to {
+			at, inside = nextLine(data, s.end), append(inside, s)
+		}
+	}
+	commented := regexp.MustCompile(`(?m)^#[ \t]*` + regexp.QuoteMeta(key) + `[ \t]*=.*\n`)
+	if found := commented.FindIndex(data[from:to]); found != nil {
+		after := from + found[1]
+		if _, within := inside.find(func(s statement) bool { return s.start < after && after < s.end }); !within {
+			at = after
+		}
+	}
+	return slices.Concat(data[:at], []byte(e.assignment(key)+"\n"), data[at:])
+}
