@@ -198,6 +198,7 @@ func (a *app) addCommands(root *cobra.Command) {
 	}
 	add(groupSetUp, a.initCommand(), serve.NewCommand(a.App), a.nominateCommand(), a.joinCommand(), a.tokenCommand(),
 		a.reloadCommand(), a.leaveCommand(), a.evictCommand(), a.vouchCommand(), a.certCommand(), a.tagsCommand(), a.dataCommand())
+	add(groupSetUp, a.backupCommand(), a.restoreCommand())
 	add(groupLook, a.topCommand(), a.statusCommand(), a.peersCommand(), a.groupsCommand(), a.orderCommand(), a.whyCommand(), a.stalenessCommand(),
 		a.eventsCommand(), a.waitCommand(), a.servicesCommand(), a.signatureCommand(), a.pingCommand(), a.queryCommand(), a.broadcastCommand(),
 		doctor.NewCommand(a.App))

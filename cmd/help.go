@@ -17,7 +17,6 @@ func helpTopics() []*cobra.Command {
 		{Use: "exit-codes", Short: "Exit codes and their meanings", Long: exitCodesText()},
 		{Use: "environment", Short: "Environment variables", Long: config.HelpEnvironment() + environmentMore},
 		{Use: "formatting", Short: "Output formats, error messages and color", Long: formattingText},
-		{Use: "backup", Short: "How to back up and restore a node", Long: backupText},
 	}
 }
 
@@ -59,38 +58,15 @@ On a terminal, progress updates in place on a single line. Otherwise, each step 
 own line. Use -q to suppress progress and success messages. Color is used only on a terminal, and
 is disabled by NO_COLOR or TERM=dumb.`
 
-const backupText = `This is a help topic. Running "g2g backup" does not create a backup.
-
-To back up a node, stop it and archive its data directory. The directory contains the node's
-private keys, so restrict access to the archive and store it encrypted:
-
-  g2g leave
-  (umask 077 && tar -C ~ -czf g2g-backup.tar.gz --exclude=admin.sock .g2g)
-  g2g serve
-
-You can restore a backup of any age. Before you restore it, stop the node and move the current data
-directory aside. Never run two copies of the same node at the same time.
-
-  mv ~/.g2g ~/g2g-damaged
-  tar -C ~ -xzf g2g-backup.tar.gz
-  g2g serve
-
-If state.db is lost but you still have identity.key, the node can keep its ID by joining again
-with a new token:
-
-  mkdir -m 700 ~/.g2g && cp ~/g2g-damaged/identity.key ~/.g2g/
-  g2g join @token`
-
 // configHelp is the help topic behind `g2g help config`: the command's usage stands there too, for config is both.
 func configHelp() string { return config.Help() }
 
 // helpCommand shows help, and refuses what it has no page for.
 func helpCommand() *cobra.Command {
 	return &cobra.Command{
-		Use:   "help [COMMAND|TOPIC]",
-		Short: "Show help for a command or topic",
-		Long: `Shows help for a command or for one of these topics: exit-codes, environment, config, formatting
-and backup.`,
+		Use:     "help [COMMAND|TOPIC]",
+		Short:   "Show help for a command or topic",
+		Long:    "Shows help for a command or for one of these topics: exit-codes, environment, config and formatting.",
 		Example: "  g2g help peers\n  g2g help exit-codes",
 		ValidArgsFunction: func(c *cobra.Command, args []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
 			at, rest, err := c.Root().Find(args)

@@ -6,6 +6,7 @@ package admin
 import (
 	"context"
 	"errors"
+	"io"
 	"time"
 
 	"github.com/g2g-net/g2g/node/fanout"
@@ -87,6 +88,8 @@ type Node interface {
 	ChangeTags(ctx context.Context, set map[string]string, remove []string) ([]Tag, error)
 	// Broadcast tells a small named message to all members.
 	Broadcast(ctx context.Context, name string, payload []byte) error
+	// Backup writes an archive of the data directory to w.
+	Backup(ctx context.Context, w io.Writer, skipSamples bool) error
 	// Attach has the node exchange a program's data until detach.
 	Attach(items Items) (detach func(), err error)
 	// Config returns the settings in effect.

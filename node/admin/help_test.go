@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"math/rand/v2"
 	"net"
@@ -163,6 +164,8 @@ func (*fakeNode) ChangeTags(context.Context, map[string]string, []string) ([]Tag
 	return nil, nil
 }
 func (*fakeNode) Broadcast(context.Context, string, []byte) error { return nil }
+
+func (*fakeNode) Backup(context.Context, io.Writer, bool) error { return nil }
 
 func (*fakeNode) Attach(Items) (func(), error) { return func() {}, nil }
 
