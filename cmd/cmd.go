@@ -197,6 +197,7 @@ func (a *app) addCommands(root *cobra.Command) {
 		}
 	}
 	add(groupSetUp, a.initCommand(), serve.NewCommand(a.App), a.nominateCommand(), a.joinCommand(), a.tokenCommand(),
+		a.founderKeyCommand(),
 		a.reloadCommand(), a.leaveCommand(), a.evictCommand(), a.vouchCommand(), a.certCommand(), a.tagsCommand(), a.dataCommand())
 	add(groupSetUp, a.backupCommand(), a.restoreCommand())
 	add(groupLook, a.topCommand(), a.statusCommand(), a.peersCommand(), a.groupsCommand(), a.orderCommand(), a.whyCommand(), a.stalenessCommand(),

@@ -30,7 +30,8 @@ mode and one for client mode. Tokens are not stored and cannot be shown again.
 
 Anyone who has the founder key can evict any member. The node runs without this key, so move
 founder.key to a safe place, or use --founder-key-out to save it outside the data directory. With
-"--founder-key-out -", the key is written to stdout and all other output goes to stderr.
+"--founder-key-out -", the key is written to stdout and all other output goes to stderr. The key is
+lost if that output is, so in a container or over SSH use "g2g founder-key export" instead.
 
 The command exits with status 1 if the data directory already belongs to a network. To abandon that
 network, pass --force and --yes. The command then archives the old founder key, state and g2g.toml.

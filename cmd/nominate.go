@@ -35,7 +35,7 @@ func (a *app) nominateCommand() *cobra.Command {
 		Example: `  g2g nominate | ssh other g2g join -
   g2g nominate --mode client --ttl 24h --uses 10 --label "build machines"
   g2g nominate --dir a | g2g join - --dir b
-  g2g nominate --standing --ttl 90d --label web --at mesh.example:7402 > token`,
+  g2g nominate --standing --ttl 90d --label web --at mesh.example:7402 | g2g generate secret | kubectl apply -f -`,
 		Args: cli.ExactArgs(0),
 	}
 	var n api.Nomination
