@@ -15,6 +15,7 @@ func (a *app) broadcastCommand() *cobra.Command {
 		Long: `Sends a message of up to 1,024 bytes to every member of the network, including this node. Each
 member receives the message once, but messages may arrive in any order. Members that reconnect or
 join within ten minutes also receive it. If PAYLOAD is -, the payload is read from standard input.
+NAME can contain letters, digits, hyphens, dots, underscores and colons.
 
 Each member records the broadcast in "g2g events", delivers it to applications, and runs any
 matching [[on]] handlers from its g2g.toml. The command does not wait for delivery. A node can send

@@ -19,13 +19,13 @@ type Broadcast struct {
 	// Number is the send time in Unix milliseconds on the sender's clock. It increases with every
 	// broadcast from that sender, unless the clock is set back by more than Tolerance.
 	Number  uint64
-	Name    string
+	Name    string // see EncodeMessageName
 	Payload []byte
 }
 
 // Check returns an error if the name is invalid or the payload exceeds [MaxBroadcast].
 func (b Broadcast) Check() error {
-	if err := CheckName(b.Name); err != nil {
+	if _, err := EncodeMessageName(b.Name); err != nil {
 		return fmt.Errorf("broadcast: %w", err)
 	}
 	if len(b.Payload) > MaxBroadcast {
@@ -39,10 +39,11 @@ func (b Broadcast) Seal(sender *Identity, network NetworkID) (Envelope, error) {
 	if err := b.Check(); err != nil {
 		return Envelope{}, err
 	}
+	name, _ := EncodeMessageName(b.Name) // validated by Check
 	w := make(writer, 0, 128+len(b.Payload))
 	w.u8(broadcastVersion)
 	w.u64(b.Number)
-	w.short([]byte(b.Name))
+	w.short([]byte(name))
 	w.raw(b.Payload)
 	return sender.Seal(DomainBroadcast, network, w)
 }
@@ -58,6 +59,12 @@ func OpenBroadcast(e Envelope, network NetworkID) (Broadcast, error) {
 	b := Broadcast{Sender: e.Key, Number: r.u64(), Name: string(r.short()), Payload: bytes.Clone(r.raw(len(r.b)))}
 	err := r.done()
 	if err == nil {
+		if err = CheckName(b.Name); err != nil {
+			err = fmt.Errorf("broadcast: %w", err)
+		}
+	}
+	if err == nil {
+		b.Name = DecodeMessageName(b.Name)
 		err = b.Check()
 	}
 	if err != nil {

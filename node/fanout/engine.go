@@ -62,23 +62,27 @@ func New(cfg Config) *Engine {
 	return e
 }
 
-// Handle registers h as the handler for queries with the given name. A name consists of 1 to 63
-// lowercase letters, digits, hyphens and dots (see [pki.CheckName]). Handle returns an error if the
-// name is invalid or in use, if h is nil, or if [MaxHandlers] handlers are already registered.
+// Handle registers h as the handler for queries with the given name. The name is [AnyName], or
+// one that [pki.EncodeMessageName] accepts. Handle returns an error if the name is invalid or in
+// use, if h is nil, or if [MaxHandlers] handlers are already registered.
 func (e *Engine) Handle(name string, h Handler) error {
+	key, err := pki.EncodeMessageName(name)
+	if name == AnyName {
+		key, err = name, nil
+	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	switch {
-	case pki.CheckName(name) != nil:
-		return fmt.Errorf("handle query: %w", pki.CheckName(name))
+	case err != nil:
+		return fmt.Errorf("handle query: %w", err)
 	case h == nil:
 		return fmt.Errorf("handle query %q: handler is nil", name)
-	case e.handlers[name] != nil || name == tagged || name == signed || isLookup(name):
+	case e.handlers[key] != nil || name == tagged || name == signed || isLookup(name):
 		return fmt.Errorf("handle query %q: a handler is already registered", name)
 	case len(e.handlers) > MaxHandlers:
 		return fmt.Errorf("handle query %q: too many handlers (limit %d)", name, MaxHandlers)
 	}
-	e.handlers[name] = h
+	e.handlers[key] = h
 	return nil
 }
 

@@ -174,9 +174,9 @@ func TestHandlersSayWhatIsWrong(t *testing.T) {
 			t.Errorf("a name that nobody knows: %v, %+v", err, r)
 		}
 		for want, err := range map[string]error{
-			`handle query: name "A": must contain only lowercase letters, digits, hyphens and dots`: e.Handle("A", e.handlers[Who]),
-			`handle query "who": a handler is already registered`:                                   e.Handle(Who, e.handlers[Who]),
-			`handle query "x": handler is nil`:                                                      e.Handle("x", nil),
+			`handle query: name "a b": must contain only letters, digits, hyphens, dots, underscores and colons`: e.Handle("a b", e.handlers[Who]),
+			`handle query "who": a handler is already registered`:                                                e.Handle(Who, e.handlers[Who]),
+			`handle query "x": handler is nil`:                                                                   e.Handle("x", nil),
 		} {
 			if err == nil || err.Error() != want {
 				t.Errorf("got %v, want %s", err, want)
@@ -198,12 +198,12 @@ func TestWrongQueries(t *testing.T) {
 	inWorld(t, 1, 0, 1, 0, func(w *world) {
 		e := w.nodes[w.ids[0]].engine
 		for want, q := range map[string]Query{
-			`invalid query: query name "A/b": must contain only lowercase letters, digits, hyphens and dots`: {Name: "A/b"},
-			"invalid query: fan-out -1 is out of range (1 to 16)":                                            {Fanout: -1},
-			"invalid query: fan-out 17 is out of range (1 to 16)":                                            {Fanout: 17},
-			"invalid query: timeout -1ns is out of range (must be positive and at most 30s)":                 {Budget: -1},
-			"invalid query: timeout 31s is out of range (must be positive and at most 30s)":                  {Budget: 31 * time.Second},
-			"invalid query: payload is too large: 65537 bytes (limit 65536)":                                 {Question: make([]byte, MaxQuestion+1)},
+			`invalid query: query name "A/b": must contain only letters, digits, hyphens, dots, underscores and colons`: {Name: "A/b"},
+			"invalid query: fan-out -1 is out of range (1 to 16)":                                                       {Fanout: -1},
+			"invalid query: fan-out 17 is out of range (1 to 16)":                                                       {Fanout: 17},
+			"invalid query: timeout -1ns is out of range (must be positive and at most 30s)":                            {Budget: -1},
+			"invalid query: timeout 31s is out of range (must be positive and at most 30s)":                             {Budget: 31 * time.Second},
+			"invalid query: payload is too large: 65537 bytes (limit 65536)":                                            {Question: make([]byte, MaxQuestion+1)},
 		} {
 			if _, err := e.Query(context.Background(), q); !errors.Is(err, ErrQuery) || err.Error() != want {
 				t.Errorf("got %v, want %s", err, want)

@@ -158,6 +158,11 @@ func (q Query) normal() (Query, error) {
 	if q.Budget == 0 {
 		q.Budget = DefaultBudget
 	}
+	name, err := pki.EncodeMessageName(q.Name)
+	if err != nil {
+		return q, fmt.Errorf("%w: query %w", ErrQuery, err)
+	}
+	q.Name = name
 	r := Request{Query: q, Hops: 1}
 	if err := r.Check(); err != nil {
 		return q, fmt.Errorf("%w: %w", ErrQuery, err)
@@ -165,7 +170,7 @@ func (q Query) normal() (Query, error) {
 	if len(q.Tags) == 0 {
 		return q, nil
 	}
-	q, err := q.wrapped()
+	q, err = q.wrapped()
 	if err != nil {
 		return q, fmt.Errorf("%w: %w", ErrQuery, err)
 	}

@@ -84,7 +84,7 @@ func (r Request) unwrapped() Request {
 
 // A task is what a request asks of the local node.
 type task struct {
-	name     string
+	name     string // the key of its handler
 	question []byte
 	matches  bool  // whether the node has the query's tags
 	refusal  error // why the handler must not run
@@ -95,11 +95,13 @@ func (e *Engine) admit(ctx context.Context, from pki.ID, r Request) (context.Con
 	inner := r.unwrapped()
 	var t task
 	t.name, t.question, t.matches = inner.asked(e.cfg.Tagged)
+	ctx = context.WithValue(ctx, nameKey{}, pki.DecodeMessageName(t.name))
+	t.name = e.handlerKey(t.name)
 	if e.cfg.Authenticator == nil || isLookup(r.Name) {
 		return ctx, t
 	}
 	d := Delivery{
-		From: from, Hops: r.Hops, Proof: inner.Proof, Handler: t.name,
+		From: from, Hops: r.Hops, Proof: inner.Proof, Handler: pki.DecodeMessageName(t.name),
 		Query: pki.Query{ID: r.ID, Name: inner.Name, Payload: inner.Question},
 	}
 	admitted, err := e.cfg.Authenticator.Admit(ctx, d)

@@ -1,0 +1,34 @@
+package fanout
+
+import (
+	"context"
+	"strings"
+
+	"github.com/g2g-net/g2g/pki"
+)
+
+// AnyName registers a fallback handler, which answers the queries that have no handler of their
+// own. It does not receive queries whose names start with "g2g.". Use [NameFrom] to get the name.
+const AnyName = "*"
+
+type nameKey struct{}
+
+// NameFrom returns the name of a query, given the context of its handler.
+func NameFrom(ctx context.Context) string {
+	name, _ := ctx.Value(nameKey{}).(string)
+	return name
+}
+
+// handlerKey returns the key in e.handlers for a query name in wire form. The key is "" if the name
+// is invalid, which is possible inside a query with tags.
+func (e *Engine) handlerKey(wire string) string {
+	if pki.CheckName(wire) != nil {
+		return ""
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.handlers[wire] == nil && e.handlers[AnyName] != nil && !strings.HasPrefix(pki.DecodeMessageName(wire), "g2g.") {
+		return AnyName
+	}
+	return wire
+}

@@ -1,0 +1,47 @@
+package fanout
+
+import (
+	"context"
+	"testing"
+	"time"
+)
+
+// Escaped names cross relays, which apply the check of older nodes, and reach their own handler or
+// the fallback. Reserved and malformed names never reach the fallback.
+func TestFallbackHandlerAndEscapedNames(t *testing.T) {
+	inWorld(t, 3, 2, 1, time.Millisecond, func(w *world) {
+		nodes := w.chain()
+		last := nodes[2].engine
+		last.cfg.Tagged = having{"zone": "eu"}
+		for _, name := range []string{AnyName, "disk_free"} {
+			err := last.Handle(name, func(ctx context.Context, _ []byte) ([]byte, error) {
+				return []byte(name + " " + NameFrom(ctx)), nil
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		for _, c := range []struct {
+			query Query
+			want  string
+		}{
+			{Query{Name: "disk_free"}, "disk_free disk_free"},
+			{Query{Name: "load"}, "* load"},
+			{Query{Name: "app:Load", Tags: map[string]string{"zone": "eu"}}, "* app:Load"},
+			{Query{Name: "load", Tags: map[string]string{"zone": "us"}}, ""},
+			{Query{Name: Who}, ""},
+			{Query{Name: "g2g.future"}, ""},
+			{Query{Name: tagged, Question: []byte("$(id)?zone=eu\n")}, ""},
+			{Query{Name: tagged, Question: []byte("*?zone=eu\n")}, ""},
+		} {
+			r, err := nodes[0].engine.Query(context.Background(), c.query)
+			got := ""
+			for _, a := range r.Answers {
+				got += string(a.Body)
+			}
+			if err != nil || got != c.want {
+				t.Errorf("%s %q: got %q, %v; want %q", c.query.Name, c.query.Question, got, err, c.want)
+			}
+		}
+	})
+}

@@ -1,0 +1,53 @@
+package pki
+
+import (
+	"fmt"
+	"net/url"
+	"strings"
+)
+
+// escapedPrefix starts the wire form of a message name that [CheckName] would reject.
+const escapedPrefix = "g2g.x."
+
+// EncodeMessageName validates the name of a broadcast or query and returns its wire form. A name
+// consists of ASCII letters, digits, hyphens, dots, underscores and colons.
+//
+// Nodes reject a whole message if a name in it fails [CheckName]. Such a name is therefore sent as
+// "g2g.x." followed by the name, with each dot, underscore, colon and uppercase letter replaced by
+// a dot and two hexadecimal digits. The wire form is limited to [MaxName] bytes.
+func EncodeMessageName(name string) (string, error) {
+	if err := CheckName(name); err == nil || name == "" || len(name) > MaxName {
+		return name, err
+	}
+	wire := []byte(escapedPrefix)
+	for _, c := range []byte(name) {
+		switch {
+		case c >= 'a' && c <= 'z', c >= '0' && c <= '9', c == '-':
+			wire = append(wire, c)
+		case c >= 'A' && c <= 'Z', c == '.', c == '_', c == ':':
+			wire = fmt.Appendf(wire, ".%02x", c)
+		default:
+			return "", fmt.Errorf("name %q: must contain only letters, digits, hyphens, dots, underscores and colons", name)
+		}
+	}
+	if over := len(wire) - MaxName; over > 0 {
+		return "", fmt.Errorf("name %q: too long by %d once uppercase letters and punctuation are escaped", name, over)
+	}
+	return string(wire), nil
+}
+
+// DecodeMessageName reverses [EncodeMessageName]. It returns any other text unchanged.
+func DecodeMessageName(wire string) string {
+	escaped, ok := strings.CutPrefix(wire, escapedPrefix)
+	if !ok {
+		return wire
+	}
+	name, err := url.PathUnescape(strings.ReplaceAll(escaped, ".", "%"))
+	if err != nil {
+		return wire
+	}
+	if again, err := EncodeMessageName(name); err != nil || again != wire {
+		return wire
+	}
+	return name
+}
