@@ -46,6 +46,12 @@ type Config struct {
 	Routes    []Passage // local gRPC services exposed to other members
 	Forwards  []Passage // local ports for calling gRPC services on other members
 	On        []Handler // programs that g2g serve runs for events, broadcasts and queries
+	Handlers  HandlerOptions
+}
+
+// HandlerOptions configures all handlers in [Config.On].
+type HandlerOptions struct {
+	Serf bool // whether handlers receive the events and input that they would under Serf
 }
 
 // Gossip configures the gossip port, which carries all traffic between members.

@@ -25,6 +25,8 @@ var otherVariables = []Variable{
 	{"G2G_EVENT", "The event kind. g2g sets this variable and G2G_DIR when it runs a handler."},
 	{"G2G_EVENT_NAME", "The name of the broadcast or query. g2g sets it for handlers."},
 	{"G2G_EVENT_FROM", "The ID of the node that sent the broadcast. g2g sets it for handlers."},
+	{"G2G_EVENT_IDS", "The node ID of each input line, separated by spaces. g2g sets it for handlers."},
+	{"G2G_EVENT_REASON", "The cause of a member event, such as moved. g2g sets it for handlers."},
 }
 
 // Variables returns all G2G_ environment variables that g2g reads or sets.

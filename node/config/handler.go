@@ -2,8 +2,10 @@ package config
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -19,8 +21,8 @@ const MaxHandlers = 64
 // It corresponds to one [[on]] table in g2g.toml. As a string, a Handler is written as event=path.
 // A Handler that does not fit this short form is written as a JSON object.
 type Handler struct {
-	// Event lists what triggers the program. Each entry is an event kind, broadcast:NAME or
-	// query:NAME.
+	// Event lists what triggers the program. Each entry is an event kind, broadcast:NAME,
+	// query:NAME, or one of Serf's filters, such as member-join, user:NAME, query or *.
 	Event []string
 
 	// Run holds the program's absolute path, followed by its arguments. No shell is involved.
@@ -48,12 +50,23 @@ var listKeys = []string{eventKey, runKey, fromKey}
 
 const (
 	handlerTimeout = 30 * time.Second
-	broadcastMark  = "broadcast:"
-	queryMark      = "query:"
+	broadcastKind  = "broadcast"
+	queryKind      = "query"
+	anyEvent       = "*" // all of serfKinds, and every query
 )
 
+// serfFilters maps Serf's event types to event kinds.
+var serfFilters = map[string]string{
+	"member-join": "alive", "member-leave": "left", "member-failed": "dead", "member-update": "tags",
+	"member-reap": "forgotten", "user": broadcastKind,
+}
+
+// serfKinds are the event kinds that Serf also has.
+var serfKinds = slices.Sorted(maps.Values(serfFilters))
+
 const onRule = `up to 64 tables. "event" lists what triggers the handler. Each entry is an event kind, ` +
-	`broadcast:NAME or query:NAME. The event kinds "handler" and "gap" are not allowed. "run" is a list that ` +
+	`broadcast:NAME, query:NAME, or one of Serf's filters, such as member-join, user:NAME, query or *. ` +
+	`The event kinds "handler" and "gap" are not allowed. "run" is a list that ` +
 	`holds the program's absolute path, followed by its arguments. "timeout" is optional, ranges from 1s to 1h ` +
 	`and defaults to 30s. "from" is an optional list of node IDs that limits the handler to events about those ` +
 	`nodes, and to broadcasts and queries from them`
@@ -143,35 +156,41 @@ func checkHandler(text string) string {
 	return within(time.Second, time.Hour)(h.Timeout.String())
 }
 
+// checkEvent returns why an entry of an event list is invalid, or "" if it is valid.
 func checkEvent(event string) string {
-	name, broadcast := strings.CutPrefix(event, broadcastMark)
-	if !broadcast {
-		asked, query := strings.CutPrefix(event, queryMark)
-		if name = asked; !query {
-			if !slices.Contains(kinds, event) {
-				return "unknown event " + quoted(event)
-			}
-			return ""
-		}
-		if name == "who" || strings.HasPrefix(name, "g2g.") {
-			return quoted(event) + " is reserved for built-in queries"
-		}
+	filter := canonicalFilter(event)
+	kind, name, named := strings.Cut(filter, ":")
+	switch {
+	case filter == anyEvent, filter == queryKind, slices.Contains(kinds, filter):
+		return ""
+	case !named || kind != broadcastKind && kind != queryKind:
+		return "unknown event " + quoted(event)
+	case kind == queryKind && (name == "who" || strings.HasPrefix(name, "g2g.")):
+		return quoted(event) + " is reserved for built-in queries"
 	}
-	if err := pki.CheckName(name); err != nil {
+	if _, err := pki.EncodeMessageName(name); err != nil {
 		return "event " + quoted(event) + ": " + err.Error()
 	}
 	return ""
 }
 
-// crossHandlers refuses two programs for one query: there is one answer.
+// canonicalFilter translates an entry of an event list from Serf's spelling, if necessary.
+func canonicalFilter(event string) string {
+	if name, ok := strings.CutPrefix(event, "user:"); ok {
+		return broadcastKind + ":" + name
+	}
+	return cmp.Or(serfFilters[event], event)
+}
+
+// crossHandlers rejects two handlers for the same query, because a node sends only one answer.
 func crossHandlers(k Key, c Config) (faults []fault) {
 	answered := map[string]bool{}
 	for i, h := range c.On {
-		for _, event := range h.Event {
-			if strings.HasPrefix(event, queryMark) && answered[event] {
-				faults = append(faults, k.fault(i, h.text(), event+" already has a handler"))
+		for _, name := range h.Queries() {
+			if answered[name] {
+				faults = append(faults, k.fault(i, h.text(), "query:"+name+" already has a handler"))
 			}
-			answered[event] = true
+			answered[name] = true
 		}
 	}
 	return faults
@@ -193,16 +212,30 @@ func (c Config) Warnings() (warnings []string) {
 // name in the broadcast argument and the sender's ID in id. For other events, leave broadcast
 // empty.
 func (h Handler) Matches(kind, broadcast, id string) bool {
-	return (slices.Contains(h.Event, kind) || broadcast != "" && slices.Contains(h.Event, broadcastMark+broadcast)) &&
-		(len(h.From) == 0 || slices.Contains(h.From, id))
+	subscribed := h.Subscribes(kind) || broadcast != "" && h.Subscribes(broadcastKind+":"+broadcast)
+	return subscribed && (len(h.From) == 0 || slices.Contains(h.From, id))
 }
 
-// Queries returns the names of the queries that h answers.
+// Subscribes reports whether h.Event includes an event kind, in either g2g's or Serf's spelling.
+func (h Handler) Subscribes(kind string) bool {
+	return slices.ContainsFunc(h.Event, func(event string) bool {
+		if event != anyEvent {
+			return canonicalFilter(event) == kind
+		}
+		return slices.Contains(serfKinds, kind)
+	})
+}
+
+// Queries returns the names of the queries that h answers. The name "*" stands for every query that
+// has no handler of its own.
 func (h Handler) Queries() (names []string) {
 	for _, event := range h.Event {
-		if name, ok := strings.CutPrefix(event, queryMark); ok {
+		if name, ok := strings.CutPrefix(event, queryKind+":"); ok {
 			names = append(names, name)
 		}
+	}
+	if slices.Contains(h.Event, queryKind) || slices.Contains(h.Event, anyEvent) {
+		names = append(names, anyEvent)
 	}
 	return names
 }

@@ -52,6 +52,22 @@ func TestHandlers(t *testing.T) {
 	}
 }
 
+func TestSerfFilters(t *testing.T) {
+	for filter, want := range map[string]string{
+		"member-join": "alive", "member-leave": "left", "member-failed": "dead", "member-update": "tags",
+		"member-reap": "forgotten", "user": "broadcast", "user:app:Deploy": "broadcast", "user:other": "",
+		"query": "*", "query:disk_free": "disk_free", "*": "alive dead forgotten left broadcast tags *",
+	} {
+		h := Handler{Event: []string{filter}}
+		got := slices.DeleteFunc(slices.Clone(kinds), func(kind string) bool {
+			return !h.Matches(kind, map[string]string{"broadcast": "app:Deploy"}[kind], "")
+		})
+		if got := strings.Join(append(got, h.Queries()...), " "); got != want || checkEvent(filter) != "" {
+			t.Errorf("%s matches %q, want %q; %s", filter, got, want, checkEvent(filter))
+		}
+	}
+}
+
 func TestHandlerFaults(t *testing.T) {
 	for text, want := range map[string]string{
 		"event = ['dead']":                                                             "f:1:3: on: missing key \"run\"; expected [[on]] tables, each with event and run",
@@ -63,7 +79,9 @@ func TestHandlerFaults(t *testing.T) {
 		"event = ['handler']\nrun = ['/a']":                                            `unknown event "handler"`,
 		"event = ['gap']\nrun = ['/a']":                                                `unknown event "gap"`,
 		"event = ['dead', 'dead']\nrun = ['/a']":                                       `"dead" is listed twice`,
-		"event = ['broadcast:A']\nrun = ['/a']":                                        `event "broadcast:A": name "A": must contain only lowercase letters, digits, hyphens and dots`,
+		"event = ['broadcast:a b']\nrun = ['/a']":                                      `event "broadcast:a b": name "a b": must contain only letters, digits, hyphens, dots, underscores and colons`,
+		"event = ['dead:a']\nrun = ['/a']":                                             `unknown event "dead:a"`,
+		"event = ['*']\nrun = ['/a']\n[[on]]\nevent = ['query']\nrun = ['/b']":         "query:* already has a handler",
 		"event = ['query:who']\nrun = ['/a']":                                          `"query:who" is reserved for built-in queries`,
 		"event = ['dead']\nrun = ['a.sh']":                                             "run must start with an absolute path",
 		"event = ['dead']\nrun = []":                                                   "run must start with an absolute path",

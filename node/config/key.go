@@ -224,6 +224,14 @@ var table = []Key{
 		field: func(c *Config) any { return &c.Log.Level }, check: oneOf("debug", "info", "warn", "error"),
 	},
 	{
+		Path: "handlers.serf", Type: Switch, Rule: "true or false",
+		Doc: "If true, [[on]] handlers receive what they would under Serf. The node reports its own join, tag " +
+			"changes and leave, omits client-mode members, and passes IP addresses instead of DNS names. Handlers " +
+			"inherit SERF_* variables, query answers include standard error, and broadcasts that were sent before " +
+			"the node joined run no handlers.",
+		field: func(c *Config) any { return &c.Handlers.Serf }, check: oneOf("true", "false"),
+	},
+	{
 		Path: "route", Type: Passages, most: MaxRoutes, needs: []string{serviceKey, "backend"}, Rule: routeRule,
 		Doc: "Exposes a local gRPC service to other members. The service can be written in any language. The " +
 			"node accepts each call on its gossip port, adds the caller's node ID to the metadata, and proxies " +

@@ -45,6 +45,7 @@ func TestLoadPrecedence(t *testing.T) {
 		{"monitor.listen", "", "default"},
 		{"log.format", "text", "default"},
 		{"log.level", "warn", "file " + file + ":10"},
+		{"handlers.serf", "false", "default"},
 		{"route", "", "default"},
 		{"forward", "", "default"},
 		{"on", "", "default"},

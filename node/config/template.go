@@ -15,7 +15,7 @@ const templateHead = `# Configuration file for a g2g node. Flags override enviro
 
 // laterTables are refused by the binaries of format 1, also while they are empty. Their keys stand before all tables, with their paths: behind a # such
 // a binary passes them by, and serves the folder.
-var laterTables = []string{"data", "dead", "monitor", "stop", "view"}
+var laterTables = []string{"data", "dead", "handlers", "monitor", "stop", "view"}
 
 // Template returns a commented configuration file for c. Parsing the file and applying the result
 // to [Default] reproduces c.
