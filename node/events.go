@@ -2,6 +2,8 @@ package node
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"iter"
 	"log/slog"
 	"sync/atomic"
@@ -34,6 +36,15 @@ type Event struct {
 	Number uint64
 
 	sender *pki.Chain // of a broadcast; see Node.CheckSender
+}
+
+// SenderChain returns the encoded admission chain of a broadcast's sender, or nil for other events.
+// Store it with an event that is to be handled after a restart; see [Node.RestoreEvent].
+func (e Event) SenderChain() []byte {
+	if e.sender == nil {
+		return nil
+	}
+	return e.sender.Bytes()
 }
 
 // Common values of Event.Kind. See docs/monitoring.md for the full list.
@@ -128,6 +139,45 @@ func (n *Node) EventsAfter(ctx context.Context, sequence uint64) iter.Seq[Event]
 		}
 	}
 }
+
+// RestoreEvent returns a broadcast event that was stored together with its [Event.SenderChain], in
+// a form that [Node.CheckSender] can check. It blocks until the node has joined a network and
+// fetched the evictions that it missed. It returns [ErrInvalid] unless the chain admits e.Peer to
+// this network.
+func (n *Node) RestoreEvent(ctx context.Context, e Event, senderChain []byte) (Event, error) {
+	select {
+	case <-n.Entered():
+	case <-n.Stopping():
+		return Event{}, fmt.Errorf("restore event: %w", ErrStopped)
+	case <-ctx.Done():
+		return Event{}, fmt.Errorf("restore event: %w", ctx.Err())
+	}
+	chain, err := pki.VerifyChain(senderChain, n.member.Load().genesis)
+	if err == nil && chain.Subject().ID() != e.Peer {
+		err = errors.New("the admission chain does not belong to the sender")
+	}
+	if err != nil {
+		return Event{}, fmt.Errorf("restore event: %w", also{err, ErrInvalid})
+	}
+	for caughtUp := false; ; {
+		err := n.doWhenFree(ctx, func(now time.Time, m *gossip.Machine) { caughtUp = m.CaughtUp(now) })
+		if err != nil {
+			return Event{}, fmt.Errorf("restore event: %w", err)
+		}
+		if caughtUp {
+			e.sender = &chain
+			return e, nil
+		}
+		select {
+		case <-time.After(catchUpPoll):
+		case <-ctx.Done():
+			return Event{}, fmt.Errorf("restore event: %w", ctx.Err())
+		}
+	}
+}
+
+// catchUpPoll is how often RestoreEvent checks on a node that may stay isolated for a long time.
+const catchUpPoll = 100 * time.Millisecond
 
 // HandlerFailed reports that an event handler failed. It emits and logs a warning event of kind
 // [EventHandler]. The more argument holds additional key-value pairs for the log entry, as in

@@ -2,36 +2,40 @@ package serve
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"iter"
 	"log/slog"
-	"net"
-	"os/exec"
-	"regexp"
 	"slices"
-	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
+	"github.com/g2g-net/g2g/cmd/internal/serve/roster"
 	"github.com/g2g-net/g2g/node"
+	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/pki"
 )
 
 const (
-	waitingEvents = 256 // that one handler may have waiting
-	queriesAtOnce = 8   // that programs work on
+	// pollInterval is how often the peers are compared with what handlers know. Some changes, such
+	// as a new address, have no event.
+	pollInterval = time.Second
+
+	// eventDelay is how long after a member event the peers are read. It bounds how often a burst
+	// of events makes the node take a snapshot.
+	eventDelay = 10 * time.Millisecond
 )
 
-// eventful is a node as its handlers see it.
-type eventful interface {
+// handlerNode is the part of a node that handlers use.
+type handlerNode interface {
 	EventsAfter(ctx context.Context, sequence uint64) iter.Seq[node.Event]
+	RestoreEvent(ctx context.Context, e node.Event, senderChain []byte) (node.Event, error)
 	Peers(ctx context.Context) ([]node.Peer, error)
+	Picture(ctx context.Context) (admin.Picture, error)
 	Tags() map[string]string
 	Info() node.Info
+	Stopping() <-chan struct{}
 	HandleQuery(name string, h fanout.Handler) error
 	HandleSignedQuery(name string, h fanout.Handler, from ...pki.ID) error
 	CheckSender(e node.Event) error
@@ -39,314 +43,212 @@ type eventful interface {
 	HandlerFailed(detail string, more ...any)
 }
 
-// handlers run the programs of [[on]] in g2g.toml.
+// handlers runs the programs of the [[on]] entries in g2g.toml.
 type handlers struct {
-	node    eventful
+	node    handlerNode
 	log     *slog.Logger
 	dir     string
-	environ []string // that programs inherit
+	environ []string                              // inherited by every program
+	serf    *serfMode                             // nil unless handlers.serf is set
+	execute func(context.Context, *program) error // tests in virtual time replace it
 
-	ctx     context.Context //nolint:containedctx // of all programs
-	cancel  context.CancelFunc
-	all     sync.WaitGroup
-	queries chan struct{} // a place for each program that answers
+	entries     []*handler
+	memberQueue *queue // shared by all entries for member events; nil if there are none
+	queues      []*queue
+
+	ctx        context.Context //nolint:containedctx // canceling it terminates all programs
+	cancel     context.CancelFunc
+	tasks      sync.WaitGroup
+	querySlots chan struct{} // one value for each running query handler
+	state      handlerState
+
+	mu        sync.Mutex // guards the jobs of all queues, and the fields below
+	journal   roster.Journal
+	restoring bool // broadcasts wait until the senders of the saved ones have been checked
+
+	// Only the dispatch goroutine uses these.
+	tracker    *roster.Tracker
+	members    []roster.Member // the latest reading
+	observedAt time.Time
+	restored   map[broadcastID]bool
 }
 
-// startHandlers runs programs for a node until stop, which ends those that run and waits for them.
-func startHandlers(n eventful, cfg config.Config, dir string, environ []string, log *slog.Logger) *handlers {
-	h := &handlers{node: n, log: log, dir: dir, environ: inherited(environ), queries: make(chan struct{}, queriesAtOnce)}
-	h.ctx, h.cancel = context.WithCancel(context.Background())
-	var queues []*handlerQueue
-	for _, c := range cfg.On {
-		q := &handlerQueue{Handler: c, handlers: h, events: make(chan node.Event, waitingEvents)}
-		queues = append(queues, q)
-		h.all.Go(q.work)
-		for _, name := range c.Queries() {
-			if err := q.register(name); err != nil {
-				n.HandlerFailed(err.Error())
-			}
-		}
+// A handler is one [[on]] entry.
+type handler struct {
+	config.Handler
+	queue  *queue
+	queued int  // number of its jobs that have not started
+	full   bool // whether the current overflow has been reported
+}
+
+// receives reports whether the handler runs for a kind of member event. An evicted peer is never
+// reported as dead or left, so the handlers for left also run for it.
+func (h *handler) receives(kind roster.Kind) bool {
+	return h.Subscribes(string(kind)) || kind == roster.Evicted && h.Subscribes(node.EventLeft)
+}
+
+// startHandlers runs the configured handlers for n. Call stop after the node has stopped.
+func startHandlers(n handlerNode, cfg config.Config, dir string, environ []string, log *slog.Logger) *handlers {
+	h := newHandlers(n, cfg, dir, environ, log)
+	h.tasks.Go(func() { reapOrphans(h.ctx) })
+	h.start()
+	return h
+}
+
+func newHandlers(n handlerNode, cfg config.Config, dir string, environ []string, log *slog.Logger) *handlers {
+	h := &handlers{
+		node: n, log: log, dir: dir, environ: inheritedVariables(environ, cfg.Handlers.Serf),
+		execute: executeProgram, querySlots: make(chan struct{}, maxQueryHandlers),
 	}
-	if len(queues) > 0 {
-		h.all.Go(func() { h.listen(queues) })
+	h.ctx, h.cancel = context.WithCancel(context.Background())
+	if cfg.Handlers.Serf {
+		h.serf = newSerfMode(n)
+	}
+	for _, c := range cfg.On {
+		entry := &handler{Handler: c}
+		shared := slices.ContainsFunc(roster.Kinds(), entry.receives)
+		if shared {
+			entry.queue = h.memberQueue
+		}
+		if entry.queue == nil {
+			entry.queue = &queue{wake: make(chan struct{}, 1)}
+			h.queues = append(h.queues, entry.queue)
+		}
+		if shared {
+			h.memberQueue = entry.queue
+		}
+		h.entries = append(h.entries, entry)
 	}
 	return h
 }
 
-// register makes the program answer a query, from any member or only from those in its from list.
-func (q *handlerQueue) register(name string) error {
-	if len(q.From) == 0 {
-		return q.node.HandleQuery(name, q.answer(name))
-	}
-	var from []pki.ID
-	for _, text := range q.From {
-		id, err := pki.ParseID(text)
-		if err != nil {
-			return err
-		}
-		from = append(from, id)
-	}
-	return q.node.HandleSignedQuery(name, q.answer(name), from...)
-}
-
-// refusal filters the result of checking a sender. An evicted ID that has joined again is a member
-// like any other, except to a handler that trusts IDs.
-func (q *handlerQueue) refusal(err error) error {
-	if errors.Is(err, node.ErrEvictedID) && len(q.From) == 0 {
-		return nil
-	}
-	return err
-}
-
-// stop ends all programs. It returns when none runs any more.
-func (h *handlers) stop() {
-	h.cancel()
-	h.all.Wait()
-	for range queriesAtOnce {
-		h.queries <- struct{}{}
-	}
-}
-
-// listen gives each program its events. Where a late peer recovers, only a program that is told of late ones hears of it: others, such as those
-// written for Serf, would take it for one that joins. An evicted peer is never told as dead or left, so programs for left run for it, too.
-func (h *handlers) listen(queues []*handlerQueue) {
-	late := map[pki.ID]bool{}
-	for e := range h.node.EventsAfter(h.ctx, 0) {
-		if e.Kind == node.EventGap {
-			h.node.HandlerFailed("handlers missed some events: " + e.Detail)
-		}
-		recovered := e.Kind == node.EventAlive && late[e.Peer]
-		switch e.Kind {
-		case node.EventLate:
-			late[e.Peer] = true
-		case node.EventAlive, node.EventDead, node.EventLeft, node.EventEvicted:
-			delete(late, e.Peer)
-		}
-		for _, q := range queues {
-			wanted := q.Matches(e.Kind, e.Broadcast, e.Peer.String()) || evictsPeer(e) && q.Matches(node.EventLeft, "", e.Peer.String())
-			if wanted && (!recovered || slices.Contains(q.Event, node.EventLate)) {
-				q.add(e)
-			}
-		}
-	}
-}
-
-// evictsPeer tells whether a peer was evicted. The event is an error where this node was, and then names at most the peer that said so.
-func evictsPeer(e node.Event) bool { return e.Kind == node.EventEvicted && e.Severity != "error" }
-
-// A handlerQueue is one [[on]], and what waits for its program.
-type handlerQueue struct {
-	config.Handler
-	*handlers
-	events chan node.Event
-	full   atomic.Bool // which was told
-}
-
-func (q *handlerQueue) add(e node.Event) {
-	select {
-	case q.events <- e:
-		q.full.Store(false)
-	default:
-		if !q.full.Swap(true) {
-			q.node.HandlerFailed(fmt.Sprintf("handler %s is too slow: %d events are queued, dropping new events",
-				q.Run[0], waitingEvents))
-		}
-	}
-}
-
-// work runs the program for one batch after the other.
-func (q *handlerQueue) work() {
-	var next *node.Event
-	for {
-		if next == nil {
-			select {
-			case e := <-q.events:
-				next = &e
-			case <-q.ctx.Done():
-				return
-			}
-		}
-		var batch []node.Event
-		batch, next = q.gather(*next)
-		q.react(batch)
-	}
-}
-
-// gather adds to an event what waits and is of its kind: news about members go to the program together, broadcasts one by one. next came after it.
-func (q *handlerQueue) gather(first node.Event) (batch []node.Event, next *node.Event) {
-	batch = []node.Event{first}
-	for first.Broadcast == "" && len(batch) < waitingEvents {
-		select {
-		case e := <-q.events:
-			if e.Kind != first.Kind || evictsPeer(e) != evictsPeer(first) {
-				return batch, &e
-			}
-			batch = append(batch, e)
-		default:
-			return batch, nil
-		}
-	}
-	return batch, nil
-}
-
-// react runs the program for events of one kind.
-func (q *handlerQueue) react(batch []node.Event) {
-	e := batch[0]
-	p := program{run: q.Run, environ: append(q.about(e.Kind), "G2G_EVENT="+e.Kind)}
-	if evictsPeer(e) {
-		p.environ = append(p.environ, "SERF_EVENT="+serfEvents[node.EventLeft])
-	}
-	if e.Broadcast != "" {
-		p.in = ended(e.Payload)
-		p.environ = append(p.environ, "SERF_USER_EVENT="+e.Broadcast, fmt.Sprintf("SERF_USER_LTIME=%d", e.Number),
-			"G2G_EVENT_NAME="+e.Broadcast, "G2G_EVENT_FROM="+e.Peer.String())
-	} else {
-		p.in = q.lines(batch)
-	}
-	if err := q.refusal(q.node.CheckSender(e)); err != nil {
-		q.node.HandlerFailed(fmt.Sprintf("handler %s did not run for broadcast %s from %s: %v",
-			q.Run[0], e.Broadcast, e.Peer.Short(), err))
+func (h *handlers) start() {
+	h.loadState()
+	if len(h.entries) == 0 {
+		h.closeState()
 		return
 	}
-	ctx, cancel := context.WithTimeoutCause(q.ctx, q.Timeout, fmt.Errorf("timed out after %s", q.Timeout))
-	defer cancel()
-	q.tell(p, e.Kind, p.execute(ctx))
+	h.tracker = roster.NewTracker(h.journal, func(kind roster.Kind) bool {
+		return slices.ContainsFunc(h.entries, func(entry *handler) bool { return entry.receives(kind) })
+	})
+	for _, entry := range h.entries {
+		for _, name := range entry.Queries() {
+			if err := h.registerQuery(entry, name); err != nil {
+				h.node.HandlerFailed(err.Error())
+			}
+		}
+	}
+	for _, q := range h.queues {
+		h.tasks.Go(func() { h.work(q) })
+	}
+	// Events are read until the node's last one, because it does not deliver a broadcast again.
+	events := make(chan node.Event)
+	h.tasks.Go(func() {
+		defer close(events)
+		for e := range h.node.EventsAfter(context.Background(), 0) {
+			events <- e
+		}
+	})
+	h.tasks.Go(func() {
+		h.dispatch(events)
+		h.closeState()
+	})
+	h.tasks.Go(h.restoreBroadcasts)
+	h.tasks.Go(h.saveInBackground)
+	h.tasks.Go(func() {
+		select {
+		case <-h.node.Stopping():
+			h.cancel()
+		case <-h.ctx.Done():
+		}
+	})
 }
 
-// tell says how a program ended. What it printed stands in the log.
-func (h *handlers) tell(p program, event string, err error) {
-	printed := slog.String("output", string(p.output.last))
+// stop terminates all programs and waits for them. It also waits for the node's last event.
+func (h *handlers) stop() {
+	h.cancel()
+	h.tasks.Wait()
+	for range maxQueryHandlers {
+		h.querySlots <- struct{}{}
+	}
+	h.reportOwnLeave()
+}
+
+// dispatch fills the queues until events is closed. A member event is only a signal to read the
+// peers, from which the tracker derives what the handlers receive.
+func (h *handlers) dispatch(events <-chan node.Event) {
+	poll := time.NewTimer(0)
+	defer poll.Stop()
+	stale := false // there has been a member event since the peers were read
+	reconcile := func() {
+		if stale = false; h.memberQueue != nil {
+			h.reconcile()
+			poll.Reset(pollInterval)
+		}
+	}
+	for {
+		select {
+		case <-poll.C:
+			reconcile()
+		case e, ok := <-events:
+			switch {
+			case !ok:
+				return
+			case e.Kind == node.EventGap:
+				h.node.HandlerFailed("handlers missed some events: " + e.Detail)
+			case !isMemberEvent(e):
+				entries := h.entriesFor(e)
+				if stale && len(entries) > 0 {
+					reconcile() // keeps the order of the two events
+				}
+				h.enqueueEvent(e, entries)
+			case !stale:
+				stale = true
+				poll.Reset(eventDelay)
+			}
+		}
+	}
+}
+
+// isMemberEvent reports whether e is about the state of a peer. Errors of the kinds evicted and
+// left are about this node, and name at most the peer that rejected it.
+func isMemberEvent(e node.Event) bool {
+	own := e.Severity == "error" && (e.Kind == node.EventEvicted || e.Kind == node.EventLeft)
+	return !own && slices.Contains(roster.Kinds(), roster.Kind(e.Kind))
+}
+
+func (h *handlers) entriesFor(e node.Event) (entries []*handler) {
+	for _, entry := range h.entries {
+		if entry.Matches(e.Kind, e.Broadcast, e.Peer.String()) {
+			entries = append(entries, entry)
+		}
+	}
+	return entries
+}
+
+// enqueueEvent queues an event other than a member event for the given entries.
+func (h *handlers) enqueueEvent(e node.Event, entries []*handler) {
+	var subject roster.Member
 	switch {
-	case err == nil:
-		h.log.Debug("handler finished", "program", p.run[0], "event", event, printed)
-	case h.ctx.Err() != nil:
-		h.log.Info("handler stopped because the node is shutting down", "program", p.run[0], "event", event, printed)
-	default:
-		h.node.HandlerFailed(fmt.Sprintf("handler %s failed on %s event: %s", p.run[0], event, err), printed)
+	case len(entries) == 0 || h.restored[broadcastID{e.Peer, e.Number}]:
+		return
+	case e.Broadcast == "":
+		subject = h.subject(e)
+	case h.serf != nil && h.serf.predatesJoin(h.ctx, e):
+		h.log.Info("not running handlers for a broadcast from before this node joined", broadcastAttrs(e)...)
+		return
 	}
-}
-
-// answer has the program answer to a name.
-func (q *handlerQueue) answer(name string) fanout.Handler {
-	return func(ctx context.Context, question []byte) ([]byte, error) {
-		if !q.awaitSlot(ctx) {
-			return nil, busyError{}
+	for _, entry := range entries {
+		queued, report := h.push(&job{entry: entry, event: e, senderChain: e.SenderChain(), subject: subject})
+		if !queued && e.Broadcast != "" {
+			h.logLost(entry.Run, e, "the queue is full")
 		}
-		defer func() { <-q.queries }()
-		if q.ctx.Err() != nil {
-			return nil, errors.New("the node is shutting down")
-		}
-		ctx, cancel := context.WithCancel(ctx)
-		defer cancel()
-		defer context.AfterFunc(q.ctx, cancel)()
-		p := program{run: q.Run, in: ended(question), answer: &beginning{most: fanout.MaxAnswer + 1}}
-		p.environ = append(q.about("query"), "G2G_EVENT=query", "G2G_EVENT_NAME="+name, "SERF_QUERY_NAME="+name,
-			fmt.Sprintf("SERF_QUERY_LTIME=%d", time.Now().UnixMilli()))
-		if sender, ok := node.SenderFrom(ctx); ok {
-			p.environ = append(p.environ, "G2G_EVENT_FROM="+sender.ID.String())
-		}
-		if err := q.refusal(q.node.CheckQuerySender(ctx)); err != nil {
-			return nil, fanout.Refusal(err)
-		}
-		err := p.execute(ctx)
-		q.tell(p, "query:"+name, err)
-		if err == nil {
-			return p.answer.text, nil
-		}
-		if exit, ok := errors.AsType[*exec.ExitError](err); ok {
-			return nil, fmt.Errorf("the handler failed: %s", exit.ProcessState)
-		}
-		return nil, errors.New("the handler did not respond") // why is for this node's operator
-	}
-}
-
-// busyError means that no slot for a query handler became free.
-type busyError struct{}
-
-func (busyError) Error() string { return "busy" }
-func (busyError) Unwrap() error { return fanout.ErrBusy }
-
-// awaitSlot takes a slot for a query handler. It waits for at most half of the query's remaining
-// time, so that the program can still run or the caller can learn that the node is busy.
-func (q *handlerQueue) awaitSlot(ctx context.Context) bool {
-	select {
-	case q.queries <- struct{}{}:
-		return true
-	default:
-	}
-	deadline, _ := ctx.Deadline() // a query always has one
-	select {
-	case q.queries <- struct{}{}:
-		return true
-	case <-time.After(time.Until(deadline) / 2):
-	case <-ctx.Done():
-	}
-	return false
-}
-
-// serfEvents are what Serf calls the kinds of events that it knows.
-var serfEvents = map[string]string{
-	node.EventAlive: "member-join", node.EventLeft: "member-leave", node.EventDead: "member-failed", node.EventTags: "member-update",
-	node.EventBroadcast: "user", "query": "query",
-}
-
-// noVariable is what may not stand in the name of a variable.
-var noVariable = regexp.MustCompile(`[^A-Z0-9_]`)
-
-// about is the environment of a program, as far as it is the same for all events of a kind.
-func (h *handlers) about(kind string) []string {
-	tags := h.node.Tags()
-	environ := append(slices.Clone(h.environ), "G2G_DIR="+h.dir, "SERF_SELF_NAME="+h.node.Info().Name, "SERF_SELF_ROLE="+tags["role"])
-	if name := serfEvents[kind]; name != "" {
-		environ = append(environ, "SERF_EVENT="+name)
-	}
-	for _, tag := range pki.TagList(tags) {
-		key, value, _ := strings.Cut(tag, "=")
-		environ = append(environ, "SERF_TAG_"+noVariable.ReplaceAllString(strings.ToUpper(key), "_")+"="+value)
-	}
-	return environ
-}
-
-// inherited leaves out what is meant for the node alone: a token may be in it.
-func inherited(environ []string) (out []string) {
-	for _, entry := range environ {
-		own := false
-		for _, prefix := range []string{"G2G_", "NOTIFY_", "WATCHDOG_", "SERF_"} {
-			own = own || strings.HasPrefix(entry, prefix)
-		}
-		if !own {
-			out = append(out, entry)
+		if report {
+			h.node.HandlerFailed(fmt.Sprintf("handler %s is too slow: %d events are queued, dropping new events",
+				entry.Run[0], maxQueued))
 		}
 	}
-	return out
-}
-
-// lines tell of members as Serf does: name, address without port, role and tags, with tabs between. A client-mode member has no address.
-func (h *handlers) lines(batch []node.Event) string {
-	known := map[pki.ID]node.Peer{}
-	peers, _ := h.node.Peers(h.ctx) // without a network there are none
-	for _, p := range peers {
-		known[p.ID] = p
+	if e.Broadcast != "" {
+		h.saveSoon()
 	}
-	var b strings.Builder
-	for _, e := range batch {
-		if e.Peer.IsZero() {
-			continue
-		}
-		p, address := known[e.Peer], "-"
-		if len(p.Addresses) > 0 {
-			address, _, _ = net.SplitHostPort(p.Addresses[0])
-		}
-		fmt.Fprintf(&b, "%s\t%s\t%s\t%s\n", e.Name, address, p.Tags["role"], strings.Join(pki.TagList(p.Tags), ","))
-	}
-	return b.String()
-}
-
-// ended is a payload with a newline at its end, which the read of a shell needs.
-func ended(payload []byte) string {
-	text := string(payload)
-	if text == "" || strings.HasSuffix(text, "\n") {
-		return text
-	}
-	return text + "\n"
 }

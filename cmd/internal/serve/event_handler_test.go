@@ -11,6 +11,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -19,30 +20,32 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
 	"github.com/g2g-net/g2g/node"
+	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/pki"
 )
 
-// eventfulNode tells what a test gives it.
-type eventfulNode struct {
+// fakeNode has the events and peers that a test gives it.
+type fakeNode struct {
 	events chan node.Event
-	peers  []node.Peer
 
 	mu       sync.Mutex
+	peers    []node.Peer // those without a state are not listed
+	reads    int         // calls of Peers
 	answers  map[string]fanout.Handler
 	failures []string
 	printed  string // by the last that failed
 	sender   error  // the result of checking any sender
 }
 
-func (n *eventfulNode) EventsAfter(ctx context.Context, _ uint64) iter.Seq[node.Event] {
+func (n *fakeNode) EventsAfter(ctx context.Context, _ uint64) iter.Seq[node.Event] {
 	return func(yield func(node.Event) bool) {
 		for {
 			select {
-			case e := <-n.events:
-				if !yield(e) {
+			case e, ok := <-n.events:
+				if !ok || !yield(e) {
 					return
 				}
 			case <-ctx.Done():
@@ -52,43 +55,56 @@ func (n *eventfulNode) EventsAfter(ctx context.Context, _ uint64) iter.Seq[node.
 	}
 }
 
-func (n *eventfulNode) Peers(context.Context) ([]node.Peer, error) { return n.peers, nil }
-func (n *eventfulNode) Tags() map[string]string {
+func (n *fakeNode) Peers(context.Context) ([]node.Peer, error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.reads++
+	return slices.DeleteFunc(slices.Clone(n.peers), func(p node.Peer) bool { return p.State == "" }), nil
+}
+
+func (n *fakeNode) RestoreEvent(_ context.Context, e node.Event, _ []byte) (node.Event, error) {
+	return e, nil
+}
+func (n *fakeNode) Picture(context.Context) (admin.Picture, error) {
+	return admin.Picture{}, node.ErrBusy
+}
+func (n *fakeNode) Stopping() <-chan struct{} { return nil }
+func (n *fakeNode) Tags() map[string]string {
 	return map[string]string{"role": "lb", "data-center": "$(id) 1"}
 }
-func (n *eventfulNode) Info() node.Info { return node.Info{Name: "self"} }
+func (n *fakeNode) Info() node.Info { return node.Info{Name: "self"} }
 
-func (n *eventfulNode) HandleQuery(name string, h fanout.Handler) error {
+func (n *fakeNode) HandleQuery(name string, h fanout.Handler) error {
 	n.answers[name] = h
 	return nil
 }
 
-func (n *eventfulNode) HandleSignedQuery(name string, h fanout.Handler, from ...pki.ID) error {
+func (n *fakeNode) HandleSignedQuery(name string, h fanout.Handler, from ...pki.ID) error {
 	return n.HandleQuery(fmt.Sprint(name, " from ", from), h)
 }
 
-func (n *eventfulNode) CheckQuerySender(context.Context) error { return n.CheckSender(node.Event{}) }
+func (n *fakeNode) CheckQuerySender(context.Context) error { return n.CheckSender(node.Event{}) }
 
-func (n *eventfulNode) CheckSender(node.Event) error {
+func (n *fakeNode) CheckSender(node.Event) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.sender
 }
 
-func (n *eventfulNode) judgeSenders(err error) {
+func (n *fakeNode) setSenderError(err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.sender = err
 }
 
-func (n *eventfulNode) HandlerFailed(detail string, more ...any) {
+func (n *fakeNode) HandlerFailed(detail string, more ...any) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.failures = append(n.failures, detail)
 	n.printed = fmt.Sprint(more...)
 }
 
-func (n *eventfulNode) failed() string {
+func (n *fakeNode) failed() string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return strings.Join(n.failures, "\n")
@@ -97,7 +113,7 @@ func (n *eventfulNode) failed() string {
 // A handlerTest runs scripts in a folder of its own.
 type handlerTest struct {
 	*testing.T
-	*eventfulNode
+	*fakeNode
 	*handlers
 	folder string
 	log    bytes.Buffer // to be read after end
@@ -107,8 +123,14 @@ type handlerTest struct {
 // handle runs handlers for a node whose peers are node-0 to node-99. Each has a script that can write files in $OUT.
 func handle(t *testing.T, list ...config.Handler) *handlerTest {
 	t.Helper()
+	return handleWith(t, config.Config{On: list})
+}
+
+func handleWith(t *testing.T, cfg config.Config) *handlerTest {
+	t.Helper()
+	list := cfg.On
 	testenv.NeedPrograms(t, "/bin/sh", "cat", "env", "grep", "head", "mv", "sh", "sleep", "touch")
-	h := &handlerTest{T: t, eventfulNode: &eventfulNode{events: make(chan node.Event), answers: map[string]fanout.Handler{}}, folder: t.TempDir()}
+	h := &handlerTest{T: t, fakeNode: &fakeNode{events: make(chan node.Event), answers: map[string]fanout.Handler{}}, folder: t.TempDir()}
 	for i := range 100 {
 		h.peers = append(h.peers, node.Peer{
 			ID: pki.ID{1, byte(i)}, Name: fmt.Sprint("node-", i), Addresses: []string{fmt.Sprintf("192.0.2.%d:7401", i)},
@@ -120,17 +142,33 @@ func handle(t *testing.T, list ...config.Handler) *handlerTest {
 			list[i].Timeout = time.Minute
 		}
 	}
-	environ := []string{"PATH=" + os.Getenv("PATH"), "OUT=" + h.folder, "G2G_TOKEN=secret", "NOTIFY_SOCKET=/x", "WATCHDOG_USEC=1", "SERF_EVENT=old"}
-	h.handlers = startHandlers(h, config.Config{On: list}, "/var/lib/g2g", environ, slog.New(slog.NewTextHandler(&h.log, &slog.HandlerOptions{Level: slog.LevelDebug})))
-	h.end = sync.OnceFunc(h.stop)
+	environ := []string{"PATH=" + os.Getenv("PATH"), "OUT=" + h.folder, "G2G_TOKEN=secret", "NOTIFY_SOCKET=/x", "WATCHDOG_USEC=1", "SERF_EVENT=old", "SERF_HOME=old"}
+	h.handlers = startHandlers(h, cfg, h.folder, environ, slog.New(slog.NewTextHandler(&h.log, &slog.HandlerOptions{Level: slog.LevelDebug})))
+	h.end = sync.OnceFunc(func() {
+		close(h.events)
+		h.stop()
+	})
 	t.Cleanup(h.end)
 	return h
 }
 
 func script(text string) []string { return []string{"/bin/sh", "-c", text} }
 
-func (h *handlerTest) tell(kind string, peer int) {
-	h.events <- node.Event{Kind: kind, Peer: h.peers[peer].ID, Name: h.peers[peer].Name}
+// setState changes the state of peers, and waits until the handlers have read it.
+func (h *handlerTest) setState(state string, peers ...int) {
+	n := h.fakeNode
+	n.mu.Lock()
+	for _, i := range peers {
+		n.peers[i].State = state
+	}
+	reads := n.reads
+	n.mu.Unlock()
+	h.events <- node.Event{Kind: state, Peer: n.peers[peers[0]].ID}
+	h.until("a reading of the peers", func() bool {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		return n.reads > reads
+	})
 }
 
 func (h *handlerTest) read(name string) string {
@@ -171,12 +209,12 @@ echo "$SERF_EVENT" >>done
 func TestScriptForSerf(t *testing.T) {
 	h := handle(t, config.Handler{Event: []string{"alive", "dead", "left"}, Run: script(serfScript)})
 	for i := range 3 {
-		h.tell("alive", i)
+		h.setState("alive", i)
 	}
-	h.tell("late", 2)
-	h.tell("alive", 2) // it was there all the time
-	h.tell("dead", 1)
-	h.tell("left", 0)
+	h.setState("late", 2)
+	h.setState("alive", 2) // it was there all the time
+	h.setState("dead", 1)
+	h.setState("left", 0)
 	h.until("the last event", func() bool { return strings.Contains(h.read("done"), "member-leave") })
 	if got := h.read("backends"); got != "server node-2 192.0.2.2:80 # n=2,role=web\n" {
 		t.Errorf("backends: %q", got)
@@ -199,7 +237,7 @@ func TestPayloadsAreNotRun(t *testing.T) {
 	env := "\n" + h.read("env")
 	for _, want := range []string{
 		"SERF_EVENT=user", "SERF_USER_EVENT=deploy", "SERF_USER_LTIME=42", "SERF_SELF_NAME=self", "SERF_SELF_ROLE=lb", "SERF_TAG_DATA_CENTER=$(id) 1",
-		"G2G_EVENT=broadcast", "G2G_EVENT_NAME=deploy", "G2G_EVENT_FROM=" + pki.ID{7}.String(), "G2G_DIR=/var/lib/g2g",
+		"G2G_EVENT=broadcast", "G2G_EVENT_NAME=deploy", "G2G_EVENT_FROM=" + pki.ID{7}.String(), "G2G_DIR=" + h.folder,
 	} {
 		if !strings.Contains(env, "\n"+want+"\n") {
 			t.Errorf("the environment lacks %s", want)
@@ -216,7 +254,7 @@ func TestPayloadsAreNotRun(t *testing.T) {
 func TestRecoveryOfLatePeers(t *testing.T) {
 	h := handle(t, config.Handler{Event: []string{"alive", "late"}, Run: script(`cat >>"$OUT/both"`)}, config.Handler{Event: []string{"alive"}, Run: script(`cat >>"$OUT/alive"`)})
 	for _, kind := range []string{"alive", "late", "alive", "late", "dead", "alive"} {
-		h.tell(kind, 1)
+		h.setState(kind, 1)
 	}
 	h.until("all", func() bool {
 		return strings.Count(h.read("both"), "\n") == 5 && strings.Count(h.read("alive"), "\n") >= 2
@@ -227,11 +265,13 @@ func TestRecoveryOfLatePeers(t *testing.T) {
 }
 
 // Many deaths are told in few runs, each once. Broadcasts come one by one.
-func TestNeighboursGoTogether(t *testing.T) {
+func TestMemberEventsAreBatched(t *testing.T) {
 	h := handle(t, config.Handler{Event: []string{"dead", "broadcast"}, Run: script(`cd "$OUT"; cat >>lines; echo "$G2G_EVENT" >>runs`)})
+	var all []int
 	for i := range 100 {
-		h.tell("dead", i)
+		all = append(all, i)
 	}
+	h.setState("dead", all...)
 	h.events <- node.Event{Kind: node.EventBroadcast, Broadcast: "a", Payload: []byte("first")}
 	h.events <- node.Event{Kind: node.EventBroadcast, Broadcast: "b", Payload: []byte("second\n")}
 	h.until("the last", func() bool { return strings.Count(h.read("runs"), "broadcast") == 2 })
@@ -263,9 +303,9 @@ func TestProgramThatTakesTooLong(t *testing.T) {
 		sh -c 'trap "" TERM; echo $$ >>pids; while :; do sleep 1; done' &
 		sh -c 'echo $$ >>pids; exec sleep 1000' &
 		echo said; wait`)})
-	h.tell("dead", 1)
+	h.setState("dead", 1)
 	h.until("both", func() bool { return strings.Count(h.read("pids"), "\n") == 2 })
-	h.tell("dead", 2)
+	h.setState("dead", 2)
 	h.until("the next run", func() bool { return h.read("again") != "" })
 	for _, line := range strings.Fields(h.read("pids")) {
 		pid := 0
@@ -296,8 +336,8 @@ func TestProgramsThatFail(t *testing.T) {
 			if [ -e left ]; then echo >again; exit; fi
 			sleep 1000 >/dev/null 2>&1 & echo $! >left`)},
 	)
-	h.tell("dead", 1)
-	h.tell("alive", 1) // its run shows that the first is over: the node's end would take one that is not, with all that it started
+	h.setState("dead", 1)
+	h.setState("alive", 1) // its run shows that the first is over: the node's end would take one that is not, with all that it started
 	h.until("all", func() bool { return h.read("again") != "" && strings.Count(h.failed(), "\n") == 1 })
 	for _, want := range []string{"missing failed on dead event: ", "handler /bin/sh failed on dead event: exit status 3"} {
 		if !strings.Contains(h.failed(), want) {
@@ -322,12 +362,16 @@ func TestFullQueue(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(h.folder, "go"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	h.until("the last", func() bool { return strings.Count(h.read("payloads"), "\n") >= waitingEvents })
+	h.until("the last", func() bool { return strings.Count(h.read("payloads"), "\n") >= maxQueued })
 	if got := h.failed(); got != "handler /bin/sh is too slow: 256 events are queued, dropping new events" {
 		t.Errorf("failures: %s", got)
 	}
 	if got := h.read("payloads"); !strings.HasPrefix(got, "0\n1\n2\n") {
 		t.Errorf("order: %.20q", got)
+	}
+	h.until("the end of the queue", func() bool { return strings.HasSuffix(h.read("payloads"), "\n256\n") })
+	if h.end(); strings.Count(h.log.String(), `did not run for a broadcast" broadcast=a `) != 300-1-maxQueued {
+		t.Errorf("not every dropped broadcast is logged:\n%s", &h.log)
 	}
 }
 
@@ -357,10 +401,10 @@ func TestQueriesToPrograms(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	var all sync.WaitGroup
-	for range queriesAtOnce {
+	for range maxQueryHandlers {
 		all.Go(func() { _, _ = h.answers["slow"](ctx, nil) })
 	}
-	h.until("all places are taken", func() bool { return strings.Count(h.read("running"), "\n") == queriesAtOnce })
+	h.until("all places are taken", func() bool { return strings.Count(h.read("running"), "\n") == maxQueryHandlers })
 	if _, err := h.answers["load"](t.Context(), nil); !errors.Is(err, fanout.ErrBusy) || err.Error() != "busy" {
 		t.Errorf("one too many: %v", err)
 	}
@@ -380,11 +424,11 @@ func TestEvictedMembersLeave(t *testing.T) {
 		config.Handler{Event: []string{"left", "evicted", "dead"}, From: []string{pki.ID{1, 0}.String(), pki.ID{1, 2}.String()}, Run: script(
 			`while read -r name rest; do echo "$G2G_EVENT $SERF_EVENT $name"; done >>"$OUT/both"`)})
 	for i := range 3 {
-		h.tell("alive", i)
+		h.setState("alive", i)
 	}
-	h.events <- node.Event{Kind: node.EventEvicted, Severity: "warning", Peer: h.peers[0].ID, Name: "node-0"}
+	h.setState("evicted", 0)
 	h.events <- node.Event{Kind: node.EventEvicted, Severity: "error", Peer: h.peers[1].ID, Name: "node-1"} // it refuses this node
-	h.tell("dead", 2)
+	h.setState("dead", 2)
 	h.until("the last event", func() bool {
 		return strings.Contains(h.read("done"), "member-failed") && strings.Contains(h.read("both"), "dead")
 	})
@@ -410,7 +454,7 @@ func TestSenderIsCheckedBeforeEachRun(t *testing.T) {
 	broadcast("slow", "first")
 	broadcast("slow", "queued")
 	h.until("the first run", func() bool { return h.read("slow") != "" })
-	h.judgeSenders(errors.New("evicted"))
+	h.setSenderError(errors.New("evicted"))
 	if err := os.WriteFile(filepath.Join(h.folder, "go"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -419,10 +463,38 @@ func TestSenderIsCheckedBeforeEachRun(t *testing.T) {
 		t.Errorf("the query returned %v; the handlers read %q and %q", err, h.read("slow"), h.read("open"))
 	}
 
-	h.judgeSenders(node.ErrEvictedID) // only a handler that trusts IDs cares
+	h.setSenderError(node.ErrEvictedID) // only a handler that trusts IDs cares
 	broadcast("deploy", "again")
 	h.until("both handlers", func() bool { return h.read("open") != "" && strings.Contains(h.failed(), "broadcast deploy") })
 	if _, err := h.answers[fmt.Sprint("from from ", []pki.ID{sender})](t.Context(), []byte("query")); err == nil || h.read("from") != "" {
 		t.Errorf("the query returned %v; the restricted handler read %q", err, h.read("from"))
+	}
+}
+
+// A job that inherits the handler's output neither delays the answer nor dies when it prints, even
+// after the handlers have stopped.
+func TestBackgroundJobSurvives(t *testing.T) {
+	t.Parallel()
+	h := handle(t, config.Handler{Event: []string{"query:start"}, Run: script(`cd "$OUT"
+		(until [ -e go ] || [ ! -d "$OUT" ]; do sleep 0.01; done; head -c 200000 /dev/zero && echo >&2 && echo >done) &
+		head -c 60000 /dev/zero`)})
+	if answer, err := h.answers["start"](t.Context(), nil); err != nil || len(answer) != 60000 {
+		t.Errorf("got %d bytes, %v", len(answer), err)
+	}
+	h.end()
+	if err := os.WriteFile(filepath.Join(h.folder, "go"), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	h.until("the end of the job", func() bool { return h.read("done") != "" })
+}
+
+func TestSerfModeEnvironmentAndAnswers(t *testing.T) {
+	for serf, want := range map[bool]string{false: "query \n", true: "query old\naside\n"} {
+		h := handleWith(t, config.Config{Handlers: config.HandlerOptions{Serf: serf}, On: []config.Handler{
+			{Event: []string{"query:load"}, Run: script(`echo "$SERF_EVENT $SERF_HOME$G2G_TOKEN"; echo aside >&2`)},
+		}})
+		if answer, err := h.answers["load"](t.Context(), nil); err != nil || string(answer) != want {
+			t.Errorf("serf = %t: got %q, %v; want %q", serf, answer, err, want)
+		}
 	}
 }

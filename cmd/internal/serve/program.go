@@ -3,73 +3,84 @@ package serve
 import (
 	"context"
 	"errors"
+	"io"
 	"os/exec"
 	"strings"
 	"time"
 )
 
 const (
-	// programGrace is how long a program that has to end may take for it, and its output may stay open after it.
+	// programGrace is how long a program has to exit after it is asked to.
 	programGrace = 5 * time.Second
-	// loggedOutput bounds what is logged of a program's output, in bytes.
+	// loggedOutput is how much of a program's output is logged, in bytes.
 	loggedOutput = 8 << 10
 )
 
-// A program is one run of one.
+// A program is one run of a handler.
 type program struct {
-	run     []string // path and arguments
-	environ []string
-	in      string
-	answer  *beginning // of what it prints; nil where that is only logged
-	output  ending     // of all that is logged
+	run          []string // path and arguments
+	environ      []string
+	input        string
+	answer       *headBuffer // receives standard output; nil if that is only logged
+	answerStderr bool        // whether answer also receives standard error
+	output       tailBuffer  // for the log
 }
 
-// execute runs the program to its end. When ctx ends it and all that it started are asked to end, and killed where they do not.
-func (p *program) execute(ctx context.Context) error {
-	c := exec.CommandContext(ctx, p.run[0], p.run[1:]...) //nolint:gosec // the operator's own
-	c.Env, c.Stdin, c.Stdout, c.Stderr = p.environ, strings.NewReader(p.in), &p.output, &p.output
-	if p.answer != nil {
+// executeProgram runs p until it exits. Processes that it leaves behind keep running. If ctx is
+// done first, the program and its descendants are asked to exit, and killed if they do not.
+func executeProgram(ctx context.Context, p *program) error {
+	c := exec.CommandContext(ctx, p.run[0], p.run[1:]...) //nolint:gosec // configured by the operator
+	c.Env, c.Stdin, c.Stdout, c.Stderr = p.environ, strings.NewReader(p.input), &p.output, &p.output
+	switch {
+	case p.answerStderr:
+		both := io.MultiWriter(p.answer, &p.output)
+		c.Stdout, c.Stderr = both, both
+	case p.answer != nil:
 		c.Stdout = p.answer
 	}
-	var asked time.Time
+	var signaled time.Time
 	c.WaitDelay = programGrace
 	c.Cancel = func() error {
-		err := endGroup(c.Process)
+		err := terminateGroup(c.Process)
 		if err == nil {
-			asked = time.Now()
+			signaled = time.Now()
 		}
 		return err
 	}
-	inGroup(c)
-	err := c.Run()
-	if !asked.IsZero() {
-		killGroup(c.Process, asked.Add(programGrace))
+	finish, err := isolate(c)
+	if err != nil {
+		return err
+	}
+	defer finish()
+	err = runChild(c)
+	if !signaled.IsZero() {
+		killGroup(c.Process, signaled.Add(programGrace))
 		return context.Cause(ctx)
 	}
 	if errors.Is(err, exec.ErrWaitDelay) {
-		return nil // it left something running that holds its output
+		return nil // a background process still has one of its pipes
 	}
 	return err
 }
 
-// A beginning keeps the first bytes of what is written to it.
-type beginning struct {
-	text []byte
-	most int
+// A headBuffer keeps the first bytes that are written to it.
+type headBuffer struct {
+	data  []byte
+	limit int
 }
 
-func (b *beginning) Write(text []byte) (int, error) {
-	b.text = append(b.text, text[:min(len(text), b.most-len(b.text))]...)
-	return len(text), nil
+func (b *headBuffer) Write(data []byte) (int, error) {
+	b.data = append(b.data, data[:min(len(data), b.limit-len(b.data))]...)
+	return len(data), nil
 }
 
-// An ending keeps the last bytes.
-type ending struct{ last []byte }
+// A tailBuffer keeps the last loggedOutput bytes that are written to it.
+type tailBuffer struct{ data []byte }
 
-func (e *ending) Write(text []byte) (int, error) {
-	e.last = append(e.last, text...)
-	if over := len(e.last) - loggedOutput; over > 0 {
-		e.last = append(e.last[:0], e.last[over:]...)
+func (b *tailBuffer) Write(data []byte) (int, error) {
+	b.data = append(b.data, data...)
+	if over := len(b.data) - loggedOutput; over > 0 {
+		b.data = append(b.data[:0], b.data[over:]...)
 	}
-	return len(text), nil
+	return len(data), nil
 }

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-func inGroup(*exec.Cmd) {}
+func isolate(*exec.Cmd) (finish func(), err error) { return func() {}, nil }
 
-func endGroup(p *os.Process) error { return p.Kill() }
+func terminateGroup(p *os.Process) error { return p.Kill() }
 
 func killGroup(*os.Process, time.Time) {}

@@ -3,28 +3,109 @@
 package serve
 
 import (
+	"io"
 	"os"
 	"os/exec"
 	"syscall"
 	"time"
 )
 
-// inGroup has a program begin a process group, to which all belongs that it starts.
-func inGroup(c *exec.Cmd) { c.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} }
+const (
+	// outputLinger is how long output is still collected after a program exits, for the sake of
+	// filters such as tee that it started.
+	outputLinger = 200 * time.Millisecond
 
-// endGroup asks a program, and what it started, to end.
-func endGroup(p *os.Process) error {
+	// maxPipeSize is the most that a pipe can hold with the default limits of Linux.
+	maxPipeSize = 1 << 20
+)
+
+// isolate gives c its own process group, and connects its output through pipes that may outlive it.
+// Call finish after c has exited; c's writers are not used once it returns.
+func isolate(c *exec.Cmd) (finish func(), err error) {
+	c.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	stdout, err := newOutputPipe(c.Stdout)
+	if err != nil {
+		return nil, err
+	}
+	if c.Stdout == c.Stderr {
+		c.Stdout, c.Stderr = stdout.w, stdout.w
+		return stdout.finish, nil
+	}
+	stderr, err := newOutputPipe(c.Stderr)
+	if err != nil {
+		stdout.finish()
+		return nil, err
+	}
+	c.Stdout, c.Stderr = stdout.w, stderr.w
+	return func() { stdout.finish(); stderr.finish() }, nil
+}
+
+// An outputPipe copies what a program prints to a writer.
+type outputPipe struct {
+	r, w   *os.File
+	to     io.Writer
+	copied chan error
+}
+
+func newOutputPipe(to io.Writer) (*outputPipe, error) {
+	r, w, err := os.Pipe()
+	if err != nil {
+		return nil, err
+	}
+	p := &outputPipe{r: r, w: w, to: to, copied: make(chan error, 1)}
+	go func() {
+		_, err := io.Copy(to, r)
+		p.copied <- err
+	}()
+	return p, nil
+}
+
+// finish collects the rest of the program's output. If a background job still has the pipe, its
+// output is discarded from then on.
+func (p *outputPipe) finish() {
+	_ = p.w.Close()
+	_ = p.r.SetReadDeadline(time.Now().Add(outputLinger))
+	if <-p.copied == nil {
+		_ = p.r.Close()
+		return
+	}
+	// On a busy machine, the deadline can pass while the program's own output is still unread.
+	_ = p.r.SetReadDeadline(time.Time{})
+	if raw, err := p.r.SyscallConn(); err == nil {
+		_ = raw.Read(func(fd uintptr) bool {
+			rest := make([]byte, maxPipeSize)
+			n, _ := syscall.Read(int(fd), rest) // does not block
+			_, _ = p.to.Write(rest[:max(0, n)])
+			return true
+		})
+	}
+	go discard(p.r)
+}
+
+// discard reads r to its end and closes it. A job would die of SIGPIPE without a reader, so the
+// reader is a process that can outlive the node, if cat is available.
+func discard(r *os.File) {
+	defer r.Close()
+	c := exec.Command("/bin/cat")
+	c.Stdin, c.Dir, c.Env, c.SysProcAttr = r, "/", []string{}, &syscall.SysProcAttr{Setpgid: true}
+	if runChild(c) != nil {
+		_, _ = io.Copy(io.Discard, r)
+	}
+}
+
+// terminateGroup asks a program and its descendants to exit.
+func terminateGroup(p *os.Process) error {
 	if syscall.Kill(-p.Pid, syscall.SIGTERM) != nil {
 		return os.ErrProcessDone
 	}
 	return nil
 }
 
-// killGroup waits for the last of the group until a time, then kills what is left.
-func killGroup(p *os.Process, until time.Time) {
+// killGroup waits until the program's process group is empty, and kills it at the deadline.
+func killGroup(p *os.Process, deadline time.Time) {
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
-	for time.Now().Before(until) {
+	for time.Now().Before(deadline) {
 		if syscall.Kill(-p.Pid, 0) != nil {
 			return
 		}

@@ -1,0 +1,154 @@
+package serve
+
+import (
+	"context"
+	"errors"
+	"net"
+	"slices"
+	"time"
+
+	"github.com/g2g-net/g2g/cmd/internal/serve/roster"
+	"github.com/g2g-net/g2g/node"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// noAddress is the address field of a member that has no address.
+const noAddress = "-"
+
+// reconcile queues the differences between the node's peers and what handlers will know once their
+// queue is empty. While the queue is long, it does nothing, so later changes are merged, not lost.
+func (h *handlers) reconcile() {
+	q := h.memberQueue
+	h.mu.Lock()
+	waiting := 0
+	for _, j := range q.jobs {
+		if j.entry == nil {
+			waiting++
+		}
+	}
+	h.mu.Unlock()
+	if waiting >= maxQueued || !h.readMembers() {
+		return
+	}
+	changes := h.tracker.Reconcile(time.Now(), h.members)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, c := range changes {
+		q.jobs = append(q.jobs, &job{change: c})
+		q.signal()
+	}
+}
+
+// readMembers updates h.members. It fails if the node has no network, is busy or is stopping.
+func (h *handlers) readMembers() bool {
+	peers, err := h.node.Peers(h.ctx)
+	if err == nil && h.serf != nil {
+		peers, err = h.serf.members(h.ctx, peers)
+	}
+	if err != nil {
+		return false
+	}
+	h.members, h.observedAt = make([]roster.Member, len(peers)), time.Now()
+	for i, p := range peers {
+		m := roster.Member{ID: p.ID, Name: p.Name, Address: noAddress, Tags: pki.TagList(p.Tags), State: roster.Kind(p.State)}
+		if len(p.Addresses) > 0 {
+			m.Address, _, _ = net.SplitHostPort(p.Addresses[0])
+		}
+		h.members[i] = m
+	}
+	return true
+}
+
+// subject returns the current details of the peer that an event is about, as far as they are known.
+func (h *handlers) subject(e node.Event) roster.Member {
+	if !e.Peer.IsZero() && !h.observedAt.After(e.Time) {
+		h.readMembers()
+	}
+	if i := slices.IndexFunc(h.members, func(m roster.Member) bool { return m.ID == e.Peer }); i >= 0 {
+		return h.members[i]
+	}
+	return roster.Member{ID: e.Peer, Name: e.Name, Address: noAddress}
+}
+
+// runChanges runs the handlers for a batch of member changes, and keeps the journal.
+func (h *handlers) runChanges(batch []*job) {
+	changes := make([]roster.Change, len(batch))
+	h.mu.Lock()
+	for i, j := range batch {
+		changes[i] = j.change
+		h.journal.Begin(j.change)
+	}
+	h.mu.Unlock()
+	h.saveJournal()
+	if h.deliver(h.ctx, changes) {
+		return // the next start repeats it
+	}
+	h.mu.Lock()
+	for _, c := range changes {
+		h.journal.Finish(c)
+	}
+	h.mu.Unlock()
+	h.saveSoon()
+}
+
+// deliver runs each entry that wants some of the changes, which have the same kind and reason. It
+// reports whether ctx cut that short.
+func (h *handlers) deliver(ctx context.Context, changes []roster.Change) (interrupted bool) {
+	kind, reason := changes[0].Kind, changes[0].Reason
+	for _, entry := range h.entries {
+		if !entry.receives(kind) || reason == roster.Recovered && !entry.receives(roster.Late) {
+			continue
+		}
+		var members []roster.Member
+		for _, c := range changes {
+			if len(entry.From) == 0 || slices.Contains(entry.From, c.Member.ID.String()) {
+				members = append(members, c.Member)
+			}
+		}
+		if len(members) > 0 && h.runForMembers(ctx, entry, kind, reason, members) != nil && ctx.Err() != nil {
+			return true
+		}
+	}
+	return false
+}
+
+// runForMembers runs one entry for a batch of members. If the batch takes too long, it repeats the
+// run for one member at a time, until one of those runs also times out.
+func (h *handlers) runForMembers(
+	ctx context.Context, entry *handler, kind roster.Kind, reason roster.Reason, members []roster.Member,
+) error {
+	run := func(members ...roster.Member) error {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		p := h.memberProgram(entry, string(kind), members)
+		if kind == roster.Evicted {
+			p.environ = append(p.environ, "SERF_EVENT="+serfEvents[node.EventLeft])
+		}
+		if reason != "" {
+			p.environ = append(p.environ, "G2G_EVENT_REASON="+string(reason))
+		}
+		return h.run(ctx, entry, string(kind), p)
+	}
+	err := run(members...)
+	if len(members) == 1 || !errors.Is(err, errTimedOut) {
+		return err
+	}
+	for _, m := range members {
+		if err = run(m); errors.Is(err, errTimedOut) {
+			break
+		}
+	}
+	return err
+}
+
+// reportOwnLeave runs the handlers for left with this node as the member, if it is one of the
+// members that they receive. All other programs must have ended.
+func (h *handlers) reportOwnLeave() {
+	self := h.node.Info().ID
+	if i := slices.IndexFunc(h.members, func(m roster.Member) bool { return m.ID.String() == self }); i >= 0 {
+		ctx, cancel := context.WithTimeout(context.Background(), programGrace)
+		defer cancel()
+		h.deliver(ctx, []roster.Change{{Kind: roster.Left, Member: h.members[i]}})
+	}
+}

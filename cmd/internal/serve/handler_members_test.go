@@ -1,0 +1,262 @@
+package serve
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"maps"
+	"math/rand/v2"
+	"net"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/g2g-net/g2g/node"
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// A balancer has slow, separate scripts for joining and leaving, which keep two lists.
+type balancer struct {
+	mu     sync.Mutex
+	byID   map[string]string // name, address and tags
+	byName map[string]string // address; an existing entry is never overwritten
+}
+
+func (b *balancer) execute(ctx context.Context, p *program) error {
+	script, ids := p.run[1], strings.Fields(p.getenv("G2G_EVENT_IDS"))
+	delay := map[string]time.Duration{"join": 300 * time.Millisecond, "leave": 1700 * time.Millisecond}[script]
+	for i, line := range slices.Collect(strings.Lines(p.input)) {
+		if err := pause(ctx, delay); err != nil {
+			return err
+		}
+		fields := strings.Split(strings.TrimSuffix(line, "\n"), "\t")
+		b.mu.Lock()
+		if script == "leave" {
+			delete(b.byID, ids[i])
+			delete(b.byName, fields[0])
+		} else {
+			b.byID[ids[i]] = strings.Join([]string{fields[0], fields[1], fields[3]}, " ")
+			if b.byName[fields[0]] == "" {
+				b.byName[fields[0]] = fields[1]
+			}
+		}
+		b.mu.Unlock()
+		if err := pause(ctx, delay); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// check compares the lists with the observer's live peers, of which there must be count.
+func (b *balancer) check(observer *host, count int) error {
+	peers, err := observer.Peers(context.Background())
+	if err != nil {
+		return err
+	}
+	byID, byName := map[string]string{}, map[string]string{}
+	for _, p := range peers {
+		if p.State == node.StateAlive || p.State == node.StateLate {
+			ip, _, _ := net.SplitHostPort(p.Addresses[0])
+			byID[p.ID.String()], byName[p.Name] = fmt.Sprint(p.Name, " ", ip, " ", strings.Join(pki.TagList(p.Tags), ",")), ip
+		}
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if len(byID) != count || !maps.Equal(byID, b.byID) || !maps.Equal(byName, b.byName) {
+		return fmt.Errorf("%d peers are running\npeers:   %v\nby ID:   %v\nby name: %v", count, byID, b.byID, b.byName)
+	}
+	return nil
+}
+
+// Once things settle, a list kept by handlers equals the node's live peers, by name and by ID.
+func TestHandlerListsEqualPeers(t *testing.T) {
+	seeds := uint64(3)
+	if testing.Short() {
+		seeds = 1
+	}
+	for seed := range seeds {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			inWorld(t, func(w *world) { churn(w, rand.New(rand.NewPCG(seed, 0))) })
+		})
+	}
+}
+
+func churn(w *world, random *rand.Rand) {
+	b := &balancer{byID: map[string]string{}, byName: map[string]string{}}
+	observer := w.newHost("lb")
+	observer.cfg.On = []config.Handler{on("join", "alive"), on("leave", "dead", "left"), on("update", "tags")}
+	observer.execute = b.execute
+	observer.join(pki.Server)
+	end := func(h *host) {
+		if h.Node != nil && random.IntN(2) == 0 {
+			h.kill()
+		}
+		h.stop()
+	}
+	var servers [4]*host
+	for step := range 30 {
+		i := random.IntN(len(servers))
+		switch h := servers[i]; {
+		case random.IntN(5) == 0 && observer.Node != nil:
+			end(observer)
+		case random.IntN(3) == 0 && observer.Node == nil:
+			observer.start()
+		case h == nil || random.IntN(5) == 0: // a replacement joins before the old machine stops
+			servers[i] = w.newHost(fmt.Sprint("web-", i)).join(pki.Server)
+			if h != nil {
+				end(h)
+			}
+		case h.Node == nil:
+			h.start()
+		default:
+			switch random.IntN(7) {
+			case 0:
+				w.must(w.founder.Evict(context.Background(), h.ID(), "test"))
+				end(h)
+				servers[i] = nil
+			case 1:
+				w.must(h.SetTags(context.Background(), map[string]string{"step": fmt.Sprint(step)}))
+			case 2, 3:
+				end(h)
+				h.newAddress()
+				h.start()
+			default:
+				end(h)
+			}
+		}
+		time.Sleep(time.Duration(random.IntN(3000)) * time.Millisecond)
+		if step%10 < 9 {
+			continue
+		}
+		if observer.Node == nil {
+			observer.start()
+		}
+		running := 1
+		for _, h := range servers {
+			if h != nil && h.Node != nil {
+				running++
+			}
+		}
+		w.eventually(func() error { return b.check(observer, running) })
+		time.Sleep(20 * time.Second) // a queued run must not undo it
+		w.eventually(func() error { return b.check(observer, running) })
+	}
+}
+
+// churningNode has peers that change without any event.
+type churningNode struct {
+	*node.Node
+	mu    sync.Mutex
+	peers []node.Peer
+}
+
+func (n *churningNode) Peers(context.Context) ([]node.Peer, error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.peers, nil
+}
+
+// While a handler is too slow for a whole batch, the view turns over many times. The queue stays
+// bounded, and no change is lost.
+func TestSlowHandlerMissesNoChange(t *testing.T) {
+	inWorld(t, func(w *world) {
+		const view = 300
+		n, listed := &churningNode{Node: w.founder.Node}, map[string]bool{}
+		cfg := config.Config{On: []config.Handler{on("list", "alive", "left")}}
+		cfg.On[0].Timeout = 3 * time.Second
+		h := newHandlers(n, cfg, w.founder.dir, nil, slog.New(slog.DiscardHandler))
+		h.execute = func(ctx context.Context, p *program) error {
+			for id := range strings.FieldsSeq(p.getenv("G2G_EVENT_IDS")) {
+				if err := pause(ctx, 40*time.Millisecond); err != nil {
+					return err
+				}
+				n.mu.Lock()
+				if listed[id] = true; p.getenv("G2G_EVENT") == "left" {
+					delete(listed, id)
+				}
+				n.mu.Unlock()
+			}
+			return nil
+		}
+		w.founder.handlers = h
+		h.start()
+		want := map[string]bool{}
+		for round := range 10 {
+			clear(want)
+			var peers []node.Peer
+			for i := range view {
+				id := pki.ID{byte(round), byte(i), byte(i >> 8)}
+				peers, want[id.String()] = append(peers, node.Peer{ID: id, Name: id.Short(), State: node.StateAlive}), true
+			}
+			n.mu.Lock()
+			n.peers = peers
+			n.mu.Unlock()
+			time.Sleep(2 * pollInterval)
+		}
+		synctest.Wait()
+		h.mu.Lock()
+		if queued := len(h.memberQueue.jobs); queued > maxQueued+3*view {
+			w.Errorf("%d changes are queued", queued)
+		}
+		h.mu.Unlock()
+		w.eventually(func() error {
+			n.mu.Lock()
+			defer n.mu.Unlock()
+			if !maps.Equal(listed, want) {
+				return fmt.Errorf("the list has %d members, which are not the %d peers", len(listed), len(want))
+			}
+			return nil
+		})
+	})
+}
+
+func TestSerfMode(t *testing.T) {
+	for serf, want := range map[bool][]string{
+		false: {"member-join founder 10.0.0.1", "user old", "member-join laptop -", "member-join web web.example", "user new"},
+		true: {
+			"member-join founder 10.0.0.1", "member-join lb 10.0.0.2", "member-join web 10.0.0.4", "member-update lb 10.0.0.2",
+			"user new", "member-leave lb 10.0.0.2",
+		},
+	} {
+		inWorld(t, func(w *world) {
+			w.must(w.founder.Broadcast(context.Background(), "deploy", []byte("old")))
+			time.Sleep(2 * time.Second)
+			var got recorder
+			lb := w.newHost("lb")
+			lb.cfg.On, lb.cfg.Handlers.Serf = []config.Handler{on("record", "*")}, serf
+			lb.execute = func(_ context.Context, p *program) error {
+				for line := range strings.Lines(p.input) {
+					fields := strings.Fields(line)
+					got.add(p.getenv("SERF_EVENT") + " " + strings.Join(fields[:min(2, len(fields))], " "))
+				}
+				return nil
+			}
+			lb.join(pki.Server)
+			time.Sleep(15 * time.Second)
+			synctest.Wait()
+			if serf {
+				lb.handlers.serf.lookup = func(context.Context, string, string) ([]netip.Addr, error) {
+					return []netip.Addr{netip.MustParseAddr("::ffff:10.0.0.4")}, nil
+				}
+			}
+			w.newHost("laptop").join(pki.Client)
+			web := w.newHost("web")
+			web.cfg.Gossip.Advertise = []string{"web.example:7401"}
+			web.join(pki.Server)
+			time.Sleep(15 * time.Second)
+			w.must(lb.SetTags(context.Background(), map[string]string{"v": "1"}))
+			w.must(w.founder.Broadcast(context.Background(), "app:deploy", []byte("new")))
+			time.Sleep(5 * time.Second)
+			lb.stop()
+			slices.Sort(got.lines)
+			slices.Sort(want)
+			w.must(got.equals(strings.Join(want, "; "))())
+		})
+	}
+}

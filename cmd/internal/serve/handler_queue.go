@@ -1,0 +1,186 @@
+package serve
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+
+	"github.com/g2g-net/g2g/cmd/internal/serve/roster"
+	"github.com/g2g-net/g2g/node"
+)
+
+// maxQueued is the number of events that can wait for one handler. It is also the size of a batch.
+const maxQueued = 256
+
+// A queue holds jobs that run one at a time, in order. A job stays in it until it has finished.
+type queue struct {
+	jobs []*job
+	wake chan struct{}
+}
+
+func (q *queue) signal() {
+	select {
+	case q.wake <- struct{}{}:
+	default:
+	}
+}
+
+// A job is either a member change for all entries that want it, or another event for one entry.
+type job struct {
+	change roster.Change
+
+	entry       *handler // nil for a member change
+	event       node.Event
+	subject     roster.Member // the peer that the event is about, if any
+	senderChain []byte        // of a broadcast
+	restored    bool          // whether the broadcast was queued before the restart
+	started     bool          // whether the handler of the broadcast may have started
+}
+
+func (j *job) isBroadcast() bool { return j.event.Broadcast != "" }
+
+// batchesWith reports whether one run of a program can handle both jobs.
+func (j *job) batchesWith(next *job) bool {
+	return !j.isBroadcast() && j.entry == next.entry && j.event.Kind == next.event.Kind &&
+		j.change.Kind == next.change.Kind && j.change.Reason == next.change.Reason
+}
+
+// push queues an event for its entry, unless the entry's queue is full. Report is true for the
+// first of several events in a row that are dropped.
+func (h *handlers) push(j *job) (queued, report bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	entry, wasFull := j.entry, j.entry.full
+	if entry.full = entry.queued >= maxQueued; entry.full {
+		return false, !wasFull
+	}
+	entry.queued++
+	entry.queue.jobs = append(entry.queue.jobs, j)
+	entry.queue.signal()
+	return true, false
+}
+
+// nextBatch returns the jobs for the next run, or nil if there are none.
+func (h *handlers) nextBatch(q *queue) (batch []*job) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, j := range q.jobs {
+		if h.restoring && j.isBroadcast() {
+			continue
+		}
+		if len(batch) == maxQueued || len(batch) > 0 && !batch[0].batchesWith(j) {
+			break
+		}
+		if batch = append(batch, j); j.entry != nil {
+			j.entry.queued--
+		}
+	}
+	return batch
+}
+
+func (h *handlers) remove(q *queue, batch ...*job) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	q.jobs = slices.DeleteFunc(q.jobs, func(j *job) bool { return slices.Contains(batch, j) })
+}
+
+// work runs the jobs of a queue until the node shuts down.
+func (h *handlers) work(q *queue) {
+	for h.ctx.Err() == nil {
+		switch batch := h.nextBatch(q); {
+		case batch == nil:
+			select {
+			case <-q.wake:
+			case <-h.ctx.Done():
+			}
+		case batch[0].entry == nil:
+			h.runChanges(batch)
+			h.remove(q, batch...)
+		case batch[0].isBroadcast():
+			h.runBroadcast(batch[0])
+		default:
+			var subjects []roster.Member
+			for _, j := range batch {
+				if !j.subject.ID.IsZero() {
+					subjects = append(subjects, j.subject)
+				}
+			}
+			entry, kind := batch[0].entry, batch[0].event.Kind
+			_ = h.run(h.ctx, entry, kind, h.memberProgram(entry, kind, subjects)) // logged
+			h.remove(q, batch...)
+		}
+	}
+}
+
+// runBroadcast runs the handler of a broadcast at most once, also across restarts. If the node
+// shuts down first, the job stays in its queue.
+func (h *handlers) runBroadcast(j *job) {
+	err := h.markStarted(j)
+	if errors.Is(err, context.Canceled) {
+		return
+	}
+	defer h.saveSoon()
+	defer h.remove(j.entry.queue, j)
+	e := j.event
+	if err == nil {
+		err = j.entry.refusal(h.node.CheckSender(e))
+	}
+	if err != nil {
+		h.node.HandlerFailed(fmt.Sprintf("handler %s did not run for broadcast %s from %s: %v",
+			j.entry.Run[0], e.Broadcast, e.Peer.Short(), err))
+		return
+	}
+	err = h.run(h.ctx, j.entry, e.Kind+":"+e.Broadcast, h.broadcastProgram(j.entry, e))
+	if err != nil && h.ctx.Err() != nil {
+		h.logInterrupted(j.entry.Run, e)
+	}
+}
+
+// refusal filters the result of checking a sender. An evicted ID that has joined again is a member
+// like any other, except to a handler that trusts IDs.
+func (h *handler) refusal(err error) error {
+	if errors.Is(err, node.ErrEvictedID) && len(h.From) == 0 {
+		return nil
+	}
+	return err
+}
+
+var errTimedOut = errors.New("timed out")
+
+// run runs p within the entry's timeout and logs the result.
+func (h *handlers) run(ctx context.Context, entry *handler, event string, p *program) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, entry.Timeout, fmt.Errorf("%w after %s", errTimedOut, entry.Timeout))
+	defer cancel()
+	err := h.execute(ctx, p)
+	h.logResult(p, event, err)
+	return err
+}
+
+// logResult logs how a program ended and what it printed.
+func (h *handlers) logResult(p *program, event string, err error) {
+	output := slog.String("output", string(p.output.data))
+	switch {
+	case err == nil:
+		h.log.Debug("handler finished", "program", p.run[0], "event", event, output)
+	case h.ctx.Err() != nil:
+		h.log.Info("handler stopped because the node is shutting down",
+			"program", p.run[0], "event", event, "error", err, output)
+	default:
+		h.node.HandlerFailed(fmt.Sprintf("handler %s failed on %s event: %s", p.run[0], event, err), output)
+	}
+}
+
+func (h *handlers) logLost(run []string, e node.Event, reason string) {
+	h.log.Warn("handler did not run for a broadcast", append(broadcastAttrs(e), "program", run[0], "reason", reason)...)
+}
+
+func (h *handlers) logInterrupted(run []string, e node.Event) {
+	h.log.Warn("the node stopped while a broadcast handler was running; it will not run again",
+		append(broadcastAttrs(e), "program", run[0])...)
+}
+
+func broadcastAttrs(e node.Event) []any {
+	return []any{"broadcast", e.Broadcast, "sender", e.Peer.Short(), "number", e.Number}
+}

@@ -1,0 +1,323 @@
+package serve
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/g2g-net/g2g/cmd/internal/serve/roster"
+	"github.com/g2g-net/g2g/node"
+	"github.com/g2g-net/g2g/node/broadcasts"
+	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// stateVersion is the format of both state files.
+const stateVersion = 1
+
+// handlerState is what handlers keep in the data directory. Only their own goroutines write it, so
+// a slow disk delays handlers but not the node.
+type handlerState struct {
+	members, queue stateFile
+	dirty          chan struct{} // asks saveInBackground to save
+}
+
+// A stateFile is a JSON file that holds a list. It does not exist while the list is empty.
+type stateFile struct {
+	dir, name string
+	mu        sync.Mutex // held from taking a snapshot until it is on disk; taken before handlers.mu
+	saved     []byte     // the list on disk; nil if it is not known
+	failing   bool       // whether the latest save failed
+	closed    bool       // whether the node has released the data directory
+}
+
+type stateContents struct {
+	Version int             `json:"version"`
+	Saved   time.Time       `json:"saved"`
+	Entries json.RawMessage `json:"entries"`
+}
+
+type savedMember struct {
+	ID      string      `json:"id"`
+	Name    string      `json:"name"`
+	Address string      `json:"address"`
+	Tags    []string    `json:"tags,omitempty"`
+	State   roster.Kind `json:"state"`
+}
+
+type savedBroadcast struct {
+	Run     []string `json:"run"`
+	Ordinal int      `json:"ordinal,omitempty"` // among the entries that run this for the broadcast
+	Started bool     `json:"started,omitempty"`
+	Name    string   `json:"name"`
+	Sender  string   `json:"sender"`
+	Chain   []byte   `json:"chain"`
+	Number  uint64   `json:"number"`
+	Payload []byte   `json:"payload"`
+}
+
+type broadcastID struct {
+	sender pki.ID
+	number uint64
+}
+
+// load reads the file's list into entries, and returns when it was saved.
+func (f *stateFile) load(entries any) (time.Time, error) {
+	data, err := os.ReadFile(filepath.Join(f.dir, f.name))
+	if errors.Is(err, fs.ErrNotExist) {
+		f.saved = []byte("null")
+		return time.Time{}, nil
+	}
+	var contents stateContents
+	if err == nil {
+		err = json.Unmarshal(data, &contents)
+	}
+	if err == nil && contents.Version != stateVersion {
+		err = fmt.Errorf("unsupported version %d", contents.Version)
+	}
+	if err == nil {
+		err = json.Unmarshal(contents.Entries, entries)
+	}
+	return contents.Saved, err
+}
+
+// save writes a list, which is nil if it is empty, unless it is already on disk. The caller holds
+// f.mu.
+func (f *stateFile) save(entries any) error {
+	list, err := json.Marshal(entries)
+	if err != nil || f.closed || bytes.Equal(list, f.saved) {
+		return err
+	}
+	f.saved = nil
+	var data []byte
+	if string(list) != "null" {
+		if data, err = json.Marshal(stateContents{stateVersion, time.Now(), list}); err != nil {
+			return err
+		}
+	}
+	if err := store.SaveHandlerFile(f.dir, f.name, data); err != nil {
+		return err
+	}
+	f.saved = list
+	return nil
+}
+
+// save is like stateFile.save, but also logs the first of several failures in a row.
+func (h *handlers) save(f *stateFile, entries any) error {
+	err := f.save(entries)
+	if err != nil && !f.failing {
+		h.log.Warn("failed to save the state of handlers", "error", err)
+	}
+	f.failing = err != nil
+	return err
+}
+
+// loadState reads the journal, and queues the broadcasts that did not run before the restart.
+func (h *handlers) loadState() {
+	s := &h.state
+	s.members.dir, s.members.name = h.dir, store.HandlerMembersFile
+	s.queue.dir, s.queue.name = h.dir, store.HandlerQueueFile
+	s.dirty = make(chan struct{}, 1)
+
+	var members []savedMember
+	if _, err := s.members.load(&members); err != nil {
+		h.log.Warn("failed to load the members known to handlers; their lists may keep stale entries",
+			"file", s.members.name, "error", err)
+	}
+	h.journal = roster.Journal{}
+	for _, m := range members {
+		if id, err := pki.ParseID(m.ID); err == nil {
+			h.journal[id] = roster.Member{ID: id, Name: m.Name, Address: m.Address, Tags: m.Tags, State: m.State}
+		}
+	}
+
+	var queued []savedBroadcast
+	savedAt, err := s.queue.load(&queued)
+	if err != nil {
+		h.log.Warn("failed to load the queued broadcasts; their handlers will not run", "file", s.queue.name, "error", err)
+		queued = nil
+	}
+	h.restored = map[broadcastID]bool{}
+	for _, b := range queued {
+		if sender, err := pki.ParseID(b.Sender); err == nil && len(b.Run) > 0 && b.Name != "" {
+			h.requeue(b, sender, time.Since(savedAt))
+		}
+	}
+	h.saveSoon()
+}
+
+// requeue queues a saved broadcast, or logs why it cannot run.
+func (h *handlers) requeue(b savedBroadcast, sender pki.ID, downtime time.Duration) {
+	e := node.Event{Kind: node.EventBroadcast, Peer: sender, Broadcast: b.Name, Number: b.Number, Payload: b.Payload}
+	h.restored[broadcastID{sender, b.Number}] = true // after a crash, the node may deliver it again
+	switch entries := h.entriesRunning(b.Run, e); {
+	case b.Started:
+		h.logInterrupted(b.Run, e)
+	case downtime > broadcasts.Life:
+		h.logLost(b.Run, e, "the node was stopped for too long")
+	case b.Ordinal < 0 || b.Ordinal >= len(entries):
+		h.logLost(b.Run, e, "the handler was changed or removed")
+	default:
+		h.restoring = true
+		if queued, _ := h.push(&job{entry: entries[b.Ordinal], event: e, senderChain: b.Chain, restored: true}); !queued {
+			h.logLost(b.Run, e, "the queue is full")
+		}
+	}
+}
+
+// entriesRunning returns the entries that run the given command for e.
+func (h *handlers) entriesRunning(run []string, e node.Event) []*handler {
+	return slices.DeleteFunc(h.entriesFor(e), func(entry *handler) bool { return !slices.Equal(entry.Run, run) })
+}
+
+// broadcastJobs returns the jobs for broadcasts, in the order of each queue. The caller holds h.mu.
+func (h *handlers) broadcastJobs() (jobs []*job) {
+	for _, q := range h.queues {
+		for _, j := range q.jobs {
+			if j.isBroadcast() {
+				jobs = append(jobs, j)
+			}
+		}
+	}
+	return jobs
+}
+
+// restoreBroadcasts waits until the node can check the senders of the saved broadcasts, and then
+// lets all broadcasts run.
+func (h *handlers) restoreBroadcasts() {
+	h.mu.Lock()
+	jobs := slices.DeleteFunc(h.broadcastJobs(), func(j *job) bool { return !j.restored })
+	h.mu.Unlock()
+	for _, j := range jobs {
+		e, err := h.node.RestoreEvent(h.ctx, j.event, j.senderChain)
+		if h.ctx.Err() != nil || errors.Is(err, node.ErrStopped) {
+			return
+		}
+		if err != nil {
+			h.logLost(j.entry.Run, j.event, err.Error())
+			h.remove(j.entry.queue, j)
+			h.saveSoon()
+		}
+		h.mu.Lock()
+		if err != nil {
+			j.entry.queued--
+		} else {
+			j.event = e
+		}
+		h.mu.Unlock()
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.restoring = false
+	for _, q := range h.queues {
+		q.signal()
+	}
+}
+
+func (h *handlers) saveSoon() {
+	select {
+	case h.state.dirty <- struct{}{}:
+	default:
+	}
+}
+
+func (h *handlers) saveInBackground() {
+	for h.ctx.Err() == nil {
+		select {
+		case <-h.state.dirty:
+		case <-h.ctx.Done():
+		}
+		h.saveJournal()
+		h.state.queue.mu.Lock()
+		_ = h.saveQueue() // logged
+		h.state.queue.mu.Unlock()
+	}
+}
+
+func (h *handlers) saveJournal() {
+	f := &h.state.members
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	var members []savedMember
+	h.mu.Lock()
+	for _, id := range slices.SortedFunc(maps.Keys(h.journal), pki.ID.Compare) {
+		m := h.journal[id]
+		members = append(members, savedMember{id.String(), m.Name, m.Address, m.Tags, m.State})
+	}
+	h.mu.Unlock()
+	_ = h.save(f, members) // logged; handlers must also run while the disk is full
+}
+
+// errStaleQueue means that the queue file is out of date and could not be removed.
+var errStaleQueue = errors.New("cannot record the run in the data directory")
+
+// saveQueue writes the queued broadcasts. If that fails, it removes the file, which could make a
+// broadcast run twice. The caller holds the file's lock.
+func (h *handlers) saveQueue() error {
+	var list []savedBroadcast
+	h.mu.Lock()
+	for _, j := range h.broadcastJobs() {
+		if j.started && h.ctx.Err() != nil {
+			continue // runBroadcast logs how it ends
+		}
+		e := j.event
+		list = append(list, savedBroadcast{
+			Run: j.entry.Run, Ordinal: slices.Index(h.entriesRunning(j.entry.Run, e), j.entry), Started: j.started,
+			Name: e.Broadcast, Sender: e.Peer.String(), Chain: j.senderChain, Number: e.Number, Payload: e.Payload,
+		})
+	}
+	h.mu.Unlock()
+	err := h.save(&h.state.queue, list)
+	if err != nil && h.state.queue.save(nil) != nil {
+		return errStaleQueue
+	}
+	return err
+}
+
+// markStarted records on disk that a broadcast's handler is about to run. It returns
+// [context.Canceled] if the node is shutting down, and another error if the handler must not run.
+func (h *handlers) markStarted(j *job) error {
+	h.state.queue.mu.Lock()
+	defer h.state.queue.mu.Unlock()
+	j.started = true
+	err := h.saveQueue()
+	switch {
+	case h.ctx.Err() != nil:
+		j.started = false
+		return context.Canceled
+	case j.restored && errors.Is(err, errStaleQueue):
+		return err // it would run again after every restart
+	}
+	return nil
+}
+
+// closeState saves for the last time. Another process may use the data directory afterward.
+func (h *handlers) closeState() {
+	h.cancel()
+	h.saveJournal()
+	s := &h.state
+	s.members.mu.Lock()
+	s.members.closed = true
+	s.members.mu.Unlock()
+
+	s.queue.mu.Lock()
+	defer s.queue.mu.Unlock()
+	err := h.saveQueue()
+	s.queue.closed = true
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, j := range h.broadcastJobs() {
+		if err != nil && !j.started {
+			h.logLost(j.entry.Run, j.event, "the queue could not be saved")
+		}
+	}
+}

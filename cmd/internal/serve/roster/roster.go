@@ -1,0 +1,213 @@
+// Package roster derives the member events that keep a handler's list equal to a node's peers.
+//
+// It compares states instead of following the node's events, so the result is right even if events
+// were dropped or the node was not running. The package has no clock, file or goroutine.
+package roster
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/g2g-net/g2g/pki"
+)
+
+// A Kind is the kind of a member event. The first five are also the states of a member.
+type Kind string
+
+// Kinds of member events.
+const (
+	Alive     Kind = "alive"
+	Late      Kind = "late"
+	Dead      Kind = "dead"
+	Left      Kind = "left"
+	Evicted   Kind = "evicted"
+	Tags      Kind = "tags"
+	Forgotten Kind = "forgotten"
+)
+
+// Kinds returns all kinds, in the order in which [Tracker.Reconcile] reports them. Removals come
+// first, so that they cannot undo the addition of a member with the same name.
+func Kinds() []Kind { return []Kind{Dead, Left, Evicted, Forgotten, Alive, Tags, Late} }
+
+func (k Kind) live() bool { return k == Alive || k == Late }
+
+// A Reason explains a change that is not simply a member entering the state of that name. The
+// reason of Forgotten is the member's last state.
+type Reason string
+
+// Reasons for a change.
+const (
+	Moved     Reason = "moved"     // Left, then Alive: the member changed its address or name
+	Missing   Reason = "missing"   // Left: the node no longer lists a member that was alive
+	Namesake  Reason = "namesake"  // Alive: another member with the same name was removed
+	Recovered Reason = "recovered" // Alive: undoes a Late, so it is only for handlers of Late
+)
+
+const (
+	// RestartGrace is how long a restarted node has to find a member again before it is Missing.
+	RestartGrace = 8 * time.Second
+
+	// forgetDelay hides the moment in which a returning member is not listed.
+	forgetDelay = 2 * time.Second
+)
+
+// A Member is a peer as handlers see it.
+type Member struct {
+	ID      pki.ID
+	Name    string
+	Address string   // without the port; "-" if the member has none
+	Tags    []string // sorted key=value pairs
+	State   Kind
+}
+
+// A Change is one member event. A removal carries the name, address and tags that were last
+// reported for the member, so that a handler finds the entry that it added.
+type Change struct {
+	Kind   Kind
+	Reason Reason
+	Member Member
+}
+
+// A Tracker remembers what was last reported about each member.
+type Tracker struct {
+	reported map[pki.ID]*record
+	handled  func(Kind) bool
+}
+
+type record struct {
+	Member
+	restored  bool      // reported before the restart, and not seen since
+	keepUntil time.Time // its absence is not reported before this time
+}
+
+// NewTracker returns a tracker that continues from a saved journal. Handled reports whether any
+// handler runs for a kind of event.
+func NewTracker(saved Journal, handled func(Kind) bool) *Tracker {
+	t := &Tracker{reported: map[pki.ID]*record{}, handled: handled}
+	for id, m := range saved {
+		t.reported[id] = &record{Member: m, restored: true}
+	}
+	return t
+}
+
+// Reconcile returns the changes that turn the reported members into the current ones, and records
+// them as reported. After a restart, it reports every live member as Alive again.
+func (t *Tracker) Reconcile(now time.Time, current []Member) []Change {
+	var changes []Change
+	present := make(map[pki.ID]bool, len(current))
+	for _, m := range current {
+		present[m.ID] = true
+		changes = append(changes, t.update(now, m)...)
+	}
+	for id, r := range t.reported {
+		if !present[id] {
+			changes = append(changes, t.absent(now, r)...)
+		}
+	}
+	changes = t.protectNamesakes(changes)
+	slices.SortFunc(changes, func(a, b Change) int {
+		return cmp.Or(cmp.Compare(a.phase(), b.phase()), cmp.Compare(a.Reason, b.Reason),
+			cmp.Compare(a.Member.Name, b.Member.Name), a.Member.ID.Compare(b.Member.ID))
+	})
+	return changes
+}
+
+func (c Change) phase() int {
+	if c.Reason == Recovered {
+		return len(Kinds()) // after Late, which some handlers treat as a removal
+	}
+	return slices.Index(Kinds(), c.Kind)
+}
+
+// update returns the changes for a member that the node lists.
+func (t *Tracker) update(now time.Time, m Member) (changes []Change) {
+	r, known := t.reported[m.ID]
+	if !known {
+		r = &record{Member: m}
+		r.State = ""
+		t.reported[m.ID] = r
+	}
+	old, restored := r.Member, r.restored
+	r.restored, r.keepUntil = false, time.Time{}
+	if !m.State.live() {
+		r.State, r.keepUntil = m.State, now.Add(forgetDelay)
+		if old.State != m.State {
+			changes = append(changes, Change{Kind: m.State, Member: r.Member})
+		}
+		return changes
+	}
+	r.Member = m
+	state := old.State // as the handlers know it
+	switch {
+	case state.live() && (old.Name != m.Name || old.Address != m.Address):
+		old.State, state = Left, Alive
+		changes = append(changes, Change{Left, Moved, old}, Change{Alive, Moved, m})
+	case !state.live() || restored:
+		state = Alive
+		changes = append(changes, Change{Kind: Alive, Member: m})
+	}
+	if !slices.Equal(old.Tags, m.Tags) {
+		changes = append(changes, Change{Kind: Tags, Member: m})
+	}
+	switch {
+	case state == m.State:
+	case m.State == Late:
+		changes = append(changes, Change{Kind: Late, Member: m})
+	default:
+		changes = append(changes, Change{Alive, Recovered, m})
+	}
+	return changes
+}
+
+// absent returns the changes for a reported member that the node does not list.
+func (t *Tracker) absent(now time.Time, r *record) []Change {
+	if r.restored && r.keepUntil.IsZero() {
+		r.keepUntil = now.Add(RestartGrace)
+	}
+	switch {
+	case now.Before(r.keepUntil):
+		return nil
+	case r.State.live():
+		r.State, r.keepUntil = Left, now.Add(forgetDelay)
+		return []Change{{Left, Missing, r.Member}}
+	}
+	delete(t.reported, r.ID)
+	return []Change{{Forgotten, Reason(r.State), r.Member}}
+}
+
+// protectNamesakes announces a live member again if the changes remove another member with its
+// name, because a handler that deletes entries by name deletes both.
+func (t *Tracker) protectNamesakes(changes []Change) []Change {
+	type event struct {
+		id   pki.ID
+		kind Kind
+	}
+	removed, late, sent := map[string]bool{}, map[string]bool{}, map[event]Reason{}
+	for _, c := range changes {
+		sent[event{c.Member.ID, c.Kind}] = c.Reason
+		switch {
+		case c.Kind == Alive || c.Kind == Tags || !t.handled(c.Kind):
+		case c.Kind == Late:
+			late[c.Member.Name] = true
+		default:
+			removed[c.Member.Name] = true
+		}
+	}
+	announce := func(r *record) bool { return r.State.live() && !r.restored }
+	for _, r := range t.reported {
+		if reason, ok := sent[event{r.ID, Alive}]; !announce(r) || !removed[r.Name] || ok && reason != Recovered {
+			continue
+		}
+		changes = append(changes, Change{Alive, Namesake, r.Member})
+		if _, ok := sent[event{r.ID, Late}]; !ok && r.State == Late {
+			changes, late[r.Name] = append(changes, Change{Kind: Late, Member: r.Member}), true
+		}
+	}
+	for _, r := range t.reported {
+		if announce(r) && r.State == Alive && late[r.Name] && sent[event{r.ID, Alive}] != Recovered {
+			changes = append(changes, Change{Alive, Recovered, r.Member})
+		}
+	}
+	return changes
+}
