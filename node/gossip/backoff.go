@@ -35,7 +35,8 @@ type attempt struct {
 	lastPulled  time.Time     // when an exchange with it last ended well
 	slow        time.Duration // the slowest round trip of late on a warm connection; 0 before the first
 
-	broken time.Time // when its connection last ended from the other side
+	closed time.Time // when its host last closed a connection
+	broken time.Time // when it was last probed because of that
 	lost   uint64    // its incarnation, where it was an active peer when it could not be reached any more
 
 	summary summary.Peer

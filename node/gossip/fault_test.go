@@ -199,7 +199,7 @@ func TestSameSeedSameTrace(t *testing.T) {
 // TestIdleIsQuiet counts what a network does that has nothing to do: turns and requests a minute and node.
 func TestIdleIsQuiet(t *testing.T) {
 	testenv.Long(t)
-	for _, c := range []struct{ n, turns, requests int }{{1, 170, 0}, {5, 400, 90}, {40, 400, 200}} {
+	for _, c := range []struct{ n, turns, requests int }{{1, 170, 0}, {5, 400, 140}, {40, 400, 200}} {
 		w := newWorld(t, 7)
 		w.network(c.n)
 		w.run(2 * time.Minute)

@@ -25,7 +25,7 @@ type Failure uint8
 const (
 	Unanswered Failure = iota // nothing came back in time, or the connection broke
 	Declined                  // the peer is there, and answered that it will not
-	Absent                    // whoever has the peer's addresses refuses to connect: nobody listens there
+	Absent                    // whoever has the peer's addresses refuses to connect: nobody listens, or a firewall rejects
 )
 
 // Hint names a peer that seems to have failed.
@@ -111,11 +111,18 @@ func (m *Machine) Overslept(now time.Time) bool {
 	return !m.left && liveness.Overslept(now.Sub(m.Deadline()))
 }
 
-// Broken takes note that a connection to the peer ended from the other side: it is asked at once.
+// Broken records that the peer's host closed a connection that the peer had not shut down, as
+// happens when a process exits. A peer that this node calls regularly is probed at once.
 func (m *Machine) Broken(now time.Time, id pki.ID) {
 	m.tick(now)
-	if e := m.view.Get(id); liveness.Judgeable(e) && m.Active(id) && !m.left && now.Sub(m.attempt(id).broken) >= askSpacing {
-		m.attempt(id).broken = now
+	if !liveness.Judgeable(m.view.Get(id)) || m.left {
+		return
+	}
+	a := m.attempt(id)
+	a.closed = now
+	m.judge.Closed(now, id)
+	if e := m.view.Get(id); liveness.Judgeable(e) && m.Connected(id) && now.Sub(a.broken) >= askSpacing {
+		a.broken = now
 		m.sendProbe(now, e)
 		m.effects.Sends[len(m.effects.Sends)-1].Fresh = true
 	}
@@ -128,7 +135,7 @@ func (m *Machine) sendProbe(now time.Time, e *view.Entry) {
 
 // timed takes the round trip of a warm connection: handshakes say nothing of how long an answer takes.
 func (m *Machine) timed(now time.Time, c *call) {
-	if _, join := c.req.(JoinRequest); join || !m.Active(c.to) {
+	if _, join := c.req.(JoinRequest); join || !m.Connected(c.to) {
 		return
 	}
 	a := m.attempt(c.to)
@@ -146,12 +153,17 @@ func (m *Machine) patience(id pki.ID) time.Duration {
 	return min(ProbeTimeout+2*slow, CallTimeout)
 }
 
-// failed tells the judge of a call without an answer. A refusal says that a peer is gone where it answered before, or others miss it, too.
+// failed tells the judge of a call without an answer. A refusal counts as one only if the peer has answered
+// before, or if other members suspect it too.
 func (m *Machine) failed(now time.Time, c *call, how Failure) {
 	_, probe := c.req.(ProbeRequest)
 	_, join := c.req.(JoinRequest)
 	if _, tellers := m.judge.Against(c.to); how != Declined && !m.left {
-		m.judge.Failed(now, liveness.Call{To: c.to, Begun: c.begun, Probe: probe, Slow: join, Refused: how == Absent && (m.attempt(c.to).known || tellers > 0)})
+		a := m.attempt(c.to)
+		m.judge.Failed(now, liveness.Call{
+			To: c.to, Begun: c.begun, Probe: probe, Slow: join,
+			Refused: how == Absent && (a.known || tellers > 0), Closed: a.closed,
+		})
 	}
 }
 
@@ -228,7 +240,7 @@ func (m *Machine) receiveHint(now time.Time, from pki.ID, hints []Hint, named bo
 			resp.refute(now, i, len(hints), h, e)
 		}
 		if h.ID != m.ID() && !m.left && (!newer || e.Age(now) > m.cfg.Period/2) { // it may have fallen after this beat
-			m.judge.Told(now, from, e, h.Stalled, named)
+			m.judge.Told(now, from, e, h, named)
 		}
 	}
 	return resp

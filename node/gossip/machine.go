@@ -143,6 +143,7 @@ type Machine struct {
 	room   *room
 
 	judge       *liveness.Judge
+	ring        ring
 	halted      bool      // it was told that this process is
 	nextDefence time.Time // when this node next shows that it lives because others suspect it
 	stirred     time.Time // when something happened last that others should hear of soon
@@ -277,7 +278,7 @@ func (m *Machine) Advance(now time.Time) {
 		m.idleBeat(now)
 	}
 	if !now.Before(m.nextLook) {
-		m.look(now)
+		m.check(now)
 	}
 	m.judge.Advance(now)
 	if !now.Before(m.distances.NextRound()) {
@@ -298,6 +299,15 @@ func (m *Machine) Advance(now time.Time) {
 	}
 }
 
+// check evaluates the peers. If a round is due, it also sends the ring probe.
+func (m *Machine) check(now time.Time) {
+	round := !now.Before(m.nextRound)
+	m.look(now)
+	if round {
+		m.probeSuccessor(now)
+	}
+}
+
 // together does in the turn of a beat what would soon have one of its own: to wake up costs a process more than the work. The exchange after
 // this one comes later rather than earlier than its interval, with a beat again if there is one by then.
 func (m *Machine) together(now time.Time) {
@@ -305,7 +315,7 @@ func (m *Machine) together(now time.Time) {
 	slack := time.Duration(jitter * float64(apart))
 	if m.nextRound.Sub(now) <= 2*roundSlack {
 		m.nextRound = now
-		m.look(now)
+		m.check(now)
 	}
 	if m.nextExchange.Sub(now) <= slack {
 		m.nextExchange = now.Add(apart + time.Duration(m.cfg.Random.Float64()*float64(slack)))

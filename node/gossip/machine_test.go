@@ -40,7 +40,7 @@ func (a *actor) finds(now time.Time, e *view.Entry) {
 // suspects has a suspect a peer, by the word of another.
 func (a *actor) suspects(now time.Time, id pki.ID) {
 	e := a.view.Get(id)
-	a.judge.Told(now, pki.ID{1}, e, true, false)
+	a.judge.Told(now, pki.ID{1}, e, Hint{ID: id, Stalled: true}, false)
 	if !a.judge.Suspects(id) {
 		a.w.t.Fatalf("%s does not suspect %s", a.name, e.Name)
 	}

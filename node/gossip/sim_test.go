@@ -161,7 +161,18 @@ func clone(s Saved) Saved {
 	return Saved{Own: s.Own, Nominations: slices.Clone(s.Nominations), Claims: slices.Clone(s.Claims), Reserve: slices.Clone(s.Reserve), Rulings: slices.Clone(s.Rulings)}
 }
 
-func (a *actor) kill() { a.Machine, a.wake = nil, a.wake+1 }
+func (a *actor) kill() {
+	a.Machine, a.wake = nil, a.wake+1
+	for _, b := range a.w.nodes {
+		if m := b.Machine; m != nil && m.Connected(a.identity.ID()) && !a.w.cut(a, b) {
+			a.w.after(a.w.latency(a.w.r), func() {
+				if b.Machine == m {
+					b.do(func() { b.Broken(a.w.now, a.identity.ID()) })
+				}
+			})
+		}
+	}
+}
 
 // do has the actor's machine take an input, then performs the effects.
 func (a *actor) do(f func()) {

@@ -98,7 +98,7 @@ func (j *Judge) compare(now time.Time, except pki.ID) {
 func (j *Judge) unanswered() (hints []Hint) {
 	for _, s := range j.suspects {
 		if s.failures > 0 && s.failures+s.tellers >= enough && len(hints) < MaxHints {
-			hints = append(hints, HintOf(s.about, false))
+			hints = append(hints, s.hint(false))
 		}
 	}
 	return hints
@@ -154,6 +154,8 @@ func (j *Judge) Slept(due, now time.Time) (halted bool) {
 func (j *Judge) Halted(now time.Time) bool { return j.halts.most(now) }
 
 // unrefuted tells whether a suspect's time is over, and a refutation could have come: some peer called this node. No peer calls a client.
+// If there is no other peer, a refused connection shows that the network works.
 func (j *Judge) unrefuted(now time.Time, s *suspicion) bool {
-	return !now.Before(s.until) && (j.cfg.Silent || j.called.After(s.until.Add(-refuteTime)))
+	return !now.Before(s.until) &&
+		(j.cfg.Silent || j.called.After(s.until.Add(-refuteTime)) || s.refused && !j.others(s.id))
 }

@@ -74,7 +74,7 @@ func TestNoVerdictAtTheStart(t *testing.T) {
 	w := startWorld(t, 6)
 	w.run(time.Second)
 	p := w.peers[0]
-	p.killed()
+	w.kill(p)
 	w.call(p)
 	w.tells(w.peers[1], p, true)
 	w.run(settleIn - 1100*time.Millisecond)

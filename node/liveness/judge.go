@@ -62,12 +62,12 @@ type Config struct {
 //	state    what happens                                                    state then   and
 //	alive    a call to it fails, or its newest beat is past its limit        suspect      it is asked
 //	alive    a member suspects it                                            suspect      it is asked, others are told
-//	suspect  two calls failed                                                suspect      others are told
+//	suspect  two calls failed, or its host refuses connections               suspect      others are told
 //	suspect  it answers within its limit, or made a beat since               alive        whoever suspects it is told
 //	suspect  it called this node, or a member reached it                     suspect      its calls are counted anew, others are told
 //	suspect  two calls failed, and nothing of it was heard for refuteTime    dead         silent
 //	suspect  two calls failed, and it is past its limit                      dead         silent
-//	suspect  nobody listens at its addresses                                 dead         silent
+//	suspect  its host refuses connections, and its process has exited        dead         silent
 //	suspect  two answers without progress, past its limit                    dead         stalled
 //	dead     it made a beat since                                            alive        later where it fell often
 //
@@ -94,8 +94,10 @@ type suspicion struct {
 	since    time.Time // a beat made later ends it
 	until    time.Time // for a sign of life, once calls fail
 	failures int       // calls without an answer, one after the other
+	calls    int       // failed calls, including those that do not count toward failures
 	failed   time.Time // when the last of them did
-	refused  bool      // nobody listens at its addresses
+	refused  bool      // its host, or a firewall, refuses connections
+	exited   bool      // its process appears to have exited, to this node or to a member
 	answers  int       // without progress, past its limit
 	stalled  bool      // a member found so
 	passed   time.Time // when others were last told that it is there
@@ -105,6 +107,9 @@ type suspicion struct {
 	members  []pki.ID // who told of it, then who was told
 }
 
+// gone reports whether the evidence is enough for a verdict without a grace period.
+func (s *suspicion) gone() bool { return s.refused && s.exited }
+
 // A fall is what stays of a verdict.
 type fall struct {
 	past        stale.Past
@@ -112,6 +117,8 @@ type fall struct {
 	incarnation uint64
 	told        time.Time // when others were last told that it seems to fail
 	stalled     bool      // what they were told
+	exited      bool      // likewise
+	verdict     Verdict
 }
 
 // New makes the judge of a node that starts now.
@@ -185,6 +192,8 @@ type Call struct {
 	Probe   bool // of this judge's own
 	Slow    bool // a handshake, which takes long on a busy machine
 	Refused bool // nobody listens there, where the peer has answered before
+
+	Closed time.Time // when the peer's host last closed a connection (see [Judge.Closed]); may be zero
 }
 
 // Failed takes a call without an answer.
@@ -197,23 +206,58 @@ func (j *Judge) Failed(now time.Time, c Call) {
 		return
 	}
 	s = j.suspect(now, e)
+	s.calls++
+	if !c.Closed.IsZero() && !e.Born().After(c.Closed.Add(refuteSlack)) {
+		s.exit()
+	}
 	switch {
-	case c.Refused && !s.refused:
-		s.refused, s.failures, s.failed, s.since = true, enough, now, latest(s.since, c.Begun)
+	case c.Refused && !s.gone():
+		if s.failures == 0 {
+			j.startGrace(now, s, c)
+		}
+		s.refused, s.failures, s.failed = true, enough, now
+		if !s.exited {
+			j.compare(now, s.id) // a refusal is too quick for the control probe that ask schedules
+		}
 	case s.refused || e.Born().After(c.Begun) || e.Direct.Shown.After(c.Begun) || s.failures > 0 && c.Begun.Before(s.failed) || !j.worked(now, c):
 		// it proves no more, or nothing: the peer showed life after, it was under way with another, or this node may be cut off
 	default:
 		if s.failures++; s.failures == 1 {
-			if s.until.IsZero() {
-				s.since = latest(s.since, c.Begun)
-			}
-			s.until = j.refuteBy(now, s, c)
+			j.startGrace(now, s, c)
 		}
 		s.failed = now
 	}
 	j.conclude(now, s)
 	if j.suspicion(c.To) == s && s.failures < enough && (!c.Probe || now.Sub(c.Begun) >= lookSoon) {
 		j.ask(now, s) // but where calls fail at once Look does, or there would be no end
+	}
+}
+
+// startGrace starts the grace period of a suspect after the first of a series of failed calls.
+func (j *Judge) startGrace(now time.Time, s *suspicion, c Call) {
+	if s.until.IsZero() || s.exited {
+		s.since = latest(s.since, c.Begun)
+	}
+	s.until = j.refuteBy(now, s, c)
+}
+
+// Closed records that a peer's host closed a connection that the peer itself had not shut down.
+// That is what the operating system does when a process exits. A firewall that rejects packets
+// refuses connections just as the host of a killed process does, but it never closes one.
+//
+// Closed affects only a current suspicion. For later ones, the caller sets [Call.Closed].
+func (j *Judge) Closed(now time.Time, id pki.ID) {
+	if s := j.suspicion(id); s != nil && Judgeable(s.about) {
+		s.exit()
+		j.conclude(now, s)
+	}
+}
+
+// exit records that the suspect's process appears to have exited. That is news even to the members
+// that were told of the suspicion.
+func (s *suspicion) exit() {
+	if !s.exited {
+		s.exited, s.members = true, s.members[:s.tellers]
 	}
 }
 
@@ -236,9 +280,9 @@ func (j *Judge) conclude(now time.Time, s *suspicion) {
 	if s.failures < enough {
 		return
 	}
-	j.tell(now, s.about, false)
+	j.tell(now, s.hint(false))
 	switch {
-	case !s.refused && !j.overdue(now, s.about) && !j.unrefuted(now, s):
+	case !s.gone() && !j.overdue(now, s.about) && !j.unrefuted(now, s):
 	case j.answeredSince(s.failed, s.id), s.refused && !j.others(s.id):
 		j.convict(now, s, stale.Silent)
 	default:
@@ -255,16 +299,18 @@ func (j *Judge) others(id pki.ID) bool {
 func (j *Judge) convict(now time.Time, s *suspicion, why stale.Reason) {
 	e := s.about
 	f := j.fall(e.ID)
+	f.verdict = j.verdictOn(now, s, why)
 	f.past.Fell(now, e.Born(), why, j.detector.Own(e.ID, e.Period))
 	f.since, f.incarnation = s.since, e.Incarnation
 	j.detector.Fell(e.ID)
 	text := fmt.Sprintf("%s, no heartbeat for %s", s.found(why), tenths(e.Age(now)))
 	j.acquit(e.ID)
 	j.cfg.View.Convict(now, e.ID, why.String())
-	if why == stale.Stalled {
-		j.tell(now, e, true)
+	hint := s.hint(why == stale.Stalled)
+	if hint.Stalled {
+		j.tell(now, hint)
 	}
-	j.repeat(now, e, why == stale.Stalled)
+	j.repeat(now, e, hint)
 	j.cfg.Node.Judged(now, e, text)
 }
 
@@ -324,13 +370,14 @@ func (j *Judge) Progressed(now time.Time, e *view.Entry, age time.Duration, seen
 
 // Told takes the word of a member that a peer fails. An exchange that only named the peer is not contradicted: its answer brings the newest beats. What a
 // liar can make this node do is bounded.
-func (j *Judge) Told(now time.Time, from pki.ID, e *view.Entry, stalled, named bool) {
+func (j *Judge) Told(now time.Time, from pki.ID, e *view.Entry, h Hint, named bool) {
 	if !Judgeable(e) || j.Starting(now) {
 		return
 	}
-	s := j.suspicion(e.ID)
-	there := OneWay(e) || now.Sub(e.Direct.Shown) < askSpacing || s != nil && now.Sub(s.passed) < refuteTime // whoever tells of it has called it in vain for longer
-	if there && !stalled && !j.overdue(now, e) {
+	s, exited := j.suspicion(e.ID), h.Exited && h.Incarnation == e.Incarnation
+	// A timeout takes longer than these intervals, but a process can exit right after a call.
+	recent := now.Sub(e.Direct.Shown) < askSpacing || s != nil && now.Sub(s.passed) < refuteTime
+	if there := OneWay(e) || recent && !exited; there && !h.Stalled && !j.overdue(now, e) {
 		if !named {
 			j.refute(now, from, e.ID)
 		}
@@ -346,9 +393,15 @@ func (j *Judge) Told(now time.Time, from pki.ID, e *view.Entry, stalled, named b
 		s.members = slices.Insert(s.members, s.tellers, from)
 		s.tellers++
 	}
-	s.stalled = s.stalled || stalled
-	j.tell(now, e, stalled)
-	if now.Sub(s.asked) >= askSpacing {
+	s.stalled = s.stalled || h.Stalled
+	if exited {
+		s.exit()
+	}
+	j.tell(now, s.hint(h.Stalled))
+	switch {
+	case exited && s.refused:
+		j.conclude(now, s)
+	case now.Sub(s.asked) >= askSpacing:
 		j.ask(now, s)
 	}
 }
@@ -359,13 +412,17 @@ func (j *Judge) There(now time.Time, e *view.Entry, called bool) {
 	if e == nil || j.overdue(now, e) {
 		return
 	}
-	e.Direct.Shown = now
 	s := j.suspicion(e.ID)
+	if s != nil && s.gone() && !called {
+		return // the member's report predates the exit
+	}
+	e.Direct.Shown = now
 	if s == nil || s.failures+s.tellers == 0 || now.Sub(s.passed) < askSpacing {
 		return
 	}
-	s.failures, s.refused, s.passed = 0, false, now
+	s.failures, s.calls, s.refused, s.passed = 0, 0, false, now
 	if called {
+		s.exited = false
 		j.cfg.Node.Probe(now, e, false) // where it answers others will find that, too
 	}
 	j.pass(now, e.ID, called)
@@ -393,7 +450,7 @@ func (j *Judge) Answered(now time.Time, e *view.Entry, begun time.Time, word vie
 
 // idle notes that a peer answers without progress. One answer proves that where a member found it, too, and the peer was asked long after its limit.
 func (j *Judge) idle(now time.Time, s *suspicion, proved bool) {
-	s.failures, s.refused = 0, false
+	s.failures, s.calls, s.refused, s.exited = 0, 0, false, false
 	j.late(now, s.about, true)
 	if s.answers++; s.answers >= enough || proved {
 		s.since = now

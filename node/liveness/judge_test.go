@@ -7,7 +7,6 @@ import (
 
 // The kinds of failures.
 func (p *peer) stops()  { p.works, p.calls, p.answers = false, false, false }
-func (p *peer) killed() { p.stops(); p.refuses = true }
 func (p *peer) stalls() { p.works = false }
 
 func (p *peer) recovers() { p.works, p.calls, p.answers, p.refuses = true, true, true, false }
@@ -101,11 +100,45 @@ func TestStates(t *testing.T) {
 			w.run(3 * time.Second)
 			w.wants(p, "dead silent")
 		},
-		"nobody listens at its addresses": func(w *world, p, _ *peer) {
-			p.killed()
+		"its host refuses connections, and its process has exited": func(w *world, p, _ *peer) {
+			w.kill(p)
 			w.call(p)
 			w.run(500 * time.Millisecond)
 			w.wants(p, "dead silent")
+		},
+		"its host closes a connection after it has refused one": func(w *world, p, _ *peer) {
+			p.stops()
+			p.refuses = true
+			w.call(p)
+			w.run(500 * time.Millisecond)
+			w.wants(p, "suspect")
+			w.judge.Closed(w.now, p.id)
+			w.run(100 * time.Millisecond)
+			w.wants(p, "dead silent")
+		},
+		"a member saw it exit right after it called": func(w *world, p, other *peer) {
+			w.judge.Heard(w.now, p.id)
+			p.stops()
+			p.refuses = true
+			w.tellsExit(other, p)
+			w.run(500 * time.Millisecond)
+			w.wants(p, "dead silent")
+		},
+		"a member falsely reports its exit": func(w *world, p, other *peer) {
+			w.tellsExit(other, p)
+			w.run(5 * time.Second)
+			w.nobody()
+		},
+		"a firewall rejects calls to it": func(w *world, p, _ *peer) {
+			p.closed = w.now.Add(-10 * time.Second) // it has made progress since
+			p.answers, p.refuses = false, true
+			for range 30 {
+				w.call(p)
+				w.run(time.Second)
+			}
+			if w.did("dead p0") {
+				w.t.Error("it was declared dead")
+			}
 		},
 		"two answers without progress": func(w *world, p, _ *peer) {
 			p.stalls()
@@ -129,7 +162,7 @@ func TestStates(t *testing.T) {
 		},
 		"a beat of before its death": func(w *world, p, _ *peer) {
 			w.beat(p, time.Second) // on its way for so long
-			p.killed()
+			w.kill(p)
 			w.call(p)
 			w.run(500 * time.Millisecond)
 			w.wants(p, "dead silent")
@@ -137,7 +170,7 @@ func TestStates(t *testing.T) {
 			w.wants(p, "dead silent")
 		},
 		"a beat of long ago": func(w *world, p, _ *peer) {
-			p.killed()
+			w.kill(p)
 			w.run(10 * time.Second)
 			w.beat(p, 9*time.Second) // it was back for a moment, and others tell of it now
 			w.run(9*time.Second + roundTrip)

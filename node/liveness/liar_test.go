@@ -81,7 +81,7 @@ func TestWhatPeersMakeGrowIsBounded(t *testing.T) {
 	for range 20 {
 		for i, p := range w.peers {
 			for _, from := range w.peers[:20] {
-				j.Told(w.now, from.id, w.view.Get(p.id), i%2 > 0, false)
+				w.tells(from, p, i%2 > 0)
 			}
 			j.There(w.now, w.view.Get(p.id), false)
 		}

@@ -37,11 +37,19 @@ type Hint struct {
 	Incarnation uint64
 	Sequence    uint64 // of the beat; 0 for none
 	Stalled     bool   // it answers, and does not progress
+	Exited      bool   // its process appears to have exited; see [Judge.Closed]
 }
 
 // HintOf names a peer.
 func HintOf(e *view.Entry, stalled bool) Hint {
 	return Hint{ID: e.ID, Incarnation: e.Incarnation, Sequence: e.BeatSequence, Stalled: stalled}
+}
+
+// hint returns the hint that reports a suspicion.
+func (s *suspicion) hint(stalled bool) Hint {
+	h := HintOf(s.about, stalled)
+	h.Exited = s.exited && !stalled
+	return h
 }
 
 // A spread is what members are still to be told.
@@ -81,14 +89,16 @@ func (s *spread) soon(now time.Time) {
 	}
 }
 
-// tell has others told of a peer that seems to have failed, once in tellSpacing.
-func (j *Judge) tell(now time.Time, e *view.Entry, stalled bool) {
-	f := j.fall(e.ID)
-	if j.cfg.Silent || len(j.spread.hints) == MaxHints || !f.told.IsZero() && now.Sub(f.told) < tellSpacing && f.stalled == stalled {
+// tell has others told of a peer that seems to have failed, once in tellSpacing unless the kind of
+// failure changes.
+func (j *Judge) tell(now time.Time, h Hint) {
+	f := j.fall(h.ID)
+	repeated := !f.told.IsZero() && now.Sub(f.told) < tellSpacing && f.stalled == h.Stalled && (f.exited || !h.Exited)
+	if j.cfg.Silent || len(j.spread.hints) == MaxHints || repeated {
 		return
 	}
-	f.told, f.stalled = now, stalled
-	j.spread.hints = append(j.spread.hints, HintOf(e, stalled))
+	f.told, f.stalled, f.exited = now, h.Stalled, h.Exited
+	j.spread.hints = append(j.spread.hints, h)
 	j.spread.soon(now)
 }
 
@@ -189,11 +199,11 @@ func (j *Judge) newsTo(id pki.ID, hints []Hint) (news []Hint) {
 }
 
 // repeat has exchanges name a verdict for a while. Nobody is told of client-mode members.
-func (j *Judge) repeat(now time.Time, e *view.Entry, stalled bool) {
+func (j *Judge) repeat(now time.Time, e *view.Entry, h Hint) {
 	if !e.Server() {
 		return
 	}
-	v := verdict{HintOf(e, stalled), now.Add(repeatFor)}
+	v := verdict{h, now.Add(repeatFor)}
 	j.spread.verdicts = append(slices.DeleteFunc(j.spread.verdicts, func(v verdict) bool { return v.hint.ID == e.ID }), v)
 	if len(j.spread.verdicts) > view.MaxServers {
 		j.spread.verdicts = j.spread.verdicts[1:]
@@ -215,7 +225,7 @@ func (j *Judge) Named(now time.Time) (hints []Hint) {
 	}
 	for _, s := range j.suspects {
 		if s.failures >= enough || s.tellers > 0 {
-			hints = append(hints, HintOf(s.about, false))
+			hints = append(hints, s.hint(false))
 		}
 	}
 	if len(hints) > mostNamed {

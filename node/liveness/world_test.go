@@ -50,6 +50,7 @@ type peer struct {
 	works            bool // it makes beats, of which the judge hears by others
 	calls            bool // it calls the judge's node once a second
 	answers, refuses bool
+	closed           time.Time // when its host closed its connections
 }
 
 // newWorld is a node that knows so many peers, all well, and has seen them for a minute.
@@ -173,7 +174,7 @@ func (w *world) call(p *peer) { w.begin(p, false, timeout) }
 func (w *world) begin(p *peer, probe bool, wait time.Duration) {
 	begun := w.now
 	fails := func() {
-		w.judge.Failed(w.now, Call{To: p.id, Begun: begun, Probe: probe, Refused: p.refuses && !w.cut})
+		w.judge.Failed(w.now, Call{To: p.id, Begun: begun, Probe: probe, Refused: p.refuses && !w.cut, Closed: p.closed})
 	}
 	switch {
 	case w.noWay:
@@ -216,9 +217,23 @@ func (w *world) answer(p *peer, begun time.Time) {
 	w.judge.Decide(w.now)
 }
 
+// kill ends a peer's process. Its host closes its connections and refuses new ones.
+func (w *world) kill(p *peer) {
+	p.stops()
+	p.refuses, p.closed = true, w.now
+}
+
+// tellsExit has a member report that a peer's process has exited.
+func (w *world) tellsExit(from, of *peer) {
+	e := w.view.Get(of.id)
+	h := HintOf(e, false)
+	h.Exited = true
+	w.judge.Told(w.now, from.id, e, h, false)
+}
+
 // tells has a member suspect a peer.
 func (w *world) tells(from, of *peer, stalled bool) {
-	w.judge.Told(w.now, from.id, w.view.Get(of.id), stalled, false)
+	w.judge.Told(w.now, from.id, w.view.Get(of.id), HintOf(w.view.Get(of.id), stalled), false)
 }
 
 func (w *world) name(id pki.ID) string {

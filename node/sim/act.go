@@ -21,9 +21,9 @@ func (w *world) act(a Action) {
 		w.halt(a, (*node).stop)
 	case "block":
 		w.halt(a, (*node).block)
-	case "close":
+	case "close", "reject":
 		w.each(w.choose(a.Who, (*node).up), func(n *node) {
-			n.closes = true
+			n.closes, n.rejects = true, a.Verb == "reject"
 			n.close(a)
 		})
 	case "continue":

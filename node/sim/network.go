@@ -55,11 +55,13 @@ func (f *flight) leave() {
 	switch {
 	case f.to == nil, len(s.Addresses) == 0:
 		f.outcome(w.now+int64(time.Millisecond), refused)
-	case w.lost(n, f.to), f.to.closed:
+	case w.lost(n, f.to), f.to.closed && !f.to.rejects:
 		f.outcome(f.deadline, timeout)
+	case f.to.closed:
+		f.outcome(w.now+w.travel(n, f.to)+w.travel(f.to, n), refused)
 	default:
 		legs := int64(1)
-		if !n.machine.Active(s.To) {
+		if !n.machine.Connected(s.To) {
 			legs = 5
 		}
 		w.queue.put(event{at: w.now + legs*w.travel(n, f.to), kind: request, call: f})

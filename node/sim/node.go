@@ -46,6 +46,7 @@ type node struct {
 	blocked  bool            // nothing leaves it, and nothing that comes is looked at
 	closed   bool            // its port is cut: what calls it gets lost
 	closes   bool            // its port is to be cut, maybe again and again, until the network heals
+	rejects  bool            // while its port is cut, calls are refused instead of dropped
 	held     []*flight       // what it would have sent meanwhile
 	inbox    []event         // what came in while it was stopped or blocked
 	inUse    skew            // of its clock since it started
@@ -228,7 +229,7 @@ func (n *node) publish() {
 // broken tells those with warm connections to the node that they ended.
 func (n *node) broken() {
 	for _, peer := range n.w.nodes {
-		if peer == n || peer.machine == nil || n.w.parted(n, peer) || !peer.machine.Active(n.id) && !n.machine.Active(peer.id) {
+		if peer == n || peer.machine == nil || n.w.parted(n, peer) || !peer.machine.Connected(n.id) {
 			continue
 		}
 		life := peer.life

@@ -42,6 +42,7 @@ Actions follow in chronological order. Times are relative to the start of the si
   at 1m stop WHO           suspend the nodes, like SIGSTOP; incoming messages are queued
   at 1m block WHO          hold the nodes' incoming and outgoing messages; their timers keep running
   at 1m close WHO          drop calls to the nodes; their outgoing calls still work
+  at 1m reject WHO         like close, but refuse the calls, as a rejecting firewall does
   at 1m stall WHO          stop the nodes' heartbeats; they still respond to calls
   at 2m continue WHO       resume stopped, blocked or stalled nodes and cancel any repetition
   at 2m restart WHO        restart nodes that were killed or left, using their saved state
@@ -49,7 +50,7 @@ Actions follow in chronological order. Times are relative to the start of the si
   at 1m join 10            add 10 new nodes
   at 1m split WHO          partition the nodes, as a group, from the rest of the network
   at 1m cut WHO            isolate each of the nodes from every other node
-  at 2m heal               undo all split, cut, close and loss actions
+  at 2m heal               undo all split, cut, close, reject and loss actions
   at 1m loss 30% [WHO]     drop 30% of all messages, or of the messages to and from the nodes
   at 0s skew WHO 90s [1%]  set the nodes' clocks 90 s ahead (-90s for behind) and optionally run
                            them 1% fast; takes effect when each node next starts
@@ -59,8 +60,8 @@ Actions follow in chronological order. Times are relative to the start of the si
 WHO is a node selector: a percentage (10%), a count (5), "all" or "region NAME". The simulator uses
 the seed to choose among the nodes to which the action can apply.
 
-The stop, block and close actions accept a duration and a repeat interval. For example, this line
-suspends five nodes for 3 out of every 4 seconds:
+The stop, block, close and reject actions accept a duration and a repeat interval. For example, this
+line suspends five nodes for 3 out of every 4 seconds:
 
   at 1m stop 5 for 3s every 4s`
 

@@ -38,10 +38,11 @@ func (p *parser) verbs(a *Action) map[string]func() {
 	return map[string]func(){
 		"broadcast": who, "kill": who, "stall": who, "continue": who, "restart": who, "leave": who, "split": who, "cut": who,
 		"heal": func() {}, "measure": func() {},
-		"join":  func() { a.Count = p.number(1, MaxNodes) },
-		"stop":  func() { who(); p.whilst(a) },
-		"block": func() { who(); p.whilst(a) },
-		"close": func() { who(); p.whilst(a) },
+		"join":   func() { a.Count = p.number(1, MaxNodes) },
+		"stop":   func() { who(); p.whilst(a) },
+		"block":  func() { who(); p.whilst(a) },
+		"close":  func() { who(); p.whilst(a) },
+		"reject": func() { who(); p.whilst(a) },
 		"loss": func() {
 			a.Amount = p.share()
 			if len(p.line) > 0 {

@@ -2,12 +2,15 @@ package transport
 
 import (
 	"errors"
+	"io"
 	"slices"
 	"sync"
 	"syscall"
 )
 
-// watched is a raw connection that tells when the other side ended it: a read that fails before this side has closed.
+// watched is a raw connection that reports when the remote host closes it. A running peer ends TLS
+// first, so that the raw stream is not read to its end. A reset is not reported, because firewalls
+// send resets too.
 type watched struct {
 	raw
 	broken func()
@@ -19,7 +22,7 @@ type watched struct {
 // Read tells of the end of the connection, once.
 func (w *watched) Read(b []byte) (int, error) {
 	n, err := w.raw.Read(b)
-	if err != nil && w.end() {
+	if errors.Is(err, io.EOF) && w.end() {
 		w.broken()
 	}
 	return n, err

@@ -29,14 +29,14 @@ func Encode(m gossip.Message) proto.Message {
 			Salt: m.Salt, Digest: digestBytes(m.Digest), Beats: beatBytes(m.Beats),
 			AliveHash: m.AliveHash, NominationsHash: m.NominationsHash, Hints: hintBytes(m.Hints), Full: m.Full, Active: m.Active,
 			Signature: summaryEnvelope(m.Summary), SignatureHeld: m.SummaryHeld, RulingsHash: m.RulingsHash, Gives: m.Gives, BroadcastsHash: m.BroadcastsHash, DataHash: m.DataHash,
-			RevocationsHash: m.RevocationsHash,
+			RevocationsHash: m.RevocationsHash, Exited: exitedBits(m.Hints),
 		}
 	case gossip.ExchangeResponse:
 		return &gossippb.ExchangeResponse{
 			Beats: beatBytes(m.Beats), Contacts: envelopes(m.Contacts),
 			AliveHash: m.AliveHash, NominationsHash: m.NominationsHash, Signature: summaryEnvelope(m.Summary), SignatureHeld: m.SummaryHeld,
 			Passive: m.Passive, Hints: hintBytes(m.Hints), RulingsHash: m.RulingsHash, Gives: m.Gives, BroadcastsHash: m.BroadcastsHash, DataHash: m.DataHash,
-			RevocationsHash: m.RevocationsHash,
+			RevocationsHash: m.RevocationsHash, Exited: exitedBits(m.Hints),
 		}
 	case gossip.PushRequest:
 		return &gossippb.PushRequest{
@@ -66,9 +66,12 @@ func Encode(m gossip.Message) proto.Message {
 	case gossip.ProbeResponse:
 		return probeResponseBytes(m)
 	case gossip.HintRequest:
-		return &gossippb.HintRequest{Hints: hintBytes(m.Hints)}
+		return &gossippb.HintRequest{Hints: hintBytes(m.Hints), Exited: exitedBits(m.Hints)}
 	case gossip.HintResponse:
-		return &gossippb.HintResponse{Beats: beatBytes(m.Beats), Contacts: envelopes(m.Contacts), Hints: hintBytes(m.Hints)}
+		return &gossippb.HintResponse{
+			Beats: beatBytes(m.Beats), Contacts: envelopes(m.Contacts),
+			Hints: hintBytes(m.Hints), Exited: exitedBits(m.Hints),
+		}
 	case gossip.SignatureRequest:
 		return &gossippb.SignatureRequest{}
 	case gossip.SignatureResponse:

@@ -20,8 +20,8 @@ const (
 	hintStalled = 2
 )
 
-// parseHints takes at most gossip.MaxHints hints.
-func parseHints(b []byte) ([]gossip.Hint, error) {
+// parseHints takes at most gossip.MaxHints hints. Bits of exited that belong to no hint are ignored.
+func parseHints(b []byte, exited uint64) ([]gossip.Hint, error) {
 	n, err := countOf("hints", b, hintSize, gossip.MaxHints)
 	if err != nil || n == 0 {
 		return nil, err
@@ -32,6 +32,7 @@ func parseHints(b []byte) ([]gossip.Hint, error) {
 		h := gossip.Hint{
 			ID: pki.ID(b[:len(pki.ID{})]), Incarnation: binary.BigEndian.Uint64(rest),
 			Sequence: uint64(binary.BigEndian.Uint16(rest[8:])), Stalled: rest[10] == hintStalled,
+			Exited: exited>>len(hints)&1 == 1,
 		}
 		switch {
 		case rest[10] != hintSilent && rest[10] != hintStalled:
@@ -62,8 +63,20 @@ func hintBytes(hints []gossip.Hint) []byte {
 	return b
 }
 
+// exitedBits encodes the Exited flags of hints. They have a field of their own because older nodes
+// reject a message with an unknown kind of hint.
+func exitedBits(hints []gossip.Hint) (bits uint64) {
+	const _ uint64 = 1 << (gossip.MaxHints - 1) // every hint must have a bit
+	for i, h := range hints {
+		if h.Exited {
+			bits |= 1 << i
+		}
+	}
+	return bits
+}
+
 func hintRequest(pb *gossippb.HintRequest) (m gossip.HintRequest, err error) {
-	m.Hints, err = parseHints(pb.GetHints())
+	m.Hints, err = parseHints(pb.GetHints(), pb.GetExited())
 	return m, err
 }
 
@@ -74,7 +87,7 @@ func (g *Gate) hintResponse(now time.Time, pb *gossippb.HintResponse, hints int)
 	if m.Beats, m.Contacts, err = g.told(now, m.Beats, hints, pb.GetContacts(), gossip.MaxContacts); err != nil {
 		return m, err
 	}
-	m.Hints, err = parseHints(pb.GetHints())
+	m.Hints, err = parseHints(pb.GetHints(), pb.GetExited())
 	return m, err
 }
 

@@ -225,7 +225,7 @@ func (g *Gate) exchangeRequest(pb *gossippb.ExchangeRequest) (m gossip.ExchangeR
 	if m.Beats, err = parseBeats(pb.GetBeats(), len(m.Digest)); err != nil {
 		return m, err
 	}
-	if m.Hints, err = parseHints(pb.GetHints()); err != nil {
+	if m.Hints, err = parseHints(pb.GetHints(), pb.GetExited()); err != nil {
 		return m, err
 	}
 	m.Summary, err = g.summary(pb.GetSignature(), signature.ParseShort)
@@ -242,7 +242,7 @@ func (g *Gate) exchangeResponse(now time.Time, pb *gossippb.ExchangeResponse, di
 	if m.Beats, m.Contacts, err = g.told(now, m.Beats, digest, pb.GetContacts(), gossip.MaxContacts); err != nil {
 		return m, err
 	}
-	if m.Hints, err = parseHints(pb.GetHints()); err != nil {
+	if m.Hints, err = parseHints(pb.GetHints(), pb.GetExited()); err != nil {
 		return m, err
 	}
 	m.Summary, err = g.summary(pb.GetSignature(), signature.ParseShort)

@@ -48,7 +48,10 @@ func (w *world) requests() []gossip.Message {
 // hints are so many, of both kinds.
 func hints(n int) (list []gossip.Hint) {
 	for i := range n {
-		list = append(list, gossip.Hint{ID: pki.ID{byte(i)}, Incarnation: 1<<64 - 1, Sequence: view.LadderLength, Stalled: i%2 == 1})
+		list = append(list, gossip.Hint{
+			ID: pki.ID{byte(i)}, Incarnation: 1<<64 - 1, Sequence: view.LadderLength,
+			Stalled: i%2 == 1, Exited: i%2 == 0,
+		})
 	}
 	return list
 }

@@ -15,10 +15,10 @@ import (
 func Size(m gossip.Message) int {
 	switch m := m.(type) {
 	case gossip.ExchangeRequest: // a simulator asks for nothing as often as for these
-		return fixedSize(m.Salt, m.AliveHash, m.NominationsHash, m.SummaryHeld, m.RulingsHash) + longTagged(m.BroadcastsHash, m.DataHash, m.RevocationsHash) + bytesSize(digestSize(m.Digest)) +
+		return fixedSize(m.Salt, m.AliveHash, m.NominationsHash, m.SummaryHeld, m.RulingsHash) + longTagged(m.BroadcastsHash, m.DataHash, m.RevocationsHash, exitedBits(m.Hints)) + bytesSize(digestSize(m.Digest)) +
 			bytesSize(len(m.Beats)*beatSize) + bytesSize(len(m.Hints)*hintSize) + summarySize(m.Summary) + flagSize(m.Full) + flagSize(m.Active) + flagSize(m.Gives)
 	case gossip.ExchangeResponse:
-		return fixedSize(m.AliveHash, m.NominationsHash, m.SummaryHeld, m.RulingsHash) + longTagged(m.BroadcastsHash, m.DataHash, m.RevocationsHash) + bytesSize(len(m.Beats)*beatSize) + envelopesSize(m.Contacts) +
+		return fixedSize(m.AliveHash, m.NominationsHash, m.SummaryHeld, m.RulingsHash) + longTagged(m.BroadcastsHash, m.DataHash, m.RevocationsHash, exitedBits(m.Hints)) + bytesSize(len(m.Beats)*beatSize) + envelopesSize(m.Contacts) +
 			bytesSize(len(m.Hints)*hintSize) + summarySize(m.Summary) + flagSize(m.Passive) + flagSize(m.Gives)
 	case gossip.PushRequest:
 		if len(m.Rulings)+len(m.Broadcasts)+len(m.Revocations) > 0 {
@@ -26,9 +26,10 @@ func Size(m gossip.Message) int {
 		}
 		return bytesSize(len(m.Beats)*beatSize) + envelopesSize(m.Contacts) + flagSize(m.Reached) + flagSize(m.Parted)
 	case gossip.HintRequest: // and while many are in trouble for these
-		return bytesSize(len(m.Hints) * hintSize)
+		return bytesSize(len(m.Hints)*hintSize) + fixedSize(exitedBits(m.Hints))
 	case gossip.HintResponse:
-		return bytesSize(len(m.Beats)*beatSize) + envelopesSize(m.Contacts) + bytesSize(len(m.Hints)*hintSize)
+		return bytesSize(len(m.Beats)*beatSize) + envelopesSize(m.Contacts) + bytesSize(len(m.Hints)*hintSize) +
+			fixedSize(exitedBits(m.Hints))
 	case gossip.ProbeRequest:
 		return probeRequestSize(m)
 	case gossip.ProbeResponse:

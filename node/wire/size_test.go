@@ -20,6 +20,9 @@ func anyMessage(r *rand.Rand, contacts []*view.Contact) gossip.Message {
 	beats := make([]gossip.IndexedBeat, r.IntN(gossip.MaxBeats+1))
 	some := contacts[:r.IntN(len(contacts)+1)]
 	hints := make([]gossip.Hint, r.IntN(gossip.MaxHints+1))
+	for i := range hints {
+		hints[i].Exited = r.IntN(32) == 0
+	}
 	switch r.IntN(6) {
 	case 0:
 		return gossip.ExchangeRequest{

@@ -1191,8 +1191,10 @@ type ExchangeRequest struct {
 	DataHash uint64 `protobuf:"fixed64,17,opt,name=data_hash,json=dataHash,proto3" json:"data_hash,omitempty"`
 	// A hash of the sender's certificate revocations, or 0 if it has none.
 	RevocationsHash uint64 `protobuf:"fixed64,18,opt,name=revocations_hash,json=revocationsHash,proto3" json:"revocations_hash,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Marks the hints whose peers appear to have exited, as in HintRequest.
+	Exited        uint64 `protobuf:"fixed64,19,opt,name=exited,proto3" json:"exited,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ExchangeRequest) Reset() {
@@ -1330,6 +1332,13 @@ func (x *ExchangeRequest) GetRevocationsHash() uint64 {
 	return 0
 }
 
+func (x *ExchangeRequest) GetExited() uint64 {
+	if x != nil {
+		return x.Exited
+	}
+	return 0
+}
+
 type ExchangeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The heartbeats that the caller is missing. A heartbeat's index is either a position in the
@@ -1357,8 +1366,10 @@ type ExchangeResponse struct {
 	DataHash uint64 `protobuf:"fixed64,17,opt,name=data_hash,json=dataHash,proto3" json:"data_hash,omitempty"`
 	// A hash of the sender's certificate revocations, or 0 if it has none.
 	RevocationsHash uint64 `protobuf:"fixed64,18,opt,name=revocations_hash,json=revocationsHash,proto3" json:"revocations_hash,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Marks the hints whose peers appear to have exited, as in HintRequest.
+	Exited        uint64 `protobuf:"fixed64,19,opt,name=exited,proto3" json:"exited,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ExchangeResponse) Reset() {
@@ -1478,6 +1489,13 @@ func (x *ExchangeResponse) GetDataHash() uint64 {
 func (x *ExchangeResponse) GetRevocationsHash() uint64 {
 	if x != nil {
 		return x.RevocationsHash
+	}
+	return 0
+}
+
+func (x *ExchangeResponse) GetExited() uint64 {
+	if x != nil {
+		return x.Exited
 	}
 	return 0
 }
@@ -1810,7 +1828,10 @@ func (x *ProbeResponse) GetContact() *Envelope {
 type HintRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The peers that the caller suspects have failed, 43 bytes each.
-	Hints         []byte `protobuf:"bytes,1,opt,name=hints,proto3" json:"hints,omitempty"`
+	Hints []byte `protobuf:"bytes,1,opt,name=hints,proto3" json:"hints,omitempty"`
+	// Bit i, counted from the least significant, is set if the process of the peer in hint i appears
+	// to have exited.
+	Exited        uint64 `protobuf:"fixed64,2,opt,name=exited,proto3" json:"exited,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1852,6 +1873,13 @@ func (x *HintRequest) GetHints() []byte {
 	return nil
 }
 
+func (x *HintRequest) GetExited() uint64 {
+	if x != nil {
+		return x.Exited
+	}
+	return 0
+}
+
 type HintResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Heartbeats that are newer than those in the request's hints. A heartbeat's index is either a
@@ -1860,7 +1888,9 @@ type HintResponse struct {
 	// The member records of suspected peers whose incarnation is newer than the one in the hint.
 	Contacts []*Envelope `protobuf:"bytes,2,rep,name=contacts,proto3" json:"contacts,omitempty"`
 	// The responder's own hints about other peers, encoded as in HintRequest.
-	Hints         []byte `protobuf:"bytes,3,opt,name=hints,proto3" json:"hints,omitempty"`
+	Hints []byte `protobuf:"bytes,3,opt,name=hints,proto3" json:"hints,omitempty"`
+	// Marks the hints whose peers appear to have exited, as in HintRequest.
+	Exited        uint64 `protobuf:"fixed64,4,opt,name=exited,proto3" json:"exited,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1914,6 +1944,13 @@ func (x *HintResponse) GetHints() []byte {
 		return x.Hints
 	}
 	return nil
+}
+
+func (x *HintResponse) GetExited() uint64 {
+	if x != nil {
+		return x.Exited
+	}
+	return 0
 }
 
 type PingRequest struct {
@@ -3847,7 +3884,7 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\x04beat\x18\x02 \x01(\fR\x04beat\x12)\n" +
 	"\x10observed_address\x18\x03 \x01(\tR\x0fobservedAddress\x12\x16\n" +
 	"\x06active\x18\x04 \x01(\bR\x06active\x123\n" +
-	"\bcontacts\x18\x05 \x03(\v2\x17.g2g.gossip.v1.EnvelopeR\bcontacts\"\xe7\x03\n" +
+	"\bcontacts\x18\x05 \x03(\v2\x17.g2g.gossip.v1.EnvelopeR\bcontacts\"\xff\x03\n" +
 	"\x0fExchangeRequest\x12\x12\n" +
 	"\x04salt\x18\x01 \x01(\x06R\x04salt\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\fR\x06digest\x12\x14\n" +
@@ -3865,7 +3902,8 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\x05gives\x18\x0f \x01(\bR\x05gives\x12'\n" +
 	"\x0fbroadcasts_hash\x18\x10 \x01(\x06R\x0ebroadcastsHash\x12\x1b\n" +
 	"\tdata_hash\x18\x11 \x01(\x06R\bdataHash\x12)\n" +
-	"\x10revocations_hash\x18\x12 \x01(\x06R\x0frevocationsHash\"\xdf\x03\n" +
+	"\x10revocations_hash\x18\x12 \x01(\x06R\x0frevocationsHash\x12\x16\n" +
+	"\x06exited\x18\x13 \x01(\x06R\x06exited\"\xf7\x03\n" +
 	"\x10ExchangeResponse\x12\x14\n" +
 	"\x05beats\x18\x01 \x01(\fR\x05beats\x123\n" +
 	"\bcontacts\x18\x02 \x03(\v2\x17.g2g.gossip.v1.EnvelopeR\bcontacts\x12\x1d\n" +
@@ -3881,7 +3919,8 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\x05gives\x18\x0f \x01(\bR\x05gives\x12'\n" +
 	"\x0fbroadcasts_hash\x18\x10 \x01(\x06R\x0ebroadcastsHash\x12\x1b\n" +
 	"\tdata_hash\x18\x11 \x01(\x06R\bdataHash\x12)\n" +
-	"\x10revocations_hash\x18\x12 \x01(\x06R\x0frevocationsHash\"\x12\n" +
+	"\x10revocations_hash\x18\x12 \x01(\x06R\x0frevocationsHash\x12\x16\n" +
+	"\x06exited\x18\x13 \x01(\x06R\x06exited\"\x12\n" +
 	"\x10SignatureRequest\"J\n" +
 	"\x11SignatureResponse\x125\n" +
 	"\tsignature\x18\x01 \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\tsignature\"\xb0\x02\n" +
@@ -3901,13 +3940,15 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\x04beat\x18\x02 \x01(\fR\x04beat\"V\n" +
 	"\rProbeResponse\x12\x12\n" +
 	"\x04beat\x18\x01 \x01(\fR\x04beat\x121\n" +
-	"\acontact\x18\x02 \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\acontact\"#\n" +
+	"\acontact\x18\x02 \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\acontact\";\n" +
 	"\vHintRequest\x12\x14\n" +
-	"\x05hints\x18\x01 \x01(\fR\x05hints\"o\n" +
+	"\x05hints\x18\x01 \x01(\fR\x05hints\x12\x16\n" +
+	"\x06exited\x18\x02 \x01(\x06R\x06exited\"\x87\x01\n" +
 	"\fHintResponse\x12\x14\n" +
 	"\x05beats\x18\x01 \x01(\fR\x05beats\x123\n" +
 	"\bcontacts\x18\x02 \x03(\v2\x17.g2g.gossip.v1.EnvelopeR\bcontacts\x12\x14\n" +
-	"\x05hints\x18\x03 \x01(\fR\x05hints\"!\n" +
+	"\x05hints\x18\x03 \x01(\fR\x05hints\x12\x16\n" +
+	"\x06exited\x18\x04 \x01(\x06R\x06exited\"!\n" +
 	"\vPingRequest\x12\x12\n" +
 	"\x04echo\x18\x01 \x01(\x06R\x04echo\"&\n" +
 	"\fPingResponse\x12\x16\n" +

@@ -1,0 +1,54 @@
+package gossip
+
+import (
+	"slices"
+	"time"
+
+	"github.com/g2g-net/g2g/node/liveness"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// A ring is the state of the ring probe: once a round, every node probes its successor in the order
+// of IDs. Exchanges go to random peers, so without this probe a stopped node could go several
+// seconds without a call, and a node could wait as long for the incoming call that a verdict needs.
+type ring struct {
+	successor pki.ID    // zero if there is none
+	next      time.Time // earliest time of the next probe
+}
+
+// probeSuccessor sends the ring probe if it is due. A partial view sends none, because its
+// successor is not the true one: some nodes would be probed by many peers, and others by none.
+func (m *Machine) probeSuccessor(now time.Time) {
+	if now.Before(m.ring.next) || m.mode() != pki.Server || m.judge.Busy(now) {
+		return
+	}
+	m.ring = ring{next: now.Add(m.cfg.Interval - 2*roundSlack)} // rounds may come this early
+	if !m.Whole(now) {
+		return
+	}
+	if e := m.successor(); e != nil {
+		m.ring.successor = e.ID
+		m.sendProbe(now, e)
+	}
+}
+
+// successor returns the next peer by ID, or nil. It skips the peers that are probed anyway because
+// they are suspected or unreachable.
+func (m *Machine) successor() *view.Entry {
+	entries := m.view.Entries()
+	first, _ := slices.BinarySearchFunc(m.view.IDs(), m.id, pki.ID.Compare)
+	for i := range entries {
+		e := entries[(first+i)%len(entries)]
+		if liveness.Judgeable(e) && !e.Unreachable && !m.judge.Suspects(e.ID) {
+			return e
+		}
+	}
+	return nil
+}
+
+// Connected reports whether this node keeps a connection to the peer in regular use: the peer is
+// active, or is this node's successor and has answered its last call.
+func (m *Machine) Connected(id pki.ID) bool {
+	return m.Active(id) || id == m.ring.successor && m.attempt(id).warm
+}

@@ -1,0 +1,67 @@
+package liveness
+
+import (
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/pki"
+)
+
+// A verdict keeps its evidence for as long as the peer is dead.
+func TestVerdictKeepsEvidence(t *testing.T) {
+	for cause, fail := range map[Cause]func(w *world, p *peer){
+		CauseExited:     func(w *world, p *peer) { w.kill(p); w.call(p) },
+		CauseRefused:    func(w *world, p *peer) { p.stops(); p.refuses = true; w.call(p) },
+		CauseUnanswered: func(w *world, p *peer) { p.stops(); w.call(p) },
+		CauseOverdue:    func(_ *world, p *peer) { p.stops() },
+		CauseStalled:    func(_ *world, p *peer) { p.stalls() },
+	} {
+		t.Run(string(cause), func(t *testing.T) {
+			w := startWorld(t, 6)
+			w.gossip = 500 * time.Millisecond // slow gossip raises the threshold above the grace period
+			w.run(time.Minute)
+			p := w.peers[0]
+			e := w.view.Get(p.id)
+			fail(w, p)
+			w.run(time.Minute)
+			v := w.judge.Verdict(e)
+			if v == nil {
+				t.Fatalf("no verdict; the peer is %s", w.state(p))
+			}
+			byAge := cause == CauseOverdue || cause == CauseStalled
+			if v.Cause != cause || !v.At.Equal(e.Since) || v.Age < e.Age(v.At) || v.Limit == 0 || v.Own == 0 ||
+				byAge && v.Age <= v.Limit || (v.Failures == 0) != (cause == CauseStalled) {
+				t.Errorf("got %+v for a peer that is dead since %s", v, e.Since)
+			}
+			p.recovers()
+			w.run(15 * time.Second)
+			if v := w.judge.Verdict(e); v != nil {
+				t.Errorf("got %+v for a peer that is %s", v, w.state(p))
+			}
+		})
+	}
+}
+
+func TestVerdictOnClient(t *testing.T) {
+	w := newWorld(t, 3)
+	e := w.add("client", pki.Client)
+	w.run(5 * time.Second)
+	w.peers[3].stops()
+	w.run(time.Minute)
+	if v := w.judge.Verdict(e); v == nil || v.Cause != CauseNoCalls || v.Limit != clientDead || v.Age <= v.Limit {
+		t.Errorf("got %+v", v)
+	}
+}
+
+// With no other peer to ask, refused connections lead to a verdict even if none was seen to close.
+func TestOnlyPeerRefuses(t *testing.T) {
+	w := newWorld(t, 1)
+	p := w.peers[0]
+	p.stops()
+	p.refuses = true
+	w.call(p)
+	w.run(2 * time.Second)
+	w.wants(p, "suspect")
+	w.run(time.Second)
+	w.wants(p, "dead silent")
+}
