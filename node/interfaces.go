@@ -13,8 +13,12 @@ import (
 	"github.com/g2g-net/g2g/node/view"
 )
 
-// interfacesEvery is between two looks at the addresses of this host.
-const interfacesEvery = time.Second
+// Intervals at which this host's addresses are listed. Losing an address makes calls fail, so only
+// a new address has to wait for the longer one.
+const (
+	interfacesEvery        = 3 * time.Second
+	interfacesAfterFailure = time.Second
+)
 
 // insideOnly are interfaces by which this host speaks to its own containers and virtual machines. Their addresses are the same on many hosts, so
 // that who dials one finds itself.
@@ -105,10 +109,19 @@ func systemHosts() func() []netip.Addr {
 type ownAddresses struct {
 	told   []string
 	lookAt time.Time // when it is seen next whether this host has others
+	listed time.Time // when that was last checked
+}
+
+// callFailed brings the next check forward, because the call may have used an address that is gone.
+func (a *ownAddresses) callFailed() {
+	if soon := a.listed.Add(interfacesAfterFailure); soon.Before(a.lookAt) {
+		a.lookAt = soon
+	}
 }
 
 // moveIfMust tells the peers where this node is, if that has changed since they were told. One that has lost all its addresses waits for others.
 func (n *Node) moveIfMust(now time.Time) {
+	n.addresses.listed = now
 	m, cfg := n.member.Load(), *n.cfg.Load()
 	if m.gossipAt == "" || len(cfg.Gossip.Advertise) > 0 || len(n.opt.hosts()) == 0 {
 		return

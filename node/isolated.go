@@ -12,6 +12,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/refusal"
+	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -26,6 +27,7 @@ const (
 	remedyExpired
 	remedyValidity
 	remedyTLSAlert
+	remedyHandshake
 	remedyNetwork
 	remedyFirewall
 	remedyCount
@@ -40,7 +42,9 @@ var advice = [remedyCount]string{
 	remedyExpired:  "restart this node with a newer standing token: g2g serve --join @FILE",
 	remedyValidity: clockAdvice,
 	remedyTLSAlert: clockAdvice, // peers check this node's certificate against their own clocks
-	remedyNetwork:  "check this machine's network connection",
+	remedyHandshake: "if the peers are running, check the path MTU with ping -M do -s 1472 HOST, " +
+		"and lower this machine's MTU if only smaller packets get through",
+	remedyNetwork: "check this machine's network connection",
 	remedyFirewall: "check that no firewall blocks the gossip port. " +
 		"If the peers have moved, add a peer's new gossip address with g2g services add HOST:PORT",
 }
@@ -55,6 +59,9 @@ type isolation struct {
 
 // reached takes note of how a call to a peer ended. Where none is reached for a while the operator is told why, and again if the remedy changes.
 func (n *Node) reached(now time.Time, err error) {
+	if err != nil {
+		n.addresses.callFailed()
+	}
 	i := &n.isolated
 	if !n.machine.Isolated() {
 		if i.told != "" {
@@ -95,6 +102,8 @@ func remedyFor(err error) remedy {
 		return remedyValidity
 	case strings.Contains(err.Error(), "remote error: tls:"):
 		return remedyTLSAlert
+	case errors.Is(err, transport.ErrHandshakeTimeout):
+		return remedyHandshake
 	case mentions(syscall.ENETUNREACH), mentions(syscall.EHOSTUNREACH), mentions(syscall.ENETDOWN):
 		return remedyNetwork
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/refusal"
+	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -68,4 +69,56 @@ func TestRemedies(t *testing.T) {
 			t.Errorf("g2g doctor cannot extract the advice for remedy %d: %q", r, text)
 		}
 	}
+}
+
+// A narrowConn loses every write that does not fit in a packet of 1300 bytes, and all that follow.
+type narrowConn struct {
+	net.Conn
+	stuck atomic.Bool
+}
+
+func (c *narrowConn) Write(b []byte) (int, error) {
+	if len(b) > 1300 || c.stuck.Load() {
+		c.stuck.Store(true)
+		return len(b), nil
+	}
+	return c.Conn.Write(b)
+}
+
+// Behind an MTU black hole, both a join and an isolated member name the MTU. Both recover with the
+// link.
+func TestMTUBlackHoleIsNamed(t *testing.T) {
+	inWorld(t, 5*time.Millisecond, func(w *world) {
+		var narrow atomic.Bool
+		behindLink := func(a *actor) {
+			dial := a.dial
+			a.dial = func(ctx context.Context, address string) (net.Conn, error) {
+				c, err := dial(ctx, address)
+				if err != nil || !narrow.Load() {
+					return c, err
+				}
+				return &narrowConn{Conn: c}, nil
+			}
+		}
+		f := w.founder(behindLink)
+		n := w.joinerWith(1, f, behindLink)
+		w.allAlive(10*time.Second, []*actor{f, n}, 1)
+		n.halt()
+		narrow.Store(true)
+		n.start()
+
+		_, _, err := n.dialRegistration(w.t.Context(), f.token(gossip.NominateRequest{Mode: pki.Server}).Addresses[0], pki.Pin{})
+		if !errors.Is(err, transport.ErrUnreachable) || errors.Is(err, transport.ErrCrowded) {
+			t.Errorf("a join would be retried or reported as refused: %v", err)
+		}
+		contains(t, err, "TCP connected, but the TLS handshake timed out")
+		contains(t, err, "MTU")
+
+		w.until(20*time.Second, "it reports its isolation", func() bool { return len(n.notices(gossip.KindIsolated)) > 0 })
+		contains(t, errors.New(n.notices(gossip.KindIsolated)[0]),
+			"cannot reach any peer: "+transport.ErrHandshakeTimeout.Error()+"; "+advice[remedyHandshake])
+		narrow.Store(false)
+		w.allAlive(returnLimit, []*actor{f, n}, 1)
+		haltAll([]*actor{f, n})
+	})
 }

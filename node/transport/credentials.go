@@ -230,7 +230,7 @@ func (c peerCredentials) config(open *connection) *tls.Config {
 }
 
 func (c peerCredentials) shake(ctx context.Context, conn *tls.Conn, open *connection) error {
-	if err := conn.HandshakeContext(ctx); err != nil {
+	if err := handshake(ctx, conn); err != nil {
 		return err
 	}
 	c.registry.add(open)

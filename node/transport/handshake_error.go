@@ -1,12 +1,35 @@
 package transport
 
 import (
+	"context"
+	"crypto/tls"
+	"errors"
 	"sync/atomic"
+	"time"
 
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/pki"
 )
+
+// ErrHandshakeTimeout means that the remote host accepted a TCP connection, but the TLS handshake
+// did not finish. The handshake has the first large packets of a connection, so this is how an MTU
+// black hole appears. From this end, a suspended process looks the same.
+var ErrHandshakeTimeout = errors.New("TCP connected, but the TLS handshake timed out, " +
+	"likely because the network drops large packets (MTU) or the remote process is suspended or is not g2g")
+
+// minHandshakeWait is the shortest wait that says more about the peer than about the deadline.
+const minHandshakeWait = time.Second
+
+// handshake runs a client's TLS handshake. It returns ErrHandshakeTimeout if ctx expires.
+func handshake(ctx context.Context, conn *tls.Conn) error {
+	began := time.Now()
+	err := conn.HandshakeContext(ctx)
+	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) && time.Since(began) >= minHandshakeWait {
+		return ErrHandshakeTimeout
+	}
+	return err
+}
 
 // handshakeResult holds the error of the latest connection attempt, if it failed in the handshake.
 // gRPC passes only the text of that error on to callers.
@@ -22,7 +45,8 @@ func (r *handshakeResult) get() error {
 }
 
 // WithHandshakeError takes the error of a gossip call to a peer. If the handshake with that peer
-// failed, the result also wraps the handshake's error. Its text and status stay the same.
+// failed, the result also wraps the handshake's error. Its status code stays the same, and so does
+// its text, unless the handshake timed out: a call's own timeout would not say why.
 func (p *Pool) WithHandshakeError(id pki.ID, err error) error {
 	if err == nil || Refused(err) {
 		return err
@@ -31,6 +55,9 @@ func (p *Pool) WithHandshakeError(id pki.ID, err error) error {
 	defer p.mu.Unlock()
 	if peer := p.peers[id]; peer != nil {
 		if cause := peer.lines[forGossip].handshake.get(); cause != nil {
+			if errors.Is(cause, ErrHandshakeTimeout) {
+				err = status.Error(status.Code(err), cause.Error())
+			}
 			return &handshakeError{call: err, cause: cause}
 		}
 	}

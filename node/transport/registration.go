@@ -100,7 +100,7 @@ func shakeRegistration(ctx context.Context, raw net.Conn, network pki.Pin) (*tls
 		return refused
 	}
 	conn := tls.Client(raw, config)
-	err := conn.HandshakeContext(ctx)
+	err := handshake(ctx, conn)
 	if refused != nil {
 		return nil, pki.LeafClaims{}, refused
 	}
