@@ -108,6 +108,7 @@ func (l gateListener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+	relaxKeepalive(c)
 	return l.gate.enter(c), nil
 }
 

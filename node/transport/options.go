@@ -1,6 +1,9 @@
 package transport
 
 import (
+	"net"
+	"time"
+
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/keepalive"
 )
@@ -31,5 +34,16 @@ func programOptions() []grpc.DialOption {
 		grpc.WithStaticStreamWindowSize(programWindow),
 		grpc.WithStaticConnWindowSize(programWindowAll),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(programMessage), grpc.MaxCallSendMsgSize(programMessage)),
+	}
+}
+
+// tcpKeepaliveTime is how long a connection between two nodes is idle before TCP probes it.
+const tcpKeepaliveTime = 5 * time.Minute
+
+// relaxKeepalive replaces Go's default TCP keepalive period of 15 s. The server side sends a gRPC
+// keepalive every keepaliveTime, which detects dead connections and keeps NAT mappings open.
+func relaxKeepalive(conn net.Conn) {
+	if tcp, ok := conn.(*net.TCPConn); ok {
+		_ = tcp.SetKeepAlivePeriod(tcpKeepaliveTime) // a failure only costs traffic
 	}
 }

@@ -57,7 +57,8 @@ type PoolConfig struct {
 	Source   Source
 	Registry *Registry
 	Dial     Dialer // nil takes TCP; a host name is its to look up, for as long as it takes
-	// Broken is told, without waiting, of a gossip connection that ended while the pool still wanted it; nil for nobody.
+	// Broken is told, without waiting, of a gossip connection that the remote host closed while the
+	// pool still wanted it, as happens when the peer's process exits; nil for nobody.
 	Broken func(pki.ID)
 	// Watch is told of the calls of programs; nil for nobody.
 	Watch stats.Handler
@@ -263,6 +264,7 @@ func (p *Pool) dial(ctx context.Context, id pki.ID, u use, l *line, address stri
 		l.handshake.set(nil)
 		return nil, err
 	}
+	relaxKeepalive(conn)
 	c := hook(conn)
 	if u == forGossip && p.config.Broken != nil {
 		// Closing a connection waits for its reader, and the pool closes some while it is locked: the reader must not wait for the pool.
