@@ -41,6 +41,7 @@ func (n *Node) Picture(ctx context.Context) (admin.Picture, error) {
 	p.TakeRate, p.GiveRate = n.trade.taken.Rate(p.Now), n.trade.given.Rate(p.Now)
 	p.Tags = n.listTags()
 	p.DataReceived = n.dir.Samples().Received()
+	p.DiskDelay = n.disk.latency.worst(p.Now)
 	if err := n.disk.err(); err != nil {
 		p.DiskError = err.Error()
 	}
@@ -93,13 +94,15 @@ func (n *Node) Nominate(ctx context.Context, req gossip.NominateRequest) (token 
 	req.Life = cmp.Or(req.Life, FirstTokenLife)
 	req.Uses = cmp.Or(req.Uses, 1)
 	var verdict error
-	if err := n.do(ctx, func(now time.Time, m *gossip.Machine) {
-		verdict = n.durably(func() (err error) { token, nomination, err = m.Nominate(now, req); return err })
-	}); err != nil {
+	err = n.durably(ctx, n.do, func(now time.Time, m *gossip.Machine) error {
+		token, nomination, verdict = m.Nominate(now, req)
+		return verdict
+	})
+	switch {
+	case verdict != nil || errors.Is(err, ErrNoRoom):
+		return pki.Token{}, pki.Nomination{}, also{err, ErrRefused}
+	case err != nil:
 		return pki.Token{}, pki.Nomination{}, fmt.Errorf("nominate: %w", err)
-	}
-	if verdict != nil {
-		return pki.Token{}, pki.Nomination{}, also{verdict, ErrRefused}
 	}
 	return token, nomination, nil
 }
@@ -140,9 +143,9 @@ func (n *Node) changeServices(ctx context.Context, change func(time.Time, *gossi
 	if _, err := n.membership(); err != nil {
 		return false, fmt.Errorf("update seed addresses: %w", err)
 	}
-	var fault error
-	err = n.do(ctx, func(now time.Time, m *gossip.Machine) {
-		fault = n.durably(func() (err error) { changed, err = change(now, m); return err })
+	err = n.durably(ctx, n.do, func(now time.Time, m *gossip.Machine) (err error) {
+		changed, err = change(now, m)
+		return err
 	})
-	return changed, firstOf(err, fault)
+	return changed, err
 }

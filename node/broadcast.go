@@ -22,24 +22,19 @@ func (n *Node) Broadcast(ctx context.Context, name string, payload []byte) error
 		return fmt.Errorf("broadcast: %w", err)
 	}
 	var verdict error
-	if err := n.do(ctx, func(now time.Time, m *gossip.Machine) {
-		said := false
-		verdict = n.durably(func() error {
-			err := m.Broadcast(now, name, payload)
-			said = err == nil
-			return err
-		})
-		if said { // members hear it, also where the disk has filled up just now
-			verdict = nil
-		}
-	}); err != nil {
-		return fmt.Errorf("broadcast: %w", err)
-	}
+	queued := false
+	err := n.durably(ctx, n.do, func(now time.Time, m *gossip.Machine) error {
+		verdict = m.Broadcast(now, name, payload)
+		queued = verdict == nil
+		return verdict
+	})
 	switch {
 	case errors.Is(verdict, broadcasts.ErrFull):
 		return also{verdict, ErrBusy}
-	case verdict != nil && !errors.Is(verdict, ErrNoRoom):
+	case verdict != nil:
 		return also{verdict, ErrInvalid}
+	case err == nil || queued && errors.Is(err, ErrNoRoom): // it is sent even if it filled the disk
+		return nil
 	}
-	return verdict
+	return fmt.Errorf("broadcast: %w", err)
 }

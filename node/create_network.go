@@ -12,7 +12,6 @@ import (
 
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/pki"
@@ -110,9 +109,7 @@ func (n doors) enterFounded(ctx context.Context, p ports) error {
 	if err != nil {
 		return err
 	}
-	var started error
-	err = n.do(context.WithoutCancel(ctx), func(time.Time, *gossip.Machine) { started = n.startMember(genesis, chain, p) })
-	return errors.Join(err, started)
+	return n.becomeMember(ctx, genesis, chain, p, func(time.Time) {})
 }
 
 func (out *Founded) found(network string, addresses []string, identity, founder *pki.Identity) (store.Founding, error) {

@@ -69,17 +69,16 @@ func (n *Node) acceptorAt(address string, limit time.Duration, network pki.Pin) 
 	return welcome.Contact, err
 }
 
-// keepSeeds writes the seeds to the disk if they have changed. Where that fails the node goes on, and tries again.
+// seedsEvery is the minimum time between two checks for new seed addresses.
+const seedsEvery = 500 * time.Millisecond
+
+// keepSeeds hands the seed addresses to the writer if they have changed. A failure to save them is
+// not fatal, and the node tries again.
 func (n *Node) keepSeeds() {
-	seeds := n.machine.Seeds()
-	if slices.Equal(seeds, n.seeds) {
-		return
+	if seeds := n.machine.Seeds(); !slices.Equal(seeds, n.seeds) {
+		n.seeds, n.disk.next().seeds = seeds, seeds
+		n.advanceWriter()
 	}
-	if err := n.dir.SaveSeeds(n.member.Load().genesis.Network(), seeds); err != nil {
-		n.log.Debug("failed to save seed addresses", "error", err)
-		return
-	}
-	n.seeds = seeds
 }
 
 // visitAt introduces this node to whoever stands behind a service, unless that is this very node.

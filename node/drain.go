@@ -85,7 +85,7 @@ func finish(ctx context.Context, s server, running func() int) {
 	s.Stop()
 }
 
-// shutdown closes what is left open, and waits for the goroutines.
+// shutdown closes what is left open.
 func (n *Node) shutdown(adminServer *grpc.Server) {
 	for _, f := range n.local.forwards {
 		f.close()
@@ -99,7 +99,6 @@ func (n *Node) shutdown(adminServer *grpc.Server) {
 	if adminServer != nil {
 		finish(context.Background(), adminServer, func() int { return 0 })
 	}
-	n.tasks.Wait()
 }
 
 // served tells that a port went down by itself. A stopped server returns nil.

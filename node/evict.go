@@ -69,22 +69,28 @@ func (n doors) Rule(ctx context.Context, req admin.RuleRequest) (out admin.Ruled
 			return out, err
 		}
 	}
-	var verdict error
-	err = n.doWhenFree(ctx, func(now time.Time, machine *gossip.Machine) {
+	rule := func(now time.Time, machine *gossip.Machine) (err error) {
 		out.Old = machine.PeersWithout(view.FeatureRulings)
 		if len(req.Sealed) > 0 {
-			verdict = n.durably(func() error { return applySigned(now, machine, req) })
-			return
+			return applySigned(now, machine, req)
 		}
-		out.Plan, verdict = machine.Plan(now, req.RuleRequest, found.Records)
+		out.Plan, err = machine.Plan(now, req.RuleRequest, found.Records)
 		switch {
-		case verdict != nil:
+		case err != nil:
+			return err
 		case req.KeepOthers && !req.Force && found.Gap != "":
-			verdict = errCannotKeep(found.Gap)
-		case !req.DryRun:
-			verdict = n.durably(func() error { return n.carryOut(now, machine, req, out.Plan, found) })
+			return errCannotKeep(found.Gap)
+		case req.DryRun:
+			return nil
 		}
-	})
+		return n.carryOut(now, machine, req, out.Plan, found)
+	}
+	var verdict error
+	if req.DryRun && len(req.Sealed) == 0 {
+		err = n.doWhenFree(ctx, func(now time.Time, machine *gossip.Machine) { verdict = rule(now, machine) })
+	} else {
+		err = n.durably(ctx, n.doWhenFree, rule)
+	}
 	if found.Gap != "" {
 		out.Warnings = append(out.Warnings, "the list of affected members may be incomplete: "+found.Gap)
 	}
@@ -148,11 +154,11 @@ func (n *Node) revokeStanding(ctx context.Context, id string) (pki.Nomination, e
 
 // revoke takes a token of this node back that a nomination stands behind.
 func (n *Node) revoke(ctx context.Context, id string) (nomination pki.Nomination, err error) {
-	var verdict error
-	err = n.do(ctx, func(now time.Time, m *gossip.Machine) {
-		verdict = n.durably(func() (err error) { nomination, err = m.Revoke(now, id); return err })
+	err = n.durably(ctx, n.do, func(now time.Time, m *gossip.Machine) (err error) {
+		nomination, err = m.Revoke(now, id)
+		return err
 	})
-	return nomination, firstOf(err, verdict)
+	return nomination, err
 }
 
 // Revoke revokes a token that this node issued, so that no more nodes can join with it. The id

@@ -100,10 +100,14 @@ func (n *Node) endJoin() { <-n.joining }
 
 // remember keeps the Registration addresses of a token at once, since g2g join ends then: they may lead back to the network.
 func (n *Node) remember(ctx context.Context, addresses []string) error {
-	return n.do(ctx, func(_ time.Time, m *gossip.Machine) {
+	err := n.do(ctx, func(_ time.Time, m *gossip.Machine) {
 		m.Remember(addresses)
 		n.keepSeeds()
 	})
+	if err != nil {
+		return err
+	}
+	return n.flush(ctx)
 }
 
 // also is an error that counts as a second one, which its text need not repeat.
@@ -231,14 +235,11 @@ func (n *Node) admitted(ctx context.Context, in transport.Admission, p ports) (c
 	if err := n.dir.SaveMembership(in.Genesis, in.Chain); err != nil {
 		return nil, err
 	}
-	var started error
-	err = n.do(context.WithoutCancel(ctx), func(now time.Time, _ *gossip.Machine) {
-		if started = n.startMember(in.Genesis, in.Chain, p); started == nil {
-			n.machine.Introduce(now, in.Acceptor.ID, append(in.Contacts, in.Acceptor))
-			contact = n.machine.Contact()
-		}
+	err = n.becomeMember(ctx, in.Genesis, in.Chain, p, func(now time.Time) {
+		n.machine.Introduce(now, in.Acceptor.ID, append(in.Contacts, in.Acceptor))
+		contact = n.machine.Contact()
 	})
-	return contact, errors.Join(err, started)
+	return contact, err
 }
 
 // addressesOf is the first reserve of a member: its acceptor and those it was introduced to.

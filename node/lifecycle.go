@@ -77,6 +77,16 @@ func (l *life) asked() bool {
 	}
 }
 
+// isReady reports whether the node has finished starting.
+func (l *life) isReady() bool {
+	select {
+	case <-l.ready:
+		return true
+	default:
+		return false
+	}
+}
+
 // isSettled reports whether the node has been a member for settleTime since it started.
 func (l *life) isSettled() bool {
 	select {
@@ -120,6 +130,9 @@ func (l *life) over() bool {
 // notifies its peers and waits up to stop.timeout for in-flight gRPC calls to finish. Run returns
 // after the node's goroutines have exited and the data directory is closed.
 //
+// If the disk does not finish the node's last writes within 30 seconds, Run returns an error. The
+// data directory then stays locked until the write in progress ends.
+//
 // A node can run only once. Further calls return [ErrRunning] or [ErrStopped].
 func (n *Node) Run(ctx context.Context) error {
 	if !n.life.begin() {
@@ -136,12 +149,20 @@ func (n *Node) Run(ctx context.Context) error {
 	if err != nil {
 		err = fmt.Errorf("run node: %w", err)
 	}
-	err = errors.Join(err, n.dir.Close())
+	closeDir := func() error {
+		n.tasks.Wait()
+		return n.dir.Close()
+	}
+	if errors.Is(err, errFlushTimeout) {
+		go func() { _ = closeDir() }() // blocks as long as the disk does
+	} else {
+		err = errors.Join(err, closeDir())
+	}
 	n.life.end(err)
 	return err
 }
 
-// serveUntil is Run between the first port and the last goroutine.
+// serveUntil opens the ports, runs the event loop until the node stops, and closes the ports.
 func (n *Node) serveUntil(ctx context.Context) error {
 	adminServer, err := n.serveAdmin()
 	if err == nil {
@@ -153,13 +174,13 @@ func (n *Node) serveUntil(ctx context.Context) error {
 	if err == nil {
 		close(n.life.ready)
 		n.loop(ctx)
-		err = n.fatal
 	}
 	close(n.life.said)
 	n.drain()
+	flushed := n.finalFlush()
 	close(n.life.stopped)
 	n.shutdown(adminServer)
-	return err
+	return errors.Join(firstOf(err, n.fatal), flushed)
 }
 
 // Stopping returns a channel that is closed when the node begins to shut down and stops accepting

@@ -10,8 +10,8 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// job is one thing for the loop to do. done is closed when its effects are on disk and its sends are under way. Whoever takes
-// it first has it: the loop to run it, or its caller to give it up.
+// A job is one thing for the loop to do. done is closed when its turn has ended. Whoever takes the
+// job first has it: the loop to run it, or its caller to give it up.
 type job struct {
 	run   func(now time.Time, m *gossip.Machine)
 	taken atomic.Bool
@@ -21,8 +21,8 @@ type job struct {
 
 func (j *job) take() bool { return j.taken.CompareAndSwap(false, true) }
 
-// do has the loop run f with the machine, nil without a network, and returns when what f caused is on disk. A full inbox is
-// a refusal. Where the context ends first, f has not run and never will.
+// do runs f in the event loop and waits for it, but not for the disk; see durably. The machine is
+// nil without a network. do fails if the inbox is full. If ctx ends first, f never runs.
 func (n *Node) do(ctx context.Context, f func(now time.Time, m *gossip.Machine)) error {
 	j := &job{run: f, done: make(chan struct{})}
 	select {
@@ -78,7 +78,7 @@ func (n *Node) offer(f func(now time.Time, m *gossip.Machine)) {
 	}
 }
 
-// loop owns the machine. Each turn: call it, then save, send and answer, publish, tell.
+// loop owns the machine. Each turn calls the machine, then carries out its effects.
 func (n *Node) loop(ctx context.Context) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -154,13 +154,19 @@ func (n *Node) lookAround(now time.Time) {
 	}
 }
 
-// tidy keeps what helps to come back, and closes connections that nobody uses, after a turn that there was anyway.
+// tidy saves new seed addresses and closes idle connections, after a turn that was due anyway.
 func (n *Node) tidy(now time.Time) {
-	if n.machine == nil || now.Before(n.hosts.lookAt) {
+	if n.machine == nil {
+		return
+	}
+	if !now.Before(n.disk.seedsAt) {
+		n.disk.seedsAt = now.Add(seedsEvery)
+		n.keepSeeds()
+	}
+	if now.Before(n.hosts.lookAt) {
 		return
 	}
 	n.hosts.lookAt = now.Add(hostsEvery)
-	n.keepSeeds()
 	n.watchMembership(now)
 	n.checkDimensions(now)
 	hosts := n.machine.Hosts()
@@ -168,16 +174,19 @@ func (n *Node) tidy(now time.Time) {
 	n.member.Load().pool.Sweep(idleConnection, n.machine.Warm)
 }
 
-// turn performs what the machine has gathered. Where saving is the node's end, neither this turn nor a later one is told to a peer.
+// turn carries out the effects that the machine has gathered, and ends the job j if there is one.
 func (n *Node) turn(j *job) {
 	var effects gossip.Effects
 	if n.machine != nil {
 		effects = n.machine.Effects()
 	}
+	n.apply(effects, j)
+}
+
+// apply carries out effects. After a fatal error, it sends nothing.
+func (n *Node) apply(effects gossip.Effects, j *job) {
 	n.peers.Observe(effects)
-	if n.fatal == nil {
-		n.fatal = n.save(time.Now(), effects.Save)
-	}
+	n.save(&effects)
 	if n.fatal != nil {
 		if j != nil {
 			j.err = n.fatal
@@ -199,6 +208,7 @@ func (n *Node) turn(j *job) {
 		n.renew(time.Now())
 	}
 	for _, s := range effects.Sends {
+		s.Request = n.disk.withoutUnsaved(s.Request)
 		n.send(s)
 	}
 	for _, v := range effects.Visits {
@@ -279,7 +289,13 @@ func (n *Node) goodbye() {
 		return
 	}
 	n.machine.Leave(time.Now())
+	n.postponeDeliveries()
 	n.turn(nil)
+	n.awaitCalls()
+}
+
+// awaitCalls runs jobs until the node's calls to peers have ended, for at most goodbyeTime.
+func (n *Node) awaitCalls() {
 	limit := time.NewTimer(goodbyeTime)
 	defer limit.Stop()
 	for n.workers.underWay() > 0 && n.fatal == nil {

@@ -108,23 +108,44 @@ func (n *Node) startIfMember() error {
 	if err != nil || !ok {
 		return err
 	}
+	saved, err := n.loadState(genesis)
+	if err != nil {
+		return err
+	}
 	ports, err := n.listen(chain.Mode())
 	if err != nil {
 		return err
 	}
-	if err := n.startMember(genesis, chain, ports); err != nil {
+	if err := n.startMember(genesis, chain, saved, ports); err != nil {
 		ports.close()
 		return err
 	}
 	return nil
 }
 
-// startMember makes the machine, brings its first numbers to the disk, and only then opens the ports. Where it fails the node is
-// no member. Its caller is the loop, or runs before it.
-func (n *Node) startMember(genesis pki.Genesis, chain pki.Chain, p ports) (err error) {
-	saved, err := n.dir.Load()
+// becomeMember makes a running node a member of the network that its data directory belongs to,
+// even if ctx ends. On success, it calls started in the same turn of the event loop.
+func (n *Node) becomeMember(
+	ctx context.Context, genesis pki.Genesis, chain pki.Chain, p ports, started func(time.Time),
+) error {
+	saved, err := n.loadState(genesis)
 	if err != nil {
 		return err
+	}
+	var fault error
+	err = n.do(context.WithoutCancel(ctx), func(now time.Time, _ *gossip.Machine) {
+		if fault = n.startMember(genesis, chain, saved, p); fault == nil {
+			started(now)
+		}
+	})
+	return firstOf(err, fault)
+}
+
+// loadState reads the machine's state from disk. The event loop must not call it.
+func (n *Node) loadState(genesis pki.Genesis) (gossip.Saved, error) {
+	saved, err := n.dir.Load()
+	if err != nil {
+		return saved, err
 	}
 	saved.Seeds = n.dir.Seeds(genesis.Network())
 	saved.Heard = n.dir.Heard()
@@ -137,6 +158,12 @@ func (n *Node) startMember(genesis pki.Genesis, chain pki.Chain, p ports) (err e
 	if saved.Admissions, err = n.dir.Admissions(genesis); err != nil {
 		n.log.Warn("failed to load the record of admissions", "error", err)
 	}
+	return saved, nil
+}
+
+// startMember creates the machine, saves its first counters and then opens the ports. If it fails,
+// the node is not a member. It runs in the event loop, or before the loop starts.
+func (n *Node) startMember(genesis pki.Genesis, chain pki.Chain, saved gossip.Saved, p ports) (err error) {
 	m := &member{genesis: genesis, gate: wire.NewGate(genesis), registry: transport.NewRegistry(), serves: n.serves()}
 	m.chain.Store(&chain)
 	m.registry.VerifyChain = m.gate.VerifyChain
@@ -156,7 +183,11 @@ func (n *Node) startMember(genesis pki.Genesis, chain pki.Chain, p ports) (err e
 			n.machine = nil
 		}
 	}()
-	if n.turn(nil); n.fatal != nil {
+	n.turn(nil)
+	if !n.life.isReady() { // nothing depends on the event loop yet
+		n.blockOn(n.disk.last(), nil)
+	}
+	if n.fatal != nil {
 		return n.fatal
 	}
 	if err := n.mint(now, genesis, chain, n.machine.Epoch()); err != nil {
@@ -314,7 +345,9 @@ func (n *Node) calledBy(encoded []byte) {
 
 // Receive answers a member's request through the machine.
 func (n doors) Receive(ctx context.Context, from pki.ID, req gossip.Message) (resp gossip.Message, err error) {
-	err = n.doFor(ctx, from, func(now time.Time, m *gossip.Machine) { resp = m.Receive(now, from, req) })
+	err = n.doFor(ctx, from, func(now time.Time, m *gossip.Machine) {
+		resp = n.disk.withoutUnsaved(m.Receive(now, from, req))
+	})
 	return resp, err
 }
 
@@ -339,24 +372,31 @@ func (n doors) Timed(from pki.ID, rtts []time.Duration) {
 
 // Decide judges a claim on a token of this node.
 func (n doors) Decide(ctx context.Context, claim pki.Claim) (chain pki.Chain, err error) {
-	var verdict error
-	admit := func(now time.Time, m *gossip.Machine) {
+	submit := n.do // for unauthenticated clients, to which the limits on registrations apply
+	if acceptor := claim.Binding.Acceptor; acceptor != n.ID() {
+		submit = func(ctx context.Context, f func(time.Time, *gossip.Machine)) error { return n.doFor(ctx, acceptor, f) }
+	}
+	var refusal error
+	err = submit(ctx, func(now time.Time, m *gossip.Machine) {
 		if _, known := m.Nomination(claim.Binding.Token); !known {
-			chain, verdict = m.Admit(now, claim) // it is refused, and nothing is to be kept
-			return
+			_, refusal = m.Admit(now, claim) // a guessed token must not cause a write
 		}
-		verdict = n.durably(func() (err error) { chain, err = m.Admit(now, claim); return err })
-		if errors.Is(verdict, ErrNoRoom) {
-			verdict = &pki.Refusal{
-				Reason: "the disk of the token's nominator takes no writes: try again when there is room",
-				Proven: claim.Verify() == nil,
-			}
+	})
+	if err = firstOf(err, refusal); err != nil {
+		return pki.Chain{}, err
+	}
+	err = n.durably(ctx, submit, func(now time.Time, m *gossip.Machine) (err error) {
+		chain, err = m.Admit(now, claim)
+		return err
+	})
+	if errors.Is(err, ErrNoRoom) {
+		err = &pki.Refusal{
+			Reason: "the disk of the token's nominator takes no writes: try again when there is room",
+			Proven: claim.Verify() == nil,
 		}
 	}
-	if claim.Binding.Acceptor == n.ID() {
-		err = n.do(ctx, admit) // of strangers, whom the limits on registrations hold
-	} else {
-		err = n.doFor(ctx, claim.Binding.Acceptor, admit)
+	if err != nil {
+		return pki.Chain{}, err
 	}
-	return chain, errors.Join(err, verdict)
+	return chain, nil
 }

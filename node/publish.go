@@ -113,9 +113,12 @@ func (n *Node) publishData() {
 		if n.opt.Stalled != nil && n.opt.Stalled() {
 			continue
 		}
+		n.disk.scanned.Store(nil)
 		sum, err := n.dir.Samples().Pass()
 		if err == nil {
-			_, err = n.publish(context.Background(), sum.Signature(), n.dir.Samples().Hash())
+			s := sum.Signature()
+			n.disk.scanned.Store(&s)
+			_, err = n.publish(context.Background(), s, n.dir.Samples().Hash())
 		}
 		if errors.Is(err, gossip.ErrHasty) {
 			err = nil // the loop did it a moment ago, as the process had slept
@@ -130,16 +133,14 @@ func (n *Node) publishData() {
 	}
 }
 
-// catchUp does the work of a period at once, in the loop, where the process was stopped for a while.
+// catchUp produces a heartbeat in the event loop as soon as the process resumes after a pause. It
+// does not read from disk, but repeats the result of the last scan, if that succeeded.
 func (n *Node) catchUp(now time.Time) {
-	if n.machine == nil || n.cfg.Load().Signature.Source != config.SourceData || !n.machine.Overslept(now) {
+	s := n.disk.scanned.Load()
+	if n.machine == nil || s == nil || !n.machine.Overslept(now) {
 		return
 	}
-	sum, err := n.dir.Samples().Pass()
-	if err == nil {
-		_, err = n.machine.Publish(now, sum.Signature())
-	}
-	if err != nil && !errors.Is(err, gossip.ErrHasty) {
+	if _, err := n.machine.Publish(now, *s); err != nil && !errors.Is(err, gossip.ErrHasty) {
 		n.log.Error("failed to publish heartbeat", "error", err)
 	}
 }

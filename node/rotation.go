@@ -44,7 +44,7 @@ func (n *Node) rotate(now time.Time) error {
 		n.log.Error("failed to rotate certificate", "error", err)
 		return fmt.Errorf("renew certificate: %w", err)
 	}
-	n.turn(nil) // the epoch is on disk before a leaf carries it
+	n.turn(nil) // saves the epoch, then mints its certificate
 	return n.fatal
 }
 
@@ -91,20 +91,24 @@ func (n *Node) Rotate(ctx context.Context, revoke bool) (admin.Rotated, error) {
 	}
 	var fault error
 	err = n.do(ctx, func(now time.Time, _ *gossip.Machine) { fault = n.rotate(now) })
-	if err != nil || fault != nil {
-		return admin.Rotated{}, fmt.Errorf("rotate: %w", firstOf(err, fault))
+	if err = firstOf(err, fault); err == nil {
+		err = n.flush(ctx)
+	}
+	if err != nil {
+		return admin.Rotated{}, fmt.Errorf("rotate: %w", err)
 	}
 	out := admin.Rotated{Leaf: n.leaf.Load().Claims}
 	if !revoke {
 		return out, nil
 	}
 	out.Redialled = n.redial(ctx, m)
-	err = n.do(ctx, func(now time.Time, machine *gossip.Machine) {
-		fault = n.durably(func() error { return machine.RevokeLeaves(now) })
+	err = n.durably(ctx, n.do, func(now time.Time, machine *gossip.Machine) error {
+		err := machine.RevokeLeaves(now)
 		out.MinEpoch = machine.Contact().MinEpoch
+		return err
 	})
-	if err != nil || fault != nil {
-		return admin.Rotated{}, fmt.Errorf("rotate: revoke earlier certificates: %w", firstOf(err, fault))
+	if err != nil {
+		return admin.Rotated{}, fmt.Errorf("rotate: revoke earlier certificates: %w", err)
 	}
 	return out, nil
 }

@@ -107,17 +107,27 @@ func (n *Node) renewBy(ctx context.Context, token pki.Token) error {
 	if err != nil {
 		return err
 	}
+	return n.switchChain(ctx, m, chain, token.ID())
+}
+
+// switchChain saves the chain that a standing token grants, then starts to use it.
+func (n *Node) switchChain(ctx context.Context, m *member, chain pki.Chain, token pki.TokenID) error {
+	if err := n.beginJoin(ctx); err != nil {
+		return err
+	}
+	defer n.endJoin()
+	if current, _ := m.chain.Load().StandingToken(); current == token {
+		return nil // a concurrent call has switched
+	}
 	var verdict error
-	err = n.doWhenFree(ctx, func(now time.Time, machine *gossip.Machine) {
-		if current, _ := m.chain.Load().StandingToken(); current == token.ID() {
-			return // a concurrent call has switched
-		}
-		if verdict = machine.CheckRenewal(now, chain); verdict != nil {
-			return
-		}
-		if verdict = n.dir.SaveMembership(m.genesis, chain); verdict != nil {
-			return
-		}
+	err := n.doWhenFree(ctx, func(now time.Time, machine *gossip.Machine) { verdict = machine.CheckRenewal(now, chain) })
+	if err = firstOf(err, verdict); err != nil {
+		return err
+	}
+	if err := n.dir.SaveMembership(m.genesis, chain); err != nil {
+		return err
+	}
+	err = n.doWhenFree(context.WithoutCancel(ctx), func(now time.Time, machine *gossip.Machine) {
 		m.chain.Store(&chain)
 		machine.Prolong(now, chain)
 		verdict = n.rotate(now) // the new leaf carries the chain, as does the contact that goes with it

@@ -83,6 +83,9 @@ func lives(id ID, now time.Time) bool {
 	return age < Life && age > -pki.Tolerance
 }
 
+// Expired reports whether the broadcast with the given number is too old for a table to take it.
+func Expired(number uint64, now time.Time) bool { return now.Sub(ID{Number: number}.at()) >= Life }
+
 // Take keeps those that live and were not held, and returns those that were never heard here, the oldest first.
 func (t *Table) Take(now time.Time, list []Sealed) (news []Sealed, changed bool) {
 	heard := map[pki.Key]int{}

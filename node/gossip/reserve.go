@@ -8,6 +8,9 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
+// A new or changed address is saved after this long per entry, because each save rewrites them all.
+const savePausePerAddress = saveReserve / MaxReserve
+
 // reserve keeps where members could be reached once, ordered by ID, at most MaxReserve.
 type reserve struct {
 	entries []Address
@@ -73,6 +76,7 @@ func (r *reserve) keep(now time.Time, c *view.Contact) {
 		r.places = slices.Insert(r.places, i, c.ID.Prefix())
 	}
 	r.dirty = true
+	r.nextSave = earliest(r.nextSave, now.Add(time.Duration(len(r.entries))*savePausePerAddress))
 }
 
 // heard notes a proof of life. In a full reserve the one heard longest ago makes place, of those that are not alive now.

@@ -37,14 +37,19 @@ func (m *Machine) named(most int) (out []string) {
 		seen[s.Address] = true
 	}
 	for k := range view.MaxServices {
+		more := false
 		for _, e := range m.view.Entries() {
 			if len(out) == most {
 				return out
 			}
+			more = more || k+1 < len(e.Services)
 			if k < len(e.Services) && !seen[e.Services[k]] {
 				seen[e.Services[k]] = true
 				out = append(out, e.Services[k])
 			}
+		}
+		if !more {
+			break
 		}
 	}
 	return out

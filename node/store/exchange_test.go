@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/testutil"
@@ -340,7 +341,9 @@ func TestWalkDuringLoad(t *testing.T) {
 }
 
 // The sign of life does not wait for a change of many samples, as long as that goes on. Where it hangs, so does the next Pass.
-func TestPassDuringLongChange(t *testing.T) {
+func TestPassDuringLongChange(t *testing.T) { synctest.Test(t, testPassDuringLongChange) }
+
+func testPassDuringLongChange(t *testing.T) {
 	s := open(t, t.TempDir()).Samples()
 	_, _, err := fill(s, series(0, 5, 1))
 	testutil.NoError(t, err)
@@ -356,6 +359,7 @@ func TestPassDuringLongChange(t *testing.T) {
 			}
 		}
 		go func() { after <- testutil.Must(s.Pass()) }()
+		synctest.Wait()
 		return nil
 	}))
 	if n := (<-after).Count(); n != 3 {

@@ -13,6 +13,9 @@ import (
 // lookAgain is how soon a Pass sees that a change has ended or goes on.
 const lookAgain = 10 * time.Millisecond
 
+// maxSyncTime is how long one write may keep the samples locked before the node counts as hung.
+const maxSyncTime = time.Minute
+
 // pass is how far the walk over all samples has come.
 type pass struct {
 	load uint64        // the walk is over what counted at this load; another begins anew
@@ -30,10 +33,11 @@ type passed struct {
 // of its values. A walk over all ends with their sum being computed anew and held to the one that is kept. So it fails where the
 // data cannot be read, and within one walk where they are not what was loaded. It returns what all data come to.
 //
-// A change of many samples takes longer than a period. As long as it goes on it is the work of the period, and the sum is the one before it.
+// While a change holds the samples, Pass returns the previous sum without waiting, provided that
+// the change is making progress or has waited for the disk for less than maxSyncTime.
 func (s *Samples) Pass() (sum signature.Sum, err error) {
 	for !s.mu.TryLock() {
-		if last, steps := s.last.Load(), s.steps.Load(); last != nil && last.steps != steps {
+		if last, steps := s.last.Load(), s.steps.Load(); last != nil && (last.steps != steps || s.awaitsDisk()) {
 			s.last.Store(&passed{steps, last.sum})
 			return last.sum, nil
 		}
@@ -62,10 +66,16 @@ func (s *Samples) Pass() (sum signature.Sum, err error) {
 		})
 	})
 	if err != nil {
+		s.last.Store(nil)
 		return signature.Sum{}, err
 	}
 	s.last.Store(&passed{s.steps.Load(), sum})
 	return sum, nil
+}
+
+func (s *Samples) awaitsDisk() bool {
+	since := s.syncing.Load()
+	return since != nil && time.Since(*since) < maxSyncTime
 }
 
 // Received is how many of the samples that the last Pass summed came from peers.

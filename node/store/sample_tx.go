@@ -46,6 +46,7 @@ func (s *Samples) write(what string, now time.Time, f func(*sampleTx) error) err
 	before := s.pass
 	before.sum = before.sum.Clone()
 	committed := false
+	defer s.syncing.Store(nil)
 	err := s.inner.update(what, func(tx *bbolt.Tx) error {
 		tx.OnCommit(func() { committed = true })
 		t := &sampleTx{Tx: tx, s: s, day: dayOf(now)}
@@ -58,6 +59,7 @@ func (s *Samples) write(what string, now time.Time, f func(*sampleTx) error) err
 		if err := f(t); err != nil {
 			return err
 		}
+		s.syncing.Store(new(time.Now()))
 		return t.end()
 	})
 	if !committed {

@@ -98,6 +98,7 @@ type Samples struct {
 	hash     atomic.Uint64
 	steps    atomic.Uint64 // of changes: samples that were written, removed or looked at
 	last     atomic.Pointer[passed]
+	syncing  atomic.Pointer[time.Time] // when the holder of mu began to wait for a write; else nil
 }
 
 // Stat is how much data there is.
@@ -134,7 +135,10 @@ func (s *Samples) database(create bool) (*Dir, error) {
 			s.absent = true
 			return nil, nil
 		}
-		if err := d.createState(SamplesFile, samplesSchema, []string{bucketMeta, bucketSamples}); err != nil {
+		s.syncing.Store(new(time.Now()))
+		err = d.createState(SamplesFile, samplesSchema, []string{bucketMeta, bucketSamples})
+		s.syncing.Store(nil)
+		if err != nil {
 			return nil, err
 		}
 		info, err = d.root.Stat(SamplesFile)

@@ -7,7 +7,6 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/g2g-net/g2g/node/gossip"
-	"github.com/g2g-net/g2g/node/internal/admissions"
 	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -21,8 +20,8 @@ const (
 	maxChain = 4 << 10 // bytes; a chain of pki.MaxDepth links is below it
 )
 
-// Save brings what the machine wants kept to the disk, all of it or nothing. It puts first and drops then. Own numbers that
-// would go back are refused: that is a fault of this program, or of a folder that two have served.
+// Save writes the changes in s, updating each file atomically. It applies puts before drops. It
+// refuses to decrease the node's counters, which only a bug or a shared directory can cause.
 func (d *Dir) Save(s gossip.Save) error {
 	if s.IsZero() {
 		return nil
@@ -40,24 +39,25 @@ func (d *Dir) Save(s gossip.Save) error {
 	if err := d.saveAdmissions(s.Admissions); err != nil {
 		return err
 	}
-	if s.Admissions = (admissions.Log{}); s.IsZero() {
-		return nil
-	}
-	if s.HeardChanged {
-		if err := d.saveHeard(s.Heard); err != nil {
-			return err
+	if changesStateFile(s) {
+		if err := d.update("save", func(tx *bbolt.Tx) error { return save(tx, s) }); err != nil {
+			return fmt.Errorf("save state: %w", err)
 		}
 	}
-	if err := d.update("save", func(tx *bbolt.Tx) error { return save(tx, s) }); err != nil {
-		return fmt.Errorf("save state: %w", err)
+	if s.HeardChanged { // last, because a crash between this write and the delivery loses a broadcast
+		return d.saveHeard(s.Heard)
 	}
 	return nil
 }
 
+func changesStateFile(s gossip.Save) bool {
+	return s.Own != nil || len(s.Nominations)+len(s.DropNominations)+len(s.Claims) > 0 ||
+		s.ReserveChanged || s.ServicesChanged
+}
+
 // SaveAll makes the disk hold all of s and nothing else.
 func (d *Dir) SaveAll(s gossip.Saved) error {
-	err := errors.Join(
-		d.saveRulings(s.Rulings), d.saveRevocations(s.Revocations), d.saveAdmissions(s.Admissions), d.saveHeard(s.Heard))
+	err := errors.Join(d.saveRulings(s.Rulings), d.saveRevocations(s.Revocations), d.saveAdmissions(s.Admissions))
 	if err != nil {
 		return err
 	}
@@ -73,7 +73,7 @@ func (d *Dir) SaveAll(s gossip.Saved) error {
 	if err != nil {
 		return fmt.Errorf("save state: %w", err)
 	}
-	return nil
+	return d.saveHeard(s.Heard)
 }
 
 func save(tx *bbolt.Tx, s gossip.Save) error {
