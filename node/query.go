@@ -24,7 +24,7 @@ var ErrIncomplete = fanout.ErrIncomplete
 const peerPoll = 10 * time.Millisecond
 
 // HandleQuery registers h as the handler for queries with the given name. Any member can send such
-// a query. A name consists of 1 to 63 lowercase letters, digits, hyphens and dots, and can be
+// a query. The name is [fanout.AnyName] or one that [pki.EncodeMessageName] accepts, and can be
 // registered only once. See [QueryHandler] for an example and package [fanout] for the limits.
 //
 // [SenderFrom] identifies the sender if it can. To act on who sent a query, use

@@ -122,7 +122,7 @@ func (d *Dir) sweep() error {
 		if err := d.step("sweep %s", stem(e.Name())); err != nil {
 			return err
 		}
-		_ = d.root.Remove(e.Name()) // one that cannot be removed does no harm
+		_ = d.root.RemoveAll(e.Name()) // one that cannot be removed does no harm
 	}
 	return nil
 }

@@ -107,7 +107,7 @@ func (d *Dir) makeKey(name string, random io.Reader) (*pki.Identity, error) {
 		return nil, fmt.Errorf("create %s: %w", name, err)
 	}
 	defer clear(data)
-	if err := d.place(name, 0o600, false, contents(data)); err != nil {
+	if err := d.place(name, 0o600, false, private(contents(data))); err != nil {
 		return nil, fmt.Errorf("create %s: %w", name, err)
 	}
 	return key, nil

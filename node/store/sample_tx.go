@@ -43,6 +43,7 @@ func (s *Samples) read(f func(*sampleTx) error) error {
 
 // write runs a writable transaction. The caller holds s.mu and has opened the database.
 func (s *Samples) write(what string, now time.Time, f func(*sampleTx) error) error {
+	s.detachSnapshots()
 	before := s.pass
 	before.sum = before.sum.Clone()
 	committed := false
