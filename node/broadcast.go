@@ -15,6 +15,9 @@ import (
 // also receive it. Delivery order is not guaranteed, and the message is lost if this node stops
 // before any peer has received it.
 //
+// Broadcast waits until the message's ID is on disk. If ctx ends during that wait, Broadcast
+// returns an error, but the message is still sent once the write ends.
+//
 // The payload is limited to 1,024 bytes. A node can send 32 broadcasts in ten minutes; beyond that,
 // Broadcast returns [ErrBusy].
 func (n *Node) Broadcast(ctx context.Context, name string, payload []byte) error {

@@ -10,7 +10,8 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// Broadcast tells a small named message to every member, this node among them. Effects have the IDs of all that were heard on disk before anybody is told.
+// Broadcast sends a small named message to every member, including this node. The driver must save
+// the message's ID before it sends or delivers the message.
 func (m *Machine) Broadcast(now time.Time, name string, payload []byte) error {
 	if why := m.cut(now, m.cfg.Chain); why != nil {
 		return fmt.Errorf("broadcast: this node is no longer a member: %w", why)
