@@ -1,0 +1,36 @@
+package serve
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// The filter "query" answers under every name, and its from list applies to all of them.
+func TestCatchAllQueryHandlerHonorsFrom(t *testing.T) {
+	inWorld(t, func(w *world) {
+		other, h := w.newHost("other").join(pki.Server), w.newHost("app")
+		h.cfg.On = []config.Handler{on("any", "query")}
+		h.cfg.On[0].From = []string{w.founder.ID().String()}
+		h.execute = func(_ context.Context, p *program) error {
+			_, err := fmt.Fprint(p.answer, p.getenv("SERF_QUERY_NAME"))
+			return err
+		}
+		h.join(pki.Server)
+		time.Sleep(15 * time.Second)
+		synctest.Wait()
+		for sender, want := range map[*host]string{w.founder: "disk_free", other: "refused:"} {
+			r, err := sender.Query(context.Background(), fanout.Query{Name: "disk_free"})
+			if err != nil || len(r.Answers) != 1 || !strings.HasPrefix(string(r.Answers[0].Body)+r.Answers[0].Error, want) {
+				t.Errorf("%s got %+v, %v; want %q", sender.cfg.Name, r.Answers, err, want)
+			}
+		}
+	})
+}
