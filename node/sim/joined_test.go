@@ -32,8 +32,9 @@ func TestJoinedNetworkGrows(t *testing.T) {
 func TestNewNetworkAsksNobodyInVain(t *testing.T) {
 	testenv.Long(t)
 	r := play(t, plan("nodes 130\nlength 21s\njoined\nat 16s kill 4"), 1)
+	const ring = 2 * 12.0 / 16 // one probe and its answer a second, except in the first four seconds
 	for _, k := range r.Cost[0].Kinds {
-		if k.Kind == "probe" && k.MessagesS > 0.5 {
+		if k.Kind == "probe" && k.MessagesS > 0.5+ring {
 			t.Errorf("%.1f probes and answers a node and second", k.MessagesS)
 		}
 	}
