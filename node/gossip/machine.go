@@ -118,7 +118,8 @@ type Config struct {
 //
 //  1. Every value given to it has passed wire, and from is who the connection proved.
 //  2. Time never goes back between two calls; a call that is late only delays.
-//  3. What Effects names in Save is on disk before anything in Sends or in an answer leaves.
+//  3. A token, token use, revocation record or broadcast that this node signed is saved before it
+//     is sent, and a broadcast's ID is saved before it is delivered. See docs/design.md.
 type Machine struct {
 	cfg       Config
 	addresses ownAddresses
