@@ -19,6 +19,7 @@ const (
 type ownAddresses struct {
 	base     []string // that were configured
 	observed []observation
+	inbound  inboundCheck
 }
 
 // observation is a host at which peers saw this node.
@@ -67,9 +68,11 @@ func (m *Machine) observedHosts() (hosts []string) {
 	return hosts
 }
 
-// verifyObserved asks a peer to dial this node at a host that was observed, with the port that this node listens on, before
-// it is advertised. Two peers must have seen it, or the only one that there is.
+// verifyObserved asks peers to dial this node. It tests the advertised addresses if no peer calls,
+// and it tests a host at which peers see this node before advertising it. Two peers must have seen
+// that host, unless there is only one.
 func (m *Machine) verifyObserved(now time.Time) {
+	m.checkInbound(now)
 	if !m.cfg.Observe || m.mode() != pki.Server || len(m.active.ids) == 0 || len(m.cfg.Addresses) == 0 {
 		return
 	}

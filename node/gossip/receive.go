@@ -13,6 +13,7 @@ func (m *Machine) Receive(now time.Time, from pki.ID, req Message) Message {
 	m.tick(now)
 	m.NoteContact(now)
 	m.judge.Heard(now, from)
+	m.calledBy(now, from)
 	if e := m.view.Get(from); e != nil && (e.Unreachable || e.State == view.Dead) {
 		m.showLife(now)
 	}
@@ -44,6 +45,8 @@ func (m *Machine) Receive(now time.Time, from pki.ID, req Message) Message {
 		return resp
 	case PingRequest:
 		return PingResponse{} // transport answers for this node, so that a round trip waits for no turn
+	case ReachRequest:
+		return ReachResponse{} // a real node's driver dials the address; only simulations get here
 	case NominationsRequest:
 		return NominationsResponse{Nominations: m.tokens.Newer(req.Versions)}
 	case BroadcastsRequest:
@@ -108,7 +111,9 @@ func (m *Machine) Reply(now time.Time, id uint64, resp Message) {
 	case PingResponse:
 		m.distances.Answered(now, c.to, resp.RTTs)
 	case ReachResponse:
-		m.reachable(now, c.req.(ReachRequest).Address, resp.Error)
+		address := c.req.(ReachRequest).Address
+		m.inboundTested(now, address, resp.Error)
+		m.reachable(now, address, resp.Error)
 	}
 	m.judge.Decide(now)
 }
@@ -128,6 +133,7 @@ func (m *Machine) Fail(now time.Time, id uint64, how Failure) {
 		a.exchanging = false
 		a.broughtNothing()
 	case ReachRequest:
+		m.inboundUnanswered(req.Address)
 		m.reachable(now, req.Address, "no response")
 	case PingRequest:
 		m.distances.Answered(now, c.to, nil)

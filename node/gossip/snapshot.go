@@ -13,6 +13,13 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
+// A node considers itself stalled after as many heartbeat intervals as its peers allow a node whose
+// timing they have not learned yet. Peers that have learned it usually notice sooner.
+const (
+	stallPeriods  = 6
+	minStallLimit = 5 * time.Second
+)
+
 // A Snapshot is the state of a [Machine] at one point in time. Callers must not modify it.
 type Snapshot struct {
 	At          time.Time           // when the snapshot was taken
@@ -37,6 +44,10 @@ type Snapshot struct {
 	Groups      []Group             // latency groups, farthest first
 	Floor       float64             // standard deviation of log RTT used to form the groups
 	Order       []Place             // the virtual query order
+
+	StallLimit   time.Duration // heartbeat age above which this node considers itself stalled
+	InboundError string        // why peers cannot connect to this node; empty unless that is confirmed
+	TokenExpiry  int64         // when this node's standing token expires, in Unix seconds; 0 for none
 }
 
 // A Peer is an entry of the view, together with this node's measurements of that peer.
@@ -76,7 +87,8 @@ func (m *Machine) Snapshot(now time.Time) Snapshot {
 	}
 	judged := map[pki.ID]stale.Age{}
 	bound, ages := m.judge.Judgement()
-	s.Bound = bound
+	s.Bound, s.StallLimit = bound, max(minStallLimit, stallPeriods*m.cfg.Period, bound.Floor)
+	s.InboundError, s.TokenExpiry = m.inboundError(), m.tokenExpiry()
 	for _, a := range ages {
 		judged[a.ID] = a
 	}
@@ -102,6 +114,20 @@ func (m *Machine) Snapshot(now time.Time) Snapshot {
 	s.Isolated, s.PartialView = m.Isolated(), !m.Whole(now)
 	s.Converged = len(s.Disagree) == 0 && !s.Isolated
 	return s
+}
+
+// tokenExpiry returns when the standing token that admitted this node stops admitting others, or 0.
+func (m *Machine) tokenExpiry() int64 {
+	token, ok := m.cfg.Chain.StandingToken()
+	if !ok {
+		return 0
+	}
+	for _, r := range m.rulings.All() {
+		if r.Token == token && !r.Out && r.Sealer.ID() == m.cfg.Chain.Nominator() {
+			return r.Joins
+		}
+	}
+	return 0
 }
 
 // Evicted returns why this node has lost its membership, or "" if it has not.
