@@ -60,7 +60,7 @@ func (m *monitored) open(address string, log *slog.Logger) (end func(), err erro
 	}
 	server := m.server(log)
 	go func() { _ = server.Serve(l) }() // until end
-	log.Info("serving metrics and health checks", "address", l.Addr().String())
+	log.Info("metrics and health checks are served", "address", l.Addr().String())
 	return func() { _ = server.Close() }, nil
 }
 
