@@ -7,6 +7,9 @@ tests:
     input_series:
       - {series: 'up{job="g2g",instance="a"}', values: 1x30}
       - {series: 'g2g_isolated{job="g2g",instance="a"}', values: 0x30}
+      - {series: 'g2g_finding{job="g2g",instance="a",kind="stalled",severity="error"}', values: 0x30}
+      - {series: 'g2g_finding{job="g2g",instance="a",kind="expiring",severity="warning"}', values: 0x30}
+      - {series: 'g2g_membership_expiry_timestamp_seconds{job="g2g",instance="a"}', values: 86400x30} # a short-lived token
       - {series: 'g2g_converged{job="g2g",instance="a"}', values: 1x30}
       - {series: 'g2g_peers{job="g2g",instance="a",mode="server",state="alive"}', values: 4x30}
       - {series: 'g2g_peers{job="g2g",instance="a",mode="server",state="dead"}', values: 0x30}
@@ -20,6 +23,11 @@ tests:
     input_series:
       - {series: 'up{job="g2g",instance="b"}', values: 0x30}
       - {series: 'g2g_isolated{job="g2g",instance="b"}', values: 1x30}
+      - {series: 'g2g_finding{job="g2g",instance="b",kind="isolated",severity="error"}', values: 1x30}
+      - {series: 'g2g_finding{job="g2g",instance="b",kind="stalled",severity="error"}', values: 1x30}
+      - {series: 'g2g_finding{job="g2g",instance="b",kind="disk_slow",severity="warning"}', values: 1x30}
+      - {series: 'g2g_finding{job="g2g",instance="b",kind="expiring",severity="warning"}', values: 1x30}
+      - {series: 'g2g_membership_expiry_timestamp_seconds{job="g2g",instance="b"}', values: 86400x30}
       - {series: 'g2g_converged{job="g2g",instance="b"}', values: 0x30}
       - {series: 'g2g_peers{job="g2g",instance="b",mode="server",state="alive"}', values: 4x30}
       - {series: 'g2g_peers{job="g2g",instance="b",mode="server",state="dead"}', values: 1x30}
@@ -32,6 +40,10 @@ tests:
         exp_samples:
           - {labels: '{alertname="G2GNodeDown"}', value: 1}
           - {labels: '{alertname="G2GIsolated"}', value: 1}
+          - {labels: '{alertname="G2GUnhealthy"}', value: 1}
+          - {labels: '{alertname="G2GSlowDisk"}', value: 1}
+          - {labels: '{alertname="G2GStandingTokenExpiring"}', value: 1}
+          - {labels: '{alertname="G2GMembershipExpiring"}', value: 1}
           - {labels: '{alertname="G2GPeerDead"}', value: 1}
           - {labels: '{alertname="G2GMembersDisagree"}', value: 1}
           - {labels: '{alertname="G2GCertificateEnds"}', value: 1}
@@ -44,3 +56,13 @@ tests:
       - {series: 'g2g_peers{job="g2g",instance="c",mode="server",state="alive"}', values: 256x30}
     promql_expr_test:
       - {expr: ALERTS, eval_time: 30m, exp_samples: []}
+  - name: a token that expires long before the memberships
+    interval: 1m
+    input_series:
+      - {series: 'g2g_finding{job="g2g",instance="d",kind="expiring",severity="warning"}', values: 1x30}
+      - {series: 'g2g_membership_expiry_timestamp_seconds{job="g2g",instance="d"}', values: 3456000x30}
+    promql_expr_test:
+      - expr: sum by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="G2GStandingTokenExpiring"}', value: 1}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 func (a *app) certCheckCommand() *cobra.Command {
@@ -88,7 +89,7 @@ func (a *app) tellDue(due []api.DueView, f string, certs []api.ChainView, now ti
 	}
 	if n < len(due) {
 		why = append(why, "this node's membership has expired or expires soon")
-		hints = append(hints, api.RenewMembership)
+		hints = append(hints, health.RenewAdvice)
 	}
 	return &cli.Failure{Why: errors.New(strings.Join(why, "; ")), Hint: strings.Join(hints, "; "), Code: cli.ExitUnhealthy}
 }

@@ -63,7 +63,7 @@ func TestFormats(t *testing.T) {
 		var b bytes.Buffer
 		for _, err := range []error{
 			peerListing.Write(&b, f, p.Peers),
-			cli.WriteObject(&b, f, p.Self.Status, p.Self.Name, statusFields(p.Self.Status, now)),
+			cli.WriteObject(&b, f, p.Self.Status, p.Self.Name, statusFields(p)),
 			nominationListing(now).Write(&b, f, nominations),
 			eventListing.Write(&b, f, events),
 			cli.WriteObject(&b, f, api.CertsOf(p)[2], "node-c", certFields(api.CertsOf(p)[2], p)),

@@ -2,6 +2,7 @@ package cmd
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -14,9 +15,11 @@ func (a *app) statusCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "status",
 		Short: "Show the status of this node",
-		Long: `Shows this node's identity, network, addresses and certificate. The output also includes the number
-of peers in each state and a summary of the node's data. Exits with status 3 if the node is not
-running or does not respond.`,
+		Long: `Shows this node's health, identity, network, addresses and certificate. The output also includes the
+number of peers in each state and a summary of the node's data.
+
+Exits with status 3 if the node is not running or does not respond. Findings do not affect the exit
+status; to test for them in a script, use "g2g doctor" or "g2g wait --for healthy".`,
 		Example: "  g2g status\n  g2g status -o json | jq .peers.alive",
 		Args:    cli.ExactArgs(0),
 	}
@@ -26,18 +29,38 @@ running or does not respond.`,
 		if err != nil {
 			return err
 		}
-		return cli.WriteObject(a.Out, f.Value, p.Self.Status, p.Self.Name, statusFields(p.Self.Status, p.Taken))
+		return cli.WriteObject(a.Out, f.Value, p.Self.Status, p.Self.Name, statusFields(p))
 	}
 	return c
 }
 
-func statusFields(s api.StatusView, now time.Time) []cli.Field {
-	fields := []cli.Field{
-		{Label: "name", Value: s.Name},
+// healthFields lists the node's findings, one per row.
+func healthFields(p api.Picture) []cli.Field {
+	s := p.Self.Status
+	fields := []cli.Field{{Label: "ready", Value: cli.YesNo(s.Ready)}}
+	for _, f := range s.Findings {
+		fields = append(fields, cli.Field{Label: f.Severity, Value: f.Message})
+	}
+	switch {
+	case !p.Self.Diagnosed:
+		fields = append(fields, cli.Field{Label: "health", Value: "partly checked, because the node runs an older version"})
+	case len(s.Findings) == 0:
+		fields = append(fields, cli.Field{Label: "health", Value: "ok"})
+	}
+	return fields
+}
+
+func statusFields(p api.Picture) []cli.Field {
+	s, now, pid := p.Self.Status, p.Taken, ""
+	if s.PID != 0 {
+		pid = fmt.Sprint(s.PID)
+	}
+	fields := slices.Concat([]cli.Field{{Label: "name", Value: s.Name}}, healthFields(p), []cli.Field{
 		{Label: "id", Value: s.ID},
 		{Label: "network", Value: cli.Named(s.Network, s.NetworkName)},
 		{Label: "mode", Value: statusMode(s)},
 		{Label: "version", Value: s.Version},
+		{Label: "pid", Value: pid},
 		{Label: "uptime", Value: cli.Span(max(time.Duration(s.UptimeS)*time.Second, time.Second))},
 		{Label: "gossip", Value: s.GossipAddress},
 		{Label: "register", Value: s.RegisterAddress},
@@ -54,7 +77,7 @@ func statusFields(s api.StatusView, now time.Time) []cli.Field {
 		{Label: "certificate", Value: api.LeafText(s.Leaf, now)},
 		{Label: "converged", Value: cli.YesNo(s.Converged)},
 		{Label: "isolated", Value: cli.YesNo(s.Isolated)},
-	}
+	})
 	if s.Evicted != "" {
 		fields = append(fields, cli.Field{Label: "evicted", Value: s.Evicted})
 	}

@@ -13,6 +13,7 @@ var floors = map[string]int{
 	"pki":                       0,
 	"proto/gossippb":            0,
 	"proto/adminpb":             0,
+	"proto/health":              1,
 	"node/config":               1,
 	"node/internal/panics":      0,
 	"node/spelling":             0,
@@ -72,7 +73,7 @@ var readers = map[string][]string{
 	// Protobuf types stop at the gate and at the admin socket, whose clients are tui and cmd.
 	protobuf:         {"proto/", "node/wire", "node/transport", "node/admin", "node/example/admin", "node/example/hello", "tui", "tui/", "cmd", "cmd/"},
 	"proto/gossippb": {"node/wire", "node/transport"},
-	"proto/adminpb":  {"node/admin", "node/example/admin", "tui", "tui/", "cmd", "cmd/"},
+	"proto/adminpb":  {"node/admin", "proto/health", "node/example/admin", "tui", "tui/", "cmd", "cmd/"},
 	// The simulator is not part of a node.
 	"node/sim": {"cmd/internal/sim"},
 	// cli needs only node's error values. Commands that do not run a node use the admin socket.

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // A lane is the peers that are about as far away.
@@ -80,7 +81,7 @@ func sorted(lanes []lane, at map[string]int) ([]lane, map[string]int) {
 
 // nearest is the lane that is about as far away as a latency, or -1; all that are not measured share one.
 func nearest(lanes []lane, ms float64) int {
-	best, least := -1, math.Log(near)
+	best, least := -1, math.Log(health.RegionFactor)
 	for i, l := range lanes {
 		if math.IsNaN(ms) && math.IsNaN(l.ms) {
 			return i

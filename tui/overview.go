@@ -19,7 +19,9 @@ func view(s *scene) string {
 		return c.text(s.look)
 	}
 	drawTitle(a.at(0, 0, a.w, 1), s)
-	verdict(a.at(0, 1, a.w, 1), s)
+	top := 1 + s.bannerHeight()
+	drawBanner(a.at(0, 1, a.w, 1), s)
+	verdict(a.at(0, top, a.w, 1), s)
 	body := s.body()
 	body.c = c
 	drawBody(body, s)
@@ -37,7 +39,10 @@ func view(s *scene) string {
 }
 
 // body is where the screen lies between the verdict and the keys.
-func (s *scene) body() area { return area{y: 2, w: s.w, h: max(0, s.h-3)} }
+func (s *scene) body() area {
+	top := 2 + s.bannerHeight()
+	return area{y: top, w: s.w, h: max(0, s.h-top-1)}
+}
 
 func drawBody(a area, s *scene) {
 	framed := s.framed()
@@ -167,7 +172,8 @@ func drawSmall(a area, s *scene) {
 		answer(a.at(0, 2, a.w, 1), farVerdict(s), orderVerdict(s))
 		answer(a.at(0, 3, a.w, 1), dataVerdict(s), endVerdict(s))
 	}
-	a.put(0, 4, plain, "press q to quit")
+	drawBanner(a.at(0, 4, a.w, 1), s)
+	a.put(0, 4+s.bannerHeight(), plain, "press q to quit")
 	if s.stale() {
 		a.mute()
 	}

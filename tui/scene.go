@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // A page is what fills the screen between the verdict and the keys.
@@ -80,9 +81,10 @@ type picture struct {
 	groups []*adminpb.Group // none while the node has not parted its peers
 	lanes  []lane
 	laneOf map[string]int // by the peer's ID
-	lost   loss
-	far    *adminpb.Peer // the peer in reach with the greatest latency; nil for none
-	end    leafEnd       // the certificate that ends first
+	lost   health.Loss
+	alerts []*adminpb.Finding // shown in the banner
+	far    *adminpb.Peer      // the peer in reach with the greatest latency; nil for none
+	end    leafEnd            // the certificate that ends first
 }
 
 func newPicture(s *adminpb.Snapshot) *picture {
@@ -95,7 +97,8 @@ func newPicture(s *adminpb.Snapshot) *picture {
 	}
 	p.groups = groupsOf(s)
 	p.lanes, p.laneOf = lanesOf(s, p.groups)
-	p.lost, p.far, p.end = lossOf(s), p.farthest(), p.nextEnd()
+	p.lost, p.far, p.end = health.LossOf(s), p.farthest(), p.nextEnd()
+	p.alerts = alertsOf(p)
 	return p
 }
 

@@ -122,7 +122,7 @@ func stateVerdict(s *scene) phrase {
 	}
 	var out phrase
 	ranks := [wordings]int{8, 2, 1, 0}
-	if s.pic.lost.whole() { // its shortest words say enough
+	if explains(s.pic.lost) { // its shortest words say enough
 		ranks = [wordings]int{8, 5, 4, 0}
 	}
 	for i, rank := range ranks {
@@ -133,7 +133,7 @@ func stateVerdict(s *scene) phrase {
 			}
 			words = append(words, word{bold | t.s, t.texts[i]})
 		}
-		if counted := [wordings]int{9, 6}[i]; counted > 0 && !s.pic.lost.here {
+		if counted := [wordings]int{9, 6}[i]; counted > 0 && !s.pic.lost.Majority {
 			out = append(out, say(counted, append(words[:len(words):len(words)], word{plain, fmt.Sprintf(", %d alive", alive)})...))
 		}
 		out = append(out, say(rank, words...))
@@ -191,10 +191,10 @@ func dataVerdict(s *scene) phrase {
 	if v.arrow == "=" {
 		brief, rank = phrase{say(3, word{st, "data in sync"}), say(0, word{st, "in sync"})}, 7
 	}
-	if lost := s.pic.lost; lost.here { // what the others have now is not known
-		with := lost.known - len(lost.peers)
-		value += fmt.Sprintf(" (%d of %d)", with, lost.known)
-		brief = phrase{say(0, word{st, fmt.Sprintf("%s (%d/%d)", v.word, with, lost.known)})}
+	if lost := s.pic.lost; lost.Majority { // what the others have now is not known
+		with := lost.Known - len(lost.Peers)
+		value += fmt.Sprintf(" (%d of %d)", with, lost.Known)
+		brief = phrase{say(0, word{st, fmt.Sprintf("%s (%d/%d)", v.word, with, lost.Known)})}
 	}
 	return append(phrase{
 		say(12, word{plain, "data "}, word{st, v.word + " " + value + ", " + v.way}),

@@ -13,9 +13,33 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} cannot reach any of its peers; run g2g events for the cause"
+      - alert: G2GUnhealthy
+        expr: g2g_finding{severity="error",kind!="isolated"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} reports the error {{ $labels.kind }}; run g2g doctor there"
+      - alert: G2GSlowDisk
+        expr: g2g_finding{kind="disk_slow"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has a slow disk, which delays joins, evictions and broadcasts"
+      - alert: G2GStandingTokenExpiring
+        # With the default TTL of 90 days, this fires 10 days before new nodes can no longer join.
+        expr: max by (job) (g2g_finding{kind="expiring"}) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A standing token or the memberships that it granted will expire soon; replace the token"
+      - alert: G2GMembershipExpiring
+        expr: g2g_finding{kind="expiring"} == 1 and ignoring (kind, severity) g2g_membership_expiry_timestamp_seconds - time() < 7 * 86400
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} loses its membership within a week; give it a newer standing token"
       - alert: G2GPeerDead
-        # A stalled node still responds to scrapes, so only its peers can detect the failure.
-        # Their reports are aggregated into a single alert.
+        # The reports of all nodes are aggregated into a single alert.
         expr: max by (job) (g2g_peers{mode="server",state="dead"}) > 0
         for: 2m
         labels: {severity: warning}

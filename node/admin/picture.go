@@ -2,6 +2,7 @@ package admin
 
 import (
 	"cmp"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -12,20 +13,30 @@ import (
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
-// snapshotOf draws the picture. Its ages are those of p.Now; its states are as the machine last judged them.
+// snapshotOf converts a picture to its admin API form. Ages are as of p.Now, and states are those
+// of the latest failure detection pass.
 func snapshotOf(p Picture) *adminpb.Snapshot {
 	s := &adminpb.Snapshot{TimeMs: milli(p.Now), Self: selfOf(p)}
-	if p.Gossip == nil {
-		return s
+	local := health.Local{Stopping: p.Leaving, DiskDelay: p.DiskDelay}
+	if g := p.Gossip; g != nil {
+		for _, peer := range byName(g.Peers) {
+			s.Peers = append(s.Peers, peerOf(p, peer))
+		}
+		s.Self.Groups, s.Self.Order = groupsOf(g.Groups), orderOf(g.Order)
+		local.StallLimit, local.InboundError = g.StallLimit, g.InboundError
+		if g.TokenExpiry != 0 {
+			local.TokenExpiry = time.Unix(g.TokenExpiry, 0)
+		}
 	}
-	for _, peer := range byName(p.Gossip.Peers) {
-		s.Peers = append(s.Peers, peerOf(p, peer))
-	}
-	s.Self.Groups, s.Self.Order = groupsOf(p.Gossip.Groups), orderOf(p.Gossip.Order)
+	s.Self.Findings, s.Self.Diagnosed = health.Diagnose(s, local), true
 	return fit(s)
 }
+
+// Findings diagnoses the node in a picture. The result is the same as in the admin API's snapshot.
+func Findings(p Picture) []*adminpb.Finding { return snapshotOf(p).GetSelf().GetFindings() }
 
 // fit keeps a picture below MaxMessage: rather less of each peer than no picture at all. Only a network that fills every
 // bound of the view with contacts of the greatest size comes to this.
@@ -57,6 +68,7 @@ func byName(peers []gossip.Peer) []gossip.Peer {
 func selfOf(p Picture) *adminpb.Self {
 	self := &adminpb.Self{
 		Id: p.ID.String(), Name: p.Name, Version: p.Version, UptimeMs: span(p.Now.Sub(p.Started)), AdminAddress: p.AdminAddress,
+		Pid:  count(os.Getpid()),
 		Tags: tagsOf(p.Tags), DiskError: utf8Of(p.DiskError), DataReceived: uint64(max(0, p.DataReceived)), TakeRate: p.TakeRate, GiveRate: p.GiveRate,
 	}
 	g := p.Gossip

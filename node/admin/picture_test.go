@@ -2,6 +2,7 @@ package admin
 
 import (
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -17,6 +18,7 @@ import (
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 func wantMessage(t *testing.T, got, want proto.Message) {
@@ -59,6 +61,7 @@ func TestSnapshotOf(t *testing.T) {
 		Leaf:      &adminpb.Leaf{Epoch: 5, NotBefore: noon.Unix(), NotAfter: noon.Unix() + 3600, Fingerprint: noFingerprint},
 		Signature: &adminpb.Signature{Sequence: 7, AgeMs: 1200}, Depth: 1, Chain: []*adminpb.ChainLink{w.adaLink()},
 		Clients: 1, Active: 1, Isolated: true, Disagree: []string{"node-a", w.founder.ID().Short()},
+		Pid: count(os.Getpid()), Diagnosed: true, Findings: health.Diagnose(got, health.Local{}),
 	})
 	carol := w.peerMessage(w.carol, "node-a", w.serverToken, "alive")
 	carol.Active, carol.LastExchangeMs = true, noonMs
@@ -89,8 +92,10 @@ func TestSnapshotBeforeTheFirstSignature(t *testing.T) {
 
 func TestSnapshotWithoutNetwork(t *testing.T) {
 	w := newWorld(t)
-	wantMessage(t, snapshotOf(w.bare()), &adminpb.Snapshot{TimeMs: noonMs, Self: &adminpb.Self{
+	got := snapshotOf(w.bare())
+	wantMessage(t, got, &adminpb.Snapshot{TimeMs: noonMs, Self: &adminpb.Self{
 		Id: w.ada.ID().String(), Name: "ada", Version: "v0.1.0", AdminAddress: "/a/admin.sock", UptimeMs: 1000,
+		Pid: count(os.Getpid()), Diagnosed: true, Findings: health.Diagnose(got, health.Local{}),
 	}})
 }
 

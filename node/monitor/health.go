@@ -14,19 +14,19 @@ import (
 // watchEvery is how soon a watcher hears of a change.
 const watchEvery = time.Second
 
-// health is gRPC's health service, for a node as a whole.
-type health struct {
+// healthService implements the gRPC health service for the node as a whole.
+type healthService struct {
 	grpc_health_v1.UnimplementedHealthServer
 	*looker
 }
 
 func healthServer(l *looker) http.Handler {
 	s := grpc.NewServer()
-	grpc_health_v1.RegisterHealthServer(s, health{looker: l})
+	grpc_health_v1.RegisterHealthServer(s, healthService{looker: l})
 	return s
 }
 
-func (h health) now(service string) grpc_health_v1.HealthCheckResponse_ServingStatus {
+func (h healthService) now(service string) grpc_health_v1.HealthCheckResponse_ServingStatus {
 	switch {
 	case service != "":
 		return grpc_health_v1.HealthCheckResponse_SERVICE_UNKNOWN
@@ -37,7 +37,7 @@ func (h health) now(service string) grpc_health_v1.HealthCheckResponse_ServingSt
 }
 
 // Check implements the health service.
-func (h health) Check(_ context.Context, r *grpc_health_v1.HealthCheckRequest) (*grpc_health_v1.HealthCheckResponse, error) {
+func (h healthService) Check(_ context.Context, r *grpc_health_v1.HealthCheckRequest) (*grpc_health_v1.HealthCheckResponse, error) {
 	if r.GetService() != "" {
 		return nil, status.Error(codes.NotFound, `unknown service; use the empty service name to check the node`)
 	}
@@ -45,7 +45,7 @@ func (h health) Check(_ context.Context, r *grpc_health_v1.HealthCheckRequest) (
 }
 
 // Watch implements the health service.
-func (h health) Watch(r *grpc_health_v1.HealthCheckRequest, stream grpc.ServerStreamingServer[grpc_health_v1.HealthCheckResponse]) error {
+func (h healthService) Watch(r *grpc_health_v1.HealthCheckRequest, stream grpc.ServerStreamingServer[grpc_health_v1.HealthCheckResponse]) error {
 	looks := time.NewTicker(watchEvery)
 	defer looks.Stop()
 	told := grpc_health_v1.HealthCheckResponse_UNKNOWN

@@ -8,6 +8,7 @@ import (
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 var (
@@ -22,7 +23,18 @@ var (
 	readBytes    = describe("g2g_socket_read_bytes_total", "Bytes read from connections between nodes.")
 	writtenBytes = describe("g2g_socket_written_bytes_total", "Bytes written to connections between nodes.")
 
-	descriptions = []*prometheus.Desc{buildInfo, member, peers, isolated, converged, leafEnd, events, calls, readBytes, writtenBytes}
+	ready    = describe("g2g_ready", "1 if the node passes its readiness check, otherwise 0.")
+	findings = describe("g2g_finding",
+		"1 while the node reports the finding, otherwise 0, by kind and severity (warning, error).", "kind", "severity")
+	membershipExpiry = describe("g2g_membership_expiry_timestamp_seconds",
+		"Unix time at which the node's membership expires. Absent unless the node joined with a standing token.")
+	tokenExpiry = describe("g2g_standing_token_expiry_timestamp_seconds",
+		"Unix time at which the node's standing token stops admitting new nodes. Absent if it has none or the token is revoked.")
+
+	descriptions = []*prometheus.Desc{
+		buildInfo, member, ready, findings, peers, isolated, converged, leafEnd, membershipExpiry, tokenExpiry,
+		events, calls, readBytes, writtenBytes,
+	}
 )
 
 func describe(name, help string, labels ...string) *prometheus.Desc {
@@ -62,19 +74,29 @@ func (m metrics) gauge(d *prometheus.Desc, value float64, labels ...string) {
 	m.add(d, prometheus.GaugeValue, value, labels...)
 }
 
-func (m metrics) flag(d *prometheus.Desc, is bool) {
+func (m metrics) flag(d *prometheus.Desc, is bool, labels ...string) {
 	value := 0.0
 	if is {
 		value = 1
 	}
-	m.gauge(d, value)
+	m.gauge(d, value, labels...)
 }
 
-func (m metrics) show(p admin.Picture) {
+func (m metrics) show(p report) {
 	m.gauge(buildInfo, 1, strings.ToValidUTF8(p.Version, "?"))
 	m.flag(member, p.Gossip != nil && p.Gossip.Evicted == "")
+	m.flag(ready, p.unready == nil)
+	for _, c := range health.Classes {
+		m.flag(findings, p.found[c.Kind], string(c.Kind), c.Severity)
+	}
 	if p.Gossip == nil {
 		return
+	}
+	if at := p.Gossip.MemberUntil; at != 0 {
+		m.gauge(membershipExpiry, float64(at))
+	}
+	if at := p.Gossip.TokenExpiry; at != 0 {
+		m.gauge(tokenExpiry, float64(at))
 	}
 	m.flag(isolated, p.Gossip.Isolated)
 	m.flag(converged, p.Gossip.Converged)

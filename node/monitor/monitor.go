@@ -11,6 +11,7 @@
 package monitor
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,6 +25,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/internal/linked"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // A program usually calls Handler after its node has started, which is too late to suppress the
@@ -47,10 +49,11 @@ type Source interface {
 //
 //	/metrics               Prometheus metrics for the node, the Go runtime and the process
 //	/healthz               200 if the node's event loop responds, otherwise 503
-//	/readyz                200 if the node is a running member, otherwise 503 with the reason
+//	/readyz                200 if the node can serve calls, otherwise 503 with the reason
 //	/grpc.health.v1.Health the gRPC health service (requires HTTP/2); service "" mirrors /readyz
 //
-// Readiness does not depend on reaching peers, so the first node of a new network is ready.
+// A node is not ready if it is not a member, is shutting down, has stalled or cannot be reached by
+// its peers. Dead peers and partitions do not affect readiness.
 func Handler(s Source) http.Handler {
 	l := &looker{source: s}
 	registry := prometheus.NewRegistry()
@@ -82,46 +85,55 @@ func answering(l *looker, next http.Handler) http.Handler {
 	})
 }
 
-// A looker asks the node for all who ask here at about the same time.
+// A report is a picture of the node together with its diagnosis.
+type report struct {
+	admin.Picture
+	found   map[health.Kind]bool
+	unready error // why the node is not ready, or nil
+}
+
+func reportOf(p admin.Picture) report {
+	r := report{Picture: p, found: map[health.Kind]bool{}}
+	findings := admin.Findings(p)
+	for _, f := range findings {
+		r.found[health.Kind(f.GetKind())] = true
+	}
+	if f := health.Blocking(findings); f != nil {
+		r.unready = errors.New(f.GetSummary())
+	}
+	return r
+}
+
+// A looker caches the node's report, so that frequent requests do not load the node.
 type looker struct {
 	source Source
 
-	mu      sync.Mutex
-	until   time.Time // picture and err hold
-	picture admin.Picture
-	err     error
+	mu     sync.Mutex
+	until  time.Time // when report and err expire
+	report report
+	err    error
 }
 
 var errSilent = errors.New("the node is not responding")
 
-func (l *looker) look() (admin.Picture, error) {
+func (l *looker) look() (report, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if time.Now().Before(l.until) {
-		return l.picture, l.err
+		return l.report, l.err
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), lookTime)
 	defer cancel()
-	var err error
-	if l.picture, err = l.source.Picture(ctx); err != nil {
-		err = errSilent // the cause may name the node
+	l.report, l.err = report{}, errSilent // the real error may name the node
+	if p, err := l.source.Picture(ctx); err == nil {
+		l.report, l.err = reportOf(p), nil
 	}
-	l.err, l.until = err, time.Now().Add(lookEvery)
-	return l.picture, l.err
+	l.until = time.Now().Add(lookEvery)
+	return l.report, l.err
 }
 
-// ready says why the node is not ready.
+// ready returns why the node is not ready, or nil.
 func (l *looker) ready() error {
-	p, err := l.look()
-	switch {
-	case err != nil:
-		return err
-	case p.Leaving:
-		return errors.New("the node is shutting down")
-	case p.Gossip == nil:
-		return errors.New("the node is not a member of a network yet")
-	case p.Gossip.Evicted != "":
-		return errors.New("the node is no longer a member of its network")
-	}
-	return nil
+	r, err := l.look()
+	return cmp.Or(err, r.unready)
 }

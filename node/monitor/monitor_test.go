@@ -63,6 +63,7 @@ func peer(mode pki.Mode, state view.State) gossip.Peer {
 func memberPicture() admin.Picture {
 	p := admin.Picture{Name: "node-a", Version: "v1.2.3", GossipAddress: "192.0.2.7:7401", Gossip: &gossip.Snapshot{Converged: true}}
 	p.Leaf.NotAfter = time.Unix(1_800_000_000, 0)
+	p.DiskDelay, p.Gossip.MemberUntil, p.Gossip.TokenExpiry = time.Minute, 1_900_000_000, 1_850_000_000
 	p.Gossip.Peers = []gossip.Peer{peer(pki.Server, view.Alive), peer(pki.Server, view.Alive), peer(pki.Server, view.Dead), peer(pki.Client, view.Late)}
 	return p
 }
@@ -85,12 +86,29 @@ g2g_converged 1
 # TYPE g2g_events_total counter
 g2g_events_total{kind="clone"} 0
 g2g_events_total{kind="dead"} 2
+# HELP g2g_finding 1 while the node reports the finding, otherwise 0, by kind and severity (warning, error).
+# TYPE g2g_finding gauge
+g2g_finding{kind="alone",severity="warning"} 0
+g2g_finding{kind="disk_failing",severity="error"} 0
+g2g_finding{kind="disk_slow",severity="warning"} 1
+g2g_finding{kind="evicted",severity="error"} 0
+g2g_finding{kind="expiring",severity="warning"} 0
+g2g_finding{kind="isolated",severity="error"} 0
+g2g_finding{kind="outage",severity="warning"} 0
+g2g_finding{kind="partitioned",severity="error"} 0
+g2g_finding{kind="stalled",severity="error"} 0
+g2g_finding{kind="stopping",severity="warning"} 0
+g2g_finding{kind="unjoined",severity="warning"} 0
+g2g_finding{kind="unreachable",severity="error"} 0
 # HELP g2g_isolated 1 if the node has lost contact with all of its peers, otherwise 0.
 # TYPE g2g_isolated gauge
 g2g_isolated 0
 # HELP g2g_member 1 if the node is a member of a network, otherwise 0.
 # TYPE g2g_member gauge
 g2g_member 1
+# HELP g2g_membership_expiry_timestamp_seconds Unix time at which the node's membership expires. Absent unless the node joined with a standing token.
+# TYPE g2g_membership_expiry_timestamp_seconds gauge
+g2g_membership_expiry_timestamp_seconds 1.9e+09
 # HELP g2g_peers Number of peers known to this node, by mode (server, client) and state (alive, late, dead, left, evicted).
 # TYPE g2g_peers gauge
 g2g_peers{mode="client",state="alive"} 0
@@ -103,12 +121,18 @@ g2g_peers{mode="server",state="dead"} 1
 g2g_peers{mode="server",state="evicted"} 0
 g2g_peers{mode="server",state="late"} 0
 g2g_peers{mode="server",state="left"} 0
+# HELP g2g_ready 1 if the node passes its readiness check, otherwise 0.
+# TYPE g2g_ready gauge
+g2g_ready 1
 # HELP g2g_socket_read_bytes_total Bytes read from connections between nodes.
 # TYPE g2g_socket_read_bytes_total counter
 g2g_socket_read_bytes_total 111
 # HELP g2g_socket_written_bytes_total Bytes written to connections between nodes.
 # TYPE g2g_socket_written_bytes_total counter
 g2g_socket_written_bytes_total 7
+# HELP g2g_standing_token_expiry_timestamp_seconds Unix time at which the node's standing token stops admitting new nodes. Absent if it has none or the token is revoked.
+# TYPE g2g_standing_token_expiry_timestamp_seconds gauge
+g2g_standing_token_expiry_timestamp_seconds 1.85e+09
 `
 
 func TestCollector(t *testing.T) {
@@ -139,7 +163,8 @@ func get(t *testing.T, h http.Handler, path string) (code int, body string) {
 
 func TestHealth(t *testing.T) {
 	member := memberPicture()
-	leaving, evicted, alone := member, member, member
+	leaving, evicted, alone, blocked := member, member, member, member
+	blocked.Gossip = &gossip.Snapshot{InboundError: "dial 192.0.2.7:7401: connection refused"}
 	leaving.Leaving = true
 	evicted.Gossip = &gossip.Snapshot{Evicted: "evicted by node-b"}
 	alone.Gossip = &gossip.Snapshot{}
@@ -156,6 +181,7 @@ func TestHealth(t *testing.T) {
 		{"no member yet", &admin.Picture{Name: "node-a"}, 200, 503, "the node is not a member of a network yet", grpc_health_v1.HealthCheckResponse_NOT_SERVING, 200},
 		{"one that stops", &leaving, 200, 503, "the node is shutting down", grpc_health_v1.HealthCheckResponse_NOT_SERVING, 200},
 		{"evicted", &evicted, 200, 503, "the node is no longer a member of its network", grpc_health_v1.HealthCheckResponse_NOT_SERVING, 200},
+		{"unreachable", &blocked, 200, 503, "peers cannot connect to the node", grpc_health_v1.HealthCheckResponse_NOT_SERVING, 200},
 		{"one that hangs", nil, 503, 503, "the node is not responding", grpc_health_v1.HealthCheckResponse_NOT_SERVING, 503},
 	} {
 		s := &source{}

@@ -123,9 +123,6 @@ func (s StatusView) DueMembership(now time.Time) []DueView {
 	}}
 }
 
-// RenewMembership is the hint for a membership that expires soon.
-const RenewMembership = "write a newer standing token to the file passed to g2g serve --join @FILE; the node rereads it"
-
 // quarterOf is a quarter of a leaf's life, from its making to its end.
 func quarterOf(c ChainView) time.Duration {
 	if c.NotBefore == nil {

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"slices"
@@ -26,6 +27,8 @@ const (
 	SubjectJoined    = "joined"
 	SubjectConverged = "converged"
 	SubjectPeer      = "peer"
+	subjectReady     = "ready"
+	subjectHealthy   = "healthy"
 	subjectPeers     = "peers"
 	subjectClients   = "clients"
 
@@ -33,6 +36,9 @@ const (
 	subjectOrder      = "order"
 	subjectGroups     = "groups"
 )
+
+// Simple are the conditions that consist of a single word.
+var Simple = []string{SubjectJoined, subjectReady, subjectHealthy, SubjectConverged}
 
 // Counted are the subjects that can be compared with a number.
 var Counted = []string{subjectPeers, StateAlive, StateLate, StateDead, StateLeft, StateEvicted, Unreachable, subjectClients, subjectOrder, subjectGroups}
@@ -51,11 +57,11 @@ var operators = map[string]func(a, b int) bool{
 // maxCount bounds the number in a condition: far above what a view can hold.
 const maxCount = 1_000_000
 
-// ParseCondition reads joined, converged, SUBJECT OP N or peer:NAME=STATE.
+// ParseCondition parses one of [Simple], SUBJECT OP N or peer:NAME=STATE.
 func ParseCondition(text string) (Condition, error) {
 	text = strings.TrimSpace(text)
 	switch {
-	case text == SubjectJoined, text == SubjectConverged:
+	case slices.Contains(Simple, text):
 		return Condition{text: text, subject: text}, nil
 	case strings.HasPrefix(text, SubjectPeer+":"):
 		return parsePeerCondition(text)
@@ -99,7 +105,7 @@ func parseSignatures(text string) (Condition, error) {
 }
 
 func unknownCondition(text string) error {
-	words := append([]string{SubjectJoined, SubjectConverged, SubjectSignatures}, Counted...)
+	words := slices.Concat(Simple, []string{SubjectSignatures}, Counted)
 	name, _, _ := strings.Cut(strings.NewReplacer(">", " ", "<", " ", "=", " ", "!", " ").Replace(text), " ")
 	hint := "valid conditions include joined, converged, 'alive==4', 'peers>=4' and peer:NAME=STATE"
 	if near := cli.Nearest(name, words); len(near) > 0 && near[0] != name {
@@ -148,6 +154,8 @@ func (c Condition) judge(p Picture) outcome {
 		if !o.Met {
 			o.Seen, o.Who = "peers disagree about which nodes are alive", cli.NonNil(p.Self.Disagree)
 		}
+	case subjectReady, subjectHealthy:
+		c.judgeHealth(p, &o)
 	case SubjectPeer:
 		c.judgePeer(p, &o)
 	case SubjectSignatures:
@@ -156,6 +164,19 @@ func (c Condition) judge(p Picture) outcome {
 		c.judgeCount(p, &o)
 	}
 	return o
+}
+
+func (c Condition) judgeHealth(p Picture, o *outcome) {
+	var problems []string
+	for _, f := range p.Self.Status.Findings {
+		if f.Unready || c.subject == subjectHealthy {
+			problems = append(problems, f.Message)
+		}
+	}
+	if !p.Self.Diagnosed {
+		problems = append(problems, "the running node is too old to check its own health; restart it with this version")
+	}
+	o.Met, o.Seen = len(problems) == 0, cmp.Or(strings.Join(problems, "; "), c.subject)
 }
 
 func (c Condition) judgePeer(p Picture, o *outcome) {

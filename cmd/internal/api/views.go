@@ -7,6 +7,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // What g2g prints as JSON. Field names and units are a contract with scripts.
@@ -33,6 +34,7 @@ type selfView struct {
 	Converged   bool
 	Disagree    []string
 	PartialView bool
+	Diagnosed   bool // false if the node is too old to check its own heartbeat, port and disk latency
 	Status      StatusView
 }
 
@@ -70,6 +72,19 @@ type StatusView struct {
 	MemberFrom      *time.Time    `json:"member_from"`
 	MemberUntil     *time.Time    `json:"member_until"`   // null where the membership does not end
 	StandingToken   string        `json:"standing_token"` // the ID of the token that the membership ends with; empty where it does not end
+
+	PID      uint32        `json:"pid"` // 0 if the node's version does not report it
+	Ready    bool          `json:"ready"`
+	Findings []FindingView `json:"findings"`
+}
+
+// FindingView is a problem that the node has detected.
+type FindingView struct {
+	Kind     health.Kind `json:"kind"`
+	Severity string      `json:"severity"`
+	Unready  bool        `json:"unready"`
+	Message  string      `json:"message"`
+	Advice   string      `json:"advice"`
 }
 
 // PeerCounts counts the others that are in server mode.
@@ -198,6 +213,9 @@ func PictureOf(s *adminpb.Snapshot) Picture {
 		p.Peers[i] = peerOf(peer)
 	}
 	p.Self = selfOf(s.GetSelf(), p.Peers)
+	findings := health.Of(s)
+	p.Self.Status.Ready, p.Self.Status.Findings = health.Blocking(findings) == nil, findingsOf(findings)
+	p.Self.Diagnosed = s.GetSelf().GetDiagnosed()
 	p.Staleness = stalenessOf(s)
 	p.Groups, p.Order = groupsOf(s.GetSelf().GetGroups()), orderOf(s.GetSelf().GetOrder())
 	return p
@@ -230,8 +248,20 @@ func selfOf(s *adminpb.Self, peers []PeerView) selfView {
 			},
 			Leaf: leaf, Isolated: s.GetIsolated(), Converged: s.GetConverged(), DiskError: s.GetDiskError(), Evicted: s.GetEvicted(),
 			MemberFrom: AtSecond(s.GetMemberFrom()), MemberUntil: AtSecond(s.GetMemberUntil()), StandingToken: standing,
+			PID: s.GetPid(),
 		},
 	}
+}
+
+func findingsOf(findings []*adminpb.Finding) []FindingView {
+	views := make([]FindingView, len(findings))
+	for i, f := range findings {
+		views[i] = FindingView{
+			Kind: health.Kind(f.GetKind()), Severity: f.GetSeverity(), Unready: f.GetUnready(),
+			Message: health.Text(f), Advice: f.GetAdvice(),
+		}
+	}
+	return views
 }
 
 func signatureOf(s *adminpb.Signature) SignatureView {

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // Levels of a finding.
@@ -27,7 +28,9 @@ type Finding struct {
 	Level string `json:"level"`
 	Check string `json:"check"` // what it is about, one word
 	What  string `json:"what"`
-	Hint  string `json:"hint"` // how to mend it; empty where there is nothing to mend
+	Hint  string `json:"hint"` // how to fix it; empty if there is nothing to fix
+
+	Kind health.Kind `json:"kind"` // empty unless the finding comes from the node's own diagnosis
 }
 
 // NewCommand returns the doctor command.
@@ -38,9 +41,10 @@ func NewCommand(a *cli.App) *cobra.Command {
 		Long: `Checks a node for common problems and suggests how to fix them.
 
 The checks cover the data directory, the configuration and the system clock. If the node is running,
-they also cover its ports, certificate, membership, advertised addresses, connections to peers, the
-dimension of their data, and recent warnings. If the node is not running, the command checks whether
-it could start.
+the command first reports the node's own diagnosis, such as a stall, a blocked port, a partition or
+a slow disk. It then checks the node's ports, certificate, advertised addresses, connections to
+peers, the dimension of their data, and recent warnings. If the node is not running, the command
+checks whether it could start.
 
 Each finding has one of three levels:
 
@@ -84,15 +88,15 @@ type doctor struct {
 }
 
 func (d *doctor) ok(check, format string, args ...any) {
-	d.found = append(d.found, Finding{LevelOK, check, fmt.Sprintf(format, args...), ""})
+	d.found = append(d.found, Finding{Level: LevelOK, Check: check, What: fmt.Sprintf(format, args...)})
 }
 
 func (d *doctor) warn(check, hint, format string, args ...any) {
-	d.found = append(d.found, Finding{LevelWarning, check, fmt.Sprintf(format, args...), hint})
+	d.found = append(d.found, Finding{Level: LevelWarning, Check: check, What: fmt.Sprintf(format, args...), Hint: hint})
 }
 
 func (d *doctor) problem(check, hint, format string, args ...any) {
-	d.found = append(d.found, Finding{LevelProblem, check, fmt.Sprintf(format, args...), hint})
+	d.found = append(d.found, Finding{Level: LevelProblem, Check: check, What: fmt.Sprintf(format, args...), Hint: hint})
 }
 
 // examine goes from the folder outward; without a folder there is nothing more to see.

@@ -22,7 +22,7 @@ func TestDoctorExplainsRejectedNode(t *testing.T) {
 		"evicted": {
 			change: func(s *adminpb.Snapshot) { s.Self.Evicted = "evicted by the founder key" },
 			want: []string{
-				"problem membership this node is no longer a member of the network: evicted by the founder key",
+				"problem membership the node is no longer a member of its network: evicted by the founder key",
 				"g2g vouch " + clitest.FakeID(1),
 				"problem peers peers reject this node",
 			},

@@ -43,11 +43,11 @@ func (d *doctor) node(ctx context.Context, c config.Loaded, known bool) {
 		return
 	}
 	d.running(p)
+	d.diagnosis(ctx, node, p)
 	if known {
 		d.settings(ctx, node, c, p.Self.Status)
 	}
 	if p.Self.Network == "" {
-		d.warn("network", "join a network with g2g join"+d.a.AtDir(d.dir), "the node has not joined a network yet")
 		return
 	}
 	d.leaf(p)
@@ -167,27 +167,9 @@ func (d *doctor) leaf(p api.Picture) {
 	d.clocks(p)
 }
 
-// membership reports whether the node was evicted and when its membership expires.
+// membership reports when a membership expires, unless the diagnosis has warned about it.
 func (d *doctor) membership(p api.Picture) {
-	s := p.Self.Status
-	switch {
-	case s.Evicted != "":
-		hint := "to undo the eviction, run g2g vouch " + s.ID +
-			" on the node that issued the eviction, or on any member with --founder-key FILE"
-		if s.MemberUntil != nil && !s.MemberUntil.After(p.Taken) {
-			hint = "restart the node with a newer standing token: g2g serve --join @FILE" + d.a.AtDir(d.dir)
-		}
-		d.problem("membership", hint, "this node is no longer a member of the network: %s", s.Evicted)
-	case s.MemberUntil == nil:
-	case !s.MemberUntil.After(p.Taken):
-		d.warn("membership", api.RenewMembership,
-			"the membership expired at %s; peers reject this node five minutes after that time",
-			cli.Until(s.MemberUntil, p.Taken))
-	case len(s.DueMembership(p.Taken)) > 0:
-		d.warn("membership", api.RenewMembership,
-			"the membership expires at %s; it was granted by standing token %s",
-			cli.Until(s.MemberUntil, p.Taken), s.StandingToken)
-	default:
+	if s := p.Self.Status; s.MemberUntil != nil && !d.reported("membership") {
 		d.ok("membership", "valid until %s, granted by standing token %s", cli.Until(s.MemberUntil, p.Taken), s.StandingToken)
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"net"
 	"net/netip"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -47,8 +46,10 @@ func (d *doctor) addresses(ctx context.Context, s api.StatusView) {
 		d.warn("addresses", "if gossip.listen is a loopback address, change it and restart the node; otherwise "+hint,
 			"only nodes on this machine can reach %s", all)
 	case kinds["private"] + kinds["loopback"]:
-		d.found = append(d.found,
-			Finding{LevelOK, "addresses", all + " (private)", "to accept peers from outside this private network, " + hint})
+		d.found = append(d.found, Finding{
+			Level: LevelOK, Check: "addresses", What: all + " (private)",
+			Hint: "to accept peers from outside this private network, " + hint,
+		})
 	default:
 		d.ok("addresses", "%s", all)
 	}
@@ -102,16 +103,7 @@ func (d *doctor) peers(ctx context.Context, node *api.Client, p api.Picture) {
 		return q.Mode != api.ModeClient && q.State != api.StateLeft && q.State != api.StateEvicted
 	})
 	alive := api.Matching(servers, func(q api.PeerView) bool { return q.State == api.StateAlive })
-	left := p.Self.Status.Peers.Left
-	switch {
-	case len(servers) == 0 && left > 0:
-		d.warn("peers", "if those peers should be running, start them with g2g serve",
-			"this is the only running node: %s left the network", cli.Count(left, "peer"))
-	case p.Self.Status.Isolated, len(alive) == 0 && len(servers) > 0:
-		why, hint := d.isolated(ctx, node)
-		d.problem("peers", hint, "the node is isolated (%s known, %d alive)%s",
-			cli.Count(len(servers), "peer"), len(alive), why)
-	case len(servers) == 0:
+	if len(servers) == 0 && p.Self.Status.Peers.Left == 0 && !p.Self.Status.Isolated {
 		d.ok("peers", "the node has no known peers")
 	}
 	for _, q := range servers[:min(len(servers), maxPinged)] {
@@ -175,25 +167,6 @@ func (d *doctor) names(p api.Picture) {
 				"%s share the name %s", cli.Count(called[name], "peer"), name)
 		}
 	}
-}
-
-// isolated is what the node last said of why it reaches no peer, and what to do about that.
-func (d *doctor) isolated(ctx context.Context, node *api.Client) (why, hint string) {
-	const soon = "check that this machine is online and can reach its peers' gossip ports; " +
-		"run g2g doctor again in 15 seconds for a more specific diagnosis"
-	hint = soon
-	_ = node.Events(ctx, 0, false, func(e api.EventView) error { // where it does not answer, others find that
-		if e.Kind != "isolated" {
-			return nil
-		}
-		why, hint = "", soon // a peer was reached again
-		if i := strings.LastIndex(e.Detail, "; "); i >= 0 {
-			_, cause, _ := strings.Cut(e.Detail[:i], ": ") // the detail is "summary: cause; advice"
-			why, hint = ": "+cause, e.Detail[i+2:]
-		}
-		return nil
-	})
-	return why, hint
 }
 
 // call pings some peers at once.

@@ -1,0 +1,62 @@
+package doctor
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/proto/health"
+)
+
+// checkOf names the check under which each kind of finding is listed. The default is "node".
+var checkOf = map[health.Kind]string{
+	health.Unjoined: "network", health.Evicted: "membership", health.Expiring: "membership",
+	health.Stalled: "heartbeat", health.Unreachable: "ports", health.DiskFailing: "disk", health.DiskSlow: "disk",
+	health.Isolated: "peers", health.Partitioned: "peers", health.Outage: "peers", health.Alone: "peers",
+}
+
+// diagnosis reports the findings of the running node.
+func (d *doctor) diagnosis(ctx context.Context, node *api.Client, p api.Picture) {
+	for _, f := range p.Self.Status.Findings {
+		found := Finding{Level: LevelWarning, Check: cmp.Or(checkOf[f.Kind], "node"), What: f.Message, Hint: f.Advice, Kind: f.Kind}
+		if f.Severity == health.Error {
+			found.Level = LevelProblem
+		}
+		if f.Kind == health.Unjoined {
+			found.Hint = "join a network with g2g join" + d.a.AtDir(d.dir)
+		}
+		if f.Kind == health.Isolated {
+			explainIsolation(ctx, node, &found)
+		}
+		if f.Kind == health.DiskFailing { // replaces the result of doctor's own test write
+			d.found = slices.DeleteFunc(d.found, func(f Finding) bool { return f.Check == found.Check })
+		}
+		d.found = append(d.found, found)
+	}
+}
+
+// reported reports whether a check has a finding.
+func (d *doctor) reported(check string) bool {
+	return slices.ContainsFunc(d.found, func(f Finding) bool { return f.Check == check })
+}
+
+// explainIsolation adds the cause and the advice from the node's latest isolated event to f.
+func explainIsolation(ctx context.Context, node *api.Client, f *Finding) {
+	what := f.What
+	const soon = "check that this machine is online and can reach its peers' gossip ports; " +
+		"run g2g doctor again in 15 seconds for a more specific diagnosis"
+	f.Hint = soon
+	_ = node.Events(ctx, 0, false, func(e api.EventView) error { // the events check reports a failure
+		if e.Kind != "isolated" {
+			return nil
+		}
+		f.What, f.Hint = what, soon // in case the event reports a recovery
+		if i := strings.LastIndex(e.Detail, "; "); i >= 0 {
+			_, cause, _ := strings.Cut(e.Detail[:i], ": ") // the detail is "summary: cause; advice"
+			f.What, f.Hint = what+"; last error: "+cause, e.Detail[i+2:]
+		}
+		return nil
+	})
+}

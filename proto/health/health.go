@@ -1,0 +1,285 @@
+// Package health diagnoses a node from a snapshot of its state. It is the single source of the
+// findings in g2g doctor, g2g status, g2g top, the readiness check and the metrics.
+//
+// The package works on admin API messages so that commands can also diagnose recordings and nodes
+// that run an older version.
+package health
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+// A Kind identifies a problem. Its value appears in JSON output and in metric labels.
+type Kind string
+
+// The kinds of findings.
+const (
+	Stopping    Kind = "stopping"
+	Unjoined    Kind = "unjoined"
+	Evicted     Kind = "evicted"
+	Stalled     Kind = "stalled"
+	Unreachable Kind = "unreachable"
+	Isolated    Kind = "isolated"
+	Partitioned Kind = "partitioned"
+	DiskFailing Kind = "disk_failing"
+	Outage      Kind = "outage"
+	Alone       Kind = "alone"
+	DiskSlow    Kind = "disk_slow"
+	Expiring    Kind = "expiring"
+)
+
+// Severities of findings.
+const (
+	Error   = "error"
+	Warning = "warning"
+)
+
+// A Class holds the properties that all findings of one kind share.
+type Class struct {
+	Kind     Kind
+	Severity string
+	Unready  bool   // the readiness check fails
+	Summary  string // contains no names or addresses, so the monitoring port can serve it
+}
+
+// Classes lists every kind of finding, in the order in which findings are reported.
+//
+// A node is unready only if the fault is its own and it cannot serve calls. A node that has lost
+// its peers stays ready, because it cannot tell whether the fault is theirs.
+var Classes = []Class{
+	{Stopping, Warning, true, "the node is shutting down"},
+	{Unjoined, Warning, true, "the node is not a member of a network yet"},
+	{Evicted, Error, true, "the node is no longer a member of its network"},
+	{Stalled, Error, true, "the node is stalled"},
+	{Unreachable, Error, true, "peers cannot connect to the node"},
+	{Isolated, Error, false, "the node is isolated"},
+	{Partitioned, Error, false, "the network may be partitioned"},
+	{DiskFailing, Error, false, "the node cannot write to its disk"},
+	{Outage, Warning, false, "several peers failed together"},
+	{Alone, Warning, false, "this is the only running node"},
+	{DiskSlow, Warning, false, "the disk is slow"},
+	{Expiring, Warning, false, "the membership needs renewal"},
+}
+
+const (
+	// SlowWrite is the duration of a write above which the disk counts as slow.
+	SlowWrite = 2 * time.Second
+
+	// FirstHeartbeat is how long an application has to start up and publish its first heartbeat.
+	FirstHeartbeat = 30 * time.Second
+)
+
+// Local holds the facts that a node knows about itself and that a snapshot does not carry. The zero
+// value causes no findings.
+type Local struct {
+	Stopping     bool
+	StallLimit   time.Duration // heartbeat age above which the node is stalled; 0 if unknown
+	InboundError string        // why peers cannot connect to the node
+	DiskDelay    time.Duration // duration of a recent or pending write
+	TokenExpiry  time.Time     // when the node's standing token stops admitting nodes
+}
+
+// Of returns the findings that the node reported in s. If the node's version does not report
+// findings, Of derives those that it can from the rest of the snapshot.
+func Of(s *adminpb.Snapshot) []*adminpb.Finding {
+	if s.GetSelf().GetDiagnosed() {
+		return s.GetSelf().GetFindings()
+	}
+	return Diagnose(s, Local{})
+}
+
+// Blocking returns the first finding that makes the node unready, or nil if the node is ready.
+func Blocking(findings []*adminpb.Finding) *adminpb.Finding {
+	if i := slices.IndexFunc(findings, (*adminpb.Finding).GetUnready); i >= 0 {
+		return findings[i]
+	}
+	return nil
+}
+
+// Diagnose returns what is wrong with a node, in the order of [Classes].
+func Diagnose(s *adminpb.Snapshot, local Local) []*adminpb.Finding {
+	d := diagnosis{snapshot: s, self: s.GetSelf(), local: local, now: time.UnixMilli(s.GetTimeMs())}
+	if local.Stopping {
+		d.add(Stopping, "", "")
+	}
+	switch {
+	case d.self.GetEvicted() != "":
+		d.evicted() // peers reject the node, so the network checks would blame the wrong cause
+	case d.self.GetNetwork() == "" && len(s.GetPeers()) == 0:
+		d.add(Unjoined, "", "join a network with g2g join, or create one with g2g init")
+	case !local.Stopping:
+		d.heartbeat()
+		d.inbound()
+		d.peers()
+		d.expiry()
+	}
+	d.disk()
+	slices.SortFunc(d.findings, func(a, b *adminpb.Finding) int { return rank(Kind(a.GetKind())) - rank(Kind(b.GetKind())) })
+	return d.findings
+}
+
+// Text returns the summary of a finding, followed by its evidence.
+func Text(f *adminpb.Finding) string {
+	if f.GetDetail() == "" {
+		return f.GetSummary()
+	}
+	return f.GetSummary() + ": " + f.GetDetail()
+}
+
+func rank(kind Kind) int {
+	return slices.IndexFunc(Classes, func(c Class) bool { return c.Kind == kind })
+}
+
+type diagnosis struct {
+	snapshot *adminpb.Snapshot
+	self     *adminpb.Self
+	local    Local
+	now      time.Time
+	findings []*adminpb.Finding
+}
+
+func (d *diagnosis) add(kind Kind, detail, advice string) {
+	c := Classes[rank(kind)]
+	d.findings = append(d.findings, &adminpb.Finding{
+		Kind: string(kind), Severity: c.Severity, Unready: c.Unready, Summary: c.Summary,
+		Detail: strings.ToValidUTF8(detail, "?"), Advice: advice,
+	})
+}
+
+func (d *diagnosis) evicted() {
+	advice := "to undo the eviction, run g2g vouch " + d.self.GetId() +
+		" on the node that issued the eviction, or on any member with --founder-key FILE"
+	if until := d.self.GetMemberUntil(); until != 0 && until <= d.now.Unix() {
+		advice = "restart the node with a newer standing token: g2g serve --join @FILE"
+	}
+	d.add(Evicted, d.self.GetEvicted(), advice)
+}
+
+func (d *diagnosis) heartbeat() {
+	const advice = `if signature.source is "application", check that the application is running and publishing; ` +
+		"otherwise, check the node's log and CPU limit"
+	limit := d.local.StallLimit
+	if limit == 0 {
+		return
+	}
+	if beat := d.self.GetSignature(); beat.GetSequence() > 0 {
+		if age := millis(beat.GetAgeMs()); age > limit {
+			d.add(Stalled, fmt.Sprintf("no heartbeat for %s (limit %s)", span(age), span(limit)), advice)
+		}
+		return
+	}
+	waited := min(millis(d.self.GetUptimeMs()), d.now.Sub(time.Unix(d.self.GetMemberFrom(), 0)))
+	if waited > max(limit, FirstHeartbeat) {
+		d.add(Stalled, "no heartbeat since it started "+span(waited)+" ago", advice)
+	}
+}
+
+func (d *diagnosis) inbound() {
+	if d.local.InboundError != "" {
+		d.add(Unreachable, d.local.InboundError, "allow inbound connections to "+strings.Join(d.self.GetAdvertised(), " or ")+
+			" in the firewall, or set gossip.advertise to an address that peers can reach")
+	}
+}
+
+func (d *diagnosis) peers() {
+	var known, alive, left int
+	for _, p := range d.snapshot.GetPeers() {
+		switch {
+		case p.GetMode() == "client", p.GetState() == "evicted":
+		case p.GetState() == "left":
+			left++
+		case p.GetState() == "alive":
+			alive++
+			known++
+		default:
+			known++
+		}
+	}
+	const advice = "if those peers are running, check the network in between; if they are gone, run g2g forget PEER"
+	switch loss := LossOf(d.snapshot); {
+	case known == 0 && left > 0:
+		d.add(Alone, peerCount(left)+" left the network", "if those peers should be running, start them with g2g serve")
+	case d.self.GetIsolated(), alive == 0 && known > 0:
+		d.add(Isolated, fmt.Sprintf("%s known, %d alive", peerCount(known), alive),
+			"check that this machine is online and can reach its peers' gossip ports; g2g events shows the likely cause")
+	case loss.Majority:
+		d.add(Partitioned, loss.text(), advice)
+	case loss.Outage():
+		d.add(Outage, loss.text(), advice)
+	}
+}
+
+func (d *diagnosis) disk() {
+	switch {
+	case d.self.GetDiskError() != "":
+		d.add(DiskFailing, d.self.GetDiskError(), "free up disk space or remount the disk read-write; the node recovers automatically")
+	case d.local.DiskDelay > SlowWrite:
+		d.add(DiskSlow, "a write took "+span(d.local.DiskDelay),
+			"reduce the load on the disk or move the data directory; joins, evictions and broadcasts wait for writes")
+	}
+}
+
+// expiry warns in the last third of a membership. It also warns in the last ninth of the standing
+// token's TTL, because new nodes cannot join once the token expires.
+func (d *diagnosis) expiry() {
+	if d.self.GetMemberUntil() == 0 {
+		return
+	}
+	until, token := time.Unix(d.self.GetMemberUntil(), 0), d.local.TokenExpiry
+	warnAt := until
+	if from := d.self.GetMemberFrom(); from != 0 {
+		warnAt = until.Add(-until.Sub(time.Unix(from, 0)) / 3)
+	}
+	detail := "it " + d.expires(until)
+	if !token.IsZero() {
+		detail = "its token " + d.expires(token) + ", and " + detail
+		// A membership outlasts its token by a third of the TTL.
+		if at := token.Add(-until.Sub(token) / 3); at.Before(warnAt) {
+			warnAt = at
+		}
+	}
+	if !d.now.Before(warnAt) {
+		d.add(Expiring, detail, RenewAdvice)
+	}
+}
+
+// RenewAdvice explains how to extend a membership that a standing token granted.
+const RenewAdvice = "write a newer standing token to the file passed to g2g serve --join @FILE; the node rereads it"
+
+func (d *diagnosis) expires(at time.Time) string {
+	date := at.UTC().Format(time.RFC3339)
+	if at.After(d.now) {
+		return fmt.Sprintf("expires in %s (%s)", span(at.Sub(d.now)), date)
+	}
+	return fmt.Sprintf("expired %s ago (%s)", span(d.now.Sub(at)), date)
+}
+
+func millis(ms int64) time.Duration { return time.Duration(ms) * time.Millisecond }
+
+// span formats a duration in a single unit.
+func span(d time.Duration) string {
+	const day = 24 * time.Hour
+	switch {
+	case d >= 2*day:
+		return fmt.Sprintf("%dd", d/day)
+	case d >= 2*time.Hour:
+		return fmt.Sprintf("%dh", d/time.Hour)
+	case d >= 2*time.Minute:
+		return fmt.Sprintf("%dm", d/time.Minute)
+	case d >= 10*time.Second:
+		return fmt.Sprintf("%ds", d/time.Second)
+	}
+	return fmt.Sprintf("%.1fs", d.Seconds())
+}
+
+func peerCount(n int) string {
+	if n == 1 {
+		return "1 peer"
+	}
+	return fmt.Sprintf("%d peers", n)
+}

@@ -1,0 +1,113 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+// RegionFactor is the largest ratio between the RTTs of peers in one region.
+const RegionFactor = 1.5
+
+const (
+	lossWindow  = 15 * time.Second // peers that go silent within this time are assumed to share a cause
+	outageShare = 10               // an outage affects at least one in this many peers
+	namesListed = 3
+)
+
+// A Loss is the largest group of peers that went silent at about the same time.
+type Loss struct {
+	Peers    []*adminpb.Peer // the most recently heard first
+	Known    int             // number of peers that are silent, alive or late
+	Majority bool            // the group outnumbers the peers that still respond
+	RegionMS float64         // mean RTT of the group if it is a whole region, otherwise NaN
+}
+
+// LossOf finds the loss in a snapshot. A single silent peer is never a majority or a region.
+func LossOf(s *adminpb.Snapshot) Loss {
+	var silent, heard []*adminpb.Peer
+	for _, p := range s.GetPeers() {
+		switch {
+		case p.GetMode() == "client":
+		case isSilent(p):
+			silent = append(silent, p)
+		case p.GetState() == "alive" || p.GetState() == "late":
+			heard = append(heard, p)
+		}
+	}
+	l := Loss{Known: len(silent) + len(heard), RegionMS: math.NaN()}
+	slices.SortStableFunc(silent, func(a, b *adminpb.Peer) int { return cmp.Compare(a.GetAgeMs(), b.GetAgeMs()) })
+	for from, to := 0, 0; to < len(silent); to++ {
+		for silent[to].GetAgeMs()-silent[from].GetAgeMs() > lossWindow.Milliseconds() {
+			from++
+		}
+		if to+1-from > len(l.Peers) {
+			l.Peers = silent[from : to+1]
+		}
+	}
+	if len(l.Peers) < 2 {
+		return l
+	}
+	if l.Majority = len(l.Peers) > len(heard); !l.Majority {
+		l.RegionMS = regionRTT(l.Peers, heard)
+	}
+	return l
+}
+
+// Region reports whether the lost peers are all the peers of one region.
+func (l Loss) Region() bool { return !math.IsNaN(l.RegionMS) }
+
+// Outage reports whether the loss is too large to be a coincidence.
+func (l Loss) Outage() bool {
+	return l.Region() || len(l.Peers) >= 2 && len(l.Peers)*outageShare >= l.Known
+}
+
+func (l Loss) text() string {
+	var names []string
+	for _, p := range l.Peers {
+		names = append(names, p.GetName())
+	}
+	slices.Sort(names)
+	list := strings.Join(names[:min(len(names), namesListed)], ", ")
+	if more := len(names) - namesListed; more > 0 {
+		list += fmt.Sprintf(" and %d more", more)
+	}
+	return fmt.Sprintf("%d of %d peers went silent %s ago (%s)", len(l.Peers), l.Known, span(millis(l.Peers[0].GetAgeMs())), list)
+}
+
+// isSilent reports whether a peer was declared silent, or is both unreachable and overdue. The
+// second case covers a node that is cut off and so cannot confirm its suspicions.
+func isSilent(p *adminpb.Peer) bool {
+	switch p.GetState() {
+	case "dead":
+		return p.GetReason() == "silent"
+	case "alive", "late":
+		return p.GetUnreachable() && p.GetLimitMs() > 0 && p.GetAgeMs() > p.GetLimitMs()
+	}
+	return false
+}
+
+// regionRTT returns the mean RTT of peers if their RTTs are similar and none of the others has a
+// similar RTT. Otherwise, it returns NaN.
+func regionRTT(peers, others []*adminpb.Peer) float64 {
+	lo, hi, sum := math.Inf(1), 0.0, 0.0
+	for _, p := range peers {
+		if p.LatencyMs == nil {
+			return math.NaN()
+		}
+		ms := p.GetLatencyMs()
+		lo, hi, sum = min(lo, ms), max(hi, ms), sum+ms
+	}
+	inRegion := func(p *adminpb.Peer) bool {
+		return p.LatencyMs != nil && p.GetLatencyMs() > lo/RegionFactor && p.GetLatencyMs() < hi*RegionFactor
+	}
+	if hi > lo*RegionFactor || slices.ContainsFunc(others, inRegion) {
+		return math.NaN()
+	}
+	return sum / float64(len(peers))
+}

@@ -1,0 +1,49 @@
+package tui
+
+import (
+	"fmt"
+
+	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/health"
+)
+
+// alertsOf returns the findings that the summary line does not already show.
+func alertsOf(p *picture) []*adminpb.Finding {
+	summarized := map[health.Kind]bool{
+		health.Unjoined: true, health.Evicted: true, health.Partitioned: true,
+		health.Isolated: p.GetSelf().GetIsolated(), health.Outage: p.lost.Region(),
+	}
+	var alerts []*adminpb.Finding
+	for _, f := range health.Of(p.Snapshot) {
+		if !summarized[health.Kind(f.GetKind())] {
+			alerts = append(alerts, f)
+		}
+	}
+	return alerts
+}
+
+// bannerHeight returns 1 if there is a banner above the summary line, otherwise 0.
+func (s *scene) bannerHeight() int {
+	if s.pic == nil {
+		return 0
+	}
+	return min(1, len(s.pic.alerts))
+}
+
+// drawBanner shows the first alert and counts the others.
+func drawBanner(a area, s *scene) {
+	if s.bannerHeight() == 0 {
+		return
+	}
+	first, more := s.pic.alerts[0], ""
+	label, color := " WARNING ", warn
+	if first.GetSeverity() == health.Error {
+		label, color = " ERROR ", bad
+	}
+	if n := len(s.pic.alerts) - 1; n > 0 {
+		more = fmt.Sprintf(" (+%d in g2g status)", n)
+	}
+	x := a.put(1, 0, reverse|bold|color, label) + 1
+	x = a.put(x, 0, bold|color, fit(health.Text(first), max(0, a.w-x-width(more))))
+	a.put(x, 0, plain, more)
+}
