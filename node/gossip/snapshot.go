@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/g2g-net/g2g/node/liveness"
 	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/node/signature"
 	"github.com/g2g-net/g2g/node/stale"
@@ -60,6 +61,8 @@ type Peer struct {
 
 	Path     Path // RTT measurements and latency group
 	Position int  // position in the query order, starting at 1; 0 if not in the order
+
+	Verdict *liveness.Verdict // why the peer was declared dead; nil unless it is dead
 
 	// The remaining fields come from the latest failure detection pass. They are zero for a peer
 	// that was not evaluated.
@@ -146,7 +149,7 @@ func (m *Machine) peer(now time.Time, e *view.Entry, a stale.Age) Peer {
 	p := Peer{Entry: *e, Age: e.Age(now), Active: m.Active(e.ID), Own: a.Own, Trusted: a.Trusted, Suspect: a.Suspect}
 	p.Distance, p.Comparable = m.said.Distance(e)
 	p.Failures, p.Witnesses = m.judge.Against(e.ID)
-	p.Limit = m.judge.Limit(e)
+	p.Limit, p.Verdict = m.judge.Limit(e), m.judge.Verdict(e)
 	return p
 }
 
