@@ -64,6 +64,7 @@ var limits = []struct {
 		{"Broadcasts per member during the retention period", broadcasts.MaxOfOne, ""},
 		{"Broadcasts from all members during the retention period", broadcasts.Max, ""},
 		{"Event handlers (`[[on]]`) per node", config.MaxHandlers, ""},
+		{"Broadcasts and other events queued for one handler, except member events", 256, ""},
 	}},
 	{"Tokens and certificates", []limit{
 		{"Maximum token lifetime", pki.MaxTokenLife, ""},

@@ -9,7 +9,7 @@ import (
 )
 
 // pure names the rooms of the machine: no clock, socket, file, lock or goroutine, and no chance but what they are given.
-var pure = []string{"pki", "node/gossip", "node/view", "node/stale", "node/signature", "node/tokens", "node/rulings", "node/broadcasts", "node/transfers", "node/latency", "node/order", "node/distance", "node/liveness", "node/internal/summary", "node/internal/revocations", "node/internal/admissions", "node/internal/access", "node/internal/manifest"}
+var pure = []string{"pki", "node/gossip", "node/view", "node/stale", "node/signature", "node/tokens", "node/rulings", "node/broadcasts", "node/transfers", "node/latency", "node/order", "node/distance", "node/liveness", "node/internal/summary", "node/internal/revocations", "node/internal/admissions", "node/internal/access", "node/internal/manifest", "cmd/internal/serve/roster"}
 
 // standing are the pure rooms that a node cannot do without. That one is empty means that the rule looks elsewhere.
 var standing = pure[:9]
