@@ -12,7 +12,8 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// Effects is what the driver has to do after a turn, in this order: save, then send and answer, then publish, then tell.
+// Effects is what the driver must do after a turn. A driver that saves in the background must hold
+// back what depends on Save; see "Background writes" in docs/design.md.
 type Effects struct {
 	Save    Save
 	Sends   []Send
@@ -36,7 +37,7 @@ type Send struct {
 	Fresh bool
 }
 
-// Save is what must be on disk before anybody hears of it. Nil and empty fields change nothing.
+// Save lists the changes to write to disk. Nil and empty fields change nothing.
 type Save struct {
 	Own             *Own
 	Nominations     []tokens.Sealed      // put, by token ID
