@@ -63,12 +63,13 @@ Kubernetes does not allow --storage to change once the StatefulSet exists.`,
 	return c
 }
 
+// secretManifest ends with the kind, so that kubectl rejects a copy that was truncated in transit.
 const secretManifest = `apiVersion: v1
-kind: Secret
 metadata:
   name: %q
 data:
   token: %s
+kind: Secret
 `
 
 // objectName matches the name of a Kubernetes object, which is a DNS name of up to maxObjectName bytes.

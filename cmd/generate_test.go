@@ -80,7 +80,8 @@ func TestUnit(t *testing.T) {
 		{"/var/tmp/g2g", "\nProtectHome=yes\n", "PrivateTmp"},
 	} {
 		unit, err := unitFor("/opt/g2g", c.dir)
-		if err != nil || !strings.Contains(unit, "\nExecStart=/opt/g2g serve --dir "+c.dir+"\n") || !strings.Contains(unit, c.has) || strings.Contains(unit, c.lack) {
+		commands := "\nExecStart=/opt/g2g serve --dir " + c.dir + "\nExecReload=/opt/g2g reload --dir " + c.dir + "\n"
+		if err != nil || !strings.Contains(unit, commands) || !strings.Contains(unit, c.has) || strings.Contains(unit, c.lack) {
 			t.Errorf("%s: %v\n%s", c.dir, err, unit)
 		}
 	}
@@ -159,7 +160,7 @@ func TestSecretNeedsACompleteStandingToken(t *testing.T) {
 	token := standing(time.Now())
 	got := run(t, token+"\n", nil, "generate", "secret", "--name", "123")
 	if !strings.Contains(got.out, "  name: \"123\"\n") ||
-		!strings.HasSuffix(got.out, "  token: "+base64.StdEncoding.EncodeToString([]byte(token))+"\n") {
+		!strings.HasSuffix(got.out, "  token: "+base64.StdEncoding.EncodeToString([]byte(token))+"\nkind: Secret\n") {
 		t.Errorf("exit %d, %s%s", got.code, got.out, got.err)
 	}
 
