@@ -3,15 +3,19 @@ package manifests
 
 import (
 	"context"
+	"maps"
 	"os"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/compose-spec/compose-go/v2/loader"
 	"github.com/compose-spec/compose-go/v2/types"
 	apps "k8s.io/api/apps/v1"
 	core "k8s.io/api/core/v1"
+	policy "k8s.io/api/policy/v1"
 	"sigs.k8s.io/yaml"
 )
 
@@ -24,44 +28,115 @@ func read(t *testing.T, name string) string {
 	return string(text)
 }
 
+// decode parses a YAML document and rejects unknown fields.
+func decode[T any](t *testing.T, document, apiVersion, kind string) (object T) {
+	t.Helper()
+	if !strings.HasPrefix(document, "apiVersion: "+apiVersion+"\nkind: "+kind+"\n") {
+		t.Fatalf("not a %s %s:\n%s", apiVersion, kind, document)
+	}
+	if err := yaml.UnmarshalStrict([]byte(document), &object); err != nil {
+		t.Fatal(err)
+	}
+	return object
+}
+
 func TestKubernetes(t *testing.T) {
-	var service core.Service
-	var set apps.StatefulSet
 	documents := strings.Split(read(t, "kubernetes.yaml"), "\n---\n")
-	if len(documents) != 2 {
+	if len(documents) != 3 {
 		t.Fatalf("%d documents", len(documents))
 	}
-	for i, into := range []any{&service, &set} {
-		if err := yaml.UnmarshalStrict([]byte(documents[i]), into); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if service.Kind != "Service" || service.APIVersion != "v1" || set.Kind != "StatefulSet" || set.APIVersion != "apps/v1" {
-		t.Errorf("%s %s, %s %s", service.APIVersion, service.Kind, set.APIVersion, set.Kind)
-	}
+	service := decode[core.Service](t, documents[0], "v1", "Service")
+	budget := decode[policy.PodDisruptionBudget](t, documents[1], "policy/v1", "PodDisruptionBudget")
+	set := decode[apps.StatefulSet](t, documents[2], "apps/v1", "StatefulSet")
 
-	// What no type says: names lead to what there is.
 	pod := set.Spec.Template
-	for _, labels := range []map[string]string{service.Spec.Selector, set.Spec.Selector.MatchLabels} {
-		for key, value := range labels {
-			if pod.Labels[key] != value {
-				t.Errorf("pods have no label %s=%s", key, value)
-			}
-		}
-	}
+	checkPod(t, pod, set.Spec.VolumeClaimTemplates, service.Spec.Selector, budget.Spec.Selector.MatchLabels, set.Spec.Selector.MatchLabels)
 	if set.Spec.ServiceName != service.Name || service.Spec.ClusterIP != core.ClusterIPNone {
 		t.Error("the pods have no names in DNS")
 	}
-	node := pod.Spec.Containers[0]
-	for _, probe := range []*core.Probe{node.LivenessProbe, node.ReadinessProbe} {
-		if !slices.ContainsFunc(node.Ports, func(p core.ContainerPort) bool { return p.Name == probe.HTTPGet.Port.StrVal }) {
-			t.Errorf("no port is called %s", probe.HTTPGet.Port.StrVal)
+	if !service.Spec.PublishNotReadyAddresses || set.Spec.PodManagementPolicy != apps.ParallelPodManagement {
+		t.Error("pods would wait for each other to become ready")
+	}
+	for _, port := range pod.Spec.Containers[0].Ports {
+		if !slices.ContainsFunc(service.Spec.Ports, func(p core.ServicePort) bool { return p.Name == port.Name && p.Port == port.ContainerPort }) {
+			t.Errorf("the Service lacks port %s", port.Name)
 		}
 	}
-	for _, mount := range node.VolumeMounts {
-		if !slices.ContainsFunc(pod.Spec.Volumes, func(v core.Volume) bool { return v.Name == mount.Name }) &&
-			!slices.ContainsFunc(set.Spec.VolumeClaimTemplates, func(c core.PersistentVolumeClaim) bool { return c.Name == mount.Name }) {
-			t.Errorf("no volume is called %s", mount.Name)
+
+	// Applying a manifest without replicas over one that had them scales down to one pod.
+	if set.Spec.Replicas == nil {
+		t.Error("replicas is not set")
+	}
+	immutable := apps.StatefulSetSpec{
+		ServiceName: set.Spec.ServiceName, PodManagementPolicy: set.Spec.PodManagementPolicy, Selector: set.Spec.Selector,
+		VolumeClaimTemplates: set.Spec.VolumeClaimTemplates,
+	}
+	var released apps.StatefulSetSpec
+	if err := yaml.UnmarshalStrict([]byte(releasedFields), &released); err != nil || !reflect.DeepEqual(immutable, released) {
+		t.Errorf("the manifest cannot be applied over a released one: %+v, %v", immutable, err)
+	}
+}
+
+// releasedFields are the immutable fields of the StatefulSets that released versions generate.
+const releasedFields = `
+serviceName: g2g
+podManagementPolicy: Parallel
+selector: {matchLabels: {app: g2g}}
+volumeClaimTemplates:
+  - metadata: {name: node}
+    spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
+`
+
+func TestSidecar(t *testing.T) {
+	_, document, _ := strings.Cut(read(t, "../../docs/kubernetes.md"), "```yaml\n")
+	document, _, _ = strings.Cut(document, "```")
+	deployment := decode[apps.Deployment](t, document, "apps/v1", "Deployment")
+	checkPod(t, deployment.Spec.Template, nil, deployment.Spec.Selector.MatchLabels)
+	sidecar := deployment.Spec.Template.Spec.InitContainers[0]
+	if !is(sidecar.RestartPolicy, core.ContainerRestartPolicyAlways) {
+		t.Error("g2g is not a native sidecar")
+	}
+	// The application starts only after this probe succeeds, and readiness can depend on the application.
+	if probe := sidecar.StartupProbe; probe == nil || probe.Exec == nil || !slices.Contains(probe.Exec.Command, "joined") {
+		t.Errorf("the startup probe must wait for membership only: %v", probe)
+	}
+}
+
+func is[T comparable](field *T, want T) bool { return field != nil && *field == want }
+
+// checkPod checks what types cannot: that names resolve, that every container has resource
+// requests, and that the pod meets the restricted Pod Security Standard.
+func checkPod(t *testing.T, pod core.PodTemplateSpec, claims []core.PersistentVolumeClaim, selectors ...map[string]string) {
+	t.Helper()
+	for _, labels := range selectors {
+		if len(labels) == 0 || !maps.Equal(labels, pod.Labels) {
+			t.Errorf("selector %v, but the pods have the labels %v", labels, pod.Labels)
+		}
+	}
+	if s := pod.Spec.SecurityContext; !is(s.RunAsNonRoot, true) || s.SeccompProfile.Type != core.SeccompProfileTypeRuntimeDefault {
+		t.Errorf("the pod is not restricted: %v", s)
+	}
+	for _, c := range slices.Concat(pod.Spec.InitContainers, pod.Spec.Containers) {
+		if s := c.SecurityContext; !is(s.AllowPrivilegeEscalation, false) || !slices.Contains(s.Capabilities.Drop, "ALL") {
+			t.Errorf("%s is not restricted: %v", c.Name, s)
+		}
+		if c.Resources.Requests.Cpu().IsZero() || c.Resources.Requests.Memory().IsZero() {
+			t.Errorf("%s lacks a resource request", c.Name)
+		}
+		for _, mount := range c.VolumeMounts {
+			if !slices.ContainsFunc(pod.Spec.Volumes, func(v core.Volume) bool { return v.Name == mount.Name }) &&
+				!slices.ContainsFunc(claims, func(c core.PersistentVolumeClaim) bool { return c.Name == mount.Name }) {
+				t.Errorf("no volume is called %s", mount.Name)
+			}
+		}
+		if c.Name != "g2g" {
+			continue
+		}
+		for path, probe := range map[string]*core.Probe{"/healthz": c.LivenessProbe, "/readyz": c.ReadinessProbe} {
+			get := probe.HTTPGet
+			if get.Path != path || !slices.ContainsFunc(c.Ports, func(p core.ContainerPort) bool { return p.Name == get.Port.StrVal }) {
+				t.Errorf("the probe for %s is %v", path, get)
+			}
 		}
 	}
 }
@@ -73,7 +148,8 @@ func TestCompose(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if s := project.Services["g2g"]; s.Image != "IMAGE" || s.NetworkMode != "host" {
+	if s := project.Services["g2g"]; s.Image != "IMAGE" || s.NetworkMode != "host" || s.Restart != types.RestartPolicyUnlessStopped ||
+		!is(s.StopGracePeriod, types.Duration(30*time.Second)) {
 		t.Errorf("%+v", s)
 	}
 }

@@ -26,9 +26,11 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// TestPods plays the life of the pods that g2g generate kubernetes prints, by processes on hosts of a lab. Three start without a token, are alive and not
-// ready. One of them founds the network, and the standing token that it makes comes to the others while they run. Two more join. Then all restart, one
-// after the other and each at another address, while a caller with a retry policy calls a service that they have: no call fails. Last, all restart at once.
+// TestPods runs the pods of the generated StatefulSet as processes in a lab, with the arguments and
+// environment from the manifest. Three start without a token and are live but not ready. One creates
+// the network, and its standing token reaches the others while they run. Two more join. Then each
+// restarts at a new address while DNS is stale, and no call through the manual's sidecar fails.
+// Finally, all restart at once.
 func TestPods(t *testing.T) {
 	s := newPods(t)
 	first, second := s.start(), s.start()
@@ -37,8 +39,11 @@ func TestPods(t *testing.T) {
 		p.until("/healthz", http.StatusOK)
 		p.until("/readyz", http.StatusServiceUnavailable)
 	}
-	if key := first.exec("init"); !strings.Contains(key, "PRIVATE KEY") {
-		t.Errorf("no founder key: %q", key)
+	first.exec("init")
+	remove := first.command("g2g", "founder-key", "remove", "-")
+	remove.Stdin = strings.NewReader(first.exec("founder-key"))
+	if out, err := remove.CombinedOutput(); err != nil {
+		t.Fatalf("remove the founder key: %v: %s", err, out)
 	}
 	first.until("/readyz", http.StatusOK)
 	s.token = first.exec("nominate")
@@ -67,6 +72,7 @@ func TestPods(t *testing.T) {
 	for _, p := range s.pods {
 		s.move(p)
 	}
+	s.name()
 	for _, p := range s.pods {
 		p.launch()
 	}
@@ -83,7 +89,7 @@ type pods struct {
 	dir     string
 	token   string // in the Secret; empty while there is none
 	pods    []*pod
-	caller  *site // a member that is no pod; nil for none
+	caller  *pod // a sidecar outside the StatefulSet; nil for none
 	backend *grpc.Server
 	held    chan chan struct{} // calls that are to last: each ends when its channel is closed
 }
@@ -91,6 +97,7 @@ type pods struct {
 // A pod is a node on a host of its own. Its volume outlives that.
 type pod struct {
 	*site
+	spec          container
 	host          *host
 	volume, token string // folders
 }
@@ -135,24 +142,30 @@ exec setpriv --reuid 65532 --regid 65532 --groups 65532 --no-new-privs --boundin
 // start makes one more pod, with an empty volume.
 func (s *pods) start() *pod {
 	s.t.Helper()
-	name := fmt.Sprint("g2g-", len(s.pods))
-	p := &pod{site: newSite(s.t, name), volume: filepath.Join(s.dir, name), token: filepath.Join(s.dir, name+"-token")}
+	p := s.newPod(fmt.Sprint("g2g-", len(s.pods)), statefulSetContainer(s.t))
+	p.spec.env = append(p.spec.env, "G2G_ROUTE=lab.Tallied=127.0.0.1:9000", "G2G_FORWARD=lab.Tallied="+podForward)
+	s.pods = append(s.pods, p)
+	s.move(p)
+	s.name()
+	p.launch()
+	return p
+}
+
+// newPod returns a pod with an empty volume and no host.
+func (s *pods) newPod(name string, spec container) *pod {
+	s.t.Helper()
+	p := &pod{site: newSite(s.t, name), spec: spec, volume: filepath.Join(s.dir, name), token: filepath.Join(s.dir, name+"-token")}
 	for _, dir := range []string{p.volume, p.token} {
 		if err := os.Mkdir(dir, 0o755); err != nil {
 			s.t.Fatal(err)
 		}
 	}
 	p.dir = "/var/lib/g2g/node"
-	p.env = []string{
-		"G2G_DIR=" + p.dir, "G2G_NAME=" + name, "G2G_GOSSIP_ADVERTISE=" + name + ".g2g:7401", "G2G_MONITOR_LISTEN=:" + podProbe,
-		"G2G_ROUTE=lab.Tallied=127.0.0.1:9000", "G2G_FORWARD=lab.Tallied=" + podForward, "HOME=/",
+	p.spec.env = append(p.spec.env, "HOME=/",
 		// What Kubernetes says of a Service called g2g where enableServiceLinks is on.
 		"G2G_SERVICE_HOST=10.96.0.1", "G2G_SERVICE_PORT=7401", "G2G_SERVICE_PORT_GOSSIP=7401", "G2G_PORT=tcp://10.96.0.1:7401",
 		"G2G_PORT_7401_TCP=tcp://10.96.0.1:7401", "G2G_PORT_7401_TCP_PROTO=tcp", "G2G_PORT_7401_TCP_PORT=7401", "G2G_PORT_7401_TCP_ADDR=10.96.0.1",
-	}
-	s.pods = append(s.pods, p)
-	s.move(p)
-	p.launch()
+	)
 	return p
 }
 
@@ -161,7 +174,7 @@ func (s *pods) start() *pod {
 func (s *pods) move(p *pod) {
 	s.t.Helper()
 	p.host = s.lab.add()
-	s.name()
+	p.env = p.spec.environ(p.name, p.host.ip)
 	p.enter = append(p.host.enter(), "unshare", "--mount", "sh", "-ec", podRoot, "sh", p.volume, p.token, filepath.Join(s.dir, "hosts"))
 	err := filepath.WalkDir(p.volume, func(path string, d os.DirEntry, err error) error {
 		if err != nil || d.Type()&os.ModeSocket != 0 {
@@ -197,7 +210,7 @@ func (s *pods) name() {
 	var names strings.Builder
 	for _, p := range s.pods {
 		if p.host != nil {
-			fmt.Fprintf(&names, "%s g2g %s.g2g\n", p.host.ip, p.name)
+			fmt.Fprintf(&names, "%s g2g g2g.default.svc %s.g2g.default.svc\n", p.host.ip, p.name)
 		}
 	}
 	if err := os.WriteFile(filepath.Join(s.dir, "hosts"), []byte(names.String()), 0o644); err != nil { // in place: it is mounted
@@ -211,7 +224,7 @@ func (s *pods) tell() {
 	if s.token == "" {
 		return
 	}
-	for _, p := range s.pods {
+	for _, p := range s.all() {
 		version, err := os.MkdirTemp(p.token, "..")
 		if err != nil {
 			s.t.Fatal(err)
@@ -234,7 +247,7 @@ func (s *pods) tell() {
 // launch runs the container, and returns at once.
 func (p *pod) launch() {
 	p.t.Helper()
-	c := p.command("g2g", "serve", "--join", "@/run/g2g/token")
+	c := p.command("g2g", p.spec.args...)
 	log, err := os.OpenFile(p.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		p.t.Fatal(err)
@@ -250,16 +263,12 @@ func (p *pod) launch() {
 	p.process = c
 }
 
-// exec performs a command of the node as docs/deploy.md has it for kubectl.
+// exec runs a command in the pod with the arguments that docs/kubernetes.md gives it.
 func (p *pod) exec(command string) string {
 	p.t.Helper()
-	page, err := os.ReadFile(filepath.Join("..", "..", "docs", "deploy.md"))
-	if err != nil {
-		p.t.Fatal(err)
-	}
-	_, args, there := strings.Cut(string(page), "kubectl exec "+p.name+" -- /g2g "+command)
+	_, args, there := strings.Cut(readRepoFile(p.t, "docs/kubernetes.md"), "kubectl exec "+p.name+" -- /g2g "+command)
 	if !there {
-		p.t.Fatalf("docs/deploy.md does not have %s run g2g %s", p.name, command)
+		p.t.Fatalf("docs/kubernetes.md does not have %s run g2g %s", p.name, command)
 	}
 	return p.run(command, strings.Fields(args[:strings.IndexAny(args, ">|\n")])...)
 }
@@ -301,18 +310,23 @@ func (s *pods) settled() {
 	await(s.t, sites, fmt.Sprintf("alive==%d", len(sites)-1))
 }
 
-func (s *pods) sites() (all []*site) {
-	for _, p := range s.pods {
-		all = append(all, p.site)
+// all returns the pods of the StatefulSet and the caller.
+func (s *pods) all() []*pod {
+	if s.caller == nil {
+		return s.pods
 	}
-	if s.caller != nil {
-		all = append(all, s.caller)
+	return append(slices.Clone(s.pods), s.caller)
+}
+
+func (s *pods) sites() (all []*site) {
+	for _, p := range s.all() {
+		all = append(all, p.site)
 	}
 	return all
 }
 
-// restart replaces a pod as a StatefulSet does. The next one may go when all know where this one is, for which minReadySeconds gives them the time: a
-// name may lead to the old address for some seconds.
+// restart replaces a pod as a StatefulSet does. Its DNS name keeps the old address, as it does in a
+// cache, until every peer has reached the new one.
 func (s *pods) restart(p *pod) {
 	s.t.Helper()
 	p.stop()
@@ -326,6 +340,7 @@ func (s *pods) restart(p *pod) {
 		}
 	}
 	await(s.t, sites, fmt.Sprintf("order==%d", len(sites)-1))
+	s.name()
 }
 
 // leave has a pod stop while a call of its own program lasts: it is alive until that has ended, and not ready.
@@ -387,20 +402,35 @@ func (s *pods) dial(h *host) *grpc.ClientConn {
 	return conn
 }
 
-// call has one more node, which is no pod of the set, call the service of the others until the end, with a retry policy. It then says how many calls
-// there were.
+// call starts the manual's sidecar, and calls the StatefulSet's service through it with a retry
+// policy. The returned function stops the calls and returns their number.
 func (s *pods) call() (end func() int) {
 	s.t.Helper()
-	h := s.lab.add()
-	caller := h.site("caller")
-	caller.enter = append(h.enter(), "unshare", "--mount", "sh", "-ec", `mount --make-rprivate /; mount --bind "$0" /etc/hosts; mount --bind /dev/null /etc/resolv.conf; exec "$@"`,
-		filepath.Join(s.dir, "hosts"))
-	caller.env = append(caller.env, "G2G_FORWARD=lab.Tallied="+podForward)
-	caller.run("join", s.token, "-q", "--name", "caller")
-	caller.start()
+	caller := s.newPod("cart-7d4b9c-x2x9p", sidecarContainer(s.t))
+	for i, variable := range caller.spec.env {
+		caller.spec.env[i] = strings.Replace(variable, "shop.Stock", "lab.Tallied", 1)
+	}
 	s.caller = caller
+	s.move(caller)
+	caller.launch()
+	for end := time.Now().Add(clitest.Timeout); ; { // the probe itself waits
+		out, err := caller.command("g2g", caller.spec.startupProbe...).CombinedOutput()
+		if err == nil {
+			break
+		}
+		if time.Now().After(end) {
+			s.t.Fatalf("startup probe: %v: %s", err, out)
+		}
+	}
+	if conn, err := dialOn(caller.host)(s.t.Context(), "tcp", podForward); err != nil {
+		s.t.Errorf("the application would start before the forward listens: %v", err)
+	} else {
+		_ = conn.Close()
+	}
+	caller.until("/readyz", http.StatusOK)
 	s.settled()
-	conn := s.dial(h)
+	s.pods[0].reaches(caller.name)
+	conn := s.dial(caller.host)
 	ctx, stop := context.WithCancel(context.Background())
 	v := &volley{}
 	var all sync.WaitGroup

@@ -9,6 +9,17 @@ spec:
   ports:
     - {name: gossip, port: 7401}
     - {name: register, port: 7402}
+    - {name: monitor, port: 7403}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: g2g
+spec:
+  maxUnavailable: 1
+  unhealthyPodEvictionPolicy: AlwaysAllow # a pod that is not ready must not block a drain
+  selector:
+    matchLabels: {app: g2g}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -41,12 +52,17 @@ spec:
           env:
             - {name: G2G_DIR, value: /var/lib/g2g/node}
             - {name: G2G_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
-            - {name: G2G_GOSSIP_ADVERTISE, value: "$(G2G_NAME).g2g:7401"}
+            - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+            - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
+            # The IP address works before DNS caches expire. The name works after all pods restart at once.
+            - {name: G2G_GOSSIP_ADVERTISE, value: "[$(POD_IP)]:7401,$(G2G_NAME).g2g.$(POD_NAMESPACE).svc:7401"}
             - {name: G2G_MONITOR_LISTEN, value: ":7403"}
           ports:
             - {name: gossip, containerPort: 7401}
             - {name: register, containerPort: 7402}
             - {name: monitor, containerPort: 7403}
+          resources:
+            requests: {cpu: 50m, memory: 64Mi}
           livenessProbe:
             httpGet: {path: /healthz, port: monitor}
             timeoutSeconds: 5
@@ -64,7 +80,7 @@ spec:
       volumes:
         - name: token
           secret: {secretName: g2g-token, optional: true, defaultMode: 0440}
-  volumeClaimTemplates:
+  volumeClaimTemplates: # Kubernetes rejects changes to this section of an existing StatefulSet
     - metadata:
         name: node
       spec:
