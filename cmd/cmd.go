@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -83,7 +84,7 @@ func wantsJSON(c *cobra.Command, args []string) bool {
 		return f.Value.String() == cli.AsJSON || f.Value.String() == cli.AsLines
 	}
 	value := typed(args, "--output", "-o")
-	return value == cli.AsJSON || value == cli.AsLines
+	return value == cli.AsJSON || value == cli.AsLines || slices.Contains(args, "--json")
 }
 
 // wantsLines says whether the log of a node that did not come so far was to be lines of JSON.
@@ -155,7 +156,8 @@ an existing member, authenticate each other with mutual TLS, and track each othe
 node manages its own certificates, so no certificate authority is needed.
 
 Most commands act on the local node, which you select by its data directory (--dir). Commands that
-need a running node exit with status 3 if they cannot reach it. See "g2g help exit-codes".
+need a running node exit with status 3 if they cannot reach it. See "g2g help exit-codes". Commands
+that print data accept --json as a shorthand for -o json.
 
 The docs directory of the source repository has a tutorial. It also has guides to deployment, NAT,
 upgrades, revocation and running g2g as a sidecar.`,
@@ -189,6 +191,17 @@ upgrades, revocation and running g2g as a sidecar.`,
 	return root
 }
 
+// otherNames are what similar tools call some commands. They are suggestions rather than aliases,
+// because their arguments or effects differ.
+var otherNames = map[string][]string{
+	"broadcast": {"event"},
+	"events":    {"monitor", "logs"},
+	"forget":    {"force-leave", "prune"},
+	"ping":      {"rtt"},
+	"serve":     {"start", "run", "up"},
+	"status":    {"info"},
+}
+
 func (a *app) addCommands(root *cobra.Command) {
 	add := func(group string, commands ...*cobra.Command) {
 		for _, c := range commands {
@@ -198,13 +211,17 @@ func (a *app) addCommands(root *cobra.Command) {
 	}
 	add(groupSetUp, a.initCommand(), serve.NewCommand(a.App), a.nominateCommand(), a.joinCommand(), a.tokenCommand(),
 		a.founderKeyCommand(),
-		a.reloadCommand(), a.leaveCommand(), a.evictCommand(), a.vouchCommand(), a.certCommand(), a.tagsCommand(), a.dataCommand())
+		a.reloadCommand(), a.leaveCommand(), a.forgetCommand(), a.evictCommand(),
+		a.vouchCommand(), a.certCommand(), a.tagsCommand(), a.dataCommand())
 	add(groupSetUp, a.backupCommand(), a.restoreCommand())
 	add(groupLook, a.topCommand(), a.statusCommand(), a.peersCommand(), a.groupsCommand(), a.orderCommand(), a.whyCommand(), a.stalenessCommand(),
 		a.eventsCommand(), a.waitCommand(), a.servicesCommand(), a.signatureCommand(), a.pingCommand(), a.queryCommand(), a.broadcastCommand(),
 		doctor.NewCommand(a.App))
 	add(groupOther, a.configCommand(), demo.NewCommand(a.App), bench.NewCommand(a.App), sim.NewCommand(a.App), a.generateCommand(), a.versionCommand(),
 		a.completionCommand(), a.docsCommand())
+	for _, c := range root.Commands() {
+		c.SuggestFor = otherNames[c.Name()]
+	}
 	root.AddCommand(helpTopics()...)
 	root.SetHelpCommand(helpCommand())
 	root.SetHelpCommandGroupID(groupOther)

@@ -18,18 +18,22 @@ func (a *app) eventsCommand() *cobra.Command {
 connections and certificate rotations.
 
 With --follow, the command prints the recorded events and then streams new ones. It reconnects if
-the node restarts, and exits with status 3 if the node is unavailable for a minute.`,
+the node restarts, and exits with status 3 if the node is unavailable for a minute. With --json, it
+prints one object per line.`,
 		Example: `  g2g events --since 10m
   g2g events --follow -o jsonl | jq -r 'select(.severity == "warning") | .detail'`,
 		Args: cli.ExactArgs(0),
 	}
 	var since time.Duration
 	cli.DurationFlag(c, &since, "since", 0, "show only events newer than this duration")
-	follow := c.Flags().Bool("follow", false, "stream new events as they occur")
+	follow := c.Flags().BoolP("follow", "f", false, "stream new events as they occur")
 	f := cli.Output(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if since < 0 {
 			return cli.WrongUsage("--since must not be negative", "try --since 10m")
+		}
+		if *follow && f.Value == cli.AsJSON && c.Flags().Changed("json") {
+			f.Value = cli.AsLines
 		}
 		if *follow && f.Value == cli.AsJSON {
 			return cli.WrongUsage("-o json cannot be used with --follow", "use -o jsonl to stream one object per line")

@@ -8,12 +8,16 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
+	"sync"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/local"
+	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/store"
 )
@@ -27,9 +31,12 @@ func (a *app) joinCommand() *cobra.Command {
 argument, but other users on the machine can then see it in the process list.
 
 If the node is running, it joins immediately. Otherwise, the command joins the network on the node's
-behalf and exits, and you then start the node with "g2g serve". If the data directory is new, the
-command creates an identity key and a g2g.toml in it. Any settings that you passed as flags are
-saved in that g2g.toml.
+behalf and exits. Peers list the node once you start it with "g2g serve". If the data directory is
+new, the command creates an identity key and a g2g.toml in it. Any settings that you passed as flags
+are saved in that g2g.toml.
+
+Each additional node on one machine needs its own --dir, --name and ports. With --listen :0 and
+--register :0, the node picks free ports and reuses them when it restarts.
 
 If the node is already a member of the token's network, the command succeeds without changing
 anything. It cannot restore the membership of an evicted node. A running node that knows it was
@@ -43,6 +50,7 @@ Exits with status 3 if no member can be reached, or 4 if the token is rejected o
 evicted.`,
 		Example: `  g2g join @token.txt
   ssh member g2g nominate | g2g join - --name node-b
+  g2g nominate --dir a | g2g join - --dir b --name b --listen :0 --register :0
   g2g join - --at 192.0.2.7:7402 < token.txt`,
 		Args: cli.ExactArgs(0, "TOKEN"),
 	}
@@ -101,7 +109,7 @@ func (a *app) join(ctx context.Context, o joinOptions) (api.JoinedView, error) {
 	switch {
 	case err == nil:
 		defer running.Close()
-		return a.joinRunning(ctx, running, o)
+		return a.joinRunning(ctx, running, o, progress)
 	case !errors.Is(err, api.ErrNoNode):
 		return api.JoinedView{}, err
 	}
@@ -144,7 +152,7 @@ func (a *app) tokenGone(ctx context.Context, o joinOptions, args []string, fault
 	return joined, err == nil && held.ID != "" && held.CheckValid() == nil
 }
 
-func (a *app) joinRunning(ctx context.Context, running *api.Client, o joinOptions) (api.JoinedView, error) {
+func (a *app) joinRunning(ctx context.Context, running *api.Client, o joinOptions, progress *cli.Progress) (api.JoinedView, error) {
 	if o.leaveNetwork {
 		return api.JoinedView{}, &cli.Failure{
 			Why:  fmt.Errorf("cannot switch networks while the node in %s is running", o.dir),
@@ -154,9 +162,41 @@ func (a *app) joinRunning(ctx context.Context, running *api.Client, o joinOption
 	if len(o.flags) > 0 {
 		return api.JoinedView{}, settledBefore(o.dir)
 	}
-	joined, err := running.Join(ctx, o.token, o.at)
+	joined, err := a.watchJoin(ctx, progress, func() (api.JoinedView, error) { return running.Join(ctx, o.token, o.at) })
 	joined.Running = true
 	return joined, err
+}
+
+// watchJoin calls join and meanwhile shows why the node retries. If the join succeeds, it warns of a
+// live peer with the same name.
+func (a *app) watchJoin(
+	ctx context.Context, progress *cli.Progress, join func() (api.JoinedView, error),
+) (api.JoinedView, error) {
+	watching, stop := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		_ = a.ask(watching, func(node *api.Client) error {
+			for cli.Pause(watching, time.Second); watching.Err() == nil; cli.Pause(watching, time.Second) {
+				if reason := node.JoinRetry(watching); reason != "" {
+					progress.Step("retrying: %s", reason)
+				}
+			}
+			return nil
+		})
+	})
+	joined, err := join()
+	stop()
+	wg.Wait()
+	progress.End()
+	if err != nil {
+		return joined, err
+	}
+	p, _ := a.picture(ctx) // only for the warning
+	name := p.Self.Status.Name
+	if slices.ContainsFunc(p.Peers, func(peer api.PeerView) bool { return peer.Name == name && peer.State == api.StateAlive }) {
+		a.Warn("another member is also named %s; rename this node with g2g config set name NAME%s", name, a.AtDir(a.DirFlag))
+	}
+	return joined, nil
 }
 
 // settledBefore is the refusal of flags for a node that runs.
@@ -172,13 +212,14 @@ func (a *app) joinAlone(ctx context.Context, o joinOptions, progress *cli.Progre
 		return api.JoinedView{}, err
 	}
 	progress.Step("starting a node in %s", o.dir)
-	r, err := local.Start(ctx, o.dir, loaded.Config, local.QuietLog())
+	r, err := local.StartWith(ctx, o.dir, loaded.Config, node.Options{JoinOnly: true})
 	if err != nil {
 		return api.JoinedView{}, err
 	}
 	wasMember := r.Info().Member
 	progress.Step("joining")
-	joined, err := a.joinKept(ctx, r, o, loaded.Config)
+	joined, err := a.watchJoin(ctx, progress, func() (api.JoinedView, error) { return a.joinKept(ctx, r, o, loaded.Config) })
+	err = local.PortHint(err, o.dir, loaded.Config)
 	if stopErr := r.Stop(); err == nil {
 		err = stopErr
 	}
@@ -202,7 +243,7 @@ func (a *app) joinKept(ctx context.Context, r *local.Running, o joinOptions, c c
 		err = errors.Join(err, os.Remove(filepath.Join(o.dir, config.FileName)))
 	case !made && err == nil && len(o.flags) > 0:
 		a.Hint("%s already exists and was not changed; your flags applied only to this join, "+
-			"so add them to the file to keep them", config.FileName)
+			"so add them to the file with g2g config set to keep them", config.FileName)
 	}
 	return joined, err
 }

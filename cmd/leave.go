@@ -38,8 +38,9 @@ func (a *app) gone(ctx context.Context, node *api.Client) error {
 
 func (a *app) leaveCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "leave",
-		Short: "Stop the node gracefully",
+		Use:     "leave",
+		Aliases: []string{"stop"},
+		Short:   "Stop the node gracefully",
 		Long: `Notifies peers that this node is leaving, waits up to stop.timeout for calls in flight to finish,
 and stops the node. Peers show the node as left rather than dead.
 

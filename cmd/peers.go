@@ -35,8 +35,8 @@ The table includes these columns:
               to the peer
 
 If you repeat --filter, a peer must match every filter. If no peers match, the command exits with
-status 5, unless --watch is set. For example, --filter state:dead exits with status 5 on a healthy
-network.
+status 5, so --filter state:dead exits with status 5 on a healthy network. With --allow-empty or
+--watch, an empty result is not an error.
 
 In a network with more server-mode members than view.size (256 by default), a node knows only some
 of them. With --all, the command queries every member and lists the whole network, including the
@@ -55,11 +55,12 @@ is not listed; the command prints a warning about it instead.`
 
 func (a *app) peersCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "peers",
-		Short: "List peers and their health",
-		Long:  peersHelp,
+		Use:     "peers",
+		Aliases: []string{"members"},
+		Short:   "List peers and their health",
+		Long:    peersHelp,
 		Example: `  g2g peers
-  g2g peers --filter state:dead -o name
+  g2g peers --filter state:dead --allow-empty -o name
   g2g peers --filter serves:pkg.Search --filter tag:zone=eu
   g2g peers --sort -age,name --watch
   g2g peers --all --filter state:dead
@@ -75,6 +76,7 @@ func (a *app) peersCommand() *cobra.Command {
 	all := c.Flags().Bool("all", false, "list the whole network, not only the peers that this node knows")
 	evicted := c.Flags().Bool("evicted", false, "list the recorded evictions of peers and tokens")
 	admitted := c.Flags().Bool("admitted", false, "list every known member, including absent ones")
+	allowEmpty := c.Flags().Bool("allow-empty", false, "exit with status 0 instead of 5 if no peers match the filter")
 	f := cli.Output(c)
 	cli.MustComplete(c, "filter", a.completeFilter)
 	cli.MustComplete(c, "sort", cobra.FixedCompletions(cli.KeysOf(comparers), cobra.ShellCompDirectiveNoFileComp))
@@ -103,6 +105,7 @@ func (a *app) peersCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
+		choice.mustMatch = len(choice.filters) > 0 && !*allowEmpty
 		if *all {
 			return a.printAllPeers(c.Context(), f.Value, choice)
 		}
@@ -120,8 +123,9 @@ func (a *app) peersCommand() *cobra.Command {
 
 // A peerChoice says which peers are printed, and in which order.
 type peerChoice struct {
-	filters []filter
-	compare func(a, b api.PeerView) int
+	filters   []filter
+	compare   func(a, b api.PeerView) int
+	mustMatch bool // an empty result is an error
 }
 
 func parseChoice(filters []string, sort string) (peerChoice, error) {
@@ -155,7 +159,7 @@ func (a *app) printPeers(p api.Picture, f string, choice peerChoice) error {
 	if len(peers) > 0 {
 		return nil
 	}
-	if len(choice.filters) > 0 {
+	if choice.mustMatch {
 		return &cli.Failure{
 			Why:  errors.New("no peers match the filter"),
 			Hint: fmt.Sprintf("this node knows %s; run g2g peers for the full list", cli.Count(len(p.Peers), "peer")),

@@ -40,7 +40,7 @@ func (a *app) printAllPeers(ctx context.Context, f string, choice peerChoice) er
 		return err
 	case !members.Complete:
 		return &cli.Failure{Why: fmt.Errorf("the list may be incomplete: %s", members.Gap()), Code: cli.ExitUnreachable}
-	case len(peers) == 0 && len(choice.filters) > 0:
+	case len(peers) == 0 && choice.mustMatch:
 		return &cli.Failure{
 			Why: errors.New("no peers match the filter"), Hint: "run g2g peers --all for the full list", Code: cli.ExitNobody,
 		}

@@ -166,7 +166,7 @@ func removable(services []api.ServiceView, address string) (api.ServiceView, err
 	case s.Origin == api.OriginConfig:
 		return s, &cli.Failure{
 			Why: fmt.Errorf("seed address %q is set in the configuration", address),
-			Hint: "remove it from g2g.toml and send the node SIGHUP; if a flag or environment variable sets it, " +
+			Hint: "remove it from g2g.toml and run g2g reload; if a flag or environment variable sets it, " +
 				"restart the node without it", Code: cli.ExitFailed,
 		}
 	case s.Origin == api.OriginPeers:

@@ -12,10 +12,14 @@ import (
 )
 
 func (a *app) tokenCommand() *cobra.Command {
+	create := a.nominateCommand()
+	create.Use, create.Short = "create", "Issue a token (same as g2g nominate)"
+	create.Long = `Issues a join token. This is another name for "g2g nominate", whose help has the details.`
+	create.Example = "  g2g token create --ttl 1h"
 	return cli.Group(&cobra.Command{
 		Use:   "token",
-		Short: "List, inspect and revoke join tokens",
-	}, a.tokenListCommand(), a.tokenInspectCommand(), a.tokenRevokeCommand())
+		Short: "Create, list, inspect and revoke join tokens",
+	}, create, a.tokenListCommand(), a.tokenInspectCommand(), a.tokenRevokeCommand())
 }
 
 func (a *app) tokenListCommand() *cobra.Command {

@@ -179,6 +179,10 @@ type Options struct {
 	// fails, and "g2g config view" shows the node's settings without their origins.
 	Reloader admin.Reloader
 
+	// JoinOnly is for a program that calls [Node.Join] and then closes the node. The node sends no
+	// heartbeats and does not gossip, so its peers list it only once it is started without this option.
+	JoinOnly bool
+
 	// What Start does with a folder that belongs to no network. Open and OpenWith pass by it.
 
 	// Token is a token as printed by "g2g nominate". Start uses it to join if the node does not yet
@@ -224,7 +228,8 @@ type Node struct {
 	inbox      chan *job
 	waiting    shares // places in it
 	life       *life
-	joining    chan struct{} // holds one while the node joins or founds
+	joining    chan struct{}         // holds one while the node joins or founds
+	joinRetry  atomic.Pointer[error] // why the join in progress is being retried
 	tasks      sync.WaitGroup
 	workers    workers
 	reaching   chan struct{} // a place a dial on behalf of a member
@@ -316,7 +321,10 @@ func OpenWith(dir string, cfg config.Config, opt Options) (*Node, error) {
 	n.cfg.Store(&cfg)
 	n.trade = newTrade(cfg, n.ownData(cfg), n.log)
 	n.order.now.Store(newQueryOrder(nil))
-	if err := n.openQueries(); err != nil {
+	if err = n.openQueries(); err == nil {
+		err = n.queries.Handle(fanout.Forget, n.answerForget)
+	}
+	if err != nil {
 		return nil, errors.Join(fmt.Errorf("open node: %w", err), d.Close())
 	}
 	return n, nil

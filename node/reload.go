@@ -74,8 +74,10 @@ func (n *Node) configure(now time.Time, machine *gossip.Machine, cfg config.Conf
 // settings are what a configuration says to a machine with the ports of this member.
 func (n *Node) settings(m *member, cfg config.Config) gossip.Settings {
 	s := gossip.Settings{
-		Name: cfg.Name, Services: cfg.Services, Observe: len(cfg.Gossip.Advertise) == 0, Interval: cfg.Gossip.Interval, DeadKeep: cfg.Dead.Keep, ViewSize: cfg.View.Size,
-		Gives: n.trade.open(cfg), Tags: pki.TagList(n.tags.with(cfg.Tags)),
+		Name: cfg.Name, Services: cfg.Services, Observe: len(cfg.Gossip.Advertise) == 0, Interval: cfg.Gossip.Interval,
+		DeadKeep: max(cfg.Dead.Keep, time.Nanosecond), // zero would select the default
+		ViewSize: cfg.View.Size,
+		Gives:    n.trade.open(cfg), Tags: pki.TagList(n.tags.with(cfg.Tags)),
 	}
 	if m.gossipAt != "" {
 		s.Addresses, s.Serves = advertised(cfg.Gossip.Advertise, m.gossipAt, n.opt.hosts), m.serves

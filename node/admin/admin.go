@@ -96,6 +96,10 @@ type Node interface {
 	Config() Config
 	// ReloadConfig reloads the configuration, and returns the settings as they were before.
 	ReloadConfig(ctx context.Context) ([]Setting, error)
+	// Forget asks every server-mode member to stop listing those of the peers that are dead or left.
+	Forget(ctx context.Context, peers []pki.ID) (Forgotten, error)
+	// JoinRetry returns why a join in progress is being retried, or nil.
+	JoinRetry() error
 	// Leave returns when goodbye was said. The node stops afterwards.
 	Leave(ctx context.Context) error
 }

@@ -361,3 +361,9 @@ func (f *fakeNode) Counters() []Counter {
 func (f *fakeNode) Config() Config { return Config{} }
 
 func (f *fakeNode) ReloadConfig(context.Context) ([]Setting, error) { return nil, f.answer() }
+
+func (f *fakeNode) Forget(context.Context, []pki.ID) (Forgotten, error) {
+	return Forgotten{}, f.answer()
+}
+
+func (f *fakeNode) JoinRetry() error { return f.answer() }

@@ -2,10 +2,12 @@ package admin
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"google.golang.org/grpc"
@@ -125,7 +127,7 @@ func (s *service) Join(ctx context.Context, pb *adminpb.JoinRequest) (*adminpb.J
 	}
 	j, err := s.node.Join(ctx, token, pb.GetAt())
 	if err != nil {
-		return nil, err
+		return nil, withPortAdvice(err)
 	}
 	return &adminpb.JoinResponse{
 		Network: j.Network.String(), Acceptor: j.Acceptor.String(), Nominator: j.Nominator.String(), Mode: j.Mode.String(),
@@ -133,11 +135,35 @@ func (s *service) Join(ctx context.Context, pb *adminpb.JoinRequest) (*adminpb.J
 	}, nil
 }
 
+// JoinStatus reports why a join is being retried.
+func (s *service) JoinStatus(context.Context, *adminpb.JoinStatusRequest) (*adminpb.JoinStatusResponse, error) {
+	resp := &adminpb.JoinStatusResponse{}
+	if err := s.node.JoinRetry(); err != nil {
+		resp.Retrying = utf8Of(err.Error())
+	}
+	return resp, nil
+}
+
+// AddressInUse reports whether err is a failure to listen on a port that another socket has.
+func AddressInUse(err error) bool {
+	const windowsInUse = syscall.Errno(10048) // WSAEADDRINUSE
+	return errors.Is(err, syscall.EADDRINUSE) || errors.Is(err, windowsInUse)
+}
+
+// withPortAdvice explains a port conflict, which the client cannot recognize by its status code.
+func withPortAdvice(err error) error {
+	if !AddressInUse(err) {
+		return err
+	}
+	return fmt.Errorf("%w; to run several nodes on one machine, restart this one with --listen :0 --register :0 "+
+		"and its own --name", err)
+}
+
 // Found lets a node that has no network found one.
 func (s *service) Found(ctx context.Context, pb *adminpb.FoundRequest) (*adminpb.FoundResponse, error) {
 	f, err := s.node.Found(ctx, pb.GetNetwork())
 	if err != nil {
-		return nil, err
+		return nil, withPortAdvice(err)
 	}
 	resp := &adminpb.FoundResponse{
 		Id: f.ID, Name: f.Name, Network: f.Network, ServerToken: f.ServerToken, ClientToken: f.ClientToken, TokenTtlS: int64(f.TokenLife / time.Second),

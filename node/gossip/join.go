@@ -36,7 +36,7 @@ func (m *Machine) receiveJoin(now time.Time, from pki.ID, req JoinRequest) Messa
 // admitActive makes room for an active peer. One that has too few pushes out another.
 func (m *Machine) admitActive(now time.Time, id pki.ID, urgent bool) bool {
 	switch {
-	case m.mode() != pki.Server:
+	case m.mode() != pki.Server || m.left:
 		return false
 	case m.Active(id) || len(m.active.ids) < MaxActive:
 	case urgent && !now.Before(m.active.nextUrgent):

@@ -377,8 +377,14 @@ func (m *Machine) lost(now time.Time, most int) (ids []pki.ID, recent, fallen bo
 func (m *Machine) Introduce(now time.Time, from pki.ID, contacts []*view.Contact) {
 	m.learnAll(now, from, contacts)
 	m.saveReserve(now)
-	m.seek(now)
+	if !m.left {
+		m.seek(now)
+	}
 }
+
+// Withdraw keeps a new machine out of gossip: it answers requests, but makes no heartbeats, calls
+// nobody and does not announce a leave. Peers therefore never list it.
+func (m *Machine) Withdraw() { m.left = true }
 
 // Meet takes a joiner that this node, as its acceptor, dialled back: the contact it was ready with and its answer. Only now
 // are its addresses passed on.

@@ -19,7 +19,7 @@ type Settings struct {
 	Observe   bool
 	Interval  time.Duration
 	ViewSize  int           // server-mode peers that are listed; below view.MaxServers for that
-	DeadKeep  time.Duration // how long the dead are listed; below view.Forget for that
+	DeadKeep  time.Duration // how long the dead are listed; zero for view.Forget
 }
 
 // Configure makes other settings count, and tells the peers what they see of them. On error the old ones stand.

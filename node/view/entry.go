@@ -74,6 +74,7 @@ type listing struct {
 	low    uint32 // what a digest carries of the contact's sequence
 	server bool   // as the contact says; others are in no digest
 	past   bool   // dead for longer than Forget: it is in no digest
+	hidden bool   // dead or left, and forgotten before its record is dropped
 	gone   bool   // the view holds it no more
 }
 
@@ -94,6 +95,9 @@ func (*Entry) TouchProof(Beat) uint64 { return 0 }
 
 // spared reports whether the peer must not be dropped to make room for another.
 func (e *Entry) spared() bool { return e.Active || e.Pinned }
+
+// Listed reports whether users see the peer: it has sent a heartbeat and has not been forgotten.
+func (e *Entry) Listed() bool { return e.State != Unheard && !e.listing.hidden }
 
 // Server tells whether the peer is in server mode.
 func (e *Entry) Server() bool { return e.listing.server }

@@ -24,7 +24,7 @@ func (v *View) Drop(id pki.ID) {
 		return
 	}
 	e := v.entries[i]
-	if e.State == Dead {
+	if e.State == Dead && e.Listed() {
 		v.lost = append(v.lost, e)
 	}
 	v.remove(i)

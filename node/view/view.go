@@ -2,6 +2,7 @@ package view
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 	"time"
 
@@ -20,7 +21,8 @@ const (
 	MaxDigest     = 1 + MaxServers + MaxFallen
 	MaxLongDigest = 1 + MostServers + MaxFallen
 
-	// Forget is how long a dead or left peer is kept, where Keep does not say longer of the dead.
+	// Forget is how long the record of a dead or left peer is kept, unless Keep extends that for a
+	// dead one. The peer can be unlisted earlier.
 	Forget = 10 * time.Minute
 	// UnheardLife is how long a contact is kept of which no beat comes.
 	UnheardLife = 30 * time.Second
@@ -59,8 +61,20 @@ func New(self pki.ID) *View {
 	return &View{self: self, keep: Forget, size: MaxServers, tombstones: map[pki.ID]tombstone{}}
 }
 
-// Keep has the dead kept for longer than Forget. Those that fell before that are in no digest: peers that forgot them would ask for them.
-func (v *View) Keep(dead time.Duration) { v.keep, v.nextGone = max(dead, Forget), time.Time{} }
+// Keep sets how long dead peers stay listed; zero means Forget. After Forget, they are left out of
+// digests, because peers that have dropped them would ask for them.
+func (v *View) Keep(dead time.Duration) { v.keep, v.nextGone = cmp.Or(dead, Forget), time.Time{} }
+
+// Unlist hides a dead or left peer until its state changes, and reports whether it was listed. The
+// record stays until Forget has passed, so that what other nodes still say about the peer is not news.
+func (v *View) Unlist(e *Entry) bool {
+	if e.State != Dead && e.State != Left || e.listing.hidden {
+		return false
+	}
+	e.listing.hidden = true
+	v.awaits(e)
+	return true
+}
 
 // Size has the view hold more peers than MaxServers.
 func (v *View) Size(servers int) { v.size = min(max(servers, MaxServers), MostServers) }
@@ -68,7 +82,7 @@ func (v *View) Size(servers int) { v.size = min(max(servers, MaxServers), MostSe
 // Bound is how many server-mode peers it holds at most.
 func (v *View) Bound() int { return v.size }
 
-// Lost hands over the dead that were dropped since the last call.
+// Lost returns the dead peers that were dropped or unlisted by dead.keep since the last call.
 func (v *View) Lost() []*Entry {
 	lost := v.lost
 	v.lost = nil
@@ -254,7 +268,7 @@ func (v *View) replace(now time.Time, e *Entry, c *Contact) {
 
 // turn gives an entry another state.
 func (v *View) turn(e *Entry, s State) {
-	e.listing.past = false
+	e.listing.past, e.listing.hidden = false, false
 	if e.State.Fallen() == s.Fallen() {
 		e.State = s
 		return
@@ -396,7 +410,10 @@ func (v *View) Look(now time.Time) (gone []pki.ID) {
 		switch {
 		case !ends || !now.After(end):
 			v.awaits(e)
-		case e.State == Dead && !e.listing.past && v.keep > Forget:
+		case e.State == Dead && !e.listing.hidden && v.keep < Forget:
+			v.Unlist(e)
+			v.lost = append(v.lost, e)
+		case e.State == Dead && !e.listing.hidden && !e.listing.past && v.keep > Forget:
 			e.listing.past = true
 			v.awaits(e)
 		default:
@@ -419,7 +436,9 @@ func (v *View) awaits(e *Entry) {
 // ends is until when an entry stays what it is without progress, where there is such a time.
 func (v *View) ends(e *Entry) (at time.Time, ends bool) {
 	switch {
-	case e.listing.past:
+	case e.listing.hidden:
+		return e.Since.Add(Forget), true
+	case e.listing.past, e.State == Dead && v.keep < Forget:
 		return e.Since.Add(v.keep), true
 	case e.State == Unheard:
 		return e.Since.Add(UnheardLife), true

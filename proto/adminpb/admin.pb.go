@@ -5590,6 +5590,86 @@ func (x *BackupResponse) GetData() []byte {
 	return nil
 }
 
+type JoinStatusRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JoinStatusRequest) Reset() {
+	*x = JoinStatusRequest{}
+	mi := &file_adminpb_admin_proto_msgTypes[76]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JoinStatusRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JoinStatusRequest) ProtoMessage() {}
+
+func (x *JoinStatusRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_adminpb_admin_proto_msgTypes[76]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JoinStatusRequest.ProtoReflect.Descriptor instead.
+func (*JoinStatusRequest) Descriptor() ([]byte, []int) {
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{76}
+}
+
+type JoinStatusResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Retrying      string                 `protobuf:"bytes,1,opt,name=retrying,proto3" json:"retrying,omitempty"` // The error of the last attempt; empty if no join is being retried.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JoinStatusResponse) Reset() {
+	*x = JoinStatusResponse{}
+	mi := &file_adminpb_admin_proto_msgTypes[77]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JoinStatusResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JoinStatusResponse) ProtoMessage() {}
+
+func (x *JoinStatusResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_adminpb_admin_proto_msgTypes[77]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JoinStatusResponse.ProtoReflect.Descriptor instead.
+func (*JoinStatusResponse) Descriptor() ([]byte, []int) {
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{77}
+}
+
+func (x *JoinStatusResponse) GetRetrying() string {
+	if x != nil {
+		return x.Retrying
+	}
+	return ""
+}
+
 type ConfigRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -5598,7 +5678,7 @@ type ConfigRequest struct {
 
 func (x *ConfigRequest) Reset() {
 	*x = ConfigRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[76]
+	mi := &file_adminpb_admin_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5610,7 +5690,7 @@ func (x *ConfigRequest) String() string {
 func (*ConfigRequest) ProtoMessage() {}
 
 func (x *ConfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[76]
+	mi := &file_adminpb_admin_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5623,7 +5703,7 @@ func (x *ConfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigRequest.ProtoReflect.Descriptor instead.
 func (*ConfigRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{76}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{78}
 }
 
 type ConfigResponse struct {
@@ -5637,7 +5717,7 @@ type ConfigResponse struct {
 
 func (x *ConfigResponse) Reset() {
 	*x = ConfigResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[77]
+	mi := &file_adminpb_admin_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5649,7 +5729,7 @@ func (x *ConfigResponse) String() string {
 func (*ConfigResponse) ProtoMessage() {}
 
 func (x *ConfigResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[77]
+	mi := &file_adminpb_admin_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5662,7 +5742,7 @@ func (x *ConfigResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigResponse.ProtoReflect.Descriptor instead.
 func (*ConfigResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{77}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *ConfigResponse) GetSettings() []*Setting {
@@ -5703,7 +5783,7 @@ type Setting struct {
 
 func (x *Setting) Reset() {
 	*x = Setting{}
-	mi := &file_adminpb_admin_proto_msgTypes[78]
+	mi := &file_adminpb_admin_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5715,7 +5795,7 @@ func (x *Setting) String() string {
 func (*Setting) ProtoMessage() {}
 
 func (x *Setting) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[78]
+	mi := &file_adminpb_admin_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5728,7 +5808,7 @@ func (x *Setting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Setting.ProtoReflect.Descriptor instead.
 func (*Setting) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{78}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *Setting) GetKey() string {
@@ -5788,7 +5868,7 @@ type ReloadRequest struct {
 
 func (x *ReloadRequest) Reset() {
 	*x = ReloadRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[79]
+	mi := &file_adminpb_admin_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5800,7 +5880,7 @@ func (x *ReloadRequest) String() string {
 func (*ReloadRequest) ProtoMessage() {}
 
 func (x *ReloadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[79]
+	mi := &file_adminpb_admin_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5813,7 +5893,7 @@ func (x *ReloadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReloadRequest.ProtoReflect.Descriptor instead.
 func (*ReloadRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{79}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{81}
 }
 
 // ReloadResponse describes settings as they were before the reload.
@@ -5828,7 +5908,7 @@ type ReloadResponse struct {
 
 func (x *ReloadResponse) Reset() {
 	*x = ReloadResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[80]
+	mi := &file_adminpb_admin_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5840,7 +5920,7 @@ func (x *ReloadResponse) String() string {
 func (*ReloadResponse) ProtoMessage() {}
 
 func (x *ReloadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[80]
+	mi := &file_adminpb_admin_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5853,7 +5933,7 @@ func (x *ReloadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReloadResponse.ProtoReflect.Descriptor instead.
 func (*ReloadResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{80}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *ReloadResponse) GetChanged() []*Setting {
@@ -5886,7 +5966,7 @@ type ForgetRequest struct {
 
 func (x *ForgetRequest) Reset() {
 	*x = ForgetRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[81]
+	mi := &file_adminpb_admin_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5898,7 +5978,7 @@ func (x *ForgetRequest) String() string {
 func (*ForgetRequest) ProtoMessage() {}
 
 func (x *ForgetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[81]
+	mi := &file_adminpb_admin_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5911,7 +5991,7 @@ func (x *ForgetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetRequest.ProtoReflect.Descriptor instead.
 func (*ForgetRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{81}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *ForgetRequest) GetPeers() []string {
@@ -5937,7 +6017,7 @@ type ForgetResponse struct {
 
 func (x *ForgetResponse) Reset() {
 	*x = ForgetResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[82]
+	mi := &file_adminpb_admin_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5949,7 +6029,7 @@ func (x *ForgetResponse) String() string {
 func (*ForgetResponse) ProtoMessage() {}
 
 func (x *ForgetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[82]
+	mi := &file_adminpb_admin_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5962,7 +6042,7 @@ func (x *ForgetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetResponse.ProtoReflect.Descriptor instead.
 func (*ForgetResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{82}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *ForgetResponse) GetForgot() uint32 {
@@ -6015,7 +6095,7 @@ type LeaveRequest struct {
 
 func (x *LeaveRequest) Reset() {
 	*x = LeaveRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[83]
+	mi := &file_adminpb_admin_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6027,7 +6107,7 @@ func (x *LeaveRequest) String() string {
 func (*LeaveRequest) ProtoMessage() {}
 
 func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[83]
+	mi := &file_adminpb_admin_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6040,7 +6120,7 @@ func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveRequest.ProtoReflect.Descriptor instead.
 func (*LeaveRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{83}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{85}
 }
 
 type LeaveResponse struct {
@@ -6051,7 +6131,7 @@ type LeaveResponse struct {
 
 func (x *LeaveResponse) Reset() {
 	*x = LeaveResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[84]
+	mi := &file_adminpb_admin_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6063,7 +6143,7 @@ func (x *LeaveResponse) String() string {
 func (*LeaveResponse) ProtoMessage() {}
 
 func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[84]
+	mi := &file_adminpb_admin_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6076,7 +6156,7 @@ func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveResponse.ProtoReflect.Descriptor instead.
 func (*LeaveResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{84}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{86}
 }
 
 type CountersRequest struct {
@@ -6087,7 +6167,7 @@ type CountersRequest struct {
 
 func (x *CountersRequest) Reset() {
 	*x = CountersRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[85]
+	mi := &file_adminpb_admin_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6099,7 +6179,7 @@ func (x *CountersRequest) String() string {
 func (*CountersRequest) ProtoMessage() {}
 
 func (x *CountersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[85]
+	mi := &file_adminpb_admin_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6112,7 +6192,7 @@ func (x *CountersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountersRequest.ProtoReflect.Descriptor instead.
 func (*CountersRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{85}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{87}
 }
 
 type CountersResponse struct {
@@ -6125,7 +6205,7 @@ type CountersResponse struct {
 
 func (x *CountersResponse) Reset() {
 	*x = CountersResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[86]
+	mi := &file_adminpb_admin_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6137,7 +6217,7 @@ func (x *CountersResponse) String() string {
 func (*CountersResponse) ProtoMessage() {}
 
 func (x *CountersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[86]
+	mi := &file_adminpb_admin_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6150,7 +6230,7 @@ func (x *CountersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountersResponse.ProtoReflect.Descriptor instead.
 func (*CountersResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{86}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *CountersResponse) GetUptimeUs() int64 {
@@ -6179,7 +6259,7 @@ type Counter struct {
 
 func (x *Counter) Reset() {
 	*x = Counter{}
-	mi := &file_adminpb_admin_proto_msgTypes[87]
+	mi := &file_adminpb_admin_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6191,7 +6271,7 @@ func (x *Counter) String() string {
 func (*Counter) ProtoMessage() {}
 
 func (x *Counter) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[87]
+	mi := &file_adminpb_admin_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6204,7 +6284,7 @@ func (x *Counter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Counter.ProtoReflect.Descriptor instead.
 func (*Counter) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{87}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *Counter) GetName() string {
@@ -6246,7 +6326,7 @@ type QueryRequest struct {
 
 func (x *QueryRequest) Reset() {
 	*x = QueryRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[88]
+	mi := &file_adminpb_admin_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6258,7 +6338,7 @@ func (x *QueryRequest) String() string {
 func (*QueryRequest) ProtoMessage() {}
 
 func (x *QueryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[88]
+	mi := &file_adminpb_admin_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6271,7 +6351,7 @@ func (x *QueryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryRequest.ProtoReflect.Descriptor instead.
 func (*QueryRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{88}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *QueryRequest) GetName() string {
@@ -6351,7 +6431,7 @@ type QueryResponse struct {
 
 func (x *QueryResponse) Reset() {
 	*x = QueryResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[89]
+	mi := &file_adminpb_admin_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6363,7 +6443,7 @@ func (x *QueryResponse) String() string {
 func (*QueryResponse) ProtoMessage() {}
 
 func (x *QueryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[89]
+	mi := &file_adminpb_admin_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6376,7 +6456,7 @@ func (x *QueryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryResponse.ProtoReflect.Descriptor instead.
 func (*QueryResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{89}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *QueryResponse) GetAnswers() []*QueryAnswer {
@@ -6482,7 +6562,7 @@ type QueryMember struct {
 
 func (x *QueryMember) Reset() {
 	*x = QueryMember{}
-	mi := &file_adminpb_admin_proto_msgTypes[90]
+	mi := &file_adminpb_admin_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6494,7 +6574,7 @@ func (x *QueryMember) String() string {
 func (*QueryMember) ProtoMessage() {}
 
 func (x *QueryMember) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[90]
+	mi := &file_adminpb_admin_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6507,7 +6587,7 @@ func (x *QueryMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryMember.ProtoReflect.Descriptor instead.
 func (*QueryMember) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{90}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *QueryMember) GetId() string {
@@ -6541,7 +6621,7 @@ type FindRequest struct {
 
 func (x *FindRequest) Reset() {
 	*x = FindRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[91]
+	mi := &file_adminpb_admin_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6553,7 +6633,7 @@ func (x *FindRequest) String() string {
 func (*FindRequest) ProtoMessage() {}
 
 func (x *FindRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[91]
+	mi := &file_adminpb_admin_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6566,7 +6646,7 @@ func (x *FindRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindRequest.ProtoReflect.Descriptor instead.
 func (*FindRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{91}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *FindRequest) GetPeer() string {
@@ -6593,7 +6673,7 @@ type FindResponse struct {
 
 func (x *FindResponse) Reset() {
 	*x = FindResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[92]
+	mi := &file_adminpb_admin_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6605,7 +6685,7 @@ func (x *FindResponse) String() string {
 func (*FindResponse) ProtoMessage() {}
 
 func (x *FindResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[92]
+	mi := &file_adminpb_admin_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6618,7 +6698,7 @@ func (x *FindResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindResponse.ProtoReflect.Descriptor instead.
 func (*FindResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{92}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *FindResponse) GetIncomplete() string {
@@ -6638,7 +6718,7 @@ type MembersRequest struct {
 
 func (x *MembersRequest) Reset() {
 	*x = MembersRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[93]
+	mi := &file_adminpb_admin_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6650,7 +6730,7 @@ func (x *MembersRequest) String() string {
 func (*MembersRequest) ProtoMessage() {}
 
 func (x *MembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[93]
+	mi := &file_adminpb_admin_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6663,7 +6743,7 @@ func (x *MembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersRequest.ProtoReflect.Descriptor instead.
 func (*MembersRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{93}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *MembersRequest) GetPeer() string {
@@ -6698,7 +6778,7 @@ type MembersResponse struct {
 
 func (x *MembersResponse) Reset() {
 	*x = MembersResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[94]
+	mi := &file_adminpb_admin_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6710,7 +6790,7 @@ func (x *MembersResponse) String() string {
 func (*MembersResponse) ProtoMessage() {}
 
 func (x *MembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[94]
+	mi := &file_adminpb_admin_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6723,7 +6803,7 @@ func (x *MembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
 func (*MembersResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{94}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *MembersResponse) GetPeers() []*Peer {
@@ -6777,7 +6857,7 @@ type QueryAnswer struct {
 
 func (x *QueryAnswer) Reset() {
 	*x = QueryAnswer{}
-	mi := &file_adminpb_admin_proto_msgTypes[95]
+	mi := &file_adminpb_admin_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6789,7 +6869,7 @@ func (x *QueryAnswer) String() string {
 func (*QueryAnswer) ProtoMessage() {}
 
 func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[95]
+	mi := &file_adminpb_admin_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6802,7 +6882,7 @@ func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryAnswer.ProtoReflect.Descriptor instead.
 func (*QueryAnswer) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{95}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *QueryAnswer) GetId() string {
@@ -6872,7 +6952,7 @@ type QueryLink struct {
 
 func (x *QueryLink) Reset() {
 	*x = QueryLink{}
-	mi := &file_adminpb_admin_proto_msgTypes[96]
+	mi := &file_adminpb_admin_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6884,7 +6964,7 @@ func (x *QueryLink) String() string {
 func (*QueryLink) ProtoMessage() {}
 
 func (x *QueryLink) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[96]
+	mi := &file_adminpb_admin_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6897,7 +6977,7 @@ func (x *QueryLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryLink.ProtoReflect.Descriptor instead.
 func (*QueryLink) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{96}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *QueryLink) GetIdBegins() []byte {
@@ -7388,7 +7468,10 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\rBackupRequest\x12!\n" +
 	"\fskip_samples\x18\x01 \x01(\bR\vskipSamples\"$\n" +
 	"\x0eBackupResponse\x12\x12\n" +
-	"\x04data\x18\x01 \x01(\fR\x04data\"\x0f\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\"\x13\n" +
+	"\x11JoinStatusRequest\"0\n" +
+	"\x12JoinStatusResponse\x12\x1a\n" +
+	"\bretrying\x18\x01 \x01(\tR\bretrying\"\x0f\n" +
 	"\rConfigRequest\"y\n" +
 	"\x0eConfigResponse\x121\n" +
 	"\bsettings\x18\x01 \x03(\v2\x15.g2g.admin.v1.SettingR\bsettings\x12\x1e\n" +
@@ -7500,7 +7583,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\tQueryLink\x12\x1b\n" +
 	"\tid_begins\x18\x01 \x01(\fR\bidBegins\x12\x1d\n" +
 	"\n" +
-	"latency_ms\x18\x02 \x01(\x01R\tlatencyMs2\xd0\x16\n" +
+	"latency_ms\x18\x02 \x01(\x01R\tlatencyMs2\xa1\x17\n" +
 	"\x05Admin\x129\n" +
 	"\x04Show\x12\x19.g2g.admin.v1.ShowRequest\x1a\x16.g2g.admin.v1.Snapshot\x12=\n" +
 	"\x05Watch\x12\x1a.g2g.admin.v1.WatchRequest\x1a\x16.g2g.admin.v1.Snapshot0\x01\x12<\n" +
@@ -7514,7 +7597,9 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\n" +
 	"Admissions\x12\x1f.g2g.admin.v1.AdmissionsRequest\x1a .g2g.admin.v1.AdmissionsResponse0\x01\x12F\n" +
 	"\aRulings\x12\x1c.g2g.admin.v1.RulingsRequest\x1a\x1d.g2g.admin.v1.RulingsResponse\x12=\n" +
-	"\x04Join\x12\x19.g2g.admin.v1.JoinRequest\x1a\x1a.g2g.admin.v1.JoinResponse\x12@\n" +
+	"\x04Join\x12\x19.g2g.admin.v1.JoinRequest\x1a\x1a.g2g.admin.v1.JoinResponse\x12O\n" +
+	"\n" +
+	"JoinStatus\x12\x1f.g2g.admin.v1.JoinStatusRequest\x1a .g2g.admin.v1.JoinStatusResponse\x12@\n" +
 	"\x05Found\x12\x1a.g2g.admin.v1.FoundRequest\x1a\x1b.g2g.admin.v1.FoundResponse\x12C\n" +
 	"\x06Rotate\x12\x1b.g2g.admin.v1.RotateRequest\x1a\x1c.g2g.admin.v1.RotateResponse\x12?\n" +
 	"\x04Ping\x12\x19.g2g.admin.v1.PingRequest\x1a\x1a.g2g.admin.v1.PingResponse0\x01\x12@\n" +
@@ -7557,7 +7642,7 @@ func file_adminpb_admin_proto_rawDescGZIP() []byte {
 	return file_adminpb_admin_proto_rawDescData
 }
 
-var file_adminpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 101)
+var file_adminpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 103)
 var file_adminpb_admin_proto_goTypes = []any{
 	(*ShowRequest)(nil),              // 0: g2g.admin.v1.ShowRequest
 	(*WatchRequest)(nil),             // 1: g2g.admin.v1.WatchRequest
@@ -7635,31 +7720,33 @@ var file_adminpb_admin_proto_goTypes = []any{
 	(*RoundTrip)(nil),                // 73: g2g.admin.v1.RoundTrip
 	(*BackupRequest)(nil),            // 74: g2g.admin.v1.BackupRequest
 	(*BackupResponse)(nil),           // 75: g2g.admin.v1.BackupResponse
-	(*ConfigRequest)(nil),            // 76: g2g.admin.v1.ConfigRequest
-	(*ConfigResponse)(nil),           // 77: g2g.admin.v1.ConfigResponse
-	(*Setting)(nil),                  // 78: g2g.admin.v1.Setting
-	(*ReloadRequest)(nil),            // 79: g2g.admin.v1.ReloadRequest
-	(*ReloadResponse)(nil),           // 80: g2g.admin.v1.ReloadResponse
-	(*ForgetRequest)(nil),            // 81: g2g.admin.v1.ForgetRequest
-	(*ForgetResponse)(nil),           // 82: g2g.admin.v1.ForgetResponse
-	(*LeaveRequest)(nil),             // 83: g2g.admin.v1.LeaveRequest
-	(*LeaveResponse)(nil),            // 84: g2g.admin.v1.LeaveResponse
-	(*CountersRequest)(nil),          // 85: g2g.admin.v1.CountersRequest
-	(*CountersResponse)(nil),         // 86: g2g.admin.v1.CountersResponse
-	(*Counter)(nil),                  // 87: g2g.admin.v1.Counter
-	(*QueryRequest)(nil),             // 88: g2g.admin.v1.QueryRequest
-	(*QueryResponse)(nil),            // 89: g2g.admin.v1.QueryResponse
-	(*QueryMember)(nil),              // 90: g2g.admin.v1.QueryMember
-	(*FindRequest)(nil),              // 91: g2g.admin.v1.FindRequest
-	(*FindResponse)(nil),             // 92: g2g.admin.v1.FindResponse
-	(*MembersRequest)(nil),           // 93: g2g.admin.v1.MembersRequest
-	(*MembersResponse)(nil),          // 94: g2g.admin.v1.MembersResponse
-	(*QueryAnswer)(nil),              // 95: g2g.admin.v1.QueryAnswer
-	(*QueryLink)(nil),                // 96: g2g.admin.v1.QueryLink
-	nil,                              // 97: g2g.admin.v1.Peer.TagsEntry
-	nil,                              // 98: g2g.admin.v1.SetTagsRequest.SetEntry
-	nil,                              // 99: g2g.admin.v1.QueryRequest.TagsEntry
-	nil,                              // 100: g2g.admin.v1.MembersRequest.TagsEntry
+	(*JoinStatusRequest)(nil),        // 76: g2g.admin.v1.JoinStatusRequest
+	(*JoinStatusResponse)(nil),       // 77: g2g.admin.v1.JoinStatusResponse
+	(*ConfigRequest)(nil),            // 78: g2g.admin.v1.ConfigRequest
+	(*ConfigResponse)(nil),           // 79: g2g.admin.v1.ConfigResponse
+	(*Setting)(nil),                  // 80: g2g.admin.v1.Setting
+	(*ReloadRequest)(nil),            // 81: g2g.admin.v1.ReloadRequest
+	(*ReloadResponse)(nil),           // 82: g2g.admin.v1.ReloadResponse
+	(*ForgetRequest)(nil),            // 83: g2g.admin.v1.ForgetRequest
+	(*ForgetResponse)(nil),           // 84: g2g.admin.v1.ForgetResponse
+	(*LeaveRequest)(nil),             // 85: g2g.admin.v1.LeaveRequest
+	(*LeaveResponse)(nil),            // 86: g2g.admin.v1.LeaveResponse
+	(*CountersRequest)(nil),          // 87: g2g.admin.v1.CountersRequest
+	(*CountersResponse)(nil),         // 88: g2g.admin.v1.CountersResponse
+	(*Counter)(nil),                  // 89: g2g.admin.v1.Counter
+	(*QueryRequest)(nil),             // 90: g2g.admin.v1.QueryRequest
+	(*QueryResponse)(nil),            // 91: g2g.admin.v1.QueryResponse
+	(*QueryMember)(nil),              // 92: g2g.admin.v1.QueryMember
+	(*FindRequest)(nil),              // 93: g2g.admin.v1.FindRequest
+	(*FindResponse)(nil),             // 94: g2g.admin.v1.FindResponse
+	(*MembersRequest)(nil),           // 95: g2g.admin.v1.MembersRequest
+	(*MembersResponse)(nil),          // 96: g2g.admin.v1.MembersResponse
+	(*QueryAnswer)(nil),              // 97: g2g.admin.v1.QueryAnswer
+	(*QueryLink)(nil),                // 98: g2g.admin.v1.QueryLink
+	nil,                              // 99: g2g.admin.v1.Peer.TagsEntry
+	nil,                              // 100: g2g.admin.v1.SetTagsRequest.SetEntry
+	nil,                              // 101: g2g.admin.v1.QueryRequest.TagsEntry
+	nil,                              // 102: g2g.admin.v1.MembersRequest.TagsEntry
 }
 var file_adminpb_admin_proto_depIdxs = []int32{
 	5,   // 0: g2g.admin.v1.Snapshot.self:type_name -> g2g.admin.v1.Self
@@ -7676,7 +7763,7 @@ var file_adminpb_admin_proto_depIdxs = []int32{
 	8,   // 11: g2g.admin.v1.Group.members:type_name -> g2g.admin.v1.Member
 	10,  // 12: g2g.admin.v1.Peer.leaf:type_name -> g2g.admin.v1.Leaf
 	12,  // 13: g2g.admin.v1.Peer.chain:type_name -> g2g.admin.v1.ChainLink
-	97,  // 14: g2g.admin.v1.Peer.tags:type_name -> g2g.admin.v1.Peer.TagsEntry
+	99,  // 14: g2g.admin.v1.Peer.tags:type_name -> g2g.admin.v1.Peer.TagsEntry
 	20,  // 15: g2g.admin.v1.NominateResponse.nomination:type_name -> g2g.admin.v1.Nomination
 	20,  // 16: g2g.admin.v1.TokensResponse.nominations:type_name -> g2g.admin.v1.Nomination
 	21,  // 17: g2g.admin.v1.Nomination.users:type_name -> g2g.admin.v1.TokenUse
@@ -7690,24 +7777,24 @@ var file_adminpb_admin_proto_depIdxs = []int32{
 	44,  // 25: g2g.admin.v1.ServicesResponse.services:type_name -> g2g.admin.v1.Service
 	51,  // 26: g2g.admin.v1.LoadDataRequest.samples:type_name -> g2g.admin.v1.Sample
 	61,  // 27: g2g.admin.v1.LoadDataResponse.stat:type_name -> g2g.admin.v1.DataStatResponse
-	98,  // 28: g2g.admin.v1.SetTagsRequest.set:type_name -> g2g.admin.v1.SetTagsRequest.SetEntry
+	100, // 28: g2g.admin.v1.SetTagsRequest.set:type_name -> g2g.admin.v1.SetTagsRequest.SetEntry
 	69,  // 29: g2g.admin.v1.SetTagsResponse.tags:type_name -> g2g.admin.v1.Tag
 	73,  // 30: g2g.admin.v1.WhyResponse.round_trips:type_name -> g2g.admin.v1.RoundTrip
 	72,  // 31: g2g.admin.v1.WhyResponse.verdict:type_name -> g2g.admin.v1.Verdict
-	78,  // 32: g2g.admin.v1.ConfigResponse.settings:type_name -> g2g.admin.v1.Setting
-	78,  // 33: g2g.admin.v1.ReloadResponse.changed:type_name -> g2g.admin.v1.Setting
-	78,  // 34: g2g.admin.v1.ReloadResponse.waiting:type_name -> g2g.admin.v1.Setting
-	78,  // 35: g2g.admin.v1.ReloadResponse.overridden:type_name -> g2g.admin.v1.Setting
-	90,  // 36: g2g.admin.v1.ForgetResponse.failed:type_name -> g2g.admin.v1.QueryMember
-	87,  // 37: g2g.admin.v1.CountersResponse.counters:type_name -> g2g.admin.v1.Counter
-	99,  // 38: g2g.admin.v1.QueryRequest.tags:type_name -> g2g.admin.v1.QueryRequest.TagsEntry
-	95,  // 39: g2g.admin.v1.QueryResponse.answers:type_name -> g2g.admin.v1.QueryAnswer
-	90,  // 40: g2g.admin.v1.QueryResponse.reached:type_name -> g2g.admin.v1.QueryMember
-	90,  // 41: g2g.admin.v1.QueryResponse.missed:type_name -> g2g.admin.v1.QueryMember
-	100, // 42: g2g.admin.v1.MembersRequest.tags:type_name -> g2g.admin.v1.MembersRequest.TagsEntry
+	80,  // 32: g2g.admin.v1.ConfigResponse.settings:type_name -> g2g.admin.v1.Setting
+	80,  // 33: g2g.admin.v1.ReloadResponse.changed:type_name -> g2g.admin.v1.Setting
+	80,  // 34: g2g.admin.v1.ReloadResponse.waiting:type_name -> g2g.admin.v1.Setting
+	80,  // 35: g2g.admin.v1.ReloadResponse.overridden:type_name -> g2g.admin.v1.Setting
+	92,  // 36: g2g.admin.v1.ForgetResponse.failed:type_name -> g2g.admin.v1.QueryMember
+	89,  // 37: g2g.admin.v1.CountersResponse.counters:type_name -> g2g.admin.v1.Counter
+	101, // 38: g2g.admin.v1.QueryRequest.tags:type_name -> g2g.admin.v1.QueryRequest.TagsEntry
+	97,  // 39: g2g.admin.v1.QueryResponse.answers:type_name -> g2g.admin.v1.QueryAnswer
+	92,  // 40: g2g.admin.v1.QueryResponse.reached:type_name -> g2g.admin.v1.QueryMember
+	92,  // 41: g2g.admin.v1.QueryResponse.missed:type_name -> g2g.admin.v1.QueryMember
+	102, // 42: g2g.admin.v1.MembersRequest.tags:type_name -> g2g.admin.v1.MembersRequest.TagsEntry
 	13,  // 43: g2g.admin.v1.MembersResponse.peers:type_name -> g2g.admin.v1.Peer
-	90,  // 44: g2g.admin.v1.MembersResponse.missed:type_name -> g2g.admin.v1.QueryMember
-	96,  // 45: g2g.admin.v1.QueryAnswer.links:type_name -> g2g.admin.v1.QueryLink
+	92,  // 44: g2g.admin.v1.MembersResponse.missed:type_name -> g2g.admin.v1.QueryMember
+	98,  // 45: g2g.admin.v1.QueryAnswer.links:type_name -> g2g.admin.v1.QueryLink
 	0,   // 46: g2g.admin.v1.Admin.Show:input_type -> g2g.admin.v1.ShowRequest
 	1,   // 47: g2g.admin.v1.Admin.Watch:input_type -> g2g.admin.v1.WatchRequest
 	14,  // 48: g2g.admin.v1.Admin.Events:input_type -> g2g.admin.v1.EventsRequest
@@ -7720,76 +7807,78 @@ var file_adminpb_admin_proto_depIdxs = []int32{
 	27,  // 55: g2g.admin.v1.Admin.Admissions:input_type -> g2g.admin.v1.AdmissionsRequest
 	31,  // 56: g2g.admin.v1.Admin.Rulings:input_type -> g2g.admin.v1.RulingsRequest
 	34,  // 57: g2g.admin.v1.Admin.Join:input_type -> g2g.admin.v1.JoinRequest
-	36,  // 58: g2g.admin.v1.Admin.Found:input_type -> g2g.admin.v1.FoundRequest
-	38,  // 59: g2g.admin.v1.Admin.Rotate:input_type -> g2g.admin.v1.RotateRequest
-	40,  // 60: g2g.admin.v1.Admin.Ping:input_type -> g2g.admin.v1.PingRequest
-	88,  // 61: g2g.admin.v1.Admin.Query:input_type -> g2g.admin.v1.QueryRequest
-	91,  // 62: g2g.admin.v1.Admin.Find:input_type -> g2g.admin.v1.FindRequest
-	93,  // 63: g2g.admin.v1.Admin.Members:input_type -> g2g.admin.v1.MembersRequest
-	42,  // 64: g2g.admin.v1.Admin.Services:input_type -> g2g.admin.v1.ServicesRequest
-	45,  // 65: g2g.admin.v1.Admin.AddService:input_type -> g2g.admin.v1.AddServiceRequest
-	46,  // 66: g2g.admin.v1.Admin.RemoveService:input_type -> g2g.admin.v1.RemoveServiceRequest
-	85,  // 67: g2g.admin.v1.Admin.Counters:input_type -> g2g.admin.v1.CountersRequest
-	47,  // 68: g2g.admin.v1.Admin.ShowSignature:input_type -> g2g.admin.v1.ShowSignatureRequest
-	49,  // 69: g2g.admin.v1.Admin.PublishSignature:input_type -> g2g.admin.v1.PublishSignatureRequest
-	52,  // 70: g2g.admin.v1.Admin.LoadData:input_type -> g2g.admin.v1.LoadDataRequest
-	54,  // 71: g2g.admin.v1.Admin.ClearData:input_type -> g2g.admin.v1.ClearDataRequest
-	52,  // 72: g2g.admin.v1.Admin.PreviewData:input_type -> g2g.admin.v1.LoadDataRequest
-	56,  // 73: g2g.admin.v1.Admin.PurgeData:input_type -> g2g.admin.v1.PurgeDataRequest
-	58,  // 74: g2g.admin.v1.Admin.DataOrigins:input_type -> g2g.admin.v1.DataOriginsRequest
-	60,  // 75: g2g.admin.v1.Admin.DataStat:input_type -> g2g.admin.v1.DataStatRequest
-	62,  // 76: g2g.admin.v1.Admin.DrawData:input_type -> g2g.admin.v1.DrawDataRequest
-	65,  // 77: g2g.admin.v1.Admin.Broadcast:input_type -> g2g.admin.v1.BroadcastRequest
-	67,  // 78: g2g.admin.v1.Admin.SetTags:input_type -> g2g.admin.v1.SetTagsRequest
-	64,  // 79: g2g.admin.v1.Admin.Items:input_type -> g2g.admin.v1.ItemsAnswer
-	70,  // 80: g2g.admin.v1.Admin.Why:input_type -> g2g.admin.v1.WhyRequest
-	74,  // 81: g2g.admin.v1.Admin.Backup:input_type -> g2g.admin.v1.BackupRequest
-	76,  // 82: g2g.admin.v1.Admin.Config:input_type -> g2g.admin.v1.ConfigRequest
-	79,  // 83: g2g.admin.v1.Admin.Reload:input_type -> g2g.admin.v1.ReloadRequest
-	81,  // 84: g2g.admin.v1.Admin.Forget:input_type -> g2g.admin.v1.ForgetRequest
-	83,  // 85: g2g.admin.v1.Admin.Leave:input_type -> g2g.admin.v1.LeaveRequest
-	2,   // 86: g2g.admin.v1.Admin.Show:output_type -> g2g.admin.v1.Snapshot
-	2,   // 87: g2g.admin.v1.Admin.Watch:output_type -> g2g.admin.v1.Snapshot
-	15,  // 88: g2g.admin.v1.Admin.Events:output_type -> g2g.admin.v1.Event
-	17,  // 89: g2g.admin.v1.Admin.Nominate:output_type -> g2g.admin.v1.NominateResponse
-	19,  // 90: g2g.admin.v1.Admin.Tokens:output_type -> g2g.admin.v1.TokensResponse
-	23,  // 91: g2g.admin.v1.Admin.RevokeToken:output_type -> g2g.admin.v1.RevokeTokenResponse
-	30,  // 92: g2g.admin.v1.Admin.Evict:output_type -> g2g.admin.v1.EvictResponse
-	30,  // 93: g2g.admin.v1.Admin.Vouch:output_type -> g2g.admin.v1.EvictResponse
-	30,  // 94: g2g.admin.v1.Admin.Preview:output_type -> g2g.admin.v1.EvictResponse
-	28,  // 95: g2g.admin.v1.Admin.Admissions:output_type -> g2g.admin.v1.AdmissionsResponse
-	32,  // 96: g2g.admin.v1.Admin.Rulings:output_type -> g2g.admin.v1.RulingsResponse
-	35,  // 97: g2g.admin.v1.Admin.Join:output_type -> g2g.admin.v1.JoinResponse
-	37,  // 98: g2g.admin.v1.Admin.Found:output_type -> g2g.admin.v1.FoundResponse
-	39,  // 99: g2g.admin.v1.Admin.Rotate:output_type -> g2g.admin.v1.RotateResponse
-	41,  // 100: g2g.admin.v1.Admin.Ping:output_type -> g2g.admin.v1.PingResponse
-	89,  // 101: g2g.admin.v1.Admin.Query:output_type -> g2g.admin.v1.QueryResponse
-	92,  // 102: g2g.admin.v1.Admin.Find:output_type -> g2g.admin.v1.FindResponse
-	94,  // 103: g2g.admin.v1.Admin.Members:output_type -> g2g.admin.v1.MembersResponse
-	43,  // 104: g2g.admin.v1.Admin.Services:output_type -> g2g.admin.v1.ServicesResponse
-	43,  // 105: g2g.admin.v1.Admin.AddService:output_type -> g2g.admin.v1.ServicesResponse
-	43,  // 106: g2g.admin.v1.Admin.RemoveService:output_type -> g2g.admin.v1.ServicesResponse
-	86,  // 107: g2g.admin.v1.Admin.Counters:output_type -> g2g.admin.v1.CountersResponse
-	48,  // 108: g2g.admin.v1.Admin.ShowSignature:output_type -> g2g.admin.v1.ShowSignatureResponse
-	50,  // 109: g2g.admin.v1.Admin.PublishSignature:output_type -> g2g.admin.v1.PublishSignatureResponse
-	53,  // 110: g2g.admin.v1.Admin.LoadData:output_type -> g2g.admin.v1.LoadDataResponse
-	55,  // 111: g2g.admin.v1.Admin.ClearData:output_type -> g2g.admin.v1.ClearDataResponse
-	53,  // 112: g2g.admin.v1.Admin.PreviewData:output_type -> g2g.admin.v1.LoadDataResponse
-	57,  // 113: g2g.admin.v1.Admin.PurgeData:output_type -> g2g.admin.v1.PurgeDataResponse
-	59,  // 114: g2g.admin.v1.Admin.DataOrigins:output_type -> g2g.admin.v1.DataOrigin
-	61,  // 115: g2g.admin.v1.Admin.DataStat:output_type -> g2g.admin.v1.DataStatResponse
-	51,  // 116: g2g.admin.v1.Admin.DrawData:output_type -> g2g.admin.v1.Sample
-	66,  // 117: g2g.admin.v1.Admin.Broadcast:output_type -> g2g.admin.v1.BroadcastResponse
-	68,  // 118: g2g.admin.v1.Admin.SetTags:output_type -> g2g.admin.v1.SetTagsResponse
-	63,  // 119: g2g.admin.v1.Admin.Items:output_type -> g2g.admin.v1.ItemsTask
-	71,  // 120: g2g.admin.v1.Admin.Why:output_type -> g2g.admin.v1.WhyResponse
-	75,  // 121: g2g.admin.v1.Admin.Backup:output_type -> g2g.admin.v1.BackupResponse
-	77,  // 122: g2g.admin.v1.Admin.Config:output_type -> g2g.admin.v1.ConfigResponse
-	80,  // 123: g2g.admin.v1.Admin.Reload:output_type -> g2g.admin.v1.ReloadResponse
-	82,  // 124: g2g.admin.v1.Admin.Forget:output_type -> g2g.admin.v1.ForgetResponse
-	84,  // 125: g2g.admin.v1.Admin.Leave:output_type -> g2g.admin.v1.LeaveResponse
-	86,  // [86:126] is the sub-list for method output_type
-	46,  // [46:86] is the sub-list for method input_type
+	76,  // 58: g2g.admin.v1.Admin.JoinStatus:input_type -> g2g.admin.v1.JoinStatusRequest
+	36,  // 59: g2g.admin.v1.Admin.Found:input_type -> g2g.admin.v1.FoundRequest
+	38,  // 60: g2g.admin.v1.Admin.Rotate:input_type -> g2g.admin.v1.RotateRequest
+	40,  // 61: g2g.admin.v1.Admin.Ping:input_type -> g2g.admin.v1.PingRequest
+	90,  // 62: g2g.admin.v1.Admin.Query:input_type -> g2g.admin.v1.QueryRequest
+	93,  // 63: g2g.admin.v1.Admin.Find:input_type -> g2g.admin.v1.FindRequest
+	95,  // 64: g2g.admin.v1.Admin.Members:input_type -> g2g.admin.v1.MembersRequest
+	42,  // 65: g2g.admin.v1.Admin.Services:input_type -> g2g.admin.v1.ServicesRequest
+	45,  // 66: g2g.admin.v1.Admin.AddService:input_type -> g2g.admin.v1.AddServiceRequest
+	46,  // 67: g2g.admin.v1.Admin.RemoveService:input_type -> g2g.admin.v1.RemoveServiceRequest
+	87,  // 68: g2g.admin.v1.Admin.Counters:input_type -> g2g.admin.v1.CountersRequest
+	47,  // 69: g2g.admin.v1.Admin.ShowSignature:input_type -> g2g.admin.v1.ShowSignatureRequest
+	49,  // 70: g2g.admin.v1.Admin.PublishSignature:input_type -> g2g.admin.v1.PublishSignatureRequest
+	52,  // 71: g2g.admin.v1.Admin.LoadData:input_type -> g2g.admin.v1.LoadDataRequest
+	54,  // 72: g2g.admin.v1.Admin.ClearData:input_type -> g2g.admin.v1.ClearDataRequest
+	52,  // 73: g2g.admin.v1.Admin.PreviewData:input_type -> g2g.admin.v1.LoadDataRequest
+	56,  // 74: g2g.admin.v1.Admin.PurgeData:input_type -> g2g.admin.v1.PurgeDataRequest
+	58,  // 75: g2g.admin.v1.Admin.DataOrigins:input_type -> g2g.admin.v1.DataOriginsRequest
+	60,  // 76: g2g.admin.v1.Admin.DataStat:input_type -> g2g.admin.v1.DataStatRequest
+	62,  // 77: g2g.admin.v1.Admin.DrawData:input_type -> g2g.admin.v1.DrawDataRequest
+	65,  // 78: g2g.admin.v1.Admin.Broadcast:input_type -> g2g.admin.v1.BroadcastRequest
+	67,  // 79: g2g.admin.v1.Admin.SetTags:input_type -> g2g.admin.v1.SetTagsRequest
+	64,  // 80: g2g.admin.v1.Admin.Items:input_type -> g2g.admin.v1.ItemsAnswer
+	70,  // 81: g2g.admin.v1.Admin.Why:input_type -> g2g.admin.v1.WhyRequest
+	74,  // 82: g2g.admin.v1.Admin.Backup:input_type -> g2g.admin.v1.BackupRequest
+	78,  // 83: g2g.admin.v1.Admin.Config:input_type -> g2g.admin.v1.ConfigRequest
+	81,  // 84: g2g.admin.v1.Admin.Reload:input_type -> g2g.admin.v1.ReloadRequest
+	83,  // 85: g2g.admin.v1.Admin.Forget:input_type -> g2g.admin.v1.ForgetRequest
+	85,  // 86: g2g.admin.v1.Admin.Leave:input_type -> g2g.admin.v1.LeaveRequest
+	2,   // 87: g2g.admin.v1.Admin.Show:output_type -> g2g.admin.v1.Snapshot
+	2,   // 88: g2g.admin.v1.Admin.Watch:output_type -> g2g.admin.v1.Snapshot
+	15,  // 89: g2g.admin.v1.Admin.Events:output_type -> g2g.admin.v1.Event
+	17,  // 90: g2g.admin.v1.Admin.Nominate:output_type -> g2g.admin.v1.NominateResponse
+	19,  // 91: g2g.admin.v1.Admin.Tokens:output_type -> g2g.admin.v1.TokensResponse
+	23,  // 92: g2g.admin.v1.Admin.RevokeToken:output_type -> g2g.admin.v1.RevokeTokenResponse
+	30,  // 93: g2g.admin.v1.Admin.Evict:output_type -> g2g.admin.v1.EvictResponse
+	30,  // 94: g2g.admin.v1.Admin.Vouch:output_type -> g2g.admin.v1.EvictResponse
+	30,  // 95: g2g.admin.v1.Admin.Preview:output_type -> g2g.admin.v1.EvictResponse
+	28,  // 96: g2g.admin.v1.Admin.Admissions:output_type -> g2g.admin.v1.AdmissionsResponse
+	32,  // 97: g2g.admin.v1.Admin.Rulings:output_type -> g2g.admin.v1.RulingsResponse
+	35,  // 98: g2g.admin.v1.Admin.Join:output_type -> g2g.admin.v1.JoinResponse
+	77,  // 99: g2g.admin.v1.Admin.JoinStatus:output_type -> g2g.admin.v1.JoinStatusResponse
+	37,  // 100: g2g.admin.v1.Admin.Found:output_type -> g2g.admin.v1.FoundResponse
+	39,  // 101: g2g.admin.v1.Admin.Rotate:output_type -> g2g.admin.v1.RotateResponse
+	41,  // 102: g2g.admin.v1.Admin.Ping:output_type -> g2g.admin.v1.PingResponse
+	91,  // 103: g2g.admin.v1.Admin.Query:output_type -> g2g.admin.v1.QueryResponse
+	94,  // 104: g2g.admin.v1.Admin.Find:output_type -> g2g.admin.v1.FindResponse
+	96,  // 105: g2g.admin.v1.Admin.Members:output_type -> g2g.admin.v1.MembersResponse
+	43,  // 106: g2g.admin.v1.Admin.Services:output_type -> g2g.admin.v1.ServicesResponse
+	43,  // 107: g2g.admin.v1.Admin.AddService:output_type -> g2g.admin.v1.ServicesResponse
+	43,  // 108: g2g.admin.v1.Admin.RemoveService:output_type -> g2g.admin.v1.ServicesResponse
+	88,  // 109: g2g.admin.v1.Admin.Counters:output_type -> g2g.admin.v1.CountersResponse
+	48,  // 110: g2g.admin.v1.Admin.ShowSignature:output_type -> g2g.admin.v1.ShowSignatureResponse
+	50,  // 111: g2g.admin.v1.Admin.PublishSignature:output_type -> g2g.admin.v1.PublishSignatureResponse
+	53,  // 112: g2g.admin.v1.Admin.LoadData:output_type -> g2g.admin.v1.LoadDataResponse
+	55,  // 113: g2g.admin.v1.Admin.ClearData:output_type -> g2g.admin.v1.ClearDataResponse
+	53,  // 114: g2g.admin.v1.Admin.PreviewData:output_type -> g2g.admin.v1.LoadDataResponse
+	57,  // 115: g2g.admin.v1.Admin.PurgeData:output_type -> g2g.admin.v1.PurgeDataResponse
+	59,  // 116: g2g.admin.v1.Admin.DataOrigins:output_type -> g2g.admin.v1.DataOrigin
+	61,  // 117: g2g.admin.v1.Admin.DataStat:output_type -> g2g.admin.v1.DataStatResponse
+	51,  // 118: g2g.admin.v1.Admin.DrawData:output_type -> g2g.admin.v1.Sample
+	66,  // 119: g2g.admin.v1.Admin.Broadcast:output_type -> g2g.admin.v1.BroadcastResponse
+	68,  // 120: g2g.admin.v1.Admin.SetTags:output_type -> g2g.admin.v1.SetTagsResponse
+	63,  // 121: g2g.admin.v1.Admin.Items:output_type -> g2g.admin.v1.ItemsTask
+	71,  // 122: g2g.admin.v1.Admin.Why:output_type -> g2g.admin.v1.WhyResponse
+	75,  // 123: g2g.admin.v1.Admin.Backup:output_type -> g2g.admin.v1.BackupResponse
+	79,  // 124: g2g.admin.v1.Admin.Config:output_type -> g2g.admin.v1.ConfigResponse
+	82,  // 125: g2g.admin.v1.Admin.Reload:output_type -> g2g.admin.v1.ReloadResponse
+	84,  // 126: g2g.admin.v1.Admin.Forget:output_type -> g2g.admin.v1.ForgetResponse
+	86,  // 127: g2g.admin.v1.Admin.Leave:output_type -> g2g.admin.v1.LeaveResponse
+	87,  // [87:128] is the sub-list for method output_type
+	46,  // [46:87] is the sub-list for method input_type
 	46,  // [46:46] is the sub-list for extension type_name
 	46,  // [46:46] is the sub-list for extension extendee
 	0,   // [0:46] is the sub-list for field type_name
@@ -7808,14 +7897,14 @@ func file_adminpb_admin_proto_init() {
 		(*PreviewRequest_Vouch)(nil),
 	}
 	file_adminpb_admin_proto_msgTypes[48].OneofWrappers = []any{}
-	file_adminpb_admin_proto_msgTypes[78].OneofWrappers = []any{}
+	file_adminpb_admin_proto_msgTypes[80].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_adminpb_admin_proto_rawDesc), len(file_adminpb_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   101,
+			NumMessages:   103,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

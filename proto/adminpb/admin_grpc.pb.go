@@ -34,6 +34,7 @@ const (
 	Admin_Admissions_FullMethodName       = "/g2g.admin.v1.Admin/Admissions"
 	Admin_Rulings_FullMethodName          = "/g2g.admin.v1.Admin/Rulings"
 	Admin_Join_FullMethodName             = "/g2g.admin.v1.Admin/Join"
+	Admin_JoinStatus_FullMethodName       = "/g2g.admin.v1.Admin/JoinStatus"
 	Admin_Found_FullMethodName            = "/g2g.admin.v1.Admin/Found"
 	Admin_Rotate_FullMethodName           = "/g2g.admin.v1.Admin/Rotate"
 	Admin_Ping_FullMethodName             = "/g2g.admin.v1.Admin/Ping"
@@ -98,6 +99,8 @@ type AdminClient interface {
 	Rulings(ctx context.Context, in *RulingsRequest, opts ...grpc.CallOption) (*RulingsResponse, error)
 	// Join uses a token to join a network. The node must not already belong to a network.
 	Join(ctx context.Context, in *JoinRequest, opts ...grpc.CallOption) (*JoinResponse, error)
+	// JoinStatus reports why a join in progress has not succeeded yet.
+	JoinStatus(ctx context.Context, in *JoinStatusRequest, opts ...grpc.CallOption) (*JoinStatusResponse, error)
 	// Found creates a network with this node as its only member. The node must not already belong to
 	// a network.
 	Found(ctx context.Context, in *FoundRequest, opts ...grpc.CallOption) (*FoundResponse, error)
@@ -311,6 +314,16 @@ func (c *adminClient) Join(ctx context.Context, in *JoinRequest, opts ...grpc.Ca
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(JoinResponse)
 	err := c.cc.Invoke(ctx, Admin_Join_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) JoinStatus(ctx context.Context, in *JoinStatusRequest, opts ...grpc.CallOption) (*JoinStatusResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(JoinStatusResponse)
+	err := c.cc.Invoke(ctx, Admin_JoinStatus_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -685,6 +698,8 @@ type AdminServer interface {
 	Rulings(context.Context, *RulingsRequest) (*RulingsResponse, error)
 	// Join uses a token to join a network. The node must not already belong to a network.
 	Join(context.Context, *JoinRequest) (*JoinResponse, error)
+	// JoinStatus reports why a join in progress has not succeeded yet.
+	JoinStatus(context.Context, *JoinStatusRequest) (*JoinStatusResponse, error)
 	// Found creates a network with this node as its only member. The node must not already belong to
 	// a network.
 	Found(context.Context, *FoundRequest) (*FoundResponse, error)
@@ -792,6 +807,9 @@ func (UnimplementedAdminServer) Rulings(context.Context, *RulingsRequest) (*Ruli
 }
 func (UnimplementedAdminServer) Join(context.Context, *JoinRequest) (*JoinResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Join not implemented")
+}
+func (UnimplementedAdminServer) JoinStatus(context.Context, *JoinStatusRequest) (*JoinStatusResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method JoinStatus not implemented")
 }
 func (UnimplementedAdminServer) Found(context.Context, *FoundRequest) (*FoundResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Found not implemented")
@@ -1089,6 +1107,24 @@ func _Admin_Join_Handler(srv interface{}, ctx context.Context, dec func(interfac
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(AdminServer).Join(ctx, req.(*JoinRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_JoinStatus_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(JoinStatusRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).JoinStatus(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_JoinStatus_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).JoinStatus(ctx, req.(*JoinStatusRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1571,6 +1607,10 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Join",
 			Handler:    _Admin_Join_Handler,
+		},
+		{
+			MethodName: "JoinStatus",
+			Handler:    _Admin_JoinStatus_Handler,
 		},
 		{
 			MethodName: "Found",

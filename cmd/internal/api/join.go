@@ -71,6 +71,12 @@ func (c *Client) Join(ctx context.Context, token, at string) (JoinedView, error)
 	}, nil
 }
 
+// JoinRetry returns why the node is retrying a join, or "" if it is not or does not say.
+func (c *Client) JoinRetry(ctx context.Context) string {
+	reply, _ := c.RPC.JoinStatus(ctx, &adminpb.JoinStatusRequest{})
+	return reply.GetRetrying()
+}
+
 // Leave says goodbye and stops the node.
 func (c *Client) Leave(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, CallTimeout)

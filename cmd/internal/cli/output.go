@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -39,7 +40,7 @@ func (f *Format) Set(value string) error {
 	return nil
 }
 
-// Output gives a command its -o, with table as the default.
+// Output gives a command its -o, with table as the default, and the shorthand --json.
 func Output(c *cobra.Command, allowed ...string) *Format {
 	if len(allowed) == 0 {
 		allowed = []string{AsTable, AsJSON, AsLines, AsName}
@@ -47,6 +48,16 @@ func Output(c *cobra.Command, allowed ...string) *Format {
 	f := &Format{Value: AsTable, allowed: allowed}
 	c.Flags().VarP(f, "output", "o", "output format: "+strings.Join(allowed, "|"))
 	MustComplete(c, "output", cobra.FixedCompletions(allowed, cobra.ShellCompDirectiveNoFileComp))
+	if slices.Contains(allowed, AsJSON) {
+		c.Flags().BoolFunc("json", "same as -o json", func(value string) error {
+			on, err := strconv.ParseBool(value)
+			if on {
+				return c.Flags().Set("output", AsJSON)
+			}
+			return err
+		})
+		c.Flags().Lookup("json").Hidden = true
+	}
 	return f
 }
 

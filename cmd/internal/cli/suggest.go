@@ -46,12 +46,20 @@ func DidYouMean(words []string) string {
 // UnknownCommand is the error for a word that is no subcommand of c; before is what stands in front of it in a call.
 func UnknownCommand(c *cobra.Command, before, typed string) error {
 	names := make([]string, 0, len(c.Commands()))
+	var near []string
 	for _, sub := range c.Commands() {
+		if slices.Contains(sub.SuggestFor, typed) {
+			near = append(near, sub.Name())
+		}
 		if sub.IsAvailableCommand() || sub.IsAdditionalHelpTopicCommand() || sub.Name() == "help" {
 			names = append(names, sub.Name())
 		}
 	}
-	near := Nearest(typed, names)
+	for _, name := range Nearest(typed, names) {
+		if !slices.Contains(near, name) {
+			near = append(near, name)
+		}
+	}
 	hint := "for a list of commands, run " + c.CommandPath() + " --help"
 	if len(near) > 0 {
 		hint = DidYouMean(WithPrefix(before+" ", near))

@@ -31,7 +31,7 @@ func StartWith(ctx context.Context, dir string, c config.Config, o node.Options)
 	o.Unjoined = true
 	n, err := node.Start(ctx, dir, c, o)
 	if err != nil {
-		return nil, BusyHint(err)
+		return nil, PortHint(BusyHint(err), dir, c)
 	}
 	return &Running{n}, nil
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/local"
 	"github.com/g2g-net/g2g/node"
+	"github.com/g2g-net/g2g/node/config"
 )
 
 // startToken is the token that a node joins with when it starts, or empty. A member needs none, so that its token may be gone by now; it
@@ -54,7 +55,7 @@ const tokenEvery = time.Second
 
 // joinLater joins once the token's file is there: Kubernetes brings it to a running pod. The node serves its folder before, so that g2g init
 // or g2g join may be sooner.
-func joinLater(ctx context.Context, a *cli.App, r *local.Running, o serveOptions) <-chan error {
+func joinLater(ctx context.Context, a *cli.App, r *local.Running, o serveOptions, cfg config.Config) <-chan error {
 	joined := make(chan error, 1)
 	go func() {
 		text, err := local.JoinToken(ctx, a, o.given)
@@ -69,7 +70,7 @@ func joinLater(ctx context.Context, a *cli.App, r *local.Running, o serveOptions
 			err = r.JoinUntil(ctx, text, o.at)
 		}
 		if err != nil && ctx.Err() == nil && !r.Entered() && !errors.Is(err, node.ErrStopped) {
-			joined <- local.StartFailure(err)
+			joined <- local.StartFailure(local.PortHint(err, o.dir, cfg))
 		}
 	}()
 	return joined

@@ -26,8 +26,9 @@ const Name = "serve"
 // NewCommand returns the serve command.
 func NewCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
-		Use:   Name,
-		Short: "Run a node in the foreground",
+		Use:     Name,
+		Aliases: []string{"agent"},
+		Short:   "Run a node in the foreground",
 		Long: `Runs a node in the foreground, using the identity and configuration in its data directory. Logs are
 written to stderr.
 
@@ -144,7 +145,7 @@ func serve(ctx context.Context, a *cli.App, o serveOptions) error {
 	defer context.AfterFunc(ctx, on.cancel)()
 	var joined <-chan error
 	if later {
-		joined = joinLater(ctx, a, r, o)
+		joined = joinLater(ctx, a, r, o, loaded.Config)
 	}
 	return attend(ctx, a, r, reload, hangups, joined)
 }

@@ -109,7 +109,7 @@ func (d *Directory) List(ctx context.Context, question []byte) (fanout.Records, 
 		records.Answers = append(records.Answers, answer(recordOf(s.Self, true), l.Signed))
 	}
 	for _, e := range s.Entries {
-		if !answersItself(e, view.FeatureCompleteQueries) && e.State != view.Unheard && matches(l, e.Contact) {
+		if !answersItself(e, view.FeatureCompleteQueries) && e.Listed && matches(l, e.Contact) {
 			records.Answers = append(records.Answers, answer(recordOf(e, false), l.Signed))
 		}
 	}

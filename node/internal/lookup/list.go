@@ -11,7 +11,6 @@ import (
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/overlay"
-	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/node/wire"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -65,7 +64,7 @@ func (f *Finder) List(ctx context.Context, l wire.Lookup) (Listing, error) {
 		}
 	}
 	for _, e := range s.Entries {
-		if e.State == view.Unheard || !matches(l, e.Contact) {
+		if !e.Listed || !matches(l, e.Contact) {
 			continue
 		}
 		local := recordOf(e, false)

@@ -38,6 +38,7 @@ type Snapshot struct {
 type Entry struct {
 	*view.Contact
 	State       view.State
+	Listed      bool // see view.Entry.Listed
 	Stalled     bool
 	Unreachable bool
 	Pinned      bool
@@ -64,7 +65,7 @@ func take(now time.Time, m *gossip.Machine) *Snapshot {
 	}
 	for _, e := range m.Entries() {
 		s.Entries = append(s.Entries, Entry{
-			Contact: e.Contact, State: e.State, Stalled: e.Reason == stale.Stalled.String(),
+			Contact: e.Contact, State: e.State, Listed: e.Listed(), Stalled: e.Reason == stale.Stalled.String(),
 			Unreachable: e.Unreachable, Pinned: e.Pinned, Age: e.Age(now),
 		})
 		// These peers are not in the query order, but a complete result must account for them.

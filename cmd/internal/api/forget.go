@@ -1,0 +1,96 @@
+package api
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+// ForgottenView is the result of g2g forget.
+type ForgottenView struct {
+	Peers       []string     `json:"peers"`    // IDs
+	Forgot      int          `json:"forgot"`   // nodes that removed a peer
+	Unlisted    int          `json:"unlisted"` // nodes that did not list any of the peers
+	Failed      []MemberView `json:"failed"`   // nodes that may still list one
+	FailedCount int          `json:"failed_count"`
+	Coverage    string       `json:"coverage"`
+	Clients     bool         `json:"clients"` // whether there are client-mode members, which are not asked
+}
+
+// Forget asks every server-mode member to stop listing the dead or left peers that text refers to.
+func (c *Client) Forget(ctx context.Context, text string) (ForgottenView, error) {
+	ids, err := c.forgettable(ctx, text)
+	if err != nil {
+		return ForgottenView{}, err
+	}
+	if len(ids) > admin.MaxForget {
+		return ForgottenView{}, cli.WrongUsage(
+			fmt.Sprintf("%q matches %d dead or left peers (limit %d)", text, len(ids), admin.MaxForget), "forget them by ID")
+	}
+	ctx, cancel := context.WithTimeout(ctx, findTime)
+	defer cancel()
+	reply, err := c.RPC.Forget(ctx, &adminpb.ForgetRequest{Peers: ids})
+	return ForgottenView{
+		Peers: ids, Forgot: int(reply.GetForgot()), Unlisted: int(reply.GetUnlisted()), Failed: membersOf(reply.GetFailed()),
+		FailedCount: int(reply.GetFailedCount()), Coverage: reply.GetCoverage(), Clients: reply.GetClients(),
+	}, err
+}
+
+// forgettable returns the IDs of all dead or left peers with a name, or of the one with an ID or ID
+// prefix. It includes the peers that only other members list.
+func (c *Client) forgettable(ctx context.Context, text string) ([]string, error) {
+	p, err := c.Picture(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if text == "" {
+		_, err := Resolve(nil, text)
+		return nil, err
+	}
+	if text == p.Self.ID {
+		return nil, stillRunning(p.Self.Status.Name, StateAlive)
+	}
+	members, err := c.Members(ctx, &adminpb.MembersRequest{Peer: text})
+	if err != nil {
+		return nil, err
+	}
+	peers := slices.Concat(p.Peers, Matching(members.Peers, func(m PeerView) bool {
+		return !slices.ContainsFunc(p.Peers, func(local PeerView) bool { return local.ID == m.ID })
+	}))
+	var ids []string
+	for _, peer := range peers {
+		if peer.Name == text && (peer.State == StateDead || peer.State == StateLeft) {
+			ids = append(ids, peer.ID)
+		}
+	}
+	if len(ids) > 0 {
+		return ids, nil
+	}
+	peer, err := Resolve(peers, text)
+	if _, invalid := pki.ParseID(text); err != nil && invalid == nil {
+		return []string{text}, nil // a member that did not answer may still list it
+	}
+	switch {
+	case err != nil && text == p.Self.Status.Name:
+		return nil, stillRunning(text, StateAlive)
+	case err != nil:
+		return nil, err
+	case peer.State == StateEvicted:
+		return nil, fmt.Errorf("%s was evicted, so it does not count as dead and is removed automatically", peer.Name)
+	case !peer.gone():
+		return nil, stillRunning(peer.Name, peer.State)
+	}
+	return []string{peer.ID}, nil
+}
+
+func stillRunning(name, state string) error {
+	return &cli.Failure{
+		Why:  fmt.Errorf("%s is %s, and no dead or left peer has that name", name, state),
+		Hint: "stop the node first, or revoke its membership with g2g evict", Code: cli.ExitFailed,
+	}
+}

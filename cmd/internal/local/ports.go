@@ -1,0 +1,56 @@
+package local
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/config"
+)
+
+// PortHint explains a gossip or registration port that is in use. The hint covers everything that a
+// second node on one machine needs, so that the next attempt works. Other errors are not changed.
+func PortHint(err error, dir string, c config.Config) error {
+	op, ok := errors.AsType[*net.OpError](err)
+	if !ok || !admin.AddressInUse(err) {
+		return err
+	}
+	address, ok := op.Addr.(*net.TCPAddr)
+	if !ok {
+		return err
+	}
+	port := ":" + strconv.Itoa(address.Port)
+	if !strings.HasSuffix(c.Gossip.Listen, port) && !strings.HasSuffix(c.Register.Listen, port) {
+		return err
+	}
+	listen, register := anyPort(c.Gossip.Listen), anyPort(c.Register.Listen)
+	hint := fmt.Sprintf("if another node runs on this machine, give this one its own ports and name: "+
+		"add --listen %s --register %s --name %s (port 0 picks a free port)", listen, register, ownName(dir, c))
+	if _, err := os.Stat(filepath.Join(dir, config.FileName)); err == nil {
+		hint += "; to keep them, set gossip.listen, register.listen and name with g2g config set"
+	}
+	return &cli.Failure{Why: err, Hint: hint, Code: cli.ExitFailed}
+}
+
+func anyPort(address string) string {
+	host, _, _ := net.SplitHostPort(address)
+	return cli.ShellWord(net.JoinHostPort(host, "0"))
+}
+
+// ownName suggests a name that differs from the host name, which all nodes on a machine default to.
+func ownName(dir string, c config.Config) string {
+	if c.Name != config.Default().Name {
+		return c.Name
+	}
+	c.Name += "-" + strings.ToLower(strings.Trim(filepath.Base(dir), "."))
+	if c.Validate() != nil {
+		return "NAME"
+	}
+	return c.Name
+}

@@ -1,0 +1,62 @@
+package admin
+
+import (
+	"context"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+// MaxForget is the maximum number of peers in one Forget request.
+const MaxForget = 64
+
+// Forgotten is the result of asking the network to forget peers. See ForgetResponse in admin.proto.
+type Forgotten struct {
+	Forgot   int
+	Unlisted int
+	Failed   []Holdout
+	Coverage fanout.Coverage
+	Clients  bool
+}
+
+// A Holdout is a member that may still list a peer that it was asked to forget.
+type Holdout struct {
+	ID     pki.ID
+	Name   string
+	Reason string
+}
+
+// Forget asks every server-mode member to stop listing dead or left peers.
+func (s *service) Forget(ctx context.Context, pb *adminpb.ForgetRequest) (*adminpb.ForgetResponse, error) {
+	if n := len(pb.GetPeers()); n == 0 || n > MaxForget {
+		return nil, invalidf("forget: got %d peers, expected 1 to %d", n, MaxForget)
+	}
+	var peers []pki.ID
+	for _, text := range pb.GetPeers() {
+		id, err := pki.ParseID(text)
+		if err != nil {
+			return nil, invalidf("forget: %w", err)
+		}
+		peers = append(peers, id)
+	}
+	f, err := s.node.Forget(ctx, peers)
+	if err != nil {
+		return nil, err
+	}
+	resp := &adminpb.ForgetResponse{
+		Forgot: count(f.Forgot), Unlisted: count(f.Unlisted), FailedCount: count(len(f.Failed)),
+		Coverage: f.Coverage.String(), Clients: f.Clients,
+	}
+	room := MaxMessage / 2
+	for _, h := range f.Failed {
+		member := &adminpb.QueryMember{Id: h.ID.String(), Name: h.Name, Reason: utf8Of(h.Reason)}
+		if room -= proto.Size(member); room < 0 {
+			break
+		}
+		resp.Failed = append(resp.Failed, member)
+	}
+	return resp, nil
+}

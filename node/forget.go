@@ -1,0 +1,86 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// forgetBudget is how long the members have to answer a forget query.
+const forgetBudget = 5 * time.Second
+
+// The payload of a forget query is a sequence of binary node IDs. The answer is one byte of flags.
+const (
+	forgotFlag  = 1 << iota // the node listed one of the peers and removed it
+	clientsFlag             // the node has live client-mode members, which the query cannot reach
+)
+
+// Forget asks every server-mode member to stop listing those of the peers that are dead or left.
+func (n doors) Forget(ctx context.Context, peers []pki.ID) (admin.Forgotten, error) {
+	q := fanout.Query{Name: fanout.Forget, Budget: forgetBudget}
+	for _, id := range peers {
+		q.Question = append(q.Question, id[:]...)
+	}
+	r, err := n.Query(ctx, q)
+	if err != nil && len(r.Answers) == 0 { // otherwise, the result says what is missing
+		return admin.Forgotten{}, err
+	}
+	f := admin.Forgotten{Coverage: r.Coverage}
+	answered := map[pki.ID]bool{}
+	for _, a := range r.Answers {
+		answered[a.ID] = true
+		switch {
+		case a.Error != "":
+			f.Failed = append(f.Failed, admin.Holdout{ID: a.ID, Name: a.Name, Reason: a.Error})
+			continue
+		case len(a.Body) == 0:
+			f.Failed = append(f.Failed, admin.Holdout{ID: a.ID, Name: a.Name, Reason: "invalid answer"})
+			continue
+		case a.Body[0]&forgotFlag != 0:
+			f.Forgot++
+		default:
+			f.Unlisted++
+		}
+		f.Clients = f.Clients || a.Body[0]&clientsFlag != 0
+	}
+	for _, m := range r.Reached {
+		if !answered[m.ID] {
+			f.Failed = append(f.Failed, admin.Holdout{ID: m.ID, Name: m.Name, Reason: "older version of g2g"})
+		}
+	}
+	for _, m := range r.Missed {
+		f.Failed = append(f.Failed, admin.Holdout{ID: m.ID, Name: m.Name, Reason: m.Reason.String()})
+	}
+	return f, nil
+}
+
+// answerForget handles a forget query. Any member may send one, because it affects only peers that
+// this node has itself found dead or seen leave.
+func (n *Node) answerForget(ctx context.Context, payload []byte) ([]byte, error) {
+	const size = len(pki.ID{})
+	if len(payload) == 0 || len(payload)%size != 0 || len(payload) > admin.MaxForget*size {
+		return nil, fmt.Errorf("the payload must consist of 1 to %d binary node IDs", admin.MaxForget)
+	}
+	var flags byte
+	var refusal error
+	err := n.doWhenFree(ctx, func(now time.Time, m *gossip.Machine) {
+		for id := range slices.Chunk(payload, size) {
+			forgot, err := m.Forget(now, pki.ID(id))
+			if refusal = firstOf(refusal, err); forgot {
+				flags |= forgotFlag
+			}
+		}
+		if slices.ContainsFunc(m.Entries(), func(e *view.Entry) bool { return !e.Server() && !e.State.Fallen() }) {
+			flags |= clientsFlag
+		}
+	})
+	return []byte{flags}, errors.Join(err, refusal)
+}

@@ -1,0 +1,30 @@
+package gossip
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// Forget stops listing and dialing a peer that is dead or has left, and reports whether the peer was
+// listed. It fails if the peer is alive or late. The peer is listed again if it returns.
+func (m *Machine) Forget(now time.Time, id pki.ID) (bool, error) {
+	e := m.view.Get(id)
+	switch {
+	case id == m.id:
+		return false, fmt.Errorf("%s is running", m.cfg.Name)
+	case e == nil || e.State == view.Unheard || e.State == view.Evicted:
+		return false, nil
+	case !e.State.Fallen():
+		return false, fmt.Errorf("considers %s %s", e.Name, e.State)
+	}
+	m.reserve.drop(id)
+	m.saveReserve(now)
+	if !m.view.Unlist(e) {
+		return false, nil
+	}
+	m.notice(KindForgotten, Info, id, "removed with g2g forget (was %s)", e.State)
+	return true, nil
+}
