@@ -390,6 +390,9 @@ func (m *Machine) Withdraw() { m.left = true }
 // are its addresses passed on.
 func (m *Machine) Meet(now time.Time, contact *view.Contact, resp JoinResponse) {
 	m.recordContact(now, contact, true)
+	if resp.Beat.Sequence == 0 && !resp.Active {
+		return // it is withdrawn and about to exit, and introduces itself when it starts
+	}
 	m.learn(now, contact.ID, contact)
 	m.joined(now, &call{to: contact.ID}, resp)
 }
