@@ -21,6 +21,8 @@ the last observed state of each condition, including the peers involved.
 
 Conditions:
   joined           this node is a member of a network
+  ready            this node passes its readiness check
+  healthy          this node reports no findings in g2g status, not even warnings
   converged        this node and its active peers agree on which members are alive
   peers>=N         number of known peers, in any state or mode
   alive==N         number of server-mode peers that are alive; you can also count
@@ -31,8 +33,9 @@ Conditions:
   groups==N        number of latency groups
   peer:NAME=STATE  the named peer is alive, late, dead, left, evicted or unreachable
 
-The active peers are the peers that this node gossips with directly. Data divergence measures how
-much a peer's data differs from this node's, from 0 to 1.
+The active peers are the peers that this node gossips with directly. Each side of a partition
+converges on its own, so use healthy or alive==N to detect one. Data divergence measures how much a
+peer's data differs from this node's, from 0 to 1.
 
 Counts can be compared with >=, <=, ==, !=, > or <. Quote conditions so that the shell does not
 interpret the operators.`,
@@ -75,7 +78,7 @@ interpret the operators.`,
 func (a *app) completeCondition(c *cobra.Command, _ []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
 	rest, isPeer := strings.CutPrefix(typed, api.SubjectPeer+":")
 	if !isPeer {
-		words := append([]string{api.SubjectJoined, api.SubjectConverged, api.SubjectSignatures + "<", api.SubjectPeer + ":"}, withSuffix(api.Counted, ">=")...)
+		words := slices.Concat(api.Simple, []string{api.SubjectSignatures + "<", api.SubjectPeer + ":"}, withSuffix(api.Counted, ">="))
 		return words, cobra.ShellCompDirectiveNoSpace | cobra.ShellCompDirectiveNoFileComp
 	}
 	if name, _, ok := strings.Cut(rest, "="); ok {
