@@ -59,7 +59,7 @@ Service named g2g. To log the ignored names, set ~log.level~ to ~debug~.
 
 ## Settings
 
-Send a running node SIGHUP to reload the file. Settings marked *reload* take effect immediately. The others take effect
+Run ~g2g reload~ to reload the file. Settings marked *reload* take effect immediately. The others take effect
 when the node restarts.
 
 | Setting | Type | Default | Flag | Takes effect on |
