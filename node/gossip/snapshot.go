@@ -101,7 +101,7 @@ func (m *Machine) Snapshot(now time.Time) Snapshot {
 		positions[p.ID] = i + 1
 	}
 	for _, e := range m.view.Entries() {
-		if e.State == view.Unheard {
+		if !e.Listed() {
 			continue
 		}
 		p := m.peer(now, e, judged[e.ID])
@@ -167,7 +167,7 @@ type Reading struct {
 func (m *Machine) Readings(now time.Time, room []Reading) []Reading {
 	out := slices.Grow(room[:0], len(m.view.Entries()))
 	for _, e := range m.view.Entries() {
-		if e.State == view.Unheard {
+		if !e.Listed() {
 			continue
 		}
 		r := Reading{ID: e.ID, Age: e.Age(now), Counts: e.Mode == pki.Server && !e.State.Fallen()}
