@@ -83,7 +83,26 @@ func (d *doctor) running(p api.Picture) {
 	}
 }
 
-// unread says whether the node may not run with all that the file says: the file is younger than the admin socket (reloading.mark).
+// pending warns of each setting in g2g.toml that the node reports as not in effect.
+func (d *doctor) pending(running api.ConfigView) {
+	if running.Error != "" {
+		d.warn("config", "fix the file, then run g2g reload"+d.a.AtDir(d.dir), "the node cannot reload: %s", running.Error)
+	}
+	for _, s := range running.Settings {
+		wanted, hint := s.Pending, "restart the node"
+		switch {
+		case wanted == nil:
+			wanted, hint = s.Overridden, s.Origin+" overrides the file; change or remove one of them"
+		case s.Reloadable:
+			hint = "run g2g reload" + d.a.AtDir(d.dir)
+		}
+		if wanted != nil {
+			d.warn("config", hint, "%s is set to %q, but the running node uses %q", s.Key, *wanted, s.Value)
+		}
+	}
+}
+
+// unread reports whether g2g.toml is newer than the admin socket, which older nodes touch on reload.
 func (d *doctor) unread() bool {
 	file, err := os.Stat(filepath.Join(d.dir, config.FileName))
 	if err != nil {
@@ -93,8 +112,13 @@ func (d *doctor) unread() bool {
 	return err == nil && file.ModTime().After(socket.ModTime())
 }
 
-// settings looks for what the file says and the node does not do. The node can be asked for a few settings only.
+// settings looks for what the file says and the node does not do. For an older or embedded node, it
+// infers a few settings from the node's state.
 func (d *doctor) settings(ctx context.Context, node *api.Client, c config.Loaded, s api.StatusView) {
+	if running, err := node.Config(ctx); err == nil && running.Reloadable {
+		d.pending(running)
+		return
+	}
 	const flags = "a g2g serve flag or G2G_ environment variable overrides the file; change or remove the override"
 	reload, restart := flags, flags
 	if d.unread() {

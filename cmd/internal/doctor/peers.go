@@ -26,7 +26,7 @@ const (
 
 // addresses looks at what the node tells others of where it is.
 func (d *doctor) addresses(ctx context.Context, s api.StatusView) {
-	const hint = "set gossip.advertise to an address that peers can reach, then send SIGHUP to the node"
+	const hint = "set gossip.advertise to an address that peers can reach with g2g config set"
 	if s.Mode == api.ModeClient {
 		return
 	}
@@ -163,7 +163,7 @@ func (d *doctor) names(p api.Picture) {
 	}
 	for _, name := range cli.KeysOf(called) {
 		if called[name] > 1 {
-			d.warn("names", "set a unique name in each peer's g2g.toml and reload with SIGHUP; until then, use node IDs",
+			d.warn("names", "run g2g config set name NAME on each of these peers; until then, use node IDs",
 				"%s share the name %s", cli.Count(called[name], "peer"), name)
 		}
 	}

@@ -2,8 +2,6 @@ package serve
 
 import (
 	"context"
-	"os"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -62,7 +60,6 @@ func (r *reloader) Settings() ([]admin.Setting, error) {
 
 // Reload implements [admin.Reloader].
 func (r *reloader) Reload(ctx context.Context) ([]admin.Setting, error) {
-	defer r.mark()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	next, err := config.Load(r.dir, r.a.Getenv, r.flags)
@@ -130,13 +127,4 @@ func (r *reloader) logChanges(before []admin.Setting) {
 		r.log.Warn("some changed settings require a restart", "keys", strings.Join(waiting, ", "))
 	}
 	r.log.Info("configuration reloaded", "changed", len(changed), "waiting", len(waiting))
-}
-
-// mark touches the admin socket if all of g2g.toml is in effect. g2g doctor compares their times.
-func (r *reloader) mark() {
-	began := time.Now()
-	settings, err := r.Settings()
-	if err == nil && !slices.ContainsFunc(settings, func(s admin.Setting) bool { return s.Pending != nil }) {
-		_ = os.Chtimes(admin.SocketPath(r.dir), began, began) // without it doctor warns once too often
-	}
 }

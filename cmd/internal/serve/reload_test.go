@@ -4,17 +4,13 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"os"
-	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 )
 
@@ -88,27 +84,6 @@ func TestReload(t *testing.T) {
 	clitest.WantContains(t, again("[[route]]\nservice = \"a.B\"\nbackend = \"127.0.0.1:1\"\n[[forward]]\nservice = \"a.C\"\nlisten = \"127.0.0.1:0\"\n"),
 		`level=WARN msg="some changed settings require a restart" keys="route, forward"`,
 		`level=INFO msg="setting takes effect on restart" key=forward running="" wanted="a.C=127.0.0.1:0" origin="file `)
-	// A complete reload touches the socket. Doctor warns if g2g.toml is newer (TestDoctorOfSettings).
-	modified := func(path string) time.Time {
-		t.Helper()
-		info, err := os.Stat(path)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return info.ModTime()
-	}
-	if err := errors.Join(clitest.WriteFile(dir, filepath.Base(admin.SocketPath(dir)), ""), clitest.SetModTime(dir, filepath.Base(admin.SocketPath(dir)), -time.Hour)); err != nil {
-		t.Fatal(err)
-	}
-	for text, unread := range map[string]bool{"[leaf]\nlife = \"2h\"\n": true, "[log]\nlevel = \"warn\"\n": false} {
-		again(text)
-		if modified(filepath.Join(dir, config.FileName)).After(modified(admin.SocketPath(dir))) != unread {
-			t.Errorf("%q: unread is %v", text, !unread)
-		}
-		if err := clitest.SetModTime(dir, filepath.Base(admin.SocketPath(dir)), -time.Hour); err != nil {
-			t.Fatal(err)
-		}
-	}
 }
 
 // A configured node takes every configuration, unless it has a fault.

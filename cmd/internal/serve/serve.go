@@ -164,7 +164,6 @@ func attend(ctx context.Context, a *cli.App, r *local.Running, reload *reloader,
 		select {
 		case <-entered:
 			entered = nil
-			reload.mark() // a node that has founded its network wrote the file itself
 			tellReady(a, r, reload.log)
 		case err := <-joined:
 			if joined = nil; err != nil {
