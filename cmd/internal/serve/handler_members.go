@@ -50,7 +50,9 @@ func (h *handlers) readMembers() bool {
 	}
 	h.members, h.observedAt = make([]roster.Member, len(peers)), time.Now()
 	for i, p := range peers {
-		m := roster.Member{ID: p.ID, Name: p.Name, Address: noAddress, Tags: pki.TagList(p.Tags), State: roster.Kind(p.State)}
+		m := roster.Member{
+			ID: p.ID, Name: p.Name, Address: noAddress, Tags: pki.TagList(p.Tags), State: roster.Kind(p.State),
+		}
 		if len(p.Addresses) > 0 {
 			m.Address, _, _ = net.SplitHostPort(p.Addresses[0])
 		}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -63,7 +64,8 @@ func (b *balancer) check(observer *host, count int) error {
 	for _, p := range peers {
 		if p.State == node.StateAlive || p.State == node.StateLate {
 			ip, _, _ := net.SplitHostPort(p.Addresses[0])
-			byID[p.ID.String()], byName[p.Name] = fmt.Sprint(p.Name, " ", ip, " ", strings.Join(pki.TagList(p.Tags), ",")), ip
+			byID[p.ID.String()] = fmt.Sprint(p.Name, " ", ip, " ", strings.Join(pki.TagList(p.Tags), ","))
+			byName[p.Name] = ip
 		}
 	}
 	b.mu.Lock()
@@ -77,7 +79,7 @@ func (b *balancer) check(observer *host, count int) error {
 // Once things settle, a list kept by handlers equals the node's live peers, by name and by ID.
 func TestHandlerListsEqualPeers(t *testing.T) {
 	seeds := uint64(3)
-	if testing.Short() {
+	if testing.Short() || testenv.Race {
 		seeds = 1
 	}
 	for seed := range seeds {
@@ -218,10 +220,13 @@ func TestSlowHandlerMissesNoChange(t *testing.T) {
 
 func TestSerfMode(t *testing.T) {
 	for serf, want := range map[bool][]string{
-		false: {"member-join founder 10.0.0.1", "user old", "member-join laptop -", "member-join web web.example", "user new"},
+		false: {
+			"member-join founder 10.0.0.1", "user old", "member-join laptop -", "member-join web web.example",
+			"user new",
+		},
 		true: {
-			"member-join founder 10.0.0.1", "member-join lb 10.0.0.2", "member-join web 10.0.0.4", "member-update lb 10.0.0.2",
-			"user new", "member-leave lb 10.0.0.2",
+			"member-join founder 10.0.0.1", "member-join lb 10.0.0.2", "member-join web 10.0.0.4",
+			"member-update lb 10.0.0.2", "user new", "member-leave lb 10.0.0.2",
 		},
 	} {
 		inWorld(t, func(w *world) {

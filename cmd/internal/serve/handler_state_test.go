@@ -47,7 +47,7 @@ func TestQueuedBroadcastsAcrossRestart(t *testing.T) {
 		}, lost, interrupted},
 		"sender forged": {func(h, sender *host) {
 			h.stop()
-			overwrite(h, func(s string) string { return strings.ReplaceAll(s, sender.ID().String(), h.w.founder.ID().String()) })
+			overwrite(h, strings.NewReplacer(sender.ID().String(), h.w.founder.ID().String()).Replace)
 		}, lost, "does not belong to the sender"},
 		"handler changed": {func(h, _ *host) {
 			h.stop()

@@ -34,7 +34,8 @@ func TestReapsOrphansAsInit(t *testing.T) {
 	for range maxQueryHandlers {
 		all.Go(func() {
 			for range runs {
-				if _, err := h.answers["exit"](t.Context(), nil); err == nil || !strings.HasSuffix(err.Error(), "exit status 7") {
+				_, err := h.answers["exit"](t.Context(), nil)
+				if err == nil || !strings.HasSuffix(err.Error(), "exit status 7") {
 					t.Errorf("got %v, want exit status 7", err)
 				}
 			}

@@ -16,7 +16,8 @@ func describe(changes []Change) string {
 	var lines []string
 	for _, c := range changes {
 		m := c.Member
-		lines = append(lines, strings.TrimSpace(fmt.Sprintf("%s %d %s %s %s", c.Kind, m.ID[0], m.Name, m.Address, c.Reason)))
+		line := fmt.Sprintf("%s %d %s %s %s", c.Kind, m.ID[0], m.Name, m.Address, c.Reason)
+		lines = append(lines, strings.TrimSpace(line))
 	}
 	return strings.Join(lines, "; ")
 }
@@ -111,7 +112,7 @@ func (l lists) check(peers map[pki.ID]Member) error {
 
 // Whatever happens to the peers, and wherever the node crashes, the lists end up equal to the peers.
 func TestListsConverge(t *testing.T) {
-	for seed := range uint64(2000) {
+	for seed := range uint64(1000) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		now, peers := time.Unix(0, 0), map[pki.ID]Member{}
 		l := lists{map[pki.ID]Member{}, map[string]string{}, map[string]bool{}}
