@@ -1,6 +1,7 @@
 package cmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/node/liveness"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
@@ -20,6 +22,7 @@ type whyView struct {
 	Name     string       `json:"name"`
 	State    string       `json:"state"`
 	Age      whyAgeView   `json:"staleness"`
+	Verdict  *verdictView `json:"verdict"` // null unless the peer is dead
 	Distance distanceView `json:"latency"`
 	Group    whyGroupView `json:"group"`
 	Position whyPlaceView `json:"position"`
@@ -32,6 +35,28 @@ type whyAgeView struct {
 	Stretch     float64 `json:"stretch"`
 	Unreachable bool    `json:"unreachable"`
 	Why         string  `json:"why"`
+}
+
+// A verdictView is the evidence that the node had when it declared the peer dead.
+type verdictView struct {
+	Time      time.Time `json:"time"`
+	Cause     string    `json:"cause"`
+	Why       string    `json:"why"`
+	AgeMS     int64     `json:"age_ms"`
+	LimitMS   int64     `json:"limit_ms"`
+	OwnMS     int64     `json:"own_ms"`
+	Failures  uint32    `json:"failures"`
+	Witnesses uint32    `json:"witnesses"`
+}
+
+// causeText explains each cause of a verdict.
+var causeText = map[liveness.Cause]string{
+	liveness.CauseExited:     "its process exited: its host closed a connection and refused new ones",
+	liveness.CauseRefused:    "connections were refused, and no member heard from it during the grace period",
+	liveness.CauseUnanswered: "calls went unanswered, and no member heard from it during the grace period",
+	liveness.CauseOverdue:    "calls failed, and its latest heartbeat was older than the failure threshold",
+	liveness.CauseStalled:    "it responded, but its latest heartbeat was older than the failure threshold",
+	liveness.CauseNoCalls:    "the client-mode peer stopped calling this node",
 }
 
 // A distanceView is what was measured, and what it comes to.
@@ -71,7 +96,8 @@ func (a *app) whyCommand() *cobra.Command {
 		Use:   "why PEER",
 		Short: "Explain a peer's state, latency group and query position",
 		Long: `Shows the measurements that determine a peer's state: its heartbeat age and interval, the failure
-threshold, unanswered calls, and how many other members suspect it.
+threshold, unanswered calls, and how many other members suspect it. For a dead peer, it shows when and
+why this node declared it dead, with the measurements from that moment.
 
 The command also explains the peer's position in the query order, or why the peer is excluded from
 that order. It shows the recent round-trip times (RTTs) to the peer, the RTT estimate computed from
@@ -97,7 +123,7 @@ PEER is a node name, an ID or a unique ID prefix. Exits with status 5 if the pee
 			if err != nil {
 				return err
 			}
-			return cli.WriteObject(a.Out, f.Value, view, peer.Name, whyFields(view))
+			return cli.WriteObject(a.Out, f.Value, view, peer.Name, whyFields(view, p.Taken))
 		})
 	}
 	return c
@@ -117,6 +143,7 @@ func askWhy(ctx context.Context, c *api.Client, p api.Picture, peer api.PeerView
 func whyOf(p api.Picture, peer api.PeerView, reply *adminpb.WhyResponse) whyView {
 	view := whyView{
 		ID: peer.ID, Name: peer.Name, State: api.Describe(peer), Age: whyAge(p, peer),
+		Verdict: verdictOf(reply.GetVerdict()),
 		Distance: distanceView{
 			Samples: []sampleView{}, CountS: reply.GetCountsMs() / 1000,
 			LatencyMS: peer.LatencyMS, MedianMS: peer.MedianMS, P99MS: peer.P99MS,
@@ -130,6 +157,18 @@ func whyOf(p api.Picture, peer api.PeerView, reply *adminpb.WhyResponse) whyView
 		})
 	}
 	return view
+}
+
+func verdictOf(v *adminpb.Verdict) *verdictView {
+	if v == nil {
+		return nil
+	}
+	return &verdictView{
+		Time:  time.UnixMilli(v.GetTimeMs()).UTC(),
+		Cause: v.GetCause(), Why: cmp.Or(causeText[liveness.Cause(v.GetCause())], v.GetCause()),
+		AgeMS: v.GetAgeMs(), LimitMS: v.GetLimitMs(), OwnMS: v.GetOwnMs(),
+		Failures: v.GetFailures(), Witnesses: v.GetWitnesses(),
+	}
 }
 
 func whyAge(p api.Picture, peer api.PeerView) whyAgeView {
@@ -233,7 +272,36 @@ func whyPlace(p api.Picture, peer api.PeerView) string {
 		strings.Join(letters, " "))
 }
 
-func whyFields(v whyView) []cli.Field {
+// evidenceFields returns the evidence against the peer: the current evidence, or that of the verdict.
+func evidenceFields(v whyView, now time.Time) []cli.Field {
+	calls := func(failures, witnesses uint32) string {
+		return cli.Count(int(failures), "unanswered call") + ", suspected by " + cli.Count(int(witnesses), "other member")
+	}
+	d := v.Verdict
+	switch {
+	case d == nil && v.Age.State == api.StateDead:
+		return []cli.Field{{Label: "evidence", Value: "the running node is too old to keep it; see g2g events"}}
+	case d == nil:
+		return []cli.Field{{
+			Label: "evidence", Value: calls(v.Age.Failures, v.Age.Witnesses) + ", reachable: " + cli.YesNo(!v.Age.Unreachable),
+		}}
+	}
+	age := "no heartbeat for " + cli.Milliseconds(d.AgeMS)
+	if d.LimitMS > 0 {
+		age += ", failure threshold " + cli.Milliseconds(d.LimitMS)
+	}
+	if d.OwnMS > 0 {
+		age += ", heartbeat interval " + cli.Milliseconds(d.OwnMS)
+	}
+	return []cli.Field{
+		{Label: "declared dead", Value: fmt.Sprintf("%s (%s ago)", cli.Moment(&d.Time), cli.Span(max(0, now.Sub(d.Time))))},
+		{Label: "", Value: d.Why},
+		{Label: "evidence", Value: calls(d.Failures, d.Witnesses)},
+		{Label: "", Value: age},
+	}
+}
+
+func whyFields(v whyView, now time.Time) []cli.Field {
 	age := cli.Milliseconds(v.Age.AgeMS)
 	if v.Age.OwnMS > 0 {
 		age += " (heartbeat interval " + cli.Milliseconds(v.Age.OwnMS) + ")"
@@ -247,13 +315,11 @@ func whyFields(v whyView) []cli.Field {
 	if v.Position.Position > 0 {
 		position = fmt.Sprintf("%s of %d", positionText(v.Position.Position), v.Position.Of)
 	}
-	fields := []cli.Field{
+	fields := slices.Concat([]cli.Field{
 		{Label: "name", Value: v.Name}, {Label: "id", Value: v.ID}, {Label: "state", Value: v.State},
 		{Label: "age", Value: age},
 		{Label: "", Value: v.Age.Why},
-		{Label: "evidence", Value: fmt.Sprintf("%s, suspected by %s, reachable: %s",
-			cli.Count(int(v.Age.Failures), "unanswered call"), cli.Count(int(v.Age.Witnesses), "other member"),
-			cli.YesNo(!v.Age.Unreachable))},
+	}, evidenceFields(v, now), []cli.Field{
 		{Label: "latency", Value: latencyText(v.Distance.LatencyMS)},
 		{Label: "", Value: estimate},
 		{Label: "median, p99", Value: latencyText(v.Distance.MedianMS) + ", " + latencyText(v.Distance.P99MS)},
@@ -264,7 +330,7 @@ func whyFields(v whyView) []cli.Field {
 			v.Group.Floor, 100*v.Group.Floor)},
 		{Label: "position", Value: position},
 		{Label: "", Value: v.Position.Why},
-	}
+	})
 	if len(v.Distance.Samples) == 0 {
 		return slices.DeleteFunc(fields, func(f cli.Field) bool { return f.Label == "median, p99" || f.Label == "floor" })
 	}

@@ -58,6 +58,12 @@ func (s *service) Why(ctx context.Context, pb *adminpb.WhyRequest) (*adminpb.Why
 
 func whyOf(p Picture, peer gossip.Peer) *adminpb.WhyResponse {
 	out := &adminpb.WhyResponse{CountsMs: span(peer.Path.Counts), Floor: p.Gossip.Floor}
+	if v := peer.Verdict; v != nil {
+		out.Verdict = &adminpb.Verdict{
+			TimeMs: milli(v.At), Cause: string(v.Cause), AgeMs: span(v.Age), LimitMs: span(v.Limit), OwnMs: span(v.Own),
+			Failures: count(v.Failures), Witnesses: count(v.Witnesses),
+		}
+	}
 	for _, sample := range peer.Path.Samples {
 		out.RoundTrips = append(out.RoundTrips, &adminpb.RoundTrip{AgeMs: span(p.Now.Sub(sample.At)), RttUs: sample.RTT.Microseconds()})
 	}

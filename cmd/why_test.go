@@ -1,0 +1,59 @@
+package cmd
+
+import (
+	"context"
+	"encoding/json"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/cmd/internal/clitest"
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+// A judgingNode is a fake node that answers Why with a verdict.
+type judgingNode struct {
+	*clitest.FakeNode
+	verdict *adminpb.Verdict
+}
+
+func (n judgingNode) Why(context.Context, *adminpb.WhyRequest) (*adminpb.WhyResponse, error) {
+	return &adminpb.WhyResponse{Verdict: n.verdict}, nil
+}
+
+func TestWhyShowsVerdict(t *testing.T) {
+	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
+	f := &clitest.FakeNode{Shows: []*adminpb.Snapshot{nearAndFar()}}
+	clitest.ServeAdmin(t, f, judgingNode{f, &adminpb.Verdict{
+		TimeMs: at.UnixMilli(), Cause: "unanswered", AgeMs: 3400, LimitMs: 5000, OwnMs: 1000, Failures: 3, Witnesses: 2,
+	}})
+	text := run(t, "", nil, "why", "node-c", "--dir", f.Dir).out
+	for _, want := range []string{
+		"2026-01-02T03:04:05Z", "calls went unanswered", "3 unanswered calls, suspected by 2 other members",
+		"no heartbeat for 3.4s, failure threshold 5.0s, heartbeat interval 1.0s",
+	} {
+		if !strings.Contains(text, want) {
+			t.Errorf("no %q in\n%s", want, text)
+		}
+	}
+	var got whyView
+	if err := json.Unmarshal([]byte(run(t, "", nil, "why", "node-c", "-o", "json", "--dir", f.Dir).out), &got); err != nil {
+		t.Fatal(err)
+	}
+	want := verdictView{
+		Time: at, Cause: "unanswered", Why: causeText["unanswered"],
+		AgeMS: 3400, LimitMS: 5000, OwnMS: 1000, Failures: 3, Witnesses: 2,
+	}
+	if got.Verdict == nil || *got.Verdict != want {
+		t.Errorf("got %+v, want %+v", got.Verdict, want)
+	}
+}
+
+// An older node reports no verdict, which must not read as a death without evidence.
+func TestWhyOnOlderNode(t *testing.T) {
+	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{nearAndFar()}})
+	got := run(t, "", nil, "why", "node-c", "--dir", f.Dir)
+	if got.code != 0 || !strings.Contains(got.out, "too old") || strings.Contains(got.out, "0 unanswered calls") {
+		t.Errorf("exit %d:\n%s", got.code, got.out)
+	}
+}
