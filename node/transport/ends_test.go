@@ -48,7 +48,7 @@ func (n *node) client(expected pki.ID) func(*tlsEnd) error {
 // joiner makes the handshake of a registration.
 func joiner(network pki.Pin) func(*tlsEnd) error {
 	return func(end *tlsEnd) error {
-		_, _, err := shakeRegistration(context.Background(), end.Conn, network)
+		_, _, err := shakeRegistration(context.Background(), end.Conn, tlsConfig(), network)
 		return err
 	}
 }

@@ -45,7 +45,12 @@ func DialRegistration(ctx context.Context, dial Dialer, address string, network 
 	if err != nil {
 		return nil, pki.LeafClaims{}, fmt.Errorf("register: %w: %w", ErrUnreachable, err)
 	}
-	conn, claims, err := shakeRegistration(ctx, raw, network)
+	config, gossipPort := tlsConfig(), false
+	config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+		gossipPort = true // the registration port does not ask for a certificate
+		return &tls.Certificate{}, nil
+	}
+	conn, claims, err := shakeRegistration(ctx, raw, config, network)
 	if err != nil {
 		_ = raw.Close()
 		return nil, pki.LeafClaims{}, fmt.Errorf("register: %w", err)
@@ -53,9 +58,8 @@ func DialRegistration(ctx context.Context, dial Dialer, address string, network 
 	client, err := overOne(ctx, conn)
 	if err != nil {
 		_ = raw.Close()
-		if errors.Is(err, http2HandshakeError{}) {
-			// The gossip port fails at this point, because it requires a client certificate.
-			err = fmt.Errorf("%w; check that this is the registration port (default 7402)", err)
+		if gossipPort {
+			err = fmt.Errorf("%w: this is a gossip port; use the registration port (default 7402)", ErrUnreachable)
 		}
 		return nil, pki.LeafClaims{}, fmt.Errorf("register: %w", err)
 	}
@@ -88,10 +92,11 @@ func overOne(ctx context.Context, conn net.Conn) (*grpc.ClientConn, error) {
 	return client, nil
 }
 
-func shakeRegistration(ctx context.Context, raw net.Conn, network pki.Pin) (*tls.Conn, pki.LeafClaims, error) {
+func shakeRegistration(
+	ctx context.Context, raw net.Conn, config *tls.Config, network pki.Pin,
+) (*tls.Conn, pki.LeafClaims, error) {
 	var claims pki.LeafClaims
 	var refused error
-	config := tlsConfig()
 	config.VerifyConnection = func(s tls.ConnectionState) error {
 		claims, refused = verifyLeaf(s)
 		if refused == nil && claims.Network.Pin() != network {

@@ -287,8 +287,8 @@ func TestRegistrationAtGossipPortSuggestsRegistrationPort(t *testing.T) {
 		address := w.root.gossip(gossipServer{}).address
 		network := w.root.Trust().Genesis.Network().Pin()
 		_, _, err := DialRegistration(t.Context(), w.net.Host("10.0.0.2").Dial, address, network)
-		want := "register: handshake failed; check that this is the registration port (default 7402)"
-		if !errors.Is(err, ErrCrowded) || !errors.Is(err, ErrUnreachable) || err.Error() != want {
+		want := "register: unreachable: this is a gossip port; use the registration port (default 7402)"
+		if errors.Is(err, ErrCrowded) || !errors.Is(err, ErrUnreachable) || err.Error() != want {
 			t.Errorf("got %v, want %s", err, want)
 		}
 	})
