@@ -34,7 +34,7 @@ func (n *Node) durably(ctx context.Context, submit submitter, op operation) erro
 	var b *batch
 	var verdict error
 	err := submit(ctx, func(now time.Time, m *gossip.Machine) { b, verdict = n.runOperation(now, m, op) })
-	if err = firstOf(err, verdict); err != nil {
+	if err := firstOf(err, verdict); err != nil {
 		return err
 	}
 	if err = b.wait(ctx); err != nil && errors.Is(err, ctx.Err()) {

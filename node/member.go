@@ -382,7 +382,7 @@ func (n doors) Decide(ctx context.Context, claim pki.Claim) (chain pki.Chain, er
 			_, refusal = m.Admit(now, claim) // a guessed token must not cause a write
 		}
 	})
-	if err = firstOf(err, refusal); err != nil {
+	if err := firstOf(err, refusal); err != nil {
 		return pki.Chain{}, err
 	}
 	err = n.durably(ctx, submit, func(now time.Time, m *gossip.Machine) (err error) {

@@ -121,7 +121,7 @@ func (n *Node) switchChain(ctx context.Context, m *member, chain pki.Chain, toke
 	}
 	var verdict error
 	err := n.doWhenFree(ctx, func(now time.Time, machine *gossip.Machine) { verdict = machine.CheckRenewal(now, chain) })
-	if err = firstOf(err, verdict); err != nil {
+	if err := firstOf(err, verdict); err != nil {
 		return err
 	}
 	if err := n.dir.SaveMembership(m.genesis, chain); err != nil {
