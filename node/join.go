@@ -123,11 +123,13 @@ var errNotKept = errors.New("save membership")
 
 // joinAt tries the addresses until the time is over, as long as somebody says no more than that too many join at the moment.
 func (n *Node) joinAt(ctx context.Context, token pki.Token, addresses []string, p ports) (Joined, error) {
+	defer n.joinRetry.Store(nil)
 	for {
 		joined, err := n.joinOnce(ctx, token, addresses, p)
 		if !errors.Is(err, transport.ErrCrowded) || errors.Is(err, ErrRefused) {
 			return joined, err
 		}
+		n.noteJoinRetry(err)
 		select {
 		case <-time.After(crowdedPause/2 + rand.N(crowdedPause)):
 		case <-ctx.Done():

@@ -178,6 +178,9 @@ func (n *Node) startMember(genesis pki.Genesis, chain pki.Chain, saved gossip.Sa
 	if n.machine, err = n.newMachine(now, m, saved); err != nil {
 		return err
 	}
+	if n.opt.JoinOnly {
+		n.machine.Withdraw()
+	}
 	defer func() {
 		if err != nil {
 			n.machine = nil
