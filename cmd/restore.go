@@ -116,7 +116,7 @@ func (a *app) reportRestore(r store.Restored, dir string) {
 		a.Warn("not in the backup: %s", leftOutText(r.LeftOut, r.LeftOutCount))
 	}
 	if r.Has(store.FounderFile) {
-		a.Warn("restored %s; move it to secure storage, because the node does not need it", store.FounderFile)
+		a.Warn("the data directory contains %s; move it to secure storage, because the node does not need it", store.FounderFile)
 	}
 	if n := len(r.RevokedTokens); n > 0 {
 		a.Warn("revoked %s that could have been used since the backup; issue new ones with g2g nominate",

@@ -30,8 +30,8 @@ type BackupOptions struct {
 // Backup writes an archive of the directory to w. It fails if [Restore] would refuse the result.
 // The directory remains usable, and no lock is held while Backup writes to w.
 //
-// Each file is copied as of one moment. state.db is copied first because Save writes it last, so
-// the other files are at least as recent, just as they are after a crash.
+// Each file is copied as of one moment. state.db is copied first because Save writes it after the
+// revocations and admissions, so those are at least as recent, just as they are after a crash.
 func (d *Dir) Backup(ctx context.Context, w io.Writer, now time.Time, opt BackupOptions) error {
 	m := BackupManifest{Format: backupFormat, Created: now.UTC().Truncate(time.Second)}
 	genesis, chain, member, err := d.Membership()
@@ -148,7 +148,8 @@ func wholeRecords(format recordFormat, file []byte) []byte {
 	return file[:len(file)-len(rest)]
 }
 
-// listLeftOut records the files that are neither in the backup nor the state of a running node.
+// listLeftOut records the files that an operator may have to back up separately. The handlers' state
+// is not among them: their queued broadcasts would run a second time after a restore.
 func (d *Dir) listLeftOut(m *BackupManifest) error {
 	entries, err := fs.ReadDir(d.root.FS(), ".")
 	if err != nil {

@@ -35,7 +35,9 @@ const (
 )
 
 // networkFiles are the files other than the state that belong to one network.
-var networkFiles = []string{SeedsFile, RulingsFile, RevocationsFile, AdmissionsFile, HeardFile, QueriesFile}
+var networkFiles = []string{
+	SeedsFile, RulingsFile, RevocationsFile, AdmissionsFile, HeardFile, QueriesFile, HandlerMembersFile, HandlerQueueFile,
+}
 
 var (
 	// ErrBusy is a folder that another process, or another Dir of this one, holds open. Nothing was changed.

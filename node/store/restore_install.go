@@ -71,17 +71,21 @@ func (r *restore) install(staging string) error {
 	return nil
 }
 
+// deliveryFiles record what a node has passed to its handlers, so an older copy must not replace them.
+var deliveryFiles = []string{HeardFile, QueriesFile}
+
 // plan returns the files to install and those to remove, not counting state.db. If the target holds
-// the same node, files that the backup lacks stay, as do its newer records against replays.
+// the same node, its deliveryFiles and the files that the backup lacks stay.
 func (r *restore) plan() (added, removed []string) {
+	hasFounder := r.isFounder(r.target)
 	added = slices.DeleteFunc(slices.Clone(r.staged), func(name string) bool {
-		return r.sameNode && (name == HeardFile || name == QueriesFile) && r.target.has(name)
+		return name == FounderFile && hasFounder || r.sameNode && slices.Contains(deliveryFiles, name) && r.target.has(name)
 	})
 	var obsolete []string
 	if !r.sameNode {
 		obsolete = append([]string{SamplesFile}, networkFiles...)
 	}
-	if !r.isFounder(r.target) {
+	if !hasFounder {
 		obsolete = append(obsolete, FounderFile)
 	}
 	return added, slices.DeleteFunc(obsolete, func(name string) bool {
