@@ -1,0 +1,204 @@
+package store
+
+import (
+	"bytes"
+	"errors"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/tokens"
+)
+
+// stateAt returns the state of a stopped node, or the error that keeps it from starting.
+func stateAt(path string) (string, error) {
+	d, err := Open(path)
+	if err != nil {
+		return "", err
+	}
+	defer d.Close()
+	return state(d), nil
+}
+
+func TestRestoreReproducesTheNode(t *testing.T) {
+	d := backupSource(t, 50)
+	archive := backupOf(t, d, BackupOptions{})
+	path := t.TempDir() // like a mount point: it exists, is open to others and is not quite empty
+	testutil.NoError(t, errors.Join(os.Chmod(path, 0o755), os.Mkdir(filepath.Join(path, "lost+found"), 0o700)))
+	r := testutil.Must(restoreTo(path, archive, false))
+	if len(r.RevokedTokens) != 2 || r.Previous != "" || len(r.Warnings) != 0 {
+		t.Errorf("got %+v, want two revoked tokens and nothing else to report", r)
+	}
+	for name, entry := range treeOf(t, path) {
+		if mode, _, _ := strings.Cut(entry, " "); mode != "-rw-------" && mode != "drwx------" {
+			t.Errorf("%s has mode %s", name, mode)
+		}
+	}
+	if got, want := files(t, path), append(files(t, d.Path()), "lost+found"); !slices.Equal(got, slices.Sorted(slices.Values(want))) {
+		t.Errorf("restored %q, want %q", got, want)
+	}
+	restored := open(t, path)
+	nominations := testutil.Must(restored.Load()).Nominations
+	if slices.ContainsFunc(nominations, func(n tokens.Sealed) bool { return n.RevokedAt == 0 }) {
+		t.Errorf("a token is still usable: %+v", nominations)
+	}
+	testutil.NoError(t, d.Save(gossip.Save{Nominations: nominations}))
+	if got, want := state(restored), state(d); got != want {
+		t.Errorf("apart from its tokens, the node changed from\n%s\nto\n%s", want, got)
+	}
+}
+
+func TestRestoreProtectsAnExistingNode(t *testing.T) {
+	archive := backupOf(t, backupSource(t, 5), BackupOptions{SkipSamples: true})
+	_, path := occupied(t)
+	before := treeOf(t, path)
+	running := open(t, path)
+	if _, err := restoreTo(path, archive, true); !errors.Is(err, ErrBusy) {
+		t.Errorf("a running node: %v", err)
+	}
+	testutil.NoError(t, running.Close())
+	for _, name := range []string{IdentityFile, FounderFile, SamplesFile} {
+		alone := t.TempDir()
+		testutil.NoError(t, os.Link(filepath.Join(path, name), filepath.Join(alone, name)))
+		if _, err := restoreTo(alone, archive, false); !errors.Is(err, ErrOccupied) || len(files(t, alone)) != 1 {
+			t.Errorf("a directory with %s: %v", name, err)
+		}
+	}
+	if _, err := restoreTo(path, archive, false); !errors.Is(err, ErrOccupied) || !maps.Equal(before, treeOf(t, path)) {
+		t.Errorf("a stopped node: %v", err)
+	}
+
+	undo := InjectFaults(func(_, step string) error { // some file systems have no hard links
+		if step == "link "+IdentityFile {
+			return errors.ErrUnsupported
+		}
+		return nil
+	})
+	r, err := restoreTo(path, archive, true)
+	undo()
+	testutil.NoError(t, err)
+	delete(before, ConfigFile) // it is the same in the backup
+	if kept := treeOf(t, r.Previous); !maps.Equal(before, kept) {
+		t.Errorf("kept %v, want %v", kept, before)
+	}
+	if slices.Contains(files(t, path), SamplesFile) {
+		t.Errorf("the restored node has the samples of the replaced one")
+	}
+}
+
+// A restore over the same node must not undo what the directory knows and the backup does not.
+func TestRestoreKeepsNewerRecordsOfTheSameNode(t *testing.T) {
+	for _, damaged := range []bool{false, true} {
+		d := backupSource(t, 5)
+		path := d.Path()
+		founder := testutil.Must(d.root.ReadFile(FounderFile))
+		testutil.NoError(t, errors.Join(d.root.Remove(FounderFile), d.saveHeard(nil)))
+		archive := backupOf(t, d, BackupOptions{SkipSamples: true})
+
+		genesis, _, _, _ := d.Membership()
+		later := testutil.Must(nominate(testutil.Must(d.Identity()), genesis, 3))
+		testutil.NoError(t, d.Save(gossip.Save{Nominations: []tokens.Sealed{later}, Rulings: ruled(d, 5), RulingsChanged: true}))
+		testutil.NoError(t, errors.Join(d.root.WriteFile(FounderFile, founder, 0o600), d.root.WriteFile(HeardFile, nil, 0o600)))
+		wantRevoked := 3
+		if damaged {
+			wantRevoked = 2
+		}
+		testutil.NoError(t, d.Close())
+		if damaged {
+			testutil.NoError(t, os.WriteFile(filepath.Join(path, StateFile), bytes.Repeat([]byte("x"), 32<<10), 0o600))
+		}
+
+		before := treeOf(t, path)
+		if r := testutil.Must(restoreTo(path, archive, true)); len(r.RevokedTokens) != wantRevoked {
+			t.Errorf("revoked %q, want %d tokens", r.RevokedTokens, wantRevoked)
+		}
+		after := treeOf(t, path)
+		for _, name := range []string{FounderFile, SamplesFile, HeardFile} {
+			if after[name] != before[name] {
+				t.Errorf("%s changed", name)
+			}
+		}
+		if got := testutil.Must(open(t, path).Rulings(genesis)); len(got) != 5 {
+			t.Errorf("%d of 5 revocation records remain", len(got))
+		}
+	}
+}
+
+// The directory is copied before each step of a restore, which is what a crash there would leave.
+func TestInterruptedRestoreCanBeRepeated(t *testing.T) {
+	archive := backupOf(t, backupSource(t, 5), BackupOptions{})
+	_, replaced := occupied(t)
+	for _, path := range []string{t.TempDir(), replaced} {
+		oldFiles := treeOf(t, path)
+		oldState := testutil.Must(stateAt(copyTree(t, path)))
+		var crashes []string
+		undo := InjectFaults(func(folder, step string) error {
+			if folder == path || step == "name "+IdentityFile {
+				crashes = append(crashes, copyTree(t, path))
+			}
+			return nil
+		})
+		_, err := restoreTo(path, archive, true)
+		undo()
+		testutil.NoError(t, err)
+		newState := testutil.Must(stateAt(path))
+
+		interrupted := 0
+		for _, crash := range crashes {
+			got, err := stateAt(copyTree(t, crash))
+			if errors.Is(err, ErrRestoreInterrupted) {
+				interrupted++
+			} else if got != oldState && got != newState {
+				t.Fatalf("a crash left neither the old nor the new node: %v\n%s", err, got)
+			}
+			testutil.Must(restoreTo(crash, archive, err == nil && (path == replaced || got == newState)))
+			tree := treeOf(t, crash)
+			for name, entry := range oldFiles {
+				if name != "." && !slices.Contains(slices.Collect(maps.Values(tree)), entry) {
+					t.Errorf("the previous %s is lost", name)
+				}
+			}
+			if got := testutil.Must(stateAt(crash)); got != newState || slices.ContainsFunc(files(t, crash), isTemporary) {
+				t.Fatalf("the repeated restore left %q with\n%s", files(t, crash), got)
+			}
+		}
+		if interrupted == 0 {
+			t.Errorf("none of %d crashes happened while files were being replaced", len(crashes))
+		}
+	}
+}
+
+func copyTree(t testing.TB, from string) string {
+	t.Helper()
+	to := t.TempDir()
+	testutil.NoError(t, fs.WalkDir(os.DirFS(from), ".", func(name string, e fs.DirEntry, err error) error {
+		if err != nil || e.IsDir() {
+			return errors.Join(err, os.MkdirAll(filepath.Join(to, name), 0o700))
+		}
+		return os.WriteFile(filepath.Join(to, name), testutil.Must(os.ReadFile(filepath.Join(from, name))), 0o600)
+	}))
+	return to
+}
+
+func TestNothingStartsDuringARestore(t *testing.T) {
+	archive := backupOf(t, backupSource(t, 5), BackupOptions{})
+	_, path := occupied(t)
+	var errs []error
+	defer InjectFaults(func(_, step string) error {
+		if step == "name "+IdentityFile { // once in the staging directory, and once in the target
+			_, err := stateAt(path)
+			errs = append(errs, err)
+		}
+		return nil
+	})()
+	testutil.Must(restoreTo(path, archive, true))
+	if len(errs) != 2 || !errors.Is(errs[0], ErrBusy) || !errors.Is(errs[1], ErrBusy) {
+		t.Errorf("got %v, want ErrBusy twice", errs)
+	}
+}
