@@ -2,5 +2,5 @@
 
 package store
 
-// restrictAccess does nothing, because the mode that a file is created with protects it.
-func restrictAccess(string) error { return nil }
+// RestrictAccess does nothing, because the mode that a file is created with protects it.
+func RestrictAccess(string) error { return nil }

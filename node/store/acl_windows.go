@@ -7,10 +7,10 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-// restrictAccess replaces the ACL of a file or directory with one that admits only the current user
+// RestrictAccess replaces the ACL of a file or directory with one that admits only the current user
 // and the operating system. New files in a directory inherit it. File systems without ACLs, such as
 // FAT, are left as they are.
-func restrictAccess(path string) error {
+func RestrictAccess(path string) error {
 	user, err := windows.GetCurrentProcessToken().GetTokenUser()
 	if err != nil {
 		return fmt.Errorf("look up the current user: %w", err)

@@ -79,7 +79,7 @@ func Create(path string) error {
 	_, missing := os.Stat(path)
 	err := os.MkdirAll(path, 0o700)
 	if err == nil && missing != nil {
-		err = restrictAccess(path)
+		err = RestrictAccess(path)
 	}
 	if err != nil {
 		return fmt.Errorf("create data directory: %w", err)

@@ -53,7 +53,7 @@ func checkMode(info fs.FileInfo, path string) error {
 // private restricts a new file to its owner before write fills it. Windows ignores the file's mode.
 func private(write func(*os.File) error) func(*os.File) error {
 	return func(f *os.File) error {
-		if err := restrictAccess(f.Name()); err != nil {
+		if err := RestrictAccess(f.Name()); err != nil {
 			return err
 		}
 		return write(f)

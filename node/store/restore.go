@@ -171,7 +171,7 @@ func (d *Dir) subdirectory(name string) (*Dir, error) {
 		return nil, err
 	}
 	path := filepath.Join(d.path, name)
-	if err := errors.Join(restrictAccess(path), d.adopt(name)); err != nil {
+	if err := errors.Join(RestrictAccess(path), d.adopt(name)); err != nil {
 		return nil, err
 	}
 	root, err := d.root.OpenRoot(name)

@@ -107,7 +107,7 @@ func (r *restore) protectTarget() error {
 		_, known := backupLimits[e.Name()]
 		return !known && !isDisposable(e.Name())
 	})
-	if shared || errors.Join(r.target.root.Chmod(".", 0o700), restrictAccess(r.target.path)) != nil {
+	if shared || errors.Join(r.target.root.Chmod(".", 0o700), RestrictAccess(r.target.path)) != nil {
 		r.Warnings = append(r.Warnings, fmt.Sprintf("%s keeps its mode %04o, but the restored files are private",
 			r.target.path, info.Mode().Perm()))
 	}
