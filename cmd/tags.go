@@ -33,7 +33,7 @@ The ORIGIN column shows where each tag came from:
 		Example: `  g2g tags
   g2g tags set shard=7 zone=us
   g2g peers --filter tag:zone=us`,
-	}, a.tagsSetCommand(), a.tagsRemoveCommand())
+	}, a.tagsListCommand(), a.tagsSetCommand(), a.tagsRemoveCommand())
 	c.Use = "tags [COMMAND]"
 	f := cli.Output(c)
 	c.Args = func(c *cobra.Command, args []string) error {
@@ -42,14 +42,29 @@ The ORIGIN column shows where each tag came from:
 		}
 		return nil
 	}
-	c.RunE = func(c *cobra.Command, _ []string) error {
-		tags, err := a.changeTags(c.Context(), nil, nil)
-		if err != nil {
-			return err
-		}
-		return tagListing.Write(a.Out, f.Value, tags)
-	}
+	c.RunE = func(c *cobra.Command, _ []string) error { return a.listTags(c.Context(), f.Value) }
 	return c
+}
+
+func (a *app) tagsListCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use:     "list",
+		Short:   "List this node's tags",
+		Long:    `Lists this node's tags, as "g2g tags" does.`,
+		Example: "  g2g tags list -o json",
+		Args:    cli.ExactArgs(0),
+	}
+	f := cli.Output(c)
+	c.RunE = func(c *cobra.Command, _ []string) error { return a.listTags(c.Context(), f.Value) }
+	return c
+}
+
+func (a *app) listTags(ctx context.Context, format string) error {
+	tags, err := a.changeTags(ctx, nil, nil)
+	if err != nil {
+		return err
+	}
+	return tagListing.Write(a.Out, format, tags)
 }
 
 func (a *app) tagsSetCommand() *cobra.Command {

@@ -94,7 +94,7 @@ type Stale struct {
 
 // Dead configures the retention of dead peers.
 type Dead struct {
-	Keep time.Duration // how long a dead peer stays listed; values below 10m are treated as 10m
+	Keep time.Duration // how long a dead peer stays listed
 }
 
 // View configures how many peers the node tracks.

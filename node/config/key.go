@@ -158,10 +158,11 @@ var table = []Key{
 		field: func(c *Config) any { return &c.Stale.Strict }, check: oneOf("true", "false"),
 	},
 	{
-		Path: "dead.keep", Type: Duration, Live: true, Rule: "0s to 720h (values below 10m are treated as 10m)",
+		Path: "dead.keep", Type: Duration, Live: true, Rule: "0s to 720h",
 		Doc: "How long a dead peer stays listed in g2g peers and included in the count of dead peers. An alert " +
 			"on that count keeps firing for the same length of time. Afterward, the node removes the peer and " +
-			"emits a \"forgotten\" event. The node keeps only the 256 peers that died most recently.",
+			"emits a \"forgotten\" event. To remove a peer sooner, use g2g forget. " +
+			"The node keeps only the 256 peers that died most recently.",
 		field: func(c *Config) any { return &c.Dead.Keep }, check: within(0, 720*time.Hour),
 	},
 	{

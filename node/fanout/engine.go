@@ -72,6 +72,10 @@ func (e *Engine) Handle(name string, h Handler) error {
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
+	builtIn := 1 // Who
+	if e.handlers[Forget] != nil {
+		builtIn++
+	}
 	switch {
 	case err != nil:
 		return fmt.Errorf("handle query: %w", err)
@@ -79,7 +83,7 @@ func (e *Engine) Handle(name string, h Handler) error {
 		return fmt.Errorf("handle query %q: handler is nil", name)
 	case e.handlers[key] != nil || name == tagged || name == signed || isLookup(name):
 		return fmt.Errorf("handle query %q: a handler is already registered", name)
-	case len(e.handlers) > MaxHandlers:
+	case len(e.handlers)-builtIn >= MaxHandlers:
 		return fmt.Errorf("handle query %q: too many handlers (limit %d)", name, MaxHandlers)
 	}
 	e.handlers[key] = h
