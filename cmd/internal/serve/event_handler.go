@@ -70,6 +70,7 @@ type handlers struct {
 	tracker    *roster.Tracker
 	members    []roster.Member // the latest reading
 	observedAt time.Time
+	removed    map[pki.ID]roster.Member // the peers that died, left or were evicted since then
 	restored   map[broadcastID]bool
 }
 
@@ -99,6 +100,7 @@ func newHandlers(n handlerNode, cfg config.Config, dir string, environ []string,
 	h := &handlers{
 		node: n, log: log, dir: dir, environ: inheritedVariables(environ, cfg.Handlers.Serf),
 		execute: executeProgram, querySlots: make(chan struct{}, maxQueryHandlers),
+		removed: map[pki.ID]roster.Member{},
 	}
 	h.ctx, h.cancel = context.WithCancel(context.Background())
 	if cfg.Handlers.Serf {
@@ -202,9 +204,11 @@ func (h *handlers) dispatch(events <-chan node.Event) {
 					reconcile() // keeps the order of the two events
 				}
 				h.enqueueEvent(e, entries)
-			case !stale:
-				stale = true
-				poll.Reset(eventDelay)
+			case h.memberQueue != nil:
+				if h.noteRemoval(e); !stale {
+					stale = true
+					poll.Reset(eventDelay)
+				}
 			}
 		}
 	}

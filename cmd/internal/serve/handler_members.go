@@ -3,6 +3,7 @@ package serve
 import (
 	"context"
 	"errors"
+	"maps"
 	"net"
 	"slices"
 	"time"
@@ -30,12 +31,28 @@ func (h *handlers) reconcile() {
 	if waiting >= maxQueued || !h.readMembers() {
 		return
 	}
-	changes := h.tracker.Reconcile(time.Now(), h.members)
+	for _, m := range h.members {
+		delete(h.removed, m.ID)
+	}
+	changes := h.tracker.Reconcile(time.Now(), slices.AppendSeq(slices.Clip(h.members), maps.Values(h.removed)))
+	clear(h.removed)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, c := range changes {
 		q.jobs = append(q.jobs, &job{change: c})
 		q.signal()
+	}
+}
+
+// noteRemoval remembers how a peer went away. With a short dead.keep or after g2g forget, it may be
+// unlisted by the next reading, and handlers would otherwise learn only that it is missing.
+func (h *handlers) noteRemoval(e node.Event) {
+	i := slices.IndexFunc(h.members, func(m roster.Member) bool { return m.ID == e.Peer })
+	if i >= 0 && (e.Kind == node.EventDead || e.Kind == node.EventLeft || e.Kind == node.EventEvicted) &&
+		len(h.removed) < len(h.members) {
+		m := h.members[i]
+		m.State = roster.Kind(e.Kind)
+		h.removed[m.ID] = m
 	}
 }
 

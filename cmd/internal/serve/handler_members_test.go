@@ -265,3 +265,20 @@ func TestSerfMode(t *testing.T) {
 		})
 	}
 }
+
+// A peer that is forgotten as soon as it dies is still reported as dead.
+func TestDeathWithoutRetention(t *testing.T) {
+	inWorld(t, func(w *world) {
+		var got recorder
+		web, lb := w.newHost("web").join(pki.Server), w.newHost("lb")
+		lb.cfg.On, lb.cfg.Dead.Keep = []config.Handler{on("record", "dead", "left", "forgotten")}, 0
+		lb.execute = func(_ context.Context, p *program) error {
+			got.add(p.getenv("G2G_EVENT") + "/" + p.getenv("G2G_EVENT_REASON") + " " + strings.Fields(p.input)[0])
+			return nil
+		}
+		lb.join(pki.Server)
+		time.Sleep(15 * time.Second)
+		web.kill()
+		w.eventually(got.equals("dead/ web; forgotten/dead web"))
+	})
+}
