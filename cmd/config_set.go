@@ -165,7 +165,8 @@ func (a *app) applyEdit(ctx context.Context, node *api.Client, v *editView) erro
 	default:
 		v.Status = api.ChangeApplied
 	}
-	if others := slices.DeleteFunc(keysWith(changes, api.ChangeApplied), func(k string) bool { return k == v.Key }); len(others) > 0 {
+	others := slices.DeleteFunc(keysWith(changes, api.ChangeApplied), func(k string) bool { return k == v.Key })
+	if len(others) > 0 {
 		a.Warn("the reload also applied earlier changes to %s", cli.List(others))
 	}
 	return nil

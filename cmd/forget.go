@@ -76,7 +76,9 @@ func forgetGap(v api.ForgottenView) error {
 	return f
 }
 
-func (a *app) completeForgettable(c *cobra.Command, args []string, _ string) (names []cobra.Completion, _ cobra.ShellCompDirective) {
+func (a *app) completeForgettable(
+	c *cobra.Command, args []string, _ string,
+) (names []cobra.Completion, _ cobra.ShellCompDirective) {
 	for _, p := range a.completionPicture(c.Context()).Peers {
 		if len(args) == 0 && (p.State == api.StateDead || p.State == api.StateLeft) {
 			names = append(names, cobra.CompletionWithDesc(p.Name, p.State))

@@ -152,7 +152,9 @@ func (a *app) tokenGone(ctx context.Context, o joinOptions, args []string, fault
 	return joined, err == nil && held.ID != "" && held.CheckValid() == nil
 }
 
-func (a *app) joinRunning(ctx context.Context, running *api.Client, o joinOptions, progress *cli.Progress) (api.JoinedView, error) {
+func (a *app) joinRunning(
+	ctx context.Context, running *api.Client, o joinOptions, progress *cli.Progress,
+) (api.JoinedView, error) {
 	if o.leaveNetwork {
 		return api.JoinedView{}, &cli.Failure{
 			Why:  fmt.Errorf("cannot switch networks while the node in %s is running", o.dir),
@@ -193,8 +195,10 @@ func (a *app) watchJoin(
 	}
 	p, _ := a.picture(ctx) // only for the warning
 	name := p.Self.Status.Name
-	if slices.ContainsFunc(p.Peers, func(peer api.PeerView) bool { return peer.Name == name && peer.State == api.StateAlive }) {
-		a.Warn("another member is also named %s; rename this node with g2g config set name NAME%s", name, a.AtDir(a.DirFlag))
+	namesake := func(peer api.PeerView) bool { return peer.Name == name && peer.State == api.StateAlive }
+	if slices.ContainsFunc(p.Peers, namesake) {
+		a.Warn("another member is also named %s; rename this node with g2g config set name NAME%s",
+			name, a.AtDir(a.DirFlag))
 	}
 	return joined, nil
 }
@@ -218,7 +222,9 @@ func (a *app) joinAlone(ctx context.Context, o joinOptions, progress *cli.Progre
 	}
 	wasMember := r.Info().Member
 	progress.Step("joining")
-	joined, err := a.watchJoin(ctx, progress, func() (api.JoinedView, error) { return a.joinKept(ctx, r, o, loaded.Config) })
+	joined, err := a.watchJoin(ctx, progress, func() (api.JoinedView, error) {
+		return a.joinKept(ctx, r, o, loaded.Config)
+	})
 	err = local.PortHint(err, o.dir, loaded.Config)
 	if stopErr := r.Stop(); err == nil {
 		err = stopErr

@@ -41,9 +41,9 @@ import (
 //	Routes     local gRPC backends that members can call through this node
 //	Forwards   local ports that proxy calls to services on other members
 //
-// The fields Monitor, Log and On apply to "g2g serve" and have no effect on an embedded node. Use
-// [github.com/g2g-net/g2g/node/monitor], Options.Log and [Node.Events] instead. The node logs a
-// warning if Monitor.Listen is set in a program that does not import package monitor.
+// The fields Monitor, Log, On and Handlers apply to "g2g serve" and have no effect on an embedded
+// node. Use [github.com/g2g-net/g2g/node/monitor], Options.Log and [Node.Events] instead. The node
+// logs a warning if Monitor.Listen is set in a program that does not import package monitor.
 type Config = config.Config
 
 // An ID permanently identifies a node. It is the hash of the node's public identity key. IDs are
@@ -242,6 +242,7 @@ type Answers = fanout.Result
 //	DataReceived    int                       // number of samples received from peers
 //	Tags            []admin.Tag               // this node's tags, sorted by key
 //	DiskError       string                    // why the disk is not writable; empty if it is
+//	DiskDelay       time.Duration             // how long a recent or pending write of the node's state took
 //	Leaving         bool                      // whether the node is shutting down
 type Picture = admin.Picture
 
