@@ -135,7 +135,9 @@ func (m *Machine) sendProbe(now time.Time, e *view.Entry) {
 
 // timed takes the round trip of a warm connection: handshakes say nothing of how long an answer takes.
 func (m *Machine) timed(now time.Time, c *call) {
-	if _, join := c.req.(JoinRequest); join || !m.Connected(c.to) {
+	connected := m.Connected(c.to)
+	m.ring.answered = m.ring.answered || c.to == m.ring.successor
+	if _, join := c.req.(JoinRequest); join || !connected {
 		return
 	}
 	a := m.attempt(c.to)

@@ -14,6 +14,7 @@ import (
 // seconds without a call, and a node could wait as long for the incoming call that a verdict needs.
 type ring struct {
 	successor pki.ID    // zero if there is none
+	answered  bool      // it has answered since it became the successor
 	next      time.Time // earliest time of the next probe
 }
 
@@ -23,12 +24,13 @@ func (m *Machine) probeSuccessor(now time.Time) {
 	if now.Before(m.ring.next) || m.mode() != pki.Server || m.judge.Busy(now) {
 		return
 	}
+	last := m.ring
 	m.ring = ring{next: now.Add(m.cfg.Interval - 2*roundSlack)} // rounds may come this early
 	if !m.Whole(now) {
 		return
 	}
 	if e := m.successor(); e != nil {
-		m.ring.successor = e.ID
+		m.ring.successor, m.ring.answered = e.ID, last.answered && last.successor == e.ID
 		m.sendProbe(now, e)
 	}
 }
@@ -48,7 +50,7 @@ func (m *Machine) successor() *view.Entry {
 }
 
 // Connected reports whether this node keeps a connection to the peer in regular use: the peer is
-// active, or is this node's successor and has answered its last call.
+// active, or is this node's successor and has answered.
 func (m *Machine) Connected(id pki.ID) bool {
-	return m.Active(id) || id == m.ring.successor && m.attempt(id).warm
+	return m.Active(id) || id == m.ring.successor && m.ring.answered
 }
