@@ -34,13 +34,13 @@ var troubles = []trouble{
 	{"nothing", "", 0, [3]bounds{{0, 0, 0, 7}, {0, 0, 0, 7}, {0, 0, 0, 6}}},
 	{"1 % of messages lost", "loss 1%", 0, [3]bounds{{0, 1, 0, 8}, {0, 1, 0, 9}, {0, 4, 0, 9}}},
 	{"killed", "at 30s kill 10%", 2, [3]bounds{{2, 0, 0, 8}, {2, 0, 0, 9}, {2, 0, 0, 11}}},
-	{"stopped", "at 30s stop 10%", 5, [3]bounds{{7, 0, 0, 9}, {6, 0, 0, 13}, {7, 0, 0, 17}}},
+	{"stopped", "at 30s stop 10%", 5, [3]bounds{{6, 0, 0, 9}, {6, 0, 0, 13}, {7, 0, 0, 17}}},
 	{"stalled", "at 30s stall 5%", 8, [3]bounds{{9, 0, 0, 8}, {9, 0, 0, 11}, {10, 0, 0, 12}}},
 	{"blocked for 8 s of 9", "at 30s block 12% for 8s every 9s", 0, [3]bounds{{7, 0, 0, 29}, {6, 0, 0, 37}, {7, 0, 0, 48}}},
 	{"blocked for 2 s, 16 ms apart", "at 30s block 12% for 2048ms every 2064ms", 0, [3]bounds{{0, 0, 0, 32}, {0, 0, 0, 68}, {0, 0, 0, 82}}},
 	{"port cut", "at 30s close 5%", 0, [3]bounds{{0, 0, 0, 10}, {0, 0, 0, 17}, {0, 80, 0, 35}}},
 	{"port cut for 5 s of 10", "at 30s close 5% for 5s every 10s", 0, [3]bounds{{0, 0, 0, 14}, {0, 0, 0, 27}, {0, 80, 0, 43}}},
-	{"port rejects", "at 30s reject 5%", 0, [3]bounds{{0, 0, 0, 10}, {0, 0, 0, 17}, {0, 80, 0, 35}}},
+	{"port rejects", "at 30s reject 5%", 0, [3]bounds{{0, 0, 0, 10}, {0, 0, 0, 12}, {0, 80, 0, 25}}},
 }
 
 // TestOutcomes is the specification of failure detection: what comes of a fault, by its outcome alone. With -v it prints the table that
