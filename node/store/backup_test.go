@@ -61,7 +61,7 @@ func treeOf(t testing.TB, dir string) map[string]string {
 func TestBackupReportsWhatItLeavesOut(t *testing.T) {
 	d := backupSource(t, 5)
 	for _, name := range []string{"admin.path", HandlerQueueFile, HandlerMembersFile, "handler.sh", "archive-1.db"} {
-		testutil.NoError(t, d.WriteFile(name, []byte("x"), 0o600))
+		testutil.NoError(t, d.root.WriteFile(name, []byte("x"), 0o600))
 	}
 	m := testutil.Must(VerifyBackup(bytes.NewReader(backupOf(t, d, BackupOptions{SkipSamples: true}))))
 	if want := []string{"archive-1.db", "handler.sh", SamplesFile}; !slices.Equal(m.LeftOut, want) || m.Has(SamplesFile) {
