@@ -15,6 +15,9 @@ func (m *Machine) receiveJoin(now time.Time, from pki.ID, req JoinRequest) Messa
 	}
 	if req.Urgent {
 		m.recordContact(now, req.Contact, true)
+		if req.Contact.Mode == pki.Server && req.Beat.Sequence == 0 && !req.Active {
+			return resp // it is withdrawn and about to exit
+		}
 	}
 	if m.learn(now, from, req.Contact) == view.Full && (req.Urgent || req.Active && len(m.active.ids) < MaxActive) {
 		m.squeeze(now, from, req.Contact)

@@ -377,13 +377,15 @@ func (m *Machine) lost(now time.Time, most int) (ids []pki.ID, recent, fallen bo
 func (m *Machine) Introduce(now time.Time, from pki.ID, contacts []*view.Contact) {
 	m.learnAll(now, from, contacts)
 	m.saveReserve(now)
-	if !m.left {
-		m.seek(now)
+	if m.left { // the acceptor has no other record of a node that joins with a standing token
+		m.send(now, from, JoinRequest{Contact: m.contact, Urgent: true})
+		return
 	}
+	m.seek(now)
 }
 
 // Withdraw keeps a new machine out of gossip: it answers requests, but makes no heartbeats, calls
-// nobody and does not announce a leave. Peers therefore never list it.
+// only its acceptor and does not announce a leave. Peers record its admission but never list it.
 func (m *Machine) Withdraw() { m.left = true }
 
 // Meet takes a joiner that this node, as its acceptor, dialled back: the contact it was ready with and its answer. Only now
