@@ -9,7 +9,6 @@ import (
 	"io/fs"
 	"maps"
 	"os"
-	"path/filepath"
 	"slices"
 	"sync"
 	"time"
@@ -72,7 +71,7 @@ type broadcastID struct {
 
 // load reads the file's list into entries, and returns when it was saved.
 func (f *stateFile) load(entries any) (time.Time, error) {
-	data, err := os.ReadFile(filepath.Join(f.dir, f.name))
+	data, err := fs.ReadFile(os.DirFS(f.dir), f.name)
 	if errors.Is(err, fs.ErrNotExist) {
 		f.saved = []byte("null")
 		return time.Time{}, nil
