@@ -23,6 +23,11 @@ func (a *app) keyKeeper(o local.FoundOptions) (keep func(made *api.FoundedView, 
 	discard := func() error { return nil }
 	if o.KeyOut != "-" {
 		file, err := os.OpenFile(o.KeyOut, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+		if err == nil {
+			if err = store.RestrictAccess(o.KeyOut); err != nil {
+				err = errors.Join(err, file.Close(), os.Remove(o.KeyOut))
+			}
+		}
 		if err != nil {
 			return nil, fmt.Errorf("create the founder key file: %w", err)
 		}
