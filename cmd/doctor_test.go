@@ -271,11 +271,11 @@ func TestDoctorOfANodeThatHearsNobody(t *testing.T) {
 	lost := ownPorts(t, clitest.FakePicture())
 	lost.Peers = lost.Peers[1:2]
 	for want, s := range map[string]*adminpb.Snapshot{
-		"ok peers the node has no known peers":                                            alone,
+		"ok peers the node has no known peers":                                                       alone,
 		"problem peers the node is isolated: 0 peers known, 0 alive; last error: the link is down\n": isolated,
-		"warning peers this is the only running node: 1 peer left the network":            deserted,
-		"problem peers the node is isolated: 1 peer known, 0 alive":                      lost,
-		"warning network the node is not a member of a network yet":                           {Self: &adminpb.Self{Id: clitest.FakeID(1), Name: "node-a"}},
+		"warning peers this is the only running node: 1 peer left the network":                       deserted,
+		"problem peers the node is isolated: 1 peer known, 0 alive":                                  lost,
+		"warning network the node is not a member of a network yet":                                  {Self: &adminpb.Self{Id: clitest.FakeID(1), Name: "node-a"}},
 	} {
 		f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{s}, EventLog: []*adminpb.Event{
 			{Kind: "isolated", Severity: "info", Detail: "a peer is reached again"},
