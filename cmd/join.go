@@ -17,7 +17,6 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/local"
-	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/store"
 )
@@ -216,7 +215,7 @@ func (a *app) joinAlone(ctx context.Context, o joinOptions, progress *cli.Progre
 		return api.JoinedView{}, err
 	}
 	progress.Step("starting a node in %s", o.dir)
-	r, err := local.StartWith(ctx, o.dir, loaded.Config, node.Options{JoinOnly: true})
+	r, err := local.StartForJoin(ctx, o.dir, loaded.Config)
 	if err != nil {
 		return api.JoinedView{}, err
 	}

@@ -72,7 +72,7 @@ func TestServeIsReadyWhileJoining(t *testing.T) {
 	defer silent.Close()
 	var founded api.FoundedView
 	k.decode(k.must("init", "--dir", filepath.Join(clitest.ShortTempDir(t), "a"), "-o", "json",
-		"--listen", "127.0.0.1:1", "--register", silent.Addr().String()), &founded)
+		"--listen", silent.Addr().String(), "--register", silent.Addr().String()), &founded)
 	dir := filepath.Join(clitest.ShortTempDir(t), "b")
 	node := exec.Command("g2g", "serve", "--dir", dir, "--join", founded.ServerToken,
 		"--listen", "127.0.0.1:0", "--register", "127.0.0.1:0")

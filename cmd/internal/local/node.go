@@ -26,6 +26,11 @@ func Start(ctx context.Context, dir string, c config.Config, log *slog.Logger) (
 	return StartWith(ctx, dir, c, node.Options{Log: log})
 }
 
+// StartForJoin is like Start for a node that stops again once it has joined. Peers do not list it.
+func StartForJoin(ctx context.Context, dir string, c config.Config) (*Running, error) {
+	return StartWith(ctx, dir, c, node.Options{JoinOnly: true})
+}
+
 // StartWith is like Start but takes node options.
 func StartWith(ctx context.Context, dir string, c config.Config, o node.Options) (*Running, error) {
 	o.Unjoined = true
