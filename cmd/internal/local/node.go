@@ -20,18 +20,13 @@ func init() { node.Version = cli.BuildVersion().Version }
 // Running is a node in this process.
 type Running struct{ Node *node.Node }
 
-// Start opens the folder and runs its node until Stop, or until it ends by itself. It returns once the ports are up; ctx
-// bounds only that.
-func Start(ctx context.Context, dir string, c config.Config, log *slog.Logger) (*Running, error) {
-	return StartWith(ctx, dir, c, node.Options{Log: log})
-}
-
-// StartForJoin is like Start for a node that stops again once it has joined. Peers do not list it.
+// StartForJoin is like StartWith for a node that stops again once it has joined. Peers do not list it.
 func StartForJoin(ctx context.Context, dir string, c config.Config) (*Running, error) {
 	return StartWith(ctx, dir, c, node.Options{JoinOnly: true})
 }
 
-// StartWith is like Start but takes node options.
+// StartWith opens the data directory and runs its node until Stop is called or the node fails. It
+// returns once the ports are open; ctx limits only that wait.
 func StartWith(ctx context.Context, dir string, c config.Config, o node.Options) (*Running, error) {
 	o.Unjoined = true
 	n, err := node.Start(ctx, dir, c, o)
