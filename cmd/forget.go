@@ -28,7 +28,8 @@ The peer's credentials stay valid, and it is listed again if it starts. To revok
 
 Exits with status 1 if the peer is alive, or 5 if no member lists it. If some members may still list
 the peer, the command names them and exits with status 3. It is safe to run it again. Client-mode
-members are not asked, so the command warns if there are any.`,
+members are not asked, so the command warns if there are any. On a client-mode member, the command
+changes only its own list.`,
 		Example:           "  g2g forget web-3\n  g2g peers --filter state:dead --allow-empty -o name | xargs -r -n1 g2g forget",
 		Args:              cli.ExactArgs(1, "PEER"),
 		ValidArgsFunction: a.completeForgettable,

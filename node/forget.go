@@ -25,7 +25,7 @@ const (
 
 // Forget asks every server-mode member to stop listing those of the peers that are dead or left.
 func (n doors) Forget(ctx context.Context, peers []pki.ID) (admin.Forgotten, error) {
-	q := fanout.Query{Name: fanout.Forget, Budget: forgetBudget}
+	q := fanout.Query{Name: fanout.Forget, Budget: forgetBudget, Signed: true}
 	for _, id := range peers {
 		q.Question = append(q.Question, id[:]...)
 	}
@@ -62,18 +62,18 @@ func (n doors) Forget(ctx context.Context, peers []pki.ID) (admin.Forgotten, err
 	return f, nil
 }
 
-// answerForget handles a forget query. Any member may send one, because it affects only peers that
-// this node has itself found dead or seen leave.
+// answerForget handles a forget query.
 func (n *Node) answerForget(ctx context.Context, payload []byte) ([]byte, error) {
 	const size = len(pki.ID{})
 	if len(payload) == 0 || len(payload)%size != 0 || len(payload) > admin.MaxForget*size {
 		return nil, fmt.Errorf("the payload must consist of 1 to %d binary node IDs", admin.MaxForget)
 	}
+	sender, _ := SenderFrom(ctx) // zero if unknown
 	var flags byte
 	var refusal error
 	err := n.doWhenFree(ctx, func(now time.Time, m *gossip.Machine) {
 		for id := range slices.Chunk(payload, size) {
-			forgot, err := m.Forget(now, pki.ID(id))
+			forgot, err := m.Forget(now, pki.ID(id), sender.ID, sender.Mode)
 			if refusal = firstOf(refusal, err); forgot {
 				flags |= forgotFlag
 			}

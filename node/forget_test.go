@@ -67,6 +67,30 @@ func TestForgetRemovesOnlyFallenPeers(t *testing.T) {
 	})
 }
 
+func TestClientsCannotClearAlerts(t *testing.T) {
+	inWorld(t, 5*time.Millisecond, func(w *world) {
+		f := w.founder()
+		b, dies, client := w.joiner(1, f), w.joiner(2, f), w.actor(3)
+		id := dies.ID()
+		client.start()
+		defer haltAll([]*actor{f, b, client})
+		_, err := client.Join(w.t.Context(), f.token(gossip.NominateRequest{Mode: pki.Client}), "")
+		testutil.NoError(w.t, err)
+		w.allAlive(returnLimit, []*actor{client}, 3)
+		w.pass(10 * time.Second)
+		dies.kill()
+		w.untilListedAs(view.Dead, id, f, b, client)
+
+		if got := client.forget(id); len(got.Failed) != 2 || f.peer(id) == nil || b.peer(id) == nil || client.peer(id) != nil {
+			t.Errorf("a client must forget a peer only locally: %+v", got)
+		}
+		f.forget(id)
+		if got := client.forget(id); len(got.Failed) != 0 {
+			t.Errorf("after the servers forgot the peer: %+v", got)
+		}
+	})
+}
+
 // A node that still lists the peer as dead must not bring it back to one with a short dead.keep.
 func TestShortDeadKeep(t *testing.T) {
 	inWorld(t, 5*time.Millisecond, func(w *world) {

@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"errors"
 	"fmt"
 	"time"
 
@@ -10,7 +11,9 @@ import (
 
 // Forget stops listing and dialing a peer that is dead or has left, and reports whether the peer was
 // listed. It fails if the peer is alive or late. The peer is listed again if it returns.
-func (m *Machine) Forget(now time.Time, id pki.ID) (bool, error) {
+//
+// The request must come from this node or from a server-mode member, because it clears alerts.
+func (m *Machine) Forget(now time.Time, id, sender pki.ID, mode pki.Mode) (bool, error) {
 	e := m.view.Get(id)
 	switch {
 	case id == m.id:
@@ -18,13 +21,18 @@ func (m *Machine) Forget(now time.Time, id pki.ID) (bool, error) {
 	case e == nil || e.State == view.Unheard || e.State == view.Evicted:
 		return false, nil
 	case !e.State.Fallen():
-		return false, fmt.Errorf("considers %s %s", e.Name, e.State)
+		return false, fmt.Errorf("%s is %s there", e.Name, e.State)
+	case sender != m.id && mode != pki.Server:
+		if !e.Listed() {
+			return false, nil
+		}
+		return false, errors.New("only server-mode members can make other nodes forget a peer")
 	}
 	m.reserve.drop(id)
 	m.saveReserve(now)
 	if !m.view.Unlist(e) {
 		return false, nil
 	}
-	m.notice(KindForgotten, Info, id, "removed with g2g forget (was %s)", e.State)
+	m.notice(KindForgotten, Info, id, "removed with g2g forget (was %s) at the request of %s", e.State, sender.Short())
 	return true, nil
 }
