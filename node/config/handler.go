@@ -176,8 +176,8 @@ func checkEvent(event string) string {
 
 // canonicalFilter translates an entry of an event list from Serf's spelling, if necessary.
 func canonicalFilter(event string) string {
-	if name, ok := strings.CutPrefix(event, "user:"); ok {
-		return broadcastKind + ":" + name
+	if kind, name, ok := strings.Cut(event, ":"); ok && (kind == "user" || kind == broadcastKind) {
+		return broadcastKind + ":" + pki.DecodeMessageName(name) // older nodes need the escaped form
 	}
 	return cmp.Or(serfFilters[event], event)
 }

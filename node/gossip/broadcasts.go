@@ -24,7 +24,7 @@ func (m *Machine) Broadcast(now time.Time, name string, payload []byte) error {
 	if err != nil {
 		return fmt.Errorf("broadcast: %w", err)
 	}
-	b := pki.Broadcast{Sender: m.cfg.Identity.Key(), Number: number, Name: name, Payload: payload}
+	b := pki.Broadcast{Sender: m.cfg.Identity.Key(), Number: number, Name: pki.DecodeMessageName(name), Payload: payload}
 	sealed, err := b.Seal(m.cfg.Identity, m.cfg.Genesis.Network())
 	if err != nil {
 		return err
