@@ -99,6 +99,17 @@ func (m *Machine) candidate(host string) (string, bool) {
 	return address, !slices.Contains(m.cfg.Addresses, address)
 }
 
+// dialedBack passes a peer's attempt to dial this node to the test that asked for it.
+func (m *Machine) dialedBack(now time.Time, address, reason string) {
+	m.inboundTested(now, address, reason)
+	if slices.ContainsFunc(m.addresses.observed, func(o observation) bool {
+		candidate, _ := m.candidate(o.host)
+		return o.asked && candidate == address
+	}) {
+		m.reachable(now, address, reason)
+	}
+}
+
 // reachable takes what a peer found at an address of this node's.
 func (m *Machine) reachable(now time.Time, address, fault string) {
 	for i := range m.addresses.observed {

@@ -111,9 +111,7 @@ func (m *Machine) Reply(now time.Time, id uint64, resp Message) {
 	case PingResponse:
 		m.distances.Answered(now, c.to, resp.RTTs)
 	case ReachResponse:
-		address := c.req.(ReachRequest).Address
-		m.inboundTested(now, address, resp.Error)
-		m.reachable(now, address, resp.Error)
+		m.dialedBack(now, c.req.(ReachRequest).Address, resp.Error)
 	}
 	m.judge.Decide(now)
 }
