@@ -38,7 +38,7 @@ func (n *Node) durably(ctx context.Context, submit submitter, op operation) erro
 		return err
 	}
 	if err = b.wait(ctx); err != nil && errors.Is(err, ctx.Err()) {
-		return fmt.Errorf("the change is still waiting for the disk and takes effect once it is saved: %w", err)
+		return fmt.Errorf("the change is still waiting for the disk; it may be in effect, but a crash would lose it: %w", err)
 	}
 	return err
 }

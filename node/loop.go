@@ -10,8 +10,8 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// A job is one thing for the loop to do. done is closed when its turn has ended. Whoever takes the
-// job first has it: the loop to run it, or its caller to give it up.
+// A job is a function for the event loop to run. done is closed when its turn has ended. Both the
+// loop and a caller that gives up call take, and only the first succeeds.
 type job struct {
 	run   func(now time.Time, m *gossip.Machine)
 	taken atomic.Bool

@@ -161,7 +161,7 @@ func (n *Node) loadState(genesis pki.Genesis) (gossip.Saved, error) {
 	return saved, nil
 }
 
-// startMember creates the machine, saves its first counters and then opens the ports. If it fails,
+// startMember creates the machine, starts saving its counters and opens the ports. If it fails,
 // the node is not a member. It runs in the event loop, or before the loop starts.
 func (n *Node) startMember(genesis pki.Genesis, chain pki.Chain, saved gossip.Saved, p ports) (err error) {
 	m := &member{genesis: genesis, gate: wire.NewGate(genesis), registry: transport.NewRegistry(), serves: n.serves()}

@@ -50,6 +50,16 @@ func (w world) peerMessage(who *pki.Identity, name string, token pki.Token, stat
 	}
 }
 
+// wantFinding returns the findings of s, which must consist of one of the given kind.
+func wantFinding(t *testing.T, s *adminpb.Snapshot, kind health.Kind) []*adminpb.Finding {
+	t.Helper()
+	findings := s.GetSelf().GetFindings()
+	if len(findings) != 1 || findings[0].GetKind() != string(kind) {
+		t.Errorf("got findings %v, want %s", findings, kind)
+	}
+	return findings
+}
+
 func TestSnapshotOf(t *testing.T) {
 	w := newWorld(t)
 	got := snapshotOf(w.picture(t))
@@ -61,7 +71,7 @@ func TestSnapshotOf(t *testing.T) {
 		Leaf:      &adminpb.Leaf{Epoch: 5, NotBefore: noon.Unix(), NotAfter: noon.Unix() + 3600, Fingerprint: noFingerprint},
 		Signature: &adminpb.Signature{Sequence: 7, AgeMs: 1200}, Depth: 1, Chain: []*adminpb.ChainLink{w.adaLink()},
 		Clients: 1, Active: 1, Isolated: true, Disagree: []string{"node-a", w.founder.ID().Short()},
-		Pid: count(os.Getpid()), Diagnosed: true, Findings: health.Diagnose(got, health.Local{}),
+		Pid: count(os.Getpid()), Diagnosed: true, Findings: wantFinding(t, got, health.Isolated),
 	})
 	carol := w.peerMessage(w.carol, "node-a", w.serverToken, "alive")
 	carol.Active, carol.LastExchangeMs = true, noonMs
@@ -95,7 +105,7 @@ func TestSnapshotWithoutNetwork(t *testing.T) {
 	got := snapshotOf(w.bare())
 	wantMessage(t, got, &adminpb.Snapshot{TimeMs: noonMs, Self: &adminpb.Self{
 		Id: w.ada.ID().String(), Name: "ada", Version: "v0.1.0", AdminAddress: "/a/admin.sock", UptimeMs: 1000,
-		Pid: count(os.Getpid()), Diagnosed: true, Findings: health.Diagnose(got, health.Local{}),
+		Pid: count(os.Getpid()), Diagnosed: true, Findings: wantFinding(t, got, health.Unjoined),
 	}})
 }
 

@@ -89,8 +89,8 @@ func (s *spread) soon(now time.Time) {
 	}
 }
 
-// tell has others told of a peer that seems to have failed, once in tellSpacing unless the kind of
-// failure changes.
+// tell queues a hint that a peer seems to have failed. It sends at most one per tellSpacing unless
+// the kind of failure changes.
 func (j *Judge) tell(now time.Time, h Hint) {
 	f := j.fall(h.ID)
 	repeated := !f.told.IsZero() && now.Sub(f.told) < tellSpacing && f.stalled == h.Stalled && (f.exited || !h.Exited)

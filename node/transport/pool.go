@@ -57,8 +57,8 @@ type PoolConfig struct {
 	Source   Source
 	Registry *Registry
 	Dial     Dialer // nil takes TCP; a host name is its to look up, for as long as it takes
-	// Broken is told, without waiting, of a gossip connection that the remote host closed while the
-	// pool still wanted it, as happens when the peer's process exits; nil for nobody.
+	// Broken, if set, is called when the remote host closes a gossip connection that the pool still
+	// uses, as happens when the peer's process exits. It must not block.
 	Broken func(pki.ID)
 	// Watch is told of the calls of programs; nil for nobody.
 	Watch stats.Handler
