@@ -121,3 +121,24 @@ func TestRestoreRevivesNoToken(t *testing.T) {
 		haltAll([]*actor{f, n1})
 	})
 }
+
+func TestRestoreRepeatsNoBroadcast(t *testing.T) {
+	inWorld(t, 5*time.Millisecond, func(w *world) {
+		f := w.founder()
+		n1 := w.joiner(1, f)
+		archive := n1.onlineBackup()
+		testutil.NoError(t, f.Broadcast(context.Background(), "before", nil))
+		w.pass(10 * time.Second)
+		n1.kill()
+		n1.restore(archive)
+		w.pass(time.Second)
+		testutil.NoError(t, f.Broadcast(context.Background(), "after", nil))
+		n1.start()
+		heard := n1.heard()
+		w.pass(time.Minute)
+		if got := heard(); len(got) != 1 || got[0] != "after=" {
+			t.Errorf("the restored node delivered %q, want only the later broadcast", got)
+		}
+		haltAll([]*actor{f, n1})
+	})
+}

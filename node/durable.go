@@ -110,9 +110,12 @@ func isTokenEvent(e gossip.Notice) bool {
 func isDelivery(e gossip.Notice) bool { return e.Kind == gossip.KindBroadcast }
 
 // emit emits events that have waited for the disk, except for broadcasts whose senders have lost
-// their membership in the meantime.
+// their membership in the meantime, and those from before a restore.
 func (n *Node) emit(notices []gossip.Notice) {
 	for _, e := range notices {
+		if n.skipRestored(e) {
+			continue
+		}
 		if err := n.checkSender(e.Sender); err == nil || errors.Is(err, ErrEvictedID) {
 			n.events.tell(e)
 		}

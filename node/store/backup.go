@@ -126,7 +126,7 @@ func (d *Dir) readSmallFiles() (map[string][]byte, error) {
 func (d *Dir) readSmallFile(name string) ([]byte, error) {
 	open := d.root.Open
 	if name == ConfigFile { // it may be a symbolic link to a file elsewhere
-		open = func(name string) (*os.File, error) { return os.Open(filepath.Join(d.path, name)) }
+		open = func(name string) (*os.File, error) { return OpenFile(filepath.Join(d.path, name)) }
 	}
 	f, err := open(name)
 	if err != nil {
@@ -170,17 +170,4 @@ func (d *Dir) listLeftOut(m *BackupManifest) error {
 // isDisposable reports whether a directory entry holds nothing of the node or its operator.
 func isDisposable(name string) bool {
 	return isTemporary(name) || slices.Contains(socketFiles, name) || name == "lost+found"
-}
-
-// WritePrivateFile creates a file that only its owner can access, and has write fill it. The file
-// appears at path only once it is complete and on disk. Unless replace is set, an existing file is
-// left alone and the error is fs.ErrExist.
-func WritePrivateFile(path string, replace bool, write func(*os.File) error) error {
-	root, err := os.OpenRoot(filepath.Dir(path))
-	if err != nil {
-		return err
-	}
-	defer root.Close()
-	d := &Dir{path: root.Name(), root: root}
-	return d.place(filepath.Base(path), 0o600, replace, private(write))
 }

@@ -15,6 +15,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"go.etcd.io/bbolt"
 )
@@ -37,6 +38,7 @@ const (
 // networkFiles are the files other than the state that belong to one network.
 var networkFiles = []string{
 	SeedsFile, RulingsFile, RevocationsFile, AdmissionsFile, HeardFile, QueriesFile, HandlerMembersFile, HandlerQueueFile,
+	restoredFile,
 }
 
 var (
@@ -71,6 +73,8 @@ type Dir struct {
 	samples   Samples
 	snapshots []*snapshot // those that still read samples.db itself; guarded by samples.mu
 	notes     []string    // Open's own
+
+	restoredAt time.Time // set by Open
 }
 
 // Create creates a directory that only this user can access, along with any missing parents. An
@@ -138,6 +142,7 @@ func (d *Dir) open() error {
 	if err := d.closeKeys(); err != nil {
 		return err
 	}
+	d.readRestoredAt()
 	return d.sweep()
 }
 

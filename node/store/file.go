@@ -26,6 +26,23 @@ func (d *Dir) WriteFile(name string, data []byte, perm fs.FileMode) error {
 	return nil
 }
 
+// WriteFileAtomic creates a file with mode 0600, and has write fill it. The file appears at path only
+// once it is complete and on disk. Unless replace is set, an existing file is left alone and the
+// error is fs.ErrExist.
+func WriteFileAtomic(path string, replace bool, write func(*os.File) error) error {
+	root, err := openDirectory(filepath.Dir(path))
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	return newDir(root.Name(), root).place(filepath.Base(path), 0o600, replace, write)
+}
+
+// WritePrivateFile is like [WriteFileAtomic], but also restricts the file to its owner on Windows.
+func WritePrivateFile(path string, replace bool, write func(*os.File) error) error {
+	return WriteFileAtomic(path, replace, private(write))
+}
+
 func contents(data []byte) func(*os.File) error {
 	return func(f *os.File) error {
 		_, err := f.Write(data)

@@ -22,8 +22,16 @@ func (d *Dir) Identity() (*pki.Identity, error) { return d.key(IdentityFile) }
 func (d *Dir) Founder() (*pki.Identity, error) { return d.key(FounderFile) }
 
 // ReadKey reads a key file that stands anywhere.
-func ReadKey(path string) (*pki.Identity, error) {
-	f, err := os.Open(path)
+func ReadKey(path string) (*pki.Identity, error) { return readKey(path, os.Open) }
+
+// ReadFounderKey reads founder.key from a data directory that may be in use. It follows only the
+// symbolic links that [OpenFile] does.
+func ReadFounderKey(dir string) (*pki.Identity, error) {
+	return readKey(filepath.Join(dir, FounderFile), OpenFile)
+}
+
+func readKey(path string, open func(string) (*os.File, error)) (*pki.Identity, error) {
+	f, err := open(path)
 	if err != nil {
 		return nil, fmt.Errorf("read key: %w", err)
 	}

@@ -27,3 +27,11 @@ func inheritOwner(dir fs.FileInfo, name string, chown func(name string, uid, gid
 	}
 	return chown(name, int(stat.Uid), int(stat.Gid))
 }
+
+// ownerOf returns the user ID of a file's owner.
+func ownerOf(info fs.FileInfo) uint32 {
+	if stat, ok := info.Sys().(*syscall.Stat_t); ok {
+		return stat.Uid
+	}
+	return 0
+}

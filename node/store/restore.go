@@ -14,9 +14,11 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/admissions"
 	"github.com/g2g-net/g2g/node/internal/revocations"
 	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/node/tokens"
+	"github.com/g2g-net/g2g/node/wire"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -92,6 +94,9 @@ func createForOwner(path string) (created []string, err error) {
 	if err != nil || len(created) == 0 {
 		return nil, err
 	}
+	if _, err := resolveLinks(filepath.Dir(created[0])); err != nil {
+		return nil, err
+	}
 	if err := Create(path); err != nil {
 		return created, err
 	}
@@ -104,7 +109,7 @@ func createForOwner(path string) (created []string, err error) {
 }
 
 func restoreInto(ctx context.Context, path string, archive io.Reader, now time.Time, opt RestoreOptions) (Restored, error) {
-	root, err := os.OpenRoot(path)
+	root, err := openDirectory(path)
 	if err != nil {
 		return Restored{}, err
 	}
@@ -221,7 +226,7 @@ func (r *restore) stage(ctx context.Context, archive io.Reader) (err error) {
 	if err := r.revokeTokens(saved.Nominations, newer.Nominations); err != nil {
 		return err
 	}
-	if err := errors.Join(r.mergeRulings(), r.mergeRevocations()); err != nil {
+	if err := errors.Join(r.mergeRulings(), r.mergeRevocations(), r.mergeAdmissions(), r.markRestored()); err != nil {
 		return err
 	}
 	r.compareConfig()
@@ -317,6 +322,25 @@ func (r *restore) mergeRevocations() error {
 	return r.staging.saveRevocations(table.All())
 }
 
+// mergeAdmissions adds the members that the same node has seen since the backup.
+func (r *restore) mergeAdmissions() error {
+	newer, _ := r.target.Admissions(r.genesis)
+	if !r.sameNode || len(newer.Records) == 0 {
+		return nil
+	}
+	// Reading verifies no signatures, and a damaged state.db does not show the target's network.
+	if _, err := wire.NewGate(r.genesis).VerifyChain(newer.Records[0].Chain.Bytes(), r.genesis); err != nil {
+		return nil //nolint:nilerr // the records belong to another network
+	}
+	saved, _ := r.staging.Admissions(r.genesis)
+	merged := admissions.Log{Records: slices.Concat(saved.Records, newer.Records), Since: max(saved.Since, newer.Since)}
+	if saved.Rewrite && newer.Rewrite { // neither is complete
+		merged.Since = r.now.UnixMilli()
+	}
+	r.addStaged(AdmissionsFile)
+	return r.staging.saveAdmissions(admissions.New(merged).All())
+}
+
 func (r *restore) addStaged(name string) {
 	if !slices.Contains(r.staged, name) {
 		r.staged = append(r.staged, name)
@@ -326,6 +350,9 @@ func (r *restore) addStaged(name string) {
 // compareConfig leaves an identical configuration alone, since it may be a link or a mount.
 func (r *restore) compareConfig() {
 	current, err := r.target.readSmallFile(ConfigFile)
+	if errors.Is(err, errUntrustedLink) {
+		r.Warnings = append(r.Warnings, err.Error())
+	}
 	if err != nil {
 		return
 	}

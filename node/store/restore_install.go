@@ -71,15 +71,12 @@ func (r *restore) install(staging string) error {
 	return nil
 }
 
-// deliveryFiles record what a node has passed to its handlers, so an older copy must not replace them.
-var deliveryFiles = []string{HeardFile, QueriesFile}
-
 // plan returns the files to install and those to remove, not counting state.db. If the target holds
-// the same node, its deliveryFiles and the files that the backup lacks stay.
+// the same node, its record of delivered broadcasts and the files that the backup lacks stay.
 func (r *restore) plan() (added, removed []string) {
 	hasFounder := r.isFounder(r.target)
 	added = slices.DeleteFunc(slices.Clone(r.staged), func(name string) bool {
-		return name == FounderFile && hasFounder || r.sameNode && slices.Contains(deliveryFiles, name) && r.target.has(name)
+		return name == FounderFile && hasFounder || r.sameNode && name == HeardFile && r.target.has(name)
 	})
 	var obsolete []string
 	if !r.sameNode {

@@ -7,13 +7,17 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/admissions"
+	"github.com/g2g-net/g2g/node/internal/replay"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/tokens"
+	"github.com/g2g-net/g2g/pki"
 )
 
 // stateAt returns the state of a stopped node, or the error that keeps it from starting.
@@ -40,7 +44,7 @@ func TestRestoreReproducesTheNode(t *testing.T) {
 			t.Errorf("%s has mode %s", name, mode)
 		}
 	}
-	if got, want := files(t, path), append(files(t, d.Path()), "lost+found"); !slices.Equal(got, slices.Sorted(slices.Values(want))) {
+	if got, want := files(t, path), append(files(t, d.Path()), "lost+found", QueriesFile, restoredFile); !slices.Equal(got, slices.Sorted(slices.Values(want))) {
 		t.Errorf("restored %q, want %q", got, want)
 	}
 	restored := open(t, path)
@@ -200,5 +204,29 @@ func TestNothingStartsDuringARestore(t *testing.T) {
 	testutil.Must(restoreTo(path, archive, true))
 	if len(errs) != 2 || !errors.Is(errs[0], ErrBusy) || !errors.Is(errs[1], ErrBusy) {
 		t.Errorf("got %v, want ErrBusy twice", errs)
+	}
+}
+
+func TestRestoreRefusesEarlierQueries(t *testing.T) {
+	path := t.TempDir()
+	testutil.Must(restoreTo(path, backupOf(t, filled(t), BackupOptions{}), false))
+	d := open(t, path)
+	guard := replay.New(testutil.Must(d.QueryMarks()), d.SaveQueryMarks)
+	if err := guard.Accept(now, pki.ID{1}, [16]byte{1}, now.UnixMilli()-1); !errors.Is(err, replay.ErrReplayed) {
+		t.Errorf("a query from before the restore: %v", err)
+	}
+	testutil.NoError(t, guard.Accept(now, pki.ID{1}, [16]byte{2}, now.UnixMilli()+1))
+}
+
+func TestRestoreKeepsLaterAdmissions(t *testing.T) {
+	d := founded(t)
+	genesis, chain, _, err := d.Membership()
+	testutil.NoError(t, errors.Join(err, d.saveAdmissions(admissions.Log{Rewrite: true})))
+	archive := backupOf(t, d, BackupOptions{})
+	later := admissions.Log{Records: []admissions.Record{{Chain: chain, Seen: 7}}}
+	testutil.NoError(t, errors.Join(d.saveAdmissions(later), d.Close()))
+	testutil.Must(restoreTo(d.Path(), archive, true))
+	if got := testutil.Must(open(t, d.Path()).Admissions(genesis)); !reflect.DeepEqual(got, later) {
+		t.Errorf("got %+v, want %+v", got, later)
 	}
 }

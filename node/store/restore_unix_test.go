@@ -4,6 +4,7 @@ package store
 
 import (
 	"errors"
+	"io"
 	"os"
 	"path/filepath"
 	"syscall"
@@ -35,5 +36,38 @@ func TestRestoreKeepsTheModeOfASharedDirectory(t *testing.T) {
 	r := testutil.Must(restoreTo(path, backupOf(t, filled(t), BackupOptions{}), false))
 	if mode := testutil.Must(os.Stat(path)).Mode().Perm(); mode != 0o755 || len(r.Warnings) != 1 {
 		t.Errorf("the directory has mode %04o, with the warnings %q", mode, r.Warnings)
+	}
+}
+
+func TestRootFollowsOnlyTrustedLinks(t *testing.T) {
+	testenv.NeedRoot(t, "to change the owner of files")
+	const user = 4321
+	d := backupSource(t, 1)
+	link, target := filepath.Join(d.Path(), ConfigFile), filepath.Join(t.TempDir(), "target")
+	middle := target + ".link"
+	testutil.NoError(t, errors.Join(
+		os.WriteFile(target, nil, 0o600), os.Symlink("target", middle), os.Remove(link), os.Symlink(middle, link)))
+	for _, c := range []struct {
+		link, middle, target int // owners
+		want                 error
+	}{
+		{0, 0, 0, nil}, {0, 0, user, nil}, {user, user, user, nil},
+		{user, 0, 0, errUntrustedLink}, {0, user, 0, errUntrustedLink}, {user, 0, user + 1, errUntrustedLink},
+	} {
+		testutil.NoError(t, errors.Join(os.Lchown(link, c.link, 0), os.Lchown(middle, c.middle, 0), os.Lchown(target, c.target, 0)))
+		if err := d.Backup(t.Context(), io.Discard, now, BackupOptions{}); !errors.Is(err, c.want) {
+			t.Errorf("%+v: got %v", c, err)
+		}
+	}
+
+	dir, key := t.TempDir(), filepath.Join(d.Path(), FounderFile)
+	keyLink, dirLink := filepath.Join(dir, FounderFile), filepath.Join(dir, "data")
+	testutil.NoError(t, errors.Join(os.Symlink(key, keyLink), os.Lchown(keyLink, user, 0),
+		os.Symlink(t.TempDir(), dirLink), os.Lchown(dirLink, user, 0)))
+	if _, err := ReadFounderKey(dir); !errors.Is(err, errUntrustedLink) {
+		t.Errorf("a linked founder key: %v", err)
+	}
+	if _, err := restoreTo(dirLink, nil, true); !errors.Is(err, errUntrustedLink) {
+		t.Errorf("a linked data directory: %v", err)
 	}
 }

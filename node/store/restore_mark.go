@@ -1,0 +1,52 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/g2g-net/g2g/pki"
+)
+
+// restoredFile holds the time of the latest restore, in Unix milliseconds.
+const restoredFile = "restored"
+
+// RestoredAt returns the time of the directory's latest restore, or the zero time. The node may have
+// delivered any broadcast that was sent until then, even if [Dir.Heard] does not list it.
+func (d *Dir) RestoredAt() time.Time { return d.restoredAt }
+
+func (d *Dir) readRestoredAt() {
+	text, err := d.root.ReadFile(restoredFile)
+	if errors.Is(err, fs.ErrNotExist) {
+		return
+	}
+	ms, invalid := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64)
+	if err != nil || invalid != nil {
+		d.notes = append(d.notes, "ignoring the file "+restoredFile+", which is damaged or unreadable")
+		return
+	}
+	d.restoredAt = time.UnixMilli(ms)
+}
+
+// markRestored keeps the node from acting on broadcasts and signed queries that were sent before the
+// restore, because the backup does not show which of them it has received.
+func (r *restore) markRestored() error {
+	now := r.now.UnixMilli()
+	marks, _ := r.staging.QueryMarks() // the new mark covers those that are damaged
+	if r.sameNode {
+		newer, _ := r.target.QueryMarks()
+		for id, mark := range newer {
+			marks[id] = max(marks[id], mark)
+		}
+	}
+	maps.DeleteFunc(marks, func(_ pki.ID, mark int64) bool { return mark <= now })
+	marks[pki.ID{}] = now
+	r.addStaged(QueriesFile)
+	r.addStaged(restoredFile)
+	return errors.Join(r.staging.SaveQueryMarks(marks),
+		r.staging.place(restoredFile, 0o600, true, contents(fmt.Appendln(nil, now))))
+}
