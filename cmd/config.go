@@ -35,7 +35,10 @@ JSON, "pending" is the value that a reload or restart would apply, and "overridd
 file that a flag or environment variable replaces.
 
 If the node is not running, or with --offline or any configuration flag, the command shows the
-values that a node would start with, given this command's flags and environment.`,
+values that a node would start with, given this command's flags and environment.
+
+If g2g.toml is invalid, the command exits with status 1, after it has shown the values of a running
+node.`,
 		Example: "  g2g config view --origin\n  g2g config view -o json | jq -r '.[] | select(.origin != \"default\") | .key'",
 		Args:    cli.ExactArgs(0),
 	}
@@ -44,23 +47,31 @@ values that a node would start with, given this command's flags and environment.
 	f := cli.Output(c)
 	flags := cli.WithNodeFlags(c)
 	c.RunE = func(c *cobra.Command, _ []string) (err error) {
-		var settings []api.SettingView
+		var running api.ConfigView
 		if !*offline && len(flags.Values()) == 0 {
-			settings, err = a.runningSettings(c.Context())
+			if running, err = a.runningConfig(c.Context()); err != nil {
+				return err
+			}
 		}
-		if settings == nil && err == nil {
-			settings, err = a.startupSettings(flags.Values())
+		settings, loadErr := a.startupSettings(flags.Values())
+		if running.Settings != nil {
+			settings = running.Settings
+		} else if loadErr != nil {
+			return loadErr
 		}
-		if err != nil {
+		if running.Error != "" && loadErr == nil {
+			a.Warn("the node cannot reload or restart until this is fixed: %s", running.Error)
+		}
+		if err := settingListing(settings, *origin).Write(a.Out, f.Value, settings); err != nil {
 			return err
 		}
-		return settingListing(settings, *origin).Write(a.Out, f.Value, settings)
+		return loadErr
 	}
 	return c
 }
 
-// runningSettings returns the settings of the running node, or nil if there is none that reports them.
-func (a *app) runningSettings(ctx context.Context) ([]api.SettingView, error) {
+// runningConfig returns the configuration of the running node. It is empty if no node reports one.
+func (a *app) runningConfig(ctx context.Context) (api.ConfigView, error) {
 	var running api.ConfigView
 	err := a.ask(ctx, func(node *api.Client) (err error) {
 		running, err = node.Config(ctx)
@@ -68,14 +79,12 @@ func (a *app) runningSettings(ctx context.Context) ([]api.SettingView, error) {
 	})
 	switch {
 	case errors.Is(err, api.ErrNoNode):
-		return nil, nil
+		return api.ConfigView{}, nil
 	case err != nil && ctx.Err() == nil:
 		a.Warn("showing the settings that a node would start with: %s", cli.Reason(orTooOld(err, "reporting its settings")))
-		return nil, nil
-	case running.Error != "":
-		a.Warn("the node cannot reload or restart until this is fixed: %s", running.Error)
+		return api.ConfigView{}, nil
 	}
-	return running.Settings, err
+	return running, err
 }
 
 // startupSettings returns the settings that a node would start with.

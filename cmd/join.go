@@ -2,7 +2,6 @@ package cmd
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -259,28 +258,14 @@ func keepConfig(dir string, c config.Config) (made bool, err error) {
 	if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
 		return false, err
 	}
-	if err := writeWhole(path, config.Template(c)); err != nil {
+	err = store.WriteFileAtomic(path, false, func(f *os.File) error {
+		_, err := f.Write(config.Template(c))
+		return err
+	})
+	if err != nil {
 		return false, fmt.Errorf("write the configuration: %w", err)
 	}
 	return true, nil
-}
-
-// writeWhole makes a file under another name, and gives it its own once it is on disk. The folder is this process's. The
-// other name is of the kind that the next one to open the folder sweeps away.
-func writeWhole(path string, data []byte) error {
-	file, err := os.OpenFile(path+"."+rand.Text()+".new", os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = file.Write(data)
-	err = errors.Join(err, file.Sync(), file.Close())
-	if err == nil {
-		err = os.Rename(file.Name(), path)
-	}
-	if err != nil {
-		_ = os.Remove(file.Name())
-	}
-	return err
 }
 
 // tellWarning says that a join stands though the acceptor could not reach the node.

@@ -1,9 +1,7 @@
 package local
 
 import (
-	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -13,6 +11,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/store"
 )
 
 // A ConfigFile is a data directory's g2g.toml, locked against other commands that edit it.
@@ -51,27 +50,21 @@ func OpenConfig(ctx context.Context, dir string) (*ConfigFile, error) {
 }
 
 func (f *ConfigFile) read() error {
-	info, err := os.Lstat(f.Path)
-	if errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Lstat(f.Path); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	if err == nil && info.Mode()&fs.ModeSymlink != 0 {
-		f.Path, err = filepath.EvalSymlinks(f.Path)
-	}
-	if err != nil {
-		return err
-	}
-	if f.info, err = os.Stat(f.Path); err != nil {
-		return err
-	}
-	if !f.info.Mode().IsRegular() {
+	if info, err := os.Stat(f.Path); err == nil && !info.Mode().IsRegular() {
 		return fmt.Errorf("%s is not a regular file", f.Path)
 	}
-	file, err := os.Open(f.Path)
+	file, err := store.OpenFile(f.Path)
 	if err != nil {
 		return err
 	}
 	defer file.Close()
+	f.Path = file.Name()
+	if f.info, err = file.Stat(); err != nil {
+		return err
+	}
 	f.Original, err = io.ReadAll(io.LimitReader(file, config.MaxFileSize+1))
 	return err
 }
@@ -82,34 +75,24 @@ func (f *ConfigFile) Close() { _ = f.dir.Close() }
 // Exists reports whether the file existed when it was opened.
 func (f *ConfigFile) Exists() bool { return f.info != nil }
 
-// Write replaces the file atomically, and keeps its mode and owner. A new file is private and belongs
-// to the owner of the data directory.
+// Write replaces the file atomically. It fails if it cannot keep the file's mode and owner. A new
+// file is private and belongs to the owner of the data directory.
 func (f *ConfigFile) Write(data []byte) error {
-	dir, err := f.dir.Stat()
-	if err != nil {
-		return err
-	}
-	mode := fs.FileMode(0o600)
-	if f.Exists() {
-		mode = f.info.Mode().Perm()
-	}
-	// If the process is killed, the next one that opens the data directory deletes a file with this name.
-	file, err := os.OpenFile(f.Path+"."+rand.Text()+".new", os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	err := store.WriteFileAtomic(f.Path, true, func(file *os.File) error {
+		if _, err := file.Write(data); err != nil {
+			return err
+		}
+		if f.Exists() {
+			return errors.Join(copyOwner(file, f.info), file.Chmod(f.info.Mode().Perm()))
+		}
+		dir, err := f.dir.Stat()
+		if err != nil {
+			return err
+		}
+		return copyOwner(file, dir)
+	})
 	if err != nil {
 		return fmt.Errorf("write %s: %w", f.Path, err)
-	}
-	_, err = file.Write(data)
-	err = errors.Join(err, copyOwner(file, cmp.Or(f.info, dir)), file.Chmod(mode), file.Sync(), file.Close())
-	if err == nil {
-		err = os.Rename(file.Name(), f.Path)
-	}
-	if err != nil {
-		_ = os.Remove(file.Name())
-		return fmt.Errorf("write %s: %w", f.Path, err)
-	}
-	if parent, err := os.Open(filepath.Dir(f.Path)); err == nil {
-		_ = parent.Sync() // not supported on Windows
-		_ = parent.Close()
 	}
 	return nil
 }

@@ -4,6 +4,7 @@ package local
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"syscall"
@@ -14,16 +15,22 @@ func tryLock(dir *os.File) bool {
 	return !errors.Is(syscall.Flock(int(dir.Fd()), syscall.LOCK_EX|syscall.LOCK_NB), syscall.EWOULDBLOCK)
 }
 
-// copyOwner gives file the owner and group of from, so that the node can still read a file that root
-// has edited. Other users cannot give files away, so for them a failure is not an error.
+// copyOwner gives file the owner and group of from, which is the file that it replaces or its
+// directory, so that the node can still read it.
 func copyOwner(file *os.File, from fs.FileInfo) error {
 	stat, ok := from.Sys().(*syscall.Stat_t)
 	if !ok {
 		return nil
 	}
 	err := file.Chown(int(stat.Uid), int(stat.Gid))
-	if os.Geteuid() != 0 || stat.Uid == 0 {
-		return nil
+	mine, perm := int(stat.Uid) == os.Geteuid(), from.Mode().Perm()
+	switch {
+	case err == nil:
+	case from.IsDir() && (mine || stat.Uid == 0): // a volume often belongs to root, whoever runs the node
+	case mine && perm>>3&0o7 == perm&0o7: // the group makes no difference
+	default:
+		return fmt.Errorf("cannot set the owner to %d:%d; run the command as that user or as root: %w",
+			stat.Uid, stat.Gid, err)
 	}
-	return err
+	return nil
 }

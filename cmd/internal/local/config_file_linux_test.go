@@ -1,0 +1,63 @@
+package local
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/testenv"
+)
+
+const serviceUser = 4321
+
+func writeConfig(t *testing.T, dir, text string) error {
+	t.Helper()
+	f, err := OpenConfig(t.Context(), dir)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	return f.Write([]byte(text))
+}
+
+func TestRootEditsOnlyThroughItsOwnLink(t *testing.T) {
+	testenv.NeedRoot(t, "to change the owner of files")
+	dir, target := t.TempDir(), filepath.Join(t.TempDir(), "target")
+	link := filepath.Join(dir, config.FileName)
+	if err := errors.Join(os.WriteFile(target, nil, 0o600), os.Symlink(target, link), writeConfig(t, dir, "first"),
+		os.Lchown(link, serviceUser, 0)); err != nil {
+		t.Fatal(err)
+	}
+	if err := writeConfig(t, dir, "second"); err == nil || !strings.Contains(err.Error(), "refusing to follow") {
+		t.Errorf("writing through another user's link: %v", err)
+	}
+	if got, err := os.ReadFile(target); string(got) != "first" {
+		t.Errorf("the target contains %q (%v)", got, err)
+	}
+}
+
+func TestWriteNeverChangesTheOwner(t *testing.T) {
+	testenv.NeedRoot(t, "to act as another user")
+	dir := t.TempDir()
+	path := filepath.Join(dir, config.FileName)
+	if err := errors.Join(os.Chmod(filepath.Dir(dir), 0o755), os.Chmod(dir, 0o777)); err != nil {
+		t.Fatal(err)
+	}
+	writeAsUser := func() error {
+		if err := syscall.Seteuid(serviceUser); err != nil {
+			t.Fatal(err)
+		}
+		return errors.Join(writeConfig(t, dir, "text"), syscall.Seteuid(0))
+	}
+	if err := errors.Join(writeAsUser(), writeAsUser(), os.Chown(path, serviceUser+1, 0), os.Chmod(path, 0o666)); err != nil {
+		t.Fatalf("creating and editing a file in root's directory: %v", err)
+	}
+	if err := writeAsUser(); !errors.Is(err, fs.ErrPermission) || !strings.Contains(err.Error(), "cannot set the owner") {
+		t.Errorf("editing another user's file: %v", err)
+	}
+}
