@@ -27,9 +27,9 @@ The peer's credentials stay valid, and it is listed again if it starts. To revok
 "g2g evict".
 
 Exits with status 1 if the peer is alive, or 5 if no member lists it. If some members may still list
-the peer, the command names them and exits with status 3. It is safe to run it again. Client-mode
-members are not asked, so the command warns if there are any. On a client-mode member, the command
-changes only its own list.`,
+the peer, the command names them and exits with status 3. It is safe to run it again: status 0 or 5
+then means that none of them lists the peer. Client-mode members are not asked, so the command warns
+if there are any. On a client-mode member, the command changes only its own list.`,
 		Example:           "  g2g forget web-3\n  g2g peers --filter state:dead --allow-empty -o name | xargs -r -n1 g2g forget",
 		Args:              cli.ExactArgs(1, "PEER"),
 		ValidArgsFunction: a.completeForgettable,
@@ -60,7 +60,7 @@ changes only its own list.`,
 	return c
 }
 
-// forgetGap returns an error if some server-mode members may still list the peer.
+// forgetGap returns an error if some server-mode members may still list the peer, or if none did.
 func forgetGap(v api.ForgottenView) error {
 	f := &cli.Failure{
 		Hint: "try again later, or wait for dead.keep to pass on those members", Code: cli.ExitUnreachable,
@@ -71,6 +71,11 @@ func forgetGap(v api.ForgottenView) error {
 	case v.Coverage != api.Complete:
 		f.Why = errors.New("cannot confirm that every member was asked: this node is isolated, " +
 			"or some members run an older version of g2g")
+	case v.Forgot == 0:
+		return &cli.Failure{
+			Why:  fmt.Errorf("no member lists %s", cli.List(v.Peers)),
+			Hint: "the peer may have been forgotten already", Code: cli.ExitNobody,
+		}
 	default:
 		return nil
 	}

@@ -36,6 +36,9 @@ Anyone who has the founder key can admit or evict any node.`,
 		Long: `Deletes the founder key from the data directory, but only if the file COPY contains the same key.
 Pass - to read the copy from standard input. The node does not need the key to run.
 
+The command cannot tell where piped input comes from, so read the copy back from where you stored it.
+Never pipe "g2g founder-key export" into this command: that deletes the only copy of the key.
+
 If the key is already gone, the command verifies the copy against the running node's network, so it
 is safe to repeat. It exits with status 4 if the copy is a different key.`,
 		Example: `  g2g founder-key remove /media/safe/founder.key
@@ -52,7 +55,7 @@ func (a *app) storedFounderKey() (key *pki.Identity, path string, err error) {
 		return nil, "", err
 	}
 	path = filepath.Join(dir, store.FounderFile)
-	key, err = store.ReadKey(path)
+	key, err = store.ReadFounderKey(dir)
 	return key, path, err
 }
 
@@ -101,6 +104,10 @@ func (a *app) removeFounderKey(ctx context.Context, copyFile string) error {
 		return fmt.Errorf("remove the founder key: %w", err)
 	}
 	a.Note("removed %s; keep your copy safe, because the key cannot be regenerated", path)
+	if copyFile == "-" {
+		a.Warn("cannot confirm that the key on standard input came from a stored copy; if it came straight from " +
+			"g2g founder-key export, the key is lost unless a backup contains it")
+	}
 	return nil
 }
 
