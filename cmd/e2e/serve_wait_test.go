@@ -65,14 +65,17 @@ func TestServeIsReadyWhileJoining(t *testing.T) {
 	t.Parallel()
 	socket, path := clitest.ListenNotify(t)
 	k := &killer{t: t}
-	silent, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
+	silent := func() string {
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = l.Close() })
+		return l.Addr().String()
 	}
-	defer silent.Close()
 	var founded api.FoundedView
 	k.decode(k.must("init", "--dir", filepath.Join(clitest.ShortTempDir(t), "a"), "-o", "json",
-		"--listen", silent.Addr().String(), "--register", silent.Addr().String()), &founded)
+		"--listen", silent(), "--register", silent()), &founded)
 	dir := filepath.Join(clitest.ShortTempDir(t), "b")
 	node := exec.Command("g2g", "serve", "--dir", dir, "--join", founded.ServerToken,
 		"--listen", "127.0.0.1:0", "--register", "127.0.0.1:0")
