@@ -96,6 +96,7 @@ func (n *Node) shutdown(adminServer *grpc.Server) {
 	n.names.end()
 	n.strange.end()
 	n.events.ring.Close() // ends the streams that follow
+	n.life.holds.Wait()   // before the admin socket closes, which is what g2g leave waits for
 	if adminServer != nil {
 		finish(context.Background(), adminServer, func() int { return 0 })
 	}

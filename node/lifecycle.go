@@ -26,6 +26,7 @@ var errNotRunning = also{errors.New("the node is not running yet; wait until Sta
 type life struct {
 	mu    sync.Mutex
 	begun bool
+	holds sync.WaitGroup // calls of HoldDir; added to under mu, and only until stopped is closed
 
 	ready   chan struct{} // Run serves
 	entered chan struct{} // the node is a member whose ports are up
@@ -178,7 +179,9 @@ func (n *Node) serveUntil(ctx context.Context) error {
 	close(n.life.said)
 	n.drain()
 	flushed := n.finalFlush()
+	n.life.mu.Lock() // HoldDir adds no hold after this
 	close(n.life.stopped)
+	n.life.mu.Unlock()
 	n.shutdown(adminServer)
 	return errors.Join(firstOf(err, n.fatal), flushed)
 }
@@ -191,6 +194,23 @@ func (n *Node) Stopping() <-chan struct{} { return n.life.said }
 // Done returns a channel that is closed once the node has stopped for any reason. Call [Node.Close]
 // to get the error that stopped it, if any.
 func (n *Node) Done() <-chan struct{} { return n.life.done }
+
+// HoldDir keeps the data directory locked until release is called, so that a program can finish
+// writing its own files there before another process takes over. A node that shuts down ends its
+// event streams and then waits for release, so do not wait for [Node.Close] or [Node.Done] first.
+// HoldDir returns [ErrStopped] if the node has stopped, and [ErrNoNetwork] if it is not running yet.
+func (n *Node) HoldDir() (release func(), err error) {
+	n.life.mu.Lock()
+	defer n.life.mu.Unlock()
+	switch {
+	case n.life.over():
+		return nil, fmt.Errorf("hold data directory: %w", ErrStopped)
+	case !n.life.isReady():
+		return nil, fmt.Errorf("hold data directory: %w", errNotRunning)
+	}
+	n.life.holds.Add(1)
+	return sync.OnceFunc(n.life.holds.Done), nil
+}
 
 // Close shuts the node down gracefully, waits for it to stop and closes the data directory. It is
 // safe to call Close more than once, or on a node that never ran. If the node already failed, Close

@@ -36,6 +36,7 @@ type handlerNode interface {
 	Tags() map[string]string
 	Info() node.Info
 	Stopping() <-chan struct{}
+	HoldDir() (release func(), err error)
 	HandleQuery(name string, h fanout.Handler) error
 	HandleSignedQuery(name string, h fanout.Handler, from ...pki.ID) error
 	CheckSender(e node.Event) error
@@ -91,7 +92,6 @@ func (h *handler) receives(kind roster.Kind) bool {
 // startHandlers runs the configured handlers for n. Call stop after the node has stopped.
 func startHandlers(n handlerNode, cfg config.Config, dir string, environ []string, log *slog.Logger) *handlers {
 	h := newHandlers(n, cfg, dir, environ, log)
-	h.tasks.Go(func() { reapOrphans(h.ctx) })
 	h.start()
 	return h
 }
@@ -125,9 +125,14 @@ func newHandlers(n handlerNode, cfg config.Config, dir string, environ []string,
 }
 
 func (h *handlers) start() {
+	releaseDir, err := h.node.HoldDir()
+	if err != nil {
+		return // the node has already stopped, and the state files may belong to its successor
+	}
 	h.loadState()
 	if len(h.entries) == 0 {
 		h.closeState()
+		releaseDir()
 		return
 	}
 	h.tracker = roster.NewTracker(h.journal, func(kind roster.Kind) bool {
@@ -152,6 +157,7 @@ func (h *handlers) start() {
 		}
 	})
 	h.tasks.Go(func() {
+		defer releaseDir()
 		h.dispatch(events)
 		h.closeState()
 	})

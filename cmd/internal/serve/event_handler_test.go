@@ -10,6 +10,7 @@ import (
 	"iter"
 	"log/slog"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -68,6 +69,7 @@ func (n *fakeNode) RestoreEvent(_ context.Context, e node.Event, _ []byte) (node
 func (n *fakeNode) Picture(context.Context) (admin.Picture, error) {
 	return admin.Picture{}, node.ErrBusy
 }
+func (n *fakeNode) HoldDir() (func(), error)  { return func() {}, nil }
 func (n *fakeNode) Stopping() <-chan struct{} { return nil }
 func (n *fakeNode) Tags() map[string]string {
 	return map[string]string{"role": "lb", "data-center": "$(id) 1"}
@@ -356,22 +358,29 @@ func TestFullQueue(t *testing.T) {
 	t.Parallel()
 	h := handle(t, config.Handler{Event: []string{"broadcast"}, Run: script(`echo >>"$OUT/runs"; while [ ! -e "$OUT/go" ]; do sleep 0.01; done; cat >>"$OUT/payloads"`)})
 	for i := range 300 {
-		h.events <- node.Event{Kind: node.EventBroadcast, Broadcast: "a", Payload: []byte(fmt.Sprint(i))}
+		h.events <- node.Event{Kind: node.EventBroadcast, Broadcast: "a", Number: uint64(i), Payload: []byte(fmt.Sprint(i))}
 		h.until("the first run", func() bool { return h.read("runs") != "" })
+	}
+	for range 2 { // two events can be in transit, so these push the last broadcasts through
+		h.events <- node.Event{Kind: "unsubscribed"}
 	}
 	if err := os.WriteFile(filepath.Join(h.folder, "go"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	h.until("the last", func() bool { return strings.Count(h.read("payloads"), "\n") >= maxQueued })
+	h.until("three runs", func() bool { return strings.Count(h.read("payloads"), "\n") >= 3 })
+	h.end()
 	if got := h.failed(); got != "handler /bin/sh is too slow: 256 events are queued, dropping new events" {
 		t.Errorf("failures: %s", got)
 	}
 	if got := h.read("payloads"); !strings.HasPrefix(got, "0\n1\n2\n") {
 		t.Errorf("order: %.20q", got)
 	}
-	h.until("the end of the queue", func() bool { return strings.HasSuffix(h.read("payloads"), "\n256\n") })
-	if h.end(); strings.Count(h.log.String(), `did not run for a broadcast" broadcast=a `) != 300-1-maxQueued {
-		t.Errorf("not every dropped broadcast is logged:\n%s", &h.log)
+	log := h.log.String()
+	for i := range 300 {
+		dropped := strings.Contains(log, fmt.Sprintf(`number=%d program=/bin/sh reason="the queue is full"`, i))
+		if dropped != (i > maxQueued) {
+			t.Fatalf("broadcast %d logged as dropped: %t\n%s", i, dropped, log)
+		}
 	}
 }
 
@@ -536,4 +545,36 @@ func TestBalancerFromManual(t *testing.T) {
 	h.fakeNode.mu.Unlock()
 	h.setState("alive", 4, 5)
 	expect(map[int]string{0: "2001:db8::1:80 # node-0", 4: "192.0.2.4:80 # node-3"})
+}
+
+// A supervisor signals a handler and the node together, and the handler exits first. The run is
+// repeated after the restart.
+func TestHandlerSignaledWithNode(t *testing.T) {
+	testenv.NeedPrograms(t, "/bin/sh")
+	for text, want := range map[string]bool{"exit 1": false, "exit 130": true, "exit 143": true} {
+		if got := wasSignaled(exec.Command("/bin/sh", "-c", text).Run()); got != want {
+			t.Errorf("wasSignaled = %t after %q", got, text)
+		}
+	}
+	signaled := exec.Command("/bin/sh", "-c", "kill -TERM $$").Run()
+	inWorld(t, func(w *world) {
+		var ran recorder
+		lb, results := w.newHost("lb"), make(chan error)
+		lb.cfg.On = []config.Handler{on("list", "alive", "left")}
+		lb.execute = func(_ context.Context, p *program) error {
+			if ran.add(p.getenv("G2G_EVENT")); p.getenv("G2G_EVENT") == "left" {
+				return <-results
+			}
+			return nil
+		}
+		lb.join(pki.Server)
+		w.eventually(ran.equals("alive"))
+		w.founder.stop()
+		results <- signaled
+		close(results)
+		time.Sleep(signalSkew / 10)
+		lb.stop()
+		lb.start()
+		w.eventually(ran.equals("alive; left; left"))
+	})
 }

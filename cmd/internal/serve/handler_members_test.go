@@ -78,18 +78,18 @@ func (b *balancer) check(observer *host, count int) error {
 
 // Once things settle, a list kept by handlers equals the node's live peers, by name and by ID.
 func TestHandlerListsEqualPeers(t *testing.T) {
-	seeds := uint64(3)
+	seeds, steps := uint64(3), 30
 	if testing.Short() || testenv.Race {
-		seeds = 1
+		seeds, steps = 1, 20
 	}
 	for seed := range seeds {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			inWorld(t, func(w *world) { churn(w, rand.New(rand.NewPCG(seed, 0))) })
+			inWorld(t, func(w *world) { churn(w, rand.New(rand.NewPCG(seed, 0)), steps) })
 		})
 	}
 }
 
-func churn(w *world, random *rand.Rand) {
+func churn(w *world, random *rand.Rand, steps int) {
 	b := &balancer{byID: map[string]string{}, byName: map[string]string{}}
 	observer := w.newHost("lb")
 	observer.cfg.On = []config.Handler{on("join", "alive"), on("leave", "dead", "left"), on("update", "tags")}
@@ -102,7 +102,7 @@ func churn(w *world, random *rand.Rand) {
 		h.stop()
 	}
 	var servers [4]*host
-	for step := range 30 {
+	for step := range steps {
 		i := random.IntN(len(servers))
 		switch h := servers[i]; {
 		case random.IntN(5) == 0 && observer.Node != nil:

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"time"
 
 	"github.com/g2g-net/g2g/cmd/internal/serve/roster"
 	"github.com/g2g-net/g2g/node"
@@ -37,6 +38,7 @@ type job struct {
 	senderChain []byte        // of a broadcast
 	restored    bool          // whether the broadcast was queued before the restart
 	started     bool          // whether the handler of the broadcast may have started
+	saved       bool          // whether the queue file may list the broadcast as not started
 }
 
 func (j *job) isBroadcast() bool { return j.event.Broadcast != "" }
@@ -147,6 +149,9 @@ func (h *handler) refusal(err error) error {
 	return err
 }
 
+// signalSkew is how long after a handler the node may notice a signal that was sent to both.
+const signalSkew = time.Second
+
 var errTimedOut = errors.New("timed out")
 
 // run runs p within the entry's timeout and logs the result.
@@ -154,6 +159,14 @@ func (h *handlers) run(ctx context.Context, entry *handler, event string, p *pro
 	ctx, cancel := context.WithTimeoutCause(ctx, entry.Timeout, fmt.Errorf("%w after %s", errTimedOut, entry.Timeout))
 	defer cancel()
 	err := h.execute(ctx, p)
+	if wasSignaled(err) {
+		// A supervisor or a Windows console may signal the node and its handlers together, and the
+		// handler can exit first. Such a run was interrupted by the shutdown; it did not fail.
+		select {
+		case <-ctx.Done():
+		case <-time.After(signalSkew):
+		}
+	}
 	h.logResult(p, event, err)
 	return err
 }

@@ -23,6 +23,10 @@ import (
 // stateVersion is the format of both state files.
 const stateVersion = 1
 
+// refreshInterval is how often the queue file is rewritten while it exists. After a crash, the time
+// in the file is the only record of when the node stopped.
+const refreshInterval = time.Minute
+
 // handlerState is what handlers keep in the data directory. Only their own goroutines write it, so
 // a slow disk delays handlers but not the node.
 type handlerState struct {
@@ -35,8 +39,9 @@ type stateFile struct {
 	dir, name string
 	mu        sync.Mutex // held from taking a snapshot until it is on disk; taken before handlers.mu
 	saved     []byte     // the list on disk; nil if it is not known
+	savedAt   time.Time  // when this process last wrote it
 	failing   bool       // whether the latest save failed
-	closed    bool       // whether the node has released the data directory
+	closed    bool       // whether the last save is done
 }
 
 type stateContents struct {
@@ -71,11 +76,17 @@ type broadcastID struct {
 
 // load reads the file's list into entries, and returns when it was saved.
 func (f *stateFile) load(entries any) (time.Time, error) {
-	data, err := fs.ReadFile(os.DirFS(f.dir), f.name)
+	savedAt, err := f.read(entries)
 	if errors.Is(err, fs.ErrNotExist) {
 		f.saved = []byte("null")
 		return time.Time{}, nil
 	}
+	return savedAt, err
+}
+
+// read is like load, but does not change f, and fails if the file does not exist.
+func (f *stateFile) read(entries any) (time.Time, error) {
+	data, err := fs.ReadFile(os.DirFS(f.dir), f.name)
 	var contents stateContents
 	if err == nil {
 		err = json.Unmarshal(data, &contents)
@@ -97,6 +108,18 @@ func (f *stateFile) save(entries any) error {
 		return err
 	}
 	f.saved = nil
+	return f.write(list)
+}
+
+// refresh updates the time in the file. If that fails, the file still holds the same list. The
+// caller holds f.mu.
+func (f *stateFile) refresh() {
+	if !f.closed && f.saved != nil && string(f.saved) != "null" && time.Since(f.savedAt) > time.Second {
+		_ = f.write(f.saved)
+	}
+}
+
+func (f *stateFile) write(list []byte) (err error) {
 	var data []byte
 	if string(list) != "null" {
 		if data, err = json.Marshal(stateContents{stateVersion, time.Now(), list}); err != nil {
@@ -106,7 +129,7 @@ func (f *stateFile) save(entries any) error {
 	if err := store.SaveHandlerFile(f.dir, f.name, data); err != nil {
 		return err
 	}
-	f.saved = list
+	f.saved, f.savedAt = list, time.Now()
 	return nil
 }
 
@@ -167,7 +190,8 @@ func (h *handlers) requeue(b savedBroadcast, sender pki.ID, downtime time.Durati
 		h.logLost(b.Run, e, "the handler was changed or removed")
 	default:
 		h.restoring = true
-		if queued, _ := h.push(&job{entry: entries[b.Ordinal], event: e, senderChain: b.Chain, restored: true}); !queued {
+		j := &job{entry: entries[b.Ordinal], event: e, senderChain: b.Chain, restored: true, saved: true}
+		if queued, _ := h.push(j); !queued {
 			h.logLost(b.Run, e, "the queue is full")
 		}
 	}
@@ -230,14 +254,22 @@ func (h *handlers) saveSoon() {
 }
 
 func (h *handlers) saveInBackground() {
+	refresh := time.NewTicker(refreshInterval)
+	defer refresh.Stop()
 	for h.ctx.Err() == nil {
+		due := false
 		select {
 		case <-h.state.dirty:
+		case <-refresh.C:
+			due = true
 		case <-h.ctx.Done():
 		}
 		h.saveJournal()
 		h.state.queue.mu.Lock()
 		_ = h.saveQueue() // logged
+		if due {
+			h.state.queue.refresh()
+		}
 		h.state.queue.mu.Unlock()
 	}
 }
@@ -264,7 +296,8 @@ var errStaleQueue = errors.New("cannot record the run in the data directory")
 func (h *handlers) saveQueue() error {
 	var list []savedBroadcast
 	h.mu.Lock()
-	for _, j := range h.broadcastJobs() {
+	jobs := h.broadcastJobs()
+	for _, j := range jobs {
 		if j.started && h.ctx.Err() != nil {
 			continue // runBroadcast logs how it ends
 		}
@@ -279,7 +312,20 @@ func (h *handlers) saveQueue() error {
 	if err != nil && h.state.queue.save(nil) != nil {
 		return errStaleQueue
 	}
+	for _, j := range jobs {
+		j.saved = err == nil && !j.started
+	}
 	return err
+}
+
+// wouldRunAgain reports whether a restart could find j in the queue file as not started. It also
+// reads the file, because a save can fail after it has replaced it. The caller holds the file's lock.
+func (h *handlers) wouldRunAgain(j *job) bool {
+	var list []savedBroadcast
+	_, _ = h.state.queue.read(&list) // j.saved covers a file that is unreadable at the moment
+	return j.saved || slices.ContainsFunc(list, func(b savedBroadcast) bool {
+		return !b.Started && b.Sender == j.event.Peer.String() && b.Number == j.event.Number
+	})
 }
 
 // markStarted records on disk that a broadcast's handler is about to run. It returns
@@ -293,8 +339,8 @@ func (h *handlers) markStarted(j *job) error {
 	case h.ctx.Err() != nil:
 		j.started = false
 		return context.Canceled
-	case j.restored && errors.Is(err, errStaleQueue):
-		return err // it would run again after every restart
+	case errors.Is(err, errStaleQueue) && h.wouldRunAgain(j):
+		return err
 	}
 	return nil
 }
@@ -311,11 +357,12 @@ func (h *handlers) closeState() {
 	s.queue.mu.Lock()
 	defer s.queue.mu.Unlock()
 	err := h.saveQueue()
+	s.queue.refresh()
 	s.queue.closed = true
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, j := range h.broadcastJobs() {
-		if err != nil && !j.started {
+		if err != nil && !j.started && !j.saved {
 			h.logLost(j.entry.Run, j.event, "the queue could not be saved")
 		}
 	}

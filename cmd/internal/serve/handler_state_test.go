@@ -2,6 +2,9 @@ package serve
 
 import (
 	"context"
+	"errors"
+	"iter"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -9,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/broadcasts"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/store"
@@ -57,6 +61,7 @@ func TestQueuedBroadcastsAcrossRestart(t *testing.T) {
 			h.stop()
 			sender.stop()
 			time.Sleep(broadcasts.Life + time.Second)
+			sender.start()
 		}, lost, "stopped for too long"},
 		"damaged file": {func(h, _ *host) {
 			h.stop()
@@ -66,7 +71,10 @@ func TestQueuedBroadcastsAcrossRestart(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(w *world) {
 				var ran recorder
-				sender, h := w.newHost("sender").join(pki.Server), w.newHost("app")
+				sender, h := w.founder, w.newHost("app")
+				if strings.HasPrefix(name, "sender ") { // these cases need a third node
+					sender = w.newHost("sender").join(pki.Server)
+				}
 				h.cfg.On = []config.Handler{on("deploy", "broadcast:deploy")}
 				h.execute = func(ctx context.Context, p *program) error {
 					if ran.add(strings.TrimSpace(p.input)); p.input == "v1\n" {
@@ -75,9 +83,9 @@ func TestQueuedBroadcastsAcrossRestart(t *testing.T) {
 					return nil
 				}
 				h.join(pki.Server)
-				time.Sleep(15 * time.Second)
 				for _, version := range []string{"v1", "v2", "v3"} {
 					w.must(sender.Broadcast(context.Background(), "deploy", []byte(version)))
+					w.eventually(ran.equals("v1"))
 					time.Sleep(time.Second)
 				}
 				synctest.Wait()
@@ -124,4 +132,121 @@ func TestHandlersWithoutDisk(t *testing.T) {
 			t.Errorf("the log does not name the lost broadcast:\n%s", &h.log)
 		}
 	})
+}
+
+// queueBehindSlowRun starts a node without peers whose handler runs for another event until
+// finish is called, while broadcast v1 waits.
+func queueBehindSlowRun(w *world, ran *recorder) (h *host, finish func()) {
+	h = w.founder
+	finished := make(chan struct{})
+	h.stop()
+	h.cfg.On = []config.Handler{on("deploy", "broadcast", "alive")}
+	h.cfg.Handlers.Serf = true // the node reports itself as alive
+	h.execute = func(ctx context.Context, p *program) error {
+		if p.getenv("G2G_EVENT") == "broadcast" {
+			ran.add(strings.TrimSpace(p.input))
+		} else {
+			select {
+			case <-finished:
+			case <-ctx.Done():
+			}
+		}
+		return ctx.Err()
+	}
+	h.start()
+	time.Sleep(2 * pollInterval)
+	w.must(h.Broadcast(context.Background(), "deploy", []byte("v1")))
+	time.Sleep(time.Second)
+	synctest.Wait()
+	return h, func() { close(finished) }
+}
+
+// A saved broadcast does not run while its start cannot be recorded, or it would run twice.
+func TestDiskFailsAfterBroadcastIsSaved(t *testing.T) {
+	for name, fail := range map[string]func(*host){
+		"unreadable": func(h *host) { h.handlers.state.queue.dir = filepath.Join(h.dir, "missing") },
+		"after a save that took effect but reported an error": func(h *host) {
+			const readOnly = "copy" // the store refuses to write or remove this name
+			h.w.must(os.Link(filepath.Join(h.dir, store.HandlerQueueFile), filepath.Join(h.dir, readOnly)))
+			h.handlers.state.queue.name = readOnly
+			h.handlers.queues[0].jobs[1].saved = false
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				var ran recorder
+				h, finish := queueBehindSlowRun(w, &ran)
+				h.handlers.state.queue.mu.Lock()
+				fail(h)
+				h.handlers.state.queue.mu.Unlock()
+				finish()
+				time.Sleep(5 * time.Second)
+				w.must(ran.equals("")())
+				h.stop()
+				h.start()
+				w.eventually(ran.equals("v1"))
+			})
+		})
+	}
+}
+
+// Downtime counts from when the node stopped, not from when the queue last changed.
+func TestLongWaitIsNotDowntime(t *testing.T) {
+	for name, down := range map[string]func(*host){
+		"crash": func(h *host) {
+			time.Sleep(broadcasts.Life + time.Second)
+			h.kill()
+		},
+		"shutdown": func(h *host) {
+			h.stop()
+			time.Sleep(broadcasts.Life - time.Second)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				var ran recorder
+				h, finish := queueBehindSlowRun(w, &ran)
+				time.Sleep(refreshInterval / 2)
+				down(h)
+				finish()
+				h.start()
+				w.eventually(ran.equals("v1"))
+			})
+		})
+	}
+}
+
+// The node keeps its data directory until handlers have saved for the last time.
+func TestLastSavePrecedesUnlock(t *testing.T) {
+	inWorld(t, func(w *world) {
+		n, slow := w.founder.Node, make(chan struct{})
+		cfg := config.Config{On: []config.Handler{on("deploy", "broadcast")}}
+		h := newHandlers(lateNode{n, slow}, cfg, w.founder.dir, nil, slog.New(slog.DiscardHandler))
+		w.founder.handlers = h
+		h.start()
+		w.must(n.Leave(context.Background()))
+		select {
+		case <-n.Done():
+			w.Error("the node released its data directory before the last save")
+		case <-time.After(time.Minute):
+		}
+		close(slow)
+		w.founder.stop()
+		if _, err := n.HoldDir(); !errors.Is(err, node.ErrStopped) {
+			w.Errorf("HoldDir returned %v after the node stopped", err)
+		}
+	})
+}
+
+// A lateNode delays the end of its events, and with it the last save, until end is closed.
+type lateNode struct {
+	*node.Node
+	end chan struct{}
+}
+
+func (n lateNode) EventsAfter(ctx context.Context, sequence uint64) iter.Seq[node.Event] {
+	return func(yield func(node.Event) bool) {
+		n.Node.EventsAfter(ctx, sequence)(yield)
+		<-n.end
+	}
 }

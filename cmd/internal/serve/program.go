@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"math"
 	"os/exec"
 	"strings"
 	"time"
@@ -61,6 +62,20 @@ func executeProgram(ctx context.Context, p *program) error {
 		return nil // a background process still has one of its pipes
 	}
 	return err
+}
+
+// wasSignaled reports whether err means that a signal or Ctrl-C ended a program.
+func wasSignaled(err error) bool {
+	const (
+		shellSIGINT, shellSIGTERM = 128 + 2, 128 + 15
+		windowsCtrlC              = 0xC000013A // STATUS_CONTROL_C_EXIT
+	)
+	exit, ok := errors.AsType[*exec.ExitError](err)
+	if !ok {
+		return false
+	}
+	code := exit.ExitCode()
+	return code == -1 || code == shellSIGINT || code == shellSIGTERM || int64(code)&math.MaxUint32 == windowsCtrlC
 }
 
 // A headBuffer keeps the first bytes that are written to it.

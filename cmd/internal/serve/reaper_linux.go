@@ -43,12 +43,17 @@ func runChild(c *exec.Cmd) error {
 	return err
 }
 
-// reapOrphans does the job of init until ctx is done, if this process is PID 1 as in a container.
+// startReaper does the job of init until stop is called, if this process is PID 1 as in a container.
 // Without it, every orphan that exits would remain a zombie.
-func reapOrphans(ctx context.Context) {
-	if os.Getpid() != 1 {
-		return
+func startReaper() (stop func()) {
+	ctx, stop := context.WithCancel(context.Background())
+	if os.Getpid() == 1 {
+		go reapOrphans(ctx)
 	}
+	return stop
+}
+
+func reapOrphans(ctx context.Context) {
 	signal.Notify(childExited, syscall.SIGCHLD)
 	defer signal.Stop(childExited)
 	for ctx.Err() == nil {

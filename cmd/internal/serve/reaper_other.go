@@ -2,12 +2,9 @@
 
 package serve
 
-import (
-	"context"
-	"os/exec"
-)
+import "os/exec"
 
 func runChild(c *exec.Cmd) error { return c.Run() }
 
-// reapOrphans does nothing, because a node is PID 1 only in a Linux container.
-func reapOrphans(context.Context) {}
+// startReaper does nothing, because a node is PID 1 only in a Linux container.
+func startReaper() (stop func()) { return func() {} }

@@ -88,6 +88,7 @@ type serveOptions struct {
 // serve runs the node until ctx ends, which is how it is meant to end.
 func serve(ctx context.Context, a *cli.App, o serveOptions) error {
 	cli.IgnoreSIGPIPE()
+	defer startReaper()()
 	hangups := make(chan os.Signal, 1)
 	signal.Notify(hangups, syscall.SIGHUP) // from here on it is a wish, not the end
 	defer signal.Stop(hangups)
