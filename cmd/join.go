@@ -37,8 +37,8 @@ Each additional node on one machine needs its own --dir, --name and ports. With 
 --register :0, the node picks free ports and reuses them when it restarts.
 
 If the node is already a member of the token's network, the command succeeds without changing
-anything. It cannot restore the membership of an evicted node. A running node that knows it was
-evicted makes the command fail, but the command does not detect the eviction of a stopped node.
+anything. It cannot restore a membership, so it fails if the node knows that it was evicted or that
+its membership has expired. A stopped node does not know about evictions since it last ran.
 
 If the node belongs to a different network, the command fails unless you pass --leave-network. With
 that flag, the node abandons the old network and archives that network's founder key, if it has the

@@ -4,11 +4,14 @@ import (
 	"context"
 	"errors"
 	"os"
+	"path/filepath"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/local"
+	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/store"
 )
 
@@ -125,6 +128,14 @@ func (a *app) reportRestore(r store.Restored, dir string) {
 	if len(r.StandingTokens) > 0 {
 		a.Warn("standing tokens remain valid; if you revoked one of these after the backup, check g2g token list: %s",
 			cli.ListFirst(r.StandingTokens))
+	}
+	if m, err := local.MembershipIn(dir); err == nil && m.Evicted() {
+		a.Warn("%s; run g2g doctor%s to see how to recover", cli.Reason(m.CheckValid()), a.AtDir(dir))
+	}
+	if file, err := config.LoadFile(filepath.Join(dir, config.FileName)); err == nil && len(file.Config.On) > 0 {
+		if _, err := os.Stat(filepath.Join(dir, store.HandlerMembersFile)); err != nil {
+			a.Warn("if handlers keep a list of peers, clear it before you start the node; the backup has no record of its entries")
+		}
 	}
 	a.Note("make sure that no other copy of this node runs, then start it with g2g serve%s", a.AtDir(dir))
 }

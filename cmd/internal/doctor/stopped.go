@@ -11,6 +11,7 @@ import (
 	"syscall"
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/local"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/store"
@@ -61,6 +62,9 @@ func (d *doctor) state() (local.Membership, bool) {
 		d.problem("state", "restore the data directory from a backup; see g2g help backup", "%v", err)
 	case m.ID == "":
 		d.warn("state", "join a network with g2g join"+d.a.AtDir(d.dir), "the node has not joined a network yet")
+	case m.Evicted():
+		d.problem("membership", "if the membership expired, start the node with g2g serve --join @FILE and a newer standing token; "+
+			"if an eviction was undone with g2g vouch, just start it", "%s", cli.Reason(m.CheckValid()))
 	default:
 		d.ok("state", "the node is a member of %s in %s mode", m.Network(), m.Mode)
 	}

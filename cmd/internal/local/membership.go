@@ -7,10 +7,13 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/pki"
 )
 
 // Membership is what the folder of a node says of its network; empty without one.
@@ -18,7 +21,7 @@ type Membership struct {
 	ID, name, Mode, nominator string
 	depth                     int
 	token                     string // ID of the token that it joined with
-	evicted                   string // why a running node is no longer a member; empty for a stopped node
+	evicted                   string // why the node is no longer a member; a stopped node judges by its own records
 }
 
 // Network is how people know the network; empty without one.
@@ -29,7 +32,7 @@ func (m Membership) Network() string {
 	return cli.Named(m.ID, m.name)
 }
 
-// Evicted reports whether a running node is no longer a member.
+// Evicted reports whether the node is no longer a member.
 func (m Membership) Evicted() bool { return m.evicted != "" }
 
 // MembershipIn reads what the state of a stopped node says.
@@ -42,6 +45,10 @@ func MembershipIn(dir string) (Membership, error) {
 		return Membership{}, err
 	}
 	genesis, chain, member, err := d.Membership()
+	evicted := ""
+	if member {
+		evicted = storedEviction(d, genesis, chain)
+	}
 	err = errors.Join(err, d.Close())
 	if err != nil || !member {
 		return Membership{}, err
@@ -49,8 +56,21 @@ func MembershipIn(dir string) (Membership, error) {
 	token, _ := chain.Token(chain.Depth() - 1)
 	return Membership{
 		ID: genesis.Network().String(), name: genesis.Name, Mode: chain.Mode().String(), nominator: chain.Nominator().String(), depth: chain.Depth(),
-		token: token.String(),
+		token: token.String(), evicted: evicted,
 	}, nil
+}
+
+// storedEviction returns why a stopped node's records say that it is no longer a member, or "".
+func storedEviction(d *store.Dir, genesis pki.Genesis, chain pki.Chain) string {
+	records, _ := d.Rulings(genesis) // a damaged file is refilled by peers when the node starts
+	ends, err := rulings.New(chain.Subject(), records).Set().Judge(chain)
+	if err == nil {
+		err = pki.Over(ends, time.Now())
+	}
+	if err == nil {
+		return ""
+	}
+	return err.Error()
 }
 
 // membershipOf is that of a node that runs.
