@@ -2,6 +2,11 @@ package serve
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"time"
@@ -51,7 +56,7 @@ func (r *reloader) onHangup(ctx context.Context) {
 func (r *reloader) Settings() ([]admin.Setting, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	next, err := config.Load(r.dir, r.a.Getenv, r.flags)
+	next, err := r.load()
 	if err != nil {
 		next = config.Loaded{Config: r.current}
 	}
@@ -62,7 +67,7 @@ func (r *reloader) Settings() ([]admin.Setting, error) {
 func (r *reloader) Reload(ctx context.Context) ([]admin.Setting, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	next, err := config.Load(r.dir, r.a.Getenv, r.flags)
+	next, err := r.load()
 	if err == nil {
 		err = r.apply(ctx, next.Config)
 	}
@@ -79,6 +84,20 @@ func (r *reloader) Reload(ctx context.Context) ([]admin.Setting, error) {
 	}
 	r.logChanges(before)
 	return before, nil
+}
+
+// load reads the configuration. It fails if the file that supplies current settings is missing,
+// because that is more likely an accident than a request for the defaults. The caller holds mu.
+func (r *reloader) load() (config.Loaded, error) {
+	path := filepath.Join(r.dir, config.FileName)
+	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
+		for _, origin := range r.origins {
+			if strings.HasPrefix(origin, "file ") {
+				return config.Loaded{}, fmt.Errorf("%s is missing; to return to the default settings, create an empty file", path)
+			}
+		}
+	}
+	return config.Load(r.dir, r.a.Getenv, r.flags)
 }
 
 // apply changes the node's settings first, because only the node can reject them. It ignores the
