@@ -118,7 +118,8 @@ func (a *app) editConfig(ctx context.Context, key string, edit config.Edit, relo
 	case errors.Is(err, api.ErrNoNode):
 		a.Note("the node is not running; the change takes effect when it starts")
 	case status.Code(err) == codes.Unimplemented:
-		a.Warn("the running node is too old to be reloaded by this command; send it SIGHUP or restart it")
+		a.Warn("the running node is too old to be reloaded by this command, and may not know this setting; " +
+			"restart it with this version of g2g")
 	case rejected.error != nil && changed:
 		return v, errors.Join(err, file.Revert())
 	case rejected.error != nil:
@@ -164,6 +165,9 @@ func (a *app) applyEdit(ctx context.Context, node *api.Client, v *editView) erro
 		a.Warn("the node still uses %q from %s", running.Settings[i].Value, running.Settings[i].Origin)
 	default:
 		v.Status = api.ChangeApplied
+	}
+	if v.Key == "tags" {
+		a.Hint("tags that were set with g2g tags set still override these until the node restarts; g2g tags shows the result")
 	}
 	others := slices.DeleteFunc(keysWith(changes, api.ChangeApplied), func(k string) bool { return k == v.Key })
 	if len(others) > 0 {

@@ -323,7 +323,7 @@ func TestMembershipThatEnds(t *testing.T) {
 	}
 	check(cli.ExitUnhealthy, "membership has expired or expires soon")
 	found, _ := examined(t, f.Dir)
-	clitest.WantContains(t, found, "warning membership the membership needs renewal: it expires in 31d (2023-12-15")
+	clitest.WantContains(t, found, "warning membership the node needs a newer standing token: the membership expires in 31d (2023-12-15")
 	p.Self.MemberUntil += 30 * 86400
 	check(cli.ExitDone, "none expiring soon")
 }

@@ -27,8 +27,8 @@ The peer's credentials stay valid, and it is listed again if it starts. To revok
 "g2g evict".
 
 Exits with status 1 if the peer is alive, or 5 if no member lists it. If some members may still list
-the peer, the command names them and exits with status 3. It is safe to run it again: status 0 or 5
-then means that none of them lists the peer. Client-mode members are not asked, so the command warns
+the peer, the command names them and exits with status 3. To try again, pass the ID that it prints,
+because older members cannot look up a name. Client-mode members are not asked, so the command warns
 if there are any. On a client-mode member, the command changes only its own list.`,
 		Example:           "  g2g forget web-3\n  g2g peers --filter state:dead --allow-empty -o name | xargs -r -n1 g2g forget",
 		Args:              cli.ExactArgs(1, "PEER"),
@@ -63,7 +63,7 @@ if there are any. On a client-mode member, the command changes only its own list
 // forgetGap returns an error if some server-mode members may still list the peer, or if none did.
 func forgetGap(v api.ForgottenView) error {
 	f := &cli.Failure{
-		Hint: "try again later, or wait for dead.keep to pass on those members", Code: cli.ExitUnreachable,
+		Hint: "try again later with the ID above, or wait for dead.keep to pass on those members", Code: cli.ExitUnreachable,
 	}
 	switch {
 	case v.FailedCount > 0:

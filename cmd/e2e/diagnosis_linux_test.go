@@ -83,7 +83,7 @@ var diagnosisCases = map[string]diagnosisCase{
 		})
 		return s
 	}},
-	"expiring": {health.Expiring, "WARNING  the membership needs renewal", true, cli.ExitDone, func(t *testing.T) *site {
+	"expiring": {health.Expiring, "WARNING  the node needs a newer standing token", true, cli.ExitDone, func(t *testing.T) *site {
 		founder, pod := monitoredNetwork(t, 1)[0], newSite(t, "pod")
 		pod.start(monitorFlag, "--name", pod.name, "--join", founder.run("nominate", "-q", "--standing", "--ttl", "1m"))
 		return pod

@@ -63,7 +63,7 @@ var Classes = []Class{
 	{Outage, Warning, false, "several peers failed together"},
 	{Alone, Warning, false, "this is the only running node"},
 	{DiskSlow, Warning, false, "the disk is slow"},
-	{Expiring, Warning, false, "the membership needs renewal"},
+	{Expiring, Warning, false, "the node needs a newer standing token"},
 }
 
 const (
@@ -181,8 +181,8 @@ func (d *diagnosis) heartbeat() {
 
 func (d *diagnosis) inbound() {
 	if d.local.InboundError != "" {
-		d.add(Unreachable, d.local.InboundError, "allow inbound connections to "+strings.Join(d.self.GetAdvertised(), " or ")+
-			" in the firewall, or set gossip.advertise to an address that peers can reach")
+		d.add(Unreachable, d.local.InboundError, "check that "+strings.Join(d.self.GetAdvertised(), " or ")+
+			" leads to this node (gossip.advertise), and that no firewall blocks it")
 	}
 }
 
@@ -235,9 +235,9 @@ func (d *diagnosis) expiry() {
 	if from := d.self.GetMemberFrom(); from != 0 {
 		warnAt = until.Add(-until.Sub(time.Unix(from, 0)) / 3)
 	}
-	detail := "it " + d.expires(until)
+	detail := "the membership " + d.expires(until)
 	if !token.IsZero() {
-		detail = "its token " + d.expires(token) + ", and " + detail
+		detail = "the token " + d.expires(token) + "; " + detail
 		// A membership outlasts its token by a third of the TTL.
 		if at := token.Add(-until.Sub(token) / 3); at.Before(warnAt) {
 			warnAt = at
@@ -249,7 +249,7 @@ func (d *diagnosis) expiry() {
 }
 
 // RenewAdvice explains how to extend a membership that a standing token granted.
-const RenewAdvice = "write a newer standing token to the file passed to g2g serve --join @FILE; the node rereads it"
+const RenewAdvice = "write a newer standing token to a file and run the node with g2g serve --join @FILE; it rereads the file"
 
 func (d *diagnosis) expires(at time.Time) string {
 	date := at.UTC().Format(time.RFC3339)

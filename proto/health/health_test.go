@@ -99,8 +99,8 @@ func TestExpiry(t *testing.T) {
 			wantKinds(t, age.String(), Diagnose(pod(joined, age)), true, Expiring)
 		}
 	}
-	const want = "the membership needs renewal: its token expired 10d ago (2027-01-05T08:00:00Z), " +
-		"and it expires in 20d (2027-02-04T08:00:00Z)"
+	const want = "the node needs a newer standing token: the token expired 10d ago (2027-01-05T08:00:00Z); " +
+		"the membership expires in 20d (2027-02-04T08:00:00Z)"
 	if got := Text(Diagnose(pod(0, 100*day))[0]); got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
