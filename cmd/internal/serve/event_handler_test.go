@@ -17,6 +17,7 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
@@ -572,7 +573,7 @@ func TestHandlerSignaledWithNode(t *testing.T) {
 		w.founder.stop()
 		results <- signaled
 		close(results)
-		time.Sleep(signalSkew / 10)
+		synctest.Wait() // the run is waiting to see whether the node stops too
 		lb.stop()
 		lb.start()
 		w.eventually(ran.equals("alive; left; left"))
