@@ -119,7 +119,7 @@ func TestManualListsEveryKind(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, c := range Classes {
-		row := fmt.Sprintf("| `%s` | %s | %s |", c.Kind, c.Severity, map[bool]string{false: "yes", true: "no"}[c.Unready])
+		row := fmt.Sprintf("| %#q | %s | %s |", c.Kind, c.Severity, map[bool]string{false: "yes", true: "no"}[c.Unready])
 		if !strings.Contains(string(page), row) {
 			t.Errorf("monitoring.md has no row %q", row)
 		}
