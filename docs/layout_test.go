@@ -52,7 +52,7 @@ func TestTopLevelHasOnlyItsRooms(t *testing.T) {
 
 // What a reader of the README is told to type to pass the tests is what CI ends with.
 func TestCIRunsTheTestsAsTheReadmeSays(t *testing.T) {
-	const command = "go test ./..."
+	const command = "go test ./... -timeout 20m"
 	script, err := os.ReadFile(filepath.Join(root, ".ci", "run"))
 	if err != nil {
 		t.Fatal(err)
