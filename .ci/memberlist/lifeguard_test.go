@@ -104,29 +104,31 @@ func TestLifeguard(t *testing.T) {
 		return
 	}
 	e := sim.Experiment{Nodes: 16, Quiet: 16 * time.Second, Anomalous: 4, Blocked: 20 * time.Second, Lasts: 20 * time.Second, Interval: "1s"}
-	theirs, ours := medianMemberlist(t, e), playG2G(t, e, 1)
+	theirs := medianRun(t, func(uint64) sim.Outcome { return playMemberlist(t, e, 1) })
+	ours := medianRun(t, func(seed uint64) sim.Outcome {
+		o := playG2G(t, e, seed)
+		if len(o.Full) != 4 || o.FalseHealthy > 0 || o.False > 0 {
+			t.Fatalf("seed %d: %d of 4 found by all, %d false verdicts, %d by healthy nodes", seed, len(o.Full), o.False, o.FalseHealthy)
+		}
+		return o
+	})
 	t.Logf("\n%s\n%s memberlist\n%s g2g", header, row(theirs, 1), row(ours, 1))
-	if len(ours.Full) != 4 {
-		t.Fatal("not all were found by all")
-	}
 	if ours.First[2]*2 > theirs.First[2] {
 		t.Error("not found in half of the time")
 	}
 	if slices.Max(ours.Full) >= slices.Min(theirs.First) {
 		t.Error("not all knew of all before memberlist had found one")
 	}
-	if ours.FalseHealthy > 0 || ours.False > 0 {
-		t.Errorf("%d false verdicts, %d by healthy nodes", ours.False, ours.FalseHealthy)
-	}
 }
 
-// medianMemberlist is the middle one of many runs, by when the third member was found. memberlist takes no seed, so its times differ by seconds.
-func medianMemberlist(t *testing.T, e sim.Experiment) sim.Outcome {
+// medianRun returns the median of many runs, by when the third member was found. The times of
+// single runs differ by seconds.
+func medianRun(t *testing.T, play func(seed uint64) sim.Outcome) sim.Outcome {
 	t.Helper()
 	runs := make([]sim.Outcome, 31)
 	for i := range runs {
-		if runs[i] = playMemberlist(t, e, 1); len(runs[i].First) < 3 {
-			t.Fatalf("memberlist found only %d", len(runs[i].First))
+		if runs[i] = play(uint64(i + 1)); len(runs[i].First) < 3 {
+			t.Fatalf("only %d members were found", len(runs[i].First))
 		}
 	}
 	slices.SortFunc(runs, func(a, b sim.Outcome) int { return cmp.Compare(a.First[2], b.First[2]) })
