@@ -25,7 +25,7 @@ type Failure uint8
 const (
 	Unanswered Failure = iota // nothing came back in time, or the connection broke
 	Declined                  // the peer is there, and answered that it will not
-	Absent                    // whoever has the peer's addresses refuses to connect: nobody listens, or a firewall rejects
+	Absent                    // the connection was refused, because the port is closed or a firewall rejects it
 )
 
 // Hint names a peer that seems to have failed.

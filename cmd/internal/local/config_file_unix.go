@@ -26,7 +26,7 @@ func copyOwner(file *os.File, from fs.FileInfo) error {
 	mine, perm := int(stat.Uid) == os.Geteuid(), from.Mode().Perm()
 	switch {
 	case err == nil:
-	case from.IsDir() && (mine || stat.Uid == 0): // a volume often belongs to root, whoever runs the node
+	case from.IsDir() && (mine || stat.Uid == 0): // a volume often belongs to root, even if another user runs the node
 	case mine && perm>>3&0o7 == perm&0o7: // the group makes no difference
 	default:
 		return fmt.Errorf("cannot set the owner to %d:%d; run the command as that user or as root: %w",
