@@ -87,7 +87,7 @@ func TestBackupUnderLoadRestoresAWorkingMember(t *testing.T) {
 	})
 }
 
-// The node uses and revokes tokens after the backup, and its peers learn only part of that.
+// The node issues, uses and revokes tokens after the backup, and its peers learn only part of that.
 func TestRestoreRevivesNoToken(t *testing.T) {
 	inWorld(t, 5*time.Millisecond, func(w *world) {
 		ctx := context.Background()
@@ -95,6 +95,7 @@ func TestRestoreRevivesNoToken(t *testing.T) {
 		n1 := w.joiner(1, f)
 		used, revoked := n1.token(gossip.NominateRequest{}), n1.token(gossip.NominateRequest{Uses: 3})
 		archive := n1.onlineBackup()
+		later := n1.token(gossip.NominateRequest{})
 		join := func(i int, token pki.Token) error {
 			a := w.outsider(i)
 			defer a.halt()
@@ -104,7 +105,7 @@ func TestRestoreRevivesNoToken(t *testing.T) {
 		testutil.NoError(t, errors.Join(join(2, revoked), join(3, revoked)))
 		w.settle()
 		f.halt()
-		testutil.NoError(t, join(4, used))
+		testutil.NoError(t, errors.Join(join(4, used), join(5, later)))
 		testutil.Must(n1.Revoke(ctx, revoked.ID().String()))
 		n1.kill()
 
@@ -113,11 +114,15 @@ func TestRestoreRevivesNoToken(t *testing.T) {
 		n1.start()
 		w.allAlive(time.Minute, []*actor{f, n1}, 1)
 		w.settle()
-		for i, token := range []pki.Token{used, revoked} {
-			if err := join(5+i, token); !errors.Is(err, ErrRefused) || f.nomination(token.ID()).RevokedAt == 0 {
+		for i, token := range []pki.Token{used, revoked, later} {
+			if err := join(6+i, token); !errors.Is(err, ErrRefused) || f.nomination(token.ID()).RevokedAt == 0 {
 				t.Errorf("joining with token %d returned %v, and the peer lists it as %+v", i, err, f.nomination(token.ID()))
 			}
 		}
+		fresh := n1.token(gossip.NominateRequest{Uses: 2})
+		testutil.NoError(t, join(9, fresh))
+		w.settle()
+		testutil.NoError(t, join(10, fresh))
 		haltAll([]*actor{f, n1})
 	})
 }

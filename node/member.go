@@ -148,7 +148,7 @@ func (n *Node) loadState(genesis pki.Genesis) (gossip.Saved, error) {
 		return saved, err
 	}
 	saved.Seeds = n.dir.Seeds(genesis.Network())
-	saved.Heard = n.dir.Heard()
+	saved.Heard, saved.Restored = n.dir.Heard(), !n.dir.RestoredAt().IsZero()
 	if saved.Rulings, err = n.dir.Rulings(genesis); err != nil {
 		n.log.Warn("failed to load revocation records", "error", err)
 	}

@@ -97,6 +97,7 @@ type Saved struct {
 	Heard       []broadcasts.ID
 	Revocations []*view.Contact
 	Admissions  admissions.Log
+	Restored    bool // the data directory was restored from a backup; set only at startup
 }
 
 // Saved is all that this machine keeps on disk, for a driver that could not save what Effects named. It may be read until the next turn.

@@ -52,10 +52,14 @@ func (t *Table) Nominate(now time.Time, req Request) (token pki.Token, n pki.Nom
 	if err != nil {
 		return pki.Token{}, pki.Nomination{}, err
 	}
-	if t.Take(now, []Sealed{{n, sealed}}) == 0 {
+	room, ok := t.wants(now, n)
+	if !ok {
 		return pki.Token{}, pki.Nomination{}, fmt.Errorf("too many tokens: this node already tracks %d; "+
 			"wait for some to expire", len(t.entries))
 	}
+	t.entries = slices.Clone(t.entries) // a picture may hold the old list
+	t.take(Sealed{n, sealed}, room)
+	t.rehash()
 	return token, n, nil
 }
 

@@ -12,17 +12,37 @@ import (
 func (t *Table) RevokeOutstanding(now time.Time) ([]pki.Nomination, error) {
 	var revoked []pki.Nomination
 	for _, held := range t.Nominations() {
-		n := held.Nomination
-		if !t.own(n) || n.RevokedAt != 0 || n.Used == n.Uses || outdated(n, now) {
+		if !t.outstanding(now, held.Nomination) {
 			continue
 		}
-		// Peers may hold one more version for each remaining use, and the highest version wins.
-		n.Version += uint64(n.Uses - n.Used)
-		n = n.Revoked(now)
+		n := finalRevocation(now, held.Nomination)
 		if err := t.renew(n); err != nil {
 			return nil, fmt.Errorf("revoke token %s: %w", n.TokenID(), err)
 		}
 		revoked = append(revoked, n)
 	}
 	return revoked, nil
+}
+
+// revokeIfLost returns the record to keep for a nomination from a peer. If a restored node learns of
+// a usable token of its own, it has lost the record of that token's uses, so it revokes the token.
+func (t *Table) revokeIfLost(now time.Time, n Sealed) (Sealed, error) {
+	if !t.cfg.Restored || !t.outstanding(now, n.Nomination) {
+		return n, nil
+	}
+	revoked := finalRevocation(now, n.Nomination)
+	sealed, err := revoked.Seal(t.cfg.Identity)
+	return Sealed{revoked, sealed}, err
+}
+
+// outstanding reports whether n is a token of this node that has uses left.
+func (t *Table) outstanding(now time.Time, n pki.Nomination) bool {
+	return t.own(n) && n.RevokedAt == 0 && n.Used < n.Uses && !outdated(n, now)
+}
+
+// finalRevocation revokes n with a version above any that peers may hold. They may hold one more
+// version for each remaining use, and the highest version wins.
+func finalRevocation(now time.Time, n pki.Nomination) pki.Nomination {
+	n.Version += uint64(n.Uses - n.Used)
+	return n.Revoked(now)
 }

@@ -31,6 +31,7 @@ type Config struct {
 	Chain    pki.Chain
 	Random   *rand.Rand // draws what an answer begins with
 	Secrets  io.Reader  // makes tokens
+	Restored bool       // the node's state comes from a backup
 
 	// Member gives the chain of a member that this node knows, else none.
 	Member func(pki.ID) (chain pki.Chain, known bool)

@@ -11,7 +11,11 @@ import (
 func (t *Table) Take(now time.Time, list []Sealed) (taken int) {
 	t.entries = slices.Clone(t.entries) // a picture may hold the old list
 	for _, n := range list {
-		if room, ok := t.wants(now, n.Nomination); ok {
+		room, ok := t.wants(now, n.Nomination)
+		if !ok {
+			continue
+		}
+		if n, err := t.revokeIfLost(now, n); err == nil {
 			t.take(n, room)
 			taken++
 		}

@@ -59,7 +59,7 @@ func (d *doctor) state() (local.Membership, bool) {
 			"the data directory is locked by a process that is not responding on the admin socket")
 	case errors.Is(err, fs.ErrPermission) && d.count(LevelProblem) > 0: // of the files, which is said
 	case err != nil:
-		d.problem("state", "restore the data directory from a backup; see g2g help backup", "%v", err)
+		d.problem("state", "restore the data directory from a backup; see g2g help restore", "%v", err)
 	case m.ID == "":
 		d.warn("state", "join a network with g2g join"+d.a.AtDir(d.dir), "the node has not joined a network yet")
 	case m.Evicted():
