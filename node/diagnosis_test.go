@@ -139,13 +139,22 @@ func TestNodeFindsItselfStalled(t *testing.T) {
 		app.awaitFindings(5 * time.Second)
 		w.keepFindings(health.FirstHeartbeat-10*time.Second, []*actor{app})
 		app.awaitFindings(15*time.Second, health.Stalled)
+		checkListed := func(wantAlive bool) {
+			list, err := root.AllPeers(context.Background(), nil)
+			if alive := len(list.Peers) == 1 && list.Peers[0].State == StateAlive; err != nil || alive != wantAlive {
+				t.Errorf("AllPeers = %+v, %v; want alive = %t", list.Peers, err, wantAlive)
+			}
+		}
+		checkListed(false)
 		for range 20 {
 			if _, err := app.Publish(context.Background(), []float64{1}, []float64{1}, 1); err != nil {
 				t.Fatal(err)
 			}
 			w.keepFindings(2*time.Second, []*actor{app})
 		}
+		checkListed(true)
 		app.awaitFindings(10*time.Second, health.Stalled)
+		checkListed(false)
 	})
 }
 

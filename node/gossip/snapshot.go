@@ -90,7 +90,7 @@ func (m *Machine) Snapshot(now time.Time) Snapshot {
 	}
 	judged := map[pki.ID]stale.Age{}
 	bound, ages := m.judge.Judgement()
-	s.Bound, s.StallLimit = bound, max(minStallLimit, stallPeriods*m.cfg.Period, bound.Floor)
+	s.Bound, s.StallLimit = bound, m.stallLimit()
 	s.InboundError, s.TokenExpiry = m.inboundError(), m.tokenExpiry()
 	for _, a := range ages {
 		judged[a.ID] = a
@@ -117,6 +117,17 @@ func (m *Machine) Snapshot(now time.Time) Snapshot {
 	s.Isolated, s.PartialView = m.Isolated(), !m.Whole(now)
 	s.Converged = len(s.Disagree) == 0 && !s.Isolated
 	return s
+}
+
+func (m *Machine) stallLimit() time.Duration {
+	bound, _ := m.judge.Judgement()
+	return max(minStallLimit, stallPeriods*m.cfg.Period, bound.Floor)
+}
+
+// Overdue reports whether this node has published no heartbeat yet, or none within its stall limit.
+func (m *Machine) Overdue(now time.Time) bool {
+	beat := m.ownBeat(now)
+	return beat.Sequence == 0 || beat.Age > m.stallLimit()
 }
 
 // tokenExpiry returns when the standing token that admitted this node stops admitting others, or 0.

@@ -106,7 +106,11 @@ func (d *Directory) List(ctx context.Context, question []byte) (fanout.Records, 
 		return rank(r), true
 	}}
 	if matches(l, s.Self.Contact) {
-		records.Answers = append(records.Answers, answer(recordOf(s.Self, true), l.Signed))
+		self := recordOf(s.Self, true)
+		if s.Overdue { // its own report outranks those of its peers
+			self.State = view.Late
+		}
+		records.Answers = append(records.Answers, answer(self, l.Signed))
 	}
 	for _, e := range s.Entries {
 		if !answersItself(e, view.FeatureCompleteQueries) && e.Listed && matches(l, e.Contact) {

@@ -30,6 +30,7 @@ type Snapshot struct {
 	Self    Entry
 	Entries []Entry // sorted by ID
 	Evicted string  // why the node is no longer a member; empty if it is one
+	Overdue bool    // whether the node itself is not publishing heartbeats
 
 	taken time.Time
 }
@@ -57,7 +58,7 @@ func (s *Snapshot) Get(id pki.ID) (Entry, bool) {
 func take(now time.Time, m *gossip.Machine) *Snapshot {
 	s := &Snapshot{
 		Self:    Entry{Contact: m.Contact(), State: view.Alive, Age: m.Beat(now).Age},
-		Entries: make([]Entry, 0, len(m.Entries())), Evicted: m.Evicted(now), taken: time.Now(),
+		Entries: make([]Entry, 0, len(m.Entries())), Evicted: m.Evicted(now), Overdue: m.Overdue(now), taken: time.Now(),
 	}
 	s.Whole, s.Isolated = m.Whole(now), m.Stranded()
 	for _, p := range m.Order(now) {
