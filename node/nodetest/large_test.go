@@ -201,6 +201,20 @@ func (f *fleet) listings(late *node.Node) {
 			len(list.Peers), len(f.nodes)-1, list.Coverage, list.Missed, left, err)
 	}
 	f.nodes = slices.DeleteFunc(f.nodes, func(n *node.Node) bool { return n == late })
+	f.forget(asker, late)
+}
+
+// forget sends the query behind g2g forget from a node that does not list the peer itself.
+func (f *fleet) forget(from, gone *node.Node) {
+	listed := func() bool { return slices.ContainsFunc(f.nodes, func(n *node.Node) bool { return f.lists(n, gone) }) }
+	if !listed() {
+		f.Fatal("no node lists the member that left")
+	}
+	id := gone.ID()
+	r, err := from.Query(f.Context(), node.Query{Name: fanout.Forget, Question: id[:], Signed: true, RequireAll: true})
+	if err != nil || len(r.Answers) != len(f.nodes) || listed() {
+		f.Errorf("forget: %d of %d answered, error %v, still listed: %t", len(r.Answers), len(f.nodes), err, listed())
+	}
 }
 
 // tokenRevocation revokes a token. Its members must be kept, also absent ones outside the view.

@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -75,9 +76,14 @@ func (c *Client) forgettable(ctx context.Context, text string) ([]string, error)
 	if _, invalid := pki.ParseID(text); err != nil && invalid == nil {
 		return []string{text}, nil // a member that did not answer may still list it
 	}
-	switch {
+	switch failure, _ := errors.AsType[*cli.Failure](err); {
 	case err != nil && text == p.Self.Status.Name:
 		return nil, stillRunning(text, StateAlive)
+	case failure != nil && failure.Code == cli.ExitNobody && !members.Complete:
+		return nil, &cli.Failure{
+			Why:  fmt.Errorf("%w, but the search was incomplete: %s", err, members.Gap()),
+			Hint: "try again later, or pass the peer's full ID", Code: cli.ExitUnreachable,
+		}
 	case err != nil:
 		return nil, err
 	case peer.State == StateEvicted:
