@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
+	"os"
 	"path/filepath"
 	"slices"
 
@@ -96,6 +98,9 @@ func (a *app) startupSettings(flags config.Values) (settings []api.SettingView, 
 	loaded, err := a.Load(dir, flags)
 	if err != nil {
 		return nil, err
+	}
+	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
+		a.Hint("the data directory %s does not exist, so these settings do not come from a file", dir)
 	}
 	for _, e := range loaded.Entries() {
 		settings = append(settings, api.SettingView{Key: e.Key, Value: e.Value, Origin: e.Origin})

@@ -85,7 +85,8 @@ func (a *app) generateSecretCommand() *cobra.Command {
 key "token".
 
 If the input is not a complete, unexpired standing token, the command prints nothing. In a pipeline,
-kubectl then fails and leaves the existing Secret unchanged.`,
+kubectl then fails and leaves the existing Secret unchanged. The command does not contact a node, so
+it cannot tell whether the token has been revoked.`,
 		Example: "  g2g nominate --standing --at mesh.example:7402 | g2g generate secret | kubectl apply -f -",
 		Args:    cli.ExactArgs(0),
 	}

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
 )
@@ -137,5 +138,23 @@ func TestReloadRefusals(t *testing.T) {
 		}
 		w.until(5*time.Second, "it has its new name", func() bool { p := f.peer(n.ID()); return p != nil && p.Name == "renamed" })
 		haltAll([]*actor{f, n})
+	})
+}
+
+// Without Options.Reloader, g2g reload fails and g2g config view shows the program's live settings.
+func TestEmbeddedNodeReportsSettingsButRefusesReload(t *testing.T) {
+	inWorld(t, 5*time.Millisecond, func(w *world) {
+		f := w.founder()
+		defer f.halt()
+		cfg := f.cfg
+		cfg.Name = "renamed"
+		f.reload(cfg)
+		_, err := doors{f.Node}.ReloadConfig(context.Background())
+		contains(t, err, "does not support reloading")
+		got := doors{f.Node}.Config()
+		want := admin.Setting{Key: "name", Value: "renamed", Origin: "program", Live: true}
+		if got.Reloadable || !slices.Contains(got.Settings, want) {
+			t.Errorf("Config() = %+v, want it not reloadable and with %+v", got, want)
+		}
 	})
 }
