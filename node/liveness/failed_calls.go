@@ -44,7 +44,8 @@ func (j *Judge) Failed(now time.Time, c Call) {
 			j.compare(now, s.id) // a refusal is too quick for the control probe that ask schedules
 		}
 	case s.refused || e.Born().After(c.Begun) || e.Direct.Shown.After(c.Begun) || s.failures > 0 && c.Begun.Before(s.failed) || !j.worked(now, c):
-		// it proves no more, or nothing: the peer showed life after, it was under way with another, or this node may be cut off
+		// The failure adds no evidence: the peer already refuses connections or has been heard from
+		// since, the call overlapped an earlier failed one, or this node may be cut off.
 	default:
 		if s.failures++; s.failures == 1 {
 			j.startGrace(now, s, c)

@@ -4,8 +4,6 @@ package sim
 
 import (
 	"fmt"
-	"os"
-	"strings"
 	"testing"
 	"time"
 
@@ -54,9 +52,6 @@ func TestOutcomes(t *testing.T) {
 			t.Run(fmt.Sprintf("%s/%d", f.what, nodes), func(t *testing.T) {
 				if nodes > sizes[0] {
 					testenv.Long(t)
-				}
-				if nodes == sizes[2] && strings.Contains(f.lines, "block") && os.Getenv("OUTCOMES_SEEDS") == "" {
-					t.Skip("takes more than a minute: set OUTCOMES_SEEDS to run it")
 				}
 				t.Parallel()
 				f.play(t, nodes, f.bounded[i])
