@@ -204,8 +204,26 @@ func (f *fleet) listings(late *node.Node) {
 	f.forget(asker, late)
 }
 
+// awaitDeparture waits until no node considers a stopped member to be running. Pushes go to random
+// peers, so a few nodes learn of the leave only in a later exchange.
+func (f *fleet) awaitDeparture(gone *node.Node) {
+	f.Helper()
+	unaware := func(n *node.Node) bool {
+		peers, _ := n.Peers(f.Context())
+		return slices.ContainsFunc(peers, func(p node.Peer) bool {
+			return p.ID == gone.ID() && p.State != node.StateLeft && p.State != node.StateDead
+		})
+	}
+	for began := time.Now(); slices.ContainsFunc(f.nodes, unaware); time.Sleep(time.Second / 2) {
+		if time.Since(began) > time.Minute {
+			f.Fatal("a node has not noticed after a minute that the member left")
+		}
+	}
+}
+
 // forget sends the query behind g2g forget from a node that does not list the peer itself.
 func (f *fleet) forget(from, gone *node.Node) {
+	f.awaitDeparture(gone)
 	listed := func() bool { return slices.ContainsFunc(f.nodes, func(n *node.Node) bool { return f.lists(n, gone) }) }
 	if !listed() {
 		f.Fatal("no node lists the member that left")
