@@ -122,7 +122,8 @@ func ParseNetworkID(s string) (NetworkID, error) {
 }
 
 func printHash(prefix string, hash []byte) string {
-	return prefix + text.EncodeToString(append(hash[:len(hash):len(hash)], checksum(prefix, hash)...))
+	var raw, out [80]byte // on the stack, because a proxy prints an ID for each call
+	return string(text.AppendEncode(append(out[:0], prefix...), append(append(raw[:0], hash...), checksum(prefix, hash)...)))
 }
 
 func parseHash(what, prefix, s string) (out [sha256.Size]byte, err error) {
