@@ -62,6 +62,7 @@ type Contact struct {
 	Addresses   []string     // Gossip addresses, host:port
 	Services    []string     // shared rendezvous addresses, host:port
 	Serves      []string     // full names of the gRPC services on its Gossip port, ordered
+	Offers      []Offer      // Serves and the unhealthy routes, ordered; may be nil, see AllOffers
 	Chain       pki.Chain    // zero only in the contact of a joiner
 	Left        bool         // its owner said goodbye
 	Tags        []string     // key=value each, ordered; its owner's claims

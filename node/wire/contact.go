@@ -131,6 +131,9 @@ func parseContact(pb *gossippb.Contact) (*view.Contact, error) {
 		Tags:        pb.GetTags(),
 		Features:    pb.GetFeatures(),
 	}
+	if c.Offers, err = parseOffers(pb); err != nil {
+		return nil, err
+	}
 	if ends := pb.GetLeafNotAfter(); ends > 0 && ends <= c.NotAfter { // a contact outlives its leaf; else a clock was set meanwhile
 		c.LeafEnds = ends
 	}
@@ -175,25 +178,6 @@ func checkDescription(c *view.Contact) error {
 		return err
 	}
 	return checkServes(c)
-}
-
-// checkServes reports what is wrong with what a contact says is served. Names are ordered, so that none stands twice.
-func checkServes(c *view.Contact) error {
-	switch {
-	case len(c.Serves) > view.MaxServes:
-		return fmt.Errorf("too many gRPC services: %d (maximum %d)", len(c.Serves), view.MaxServes)
-	case c.Mode == pki.Client && len(c.Serves) > 0:
-		return errors.New("a client-mode member cannot serve gRPC services")
-	}
-	for i, name := range c.Serves {
-		if err := pki.CheckServiceName(name); err != nil {
-			return err
-		}
-		if i > 0 && name <= c.Serves[i-1] {
-			return fmt.Errorf("service name %q: names must be unique and sorted", name)
-		}
-	}
-	return nil
 }
 
 // checkAddresses reports the first address that nobody can dial, that stands twice or that is one too many.

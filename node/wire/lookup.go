@@ -124,9 +124,9 @@ func EncodeRecord(r Record, signed bool) []byte {
 	if signed {
 		pb.Contact = Envelope(r.Sealed)
 	} else {
-		pb.Summary = &gossippb.Contact{
+		pb.Summary = withOffers(&gossippb.Contact{
 			Mode: gossippb.Mode(r.Mode), Sequence: r.Sequence, Addresses: r.Addresses, Serves: r.Serves, Tags: r.Tags,
-		}
+		}, r.Offers)
 	}
 	body, _ := proto.Marshal(pb) // fails only for invalid UTF-8, which no member record contains
 	return body
@@ -178,6 +178,9 @@ func parseSummary(id pki.ID, name string, pb *gossippb.Contact) (*view.Contact, 
 	c := &view.Contact{
 		ID: id, Name: name, Mode: mode, Sequence: pb.GetSequence(),
 		Addresses: pb.GetAddresses(), Serves: pb.GetServes(), Tags: pb.GetTags(),
+	}
+	if c.Offers, err = parseOffers(pb); err != nil {
+		return nil, err
 	}
 	return c, checkDescription(c)
 }

@@ -30,6 +30,7 @@ func payload(identity *pki.Identity, network pki.NetworkID, c view.Contact) (*vi
 	c.Key, c.ID = identity.Key(), identity.ID()
 	// A contact is immutable.
 	c.Addresses, c.Services, c.Serves = slices.Clone(c.Addresses), slices.Clone(c.Services), slices.Clone(c.Serves)
+	c.Offers = slices.Clone(c.Offers)
 	if err := checkOwn(&c); err != nil {
 		return nil, err
 	}
@@ -58,7 +59,7 @@ func checkOwn(c *view.Contact) error {
 }
 
 func contactPayload(network pki.NetworkID, c *view.Contact) *gossippb.Contact {
-	return &gossippb.Contact{
+	return withOffers(&gossippb.Contact{
 		Network:      network[:],
 		Key:          c.Key[:],
 		Name:         c.Name,
@@ -80,7 +81,7 @@ func contactPayload(network pki.NetworkID, c *view.Contact) *gossippb.Contact {
 		Tags:         c.Tags,
 		Features:     c.Features,
 		LeafNotAfter: c.LeafEnds,
-	}
+	}, c.Offers)
 }
 
 // largestPart says which part an operator could make smaller.

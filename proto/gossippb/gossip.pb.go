@@ -237,7 +237,12 @@ type Contact struct {
 	// 16 for large digests, 64 for complete queries and lookups, and 128 for certificate revocations.
 	Features uint32 `protobuf:"varint,20,opt,name=features,proto3" json:"features,omitempty"`
 	// The expiry time of the node's current certificate in Unix seconds, or 0 if not reported.
-	LeafNotAfter  int64 `protobuf:"varint,21,opt,name=leaf_not_after,json=leafNotAfter,proto3" json:"leaf_not_after,omitempty"`
+	LeafNotAfter int64 `protobuf:"varint,21,opt,name=leaf_not_after,json=leafNotAfter,proto3" json:"leaf_not_after,omitempty"`
+	// The routed services whose backends are failing, sorted. They are not in serves.
+	Unhealthy []string `protobuf:"bytes,24,rep,name=unhealthy,proto3" json:"unhealthy,omitempty"`
+	// One byte for each name in serves and unhealthy together, in sorted order: 1 for a TCP tunnel, 2
+	// if calls may use gzip, and 4 if the backend's health is checked. May be empty if unhealthy is.
+	ServiceFlags  []byte `protobuf:"bytes,25,opt,name=service_flags,json=serviceFlags,proto3" json:"service_flags,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -417,6 +422,20 @@ func (x *Contact) GetLeafNotAfter() int64 {
 		return x.LeafNotAfter
 	}
 	return 0
+}
+
+func (x *Contact) GetUnhealthy() []string {
+	if x != nil {
+		return x.Unhealthy
+	}
+	return nil
+}
+
+func (x *Contact) GetServiceFlags() []byte {
+	if x != nil {
+		return x.ServiceFlags
+	}
+	return nil
 }
 
 type RegisterRequest struct {
@@ -3603,7 +3622,8 @@ type LookupRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The signed member record, if the request asked for it.
 	Contact *Envelope `protobuf:"bytes,1,opt,name=contact,proto3" json:"contact,omitempty"`
-	// Otherwise, these fields of the record: mode, sequence, addresses, serves and tags.
+	// Otherwise, these fields of the record: mode, sequence, addresses, serves, unhealthy,
+	// service_flags and tags.
 	Summary *Contact `protobuf:"bytes,2,opt,name=summary,proto3" json:"summary,omitempty"`
 	// The member's state at the node that answered: 1 alive, 2 late, 3 dead, 4 left or 5 evicted.
 	State uint32 `protobuf:"varint,3,opt,name=state,proto3" json:"state,omitempty"`
@@ -3814,7 +3834,7 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\bEnvelope\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x18\n" +
 	"\apayload\x18\x02 \x01(\fR\apayload\x12\x12\n" +
-	"\x04seal\x18\x03 \x01(\fR\x04seal\"\xcd\x04\n" +
+	"\x04seal\x18\x03 \x01(\fR\x04seal\"\x90\x05\n" +
 	"\aContact\x12\x18\n" +
 	"\anetwork\x18\x01 \x01(\fR\anetwork\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x12\n" +
@@ -3837,7 +3857,9 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\x06serves\x18\x12 \x03(\tR\x06serves\x12\x12\n" +
 	"\x04tags\x18\x13 \x03(\tR\x04tags\x12\x1a\n" +
 	"\bfeatures\x18\x14 \x01(\rR\bfeatures\x12$\n" +
-	"\x0eleaf_not_after\x18\x15 \x01(\x03R\fleafNotAfter\"\xbb\x01\n" +
+	"\x0eleaf_not_after\x18\x15 \x01(\x03R\fleafNotAfter\x12\x1c\n" +
+	"\tunhealthy\x18\x18 \x03(\tR\tunhealthy\x12#\n" +
+	"\rservice_flags\x18\x19 \x01(\fR\fserviceFlags\"\xbb\x01\n" +
 	"\x0fRegisterRequest\x124\n" +
 	"\x05hello\x18\x01 \x01(\v2\x1c.g2g.gossip.v1.RegisterHelloH\x00R\x05hello\x124\n" +
 	"\x05claim\x18\x02 \x01(\v2\x1c.g2g.gossip.v1.RegisterClaimH\x00R\x05claim\x124\n" +

@@ -1,0 +1,43 @@
+package view
+
+// An Offer describes a service that a member provides.
+type Offer struct {
+	Name  string
+	Flags OfferFlags
+}
+
+// OfferFlags are the properties of an [Offer]. Their values are part of the protocol.
+type OfferFlags uint8
+
+// The flags of an offer.
+const (
+	OfferTCP       OfferFlags = 1 << iota // a TCP tunnel instead of a gRPC service
+	OfferGzip                             // the member accepts calls compressed with gzip
+	OfferChecked                          // the member checks the backend's health regularly
+	OfferUnhealthy                        // the backend is failing, so the name is not in Contact.Serves
+)
+
+// Has reports whether o has the flag.
+func (o Offer) Has(flag OfferFlags) bool { return o.Flags&flag != 0 }
+
+// Available returns the names of the offers that are not unhealthy.
+func Available(offers []Offer) (names []string) {
+	for _, o := range offers {
+		if !o.Has(OfferUnhealthy) {
+			names = append(names, o.Name)
+		}
+	}
+	return names
+}
+
+// AllOffers returns c.Offers, or offers without flags if the record has only c.Serves.
+func (c *Contact) AllOffers() []Offer {
+	if len(c.Offers) > 0 {
+		return c.Offers
+	}
+	var offers []Offer
+	for _, name := range c.Serves {
+		offers = append(offers, Offer{Name: name})
+	}
+	return offers
+}
