@@ -32,8 +32,8 @@ func (a *app) configSetCommand() *cobra.Command {
 	return a.configEditCommand(&cobra.Command{
 		Use:   "set KEY VALUE...",
 		Short: "Change a setting in g2g.toml and apply it",
-		Long: `Sets a key in g2g.toml. A list takes several values, or "" to make it empty. To change [[route]],
-[[forward]] and [[on]] tables, use an editor and then run "g2g config check".` + configEditHelp,
+		Long: `Sets a key in g2g.toml. A list takes several values, or "" to make it empty. For routes and
+forwards, use "g2g route" and "g2g forward". To change [[on]] tables, use an editor.` + configEditHelp,
 		Example: "  g2g config set log.level debug\n  g2g config set tags zone=eu role=web",
 		Args: func(c *cobra.Command, args []string) error {
 			return cli.ExactArgs(2, "KEY", "VALUE")(c, args[:min(len(args), 2)])

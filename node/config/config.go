@@ -5,6 +5,7 @@
 package config
 
 import (
+	"cmp"
 	"os"
 	"strings"
 	"time"
@@ -43,10 +44,24 @@ type Config struct {
 	Stop      Stop
 	Monitor   Monitor
 	Log       Log
-	Routes    []Passage // local gRPC services exposed to other members
-	Forwards  []Passage // local ports for calling gRPC services on other members
+	Routes    []Passage // local services exposed to other members
+	Forwards  []Passage // local ports for reaching services on other members
 	On        []Handler // programs that g2g serve runs for events, broadcasts and queries
 	Handlers  HandlerOptions
+	Proxy     Proxy
+}
+
+// Proxy limits the calls and tunnels of routes, forwards and Go services. A zero field selects its
+// default.
+type Proxy struct {
+	MaxMessage Bytes // maximum size of a gRPC message
+	Window     Bytes // unread data that the node accepts from a peer on one stream
+	Memory     Bytes // limit on the memory of all calls and tunnels together
+}
+
+// WithDefaults returns p with its zero fields replaced by their defaults.
+func (p Proxy) WithDefaults() Proxy {
+	return Proxy{MaxMessage: cmp.Or(p.MaxMessage, 4<<20), Window: cmp.Or(p.Window, 8<<20), Memory: cmp.Or(p.Memory, 1<<30)}
 }
 
 // HandlerOptions configures all handlers in [Config.On].
@@ -149,6 +164,7 @@ func Default() Config {
 		Leaf:      Leaf{Life: 24 * time.Hour},
 		Stop:      Stop{Timeout: 20 * time.Second},
 		Log:       Log{Format: "text", Level: "info"},
+		Proxy:     Proxy{}.WithDefaults(),
 	}
 }
 

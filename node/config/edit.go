@@ -16,6 +16,9 @@ type Edit struct {
 	key   Key
 	texts []string
 	unset bool
+
+	remove func(Passage) bool // set by EditRules
+	add    []Passage
 }
 
 // Set returns an edit that sets the key with the given dotted name. A list takes several values,
@@ -50,6 +53,8 @@ func Unset(path string) (Edit, error) {
 	switch {
 	case !ok:
 		return Edit{}, errors.New("unknown key " + quoted(path) + suggestion(path, paths()))
+	case k.Type == Passages:
+		return Edit{}, fmt.Errorf("%s consists of [[%[1]s]] tables; change them with g2g %[1]s add and g2g %[1]s remove", path)
 	case k.isTables():
 		return Edit{}, fmt.Errorf("%s consists of [[%s]] tables; change them in %s with an editor", path, path, FileName)
 	}
@@ -67,16 +72,13 @@ func (e Edit) Apply(data []byte, file string) ([]byte, Loaded, error) {
 	if len(edited) > 0 && !bytes.HasSuffix(edited, []byte("\n")) {
 		edited = append(edited, '\n')
 	}
-	o := outlineOf(edited)
-	table, _ := splitPath(e.key.Path)
-	if s, inline := o.find(func(s statement) bool { return !s.header && s.path() == table }); inline {
-		return nil, Loaded{}, fmt.Errorf("%s:%d: %s is not a [%s] table; change it with an editor",
-			file, lineAt(edited, s.start), table, table)
+	change := e.editSetting
+	if e.remove != nil {
+		change = e.editRules
 	}
-	if s, found := o.find(func(s statement) bool { return !s.header && s.path() == e.key.Path }); found {
-		edited = e.replace(edited, s)
-	} else if !e.unset {
-		edited = e.insert(edited, o)
+	edited, err := change(edited, file)
+	if err != nil {
+		return nil, Loaded{}, err
 	}
 	if bytes.Contains(data, []byte("\r\n")) {
 		edited = bytes.ReplaceAll(edited, []byte("\n"), []byte("\r\n"))
@@ -92,6 +94,23 @@ func (e Edit) Apply(data []byte, file string) ([]byte, Loaded, error) {
 		return nil, Loaded{}, err
 	}
 	return edited, loaded, nil
+}
+
+// editSetting applies an edit from Set or Unset.
+func (e Edit) editSetting(data []byte, file string) ([]byte, error) {
+	o := outlineOf(data)
+	table, _ := splitPath(e.key.Path)
+	if s, inline := o.find(func(s statement) bool { return !s.header && s.path() == table }); inline {
+		return nil, fmt.Errorf("%s:%d: %s is not a [%s] table; change it with an editor",
+			file, lineAt(data, s.start), table, table)
+	}
+	if s, found := o.find(func(s statement) bool { return !s.header && s.path() == e.key.Path }); found {
+		return e.replace(data, s), nil
+	}
+	if !e.unset {
+		return e.insert(data, o), nil
+	}
+	return data, nil
 }
 
 func (e Edit) assignment(key string) string { return key + " = " + e.key.literal(e.texts) }

@@ -46,7 +46,7 @@ const (
 )
 
 // listKeys are keys within tables whose value is a list.
-var listKeys = []string{eventKey, runKey, fromKey}
+var listKeys = []string{eventKey, runKey, fromKey, allowKey}
 
 const (
 	handlerTimeout = 30 * time.Second
@@ -75,7 +75,7 @@ const onRule = `up to 64 tables. "event" lists what triggers the handler. Each e
 var kinds = []string{
 	"alive", "late", "dead", "forgotten", "left", "reachable", "unreachable", "nominated", "admitted", "refused", "revoked", "rotated", "address", "clone",
 	"misbehaved", "halted", "regrouped", "order", "isolated", "disk", "evicted", "vouched", "membership", "differing", "alike", "broadcast", "tags",
-	"dimension",
+	"dimension", "backend", "denied", "overloaded",
 }
 
 // handlerText is a Handler in JSON.

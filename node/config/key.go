@@ -146,7 +146,7 @@ var table = []Key{
 		Doc: "The bandwidth limit for data replication, in bytes per second. It applies separately to sending " +
 			"and receiving. Set it to \"0\" to disable replication, so that the node neither sends data to peers " +
 			"nor fetches data from them.",
-		field: func(c *Config) any { return &c.Data.Rate }, check: upTo(64 << 20),
+		field: func(c *Config) any { return &c.Data.Rate }, check: bytesWithin(0, 64<<20),
 	},
 	{
 		Path: "stale.strict", Type: Switch, Rule: "true or false",
@@ -210,7 +210,8 @@ var table = []Key{
 		Doc: "The listen address for metrics and health checks. Leave it empty to disable them. The port serves " +
 			"Prometheus metrics at /metrics, health checks at /healthz and /readyz, and the gRPC health " +
 			"service. None of these use TLS. Use a loopback address or a private network, because anyone who " +
-			"can connect can read the node's status. Responses contain no names, addresses or IDs.",
+			"can connect can read the node's status. Responses contain the names of its services, but no " +
+			"node names, addresses or IDs.",
 		field: func(c *Config) any { return &c.Monitor.Listen }, check: optional(checkListen), cross: crossMonitor,
 	},
 	{
@@ -234,24 +235,50 @@ var table = []Key{
 		field: func(c *Config) any { return &c.Handlers.Serf }, check: oneOf("true", "false"),
 	},
 	{
-		Path: "route", Type: Passages, most: MaxRoutes, needs: []string{serviceKey, "backend"}, Rule: routeRule,
-		Doc: "Exposes a local gRPC service to other members. The service can be written in any language. The " +
-			"node accepts each call on its gossip port, adds the caller's node ID to the metadata, and proxies " +
-			"the call to the backend address. The connection to the backend is not encrypted, so run the " +
-			"backend on the same host. The environment variable accepts comma-separated entries such as " +
-			"pkg.Service=127.0.0.1:9000.",
-		field: func(c *Config) any { return &c.Routes }, check: checkPassage(pki.CheckServiceName, checkAddress), cross: crossRoutes,
+		Path: "proxy.max_message", Type: Amount, Rule: "64KiB to 256MiB, or 0 for the default",
+		Doc: "The maximum size of a gRPC message in a route, a forward or a Go service, after decompression. A " +
+			"message must fit the limit on both nodes. Nodes buffer whole messages. TCP tunnels have no such limit.",
+		field: func(c *Config) any { return &c.Proxy.MaxMessage }, check: bytesWithin(64<<10, 256<<20),
 	},
 	{
-		Path: "forward", Type: Passages, most: MaxForwards, needs: []string{serviceKey, "listen"}, may: []string{pickKey}, Rule: forwardRule,
-		Doc: "Opens a local plaintext port through which programs on this host can call a gRPC service on other " +
-			"members. Any user on this host can connect to the port and make calls with this node's identity. " +
-			"Calls go only to peers that offer the service and match any tags you specify. By default, the node " +
-			"balances calls across the nearest of those peers and fails over to more distant ones. With pick = " +
-			"\"order\", it instead sends each call to the first matching peer in the query order. The environment " +
-			"variable accepts comma-separated entries such as pkg.Service=127.0.0.1:9100 or " +
-			"pkg.Service=127.0.0.1:9100?pick=order.",
-		field: func(c *Config) any { return &c.Forwards }, check: checkPassage(checkSelector, checkLoopback, PickNear, PickOrder), cross: crossForwards,
+		Path: "proxy.window", Type: Amount, Rule: "64KiB to 64MiB, or 0 for the default",
+		Doc: "How much data this node accepts from a peer on one stream or tunnel before the receiver has read it. " +
+			"A stream can carry somewhat less than one window per round trip, so a larger window is faster between " +
+			"distant nodes. Each stream whose receiver is slow holds up to one window in memory.",
+		field: func(c *Config) any { return &c.Proxy.Window }, check: bytesWithin(64<<10, 64<<20),
+	},
+	{
+		Path: "proxy.memory", Type: Amount, Live: true,
+		Rule: "64MiB to 1024GiB, and at least four times the sum of proxy.max_message and proxy.window; or 0 for the default",
+		Doc: "The limit on the memory that calls and tunnels make this node use. Above it, the node ends calls, " +
+			"starting with those of the client that has the most unread data. Keep it well below the memory " +
+			"limit of the container or machine.",
+		field: func(c *Config) any { return &c.Proxy.Memory }, check: bytesWithin(64<<20, 1<<40), cross: crossProxy,
+	},
+	{
+		Path: "route", Type: Passages, Live: true, most: MaxRoutes, needs: []string{serviceKey, "backend"}, may: routeOptions, Rule: routeRule,
+		Doc: "Exposes a local gRPC or TCP service to other members. The node accepts each call or connection on " +
+			"its gossip port and passes it to the backend address. The connection to the backend is not encrypted, " +
+			"so run the backend on the same host. Only the members in allow can use the route; without allow, " +
+			"every member can. With health_check = false, the node advertises the service even while the backend " +
+			"is down. With proxy_protocol = true, it sends a TCP backend the caller's ID in a PROXY v2 header. The " +
+			"environment variable accepts comma-separated entries such as pkg.Service=127.0.0.1:9000 or " +
+			"postgres=127.0.0.1:5432?protocol=tcp&allow=ID+ID.",
+		field: func(c *Config) any { return &c.Routes },
+		check: checkPassage(pki.CheckServiceName, checkAddress, routeOptions), cross: crossRoutes,
+	},
+	{
+		Path: "forward", Type: Passages, Live: true, most: MaxForwards, needs: []string{serviceKey, "listen"}, may: forwardOptions, Rule: forwardRule,
+		Doc: "Opens a local plaintext port through which programs on this host can reach a gRPC or TCP service on " +
+			"other members. Any user on this host can connect to the port and make calls with this node's identity. " +
+			"Calls go only to peers that offer the service, match any tags you specify and are in allow, if it is " +
+			"present. By default, the node balances calls across the nearest of those peers and fails over to more " +
+			"distant ones. With pick = \"order\", it instead sends each call to the first matching peer in the query " +
+			"order. With wait = true, it holds calls while no provider is available. The environment variable " +
+			"accepts comma-separated entries such as pkg.Service=127.0.0.1:9100 or " +
+			"postgres=127.0.0.1:15432?protocol=tcp&allow=ID+ID.",
+		field: func(c *Config) any { return &c.Forwards },
+		check: checkPassage(checkSelector, checkLoopback, forwardOptions), cross: crossForwards,
 	},
 	{
 		Path: "on", Type: Handlers, most: MaxHandlers, needs: []string{eventKey, runKey}, may: []string{timeoutKey, fromKey}, Rule: onRule,
@@ -445,9 +472,9 @@ func (k Key) assign(c *Config, texts []string) error {
 func (k Key) assignPassages(list *[]Passage, texts []string) error {
 	var passages []Passage
 	for _, text := range texts {
-		p, ok := parsePassage(text)
-		if !ok {
-			return fmt.Errorf("%s = %s: not in service=host:port format", k.Path, quoted(text))
+		p, err := parsePassage(text)
+		if err != nil {
+			return fmt.Errorf("%s = %s: %w", k.Path, quoted(text), err)
 		}
 		passages = append(passages, p.clean(k))
 	}

@@ -46,6 +46,9 @@ func TestLoadPrecedence(t *testing.T) {
 		{"log.format", "text", "default"},
 		{"log.level", "warn", "file " + file + ":10"},
 		{"handlers.serf", "false", "default"},
+		{"proxy.max_message", "4MiB", "default"},
+		{"proxy.window", "8MiB", "default"},
+		{"proxy.memory", "1GiB", "default"},
 		{"route", "", "default"},
 		{"forward", "", "default"},
 		{"on", "", "default"},
@@ -67,7 +70,7 @@ func TestLoadPrecedence(t *testing.T) {
 // Every key obeys the same precedence: each source in turn is added below the one that decided before.
 func TestLoadPrecedenceOfEveryKey(t *testing.T) {
 	values := map[Type][3]string{
-		Text: {"a", "b", "c"}, Address: {":1", ":2", ":3"}, Addresses: {"a:1", "b:1", "c:1"}, Duration: {"12s", "13s", "14s"}, Amount: {"1KiB", "2MiB", "0"}, Tags: {"a=1", "b=2", "c=3"}, Number: {"300", "400", "500"},
+		Text: {"a", "b", "c"}, Address: {":1", ":2", ":3"}, Addresses: {"a:1", "b:1", "c:1"}, Duration: {"12s", "13s", "14s"}, Amount: {"100KiB", "2MiB", "0"}, Tags: {"a=1", "b=2", "c=3"}, Number: {"300", "400", "500"},
 		Passages: {"a.B=127.0.0.1:1", "a.C=127.0.0.1:2", ""}, Handlers: {"dead=/a", "left=/b,broadcast:deploy=/c", ""},
 	}
 	for _, k := range Keys() {
@@ -82,6 +85,8 @@ func TestLoadPrecedenceOfEveryKey(t *testing.T) {
 				value = [3]string{"application", "application", "application"}
 			case k.Type == Choice:
 				value = [3]string{"debug", "warn", "error"}
+			case k.Path == "proxy.memory":
+				value = [3]string{"100MiB", "2GiB", "0"}
 			case k.Path == "leaf.life":
 				value = [3]string{"2m", "3m", "4m"}
 			case k.Path == "signature.period":

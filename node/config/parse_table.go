@@ -54,6 +54,9 @@ func (w *walk) within(node *unstable.Node) {
 	if slices.Contains(listKeys, name) {
 		what, wanted = Key{Type: Tags, most: 1}, `a list of strings such as ["..."]`
 	}
+	if slices.Contains(switchKeys, name) {
+		what, wanted = Key{Type: Switch}, "true or false, without quotes"
+	}
 	texts, _, typed := w.stringsOf(what, value)
 	if !typed {
 		w.fail(node, fmt.Sprintf("%s: found %s; expected %s", path, kindName(value.Kind), wanted))
@@ -88,7 +91,15 @@ func (w *walk) end() {
 // text is the entry as the environment has it.
 func (e *entry) text() (string, error) {
 	if e.key.Type != Handlers {
-		return Passage{Service: e.first(serviceKey), Address: e.first(e.key.needs[1]), Pick: e.first(pickKey)}.text(), nil
+		p := Passage{Service: e.first(serviceKey), Address: e.first(e.key.needs[1])}
+		for _, name := range e.key.may {
+			if values, ok := e.values[name]; ok {
+				if err := p.setOption(option{name, values}); err != nil {
+					return "", err
+				}
+			}
+		}
+		return p.text(), nil
 	}
 	h := Handler{Event: e.values[eventKey], Run: e.values[runKey], From: e.values[fromKey], Timeout: handlerTimeout}
 	if _, ok := e.values[fromKey]; ok && h.From == nil {

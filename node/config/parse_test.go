@@ -78,7 +78,7 @@ func TestParsePassages(t *testing.T) {
 			t.Fatal(err)
 		}
 		want := Default()
-		want.Routes, want.Forwards = []Passage{{Service: "a.B", Address: "h:1"}, {Service: "a.C", Address: "h:2"}}, []Passage{{"c.D", "127.0.0.1:1", "order"}}
+		want.Routes, want.Forwards = []Passage{{Service: "a.B", Address: "h:1"}, {Service: "a.C", Address: "h:2"}}, []Passage{{Service: "c.D", Address: "127.0.0.1:1", Pick: "order"}}
 		want.Log.Level = "warn"
 		if got := layer.Apply(Default()); !reflect.DeepEqual(got, want) {
 			t.Errorf("%s:\ngot  %+v\nwant %+v", text, got, want)

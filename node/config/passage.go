@@ -1,6 +1,9 @@
 package config
 
 import (
+	"cmp"
+	"errors"
+	"fmt"
 	"net"
 	"net/netip"
 	"slices"
@@ -23,14 +26,22 @@ const (
 	PickOrder = "order" // send each call to the first matching peer in the query order
 )
 
+// Valid values for [Passage.Protocol].
+const (
+	ProtocolGRPC = "grpc" // proxy each call
+	ProtocolTCP  = "tcp"  // tunnel each connection
+)
+
 // A Passage is a proxy rule, which corresponds to one [[route]] or [[forward]] table in g2g.toml.
-// A route rule proxies calls from other members to a local gRPC backend. A forward rule proxies
-// calls from a local port to other members. In both cases, the local connection is plaintext.
+// A route rule passes calls or connections from other members to a local backend. A forward rule
+// passes them from a local port to other members. In both cases, the local connection is plaintext.
 //
-// As a string, a rule is written as service=address or service=address?pick=order.
+// As a string, a rule is written as service=address, optionally followed by its other keys, as in
+// service=address?protocol=tcp&allow=ID+ID.
 type Passage struct {
-	// Service is the full name of the gRPC service. In a forward rule, the name can be followed by
-	// tags that select peers, as in pkg.Search?zone=eu. See [pki.Selector] for the syntax.
+	// Service is the full name of a gRPC service, or the name chosen for a TCP service. In a forward
+	// rule, the name can be followed by tags that select peers, as in pkg.Search?zone=eu. See
+	// [pki.Selector] for the syntax.
 	Service string
 
 	// Address is a host:port address. In a route rule, it is the address of the backend. In a
@@ -40,42 +51,44 @@ type Passage struct {
 	// Pick is the load balancing policy, either [PickNear] (the default) or [PickOrder]. It applies
 	// only to forward rules.
 	Pick string
+
+	// Protocol is [ProtocolGRPC] (the default) or [ProtocolTCP].
+	Protocol string
+
+	// Allow lists the members that may call a route, or that may provide the service of a forward.
+	// TCP rules require it.
+	Allow AllowList
+
+	// ProxyProtocol makes a TCP route start each backend connection with a PROXY protocol v2 header.
+	ProxyProtocol bool
+
+	// NoHealthCheck stops a route from checking its backend, so that it is always advertised.
+	NoHealthCheck bool
+
+	// Wait makes a forward hold calls and connections until a provider is available.
+	Wait bool
 }
 
-func (p Passage) text() string {
-	text := p.Service + "=" + p.Address
-	if p.Pick != "" {
-		text += pickMark + p.Pick
-	}
-	return text
+// TCP reports whether the rule tunnels TCP connections.
+func (p Passage) TCP() bool { return p.Protocol == ProtocolTCP }
+
+// Name returns the service name without its tags.
+func (p Passage) Name() string {
+	name, _, _ := strings.Cut(p.Service, "?")
+	return name
 }
-
-// parsePassage reads what text wrote. Whether the parts keep the rules is for Validate.
-func parsePassage(text string) (Passage, bool) {
-	service, rest, ok := strings.Cut(text, "=")
-	address, pick, _ := strings.Cut(rest, pickMark)
-	if i := strings.LastIndex(address, "="); i >= 0 && strings.Contains(service, "?") { // its tags have = within, the address has none
-		service, address = service+"="+address[:i], address[i+1:]
-	}
-	return Passage{Service: service, Address: address, Pick: pick}, ok
-}
-
-// serviceKey is the first key of each [[route]] and [[forward]], pickKey one that a forward may have.
-const (
-	serviceKey = "service"
-	pickKey    = "pick"
-	pickMark   = "?" + pickKey + "="
-)
-
-const passageRule = `up to 64 tables. "service" is a full gRPC service name, such as pkg.Service. The protobuf ` +
-	`packages g2g and g2g.* are reserved. `
 
 const (
-	routeRule = passageRule + `Each service can have only one route. "backend" is a host:port address. ` + addressRule
+	passageRule = `up to 64 tables. "service" is a full gRPC service name, such as pkg.Service, or any name of that ` +
+		`form for a TCP service. The protobuf packages g2g and g2g.* are reserved. "protocol" is "grpc" (the default) ` +
+		`or "tcp". "allow" lists up to 256 node IDs, or "*", and is required for TCP. `
+
+	routeRule = passageRule + `Each service can have only one route. "proxy_protocol" (TCP only) and "health_check" ` +
+		`are true or false. "backend" is a host:port address. ` + addressRule
 
 	forwardRule = passageRule + `To select peers by tag, write pkg.Service?zone=eu. "listen" is a loopback ` +
-		`address, such as 127.0.0.1:9100 or [::1]:9100. Each forward rule needs its own address. Port 0 picks a ` +
-		`free port. "pick" is optional and must be "near" or "order"`
+		`address, such as 127.0.0.1:9100 or [::1]:9100. Different gRPC services can share an address. Port 0 picks a ` +
+		`free port. "pick" is "near" or "order", and "wait" is true or false`
 )
 
 // clean gives the address its one spelling. A forward listens on localhost by its IPv4 address.
@@ -93,21 +106,41 @@ func checkSelector(text string) error {
 	return err
 }
 
-// checkPassage says why a text is no passage whose service and address are good and that picks in one of these ways; empty when it is one.
-func checkPassage(checkService func(string) error, checkAddress func(string) string, picks ...string) func(string) string {
+// checkPassage returns a check for rules that may have the given options.
+func checkPassage(checkService func(string) error, checkAddress func(string) string, options []string) func(string) string {
 	return func(text string) string {
-		p, ok := parsePassage(text)
-		if !ok {
-			return "not in service=host:port format" // cannot happen: texts come from a Passage
+		p, err := parsePassage(text)
+		if err == nil {
+			err = cmp.Or(checkService(p.Service), p.checkOptions(options))
 		}
-		if err := checkService(p.Service); err != nil {
+		if err != nil {
 			return err.Error()
-		}
-		if p.Pick != "" && !slices.Contains(picks, p.Pick) {
-			return "unsupported pick value " + quoted(p.Pick)
 		}
 		return checkAddress(p.Address)
 	}
+}
+
+func (p Passage) checkOptions(valid []string) error {
+	if p.Pick != "" && !slices.Contains(valid, pickKey) {
+		return errors.New("unsupported pick value " + quoted(p.Pick))
+	}
+	if p.Pick != "" && p.Pick != PickNear && p.Pick != PickOrder {
+		return errors.New("pick must be near or order, not " + quoted(p.Pick))
+	}
+	for _, o := range p.options() {
+		if !slices.Contains(valid, o.name) {
+			return fmt.Errorf("%s does not apply to this kind of rule", o.name)
+		}
+	}
+	switch {
+	case p.Protocol != "" && p.Protocol != ProtocolGRPC && !p.TCP():
+		return errors.New("unsupported protocol " + quoted(p.Protocol) + ", expected grpc or tcp")
+	case p.TCP() && !p.Allow.IsSet():
+		return errors.New(`TCP requires allow, with node IDs or "*" for every member`)
+	case p.ProxyProtocol && !p.TCP():
+		return errors.New("proxy_protocol requires TCP; a gRPC backend receives the caller's ID as metadata")
+	}
+	return p.Allow.Validate()
 }
 
 // checkLoopback says why text is no address that this host alone can reach; empty when it is one. Whoever reaches a plaintext port
@@ -142,16 +175,30 @@ func crossRoutes(k Key, c Config) (faults []fault) {
 	return faults
 }
 
-// crossForwards refuses one port for two services.
+// crossForwards rejects rules that cannot share their port.
 func crossForwards(k Key, c Config) (faults []fault) {
 	for i, f := range c.Forwards {
 		for _, other := range c.Forwards[:i] {
-			if meet(f.Address, other.Address) {
-				faults = append(faults, k.fault(i, f.text(), "another forward already uses this port"))
+			switch {
+			case !meet(f.Address, other.Address):
+			case f.TCP() || other.TCP():
+				faults = append(faults, k.fault(i, f.text(), "another forward already uses this port, and a TCP forward cannot share one"))
+			case f.Name() == other.Name():
+				faults = append(faults, k.fault(i, f.text(), "another forward already uses this port for the service"))
 			}
 		}
 	}
 	return faults
+}
+
+// crossProxy rejects a memory limit that a single call could exceed.
+func crossProxy(k Key, c Config) []fault {
+	p := c.Proxy.WithDefaults()
+	if least := 4 * (p.MaxMessage + p.Window); p.Memory < least {
+		return []fault{k.fault(0, p.Memory.String(),
+			fmt.Sprintf("proxy.max_message and proxy.window require at least %s", least))}
+	}
+	return nil
 }
 
 // meet tells whether two addresses are one port of this host. Port 0 is a new one each time.

@@ -41,11 +41,14 @@ func ParseBytes(text string) (Bytes, error) {
 	return Bytes(n) * size, nil
 }
 
-// upTo is the check of a number of bytes.
-func upTo(most Bytes) func(string) string {
+// bytesWithin returns a check for a size between least and most. Zero is always valid.
+func bytesWithin(least, most Bytes) func(string) string {
 	return func(text string) string {
-		if n, err := ParseBytes(text); err != nil || n > most {
+		switch n, err := ParseBytes(text); {
+		case err != nil || n > most:
 			return "larger than " + most.String()
+		case n < least && n != 0:
+			return "smaller than " + least.String()
 		}
 		return ""
 	}

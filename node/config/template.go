@@ -15,7 +15,7 @@ const templateHead = `# Configuration file for a g2g node. Flags override enviro
 
 // laterTables are refused by the binaries of format 1, also while they are empty. Their keys stand before all tables, with their paths: behind a # such
 // a binary passes them by, and serves the folder.
-var laterTables = []string{"data", "dead", "handlers", "monitor", "stop", "view"}
+var laterTables = []string{"data", "dead", "handlers", "monitor", "proxy", "stop", "view"}
 
 // Template returns a commented configuration file for c. Parsing the file and applying the result
 // to [Default] reproduces c.
@@ -98,14 +98,6 @@ func (k Key) table(mark string, keys []tableKey) string {
 		text += mark + key.name + " = " + key.text + "\n"
 	}
 	return text
-}
-
-func (p Passage) keys(k Key) []tableKey {
-	keys := []tableKey{{serviceKey, tomlString(p.Service)}, {k.needs[1], tomlString(p.Address)}}
-	if p.Pick != "" {
-		keys = append(keys, tableKey{pickKey, tomlString(p.Pick)})
-	}
-	return keys
 }
 
 func (h Handler) keys() []tableKey {

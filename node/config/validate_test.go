@@ -89,19 +89,19 @@ func TestValidate(t *testing.T) {
 			c.Forwards = passages("a.B=127.0.0.1:1?pick=near", "a.C=127.0.0.1:2?pick=order", "a.D=127.0.0.1:3?pick=far")
 			c.Routes = passages("a.B=127.0.0.1:9?pick=near")
 		}, `route[0] = "a.B=127.0.0.1:9?pick=near": unsupported pick value "near"; valid values: ` + routeRule + "\n" +
-			`forward[2] = "a.D=127.0.0.1:3?pick=far": unsupported pick value "far"; valid values: ` + forwardRule},
+			`forward[2] = "a.D=127.0.0.1:3?pick=far": pick must be near or order, not "far"; valid values: ` + forwardRule},
 		{"forward with tags", func(c *Config) {
 			c.Forwards = passages("a.B?zone=eu&role=web=127.0.0.1:1", "a.B?zone=us=127.0.0.1:2?pick=order", "a.B?Zone=us=127.0.0.1:3")
 			c.Routes = passages("a.B?zone=eu=127.0.0.1:9")
-			if f := c.Forwards[1]; f != (Passage{"a.B?zone=us", "127.0.0.1:2", "order"}) {
+			if f := c.Forwards[1]; f != (Passage{Service: "a.B?zone=us", Address: "127.0.0.1:2", Pick: "order"}) {
 				panic(fmt.Sprint(f))
 			}
 		}, `route[0] = "a.B?zone=eu=127.0.0.1:9": service name "a.B?zone=eu": each part must contain only letters, digits and underscores, and must not start with a digit` + wantRoute + "\n" +
 			`forward[2] = "a.B?Zone=us=127.0.0.1:3": service "a.B?Zone=us": tag "Zone=us": key must be 1 to 63 characters (a-z, 0-9, '-', '_', '.') and start and end with a letter or digit; valid values: ` + forwardRule},
 		{"forward of the node's own", func(c *Config) { c.Forwards = passages("g2g.admin.v1.Admin=127.0.0.1:1") },
 			`forward[0] = "g2g.admin.v1.Admin=127.0.0.1:1": service name "g2g.admin.v1.Admin": the packages g2g and g2g.* are reserved; valid values: ` + forwardRule},
-		{"forward twice", func(c *Config) { c.Forwards = passages("a.B=127.0.0.1:1", "a.C=127.0.0.1:1") },
-			`forward[1] = "a.C=127.0.0.1:1": another forward already uses this port; valid values: ` + forwardRule},
+		{"forward twice", func(c *Config) { c.Forwards = passages("a.B=127.0.0.1:1", "a.B?x=y=127.0.0.1:1") },
+			`forward[1] = "a.B?x=y=127.0.0.1:1": another forward already uses this port for the service; valid values: ` + forwardRule},
 		{"everything", func(c *Config) { *c = Config{} }, strings.Join([]string{
 			`name = "": must not be empty` + wantName,
 			`gossip.listen = "": not in host:port format` + wantListen,

@@ -1,0 +1,81 @@
+package config
+
+import (
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/g2g-net/g2g/pki"
+)
+
+// AnyMember is the entry of an [AllowList] that matches every member.
+const AnyMember = "*"
+
+// MaxAllow is the maximum number of entries in an [AllowList].
+const MaxAllow = 256
+
+// An AllowList names the members that may call a service, or that may provide one to a forward.
+// The zero value stands for an absent list and allows every member. AllowLists are comparable.
+type AllowList struct {
+	set     bool
+	entries string // escaped, and each followed by a space
+}
+
+// Allow returns a list of node IDs, or of [AnyMember]. With no entries, it allows no one.
+func Allow(entries ...string) AllowList {
+	var b strings.Builder
+	for _, entry := range entries {
+		b.WriteString(url.PathEscape(entry) + " ")
+	}
+	return AllowList{set: true, entries: b.String()}
+}
+
+// IsSet reports whether the list is present, which it is even if it is empty.
+func (a AllowList) IsSet() bool { return a.set }
+
+// Entries returns the entries that were passed to [Allow].
+func (a AllowList) Entries() (entries []string) {
+	for escaped := range strings.SplitAfterSeq(a.entries, " ") {
+		if escaped != "" {
+			entry, _ := url.PathUnescape(strings.TrimSuffix(escaped, " ")) // Allow escaped it
+			entries = append(entries, entry)
+		}
+	}
+	return entries
+}
+
+// Validate returns an error unless every entry is a full node ID or [AnyMember]. Names and tags are
+// not accepted, because each member chooses its own.
+func (a AllowList) Validate() error {
+	entries := a.Entries()
+	if len(entries) > MaxAllow {
+		return fmt.Errorf("allow has too many entries: %d (limit %d)", len(entries), MaxAllow)
+	}
+	for _, entry := range entries {
+		if _, err := pki.ParseID(entry); err != nil && entry != AnyMember {
+			return fmt.Errorf(`allow entry %s is neither a full node ID nor "*"`, quoted(entry))
+		}
+	}
+	return nil
+}
+
+// IDs returns the members that the list names. If everyone is true, it allows all members.
+func (a AllowList) IDs() (ids []pki.ID, everyone bool) {
+	entries := a.Entries()
+	if !a.set || slices.Contains(entries, AnyMember) {
+		return nil, true
+	}
+	for _, entry := range entries {
+		if id, err := pki.ParseID(entry); err == nil {
+			ids = append(ids, id)
+		}
+	}
+	return ids, false
+}
+
+// Matcher returns a function that reports whether the list allows a member.
+func (a AllowList) Matcher() func(pki.ID) bool {
+	ids, everyone := a.IDs()
+	return func(id pki.ID) bool { return everyone || slices.Contains(ids, id) }
+}

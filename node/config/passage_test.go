@@ -1,0 +1,109 @@
+package config
+
+import (
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/g2g-net/g2g/pki"
+)
+
+var someID, otherID = pki.ID{1}.String(), pki.ID{2}.String()
+
+func TestRuleErrors(t *testing.T) {
+	const route, forward = "[[route]]\nservice = 'db'\nbackend = '127.0.0.1:1'\n", "[[forward]]\nservice = 'db'\nlisten = '127.0.0.1:2'\n"
+	for text, want := range map[string]string{
+		route + "protocol = 'tcp'":                "TCP requires allow",
+		forward + "protocol = 'tcp'":              "TCP requires allow",
+		route + "protocol = 'udp'":                `unsupported protocol "udp"`,
+		route + "allow = ['web-1']":               `allow entry "web-1" is neither a full node ID nor "*"`,
+		route + "allow = ['']":                    "neither a full node ID",
+		route + "allow = ['* *']":                 "neither a full node ID",
+		route + "allow = ['x+*']":                 "neither a full node ID",
+		route + "allow = ['" + someID[:20] + "']": "neither a full node ID",
+		route + "allow = '*'":                     "expected a list of strings",
+		route + "proxy_protocol = true":           "proxy_protocol requires TCP",
+		route + "health_check = 'false'":          "expected true or false",
+		route + "wait = true":                     `unknown key "route.wait"`,
+		forward + "protocol = 'tcp'\nallow = ['*']\n" + strings.Replace(forward, "db", "other", 1): "a TCP forward cannot share one",
+		strings.Replace(route, ":1", ":1?allow=*", 1):                                              "port is not a number",
+		"proxy.max_message = '256MiB'":                                                             "require at least 1056MiB",
+	} {
+		dir := t.TempDir()
+		write(t, dir, text)
+		if _, err := Load(dir, environment{}.get, nil); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s\ngot %v, want %q", text, err, want)
+		}
+	}
+	for _, text := range []string{"?alow=*", "?protocol=tcp&alow=*", "?allow=*&allow=", "?allow", "?wait=true", "?health_check=no"} {
+		if _, err := Load(t.TempDir(), environment{"G2G_ROUTE": "db=127.0.0.1:1" + text}.get, nil); err == nil {
+			t.Errorf("G2G_ROUTE with %s was accepted", text)
+		}
+	}
+}
+
+func TestAllowList(t *testing.T) {
+	for _, c := range []struct {
+		list         AllowList
+		first, other bool
+	}{{AllowList{}, true, true}, {Allow(), false, false}, {Allow(someID), true, false}, {Allow(someID, "*"), true, true}, {Allow("db"), false, false}} {
+		if allows := c.list.Matcher(); allows(pki.ID{1}) != c.first || allows(pki.ID{2}) != c.other {
+			t.Errorf("%+v allows %t and %t", c.list, allows(pki.ID{1}), allows(pki.ID{2}))
+		}
+	}
+}
+
+func randomRule(random *rand.Rand, kind RuleKind, name string) Passage {
+	p := Passage{Service: name, Address: "127.0.0.1:0"}
+	p.Allow = []AllowList{{}, Allow(), Allow("*"), Allow(someID, otherID)}[random.IntN(4)]
+	if p.Allow.IsSet() && random.IntN(2) == 0 {
+		p.Protocol = ProtocolTCP
+	}
+	if kind == Route {
+		p.Address, p.ProxyProtocol, p.NoHealthCheck = "[::1]:9", p.TCP() && random.IntN(2) == 0, random.IntN(2) == 0
+	} else {
+		p.Service += []string{"", "?allow=x", "?zone=eu&protocol=h2"}[random.IntN(3)]
+		p.Pick, p.Wait = []string{"", PickOrder}[random.IntN(2)], random.IntN(2) == 0
+	}
+	return p
+}
+
+// After any series of edits, the file holds exactly the expected rules and all of its comments. The
+// rules also survive the environment and the template.
+func TestEditRules(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	for _, original := range []string{"", string(Template(Default())), "# first\r\n[log]\r\nlevel = 'warn' # last\r\n"} {
+		data, want := []byte(original), map[RuleKind][]Passage{}
+		for range 200 {
+			kind, name := []RuleKind{Route, Forward}[random.IntN(2)], string(rune('a'+random.IntN(4)))
+			remove := func(p Passage) bool { return p.Name() == name }
+			var add []Passage
+			if random.IntN(3) > 0 {
+				add = append(add, randomRule(random, kind, name))
+			}
+			e, err := EditRules(kind, remove, add...)
+			if err != nil {
+				t.Fatal(err)
+			}
+			var loaded Loaded
+			if data, loaded, err = e.Apply(data, "f"); err != nil {
+				t.Fatal(err)
+			}
+			want[kind] = append(slices.DeleteFunc(want[kind], remove), add...)
+			layer, errs := parse(Template(loaded.Config), "template")
+			for _, c := range []Config{loaded.Config, Default().WithLive(loaded.Config), layer.Apply(Default())} {
+				if len(errs) > 0 || !slices.Equal(c.Routes, want[Route]) || !slices.Equal(c.Forwards, want[Forward]) {
+					t.Fatalf("got %+v and %+v, want %+v: %v", c.Routes, c.Forwards, want, errs)
+				}
+			}
+		}
+		for _, kind := range []RuleKind{Route, Forward} {
+			e, _ := EditRules(kind, func(Passage) bool { return true })
+			data, _, _ = e.Apply(data, "f")
+		}
+		if string(data) != original {
+			t.Errorf("after removing every rule:\n%s", data)
+		}
+	}
+}

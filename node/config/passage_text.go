@@ -1,0 +1,163 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// Keys of [[route]] and [[forward]] tables.
+const (
+	serviceKey       = "service"
+	pickKey          = "pick"
+	protocolKey      = "protocol"
+	allowKey         = "allow"
+	proxyProtocolKey = "proxy_protocol"
+	healthCheckKey   = "health_check"
+	waitKey          = "wait"
+)
+
+var (
+	routeOptions   = []string{protocolKey, allowKey, proxyProtocolKey, healthCheckKey}
+	forwardOptions = []string{pickKey, protocolKey, allowKey, waitKey}
+
+	// switchKeys are the keys within tables whose value is true or false.
+	switchKeys = []string{proxyProtocolKey, healthCheckKey, waitKey}
+)
+
+// An option is an optional key of a rule, with its value. Only allow can have several or none.
+type option struct {
+	name   string
+	values []string
+}
+
+// options returns the optional keys that p sets.
+func (p Passage) options() (set []option) {
+	add := func(isSet bool, name string, values ...string) {
+		if isSet {
+			set = append(set, option{name, values})
+		}
+	}
+	add(p.Pick != "", pickKey, p.Pick)
+	add(p.Protocol != "", protocolKey, p.Protocol)
+	add(p.Allow.IsSet(), allowKey, p.Allow.Entries()...)
+	add(p.ProxyProtocol, proxyProtocolKey, "true")
+	add(p.NoHealthCheck, healthCheckKey, "false")
+	add(p.Wait, waitKey, "true")
+	return set
+}
+
+func (p *Passage) setOption(o option) error {
+	if o.name == allowKey {
+		p.Allow = Allow(o.values...)
+		return nil
+	}
+	value := strings.Join(o.values, " ")
+	on := value == "true"
+	if slices.Contains(switchKeys, o.name) && value != strconv.FormatBool(on) {
+		return fmt.Errorf("%s must be true or false", o.name)
+	}
+	switch o.name {
+	case pickKey:
+		p.Pick = value
+	case protocolKey:
+		p.Protocol = value
+	case proxyProtocolKey:
+		p.ProxyProtocol = on
+	case healthCheckKey:
+		p.NoHealthCheck = !on
+	case waitKey:
+		p.Wait = on
+	default:
+		return errors.New("unknown option " + quoted(o.name) + suggestion(o.name, slices.Concat(routeOptions, forwardOptions)))
+	}
+	return nil
+}
+
+// text returns p as an item of G2G_ROUTE or G2G_FORWARD. Versions of g2g that do not know an option
+// reject the address, so a rollback cannot start a route without its allow list.
+func (p Passage) text() string {
+	text, separator := p.Service+"="+strings.ReplaceAll(p.Address, "?", "%3F"), "?"
+	for _, o := range p.options() {
+		values := make([]string, len(o.values))
+		for i, value := range o.values {
+			values[i] = escapeOption(value)
+		}
+		text, separator = text+separator+o.name+"="+strings.Join(values, "+"), "&"
+	}
+	return text
+}
+
+func escapeOption(value string) string {
+	if value == "" {
+		return "%22%22" // keeps an empty entry invalid; it would otherwise read as an empty list
+	}
+	return strings.NewReplacer("%2A", "*", "+", "%20").Replace(url.QueryEscape(value))
+}
+
+// parsePassage is the inverse of text. It checks only the syntax.
+func parsePassage(text string) (Passage, error) {
+	service, address, ok := strings.Cut(text, "=")
+	if !ok {
+		return Passage{}, errors.New("not in service=host:port format")
+	}
+	var p Passage
+	if i := strings.LastIndex(address, "?"); i >= 0 && startsWithOption(address[i+1:]) {
+		if err := p.parseOptions(address[i+1:]); err != nil {
+			return Passage{}, err
+		}
+		address = address[:i]
+	}
+	if i := strings.LastIndex(address, "="); i >= 0 && strings.Contains(service, "?") { // tags contain = too
+		service, address = service+"="+address[:i], address[i+1:]
+	}
+	p.Service, p.Address = service, address
+	return p, nil
+}
+
+func startsWithOption(query string) bool {
+	name, _, _ := strings.Cut(query, "=")
+	return slices.Contains(routeOptions, name) || slices.Contains(forwardOptions, name)
+}
+
+func (p *Passage) parseOptions(query string) error {
+	var seen []string
+	for pair := range strings.SplitSeq(query, "&") {
+		name, list, ok := strings.Cut(pair, "=")
+		if !ok || slices.Contains(seen, name) {
+			return fmt.Errorf("option %s must appear once, as name=value", quoted(name))
+		}
+		seen = append(seen, name)
+		o := option{name: name}
+		for escaped := range strings.FieldsFuncSeq(list, func(r rune) bool { return r == '+' }) {
+			value, err := url.QueryUnescape(escaped)
+			if err != nil {
+				return err
+			}
+			o.values = append(o.values, value)
+		}
+		if err := p.setOption(o); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// keys returns the lines of the table that describes p.
+func (p Passage) keys(k Key) []tableKey {
+	keys := []tableKey{{serviceKey, tomlString(p.Service)}, {k.needs[1], tomlString(p.Address)}}
+	for _, o := range p.options() {
+		switch {
+		case o.name == allowKey:
+			keys = append(keys, tableKey{o.name, tomlList(o.values)})
+		case slices.Contains(switchKeys, o.name):
+			keys = append(keys, tableKey{o.name, o.values[0]})
+		default:
+			keys = append(keys, tableKey{o.name, tomlString(o.values[0])})
+		}
+	}
+	return keys
+}
