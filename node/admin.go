@@ -23,7 +23,7 @@ func (n *Node) serveAdmin() (*grpc.Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	n.local.openedAdmin(path)
+	n.adminPath.Store(&path)
 	s := admin.NewServer(doors{n}, n.events.ring, n.past, n.log)
 	n.tasks.Go(func() { n.served("admin", s.Serve(listener)) })
 	return s, nil
@@ -40,6 +40,7 @@ func (n *Node) Picture(ctx context.Context) (admin.Picture, error) {
 	}
 	p.TakeRate, p.GiveRate = n.trade.taken.Rate(p.Now), n.trade.given.Rate(p.Now)
 	p.Tags = n.listTags()
+	n.services.describe(&p)
 	p.DataReceived = n.dir.Samples().Received()
 	p.DiskDelay = n.disk.latency.worst(p.Now)
 	if err := n.disk.err(); err != nil {

@@ -38,8 +38,9 @@ import (
 //	Order      how the virtual query order is rebuilt
 //	Leaf       certificate lifetime
 //	Stop       graceful shutdown timeout
-//	Routes     local gRPC backends that members can call through this node
-//	Forwards   local ports that proxy calls to services on other members
+//	Routes     local gRPC and TCP backends that members can reach through this node
+//	Forwards   local ports that lead to services on other members
+//	Proxy      limits on the message size and memory of calls and tunnels
 //
 // The fields Monitor, Log, On and Handlers apply to "g2g serve" and have no effect on an embedded
 // node. Use [github.com/g2g-net/g2g/node/monitor], Options.Log and [Node.Events] instead. The node
@@ -244,6 +245,9 @@ type Answers = fanout.Result
 //	DiskError       string                    // why the disk is not writable; empty if it is
 //	DiskDelay       time.Duration             // how long a recent or pending write of the node's state took
 //	Leaving         bool                      // whether the node is shutting down
+//	Routes          []admin.Rule              // routes in effect, sorted by service
+//	Forwards        []admin.Rule              // forwards in effect
+//	ServiceStats    []admin.ServiceStats      // calls, errors and latency per service
 type Picture = admin.Picture
 
 // A Counter is a cumulative count of a node's activity, as returned by [Node.Counters]. It is an

@@ -22,6 +22,7 @@ func TestAliasDocs(t *testing.T) {
 		"NominateRequest": new(NominateRequest), "Nomination": new(Nomination), "Picture": new(Picture),
 		"Place": new(Place), "Query": new(Query), "QueryHandler": new(QueryHandler), "Rotated": new(Rotated),
 		"Service": new(Service), "Signature": new(Signature), "Token": new(Token), "DataOrigin": new(DataOrigin),
+		"AllowList": new(AllowList),
 	}
 	for _, typ := range packageDoc(t).Types {
 		spec := typ.Decl.Specs[0].(*ast.TypeSpec)

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+
+	"github.com/g2g-net/g2g/node/internal/inflight"
 )
 
 const (
@@ -41,14 +43,11 @@ func (n *Node) stopServing(ctx context.Context) {
 	var all sync.WaitGroup
 	if m := n.member.Load(); m != nil && m.gossip != nil {
 		all.Go(func() { finish(ctx, m.register, func() int { return 0 }) })
-		all.Go(func() { finish(ctx, m.gossip, func() int { return int(n.running.Load()) }) })
+		all.Go(func() { finish(ctx, m.gossip, func() int { return n.services.calls.Running(inflight.Server) }) })
 	}
 	all.Wait()
 	n.trade.close(ctx)
-	for _, f := range n.local.forwards {
-		all.Go(func() { finish(ctx, f, f.Calls) })
-	}
-	all.Wait()
+	finish(ctx, n.services.forwards, func() int { return n.services.calls.Running(inflight.Client) })
 }
 
 // server is a gRPC server or a forward.
@@ -87,9 +86,7 @@ func finish(ctx context.Context, s server, running func() int) {
 
 // shutdown closes what is left open.
 func (n *Node) shutdown(adminServer *grpc.Server) {
-	for _, f := range n.local.forwards {
-		f.close()
-	}
+	n.services.close()
 	if m := n.member.Load(); m != nil {
 		m.close()
 	}

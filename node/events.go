@@ -81,16 +81,21 @@ const (
 
 // An eventLog is where the operator finds what happens: in the log, and as g2g events. It is safe for concurrent use.
 type eventLog struct {
-	ring     *admin.Ring
-	log      *slog.Logger
-	refusals *logLimiter                    // of holders of tokens
-	unproven *logLimiter                    // refusals of anybody
-	handlers *logLimiter                    // failures of programs
-	counts   map[gossip.Kind]*atomic.Uint64 // of every kind, also of what is not listed; fixed when it is made
+	ring      *admin.Ring
+	log       *slog.Logger
+	refusals  *logLimiter // of holders of tokens
+	unproven  *logLimiter // refusals of anybody
+	handlers  *logLimiter // failures of programs
+	denials   *logLimiter
+	overloads *logLimiter
+	counts    map[gossip.Kind]*atomic.Uint64 // of every kind, also of what is not listed; fixed when it is made
 }
 
 func newEventLog(log *slog.Logger) *eventLog {
-	l := &eventLog{ring: admin.NewRing(), log: log, refusals: newRefusals(), unproven: newRefusals(), handlers: newRefusals(), counts: map[gossip.Kind]*atomic.Uint64{}}
+	l := &eventLog{
+		ring: admin.NewRing(), log: log, refusals: newRefusals(), unproven: newRefusals(), handlers: newRefusals(),
+		denials: newRefusals(), overloads: newRefusals(), counts: map[gossip.Kind]*atomic.Uint64{},
+	}
 	for _, kind := range gossip.Kinds() {
 		l.counts[kind] = new(atomic.Uint64)
 	}

@@ -150,6 +150,9 @@ func guardConn(c net.Conn, err error, caught *panics.Recoverer) (net.Conn, error
 	return conn{c, caught}, nil
 }
 
+// Unwrap gives tunnels access to SetLinger and CloseWrite.
+func (c conn) Unwrap() net.Conn { return c.Conn }
+
 func (c conn) Read(b []byte) (n int, err error) {
 	defer c.caught.Catch("connection from Options.Dial or Options.Listen", &err)
 	return c.Conn.Read(b)

@@ -34,6 +34,10 @@ func (l *eventLog) worthTelling(notice *gossip.Notice) bool {
 	switch {
 	case notice.Kind == gossip.KindHandler:
 		limiter = l.handlers
+	case notice.Kind == gossip.KindDenied:
+		limiter = l.denials
+	case notice.Kind == gossip.KindOverloaded:
+		limiter = l.overloads
 	case notice.Kind != gossip.KindRefused:
 		return true
 	case notice.Unproven:

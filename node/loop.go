@@ -168,6 +168,8 @@ func (n *Node) tidy(now time.Time) {
 	}
 	n.hosts.lookAt = now.Add(hostsEvery)
 	n.watchMembership(now)
+	n.member.Load().registry.CloseOut(n.trust.Load(), now) // streams end with a membership that expires
+	n.member.Load().registry.CloseSilent(int32(silentCaller / hostsEvery))
 	n.checkDimensions(now)
 	hosts := n.machine.Hosts()
 	n.hosts.Store(&hosts)

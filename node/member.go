@@ -29,12 +29,10 @@ type member struct {
 	gate       *wire.Gate
 	registry   *transport.Registry
 	pool       *transport.Pool
-	gossip     *grpc.Server // nil in client mode
+	gossip     *gossipPort // nil in client mode
 	register   *grpc.Server
 	gossipAt   string
 	registerAt string
-	routes     *proxy.Routes            // nil without any
-	serves     []string                 // full names of the gRPC services on the Gossip port
 	tokenHosts atomic.Pointer[[]string] // Registration addresses that a token carries
 }
 
@@ -164,7 +162,7 @@ func (n *Node) loadState(genesis pki.Genesis) (gossip.Saved, error) {
 // startMember creates the machine, starts saving its counters and opens the ports. If it fails,
 // the node is not a member. It runs in the event loop, or before the loop starts.
 func (n *Node) startMember(genesis pki.Genesis, chain pki.Chain, saved gossip.Saved, p ports) (err error) {
-	m := &member{genesis: genesis, gate: wire.NewGate(genesis), registry: transport.NewRegistry(), serves: n.serves()}
+	m := &member{genesis: genesis, gate: wire.NewGate(genesis), registry: transport.NewRegistry()}
 	m.chain.Store(&chain)
 	m.registry.VerifyChain = m.gate.VerifyChain
 	m.gate.Recall(chain.Hash())
@@ -196,13 +194,8 @@ func (n *Node) startMember(genesis pki.Genesis, chain pki.Chain, saved gossip.Sa
 	if err := n.mint(now, genesis, chain, n.machine.Epoch()); err != nil {
 		return err
 	}
-	if p.gossip != nil {
-		if m.routes, err = n.openRoutes(); err != nil {
-			return err
-		}
-	}
 	m.pool = transport.NewPool(transport.PoolConfig{
-		Source: doors{n}, Registry: m.registry, Dial: n.dial, Broken: n.broken, Watch: proxy.Reach(),
+		Source: doors{n}, Registry: m.registry, Dial: n.dial, Broken: n.broken, Watch: proxy.Reach(), Limits: n.services.limits,
 	})
 	n.member.Store(m)
 	n.serve(m, p)
@@ -228,7 +221,7 @@ func (n *Node) newMachine(now time.Time, m *member, saved gossip.Saved) (*gossip
 	m.tokensCarry(s.Addresses)
 	return gossip.New(gossip.Config{
 		Identity: n.identity, Genesis: m.genesis, Chain: *m.chain.Load(), Name: s.Name, Addresses: s.Addresses, Services: s.Services, Serves: s.Serves,
-		Gives: s.Gives, Tags: s.Tags, Observe: s.Observe, Interval: s.Interval, Period: cfg.Signature.Period, LeafLife: cfg.Leaf.Life, Strict: cfg.Stale.Strict, DeadKeep: s.DeadKeep, ViewSize: s.ViewSize,
+		Offers: s.Offers, Gives: s.Gives, Tags: s.Tags, Observe: s.Observe, Interval: s.Interval, Period: cfg.Signature.Period, LeafLife: cfg.Leaf.Life, Strict: cfg.Stale.Strict, DeadKeep: s.DeadKeep, ViewSize: s.ViewSize,
 		Rebuild: cfg.Order.Rebuild, Stacks: cfg.Order.Strict, Random: random, Secrets: n.opt.Random,
 		OnlyPublish: true,
 		SealSummary: func(s signature.Statement) (*view.Summary, error) {
@@ -238,33 +231,6 @@ func (n *Node) newMachine(now time.Time, m *member, saved gossip.Saved) (*gossip
 			return wire.SealContact(n.identity, m.genesis.Network(), c)
 		},
 	}, now, saved)
-}
-
-// serve opens both ports to the world.
-func (n *Node) serve(m *member, p ports) {
-	if p.gossip == nil {
-		if !n.programs.None() || len(n.cfg.Load().Routes) > 0 {
-			n.log.Warn("gRPC services and routes are not served in client mode", "services", n.serves())
-		}
-		return
-	}
-	gate := transport.NewGate(transport.GateConfig{Known: n.knows})
-	life := n.cfg.Load().Leaf.Life
-	sc := transport.ServerConfig{
-		Source: doors{n}, Registry: m.registry, Log: n.log,
-		MaxConnectionAge: life / 6, MaxConnectionAgeGrace: min(10*time.Minute, life/24),
-		Services: n.programs, Running: &n.running, Evicted: n.calledBy,
-		Accepted: func(c pki.Chain) { n.offer(func(now time.Time, m *gossip.Machine) { m.Accepted(now, c) }) },
-	}
-	if m.routes != nil { // else it would be an interface with nothing in it
-		sc.Routes = m.routes
-	}
-	m.gossip = transport.NewGossipServer(sc)
-	(&transport.GossipService{ID: n.ID(), Gate: m.gate, Handler: doors{n}, Queries: n.queries, Giver: n.trade}).AddTo(m.gossip)
-	m.register = transport.NewRegistrationServer(sc)
-	(&transport.RegistrationService{Gate: m.gate, Acceptor: doors{n}}).AddTo(m.register)
-	n.tasks.Go(func() { n.served("gossip", m.gossip.Serve(gate.Listen(p.gossip))) })
-	n.tasks.Go(func() { n.served("register", m.register.Serve(gate.Listen(p.register))) })
 }
 
 // knows tells whether a member has this address, by the picture that was taken last.
@@ -279,9 +245,6 @@ func (n *Node) knows(a netip.Addr) bool {
 
 // close ends what the servers and their calls needed.
 func (m *member) close() {
-	if m.routes != nil {
-		_ = m.routes.Close() // its calls have ended
-	}
 	m.pool.Close()
 	m.registry.CloseAll()
 }

@@ -109,6 +109,8 @@ const (
 	dialTimeout   = time.Second
 	hostsEvery    = 5 * time.Second
 
+	// silentCaller is how long a peer with calls in flight may send nothing, not even a ping.
+	silentCaller = 2 * time.Minute
 	// settleTime is how long a new member's calls to a service wait for a peer to be heard of that serves it.
 	settleTime = 5 * time.Second
 	// idleConnection is how long a connection to a peer that is not active is kept unused: longer than any call.
@@ -145,18 +147,24 @@ type Options struct {
 	Stalled func() bool
 
 	// Services registers the program's gRPC services. It is called before the gossip port opens.
-	// Any member, in either mode, can call these services; use [CallerFrom] to identify the caller.
+	// Unless Allow restricts them, any member can call these services; use [CallerFrom] to identify the caller.
 	// The protobuf packages g2g and g2g.* are reserved. A client-mode node opens no ports and
 	// therefore serves no calls.
 	//
-	// A connection has a maximum age of one sixth of the certificate lifetime (leaf.life). Calls in
-	// flight then have a grace period to finish, after which the connection closes and they fail.
-	// The grace period is one twenty-fourth of leaf.life, but at most 10 minutes. Clients must
-	// therefore reopen long-lived streams, and a unary call that takes longer than the grace period
-	// may be interrupted.
+	// Streams have no maximum lifetime. They outlive certificate rotations, and end when either node
+	// is evicted, revokes its certificates or stops.
 	//
-	// Messages are limited to 4 MiB and a call's headers to 8 KiB.
+	// Messages are limited by proxy.max_message, and a call's headers to 32 KiB.
 	Services func(grpc.ServiceRegistrar)
+
+	// Allow restricts who can call the services that Services registers. Its keys are full service
+	// names. Other members get PermissionDenied. See also [Node.SetAllow].
+	Allow map[string]AllowList
+
+	// Standalone says that the process does nothing but run this node, so proxy.memory can be
+	// compared with the whole heap. Otherwise, the node counts only the calls whose receivers do not
+	// keep up, each as one proxy.window.
+	Standalone bool
 
 	// UnaryInterceptors and StreamInterceptors wrap the methods registered by Services. The first
 	// interceptor is the outermost. They run after the caller has been authenticated, so they can
@@ -246,10 +254,10 @@ type Node struct {
 	finder     *lookup.Finder
 	trade      *trade
 	tags       ownTags
-	running    atomic.Int64 // calls of programs on the Gossip port
-	names      *names       // of hosts
-	strange    *names       // of hosts that joiners name: they push out none of the others
-	local      localSockets
+	names      *names // of hosts
+	strange    *names // of hosts that joiners name: they push out none of the others
+	services   services
+	adminPath  atomic.Pointer[string] // of the socket, once it is open
 
 	leaf    atomic.Pointer[pki.Leaf]
 	trust   atomic.Pointer[pki.Trust]
@@ -291,7 +299,7 @@ func OpenWith(dir string, cfg config.Config, opt Options) (*Node, error) {
 	opt = opt.withDefaults()
 	programs, err := opt.collect(caught)
 	if err == nil {
-		err = checkRoutes(cfg.Routes, programs)
+		err = errors.Join(checkRoutes(cfg.Routes, programs), checkAllow(opt.Allow, programs))
 	}
 	if err != nil {
 		return nil, fmt.Errorf("open node: %w", err)
@@ -319,6 +327,7 @@ func OpenWith(dir string, cfg config.Config, opt Options) (*Node, error) {
 	}
 	n.warnIgnored(cfg)
 	n.cfg.Store(&cfg)
+	n.openServices(cfg)
 	n.trade = newTrade(cfg, n.ownData(cfg), n.log)
 	n.order.now.Store(newQueryOrder(nil))
 	if err = n.openQueries(); err == nil {
@@ -411,7 +420,12 @@ type Info struct {
 // Info returns the node's identity and the addresses that it is listening on.
 func (n *Node) Info() Info {
 	info := Info{Name: n.cfg.Load().Name, ID: n.ID().String()}
-	info.Admin, info.Forwards = n.local.bound()
+	if path := n.adminPath.Load(); path != nil {
+		info.Admin = *path
+	}
+	for _, f := range n.services.forwards.Status() {
+		info.Forwards = append(info.Forwards, f.Bound)
+	}
 	if m := n.member.Load(); m != nil {
 		info.Gossip, info.Register, info.Member = m.gossipAt, m.registerAt, true
 	}

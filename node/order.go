@@ -22,6 +22,7 @@ import (
 //	Addresses  []string          // addresses of its gossip port
 //	Services   []string          // seed addresses that it advertises
 //	Serves     []string          // full names of its gRPC services, sorted
+//	Offers     []view.Offer      // its services with their protocol and health
 //	Features   uint32            // optional protocol features that it supports
 //	Tags       map[string]string // its tags
 //

@@ -16,6 +16,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/health"
+	"google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -37,6 +39,9 @@ type backend struct {
 
 	sick    atomic.Bool // it answers that it is unavailable
 	refused atomic.Int32
+
+	health  *health.Server // nil if it has no health service
+	streams uint32         // per connection; 0 for no limit
 }
 
 const (
@@ -55,7 +60,7 @@ func (b *backend) hear(s grpc.ServerStream, what string) {
 	_ = s.SetHeader(metadata.Pairs("head", "1", "head", "2", "head-bin", "\x00\xff", "g2g-peer-id", "a liar"))
 	s.SetTrailer(metadata.Pairs("trail", what[:min(len(what), 100)], "g2g-peer-name", "a liar"))
 	if what == "flood" {
-		s.SetTrailer(metadata.Pairs("flood", strings.Repeat("x", 9<<10)))
+		s.SetTrailer(metadata.Pairs("flood", strings.Repeat("x", 40<<10)))
 	}
 }
 
@@ -76,6 +81,8 @@ func (b *backend) say(_ any, s grpc.ServerStream) error {
 			return err
 		}
 		return st.Err()
+	case "long", "endless":
+		return status.Error(codes.FailedPrecondition, strings.Repeat("x", map[string]int{"long": 9000, "endless": 1 << 20}[in.GetValue()]))
 	case "think":
 		select {
 		case <-time.After(300 * time.Millisecond): // virtual
@@ -142,12 +149,15 @@ func (b *backend) open(w *world, at string) {
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	b.at, b.server, b.served = l.Addr().String(), grpc.NewServer(grpc.StaticStreamWindowSize(64<<10)), make(chan error, 1)
+	b.at, b.server, b.served = l.Addr().String(), grpc.NewServer(grpc.StaticStreamWindowSize(64<<10), grpc.MaxConcurrentStreams(b.streams)), make(chan error, 1)
 	b.server.RegisterService(&grpc.ServiceDesc{ServiceName: backendName, Streams: []grpc.StreamDesc{
 		{StreamName: "Say", Handler: b.say}, {StreamName: "Count", Handler: b.count, ServerStreams: true},
 		{StreamName: "Talk", Handler: b.talk, ServerStreams: true, ClientStreams: true},
 		{StreamName: "Forever", Handler: b.forever, ServerStreams: true, ClientStreams: true},
 	}}, nil)
+	if b.health != nil {
+		grpc_health_v1.RegisterHealthServer(b.server, b.health)
+	}
 	go func() { b.served <- b.server.Serve(l) }()
 }
 
@@ -209,8 +219,14 @@ type passage struct {
 
 func inPassage(t *testing.T, f func(p *passage)) {
 	t.Helper()
+	inPassageTo(t, &backend{}, f)
+}
+
+func inPassageTo(t *testing.T, b *backend, f func(p *passage)) {
+	t.Helper()
 	inWorld(t, 5*time.Millisecond, func(w *world) {
-		p := &passage{world: w, backend: w.backend()}
+		b.open(w, "127.0.0.1:0")
+		p := &passage{world: w, backend: b}
 		p.far = w.founder(routing(p.backend))
 		p.own = w.joinerWith(1, p.far, forwarding)
 		w.until(10*time.Second, "the peer that serves it is in the order", func() bool { return len(p.own.Serving(backendName)) == 1 })
@@ -454,7 +470,7 @@ func TestBackendThatNeverReads(t *testing.T) {
 		}
 		p.pass(time.Minute)
 		t.Logf("%d KiB were taken from 8 callers", sent.Load()>>10)
-		if sent.Load() > 8*(4<<20) {
+		if sent.Load() > 8*(12<<20) {
 			t.Errorf("%d bytes were taken for a backend that reads none", sent.Load())
 		}
 		cancel()
@@ -469,20 +485,20 @@ func TestBackendThatNeverReads(t *testing.T) {
 func TestPassageBounds(t *testing.T) {
 	inPassage(t, func(p *passage) {
 		ctx := context.Background()
-		if _, err := ask(ctx, p.conn, say, strings.Repeat("x", 4<<20)); status.Code(err) != codes.ResourceExhausted {
+		if _, err := ask(ctx, p.conn, say, strings.Repeat("x", 4<<20)); status.Code(err) != codes.ResourceExhausted || !strings.Contains(err.Error(), "proxy.max_message") {
 			t.Errorf("a message over the bound: %v", err)
 		}
-		flood := metadata.NewOutgoingContext(ctx, metadata.Pairs("flood", strings.Repeat("x", 9<<10)))
+		flood := metadata.NewOutgoingContext(ctx, metadata.Pairs("flood", strings.Repeat("x", 40<<10)))
 		for name, conn := range map[string]grpc.ClientConnInterface{"forward": p.conn, "route": p.own.program("n0")} {
 			if _, err := ask(flood, conn, say, "hello"); err == nil {
-				t.Errorf("%s: 9 KiB of headers were taken", name)
+				t.Errorf("%s: 40 KiB of headers were taken", name)
 			}
 		}
 		if got := p.backend.all(); len(got) != 0 {
 			t.Errorf("the backend heard %d calls", len(got))
 		}
 		if _, err := ask(ctx, p.conn, say, "flood"); err == nil {
-			t.Error("9 KiB of trailers were brought back")
+			t.Error("40 KiB of trailers were brought back")
 		}
 		if _, err := ask(ctx, p.conn, say, "hello"); err != nil {
 			t.Error(err)

@@ -139,8 +139,8 @@ func TestLongQueries(t *testing.T) {
 func TestUnreadAnswers(t *testing.T) {
 	inWorld(t, time.Millisecond, func(w *world) {
 		nodes := []*actor{w.founder()}
-		for i := 1; i < 4; i++ {
-			nodes = append(nodes, w.joiner(i, nodes[0]))
+		for i := 1; i < 4; i++ { // the answers must not fit in the asker's window
+			nodes = append(nodes, w.joinerWith(i, nodes[0], func(a *actor) { a.cfg.Proxy.Window = 1 << 20 }))
 		}
 		w.allAlive(30*time.Second, nodes, 3)
 		for _, a := range nodes {

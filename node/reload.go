@@ -9,6 +9,7 @@ import (
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -20,8 +21,8 @@ func (n *Node) Reload(ctx context.Context, cfg config.Config) error {
 		return fmt.Errorf("reload: %w", err)
 	}
 	var fault, err error
-	if !n.life.before(func() { fault = n.configure(time.Now(), nil, cfg) }) {
-		err = n.do(ctx, func(now time.Time, machine *gossip.Machine) { fault = n.configure(now, machine, cfg) })
+	if !n.life.before(func() { fault = n.configure(time.Now(), nil, cfg, false) }) {
+		err = n.do(ctx, func(now time.Time, machine *gossip.Machine) { fault = n.configure(now, machine, cfg, true) })
 	}
 	if err = firstOf(err, fault); err != nil {
 		return fmt.Errorf("reload: %w", err)
@@ -52,22 +53,50 @@ func (n doors) ReloadConfig(ctx context.Context) ([]admin.Setting, error) {
 	return n.opt.Reloader.Reload(ctx)
 }
 
-// configure is the loop's, so that no two run at once.
-func (n *Node) configure(now time.Time, machine *gossip.Machine, cfg config.Config) error {
+// configure applies cfg, or changes nothing. It runs in the event loop, or before the node runs.
+func (n *Node) configure(now time.Time, machine *gossip.Machine, cfg config.Config, running bool) error {
 	next := n.cfg.Load().WithLive(cfg)
-	if err := next.Validate(); err != nil { // what waits and what counts may not go together
+	if err := firstOf(next.Validate(), checkRoutes(next.Routes, n.programs)); err != nil { // old and new settings may conflict
 		return err
 	}
-	if m := n.member.Load(); machine != nil && m != nil {
-		s := n.settings(m, next)
-		if err := machine.Configure(now, s); err != nil {
-			return err
-		}
-		n.addresses.told = s.Addresses
-		m.tokensCarry(s.Addresses)
+	if running && n.life.asked() {
+		return ErrStopped
+	}
+	var forwards []config.Passage // Run opens the ports of a node that is not running yet
+	if running {
+		forwards = next.Forwards
+	}
+	change, err := n.services.forwards.Prepare(forwards)
+	if err != nil {
+		return err
+	}
+	if err := n.configureMachine(now, machine, next); err != nil {
+		change.Cancel()
+		return err
 	}
 	n.trade.limit(next.Data.Rate)
 	n.cfg.Store(&next)
+	n.services.calls.SetMemory(int64(next.Proxy.WithDefaults().Memory))
+	change.Commit(next.Stop.Timeout)
+	if m := n.member.Load(); m != nil && m.gossip != nil {
+		n.applyRoutes(m)
+		n.advertiseHealth(now, machine)
+	}
+	return nil
+}
+
+// configureMachine passes cfg to the machine, if there is one.
+func (n *Node) configureMachine(now time.Time, machine *gossip.Machine, cfg config.Config) error {
+	m := n.member.Load()
+	if machine == nil || m == nil {
+		return nil
+	}
+	s := n.settings(m, cfg)
+	if err := machine.Configure(now, s); err != nil {
+		return err
+	}
+	n.addresses.told = s.Addresses
+	m.tokensCarry(s.Addresses)
 	return nil
 }
 
@@ -80,7 +109,8 @@ func (n *Node) settings(m *member, cfg config.Config) gossip.Settings {
 		Gives:    n.trade.open(cfg), Tags: pki.TagList(n.tags.with(cfg.Tags)),
 	}
 	if m.gossipAt != "" {
-		s.Addresses, s.Serves = advertised(cfg.Gossip.Advertise, m.gossipAt, n.opt.hosts), m.serves
+		s.Addresses, s.Offers = advertised(cfg.Gossip.Advertise, m.gossipAt, n.opt.hosts), n.offers(cfg.Routes)
+		s.Serves = view.Available(s.Offers)
 	}
 	return s
 }

@@ -51,6 +51,9 @@ var reloads = map[string]struct {
 	"stop.timeout": {}, // TestStopOfANodeThatCarriesCalls
 	"log.format":   {}, // cmd's: TestReload there
 	"log.level":    {},
+	"proxy.memory": {}, // TestClientThatNeverReads in cmd/e2e
+	"route":        {}, // TestRulesAreAddedAndRemovedByReload
+	"forward":      {},
 }
 
 // Every setting that is said to count after a reload does, and is undone by the next one.

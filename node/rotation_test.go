@@ -10,22 +10,20 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// load is what programs do all the time: calls of 5 to 500 ms, and streams that are begun anew when they are cut.
+// load is what programs do all the time: calls of 5 to 500 ms, and streams that never end.
 type load struct {
-	t                     *testing.T
-	calls, failed         atomic.Int64
-	messages, cuts, dials atomic.Int64
-	mu                    sync.Mutex
-	latest                time.Duration // of a call, beyond its time at the other end
-	done                  chan struct{}
-	callers               sync.WaitGroup
+	t               *testing.T
+	calls, failed   atomic.Int64
+	messages, dials atomic.Int64
+	mu              sync.Mutex
+	latest          time.Duration // of a call, beyond its time at the other end
+	done            chan struct{}
+	callers         sync.WaitGroup
 }
 
 func (l *load) ended() bool {
@@ -53,16 +51,10 @@ func (l *load) call(from, to string, conn grpc.ClientConnInterface) {
 	}
 }
 
-// stream asks and is answered on one stream after the other, of which only a cut one may end.
+// stream asks and is answered on one stream, which must last as long as the load.
 func (l *load) stream(from, to string, conn grpc.ClientConnInterface) {
-	for !l.ended() {
-		err := l.converse(conn)
-		if l.ended() {
-			return
-		}
-		if l.cuts.Add(1); status.Code(err) != codes.Unavailable {
-			l.t.Errorf("the stream from %s to %s: %v", from, to, err)
-		}
+	if err := l.converse(conn); err != nil {
+		l.t.Errorf("the stream from %s to %s: %v", from, to, err)
 	}
 }
 
@@ -137,10 +129,10 @@ func TestRotationCostsNoCall(t *testing.T) {
 		w.allAlive(time.Second, nodes, 5)
 		close(l.done)
 		l.callers.Wait()
-		t.Logf("%d calls, %d failed, at most %s late; %d messages on streams, which were cut %d times; %d connections, %d leaves seen",
-			l.calls.Load(), l.failed.Load(), l.latest, l.messages.Load(), l.cuts.Load(), l.dials.Load(), len(epochs))
+		t.Logf("%d calls, %d failed, at most %s late; %d messages on streams; %d connections, %d leaves seen",
+			l.calls.Load(), l.failed.Load(), l.latest, l.messages.Load(), l.dials.Load(), len(epochs))
 		minutes := int64(long / time.Minute)
-		if l.calls.Load() < 5000*minutes || l.dials.Load() < 300*minutes || l.cuts.Load() < 60*minutes || int64(len(epochs)) < 20*minutes {
+		if l.calls.Load() < 5000*minutes || l.dials.Load() < 300*minutes || l.messages.Load() < 600*minutes || int64(len(epochs)) < 20*minutes {
 			t.Error("too little went on to prove anything")
 		}
 		haltAll(nodes)

@@ -3,6 +3,8 @@ package node
 import (
 	"context"
 	"fmt"
+	"slices"
+	"sync"
 
 	"google.golang.org/grpc"
 
@@ -12,8 +14,29 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// carrier is the node as package client sees it.
-type carrier struct{ *Node }
+// carrier is the node as packages client and proxy see it.
+type carrier struct {
+	*Node
+	forward *proxy.Selection // restricts the providers; nil for a program's connection
+}
+
+// Serving returns the providers that the connection may use.
+func (c carrier) Serving(service string) []Place {
+	places := c.Node.Serving(service)
+	if c.forward == nil {
+		return places
+	}
+	return slices.DeleteFunc(slices.Clone(places), func(p Place) bool { return !c.forward.Keep(p) })
+}
+
+// Connect returns the connection of a forward.
+func (c carrier) Connect(s proxy.Selection) (*grpc.ClientConn, error) {
+	options, err := c.serviceOptions(&s)
+	if err != nil {
+		return nil, err
+	}
+	return grpc.NewClient(s.Target, append(options, grpc.WithDefaultServiceConfig(client.ServiceConfig))...)
+}
 
 // Stopped is closed when the loop has ended.
 func (c carrier) Stopped() <-chan struct{} { return c.life.stopped }
@@ -32,7 +55,26 @@ func (c carrier) Discover(ctx context.Context, service string, ready func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer c.life.whenStopped(cancel)()
-	c.finder.Maintain(ctx, wire.Lookup{Service: selector.Service, Tags: pki.TagList(selector.Tags)}, c.OrderReplaced, ready)
+	searches := []proxy.Search{{Service: selector}}
+	if c.forward != nil {
+		searches = c.forward.Find
+	}
+	var running, first sync.WaitGroup
+	for _, s := range searches {
+		l := wire.Lookup{Service: s.Service.Service, Tags: pki.TagList(s.Service.Tags)}
+		if !s.Peer.IsZero() {
+			l.Peer = s.Peer.String()
+		}
+		first.Add(1)
+		done := sync.OnceFunc(first.Done)
+		running.Go(func() {
+			defer done()
+			c.finder.Maintain(ctx, l, c.OrderReplaced, done)
+		})
+	}
+	first.Wait()
+	ready()
+	running.Wait()
 }
 
 // Lend gives a place in the client set.
@@ -81,18 +123,24 @@ func (n *Node) NewClient(target string, options ...grpc.DialOption) (*grpc.Clien
 // instead of using [Node.NewClient]. Use them with a target of the form "g2g:///pkg.Service" and a
 // service config that selects [client.Policy], such as [client.ServiceConfig].
 func (n *Node) DialOptions() ([]grpc.DialOption, error) {
-	options, err := n.serviceOptions()
+	options, err := n.serviceOptions(nil)
 	if err != nil {
 		return nil, err
 	}
-	return append(options, proxy.Again()...), nil
+	return append(options, proxy.Again(n.providers)...), nil
+}
+
+// providers returns how many peers serve a target.
+func (n *Node) providers(target string) int {
+	service, _ := client.ServiceOf(target)
+	return len(n.Serving(service))
 }
 
 // serviceOptions are what a connection to the peers that serve a service needs.
-func (n *Node) serviceOptions() ([]grpc.DialOption, error) {
+func (n *Node) serviceOptions(forward *proxy.Selection) ([]grpc.DialOption, error) {
 	m, err := n.membership()
 	if err != nil {
 		return nil, err
 	}
-	return append(m.pool.ServiceOptions(), grpc.WithResolvers(client.NewBuilder(carrier{n}))), nil
+	return append(m.pool.ServiceOptions(), grpc.WithResolvers(client.NewBuilder(carrier{n, forward}))), nil
 }

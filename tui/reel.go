@@ -69,7 +69,7 @@ func (r *reel) thin() {
 func small(s *adminpb.Snapshot) *adminpb.Snapshot {
 	out := proto.Clone(s).(*adminpb.Snapshot)
 	for _, p := range out.GetPeers() {
-		p.Addresses, p.Services, p.Serves, p.Chain = nil, nil, nil, nil
+		p.Addresses, p.Services, p.Serves, p.Offers, p.Chain = nil, nil, nil, nil, nil
 	}
 	return out
 }
@@ -83,6 +83,7 @@ func (f still) snapshot(newer *picture) *adminpb.Snapshot {
 	for _, p := range s.GetPeers() {
 		if now := newer.byID[p.GetId()]; now != nil {
 			p.Addresses, p.Services, p.Serves, p.Chain = now.GetAddresses(), now.GetServices(), now.GetServes(), now.GetChain()
+			p.Offers = now.GetOffers()
 		}
 	}
 	return s

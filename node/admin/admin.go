@@ -147,6 +147,9 @@ type Picture struct {
 	DiskError       string                    // why the disk is not writable; empty if it is
 	DiskDelay       time.Duration             // how long a recent or pending write of the node's state took
 	Leaving         bool                      // whether the node is shutting down
+	Routes          []Rule                    // sorted by service
+	Forwards        []Rule                    // in the order of the configuration
+	ServiceStats    []ServiceStats            // sorted by service, then by side
 }
 
 // A RuleRequest asks to evict or reinstate a peer or token. See EvictRequest in admin.proto.

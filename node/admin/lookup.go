@@ -90,6 +90,7 @@ func describe(r wire.Record, listed *adminpb.Peer) *adminpb.Peer {
 	out := &adminpb.Peer{
 		Id: r.ID.String(), Name: r.Name, Mode: r.Mode.String(), State: r.State.String(), AgeMs: span(r.Age),
 		Addresses: r.Addresses, Serves: r.Serves, Tags: pki.TagMap(r.Tags), Depth: count(r.Depth), ContactSequence: r.Sequence,
+		Offers: offersOf(r.Offers),
 	}
 	switch {
 	case r.State == view.Dead && r.Stalled:

@@ -47,6 +47,7 @@ func fit(s *adminpb.Snapshot) *adminpb.Snapshot {
 	for _, drop := range []func(*adminpb.Peer){
 		func(p *adminpb.Peer) { p.Chain = nil },
 		func(p *adminpb.Peer) { p.Services = nil },
+		func(p *adminpb.Peer) { p.Offers = nil },
 		func(p *adminpb.Peer) { p.Addresses = p.Addresses[:min(1, len(p.Addresses))] },
 	} {
 		if proto.Size(s) <= MaxMessage {
@@ -71,6 +72,7 @@ func selfOf(p Picture) *adminpb.Self {
 		Pid:  count(os.Getpid()),
 		Tags: tagsOf(p.Tags), DiskError: utf8Of(p.DiskError), DataReceived: uint64(max(0, p.DataReceived)), TakeRate: p.TakeRate, GiveRate: p.GiveRate,
 	}
+	self.HasRules, self.Routes, self.Forwards, self.ServiceStats = true, rulesOf(p.Routes), rulesOf(p.Forwards), statsOf(p.ServiceStats)
 	g := p.Gossip
 	if g == nil {
 		return self
@@ -78,7 +80,7 @@ func selfOf(p Picture) *adminpb.Self {
 	self.Network, self.NetworkName, self.Mode = p.Genesis.Network().String(), p.Genesis.Name, modeOf(p.Chain)
 	self.GossipAddress, self.RegisterAddress, self.Observed = p.GossipAddress, p.RegisterAddress, g.Observed
 	if g.Contact != nil {
-		self.Advertised = g.Contact.Addresses
+		self.Advertised, self.Offers = g.Contact.Addresses, offersOf(g.Contact.AllOffers())
 	}
 	self.LimitMs, self.LimitN, self.FloorMs, self.Stretch = span(g.Bound.Limit), count(g.Bound.N), span(g.Bound.Floor), g.Bound.Stretch
 	self.MeanMs, self.SdMs = fraction(g.Bound.Mean), fraction(g.Bound.StdDev)
@@ -135,6 +137,7 @@ func peerOf(p Picture, peer gossip.Peer) *adminpb.Peer {
 		Depth: count(peer.Chain.Depth()), FirstSeenMs: milli(peer.FirstSeen), LastExchangeMs: milli(peer.LastExchange),
 		Tags: pki.TagMap(peer.Tags), Active: peer.Active, ContactSequence: peer.Sequence, Incarnation: peer.Incarnation, Chain: chainOf(peer.Chain),
 	}
+	out.Offers = offersOf(peer.Offers)
 	out.Group, out.Position = peer.Path.Group, count(peer.Position)
 	if d := peer.Path; d.N > 0 {
 		out.LatencyMs, out.MedianMs, out.P99Ms = proto.Float64(fraction(d.Distance)), proto.Float64(fraction(d.Median)), proto.Float64(fraction(d.P99))

@@ -71,7 +71,7 @@ func TestSnapshotOf(t *testing.T) {
 		Leaf:      &adminpb.Leaf{Epoch: 5, NotBefore: noon.Unix(), NotAfter: noon.Unix() + 3600, Fingerprint: noFingerprint},
 		Signature: &adminpb.Signature{Sequence: 7, AgeMs: 1200}, Depth: 1, Chain: []*adminpb.ChainLink{w.adaLink()},
 		Clients: 1, Active: 1, Isolated: true, Disagree: []string{"node-a", w.founder.ID().Short()},
-		Pid: count(os.Getpid()), Diagnosed: true, Findings: wantFinding(t, got, health.Isolated),
+		Pid: count(os.Getpid()), HasRules: true, Diagnosed: true, Findings: wantFinding(t, got, health.Isolated),
 	})
 	carol := w.peerMessage(w.carol, "node-a", w.serverToken, "alive")
 	carol.Active, carol.LastExchangeMs = true, noonMs
@@ -105,7 +105,7 @@ func TestSnapshotWithoutNetwork(t *testing.T) {
 	got := snapshotOf(w.bare())
 	wantMessage(t, got, &adminpb.Snapshot{TimeMs: noonMs, Self: &adminpb.Self{
 		Id: w.ada.ID().String(), Name: "ada", Version: "v0.1.0", AdminAddress: "/a/admin.sock", UptimeMs: 1000,
-		Pid: count(os.Getpid()), Diagnosed: true, Findings: wantFinding(t, got, health.Unjoined),
+		Pid: count(os.Getpid()), HasRules: true, Diagnosed: true, Findings: wantFinding(t, got, health.Unjoined),
 	}})
 }
 

@@ -7,6 +7,8 @@ import (
 	"google.golang.org/grpc/balancer"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/node/internal/inflight"
 )
 
 const (
@@ -32,7 +34,8 @@ func (s *standing) note(now time.Time, info balancer.DoneInfo) (changed bool) {
 	switch {
 	case !info.BytesSent:
 		return false // another connection gets it, or none
-	case code == codes.Unavailable, code == codes.DeadlineExceeded && !info.BytesReceived && s.silent.Add(1) >= enoughSilent:
+	case code == codes.Unavailable, len(info.Trailer[inflight.Unsent]) > 0,
+		code == codes.DeadlineExceeded && !info.BytesReceived && s.silent.Add(1) >= enoughSilent:
 		if s.out() {
 			return false // try has counted it
 		}

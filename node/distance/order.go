@@ -21,8 +21,9 @@ type Place struct {
 	latency.Estimate         // of now
 	Addresses        []string
 	Services         []string
-	Serves           []string // full names of the gRPC services on its Gossip port, ordered
-	Features         uint32   // what it understands beyond the first version of the protocol
+	Serves           []string     // full names of the gRPC services on its Gossip port, ordered
+	Offers           []view.Offer // Serves and the unhealthy routes, with their properties
+	Features         uint32       // what it understands beyond the first version of the protocol
 	Tags             map[string]string
 }
 
@@ -39,7 +40,8 @@ func (t *Tracker) Order(now time.Time) []Place {
 		}
 		place := Place{
 			ID: e.ID, Rank: p.Group, Name: e.Name, Estimate: t.Estimate(now, e), Addresses: e.Addresses, Services: e.Services, Serves: e.Serves, Features: e.Features,
-			Tags: pki.TagMap(e.Tags),
+			Offers: e.AllOffers(),
+			Tags:   pki.TagMap(e.Tags),
 		}
 		if p.Group != order.Unmeasured {
 			place.Group, place.GroupLabel = t.letter(p.Group), t.groups[p.Group].LabelMS()

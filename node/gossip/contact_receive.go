@@ -78,7 +78,7 @@ func (m *Machine) take(now time.Time, c *view.Contact) *view.Entry {
 	m.watchTwins(now, before, c)
 	left := before != nil && before.State == view.Left
 	moved := before != nil && !slices.Equal(before.Addresses, c.Addresses)
-	if before == nil || moved || !slices.Equal(before.Serves, c.Serves) {
+	if before == nil || moved || !slices.Equal(before.Serves, c.Serves) || !slices.Equal(before.Offers, c.Offers) {
 		m.distances.ContactsChanged() // the same peers, but whoever looks at the order sees something else of them
 	}
 	changed := before != nil && before.Mode != c.Mode

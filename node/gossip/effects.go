@@ -158,6 +158,9 @@ const (
 	KindTags       Kind = "tags"        // a peer changed its tags
 	KindHandler    Kind = "handler"     // an event handler failed
 	KindDimension  Kind = "dimension"   // peers hold data of another dimension, or no longer do
+	KindBackend    Kind = "backend"     // the backend of one of this node's routes failed or recovered
+	KindDenied     Kind = "denied"      // an allow list refused a call or a provider
+	KindOverloaded Kind = "overloaded"  // this node ended calls to stay within proxy.memory
 )
 
 // Kinds returns all event kinds that this package defines.
@@ -166,6 +169,7 @@ func Kinds() []Kind {
 		KindAlive, KindLate, KindDead, KindForgotten, KindLeft, KindReachable, KindUnreached, KindNominated, KindAdmitted, KindRefused, KindRevoked,
 		KindRotated, KindAddress, KindClone, KindMisbehaved, KindHalted, KindRegrouped, KindOrder, KindIsolated, KindDisk, KindEvicted, KindVouched,
 		KindMembership, KindDiffering, KindAlike, KindBroadcast, KindTags, KindHandler, KindDimension,
+		KindBackend, KindDenied, KindOverloaded,
 	}
 }
 

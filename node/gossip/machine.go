@@ -80,6 +80,7 @@ type Config struct {
 	Addresses []string // Gossip addresses to advertise; none in client mode
 	Services  []string
 	Serves    []string      // full names of the gRPC services on the Gossip port, ordered; none in client mode
+	Offers    []view.Offer  // see view.Contact
 	Tags      []string      // of this node, as a contact has them
 	Gives     bool          // data to peers that ask
 	Observe   bool          // adds addresses that peers see this node at, once one of them reached it there

@@ -14,6 +14,7 @@ type Settings struct {
 	Addresses []string
 	Services  []string
 	Serves    []string // ordered
+	Offers    []view.Offer
 	Tags      []string
 	Gives     bool // as in Config
 	Observe   bool
@@ -34,6 +35,7 @@ func (m *Machine) Configure(now time.Time, s Settings) error {
 		m.addresses.base, m.cfg.Addresses, m.addresses.observed = s.Addresses, s.Addresses, nil
 	}
 	m.cfg.Name, m.cfg.Observe, m.cfg.Interval, m.cfg.Serves, m.cfg.Gives, m.cfg.Tags = s.Name, s.Observe, s.Interval, s.Serves, s.Gives, s.Tags
+	m.cfg.Offers = s.Offers
 	if m.tellsOther(m.contact) {
 		if err := m.publish(now); err != nil {
 			m.cfg, m.addresses.base, m.services = cfg, base, services
@@ -52,7 +54,8 @@ func (m *Machine) Configure(now time.Time, s Settings) error {
 // tellsOther tells whether the contact that was published says something else than the settings do.
 func (m *Machine) tellsOther(c *view.Contact) bool {
 	return c.Name != m.cfg.Name || !slices.Equal(c.Serves, m.cfg.Serves) || !slices.Equal(c.Tags, m.cfg.Tags) ||
-		!slices.Equal(c.Addresses, m.cfg.Addresses) || !slices.Equal(c.Services, m.services.addresses())
+		!slices.Equal(c.Addresses, m.cfg.Addresses) || !slices.Equal(c.Services, m.services.addresses()) ||
+		!slices.Equal(c.Offers, m.cfg.Offers)
 }
 
 // configured is the table with other services of the configuration. Those that an operator added stay.

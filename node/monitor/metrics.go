@@ -31,9 +31,21 @@ var (
 	tokenExpiry = describe("g2g_standing_token_expiry_timestamp_seconds",
 		"Unix time at which the node's standing token stops admitting new nodes. Absent if it has none or the token is revoked.")
 
+	serviceCalls = describe("g2g_service_calls_total",
+		"Number of calls or tunnels, by service and side (server for a route or Go service, client for a forward).", "service", "side")
+	serviceErrors = describe("g2g_service_errors_total",
+		"Number of calls or tunnels that failed, by service, side and gRPC status code.", "service", "side", "code")
+	serviceDenied = describe("g2g_service_denied_total",
+		"Number of calls or tunnels that this node's allow list refused or ended, by service and side.", "service", "side")
+	serviceRunning = describe("g2g_service_calls_in_flight", "Number of calls or tunnels in flight, by service and side.", "service", "side")
+	serviceLatency = describe("g2g_service_latency_seconds",
+		"Histogram of the duration of a gRPC call, or of a tunnel's time to connect, by service and side.", "service", "side")
+	routeUp = describe("g2g_route_up", "0 while the route's backend is unhealthy, otherwise 1, by service.", "service")
+
 	descriptions = []*prometheus.Desc{
 		buildInfo, member, ready, findings, peers, isolated, converged, leafEnd, membershipExpiry, tokenExpiry,
 		events, calls, readBytes, writtenBytes,
+		serviceCalls, serviceErrors, serviceDenied, serviceRunning, serviceLatency, routeUp,
 	}
 )
 
@@ -89,6 +101,7 @@ func (m metrics) show(p report) {
 	for _, c := range health.Classes {
 		m.flag(findings, p.found[c.Kind], string(c.Kind), c.Severity)
 	}
+	m.services(p)
 	if p.Gossip == nil {
 		return
 	}
@@ -113,6 +126,22 @@ func (m metrics) show(p report) {
 		for state := view.Alive; state <= view.Evicted; state++ {
 			m.gauge(peers, float64(sizes[group{mode, state}]), mode.String(), state.String())
 		}
+	}
+}
+
+// services reports only the services in the node's own configuration, so callers cannot add labels.
+func (m metrics) services(p report) {
+	for _, r := range p.Routes {
+		m.flag(routeUp, r.Health != "unhealthy", r.Service)
+	}
+	for _, s := range p.ServiceStats {
+		m.add(serviceCalls, prometheus.CounterValue, float64(s.Calls), s.Service, s.Side)
+		m.add(serviceDenied, prometheus.CounterValue, float64(s.Denied), s.Service, s.Side)
+		m.gauge(serviceRunning, float64(s.Running), s.Service, s.Side)
+		for code, n := range s.Errors {
+			m.add(serviceErrors, prometheus.CounterValue, float64(n), s.Service, s.Side, code)
+		}
+		m.to <- prometheus.MustNewConstHistogram(serviceLatency, s.Timed, s.LatencySum.Seconds(), s.Latency, s.Service, s.Side)
 	}
 }
 

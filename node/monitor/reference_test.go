@@ -3,12 +3,17 @@ package monitor_test
 import (
 	"flag"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/monitor"
 )
 
@@ -20,7 +25,9 @@ const referenceHeader = `# Metrics reference
 
 A node started with ` + "`g2g serve --monitor 127.0.0.1:7403`" + ` serves these Prometheus metrics at ` + "`/metrics`" + `,
 along with the standard Go runtime and process metrics. Counters reset when the node restarts. The gauges for peers,
-isolation, convergence and certificate expiry appear once the node has joined a network.
+isolation, convergence and certificate expiry appear once the node has joined a network. The service metrics exist only
+for the node's own routes, forwards and Go services, so no caller can add a label value. They do not cover the calls
+that a Go program makes itself.
 
 See [Monitoring](monitoring.md) for alert rules, health checks and event kinds.
 
@@ -28,10 +35,39 @@ See [Monitoring](monitoring.md) for alert rules, health checks and event kinds.
 | --- | --- | --- | --- |
 `
 
+func withServices(p admin.Picture) admin.Picture {
+	p.Routes = []admin.Rule{{Passage: config.Passage{Service: "a.B"}, Health: "unhealthy"}}
+	p.ServiceStats = []admin.ServiceStats{{
+		Service: "a.B", Side: "server", Calls: 7, Running: 1, Denied: 2, Errors: map[string]uint64{"PermissionDenied": 2},
+		Latency: map[float64]uint64{0.1: 3}, Timed: 4, LatencySum: 2 * time.Second,
+	}}
+	return p
+}
+
+func TestServiceMetrics(t *testing.T) {
+	var s source
+	s.show(withServices(memberPicture()))
+	response := httptest.NewRecorder()
+	monitor.Handler(&s).ServeHTTP(response, httptest.NewRequest(http.MethodGet, "/metrics", nil))
+	for _, line := range []string{
+		`g2g_route_up{service="a.B"} 0`,
+		`g2g_service_calls_total{service="a.B",side="server"} 7`,
+		`g2g_service_calls_in_flight{service="a.B",side="server"} 1`,
+		`g2g_service_denied_total{service="a.B",side="server"} 2`,
+		`g2g_service_errors_total{code="PermissionDenied",service="a.B",side="server"} 2`,
+		`g2g_service_latency_seconds_bucket{service="a.B",side="server",le="0.1"} 3`,
+		`g2g_service_latency_seconds_count{service="a.B",side="server"} 4`,
+	} {
+		if !strings.Contains(response.Body.String(), line+"\n") {
+			t.Errorf("missing %s", line)
+		}
+	}
+}
+
 func TestMetricsReference(t *testing.T) {
 	const page = "../../docs/metrics.md"
 	var s source
-	s.show(memberPicture())
+	s.show(withServices(memberPicture()))
 	collector := monitor.Collector(&s)
 	registry := prometheus.NewPedanticRegistry()
 	registry.MustRegister(collector)

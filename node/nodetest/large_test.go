@@ -13,10 +13,13 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/health"
 	"google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/metadata"
 
 	"github.com/g2g-net/g2g/node"
+	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/testenv"
@@ -24,7 +27,10 @@ import (
 	"github.com/g2g-net/g2g/node/view"
 )
 
-const stockService = "shop.Stock"
+const (
+	stockService = "shop.Stock"
+	anyLoopback  = "127.0.0.1:0"
+)
 
 // TestNetworkLargerThanTheView runs complete nodes with default settings in virtual time, through
 // the public API (M13). The last nodes to join appear in few views. The test is not in package node,
@@ -32,7 +38,7 @@ const stockService = "shop.Stock"
 func TestNetworkLargerThanTheView(t *testing.T) {
 	testenv.Long(t)
 	synctest.Test(t, func(t *testing.T) {
-		f := &fleet{T: t, net: memnet.New(func(_, _ netip.Addr) time.Duration { return time.Millisecond / 2 })}
+		f := newFleet(t)
 		defer f.close()
 		founder := f.add("founder", node.Options{Found: "test"})
 		main, other := f.standingToken(), f.standingToken()
@@ -47,6 +53,7 @@ func TestNetworkLargerThanTheView(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		f.reachesAll(founder)
 		f.calls(stock)
+		f.forward(stock)
 		f.listings(stock[0])
 		f.tokenRevocation(other)
 	})
@@ -54,9 +61,15 @@ func TestNetworkLargerThanTheView(t *testing.T) {
 
 type fleet struct {
 	*testing.T
-	net   *memnet.Network
-	added int
-	nodes []*node.Node // that are running
+	net     *memnet.Network
+	added   int
+	configs map[*node.Node]config.Config
+	nodes   []*node.Node // that are running
+}
+
+func newFleet(t *testing.T) *fleet {
+	delay := func(_, _ netip.Addr) time.Duration { return time.Millisecond / 2 }
+	return &fleet{T: t, net: memnet.New(delay), configs: map[*node.Node]config.Config{}}
 }
 
 func (f *fleet) add(name string, opt node.Options) *node.Node {
@@ -75,12 +88,17 @@ func (f *fleet) start(name, dir string, opt node.Options) *node.Node {
 	host, cfg := f.net.Host(ip), node.DefaultConfig()
 	cfg.Name, cfg.Gossip.Listen, cfg.Register.Listen = name, ip+":0", ip+":0"
 	opt.NoAdmin, opt.Dial = true, host.Dial
-	opt.Listen = func(_, address string) (net.Listener, error) { return host.Listen(address) }
+	opt.Listen = func(_, address string) (net.Listener, error) {
+		if address == anyLoopback {
+			return f.net.Host("127.0.0.1").Listen(address)
+		}
+		return host.Listen(address)
+	}
 	n, err := node.Start(f.Context(), dir, cfg, opt)
 	if err != nil {
 		f.Fatalf("start %s: %v", name, err)
 	}
-	f.added, f.nodes = f.added+1, append(f.nodes, n)
+	f.added, f.nodes, f.configs[n] = f.added+1, append(f.nodes, n), cfg
 	return n
 }
 
@@ -107,8 +125,8 @@ func serveStock(r grpc.ServiceRegistrar) {
 	r.RegisterService(&desc, health.NewServer())
 }
 
-func callStock(ctx context.Context, conn grpc.ClientConnInterface) error {
-	return conn.Invoke(ctx, "/"+stockService+"/Check", &grpc_health_v1.HealthCheckRequest{}, &grpc_health_v1.HealthCheckResponse{})
+func callStock(ctx context.Context, conn grpc.ClientConnInterface, options ...grpc.CallOption) error {
+	return conn.Invoke(ctx, "/"+stockService+"/Check", &grpc_health_v1.HealthCheckRequest{}, &grpc_health_v1.HealthCheckResponse{}, options...)
 }
 
 // reachesAll waits until a query is complete. A node that has just joined may not have a link yet.
@@ -184,6 +202,26 @@ func (f *fleet) calls(stock []*node.Node) {
 	all.Wait()
 	if _, err := f.nodes[0].Dial(f.Context(), "nobody"); !errors.Is(err, node.ErrNoPeer) {
 		f.Errorf("dial a name that does not exist: %v", err)
+	}
+}
+
+// forward calls through a forward that allows one provider, on a node that lists none of them.
+func (f *fleet) forward(stock []*node.Node) {
+	n, allowed := f.strangers(1, stock...)[0], stock[1].ID().String()
+	cfg := f.configs[n]
+	cfg.Forwards = []config.Passage{{Service: stockService, Address: anyLoopback, Allow: config.Allow(allowed)}}
+	if err := n.Reload(f.Context(), cfg); err != nil {
+		f.Fatal(err)
+	}
+	conn, err := grpc.NewClient("passthrough:///"+n.Info().Forwards[0],
+		grpc.WithContextDialer(f.net.Host("127.0.0.1").Dial), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	if err != nil {
+		f.Fatal(err)
+	}
+	defer conn.Close()
+	var header metadata.MD
+	if err := callStock(f.Context(), conn, grpc.Header(&header)); err != nil || !slices.Equal(header["g2g-peer-id"], []string{allowed}) {
+		f.Errorf("call through a forward: %v, headers %v", err, header)
 	}
 }
 

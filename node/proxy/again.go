@@ -12,27 +12,31 @@ import (
 
 // Again is for a program's connection to the peers that serve a service: a call that its peer has not seen goes to the next one.
 // The balancer does not pick the same one, since the call has failed there.
-func Again() []grpc.DialOption {
-	return []grpc.DialOption{grpc.WithChainUnaryInterceptor(unaryAgain), grpc.WithChainStreamInterceptor(streamAgain)}
+func Again(providers Providers) []grpc.DialOption {
+	return []grpc.DialOption{grpc.WithChainUnaryInterceptor(providers.unaryAgain), grpc.WithChainStreamInterceptor(providers.streamAgain)}
 }
 
-func unaryAgain(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+// Providers returns how many peers serve a target.
+type Providers func(target string) int
+
+func (providers Providers) unaryAgain(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 	var tried tries
 	for {
 		var seen reach
 		err := invoke(seen.watch(ctx), method, req, reply, cc, opts...)
-		if !seen.refused(err) || !tried.more(&seen) || ctx.Err() != nil {
+		if !seen.refused(err) || !tried.more(&seen, providers(cc.Target())) || ctx.Err() != nil {
 			return err
 		}
 	}
 }
 
-func streamAgain(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+func (providers Providers) streamAgain(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 	s := &stream{open: func() (grpc.ClientStream, *reach, error) {
 		seen := new(reach)
 		now, err := open(seen.watch(ctx), desc, cc, method, opts...)
 		return now, seen, err
 	}}
+	s.providers = func() int { return providers(cc.Target()) }
 	var err error
 	s.now, s.seen, err = s.open()
 	if err != nil {
@@ -44,7 +48,8 @@ func streamAgain(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn
 // A stream is a program's call that begins again at the next peer while no peer has seen it. Only the first message is kept for that: a call that has
 // sent more stays where it is.
 type stream struct {
-	open func() (grpc.ClientStream, *reach, error)
+	open      func() (grpc.ClientStream, *reach, error)
+	providers func() int
 
 	mu     sync.Mutex // held while something is sent
 	now    grpc.ClientStream
@@ -66,7 +71,7 @@ func (s *stream) again(failed grpc.ClientStream) bool {
 	if s.now != failed {
 		return true // it has begun again already
 	}
-	if s.sent > 1 || !s.seen.unsent.Load() || !s.tried.more(s.seen) {
+	if s.sent > 1 || !s.seen.unsent.Load() || !s.tried.more(s.seen, s.providers()) {
 		return false
 	}
 	next, seen, err := s.open()

@@ -27,7 +27,7 @@ func TestStreamsGoBothWays(t *testing.T) {
 	go func() { _ = server.Serve(l) }()
 	t.Cleanup(server.Stop)
 	conn, err := grpc.NewClient("passthrough:///"+l.Addr().String(),
-		append(Again(), grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStatsHandler(Reach()))...)
+		append(Again(func(string) int { return 1 }), grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStatsHandler(Reach()))...)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -89,18 +89,10 @@ func (a *attacker) refusal(t *testing.T) string {
 // What no gRPC library would send to the port: it costs the sender a stream or the connection, and nobody else anything.
 func TestForwardUnderAttack(t *testing.T) {
 	var calls atomic.Int32
-	_, conn := forwardTo(t, answering(t, first, &calls, echoAll))
+	conn := forwardTo(t, answering(t, first, &calls, echoAll))
 	at := strings.TrimPrefix(conn.Target(), "passthrough:///")
 	for name, does := range map[string]func(a *attacker) error{
-		"upper case":                func(a *attacker) error { return a.begin(1, "G2G-Peer-Id", "forged") },
-		"16,000 bytes in one field": func(a *attacker) error { return a.begin(1, "flood", strings.Repeat("x", 16000)) },
-		"many fields": func(a *attacker) error {
-			var more []string
-			for range 1000 {
-				more = append(more, "a", "b")
-			}
-			return a.begin(1, more...)
-		},
+		"upper case": func(a *attacker) error { return a.begin(1, "G2G-Peer-Id", "forged") },
 		"fields without an end": func(a *attacker) error {
 			err := a.WriteHeaders(http2.HeadersFrameParam{StreamID: 1, BlockFragment: []byte{0x40, 1, 'a', 1, 'b'}})
 			for range 10_000 {
@@ -125,7 +117,7 @@ func TestForwardUnderAttack(t *testing.T) {
 		_ = does(a) // the other end may have closed already
 		how := a.refusal(t)
 		t.Logf("%s: %s after %d bytes", name, how, a.sent.Load())
-		if how == "status 0" || a.sent.Load() > 20<<20 {
+		if how == "status 0" || a.sent.Load() > 2*decodeHeaders {
 			t.Errorf("%s: %s after %d bytes", name, how, a.sent.Load())
 		}
 		_ = a.conn.Close()

@@ -1,25 +1,43 @@
-// Package proxy implements the sidecar proxy, which lets programs in any language make and serve
-// gRPC calls over a node's mTLS connections. Messages are relayed as raw bytes and never decoded.
+// Package proxy implements routes and forwards, which let programs in any language use a node's
+// mTLS connections. gRPC messages are relayed as raw bytes and never decoded. A TCP connection is
+// tunneled through one gRPC stream.
 //
-// [Routes] passes inbound calls from members to local backends. A [Forward] passes outbound calls
+// [Routes] passes inbound calls from members to local backends. [Forwards] passes outbound calls
 // from local programs to peers that serve the requested service.
 //
-// A Forward retries a call on another peer only if the previous peer cannot have processed it.
+// A forward retries a call on another peer only if the previous peer cannot have processed it.
 // Existing proxies (mwitkow/grpc-proxy, siderolabs/grpc-proxy) do not support this, because they
 // choose the destination once, before the call starts.
 package proxy
 
-import "time"
+import (
+	"time"
 
-// What the connections to programs on this host are bound by. They are those that members have between them.
+	"github.com/g2g-net/g2g/node/internal/inflight"
+)
+
+// Limits on the connections to programs on this host.
 const (
-	maxMessage    = 4 << 20   // bytes of a message
-	maxHeaders    = 8 << 10   // bytes of the headers of a call, and of its trailers
-	maxStreams    = 256       // calls at once on one connection; one more waits at the caller
-	window        = 1 << 20   // bytes of a stream that may be under way
-	windowInAll   = 4 << 20   // bytes of a connection that may be under way
-	maxCalls      = 1024      // calls of one Forward at once; one more is refused
-	maxConns      = 256       // connections of programs to one Forward; one more is closed
-	maxKept       = 256 << 10 // bytes that a call has sent, and may send again to another peer; gRPC keeps as many
+	// maxHeaders limits a call's headers, and its trailers. It leaves room for what nodes add within
+	// the 32 KiB that they accept from each other.
+	maxHeaders = 30 << 10
+
+	// decodeHeaders is the limit of the HTTP/2 decoder, which fails the whole connection. It is
+	// gRPC's default, so it rejects nothing that a direct client would accept.
+	decodeHeaders = 16 << 20
+
+	// messageSlack is how far a client's message can exceed proxy.max_message and still get an error
+	// that names the setting. gRPC itself answers larger ones.
+	messageSlack = 28 << 20
+
+	maxStreams    = 4 * inflight.MaxPerForward // on one client connection; high enough that calls are refused, not queued
+	maxConns      = 256                        // gRPC client connections to one port
+	window        = 1 << 20                    // unread bytes of a stream
+	connWindow    = 4 << 20                    // bytes in transit on a connection
+	maxKept       = 256 << 10                  // bytes of a call that are kept for another peer; gRPC keeps as many
+	streamWorkers = 64
 	handshakeTime = 5 * time.Second
+
+	// logEvery limits how often a route or forward logs failures that clients can cause at will.
+	logEvery = 10 * time.Second
 )

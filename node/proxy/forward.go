@@ -2,102 +2,140 @@ package proxy
 
 import (
 	"context"
-	"net"
+	"log/slog"
 	"time"
 
+	"golang.org/x/time/rate"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
 )
 
-// A ForwardConfig is what a Forward needs of its node.
-type ForwardConfig struct {
-	Service string // full name
-	// Conn gives the connection whose balancer chooses a peer for each call, and another after one that failed.
-	Conn func() (grpc.ClientConnInterface, error)
+// A waiting call is tried again after a pause that doubles from firstPause up to maxPause.
+const (
+	firstPause = 50 * time.Millisecond
+	maxPause   = 500 * time.Millisecond
+)
+
+// A forward is one service on one local port. It outlives changes to its other settings.
+type forward struct {
+	service    string
+	rule       *inflight.Rule
+	upstreams  upstreams
+	maxMessage int
+	log        *slog.Logger
+	logged     rate.Sometimes
 }
 
-// A Forward carries the calls of programs on this host to the peers that serve one service. Everything else is refused.
-type Forward struct {
-	config ForwardConfig
-	server *grpc.Server
-	places chan struct{} // one a call
-}
+// An attempt offers a call to one provider. It reports whether the call may be offered to another.
+type attempt func(up *upstream, conn grpc.ClientConnInterface, seen *reach) (again bool, err error)
 
-// NewForward makes one, which Serve lets in.
-func NewForward(c ForwardConfig) *Forward {
-	f := &Forward{config: c, places: make(chan struct{}, maxCalls)}
-	f.server = grpc.NewServer(
-		grpc.ForceServerCodecV2(Codec()),
-		grpc.UnknownServiceHandler(f.handle),
-		grpc.MaxRecvMsgSize(maxMessage),
-		grpc.MaxSendMsgSize(maxMessage),
-		grpc.MaxHeaderListSize(maxHeaders),
-		grpc.MaxConcurrentStreams(maxStreams),
-		grpc.StaticStreamWindowSize(window),
-		grpc.StaticConnWindowSize(windowInAll),
-		grpc.ConnectionTimeout(handshakeTime),
-		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: pingMinTime, PermitWithoutStream: true}),
-	)
-	return f
-}
-
-// pingMinTime is how often a program may ask whether the connection stands.
-const pingMinTime = 5 * time.Second
-
-// Serve takes the connections of programs until Stop. They are not proved: whoever can open one calls as this node.
-func (f *Forward) Serve(l net.Listener) error { return f.server.Serve(atMost(l, maxConns)) }
-
-// Calls is how many calls are under way.
-func (f *Forward) Calls() int { return len(f.places) }
-
-// GracefulStop takes no new calls, and returns when the last one has ended.
-func (f *Forward) GracefulStop() { f.server.GracefulStop() }
-
-// Stop cuts the calls that are under way.
-func (f *Forward) Stop() { f.server.Stop() }
-
-func (f *Forward) handle(_ any, in grpc.ServerStream) error {
-	method, _ := grpc.Method(in.Context())
-	if serviceOf(method) != f.config.Service {
-		return status.Errorf(codes.Unimplemented, "unknown method %s: this port only forwards calls to %s",
-			method, f.config.Service)
-	}
-	select {
-	case f.places <- struct{}{}:
-	default:
-		return status.Errorf(codes.ResourceExhausted, "forward %s: too many concurrent calls (maximum %d)",
-			f.config.Service, maxCalls)
-	}
-	defer func() { <-f.places }()
-	md, _ := metadata.FromIncomingContext(in.Context())
-	return f.carry(metadata.NewOutgoingContext(in.Context(), passed(md)), in, method)
-}
-
-// carry has one peer after the other take the call, as long as none can have seen it.
-func (f *Forward) carry(ctx context.Context, in grpc.ServerStream, method string) error {
-	conn, err := f.config.Conn()
-	if err != nil {
-		return status.Errorf(codes.Unavailable, "forward %s: %v", f.config.Service, err)
-	}
-	source := &source{in: in}
-	var tried tries
-	for {
-		var seen reach
-		r := &relay{in: in, source: source, method: method, seen: &seen}
-		trailer, err := r.over(ctx, conn)
+// dispatch offers a call to one provider after another. If none takes it and the forward waits, it
+// starts over until ctx ends.
+func (f *forward) dispatch(ctx context.Context, call *inflight.Call, try attempt) error {
+	for pause := firstPause; ; pause = min(2*pause, maxPause) {
+		up := f.upstreams.acquire()
+		again, err := f.offer(ctx, up, call, try)
+		wait := again && up.Wait && !up.allowsNobody()
+		excluded, denied := pki.ID{}, false
+		if again && status.Code(err) == codes.Unavailable {
+			excluded, denied = up.excluded()
+		}
+		f.upstreams.release(up)
 		switch {
-		case !seen.unseen(err):
-			in.SetTrailer(trailer)
-			return err
-		case ctx.Err() != nil:
+		case again && ctx.Err() != nil:
 			return status.FromContextError(ctx.Err()).Err()
-		case !seen.handed.Load():
-			return status.Errorf(codes.Unavailable, "forward %s: %s", f.config.Service, status.Convert(err).Message())
-		case !tried.more(&seen) || source.settled.Load(): // it has sent more than is kept
+		case wait && status.Code(err) != codes.PermissionDenied:
+			sleep(ctx, pause)
+		case denied:
+			return f.rule.Deny(excluded)
+		default:
 			return err
 		}
 	}
+}
+
+// offer tries the providers that are available now.
+func (f *forward) offer(ctx context.Context, up *upstream, call *inflight.Call, try attempt) (again bool, err error) {
+	if up.allowsNobody() {
+		return false, f.rule.Deny(pki.ID{})
+	}
+	conn, err := up.conn()
+	if err != nil {
+		return true, status.Errorf(codes.Unavailable, "forward %s: %v", f.service, err)
+	}
+	var tried tries
+	for {
+		seen := &reach{call: call}
+		if again, err = try(up, conn, seen); !again || ctx.Err() != nil {
+			return again, err
+		}
+		_ = call.SetPeer(pki.ID{})
+		if !seen.handed.Load() {
+			return true, status.Errorf(codes.Unavailable, "forward %s: %s%s", f.service, status.Convert(err).Message(), up.hint())
+		}
+		if !tried.more(seen, len(up.providers())) {
+			return true, err
+		}
+	}
+}
+
+// relay passes a gRPC call to a provider.
+func (f *forward) relay(in grpc.ServerStream, conn *inflight.Conn, method string) error {
+	ctx := in.Context()
+	call, err := f.rule.Begin(conn, pki.ID{}, conn.Aborter(ctx))
+	if err != nil {
+		return err
+	}
+	relay := newRelay(in, call, method, f.maxMessage)
+	defer relay.close()
+	if size := sizeOf(relay.headers) + len(method); size > maxHeaders {
+		return call.End(headersTooLarge("request headers", size))
+	}
+	relay.source.keepFirst = f.upstreams.current().Wait
+	var trailer metadata.MD
+	err = f.dispatch(ctx, call, func(up *upstream, conn grpc.ClientConnInterface, seen *reach) (again bool, err error) {
+		trailer, err = relay.over(ctx, conn, seen, compressionFor(ctx, up))
+		if again = seen.unseen(err); again {
+			trailer = nil
+		}
+		return again && !relay.source.settled.Load(), err
+	})
+	in.SetTrailer(trailer)
+	return call.End(err)
+}
+
+// compressionFor returns the caller's encoding if every provider accepts it, and "" otherwise. The
+// encoding must be chosen before the balancer picks one of them.
+func compressionFor(ctx context.Context, up *upstream) string {
+	encoding := inflight.Compression(ctx)
+	if encoding != "gzip" {
+		return ""
+	}
+	providers := up.providers()
+	for _, p := range providers {
+		if !offerOf(p, up.Name()).Has(view.OfferGzip) {
+			return ""
+		}
+	}
+	if len(providers) == 0 {
+		return ""
+	}
+	return encoding
+}
+
+// offerOf returns a peer's offer of a service, or the zero offer.
+func offerOf(p gossip.Place, service string) view.Offer {
+	for _, o := range p.Offers {
+		if o.Name == service {
+			return o
+		}
+	}
+	return view.Offer{}
 }

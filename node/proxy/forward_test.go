@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"log/slog"
 	"net"
 	"slices"
 	"strings"
@@ -20,6 +21,10 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -129,39 +134,51 @@ func speak(c net.Conn, streams *atomic.Int32, header func(f *http2.Framer, strea
 	}
 }
 
-// inTurn is a connection whose calls go to one peer after the other.
+// inTurn is a network whose calls go to one peer after the other.
 type inTurn struct {
-	grpc.ClientConnInterface
 	peers []fakePeer
+	flags view.OfferFlags
 	next  atomic.Int32
 }
 
-func (c *inTurn) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+func (c *inTurn) Order() []gossip.Place { return c.Serving("a.B") }
+
+func (c *inTurn) Serving(service string) (places []gossip.Place) {
+	for _, p := range c.peers {
+		places = append(places, gossip.Place{ID: p.id, Offers: []view.Offer{{Name: service, Flags: c.flags}}})
+	}
+	return places
+}
+
+func (c *inTurn) Connect(Selection) (*grpc.ClientConn, error) {
+	return grpc.NewClient("passthrough:///unused", grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStreamInterceptor(c.open))
+}
+
+func (c *inTurn) open(ctx context.Context, desc *grpc.StreamDesc, _ *grpc.ClientConn, method string, _ grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 	p := c.peers[int(c.next.Add(1)-1)%len(c.peers)]
 	ctx.Value(reachKey{}).(*reach).picked(p.id)
 	return p.conn.NewStream(ctx, desc, method, opts...)
 }
 
-// forwardTo serves a forward to peers, and dials it.
-func forwardTo(t *testing.T, peers ...fakePeer) (*Forward, *grpc.ClientConn) {
+// serveForward serves one rule, and returns its address.
+func serveForward(t *testing.T, rule config.Passage, network Network) string {
 	t.Helper()
-	to := &inTurn{peers: peers}
-	f := NewForward(ForwardConfig{Service: "a.B", Conn: func() (grpc.ClientConnInterface, error) { return to, nil }})
-	l := listen(t)
-	served := make(chan error, 1)
-	go func() { served <- f.Serve(l) }()
-	t.Cleanup(func() {
-		f.Stop()
-		if err := <-served; err != nil {
-			t.Error(err)
-		}
+	f := NewForwards(ForwardsConfig{
+		Listen: net.Listen, Network: network, Calls: inflight.NewTracker(inflight.Config{}), MaxMessage: 4 << 20, Log: slog.New(slog.DiscardHandler),
 	})
-	conn, err := grpc.NewClient("passthrough:///"+l.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	change, err := f.Prepare([]config.Passage{rule})
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = conn.Close() })
-	return f, conn
+	change.Commit(0)
+	t.Cleanup(f.Close)
+	return f.Status()[0].Bound
+}
+
+// forwardTo serves a forward to peers, and dials it.
+func forwardTo(t *testing.T, peers ...fakePeer) *grpc.ClientConn {
+	t.Helper()
+	return dialPeer(t, pki.ID{}, serveForward(t, config.Passage{Service: "a.B", Address: "127.0.0.1:0"}, &inTurn{peers: peers})).conn
 }
 
 func say(conn *grpc.ClientConn, words ...string) (answer string, by []string, err error) {
@@ -193,7 +210,7 @@ func TestForwardGoesOn(t *testing.T) {
 	breaks := func(f *http2.Framer, stream uint32) { _ = f.WriteRSTStream(stream, http2.ErrCodeInternal) }
 	lie := func(_ any, in grpc.ServerStream) error { return status.Error(codes.Unavailable, refusals[0]) }
 	unsent := func(_ any, in grpc.ServerStream) error {
-		in.SetTrailer(metadata.Pairs(Unsent, "true"))
+		in.SetTrailer(metadata.Pairs(inflight.Unsent, "true"))
 		return status.Error(codes.Unavailable, "no backend")
 	}
 	for _, c := range []struct {
@@ -214,7 +231,7 @@ func TestForwardGoesOn(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			var atFirst, atSecond atomic.Int32
-			_, conn := forwardTo(t, c.first(t, &atFirst), answering(t, second, &atSecond, echoAll))
+			conn := forwardTo(t, c.first(t, &atFirst), answering(t, second, &atSecond, echoAll))
 			got, by, err := say(conn, "one ", "two ", strings.Repeat("x", 100_000))
 			if status.Code(err) != c.code || atFirst.Load() != c.tries {
 				t.Errorf("%v after %d tries at the first", err, atFirst.Load())
@@ -229,34 +246,9 @@ func TestForwardGoesOn(t *testing.T) {
 	}
 }
 
-func TestForwardRefusesOneCallTooMany(t *testing.T) {
-	var calls atomic.Int32
-	free := make(chan struct{})
-	slow := answering(t, first, &calls, func(_ any, in grpc.ServerStream) error {
-		select {
-		case <-free:
-			return nil
-		case <-in.Context().Done():
-			return in.Context().Err()
-		}
-	})
-	f, conn := forwardTo(t, slow)
-	for range maxCalls {
-		f.places <- struct{}{}
-	}
-	if _, _, err := say(conn); status.Code(err) != codes.ResourceExhausted || !strings.HasPrefix(status.Convert(err).Message(), "forward a.B: too many concurrent calls (maximum 1024)") {
-		t.Error(err)
-	}
-	<-f.places
-	close(free)
-	if _, _, err := say(conn); !errors.Is(err, io.EOF) {
-		t.Errorf("with a place: %v", err)
-	}
-}
-
 func TestListenerClosesOneConnectionTooMany(t *testing.T) {
 	inner := listen(t)
-	l := atMost(inner, 1)
+	l := &clientListener{Listener: inner, calls: inflight.NewTracker(inflight.Config{}), slots: make(chan struct{}, 1)}
 	dial := func() net.Conn {
 		c, err := net.Dial("tcp", inner.Addr().String())
 		if err != nil {
@@ -284,7 +276,7 @@ func TestListenerClosesOneConnectionTooMany(t *testing.T) {
 	dial()
 	c := <-next
 	defer c.Close()
-	if n := len(l.(limited).places); n != 1 {
+	if n := len(l.slots); n != 1 {
 		t.Errorf("%d places are taken", n)
 	}
 }
@@ -301,11 +293,8 @@ func TestWhatPasses(t *testing.T) {
 			t.Errorf("%q passes: %t", key, !want)
 		}
 	}
-	in := metadata.Pairs("a", "1", "a", "2", "g2g-peer-id", "x")
-	out := passed(in)
-	out.Set("a", "3")
-	if !slices.Equal(in.Get("a"), []string{"1", "2"}) || out.Get("g2g-peer-id") != nil {
-		t.Errorf("in %v, out %v", in, out)
+	if out := strip(metadata.Pairs("a", "1", "a", "2", "g2g-peer-id", "x")); len(out) != 1 || !slices.Equal(out.Get("a"), []string{"1", "2"}) {
+		t.Errorf("got %v", out)
 	}
 }
 

@@ -11,83 +11,103 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/client"
+	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/pki"
 )
 
-// reach is what gRPC tells of whether a call can have been seen by the peer that it was for.
+// A reach records whether a call may have reached the peer or backend that it was for.
 //
-// gRPC tries a call by itself once more over the same connection if it is certain that the peer has not processed it: it was never
-// written, or the peer refused the stream or went away below it (RFC 9113 8.7). So only its last try counts. One that got no connection
-// has handed over no header. One that was refused, too, has heard nothing, and ends in one of gRPC's own words for that. Of
-// every other call a peer may have seen all.
-//
-// A node that could not bring a call to its backend says so, by the trailer Unsent.
+// gRPC retries a call by itself if it is certain that the other end has not processed it: the call
+// was never written, or the stream was refused or was above the limit of a GOAWAY (RFC 9113, section
+// 8.7). Only the last attempt therefore counts. It is unseen if it got no connection, or if it
+// received nothing and ended with one of the refusals. Any other attempt may have been processed,
+// unless a node answered it with the trailer inflight.Unsent.
 type reach struct {
-	handed, heard, unsent atomic.Bool
+	handed, heard, unsent, denied atomic.Bool
 
-	peer atomic.Pointer[pki.ID] // that the last try went to, where a balancer chose one
+	peer    atomic.Pointer[pki.ID] // of the last attempt, if a balancer chose one
+	call    *inflight.Call         // of a forward; nil otherwise
+	backend bool                   // the call goes to a route's backend, so no peer is chosen
 }
 
 type reachKey struct{}
 
-// watch has the calls of a context tell.
+// watch returns a context whose calls report to r.
 func (r *reach) watch(ctx context.Context) context.Context {
-	return client.WithPicked(context.WithValue(ctx, reachKey{}, r), r.picked)
+	if ctx = context.WithValue(ctx, reachKey{}, r); r.backend {
+		return ctx
+	}
+	return client.WithPicked(ctx, r.picked)
 }
 
-// refusals are what gRPC says of a stream that was not processed, where no other end has said anything.
+// refusals are gRPC's error messages for a stream that the other end did not process.
 var refusals = []string{
 	"stream terminated by RST_STREAM with error code: REFUSED_STREAM",
 	"the stream is rejected because server is draining the connection",
 	"the connection is draining",
 }
 
-func (r *reach) picked(peer pki.ID) { r.peer.Store(&peer) }
+// picked is called for each of gRPC's attempts. A reload may have excluded the peer just before.
+func (r *reach) picked(peer pki.ID) {
+	r.peer.Store(&peer)
+	if r.call != nil && r.call.SetPeer(peer) != nil {
+		r.denied.Store(true)
+	}
+}
 
-// unseen tells whether a call that failed so cannot have been seen.
+// unseen reports whether a call that failed with err cannot have been processed.
 func (r *reach) unseen(err error) bool {
 	return status.Code(err) == codes.Unavailable && !r.handed.Load() || r.refused(err)
 }
 
-// refused tells whether a peer was reached, and the program there has not seen the call.
+// refused reports whether a peer was reached, but did not pass the call on.
 func (r *reach) refused(err error) bool {
-	s := status.Convert(err)
-	if s.Code() != codes.Unavailable || !r.handed.Load() {
+	if err == nil || !r.handed.Load() {
 		return false
 	}
-	return r.unsent.Load() || !r.heard.Load() && slices.Contains(refusals, s.Message())
+	s := status.Convert(err)
+	return r.unsent.Load() || s.Code() == codes.Unavailable && !r.heard.Load() && slices.Contains(refusals, s.Message())
 }
 
-// by is the peer that may have seen the call, as its caller is told.
-func (r *reach) by() metadata.MD {
-	if id := r.peer.Load(); id != nil && r.handed.Load() {
-		return metadata.Pairs(PeerID, id.String())
+// allowed fails if the chosen peer must not get the call's messages. The call has been ended then.
+func (r *reach) allowed() error {
+	if r.denied.Load() {
+		return status.Error(codes.PermissionDenied, "the provider is not allowed")
 	}
 	return nil
 }
 
-// maxTries is how many peers a call goes to at most. gRPC bounds its retries by as many.
+// name adds the ID of the peer that may have seen the call to md, and returns md.
+func (r *reach) name(md metadata.MD) metadata.MD {
+	if id := r.peer.Load(); id != nil && r.handed.Load() {
+		md[PeerID] = []string{id.String()}
+	}
+	return md
+}
+
+// maxTries limits the peers that a call is offered to. gRPC's retries have the same limit.
 const maxTries = 5
 
-// tries are the peers that a call was refused by.
+// tries lists the peers that refused a call.
 type tries []pki.ID
 
-// more notes one, and tells whether another may be tried. When the balancer has none it chooses one of these again.
-func (t *tries) more(seen *reach) bool {
+// more records a refusal and reports whether another peer may be tried. A balancer that has no other
+// peer chooses one of the same again.
+func (t *tries) more(seen *reach, providers int) bool {
 	peer := seen.peer.Load()
 	if peer == nil || slices.Contains(*t, *peer) {
 		return false
 	}
 	*t = append(*t, *peer)
-	return len(*t) < maxTries
+	return len(*t) < min(maxTries, providers)
 }
 
-// Reach watches the calls of Forwards and Routes on the connections that it is given to. Other calls pass by it.
+// Reach returns the stats handler that every connection for proxied calls needs. It ignores other calls.
 func Reach() stats.Handler { return watch{} }
 
 type watch struct{}
 
-// HandleRPC notes that a try begins, that its header was handed to a connection, and that the other end said something.
+// HandleRPC records the progress of an attempt.
 func (watch) HandleRPC(ctx context.Context, event stats.RPCStats) {
 	r, ok := ctx.Value(reachKey{}).(*reach)
 	if !ok {
@@ -104,15 +124,15 @@ func (watch) HandleRPC(ctx context.Context, event stats.RPCStats) {
 		r.heard.Store(true)
 	case *stats.InTrailer:
 		r.heard.Store(true)
-		r.unsent.Store(len(event.Trailer.Get(Unsent)) > 0)
+		r.unsent.Store(len(event.Trailer[inflight.Unsent]) > 0)
 	}
 }
 
-// TagRPC has nothing to add.
+// TagRPC does nothing.
 func (watch) TagRPC(ctx context.Context, _ *stats.RPCTagInfo) context.Context { return ctx }
 
-// TagConn has nothing to add.
+// TagConn does nothing.
 func (watch) TagConn(ctx context.Context, _ *stats.ConnTagInfo) context.Context { return ctx }
 
-// HandleConn looks at no connection.
+// HandleConn does nothing.
 func (watch) HandleConn(context.Context, stats.ConnStats) {}

@@ -7,87 +7,128 @@ import (
 	"strings"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/inflight"
 )
 
-// both is a stream of any kind: on the wire all are one.
+// both describes a call of any kind, because they all look the same on the wire.
 var both = &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}
 
-// A relay is one call on its way from a caller to whoever answers it.
+var rawCodec = grpc.ForceCodecV2(Codec())
+
+// A relay passes one gRPC call on, and its response back.
 type relay struct {
-	in     grpc.ServerStream
-	source *source
-	method string
-	seen   *reach // names the peer to the caller with the headers, or else with the trailers
+	source  source
+	method  string
+	headers metadata.MD // of the outbound call
+	subtype string      // how the messages are encoded; usually empty, for protobuf
 }
 
-// over performs the call over a connection, to its end. The trailers are for the caller, if this is how the call ends.
-func (r *relay) over(ctx context.Context, conn grpc.ClientConnInterface) (trailer metadata.MD, err error) {
-	ctx, cancel := context.WithCancel(ctx)
+// newRelay prepares to relay in. The caller must close the result.
+func newRelay(in grpc.ServerStream, call *inflight.Call, method string, maxMessage int) *relay {
+	r := &relay{source: source{in: in, call: call, maxMessage: maxMessage}, method: method}
+	r.source.attached.L = &r.source.mu
+	r.headers, _ = metadata.FromIncomingContext(in.Context())
+	for _, value := range r.headers["content-type"] {
+		_, r.subtype, _ = strings.Cut(value, "+")
+	}
+	r.headers = strip(r.headers)
+	return r
+}
+
+func (r *relay) close() { r.source.close() }
+
+// over makes the call on conn and relays it to its end. The trailers are for the caller, unless the
+// call is tried again.
+func (r *relay) over(ctx context.Context, conn grpc.ClientConnInterface, seen *reach, compression string) (metadata.MD, error) {
+	ctx, cancel := context.WithCancel(metadata.NewOutgoingContext(ctx, r.headers))
 	defer cancel()
-	out, err := conn.NewStream(r.seen.watch(ctx), both, r.method, grpc.ForceCodecV2(Codec()), grpc.CallContentSubtype(subtype(r.in.Context())),
-		grpc.MaxCallRecvMsgSize(maxMessage), grpc.MaxCallSendMsgSize(maxMessage))
+	options := append(make([]grpc.CallOption, 0, 5), rawCodec, grpc.MaxCallRecvMsgSize(r.source.maxMessage))
+	if r.subtype != "" {
+		options = append(options, grpc.CallContentSubtype(r.subtype))
+	}
+	if compression != "" {
+		options = append(options, grpc.UseCompressor(compression))
+	}
+	out, err := conn.NewStream(seen.watch(ctx), both, r.method, options...)
+	if err == nil {
+		err = seen.allowed()
+	}
 	if err != nil {
 		return nil, err
 	}
-	r.source.to(out, cancel)
-	trailer, err = r.answer(out)
-	cancel() // so that nothing waits in source
-	if fault := r.source.failure(); fault != nil {
+	r.source.attach(out, cancel)
+	trailer, err := r.answer(out, seen)
+	cancel() // unblocks the source
+	if fault := r.source.detach(); fault != nil {
 		return nil, fault
 	}
-	return trailer, err
+	return fitTrailers(trailer, err)
 }
 
-// answer brings back what comes, to the status at the end.
-func (r *relay) answer(out grpc.ClientStream) (trailer metadata.MD, err error) {
-	named := false
-	if header, err := out.Header(); err == nil && header != nil {
+// answer relays the response, and returns its trailers and status.
+func (r *relay) answer(out grpc.ClientStream, seen *reach) (metadata.MD, error) {
+	in, call := r.source.in, r.source.call
+	header, _ := out.Header() // RecvMsg reports any error
+	if header != nil {
 		r.source.settle()
-		if err := r.in.SendHeader(metadata.Join(passed(header), r.seen.by())); err != nil {
+		header = strip(header)
+		if size := sizeOf(header); size > maxHeaders {
+			return nil, headersTooLarge("response headers", size)
+		}
+		if err := in.SendHeader(seen.name(header)); err != nil {
 			return nil, err
 		}
-		named = true
 	}
-	trailers := func() metadata.MD {
-		if named {
-			return passed(out.Trailer())
-		}
-		return metadata.Join(passed(out.Trailer()), r.seen.by())
-	}
+	var f frame
 	for {
-		f := new(frame)
-		err := out.RecvMsg(f)
-		if errors.Is(err, io.EOF) {
-			return trailers(), nil
+		if err := out.RecvMsg(&f); err != nil {
+			trailer := strip(out.Trailer())
+			if header == nil {
+				trailer = seen.name(trailer)
+			}
+			if errors.Is(err, io.EOF) {
+				err = nil
+			}
+			return trailer, explainSize(err)
 		}
-		if err != nil {
-			return trailers(), err
-		}
-		r.source.settle()
-		err = r.in.SendMsg(f)
-		f.free()
-		if err != nil {
+		err := call.Respond(in, &f, f.data.Len())
+		if f.free(); err != nil {
 			return nil, err
 		}
 	}
 }
 
-// subtype is how the messages of a call are encoded, as its caller says it: nothing for protobuf, as a rule.
-func subtype(ctx context.Context) string {
-	md, _ := metadata.FromIncomingContext(ctx)
-	for _, value := range md.Get("content-type") {
-		if _, subtype, ok := strings.Cut(value, "+"); ok {
-			return subtype
-		}
-	}
-	return ""
+func tooLarge(size, limit int) error {
+	return status.Errorf(codes.ResourceExhausted,
+		"the message has %d bytes, but proxy.max_message is %s on this node", size, config.Bytes(limit))
 }
 
-// serviceOf is the service of a method's full name, /service/method; empty where it is none.
+// explainSize adds the name of the setting to gRPC's error for a message that is too large. It cannot
+// tell whether a node or the backend rejected the message.
+func explainSize(err error) error {
+	const hint = "; raise proxy.max_message on both nodes, and check the backend's own limit"
+	if status.Code(err) != codes.ResourceExhausted {
+		return err
+	}
+	s := status.Convert(err)
+	if text := s.Message(); strings.HasPrefix(text, "grpc: ") && strings.Contains(text, "larger than max") &&
+		!strings.HasSuffix(text, hint) && len(s.Details()) == 0 {
+		return status.Error(codes.ResourceExhausted, text+hint)
+	}
+	return err
+}
+
+// serviceOf returns the service in a method name of the form /service/method, or "" if it has
+// another form.
 func serviceOf(method string) string {
-	service, name, ok := strings.Cut(strings.TrimPrefix(method, "/"), "/")
-	if !ok || name == "" || strings.Contains(name, "/") || "/"+service+"/"+name != method {
+	rest, slash := strings.CutPrefix(method, "/")
+	service, name, _ := strings.Cut(rest, "/")
+	if !slash || name == "" || strings.Contains(name, "/") {
 		return ""
 	}
 	return service

@@ -2,136 +2,215 @@ package proxy
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"log/slog"
-	"net"
+	"maps"
 	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/time/rate"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/pki"
 )
 
-// A Caller is the member that makes a call, as the connection proved.
-type Caller struct{ ID, Mode string }
-
-// A RoutesConfig is what Routes need of their node.
+// RoutesConfig is what [Routes] need of their node.
 type RoutesConfig struct {
-	Backends map[string]string // host:port, by the full name of a service
-	// Dial opens a connection to a backend.
-	Dial func(ctx context.Context, address string) (net.Conn, error)
-	// Caller is whose call it is. A call of nobody's is refused.
-	Caller func(ctx context.Context) (Caller, bool)
-	Log    *slog.Logger
+	Dial       Dialer
+	Calls      *inflight.Tracker
+	MaxMessage int
+	Log        *slog.Logger
+
+	// Changed is called when a backend becomes unhealthy or recovers.
+	Changed func(RouteStatus)
 }
 
-// Routes carry the calls of members to backends.
+// Routes passes the calls and tunnels of members to local backends. Apply and Close must not run
+// concurrently with each other; the other methods are safe for concurrent use.
 type Routes struct {
-	config RoutesConfig
-	conns  map[string]*grpc.ClientConn // by service; two services of one backend have two
-	told   rate.Sometimes              // of backends that are away
+	config   RoutesConfig
+	table    atomic.Pointer[map[string]*route] // by service; replaced, never changed
+	draining []*route
+	watchers sync.WaitGroup
 }
 
-// toldEvery is how often at most it is logged that a backend cannot be reached: members can make as many calls as they like.
-const toldEvery = 10 * time.Second
+// A route is one backend. Its Passage has no allow list, which can change and is in rule and allow.
+type route struct {
+	config.Passage
+	allow      atomic.Pointer[config.AllowList]
+	rule       *inflight.Rule
+	backend    *backend
+	checked    atomic.Pointer[checkResult] // nil if there is no current result
+	dialFailed chan error
+	stopWatch  context.CancelFunc
+	logged     rate.Sometimes
+}
 
-const (
-	backoffFirst = 100 * time.Millisecond
-	backoffMax   = 2 * time.Second
-)
+// A RouteStatus is a route in effect.
+type RouteStatus struct {
+	config.Passage
+	Health  Health
+	Error   string // of the last check, if it failed
+	Running int
+}
 
-// NewRoutes makes the connections to the backends, which are dialled when they are first needed.
-func NewRoutes(c RoutesConfig) (*Routes, error) {
-	r := &Routes{config: c, conns: make(map[string]*grpc.ClientConn, len(c.Backends)), told: rate.Sometimes{First: 1, Interval: toldEvery}}
-	for service, backend := range c.Backends { // into a map again
-		conn, err := grpc.NewClient("passthrough:///"+backend, append(clientOptions(), grpc.WithContextDialer(c.Dial))...)
-		if err != nil {
-			return nil, errors.Join(fmt.Errorf("route %s to %s: %w", service, backend, err), r.Close())
+// NewRoutes returns an empty table.
+func NewRoutes(c RoutesConfig) *Routes {
+	r := &Routes{config: c}
+	r.table.Store(&map[string]*route{})
+	return r
+}
+
+// Apply replaces the routes. Calls that are no longer allowed end at once. Calls to a backend that
+// was removed or replaced can continue for grace.
+func (r *Routes) Apply(rules []config.Passage, grace time.Duration) {
+	old, next := *r.table.Load(), make(map[string]*route, len(rules))
+	for _, rule := range rules {
+		allow := rule.Allow
+		rule.Allow = config.AllowList{}
+		if kept := old[rule.Service]; kept != nil && kept.Passage == rule {
+			next[rule.Service] = kept
+		} else {
+			next[rule.Service] = r.open(rule, allow)
 		}
-		r.conns[service] = conn
+		next[rule.Service].allow.Store(&allow)
 	}
-	return r, nil
-}
-
-func clientOptions() []grpc.DialOption {
-	return []grpc.DialOption{
-		grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithNoProxy(),
-		grpc.WithDisableServiceConfig(),
-		grpc.WithIdleTimeout(0),
-		grpc.WithMaxHeaderListSize(maxHeaders),
-		grpc.WithStaticStreamWindowSize(window),
-		grpc.WithStaticConnWindowSize(windowInAll),
-		grpc.WithStatsHandler(Reach()),
-		grpc.WithConnectParams(grpc.ConnectParams{
-			Backoff:           backoff.Config{BaseDelay: backoffFirst, Multiplier: 1.6, Jitter: 0.2, MaxDelay: backoffMax},
-			MinConnectTimeout: handshakeTime,
-		}),
+	r.table.Store(&next)
+	r.draining = slices.DeleteFunc(r.draining, func(rt *route) bool { return rt.rule.Drained() })
+	for service, rt := range old {
+		if next[service] != rt {
+			rt.stopWatch()
+			rt.rule.Retire(grace, func() { go rt.backend.close() })
+			r.draining = append(r.draining, rt)
+		}
+	}
+	for _, rt := range slices.AppendSeq(slices.Clone(r.draining), maps.Values(next)) {
+		if current := next[rt.Service]; current != nil {
+			rt.rule.SetAllow(current.allow.Load().Matcher())
+		}
 	}
 }
 
-// Services are the names of those that are routed, ordered.
-func (r *Routes) Services() []string {
-	var names []string
-	for name := range r.conns { // sorted below
-		names = append(names, name)
+func (r *Routes) open(rule config.Passage, allow config.AllowList) *route {
+	ctx, cancel := context.WithCancel(context.Background())
+	rt := &route{
+		Passage: rule, rule: r.config.Calls.NewRule(inflight.Server, rule.Service, allow.Matcher()),
+		backend: &backend{address: rule.Address, dial: r.config.Dial}, dialFailed: make(chan error, 1),
+		stopWatch: cancel, logged: rate.Sometimes{First: 1, Interval: logEvery},
 	}
-	slices.Sort(names)
-	return names
+	if !rule.NoHealthCheck {
+		r.watchers.Go(func() { rt.watch(ctx, r.config.Changed) })
+	}
+	r.config.Log.Info("routing service to backend", "service", rule.Service, "backend", rule.Address)
+	return rt
 }
 
-// Has tells whether a method, by its full name, is one of a service that is routed.
-func (r *Routes) Has(method string) bool { return r.conns[serviceOf(method)] != nil }
+// Status returns the routes, sorted by service.
+func (r *Routes) Status() (list []RouteStatus) {
+	for _, rt := range *r.table.Load() {
+		list = append(list, rt.status())
+	}
+	slices.SortFunc(list, func(a, b RouteStatus) int { return strings.Compare(a.Service, b.Service) })
+	return list
+}
 
-// Handle carries one call to its backend. It is the handler of streams for what the server does not know.
-func (r *Routes) Handle(_ any, in grpc.ServerStream) error {
+func (r *route) status() RouteStatus {
+	checked := r.checked.Load()
+	s := RouteStatus{Passage: r.Passage, Health: checked.health(), Running: r.rule.Running()}
+	if allow := r.allow.Load(); allow != nil {
+		s.Allow = *allow
+	}
+	if checked != nil && checked.err != nil {
+		s.Error = checked.err.Error()
+	}
+	return s
+}
+
+// Handle passes one call or tunnel of an authenticated member to its backend.
+func (r *Routes) Handle(in grpc.ServerStream, conn *inflight.Conn, caller pki.Member) error {
 	ctx := in.Context()
 	method, _ := grpc.Method(ctx)
 	service := serviceOf(method)
-	conn := r.conns[service]
-	if conn == nil {
-		return status.Errorf(codes.Unimplemented, "no method %s here", method)
+	rt := (*r.table.Load())[service]
+	if rt == nil { // the caller may not have learned yet that the route is gone
+		return unsent(in, status.Errorf(codes.Unimplemented, "no method %s here", method))
 	}
-	caller, ok := r.config.Caller(ctx)
-	if !ok {
-		return status.Errorf(codes.PermissionDenied, "refused %s: members only", method)
+	call, err := rt.rule.Begin(conn, caller.ID, conn.Aborter(ctx))
+	if err != nil {
+		return unsent(in, err)
 	}
-	md, _ := metadata.FromIncomingContext(ctx)
-	md = passed(md)
-	md.Set(PeerID, caller.ID)
-	md.Set(PeerMode, caller.Mode)
-	source := &source{in: in}
-	source.settle()
-	var seen reach
-	trailer, err := (&relay{in: in, source: source, method: method, seen: &seen}).over(metadata.NewOutgoingContext(ctx, md), conn)
+	switch tunnel := method == tunnelMethod(service); {
+	case tunnel && rt.TCP():
+		err = r.tunnel(rt, in, call, caller)
+	case tunnel:
+		err = unsent(in, status.Errorf(codes.Unimplemented, "route %s carries gRPC, not TCP", service))
+	case rt.TCP():
+		err = unsent(in, status.Errorf(codes.Unimplemented, "route %s carries TCP, not gRPC", service))
+	default:
+		err = r.relay(rt, in, call, caller, method)
+	}
+	return call.End(err)
+}
+
+func (r *Routes) relay(rt *route, in grpc.ServerStream, call *inflight.Call, caller pki.Member, method string) error {
+	ctx := in.Context()
+	if checked := rt.checked.Load(); checked.health() == Unhealthy {
+		return r.unreachable(rt, in, checked.err)
+	}
+	conn, err := rt.backend.acquire(ctx)
+	if err != nil {
+		return unsent(in, err)
+	}
+	defer conn.release()
+	relay := newRelay(in, call, method, r.config.MaxMessage)
+	defer relay.close()
+	relay.source.settle()
+	relay.headers[PeerID], relay.headers[PeerMode] = []string{caller.ID.String()}, []string{caller.Mode().String()}
+	seen := reach{backend: true}
+	trailer, err := relay.over(ctx, conn, &seen, inflight.Compression(ctx))
+	if seen.unsent.Store(false); seen.unseen(err) { // only nodes can say that a call was not sent
+		return r.unreachable(rt, in, err)
+	}
 	in.SetTrailer(trailer)
-	if seen.unseen(err) {
-		r.told.Do(func() {
-			r.config.Log.Warn("route backend is unreachable",
-				"service", service, "backend", r.config.Backends[service], "error", err)
-		})
-		in.SetTrailer(metadata.Pairs(Unsent, "true"))
-		// The words of err name addresses of this host, which are none of the caller's business.
-		return status.Errorf(codes.Unavailable, "route %s: the backend behind this node cannot be reached", service)
-	}
 	return err
 }
 
-// Codec is what the server needs that Handle belongs to.
+// unreachable ends a call that did not get to the backend. The cause is only logged, because it
+// names addresses on this host.
+func (r *Routes) unreachable(rt *route, in grpc.ServerStream, cause error) error {
+	rt.logged.Do(func() {
+		r.config.Log.Warn("route backend is unreachable", "service", rt.Service, "backend", rt.Address, "error", cause)
+	})
+	state := "cannot be reached"
+	if cause == errNotServing { //nolint:errorlint // never wrapped
+		state = "is not serving"
+	}
+	return unsent(in, status.Errorf(codes.Unavailable, "route %s: the backend behind this node %s", rt.Service, state))
+}
+
+// unsent tells the caller that another provider may get the call, and returns err.
+func unsent(in grpc.ServerStream, err error) error {
+	in.SetTrailer(metadata.Pairs(inflight.Unsent, "true"))
+	return err
+}
+
+// Codec returns the codec that the server of Handle must use.
 func (r *Routes) Codec() encoding.CodecV2 { return Codec() }
 
-// Close ends the connections to the backends, with the calls on them.
-func (r *Routes) Close() error {
-	var errs []error
-	for _, conn := range r.conns { // the order decides nothing
-		errs = append(errs, conn.Close())
+// Close removes all routes and ends their calls.
+func (r *Routes) Close() {
+	r.Apply(nil, 0)
+	for _, rt := range r.draining {
+		rt.rule.Retire(0, nil)
+		rt.backend.close()
 	}
-	return errors.Join(errs...)
+	r.watchers.Wait()
 }

@@ -8,97 +8,147 @@ import (
 	"sync/atomic"
 
 	"google.golang.org/grpc"
+
+	"github.com/g2g-net/g2g/node/internal/inflight"
 )
 
-// A source brings what the caller of a call sends to the stream that the call is carried by, and keeps it until the call is settled, so
-// that another stream can be given all of it again.
-//
-//  1. out, kept, size and ended are guarded by mu, which is held while something is sent: so each stream gets everything in its order.
-//  2. kept holds what was sent so far, at most maxKept bytes. A call that has sent more is settled.
-type source struct {
-	in      grpc.ServerStream
-	settled atomic.Bool // no other stream will be tried
-	once    sync.Once
+// frameOverhead is added to the size of each kept message, so that empty ones count too.
+const frameOverhead = 64
 
-	mu     sync.Mutex
-	out    grpc.ClientStream
-	cancel context.CancelFunc // of out
-	kept   []*frame
-	size   int
-	ended  bool // the caller has sent its last
-	fault  error
+// A source copies a caller's messages to the outbound stream. Until the call is settled, it keeps
+// them so that it can replay them on another stream.
+type source struct {
+	in         grpc.ServerStream
+	call       *inflight.Call
+	maxMessage int
+	keepFirst  bool        // the first message is kept whatever its size
+	settled    atomic.Bool // no other stream will be tried
+
+	mu       sync.Mutex // held while sending, which keeps the messages in order
+	attached sync.Cond  // signals a change of out or closed
+	out      grpc.ClientStream
+	cancel   context.CancelFunc // of out
+	kept     []*frame
+	size     int // of the kept messages that count toward maxKept
+	keptSize int
+	started  bool
+	ended    bool // the caller has sent its last message
+	closed   bool
+	fault    error
 }
 
-// to has everything go to a stream from here on, what was kept first. The stream before, if there was one, must have been cancelled: else
-// what is being sent to it would be waited for.
-func (s *source) to(out grpc.ClientStream, cancel context.CancelFunc) {
+// attach replays the kept messages on out and sends later ones there.
+func (s *source) attach(out grpc.ClientStream, cancel context.CancelFunc) {
 	s.mu.Lock()
+	defer s.mu.Unlock()
 	s.out, s.cancel = out, cancel
 	for _, f := range s.kept {
 		if out.SendMsg(f) != nil {
-			break // what is received from the stream tells why
+			break // RecvMsg reports why
 		}
 	}
-	if s.ended {
+	switch {
+	case s.fault != nil:
+		cancel()
+	case s.ended:
 		_ = out.CloseSend()
+	case !s.started:
+		s.started = true
+		go s.run()
 	}
-	s.mu.Unlock()
-	s.once.Do(func() { go s.run() })
+	s.attached.Signal()
 }
 
-// run ends with what the caller sends, or with the call.
+// detach stops sending to the stream, which must have been canceled. It returns the error that ended
+// the caller's side, if any. Whether the call is settled does not change until the next attach.
+func (s *source) detach() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.out = nil
+	return s.fault
+}
+
+// close releases the kept messages once the call is over.
+func (s *source) close() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.closed = true
+	s.release()
+	s.attached.Signal()
+}
+
 func (s *source) run() {
 	for {
 		f := new(frame)
-		if err := s.in.RecvMsg(f); err != nil {
+		err := s.in.RecvMsg(f)
+		if size := f.data.Len(); size > s.maxMessage {
+			f.free()
+			err = tooLarge(size, s.maxMessage)
+		}
+		if err != nil {
 			s.end(err)
 			return
 		}
-		s.mu.Lock()
-		again := s.keep(f)
-		err := s.out.SendMsg(f)
-		s.mu.Unlock()
-		if !again {
-			f.free()
-			if err != nil {
-				return
-			}
+		if !s.send(f) {
+			return
 		}
 	}
 }
 
-// end closes the stream where the caller is done, and gives it up where the caller broke off.
-func (s *source) end(err error) {
+// send passes one message on, and reports whether more are wanted.
+func (s *source) send(f *frame) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if errors.Is(err, io.EOF) {
-		s.ended = true
-		_ = s.out.CloseSend()
-		return
+	for s.out == nil && !s.closed {
+		s.attached.Wait()
 	}
-	s.fault = err
-	s.cancel()
-}
-
-// keep tells whether the message may be sent again. Its memory is then left to the garbage collector.
-func (s *source) keep(f *frame) bool {
-	if s.size += f.data.Len(); s.size > maxKept {
-		s.settle()
-	}
-	if s.settled.Load() {
-		s.kept = nil
+	if s.closed {
+		f.free()
 		return false
 	}
-	s.kept = append(s.kept, f)
+	if len(s.kept) > 0 || !s.keepFirst {
+		s.size += f.data.Len() + frameOverhead
+	}
+	if s.size > maxKept {
+		s.settled.Store(true)
+	}
+	s.call.Sending(inflight.Request, f.data.Len())
+	err := s.out.SendMsg(f)
+	s.call.Sent(inflight.Request)
+	s.kept, s.keptSize = append(s.kept, f), s.keptSize+f.data.Len()
+	if s.settled.Load() {
+		s.release()
+		return err == nil
+	}
+	s.call.Keep(s.keptSize)
 	return true
 }
 
-// settle says that the call stays where it is.
-func (s *source) settle() { s.settled.Store(true) }
-
-// failure is why the caller's side of the call ended before its time; nil if it did not.
-func (s *source) failure() error {
+// end half-closes the stream if the caller is done, and cancels it if the caller failed.
+func (s *source) end(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.fault
+	if s.ended = errors.Is(err, io.EOF); !s.ended {
+		s.fault = err
+		s.cancel()
+	} else if s.out != nil {
+		_ = s.out.CloseSend()
+	}
+}
+
+// settle says that the call stays on its stream.
+func (s *source) settle() {
+	if !s.settled.Swap(true) && s.mu.TryLock() { // a send that holds the lock releases them itself
+		s.release()
+		s.mu.Unlock()
+	}
+}
+
+// release frees the kept messages. The caller holds the lock.
+func (s *source) release() {
+	for _, f := range s.kept {
+		f.free()
+	}
+	s.kept, s.keptSize = s.kept[:0], 0
+	s.call.Keep(0)
 }

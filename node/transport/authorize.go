@@ -126,7 +126,9 @@ func (a *authorizer) rule(method string) Rule {
 
 // admitMember is the Gossip door.
 func (a *authorizer) admitMember(ctx context.Context, rule Rule, open *connection) (context.Context, error) {
-	member, err := open.judge(a.source.Trust(), time.Now())
+	now := time.Now()
+	open.lastCall.Store(now.UnixNano())
+	member, err := open.judge(a.source.Trust(), now)
 	if _, revoked := errors.AsType[*pki.RevokedLeaf](err); revoked {
 		return nil, refusal.Status(codes.Unauthenticated, "refused "+rule.Method+": "+err.Error(), err) // another leaf would do
 	}

@@ -37,7 +37,7 @@ func TestProgramsDoNotDelayGossip(t *testing.T) {
 		}})
 		n := w.member("10.0.0.2", pki.Server)
 		channel := n.channel(w.root)
-		for range 2 * programStreams {
+		for range programStreams {
 			go func() { _ = shout(channel, 1) }()
 		}
 		later()

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -25,6 +26,11 @@ type connection struct {
 	verdict  atomic.Pointer[verdict]
 	ending   sync.Once
 	pings    pings
+
+	load     *inflight.Conn // nil unless it is inbound and the server has services or routes
+	ownCalls atomic.Int32   // calls of g2g's own methods in flight
+	lastCall atomic.Int64   // Unix nanoseconds; initially when it was opened
+	silent   atomic.Int32   // calls of Registry.CloseSilent since the last traffic
 
 	announced sync.Once // to ServerConfig.Accepted
 }
@@ -51,17 +57,27 @@ func (c *connection) judge(trust *pki.Trust, now time.Time) (pki.Member, error) 
 	if v.err != nil {
 		return pki.Member{}, v.err
 	}
+	if err := pki.Over(v.member.Ends, now); err != nil { // first, because streams outlive their certificates
+		return pki.Member{}, fmt.Errorf("%w: %w", pki.ErrStranger, err)
+	}
 	if now.Add(-pki.Tolerance).After(c.claims.NotAfter) {
 		return pki.Member{}, fmt.Errorf("the connection's leaf expired at %s: connect anew", c.claims.NotAfter.UTC().Format(time.DateTime+" UTC"))
-	}
-	if err := pki.Over(v.member.Ends, now); err != nil {
-		return pki.Member{}, fmt.Errorf("%w: %w", pki.ErrStranger, err)
 	}
 	return v.member, nil
 }
 
 // end closes the connection under gRPC's feet: all its streams end.
 func (c *connection) end() { _ = c.raw.Close() }
+
+// untrack removes a closed connection from the tracker of calls.
+func (c *connection) untrack() {
+	if c.load != nil {
+		c.load.Closed()
+	}
+}
+
+// busy reports whether calls are known to be in flight.
+func (c *connection) busy() bool { return c.load != nil && c.load.Busy() }
 
 // endSoon closes the connection once the answer to the running call has gone out.
 func (c *connection) endSoon() {
@@ -73,6 +89,12 @@ type openKey struct{}
 // withConnection lets a handler's context name its connection.
 func withConnection(ctx context.Context, c *connection) context.Context {
 	return context.WithValue(ctx, openKey{}, c)
+}
+
+// connectionFrom returns the connection of a call that has been authorized.
+func connectionFrom(ctx context.Context) *connection {
+	c, _ := ctx.Value(openKey{}).(*connection)
+	return c
 }
 
 // Proven says that the caller of a registration holds a token: its connection leaves the gate. It fails where the

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/grpc/credentials"
 
+	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -117,6 +118,7 @@ type serverCredentials struct {
 	source   Source
 	registry *Registry
 	door     door
+	calls    *inflight.Tracker // nil unless the server has services or routes
 }
 
 func (c serverCredentials) Clone() credentials.TransportCredentials { return c }
@@ -126,11 +128,16 @@ func (c serverCredentials) Clone() credentials.TransportCredentials { return c }
 func (c serverCredentials) ServerHandshake(accepted net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	open := &connection{raw: hook(accepted), inbound: true, verify: c.registry.VerifyChain}
 	counted := c.registry.traffic.count(open.raw, &c.registry.traffic.accepted)
+	if c.calls != nil {
+		open.load = c.calls.Open(inflight.Member, open.end)
+		counted.serving = open
+	}
 	conn := tls.Server(counted, c.config(open))
 	info, err := c.shake(conn, open)
 	if err != nil {
 		c.registry.traffic.failed.Add(1)
 		open.end()
+		open.untrack()
 		return nil, nil, err
 	}
 	counted.over()

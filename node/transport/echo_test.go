@@ -76,7 +76,7 @@ func (n *node) serves(e *echo, change ...func(*ServerConfig)) *node {
 		f(&c)
 	}
 	server := NewGossipServer(c)
-	server.RegisterService(bounded(gossippb.Gossip_ServiceDesc), gossipServer{})
+	server.RegisterService(bounded(gossippb.Gossip_ServiceDesc, n.registry), gossipServer{})
 	n.serve(server)
 	return n
 }

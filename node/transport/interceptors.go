@@ -3,9 +3,13 @@ package transport
 import (
 	"context"
 	"slices"
-	"sync/atomic"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/node/internal/inflight"
 )
 
 // checks are what stands before a program's service: the same as before the node's own. gRPC hands the interceptors of a server to the
@@ -15,7 +19,7 @@ type checks struct {
 	authorizer *authorizer
 	recoverer  recoverer
 	traffic    *traffic
-	running    *atomic.Int64
+	rule       *inflight.Rule // of the service
 	ownUnary   grpc.UnaryServerInterceptor
 	ownStream  grpc.StreamServerInterceptor
 }
@@ -43,8 +47,6 @@ func (c checks) unary(name string, m grpc.MethodDesc) grpc.StreamHandler {
 		if err != nil {
 			return err
 		}
-		c.running.Add(1)
-		defer c.running.Add(-1)
 		decode := func(message any) error {
 			err := stream.RecvMsg(message)
 			if err == nil {
@@ -52,21 +54,21 @@ func (c checks) unary(name string, m grpc.MethodDesc) grpc.StreamHandler {
 			}
 			return err
 		}
-		reply, err := m.Handler(impl, ctx, decode, c.ownUnary)
-		if err != nil {
-			return settled(err)
-		}
-		calls.sent.Add(sizeOf(reply))
-		return stream.SendMsg(reply)
+		return c.track(streamWith{stream, ctx}, func(stream grpc.ServerStream) error {
+			reply, err := m.Handler(impl, ctx, decode, c.ownUnary)
+			if err != nil {
+				return err
+			}
+			calls.sent.Add(sizeOf(reply))
+			return stream.SendMsg(reply)
+		})
 	}
 }
 
 func (c checks) stream(name string, m grpc.StreamDesc) grpc.StreamHandler {
 	info := &grpc.StreamServerInfo{FullMethod: name, IsClientStream: m.ClientStreams, IsServerStream: m.ServerStreams}
 	handle := func(impl any, stream grpc.ServerStream) error {
-		c.running.Add(1)
-		defer c.running.Add(-1)
-		return c.ownStream(impl, stream, info, m.Handler)
+		return c.track(stream, func(stream grpc.ServerStream) error { return c.ownStream(impl, stream, info, m.Handler) })
 	}
 	return func(impl any, stream grpc.ServerStream) error {
 		if _, judged := MemberFrom(stream.Context()); judged {
@@ -76,6 +78,35 @@ func (c checks) stream(name string, m grpc.StreamDesc) grpc.StreamHandler {
 			return c.authorizer.stream(impl, stream, info, handle)
 		})
 	}
+}
+
+// errPanicked is what the statistics record for a handler that panics.
+var errPanicked = status.Error(codes.Internal, "the handler panicked")
+
+// track runs handle if the service's rule admits the authorized call.
+func (c checks) track(stream grpc.ServerStream, handle func(grpc.ServerStream) error) error {
+	ctx := stream.Context()
+	caller, _ := MemberFrom(ctx)
+	conn := connectionFrom(ctx).load
+	call, err := c.rule.Begin(conn, caller.ID, conn.Aborter(ctx))
+	if err != nil {
+		stream.SetTrailer(metadata.Pairs(inflight.Unsent, "true"))
+		return err
+	}
+	err = errPanicked
+	defer func() { _ = call.End(err) }() // an aborted call has its status already
+	err = settled(handle(trackedStream{stream, call}))
+	return err
+}
+
+// A trackedStream reports its sends to the tracker.
+type trackedStream struct {
+	grpc.ServerStream
+	call *inflight.Call
+}
+
+func (s trackedStream) SendMsg(m any) error {
+	return s.call.Respond(s.ServerStream, m, int(sizeOf(m))) //nolint:gosec // a size
 }
 
 // chainUnary makes one interceptor of many, the first outermost. Of none it is one that does nothing: descriptors may call it unseen.

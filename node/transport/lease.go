@@ -75,7 +75,7 @@ func (l *Loan) End(err error, sent bool) { l.peer.lines[forServices].over(err, s
 // ServiceOptions are what a connection needs that stands in places which Lend gave: the node's credentials, of whom the addresses say
 // must be found at each, its dialer, and the bounds of all connections of programs.
 func (p *Pool) ServiceOptions() []grpc.DialOption {
-	options := append(dialOptions(), programOptions()...)
+	options := append(dialOptions(), programOptions(p.config.Limits)...)
 	if p.config.Watch != nil {
 		options = append(options, grpc.WithStatsHandler(p.config.Watch))
 	}

@@ -26,14 +26,15 @@ func dialOptions() []grpc.DialOption {
 
 // programOptions stand in for some of dialOptions on the connections of programs. Their calls need have no deadline, as gossip's have, so
 // a connection that has fallen silent under one must be found out.
-func programOptions() []grpc.DialOption {
+func programOptions(l Limits) []grpc.DialOption {
 	return []grpc.DialOption{
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: programPing, Timeout: keepaliveTimeout}),
+		grpc.WithMaxHeaderListSize(programHeaders),
 		grpc.WithReadBufferSize(programBuffer),
 		grpc.WithWriteBufferSize(programBuffer),
-		grpc.WithStaticStreamWindowSize(programWindow),
-		grpc.WithStaticConnWindowSize(programWindowAll),
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(programMessage), grpc.MaxCallSendMsgSize(programMessage)),
+		grpc.WithStaticStreamWindowSize(l.Window),
+		grpc.WithStaticConnWindowSize(l.connWindow()),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(int(l.MaxMessage)), grpc.MaxCallSendMsgSize(int(l.MaxMessage))),
 	}
 }
 

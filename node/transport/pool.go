@@ -61,7 +61,8 @@ type PoolConfig struct {
 	// uses, as happens when the peer's process exits. It must not block.
 	Broken func(pki.ID)
 	// Watch is told of the calls of programs; nil for nobody.
-	Watch stats.Handler
+	Watch  stats.Handler
+	Limits Limits
 }
 
 // A Pool holds the connections from here to peers: one for gossip, and one for the calls of programs once there are any. Whoever
@@ -87,6 +88,7 @@ func NewPool(c PoolConfig) *Pool {
 	if c.Dial == nil {
 		c.Dial = dialTCP
 	}
+	c.Limits = c.Limits.withDefaults()
 	return &Pool{config: c, peers: make(map[pki.ID]*pooled)}
 }
 
@@ -223,7 +225,7 @@ func (p *Pool) open(id pki.ID, u use, peer *pooled) (err error) {
 	creds.result = &l.handshake
 	options := dialOptions()
 	if u == forPrograms {
-		options = append(options, programOptions()...)
+		options = append(options, programOptions(p.config.Limits)...)
 		if p.config.Watch != nil {
 			options = append(options, grpc.WithStatsHandler(p.config.Watch))
 		}

@@ -73,6 +73,9 @@ func (l *limiter) admitStranger(ctx context.Context, rule Rule, open *connection
 	if !rule.Stranger {
 		return nil, refuse(rule.Method, "not allowed on this port")
 	}
+	if err := refuseCompression(ctx); err != nil {
+		return nil, err
+	}
 	p, ok := peer.FromContext(ctx)
 	if !ok || !l.allow(sourceOf(hostOf(p.Addr))) {
 		return nil, status.Error(codes.ResourceExhausted, "refused "+rule.Method+": too many registrations, try again in a second")

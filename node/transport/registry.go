@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"crypto/x509"
@@ -20,6 +21,9 @@ const (
 	// MaxInboundPerPeer bounds the connections that one peer opens here. The oldest makes way: after a crash of the peer it is
 	// the one that is dead. A peer needs one, and another while it turns over.
 	MaxInboundPerPeer = 8
+	// MaxServingPerPeer replaces it on a node with services or routes. A peer opens a connection for each of its forwards, and
+	// replaced connections stay open until their last stream ends. The one that has been idle longest makes way.
+	MaxServingPerPeer = 256
 )
 
 // A Registry knows every open connection of a node, both ways, since gRPC cannot close a single one.
@@ -90,6 +94,13 @@ func (r *Registry) CloseOut(trust *pki.Trust, now time.Time) int {
 	})
 }
 
+// CloseSilent closes the inbound connections that have had calls but no traffic during the last count
+// invocations. Callers ping while they have calls, so these are gone. gRPC does not notice that,
+// because a server stops sending its own pings when a connection reaches its maximum age.
+func (r *Registry) CloseSilent(count int32) int {
+	return r.end(func(c *connection) bool { return c.busy() && c.silent.Add(1) > count })
+}
+
 // out tells that a member is one no more.
 func out(err error) bool {
 	_, is := errors.AsType[*pki.Eviction](err)
@@ -123,8 +134,12 @@ func (r *Registry) Counts() Counts {
 
 // add takes a connection in until it closes. One that is over its peer's bound makes the peer's oldest end.
 func (r *Registry) add(c *connection) {
+	c.lastCall.Store(time.Now().UnixNano())
 	oldest := r.enter(c)
-	c.raw.whenClosed(func() { r.forget(c) })
+	c.raw.whenClosed(func() {
+		r.forget(c)
+		c.untrack()
+	})
 	if oldest != nil {
 		oldest.end()
 	}
@@ -139,7 +154,7 @@ func (r *Registry) enter(c *connection) (oldest *connection) {
 		r.calls[c.key] = c
 	}
 	*r.counter(c)++
-	oldest = r.overBound(id)
+	oldest = r.overBound(c)
 	if oldest != nil {
 		r.remove(oldest)
 	}
@@ -153,25 +168,22 @@ func (r *Registry) counter(c *connection) *int {
 	return &r.counts.Outbound
 }
 
-// overBound finds the oldest inbound connection of a peer that has too many.
-func (r *Registry) overBound(id pki.ID) *connection {
-	if id.IsZero() {
+// overBound returns the connection to close if added is one too many for its peer.
+func (r *Registry) overBound(added *connection) *connection {
+	if added.claims.ID.IsZero() || !added.inbound {
 		return nil // registrations have no ID; the gate bounds them
 	}
-	var oldest *connection
-	inbound := 0
-	for _, c := range r.peers[id] {
-		if c.inbound {
-			if inbound == 0 {
-				oldest = c
-			}
-			inbound++
-		}
-	}
-	if inbound <= MaxInboundPerPeer {
+	others := slices.DeleteFunc(slices.Clone(r.peers[added.claims.ID]), func(c *connection) bool { return !c.inbound || c == added })
+	switch {
+	case added.load == nil && len(others) >= MaxInboundPerPeer:
+		return others[0]
+	case len(others) < MaxServingPerPeer:
 		return nil
 	}
-	return oldest
+	if idle := slices.DeleteFunc(slices.Clone(others), (*connection).busy); len(idle) > 0 {
+		others = idle
+	}
+	return slices.MinFunc(others, func(a, b *connection) int { return cmp.Compare(a.lastCall.Load(), b.lastCall.Load()) })
 }
 
 // remember keeps a member's leaf and forgets the one that was not seen for longest.

@@ -36,16 +36,17 @@ type Handler interface {
 // GossipService is the Gossip port's service: it turns messages into values for the handler, and back.
 type GossipService struct {
 	gossippb.UnimplementedGossipServer
-	ID      pki.ID // this node's
-	Gate    *wire.Gate
-	Handler Handler
-	Queries Queries // what peers ask the network
-	Giver   Giver
+	ID       pki.ID // this node's
+	Gate     *wire.Gate
+	Handler  Handler
+	Queries  Queries // what peers ask the network
+	Giver    Giver
+	Registry *Registry // of the server
 }
 
 // AddTo registers the service with a server that NewGossipServer made.
 func (s *GossipService) AddTo(server grpc.ServiceRegistrar) {
-	server.RegisterService(bounded(gossippb.Gossip_ServiceDesc), s)
+	server.RegisterService(bounded(gossippb.Gossip_ServiceDesc, s.Registry), s)
 }
 
 // Join answers one.

@@ -1,8 +1,8 @@
 package transport
 
 import (
+	"cmp"
 	"log/slog"
-	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/status"
 
+	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/panics"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -31,16 +32,19 @@ const (
 	keepaliveTimeout  = 10 * time.Second // and closed without an answer in this
 	keepaliveMinTime  = 10 * time.Second // a client may ask no more often
 
-	defaultAge      = 4 * time.Hour
-	defaultAgeGrace = 10 * time.Minute
+	defaultAge = 4 * time.Hour
 
 	// What a Gossip port has more of where programs serve there, and what their connections have.
-	programMessage   = 4 << 20 // bytes; gRPC's own bound for what is received
-	programStreams   = 256     // calls at once on one connection; one more waits at the caller
-	programWindow    = 1 << 20 // bytes of a stream that may be under way: 13 MB/s at 80 ms
-	programWindowAll = 4 << 20 // bytes of a connection that may be under way
-	programBuffer    = 32 << 10
-	programPing      = 2 * keepaliveMinTime // a connection that is silent under a call is asked after this
+	programHeaders = 32 << 10 // bytes of a call's headers
+	programBuffer  = 32 << 10
+	programWorkers = 64
+
+	// programStreams is above the limit on one member's calls, which refuses a call at once. At this
+	// limit, the caller would wait instead.
+	programStreams = inflight.MaxPerMember + 2*maxOwnCalls
+	maxOwnCalls    = 256 // concurrent calls of g2g's own methods on such a connection
+
+	programPing = 2 * keepaliveMinTime // a connection that is silent under a call is asked after this
 
 	// A registration takes seconds; what stays longer was left behind.
 	registrationStreams  = 4
@@ -55,17 +59,20 @@ type ServerConfig struct {
 	Registry *Registry
 	// Log gets what an operator must see: panics of handlers. Nil discards it.
 	Log *slog.Logger
-	// MaxConnectionAge is how long a Gossip connection lives before its calls move to a new one, with the leaves of then.
+	// MaxConnectionAge is how long a Gossip connection accepts new calls; later ones use a new connection with the
+	// current certificates. Calls in flight continue for as long as they like.
 	// Zero takes 4 h. Less costs handshakes; more than what is left of a leaf's life at its rotation makes connections expire.
 	MaxConnectionAge time.Duration
-	// MaxConnectionAgeGrace is how long a call may outlive that age. Zero takes 10 min. A shorter one than the longest
-	// call's deadline makes calls fail. A stream without an end is cut then, and must be begun anew.
-	MaxConnectionAgeGrace time.Duration
-	// Services are a program's, for members on the Gossip port. With any, the port takes messages of 4 MiB, and has windows
-	// that do not slow them down.
+	// Limits apply if there are Services or Routes.
+	Limits Limits
+	// Services are a program's, for members on the Gossip port.
 	Services Services
-	// Routes are services of other programs, for members too; nil for none. With any, the port is as with Services.
+	// Routes are services of other programs, for members too; nil for none.
 	Routes Routes
+	// Calls tracks the calls of Services and Routes. Rules holds the rule of each of the Services; one
+	// without a rule allows every member.
+	Calls *inflight.Tracker
+	Rules map[string]*inflight.Rule
 	// Evicted, if not nil, receives the encoded admission chain of each caller that has lost its
 	// membership. It must not block.
 	Evicted func(chain []byte)
@@ -73,47 +80,57 @@ type ServerConfig struct {
 	// Accepted, if not nil, receives the admission chain at a member's first call on a connection. It
 	// must not block.
 	Accepted func(pki.Chain)
-	// Running counts the calls of Services and Routes that are under way; nil for nobody who asks.
-	Running *atomic.Int64
 }
 
-// Routes carry the calls of services that are known by their names alone. Their handler knows the caller as every other does.
+// Limits are the sizes that apply to the calls of programs. Zero fields select the defaults.
+type Limits struct{ MaxMessage, Window int32 }
+
+func (l Limits) withDefaults() Limits {
+	return Limits{MaxMessage: cmp.Or(l.MaxMessage, 4<<20), Window: cmp.Or(l.Window, 8<<20)}
+}
+
+// connWindow limits the data in transit on a connection. Unlike a stream's window, it is renewed on
+// arrival, so a stream that nobody reads does not block the others.
+func (l Limits) connWindow() int32 { return 4 * l.Window }
+
+// Routes carry the calls of services that are known by their names alone.
 type Routes interface {
-	Has(method string) bool
-	Handle(server any, stream grpc.ServerStream) error
+	// Handle serves a call of a method that the server does not know, which arrived on conn.
+	Handle(stream grpc.ServerStream, conn *inflight.Conn, caller pki.Member) error
 	// Codec is for all services of the port: it leaves the messages of routes as they are.
 	Codec() encoding.CodecV2
 }
 
 func (c ServerConfig) withDefaults() ServerConfig {
-	if c.Running == nil {
-		c.Running = new(atomic.Int64)
-	}
-	if c.MaxConnectionAge == 0 {
-		c.MaxConnectionAge = defaultAge
-	}
-	if c.MaxConnectionAgeGrace == 0 {
-		c.MaxConnectionAgeGrace = defaultAgeGrace
+	c.Limits = c.Limits.withDefaults()
+	c.MaxConnectionAge = cmp.Or(c.MaxConnectionAge, defaultAge)
+	if c.Calls == nil {
+		c.Calls = inflight.NewTracker(inflight.Config{})
 	}
 	return c
 }
+
+func (c ServerConfig) servesPrograms() bool { return !c.Services.None() || c.Routes != nil }
 
 // NewGossipServer makes the server of the Gossip port: mutual TLS, members only. It serves listeners that stand behind
 // the node's Gate.
 func NewGossipServer(c ServerConfig) *grpc.Server {
 	c = c.withDefaults()
 	authorizer, recoverer := newAuthorizer(c), recoverer{panics.New(c.Log)}
+	creds := serverCredentials{source: c.Source, registry: c.Registry, door: gossipDoor}
+	if c.servesPrograms() {
+		creds.calls = c.Calls
+	}
 	server := grpc.NewServer(append(gossipOptions(c),
-		grpc.Creds(serverCredentials{source: c.Source, registry: c.Registry, door: gossipDoor}),
+		grpc.Creds(creds),
 		grpc.UnknownServiceHandler(c.unknown),
 		grpc.KeepaliveParams(keepalive.ServerParameters{
-			MaxConnectionAge: c.MaxConnectionAge, MaxConnectionAgeGrace: c.MaxConnectionAgeGrace,
-			Time: keepaliveTime, Timeout: keepaliveTimeout,
+			MaxConnectionAge: c.MaxConnectionAge, Time: keepaliveTime, Timeout: keepaliveTimeout,
 		}),
 		grpc.ChainUnaryInterceptor(recoverer.unary, c.Registry.traffic.answered, authorizer.unary),
 		grpc.ChainStreamInterceptor(recoverer.stream, authorizer.stream),
 	)...)
-	c.Services.addTo(server, checks{authorizer: authorizer, recoverer: recoverer, traffic: c.Registry.traffic, running: c.Running})
+	c.Services.addTo(server, checks{authorizer: authorizer, recoverer: recoverer, traffic: c.Registry.traffic}, c)
 	return server
 }
 
@@ -137,12 +154,10 @@ func NewRegistrationServer(c ServerConfig) *grpc.Server {
 
 // unknown answers calls of services that the server does not know: those of routes, and those that are not here. It stands behind
 // the authorizer, as every handler does, so that only members learn what is.
-func (c ServerConfig) unknown(server any, s grpc.ServerStream) error {
+func (c ServerConfig) unknown(_ any, s grpc.ServerStream) error {
 	method, _ := grpc.Method(s.Context())
-	if c.Routes != nil && !reserved(method) && c.Routes.Has(method) {
-		c.Running.Add(1)
-		defer c.Running.Add(-1)
-		return c.Routes.Handle(server, s)
+	if caller, ok := MemberFrom(s.Context()); ok && c.Routes != nil && !reserved(method) {
+		return c.Routes.Handle(s, connectionFrom(s.Context()).load, caller)
 	}
 	return status.Errorf(codes.Unimplemented, "no method %s here", method)
 }
@@ -151,7 +166,7 @@ func (c ServerConfig) unknown(server any, s grpc.ServerStream) error {
 // option stands in for an earlier one. A read buffer is held by every idle connection, a write buffer is not, and large reads
 // pass by it: so it stays small.
 func gossipOptions(c ServerConfig) []grpc.ServerOption {
-	if c.Services.None() && c.Routes == nil {
+	if !c.servesPrograms() {
 		return append(commonOptions(), grpc.MaxConcurrentStreams(MaxStreams), grpc.MaxRecvMsgSize(maxQuery))
 	}
 	options := commonOptions()
@@ -160,11 +175,13 @@ func gossipOptions(c ServerConfig) []grpc.ServerOption {
 	}
 	return append(options,
 		grpc.MaxConcurrentStreams(programStreams),
-		grpc.MaxRecvMsgSize(programMessage),
-		grpc.MaxSendMsgSize(programMessage),
+		grpc.MaxRecvMsgSize(max(int(c.Limits.MaxMessage), maxQuery)),
+		grpc.MaxSendMsgSize(int(c.Limits.MaxMessage)),
+		grpc.MaxHeaderListSize(programHeaders),
+		grpc.NumStreamWorkers(programWorkers),
 		grpc.WriteBufferSize(programBuffer),
-		grpc.StaticStreamWindowSize(programWindow),
-		grpc.StaticConnWindowSize(programWindowAll),
+		grpc.StaticStreamWindowSize(c.Limits.Window),
+		grpc.StaticConnWindowSize(c.Limits.connWindow()),
 	)
 }
 

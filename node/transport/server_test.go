@@ -116,7 +116,7 @@ func TestRotationCostsNoCall(t *testing.T) {
 		w.root.gossip(gossipServer{join: func(context.Context) (*gossippb.JoinResponse, error) {
 			time.Sleep(3 * time.Millisecond)
 			return &gossippb.JoinResponse{}, nil
-		}}, func(c *ServerConfig) { c.MaxConnectionAge, c.MaxConnectionAgeGrace = time.Second, 5*time.Second })
+		}}, func(c *ServerConfig) { c.MaxConnectionAge = time.Second })
 		var calls, failures atomic.Int64
 		stop := make(chan struct{})
 		var callers sync.WaitGroup

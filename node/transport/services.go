@@ -1,7 +1,6 @@
 package transport
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"reflect"
@@ -9,14 +8,10 @@ import (
 	"strings"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/emptypb"
 
+	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
-	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
 // Services are what a program serves on the Gossip port, beside the node's own.
@@ -76,9 +71,12 @@ func (s Services) Names() []string {
 }
 
 // addTo registers the services behind the node's checks.
-func (s Services) addTo(server *grpc.Server, c checks) {
+func (s Services) addTo(server *grpc.Server, c checks, config ServerConfig) {
 	c.ownUnary, c.ownStream = chainUnary(s.unary), chainStream(s.streams)
 	for _, service := range s.list {
+		if c.rule = config.Rules[service.desc.ServiceName]; c.rule == nil {
+			c.rule = config.Calls.NewRule(inflight.Server, service.desc.ServiceName, func(pki.ID) bool { return true })
+		}
 		server.RegisterService(c.before(service.desc), service.impl)
 	}
 }
@@ -131,56 +129,4 @@ func (c *collector) check(desc *grpc.ServiceDesc, impl any) error {
 func reserved(method string) bool {
 	name := strings.TrimLeft(method, "/")
 	return strings.HasPrefix(name, "g2g.") || strings.HasPrefix(name, "g2g/")
-}
-
-// bounded is a service of the node's own whose messages are held to MaxMessage, but for the questions of Query, also on a port whose services
-// of programs need larger ones. gRPC has one bound for all methods of a server, checks it before it takes a message in, and gives no handler the
-// message's size; an interceptor sees a message only when it is decoded, which can take twenty times its bytes. So the message
-// is taken as one of unknown fields, which decodes to nothing but its bytes, and then decoded if it is short enough. What a member
-// can make the node hold beyond that is the larger bound, once a call, as it can by the services that need it.
-//
-// The codec is the caller's to choose, among those that the program knows. One that is not protobuf leaves no unknown fields: the
-// handler gets an empty message, which it refuses.
-func bounded(desc grpc.ServiceDesc) *grpc.ServiceDesc {
-	desc.Methods = slices.Clone(desc.Methods)
-	for i, m := range desc.Methods {
-		desc.Methods[i].Handler = func(impl any, ctx context.Context, decode func(any) error, wrap grpc.UnaryServerInterceptor) (any, error) {
-			reply, err := m.Handler(impl, ctx, func(v any) error { return decodeBounded(decode, v, MaxMessage) }, wrap)
-			if err != nil {
-				return nil, err
-			}
-			if m, ok := reply.(proto.Message); ok && proto.Size(m) > MaxMessage {
-				return nil, status.Errorf(codes.ResourceExhausted, "trying to send message larger than max (%d vs. %d)", proto.Size(m), MaxMessage)
-			}
-			return reply, nil
-		}
-	}
-	desc.Streams = slices.Clone(desc.Streams)
-	for i, m := range desc.Streams {
-		takes := MaxMessage
-		if "/"+desc.ServiceName+"/"+m.StreamName == gossippb.Gossip_Query_FullMethodName {
-			takes = maxQuery
-		}
-		desc.Streams[i].Handler = func(impl any, s grpc.ServerStream) error { return m.Handler(impl, boundedStream{s, takes}) }
-	}
-	return &desc
-}
-
-func decodeBounded(decode func(any) error, v any, most int) error {
-	var taken emptypb.Empty
-	if err := decode(&taken); err != nil {
-		return err
-	}
-	m, ok := v.(proto.Message)
-	if !ok {
-		return status.Errorf(codes.Internal, "%T is not a protobuf message", v)
-	}
-	b := taken.ProtoReflect().GetUnknown()
-	if len(b) > most {
-		return status.Errorf(codes.ResourceExhausted, "grpc: received message larger than max (%d vs. %d)", len(b), most)
-	}
-	if err := proto.Unmarshal(b, m); err != nil {
-		return status.Errorf(codes.Internal, "grpc: failed to unmarshal the received message: %v", err)
-	}
-	return nil
 }

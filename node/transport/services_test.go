@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/encoding/gzip"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/wrapperspb"
@@ -133,7 +134,7 @@ func TestOwnAnswersAreBounded(t *testing.T) {
 		desc.Methods = []grpc.MethodDesc{{Handler: func(any, context.Context, func(any) error, grpc.UnaryServerInterceptor) (any, error) {
 			return &wrapperspb.BytesValue{Value: make([]byte, size)}, nil
 		}}}
-		_, err := bounded(desc).Methods[0].Handler(nil, t.Context(), nil, nil)
+		_, err := bounded(desc, NewRegistry()).Methods[0].Handler(nil, t.Context(), nil, nil)
 		return err
 	}
 	expect(t, answer(MaxMessage-4), codes.OK, "")
@@ -187,7 +188,7 @@ func TestProgramsHeadersAreBounded(t *testing.T) {
 		w.root.serves(&echo{})
 		channel := w.member("10.0.0.2", pki.Server).channel(w.root)
 		expect(t, shout(channel, 1), codes.OK, "")
-		ctx := metadata.AppendToOutgoingContext(t.Context(), "x", strings.Repeat("x", maxHeaders))
+		ctx := metadata.AppendToOutgoingContext(t.Context(), "x", strings.Repeat("x", programHeaders))
 		if err := channel.Invoke(ctx, echoUnary, &wrapperspb.BytesValue{}, &wrapperspb.BytesValue{}); status.Code(err) != codes.Internal {
 			t.Errorf("got %v", err)
 		}
@@ -266,32 +267,79 @@ func TestGossipKeepsSmallWindows(t *testing.T) {
 	})
 }
 
-// A stream has the connection's age and grace; a call that is shorter than the grace never ends with it.
-func TestStreamsEndWithTheGrace(t *testing.T) {
+const programMessage = 4 << 20
+
+// New calls move to a new connection at the maximum age, and a stream stays on the old one.
+func TestStreamsOutliveTheConnectionAge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.root.serves(&echo{before: func(context.Context) error {
-			time.Sleep(1900 * time.Millisecond)
-			return nil
-		}}, func(c *ServerConfig) { c.MaxConnectionAge, c.MaxConnectionAgeGrace = 10*time.Second, 2*time.Second })
+		w.root.serves(&echo{}, func(c *ServerConfig) { c.MaxConnectionAge = 10 * time.Second })
 		channel := w.member("10.0.0.2", pki.Client).channel(w.root)
-		s, err := talk(t.Context(), channel, 1)
+		var streams []grpc.ClientStream
+		for range 2 * MaxInboundPerPeer {
+			s, err := talk(t.Context(), channel, 1)
+			if err != nil {
+				t.Fatal(err)
+			}
+			streams = append(streams, s)
+			time.Sleep(12 * time.Second)
+		}
+		time.Sleep(time.Hour)
+		if got := w.root.registry.Counts().Inbound; got != len(streams) {
+			t.Errorf("%d connections carry %d streams", got, len(streams))
+		}
+		for i, s := range streams {
+			if err := errors.Join(s.SendMsg(wrapperspb.Bytes([]byte("x"))), s.RecvMsg(new(wrapperspb.BytesValue))); err != nil {
+				t.Errorf("stream %d: %v", i, err)
+			}
+		}
+	})
+}
+
+// At the limit, a peer's idle connections are closed before one that carries a stream.
+func TestIdleConnectionsMakeWayFirst(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.root.serves(&echo{})
+		n := w.member("10.0.0.2", pki.Client)
+		s, err := talk(t.Context(), n.channel(w.root), 1)
 		if err != nil {
 			t.Fatal(err)
 		}
-		began := time.Now()
-		cut := make(chan time.Duration, 1)
-		go func() {
-			for s.RecvMsg(new(wrapperspb.BytesValue)) == nil {
-				continue
-			}
-			cut <- time.Since(began)
-		}()
-		for time.Since(began) < time.Minute {
-			expect(t, shout(channel, 1), codes.OK, "")
+		for range MaxServingPerPeer + 4 {
+			pool := NewPool(PoolConfig{Source: n, Registry: NewRegistry(), Dial: n.pool.config.Dial})
+			t.Cleanup(pool.Close)
+			expect(t, shout(pool.Channel(w.root.ID(), []string{w.root.address}, func(context.Context) []string { return nil }), 1), codes.OK, "")
 		}
-		if after := <-cut; after < 10*time.Second || after > 14*time.Second {
-			t.Errorf("the stream was cut after %s", after)
+		if got := w.root.registry.Counts().Inbound; got != MaxServingPerPeer {
+			t.Errorf("%d connections are open", got)
 		}
+		if err := errors.Join(s.SendMsg(wrapperspb.Bytes([]byte("x"))), s.RecvMsg(new(wrapperspb.BytesValue))); err != nil {
+			t.Errorf("the stream on the oldest connection: %v", err)
+		}
+	})
+}
+
+// The limits of g2g's own methods assume uncompressed messages.
+func TestOwnMethodsRefuseCompression(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.root.serves(&echo{})
+		conn := w.member("10.0.0.2", pki.Server).to(w.root)
+		_, err := conn.Join(t.Context(), &gossippb.JoinRequest{}, grpc.UseCompressor(gzip.Name))
+		expect(t, err, codes.Unimplemented, `g2g's own methods do not accept "gzip" compression`)
+	})
+}
+
+// A stranger must not make a node decompress anything.
+func TestRegistrationRefusesCompression(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.root.registration(new(registrar))
+		stream, err := gossippb.NewRegistrationClient(w.node("10.0.0.2").dial(w.root)).Register(t.Context(), grpc.UseCompressor(gzip.Name))
+		if err == nil {
+			_, err = ask(stream, aHello)
+		}
+		expect(t, err, codes.Unimplemented, `g2g's own methods do not accept "gzip" compression`)
 	})
 }

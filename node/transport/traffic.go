@@ -128,7 +128,8 @@ func sizeOf(message any) uint64 {
 type counted struct {
 	raw
 	traffic *traffic
-	flow    *flow // another once the handshake is over, before anybody else reads or writes
+	flow    *flow       // another once the handshake is over, before anybody else reads or writes
+	serving *connection // set if its load is tracked
 }
 
 func (t *traffic) count(c raw, direction *atomic.Uint64) *counted {
@@ -144,6 +145,9 @@ func (c *counted) Read(b []byte) (int, error) {
 	if n > 0 {
 		c.flow.reads.Add(1)
 		c.flow.read.Add(uint64(n))
+		if c.serving != nil {
+			c.serving.silent.Store(0)
+		}
 	}
 	return n, err
 }
@@ -153,6 +157,10 @@ func (c *counted) Write(b []byte) (int, error) {
 	if n > 0 {
 		c.flow.writes.Add(1)
 		c.flow.written.Add(uint64(n))
+		if c.serving != nil {
+			c.serving.load.Written(n)
+			c.serving.silent.Store(0)
+		}
 	}
 	return n, err
 }

@@ -146,7 +146,7 @@ func (n *node) gossip(impl gossippb.GossipServer, change ...func(*ServerConfig))
 		f(&config)
 	}
 	server := NewGossipServer(config)
-	server.RegisterService(bounded(gossippb.Gossip_ServiceDesc), impl)
+	server.RegisterService(bounded(gossippb.Gossip_ServiceDesc, n.registry), impl)
 	n.serve(server)
 	return n
 }

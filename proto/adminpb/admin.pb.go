@@ -360,9 +360,14 @@ type Self struct {
 	Evicted      string `protobuf:"bytes,39,opt,name=evicted,proto3" json:"evicted,omitempty"`                                // Why this node lost its membership; empty while it is a member.
 	PartialView  bool   `protobuf:"varint,40,opt,name=partial_view,json=partialView,proto3" json:"partial_view,omitempty"`    // True if the network has more members than the node's view holds.
 	// What is wrong with this node and its network, most serious first. See docs/monitoring.md.
-	Findings      []*Finding `protobuf:"bytes,41,rep,name=findings,proto3" json:"findings,omitempty"`
-	Diagnosed     bool       `protobuf:"varint,42,opt,name=diagnosed,proto3" json:"diagnosed,omitempty"` // False if the node's g2g version does not report findings.
-	Pid           uint32     `protobuf:"varint,43,opt,name=pid,proto3" json:"pid,omitempty"`             // Process ID of the node.
+	Findings      []*Finding      `protobuf:"bytes,41,rep,name=findings,proto3" json:"findings,omitempty"`
+	Diagnosed     bool            `protobuf:"varint,42,opt,name=diagnosed,proto3" json:"diagnosed,omitempty"`                          // False if the node's g2g version does not report findings.
+	Pid           uint32          `protobuf:"varint,43,opt,name=pid,proto3" json:"pid,omitempty"`                                      // Process ID of the node.
+	HasRules      bool            `protobuf:"varint,44,opt,name=has_rules,json=hasRules,proto3" json:"has_rules,omitempty"`            // False if the node's g2g version does not report the fields below.
+	Routes        []*ProxyRule    `protobuf:"bytes,45,rep,name=routes,proto3" json:"routes,omitempty"`                                 // Sorted by service; empty unless the node is a server-mode member.
+	Forwards      []*ProxyRule    `protobuf:"bytes,46,rep,name=forwards,proto3" json:"forwards,omitempty"`                             // In the order of the configuration.
+	Offers        []*Offer        `protobuf:"bytes,47,rep,name=offers,proto3" json:"offers,omitempty"`                                 // The services that the node advertises.
+	ServiceStats  []*ServiceStats `protobuf:"bytes,48,rep,name=service_stats,json=serviceStats,proto3" json:"service_stats,omitempty"` // Sorted by service, then by side.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -684,6 +689,312 @@ func (x *Self) GetPid() uint32 {
 	return 0
 }
 
+func (x *Self) GetHasRules() bool {
+	if x != nil {
+		return x.HasRules
+	}
+	return false
+}
+
+func (x *Self) GetRoutes() []*ProxyRule {
+	if x != nil {
+		return x.Routes
+	}
+	return nil
+}
+
+func (x *Self) GetForwards() []*ProxyRule {
+	if x != nil {
+		return x.Forwards
+	}
+	return nil
+}
+
+func (x *Self) GetOffers() []*Offer {
+	if x != nil {
+		return x.Offers
+	}
+	return nil
+}
+
+func (x *Self) GetServiceStats() []*ServiceStats {
+	if x != nil {
+		return x.ServiceStats
+	}
+	return nil
+}
+
+// ProxyRule is a route or a forward that is in effect.
+type ProxyRule struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Service       string                 `protobuf:"bytes,1,opt,name=service,proto3" json:"service,omitempty"`   // A forward's may include tags.
+	Protocol      string                 `protobuf:"bytes,2,opt,name=protocol,proto3" json:"protocol,omitempty"` // "grpc" or "tcp".
+	Address       string                 `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`   // A route's backend, or the address that a forward listens on.
+	Allow         []string               `protobuf:"bytes,4,rep,name=allow,proto3" json:"allow,omitempty"`       // Node IDs, or "*" for every member. Empty allows no one.
+	Running       uint32                 `protobuf:"varint,5,opt,name=running,proto3" json:"running,omitempty"`  // Calls or tunnels in flight.
+	Health        string                 `protobuf:"bytes,6,opt,name=health,proto3" json:"health,omitempty"`     // Of a route: "healthy", "failing", "unhealthy" or "unchecked".
+	Error         string                 `protobuf:"bytes,7,opt,name=error,proto3" json:"error,omitempty"`       // Why a route's last health check failed.
+	ProxyProtocol bool                   `protobuf:"varint,8,opt,name=proxy_protocol,json=proxyProtocol,proto3" json:"proxy_protocol,omitempty"`
+	Providers     uint32                 `protobuf:"varint,9,opt,name=providers,proto3" json:"providers,omitempty"` // Available peers that a forward can use.
+	Pick          string                 `protobuf:"bytes,10,opt,name=pick,proto3" json:"pick,omitempty"`
+	Wait          bool                   `protobuf:"varint,11,opt,name=wait,proto3" json:"wait,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProxyRule) Reset() {
+	*x = ProxyRule{}
+	mi := &file_adminpb_admin_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProxyRule) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProxyRule) ProtoMessage() {}
+
+func (x *ProxyRule) ProtoReflect() protoreflect.Message {
+	mi := &file_adminpb_admin_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProxyRule.ProtoReflect.Descriptor instead.
+func (*ProxyRule) Descriptor() ([]byte, []int) {
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *ProxyRule) GetService() string {
+	if x != nil {
+		return x.Service
+	}
+	return ""
+}
+
+func (x *ProxyRule) GetProtocol() string {
+	if x != nil {
+		return x.Protocol
+	}
+	return ""
+}
+
+func (x *ProxyRule) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *ProxyRule) GetAllow() []string {
+	if x != nil {
+		return x.Allow
+	}
+	return nil
+}
+
+func (x *ProxyRule) GetRunning() uint32 {
+	if x != nil {
+		return x.Running
+	}
+	return 0
+}
+
+func (x *ProxyRule) GetHealth() string {
+	if x != nil {
+		return x.Health
+	}
+	return ""
+}
+
+func (x *ProxyRule) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+func (x *ProxyRule) GetProxyProtocol() bool {
+	if x != nil {
+		return x.ProxyProtocol
+	}
+	return false
+}
+
+func (x *ProxyRule) GetProviders() uint32 {
+	if x != nil {
+		return x.Providers
+	}
+	return 0
+}
+
+func (x *ProxyRule) GetPick() string {
+	if x != nil {
+		return x.Pick
+	}
+	return ""
+}
+
+func (x *ProxyRule) GetWait() bool {
+	if x != nil {
+		return x.Wait
+	}
+	return false
+}
+
+// Offer is a service that a member provides.
+type Offer struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Service       string                 `protobuf:"bytes,1,opt,name=service,proto3" json:"service,omitempty"`
+	Protocol      string                 `protobuf:"bytes,2,opt,name=protocol,proto3" json:"protocol,omitempty"` // "grpc" or "tcp".
+	Health        string                 `protobuf:"bytes,3,opt,name=health,proto3" json:"health,omitempty"`     // "healthy", "unhealthy" or "unchecked".
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Offer) Reset() {
+	*x = Offer{}
+	mi := &file_adminpb_admin_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Offer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Offer) ProtoMessage() {}
+
+func (x *Offer) ProtoReflect() protoreflect.Message {
+	mi := &file_adminpb_admin_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Offer.ProtoReflect.Descriptor instead.
+func (*Offer) Descriptor() ([]byte, []int) {
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *Offer) GetService() string {
+	if x != nil {
+		return x.Service
+	}
+	return ""
+}
+
+func (x *Offer) GetProtocol() string {
+	if x != nil {
+		return x.Protocol
+	}
+	return ""
+}
+
+func (x *Offer) GetHealth() string {
+	if x != nil {
+		return x.Health
+	}
+	return ""
+}
+
+// ServiceStats counts the calls or tunnels of one service on this node.
+type ServiceStats struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Service       string                 `protobuf:"bytes,1,opt,name=service,proto3" json:"service,omitempty"`
+	Side          string                 `protobuf:"bytes,2,opt,name=side,proto3" json:"side,omitempty"` // "server" for a route or Go service, "client" for a forward.
+	Calls         uint64                 `protobuf:"varint,3,opt,name=calls,proto3" json:"calls,omitempty"`
+	Errors        uint64                 `protobuf:"varint,4,opt,name=errors,proto3" json:"errors,omitempty"` // Calls that ended with any status other than OK.
+	Denied        uint64                 `protobuf:"varint,5,opt,name=denied,proto3" json:"denied,omitempty"` // Calls that this node's allow list refused or ended.
+	Running       uint32                 `protobuf:"varint,6,opt,name=running,proto3" json:"running,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ServiceStats) Reset() {
+	*x = ServiceStats{}
+	mi := &file_adminpb_admin_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ServiceStats) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ServiceStats) ProtoMessage() {}
+
+func (x *ServiceStats) ProtoReflect() protoreflect.Message {
+	mi := &file_adminpb_admin_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ServiceStats.ProtoReflect.Descriptor instead.
+func (*ServiceStats) Descriptor() ([]byte, []int) {
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *ServiceStats) GetService() string {
+	if x != nil {
+		return x.Service
+	}
+	return ""
+}
+
+func (x *ServiceStats) GetSide() string {
+	if x != nil {
+		return x.Side
+	}
+	return ""
+}
+
+func (x *ServiceStats) GetCalls() uint64 {
+	if x != nil {
+		return x.Calls
+	}
+	return 0
+}
+
+func (x *ServiceStats) GetErrors() uint64 {
+	if x != nil {
+		return x.Errors
+	}
+	return 0
+}
+
+func (x *ServiceStats) GetDenied() uint64 {
+	if x != nil {
+		return x.Denied
+	}
+	return 0
+}
+
+func (x *ServiceStats) GetRunning() uint32 {
+	if x != nil {
+		return x.Running
+	}
+	return 0
+}
+
 // Finding is a problem that a node has detected.
 type Finding struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -699,7 +1010,7 @@ type Finding struct {
 
 func (x *Finding) Reset() {
 	*x = Finding{}
-	mi := &file_adminpb_admin_proto_msgTypes[6]
+	mi := &file_adminpb_admin_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -711,7 +1022,7 @@ func (x *Finding) String() string {
 func (*Finding) ProtoMessage() {}
 
 func (x *Finding) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[6]
+	mi := &file_adminpb_admin_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -724,7 +1035,7 @@ func (x *Finding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Finding.ProtoReflect.Descriptor instead.
 func (*Finding) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{6}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Finding) GetKind() string {
@@ -781,7 +1092,7 @@ type Group struct {
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_adminpb_admin_proto_msgTypes[7]
+	mi := &file_adminpb_admin_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -793,7 +1104,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[7]
+	mi := &file_adminpb_admin_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -806,7 +1117,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{7}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Group) GetLetter() string {
@@ -842,7 +1153,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_adminpb_admin_proto_msgTypes[8]
+	mi := &file_adminpb_admin_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -854,7 +1165,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[8]
+	mi := &file_adminpb_admin_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -867,7 +1178,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{8}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Member) GetId() string {
@@ -907,7 +1218,7 @@ type Place struct {
 
 func (x *Place) Reset() {
 	*x = Place{}
-	mi := &file_adminpb_admin_proto_msgTypes[9]
+	mi := &file_adminpb_admin_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -919,7 +1230,7 @@ func (x *Place) String() string {
 func (*Place) ProtoMessage() {}
 
 func (x *Place) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[9]
+	mi := &file_adminpb_admin_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -932,7 +1243,7 @@ func (x *Place) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Place.ProtoReflect.Descriptor instead.
 func (*Place) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{9}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Place) GetPosition() uint32 {
@@ -997,7 +1308,7 @@ type Leaf struct {
 
 func (x *Leaf) Reset() {
 	*x = Leaf{}
-	mi := &file_adminpb_admin_proto_msgTypes[10]
+	mi := &file_adminpb_admin_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1009,7 +1320,7 @@ func (x *Leaf) String() string {
 func (*Leaf) ProtoMessage() {}
 
 func (x *Leaf) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[10]
+	mi := &file_adminpb_admin_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1022,7 +1333,7 @@ func (x *Leaf) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Leaf.ProtoReflect.Descriptor instead.
 func (*Leaf) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{10}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Leaf) GetEpoch() uint64 {
@@ -1067,7 +1378,7 @@ type Signature struct {
 
 func (x *Signature) Reset() {
 	*x = Signature{}
-	mi := &file_adminpb_admin_proto_msgTypes[11]
+	mi := &file_adminpb_admin_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1079,7 +1390,7 @@ func (x *Signature) String() string {
 func (*Signature) ProtoMessage() {}
 
 func (x *Signature) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[11]
+	mi := &file_adminpb_admin_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1092,7 +1403,7 @@ func (x *Signature) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Signature.ProtoReflect.Descriptor instead.
 func (*Signature) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{11}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Signature) GetSequence() uint64 {
@@ -1139,7 +1450,7 @@ type ChainLink struct {
 
 func (x *ChainLink) Reset() {
 	*x = ChainLink{}
-	mi := &file_adminpb_admin_proto_msgTypes[12]
+	mi := &file_adminpb_admin_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1151,7 +1462,7 @@ func (x *ChainLink) String() string {
 func (*ChainLink) ProtoMessage() {}
 
 func (x *ChainLink) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[12]
+	mi := &file_adminpb_admin_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1164,7 +1475,7 @@ func (x *ChainLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChainLink.ProtoReflect.Descriptor instead.
 func (*ChainLink) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{12}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ChainLink) GetSubject() string {
@@ -1261,14 +1572,16 @@ type Peer struct {
 	Tags     map[string]string `protobuf:"bytes,33,rep,name=tags,proto3" json:"tags,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // Set by the peer itself; do not use for authorization.
 	// True if the peer is being probed because its heartbeat age exceeds both the failure threshold
 	// and own_ms multiplied by Self.stretch.
-	Suspect       bool `protobuf:"varint,31,opt,name=suspect,proto3" json:"suspect,omitempty"`
+	Suspect bool `protobuf:"varint,31,opt,name=suspect,proto3" json:"suspect,omitempty"`
+	// The services in serves, and those whose backends are unhealthy. May be empty even if serves is not.
+	Offers        []*Offer `protobuf:"bytes,35,rep,name=offers,proto3" json:"offers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Peer) Reset() {
 	*x = Peer{}
-	mi := &file_adminpb_admin_proto_msgTypes[13]
+	mi := &file_adminpb_admin_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1280,7 +1593,7 @@ func (x *Peer) String() string {
 func (*Peer) ProtoMessage() {}
 
 func (x *Peer) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[13]
+	mi := &file_adminpb_admin_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1293,7 +1606,7 @@ func (x *Peer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Peer.ProtoReflect.Descriptor instead.
 func (*Peer) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{13}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Peer) GetId() string {
@@ -1527,6 +1840,13 @@ func (x *Peer) GetSuspect() bool {
 	return false
 }
 
+func (x *Peer) GetOffers() []*Offer {
+	if x != nil {
+		return x.Offers
+	}
+	return nil
+}
+
 type EventsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	SinceMs       int64                  `protobuf:"varint,1,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"` // Maximum age of past events to return; 0 for all retained events.
@@ -1537,7 +1857,7 @@ type EventsRequest struct {
 
 func (x *EventsRequest) Reset() {
 	*x = EventsRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[14]
+	mi := &file_adminpb_admin_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1549,7 +1869,7 @@ func (x *EventsRequest) String() string {
 func (*EventsRequest) ProtoMessage() {}
 
 func (x *EventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[14]
+	mi := &file_adminpb_admin_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1562,7 +1882,7 @@ func (x *EventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsRequest.ProtoReflect.Descriptor instead.
 func (*EventsRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{14}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *EventsRequest) GetSinceMs() int64 {
@@ -1596,7 +1916,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_adminpb_admin_proto_msgTypes[15]
+	mi := &file_adminpb_admin_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1608,7 +1928,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[15]
+	mi := &file_adminpb_admin_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1621,7 +1941,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{15}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Event) GetSeq() uint64 {
@@ -1705,7 +2025,7 @@ type NominateRequest struct {
 
 func (x *NominateRequest) Reset() {
 	*x = NominateRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[16]
+	mi := &file_adminpb_admin_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1717,7 +2037,7 @@ func (x *NominateRequest) String() string {
 func (*NominateRequest) ProtoMessage() {}
 
 func (x *NominateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[16]
+	mi := &file_adminpb_admin_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1730,7 +2050,7 @@ func (x *NominateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NominateRequest.ProtoReflect.Descriptor instead.
 func (*NominateRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{16}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *NominateRequest) GetMode() string {
@@ -1801,7 +2121,7 @@ type NominateResponse struct {
 
 func (x *NominateResponse) Reset() {
 	*x = NominateResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[17]
+	mi := &file_adminpb_admin_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1813,7 +2133,7 @@ func (x *NominateResponse) String() string {
 func (*NominateResponse) ProtoMessage() {}
 
 func (x *NominateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[17]
+	mi := &file_adminpb_admin_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1826,7 +2146,7 @@ func (x *NominateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NominateResponse.ProtoReflect.Descriptor instead.
 func (*NominateResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{17}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *NominateResponse) GetToken() string {
@@ -1858,7 +2178,7 @@ type TokensRequest struct {
 
 func (x *TokensRequest) Reset() {
 	*x = TokensRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[18]
+	mi := &file_adminpb_admin_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1870,7 +2190,7 @@ func (x *TokensRequest) String() string {
 func (*TokensRequest) ProtoMessage() {}
 
 func (x *TokensRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[18]
+	mi := &file_adminpb_admin_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1883,7 +2203,7 @@ func (x *TokensRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokensRequest.ProtoReflect.Descriptor instead.
 func (*TokensRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{18}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{21}
 }
 
 type TokensResponse struct {
@@ -1895,7 +2215,7 @@ type TokensResponse struct {
 
 func (x *TokensResponse) Reset() {
 	*x = TokensResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[19]
+	mi := &file_adminpb_admin_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1907,7 +2227,7 @@ func (x *TokensResponse) String() string {
 func (*TokensResponse) ProtoMessage() {}
 
 func (x *TokensResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[19]
+	mi := &file_adminpb_admin_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1920,7 +2240,7 @@ func (x *TokensResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokensResponse.ProtoReflect.Descriptor instead.
 func (*TokensResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{19}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *TokensResponse) GetNominations() []*Nomination {
@@ -1956,7 +2276,7 @@ type Nomination struct {
 
 func (x *Nomination) Reset() {
 	*x = Nomination{}
-	mi := &file_adminpb_admin_proto_msgTypes[20]
+	mi := &file_adminpb_admin_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1968,7 +2288,7 @@ func (x *Nomination) String() string {
 func (*Nomination) ProtoMessage() {}
 
 func (x *Nomination) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[20]
+	mi := &file_adminpb_admin_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1981,7 +2301,7 @@ func (x *Nomination) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Nomination.ProtoReflect.Descriptor instead.
 func (*Nomination) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{20}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Nomination) GetTokenId() string {
@@ -2100,7 +2420,7 @@ type TokenUse struct {
 
 func (x *TokenUse) Reset() {
 	*x = TokenUse{}
-	mi := &file_adminpb_admin_proto_msgTypes[21]
+	mi := &file_adminpb_admin_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2112,7 +2432,7 @@ func (x *TokenUse) String() string {
 func (*TokenUse) ProtoMessage() {}
 
 func (x *TokenUse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[21]
+	mi := &file_adminpb_admin_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2125,7 +2445,7 @@ func (x *TokenUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenUse.ProtoReflect.Descriptor instead.
 func (*TokenUse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{21}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *TokenUse) GetId() string {
@@ -2158,7 +2478,7 @@ type RevokeTokenRequest struct {
 
 func (x *RevokeTokenRequest) Reset() {
 	*x = RevokeTokenRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[22]
+	mi := &file_adminpb_admin_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2170,7 +2490,7 @@ func (x *RevokeTokenRequest) String() string {
 func (*RevokeTokenRequest) ProtoMessage() {}
 
 func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[22]
+	mi := &file_adminpb_admin_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2183,7 +2503,7 @@ func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenRequest.ProtoReflect.Descriptor instead.
 func (*RevokeTokenRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{22}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *RevokeTokenRequest) GetTokenId() string {
@@ -2202,7 +2522,7 @@ type RevokeTokenResponse struct {
 
 func (x *RevokeTokenResponse) Reset() {
 	*x = RevokeTokenResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[23]
+	mi := &file_adminpb_admin_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2214,7 +2534,7 @@ func (x *RevokeTokenResponse) String() string {
 func (*RevokeTokenResponse) ProtoMessage() {}
 
 func (x *RevokeTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[23]
+	mi := &file_adminpb_admin_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2227,7 +2547,7 @@ func (x *RevokeTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenResponse.ProtoReflect.Descriptor instead.
 func (*RevokeTokenResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{23}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *RevokeTokenResponse) GetNomination() *Nomination {
@@ -2269,7 +2589,7 @@ type EvictRequest struct {
 
 func (x *EvictRequest) Reset() {
 	*x = EvictRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[24]
+	mi := &file_adminpb_admin_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2281,7 +2601,7 @@ func (x *EvictRequest) String() string {
 func (*EvictRequest) ProtoMessage() {}
 
 func (x *EvictRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[24]
+	mi := &file_adminpb_admin_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2294,7 +2614,7 @@ func (x *EvictRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EvictRequest.ProtoReflect.Descriptor instead.
 func (*EvictRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{24}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *EvictRequest) GetPeer() string {
@@ -2386,7 +2706,7 @@ type VouchRequest struct {
 
 func (x *VouchRequest) Reset() {
 	*x = VouchRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[25]
+	mi := &file_adminpb_admin_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2398,7 +2718,7 @@ func (x *VouchRequest) String() string {
 func (*VouchRequest) ProtoMessage() {}
 
 func (x *VouchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[25]
+	mi := &file_adminpb_admin_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2411,7 +2731,7 @@ func (x *VouchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VouchRequest.ProtoReflect.Descriptor instead.
 func (*VouchRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{25}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *VouchRequest) GetPeer() string {
@@ -2455,7 +2775,7 @@ type PreviewRequest struct {
 
 func (x *PreviewRequest) Reset() {
 	*x = PreviewRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[26]
+	mi := &file_adminpb_admin_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2467,7 +2787,7 @@ func (x *PreviewRequest) String() string {
 func (*PreviewRequest) ProtoMessage() {}
 
 func (x *PreviewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[26]
+	mi := &file_adminpb_admin_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2480,7 +2800,7 @@ func (x *PreviewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviewRequest.ProtoReflect.Descriptor instead.
 func (*PreviewRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{26}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *PreviewRequest) GetRequest() isPreviewRequest_Request {
@@ -2533,7 +2853,7 @@ type AdmissionsRequest struct {
 
 func (x *AdmissionsRequest) Reset() {
 	*x = AdmissionsRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[27]
+	mi := &file_adminpb_admin_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2545,7 +2865,7 @@ func (x *AdmissionsRequest) String() string {
 func (*AdmissionsRequest) ProtoMessage() {}
 
 func (x *AdmissionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[27]
+	mi := &file_adminpb_admin_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2558,7 +2878,7 @@ func (x *AdmissionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdmissionsRequest.ProtoReflect.Descriptor instead.
 func (*AdmissionsRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{27}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *AdmissionsRequest) GetPeer() string {
@@ -2580,7 +2900,7 @@ type AdmissionsResponse struct {
 
 func (x *AdmissionsResponse) Reset() {
 	*x = AdmissionsResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[28]
+	mi := &file_adminpb_admin_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2592,7 +2912,7 @@ func (x *AdmissionsResponse) String() string {
 func (*AdmissionsResponse) ProtoMessage() {}
 
 func (x *AdmissionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[28]
+	mi := &file_adminpb_admin_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2605,7 +2925,7 @@ func (x *AdmissionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdmissionsResponse.ProtoReflect.Descriptor instead.
 func (*AdmissionsResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{28}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *AdmissionsResponse) GetMembers() []*Admission {
@@ -2650,7 +2970,7 @@ type Admission struct {
 
 func (x *Admission) Reset() {
 	*x = Admission{}
-	mi := &file_adminpb_admin_proto_msgTypes[29]
+	mi := &file_adminpb_admin_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2662,7 +2982,7 @@ func (x *Admission) String() string {
 func (*Admission) ProtoMessage() {}
 
 func (x *Admission) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[29]
+	mi := &file_adminpb_admin_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2675,7 +2995,7 @@ func (x *Admission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Admission.ProtoReflect.Descriptor instead.
 func (*Admission) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{29}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Admission) GetId() string {
@@ -2772,7 +3092,7 @@ type EvictResponse struct {
 
 func (x *EvictResponse) Reset() {
 	*x = EvictResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[30]
+	mi := &file_adminpb_admin_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2784,7 +3104,7 @@ func (x *EvictResponse) String() string {
 func (*EvictResponse) ProtoMessage() {}
 
 func (x *EvictResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[30]
+	mi := &file_adminpb_admin_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2797,7 +3117,7 @@ func (x *EvictResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EvictResponse.ProtoReflect.Descriptor instead.
 func (*EvictResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{30}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *EvictResponse) GetName() string {
@@ -2886,7 +3206,7 @@ type RulingsRequest struct {
 
 func (x *RulingsRequest) Reset() {
 	*x = RulingsRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[31]
+	mi := &file_adminpb_admin_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2898,7 +3218,7 @@ func (x *RulingsRequest) String() string {
 func (*RulingsRequest) ProtoMessage() {}
 
 func (x *RulingsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[31]
+	mi := &file_adminpb_admin_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2911,7 +3231,7 @@ func (x *RulingsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RulingsRequest.ProtoReflect.Descriptor instead.
 func (*RulingsRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{31}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *RulingsRequest) GetVerify() bool {
@@ -2932,7 +3252,7 @@ type RulingsResponse struct {
 
 func (x *RulingsResponse) Reset() {
 	*x = RulingsResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[32]
+	mi := &file_adminpb_admin_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2944,7 +3264,7 @@ func (x *RulingsResponse) String() string {
 func (*RulingsResponse) ProtoMessage() {}
 
 func (x *RulingsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[32]
+	mi := &file_adminpb_admin_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2957,7 +3277,7 @@ func (x *RulingsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RulingsResponse.ProtoReflect.Descriptor instead.
 func (*RulingsResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{32}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *RulingsResponse) GetRulings() []*Ruling {
@@ -3005,7 +3325,7 @@ type Ruling struct {
 
 func (x *Ruling) Reset() {
 	*x = Ruling{}
-	mi := &file_adminpb_admin_proto_msgTypes[33]
+	mi := &file_adminpb_admin_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3017,7 +3337,7 @@ func (x *Ruling) String() string {
 func (*Ruling) ProtoMessage() {}
 
 func (x *Ruling) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[33]
+	mi := &file_adminpb_admin_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3030,7 +3350,7 @@ func (x *Ruling) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ruling.ProtoReflect.Descriptor instead.
 func (*Ruling) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{33}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Ruling) GetPeer() string {
@@ -3134,7 +3454,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[34]
+	mi := &file_adminpb_admin_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3146,7 +3466,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[34]
+	mi := &file_adminpb_admin_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3159,7 +3479,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{34}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *JoinRequest) GetToken() string {
@@ -3191,7 +3511,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[35]
+	mi := &file_adminpb_admin_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3203,7 +3523,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[35]
+	mi := &file_adminpb_admin_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3216,7 +3536,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{35}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *JoinResponse) GetNetwork() string {
@@ -3277,7 +3597,7 @@ type FoundRequest struct {
 
 func (x *FoundRequest) Reset() {
 	*x = FoundRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[36]
+	mi := &file_adminpb_admin_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3289,7 +3609,7 @@ func (x *FoundRequest) String() string {
 func (*FoundRequest) ProtoMessage() {}
 
 func (x *FoundRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[36]
+	mi := &file_adminpb_admin_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3302,7 +3622,7 @@ func (x *FoundRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FoundRequest.ProtoReflect.Descriptor instead.
 func (*FoundRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{36}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *FoundRequest) GetNetwork() string {
@@ -3327,7 +3647,7 @@ type FoundResponse struct {
 
 func (x *FoundResponse) Reset() {
 	*x = FoundResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[37]
+	mi := &file_adminpb_admin_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3339,7 +3659,7 @@ func (x *FoundResponse) String() string {
 func (*FoundResponse) ProtoMessage() {}
 
 func (x *FoundResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[37]
+	mi := &file_adminpb_admin_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3352,7 +3672,7 @@ func (x *FoundResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FoundResponse.ProtoReflect.Descriptor instead.
 func (*FoundResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{37}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *FoundResponse) GetId() string {
@@ -3413,7 +3733,7 @@ type RotateRequest struct {
 
 func (x *RotateRequest) Reset() {
 	*x = RotateRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[38]
+	mi := &file_adminpb_admin_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3425,7 +3745,7 @@ func (x *RotateRequest) String() string {
 func (*RotateRequest) ProtoMessage() {}
 
 func (x *RotateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[38]
+	mi := &file_adminpb_admin_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3438,7 +3758,7 @@ func (x *RotateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateRequest.ProtoReflect.Descriptor instead.
 func (*RotateRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{38}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *RotateRequest) GetRevoke() bool {
@@ -3460,7 +3780,7 @@ type RotateResponse struct {
 
 func (x *RotateResponse) Reset() {
 	*x = RotateResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[39]
+	mi := &file_adminpb_admin_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3472,7 +3792,7 @@ func (x *RotateResponse) String() string {
 func (*RotateResponse) ProtoMessage() {}
 
 func (x *RotateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[39]
+	mi := &file_adminpb_admin_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3485,7 +3805,7 @@ func (x *RotateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateResponse.ProtoReflect.Descriptor instead.
 func (*RotateResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{39}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *RotateResponse) GetLeaf() *Leaf {
@@ -3519,7 +3839,7 @@ type PingRequest struct {
 
 func (x *PingRequest) Reset() {
 	*x = PingRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[40]
+	mi := &file_adminpb_admin_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3531,7 +3851,7 @@ func (x *PingRequest) String() string {
 func (*PingRequest) ProtoMessage() {}
 
 func (x *PingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[40]
+	mi := &file_adminpb_admin_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3544,7 +3864,7 @@ func (x *PingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingRequest.ProtoReflect.Descriptor instead.
 func (*PingRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{40}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *PingRequest) GetPeer() string {
@@ -3574,7 +3894,7 @@ type PingResponse struct {
 
 func (x *PingResponse) Reset() {
 	*x = PingResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[41]
+	mi := &file_adminpb_admin_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3586,7 +3906,7 @@ func (x *PingResponse) String() string {
 func (*PingResponse) ProtoMessage() {}
 
 func (x *PingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[41]
+	mi := &file_adminpb_admin_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3599,7 +3919,7 @@ func (x *PingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingResponse.ProtoReflect.Descriptor instead.
 func (*PingResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{41}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *PingResponse) GetSeq() uint32 {
@@ -3638,7 +3958,7 @@ type ServicesRequest struct {
 
 func (x *ServicesRequest) Reset() {
 	*x = ServicesRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[42]
+	mi := &file_adminpb_admin_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3650,7 +3970,7 @@ func (x *ServicesRequest) String() string {
 func (*ServicesRequest) ProtoMessage() {}
 
 func (x *ServicesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[42]
+	mi := &file_adminpb_admin_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3663,7 +3983,7 @@ func (x *ServicesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServicesRequest.ProtoReflect.Descriptor instead.
 func (*ServicesRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{42}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{45}
 }
 
 type ServicesResponse struct {
@@ -3675,7 +3995,7 @@ type ServicesResponse struct {
 
 func (x *ServicesResponse) Reset() {
 	*x = ServicesResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[43]
+	mi := &file_adminpb_admin_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3687,7 +4007,7 @@ func (x *ServicesResponse) String() string {
 func (*ServicesResponse) ProtoMessage() {}
 
 func (x *ServicesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[43]
+	mi := &file_adminpb_admin_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3700,7 +4020,7 @@ func (x *ServicesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServicesResponse.ProtoReflect.Descriptor instead.
 func (*ServicesResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{43}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ServicesResponse) GetServices() []*Service {
@@ -3728,7 +4048,7 @@ type Service struct {
 
 func (x *Service) Reset() {
 	*x = Service{}
-	mi := &file_adminpb_admin_proto_msgTypes[44]
+	mi := &file_adminpb_admin_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3740,7 +4060,7 @@ func (x *Service) String() string {
 func (*Service) ProtoMessage() {}
 
 func (x *Service) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[44]
+	mi := &file_adminpb_admin_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3753,7 +4073,7 @@ func (x *Service) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Service.ProtoReflect.Descriptor instead.
 func (*Service) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{44}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Service) GetAddress() string {
@@ -3828,7 +4148,7 @@ type AddServiceRequest struct {
 
 func (x *AddServiceRequest) Reset() {
 	*x = AddServiceRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[45]
+	mi := &file_adminpb_admin_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3840,7 +4160,7 @@ func (x *AddServiceRequest) String() string {
 func (*AddServiceRequest) ProtoMessage() {}
 
 func (x *AddServiceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[45]
+	mi := &file_adminpb_admin_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3853,7 +4173,7 @@ func (x *AddServiceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddServiceRequest.ProtoReflect.Descriptor instead.
 func (*AddServiceRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{45}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *AddServiceRequest) GetAddress() string {
@@ -3872,7 +4192,7 @@ type RemoveServiceRequest struct {
 
 func (x *RemoveServiceRequest) Reset() {
 	*x = RemoveServiceRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[46]
+	mi := &file_adminpb_admin_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3884,7 +4204,7 @@ func (x *RemoveServiceRequest) String() string {
 func (*RemoveServiceRequest) ProtoMessage() {}
 
 func (x *RemoveServiceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[46]
+	mi := &file_adminpb_admin_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3897,7 +4217,7 @@ func (x *RemoveServiceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServiceRequest.ProtoReflect.Descriptor instead.
 func (*RemoveServiceRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{46}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *RemoveServiceRequest) GetAddress() string {
@@ -3916,7 +4236,7 @@ type ShowSignatureRequest struct {
 
 func (x *ShowSignatureRequest) Reset() {
 	*x = ShowSignatureRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[47]
+	mi := &file_adminpb_admin_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3928,7 +4248,7 @@ func (x *ShowSignatureRequest) String() string {
 func (*ShowSignatureRequest) ProtoMessage() {}
 
 func (x *ShowSignatureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[47]
+	mi := &file_adminpb_admin_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3941,7 +4261,7 @@ func (x *ShowSignatureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShowSignatureRequest.ProtoReflect.Descriptor instead.
 func (*ShowSignatureRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{47}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ShowSignatureRequest) GetPeer() string {
@@ -3973,7 +4293,7 @@ type ShowSignatureResponse struct {
 
 func (x *ShowSignatureResponse) Reset() {
 	*x = ShowSignatureResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[48]
+	mi := &file_adminpb_admin_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3985,7 +4305,7 @@ func (x *ShowSignatureResponse) String() string {
 func (*ShowSignatureResponse) ProtoMessage() {}
 
 func (x *ShowSignatureResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[48]
+	mi := &file_adminpb_admin_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3998,7 +4318,7 @@ func (x *ShowSignatureResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShowSignatureResponse.ProtoReflect.Descriptor instead.
 func (*ShowSignatureResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{48}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ShowSignatureResponse) GetId() string {
@@ -4092,7 +4412,7 @@ type PublishSignatureRequest struct {
 
 func (x *PublishSignatureRequest) Reset() {
 	*x = PublishSignatureRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[49]
+	mi := &file_adminpb_admin_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4104,7 +4424,7 @@ func (x *PublishSignatureRequest) String() string {
 func (*PublishSignatureRequest) ProtoMessage() {}
 
 func (x *PublishSignatureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[49]
+	mi := &file_adminpb_admin_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4117,7 +4437,7 @@ func (x *PublishSignatureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishSignatureRequest.ProtoReflect.Descriptor instead.
 func (*PublishSignatureRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{49}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *PublishSignatureRequest) GetMean() []float64 {
@@ -4159,7 +4479,7 @@ type PublishSignatureResponse struct {
 
 func (x *PublishSignatureResponse) Reset() {
 	*x = PublishSignatureResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[50]
+	mi := &file_adminpb_admin_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4171,7 +4491,7 @@ func (x *PublishSignatureResponse) String() string {
 func (*PublishSignatureResponse) ProtoMessage() {}
 
 func (x *PublishSignatureResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[50]
+	mi := &file_adminpb_admin_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4184,7 +4504,7 @@ func (x *PublishSignatureResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishSignatureResponse.ProtoReflect.Descriptor instead.
 func (*PublishSignatureResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{50}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *PublishSignatureResponse) GetSequence() uint64 {
@@ -4210,7 +4530,7 @@ type Sample struct {
 
 func (x *Sample) Reset() {
 	*x = Sample{}
-	mi := &file_adminpb_admin_proto_msgTypes[51]
+	mi := &file_adminpb_admin_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4222,7 +4542,7 @@ func (x *Sample) String() string {
 func (*Sample) ProtoMessage() {}
 
 func (x *Sample) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[51]
+	mi := &file_adminpb_admin_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4235,7 +4555,7 @@ func (x *Sample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Sample.ProtoReflect.Descriptor instead.
 func (*Sample) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{51}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Sample) GetValues() []float32 {
@@ -4259,7 +4579,7 @@ type LoadDataRequest struct {
 
 func (x *LoadDataRequest) Reset() {
 	*x = LoadDataRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[52]
+	mi := &file_adminpb_admin_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4271,7 +4591,7 @@ func (x *LoadDataRequest) String() string {
 func (*LoadDataRequest) ProtoMessage() {}
 
 func (x *LoadDataRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[52]
+	mi := &file_adminpb_admin_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4284,7 +4604,7 @@ func (x *LoadDataRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadDataRequest.ProtoReflect.Descriptor instead.
 func (*LoadDataRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{52}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *LoadDataRequest) GetSamples() []*Sample {
@@ -4320,7 +4640,7 @@ type LoadDataResponse struct {
 
 func (x *LoadDataResponse) Reset() {
 	*x = LoadDataResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[53]
+	mi := &file_adminpb_admin_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4332,7 +4652,7 @@ func (x *LoadDataResponse) String() string {
 func (*LoadDataResponse) ProtoMessage() {}
 
 func (x *LoadDataResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[53]
+	mi := &file_adminpb_admin_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4345,7 +4665,7 @@ func (x *LoadDataResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadDataResponse.ProtoReflect.Descriptor instead.
 func (*LoadDataResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{53}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *LoadDataResponse) GetAdded() uint32 {
@@ -4387,7 +4707,7 @@ type ClearDataRequest struct {
 
 func (x *ClearDataRequest) Reset() {
 	*x = ClearDataRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[54]
+	mi := &file_adminpb_admin_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4399,7 +4719,7 @@ func (x *ClearDataRequest) String() string {
 func (*ClearDataRequest) ProtoMessage() {}
 
 func (x *ClearDataRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[54]
+	mi := &file_adminpb_admin_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4412,7 +4732,7 @@ func (x *ClearDataRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearDataRequest.ProtoReflect.Descriptor instead.
 func (*ClearDataRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{54}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ClearDataRequest) GetReceived() bool {
@@ -4431,7 +4751,7 @@ type ClearDataResponse struct {
 
 func (x *ClearDataResponse) Reset() {
 	*x = ClearDataResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[55]
+	mi := &file_adminpb_admin_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4443,7 +4763,7 @@ func (x *ClearDataResponse) String() string {
 func (*ClearDataResponse) ProtoMessage() {}
 
 func (x *ClearDataResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[55]
+	mi := &file_adminpb_admin_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4456,7 +4776,7 @@ func (x *ClearDataResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearDataResponse.ProtoReflect.Descriptor instead.
 func (*ClearDataResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{55}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ClearDataResponse) GetRemoved() uint32 {
@@ -4476,7 +4796,7 @@ type PurgeDataRequest struct {
 
 func (x *PurgeDataRequest) Reset() {
 	*x = PurgeDataRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[56]
+	mi := &file_adminpb_admin_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4488,7 +4808,7 @@ func (x *PurgeDataRequest) String() string {
 func (*PurgeDataRequest) ProtoMessage() {}
 
 func (x *PurgeDataRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[56]
+	mi := &file_adminpb_admin_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4501,7 +4821,7 @@ func (x *PurgeDataRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeDataRequest.ProtoReflect.Descriptor instead.
 func (*PurgeDataRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{56}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *PurgeDataRequest) GetOrigin() string {
@@ -4528,7 +4848,7 @@ type PurgeDataResponse struct {
 
 func (x *PurgeDataResponse) Reset() {
 	*x = PurgeDataResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[57]
+	mi := &file_adminpb_admin_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4540,7 +4860,7 @@ func (x *PurgeDataResponse) String() string {
 func (*PurgeDataResponse) ProtoMessage() {}
 
 func (x *PurgeDataResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[57]
+	mi := &file_adminpb_admin_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4553,7 +4873,7 @@ func (x *PurgeDataResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeDataResponse.ProtoReflect.Descriptor instead.
 func (*PurgeDataResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{57}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *PurgeDataResponse) GetRemoved() uint32 {
@@ -4578,7 +4898,7 @@ type DataOriginsRequest struct {
 
 func (x *DataOriginsRequest) Reset() {
 	*x = DataOriginsRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[58]
+	mi := &file_adminpb_admin_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4590,7 +4910,7 @@ func (x *DataOriginsRequest) String() string {
 func (*DataOriginsRequest) ProtoMessage() {}
 
 func (x *DataOriginsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[58]
+	mi := &file_adminpb_admin_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4603,7 +4923,7 @@ func (x *DataOriginsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataOriginsRequest.ProtoReflect.Descriptor instead.
 func (*DataOriginsRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{58}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{61}
 }
 
 type DataOrigin struct {
@@ -4616,7 +4936,7 @@ type DataOrigin struct {
 
 func (x *DataOrigin) Reset() {
 	*x = DataOrigin{}
-	mi := &file_adminpb_admin_proto_msgTypes[59]
+	mi := &file_adminpb_admin_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4628,7 +4948,7 @@ func (x *DataOrigin) String() string {
 func (*DataOrigin) ProtoMessage() {}
 
 func (x *DataOrigin) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[59]
+	mi := &file_adminpb_admin_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4641,7 +4961,7 @@ func (x *DataOrigin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataOrigin.ProtoReflect.Descriptor instead.
 func (*DataOrigin) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{59}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *DataOrigin) GetId() string {
@@ -4666,7 +4986,7 @@ type DataStatRequest struct {
 
 func (x *DataStatRequest) Reset() {
 	*x = DataStatRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[60]
+	mi := &file_adminpb_admin_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4678,7 +4998,7 @@ func (x *DataStatRequest) String() string {
 func (*DataStatRequest) ProtoMessage() {}
 
 func (x *DataStatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[60]
+	mi := &file_adminpb_admin_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4691,7 +5011,7 @@ func (x *DataStatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataStatRequest.ProtoReflect.Descriptor instead.
 func (*DataStatRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{60}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{63}
 }
 
 type DataStatResponse struct {
@@ -4710,7 +5030,7 @@ type DataStatResponse struct {
 
 func (x *DataStatResponse) Reset() {
 	*x = DataStatResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[61]
+	mi := &file_adminpb_admin_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4722,7 +5042,7 @@ func (x *DataStatResponse) String() string {
 func (*DataStatResponse) ProtoMessage() {}
 
 func (x *DataStatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[61]
+	mi := &file_adminpb_admin_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4735,7 +5055,7 @@ func (x *DataStatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataStatResponse.ProtoReflect.Descriptor instead.
 func (*DataStatResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{61}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *DataStatResponse) GetCount() uint32 {
@@ -4789,7 +5109,7 @@ type DrawDataRequest struct {
 
 func (x *DrawDataRequest) Reset() {
 	*x = DrawDataRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[62]
+	mi := &file_adminpb_admin_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4801,7 +5121,7 @@ func (x *DrawDataRequest) String() string {
 func (*DrawDataRequest) ProtoMessage() {}
 
 func (x *DrawDataRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[62]
+	mi := &file_adminpb_admin_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4814,7 +5134,7 @@ func (x *DrawDataRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrawDataRequest.ProtoReflect.Descriptor instead.
 func (*DrawDataRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{62}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *DrawDataRequest) GetCount() uint32 {
@@ -4843,7 +5163,7 @@ type ItemsTask struct {
 
 func (x *ItemsTask) Reset() {
 	*x = ItemsTask{}
-	mi := &file_adminpb_admin_proto_msgTypes[63]
+	mi := &file_adminpb_admin_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4855,7 +5175,7 @@ func (x *ItemsTask) String() string {
 func (*ItemsTask) ProtoMessage() {}
 
 func (x *ItemsTask) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[63]
+	mi := &file_adminpb_admin_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4868,7 +5188,7 @@ func (x *ItemsTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemsTask.ProtoReflect.Descriptor instead.
 func (*ItemsTask) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{63}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ItemsTask) GetNumber() uint64 {
@@ -4930,7 +5250,7 @@ type ItemsAnswer struct {
 
 func (x *ItemsAnswer) Reset() {
 	*x = ItemsAnswer{}
-	mi := &file_adminpb_admin_proto_msgTypes[64]
+	mi := &file_adminpb_admin_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4942,7 +5262,7 @@ func (x *ItemsAnswer) String() string {
 func (*ItemsAnswer) ProtoMessage() {}
 
 func (x *ItemsAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[64]
+	mi := &file_adminpb_admin_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4955,7 +5275,7 @@ func (x *ItemsAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemsAnswer.ProtoReflect.Descriptor instead.
 func (*ItemsAnswer) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{64}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ItemsAnswer) GetNumber() uint64 {
@@ -5010,7 +5330,7 @@ type BroadcastRequest struct {
 
 func (x *BroadcastRequest) Reset() {
 	*x = BroadcastRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[65]
+	mi := &file_adminpb_admin_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5022,7 +5342,7 @@ func (x *BroadcastRequest) String() string {
 func (*BroadcastRequest) ProtoMessage() {}
 
 func (x *BroadcastRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[65]
+	mi := &file_adminpb_admin_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5035,7 +5355,7 @@ func (x *BroadcastRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BroadcastRequest.ProtoReflect.Descriptor instead.
 func (*BroadcastRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{65}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *BroadcastRequest) GetName() string {
@@ -5060,7 +5380,7 @@ type BroadcastResponse struct {
 
 func (x *BroadcastResponse) Reset() {
 	*x = BroadcastResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[66]
+	mi := &file_adminpb_admin_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5072,7 +5392,7 @@ func (x *BroadcastResponse) String() string {
 func (*BroadcastResponse) ProtoMessage() {}
 
 func (x *BroadcastResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[66]
+	mi := &file_adminpb_admin_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5085,7 +5405,7 @@ func (x *BroadcastResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BroadcastResponse.ProtoReflect.Descriptor instead.
 func (*BroadcastResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{66}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{69}
 }
 
 type SetTagsRequest struct {
@@ -5098,7 +5418,7 @@ type SetTagsRequest struct {
 
 func (x *SetTagsRequest) Reset() {
 	*x = SetTagsRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[67]
+	mi := &file_adminpb_admin_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5110,7 +5430,7 @@ func (x *SetTagsRequest) String() string {
 func (*SetTagsRequest) ProtoMessage() {}
 
 func (x *SetTagsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[67]
+	mi := &file_adminpb_admin_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5123,7 +5443,7 @@ func (x *SetTagsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTagsRequest.ProtoReflect.Descriptor instead.
 func (*SetTagsRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{67}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *SetTagsRequest) GetSet() map[string]string {
@@ -5149,7 +5469,7 @@ type SetTagsResponse struct {
 
 func (x *SetTagsResponse) Reset() {
 	*x = SetTagsResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[68]
+	mi := &file_adminpb_admin_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5161,7 +5481,7 @@ func (x *SetTagsResponse) String() string {
 func (*SetTagsResponse) ProtoMessage() {}
 
 func (x *SetTagsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[68]
+	mi := &file_adminpb_admin_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5174,7 +5494,7 @@ func (x *SetTagsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTagsResponse.ProtoReflect.Descriptor instead.
 func (*SetTagsResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{68}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *SetTagsResponse) GetTags() []*Tag {
@@ -5195,7 +5515,7 @@ type Tag struct {
 
 func (x *Tag) Reset() {
 	*x = Tag{}
-	mi := &file_adminpb_admin_proto_msgTypes[69]
+	mi := &file_adminpb_admin_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5207,7 +5527,7 @@ func (x *Tag) String() string {
 func (*Tag) ProtoMessage() {}
 
 func (x *Tag) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[69]
+	mi := &file_adminpb_admin_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5220,7 +5540,7 @@ func (x *Tag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tag.ProtoReflect.Descriptor instead.
 func (*Tag) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{69}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Tag) GetKey() string {
@@ -5253,7 +5573,7 @@ type WhyRequest struct {
 
 func (x *WhyRequest) Reset() {
 	*x = WhyRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[70]
+	mi := &file_adminpb_admin_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5265,7 +5585,7 @@ func (x *WhyRequest) String() string {
 func (*WhyRequest) ProtoMessage() {}
 
 func (x *WhyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[70]
+	mi := &file_adminpb_admin_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5278,7 +5598,7 @@ func (x *WhyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhyRequest.ProtoReflect.Descriptor instead.
 func (*WhyRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{70}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *WhyRequest) GetPeer() string {
@@ -5300,7 +5620,7 @@ type WhyResponse struct {
 
 func (x *WhyResponse) Reset() {
 	*x = WhyResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[71]
+	mi := &file_adminpb_admin_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5312,7 +5632,7 @@ func (x *WhyResponse) String() string {
 func (*WhyResponse) ProtoMessage() {}
 
 func (x *WhyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[71]
+	mi := &file_adminpb_admin_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5325,7 +5645,7 @@ func (x *WhyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhyResponse.ProtoReflect.Descriptor instead.
 func (*WhyResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{71}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *WhyResponse) GetRoundTrips() []*RoundTrip {
@@ -5372,7 +5692,7 @@ type Verdict struct {
 
 func (x *Verdict) Reset() {
 	*x = Verdict{}
-	mi := &file_adminpb_admin_proto_msgTypes[72]
+	mi := &file_adminpb_admin_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5384,7 +5704,7 @@ func (x *Verdict) String() string {
 func (*Verdict) ProtoMessage() {}
 
 func (x *Verdict) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[72]
+	mi := &file_adminpb_admin_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5397,7 +5717,7 @@ func (x *Verdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Verdict.ProtoReflect.Descriptor instead.
 func (*Verdict) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{72}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *Verdict) GetTimeMs() int64 {
@@ -5459,7 +5779,7 @@ type RoundTrip struct {
 
 func (x *RoundTrip) Reset() {
 	*x = RoundTrip{}
-	mi := &file_adminpb_admin_proto_msgTypes[73]
+	mi := &file_adminpb_admin_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5471,7 +5791,7 @@ func (x *RoundTrip) String() string {
 func (*RoundTrip) ProtoMessage() {}
 
 func (x *RoundTrip) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[73]
+	mi := &file_adminpb_admin_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5484,7 +5804,7 @@ func (x *RoundTrip) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoundTrip.ProtoReflect.Descriptor instead.
 func (*RoundTrip) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{73}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *RoundTrip) GetAgeMs() int64 {
@@ -5510,7 +5830,7 @@ type BackupRequest struct {
 
 func (x *BackupRequest) Reset() {
 	*x = BackupRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[74]
+	mi := &file_adminpb_admin_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5522,7 +5842,7 @@ func (x *BackupRequest) String() string {
 func (*BackupRequest) ProtoMessage() {}
 
 func (x *BackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[74]
+	mi := &file_adminpb_admin_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5535,7 +5855,7 @@ func (x *BackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRequest.ProtoReflect.Descriptor instead.
 func (*BackupRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{74}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *BackupRequest) GetSkipSamples() bool {
@@ -5555,7 +5875,7 @@ type BackupResponse struct {
 
 func (x *BackupResponse) Reset() {
 	*x = BackupResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[75]
+	mi := &file_adminpb_admin_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5567,7 +5887,7 @@ func (x *BackupResponse) String() string {
 func (*BackupResponse) ProtoMessage() {}
 
 func (x *BackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[75]
+	mi := &file_adminpb_admin_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5580,7 +5900,7 @@ func (x *BackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupResponse.ProtoReflect.Descriptor instead.
 func (*BackupResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{75}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *BackupResponse) GetData() []byte {
@@ -5598,7 +5918,7 @@ type JoinStatusRequest struct {
 
 func (x *JoinStatusRequest) Reset() {
 	*x = JoinStatusRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[76]
+	mi := &file_adminpb_admin_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5610,7 +5930,7 @@ func (x *JoinStatusRequest) String() string {
 func (*JoinStatusRequest) ProtoMessage() {}
 
 func (x *JoinStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[76]
+	mi := &file_adminpb_admin_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5623,7 +5943,7 @@ func (x *JoinStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinStatusRequest.ProtoReflect.Descriptor instead.
 func (*JoinStatusRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{76}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{79}
 }
 
 type JoinStatusResponse struct {
@@ -5635,7 +5955,7 @@ type JoinStatusResponse struct {
 
 func (x *JoinStatusResponse) Reset() {
 	*x = JoinStatusResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[77]
+	mi := &file_adminpb_admin_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5647,7 +5967,7 @@ func (x *JoinStatusResponse) String() string {
 func (*JoinStatusResponse) ProtoMessage() {}
 
 func (x *JoinStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[77]
+	mi := &file_adminpb_admin_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5660,7 +5980,7 @@ func (x *JoinStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinStatusResponse.ProtoReflect.Descriptor instead.
 func (*JoinStatusResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{77}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *JoinStatusResponse) GetRetrying() string {
@@ -5678,7 +5998,7 @@ type ConfigRequest struct {
 
 func (x *ConfigRequest) Reset() {
 	*x = ConfigRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[78]
+	mi := &file_adminpb_admin_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5690,7 +6010,7 @@ func (x *ConfigRequest) String() string {
 func (*ConfigRequest) ProtoMessage() {}
 
 func (x *ConfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[78]
+	mi := &file_adminpb_admin_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5703,7 +6023,7 @@ func (x *ConfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigRequest.ProtoReflect.Descriptor instead.
 func (*ConfigRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{78}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{81}
 }
 
 type ConfigResponse struct {
@@ -5717,7 +6037,7 @@ type ConfigResponse struct {
 
 func (x *ConfigResponse) Reset() {
 	*x = ConfigResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[79]
+	mi := &file_adminpb_admin_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5729,7 +6049,7 @@ func (x *ConfigResponse) String() string {
 func (*ConfigResponse) ProtoMessage() {}
 
 func (x *ConfigResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[79]
+	mi := &file_adminpb_admin_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5742,7 +6062,7 @@ func (x *ConfigResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigResponse.ProtoReflect.Descriptor instead.
 func (*ConfigResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{79}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *ConfigResponse) GetSettings() []*Setting {
@@ -5783,7 +6103,7 @@ type Setting struct {
 
 func (x *Setting) Reset() {
 	*x = Setting{}
-	mi := &file_adminpb_admin_proto_msgTypes[80]
+	mi := &file_adminpb_admin_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5795,7 +6115,7 @@ func (x *Setting) String() string {
 func (*Setting) ProtoMessage() {}
 
 func (x *Setting) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[80]
+	mi := &file_adminpb_admin_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5808,7 +6128,7 @@ func (x *Setting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Setting.ProtoReflect.Descriptor instead.
 func (*Setting) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{80}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *Setting) GetKey() string {
@@ -5868,7 +6188,7 @@ type ReloadRequest struct {
 
 func (x *ReloadRequest) Reset() {
 	*x = ReloadRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[81]
+	mi := &file_adminpb_admin_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5880,7 +6200,7 @@ func (x *ReloadRequest) String() string {
 func (*ReloadRequest) ProtoMessage() {}
 
 func (x *ReloadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[81]
+	mi := &file_adminpb_admin_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5893,7 +6213,7 @@ func (x *ReloadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReloadRequest.ProtoReflect.Descriptor instead.
 func (*ReloadRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{81}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{84}
 }
 
 // ReloadResponse describes settings as they were before the reload.
@@ -5908,7 +6228,7 @@ type ReloadResponse struct {
 
 func (x *ReloadResponse) Reset() {
 	*x = ReloadResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[82]
+	mi := &file_adminpb_admin_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5920,7 +6240,7 @@ func (x *ReloadResponse) String() string {
 func (*ReloadResponse) ProtoMessage() {}
 
 func (x *ReloadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[82]
+	mi := &file_adminpb_admin_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5933,7 +6253,7 @@ func (x *ReloadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReloadResponse.ProtoReflect.Descriptor instead.
 func (*ReloadResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{82}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *ReloadResponse) GetChanged() []*Setting {
@@ -5966,7 +6286,7 @@ type ForgetRequest struct {
 
 func (x *ForgetRequest) Reset() {
 	*x = ForgetRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[83]
+	mi := &file_adminpb_admin_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5978,7 +6298,7 @@ func (x *ForgetRequest) String() string {
 func (*ForgetRequest) ProtoMessage() {}
 
 func (x *ForgetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[83]
+	mi := &file_adminpb_admin_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5991,7 +6311,7 @@ func (x *ForgetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetRequest.ProtoReflect.Descriptor instead.
 func (*ForgetRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{83}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *ForgetRequest) GetPeers() []string {
@@ -6017,7 +6337,7 @@ type ForgetResponse struct {
 
 func (x *ForgetResponse) Reset() {
 	*x = ForgetResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[84]
+	mi := &file_adminpb_admin_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6029,7 +6349,7 @@ func (x *ForgetResponse) String() string {
 func (*ForgetResponse) ProtoMessage() {}
 
 func (x *ForgetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[84]
+	mi := &file_adminpb_admin_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6042,7 +6362,7 @@ func (x *ForgetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetResponse.ProtoReflect.Descriptor instead.
 func (*ForgetResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{84}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *ForgetResponse) GetForgot() uint32 {
@@ -6095,7 +6415,7 @@ type LeaveRequest struct {
 
 func (x *LeaveRequest) Reset() {
 	*x = LeaveRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[85]
+	mi := &file_adminpb_admin_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6107,7 +6427,7 @@ func (x *LeaveRequest) String() string {
 func (*LeaveRequest) ProtoMessage() {}
 
 func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[85]
+	mi := &file_adminpb_admin_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6120,7 +6440,7 @@ func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveRequest.ProtoReflect.Descriptor instead.
 func (*LeaveRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{85}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{88}
 }
 
 type LeaveResponse struct {
@@ -6131,7 +6451,7 @@ type LeaveResponse struct {
 
 func (x *LeaveResponse) Reset() {
 	*x = LeaveResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[86]
+	mi := &file_adminpb_admin_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6143,7 +6463,7 @@ func (x *LeaveResponse) String() string {
 func (*LeaveResponse) ProtoMessage() {}
 
 func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[86]
+	mi := &file_adminpb_admin_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6156,7 +6476,7 @@ func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveResponse.ProtoReflect.Descriptor instead.
 func (*LeaveResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{86}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{89}
 }
 
 type CountersRequest struct {
@@ -6167,7 +6487,7 @@ type CountersRequest struct {
 
 func (x *CountersRequest) Reset() {
 	*x = CountersRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[87]
+	mi := &file_adminpb_admin_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6179,7 +6499,7 @@ func (x *CountersRequest) String() string {
 func (*CountersRequest) ProtoMessage() {}
 
 func (x *CountersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[87]
+	mi := &file_adminpb_admin_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6192,7 +6512,7 @@ func (x *CountersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountersRequest.ProtoReflect.Descriptor instead.
 func (*CountersRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{87}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{90}
 }
 
 type CountersResponse struct {
@@ -6205,7 +6525,7 @@ type CountersResponse struct {
 
 func (x *CountersResponse) Reset() {
 	*x = CountersResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[88]
+	mi := &file_adminpb_admin_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6217,7 +6537,7 @@ func (x *CountersResponse) String() string {
 func (*CountersResponse) ProtoMessage() {}
 
 func (x *CountersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[88]
+	mi := &file_adminpb_admin_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6230,7 +6550,7 @@ func (x *CountersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountersResponse.ProtoReflect.Descriptor instead.
 func (*CountersResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{88}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *CountersResponse) GetUptimeUs() int64 {
@@ -6259,7 +6579,7 @@ type Counter struct {
 
 func (x *Counter) Reset() {
 	*x = Counter{}
-	mi := &file_adminpb_admin_proto_msgTypes[89]
+	mi := &file_adminpb_admin_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6271,7 +6591,7 @@ func (x *Counter) String() string {
 func (*Counter) ProtoMessage() {}
 
 func (x *Counter) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[89]
+	mi := &file_adminpb_admin_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6284,7 +6604,7 @@ func (x *Counter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Counter.ProtoReflect.Descriptor instead.
 func (*Counter) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{89}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *Counter) GetName() string {
@@ -6326,7 +6646,7 @@ type QueryRequest struct {
 
 func (x *QueryRequest) Reset() {
 	*x = QueryRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[90]
+	mi := &file_adminpb_admin_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6338,7 +6658,7 @@ func (x *QueryRequest) String() string {
 func (*QueryRequest) ProtoMessage() {}
 
 func (x *QueryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[90]
+	mi := &file_adminpb_admin_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6351,7 +6671,7 @@ func (x *QueryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryRequest.ProtoReflect.Descriptor instead.
 func (*QueryRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{90}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *QueryRequest) GetName() string {
@@ -6431,7 +6751,7 @@ type QueryResponse struct {
 
 func (x *QueryResponse) Reset() {
 	*x = QueryResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[91]
+	mi := &file_adminpb_admin_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6443,7 +6763,7 @@ func (x *QueryResponse) String() string {
 func (*QueryResponse) ProtoMessage() {}
 
 func (x *QueryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[91]
+	mi := &file_adminpb_admin_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6456,7 +6776,7 @@ func (x *QueryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryResponse.ProtoReflect.Descriptor instead.
 func (*QueryResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{91}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *QueryResponse) GetAnswers() []*QueryAnswer {
@@ -6562,7 +6882,7 @@ type QueryMember struct {
 
 func (x *QueryMember) Reset() {
 	*x = QueryMember{}
-	mi := &file_adminpb_admin_proto_msgTypes[92]
+	mi := &file_adminpb_admin_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6574,7 +6894,7 @@ func (x *QueryMember) String() string {
 func (*QueryMember) ProtoMessage() {}
 
 func (x *QueryMember) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[92]
+	mi := &file_adminpb_admin_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6587,7 +6907,7 @@ func (x *QueryMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryMember.ProtoReflect.Descriptor instead.
 func (*QueryMember) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{92}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *QueryMember) GetId() string {
@@ -6621,7 +6941,7 @@ type FindRequest struct {
 
 func (x *FindRequest) Reset() {
 	*x = FindRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[93]
+	mi := &file_adminpb_admin_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6633,7 +6953,7 @@ func (x *FindRequest) String() string {
 func (*FindRequest) ProtoMessage() {}
 
 func (x *FindRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[93]
+	mi := &file_adminpb_admin_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6646,7 +6966,7 @@ func (x *FindRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindRequest.ProtoReflect.Descriptor instead.
 func (*FindRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{93}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *FindRequest) GetPeer() string {
@@ -6673,7 +6993,7 @@ type FindResponse struct {
 
 func (x *FindResponse) Reset() {
 	*x = FindResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[94]
+	mi := &file_adminpb_admin_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6685,7 +7005,7 @@ func (x *FindResponse) String() string {
 func (*FindResponse) ProtoMessage() {}
 
 func (x *FindResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[94]
+	mi := &file_adminpb_admin_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6698,7 +7018,7 @@ func (x *FindResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindResponse.ProtoReflect.Descriptor instead.
 func (*FindResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{94}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *FindResponse) GetIncomplete() string {
@@ -6718,7 +7038,7 @@ type MembersRequest struct {
 
 func (x *MembersRequest) Reset() {
 	*x = MembersRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[95]
+	mi := &file_adminpb_admin_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6730,7 +7050,7 @@ func (x *MembersRequest) String() string {
 func (*MembersRequest) ProtoMessage() {}
 
 func (x *MembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[95]
+	mi := &file_adminpb_admin_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6743,7 +7063,7 @@ func (x *MembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersRequest.ProtoReflect.Descriptor instead.
 func (*MembersRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{95}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *MembersRequest) GetPeer() string {
@@ -6778,7 +7098,7 @@ type MembersResponse struct {
 
 func (x *MembersResponse) Reset() {
 	*x = MembersResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[96]
+	mi := &file_adminpb_admin_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6790,7 +7110,7 @@ func (x *MembersResponse) String() string {
 func (*MembersResponse) ProtoMessage() {}
 
 func (x *MembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[96]
+	mi := &file_adminpb_admin_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6803,7 +7123,7 @@ func (x *MembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
 func (*MembersResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{96}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *MembersResponse) GetPeers() []*Peer {
@@ -6857,7 +7177,7 @@ type QueryAnswer struct {
 
 func (x *QueryAnswer) Reset() {
 	*x = QueryAnswer{}
-	mi := &file_adminpb_admin_proto_msgTypes[97]
+	mi := &file_adminpb_admin_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6869,7 +7189,7 @@ func (x *QueryAnswer) String() string {
 func (*QueryAnswer) ProtoMessage() {}
 
 func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[97]
+	mi := &file_adminpb_admin_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6882,7 +7202,7 @@ func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryAnswer.ProtoReflect.Descriptor instead.
 func (*QueryAnswer) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{97}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *QueryAnswer) GetId() string {
@@ -6952,7 +7272,7 @@ type QueryLink struct {
 
 func (x *QueryLink) Reset() {
 	*x = QueryLink{}
-	mi := &file_adminpb_admin_proto_msgTypes[98]
+	mi := &file_adminpb_admin_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6964,7 +7284,7 @@ func (x *QueryLink) String() string {
 func (*QueryLink) ProtoMessage() {}
 
 func (x *QueryLink) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[98]
+	mi := &file_adminpb_admin_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6977,7 +7297,7 @@ func (x *QueryLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryLink.ProtoReflect.Descriptor instead.
 func (*QueryLink) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{98}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *QueryLink) GetIdBegins() []byte {
@@ -7019,8 +7339,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\n" +
 	"latency_ms\x18\x02 \x03(\x02R\tlatencyMs\x12\x15\n" +
 	"\x06age_ms\x18\x03 \x03(\x02R\x05ageMs\x12\x1a\n" +
-	"\bdistance\x18\x04 \x03(\x02R\bdistance\"\x8f\n" +
-	"\n" +
+	"\bdistance\x18\x04 \x03(\x02R\bdistance\"\x80\f\n" +
 	"\x04Self\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -7067,7 +7386,36 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\fpartial_view\x18( \x01(\bR\vpartialView\x121\n" +
 	"\bfindings\x18) \x03(\v2\x15.g2g.admin.v1.FindingR\bfindings\x12\x1c\n" +
 	"\tdiagnosed\x18* \x01(\bR\tdiagnosed\x12\x10\n" +
-	"\x03pid\x18+ \x01(\rR\x03pidJ\x04\b\x0e\x10\x0f\"\x9d\x01\n" +
+	"\x03pid\x18+ \x01(\rR\x03pid\x12\x1b\n" +
+	"\thas_rules\x18, \x01(\bR\bhasRules\x12/\n" +
+	"\x06routes\x18- \x03(\v2\x17.g2g.admin.v1.ProxyRuleR\x06routes\x123\n" +
+	"\bforwards\x18. \x03(\v2\x17.g2g.admin.v1.ProxyRuleR\bforwards\x12+\n" +
+	"\x06offers\x18/ \x03(\v2\x13.g2g.admin.v1.OfferR\x06offers\x12?\n" +
+	"\rservice_stats\x180 \x03(\v2\x1a.g2g.admin.v1.ServiceStatsR\fserviceStatsJ\x04\b\x0e\x10\x0f\"\xa6\x02\n" +
+	"\tProxyRule\x12\x18\n" +
+	"\aservice\x18\x01 \x01(\tR\aservice\x12\x1a\n" +
+	"\bprotocol\x18\x02 \x01(\tR\bprotocol\x12\x18\n" +
+	"\aaddress\x18\x03 \x01(\tR\aaddress\x12\x14\n" +
+	"\x05allow\x18\x04 \x03(\tR\x05allow\x12\x18\n" +
+	"\arunning\x18\x05 \x01(\rR\arunning\x12\x16\n" +
+	"\x06health\x18\x06 \x01(\tR\x06health\x12\x14\n" +
+	"\x05error\x18\a \x01(\tR\x05error\x12%\n" +
+	"\x0eproxy_protocol\x18\b \x01(\bR\rproxyProtocol\x12\x1c\n" +
+	"\tproviders\x18\t \x01(\rR\tproviders\x12\x12\n" +
+	"\x04pick\x18\n" +
+	" \x01(\tR\x04pick\x12\x12\n" +
+	"\x04wait\x18\v \x01(\bR\x04wait\"U\n" +
+	"\x05Offer\x12\x18\n" +
+	"\aservice\x18\x01 \x01(\tR\aservice\x12\x1a\n" +
+	"\bprotocol\x18\x02 \x01(\tR\bprotocol\x12\x16\n" +
+	"\x06health\x18\x03 \x01(\tR\x06health\"\x9c\x01\n" +
+	"\fServiceStats\x12\x18\n" +
+	"\aservice\x18\x01 \x01(\tR\aservice\x12\x12\n" +
+	"\x04side\x18\x02 \x01(\tR\x04side\x12\x14\n" +
+	"\x05calls\x18\x03 \x01(\x04R\x05calls\x12\x16\n" +
+	"\x06errors\x18\x04 \x01(\x04R\x06errors\x12\x16\n" +
+	"\x06denied\x18\x05 \x01(\x04R\x06denied\x12\x18\n" +
+	"\arunning\x18\x06 \x01(\rR\arunning\"\x9d\x01\n" +
 	"\aFinding\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x1a\n" +
 	"\bseverity\x18\x02 \x01(\tR\bseverity\x12\x18\n" +
@@ -7112,7 +7460,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x05depth\x18\x04 \x01(\rR\x05depth\x12\x1b\n" +
 	"\tissued_at\x18\x05 \x01(\x03R\bissuedAt\x12\x19\n" +
 	"\btoken_id\x18\x06 \x01(\tR\atokenId\x12!\n" +
-	"\fmay_nominate\x18\a \x01(\bR\vmayNominate\"\xcb\b\n" +
+	"\fmay_nominate\x18\a \x01(\bR\vmayNominate\"\xf8\b\n" +
 	"\x04Peer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -7148,7 +7496,8 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\bfailures\x18\x1e \x01(\rR\bfailures\x12\x16\n" +
 	"\x06serves\x18  \x03(\tR\x06serves\x120\n" +
 	"\x04tags\x18! \x03(\v2\x1c.g2g.admin.v1.Peer.TagsEntryR\x04tags\x12\x18\n" +
-	"\asuspect\x18\x1f \x01(\bR\asuspect\x1a7\n" +
+	"\asuspect\x18\x1f \x01(\bR\asuspect\x12+\n" +
+	"\x06offers\x18# \x03(\v2\x13.g2g.admin.v1.OfferR\x06offers\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\r\n" +
@@ -7642,7 +7991,7 @@ func file_adminpb_admin_proto_rawDescGZIP() []byte {
 	return file_adminpb_admin_proto_rawDescData
 }
 
-var file_adminpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 103)
+var file_adminpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 106)
 var file_adminpb_admin_proto_goTypes = []any{
 	(*ShowRequest)(nil),              // 0: g2g.admin.v1.ShowRequest
 	(*WatchRequest)(nil),             // 1: g2g.admin.v1.WatchRequest
@@ -7650,238 +7999,246 @@ var file_adminpb_admin_proto_goTypes = []any{
 	(*History)(nil),                  // 3: g2g.admin.v1.History
 	(*Series)(nil),                   // 4: g2g.admin.v1.Series
 	(*Self)(nil),                     // 5: g2g.admin.v1.Self
-	(*Finding)(nil),                  // 6: g2g.admin.v1.Finding
-	(*Group)(nil),                    // 7: g2g.admin.v1.Group
-	(*Member)(nil),                   // 8: g2g.admin.v1.Member
-	(*Place)(nil),                    // 9: g2g.admin.v1.Place
-	(*Leaf)(nil),                     // 10: g2g.admin.v1.Leaf
-	(*Signature)(nil),                // 11: g2g.admin.v1.Signature
-	(*ChainLink)(nil),                // 12: g2g.admin.v1.ChainLink
-	(*Peer)(nil),                     // 13: g2g.admin.v1.Peer
-	(*EventsRequest)(nil),            // 14: g2g.admin.v1.EventsRequest
-	(*Event)(nil),                    // 15: g2g.admin.v1.Event
-	(*NominateRequest)(nil),          // 16: g2g.admin.v1.NominateRequest
-	(*NominateResponse)(nil),         // 17: g2g.admin.v1.NominateResponse
-	(*TokensRequest)(nil),            // 18: g2g.admin.v1.TokensRequest
-	(*TokensResponse)(nil),           // 19: g2g.admin.v1.TokensResponse
-	(*Nomination)(nil),               // 20: g2g.admin.v1.Nomination
-	(*TokenUse)(nil),                 // 21: g2g.admin.v1.TokenUse
-	(*RevokeTokenRequest)(nil),       // 22: g2g.admin.v1.RevokeTokenRequest
-	(*RevokeTokenResponse)(nil),      // 23: g2g.admin.v1.RevokeTokenResponse
-	(*EvictRequest)(nil),             // 24: g2g.admin.v1.EvictRequest
-	(*VouchRequest)(nil),             // 25: g2g.admin.v1.VouchRequest
-	(*PreviewRequest)(nil),           // 26: g2g.admin.v1.PreviewRequest
-	(*AdmissionsRequest)(nil),        // 27: g2g.admin.v1.AdmissionsRequest
-	(*AdmissionsResponse)(nil),       // 28: g2g.admin.v1.AdmissionsResponse
-	(*Admission)(nil),                // 29: g2g.admin.v1.Admission
-	(*EvictResponse)(nil),            // 30: g2g.admin.v1.EvictResponse
-	(*RulingsRequest)(nil),           // 31: g2g.admin.v1.RulingsRequest
-	(*RulingsResponse)(nil),          // 32: g2g.admin.v1.RulingsResponse
-	(*Ruling)(nil),                   // 33: g2g.admin.v1.Ruling
-	(*JoinRequest)(nil),              // 34: g2g.admin.v1.JoinRequest
-	(*JoinResponse)(nil),             // 35: g2g.admin.v1.JoinResponse
-	(*FoundRequest)(nil),             // 36: g2g.admin.v1.FoundRequest
-	(*FoundResponse)(nil),            // 37: g2g.admin.v1.FoundResponse
-	(*RotateRequest)(nil),            // 38: g2g.admin.v1.RotateRequest
-	(*RotateResponse)(nil),           // 39: g2g.admin.v1.RotateResponse
-	(*PingRequest)(nil),              // 40: g2g.admin.v1.PingRequest
-	(*PingResponse)(nil),             // 41: g2g.admin.v1.PingResponse
-	(*ServicesRequest)(nil),          // 42: g2g.admin.v1.ServicesRequest
-	(*ServicesResponse)(nil),         // 43: g2g.admin.v1.ServicesResponse
-	(*Service)(nil),                  // 44: g2g.admin.v1.Service
-	(*AddServiceRequest)(nil),        // 45: g2g.admin.v1.AddServiceRequest
-	(*RemoveServiceRequest)(nil),     // 46: g2g.admin.v1.RemoveServiceRequest
-	(*ShowSignatureRequest)(nil),     // 47: g2g.admin.v1.ShowSignatureRequest
-	(*ShowSignatureResponse)(nil),    // 48: g2g.admin.v1.ShowSignatureResponse
-	(*PublishSignatureRequest)(nil),  // 49: g2g.admin.v1.PublishSignatureRequest
-	(*PublishSignatureResponse)(nil), // 50: g2g.admin.v1.PublishSignatureResponse
-	(*Sample)(nil),                   // 51: g2g.admin.v1.Sample
-	(*LoadDataRequest)(nil),          // 52: g2g.admin.v1.LoadDataRequest
-	(*LoadDataResponse)(nil),         // 53: g2g.admin.v1.LoadDataResponse
-	(*ClearDataRequest)(nil),         // 54: g2g.admin.v1.ClearDataRequest
-	(*ClearDataResponse)(nil),        // 55: g2g.admin.v1.ClearDataResponse
-	(*PurgeDataRequest)(nil),         // 56: g2g.admin.v1.PurgeDataRequest
-	(*PurgeDataResponse)(nil),        // 57: g2g.admin.v1.PurgeDataResponse
-	(*DataOriginsRequest)(nil),       // 58: g2g.admin.v1.DataOriginsRequest
-	(*DataOrigin)(nil),               // 59: g2g.admin.v1.DataOrigin
-	(*DataStatRequest)(nil),          // 60: g2g.admin.v1.DataStatRequest
-	(*DataStatResponse)(nil),         // 61: g2g.admin.v1.DataStatResponse
-	(*DrawDataRequest)(nil),          // 62: g2g.admin.v1.DrawDataRequest
-	(*ItemsTask)(nil),                // 63: g2g.admin.v1.ItemsTask
-	(*ItemsAnswer)(nil),              // 64: g2g.admin.v1.ItemsAnswer
-	(*BroadcastRequest)(nil),         // 65: g2g.admin.v1.BroadcastRequest
-	(*BroadcastResponse)(nil),        // 66: g2g.admin.v1.BroadcastResponse
-	(*SetTagsRequest)(nil),           // 67: g2g.admin.v1.SetTagsRequest
-	(*SetTagsResponse)(nil),          // 68: g2g.admin.v1.SetTagsResponse
-	(*Tag)(nil),                      // 69: g2g.admin.v1.Tag
-	(*WhyRequest)(nil),               // 70: g2g.admin.v1.WhyRequest
-	(*WhyResponse)(nil),              // 71: g2g.admin.v1.WhyResponse
-	(*Verdict)(nil),                  // 72: g2g.admin.v1.Verdict
-	(*RoundTrip)(nil),                // 73: g2g.admin.v1.RoundTrip
-	(*BackupRequest)(nil),            // 74: g2g.admin.v1.BackupRequest
-	(*BackupResponse)(nil),           // 75: g2g.admin.v1.BackupResponse
-	(*JoinStatusRequest)(nil),        // 76: g2g.admin.v1.JoinStatusRequest
-	(*JoinStatusResponse)(nil),       // 77: g2g.admin.v1.JoinStatusResponse
-	(*ConfigRequest)(nil),            // 78: g2g.admin.v1.ConfigRequest
-	(*ConfigResponse)(nil),           // 79: g2g.admin.v1.ConfigResponse
-	(*Setting)(nil),                  // 80: g2g.admin.v1.Setting
-	(*ReloadRequest)(nil),            // 81: g2g.admin.v1.ReloadRequest
-	(*ReloadResponse)(nil),           // 82: g2g.admin.v1.ReloadResponse
-	(*ForgetRequest)(nil),            // 83: g2g.admin.v1.ForgetRequest
-	(*ForgetResponse)(nil),           // 84: g2g.admin.v1.ForgetResponse
-	(*LeaveRequest)(nil),             // 85: g2g.admin.v1.LeaveRequest
-	(*LeaveResponse)(nil),            // 86: g2g.admin.v1.LeaveResponse
-	(*CountersRequest)(nil),          // 87: g2g.admin.v1.CountersRequest
-	(*CountersResponse)(nil),         // 88: g2g.admin.v1.CountersResponse
-	(*Counter)(nil),                  // 89: g2g.admin.v1.Counter
-	(*QueryRequest)(nil),             // 90: g2g.admin.v1.QueryRequest
-	(*QueryResponse)(nil),            // 91: g2g.admin.v1.QueryResponse
-	(*QueryMember)(nil),              // 92: g2g.admin.v1.QueryMember
-	(*FindRequest)(nil),              // 93: g2g.admin.v1.FindRequest
-	(*FindResponse)(nil),             // 94: g2g.admin.v1.FindResponse
-	(*MembersRequest)(nil),           // 95: g2g.admin.v1.MembersRequest
-	(*MembersResponse)(nil),          // 96: g2g.admin.v1.MembersResponse
-	(*QueryAnswer)(nil),              // 97: g2g.admin.v1.QueryAnswer
-	(*QueryLink)(nil),                // 98: g2g.admin.v1.QueryLink
-	nil,                              // 99: g2g.admin.v1.Peer.TagsEntry
-	nil,                              // 100: g2g.admin.v1.SetTagsRequest.SetEntry
-	nil,                              // 101: g2g.admin.v1.QueryRequest.TagsEntry
-	nil,                              // 102: g2g.admin.v1.MembersRequest.TagsEntry
+	(*ProxyRule)(nil),                // 6: g2g.admin.v1.ProxyRule
+	(*Offer)(nil),                    // 7: g2g.admin.v1.Offer
+	(*ServiceStats)(nil),             // 8: g2g.admin.v1.ServiceStats
+	(*Finding)(nil),                  // 9: g2g.admin.v1.Finding
+	(*Group)(nil),                    // 10: g2g.admin.v1.Group
+	(*Member)(nil),                   // 11: g2g.admin.v1.Member
+	(*Place)(nil),                    // 12: g2g.admin.v1.Place
+	(*Leaf)(nil),                     // 13: g2g.admin.v1.Leaf
+	(*Signature)(nil),                // 14: g2g.admin.v1.Signature
+	(*ChainLink)(nil),                // 15: g2g.admin.v1.ChainLink
+	(*Peer)(nil),                     // 16: g2g.admin.v1.Peer
+	(*EventsRequest)(nil),            // 17: g2g.admin.v1.EventsRequest
+	(*Event)(nil),                    // 18: g2g.admin.v1.Event
+	(*NominateRequest)(nil),          // 19: g2g.admin.v1.NominateRequest
+	(*NominateResponse)(nil),         // 20: g2g.admin.v1.NominateResponse
+	(*TokensRequest)(nil),            // 21: g2g.admin.v1.TokensRequest
+	(*TokensResponse)(nil),           // 22: g2g.admin.v1.TokensResponse
+	(*Nomination)(nil),               // 23: g2g.admin.v1.Nomination
+	(*TokenUse)(nil),                 // 24: g2g.admin.v1.TokenUse
+	(*RevokeTokenRequest)(nil),       // 25: g2g.admin.v1.RevokeTokenRequest
+	(*RevokeTokenResponse)(nil),      // 26: g2g.admin.v1.RevokeTokenResponse
+	(*EvictRequest)(nil),             // 27: g2g.admin.v1.EvictRequest
+	(*VouchRequest)(nil),             // 28: g2g.admin.v1.VouchRequest
+	(*PreviewRequest)(nil),           // 29: g2g.admin.v1.PreviewRequest
+	(*AdmissionsRequest)(nil),        // 30: g2g.admin.v1.AdmissionsRequest
+	(*AdmissionsResponse)(nil),       // 31: g2g.admin.v1.AdmissionsResponse
+	(*Admission)(nil),                // 32: g2g.admin.v1.Admission
+	(*EvictResponse)(nil),            // 33: g2g.admin.v1.EvictResponse
+	(*RulingsRequest)(nil),           // 34: g2g.admin.v1.RulingsRequest
+	(*RulingsResponse)(nil),          // 35: g2g.admin.v1.RulingsResponse
+	(*Ruling)(nil),                   // 36: g2g.admin.v1.Ruling
+	(*JoinRequest)(nil),              // 37: g2g.admin.v1.JoinRequest
+	(*JoinResponse)(nil),             // 38: g2g.admin.v1.JoinResponse
+	(*FoundRequest)(nil),             // 39: g2g.admin.v1.FoundRequest
+	(*FoundResponse)(nil),            // 40: g2g.admin.v1.FoundResponse
+	(*RotateRequest)(nil),            // 41: g2g.admin.v1.RotateRequest
+	(*RotateResponse)(nil),           // 42: g2g.admin.v1.RotateResponse
+	(*PingRequest)(nil),              // 43: g2g.admin.v1.PingRequest
+	(*PingResponse)(nil),             // 44: g2g.admin.v1.PingResponse
+	(*ServicesRequest)(nil),          // 45: g2g.admin.v1.ServicesRequest
+	(*ServicesResponse)(nil),         // 46: g2g.admin.v1.ServicesResponse
+	(*Service)(nil),                  // 47: g2g.admin.v1.Service
+	(*AddServiceRequest)(nil),        // 48: g2g.admin.v1.AddServiceRequest
+	(*RemoveServiceRequest)(nil),     // 49: g2g.admin.v1.RemoveServiceRequest
+	(*ShowSignatureRequest)(nil),     // 50: g2g.admin.v1.ShowSignatureRequest
+	(*ShowSignatureResponse)(nil),    // 51: g2g.admin.v1.ShowSignatureResponse
+	(*PublishSignatureRequest)(nil),  // 52: g2g.admin.v1.PublishSignatureRequest
+	(*PublishSignatureResponse)(nil), // 53: g2g.admin.v1.PublishSignatureResponse
+	(*Sample)(nil),                   // 54: g2g.admin.v1.Sample
+	(*LoadDataRequest)(nil),          // 55: g2g.admin.v1.LoadDataRequest
+	(*LoadDataResponse)(nil),         // 56: g2g.admin.v1.LoadDataResponse
+	(*ClearDataRequest)(nil),         // 57: g2g.admin.v1.ClearDataRequest
+	(*ClearDataResponse)(nil),        // 58: g2g.admin.v1.ClearDataResponse
+	(*PurgeDataRequest)(nil),         // 59: g2g.admin.v1.PurgeDataRequest
+	(*PurgeDataResponse)(nil),        // 60: g2g.admin.v1.PurgeDataResponse
+	(*DataOriginsRequest)(nil),       // 61: g2g.admin.v1.DataOriginsRequest
+	(*DataOrigin)(nil),               // 62: g2g.admin.v1.DataOrigin
+	(*DataStatRequest)(nil),          // 63: g2g.admin.v1.DataStatRequest
+	(*DataStatResponse)(nil),         // 64: g2g.admin.v1.DataStatResponse
+	(*DrawDataRequest)(nil),          // 65: g2g.admin.v1.DrawDataRequest
+	(*ItemsTask)(nil),                // 66: g2g.admin.v1.ItemsTask
+	(*ItemsAnswer)(nil),              // 67: g2g.admin.v1.ItemsAnswer
+	(*BroadcastRequest)(nil),         // 68: g2g.admin.v1.BroadcastRequest
+	(*BroadcastResponse)(nil),        // 69: g2g.admin.v1.BroadcastResponse
+	(*SetTagsRequest)(nil),           // 70: g2g.admin.v1.SetTagsRequest
+	(*SetTagsResponse)(nil),          // 71: g2g.admin.v1.SetTagsResponse
+	(*Tag)(nil),                      // 72: g2g.admin.v1.Tag
+	(*WhyRequest)(nil),               // 73: g2g.admin.v1.WhyRequest
+	(*WhyResponse)(nil),              // 74: g2g.admin.v1.WhyResponse
+	(*Verdict)(nil),                  // 75: g2g.admin.v1.Verdict
+	(*RoundTrip)(nil),                // 76: g2g.admin.v1.RoundTrip
+	(*BackupRequest)(nil),            // 77: g2g.admin.v1.BackupRequest
+	(*BackupResponse)(nil),           // 78: g2g.admin.v1.BackupResponse
+	(*JoinStatusRequest)(nil),        // 79: g2g.admin.v1.JoinStatusRequest
+	(*JoinStatusResponse)(nil),       // 80: g2g.admin.v1.JoinStatusResponse
+	(*ConfigRequest)(nil),            // 81: g2g.admin.v1.ConfigRequest
+	(*ConfigResponse)(nil),           // 82: g2g.admin.v1.ConfigResponse
+	(*Setting)(nil),                  // 83: g2g.admin.v1.Setting
+	(*ReloadRequest)(nil),            // 84: g2g.admin.v1.ReloadRequest
+	(*ReloadResponse)(nil),           // 85: g2g.admin.v1.ReloadResponse
+	(*ForgetRequest)(nil),            // 86: g2g.admin.v1.ForgetRequest
+	(*ForgetResponse)(nil),           // 87: g2g.admin.v1.ForgetResponse
+	(*LeaveRequest)(nil),             // 88: g2g.admin.v1.LeaveRequest
+	(*LeaveResponse)(nil),            // 89: g2g.admin.v1.LeaveResponse
+	(*CountersRequest)(nil),          // 90: g2g.admin.v1.CountersRequest
+	(*CountersResponse)(nil),         // 91: g2g.admin.v1.CountersResponse
+	(*Counter)(nil),                  // 92: g2g.admin.v1.Counter
+	(*QueryRequest)(nil),             // 93: g2g.admin.v1.QueryRequest
+	(*QueryResponse)(nil),            // 94: g2g.admin.v1.QueryResponse
+	(*QueryMember)(nil),              // 95: g2g.admin.v1.QueryMember
+	(*FindRequest)(nil),              // 96: g2g.admin.v1.FindRequest
+	(*FindResponse)(nil),             // 97: g2g.admin.v1.FindResponse
+	(*MembersRequest)(nil),           // 98: g2g.admin.v1.MembersRequest
+	(*MembersResponse)(nil),          // 99: g2g.admin.v1.MembersResponse
+	(*QueryAnswer)(nil),              // 100: g2g.admin.v1.QueryAnswer
+	(*QueryLink)(nil),                // 101: g2g.admin.v1.QueryLink
+	nil,                              // 102: g2g.admin.v1.Peer.TagsEntry
+	nil,                              // 103: g2g.admin.v1.SetTagsRequest.SetEntry
+	nil,                              // 104: g2g.admin.v1.QueryRequest.TagsEntry
+	nil,                              // 105: g2g.admin.v1.MembersRequest.TagsEntry
 }
 var file_adminpb_admin_proto_depIdxs = []int32{
 	5,   // 0: g2g.admin.v1.Snapshot.self:type_name -> g2g.admin.v1.Self
-	13,  // 1: g2g.admin.v1.Snapshot.peers:type_name -> g2g.admin.v1.Peer
+	16,  // 1: g2g.admin.v1.Snapshot.peers:type_name -> g2g.admin.v1.Peer
 	3,   // 2: g2g.admin.v1.Snapshot.history:type_name -> g2g.admin.v1.History
 	4,   // 3: g2g.admin.v1.History.peers:type_name -> g2g.admin.v1.Series
-	10,  // 4: g2g.admin.v1.Self.leaf:type_name -> g2g.admin.v1.Leaf
-	11,  // 5: g2g.admin.v1.Self.signature:type_name -> g2g.admin.v1.Signature
-	12,  // 6: g2g.admin.v1.Self.chain:type_name -> g2g.admin.v1.ChainLink
-	7,   // 7: g2g.admin.v1.Self.groups:type_name -> g2g.admin.v1.Group
-	9,   // 8: g2g.admin.v1.Self.order:type_name -> g2g.admin.v1.Place
-	69,  // 9: g2g.admin.v1.Self.tags:type_name -> g2g.admin.v1.Tag
-	6,   // 10: g2g.admin.v1.Self.findings:type_name -> g2g.admin.v1.Finding
-	8,   // 11: g2g.admin.v1.Group.members:type_name -> g2g.admin.v1.Member
-	10,  // 12: g2g.admin.v1.Peer.leaf:type_name -> g2g.admin.v1.Leaf
-	12,  // 13: g2g.admin.v1.Peer.chain:type_name -> g2g.admin.v1.ChainLink
-	99,  // 14: g2g.admin.v1.Peer.tags:type_name -> g2g.admin.v1.Peer.TagsEntry
-	20,  // 15: g2g.admin.v1.NominateResponse.nomination:type_name -> g2g.admin.v1.Nomination
-	20,  // 16: g2g.admin.v1.TokensResponse.nominations:type_name -> g2g.admin.v1.Nomination
-	21,  // 17: g2g.admin.v1.Nomination.users:type_name -> g2g.admin.v1.TokenUse
-	20,  // 18: g2g.admin.v1.RevokeTokenResponse.nomination:type_name -> g2g.admin.v1.Nomination
-	24,  // 19: g2g.admin.v1.PreviewRequest.evict:type_name -> g2g.admin.v1.EvictRequest
-	25,  // 20: g2g.admin.v1.PreviewRequest.vouch:type_name -> g2g.admin.v1.VouchRequest
-	29,  // 21: g2g.admin.v1.AdmissionsResponse.members:type_name -> g2g.admin.v1.Admission
-	29,  // 22: g2g.admin.v1.EvictResponse.members:type_name -> g2g.admin.v1.Admission
-	33,  // 23: g2g.admin.v1.RulingsResponse.rulings:type_name -> g2g.admin.v1.Ruling
-	10,  // 24: g2g.admin.v1.RotateResponse.leaf:type_name -> g2g.admin.v1.Leaf
-	44,  // 25: g2g.admin.v1.ServicesResponse.services:type_name -> g2g.admin.v1.Service
-	51,  // 26: g2g.admin.v1.LoadDataRequest.samples:type_name -> g2g.admin.v1.Sample
-	61,  // 27: g2g.admin.v1.LoadDataResponse.stat:type_name -> g2g.admin.v1.DataStatResponse
-	100, // 28: g2g.admin.v1.SetTagsRequest.set:type_name -> g2g.admin.v1.SetTagsRequest.SetEntry
-	69,  // 29: g2g.admin.v1.SetTagsResponse.tags:type_name -> g2g.admin.v1.Tag
-	73,  // 30: g2g.admin.v1.WhyResponse.round_trips:type_name -> g2g.admin.v1.RoundTrip
-	72,  // 31: g2g.admin.v1.WhyResponse.verdict:type_name -> g2g.admin.v1.Verdict
-	80,  // 32: g2g.admin.v1.ConfigResponse.settings:type_name -> g2g.admin.v1.Setting
-	80,  // 33: g2g.admin.v1.ReloadResponse.changed:type_name -> g2g.admin.v1.Setting
-	80,  // 34: g2g.admin.v1.ReloadResponse.waiting:type_name -> g2g.admin.v1.Setting
-	80,  // 35: g2g.admin.v1.ReloadResponse.overridden:type_name -> g2g.admin.v1.Setting
-	92,  // 36: g2g.admin.v1.ForgetResponse.failed:type_name -> g2g.admin.v1.QueryMember
-	89,  // 37: g2g.admin.v1.CountersResponse.counters:type_name -> g2g.admin.v1.Counter
-	101, // 38: g2g.admin.v1.QueryRequest.tags:type_name -> g2g.admin.v1.QueryRequest.TagsEntry
-	97,  // 39: g2g.admin.v1.QueryResponse.answers:type_name -> g2g.admin.v1.QueryAnswer
-	92,  // 40: g2g.admin.v1.QueryResponse.reached:type_name -> g2g.admin.v1.QueryMember
-	92,  // 41: g2g.admin.v1.QueryResponse.missed:type_name -> g2g.admin.v1.QueryMember
-	102, // 42: g2g.admin.v1.MembersRequest.tags:type_name -> g2g.admin.v1.MembersRequest.TagsEntry
-	13,  // 43: g2g.admin.v1.MembersResponse.peers:type_name -> g2g.admin.v1.Peer
-	92,  // 44: g2g.admin.v1.MembersResponse.missed:type_name -> g2g.admin.v1.QueryMember
-	98,  // 45: g2g.admin.v1.QueryAnswer.links:type_name -> g2g.admin.v1.QueryLink
-	0,   // 46: g2g.admin.v1.Admin.Show:input_type -> g2g.admin.v1.ShowRequest
-	1,   // 47: g2g.admin.v1.Admin.Watch:input_type -> g2g.admin.v1.WatchRequest
-	14,  // 48: g2g.admin.v1.Admin.Events:input_type -> g2g.admin.v1.EventsRequest
-	16,  // 49: g2g.admin.v1.Admin.Nominate:input_type -> g2g.admin.v1.NominateRequest
-	18,  // 50: g2g.admin.v1.Admin.Tokens:input_type -> g2g.admin.v1.TokensRequest
-	22,  // 51: g2g.admin.v1.Admin.RevokeToken:input_type -> g2g.admin.v1.RevokeTokenRequest
-	24,  // 52: g2g.admin.v1.Admin.Evict:input_type -> g2g.admin.v1.EvictRequest
-	25,  // 53: g2g.admin.v1.Admin.Vouch:input_type -> g2g.admin.v1.VouchRequest
-	26,  // 54: g2g.admin.v1.Admin.Preview:input_type -> g2g.admin.v1.PreviewRequest
-	27,  // 55: g2g.admin.v1.Admin.Admissions:input_type -> g2g.admin.v1.AdmissionsRequest
-	31,  // 56: g2g.admin.v1.Admin.Rulings:input_type -> g2g.admin.v1.RulingsRequest
-	34,  // 57: g2g.admin.v1.Admin.Join:input_type -> g2g.admin.v1.JoinRequest
-	76,  // 58: g2g.admin.v1.Admin.JoinStatus:input_type -> g2g.admin.v1.JoinStatusRequest
-	36,  // 59: g2g.admin.v1.Admin.Found:input_type -> g2g.admin.v1.FoundRequest
-	38,  // 60: g2g.admin.v1.Admin.Rotate:input_type -> g2g.admin.v1.RotateRequest
-	40,  // 61: g2g.admin.v1.Admin.Ping:input_type -> g2g.admin.v1.PingRequest
-	90,  // 62: g2g.admin.v1.Admin.Query:input_type -> g2g.admin.v1.QueryRequest
-	93,  // 63: g2g.admin.v1.Admin.Find:input_type -> g2g.admin.v1.FindRequest
-	95,  // 64: g2g.admin.v1.Admin.Members:input_type -> g2g.admin.v1.MembersRequest
-	42,  // 65: g2g.admin.v1.Admin.Services:input_type -> g2g.admin.v1.ServicesRequest
-	45,  // 66: g2g.admin.v1.Admin.AddService:input_type -> g2g.admin.v1.AddServiceRequest
-	46,  // 67: g2g.admin.v1.Admin.RemoveService:input_type -> g2g.admin.v1.RemoveServiceRequest
-	87,  // 68: g2g.admin.v1.Admin.Counters:input_type -> g2g.admin.v1.CountersRequest
-	47,  // 69: g2g.admin.v1.Admin.ShowSignature:input_type -> g2g.admin.v1.ShowSignatureRequest
-	49,  // 70: g2g.admin.v1.Admin.PublishSignature:input_type -> g2g.admin.v1.PublishSignatureRequest
-	52,  // 71: g2g.admin.v1.Admin.LoadData:input_type -> g2g.admin.v1.LoadDataRequest
-	54,  // 72: g2g.admin.v1.Admin.ClearData:input_type -> g2g.admin.v1.ClearDataRequest
-	52,  // 73: g2g.admin.v1.Admin.PreviewData:input_type -> g2g.admin.v1.LoadDataRequest
-	56,  // 74: g2g.admin.v1.Admin.PurgeData:input_type -> g2g.admin.v1.PurgeDataRequest
-	58,  // 75: g2g.admin.v1.Admin.DataOrigins:input_type -> g2g.admin.v1.DataOriginsRequest
-	60,  // 76: g2g.admin.v1.Admin.DataStat:input_type -> g2g.admin.v1.DataStatRequest
-	62,  // 77: g2g.admin.v1.Admin.DrawData:input_type -> g2g.admin.v1.DrawDataRequest
-	65,  // 78: g2g.admin.v1.Admin.Broadcast:input_type -> g2g.admin.v1.BroadcastRequest
-	67,  // 79: g2g.admin.v1.Admin.SetTags:input_type -> g2g.admin.v1.SetTagsRequest
-	64,  // 80: g2g.admin.v1.Admin.Items:input_type -> g2g.admin.v1.ItemsAnswer
-	70,  // 81: g2g.admin.v1.Admin.Why:input_type -> g2g.admin.v1.WhyRequest
-	74,  // 82: g2g.admin.v1.Admin.Backup:input_type -> g2g.admin.v1.BackupRequest
-	78,  // 83: g2g.admin.v1.Admin.Config:input_type -> g2g.admin.v1.ConfigRequest
-	81,  // 84: g2g.admin.v1.Admin.Reload:input_type -> g2g.admin.v1.ReloadRequest
-	83,  // 85: g2g.admin.v1.Admin.Forget:input_type -> g2g.admin.v1.ForgetRequest
-	85,  // 86: g2g.admin.v1.Admin.Leave:input_type -> g2g.admin.v1.LeaveRequest
-	2,   // 87: g2g.admin.v1.Admin.Show:output_type -> g2g.admin.v1.Snapshot
-	2,   // 88: g2g.admin.v1.Admin.Watch:output_type -> g2g.admin.v1.Snapshot
-	15,  // 89: g2g.admin.v1.Admin.Events:output_type -> g2g.admin.v1.Event
-	17,  // 90: g2g.admin.v1.Admin.Nominate:output_type -> g2g.admin.v1.NominateResponse
-	19,  // 91: g2g.admin.v1.Admin.Tokens:output_type -> g2g.admin.v1.TokensResponse
-	23,  // 92: g2g.admin.v1.Admin.RevokeToken:output_type -> g2g.admin.v1.RevokeTokenResponse
-	30,  // 93: g2g.admin.v1.Admin.Evict:output_type -> g2g.admin.v1.EvictResponse
-	30,  // 94: g2g.admin.v1.Admin.Vouch:output_type -> g2g.admin.v1.EvictResponse
-	30,  // 95: g2g.admin.v1.Admin.Preview:output_type -> g2g.admin.v1.EvictResponse
-	28,  // 96: g2g.admin.v1.Admin.Admissions:output_type -> g2g.admin.v1.AdmissionsResponse
-	32,  // 97: g2g.admin.v1.Admin.Rulings:output_type -> g2g.admin.v1.RulingsResponse
-	35,  // 98: g2g.admin.v1.Admin.Join:output_type -> g2g.admin.v1.JoinResponse
-	77,  // 99: g2g.admin.v1.Admin.JoinStatus:output_type -> g2g.admin.v1.JoinStatusResponse
-	37,  // 100: g2g.admin.v1.Admin.Found:output_type -> g2g.admin.v1.FoundResponse
-	39,  // 101: g2g.admin.v1.Admin.Rotate:output_type -> g2g.admin.v1.RotateResponse
-	41,  // 102: g2g.admin.v1.Admin.Ping:output_type -> g2g.admin.v1.PingResponse
-	91,  // 103: g2g.admin.v1.Admin.Query:output_type -> g2g.admin.v1.QueryResponse
-	94,  // 104: g2g.admin.v1.Admin.Find:output_type -> g2g.admin.v1.FindResponse
-	96,  // 105: g2g.admin.v1.Admin.Members:output_type -> g2g.admin.v1.MembersResponse
-	43,  // 106: g2g.admin.v1.Admin.Services:output_type -> g2g.admin.v1.ServicesResponse
-	43,  // 107: g2g.admin.v1.Admin.AddService:output_type -> g2g.admin.v1.ServicesResponse
-	43,  // 108: g2g.admin.v1.Admin.RemoveService:output_type -> g2g.admin.v1.ServicesResponse
-	88,  // 109: g2g.admin.v1.Admin.Counters:output_type -> g2g.admin.v1.CountersResponse
-	48,  // 110: g2g.admin.v1.Admin.ShowSignature:output_type -> g2g.admin.v1.ShowSignatureResponse
-	50,  // 111: g2g.admin.v1.Admin.PublishSignature:output_type -> g2g.admin.v1.PublishSignatureResponse
-	53,  // 112: g2g.admin.v1.Admin.LoadData:output_type -> g2g.admin.v1.LoadDataResponse
-	55,  // 113: g2g.admin.v1.Admin.ClearData:output_type -> g2g.admin.v1.ClearDataResponse
-	53,  // 114: g2g.admin.v1.Admin.PreviewData:output_type -> g2g.admin.v1.LoadDataResponse
-	57,  // 115: g2g.admin.v1.Admin.PurgeData:output_type -> g2g.admin.v1.PurgeDataResponse
-	59,  // 116: g2g.admin.v1.Admin.DataOrigins:output_type -> g2g.admin.v1.DataOrigin
-	61,  // 117: g2g.admin.v1.Admin.DataStat:output_type -> g2g.admin.v1.DataStatResponse
-	51,  // 118: g2g.admin.v1.Admin.DrawData:output_type -> g2g.admin.v1.Sample
-	66,  // 119: g2g.admin.v1.Admin.Broadcast:output_type -> g2g.admin.v1.BroadcastResponse
-	68,  // 120: g2g.admin.v1.Admin.SetTags:output_type -> g2g.admin.v1.SetTagsResponse
-	63,  // 121: g2g.admin.v1.Admin.Items:output_type -> g2g.admin.v1.ItemsTask
-	71,  // 122: g2g.admin.v1.Admin.Why:output_type -> g2g.admin.v1.WhyResponse
-	75,  // 123: g2g.admin.v1.Admin.Backup:output_type -> g2g.admin.v1.BackupResponse
-	79,  // 124: g2g.admin.v1.Admin.Config:output_type -> g2g.admin.v1.ConfigResponse
-	82,  // 125: g2g.admin.v1.Admin.Reload:output_type -> g2g.admin.v1.ReloadResponse
-	84,  // 126: g2g.admin.v1.Admin.Forget:output_type -> g2g.admin.v1.ForgetResponse
-	86,  // 127: g2g.admin.v1.Admin.Leave:output_type -> g2g.admin.v1.LeaveResponse
-	87,  // [87:128] is the sub-list for method output_type
-	46,  // [46:87] is the sub-list for method input_type
-	46,  // [46:46] is the sub-list for extension type_name
-	46,  // [46:46] is the sub-list for extension extendee
-	0,   // [0:46] is the sub-list for field type_name
+	13,  // 4: g2g.admin.v1.Self.leaf:type_name -> g2g.admin.v1.Leaf
+	14,  // 5: g2g.admin.v1.Self.signature:type_name -> g2g.admin.v1.Signature
+	15,  // 6: g2g.admin.v1.Self.chain:type_name -> g2g.admin.v1.ChainLink
+	10,  // 7: g2g.admin.v1.Self.groups:type_name -> g2g.admin.v1.Group
+	12,  // 8: g2g.admin.v1.Self.order:type_name -> g2g.admin.v1.Place
+	72,  // 9: g2g.admin.v1.Self.tags:type_name -> g2g.admin.v1.Tag
+	9,   // 10: g2g.admin.v1.Self.findings:type_name -> g2g.admin.v1.Finding
+	6,   // 11: g2g.admin.v1.Self.routes:type_name -> g2g.admin.v1.ProxyRule
+	6,   // 12: g2g.admin.v1.Self.forwards:type_name -> g2g.admin.v1.ProxyRule
+	7,   // 13: g2g.admin.v1.Self.offers:type_name -> g2g.admin.v1.Offer
+	8,   // 14: g2g.admin.v1.Self.service_stats:type_name -> g2g.admin.v1.ServiceStats
+	11,  // 15: g2g.admin.v1.Group.members:type_name -> g2g.admin.v1.Member
+	13,  // 16: g2g.admin.v1.Peer.leaf:type_name -> g2g.admin.v1.Leaf
+	15,  // 17: g2g.admin.v1.Peer.chain:type_name -> g2g.admin.v1.ChainLink
+	102, // 18: g2g.admin.v1.Peer.tags:type_name -> g2g.admin.v1.Peer.TagsEntry
+	7,   // 19: g2g.admin.v1.Peer.offers:type_name -> g2g.admin.v1.Offer
+	23,  // 20: g2g.admin.v1.NominateResponse.nomination:type_name -> g2g.admin.v1.Nomination
+	23,  // 21: g2g.admin.v1.TokensResponse.nominations:type_name -> g2g.admin.v1.Nomination
+	24,  // 22: g2g.admin.v1.Nomination.users:type_name -> g2g.admin.v1.TokenUse
+	23,  // 23: g2g.admin.v1.RevokeTokenResponse.nomination:type_name -> g2g.admin.v1.Nomination
+	27,  // 24: g2g.admin.v1.PreviewRequest.evict:type_name -> g2g.admin.v1.EvictRequest
+	28,  // 25: g2g.admin.v1.PreviewRequest.vouch:type_name -> g2g.admin.v1.VouchRequest
+	32,  // 26: g2g.admin.v1.AdmissionsResponse.members:type_name -> g2g.admin.v1.Admission
+	32,  // 27: g2g.admin.v1.EvictResponse.members:type_name -> g2g.admin.v1.Admission
+	36,  // 28: g2g.admin.v1.RulingsResponse.rulings:type_name -> g2g.admin.v1.Ruling
+	13,  // 29: g2g.admin.v1.RotateResponse.leaf:type_name -> g2g.admin.v1.Leaf
+	47,  // 30: g2g.admin.v1.ServicesResponse.services:type_name -> g2g.admin.v1.Service
+	54,  // 31: g2g.admin.v1.LoadDataRequest.samples:type_name -> g2g.admin.v1.Sample
+	64,  // 32: g2g.admin.v1.LoadDataResponse.stat:type_name -> g2g.admin.v1.DataStatResponse
+	103, // 33: g2g.admin.v1.SetTagsRequest.set:type_name -> g2g.admin.v1.SetTagsRequest.SetEntry
+	72,  // 34: g2g.admin.v1.SetTagsResponse.tags:type_name -> g2g.admin.v1.Tag
+	76,  // 35: g2g.admin.v1.WhyResponse.round_trips:type_name -> g2g.admin.v1.RoundTrip
+	75,  // 36: g2g.admin.v1.WhyResponse.verdict:type_name -> g2g.admin.v1.Verdict
+	83,  // 37: g2g.admin.v1.ConfigResponse.settings:type_name -> g2g.admin.v1.Setting
+	83,  // 38: g2g.admin.v1.ReloadResponse.changed:type_name -> g2g.admin.v1.Setting
+	83,  // 39: g2g.admin.v1.ReloadResponse.waiting:type_name -> g2g.admin.v1.Setting
+	83,  // 40: g2g.admin.v1.ReloadResponse.overridden:type_name -> g2g.admin.v1.Setting
+	95,  // 41: g2g.admin.v1.ForgetResponse.failed:type_name -> g2g.admin.v1.QueryMember
+	92,  // 42: g2g.admin.v1.CountersResponse.counters:type_name -> g2g.admin.v1.Counter
+	104, // 43: g2g.admin.v1.QueryRequest.tags:type_name -> g2g.admin.v1.QueryRequest.TagsEntry
+	100, // 44: g2g.admin.v1.QueryResponse.answers:type_name -> g2g.admin.v1.QueryAnswer
+	95,  // 45: g2g.admin.v1.QueryResponse.reached:type_name -> g2g.admin.v1.QueryMember
+	95,  // 46: g2g.admin.v1.QueryResponse.missed:type_name -> g2g.admin.v1.QueryMember
+	105, // 47: g2g.admin.v1.MembersRequest.tags:type_name -> g2g.admin.v1.MembersRequest.TagsEntry
+	16,  // 48: g2g.admin.v1.MembersResponse.peers:type_name -> g2g.admin.v1.Peer
+	95,  // 49: g2g.admin.v1.MembersResponse.missed:type_name -> g2g.admin.v1.QueryMember
+	101, // 50: g2g.admin.v1.QueryAnswer.links:type_name -> g2g.admin.v1.QueryLink
+	0,   // 51: g2g.admin.v1.Admin.Show:input_type -> g2g.admin.v1.ShowRequest
+	1,   // 52: g2g.admin.v1.Admin.Watch:input_type -> g2g.admin.v1.WatchRequest
+	17,  // 53: g2g.admin.v1.Admin.Events:input_type -> g2g.admin.v1.EventsRequest
+	19,  // 54: g2g.admin.v1.Admin.Nominate:input_type -> g2g.admin.v1.NominateRequest
+	21,  // 55: g2g.admin.v1.Admin.Tokens:input_type -> g2g.admin.v1.TokensRequest
+	25,  // 56: g2g.admin.v1.Admin.RevokeToken:input_type -> g2g.admin.v1.RevokeTokenRequest
+	27,  // 57: g2g.admin.v1.Admin.Evict:input_type -> g2g.admin.v1.EvictRequest
+	28,  // 58: g2g.admin.v1.Admin.Vouch:input_type -> g2g.admin.v1.VouchRequest
+	29,  // 59: g2g.admin.v1.Admin.Preview:input_type -> g2g.admin.v1.PreviewRequest
+	30,  // 60: g2g.admin.v1.Admin.Admissions:input_type -> g2g.admin.v1.AdmissionsRequest
+	34,  // 61: g2g.admin.v1.Admin.Rulings:input_type -> g2g.admin.v1.RulingsRequest
+	37,  // 62: g2g.admin.v1.Admin.Join:input_type -> g2g.admin.v1.JoinRequest
+	79,  // 63: g2g.admin.v1.Admin.JoinStatus:input_type -> g2g.admin.v1.JoinStatusRequest
+	39,  // 64: g2g.admin.v1.Admin.Found:input_type -> g2g.admin.v1.FoundRequest
+	41,  // 65: g2g.admin.v1.Admin.Rotate:input_type -> g2g.admin.v1.RotateRequest
+	43,  // 66: g2g.admin.v1.Admin.Ping:input_type -> g2g.admin.v1.PingRequest
+	93,  // 67: g2g.admin.v1.Admin.Query:input_type -> g2g.admin.v1.QueryRequest
+	96,  // 68: g2g.admin.v1.Admin.Find:input_type -> g2g.admin.v1.FindRequest
+	98,  // 69: g2g.admin.v1.Admin.Members:input_type -> g2g.admin.v1.MembersRequest
+	45,  // 70: g2g.admin.v1.Admin.Services:input_type -> g2g.admin.v1.ServicesRequest
+	48,  // 71: g2g.admin.v1.Admin.AddService:input_type -> g2g.admin.v1.AddServiceRequest
+	49,  // 72: g2g.admin.v1.Admin.RemoveService:input_type -> g2g.admin.v1.RemoveServiceRequest
+	90,  // 73: g2g.admin.v1.Admin.Counters:input_type -> g2g.admin.v1.CountersRequest
+	50,  // 74: g2g.admin.v1.Admin.ShowSignature:input_type -> g2g.admin.v1.ShowSignatureRequest
+	52,  // 75: g2g.admin.v1.Admin.PublishSignature:input_type -> g2g.admin.v1.PublishSignatureRequest
+	55,  // 76: g2g.admin.v1.Admin.LoadData:input_type -> g2g.admin.v1.LoadDataRequest
+	57,  // 77: g2g.admin.v1.Admin.ClearData:input_type -> g2g.admin.v1.ClearDataRequest
+	55,  // 78: g2g.admin.v1.Admin.PreviewData:input_type -> g2g.admin.v1.LoadDataRequest
+	59,  // 79: g2g.admin.v1.Admin.PurgeData:input_type -> g2g.admin.v1.PurgeDataRequest
+	61,  // 80: g2g.admin.v1.Admin.DataOrigins:input_type -> g2g.admin.v1.DataOriginsRequest
+	63,  // 81: g2g.admin.v1.Admin.DataStat:input_type -> g2g.admin.v1.DataStatRequest
+	65,  // 82: g2g.admin.v1.Admin.DrawData:input_type -> g2g.admin.v1.DrawDataRequest
+	68,  // 83: g2g.admin.v1.Admin.Broadcast:input_type -> g2g.admin.v1.BroadcastRequest
+	70,  // 84: g2g.admin.v1.Admin.SetTags:input_type -> g2g.admin.v1.SetTagsRequest
+	67,  // 85: g2g.admin.v1.Admin.Items:input_type -> g2g.admin.v1.ItemsAnswer
+	73,  // 86: g2g.admin.v1.Admin.Why:input_type -> g2g.admin.v1.WhyRequest
+	77,  // 87: g2g.admin.v1.Admin.Backup:input_type -> g2g.admin.v1.BackupRequest
+	81,  // 88: g2g.admin.v1.Admin.Config:input_type -> g2g.admin.v1.ConfigRequest
+	84,  // 89: g2g.admin.v1.Admin.Reload:input_type -> g2g.admin.v1.ReloadRequest
+	86,  // 90: g2g.admin.v1.Admin.Forget:input_type -> g2g.admin.v1.ForgetRequest
+	88,  // 91: g2g.admin.v1.Admin.Leave:input_type -> g2g.admin.v1.LeaveRequest
+	2,   // 92: g2g.admin.v1.Admin.Show:output_type -> g2g.admin.v1.Snapshot
+	2,   // 93: g2g.admin.v1.Admin.Watch:output_type -> g2g.admin.v1.Snapshot
+	18,  // 94: g2g.admin.v1.Admin.Events:output_type -> g2g.admin.v1.Event
+	20,  // 95: g2g.admin.v1.Admin.Nominate:output_type -> g2g.admin.v1.NominateResponse
+	22,  // 96: g2g.admin.v1.Admin.Tokens:output_type -> g2g.admin.v1.TokensResponse
+	26,  // 97: g2g.admin.v1.Admin.RevokeToken:output_type -> g2g.admin.v1.RevokeTokenResponse
+	33,  // 98: g2g.admin.v1.Admin.Evict:output_type -> g2g.admin.v1.EvictResponse
+	33,  // 99: g2g.admin.v1.Admin.Vouch:output_type -> g2g.admin.v1.EvictResponse
+	33,  // 100: g2g.admin.v1.Admin.Preview:output_type -> g2g.admin.v1.EvictResponse
+	31,  // 101: g2g.admin.v1.Admin.Admissions:output_type -> g2g.admin.v1.AdmissionsResponse
+	35,  // 102: g2g.admin.v1.Admin.Rulings:output_type -> g2g.admin.v1.RulingsResponse
+	38,  // 103: g2g.admin.v1.Admin.Join:output_type -> g2g.admin.v1.JoinResponse
+	80,  // 104: g2g.admin.v1.Admin.JoinStatus:output_type -> g2g.admin.v1.JoinStatusResponse
+	40,  // 105: g2g.admin.v1.Admin.Found:output_type -> g2g.admin.v1.FoundResponse
+	42,  // 106: g2g.admin.v1.Admin.Rotate:output_type -> g2g.admin.v1.RotateResponse
+	44,  // 107: g2g.admin.v1.Admin.Ping:output_type -> g2g.admin.v1.PingResponse
+	94,  // 108: g2g.admin.v1.Admin.Query:output_type -> g2g.admin.v1.QueryResponse
+	97,  // 109: g2g.admin.v1.Admin.Find:output_type -> g2g.admin.v1.FindResponse
+	99,  // 110: g2g.admin.v1.Admin.Members:output_type -> g2g.admin.v1.MembersResponse
+	46,  // 111: g2g.admin.v1.Admin.Services:output_type -> g2g.admin.v1.ServicesResponse
+	46,  // 112: g2g.admin.v1.Admin.AddService:output_type -> g2g.admin.v1.ServicesResponse
+	46,  // 113: g2g.admin.v1.Admin.RemoveService:output_type -> g2g.admin.v1.ServicesResponse
+	91,  // 114: g2g.admin.v1.Admin.Counters:output_type -> g2g.admin.v1.CountersResponse
+	51,  // 115: g2g.admin.v1.Admin.ShowSignature:output_type -> g2g.admin.v1.ShowSignatureResponse
+	53,  // 116: g2g.admin.v1.Admin.PublishSignature:output_type -> g2g.admin.v1.PublishSignatureResponse
+	56,  // 117: g2g.admin.v1.Admin.LoadData:output_type -> g2g.admin.v1.LoadDataResponse
+	58,  // 118: g2g.admin.v1.Admin.ClearData:output_type -> g2g.admin.v1.ClearDataResponse
+	56,  // 119: g2g.admin.v1.Admin.PreviewData:output_type -> g2g.admin.v1.LoadDataResponse
+	60,  // 120: g2g.admin.v1.Admin.PurgeData:output_type -> g2g.admin.v1.PurgeDataResponse
+	62,  // 121: g2g.admin.v1.Admin.DataOrigins:output_type -> g2g.admin.v1.DataOrigin
+	64,  // 122: g2g.admin.v1.Admin.DataStat:output_type -> g2g.admin.v1.DataStatResponse
+	54,  // 123: g2g.admin.v1.Admin.DrawData:output_type -> g2g.admin.v1.Sample
+	69,  // 124: g2g.admin.v1.Admin.Broadcast:output_type -> g2g.admin.v1.BroadcastResponse
+	71,  // 125: g2g.admin.v1.Admin.SetTags:output_type -> g2g.admin.v1.SetTagsResponse
+	66,  // 126: g2g.admin.v1.Admin.Items:output_type -> g2g.admin.v1.ItemsTask
+	74,  // 127: g2g.admin.v1.Admin.Why:output_type -> g2g.admin.v1.WhyResponse
+	78,  // 128: g2g.admin.v1.Admin.Backup:output_type -> g2g.admin.v1.BackupResponse
+	82,  // 129: g2g.admin.v1.Admin.Config:output_type -> g2g.admin.v1.ConfigResponse
+	85,  // 130: g2g.admin.v1.Admin.Reload:output_type -> g2g.admin.v1.ReloadResponse
+	87,  // 131: g2g.admin.v1.Admin.Forget:output_type -> g2g.admin.v1.ForgetResponse
+	89,  // 132: g2g.admin.v1.Admin.Leave:output_type -> g2g.admin.v1.LeaveResponse
+	92,  // [92:133] is the sub-list for method output_type
+	51,  // [51:92] is the sub-list for method input_type
+	51,  // [51:51] is the sub-list for extension type_name
+	51,  // [51:51] is the sub-list for extension extendee
+	0,   // [0:51] is the sub-list for field type_name
 }
 
 func init() { file_adminpb_admin_proto_init() }
@@ -7889,22 +8246,22 @@ func file_adminpb_admin_proto_init() {
 	if File_adminpb_admin_proto != nil {
 		return
 	}
-	file_adminpb_admin_proto_msgTypes[11].OneofWrappers = []any{}
-	file_adminpb_admin_proto_msgTypes[13].OneofWrappers = []any{}
-	file_adminpb_admin_proto_msgTypes[24].OneofWrappers = []any{}
-	file_adminpb_admin_proto_msgTypes[26].OneofWrappers = []any{
+	file_adminpb_admin_proto_msgTypes[14].OneofWrappers = []any{}
+	file_adminpb_admin_proto_msgTypes[16].OneofWrappers = []any{}
+	file_adminpb_admin_proto_msgTypes[27].OneofWrappers = []any{}
+	file_adminpb_admin_proto_msgTypes[29].OneofWrappers = []any{
 		(*PreviewRequest_Evict)(nil),
 		(*PreviewRequest_Vouch)(nil),
 	}
-	file_adminpb_admin_proto_msgTypes[48].OneofWrappers = []any{}
-	file_adminpb_admin_proto_msgTypes[80].OneofWrappers = []any{}
+	file_adminpb_admin_proto_msgTypes[51].OneofWrappers = []any{}
+	file_adminpb_admin_proto_msgTypes[83].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_adminpb_admin_proto_rawDesc), len(file_adminpb_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   103,
+			NumMessages:   106,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

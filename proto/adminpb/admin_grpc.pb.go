@@ -116,7 +116,7 @@ type AdminClient interface {
 	// Members lists the members of the whole network by querying all of them.
 	Members(ctx context.Context, in *MembersRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[MembersResponse], error)
 	// Services lists the seed addresses known to this node and the result of the last attempt to dial
-	// each. It does not list gRPC services.
+	// each. For gRPC and TCP services, see Peer.offers.
 	Services(ctx context.Context, in *ServicesRequest, opts ...grpc.CallOption) (*ServicesResponse, error)
 	// AddService adds a seed address to this node.
 	AddService(ctx context.Context, in *AddServiceRequest, opts ...grpc.CallOption) (*ServicesResponse, error)
@@ -715,7 +715,7 @@ type AdminServer interface {
 	// Members lists the members of the whole network by querying all of them.
 	Members(*MembersRequest, grpc.ServerStreamingServer[MembersResponse]) error
 	// Services lists the seed addresses known to this node and the result of the last attempt to dial
-	// each. It does not list gRPC services.
+	// each. For gRPC and TCP services, see Peer.offers.
 	Services(context.Context, *ServicesRequest) (*ServicesResponse, error)
 	// AddService adds a seed address to this node.
 	AddService(context.Context, *AddServiceRequest) (*ServicesResponse, error)

@@ -6,6 +6,7 @@
 package health
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -31,6 +32,7 @@ const (
 	Alone       Kind = "alone"
 	DiskSlow    Kind = "disk_slow"
 	Expiring    Kind = "expiring"
+	Backend     Kind = "backend"
 )
 
 // Severities of findings.
@@ -64,6 +66,7 @@ var Classes = []Class{
 	{Alone, Warning, false, "this is the only running node"},
 	{DiskSlow, Warning, false, "the disk is slow"},
 	{Expiring, Warning, false, "the node needs a newer standing token"},
+	{Backend, Warning, false, "a route's backend is unhealthy"},
 }
 
 const (
@@ -117,6 +120,7 @@ func Diagnose(s *adminpb.Snapshot, local Local) []*adminpb.Finding {
 		d.inbound()
 		d.peers()
 		d.expiry()
+		d.backends()
 	}
 	d.disk()
 	slices.SortFunc(d.findings, func(a, b *adminpb.Finding) int { return rank(Kind(a.GetKind())) - rank(Kind(b.GetKind())) })
@@ -222,6 +226,24 @@ func (d *diagnosis) disk() {
 		d.add(DiskSlow, "a write took "+span(d.local.DiskDelay),
 			"reduce the load on the disk or move the data directory; joins, evictions and broadcasts wait for writes")
 	}
+}
+
+func (d *diagnosis) backends() {
+	var services []string
+	var cause string
+	for _, r := range d.self.GetRoutes() {
+		if r.GetHealth() == "unhealthy" {
+			services, cause = append(services, r.GetService()), cmp.Or(cause, r.GetError())
+		}
+	}
+	if len(services) == 0 {
+		return
+	}
+	detail := services[0] + " (" + cause + ")"
+	if len(services) > 1 {
+		detail += fmt.Sprintf(" and %d more", len(services)-1)
+	}
+	d.add(Backend, detail, "start the backend or correct its address; g2g route list shows every route")
 }
 
 // expiry warns in the last third of a membership. It also warns in the last ninth of the standing

@@ -5,6 +5,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/g2g-net/g2g/node/config"
 )
 
 // percent is how much garbage there may be now.
@@ -19,7 +21,7 @@ func TestStartLeavesGarbage(t *testing.T) {
 	t.Setenv("GOGC", "")
 	usual := percent()
 	synctest.Test(t, func(t *testing.T) {
-		end := spareGarbage()
+		gc := tuneGC(config.Config{})
 		if p := percent(); p != startGarbage {
 			t.Errorf("%d %% at the start", p)
 		}
@@ -27,15 +29,18 @@ func TestStartLeavesGarbage(t *testing.T) {
 		if p := percent(); p != usual {
 			t.Errorf("%d %% afterwards, %d before", p, usual)
 		}
-		end()
-		spareGarbage()()
+		gc.configure(config.Config{Routes: make([]config.Passage, 1)})
+		if p := percent(); p != proxyGarbage {
+			t.Errorf("%d %% with a route", p)
+		}
+		gc.stop()
+		tuneGC(config.Config{}).stop()
 		if p := percent(); p != usual {
 			t.Errorf("%d %% at an early end, %d before", p, usual)
 		}
 	})
 	t.Setenv("GOGC", "50")
-	end := spareGarbage()
-	defer end()
+	defer tuneGC(config.Config{}).stop()
 	if p := percent(); p != usual {
 		t.Errorf("%d %% where the environment has its own, %d before", p, usual)
 	}

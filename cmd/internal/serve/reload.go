@@ -26,6 +26,7 @@ type reloader struct {
 	flags config.Values // the flags of g2g serve, which still override the file
 	log   cli.NodeLog
 	node  configurable // set before the node runs
+	gc    *gcTuner
 
 	mu      sync.Mutex
 	current config.Config     // the settings in effect
@@ -108,6 +109,7 @@ func (r *reloader) apply(ctx context.Context, next config.Config) error {
 	if err := r.node.Reload(ctx, next); err != nil {
 		return err
 	}
+	r.gc.configure(next)
 	return r.log.Set(next.Log)
 }
 

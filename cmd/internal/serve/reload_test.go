@@ -81,9 +81,9 @@ func TestReload(t *testing.T) {
 	if got := again(""); strings.Contains(got, "restart") || !strings.Contains(got, "key=log.format was=json is=text") {
 		t.Error(got)
 	}
-	clitest.WantContains(t, again("[[route]]\nservice = \"a.B\"\nbackend = \"127.0.0.1:1\"\n[[forward]]\nservice = \"a.C\"\nlisten = \"127.0.0.1:0\"\n"),
-		`level=WARN msg="some changed settings require a restart" keys="route, forward"`,
-		`level=INFO msg="setting takes effect on restart" key=forward running="" wanted="a.C=127.0.0.1:0" origin="file `)
+	clitest.WantContains(t, again("[proxy]\nmax_message = \"8MiB\"\nwindow = \"1MiB\"\n"),
+		`level=WARN msg="some changed settings require a restart" keys="proxy.max_message, proxy.window"`,
+		`level=INFO msg="setting takes effect on restart" key=proxy.window running=8MiB wanted=1MiB origin="file `)
 }
 
 // A configured node takes every configuration, unless it has a fault.

@@ -8,11 +8,10 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
-	"runtime/debug"
 	"syscall"
-	"time"
 
 	"github.com/spf13/cobra"
+	_ "google.golang.org/grpc/encoding/gzip" // lets routes and forwards carry compressed calls
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/local"
@@ -122,11 +121,12 @@ func serve(ctx context.Context, a *cli.App, o serveOptions) error {
 	if err != nil && !later {
 		return cli.IgnoreInterrupt(ctx, err)
 	}
-	defer spareGarbage()()
 	reload := newReloader(a, o, log, loaded)
+	reload.gc = tuneGC(loaded.Config)
+	defer reload.gc.stop()
 	endStandBy := func() {}
 	r, err := local.StartWith(ctx, o.dir, loaded.Config, node.Options{
-		Log: log.Logger, Token: token, Renew: newestToken(a, o.given), At: o.at, Reloader: reload,
+		Log: log.Logger, Token: token, Renew: newestToken(a, o.given), At: o.at, Reloader: reload, Standalone: true,
 		Setup: func(n *node.Node) error {
 			if reload.node = n; token != "" {
 				endStandBy = standBy(ctx, a, &local.Running{Node: n}, reload, hangups)
@@ -188,27 +188,6 @@ func tellReady(a *cli.App, r *local.Running, log cli.NodeLog) {
 		log.Warn("failed to write the ready line", "error", err) // its reader is gone; the node's peers are not
 	}
 	notifyReady(a, "running as a network member")
-}
-
-const (
-	startGarbage = 200              // percent of what is in use, as GOGC has it: with the 100 of Go the first collection falls into the start
-	spareTime    = 20 * time.Second // a node that starts has settled by then
-)
-
-// spareGarbage has a node that starts, perhaps with many others on its machine, leave garbage where it is for so long. What GOGC in the
-// environment says counts.
-func spareGarbage() (end func()) {
-	if os.Getenv("GOGC") != "" {
-		return func() {}
-	}
-	usual := debug.SetGCPercent(startGarbage)
-	back := func() { debug.SetGCPercent(usual) }
-	timer := time.AfterFunc(spareTime, back)
-	return func() {
-		if timer.Stop() {
-			back()
-		}
-	}
 }
 
 // readyLine is a contract with scripts: they take the addresses from it.

@@ -1,0 +1,67 @@
+package serve
+
+import (
+	"os"
+	"runtime/debug"
+	"sync"
+	"time"
+
+	"github.com/g2g-net/g2g/node/config"
+)
+
+// Values for GOGC.
+const (
+	startGarbage = 200 // with Go's default, the first collection would slow down the start
+	proxyGarbage = 400 // a node's heap is so small that proxying would collect many times a second
+
+	spareTime = 20 * time.Second // a node has settled by then
+)
+
+// A gcTuner trades memory for CPU time while a node starts and while it has routes or forwards. A nil
+// gcTuner does nothing.
+type gcTuner struct {
+	usual int
+	timer *time.Timer
+
+	mu                 sync.Mutex
+	starting, proxying bool
+}
+
+// tuneGC returns nil if the environment sets GOGC.
+func tuneGC(c config.Config) *gcTuner {
+	if os.Getenv("GOGC") != "" {
+		return nil
+	}
+	t := &gcTuner{usual: debug.SetGCPercent(startGarbage), starting: true}
+	t.configure(c)
+	t.timer = time.AfterFunc(spareTime, func() { t.change(func() { t.starting = false }) })
+	return t
+}
+
+func (t *gcTuner) configure(c config.Config) {
+	t.change(func() { t.proxying = len(c.Routes)+len(c.Forwards) > 0 })
+}
+
+// stop restores the original setting.
+func (t *gcTuner) stop() {
+	t.change(func() {
+		t.timer.Stop()
+		t.starting, t.proxying = false, false
+	})
+}
+
+func (t *gcTuner) change(f func()) {
+	if t == nil {
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	switch f(); {
+	case t.proxying:
+		debug.SetGCPercent(proxyGarbage)
+	case t.starting:
+		debug.SetGCPercent(startGarbage)
+	default:
+		debug.SetGCPercent(t.usual)
+	}
+}

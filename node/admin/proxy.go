@@ -1,0 +1,84 @@
+package admin
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+// A Rule is a route or forward in effect.
+type Rule struct {
+	config.Passage
+	Running int // calls or tunnels in flight
+
+	// Health is "healthy", "failing", "unhealthy" or "unchecked" for a route, and Error is why the
+	// last check failed.
+	Health, Error string
+
+	// Bound is the address that a forward listens on, and Providers counts the peers that it can use.
+	Bound     string
+	Providers int
+}
+
+// ServiceStats counts the calls or tunnels of one service since its first rule was added.
+type ServiceStats struct {
+	Service string
+	Side    string // "server" for a route or Go service, "client" for a forward
+	Calls   uint64 // including those that were refused
+	Running int
+	Denied  uint64            // by this node's allow list
+	Errors  map[string]uint64 // by the name of the gRPC status code
+
+	// Latency is a cumulative histogram of Timed calls, by upper bound in seconds. It covers the whole
+	// of a gRPC call, and the time to connect of a tunnel.
+	Latency    map[float64]uint64
+	Timed      uint64
+	LatencySum time.Duration
+}
+
+func rulesOf(rules []Rule) (out []*adminpb.ProxyRule) {
+	for _, r := range rules {
+		_, everyone := r.Allow.IDs()
+		rule := &adminpb.ProxyRule{
+			Service: r.Service, Protocol: cmp.Or(r.Protocol, config.ProtocolGRPC), Address: cmp.Or(r.Bound, r.Address),
+			Allow: r.Allow.Entries(), Running: count(r.Running), Health: r.Health, Error: utf8Of(r.Error),
+			ProxyProtocol: r.ProxyProtocol, Providers: count(r.Providers), Pick: r.Pick, Wait: r.Wait,
+		}
+		if everyone {
+			rule.Allow = []string{config.AnyMember}
+		}
+		out = append(out, rule)
+	}
+	return out
+}
+
+func offersOf(offers []view.Offer) (out []*adminpb.Offer) {
+	for _, o := range offers {
+		offer := &adminpb.Offer{Service: o.Name, Protocol: config.ProtocolGRPC, Health: "unchecked"}
+		if o.Has(view.OfferTCP) {
+			offer.Protocol = config.ProtocolTCP
+		}
+		switch {
+		case o.Has(view.OfferUnhealthy):
+			offer.Health = "unhealthy"
+		case o.Has(view.OfferChecked):
+			offer.Health = "healthy"
+		}
+		out = append(out, offer)
+	}
+	return out
+}
+
+func statsOf(stats []ServiceStats) (out []*adminpb.ServiceStats) {
+	for _, s := range stats {
+		pb := &adminpb.ServiceStats{Service: s.Service, Side: s.Side, Calls: s.Calls, Running: count(s.Running), Denied: s.Denied}
+		for _, n := range s.Errors {
+			pb.Errors += n
+		}
+		out = append(out, pb)
+	}
+	return out
+}

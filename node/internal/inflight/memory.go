@@ -1,0 +1,185 @@
+package inflight
+
+import (
+	"cmp"
+	"runtime"
+	"runtime/metrics"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+)
+
+const (
+	checkEvery = 100 * time.Millisecond // while there are calls
+	stallTime  = 50 * time.Millisecond  // a send that takes longer counts as stalled
+
+	// patience is how many checks in a row must find no stalled calls that explain the excess before a
+	// connection is closed on suspicion. Calls may be about to stall, or a peer about to cancel them.
+	patience = 5
+)
+
+var errMemory = status.New(codes.ResourceExhausted,
+	"the node ended this call because too much data was waiting to be read (see proxy.memory and proxy.window)")
+
+// SetMemory sets the memory limit in bytes; 0 means none.
+//
+// gRPC does not report how much a stream has buffered. The tracker therefore compares the limit with
+// the size of the heap, and uses estimates only to choose what to end. If the heap also holds an
+// application's own data, the estimates must exceed the limit as well.
+func (t *Tracker) SetMemory(limit int64) { t.memory.Store(limit) }
+
+// watch schedules a check unless one is scheduled. An idle node runs none.
+func (t *Tracker) watch() {
+	if !t.watching.Load() && t.memory.Load() > 0 && t.watching.CompareAndSwap(false, true) {
+		time.AfterFunc(checkEvery, t.check)
+	}
+}
+
+func (t *Tracker) check() {
+	limit, heap := t.memory.Load(), t.config.heap(false)
+	over := limit > 0 && heap > limit && t.enforce(limit)
+	if !over {
+		t.unexplained = 0
+	}
+	t.watching.Store(false)
+	if t.tidy(heap) || over {
+		t.watch()
+	}
+}
+
+// tidy lowers the backlogs that cannot be true because they exceed the heap. It reports whether any
+// connection has calls.
+func (t *Tracker) tidy(heap int64) (busy bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for c := range t.conns {
+		c.Written(int(max(0, c.backlog.Load()-heap)))
+		busy = busy || c.Busy()
+	}
+	return busy
+}
+
+// A holder is a connection with an estimate of the memory that it holds.
+type holder struct {
+	conn    *Conn
+	calls   int64
+	backlog int64
+	stalled []stall // the oldest first
+	held    int64   // by the stalls, and by the backlog of a local client
+}
+
+type stall struct {
+	call        *Call
+	since, held int64
+}
+
+// An estimate adds up the holders of a node.
+type estimate struct {
+	holders              []*holder
+	held, backlog, calls int64 // the backlog is that which held does not include
+}
+
+func (t *Tracker) estimate() (e estimate) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	cutoff := time.Now().Add(-stallTime).UnixNano()
+	for conn := range t.conns {
+		h := &holder{conn: conn, calls: conn.calls.Load(), backlog: conn.backlog.Load()}
+		if conn.kind == Local && h.backlog >= t.config.Window {
+			h.held = h.backlog
+		}
+		e.backlog += h.backlog - h.held
+		for c := range conn.tracked {
+			s := stall{call: c, since: c.began.UnixNano(), held: c.kept.Load()}
+			if since := cmp.Or(c.sending[Response].Load(), c.sending[Request].Load()); since != 0 && since <= cutoff {
+				s.since, s.held = since, s.held+t.config.Window+c.size.Load()
+			}
+			if s.held > 0 && c.aborted == nil {
+				h.stalled, h.held = append(h.stalled, s), h.held+s.held
+			}
+		}
+		slices.SortFunc(h.stalled, func(a, b stall) int { return cmp.Compare(a.since, b.since) })
+		e.holders, e.held, e.calls = append(e.holders, h), e.held+h.held, e.calls+h.calls
+	}
+	return e
+}
+
+// potential returns the most memory that the calls can be blamed for.
+func (t *Tracker) potential(e estimate) int64 {
+	if t.config.OwnsHeap {
+		return 4 * (e.held + e.backlog + e.calls*(t.config.Window+t.config.MaxMessage))
+	}
+	return e.held + e.backlog
+}
+
+// enforce reports whether the limit is exceeded even after a garbage collection. If so, it ends calls
+// or connections, or waits for a later check to do that.
+func (t *Tracker) enforce(limit int64) bool {
+	if t.potential(t.estimate()) <= limit {
+		return false
+	}
+	used := t.config.heap(true)
+	e := t.estimate()
+	if used = min(used, t.potential(e)); used <= limit {
+		return false
+	}
+	if e.held >= used/4 {
+		t.config.Shed(t.shed(e.holders, min(e.held, used-limit+limit/8)))
+		return true
+	}
+	if t.unexplained++; t.unexplained < patience {
+		return true
+	}
+	// Only closing frees what gRPC has queued, or what a caller has sent of a message without end.
+	weight := func(h *holder) int64 { return h.calls }
+	if e.backlog >= used/4 {
+		weight = func(h *holder) int64 { return h.backlog }
+	}
+	slices.MaxFunc(e.holders, func(a, b *holder) int { return cmp.Compare(weight(a), weight(b)) }).conn.close()
+	t.config.Shed(0, 1)
+	return true
+}
+
+// shed ends calls and local connections whose estimates add up to excess, and returns their numbers.
+func (t *Tracker) shed(all []*holder, excess int64) (calls, conns int) {
+	for excess > 0 {
+		h := slices.MaxFunc(all, worse)
+		if len(h.stalled) == 0 || h.conn.kind == Local && h.backlog > h.held/2 {
+			h.conn.close()
+			excess, *h = excess-h.held, holder{}
+			conns++
+			continue
+		}
+		s := h.stalled[0]
+		t.mu.Lock()
+		abort, ok := s.call.condemn(errMemory)
+		t.mu.Unlock()
+		if ok {
+			abort()
+			calls++
+		}
+		excess, h.held, h.stalled = excess-s.held, h.held-s.held, h.stalled[1:]
+	}
+	return calls, conns
+}
+
+// worse orders holders by their estimates, and then by how long they have been stalled.
+func worse(a, b *holder) int {
+	if order := cmp.Compare(a.held, b.held); order != 0 || len(a.stalled) == 0 || len(b.stalled) == 0 {
+		return order
+	}
+	return cmp.Compare(b.stalled[0].since, a.stalled[0].since)
+}
+
+// heapSize returns the bytes that heap objects occupy, which include garbage unless collect is set.
+func heapSize(collect bool) int64 {
+	if collect {
+		runtime.GC()
+		runtime.GC() // gRPC's free buffers are in a sync.Pool, which survives one collection
+	}
+	sample := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}}
+	metrics.Read(sample)
+	return int64(sample[0].Value.Uint64()) //nolint:gosec // a size
+}

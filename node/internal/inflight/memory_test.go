@@ -1,0 +1,139 @@
+package inflight
+
+import (
+	"slices"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/pki"
+)
+
+const testWindow, testLimit = 8, 100
+
+// A client is a connection whose calls each hold some of a fake heap until they end.
+type client struct {
+	conn           *Conn
+	aborted, calls atomic.Int64
+	closed         atomic.Bool
+}
+
+type scene struct {
+	*testing.T
+	tracker *Tracker
+	rule    *Rule
+	heap    atomic.Int64
+	ends    []func()
+	kind    Kind // of the next connection
+}
+
+func inScene(t *testing.T, ownsHeap bool, f func(s *scene)) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &scene{T: t}
+		s.tracker = NewTracker(Config{Window: testWindow, MaxMessage: 4, OwnsHeap: ownsHeap, heap: func(bool) int64 { return s.heap.Load() }})
+		s.tracker.SetMemory(testLimit)
+		s.rule = s.tracker.NewRule(Client, "a.B", func(pki.ID) bool { return true })
+		f(s)
+		for _, end := range s.ends {
+			end()
+		}
+		time.Sleep(time.Second)
+		if s.tracker.watching.Load() {
+			t.Error("an idle tracker still checks its memory")
+		}
+	})
+}
+
+// open adds a client with calls that hold size bytes each, and backlog bytes that only closing frees.
+func (s *scene) open(calls int, size int64, stalled bool, backlog int) *client {
+	c := &client{}
+	c.conn = s.tracker.Open(s.kind, func() {
+		c.closed.Store(true)
+		s.heap.Add(-c.calls.Swap(0)*size - int64(backlog))
+		c.conn.Closed()
+	})
+	c.conn.Queued(backlog)
+	s.heap.Add(int64(backlog))
+	for range calls {
+		call, err := s.rule.Begin(c.conn, pki.ID{}, func(why *status.Status) {
+			if why.Code() == codes.ResourceExhausted {
+				c.aborted.Add(1)
+				c.calls.Add(-1)
+				s.heap.Add(-size)
+			}
+		})
+		if err != nil {
+			s.Fatal(err)
+		}
+		if stalled {
+			call.Sending(Response, 0)
+		}
+		c.calls.Add(1)
+		s.heap.Add(size)
+		s.ends = append(s.ends, func() { _ = call.End(nil) })
+	}
+	time.Sleep(time.Second)
+	return c
+}
+
+func (s *scene) expectUnharmed(clients ...*client) {
+	s.Helper()
+	if slices.ContainsFunc(clients, func(c *client) bool { return c.closed.Load() || c.aborted.Load() > 0 }) {
+		s.Error("another client was harmed")
+	}
+}
+
+func TestMemoryLimitHarmsOnlyTheCause(t *testing.T) {
+	for name, cause := range map[string]func(s *scene) *client{
+		"streams that are not read":     func(s *scene) *client { return s.open(30, testWindow, true, 0) },
+		"responses that are not read":   func(s *scene) *client { return s.open(1, 0, false, 2*testLimit) },
+		"a few messages that never end": func(s *scene) *client { return s.open(20, 12, false, 0) },
+		"a member that reads no responses": func(s *scene) *client {
+			s.kind = Member
+			return s.open(1, 0, false, 2*testLimit)
+		},
+		"messages that never end": func(s *scene) *client { return s.open(100, 2, false, 0) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inScene(t, true, func(s *scene) {
+				busy := s.open(15, 0, false, 0)
+				slow := s.open(2, testWindow, true, 0) // stalled for longer than the cause
+				cause(s)
+				if s.expectUnharmed(busy, slow); s.heap.Load() > testLimit {
+					t.Errorf("%d bytes are in use", s.heap.Load())
+				}
+			})
+		})
+	}
+}
+
+// A member's connection also carries the calls of clients that do read.
+func TestMemberConnectionOutlivesItsStalledCalls(t *testing.T) {
+	inScene(t, true, func(s *scene) {
+		s.kind = Member
+		if c := s.open(12, testWindow, true, 60); c.closed.Load() || c.aborted.Load() == 0 {
+			t.Errorf("%d calls were ended; closed: %t", c.aborted.Load(), c.closed.Load())
+		}
+	})
+}
+
+func TestStalledCallsWithinTheLimitContinue(t *testing.T) {
+	inScene(t, true, func(s *scene) { s.expectUnharmed(s.open(90, 1, true, 0)) })
+}
+
+// The heap of an application that embeds a node says nothing about the node's calls.
+func TestApplicationHeapIsNotBlamedOnCalls(t *testing.T) {
+	inScene(t, false, func(s *scene) {
+		s.heap.Store(100 * testLimit)
+		busy, slow := s.open(500, 0, false, 0), s.open(2, testWindow, true, 0)
+		s.expectUnharmed(busy, slow)
+		stuck := s.open(30, testWindow, true, 0)
+		if s.expectUnharmed(busy, slow); (stuck.calls.Load()+2)*testWindow > testLimit {
+			t.Errorf("%d stalled calls remain", stuck.calls.Load())
+		}
+	})
+}

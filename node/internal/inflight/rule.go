@@ -1,0 +1,200 @@
+package inflight
+
+import (
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/pki"
+)
+
+// A Side says whether this node provides a service or calls it.
+type Side int
+
+// The sides.
+const (
+	Server Side = iota // a route or a Go service
+	Client             // a forward
+	sides
+)
+
+func (s Side) String() string { return [...]string{"server", "client"}[s] }
+
+// A Rule admits the calls of one route, forward or Go service.
+type Rule struct {
+	tracker *Tracker
+	side    Side
+	service string
+	stats   *stats
+
+	// Guarded by the tracker's lock.
+	allows  func(pki.ID) bool
+	calls   map[*Call]struct{}
+	retired bool
+	drained func() // set by Retire until it is called
+}
+
+// NewRule returns a rule for the peers that allows accepts. Rules with the same side and service
+// share their statistics, which exist until the last of those rules has retired.
+func (t *Tracker) NewRule(side Side, service string, allows func(pki.ID) bool) *Rule {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	key := statsKey{side, service}
+	if t.stats[key] == nil {
+		t.stats[key] = &stats{Stats: Stats{Side: side, Service: service}}
+	}
+	t.stats[key].rules++
+	return &Rule{tracker: t, side: side, service: service, stats: t.stats[key], allows: allows, calls: map[*Call]struct{}{}}
+}
+
+// Begin admits a call that arrived on conn, or returns a status error. On the server side, peer is
+// the caller; a forward passes the zero ID and uses [Call.SetPeer]. The tracker ends the call by
+// calling abort, which must not block. The caller must call [Call.End].
+func (r *Rule) Begin(conn *Conn, peer pki.ID, abort func(*status.Status)) (*Call, error) {
+	t := r.tracker
+	c := &Call{rule: r, conn: conn, peer: peer, began: time.Now(), abort: abort}
+	t.mu.Lock()
+	r.stats.Calls++
+	if r.side == Server && !r.allows(peer) {
+		r.stats.fail(codes.PermissionDenied)
+		t.mu.Unlock()
+		return nil, r.Deny(peer)
+	}
+	if err := r.room(peer); err != nil {
+		r.stats.fail(status.Code(err))
+		t.mu.Unlock()
+		return nil, err
+	}
+	r.calls[c], conn.tracked[c] = struct{}{}, struct{}{}
+	r.stats.Running++
+	t.running[r.side]++
+	if r.side == Server {
+		t.byMember[peer]++
+	}
+	t.mu.Unlock()
+	conn.Enter()
+	return c, nil
+}
+
+// room returns an error if the rule cannot take another call. The caller holds the lock.
+func (r *Rule) room(peer pki.ID) error {
+	switch t := r.tracker; {
+	case r.retired:
+		return r.removed().Err()
+	case r.side == Client && len(r.calls) >= MaxPerForward:
+		return overloaded("forward %s: too many concurrent calls (maximum %d)", r.service, MaxPerForward)
+	case r.side == Server && t.byMember[peer] >= MaxPerMember:
+		return overloaded("%s: too many concurrent calls from one member (maximum %d)", r.service, MaxPerMember)
+	case r.side == Server && t.running[Server] >= MaxInbound:
+		return overloaded("%s: the provider has too many concurrent calls (maximum %d)", r.service, MaxInbound)
+	}
+	return nil
+}
+
+// Deny records that the allow list excluded peer, and returns the error for the caller.
+func (r *Rule) Deny(peer pki.ID) error {
+	t := r.tracker
+	t.mu.Lock()
+	r.stats.Denied++
+	t.mu.Unlock()
+	if t.config.Denied != nil {
+		t.config.Denied(r.side, r.service, peer)
+	}
+	return r.denial(peer).Err()
+}
+
+func (r *Rule) denial(peer pki.ID) *status.Status {
+	switch {
+	case r.side == Server:
+		return status.Newf(codes.PermissionDenied, "%s: node %s is not in the provider's allow list", r.service, peer)
+	case peer.IsZero():
+		return status.Newf(codes.PermissionDenied, "forward %s: the allow list is empty", r.service)
+	}
+	return status.Newf(codes.PermissionDenied, "forward %s: provider %s is not in the forward's allow list", r.service, peer)
+}
+
+func (r *Rule) removed() *status.Status {
+	return status.Newf(codes.Unavailable, "%s: the route or forward was removed", r.service)
+}
+
+// SetAllow replaces the allow list, and ends the calls in flight that it does not allow.
+func (r *Rule) SetAllow(allows func(pki.ID) bool) {
+	var denied []pki.ID
+	var aborts []func()
+	r.tracker.mu.Lock()
+	r.allows = allows
+	for c := range r.calls {
+		if c.peer.IsZero() || allows(c.peer) {
+			continue
+		}
+		if abort, ok := c.condemn(r.denial(c.peer)); ok {
+			denied, aborts = append(denied, c.peer), append(aborts, abort)
+		}
+	}
+	r.tracker.mu.Unlock()
+	for i, abort := range aborts {
+		abort()
+		_ = r.Deny(denied[i])
+	}
+}
+
+// Retire refuses new calls, and ends those that are still in flight after grace. It calls drained,
+// if that is not nil, once none is left. Calling Retire again can only shorten the grace period.
+func (r *Rule) Retire(grace time.Duration, drained func()) {
+	timer := time.AfterFunc(grace, r.abortAll)
+	r.tracker.mu.Lock()
+	if !r.retired {
+		r.retired = true
+		r.drained = func() {
+			timer.Stop()
+			if drained != nil {
+				drained()
+			}
+		}
+	}
+	done := r.takeDrained()
+	r.tracker.mu.Unlock()
+	done()
+}
+
+// Drained reports whether the rule has retired and has no calls left.
+func (r *Rule) Drained() bool {
+	r.tracker.mu.Lock()
+	defer r.tracker.mu.Unlock()
+	return r.retired && len(r.calls) == 0
+}
+
+// Running returns the number of calls in flight.
+func (r *Rule) Running() int {
+	r.tracker.mu.Lock()
+	defer r.tracker.mu.Unlock()
+	return len(r.calls)
+}
+
+func (r *Rule) abortAll() {
+	var aborts []func()
+	r.tracker.mu.Lock()
+	for c := range r.calls {
+		if abort, ok := c.condemn(r.removed()); ok {
+			aborts = append(aborts, abort)
+		}
+	}
+	r.tracker.mu.Unlock()
+	for _, abort := range aborts {
+		abort()
+	}
+}
+
+// takeDrained returns what to call after releasing the lock, which the caller holds.
+func (r *Rule) takeDrained() func() {
+	drained := r.drained
+	if drained == nil || len(r.calls) > 0 {
+		return func() {}
+	}
+	r.drained = nil
+	if r.stats.rules--; r.stats.rules == 0 {
+		delete(r.tracker.stats, statsKey{r.side, r.service})
+	}
+	return drained
+}

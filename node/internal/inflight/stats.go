@@ -1,0 +1,63 @@
+package inflight
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc/codes"
+)
+
+// Buckets are the upper bounds of the latency histogram, in seconds.
+var Buckets = [...]float64{0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10}
+
+// Stats counts the calls or tunnels of one service on one side.
+type Stats struct {
+	Side    Side
+	Service string
+	Calls   uint64 // begun, including those that were refused
+	Running int
+	Denied  uint64                            // refused or ended by this node's allow list
+	Errors  [codes.Unauthenticated + 1]uint64 // by status code
+
+	// Latency counts calls by the first of the Buckets that holds them. The last entry is the rest.
+	Latency    [len(Buckets) + 1]uint64
+	LatencySum time.Duration
+}
+
+type statsKey struct {
+	side    Side
+	service string
+}
+
+type stats struct {
+	Stats
+	rules int
+}
+
+func (s *stats) fail(code codes.Code) {
+	if int(code) >= len(s.Errors) { // a backend can send any number
+		code = codes.Unknown
+	}
+	if code != codes.OK {
+		s.Errors[code]++
+	}
+}
+
+func (s *stats) observe(d time.Duration) {
+	i, _ := slices.BinarySearch(Buckets[:], d.Seconds())
+	s.Latency[i]++
+	s.LatencySum += d
+}
+
+// Stats returns the statistics of all rules, sorted by service and side.
+func (t *Tracker) Stats() []Stats {
+	t.mu.Lock()
+	all := make([]Stats, 0, len(t.stats))
+	for _, s := range t.stats {
+		all = append(all, s.Stats)
+	}
+	t.mu.Unlock()
+	slices.SortFunc(all, func(a, b Stats) int { return cmp.Or(cmp.Compare(a.Service, b.Service), cmp.Compare(a.Side, b.Side)) })
+	return all
+}

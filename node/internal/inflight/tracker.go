@@ -1,0 +1,287 @@
+// Package inflight tracks the calls and tunnels that a node carries for applications. It enforces
+// allow lists and the limits on concurrency and memory, and it keeps statistics per service.
+package inflight
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/pki"
+)
+
+// Limits on concurrent calls. A call beyond them is refused at once.
+const (
+	MaxPerForward = 1024  // through one forward rule
+	MaxPerMember  = 4096  // from one member, to all of this node's services
+	MaxInbound    = 16384 // from all members
+)
+
+// Config configures a [Tracker].
+type Config struct {
+	Window     int64 // what a stream can buffer while its receiver does not read
+	MaxMessage int64
+
+	// OwnsHeap means that nothing but the node allocates in this process; see [Tracker.SetMemory].
+	OwnsHeap bool
+
+	// Denied is called for each call that an allow list refuses or ends. Shed is called when calls
+	// or connections were ended to free memory. Either may be nil, and neither may block.
+	Denied func(side Side, service string, peer pki.ID)
+	Shed   func(calls, conns int)
+
+	heap func(collect bool) int64 // replaces heapSize in tests
+}
+
+// A Tracker holds the calls of one node. It is safe for concurrent use.
+type Tracker struct {
+	config      Config
+	memory      atomic.Int64
+	watching    atomic.Bool // a memory check is scheduled or running
+	unexplained int         // checks in a row; see patience
+
+	mu       sync.Mutex
+	conns    map[*Conn]struct{}
+	stats    map[statsKey]*stats
+	byMember map[pki.ID]int // inbound calls
+	running  [sides]int
+}
+
+// NewTracker returns a tracker without a memory limit.
+func NewTracker(c Config) *Tracker {
+	if c.heap == nil {
+		c.heap = heapSize
+	}
+	if c.Shed == nil {
+		c.Shed = func(int, int) {}
+	}
+	return &Tracker{config: c, conns: map[*Conn]struct{}{}, stats: map[statsKey]*stats{}, byMember: map[pki.ID]int{}}
+}
+
+// Running returns the number of calls in flight on one side.
+func (t *Tracker) Running(side Side) int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.running[side]
+}
+
+// A Kind says who is at the other end of a connection.
+type Kind int
+
+// The kinds of connections.
+const (
+	Local  Kind = iota // one program
+	Member             // a node, whose connection carries the calls of many programs
+)
+
+// A Conn is a connection on which calls arrive, from a member or from a local client.
+type Conn struct {
+	tracker *Tracker
+	kind    Kind
+	close   func()
+	calls   atomic.Int64
+	backlog atomic.Int64 // bytes that gRPC has queued but not written
+
+	tracked map[*Call]struct{} // guarded by the tracker's lock
+}
+
+// Open registers a connection until [Conn.Closed] is called. The tracker calls end to close it.
+func (t *Tracker) Open(kind Kind, end func()) *Conn {
+	c := &Conn{tracker: t, kind: kind, close: end, tracked: map[*Call]struct{}{}}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.conns[c] = struct{}{}
+	return c
+}
+
+// Closed unregisters the connection.
+func (c *Conn) Closed() {
+	c.tracker.mu.Lock()
+	defer c.tracker.mu.Unlock()
+	delete(c.tracker.conns, c)
+}
+
+// Enter counts a call until [Conn.Leave], and returns how many are counted. [Rule.Begin] calls it
+// for the calls of applications.
+func (c *Conn) Enter() int {
+	n := c.calls.Add(1)
+	c.tracker.watch()
+	return int(n)
+}
+
+// Leave undoes [Conn.Enter].
+func (c *Conn) Leave() { c.calls.Add(-1) }
+
+// Busy reports whether the connection has calls in flight.
+func (c *Conn) Busy() bool { return c.calls.Load() > 0 }
+
+// Queued records that a message of n bytes was passed to gRPC. The message stays in memory until the
+// client reads it, even after its call has ended.
+func (c *Conn) Queued(n int) { c.backlog.Add(int64(n)) }
+
+// Written records that n bytes were written to the socket. They include framing, which gradually
+// cancels the messages that gRPC dropped instead of writing.
+func (c *Conn) Written(n int) {
+	for {
+		old := c.backlog.Load()
+		if old == 0 || c.backlog.CompareAndSwap(old, max(0, old-int64(n))) {
+			return
+		}
+	}
+}
+
+// A Direction is one of the two ways in which a call's data flows.
+type Direction int
+
+// The directions.
+const (
+	Request Direction = iota
+	Response
+)
+
+// A Call is a gRPC call or a tunnel in flight.
+type Call struct {
+	rule    *Rule
+	conn    *Conn
+	began   time.Time
+	abort   func(*status.Status)
+	sending [2]atomic.Int64 // by Direction: when the current send began, in Unix nanoseconds; 0 if none
+	size    atomic.Int64    // of the message sent last
+	kept    atomic.Int64    // bytes held for another attempt
+	queued  atomic.Int64    // size of the last response that was added to the backlog
+
+	// Guarded by the tracker's lock.
+	peer    pki.ID
+	aborted *status.Status
+	timed   bool
+}
+
+// Sending marks the call as passing on a message of the given size, until [Call.Sent]. A call that stays in this state has
+// a receiver that does not keep up, so its buffers are filling.
+func (c *Call) Sending(d Direction, size int) {
+	c.size.Store(int64(size))
+	c.sending[d].Store(time.Now().UnixNano())
+}
+
+// Sent undoes [Call.Sending].
+func (c *Call) Sent(d Direction) { c.sending[d].Store(0) }
+
+// Keep records how many bytes the call holds in order to send them again.
+func (c *Call) Keep(n int) { c.kept.Store(int64(n)) }
+
+// Respond sends a message of the given size to the caller, and accounts for its memory.
+func (c *Call) Respond(stream grpc.ServerStream, m any, size int) error {
+	queued := size
+	if !c.rule.tracker.config.OwnsHeap && Compression(stream.Context()) != "" {
+		queued = 0 // its size is unknown, and there is no heap size to correct a guess
+	}
+	c.conn.Queued(queued)
+	c.Sending(Response, size)
+	err := stream.SendMsg(m)
+	c.Sent(Response)
+	if err != nil {
+		c.conn.Written(queued)
+		return err
+	}
+	c.queued.Store(int64(queued))
+	return nil
+}
+
+// Connected records the latency of a tunnel now, instead of its whole lifetime at the end.
+func (c *Call) Connected() {
+	t := c.rule.tracker
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	c.timed = true
+	c.rule.stats.observe(time.Since(c.began))
+}
+
+// SetPeer records the provider of a forwarded call. If the rule does not allow that peer, it ends the
+// call and returns the reason.
+func (c *Call) SetPeer(id pki.ID) error {
+	r := c.rule
+	r.tracker.mu.Lock()
+	if c.peer = id; id.IsZero() || r.allows(id) {
+		r.tracker.mu.Unlock()
+		return nil
+	}
+	abort, ok := c.condemn(r.denial(id))
+	r.tracker.mu.Unlock()
+	if ok {
+		abort()
+	}
+	return r.Deny(id)
+}
+
+// End records the outcome. It returns err, or the reason if the tracker ended the call.
+func (c *Call) End(err error) error {
+	r, t := c.rule, c.rule.tracker
+	c.conn.Leave()
+	t.mu.Lock()
+	if c.aborted != nil {
+		err = c.aborted.Err()
+	} else if code := status.Code(err); code == codes.Canceled || code == codes.DeadlineExceeded {
+		c.conn.Written(int(c.queued.Load())) // gRPC drops what the caller no longer wants
+	}
+	delete(r.calls, c)
+	delete(c.conn.tracked, c)
+	t.running[r.side]--
+	if r.side == Server {
+		if t.byMember[c.peer]--; t.byMember[c.peer] == 0 {
+			delete(t.byMember, c.peer)
+		}
+	}
+	r.stats.Running--
+	r.stats.fail(status.Code(err))
+	if !c.timed {
+		r.stats.observe(time.Since(c.began))
+	}
+	drained := r.takeDrained()
+	t.mu.Unlock()
+	drained()
+	return err
+}
+
+// condemn marks the call as ended by the tracker, unless it is already. The caller holds the lock,
+// and calls the result after releasing it.
+func (c *Call) condemn(why *status.Status) (abort func(), ok bool) {
+	if c.aborted != nil {
+		return nil, false
+	}
+	c.aborted = why
+	return func() { c.abort(why) }, true
+}
+
+// Aborter returns a function that ends the inbound gRPC call of ctx with a status, even while its
+// handler is blocked in SendMsg or RecvMsg. gRPC has no documented way to do that, so the function
+// closes the connection if a later version of gRPC lacks the method that it uses.
+func (c *Conn) Aborter(ctx context.Context) func(*status.Status) {
+	return func(why *status.Status) {
+		s, ok := grpc.ServerTransportStreamFromContext(ctx).(interface{ WriteStatus(*status.Status) error })
+		if !ok || s.WriteStatus(why) != nil {
+			c.close()
+		}
+	}
+}
+
+// Compression returns the encoding of the inbound gRPC call of ctx, or "" if it is not compressed.
+func Compression(ctx context.Context) string {
+	s, ok := grpc.ServerTransportStreamFromContext(ctx).(interface{ RecvCompress() string })
+	if !ok || s.RecvCompress() == "identity" {
+		return ""
+	}
+	return s.RecvCompress()
+}
+
+// Unsent is the trailer of a call that did not reach its backend or handler, so that the caller may
+// send it to another provider.
+const Unsent = "g2g-unsent"
+
+func overloaded(format string, args ...any) error {
+	return status.Errorf(codes.ResourceExhausted, format, args...)
+}

@@ -1,0 +1,260 @@
+package proxy
+
+import (
+	"fmt"
+	"log/slog"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/handoff"
+	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// ForwardsConfig is what [Forwards] need of their node.
+type ForwardsConfig struct {
+	Listen     func(network, address string) (net.Listener, error)
+	Network    Network
+	Calls      *inflight.Tracker
+	MaxMessage int
+	Log        *slog.Logger
+}
+
+// Forwards passes the calls and connections of local programs to other members. Only one change may
+// be in progress at a time, and none after GracefulStop or Stop has been called.
+type Forwards struct {
+	config   ForwardsConfig
+	entries  atomic.Pointer[[]entry] // in the order of the configuration
+	draining []entry
+	stopping []server // of ports that were closed or changed their protocol
+	tasks    sync.WaitGroup
+}
+
+// An entry is one forward rule in effect.
+type entry struct {
+	*forward
+	port *port
+}
+
+// A ForwardStatus is a forward in effect.
+type ForwardStatus struct {
+	config.Passage
+	Bound     string // the address that it listens on
+	Providers int    // available peers that may get its calls
+	Running   int
+}
+
+// NewForwards returns an empty table.
+func NewForwards(c ForwardsConfig) *Forwards {
+	f := &Forwards{config: c}
+	f.entries.Store(new([]entry))
+	return f
+}
+
+// portKey identifies the port of a rule across reloads. Each rule with port 0 has its own.
+func portKey(rule config.Passage) string {
+	if strings.HasSuffix(rule.Address, ":0") {
+		return rule.Address + " " + rule.Service
+	}
+	return rule.Address
+}
+
+// A Change is a new set of forwards whose ports are bound. Call Commit or Cancel.
+type Change struct {
+	forwards *Forwards
+	rules    []config.Passage
+	ports    []*port // of each rule
+	opened   []*port
+}
+
+// Prepare binds the ports that rules need. If it fails, nothing has changed.
+func (f *Forwards) Prepare(rules []config.Passage) (*Change, error) {
+	c := &Change{forwards: f, rules: rules}
+	free := map[string][]*port{}
+	for _, e := range *f.entries.Load() {
+		free[e.port.key] = append(free[e.port.key], e.port)
+	}
+	for _, rule := range rules {
+		key := portKey(rule)
+		if len(free[key]) == 0 {
+			l, err := f.config.Listen("tcp", rule.Address)
+			if err != nil {
+				c.Cancel()
+				return nil, fmt.Errorf("open local port for forward %s: %w", rule.Service, err)
+			}
+			free[key] = []*port{{key: key, socket: handoff.New(l)}}
+			c.opened = append(c.opened, free[key][0])
+		}
+		c.ports = append(c.ports, free[key][0])
+		if key != rule.Address {
+			free[key] = free[key][1:]
+		}
+	}
+	return c, nil
+}
+
+// Cancel closes the ports that Prepare bound.
+func (c *Change) Cancel() {
+	for _, p := range c.opened {
+		_ = p.socket.Close()
+	}
+}
+
+// Commit replaces the forwards. Calls to providers that are no longer allowed end at once. Calls
+// through a forward that was removed can continue for grace.
+func (c *Change) Commit(grace time.Duration) {
+	f := c.forwards
+	old := *f.entries.Load()
+	byPort := map[*port][]config.Passage{}
+	for i, rule := range c.rules {
+		byPort[c.ports[i]] = append(byPort[c.ports[i]], rule)
+	}
+	f.draining = slices.DeleteFunc(f.draining, func(e entry) bool { return e.rule.Drained() })
+	next, tables := make([]entry, len(c.rules)), map[*port]map[string]*forward{}
+	for i, rule := range c.rules {
+		p := c.ports[i]
+		next[i] = entry{f.forwardFor(p, rule), p}
+		next[i].upstreams.set(newUpstream(f.config.Network, rule, byPort[p]))
+		if tables[p] == nil {
+			tables[p] = map[string]*forward{}
+		}
+		tables[p][rule.Name()] = next[i].forward
+	}
+	for p, table := range tables {
+		f.serve(p, table, byPort[p][0].TCP(), grace)
+	}
+	f.entries.Store(&next)
+	for _, e := range old {
+		if tables[e.port] == nil && e.port.server != nil {
+			_ = e.port.socket.Close()
+			f.retire(e.port, grace)
+		}
+		if !slices.Contains(next, e) {
+			e.rule.Retire(grace, func() { go e.upstreams.current().close() })
+			f.draining = append(f.draining, e)
+		}
+	}
+	for _, e := range next {
+		e.rule.SetAllow(e.upstreams.current().allows)
+	}
+	for _, e := range f.draining {
+		e.follow(next)
+	}
+}
+
+// follow restricts a removed forward to the providers that the remaining forwards of its service allow.
+func (e entry) follow(remaining []entry) {
+	var lists []func(pki.ID) bool
+	for _, other := range remaining {
+		if other.service == e.service {
+			lists = append(lists, other.upstreams.current().allows)
+		}
+	}
+	if len(lists) > 0 {
+		own := e.upstreams.current().allows
+		e.rule.SetAllow(func(id pki.ID) bool {
+			return own(id) && slices.ContainsFunc(lists, func(allows func(pki.ID) bool) bool { return allows(id) })
+		})
+	}
+}
+
+// forwardFor returns the port's forward for a rule, which is new unless service and protocol match.
+func (f *Forwards) forwardFor(p *port, rule config.Passage) *forward {
+	if p.server != nil && p.tcp == rule.TCP() {
+		if kept := (*p.table.Load())[rule.Name()]; kept != nil {
+			return kept
+		}
+	}
+	f.config.Log.Info("forwarding local port to service", "service", rule.Service, "listen", p.socket.Addr().String())
+	return &forward{
+		service: rule.Name(), rule: f.config.Calls.NewRule(inflight.Client, rule.Name(), rule.Allow.Matcher()),
+		maxMessage: f.config.MaxMessage, log: f.config.Log, logged: rate.Sometimes{First: 1, Interval: logEvery},
+	}
+}
+
+// serve makes a port serve the forwards in table.
+func (f *Forwards) serve(p *port, table map[string]*forward, tcp bool, grace time.Duration) {
+	if p.server != nil && p.tcp == tcp {
+		p.table.Store(&table)
+		return
+	}
+	l := p.socket.Next()
+	if p.server != nil {
+		f.retire(p, grace)
+	}
+	p.table, p.tcp = new(forwardTable), tcp
+	p.table.Store(&table)
+	if tcp {
+		p.server = newTunnelServer(p.table, f.config)
+	} else {
+		p.server = newGRPCServer(p.table, f.config)
+	}
+	s := p.server
+	f.tasks.Go(func() { s.Serve(l) })
+}
+
+// retire stops the server of a port after its calls have ended, or after grace.
+func (f *Forwards) retire(p *port, grace time.Duration) {
+	s := p.server
+	p.server = nil
+	f.stopping = append(slices.DeleteFunc(f.stopping, server.Stopped), s)
+	f.tasks.Go(func() {
+		defer time.AfterFunc(grace+time.Second, s.Stop).Stop() // the calls get their status first
+		s.GracefulStop()
+	})
+}
+
+// Status returns the forwards, in the order of the configuration.
+func (f *Forwards) Status() (list []ForwardStatus) {
+	for _, e := range *f.entries.Load() {
+		up := e.upstreams.current()
+		list = append(list, ForwardStatus{
+			Passage: up.Passage, Bound: e.port.socket.Addr().String(), Providers: len(up.providers()), Running: e.rule.Running(),
+		})
+	}
+	return list
+}
+
+// servers closes all ports, and returns the servers that may still have calls.
+func (f *Forwards) servers() []server {
+	all := slices.Clone(f.stopping)
+	for _, e := range *f.entries.Load() {
+		_ = e.port.socket.Close()
+		if !slices.Contains(all, e.port.server) {
+			all = append(all, e.port.server)
+		}
+	}
+	return all
+}
+
+// GracefulStop closes all ports and waits for their calls to end.
+func (f *Forwards) GracefulStop() {
+	var all sync.WaitGroup
+	for _, s := range f.servers() {
+		all.Go(s.GracefulStop)
+	}
+	all.Wait()
+}
+
+// Stop closes all ports and ends their calls.
+func (f *Forwards) Stop() {
+	for _, s := range f.servers() {
+		s.Stop()
+	}
+}
+
+// Close is like Stop, but also closes the connections to peers and waits for the ports to stop.
+func (f *Forwards) Close() {
+	f.Stop()
+	for _, e := range slices.Concat(*f.entries.Load(), f.draining) {
+		e.upstreams.current().close()
+	}
+	f.tasks.Wait()
+}

@@ -1,0 +1,76 @@
+package proxy
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/status"
+)
+
+const (
+	healthService = "grpc.health.v1.Health"
+	watchEvery    = time.Second
+)
+
+type servingStatus = grpc_health_v1.HealthCheckResponse_ServingStatus
+
+// health answers a health check on a port that does not forward the health service.
+func (s *grpcServer) health(in grpc.ServerStream, method string) error {
+	watch := method == grpc_health_v1.Health_Watch_FullMethodName
+	if !watch && method != grpc_health_v1.Health_Check_FullMethodName {
+		return status.Errorf(codes.Unimplemented, "unknown method %s", truncate(method, 300))
+	}
+	var request grpc_health_v1.HealthCheckRequest
+	if err := in.RecvMsg(&request); err != nil {
+		return err
+	}
+	ticker := time.NewTicker(watchEvery)
+	defer ticker.Stop()
+	for last := servingStatus(-1); ; {
+		now := s.serving(in.Context(), request.GetService())
+		if !watch && now == grpc_health_v1.HealthCheckResponse_SERVICE_UNKNOWN {
+			return status.Error(codes.NotFound, "this port does not forward the service")
+		}
+		if now != last {
+			if err := in.SendMsg(&grpc_health_v1.HealthCheckResponse{Status: now}); err != nil || !watch {
+				return err
+			}
+			last = now
+		}
+		select {
+		case <-ticker.C:
+		case <-s.closing:
+			return status.Error(codes.Unavailable, "the forward is closing")
+		case <-in.Context().Done():
+			return status.FromContextError(in.Context().Err()).Err()
+		}
+	}
+}
+
+// serving reports whether a provider of the service is connected. The empty name stands for all the
+// services on the port other than reflection, of which a server may lack one version.
+func (s *grpcServer) serving(ctx context.Context, service string) servingStatus {
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	result := grpc_health_v1.HealthCheckResponse_SERVICE_UNKNOWN
+	for name, f := range *s.table.Load() {
+		if service != name && (service != "" || len(f.upstreams.current().siblings) > 0) {
+			continue
+		}
+		if !f.connected(ctx) {
+			return grpc_health_v1.HealthCheckResponse_NOT_SERVING
+		}
+		result = grpc_health_v1.HealthCheckResponse_SERVING
+	}
+	return result
+}
+
+func (f *forward) connected(ctx context.Context) bool {
+	up := f.upstreams.acquire()
+	defer f.upstreams.release(up)
+	conn, err := up.conn()
+	return err == nil && awaitConnection(ctx, conn)
+}

@@ -1,0 +1,170 @@
+package proxy
+
+import (
+	"errors"
+	"io"
+	"net"
+	"os"
+	"sync"
+	"syscall"
+	"time"
+
+	"google.golang.org/grpc/mem"
+
+	"github.com/g2g-net/g2g/node/internal/inflight"
+)
+
+const (
+	// chunkSize makes a message with its 5-byte prefix fill two HTTP/2 frames.
+	chunkSize = 32<<10 - 5
+
+	// copyBelow is the size below which a read is copied, so that it does not tie up a whole buffer.
+	copyBelow = 4 << 10
+)
+
+// A messageStream is either end of a gRPC stream.
+type messageStream interface {
+	SendMsg(m any) error
+	RecvMsg(m any) error
+}
+
+// A socketError is a failure of the local TCP connection, as opposed to the stream.
+type socketError struct{ error }
+
+func isSocketError(err error) bool {
+	_, ok := errors.AsType[socketError](err)
+	return ok
+}
+
+var errTruncated = errors.New("the stream ended before the other side closed its connection")
+
+// A socket is the local TCP connection at one end of a tunnel.
+//
+// Its peer sees a normal end only after it has been sent all data. Until then, closing the socket
+// resets the connection, and so does the kernel if this process is killed.
+type socket struct {
+	conn net.Conn
+	call *inflight.Call
+
+	writing  sync.Mutex
+	writeErr error
+}
+
+func newSocket(conn net.Conn) *socket {
+	s := &socket{conn: conn}
+	s.linger(0)
+	return s
+}
+
+// underlying returns the connection beneath a wrapper that hides its optional methods.
+func (s *socket) underlying() net.Conn {
+	if wrapper, ok := s.conn.(interface{ Unwrap() net.Conn }); ok {
+		return wrapper.Unwrap()
+	}
+	return s.conn
+}
+
+func (s *socket) linger(seconds int) {
+	if tcp, ok := s.underlying().(interface{ SetLinger(int) error }); ok {
+		_ = tcp.SetLinger(seconds) // fails only if the connection is gone
+	}
+}
+
+func (s *socket) close() { _ = s.conn.Close() }
+
+// send copies from the socket to the stream. It returns nil after passing on a half-close.
+func (s *socket) send(to messageStream) error {
+	pool := mem.DefaultBufferPool()
+	buffer := pool.Get(chunkSize)
+	defer func() { pool.Put(buffer) }()
+	for {
+		n, err := s.conn.Read(*buffer)
+		if n > 0 {
+			var f frame
+			if n < copyBelow {
+				f.data = mem.BufferSlice{mem.Copy((*buffer)[:n], pool)}
+			} else {
+				*buffer = (*buffer)[:n]
+				f.data, buffer = mem.BufferSlice{mem.NewBuffer(buffer, pool)}, pool.Get(chunkSize)
+			}
+			err := to.SendMsg(&f)
+			if f.free(); err != nil {
+				return err
+			}
+		}
+		if errors.Is(err, io.EOF) {
+			if err = s.consumedReset(); err == nil {
+				return to.SendMsg(new(frame))
+			}
+		}
+		if err != nil {
+			return socketError{err}
+		}
+	}
+}
+
+// consumedReset returns the error of a write that found the connection reset. The kernel reports a
+// reset only once, so a read after such a write looks like a normal end. EPIPE is different: the peer
+// had closed normally before.
+func (s *socket) consumedReset() error {
+	_ = s.conn.SetWriteDeadline(time.Unix(1, 0)) // makes a blocked write release the lock
+	s.writing.Lock()
+	defer s.writing.Unlock()
+	_ = s.conn.SetWriteDeadline(time.Time{})
+	if errors.Is(s.writeErr, syscall.EPIPE) {
+		return nil
+	}
+	return s.writeErr
+}
+
+// receive copies from the stream to the socket. It returns nil after passing on a half-close.
+func (s *socket) receive(from messageStream, d inflight.Direction) error {
+	var f frame
+	var scratch net.Buffers
+	for {
+		if err := from.RecvMsg(&f); errors.Is(err, io.EOF) {
+			return errTruncated
+		} else if err != nil {
+			return err
+		}
+		if f.data.Len() == 0 {
+			s.closeWrite()
+			return nil
+		}
+		scratch = scratch[:0]
+		for _, b := range f.data {
+			scratch = append(scratch, b.ReadOnlyData())
+		}
+		s.call.Sending(d, f.data.Len())
+		err := s.write(scratch)
+		s.call.Sent(d)
+		if f.free(); err != nil {
+			return socketError{err}
+		}
+	}
+}
+
+func (s *socket) write(data net.Buffers) error {
+	for {
+		s.writing.Lock()
+		_, err := data.WriteTo(s.conn)
+		interrupted := errors.Is(err, os.ErrDeadlineExceeded) // by consumedReset
+		if !interrupted {
+			s.writeErr = err
+		}
+		s.writing.Unlock()
+		if !interrupted {
+			return err
+		}
+	}
+}
+
+// closeWrite passes a half-close on. It closes a connection that does not support that.
+func (s *socket) closeWrite() {
+	s.linger(-1)
+	if tcp, ok := s.underlying().(interface{ CloseWrite() error }); ok {
+		_ = tcp.CloseWrite() // the next read reports a broken connection
+	} else {
+		s.close()
+	}
+}

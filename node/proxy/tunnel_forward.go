@@ -1,0 +1,171 @@
+package proxy
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/pki"
+)
+
+const (
+	// connectTime is how long one provider may take to connect to its backend.
+	connectTime = 10 * time.Second
+
+	// maxWait limits how long a connection waits for a provider. The forward does not read from it in
+	// the meantime, so it would not notice that the client has given up.
+	maxWait = 30 * time.Second
+
+	// lastRead is how long a client has to read what is left after its stream has broken.
+	lastRead = time.Second
+
+	acceptPause = 100 * time.Millisecond // after an error such as too many open files
+)
+
+// A tunnelServer passes TCP connections to the one forward of a port.
+type tunnelServer struct {
+	table   *forwardTable
+	config  ForwardsConfig
+	ctx     context.Context //nolint:containedctx // ends all tunnels
+	stop    context.CancelFunc
+	running sync.WaitGroup // the accept loop and the tunnels
+	stopped atomic.Bool
+}
+
+func newTunnelServer(table *forwardTable, c ForwardsConfig) *tunnelServer {
+	s := &tunnelServer{table: table, config: c}
+	s.ctx, s.stop = context.WithCancel(context.Background())
+	s.running.Add(1)
+	return s
+}
+
+// Serve returns when l is closed and all tunnels have ended.
+func (s *tunnelServer) Serve(l net.Listener) {
+	defer s.running.Wait()
+	defer s.running.Done()
+	for {
+		conn, err := l.Accept()
+		if errors.Is(err, net.ErrClosed) {
+			return
+		}
+		for _, f := range *s.table.Load() { // there is one
+			if err != nil {
+				f.logFailure(err)
+				sleep(s.ctx, acceptPause)
+			} else {
+				s.running.Go(func() { f.tunnel(s.ctx, newSocket(conn), s.config.Calls) })
+			}
+		}
+	}
+}
+
+func (s *tunnelServer) GracefulStop() {
+	s.running.Wait()
+	s.stopped.Store(true)
+}
+
+func (s *tunnelServer) Stop() { s.stop() }
+
+func (s *tunnelServer) Stopped() bool { return s.stopped.Load() }
+
+// logFailure logs why a connection was reset, which its client has no way to learn.
+func (f *forward) logFailure(err error) {
+	f.logged.Do(func() {
+		f.log.Warn("tunnel failed", "service", f.service, "error", truncate(status.Convert(err).Message(), 500))
+	})
+}
+
+// tunnel carries one client connection to a provider, until both sides have closed it or ctx ends.
+func (f *forward) tunnel(ctx context.Context, s *socket, calls *inflight.Tracker) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer s.close()
+	defer context.AfterFunc(ctx, s.close)()
+	load := calls.Open(inflight.Local, cancel)
+	defer load.Closed()
+	var err error
+	if s.call, err = f.rule.Begin(load, pki.ID{}, func(*status.Status) { cancel() }); err == nil {
+		waiting, stopWaiting := context.WithTimeout(ctx, maxWait)
+		defer stopWaiting()
+		err = s.call.End(f.dispatch(waiting, s.call, func(_ *upstream, conn grpc.ClientConnInterface, seen *reach) (bool, error) {
+			return f.connect(ctx, s, conn, seen)
+		}))
+	}
+	if code := status.Code(err); code != codes.OK && code != codes.Canceled {
+		f.logFailure(err)
+	}
+}
+
+// connect runs the tunnel through one provider. It reads nothing from the client before the backend
+// is connected, so another provider can be tried after any failure up to that point.
+func (f *forward) connect(ctx context.Context, s *socket, conn grpc.ClientConnInterface, seen *reach) (again bool, err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	timeout := time.AfterFunc(connectTime, cancel)
+	defer timeout.Stop()
+	out, err := conn.NewStream(seen.watch(ctx), both, tunnelMethod(f.service), rawCodec)
+	if err == nil {
+		err = seen.allowed()
+	}
+	if err == nil {
+		if header, _ := out.Header(); header == nil {
+			if err = out.RecvMsg(new(frame)); err == nil || errors.Is(err, io.EOF) {
+				err = status.Error(codes.Internal, "the provider did not open a tunnel")
+			}
+		}
+	}
+	if !timeout.Stop() {
+		err = status.Errorf(codes.Unavailable, "no provider connected within %s", connectTime)
+	}
+	if err != nil {
+		return true, err
+	}
+	s.call.Connected()
+	return false, splice(s, out, cancel)
+}
+
+// splice copies both ways between a client and its stream, and returns the status of the tunnel.
+func splice(s *socket, out grpc.ClientStream, cancel context.CancelFunc) error {
+	sent := make(chan struct{})
+	go func() {
+		defer close(sent)
+		if err := s.send(out); isSocketError(err) {
+			cancel()
+		} else if err != nil { // the client may be unable to read until its write fails
+			time.AfterFunc(lastRead, s.close)
+		}
+	}()
+	defer func() {
+		s.close()
+		cancel()
+		<-sent
+	}()
+	err := s.receive(out, inflight.Response)
+	gone := isSocketError(err)
+	if gone { // the backend should still get what the client sent before it left
+		go func() {
+			<-sent
+			_ = out.CloseSend()
+		}()
+		err = nil
+	}
+	for f := new(frame); err == nil; f.free() {
+		err = out.RecvMsg(f)
+	}
+	switch {
+	case errors.Is(err, io.EOF):
+		return nil
+	case gone:
+		return status.Error(codes.Canceled, "the client closed the connection")
+	}
+	return err
+}

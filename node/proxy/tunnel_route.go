@@ -1,0 +1,104 @@
+package proxy
+
+import (
+	"context"
+	"encoding/binary"
+	"net"
+	"net/netip"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// tunnelMethod returns the method whose streams carry the connections of a TCP service. Each message
+// holds bytes of the connection, and an empty one is a half-close.
+func tunnelMethod(service string) string { return "/" + service + "/g2g.Tunnel" }
+
+// tunnel connects a member's stream to the backend. The response headers tell the caller that the
+// backend is connected.
+func (r *Routes) tunnel(rt *route, in grpc.ServerStream, call *inflight.Call, caller pki.Member) error {
+	ctx := in.Context()
+	conn, err := r.config.Dial(ctx, rt.Address)
+	if err != nil {
+		if ctx.Err() == nil {
+			select {
+			case rt.dialFailed <- err:
+			default:
+			}
+		}
+		return r.unreachable(rt, in, err)
+	}
+	s := newSocket(conn)
+	s.call = call
+	defer s.close()
+	defer context.AfterFunc(ctx, s.close)()
+	if rt.ProxyProtocol {
+		p, _ := peer.FromContext(ctx)
+		if _, err := conn.Write(proxyHeader(p.Addr, p.LocalAddr, caller)); err != nil {
+			return r.unreachable(rt, in, err)
+		}
+	}
+	if err := in.SendHeader(nil); err != nil {
+		return err
+	}
+	call.Connected()
+	received := make(chan error, 1)
+	go func() {
+		err := s.receive(in, inflight.Request)
+		received <- err
+		if err == nil {
+			_ = in.RecvMsg(new(frame)) // returns when the client is gone, or when this handler has
+		}
+		if !isSocketError(err) {
+			s.close()
+			return
+		}
+		// The status follows what the backend has sent, and the client may not read before it has written.
+		for f := new(frame); in.RecvMsg(f) == nil; {
+			f.free()
+		}
+	}()
+	if err = s.send(in); err == nil {
+		err = <-received
+	}
+	if err != nil {
+		return status.Errorf(codes.Aborted, "route %s: the connection was reset", rt.Service)
+	}
+	return nil
+}
+
+// The PROXY protocol, version 2: https://www.haproxy.org/download/2.9/doc/proxy-protocol.txt.
+const (
+	proxySignature         = "\r\n\r\n\x00\r\nQUIT\n"
+	proxyLocal, proxyRelay = 0x20, 0x21 // version and command
+	proxyTCP4, proxyTCP6   = 0x11, 0x21 // address family and transport
+	tlvPeerID, tlvPeerMode = 0xE0, 0xE1
+)
+
+// localProxyHeader returns the header of a connection that the node makes for itself.
+func localProxyHeader() []byte { return append([]byte(proxySignature), proxyLocal, 0, 0, 0) }
+
+// proxyHeader returns the header for a caller whose node connected from source to target.
+func proxyHeader(source, target net.Addr, caller pki.Member) []byte {
+	from, _ := netip.ParseAddrPort(source.String())
+	to, _ := netip.ParseAddrPort(target.String())
+	a, b := from.Addr().As16(), to.Addr().As16()
+	family, body := byte(proxyTCP6), append(a[:], b[:]...)
+	if from.Addr().Unmap().Is4() && to.Addr().Unmap().Is4() {
+		family, body = proxyTCP4, append(a[12:], b[12:]...)
+	}
+	body = binary.BigEndian.AppendUint16(body, from.Port())
+	body = binary.BigEndian.AppendUint16(body, to.Port())
+	body = appendSized(append(body, tlvPeerID), []byte(caller.ID.String()))
+	body = appendSized(append(body, tlvPeerMode), []byte(caller.Mode().String()))
+	return appendSized(append([]byte(proxySignature), proxyRelay, family), body)
+}
+
+func appendSized(b, value []byte) []byte {
+	return append(binary.BigEndian.AppendUint16(b, uint16(len(value))), value...) //nolint:gosec // at most 200 bytes
+}

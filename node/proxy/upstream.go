@@ -1,0 +1,214 @@
+package proxy
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+
+	"google.golang.org/grpc"
+
+	"github.com/g2g-net/g2g/node/client"
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// A Network is the node as forwards see it.
+type Network interface {
+	// Order returns all available peers, and Serving those that match a selector.
+	Order() []gossip.Place
+	Serving(selector string) []gossip.Place
+
+	// Connect returns a load-balanced connection to the providers that s describes.
+	Connect(s Selection) (*grpc.ClientConn, error)
+}
+
+// A Selection describes the providers that a forward uses.
+type Selection struct {
+	Target string                  // as for package client
+	Keep   func(gossip.Place) bool // which of the target's peers may get calls
+	Find   []Search                // what to look for in a network larger than the view
+}
+
+// A Search is for the providers of a service, or only for one member if Peer is set.
+type Search struct {
+	Service pki.Selector
+	Peer    pki.ID
+}
+
+// An upstream is the connection that a forward uses with one version of its settings.
+type upstream struct {
+	config.Passage
+	network Network
+	allows  func(pki.ID) bool
+
+	// siblings are the other services on the port, if this one is reflection or health. Many
+	// unrelated servers provide those, so only the servers of the siblings are asked.
+	siblings []config.Passage
+
+	users int // guarded by the lock of upstreams
+
+	mu   sync.Mutex
+	made *grpc.ClientConn
+}
+
+// auxiliary reports whether a service describes its server rather than doing a job of its own.
+func auxiliary(service string) bool {
+	return service == healthService || strings.HasPrefix(service, "grpc.reflection.")
+}
+
+func newUpstream(network Network, rule config.Passage, port []config.Passage) *upstream {
+	u := &upstream{Passage: rule, network: network, allows: rule.Allow.Matcher()}
+	if auxiliary(rule.Name()) {
+		u.siblings = slices.DeleteFunc(slices.Clone(port), func(p config.Passage) bool { return auxiliary(p.Name()) })
+	}
+	return u
+}
+
+// conn creates the connection on first use, because the node may not have joined a network before.
+func (u *upstream) conn() (*grpc.ClientConn, error) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.made != nil {
+		return u.made, nil
+	}
+	var err error
+	u.made, err = u.network.Connect(Selection{Target: u.target(), Keep: u.keeps, Find: u.searches()})
+	return u.made, err
+}
+
+func (u *upstream) close() {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.made != nil {
+		_ = u.made.Close()
+	}
+}
+
+func (u *upstream) target() string {
+	target := client.Scheme + ":///" + u.Service
+	switch {
+	case u.Pick == "":
+		return target
+	case strings.Contains(u.Service, "?"):
+		return target + "&pick=" + u.Pick
+	}
+	return target + "?pick=" + u.Pick
+}
+
+// searches names each allowed member, because a search for the service alone stops after a few
+// providers, which may all be excluded.
+func (u *upstream) searches() (list []Search) {
+	rules := u.siblings
+	if len(rules) == 0 {
+		rules = []config.Passage{u.Passage}
+	}
+	for _, rule := range rules {
+		selector, _ := pki.ParseSelector(rule.Service) // validated with the configuration
+		ids, everyone := rule.Allow.IDs()
+		if everyone {
+			ids = []pki.ID{{}}
+		}
+		for _, id := range ids {
+			list = append(list, Search{Service: selector, Peer: id})
+		}
+	}
+	return list
+}
+
+func (u *upstream) keeps(p gossip.Place) bool { return u.allows(p.ID) && u.suits(p) }
+
+// suits reports whether a provider has the right protocol and, if that matters, the right server.
+func (u *upstream) suits(p gossip.Place) bool {
+	if offerOf(p, u.Name()).Has(view.OfferTCP) != u.TCP() {
+		return false
+	}
+	return len(u.siblings) == 0 || slices.ContainsFunc(u.siblings, func(s config.Passage) bool {
+		selector, _ := pki.ParseSelector(s.Service)
+		return offerOf(p, selector.Service).Name != "" && pki.HasTags(p.Tags, selector.Tags) && s.Allow.Matcher()(p.ID)
+	})
+}
+
+// providers returns the peers that may get calls now.
+func (u *upstream) providers() (list []gossip.Place) {
+	for _, p := range u.network.Serving(u.Service) {
+		if u.keeps(p) {
+			list = append(list, p)
+		}
+	}
+	return list
+}
+
+func (u *upstream) allowsNobody() bool { return u.Allow == config.Allow() }
+
+// excluded returns a provider that only the allow list keeps out, if there is no other.
+func (u *upstream) excluded() (id pki.ID, ok bool) {
+	for _, p := range u.network.Serving(u.Service) {
+		if u.keeps(p) {
+			return pki.ID{}, false
+		}
+		if u.suits(p) {
+			id, ok = p.ID, true
+		}
+	}
+	return id, ok
+}
+
+// hint returns a likely reason why there is no provider, to be appended to an error, or "".
+func (u *upstream) hint() string {
+	if len(u.providers()) > 0 {
+		return ""
+	}
+	for _, p := range u.network.Order() {
+		switch o := offerOf(p, u.Name()); {
+		case o.Name == "" || !u.allows(p.ID):
+		case o.Has(view.OfferTCP) != u.TCP():
+			return fmt.Sprintf(" (%s routes it with another protocol)", p.Name)
+		case o.Has(view.OfferUnhealthy):
+			return fmt.Sprintf(" (the backend behind %s is unhealthy)", p.Name)
+		}
+	}
+	return ""
+}
+
+// upstreams holds the current upstream of a forward, and closes each earlier one after its last call.
+type upstreams struct {
+	mu  sync.Mutex
+	now *upstream
+}
+
+func (s *upstreams) current() *upstream {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.now
+}
+
+func (s *upstreams) acquire() *upstream {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.now.users++
+	return s.now
+}
+
+func (s *upstreams) release(u *upstream) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if u.users--; u.users == 0 && u != s.now {
+		go u.close() // waits for the resolver, which may be waiting for the caller
+	}
+}
+
+// set makes u current, unless it has the same settings as the current one.
+func (s *upstreams) set(u *upstream) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	old := s.now
+	if old != nil && old.Passage == u.Passage && slices.Equal(old.siblings, u.siblings) {
+		return
+	}
+	if s.now = u; old != nil && old.users == 0 {
+		go old.close()
+	}
+}

@@ -1,0 +1,222 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"net"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/encoding/gzip"
+	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// A chat is an open stream to a backend.
+type chat struct{ grpc.ClientStream }
+
+func (w *world) chat(conn grpc.ClientConnInterface) chat {
+	w.t.Helper()
+	s, err := conn.NewStream(w.t.Context(), &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, talk)
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	return chat{s}
+}
+
+// ping returns nil if the backend answers, and otherwise the status of the stream.
+func (c chat) ping() error {
+	_ = c.SendMsg(text("ping"))
+	return c.RecvMsg(text(""))
+}
+
+func (w *world) expectCode(what string, err error, want codes.Code) {
+	w.t.Helper()
+	if status.Code(err) != want {
+		w.t.Errorf("%s: got %v, want %s", what, err, want)
+	}
+}
+
+func (w *world) expectCall(conn grpc.ClientConnInterface, want codes.Code) {
+	w.t.Helper()
+	ctx, cancel := context.WithTimeout(w.t.Context(), 10*time.Second)
+	defer cancel()
+	_, err := ask(ctx, conn, say, "hello")
+	w.expectCode("a call", err, want)
+}
+
+// The backend allows 100 streams per connection, as many servers do.
+func TestOpenStreamsDoNotBlockOtherCalls(t *testing.T) {
+	inPassageTo(t, &backend{streams: 100}, func(p *passage) {
+		other, program := p.plain(p.own.Info().Forwards[0]), p.own.newClient(backendName)
+		defer other.Close()
+		defer program.Close()
+		for _, conn := range []*grpc.ClientConn{p.conn, program} {
+			for range 1000 {
+				p.chat(conn)
+			}
+		}
+		p.until(10*time.Second, "all streams reach the backend", func() bool { return len(p.backend.all()) == 2000 })
+		p.expectCall(other, codes.OK)
+		p.expectCall(program, codes.OK)
+		for range inflight.MaxPerForward - 1000 {
+			p.expectCode("a stream within the limit", p.chat(p.conn).ping(), codes.OK)
+		}
+		p.expectCall(other, codes.ResourceExhausted)
+	})
+}
+
+func TestLongErrorFailsOnlyItsCall(t *testing.T) {
+	inPassage(t, func(p *passage) {
+		other := p.chat(p.conn)
+		p.expectCode("before", other.ping(), codes.OK)
+		if _, err := ask(context.Background(), p.conn, say, "long"); len(status.Convert(err).Message()) != 9000 {
+			t.Errorf("a long error became %.100v", err)
+		}
+		_, err := ask(context.Background(), p.conn, say, "endless")
+		if status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), "g2g shortened this error") {
+			t.Errorf("an error beyond the limit became %.100v", err)
+		}
+		p.expectCode("after", other.ping(), codes.OK)
+	})
+}
+
+func TestCompressedCalls(t *testing.T) {
+	inPassage(t, func(p *passage) {
+		before := p.own.member.Load().registry.Traffic().Socket
+		if got, err := ask(context.Background(), p.conn, say, strings.Repeat("x", 1<<20), grpc.UseCompressor(gzip.Name)); err != nil || len(got) < 1<<20 {
+			t.Fatalf("%d bytes, %v", len(got), err)
+		}
+		if after := p.own.member.Load().registry.Traffic().Socket; after.Written-before.Written+after.Read-before.Read > 100<<10 {
+			t.Errorf("the call was not compressed between the nodes: %+v, then %+v", before, after)
+		}
+		_, err := ask(context.Background(), p.conn, say, strings.Repeat("x", 5<<20), grpc.UseCompressor(gzip.Name))
+		p.expectCode("a message that is too large once decompressed", err, codes.ResourceExhausted)
+	})
+}
+
+func TestMessageLimitOfEachNode(t *testing.T) {
+	inPassage(t, func(p *passage) {
+		p.own.halt()
+		p.own.cfg.Proxy.MaxMessage = 8 << 20
+		p.own.start()
+		conn := p.plain(p.own.Info().Forwards[0])
+		defer conn.Close()
+		if _, err := ask(context.Background(), conn, say, strings.Repeat("x", 5<<20)); err == nil || !strings.Contains(err.Error(), "proxy.max_message on both nodes") {
+			t.Errorf("got %v", err)
+		}
+	})
+}
+
+// Streams outlive many certificates and connections, but not a membership.
+func TestStreamsLastAsLongAsTheMembership(t *testing.T) {
+	testenv.Long(t)
+	inWorld(t, 5*time.Millisecond, func(w *world) {
+		b, short := w.backend(), func(a *actor) { a.cfg.Leaf.Life, a.cfg.Gossip.Interval = 2*time.Minute, 10*time.Second }
+		far := w.founder(routing(b), short)
+		own, err := w.pod(1, far.standing(9*time.Minute), far, forwarding, short)
+		if err != nil {
+			t.Fatal(err)
+		}
+		w.until(20*time.Second, "the route is known", func() bool { return len(own.Serving(backendName)) == 1 })
+		conn := w.plain(own.Info().Forwards[0])
+		chats := []chat{w.chat(conn), w.chat(own.program("n0"))}
+		_, until := own.ends()
+		for time.Now().Unix() < until {
+			if err := errors.Join(chats[0].ping(), chats[1].ping()); err != nil {
+				t.Fatalf("%d s before the membership ends: %v", until-time.Now().Unix(), err)
+			}
+			w.pass(30 * time.Second)
+		}
+		w.pass(6 * time.Minute) // clocks may differ by five
+		for _, c := range chats {
+			w.expectCode("after the membership", c.ping(), codes.Unavailable)
+		}
+		_ = conn.Close()
+		haltAll([]*actor{own, far})
+		b.close()
+	})
+}
+
+// Each forward has its own connection to a peer.
+func TestManyForwardsToOnePeer(t *testing.T) {
+	inPassage(t, func(p *passage) {
+		cfg := p.own.cfg
+		for i := range 20 {
+			cfg.Forwards = append(cfg.Forwards, config.Passage{Service: backendName, Address: "127.0.0.1:0", Allow: Allow("*", pki.ID{byte(i)}.String())})
+		}
+		p.own.reload(cfg)
+		var chats []chat
+		for _, at := range p.own.Info().Forwards {
+			conn := p.plain(at)
+			p.t.Cleanup(func() { _ = conn.Close() })
+			chats = append(chats, p.chat(conn))
+		}
+		p.pass(time.Second)
+		for _, c := range chats {
+			p.expectCode("a stream", c.ping(), codes.OK)
+		}
+	})
+}
+
+// After its maximum age, a connection gets no more pings from the server.
+func TestStreamOfAVanishedCallerEnds(t *testing.T) {
+	inWorld(t, 5*time.Millisecond, func(w *world) {
+		b, hushed := w.backend(), new(atomic.Bool)
+		far := w.founder(routing(b), func(a *actor) { a.cfg.Leaf.Life = time.Minute })
+		own := w.joinerWith(1, far, func(a *actor) {
+			dial := a.dial
+			a.dial = func(ctx context.Context, address string) (net.Conn, error) {
+				c, err := dial(ctx, address)
+				if err != nil {
+					return nil, err
+				}
+				return vanishing{c, hushed}, nil
+			}
+		})
+		stream := w.chat(own.program("n0"))
+		w.expectCode("at first", stream.ping(), codes.OK)
+		w.pass(2 * silentCaller)
+		w.expectCode("an idle stream", stream.ping(), codes.OK)
+		hushed.Store(true)
+		w.until(2*silentCaller, "the provider ends the stream", func() bool { return far.Node.services.calls.Running(inflight.Server) == 0 })
+		haltAll([]*actor{far, own})
+		b.close()
+	})
+}
+
+// A vanishing connection drops what is written to it once it is hushed, and its close too.
+type vanishing struct {
+	net.Conn
+	hushed *atomic.Bool
+}
+
+func (v vanishing) Write(b []byte) (int, error) {
+	if v.hushed.Load() {
+		return len(b), nil
+	}
+	return v.Conn.Write(b)
+}
+
+func (v vanishing) Close() error {
+	if v.hushed.Load() {
+		return v.SetDeadline(time.Now())
+	}
+	return v.Conn.Close()
+}
+
+func TestTunnelsSeeThroughGuardedConnections(t *testing.T) {
+	inner := new(net.TCPConn)
+	guarded, _ := guardConn(inner, nil, nil)
+	if got := guarded.(interface{ Unwrap() net.Conn }).Unwrap(); got != net.Conn(inner) {
+		t.Errorf("got %T", got)
+	}
+}

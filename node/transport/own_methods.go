@@ -1,0 +1,117 @@
+package transport
+
+import (
+	"context"
+	"slices"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/emptypb"
+
+	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/proto/gossippb"
+)
+
+// bounded is a service of the node's own whose messages are held to MaxMessage, but for the questions of Query, also on a port whose services
+// of programs need larger ones. gRPC has one bound for all methods of a server, checks it before it takes a message in, and gives no handler the
+// message's size; an interceptor sees a message only when it is decoded, which can take twenty times its bytes. So the message
+// is taken as one of unknown fields, which decodes to nothing but its bytes, and then decoded if it is short enough. What a member
+// can make the node hold beyond that is the larger bound, once a call, as it can by the services that need it.
+//
+// The codec is the caller's to choose, among those that the program knows. One that is not protobuf leaves no unknown fields: the
+// handler gets an empty message, which it refuses.
+func bounded(desc grpc.ServiceDesc, r *Registry) *grpc.ServiceDesc {
+	desc.Methods = slices.Clone(desc.Methods)
+	for i, m := range desc.Methods {
+		desc.Methods[i].Handler = func(impl any, ctx context.Context, decode func(any) error, wrap grpc.UnaryServerInterceptor) (any, error) {
+			leave, err := r.enterOwn(ctx)
+			if err != nil {
+				return nil, err
+			}
+			defer leave()
+			reply, err := m.Handler(impl, ctx, func(v any) error { return decodeBounded(decode, v, MaxMessage) }, wrap)
+			if err != nil {
+				return nil, err
+			}
+			if m, ok := reply.(proto.Message); ok && proto.Size(m) > MaxMessage {
+				return nil, status.Errorf(codes.ResourceExhausted, "trying to send message larger than max (%d vs. %d)", proto.Size(m), MaxMessage)
+			}
+			r.queued(ctx, reply)
+			return reply, nil
+		}
+	}
+	desc.Streams = slices.Clone(desc.Streams)
+	for i, m := range desc.Streams {
+		takes := MaxMessage
+		if "/"+desc.ServiceName+"/"+m.StreamName == gossippb.Gossip_Query_FullMethodName {
+			takes = maxQuery
+		}
+		desc.Streams[i].Handler = func(impl any, s grpc.ServerStream) error {
+			leave, err := r.enterOwn(s.Context())
+			if err != nil {
+				return err
+			}
+			defer leave()
+			return m.Handler(impl, boundedStream{s, takes})
+		}
+	}
+	return &desc
+}
+
+func decodeBounded(decode func(any) error, v any, most int) error {
+	var taken emptypb.Empty
+	if err := decode(&taken); err != nil {
+		return err
+	}
+	m, ok := v.(proto.Message)
+	if !ok {
+		return status.Errorf(codes.Internal, "%T is not a protobuf message", v)
+	}
+	b := taken.ProtoReflect().GetUnknown()
+	if len(b) > most {
+		return status.Errorf(codes.ResourceExhausted, "grpc: received message larger than max (%d vs. %d)", len(b), most)
+	}
+	if err := proto.Unmarshal(b, m); err != nil {
+		return status.Errorf(codes.Internal, "grpc: failed to unmarshal the received message: %v", err)
+	}
+	return nil
+}
+
+// refuseCompression returns an error for a compressed call of one of g2g's own methods, whose size
+// limits assume that a message is no larger than what was received.
+func refuseCompression(ctx context.Context) error {
+	if encoding := inflight.Compression(ctx); encoding != "" {
+		return status.Errorf(codes.Unimplemented, "g2g's own methods do not accept %.20q compression", encoding)
+	}
+	return nil
+}
+
+// enterOwn admits a call of one of g2g's own methods before its message is read. A server for
+// programs lets a connection have far more streams than these methods should get.
+func (r *Registry) enterOwn(ctx context.Context) (leave func(), err error) {
+	if err := refuseCompression(ctx); err != nil {
+		return nil, err
+	}
+	c, err := r.find(ctx)
+	if err != nil || c.load == nil {
+		return func() {}, nil //nolint:nilerr // the authorizer reports it
+	}
+	if c.ownCalls.Add(1) > maxOwnCalls {
+		c.ownCalls.Add(-1)
+		return nil, status.Errorf(codes.ResourceExhausted, "too many concurrent calls (maximum %d)", maxOwnCalls)
+	}
+	c.load.Enter()
+	return func() {
+		c.ownCalls.Add(-1)
+		c.load.Leave()
+	}, nil
+}
+
+// queued counts a reply toward the memory of the call's connection.
+func (r *Registry) queued(ctx context.Context, reply any) {
+	if c, err := r.find(ctx); err == nil && c.load != nil {
+		c.load.Queued(int(sizeOf(reply))) //nolint:gosec // at most MaxMessage
+	}
+}
