@@ -213,10 +213,10 @@ func (a *app) addCommands(root *cobra.Command) {
 		a.founderKeyCommand(),
 		a.reloadCommand(), a.leaveCommand(), a.forgetCommand(), a.evictCommand(),
 		a.vouchCommand(), a.certCommand(), a.tagsCommand(), a.dataCommand())
-	add(groupSetUp, a.backupCommand(), a.restoreCommand())
+	add(groupSetUp, a.routeCommand(), a.forwardCommand(), a.backupCommand(), a.restoreCommand())
 	add(groupLook, a.topCommand(), a.statusCommand(), a.peersCommand(), a.groupsCommand(), a.orderCommand(), a.whyCommand(), a.stalenessCommand(),
 		a.eventsCommand(), a.waitCommand(), a.servicesCommand(), a.signatureCommand(), a.pingCommand(), a.queryCommand(), a.broadcastCommand(),
-		doctor.NewCommand(a.App))
+		a.catalogCommand(), doctor.NewCommand(a.App))
 	add(groupOther, a.configCommand(), demo.NewCommand(a.App), bench.NewCommand(a.App), sim.NewCommand(a.App), a.generateCommand(), a.versionCommand(),
 		a.completionCommand(), a.docsCommand())
 	for _, c := range root.Commands() {

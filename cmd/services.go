@@ -15,8 +15,8 @@ import (
 
 const servicesLong = `Lists the seed addresses that this node knows. A seed address is a DNS name, load balancer or
 Kubernetes Service that leads to a member of the network. The node dials its seed addresses
-periodically to discover peers. Seed addresses are unrelated to gRPC services; to find the peers
-that offer a gRPC service, use "g2g peers --filter serves:NAME".
+periodically to discover peers. Seed addresses are unrelated to gRPC and TCP services; to list
+those, use "g2g catalog".
 
 The ORIGIN column shows where each address came from:
 
@@ -61,6 +61,9 @@ func (a *app) listServices(c *cobra.Command, f string) error {
 		services, err := node.Services(c.Context())
 		if err != nil {
 			return err
+		}
+		if f == cli.AsTable {
+			defer a.Note("these are seed addresses; g2g catalog lists gRPC and TCP services")
 		}
 		return serviceListing(time.Now()).Write(a.Out, f, services)
 	})

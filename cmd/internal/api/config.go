@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"strings"
 
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
@@ -18,6 +19,9 @@ type SettingView struct {
 	Pending    *string `json:"pending,omitempty"`    // the value after a reload or restart, if it differs
 	Overridden *string `json:"overridden,omitempty"` // the ignored value in g2g.toml, if there is one
 }
+
+// FromFile reports whether the value comes from g2g.toml.
+func (s SettingView) FromFile() bool { return strings.HasPrefix(s.Origin, "file ") }
 
 // ConfigView is the configuration of a running node.
 type ConfigView struct {

@@ -76,6 +76,7 @@ type MembersView struct {
 	Missed      []MemberView
 	MissedCount int
 	Complete    bool // every server-mode member answered
+	Exhaustive  bool // it is complete, or the view makes up for the members that did not answer
 }
 
 // Members lists the members of the whole network that match the request.
@@ -100,7 +101,40 @@ func (c *Client) Members(ctx context.Context, req *adminpb.MembersRequest) (Memb
 		}
 		v.Missed, v.MissedCount = membersOf(part.GetMissed()), int(part.GetMissedCount())
 		v.Complete = part.GetCoverage() == Complete
+		v.Exhaustive = part.GetExhaustive()
 	}
+}
+
+// Identify returns the one member of the whole network that has a name or ID prefix. It is stricter
+// than Resolve, because the result grants access: a dead member with the same name makes the name
+// ambiguous, since an impostor could have taken it.
+func (c *Client) Identify(ctx context.Context, text string) (PeerView, error) {
+	if text == "" {
+		return PeerView{}, cli.WrongUsage("the peer name must not be empty", "")
+	}
+	p, err := c.Picture(ctx)
+	if err != nil {
+		return PeerView{}, err
+	}
+	members, err := c.Members(ctx, &adminpb.MembersRequest{Peer: text})
+	if err != nil {
+		return PeerView{}, err
+	}
+	found := Matching(append(members.Peers, p.Self.asPeer), func(m PeerView) bool {
+		return m.State != StateEvicted && (m.Name == text || beginsWith(m.ID, text))
+	})
+	switch {
+	case len(found) > 1:
+		return PeerView{}, ambiguous(found, text)
+	case !members.Exhaustive:
+		return PeerView{}, &cli.Failure{
+			Why:  fmt.Errorf("cannot tell which member is %.80q: %s", text, members.Gap()),
+			Hint: "pass the full node ID, which g2g status prints on that node", Code: cli.ExitUnreachable,
+		}
+	case len(found) == 0:
+		return PeerView{}, NoSuchPeer(Matching(p.Peers, func(m PeerView) bool { return m.State != StateEvicted }), text)
+	}
+	return found[0], nil
 }
 
 // Gap says why the list is not complete.

@@ -36,6 +36,11 @@ type selfView struct {
 	PartialView bool
 	Diagnosed   bool // false if the node is too old to check its own heartbeat, port and disk latency
 	Status      StatusView
+
+	HasRules bool // false if the node is too old to report the fields below
+	Routes   []RouteView
+	Forwards []ForwardView
+	asPeer   PeerView
 }
 
 // StatusView is what g2g status prints.
@@ -150,8 +155,9 @@ type PeerView struct {
 	MedianMS     *float64          `json:"median_ms"`
 	P99MS        *float64          `json:"p99_ms"`
 
-	Leaf  LeafView `json:"-"`
-	chain []linkView
+	Leaf   LeafView `json:"-"`
+	chain  []linkView
+	offers []*adminpb.Offer
 }
 
 type linkView struct {
@@ -233,6 +239,7 @@ func selfOf(s *adminpb.Self, peers []PeerView) selfView {
 		ID: s.GetId(), Name: s.GetName(), Network: s.GetNetwork(), NetworkName: s.GetNetworkName(), Mode: s.GetMode(),
 		Leaf: leaf, Chain: linksOf(s.GetChain()), Converged: s.GetConverged(), Disagree: s.GetDisagree(),
 		PartialView: s.GetPartialView(),
+		HasRules:    s.GetHasRules(), Routes: routesOf(s.GetRoutes()), Forwards: forwardsOf(s.GetForwards()), asPeer: selfAsPeer(s),
 		Status: StatusView{
 			ID: s.GetId(), Name: s.GetName(), Network: s.GetNetwork(), NetworkName: s.GetNetworkName(), Mode: s.GetMode(),
 			Version: s.GetVersion(), UptimeS: s.GetUptimeMs() / 1000,
@@ -291,7 +298,7 @@ func peerOf(p *adminpb.Peer) PeerView {
 		Depth: p.GetDepth(), NominatedBy: p.GetNominatedBy(), Active: p.GetActive(),
 		Group: p.GetGroup(), Position: p.GetPosition(), LatencyMS: p.LatencyMs, MedianMS: p.MedianMs, P99MS: p.P99Ms,
 		FirstSeen: atMilli(p.GetFirstSeenMs()), LastExchange: atMilli(p.GetLastExchangeMs()),
-		Leaf: leaf, chain: linksOf(p.GetChain()),
+		Leaf: leaf, chain: linksOf(p.GetChain()), offers: offersOf(p),
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 
 // checkOf names the check under which each kind of finding is listed. The default is "node".
 var checkOf = map[health.Kind]string{
-	health.Unjoined: "network", health.Evicted: "membership", health.Expiring: "membership",
+	health.Unjoined: "network", health.Evicted: "membership", health.Expiring: "membership", health.Backend: "route",
 	health.Stalled: "heartbeat", health.Unreachable: "ports", health.DiskFailing: "disk", health.DiskSlow: "disk",
 	health.Isolated: "peers", health.Partitioned: "peers", health.Outage: "peers", health.Alone: "peers",
 }

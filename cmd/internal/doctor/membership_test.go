@@ -14,7 +14,7 @@ import (
 
 // A node that its peers reject needs advice about its membership, not about ports or routes.
 func TestDoctorExplainsRejectedNode(t *testing.T) {
-	symptoms := []string{"can connect", "gossip ports", "seed address", "[[route]]", "refusal detail"}
+	symptoms := []string{"can connect", "gossip ports", "seed address", "g2g route add", "refusal detail"}
 	for name, c := range map[string]struct {
 		change       func(*adminpb.Snapshot)
 		want, absent []string

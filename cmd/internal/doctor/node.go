@@ -64,7 +64,7 @@ func (d *doctor) node(ctx context.Context, c config.Loaded, known bool) {
 		d.problem("peers", "fix the membership problem above", "peers reject this node because it is no longer a member")
 	}
 	if known {
-		d.passages(ctx, node, c.Config, p)
+		d.proxy(ctx, node, c.Config, p)
 	}
 	d.events(ctx, node, member)
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 )
 
-// PortHint explains a gossip or registration port that is in use. The hint covers everything that a
-// second node on one machine needs, so that the next attempt works. Other errors are not changed.
+// PortHint explains a gossip, registration or forward port that is in use. The hint covers everything
+// that a second node on one machine needs, so that the next attempt works. Other errors are not changed.
 func PortHint(err error, dir string, c config.Config) error {
 	op, ok := errors.AsType[*net.OpError](err)
 	if !ok || !admin.AddressInUse(err) {
@@ -27,7 +27,7 @@ func PortHint(err error, dir string, c config.Config) error {
 	}
 	port := ":" + strconv.Itoa(address.Port)
 	if !strings.HasSuffix(c.Gossip.Listen, port) && !strings.HasSuffix(c.Register.Listen, port) {
-		return err
+		return forwardHint(err, port, c.Forwards)
 	}
 	listen, register := anyPort(c.Gossip.Listen), anyPort(c.Register.Listen)
 	hint := fmt.Sprintf("if another node runs on this machine, give this one its own ports and name: "+
@@ -36,6 +36,18 @@ func PortHint(err error, dir string, c config.Config) error {
 		hint += "; to keep them, set gossip.listen, register.listen and name with g2g config set"
 	}
 	return &cli.Failure{Why: err, Hint: hint, Code: cli.ExitFailed}
+}
+
+func forwardHint(err error, port string, forwards []config.Passage) error {
+	for _, f := range forwards {
+		if strings.HasSuffix(f.Address, port) {
+			return &cli.Failure{
+				Why: err, Code: cli.ExitFailed,
+				Hint: "stop the program that uses the port, or remove the rule with g2g forward remove " + f.Name(),
+			}
+		}
+	}
+	return err
 }
 
 func anyPort(address string) string {
