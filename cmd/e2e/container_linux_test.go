@@ -22,7 +22,7 @@ var (
 	containerEnv   = regexp.MustCompile(`- \{name: (\w+), (?:value: "?([^"}]*)"?|valueFrom: \{fieldRef: \{fieldPath: ([\w.]+)\}\})\}`)
 )
 
-func readRepoFile(t *testing.T, name string) string {
+func readRepoFile(t testing.TB, name string) string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join("..", "..", name))
 	if err != nil {

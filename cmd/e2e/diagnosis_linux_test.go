@@ -83,6 +83,11 @@ var diagnosisCases = map[string]diagnosisCase{
 		})
 		return s
 	}},
+	"backend": {health.Backend, "WARNING  a route's backend is unhealthy", true, cli.ExitDone, func(t *testing.T) *site {
+		s := monitoredNetwork(t, 1)[0]
+		s.run("route", "add", "pkg.Down", "--backend", "127.0.0.1:9")
+		return s
+	}},
 	"expiring": {health.Expiring, "WARNING  the node needs a newer standing token", true, cli.ExitDone, func(t *testing.T) *site {
 		founder, pod := monitoredNetwork(t, 1)[0], newSite(t, "pod")
 		pod.start(monitorFlag, "--name", pod.name, "--join", founder.run("nominate", "-q", "--standing", "--ttl", "1m"))

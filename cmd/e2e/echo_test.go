@@ -16,10 +16,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/peer"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/g2g-net/g2g/node"
@@ -30,10 +28,10 @@ const echoUnary, echoStream = "/test.Echo/Unary", "/test.Echo/Stream"
 
 // A loadView is what the callers of one process came to.
 type loadView struct {
-	Calls, Failed, Messages, Cuts int64
-	Leaves, Connections           int      // that calls came with and on
-	Faults                        []string // the first of them
-	LatestMS                      float64  // of a unary call beyond its time at the other end
+	Calls, Failed, Messages int64
+	Leaves, Connections     int      // that calls came with and on
+	Faults                  []string // the first of them
+	LatestMS                float64  // of a unary call beyond its time at the other end
 }
 
 // echoMain is a program as somebody else would write it: a node with a service of its own, echo, which calls that of others. It serves
@@ -147,17 +145,10 @@ func (l *echoLoad) call(name string) {
 	}
 }
 
-// stream talks on one stream after the other, which only a cut may end.
+// stream talks on one stream, which must last as long as the load.
 func (l *echoLoad) stream(name string) {
-	for l.ended.Err() == nil {
-		err := l.converse(name)
-		if l.ended.Err() != nil {
-			return
-		}
-		l.note(func(v *loadView) { v.Cuts++ })
-		if status.Code(err) != codes.Unavailable {
-			l.fault("stream to %s: %v", name, err)
-		}
+	if err := l.converse(name); err != nil {
+		l.fault("stream to %s: %v", name, err)
 	}
 }
 

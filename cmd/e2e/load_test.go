@@ -13,7 +13,7 @@ import (
 
 // TestRotationCostsNoCallOfProcesses: six programs, each a process with a node and a service of its own, call each other without a
 // pause, while their leaves rotate every few seconds and their connections are made anew. No unary call fails, without a retry
-// by its caller; streams are cut and begun anew. ROTATE_SECONDS sets for how long; a busy machine gets more until enough went on.
+// by its caller; no stream ends. ROTATE_SECONDS sets for how long; a busy machine gets more until enough went on.
 func TestRotationCostsNoCallOfProcesses(t *testing.T) {
 	seconds := envInt(t, "ROTATE_SECONDS", 15)
 	sites := make([]*site, 6)
@@ -29,12 +29,12 @@ func TestRotationCostsNoCallOfProcesses(t *testing.T) {
 		beginLoad(t, sites)
 		rotations += rotateInTurn(sites, time.Duration(seconds)*time.Second)
 		sum = endLoad(t, sites)
-		enough = sum.Calls > 0 && sum.Messages > 0 && sum.Cuts > 0 && sum.Connections > 30 && sum.Leaves > 30
+		enough = sum.Calls > 0 && sum.Messages > 0 && sum.Connections > 30 && sum.Leaves > 30
 	}
 	await(t, sites, "alive==5")
-	t.Logf("%d s: %d unary calls, %d failed, at most %.0f ms late; %d messages on streams, which were cut %d times; %d rotations; "+
+	t.Logf("%d s: %d unary calls, %d failed, at most %.0f ms late; %d messages on streams; %d rotations; "+
 		"calls came with %d leaves on %d connections (30 are the least)",
-		rounds*seconds, sum.Calls, sum.Failed, sum.LatestMS, sum.Messages, sum.Cuts, rotations, sum.Leaves, sum.Connections)
+		rounds*seconds, sum.Calls, sum.Failed, sum.LatestMS, sum.Messages, rotations, sum.Leaves, sum.Connections)
 	if !enough {
 		t.Error("too little went on to prove anything")
 	}
@@ -79,7 +79,7 @@ func endLoad(t *testing.T, sites []*site) (sum loadView) {
 		for _, fault := range v.Faults {
 			t.Errorf("%s: %s", s.name, fault)
 		}
-		sum.Calls, sum.Failed, sum.Messages, sum.Cuts = sum.Calls+v.Calls, sum.Failed+v.Failed, sum.Messages+v.Messages, sum.Cuts+v.Cuts
+		sum.Calls, sum.Failed, sum.Messages = sum.Calls+v.Calls, sum.Failed+v.Failed, sum.Messages+v.Messages
 		sum.Leaves, sum.Connections, sum.LatestMS = sum.Leaves+v.Leaves, sum.Connections+v.Connections, max(sum.LatestMS, v.LatestMS)
 	}
 	return sum

@@ -104,6 +104,8 @@ func TestPassageBetweenPrograms(t *testing.T) {
 	program := python(t)
 	backend := pythonServes(t, program, "testdata/python/program.py", "serve")
 	far, near := newSite(t, "far"), newSite(t, "near")
+	far.env = []string{"G2G_PROXY_MAX_MESSAGE=32MiB"}
+	near.env = far.env
 	far.found()
 	far.configure("[[route]]\nservice = \"lab.Raw\"\nbackend = \"" + backend + "\"\n")
 	far.start()

@@ -22,7 +22,7 @@ import (
 // A site is one node as a process of its own: this test binary, called by the program's name. It runs on loopback, or on a host of
 // a lab.
 type site struct {
-	t       *testing.T
+	t       testing.TB
 	name    string
 	dir     string
 	program string   // g2g, or a program with a node and services of its own
@@ -37,7 +37,7 @@ type site struct {
 }
 
 // newSite is a node on loopback, without a folder yet.
-func newSite(t *testing.T, name string) *site {
+func newSite(t testing.TB, name string) *site {
 	t.Helper()
 	top := t.TempDir()
 	s := &site{
@@ -197,13 +197,13 @@ func (s *site) reaches(peer string) time.Duration {
 }
 
 // await runs g2g wait on every site at once, and returns after how long the last condition came true.
-func await(t *testing.T, sites []*site, condition string) time.Duration {
+func await(t testing.TB, sites []*site, condition string) time.Duration {
 	t.Helper()
 	return awaiting(t, sites, condition, clitest.Timeout)(time.Now())
 }
 
 // awaiting starts the waits. The function that it returns tells how long after a moment the last condition came true.
-func awaiting(t *testing.T, sites []*site, condition string, limit time.Duration) func(since time.Time) time.Duration {
+func awaiting(t testing.TB, sites []*site, condition string, limit time.Duration) func(since time.Time) time.Duration {
 	t.Helper()
 	var all sync.WaitGroup
 	faults := make([]string, len(sites))
@@ -240,7 +240,7 @@ func awaiting(t *testing.T, sites []*site, condition string, limit time.Duration
 }
 
 // network makes the members of one network, all of which run and list each other.
-func network(t *testing.T, sites []*site) {
+func network(t testing.TB, sites []*site) {
 	t.Helper()
 	sites[0].found()
 	sites[0].start()

@@ -12,6 +12,7 @@ import threading
 import grpc
 
 NOT_PROTOBUF = b"\xff\x00\xff not a message of anything"
+UNLIMITED = [("grpc.max_receive_message_length", -1)]
 
 
 def field(number, content):
@@ -72,7 +73,7 @@ class Service(grpc.GenericRpcHandler):
 
 
 def serve():
-    server = grpc.server(concurrent.futures.ThreadPoolExecutor(max_workers=16))
+    server = grpc.server(concurrent.futures.ThreadPoolExecutor(max_workers=16), options=UNLIMITED)
     server.add_generic_rpc_handlers((Service(),))
     print(server.add_insecure_port("127.0.0.1:0"), flush=True)
     server.start()
@@ -95,7 +96,7 @@ def error_of(call):
 
 
 def call(address, caller, peer):
-    channel = grpc.insecure_channel(address)
+    channel = grpc.insecure_channel(address, options=UNLIMITED)
     forged = (("g2g-peer-id", "forged"), ("g2g-peer-id-bin", b"forged"), ("g2g_peer_id", "forged"), ("other", "kept"))
     answer, done = channel.unary_unary("/lab.Raw/Say").with_call(NOT_PROTOBUF, metadata=forged, timeout=60)
     check("unary", answer, b"you said " + NOT_PROTOBUF)
@@ -103,6 +104,10 @@ def call(address, caller, peer):
     check("headers", (head.get("head"), head.get("head-bin"), head.get("g2g-peer-id")), ("1", NOT_PROTOBUF, peer))
     check("trailers", trail.get("trail-bin"), NOT_PROTOBUF)
     check("identity", json.loads(trail["seen"]), {"g2g-peer-id": caller, "g2g-peer-mode": "server", "other": "kept"})
+
+    for compression in (grpc.Compression.Gzip, grpc.Compression.NoCompression):
+        answer = channel.unary_unary("/lab.Raw/Say")(b"x" * 20_000_000, compression=compression, timeout=60)
+        check(f"20 MB, {compression.name}", len(answer), 20_000_009)
 
     check("server-streaming", list(channel.unary_stream("/lab.Raw/Count")(b"1000", timeout=60)), [b"%d" % i for i in range(1000)])
     check("client-streaming", channel.stream_unary("/lab.Raw/Sum")((b"%d" % i for i in range(1000)), timeout=60), b"499500")

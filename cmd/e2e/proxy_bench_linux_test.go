@@ -1,0 +1,231 @@
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"github.com/g2g-net/g2g/node/testenv"
+)
+
+const (
+	benchRounds = 7
+	benchTime   = 2 * time.Second
+)
+
+// A proxyPair is two processes with mutual TLS 1.3 between them, in front of the backend.
+type proxyPair struct {
+	name, address string
+	pids          []int
+	baseline      *proxyPair // what its rate is compared with
+}
+
+// haproxyPair starts two HAProxy processes. In mode "http" they proxy each call, and in mode "tcp"
+// each connection.
+func haproxyPair(b *testing.B, mode, backend string) *proxyPair {
+	dir, p := b.TempDir(), &proxyPair{name: "HAProxy, " + mode, address: backend}
+	pem := filepath.Join(dir, "pem")
+	out, err := exec.Command("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes",
+		"-keyout", "-", "-subj", "/CN=proxy", "-addext", "subjectAltName=DNS:proxy").Output()
+	if err != nil || os.WriteFile(pem, out, 0o600) != nil {
+		b.Fatal("cannot create a certificate: ", err)
+	}
+	plain, reuse := "", ""
+	if mode == "http" {
+		plain, reuse = "proto h2", "http-reuse always"
+	}
+	tls := "ssl crt " + pem + " ca-file " + pem + " verify required alpn h2 ssl-min-ver TLSv1.3"
+	for _, side := range [][2]string{{tls, plain}, {plain, tls + " verifyhost proxy"}} {
+		var c *exec.Cmd
+		p.address = startServer(b, func(port string) *exec.Cmd {
+			file := filepath.Join(dir, port)
+			_ = os.WriteFile(file, fmt.Appendf(nil, "global\n maxconn 1000\n tune.h2.initial-window-size 1048576\n"+
+				"defaults\n mode %s\n timeout connect 5s\n timeout client 60s\n timeout server 60s\n %s\n"+
+				"listen l\n bind 127.0.0.1:%s %s\n server next %s %s\n", mode, reuse, port, side[0], p.address, side[1]), 0o600)
+			c = exec.Command("haproxy", "-f", file)
+			return c
+		}, func(port string) *exec.Cmd { return exec.Command("bash", "-c", "exec 3<>/dev/tcp/127.0.0.1/"+port) })
+		p.pids = append(p.pids, c.Process.Pid)
+	}
+	return p
+}
+
+func g2gPair(b *testing.B, protocol, backend string, baseline *proxyPair) *proxyPair {
+	far, near := pair(b)
+	return &proxyPair{
+		name: "g2g, " + protocol, address: connect(far, near, protocol, loadService, backend), baseline: baseline,
+		pids: []int{far.process.Process.Pid, near.process.Process.Pid},
+	}
+}
+
+// cpu returns the CPU time that both processes have used.
+func (p *proxyPair) cpu() (total time.Duration) {
+	for _, pid := range p.pids {
+		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", pid))
+		for _, thread := range threads {
+			var ns int64
+			data, _ := os.ReadFile(thread)
+			_, _ = fmt.Sscan(string(data), &ns)
+			total += time.Duration(ns)
+		}
+	}
+	return total
+}
+
+type workload struct{ conns, callsPerConn, bytes int }
+
+// measure returns the calls per second, and the proxies' CPU microseconds per call.
+func (p *proxyPair) measure(b *testing.B, w workload) (rate, micros float64) {
+	request := wrapperspb.Bytes(make([]byte, w.bytes))
+	call := func(conn *grpc.ClientConn) {
+		if err := conn.Invoke(context.Background(), echoMethod, request, new(wrapperspb.BytesValue)); err != nil {
+			b.Errorf("%s: %v", p.name, err)
+		}
+	}
+	var conns []*grpc.ClientConn
+	for range w.conns {
+		conn := dialGRPC(b, p.address)
+		call(conn)
+		conns = append(conns, conn)
+	}
+	defer func() {
+		for _, conn := range conns {
+			_ = conn.Close()
+		}
+	}()
+	var calls atomic.Int64
+	var callers sync.WaitGroup
+	began, cpu := time.Now(), p.cpu()
+	for _, conn := range slices.Repeat(conns, w.callsPerConn) {
+		callers.Go(func() {
+			for ; time.Since(began) < benchTime && !b.Failed(); calls.Add(1) {
+				call(conn)
+			}
+		})
+	}
+	callers.Wait()
+	return float64(calls.Load()) / time.Since(began).Seconds(), float64((p.cpu() - cpu).Microseconds()) / float64(calls.Load())
+}
+
+func median(values []float64) float64 {
+	return slices.Sorted(slices.Values(values))[len(values)/2]
+}
+
+// BenchmarkProxy compares two nodes with two HAProxy processes for unary gRPC calls. The pairs take
+// turns within each round, and the table shows medians. Run it with -benchtime 1x.
+func BenchmarkProxy(b *testing.B) {
+	testenv.NeedPrograms(b, "haproxy", "openssl", "bash")
+	backend := startLoadServer(b).address
+	perCall, perConn := haproxyPair(b, "http", backend), haproxyPair(b, "tcp", backend)
+	perCall.baseline, perConn.baseline = perCall, perConn
+	pairs := []*proxyPair{perCall, g2gPair(b, "grpc", backend, perCall), perConn, g2gPair(b, "tcp", backend, perConn)}
+	var table strings.Builder
+	for _, w := range []workload{{1, 1, 100}, {8, 8, 100}, {2, 1, 1 << 20}} {
+		rates, ratios, micros := map[*proxyPair][]float64{}, map[*proxyPair][]float64{}, map[*proxyPair][]float64{}
+		for round := range benchRounds {
+			for _, p := range pairs {
+				rate, cpu := p.measure(b, w)
+				rates[p], micros[p] = append(rates[p], rate), append(micros[p], cpu)
+				ratios[p] = append(ratios[p], rate/rates[p.baseline][round])
+			}
+		}
+		fmt.Fprintf(&table, "%d concurrent calls of %d bytes\n", w.conns*w.callsPerConn, w.bytes)
+		for _, p := range pairs {
+			fmt.Fprintf(&table, "  %-14s %6.0f calls/s  %.2f of HAProxy (%.2f to %.2f)  %6.0f µs CPU per call\n",
+				p.name, median(rates[p]), median(ratios[p]), slices.Min(ratios[p]), slices.Max(ratios[p]), median(micros[p]))
+		}
+	}
+	fmt.Print(table.String())
+}
+
+// relayDelayed passes the connections of l to target, with a delay in each direction.
+func relayDelayed(l net.Listener, target string, delay time.Duration) {
+	type chunk struct {
+		due  time.Time
+		data []byte
+	}
+	pass := func(to, from net.Conn) {
+		chunks := make(chan chunk, 1<<14)
+		go func() {
+			defer to.Close()
+			arrival := time.NewTimer(0)
+			for c := range chunks {
+				arrival.Reset(time.Until(c.due))
+				<-arrival.C
+				_, _ = to.Write(c.data)
+			}
+		}()
+		defer close(chunks)
+		for buffer := make([]byte, 256<<10); ; {
+			n, err := from.Read(buffer)
+			if err != nil {
+				return
+			}
+			chunks <- chunk{time.Now().Add(delay), slices.Clone(buffer[:n])}
+		}
+	}
+	for {
+		in, err := l.Accept()
+		if err != nil {
+			return
+		}
+		if out, err := net.Dial("tcp", target); err == nil {
+			go pass(in, out)
+			go pass(out, in)
+		}
+	}
+}
+
+// BenchmarkDistantStream measures one stream and one tunnel between nodes that are 100 ms apart. The
+// delay is added above TCP, so the result shows the limit of g2g's windows, not of the kernel's.
+func BenchmarkDistantStream(b *testing.B) {
+	const size = 400 << 20
+	link := listenLoopback(b)
+	far, near := newSite(b, "far"), newSite(b, "near")
+	far.env = []string{"G2G_GOSSIP_ADVERTISE=" + link.Addr().String()}
+	far.found()
+	far.start()
+	go relayDelayed(link, far.ready["gossip"], 50*time.Millisecond)
+	near.join(far)
+	near.start()
+	await(b, []*site{far, near}, "alive==1")
+	files := listenLoopback(b)
+	sums := streamRandom(files, size)
+	tunnel := connect(far, near, "tcp", "files", files.Addr().String())
+	conn := dialGRPC(b, connect(far, near, "grpc", loadService, startLoadServer(b).address))
+	b.Run("grpc", func(b *testing.B) {
+		b.SetBytes(size)
+		for b.Loop() {
+			ctx, cancel := context.WithCancel(b.Context())
+			s, m := flood(ctx, b, conn, 64<<10), new(wrapperspb.BytesValue)
+			for got := 0; got < size; got += len(m.GetValue()) {
+				if err := s.RecvMsg(m); err != nil {
+					b.Fatal(err)
+				}
+			}
+			cancel()
+		}
+	})
+	b.Run("tcp", func(b *testing.B) {
+		b.SetBytes(size)
+		for b.Loop() {
+			if n, err := io.Copy(io.Discard, dialTCP(b, tunnel)); n != size || err != nil {
+				b.Fatal(n, err)
+			}
+			<-sums
+		}
+	})
+}

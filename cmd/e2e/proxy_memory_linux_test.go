@@ -1,0 +1,125 @@
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"github.com/g2g-net/g2g/cmd/internal/clitest"
+	"github.com/g2g-net/g2g/node/testenv"
+)
+
+const (
+	loadService = "lab.Load"
+	echoMethod  = "/lab.Load/Echo"  // answers each message with itself
+	floodMethod = "/lab.Load/Flood" // sends its request back forever
+)
+
+var bidirectional = &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}
+
+// A loadServer is a gRPC backend for load tests.
+type loadServer struct {
+	address string
+	floods  atomic.Int32 // that have ended
+}
+
+func startLoadServer(t testing.TB) *loadServer {
+	l := listenLoopback(t)
+	s := &loadServer{address: l.Addr().String()}
+	server := grpc.NewServer(grpc.UnknownServiceHandler(func(_ any, stream grpc.ServerStream) error {
+		method, _ := grpc.Method(stream.Context())
+		if method != echoMethod && method != floodMethod {
+			return status.Error(codes.Unimplemented, "unknown method")
+		}
+		for m := new(wrapperspb.BytesValue); stream.RecvMsg(m) == nil; {
+			for stream.SendMsg(m) == nil && method == floodMethod {
+				continue
+			}
+			if method == floodMethod {
+				s.floods.Add(1)
+			}
+		}
+		return nil
+	}))
+	go func() { _ = server.Serve(l) }()
+	t.Cleanup(server.Stop)
+	return s
+}
+
+func dialGRPC(t testing.TB, address string, options ...grpc.DialOption) *grpc.ClientConn {
+	t.Helper()
+	conn, err := grpc.NewClient("passthrough:///"+address, append(options, grpc.WithTransportCredentials(insecure.NewCredentials()))...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = conn.Close() })
+	return conn
+}
+
+// flood starts a stream of messages of the given size.
+func flood(ctx context.Context, t testing.TB, conn *grpc.ClientConn, size int) grpc.ClientStream {
+	t.Helper()
+	s, err := conn.NewStream(ctx, bidirectional, floodMethod)
+	if err == nil {
+		err = s.SendMsg(wrapperspb.Bytes(make([]byte, size)))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return s
+}
+
+// peakMemory returns the largest resident set that the node has had, in MiB.
+func (s *site) peakMemory() (mib int) {
+	s.t.Helper()
+	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", s.process.Process.Pid))
+	_, rest, _ := strings.Cut(string(data), "VmHWM:")
+	if _, scanErr := fmt.Sscan(rest, &mib); err != nil || scanErr != nil {
+		s.t.Fatal(err, scanErr)
+	}
+	return mib >> 10
+}
+
+// Without the limit, the unread streams would hold 640 MiB.
+func TestClientThatNeverReads(t *testing.T) {
+	t.Parallel()
+	const streams = 80
+	far, near := pair(t)
+	near.run("config", "set", "proxy.memory", "100MiB")
+	server := startLoadServer(t)
+	address := connect(far, near, "grpc", loadService, server.address)
+	ctx, cancel := context.WithTimeout(t.Context(), 5*clitest.Timeout)
+	defer cancel()
+	reader, err := dialGRPC(t, address).NewStream(ctx, bidirectional, echoMethod)
+	if err != nil {
+		t.Fatal(err)
+	}
+	ticker := time.NewTicker(10 * time.Millisecond)
+	defer ticker.Stop()
+	stuck := dialGRPC(t, address, grpc.WithStaticStreamWindowSize(64<<10))
+	for i := range streams {
+		flood(ctx, t, stuck, []int{32 << 10, 256 << 10}[i%2])
+	}
+	for m := wrapperspb.Bytes(make([]byte, 100)); server.floods.Load() < streams-12; <-ticker.C {
+		if _, err := reader.SendMsg(m), reader.RecvMsg(m); err != nil {
+			t.Fatalf("another client's stream failed after %d of the unread ones had ended: %v", server.floods.Load(), err)
+		}
+	}
+	if events := near.run("events", "-o", "jsonl"); !strings.Contains(events, `"kind":"overloaded"`) {
+		t.Errorf("no event reports the limit:\n%s", events)
+	}
+	t.Logf("peak memory: %d MiB on the forward's node, %d MiB on the route's", near.peakMemory(), far.peakMemory())
+	if peak := near.peakMemory(); peak > 450 && !testenv.Race {
+		t.Errorf("the node used %d MiB", peak)
+	}
+}
