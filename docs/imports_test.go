@@ -35,6 +35,8 @@ var floors = map[string]int{
 	"node/internal/summary":     3,
 	"node/internal/revocations": 3,
 	"node/internal/admissions":  1,
+	"node/internal/inflight":    1,
+	"node/internal/handoff":     0,
 	"node/internal/manifest":    1,
 	"node/internal/replay":      1,
 	"node/internal/access":      2,

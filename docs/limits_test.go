@@ -101,7 +101,8 @@ var limits = []struct {
 		{"Data read from an unauthenticated connection", transport.MaxUnprovenBytes, "bytes"},
 		{"Authenticated connections", transport.MaxProven, ""},
 		{"Authenticated connections from one member", transport.MaxInboundPerPeer, ""},
-		{"Concurrent calls per connection", transport.MaxStreams, ""},
+		{"Authenticated connections from one member, on a node with services", transport.MaxServingPerPeer, ""},
+		{"Concurrent calls per connection, on a node without services", transport.MaxStreams, ""},
 		{"Members in the outbound connection pool", transport.MaxPool, ""},
 	}},
 	{"Messages", []limit{
