@@ -103,8 +103,15 @@ func TestCommandsLookBeyondTheView(t *testing.T) {
 		{"peers --all -f name:x", true, cli.ExitNobody, "no peers match"},
 		{"peers --all -o name", false, cli.ExitUnreachable, "db\ng2g: error: peers: the list may be incomplete: 1 member did not answer"},
 		{"peers --all --watch", true, cli.ExitUsage, "cannot be used with"},
+		{"catalog postgres", true, cli.ExitDone, "postgres  tcp       db"},
+		{"catalog postgres", false, cli.ExitUnreachable, "the list may be incomplete: 1 member did not answer"},
+		{"catalog redis", true, cli.ExitNobody, "redis has no available provider"},
+		{"catalog redis", false, cli.ExitUnreachable, "the list may be incomplete"},
 	} {
-		f := serveLargeNetwork(t, outsidePeer(20, "db"))
+		db := outsidePeer(20, "db")
+		db.Offers = []*adminpb.Offer{{Service: "postgres", Protocol: "tcp", Health: "unchecked"}}
+		f := serveLargeNetwork(t, db)
+		f.Shows[0].Self.HasRules = true
 		f.exhaustive, f.Trips = c.exhaustive, []*adminpb.PingResponse{{Seq: 1, RttUs: 100}}
 		got := run(t, "", nil, append(strings.Fields(c.line), "--dir", f.Dir)...)
 		if got.code != c.code || !strings.Contains(got.out+got.err, c.said) {
