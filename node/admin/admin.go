@@ -150,6 +150,34 @@ type Picture struct {
 	Routes          []Rule                    // sorted by service
 	Forwards        []Rule                    // in the order of the configuration
 	ServiceStats    []ServiceStats            // sorted by service, then by side
+	Relaying        Relaying                  // what this node relays for other members
+	Dials           map[pki.ID]Dials          // the latest connection attempts to peers
+}
+
+// Relaying describes a node's work as a relay.
+type Relaying struct {
+	Edges       []pki.ID      // the members that use this node as their relay, sorted
+	Connections int           // relayed connections that are open
+	Bytes       uint64        // bytes relayed since the node started
+	Rate        uint64        // recent traffic, in bytes per second
+	Limit       uint64        // relay.rate; 0 for none
+	Waited      time.Duration // total time that connections have waited for the limit
+	Throttled   bool          // the limit has recently delayed connections
+	Full        bool          // it has as many edges as it accepts
+}
+
+// Dials describes how this node last connected to a peer.
+type Dials struct {
+	Via      string        // address of the relay that the latest connection went through; empty if it was direct
+	Failures []DialFailure // addresses whose latest attempt failed, in the order in which they are tried
+}
+
+// A DialFailure is a failed attempt to connect to a peer.
+type DialFailure struct {
+	Address string
+	Relayed bool // Address belongs to one of the peer's relays
+	Error   string
+	At      time.Time
 }
 
 // A RuleRequest asks to evict or reinstate a peer or token. See EvictRequest in admin.proto.

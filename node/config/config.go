@@ -49,7 +49,24 @@ type Config struct {
 	On        []Handler // programs that g2g serve runs for events, broadcasts and queries
 	Handlers  HandlerOptions
 	Proxy     Proxy
+	Relay     Relay
 }
+
+// Relay configures relays, which pass connections on to members that have no open port.
+type Relay struct {
+	Offer bool     // whether this node relays for other members
+	Rate  Bytes    // limit on relayed traffic per second; 0 for none
+	Use   []string // RelayAuto, or the names or IDs of this node's relays; empty for none
+}
+
+// Special values of [Relay.Use], which must be its only entry.
+const (
+	RelayAuto = "auto" // choose relays when they are needed
+	RelayNone = "none" // the same as an empty list, which an environment variable cannot express
+)
+
+// MaxRelayUse is the maximum number of entries in [Relay.Use].
+const MaxRelayUse = 16
 
 // Proxy limits the calls and tunnels of routes, forwards and Go services. A zero field selects its
 // default.
@@ -165,6 +182,7 @@ func Default() Config {
 		Stop:      Stop{Timeout: 20 * time.Second},
 		Log:       Log{Format: "text", Level: "info"},
 		Proxy:     Proxy{}.WithDefaults(),
+		Relay:     Relay{Offer: true, Rate: 256 << 10, Use: []string{RelayAuto}},
 	}
 }
 

@@ -21,6 +21,7 @@ const (
 	Duration  Type = "duration"
 	Amount    Type = "number of bytes"
 	Tags      Type = "list of key=value"
+	Members   Type = "list of members"
 	Number    Type = "number"
 	Choice    Type = "choice"
 	Switch    Type = "true or false"
@@ -256,6 +257,27 @@ var table = []Key{
 		field: func(c *Config) any { return &c.Proxy.Memory }, check: bytesWithin(64<<20, 1<<40), cross: crossProxy,
 	},
 	{
+		Path: "relay.offer", Type: Switch, Live: true, Rule: "true or false",
+		Doc: "Whether this node passes connections on to members that others cannot reach, such as those behind " +
+			"NAT. It cannot read these connections. A node that cannot be reached itself does not offer to relay.",
+		field: func(c *Config) any { return &c.Relay.Offer }, check: oneOf("true", "false"),
+	},
+	{
+		Path: "relay.rate", Type: Amount, Live: true, Rule: "32KiB to 1024GiB, or 0 for no limit",
+		Doc: "The limit on the traffic that this node relays, in bytes per second, for all members and both " +
+			"directions together. After a quiet period, 256 seconds' worth can pass at full speed. The default " +
+			"allows at most 0.7 TB a month.",
+		field: func(c *Config) any { return &c.Relay.Rate }, check: bytesWithin(32<<10, 1<<40),
+	},
+	{
+		Path: "relay.use", Type: Members, Live: true, most: MaxRelayUse,
+		Rule: `["auto"], up to 16 node names or IDs, or [] for none (in an environment variable, none)`,
+		Doc: "The relays through which this node can be reached. With \"auto\", the node takes two relays if a " +
+			"peer cannot connect to it. With names or IDs, it always uses two of those members. Set it to [] " +
+			"where a firewall is meant to keep members from calling this node.",
+		field: func(c *Config) any { return &c.Relay.Use }, check: checkRelay, cross: crossRelays,
+	},
+	{
 		Path: "route", Type: Passages, Live: true, most: MaxRoutes, needs: []string{serviceKey, "backend"}, may: routeOptions, Rule: routeRule,
 		Doc: "Exposes a local gRPC or TCP service to other members. The node accepts each call or connection on " +
 			"its gossip port and passes it to the backend address. The connection to the backend is not encrypted, " +
@@ -373,7 +395,9 @@ func envName(path string) string {
 	return prefix + strings.ToUpper(strings.ReplaceAll(path, ".", "_"))
 }
 
-func (k Key) isList() bool { return k.Type == Addresses || k.Type == Tags || k.isTables() }
+func (k Key) isList() bool {
+	return k.Type == Addresses || k.Type == Tags || k.Type == Members || k.isTables()
+}
 
 // texts returns the key's value in c as it is written in a flag, one text for each entry of a list.
 func (k Key) texts(c Config) []string {

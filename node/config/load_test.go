@@ -49,6 +49,9 @@ func TestLoadPrecedence(t *testing.T) {
 		{"proxy.max_message", "4MiB", "default"},
 		{"proxy.window", "8MiB", "default"},
 		{"proxy.memory", "1GiB", "default"},
+		{"relay.offer", "true", "default"},
+		{"relay.rate", "256KiB", "default"},
+		{"relay.use", "auto", "default"},
 		{"route", "", "default"},
 		{"forward", "", "default"},
 		{"on", "", "default"},
@@ -71,6 +74,7 @@ func TestLoadPrecedence(t *testing.T) {
 func TestLoadPrecedenceOfEveryKey(t *testing.T) {
 	values := map[Type][3]string{
 		Text: {"a", "b", "c"}, Address: {":1", ":2", ":3"}, Addresses: {"a:1", "b:1", "c:1"}, Duration: {"12s", "13s", "14s"}, Amount: {"100KiB", "2MiB", "0"}, Tags: {"a=1", "b=2", "c=3"}, Number: {"300", "400", "500"},
+		Members:  {"a,b", "none", "c"},
 		Passages: {"a.B=127.0.0.1:1", "a.C=127.0.0.1:2", ""}, Handlers: {"dead=/a", "left=/b,broadcast:deploy=/c", ""},
 	}
 	for _, k := range Keys() {

@@ -179,6 +179,8 @@ func (k Key) kind() string {
 		return "a number, without quotes"
 	case Tags:
 		return `a list of strings such as ["zone=eu"]`
+	case Members:
+		return `a list of strings such as ["auto"]`
 	case Amount:
 		return `a string such as "256KiB"`
 	case Switch:

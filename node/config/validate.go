@@ -61,6 +61,8 @@ func (k Key) faults(c Config) []fault {
 			what = "tables"
 		case k.Type == Tags:
 			what = "tags"
+		case k.Type == Members:
+			what = "members"
 		}
 		return []fault{{k.Path, k.most, fmt.Sprintf("%s: too many %s (%d); valid values: %s", k.Path, what, len(texts), k.Rule)}}
 	}

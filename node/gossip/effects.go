@@ -161,6 +161,7 @@ const (
 	KindBackend    Kind = "backend"     // the backend of one of this node's routes failed or recovered
 	KindDenied     Kind = "denied"      // an allow list refused a call or a provider
 	KindOverloaded Kind = "overloaded"  // this node ended calls to stay within proxy.memory
+	KindRelay      Kind = "relay"       // this node took or lost a relay, or a relay reached a limit
 )
 
 // Kinds returns all event kinds that this package defines.
@@ -169,7 +170,7 @@ func Kinds() []Kind {
 		KindAlive, KindLate, KindDead, KindForgotten, KindLeft, KindReachable, KindUnreached, KindNominated, KindAdmitted, KindRefused, KindRevoked,
 		KindRotated, KindAddress, KindClone, KindMisbehaved, KindHalted, KindRegrouped, KindOrder, KindIsolated, KindDisk, KindEvicted, KindVouched,
 		KindMembership, KindDiffering, KindAlike, KindBroadcast, KindTags, KindHandler, KindDimension,
-		KindBackend, KindDenied, KindOverloaded,
+		KindBackend, KindDenied, KindOverloaded, KindRelay,
 	}
 }
 

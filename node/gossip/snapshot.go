@@ -49,6 +49,7 @@ type Snapshot struct {
 	StallLimit   time.Duration // heartbeat age above which this node considers itself stalled
 	InboundError string        // why peers cannot connect to this node; empty unless that is confirmed
 	TokenExpiry  int64         // when this node's standing token expires, in Unix seconds; 0 for none
+	Relay        RelayStatus   // whether and how this node is reached through relays
 }
 
 // A Peer is an entry of the view, together with this node's measurements of that peer.

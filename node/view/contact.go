@@ -14,6 +14,7 @@ const (
 	MaxAddresses = 16
 	MaxServices  = 64
 	MaxServes    = 64
+	MaxRelays    = 4 // addresses
 	// MinPeriod and MaxPeriod bound the declared time between beats.
 	MinPeriod = 10 * time.Millisecond
 	MaxPeriod = 24 * time.Hour
@@ -26,8 +27,7 @@ const (
 	FeatureLongQueries    = 4  // questions of more than fanout.ShortQuestion bytes
 	FeatureBroadcasts     = 8  // messages to all members
 	FeatureDigests        = 16 // digests of up to MaxLongDigest versions
-
-	// Bit 32 is reserved.
+	FeatureRelays         = 32 // dialing a peer through its relays
 
 	FeatureCompleteQueries = 64   // queries that reach every member, and lookups
 	FeatureRevocations     = 128  // the network-wide table of certificate revocations
@@ -36,7 +36,7 @@ const (
 	FeatureManifests       = 1024 // sample labels and manifests in transfers
 
 	// Features are all that this version understands.
-	Features = FeatureRulings | FeatureWideSignatures | FeatureLongQueries | FeatureBroadcasts | FeatureDigests |
+	Features = FeatureRulings | FeatureWideSignatures | FeatureLongQueries | FeatureBroadcasts | FeatureDigests | FeatureRelays |
 		FeatureCompleteQueries | FeatureRevocations | FeatureAdmissions | FeatureSignedQueries | FeatureManifests
 )
 
@@ -69,6 +69,9 @@ type Contact struct {
 	LeafEnds    int64        // Unix seconds: when the leaf of Epoch ends, by its owner's word; 0 for unknown
 	Features    uint32       // what its owner understands beyond the first version of the protocol
 	Sealed      pki.Envelope // as sent, to be relayed
+
+	Relays      []Relay // where callers that cannot reach Addresses connect instead
+	OffersRelay bool    // its owner passes connections on to other members
 }
 
 // Located is where a contact's owner can be reached, and the hash of the chain that was verified with it: what is kept of a member that is

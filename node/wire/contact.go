@@ -130,6 +130,8 @@ func parseContact(pb *gossippb.Contact) (*view.Contact, error) {
 		Left:        pb.GetLeft(),
 		Tags:        pb.GetTags(),
 		Features:    pb.GetFeatures(),
+		Relays:      parseRelays(pb),
+		OffersRelay: pb.GetOffersRelay(),
 	}
 	if c.Offers, err = parseOffers(pb); err != nil {
 		return nil, err
@@ -172,6 +174,9 @@ func checkDescription(c *view.Contact) error {
 		return err
 	}
 	if err := checkAddresses("seed addresses", c.Services, view.MaxServices); err != nil {
+		return err
+	}
+	if err := checkRelays(c); err != nil {
 		return err
 	}
 	if err := pki.CheckTags(c.Tags); err != nil {

@@ -30,7 +30,7 @@ func payload(identity *pki.Identity, network pki.NetworkID, c view.Contact) (*vi
 	c.Key, c.ID = identity.Key(), identity.ID()
 	// A contact is immutable.
 	c.Addresses, c.Services, c.Serves = slices.Clone(c.Addresses), slices.Clone(c.Services), slices.Clone(c.Serves)
-	c.Offers = slices.Clone(c.Offers)
+	c.Offers, c.Relays = slices.Clone(c.Offers), slices.Clone(c.Relays)
 	if err := checkOwn(&c); err != nil {
 		return nil, err
 	}
@@ -59,6 +59,7 @@ func checkOwn(c *view.Contact) error {
 }
 
 func contactPayload(network pki.NetworkID, c *view.Contact) *gossippb.Contact {
+	relays, throttled := encodeRelays(c.Relays)
 	return withOffers(&gossippb.Contact{
 		Network:      network[:],
 		Key:          c.Key[:],
@@ -81,6 +82,8 @@ func contactPayload(network pki.NetworkID, c *view.Contact) *gossippb.Contact {
 		Tags:         c.Tags,
 		Features:     c.Features,
 		LeafNotAfter: c.LeafEnds,
+
+		Relays: relays, ThrottledRelays: throttled, OffersRelay: c.OffersRelay,
 	}, c.Offers)
 }
 

@@ -234,17 +234,24 @@ type Contact struct {
 	Tags []string `protobuf:"bytes,19,rep,name=tags,proto3" json:"tags,omitempty"`
 	// A bit mask of the protocol extensions that the node supports: 1 for revocation records, 2 for
 	// data signatures with more than 1024 dimensions, 4 for large query payloads, 8 for broadcasts,
-	// 16 for large digests, 64 for complete queries and lookups, and 128 for certificate revocations.
+	// 16 for large digests, 32 for dialing through relays, 64 for complete queries and lookups, and
+	// 128 for certificate revocations.
 	Features uint32 `protobuf:"varint,20,opt,name=features,proto3" json:"features,omitempty"`
 	// The expiry time of the node's current certificate in Unix seconds, or 0 if not reported.
 	LeafNotAfter int64 `protobuf:"varint,21,opt,name=leaf_not_after,json=leafNotAfter,proto3" json:"leaf_not_after,omitempty"`
+	// Up to four gossip addresses of relays that pass connections on to this node, as host:port.
+	Relays []string `protobuf:"bytes,22,rep,name=relays,proto3" json:"relays,omitempty"`
+	// Whether the node accepts Relay streams.
+	OffersRelay bool `protobuf:"varint,23,opt,name=offers_relay,json=offersRelay,proto3" json:"offers_relay,omitempty"`
 	// The routed services whose backends are failing, sorted. They are not in serves.
 	Unhealthy []string `protobuf:"bytes,24,rep,name=unhealthy,proto3" json:"unhealthy,omitempty"`
 	// One byte for each name in serves and unhealthy together, in sorted order: 1 for a TCP tunnel, 2
 	// if calls may use gzip, and 4 if the backend's health is checked. May be empty if unhealthy is.
-	ServiceFlags  []byte `protobuf:"bytes,25,opt,name=service_flags,json=serviceFlags,proto3" json:"service_flags,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ServiceFlags []byte `protobuf:"bytes,25,opt,name=service_flags,json=serviceFlags,proto3" json:"service_flags,omitempty"`
+	// Bit i is set if the rate limit of the relay at relays[i] is delaying this node's connections.
+	ThrottledRelays uint32 `protobuf:"varint,26,opt,name=throttled_relays,json=throttledRelays,proto3" json:"throttled_relays,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Contact) Reset() {
@@ -424,6 +431,20 @@ func (x *Contact) GetLeafNotAfter() int64 {
 	return 0
 }
 
+func (x *Contact) GetRelays() []string {
+	if x != nil {
+		return x.Relays
+	}
+	return nil
+}
+
+func (x *Contact) GetOffersRelay() bool {
+	if x != nil {
+		return x.OffersRelay
+	}
+	return false
+}
+
 func (x *Contact) GetUnhealthy() []string {
 	if x != nil {
 		return x.Unhealthy
@@ -436,6 +457,13 @@ func (x *Contact) GetServiceFlags() []byte {
 		return x.ServiceFlags
 	}
 	return nil
+}
+
+func (x *Contact) GetThrottledRelays() uint32 {
+	if x != nil {
+		return x.ThrottledRelays
+	}
+	return 0
 }
 
 type RegisterRequest struct {
@@ -2152,6 +2180,132 @@ func (x *ReachResponse) GetError() string {
 	return ""
 }
 
+type RelayRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Tickets of connections whose callers have authenticated as members.
+	Proven [][]byte `protobuf:"bytes,1,rep,name=proven,proto3" json:"proven,omitempty"`
+	// The caller's member record. Only the first message has it.
+	Contact       *Envelope `protobuf:"bytes,2,opt,name=contact,proto3" json:"contact,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RelayRequest) Reset() {
+	*x = RelayRequest{}
+	mi := &file_gossippb_gossip_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RelayRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RelayRequest) ProtoMessage() {}
+
+func (x *RelayRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_gossippb_gossip_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RelayRequest.ProtoReflect.Descriptor instead.
+func (*RelayRequest) Descriptor() ([]byte, []int) {
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *RelayRequest) GetProven() [][]byte {
+	if x != nil {
+		return x.Proven
+	}
+	return nil
+}
+
+func (x *RelayRequest) GetContact() *Envelope {
+	if x != nil {
+		return x.Contact
+	}
+	return nil
+}
+
+type RelayResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number of the relay's registration port. Only the first message has it.
+	RegisterPort uint32 `protobuf:"varint,1,opt,name=register_port,json=registerPort,proto3" json:"register_port,omitempty"`
+	// Whether the relay's rate limit is delaying the caller's connections. Every message has it.
+	Throttled bool `protobuf:"varint,2,opt,name=throttled,proto3" json:"throttled,omitempty"`
+	// A single-use ticket, 16 bytes, with which the caller can pick up a waiting connection.
+	Ticket []byte `protobuf:"bytes,3,opt,name=ticket,proto3" json:"ticket,omitempty"`
+	// The IP address that the waiting connection came from, 4 or 16 bytes. Empty if it has none.
+	Caller        []byte `protobuf:"bytes,4,opt,name=caller,proto3" json:"caller,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RelayResponse) Reset() {
+	*x = RelayResponse{}
+	mi := &file_gossippb_gossip_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RelayResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RelayResponse) ProtoMessage() {}
+
+func (x *RelayResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_gossippb_gossip_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RelayResponse.ProtoReflect.Descriptor instead.
+func (*RelayResponse) Descriptor() ([]byte, []int) {
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *RelayResponse) GetRegisterPort() uint32 {
+	if x != nil {
+		return x.RegisterPort
+	}
+	return 0
+}
+
+func (x *RelayResponse) GetThrottled() bool {
+	if x != nil {
+		return x.Throttled
+	}
+	return false
+}
+
+func (x *RelayResponse) GetTicket() []byte {
+	if x != nil {
+		return x.Ticket
+	}
+	return nil
+}
+
+func (x *RelayResponse) GetCaller() []byte {
+	if x != nil {
+		return x.Caller
+	}
+	return nil
+}
+
 type NominationsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Versions      []*NominationVersion   `protobuf:"bytes,1,rep,name=versions,proto3" json:"versions,omitempty"`
@@ -2161,7 +2315,7 @@ type NominationsRequest struct {
 
 func (x *NominationsRequest) Reset() {
 	*x = NominationsRequest{}
-	mi := &file_gossippb_gossip_proto_msgTypes[26]
+	mi := &file_gossippb_gossip_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2173,7 +2327,7 @@ func (x *NominationsRequest) String() string {
 func (*NominationsRequest) ProtoMessage() {}
 
 func (x *NominationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[26]
+	mi := &file_gossippb_gossip_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2186,7 +2340,7 @@ func (x *NominationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NominationsRequest.ProtoReflect.Descriptor instead.
 func (*NominationsRequest) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{26}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *NominationsRequest) GetVersions() []*NominationVersion {
@@ -2208,7 +2362,7 @@ type NominationVersion struct {
 
 func (x *NominationVersion) Reset() {
 	*x = NominationVersion{}
-	mi := &file_gossippb_gossip_proto_msgTypes[27]
+	mi := &file_gossippb_gossip_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2220,7 +2374,7 @@ func (x *NominationVersion) String() string {
 func (*NominationVersion) ProtoMessage() {}
 
 func (x *NominationVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[27]
+	mi := &file_gossippb_gossip_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2233,7 +2387,7 @@ func (x *NominationVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NominationVersion.ProtoReflect.Descriptor instead.
 func (*NominationVersion) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{27}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *NominationVersion) GetTokenId() []byte {
@@ -2260,7 +2414,7 @@ type NominationsResponse struct {
 
 func (x *NominationsResponse) Reset() {
 	*x = NominationsResponse{}
-	mi := &file_gossippb_gossip_proto_msgTypes[28]
+	mi := &file_gossippb_gossip_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2272,7 +2426,7 @@ func (x *NominationsResponse) String() string {
 func (*NominationsResponse) ProtoMessage() {}
 
 func (x *NominationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[28]
+	mi := &file_gossippb_gossip_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2285,7 +2439,7 @@ func (x *NominationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NominationsResponse.ProtoReflect.Descriptor instead.
 func (*NominationsResponse) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{28}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *NominationsResponse) GetNominations() []*Envelope {
@@ -2308,7 +2462,7 @@ type Ruling struct {
 
 func (x *Ruling) Reset() {
 	*x = Ruling{}
-	mi := &file_gossippb_gossip_proto_msgTypes[29]
+	mi := &file_gossippb_gossip_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2320,7 +2474,7 @@ func (x *Ruling) String() string {
 func (*Ruling) ProtoMessage() {}
 
 func (x *Ruling) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[29]
+	mi := &file_gossippb_gossip_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2333,7 +2487,7 @@ func (x *Ruling) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ruling.ProtoReflect.Descriptor instead.
 func (*Ruling) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{29}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Ruling) GetStatement() *Envelope {
@@ -2360,7 +2514,7 @@ type RulingsRequest struct {
 
 func (x *RulingsRequest) Reset() {
 	*x = RulingsRequest{}
-	mi := &file_gossippb_gossip_proto_msgTypes[30]
+	mi := &file_gossippb_gossip_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2372,7 +2526,7 @@ func (x *RulingsRequest) String() string {
 func (*RulingsRequest) ProtoMessage() {}
 
 func (x *RulingsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[30]
+	mi := &file_gossippb_gossip_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2385,7 +2539,7 @@ func (x *RulingsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RulingsRequest.ProtoReflect.Descriptor instead.
 func (*RulingsRequest) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{30}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RulingsRequest) GetHeld() []byte {
@@ -2405,7 +2559,7 @@ type RulingsResponse struct {
 
 func (x *RulingsResponse) Reset() {
 	*x = RulingsResponse{}
-	mi := &file_gossippb_gossip_proto_msgTypes[31]
+	mi := &file_gossippb_gossip_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2417,7 +2571,7 @@ func (x *RulingsResponse) String() string {
 func (*RulingsResponse) ProtoMessage() {}
 
 func (x *RulingsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[31]
+	mi := &file_gossippb_gossip_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2430,7 +2584,7 @@ func (x *RulingsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RulingsResponse.ProtoReflect.Descriptor instead.
 func (*RulingsResponse) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{31}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *RulingsResponse) GetRulings() []*Ruling {
@@ -2450,7 +2604,7 @@ type RevocationsRequest struct {
 
 func (x *RevocationsRequest) Reset() {
 	*x = RevocationsRequest{}
-	mi := &file_gossippb_gossip_proto_msgTypes[32]
+	mi := &file_gossippb_gossip_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2462,7 +2616,7 @@ func (x *RevocationsRequest) String() string {
 func (*RevocationsRequest) ProtoMessage() {}
 
 func (x *RevocationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[32]
+	mi := &file_gossippb_gossip_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2475,7 +2629,7 @@ func (x *RevocationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevocationsRequest.ProtoReflect.Descriptor instead.
 func (*RevocationsRequest) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{32}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *RevocationsRequest) GetHeld() []byte {
@@ -2496,7 +2650,7 @@ type RevocationsResponse struct {
 
 func (x *RevocationsResponse) Reset() {
 	*x = RevocationsResponse{}
-	mi := &file_gossippb_gossip_proto_msgTypes[33]
+	mi := &file_gossippb_gossip_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2508,7 +2662,7 @@ func (x *RevocationsResponse) String() string {
 func (*RevocationsResponse) ProtoMessage() {}
 
 func (x *RevocationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[33]
+	mi := &file_gossippb_gossip_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2521,7 +2675,7 @@ func (x *RevocationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevocationsResponse.ProtoReflect.Descriptor instead.
 func (*RevocationsResponse) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{33}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *RevocationsResponse) GetRevocations() []*Envelope {
@@ -2544,7 +2698,7 @@ type Broadcast struct {
 
 func (x *Broadcast) Reset() {
 	*x = Broadcast{}
-	mi := &file_gossippb_gossip_proto_msgTypes[34]
+	mi := &file_gossippb_gossip_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2556,7 +2710,7 @@ func (x *Broadcast) String() string {
 func (*Broadcast) ProtoMessage() {}
 
 func (x *Broadcast) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[34]
+	mi := &file_gossippb_gossip_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2569,7 +2723,7 @@ func (x *Broadcast) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Broadcast.ProtoReflect.Descriptor instead.
 func (*Broadcast) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{34}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Broadcast) GetStatement() *Envelope {
@@ -2598,7 +2752,7 @@ type BroadcastsRequest struct {
 
 func (x *BroadcastsRequest) Reset() {
 	*x = BroadcastsRequest{}
-	mi := &file_gossippb_gossip_proto_msgTypes[35]
+	mi := &file_gossippb_gossip_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2610,7 +2764,7 @@ func (x *BroadcastsRequest) String() string {
 func (*BroadcastsRequest) ProtoMessage() {}
 
 func (x *BroadcastsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[35]
+	mi := &file_gossippb_gossip_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2623,7 +2777,7 @@ func (x *BroadcastsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BroadcastsRequest.ProtoReflect.Descriptor instead.
 func (*BroadcastsRequest) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{35}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *BroadcastsRequest) GetHeld() []byte {
@@ -2650,7 +2804,7 @@ type BroadcastsResponse struct {
 
 func (x *BroadcastsResponse) Reset() {
 	*x = BroadcastsResponse{}
-	mi := &file_gossippb_gossip_proto_msgTypes[36]
+	mi := &file_gossippb_gossip_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2662,7 +2816,7 @@ func (x *BroadcastsResponse) String() string {
 func (*BroadcastsResponse) ProtoMessage() {}
 
 func (x *BroadcastsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[36]
+	mi := &file_gossippb_gossip_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2675,7 +2829,7 @@ func (x *BroadcastsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BroadcastsResponse.ProtoReflect.Descriptor instead.
 func (*BroadcastsResponse) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{36}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *BroadcastsResponse) GetBroadcasts() []*Broadcast {
@@ -2700,7 +2854,7 @@ type TransferRequest struct {
 
 func (x *TransferRequest) Reset() {
 	*x = TransferRequest{}
-	mi := &file_gossippb_gossip_proto_msgTypes[37]
+	mi := &file_gossippb_gossip_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2712,7 +2866,7 @@ func (x *TransferRequest) String() string {
 func (*TransferRequest) ProtoMessage() {}
 
 func (x *TransferRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[37]
+	mi := &file_gossippb_gossip_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2725,7 +2879,7 @@ func (x *TransferRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRequest.ProtoReflect.Descriptor instead.
 func (*TransferRequest) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{37}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *TransferRequest) GetHave() []byte {
@@ -2758,7 +2912,7 @@ type TransferResponse struct {
 
 func (x *TransferResponse) Reset() {
 	*x = TransferResponse{}
-	mi := &file_gossippb_gossip_proto_msgTypes[38]
+	mi := &file_gossippb_gossip_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2770,7 +2924,7 @@ func (x *TransferResponse) String() string {
 func (*TransferResponse) ProtoMessage() {}
 
 func (x *TransferResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[38]
+	mi := &file_gossippb_gossip_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2783,7 +2937,7 @@ func (x *TransferResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferResponse.ProtoReflect.Descriptor instead.
 func (*TransferResponse) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{38}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *TransferResponse) GetItems() [][]byte {
@@ -2812,7 +2966,7 @@ type ClaimRequest struct {
 
 func (x *ClaimRequest) Reset() {
 	*x = ClaimRequest{}
-	mi := &file_gossippb_gossip_proto_msgTypes[39]
+	mi := &file_gossippb_gossip_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2824,7 +2978,7 @@ func (x *ClaimRequest) String() string {
 func (*ClaimRequest) ProtoMessage() {}
 
 func (x *ClaimRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[39]
+	mi := &file_gossippb_gossip_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2837,7 +2991,7 @@ func (x *ClaimRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimRequest.ProtoReflect.Descriptor instead.
 func (*ClaimRequest) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{39}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ClaimRequest) GetTokenKey() []byte {
@@ -2904,7 +3058,7 @@ type ClaimResponse struct {
 
 func (x *ClaimResponse) Reset() {
 	*x = ClaimResponse{}
-	mi := &file_gossippb_gossip_proto_msgTypes[40]
+	mi := &file_gossippb_gossip_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2916,7 +3070,7 @@ func (x *ClaimResponse) String() string {
 func (*ClaimResponse) ProtoMessage() {}
 
 func (x *ClaimResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[40]
+	mi := &file_gossippb_gossip_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2929,7 +3083,7 @@ func (x *ClaimResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimResponse.ProtoReflect.Descriptor instead.
 func (*ClaimResponse) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{40}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ClaimResponse) GetChain() []byte {
@@ -2987,7 +3141,7 @@ type QueryRequest struct {
 
 func (x *QueryRequest) Reset() {
 	*x = QueryRequest{}
-	mi := &file_gossippb_gossip_proto_msgTypes[41]
+	mi := &file_gossippb_gossip_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2999,7 +3153,7 @@ func (x *QueryRequest) String() string {
 func (*QueryRequest) ProtoMessage() {}
 
 func (x *QueryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[41]
+	mi := &file_gossippb_gossip_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3012,7 +3166,7 @@ func (x *QueryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryRequest.ProtoReflect.Descriptor instead.
 func (*QueryRequest) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{41}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *QueryRequest) GetId() []byte {
@@ -3105,7 +3259,7 @@ type QueryResponse struct {
 
 func (x *QueryResponse) Reset() {
 	*x = QueryResponse{}
-	mi := &file_gossippb_gossip_proto_msgTypes[42]
+	mi := &file_gossippb_gossip_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3117,7 +3271,7 @@ func (x *QueryResponse) String() string {
 func (*QueryResponse) ProtoMessage() {}
 
 func (x *QueryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[42]
+	mi := &file_gossippb_gossip_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3130,7 +3284,7 @@ func (x *QueryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryResponse.ProtoReflect.Descriptor instead.
 func (*QueryResponse) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{42}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *QueryResponse) GetStep() isQueryResponse_Step {
@@ -3187,7 +3341,7 @@ type QueryAccepted struct {
 
 func (x *QueryAccepted) Reset() {
 	*x = QueryAccepted{}
-	mi := &file_gossippb_gossip_proto_msgTypes[43]
+	mi := &file_gossippb_gossip_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3199,7 +3353,7 @@ func (x *QueryAccepted) String() string {
 func (*QueryAccepted) ProtoMessage() {}
 
 func (x *QueryAccepted) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[43]
+	mi := &file_gossippb_gossip_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3212,7 +3366,7 @@ func (x *QueryAccepted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryAccepted.ProtoReflect.Descriptor instead.
 func (*QueryAccepted) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{43}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *QueryAccepted) GetSeen() bool {
@@ -3239,7 +3393,7 @@ type QueryAnswers struct {
 
 func (x *QueryAnswers) Reset() {
 	*x = QueryAnswers{}
-	mi := &file_gossippb_gossip_proto_msgTypes[44]
+	mi := &file_gossippb_gossip_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3251,7 +3405,7 @@ func (x *QueryAnswers) String() string {
 func (*QueryAnswers) ProtoMessage() {}
 
 func (x *QueryAnswers) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[44]
+	mi := &file_gossippb_gossip_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3264,7 +3418,7 @@ func (x *QueryAnswers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryAnswers.ProtoReflect.Descriptor instead.
 func (*QueryAnswers) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{44}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *QueryAnswers) GetAnswers() []*QueryAnswer {
@@ -3309,7 +3463,7 @@ type QueryMember struct {
 
 func (x *QueryMember) Reset() {
 	*x = QueryMember{}
-	mi := &file_gossippb_gossip_proto_msgTypes[45]
+	mi := &file_gossippb_gossip_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3321,7 +3475,7 @@ func (x *QueryMember) String() string {
 func (*QueryMember) ProtoMessage() {}
 
 func (x *QueryMember) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[45]
+	mi := &file_gossippb_gossip_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3334,7 +3488,7 @@ func (x *QueryMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryMember.ProtoReflect.Descriptor instead.
 func (*QueryMember) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{45}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *QueryMember) GetNode() []byte {
@@ -3385,7 +3539,7 @@ type LookupRequest struct {
 
 func (x *LookupRequest) Reset() {
 	*x = LookupRequest{}
-	mi := &file_gossippb_gossip_proto_msgTypes[46]
+	mi := &file_gossippb_gossip_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3397,7 +3551,7 @@ func (x *LookupRequest) String() string {
 func (*LookupRequest) ProtoMessage() {}
 
 func (x *LookupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[46]
+	mi := &file_gossippb_gossip_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3410,7 +3564,7 @@ func (x *LookupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupRequest.ProtoReflect.Descriptor instead.
 func (*LookupRequest) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{46}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *LookupRequest) GetPeer() string {
@@ -3492,7 +3646,7 @@ type AdmissionRecord struct {
 
 func (x *AdmissionRecord) Reset() {
 	*x = AdmissionRecord{}
-	mi := &file_gossippb_gossip_proto_msgTypes[47]
+	mi := &file_gossippb_gossip_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3504,7 +3658,7 @@ func (x *AdmissionRecord) String() string {
 func (*AdmissionRecord) ProtoMessage() {}
 
 func (x *AdmissionRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[47]
+	mi := &file_gossippb_gossip_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3517,7 +3671,7 @@ func (x *AdmissionRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdmissionRecord.ProtoReflect.Descriptor instead.
 func (*AdmissionRecord) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{47}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *AdmissionRecord) GetContact() *Envelope {
@@ -3574,7 +3728,7 @@ type RecordVersion struct {
 
 func (x *RecordVersion) Reset() {
 	*x = RecordVersion{}
-	mi := &file_gossippb_gossip_proto_msgTypes[48]
+	mi := &file_gossippb_gossip_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3586,7 +3740,7 @@ func (x *RecordVersion) String() string {
 func (*RecordVersion) ProtoMessage() {}
 
 func (x *RecordVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[48]
+	mi := &file_gossippb_gossip_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3599,7 +3753,7 @@ func (x *RecordVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordVersion.ProtoReflect.Descriptor instead.
 func (*RecordVersion) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{48}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *RecordVersion) GetNode() uint64 {
@@ -3641,7 +3795,7 @@ type LookupRecord struct {
 
 func (x *LookupRecord) Reset() {
 	*x = LookupRecord{}
-	mi := &file_gossippb_gossip_proto_msgTypes[49]
+	mi := &file_gossippb_gossip_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3653,7 +3807,7 @@ func (x *LookupRecord) String() string {
 func (*LookupRecord) ProtoMessage() {}
 
 func (x *LookupRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[49]
+	mi := &file_gossippb_gossip_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3666,7 +3820,7 @@ func (x *LookupRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupRecord.ProtoReflect.Descriptor instead.
 func (*LookupRecord) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{49}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *LookupRecord) GetContact() *Envelope {
@@ -3742,7 +3896,7 @@ type QueryAnswer struct {
 
 func (x *QueryAnswer) Reset() {
 	*x = QueryAnswer{}
-	mi := &file_gossippb_gossip_proto_msgTypes[50]
+	mi := &file_gossippb_gossip_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3754,7 +3908,7 @@ func (x *QueryAnswer) String() string {
 func (*QueryAnswer) ProtoMessage() {}
 
 func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[50]
+	mi := &file_gossippb_gossip_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3767,7 +3921,7 @@ func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryAnswer.ProtoReflect.Descriptor instead.
 func (*QueryAnswer) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{50}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *QueryAnswer) GetNode() []byte {
@@ -3834,7 +3988,7 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\bEnvelope\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x18\n" +
 	"\apayload\x18\x02 \x01(\fR\apayload\x12\x12\n" +
-	"\x04seal\x18\x03 \x01(\fR\x04seal\"\x90\x05\n" +
+	"\x04seal\x18\x03 \x01(\fR\x04seal\"\xf6\x05\n" +
 	"\aContact\x12\x18\n" +
 	"\anetwork\x18\x01 \x01(\fR\anetwork\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x12\n" +
@@ -3857,9 +4011,12 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\x06serves\x18\x12 \x03(\tR\x06serves\x12\x12\n" +
 	"\x04tags\x18\x13 \x03(\tR\x04tags\x12\x1a\n" +
 	"\bfeatures\x18\x14 \x01(\rR\bfeatures\x12$\n" +
-	"\x0eleaf_not_after\x18\x15 \x01(\x03R\fleafNotAfter\x12\x1c\n" +
+	"\x0eleaf_not_after\x18\x15 \x01(\x03R\fleafNotAfter\x12\x16\n" +
+	"\x06relays\x18\x16 \x03(\tR\x06relays\x12!\n" +
+	"\foffers_relay\x18\x17 \x01(\bR\voffersRelay\x12\x1c\n" +
 	"\tunhealthy\x18\x18 \x03(\tR\tunhealthy\x12#\n" +
-	"\rservice_flags\x18\x19 \x01(\fR\fserviceFlags\"\xbb\x01\n" +
+	"\rservice_flags\x18\x19 \x01(\fR\fserviceFlags\x12)\n" +
+	"\x10throttled_relays\x18\x1a \x01(\rR\x0fthrottledRelays\"\xbb\x01\n" +
 	"\x0fRegisterRequest\x124\n" +
 	"\x05hello\x18\x01 \x01(\v2\x1c.g2g.gossip.v1.RegisterHelloH\x00R\x05hello\x124\n" +
 	"\x05claim\x18\x02 \x01(\v2\x1c.g2g.gossip.v1.RegisterClaimH\x00R\x05claim\x124\n" +
@@ -3978,7 +4135,15 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\fReachRequest\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\"%\n" +
 	"\rReachResponse\x12\x14\n" +
-	"\x05error\x18\x01 \x01(\tR\x05error\"R\n" +
+	"\x05error\x18\x01 \x01(\tR\x05error\"Y\n" +
+	"\fRelayRequest\x12\x16\n" +
+	"\x06proven\x18\x01 \x03(\fR\x06proven\x121\n" +
+	"\acontact\x18\x02 \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\acontact\"\x82\x01\n" +
+	"\rRelayResponse\x12#\n" +
+	"\rregister_port\x18\x01 \x01(\rR\fregisterPort\x12\x1c\n" +
+	"\tthrottled\x18\x02 \x01(\bR\tthrottled\x12\x16\n" +
+	"\x06ticket\x18\x03 \x01(\fR\x06ticket\x12\x16\n" +
+	"\x06caller\x18\x04 \x01(\fR\x06caller\"R\n" +
 	"\x12NominationsRequest\x12<\n" +
 	"\bversions\x18\x01 \x03(\v2 .g2g.gossip.v1.NominationVersionR\bversions\"H\n" +
 	"\x11NominationVersion\x12\x19\n" +
@@ -4102,7 +4267,7 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\x11COVERAGE_COMPLETE\x10\x01\x12\x14\n" +
 	"\x10COVERAGE_PARTIAL\x10\x022_\n" +
 	"\fRegistration\x12O\n" +
-	"\bRegister\x12\x1e.g2g.gossip.v1.RegisterRequest\x1a\x1f.g2g.gossip.v1.RegisterResponse(\x010\x012\xd5\b\n" +
+	"\bRegister\x12\x1e.g2g.gossip.v1.RegisterRequest\x1a\x1f.g2g.gossip.v1.RegisterResponse(\x010\x012\x9d\t\n" +
 	"\x06Gossip\x12?\n" +
 	"\x04Join\x12\x1a.g2g.gossip.v1.JoinRequest\x1a\x1b.g2g.gossip.v1.JoinResponse\x12K\n" +
 	"\bExchange\x12\x1e.g2g.gossip.v1.ExchangeRequest\x1a\x1f.g2g.gossip.v1.ExchangeResponse\x12?\n" +
@@ -4119,7 +4284,8 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"Broadcasts\x12 .g2g.gossip.v1.BroadcastsRequest\x1a!.g2g.gossip.v1.BroadcastsResponse\x12T\n" +
 	"\vRevocations\x12!.g2g.gossip.v1.RevocationsRequest\x1a\".g2g.gossip.v1.RevocationsResponse\x12O\n" +
 	"\bTransfer\x12\x1e.g2g.gossip.v1.TransferRequest\x1a\x1f.g2g.gossip.v1.TransferResponse(\x010\x01\x12B\n" +
-	"\x05Claim\x12\x1b.g2g.gossip.v1.ClaimRequest\x1a\x1c.g2g.gossip.v1.ClaimResponseB'Z%github.com/g2g-net/g2g/proto/gossippbb\x06proto3"
+	"\x05Claim\x12\x1b.g2g.gossip.v1.ClaimRequest\x1a\x1c.g2g.gossip.v1.ClaimResponse\x12F\n" +
+	"\x05Relay\x12\x1b.g2g.gossip.v1.RelayRequest\x1a\x1c.g2g.gossip.v1.RelayResponse(\x010\x01B'Z%github.com/g2g-net/g2g/proto/gossippbb\x06proto3"
 
 var (
 	file_gossippb_gossip_proto_rawDescOnce sync.Once
@@ -4134,7 +4300,7 @@ func file_gossippb_gossip_proto_rawDescGZIP() []byte {
 }
 
 var file_gossippb_gossip_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_gossippb_gossip_proto_msgTypes = make([]protoimpl.MessageInfo, 51)
+var file_gossippb_gossip_proto_msgTypes = make([]protoimpl.MessageInfo, 53)
 var file_gossippb_gossip_proto_goTypes = []any{
 	(Mode)(0),                   // 0: g2g.gossip.v1.Mode
 	(Coverage)(0),               // 1: g2g.gossip.v1.Coverage
@@ -4164,31 +4330,33 @@ var file_gossippb_gossip_proto_goTypes = []any{
 	(*PingResponse)(nil),        // 25: g2g.gossip.v1.PingResponse
 	(*ReachRequest)(nil),        // 26: g2g.gossip.v1.ReachRequest
 	(*ReachResponse)(nil),       // 27: g2g.gossip.v1.ReachResponse
-	(*NominationsRequest)(nil),  // 28: g2g.gossip.v1.NominationsRequest
-	(*NominationVersion)(nil),   // 29: g2g.gossip.v1.NominationVersion
-	(*NominationsResponse)(nil), // 30: g2g.gossip.v1.NominationsResponse
-	(*Ruling)(nil),              // 31: g2g.gossip.v1.Ruling
-	(*RulingsRequest)(nil),      // 32: g2g.gossip.v1.RulingsRequest
-	(*RulingsResponse)(nil),     // 33: g2g.gossip.v1.RulingsResponse
-	(*RevocationsRequest)(nil),  // 34: g2g.gossip.v1.RevocationsRequest
-	(*RevocationsResponse)(nil), // 35: g2g.gossip.v1.RevocationsResponse
-	(*Broadcast)(nil),           // 36: g2g.gossip.v1.Broadcast
-	(*BroadcastsRequest)(nil),   // 37: g2g.gossip.v1.BroadcastsRequest
-	(*BroadcastsResponse)(nil),  // 38: g2g.gossip.v1.BroadcastsResponse
-	(*TransferRequest)(nil),     // 39: g2g.gossip.v1.TransferRequest
-	(*TransferResponse)(nil),    // 40: g2g.gossip.v1.TransferResponse
-	(*ClaimRequest)(nil),        // 41: g2g.gossip.v1.ClaimRequest
-	(*ClaimResponse)(nil),       // 42: g2g.gossip.v1.ClaimResponse
-	(*QueryRequest)(nil),        // 43: g2g.gossip.v1.QueryRequest
-	(*QueryResponse)(nil),       // 44: g2g.gossip.v1.QueryResponse
-	(*QueryAccepted)(nil),       // 45: g2g.gossip.v1.QueryAccepted
-	(*QueryAnswers)(nil),        // 46: g2g.gossip.v1.QueryAnswers
-	(*QueryMember)(nil),         // 47: g2g.gossip.v1.QueryMember
-	(*LookupRequest)(nil),       // 48: g2g.gossip.v1.LookupRequest
-	(*AdmissionRecord)(nil),     // 49: g2g.gossip.v1.AdmissionRecord
-	(*RecordVersion)(nil),       // 50: g2g.gossip.v1.RecordVersion
-	(*LookupRecord)(nil),        // 51: g2g.gossip.v1.LookupRecord
-	(*QueryAnswer)(nil),         // 52: g2g.gossip.v1.QueryAnswer
+	(*RelayRequest)(nil),        // 28: g2g.gossip.v1.RelayRequest
+	(*RelayResponse)(nil),       // 29: g2g.gossip.v1.RelayResponse
+	(*NominationsRequest)(nil),  // 30: g2g.gossip.v1.NominationsRequest
+	(*NominationVersion)(nil),   // 31: g2g.gossip.v1.NominationVersion
+	(*NominationsResponse)(nil), // 32: g2g.gossip.v1.NominationsResponse
+	(*Ruling)(nil),              // 33: g2g.gossip.v1.Ruling
+	(*RulingsRequest)(nil),      // 34: g2g.gossip.v1.RulingsRequest
+	(*RulingsResponse)(nil),     // 35: g2g.gossip.v1.RulingsResponse
+	(*RevocationsRequest)(nil),  // 36: g2g.gossip.v1.RevocationsRequest
+	(*RevocationsResponse)(nil), // 37: g2g.gossip.v1.RevocationsResponse
+	(*Broadcast)(nil),           // 38: g2g.gossip.v1.Broadcast
+	(*BroadcastsRequest)(nil),   // 39: g2g.gossip.v1.BroadcastsRequest
+	(*BroadcastsResponse)(nil),  // 40: g2g.gossip.v1.BroadcastsResponse
+	(*TransferRequest)(nil),     // 41: g2g.gossip.v1.TransferRequest
+	(*TransferResponse)(nil),    // 42: g2g.gossip.v1.TransferResponse
+	(*ClaimRequest)(nil),        // 43: g2g.gossip.v1.ClaimRequest
+	(*ClaimResponse)(nil),       // 44: g2g.gossip.v1.ClaimResponse
+	(*QueryRequest)(nil),        // 45: g2g.gossip.v1.QueryRequest
+	(*QueryResponse)(nil),       // 46: g2g.gossip.v1.QueryResponse
+	(*QueryAccepted)(nil),       // 47: g2g.gossip.v1.QueryAccepted
+	(*QueryAnswers)(nil),        // 48: g2g.gossip.v1.QueryAnswers
+	(*QueryMember)(nil),         // 49: g2g.gossip.v1.QueryMember
+	(*LookupRequest)(nil),       // 50: g2g.gossip.v1.LookupRequest
+	(*AdmissionRecord)(nil),     // 51: g2g.gossip.v1.AdmissionRecord
+	(*RecordVersion)(nil),       // 52: g2g.gossip.v1.RecordVersion
+	(*LookupRecord)(nil),        // 53: g2g.gossip.v1.LookupRecord
+	(*QueryAnswer)(nil),         // 54: g2g.gossip.v1.QueryAnswer
 }
 var file_gossippb_gossip_proto_depIdxs = []int32{
 	0,  // 0: g2g.gossip.v1.Contact.mode:type_name -> g2g.gossip.v1.Mode
@@ -4211,67 +4379,70 @@ var file_gossippb_gossip_proto_depIdxs = []int32{
 	2,  // 17: g2g.gossip.v1.ExchangeResponse.signature:type_name -> g2g.gossip.v1.Envelope
 	2,  // 18: g2g.gossip.v1.SignatureResponse.signature:type_name -> g2g.gossip.v1.Envelope
 	2,  // 19: g2g.gossip.v1.PushRequest.contacts:type_name -> g2g.gossip.v1.Envelope
-	36, // 20: g2g.gossip.v1.PushRequest.broadcasts:type_name -> g2g.gossip.v1.Broadcast
-	31, // 21: g2g.gossip.v1.PushRequest.rulings:type_name -> g2g.gossip.v1.Ruling
+	38, // 20: g2g.gossip.v1.PushRequest.broadcasts:type_name -> g2g.gossip.v1.Broadcast
+	33, // 21: g2g.gossip.v1.PushRequest.rulings:type_name -> g2g.gossip.v1.Ruling
 	2,  // 22: g2g.gossip.v1.PushRequest.revocations:type_name -> g2g.gossip.v1.Envelope
 	2,  // 23: g2g.gossip.v1.ProbeResponse.contact:type_name -> g2g.gossip.v1.Envelope
 	2,  // 24: g2g.gossip.v1.HintResponse.contacts:type_name -> g2g.gossip.v1.Envelope
-	29, // 25: g2g.gossip.v1.NominationsRequest.versions:type_name -> g2g.gossip.v1.NominationVersion
-	2,  // 26: g2g.gossip.v1.NominationsResponse.nominations:type_name -> g2g.gossip.v1.Envelope
-	2,  // 27: g2g.gossip.v1.Ruling.statement:type_name -> g2g.gossip.v1.Envelope
-	31, // 28: g2g.gossip.v1.RulingsResponse.rulings:type_name -> g2g.gossip.v1.Ruling
-	2,  // 29: g2g.gossip.v1.RevocationsResponse.revocations:type_name -> g2g.gossip.v1.Envelope
-	2,  // 30: g2g.gossip.v1.Broadcast.statement:type_name -> g2g.gossip.v1.Envelope
-	36, // 31: g2g.gossip.v1.BroadcastsRequest.told:type_name -> g2g.gossip.v1.Broadcast
-	36, // 32: g2g.gossip.v1.BroadcastsResponse.broadcasts:type_name -> g2g.gossip.v1.Broadcast
-	0,  // 33: g2g.gossip.v1.ClaimRequest.mode:type_name -> g2g.gossip.v1.Mode
-	2,  // 34: g2g.gossip.v1.ClaimRequest.contact:type_name -> g2g.gossip.v1.Envelope
-	45, // 35: g2g.gossip.v1.QueryResponse.accepted:type_name -> g2g.gossip.v1.QueryAccepted
-	46, // 36: g2g.gossip.v1.QueryResponse.answers:type_name -> g2g.gossip.v1.QueryAnswers
-	52, // 37: g2g.gossip.v1.QueryAnswers.answers:type_name -> g2g.gossip.v1.QueryAnswer
-	47, // 38: g2g.gossip.v1.QueryAnswers.members:type_name -> g2g.gossip.v1.QueryMember
-	1,  // 39: g2g.gossip.v1.QueryAnswers.coverage:type_name -> g2g.gossip.v1.Coverage
-	50, // 40: g2g.gossip.v1.LookupRequest.known:type_name -> g2g.gossip.v1.RecordVersion
-	2,  // 41: g2g.gossip.v1.AdmissionRecord.contact:type_name -> g2g.gossip.v1.Envelope
-	2,  // 42: g2g.gossip.v1.LookupRecord.contact:type_name -> g2g.gossip.v1.Envelope
-	3,  // 43: g2g.gossip.v1.LookupRecord.summary:type_name -> g2g.gossip.v1.Contact
-	4,  // 44: g2g.gossip.v1.Registration.Register:input_type -> g2g.gossip.v1.RegisterRequest
-	12, // 45: g2g.gossip.v1.Gossip.Join:input_type -> g2g.gossip.v1.JoinRequest
-	14, // 46: g2g.gossip.v1.Gossip.Exchange:input_type -> g2g.gossip.v1.ExchangeRequest
-	18, // 47: g2g.gossip.v1.Gossip.Push:input_type -> g2g.gossip.v1.PushRequest
-	28, // 48: g2g.gossip.v1.Gossip.Nominations:input_type -> g2g.gossip.v1.NominationsRequest
-	24, // 49: g2g.gossip.v1.Gossip.Ping:input_type -> g2g.gossip.v1.PingRequest
-	20, // 50: g2g.gossip.v1.Gossip.Probe:input_type -> g2g.gossip.v1.ProbeRequest
-	22, // 51: g2g.gossip.v1.Gossip.Hint:input_type -> g2g.gossip.v1.HintRequest
-	26, // 52: g2g.gossip.v1.Gossip.Reach:input_type -> g2g.gossip.v1.ReachRequest
-	16, // 53: g2g.gossip.v1.Gossip.Signature:input_type -> g2g.gossip.v1.SignatureRequest
-	43, // 54: g2g.gossip.v1.Gossip.Query:input_type -> g2g.gossip.v1.QueryRequest
-	32, // 55: g2g.gossip.v1.Gossip.Rulings:input_type -> g2g.gossip.v1.RulingsRequest
-	37, // 56: g2g.gossip.v1.Gossip.Broadcasts:input_type -> g2g.gossip.v1.BroadcastsRequest
-	34, // 57: g2g.gossip.v1.Gossip.Revocations:input_type -> g2g.gossip.v1.RevocationsRequest
-	39, // 58: g2g.gossip.v1.Gossip.Transfer:input_type -> g2g.gossip.v1.TransferRequest
-	41, // 59: g2g.gossip.v1.Gossip.Claim:input_type -> g2g.gossip.v1.ClaimRequest
-	5,  // 60: g2g.gossip.v1.Registration.Register:output_type -> g2g.gossip.v1.RegisterResponse
-	13, // 61: g2g.gossip.v1.Gossip.Join:output_type -> g2g.gossip.v1.JoinResponse
-	15, // 62: g2g.gossip.v1.Gossip.Exchange:output_type -> g2g.gossip.v1.ExchangeResponse
-	19, // 63: g2g.gossip.v1.Gossip.Push:output_type -> g2g.gossip.v1.PushResponse
-	30, // 64: g2g.gossip.v1.Gossip.Nominations:output_type -> g2g.gossip.v1.NominationsResponse
-	25, // 65: g2g.gossip.v1.Gossip.Ping:output_type -> g2g.gossip.v1.PingResponse
-	21, // 66: g2g.gossip.v1.Gossip.Probe:output_type -> g2g.gossip.v1.ProbeResponse
-	23, // 67: g2g.gossip.v1.Gossip.Hint:output_type -> g2g.gossip.v1.HintResponse
-	27, // 68: g2g.gossip.v1.Gossip.Reach:output_type -> g2g.gossip.v1.ReachResponse
-	17, // 69: g2g.gossip.v1.Gossip.Signature:output_type -> g2g.gossip.v1.SignatureResponse
-	44, // 70: g2g.gossip.v1.Gossip.Query:output_type -> g2g.gossip.v1.QueryResponse
-	33, // 71: g2g.gossip.v1.Gossip.Rulings:output_type -> g2g.gossip.v1.RulingsResponse
-	38, // 72: g2g.gossip.v1.Gossip.Broadcasts:output_type -> g2g.gossip.v1.BroadcastsResponse
-	35, // 73: g2g.gossip.v1.Gossip.Revocations:output_type -> g2g.gossip.v1.RevocationsResponse
-	40, // 74: g2g.gossip.v1.Gossip.Transfer:output_type -> g2g.gossip.v1.TransferResponse
-	42, // 75: g2g.gossip.v1.Gossip.Claim:output_type -> g2g.gossip.v1.ClaimResponse
-	60, // [60:76] is the sub-list for method output_type
-	44, // [44:60] is the sub-list for method input_type
-	44, // [44:44] is the sub-list for extension type_name
-	44, // [44:44] is the sub-list for extension extendee
-	0,  // [0:44] is the sub-list for field type_name
+	2,  // 25: g2g.gossip.v1.RelayRequest.contact:type_name -> g2g.gossip.v1.Envelope
+	31, // 26: g2g.gossip.v1.NominationsRequest.versions:type_name -> g2g.gossip.v1.NominationVersion
+	2,  // 27: g2g.gossip.v1.NominationsResponse.nominations:type_name -> g2g.gossip.v1.Envelope
+	2,  // 28: g2g.gossip.v1.Ruling.statement:type_name -> g2g.gossip.v1.Envelope
+	33, // 29: g2g.gossip.v1.RulingsResponse.rulings:type_name -> g2g.gossip.v1.Ruling
+	2,  // 30: g2g.gossip.v1.RevocationsResponse.revocations:type_name -> g2g.gossip.v1.Envelope
+	2,  // 31: g2g.gossip.v1.Broadcast.statement:type_name -> g2g.gossip.v1.Envelope
+	38, // 32: g2g.gossip.v1.BroadcastsRequest.told:type_name -> g2g.gossip.v1.Broadcast
+	38, // 33: g2g.gossip.v1.BroadcastsResponse.broadcasts:type_name -> g2g.gossip.v1.Broadcast
+	0,  // 34: g2g.gossip.v1.ClaimRequest.mode:type_name -> g2g.gossip.v1.Mode
+	2,  // 35: g2g.gossip.v1.ClaimRequest.contact:type_name -> g2g.gossip.v1.Envelope
+	47, // 36: g2g.gossip.v1.QueryResponse.accepted:type_name -> g2g.gossip.v1.QueryAccepted
+	48, // 37: g2g.gossip.v1.QueryResponse.answers:type_name -> g2g.gossip.v1.QueryAnswers
+	54, // 38: g2g.gossip.v1.QueryAnswers.answers:type_name -> g2g.gossip.v1.QueryAnswer
+	49, // 39: g2g.gossip.v1.QueryAnswers.members:type_name -> g2g.gossip.v1.QueryMember
+	1,  // 40: g2g.gossip.v1.QueryAnswers.coverage:type_name -> g2g.gossip.v1.Coverage
+	52, // 41: g2g.gossip.v1.LookupRequest.known:type_name -> g2g.gossip.v1.RecordVersion
+	2,  // 42: g2g.gossip.v1.AdmissionRecord.contact:type_name -> g2g.gossip.v1.Envelope
+	2,  // 43: g2g.gossip.v1.LookupRecord.contact:type_name -> g2g.gossip.v1.Envelope
+	3,  // 44: g2g.gossip.v1.LookupRecord.summary:type_name -> g2g.gossip.v1.Contact
+	4,  // 45: g2g.gossip.v1.Registration.Register:input_type -> g2g.gossip.v1.RegisterRequest
+	12, // 46: g2g.gossip.v1.Gossip.Join:input_type -> g2g.gossip.v1.JoinRequest
+	14, // 47: g2g.gossip.v1.Gossip.Exchange:input_type -> g2g.gossip.v1.ExchangeRequest
+	18, // 48: g2g.gossip.v1.Gossip.Push:input_type -> g2g.gossip.v1.PushRequest
+	30, // 49: g2g.gossip.v1.Gossip.Nominations:input_type -> g2g.gossip.v1.NominationsRequest
+	24, // 50: g2g.gossip.v1.Gossip.Ping:input_type -> g2g.gossip.v1.PingRequest
+	20, // 51: g2g.gossip.v1.Gossip.Probe:input_type -> g2g.gossip.v1.ProbeRequest
+	22, // 52: g2g.gossip.v1.Gossip.Hint:input_type -> g2g.gossip.v1.HintRequest
+	26, // 53: g2g.gossip.v1.Gossip.Reach:input_type -> g2g.gossip.v1.ReachRequest
+	16, // 54: g2g.gossip.v1.Gossip.Signature:input_type -> g2g.gossip.v1.SignatureRequest
+	45, // 55: g2g.gossip.v1.Gossip.Query:input_type -> g2g.gossip.v1.QueryRequest
+	34, // 56: g2g.gossip.v1.Gossip.Rulings:input_type -> g2g.gossip.v1.RulingsRequest
+	39, // 57: g2g.gossip.v1.Gossip.Broadcasts:input_type -> g2g.gossip.v1.BroadcastsRequest
+	36, // 58: g2g.gossip.v1.Gossip.Revocations:input_type -> g2g.gossip.v1.RevocationsRequest
+	41, // 59: g2g.gossip.v1.Gossip.Transfer:input_type -> g2g.gossip.v1.TransferRequest
+	43, // 60: g2g.gossip.v1.Gossip.Claim:input_type -> g2g.gossip.v1.ClaimRequest
+	28, // 61: g2g.gossip.v1.Gossip.Relay:input_type -> g2g.gossip.v1.RelayRequest
+	5,  // 62: g2g.gossip.v1.Registration.Register:output_type -> g2g.gossip.v1.RegisterResponse
+	13, // 63: g2g.gossip.v1.Gossip.Join:output_type -> g2g.gossip.v1.JoinResponse
+	15, // 64: g2g.gossip.v1.Gossip.Exchange:output_type -> g2g.gossip.v1.ExchangeResponse
+	19, // 65: g2g.gossip.v1.Gossip.Push:output_type -> g2g.gossip.v1.PushResponse
+	32, // 66: g2g.gossip.v1.Gossip.Nominations:output_type -> g2g.gossip.v1.NominationsResponse
+	25, // 67: g2g.gossip.v1.Gossip.Ping:output_type -> g2g.gossip.v1.PingResponse
+	21, // 68: g2g.gossip.v1.Gossip.Probe:output_type -> g2g.gossip.v1.ProbeResponse
+	23, // 69: g2g.gossip.v1.Gossip.Hint:output_type -> g2g.gossip.v1.HintResponse
+	27, // 70: g2g.gossip.v1.Gossip.Reach:output_type -> g2g.gossip.v1.ReachResponse
+	17, // 71: g2g.gossip.v1.Gossip.Signature:output_type -> g2g.gossip.v1.SignatureResponse
+	46, // 72: g2g.gossip.v1.Gossip.Query:output_type -> g2g.gossip.v1.QueryResponse
+	35, // 73: g2g.gossip.v1.Gossip.Rulings:output_type -> g2g.gossip.v1.RulingsResponse
+	40, // 74: g2g.gossip.v1.Gossip.Broadcasts:output_type -> g2g.gossip.v1.BroadcastsResponse
+	37, // 75: g2g.gossip.v1.Gossip.Revocations:output_type -> g2g.gossip.v1.RevocationsResponse
+	42, // 76: g2g.gossip.v1.Gossip.Transfer:output_type -> g2g.gossip.v1.TransferResponse
+	44, // 77: g2g.gossip.v1.Gossip.Claim:output_type -> g2g.gossip.v1.ClaimResponse
+	29, // 78: g2g.gossip.v1.Gossip.Relay:output_type -> g2g.gossip.v1.RelayResponse
+	62, // [62:79] is the sub-list for method output_type
+	45, // [45:62] is the sub-list for method input_type
+	45, // [45:45] is the sub-list for extension type_name
+	45, // [45:45] is the sub-list for extension extendee
+	0,  // [0:45] is the sub-list for field type_name
 }
 
 func init() { file_gossippb_gossip_proto_init() }
@@ -4289,7 +4460,7 @@ func file_gossippb_gossip_proto_init() {
 		(*RegisterResponse_Admitted)(nil),
 		(*RegisterResponse_Done)(nil),
 	}
-	file_gossippb_gossip_proto_msgTypes[42].OneofWrappers = []any{
+	file_gossippb_gossip_proto_msgTypes[44].OneofWrappers = []any{
 		(*QueryResponse_Accepted)(nil),
 		(*QueryResponse_Answers)(nil),
 	}
@@ -4299,7 +4470,7 @@ func file_gossippb_gossip_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_gossippb_gossip_proto_rawDesc), len(file_gossippb_gossip_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   51,
+			NumMessages:   53,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

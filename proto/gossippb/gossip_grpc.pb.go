@@ -147,6 +147,7 @@ const (
 	Gossip_Revocations_FullMethodName = "/g2g.gossip.v1.Gossip/Revocations"
 	Gossip_Transfer_FullMethodName    = "/g2g.gossip.v1.Gossip/Transfer"
 	Gossip_Claim_FullMethodName       = "/g2g.gossip.v1.Gossip/Claim"
+	Gossip_Relay_FullMethodName       = "/g2g.gossip.v1.Gossip/Relay"
 )
 
 // GossipClient is the client API for Gossip service.
@@ -192,6 +193,9 @@ type GossipClient interface {
 	Transfer(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[TransferRequest, TransferResponse], error)
 	// Claim asks the node that issued a token to admit or refuse a node that is joining with it.
 	Claim(ctx context.Context, in *ClaimRequest, opts ...grpc.CallOption) (*ClaimResponse, error)
+	// Relay asks the responder to pass connections on to the caller for as long as the stream is open.
+	// See "Relays" in docs/protocol.md.
+	Relay(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[RelayRequest, RelayResponse], error)
 }
 
 type gossipClient struct {
@@ -364,6 +368,19 @@ func (c *gossipClient) Claim(ctx context.Context, in *ClaimRequest, opts ...grpc
 	return out, nil
 }
 
+func (c *gossipClient) Relay(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[RelayRequest, RelayResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Gossip_ServiceDesc.Streams[2], Gossip_Relay_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[RelayRequest, RelayResponse]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Gossip_RelayClient = grpc.BidiStreamingClient[RelayRequest, RelayResponse]
+
 // GossipServer is the server API for Gossip service.
 // All implementations must embed UnimplementedGossipServer
 // for forward compatibility.
@@ -407,6 +424,9 @@ type GossipServer interface {
 	Transfer(grpc.BidiStreamingServer[TransferRequest, TransferResponse]) error
 	// Claim asks the node that issued a token to admit or refuse a node that is joining with it.
 	Claim(context.Context, *ClaimRequest) (*ClaimResponse, error)
+	// Relay asks the responder to pass connections on to the caller for as long as the stream is open.
+	// See "Relays" in docs/protocol.md.
+	Relay(grpc.BidiStreamingServer[RelayRequest, RelayResponse]) error
 	mustEmbedUnimplementedGossipServer()
 }
 
@@ -461,6 +481,9 @@ func (UnimplementedGossipServer) Transfer(grpc.BidiStreamingServer[TransferReque
 }
 func (UnimplementedGossipServer) Claim(context.Context, *ClaimRequest) (*ClaimResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Claim not implemented")
+}
+func (UnimplementedGossipServer) Relay(grpc.BidiStreamingServer[RelayRequest, RelayResponse]) error {
+	return status.Error(codes.Unimplemented, "method Relay not implemented")
 }
 func (UnimplementedGossipServer) mustEmbedUnimplementedGossipServer() {}
 func (UnimplementedGossipServer) testEmbeddedByValue()                {}
@@ -735,6 +758,13 @@ func _Gossip_Claim_Handler(srv interface{}, ctx context.Context, dec func(interf
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Gossip_Relay_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(GossipServer).Relay(&grpc.GenericServerStream[RelayRequest, RelayResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Gossip_RelayServer = grpc.BidiStreamingServer[RelayRequest, RelayResponse]
+
 // Gossip_ServiceDesc is the grpc.ServiceDesc for Gossip service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -804,6 +834,12 @@ var Gossip_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Transfer",
 			Handler:       _Gossip_Transfer_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
+		},
+		{
+			StreamName:    "Relay",
+			Handler:       _Gossip_Relay_Handler,
 			ServerStreams: true,
 			ClientStreams: true,
 		},

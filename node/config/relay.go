@@ -1,0 +1,19 @@
+package config
+
+import "github.com/g2g-net/g2g/pki"
+
+func checkRelay(text string) string {
+	if _, err := pki.ParseID(text); err != nil && pki.CheckName(text) != nil {
+		return "not a node name or a full node ID"
+	}
+	return ""
+}
+
+func crossRelays(k Key, c Config) []fault {
+	for i, use := range c.Relay.Use {
+		if (use == RelayAuto || use == RelayNone) && len(c.Relay.Use) > 1 {
+			return []fault{k.fault(i, use, "must be the only entry")}
+		}
+	}
+	return nil
+}
