@@ -38,6 +38,7 @@ var floors = map[string]int{
 	"node/internal/inflight":    1,
 	"node/internal/handoff":     0,
 	"node/internal/manifest":    1,
+	"node/internal/relay":       1,
 	"node/internal/replay":      1,
 	"node/internal/access":      2,
 	"node/internal/overlay":     5,

@@ -59,6 +59,7 @@ func (n *Node) Picture(ctx context.Context) (admin.Picture, error) {
 		return admin.Picture{}, fmt.Errorf("read node state: %w", err)
 	}
 	p.Gossip, p.Leaf, p.Leaves = &s, n.leaf.Load().Claims, map[pki.ID]pki.LeafClaims{}
+	n.describeRelays(m, &p)
 	for _, peer := range s.Peers {
 		if leaf, ok := m.registry.Leaf(peer.ID); ok {
 			p.Leaves[peer.ID] = leaf
@@ -88,8 +89,8 @@ func (n *Node) Nominate(ctx context.Context, req gossip.NominateRequest) (token 
 	if err != nil {
 		return token, nomination, fmt.Errorf("nominate: %w", err)
 	}
-	if hosts := m.tokenHosts.Load(); len(req.Addresses) == 0 && hosts != nil {
-		req.Addresses = *hosts
+	if len(req.Addresses) == 0 {
+		req.Addresses = n.tokenAddresses(ctx, m)
 	}
 	req.Mode = cmp.Or(req.Mode, pki.Server)
 	req.Life = cmp.Or(req.Life, FirstTokenLife)

@@ -42,6 +42,7 @@ func (n *Node) drain() {
 func (n *Node) stopServing(ctx context.Context) {
 	var all sync.WaitGroup
 	if m := n.member.Load(); m != nil && m.gossip != nil {
+		all.Go(func() { n.drainHub(ctx) })
 		all.Go(func() { finish(ctx, m.register, func() int { return 0 }) })
 		all.Go(func() { finish(ctx, m.gossip, func() int { return n.services.calls.Running(inflight.Server) }) })
 	}
@@ -87,6 +88,7 @@ func finish(ctx context.Context, s server, running func() int) {
 // shutdown closes what is left open.
 func (n *Node) shutdown(adminServer *grpc.Server) {
 	n.services.close()
+	n.relays.close()
 	if m := n.member.Load(); m != nil {
 		m.close()
 	}

@@ -17,6 +17,7 @@ import (
 // a second server takes over when the first route is added. A node without routes or services thus
 // keeps the small limits that gossip needs.
 type gossipPort struct {
+	port    *transport.Port
 	socket  *handoff.Socket
 	config  transport.ServerConfig
 	servers []*grpc.Server // at most two; the last one accepts connections
@@ -37,7 +38,9 @@ func (n *Node) serve(m *member, p ports) {
 		Services: n.programs, Limits: n.services.limits, Calls: n.services.calls, Rules: n.services.rules,
 		Accepted: func(c pki.Chain) { n.offer(func(now time.Time, m *gossip.Machine) { m.Accepted(now, c) }) },
 	}
-	m.gossip = &gossipPort{socket: handoff.New(gate.Listen(p.gossip)), config: sc}
+	port := transport.NewPort(p.gossip, gate, &n.relays.hub)
+	m.gossip = &gossipPort{port: port, socket: handoff.New(port), config: sc}
+	n.relays.registerPort = portOf(p.register)
 	n.applyRoutes(m)
 	m.register = transport.NewRegistrationServer(sc)
 	(&transport.RegistrationService{Gate: m.gate, Acceptor: doors{n}}).AddTo(m.register)
@@ -57,6 +60,7 @@ func (n *Node) applyRoutes(m *member) {
 	server := transport.NewGossipServer(p.config)
 	(&transport.GossipService{
 		ID: n.ID(), Gate: m.gate, Handler: doors{n}, Queries: n.queries, Giver: n.trade, Registry: m.registry,
+		Relaying: n.relaying(),
 	}).AddTo(server)
 	listener := p.socket.Next()
 	n.tasks.Go(func() { n.served("gossip", server.Serve(listener)) })

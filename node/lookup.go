@@ -110,7 +110,7 @@ func (n *Node) resolve(ctx context.Context, text string) (Peer, error) {
 }
 
 // relocate looks up a dialed peer in the background, in case it has moved.
-func (n *Node) relocate(id pki.ID) {
+func (n *Node) relocate(peer string) {
 	select {
 	case n.relocating <- struct{}{}:
 	default:
@@ -121,7 +121,7 @@ func (n *Node) relocate(id pki.ID) {
 		ctx, cancel := context.WithTimeout(context.Background(), relocateTime)
 		defer cancel()
 		defer n.life.whenStopped(cancel)()
-		_, _ = n.lookUp(ctx, wire.Lookup{Peer: id.String()}, true)
+		_, _ = n.lookUp(ctx, wire.Lookup{Peer: peer}, true)
 	}()
 }
 

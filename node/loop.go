@@ -171,6 +171,7 @@ func (n *Node) tidy(now time.Time) {
 	n.member.Load().registry.CloseOut(n.trust.Load(), now) // streams end with a membership that expires
 	n.member.Load().registry.CloseSilent(int32(silentCaller / hostsEvery))
 	n.checkDimensions(now)
+	n.watchRelays(now)
 	hosts := n.machine.Hosts()
 	n.hosts.Store(&hosts)
 	n.member.Load().pool.Sweep(idleConnection, n.machine.Warm)
@@ -206,7 +207,10 @@ func (n *Node) apply(effects gossip.Effects, j *job) {
 	}
 	n.abandon(effects.Notices)
 	if n.machine != nil {
-		n.contact.Store(n.machine.Contact())
+		if c := n.machine.Contact(); n.contact.Swap(c) != c {
+			n.configureHub()
+		}
+		n.applyRelays(effects)
 		n.renew(time.Now())
 	}
 	for _, s := range effects.Sends {
@@ -241,6 +245,7 @@ func (n *Node) enforce(t *pki.Trust) {
 			m.registry.CloseBelow(id, epoch)
 		}
 		m.registry.CloseOut(t, time.Now())
+		n.relays.hub.Enforce(t.MinEpoch)
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -196,6 +197,7 @@ func (n *Node) startMember(genesis pki.Genesis, chain pki.Chain, saved gossip.Sa
 	}
 	m.pool = transport.NewPool(transport.PoolConfig{
 		Source: doors{n}, Registry: m.registry, Dial: n.dial, Broken: n.broken, Watch: proxy.Reach(), Limits: n.services.limits,
+		Hub: &n.relays.hub, IsOwn: func(address string) bool { return slices.Contains(n.contact.Load().Addresses, address) },
 	})
 	n.member.Store(m)
 	n.serve(m, p)
@@ -223,7 +225,7 @@ func (n *Node) newMachine(now time.Time, m *member, saved gossip.Saved) (*gossip
 		Identity: n.identity, Genesis: m.genesis, Chain: *m.chain.Load(), Name: s.Name, Addresses: s.Addresses, Services: s.Services, Serves: s.Serves,
 		Offers: s.Offers, Gives: s.Gives, Tags: s.Tags, Observe: s.Observe, Interval: s.Interval, Period: cfg.Signature.Period, LeafLife: cfg.Leaf.Life, Strict: cfg.Stale.Strict, DeadKeep: s.DeadKeep, ViewSize: s.ViewSize,
 		Rebuild: cfg.Order.Rebuild, Stacks: cfg.Order.Strict, Random: random, Secrets: n.opt.Random,
-		OnlyPublish: true,
+		OnlyPublish: true, Relay: s.Relay,
 		SealSummary: func(s signature.Statement) (*view.Summary, error) {
 			return wire.SealSummary(n.identity, m.genesis.Network(), s)
 		},
@@ -236,7 +238,7 @@ func (n *Node) newMachine(now time.Time, m *member, saved gossip.Saved) (*gossip
 // knows tells whether a member has this address, by the picture that was taken last.
 func (n *Node) knows(a netip.Addr) bool {
 	hosts := n.hosts.Load()
-	if hosts == nil {
+	if hosts == nil || !a.IsValid() {
 		return false
 	}
 	_, ok := (*hosts)[a]
@@ -319,6 +321,9 @@ func (n doors) Receive(ctx context.Context, from pki.ID, req gossip.Message) (re
 
 // Reach dials an address of a member's and looks for it there, for as many members at once as there are places.
 func (n doors) Reach(ctx context.Context, from pki.ID, req gossip.ReachRequest) error {
+	if req.Observed == "" && dialable(req.Address, "") != nil {
+		return transport.ErrBusy // a relayed caller may be on this host, so a refusal would mislead it
+	}
 	select {
 	case n.reaching <- struct{}{}:
 		defer func() { <-n.reaching }()

@@ -103,7 +103,7 @@ var Version = "devel"
 
 const (
 	inboxSize     = 256             // requests that wait for the loop; one more is refused
-	maxReaching   = 4               // dials on behalf of members under way
+	maxReaching   = 16              // dials on behalf of members under way
 	maxRelocating = 4               // background lookups of dialed peers
 	goodbyeTime   = 2 * time.Second // that a leaving node waits for its goodbye to be heard
 	dialTimeout   = time.Second
@@ -257,6 +257,7 @@ type Node struct {
 	names      *names // of hosts
 	strange    *names // of hosts that joiners name: they push out none of the others
 	services   services
+	relays     relays
 	adminPath  atomic.Pointer[string] // of the socket, once it is open
 
 	leaf    atomic.Pointer[pki.Leaf]
@@ -328,6 +329,7 @@ func OpenWith(dir string, cfg config.Config, opt Options) (*Node, error) {
 	n.warnIgnored(cfg)
 	n.cfg.Store(&cfg)
 	n.openServices(cfg)
+	n.openRelays()
 	n.trade = newTrade(cfg, n.ownData(cfg), n.log)
 	n.order.now.Store(newQueryOrder(nil))
 	if err = n.openQueries(); err == nil {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/transport"
+	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -147,7 +148,9 @@ func (n *Node) Dial(ctx context.Context, peer string) (grpc.ClientConnInterface,
 		return nil, fmt.Errorf("dial %q: %w: %s-mode members do not accept connections", peer, ErrNoPort, p.Mode)
 	}
 	newest := func(ctx context.Context) []string { return n.addressesOf(ctx, p.ID) }
-	return n.member.Load().pool.Channel(p.ID, p.Addresses, newest), nil
+	paths := p.Addresses
+	_ = n.do(ctx, func(_ time.Time, m *gossip.Machine) { paths = view.Paths(paths, m.Relays(p.ID)) })
+	return n.member.Load().pool.Channel(p.ID, paths, newest), nil
 }
 
 // addressesOf returns the latest known addresses of a dialed peer to which there is no connection.
@@ -158,7 +161,7 @@ func (n *Node) addressesOf(ctx context.Context, id pki.ID) (addresses []string) 
 		addresses, current = m.Addresses(id), m.Whole(now) || m.Responsive(now, id)
 	})
 	if !current {
-		n.relocate(id)
+		n.relocate(id.String())
 	}
 	return addresses
 }

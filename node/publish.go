@@ -188,7 +188,7 @@ func (n *Node) signatureOf(ctx context.Context, m *member, p gossip.Peer, own si
 func (m *member) full(ctx context.Context, e *view.Entry) (*view.Summary, error) {
 	ctx, cancel := context.WithTimeout(ctx, gossip.CallTimeout)
 	defer cancel()
-	answer, err := m.askIn(ctx, gossip.Send{To: e.ID, Addresses: e.Addresses, Request: gossip.SignatureRequest{}})
+	answer, err := m.askIn(ctx, gossip.Send{To: e.ID, Addresses: e.Paths(), Request: gossip.SignatureRequest{}})
 	if err != nil {
 		return nil, err
 	}

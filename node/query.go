@@ -173,7 +173,7 @@ func (a asker) Ask(ctx context.Context, to pki.ID, r fanout.Request, accepted fu
 	if !ok {
 		return fanout.Response{}, ErrNoPeer // it has left the view since the query began
 	}
-	response, err := m.pool.Query(ctx, to, peer.Addresses, r, accepted)
+	response, err := m.pool.Query(ctx, to, peer.Paths(), r, accepted)
 	if why, rejected := transport.Shunned(err); rejected {
 		a.offer(func(now time.Time, machine *gossip.Machine) { machine.Shunned(now, to, why) })
 		if rejection, ok := ctx.Value(rejectionKey{}).(*atomic.Pointer[string]); ok {

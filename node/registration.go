@@ -150,7 +150,7 @@ func (n *Node) askNominator(ctx context.Context, reg wire.Registration, nominato
 	ctx, cancel := context.WithTimeout(ctx, nominatorTimeout)
 	defer cancel()
 	m := n.member.Load()
-	conn, err := m.pool.Conn(nominator.ID, nominator.Addresses)
+	conn, err := m.pool.Conn(nominator.ID, nominator.Paths())
 	if err != nil {
 		return pki.Chain{}, err
 	}

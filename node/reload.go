@@ -76,6 +76,7 @@ func (n *Node) configure(now time.Time, machine *gossip.Machine, cfg config.Conf
 	}
 	n.trade.limit(next.Data.Rate)
 	n.cfg.Store(&next)
+	n.configureHub()
 	n.services.calls.SetMemory(int64(next.Proxy.WithDefaults().Memory))
 	change.Commit(next.Stop.Timeout)
 	if m := n.member.Load(); m != nil && m.gossip != nil {
@@ -107,6 +108,7 @@ func (n *Node) settings(m *member, cfg config.Config) gossip.Settings {
 		DeadKeep: max(cfg.Dead.Keep, time.Nanosecond), // zero would select the default
 		ViewSize: cfg.View.Size,
 		Gives:    n.trade.open(cfg), Tags: pki.TagList(n.tags.with(cfg.Tags)),
+		Relay: relaySettings(cfg.Relay),
 	}
 	if m.gossipAt != "" {
 		s.Addresses, s.Offers = advertised(cfg.Gossip.Advertise, m.gossipAt, n.opt.hosts), n.offers(cfg.Routes)

@@ -104,7 +104,7 @@ func (n *Node) JoinUntil(ctx context.Context, token Token, at string) error {
 		}
 		switch {
 		case err == nil && joined.Warning != "":
-			n.log.Warn("joined, but the acceptor could not connect back; check the gossip port and gossip.advertise",
+			n.log.Warn("joined, but the acceptor could not connect back; this node needs an open gossip port or a relay",
 				"error", joined.Warning)
 			return nil
 		case errors.Is(err, ErrHasNetwork) || err == nil: // by g2g join, while this was waiting

@@ -14,6 +14,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/order"
+	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -132,7 +133,7 @@ func (l *list) tell(places []gossip.Place, none error) {
 		places = order.Nearest(places, rank)
 	}
 	for i, p := range places {
-		t := target{id: p.ID, name: p.Name, addresses: p.Addresses, tier: i}
+		t := target{id: p.ID, name: p.Name, addresses: view.Paths(p.Addresses, p.Relays), tier: i}
 		if l.pick == PickNear {
 			t.tier = rank(p)
 		}

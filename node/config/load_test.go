@@ -74,7 +74,7 @@ func TestLoadPrecedence(t *testing.T) {
 func TestLoadPrecedenceOfEveryKey(t *testing.T) {
 	values := map[Type][3]string{
 		Text: {"a", "b", "c"}, Address: {":1", ":2", ":3"}, Addresses: {"a:1", "b:1", "c:1"}, Duration: {"12s", "13s", "14s"}, Amount: {"100KiB", "2MiB", "0"}, Tags: {"a=1", "b=2", "c=3"}, Number: {"300", "400", "500"},
-		Members:  {"a,b", "none", "c"},
+		Members:  {"a", "none", "c"},
 		Passages: {"a.B=127.0.0.1:1", "a.C=127.0.0.1:2", ""}, Handlers: {"dead=/a", "left=/b,broadcast:deploy=/c", ""},
 	}
 	for _, k := range Keys() {

@@ -25,6 +25,7 @@ type Place struct {
 	Offers           []view.Offer // Serves and the unhealthy routes, with their properties
 	Features         uint32       // what it understands beyond the first version of the protocol
 	Tags             map[string]string
+	Relays           []view.Relay // where to connect if Addresses cannot be reached
 }
 
 // Order is the virtual query order of now: each eligible peer once.
@@ -40,8 +41,8 @@ func (t *Tracker) Order(now time.Time) []Place {
 		}
 		place := Place{
 			ID: e.ID, Rank: p.Group, Name: e.Name, Estimate: t.Estimate(now, e), Addresses: e.Addresses, Services: e.Services, Serves: e.Serves, Features: e.Features,
-			Offers: e.AllOffers(),
-			Tags:   pki.TagMap(e.Tags),
+			Offers: e.AllOffers(), Relays: e.Relays,
+			Tags: pki.TagMap(e.Tags),
 		}
 		if p.Group != order.Unmeasured {
 			place.Group, place.GroupLabel = t.letter(p.Group), t.groups[p.Group].LabelMS()

@@ -39,6 +39,10 @@ type attempt struct {
 	broken time.Time // when it was last probed because of that
 	lost   uint64    // its incarnation, where it was an active peer when it could not be reached any more
 
+	called  time.Time    // when it last called this node
+	relayed time.Time    // when its relays last changed
+	relay   relayBackoff // as a relay for this node
+
 	summary summary.Peer
 	gives   bool   // data to who asks
 	held    uint64 // hash of its data; 0 where it is not known

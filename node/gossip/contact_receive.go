@@ -86,6 +86,10 @@ func (m *Machine) take(now time.Time, c *view.Contact) *view.Entry {
 		m.distances.ContactsChanged()
 		defer m.notice(KindTags, Info, c.ID, "%s", strings.Join(c.Tags, " "))
 	}
+	var relays []view.Relay
+	if before != nil {
+		relays = before.Relays
+	}
 	m.recordContact(now, c, c.Mode == pki.Client)
 	e, dropped := m.view.Put(now, c)
 	if !dropped.IsZero() {
@@ -105,6 +109,7 @@ func (m *Machine) take(now time.Time, c *view.Contact) *view.Entry {
 		m.attempt(c.ID).next = time.Time{}
 	}
 	if e.Mode == pki.Server {
+		m.relaysChanged(now, e, relays)
 		met := !m.reserve.has(c.ID)
 		m.reserve.keep(now, c)
 		if met && m.reserve.few() {

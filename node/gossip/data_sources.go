@@ -38,7 +38,7 @@ func (m *Machine) giver(e *view.Entry) (c transfers.Candidate, ok bool) {
 		return c, false
 	}
 	held := m.attempt(e.ID).held
-	c = transfers.Candidate{ID: e.ID, Distance: 1, Hash: held, Manifests: e.Features&view.FeatureManifests != 0}
+	c = transfers.Candidate{ID: e.ID, Distance: 1, Hash: held, Manifests: e.Features&view.FeatureManifests != 0, Relayed: len(e.Relays) > 0}
 	switch {
 	case own.Count == 0 && e.Summary.Count == 0: // the peer may still know of deletions
 		c.Distance = 0

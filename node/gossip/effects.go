@@ -22,13 +22,16 @@ type Effects struct {
 	Order   bool // Machine.Order has changed
 	Links   bool // the active peers have changed, or a dead peer has sent a heartbeat
 	Notices []Notice
+
+	Relays   bool     // Machine.WantedRelays has changed
+	Rerouted []pki.ID // peers whose relays have changed
 }
 
 // A Send is a request to a peer. Its outcome comes back through Machine.Reply or Machine.Fail, once.
 type Send struct {
 	Call      uint64
 	To        pki.ID
-	Addresses []string
+	Addresses []string // see view.Paths
 	Request   Message
 	Timeout   time.Duration
 

@@ -35,6 +35,7 @@ type inboundCheck struct {
 func (m *Machine) calledBy(now time.Time, id pki.ID) {
 	if e := m.view.Get(id); e != nil && e.Server() {
 		m.addresses.inbound = inboundCheck{since: now}
+		m.attempt(id).called, m.reach.called = now, true
 	}
 }
 
@@ -53,7 +54,7 @@ func (m *Machine) checkInbound(now time.Time) {
 }
 
 // inboundTested records a peer's attempt to dial address. The reason is empty if it connected.
-func (m *Machine) inboundTested(now time.Time, address, reason string) {
+func (m *Machine) inboundTested(now time.Time, peer pki.ID, address, reason string) {
 	c := &m.addresses.inbound
 	if address != c.pending {
 		return
@@ -69,6 +70,7 @@ func (m *Machine) inboundTested(now time.Time, address, reason string) {
 		return
 	}
 	c.peer, c.address = c.peer+1, 0
+	m.doubtReach(peer)
 	if c.failures++; c.failures >= min(inboundWitnesses, len(m.active.ids)) {
 		c.failed, c.next = true, now.Add(inboundRetest)
 	}

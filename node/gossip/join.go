@@ -90,7 +90,7 @@ func (m *Machine) joined(now time.Time, c *call, resp JoinResponse) {
 	a := m.attempt(c.to)
 	switch {
 	case m.mode() == pki.Client || resp.Active && !e.State.Fallen():
-		if m.Active(c.to) || len(m.active.ids) < MaxActive {
+		if m.makeRoomForDirect(now, e); m.Active(c.to) || len(m.active.ids) < MaxActive {
 			m.activate(c.to)
 		} else if m.mode() == pki.Server {
 			m.part(now, c.to) // others came first

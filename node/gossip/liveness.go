@@ -38,7 +38,7 @@ func (m judged) Active() []pki.ID { return m.active.ids }
 
 func (m judged) Probe(now time.Time, e *view.Entry, failed bool) {
 	m.sendProbe(now, e)
-	if failed { // it has been silent for the whole of it already
+	if failed && len(e.Relays) == 0 { // it has been silent for the whole of it already
 		last := &m.effects.Sends[len(m.effects.Sends)-1]
 		last.Timeout = max(ProbeTimeout, last.Timeout/2)
 	}
@@ -119,8 +119,10 @@ func (m *Machine) Broken(now time.Time, id pki.ID) {
 		return
 	}
 	a := m.attempt(id)
-	a.closed = now
-	m.judge.Closed(now, id)
+	if !m.relayed(now, id) {
+		a.closed = now
+		m.judge.Closed(now, id)
+	}
 	if e := m.view.Get(id); liveness.Judgeable(e) && m.Connected(id) && now.Sub(a.broken) >= askSpacing {
 		a.broken = now
 		m.sendProbe(now, e)
@@ -152,7 +154,11 @@ func (m *Machine) patience(id pki.ID) time.Duration {
 	if slow == 0 {
 		slow = unknownRoundTrip
 	}
-	return min(ProbeTimeout+2*slow, CallTimeout)
+	patience := ProbeTimeout + 2*slow
+	if len(m.Relays(id)) > 0 {
+		patience += relayPatience
+	}
+	return min(patience, CallTimeout)
 }
 
 // failed tells the judge of a call without an answer. A refusal counts as one only if the peer has answered
@@ -232,7 +238,9 @@ func (m *Machine) receiveHint(now time.Time, from pki.ID, hints []Hint, named bo
 	for i, h := range hints {
 		e := m.view.Get(h.ID)
 		if h.ID == m.ID() {
-			e = m.ownEntry()
+			if e = m.ownEntry(); !h.Stalled {
+				m.doubtReach(from)
+			}
 		}
 		if e == nil || !e.Server() || e.BeatSequence == 0 || e.State.Fallen() || e.State == view.Unheard {
 			continue

@@ -95,6 +95,8 @@ type Config struct {
 	Random    *rand.Rand    // decides between equals; a seed repeats a run
 	Secrets   io.Reader     // makes tokens and ladders; the system's outside of tests and simulations
 
+	Relay RelaySettings
+
 	// OnlyPublish leaves it to Publish to make beats, as in every node that works. Without, Advance makes one each Period, for
 	// simulations whose nodes have no work to do.
 	OnlyPublish bool
@@ -124,6 +126,8 @@ type Config struct {
 type Machine struct {
 	cfg       Config
 	addresses ownAddresses
+	reach     reachability
+	relays    relays
 	id        pki.ID // of the identity
 	own       Own
 	contact   *view.Contact
@@ -178,6 +182,7 @@ type call struct {
 	begun time.Time
 	held  []*view.Entry // of an exchange: who stands at each place of the digest; nil for this node
 	again bool          // it repeats a push that failed
+	trial *trial        // of a ReachRequest that tests whether this node needs relays
 }
 
 // calls are those under way, by their numbers.
@@ -223,6 +228,7 @@ func New(cfg Config, now time.Time, saved Saved) (*Machine, error) {
 	m.view.Size(cfg.ViewSize)
 	m.distances = distance.New(distance.Config{View: m.view, Random: cfg.Random, Rebuild: cfg.Rebuild, Stacks: cfg.Stacks, Room: &shared.distances}, now)
 	m.seeds.add(saved.Seeds)
+	m.reach.started, m.relays.offered = now, m.offersRelay()
 	m.rebuildTrust()
 	m.aliveChanged(now)
 	m.alive()

@@ -35,6 +35,7 @@ func (m *Machine) goRound(now time.Time) {
 		m.crowded = now
 	}
 	m.tellLost(now)
+	m.pinRelays(now)
 	m.tendPins(now)
 	m.unlink()
 	m.sweep()
@@ -43,6 +44,9 @@ func (m *Machine) goRound(now time.Time) {
 	m.dialReserve(now)
 	m.visit(now)
 	m.verifyObserved(now)
+	m.testReach(now)
+	m.tendRelays(now)
+	m.keepDirectPeers(now)
 	m.measure(now)
 	m.tellOrder()
 	if !now.Before(m.nextPrune) {
@@ -410,10 +414,11 @@ func (m *Machine) Introduction(joiner pki.ID) []*view.Contact {
 	return append([]*view.Contact{m.contact}, others[:min(len(others), MaxIntroduced-1)]...)
 }
 
-// Addresses are where a peer can be dialled, by its contact or by the reserve.
+// Addresses returns the ways to connect to a peer, from its member record or the address cache. See
+// [view.Paths].
 func (m *Machine) Addresses(id pki.ID) []string {
 	if e := m.view.Get(id); e != nil {
-		return e.Addresses
+		return e.Paths()
 	}
 	return m.reserve.addresses(id)
 }

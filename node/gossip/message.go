@@ -182,6 +182,7 @@ type ReachRequest struct {
 // ReachResponse says what the answerer found.
 type ReachResponse struct {
 	Error string // empty when it found the caller
+	Slow  bool   // TCP connected, but the handshake timed out
 }
 
 // PingRequest measures a peer: so many round trips of a call that does nothing, one after the other, over a connection that is

@@ -100,14 +100,38 @@ func (m *Machine) candidate(host string) (string, bool) {
 }
 
 // dialedBack passes a peer's attempt to dial this node to the test that asked for it.
-func (m *Machine) dialedBack(now time.Time, address, reason string) {
-	m.inboundTested(now, address, reason)
+func (m *Machine) dialedBack(now time.Time, c *call, resp ReachResponse) {
+	address, reason := c.req.(ReachRequest).Address, resp.Error
+	if c.trial != nil {
+		m.trialAnswered(now, c.trial, address, &resp)
+		return
+	}
+	m.inboundTested(now, c.to, address, reason)
 	if slices.ContainsFunc(m.addresses.observed, func(o observation) bool {
 		candidate, _ := m.candidate(o.host)
 		return o.asked && candidate == address
 	}) {
 		m.reachable(now, address, reason)
 	}
+}
+
+// reachUnanswered handles a failed request to dial this node. The peer may merely be busy with other
+// such requests, so the failure counts neither against the peer nor against the address.
+func (m *Machine) reachUnanswered(now time.Time, c *call, address string) {
+	if c.trial != nil {
+		m.trialAnswered(now, c.trial, address, nil)
+		return
+	}
+	m.inboundUnanswered(address)
+	m.reachable(now, address, "no response")
+}
+
+// verifyingObserved reports whether a peer is dialing an address that this node may advertise next.
+func (m *Machine) verifyingObserved() bool {
+	return slices.ContainsFunc(m.addresses.observed, func(o observation) bool {
+		_, candidate := m.candidate(o.host)
+		return o.asked && candidate
+	})
 }
 
 // reachable takes what a peer found at an address of this node's.

@@ -111,7 +111,7 @@ func (m *Machine) Reply(now time.Time, id uint64, resp Message) {
 	case PingResponse:
 		m.distances.Answered(now, c.to, resp.RTTs)
 	case ReachResponse:
-		m.dialedBack(now, c.req.(ReachRequest).Address, resp.Error)
+		m.dialedBack(now, c, resp)
 	}
 	m.judge.Decide(now)
 }
@@ -131,14 +131,17 @@ func (m *Machine) Fail(now time.Time, id uint64, how Failure) {
 		a.exchanging = false
 		a.broughtNothing()
 	case ReachRequest:
-		m.inboundUnanswered(req.Address)
-		m.reachable(now, req.Address, "no response")
+		m.reachUnanswered(now, c, req.Address)
+		return
 	case PingRequest:
 		m.distances.Answered(now, c.to, nil)
 	case PushRequest:
 		defer m.tellAgain(now, c, req)
 	}
 	a.warm = false
+	if how == Absent && m.relayed(now, c.to) {
+		how = Unanswered
+	}
 	if how == Unanswered && m.judge.Blames(c.begun) {
 		a.next = now.Add(m.spread(firstRetry))
 		m.failed(now, c, how)
@@ -192,6 +195,9 @@ func (m *Machine) unreached(now time.Time, id pki.ID) {
 	if !e.Unreachable && !e.State.Fallen() {
 		e.Unreachable, e.UnreachedAt, m.unreachable = true, now, true
 		m.distances.PeersChanged()
-		m.notice(KindUnreached, Warning, id, "cannot connect from this node; tried %v", e.Addresses)
+		m.notice(KindUnreached, Warning, id, "cannot connect from this node; tried %v", e.Paths())
+		if m.otherFamily(e) {
+			m.doubtReach(id)
+		}
 	}
 }

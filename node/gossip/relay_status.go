@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"slices"
 	"time"
 
 	"github.com/g2g-net/g2g/pki"
@@ -36,4 +37,37 @@ type Relay struct {
 	Register  string   // the address of its registration port, for tokens
 	Throttled bool     // its rate limit is delaying this node's connections
 	Since     time.Time
+}
+
+func (m *Machine) relayStatus(now time.Time) RelayStatus {
+	s := RelayStatus{Use: m.cfg.Relay.Use, Pending: m.RelaysPending(now), Error: m.relays.tooLarge}
+	if t := m.reach.failed; t != nil {
+		s.Needed, s.Witness, s.WitnessName, s.Failures = true, t.peer, t.name, t.failures
+	}
+	if s.Error != "" {
+		return s
+	}
+	for _, l := range m.relays.working() {
+		s.Relays = append(s.Relays, Relay{
+			ID: l.contact.ID, Name: l.contact.Name, Addresses: relayAddresses(l.contact, l.Dialed),
+			Register: l.registerAddress(), Throttled: l.throttled(now), Since: l.since,
+		})
+	}
+	if len(s.Relays) < m.wantRelays() {
+		s.Error = m.whyNoRelay(now)
+	}
+	return s
+}
+
+// RelaysPending reports whether the node has no relay, but may have one within seconds.
+func (m *Machine) RelaysPending(now time.Time) bool {
+	switch {
+	case m.mode() != pki.Server || m.left || len(m.cfg.Relay.Use) == 0 || len(m.relays.announced) > 0 || m.relays.tooLarge != "":
+		return false
+	case len(m.relays.links) > 0: // retries do not count
+		return slices.ContainsFunc(m.relays.links, func(l *relayLink) bool { return l.up() || m.attempt(l.contact.ID).relay.delay == 0 })
+	case len(m.active.ids) == 0:
+		return m.Isolated() && now.Sub(m.reach.started) < CallTimeout
+	}
+	return !m.reach.decided && !m.reach.called && m.reach.retry < reachConfirm
 }

@@ -42,7 +42,7 @@ func (m *Machine) publish(now time.Time) error {
 		Name: m.cfg.Name, Mode: m.cfg.Chain.Mode(), Sequence: sequence, NotAfter: now.Add(contactLives * m.cfg.LeafLife).Unix(),
 		Epoch: m.own.Epoch, MinEpoch: m.own.MinEpoch, Incarnation: m.own.Incarnation, Anchor: m.ladder.Anchor(), Period: m.cfg.Period,
 		Addresses: m.cfg.Addresses, Services: m.services.addresses(), Serves: m.cfg.Serves, Chain: m.cfg.Chain, Left: m.left, Tags: m.cfg.Tags,
-		Offers: m.cfg.Offers, Features: view.Features, LeafEnds: leafEnds,
+		Offers: m.cfg.Offers, Features: view.Features, LeafEnds: leafEnds, Relays: m.relays.announced, OffersRelay: m.relays.offered,
 	})
 	if err != nil {
 		return fmt.Errorf("publish member record: %w", err)

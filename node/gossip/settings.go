@@ -21,6 +21,7 @@ type Settings struct {
 	Interval  time.Duration
 	ViewSize  int           // server-mode peers that are listed; below view.MaxServers for that
 	DeadKeep  time.Duration // how long the dead are listed; zero for view.Forget
+	Relay     RelaySettings
 }
 
 // Configure makes other settings count, and tells the peers what they see of them. On error the old ones stand.
@@ -35,7 +36,7 @@ func (m *Machine) Configure(now time.Time, s Settings) error {
 		m.addresses.base, m.cfg.Addresses, m.addresses.observed = s.Addresses, s.Addresses, nil
 	}
 	m.cfg.Name, m.cfg.Observe, m.cfg.Interval, m.cfg.Serves, m.cfg.Gives, m.cfg.Tags = s.Name, s.Observe, s.Interval, s.Serves, s.Gives, s.Tags
-	m.cfg.Offers = s.Offers
+	m.cfg.Offers, m.cfg.Relay = s.Offers, s.Relay
 	if m.tellsOther(m.contact) {
 		if err := m.publish(now); err != nil {
 			m.cfg, m.addresses.base, m.services = cfg, base, services
@@ -44,6 +45,7 @@ func (m *Machine) Configure(now time.Time, s Settings) error {
 	}
 	m.view.Keep(s.DeadKeep)
 	m.view.Size(s.ViewSize)
+	m.tendRelays(now)
 	m.nextLook = now
 	if soon := now.Add(m.interval(now)); soon.Before(m.nextExchange) {
 		m.nextExchange = soon

@@ -92,7 +92,7 @@ func (m *Machine) Snapshot(now time.Time) Snapshot {
 	judged := map[pki.ID]stale.Age{}
 	bound, ages := m.judge.Judgement()
 	s.Bound, s.StallLimit = bound, m.stallLimit()
-	s.InboundError, s.TokenExpiry = m.inboundError(), m.tokenExpiry()
+	s.InboundError, s.TokenExpiry, s.Relay = m.inboundError(), m.tokenExpiry(), m.relayStatus(now)
 	for _, a := range ages {
 		judged[a.ID] = a
 	}

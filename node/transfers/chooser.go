@@ -30,6 +30,7 @@ type Candidate struct {
 	Hash     uint64 // the peer's content hash, or 0 for none
 
 	Manifests bool // whether the peer supports sample manifests
+	Relayed   bool // whether the peer has relays, whose bandwidth is scarce
 }
 
 // inSync reports whether the peer seems to have the same data as this node.
@@ -65,6 +66,9 @@ func (c *Chooser) Next(now time.Time, candidates []Candidate) (next Candidate, o
 		if r == nil || r.over(now, p) {
 			due = append(due, p)
 		}
+	}
+	if slices.ContainsFunc(due, func(p Candidate) bool { return !p.Relayed }) {
+		due = slices.DeleteFunc(due, func(p Candidate) bool { return p.Relayed })
 	}
 	if len(due) > 1 {
 		due = slices.DeleteFunc(due, func(p Candidate) bool { return p.ID == c.last })

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/latency"
+	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -49,7 +50,7 @@ var preference = []connectivity.State{
 }
 
 func (p *pooled) client(id pki.ID) Client {
-	c := Client{ID: id, Addresses: slices.Clone(p.addresses), State: connectivity.Shutdown, Gossip: connectivity.Shutdown, Latency: p.latency}
+	c := Client{ID: id, Addresses: ownAddresses(p.addresses), State: connectivity.Shutdown, Gossip: connectivity.Shutdown, Latency: p.latency}
 	if l := &p.lines[forGossip]; l.conn != nil {
 		c.Gossip = l.conn.GetState()
 	}
@@ -65,6 +66,14 @@ func (p *pooled) client(id pki.ID) Client {
 		failed = l.addTo(&c, failed)
 	}
 	return c
+}
+
+// ownAddresses returns the paths that do not lead through a relay.
+func ownAddresses(paths []string) []string {
+	return slices.DeleteFunc(slices.Clone(paths), func(path string) bool {
+		_, relayed := view.SplitPath(path)
+		return relayed
+	})
 }
 
 func better(a, b connectivity.State) connectivity.State {

@@ -58,6 +58,7 @@ type GateConfig struct {
 //     address translation, or too new for Known. Several that share one may well come at once.
 type Gate struct {
 	isKnown func(netip.Addr) bool
+	room    int // MaxUnproven, except for connections that arrive through a relay
 
 	mu        sync.Mutex
 	rand      *rand.Rand
@@ -84,7 +85,7 @@ func NewGate(c GateConfig) *Gate {
 	if c.Rand == nil {
 		c.Rand = rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))
 	}
-	return &Gate{isKnown: c.Known, rand: c.Rand, shown: make(map[netip.Addr]uint64)}
+	return &Gate{isKnown: c.Known, room: MaxUnproven, rand: c.Rand, shown: make(map[netip.Addr]uint64)}
 }
 
 // Listen puts the gate before a listener. One gate may stand before several.
@@ -104,19 +105,27 @@ type gateListener struct {
 
 // Accept never waits for a place: the server's loop must go on while the gate is full.
 func (l gateListener) Accept() (net.Conn, error) {
-	c, err := l.Listener.Accept()
+	c, err := l.gate.accept(l.Listener)
+	if err != nil {
+		return nil, err
+	}
+	return c, nil
+}
+
+func (g *Gate) accept(l net.Listener) (*gated, error) {
+	c, err := l.Accept()
 	if err != nil {
 		return nil, err
 	}
 	relaxKeepalive(c)
-	return l.gate.enter(c), nil
+	return g.enterFrom(c, hostOf(c.RemoteAddr())), nil
 }
 
 // place is where a connection stands.
 type place uint8
 
 const (
-	outside place = iota // closed or dropped
+	outside place = iota // closed, dropped or relayed
 	amongStrangers
 	amongKnown
 	inside // proven
@@ -133,10 +142,23 @@ type gated struct {
 	joiner bool         // proven as a registration
 	budget atomic.Int64 // bytes that may still be read while unproven
 	free   atomic.Bool  // proven: the budget no longer counts
+	known  bool         // it entered among the known ones
+	unread []byte       // bytes that were read ahead, and are read again first
+
+	// Set if it arrived through a relay.
+	via    string // the relay's address
+	proved func() // called when it is proven
 }
 
 // Read ends an unproven connection that sends more than its budget.
 func (c *gated) Read(b []byte) (int, error) {
+	if len(c.unread) > 0 {
+		n := copy(b, c.unread)
+		if c.unread = c.unread[n:]; len(c.unread) == 0 {
+			c.unread = nil
+		}
+		return n, nil
+	}
 	n, err := c.hooked.Read(b)
 	if !c.free.Load() && c.budget.Add(-int64(n)) < 0 {
 		c.gate.drop(c)
@@ -145,15 +167,14 @@ func (c *gated) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// enter takes a connection in, at the cost of another where there is no room.
-func (g *Gate) enter(c net.Conn) *gated {
-	host := hostOf(c.RemoteAddr())
+// enterFrom takes in a connection from host, at the cost of another where there is no room.
+func (g *Gate) enterFrom(c net.Conn, host netip.Addr) *gated {
 	conn := &gated{hooked: &hooked{Conn: c}, gate: g, host: host, source: sourceOf(host), place: amongStrangers}
-	known := host.IsValid() && g.isKnown(host)
+	known := g.isKnown(host)
 	conn.budget.Store(MaxUnprovenBytes)
 	g.mu.Lock()
 	if g.shown[host] > 0 || known {
-		conn.place = amongKnown
+		conn.place, conn.known = amongKnown, true
 	}
 	victim := g.makeRoom(conn)
 	list := g.list(conn.place)
@@ -180,7 +201,7 @@ func (g *Gate) makeRoom(conn *gated) *gated {
 			return g.dropOne(same)
 		}
 	}
-	if len(candidates) >= MaxUnproven {
+	if len(candidates) >= g.room {
 		return g.dropOne(crowd(candidates))
 	}
 	return nil
@@ -277,7 +298,20 @@ func (c *gated) prove(joiner bool) error {
 		g.joiners++
 	}
 	g.show(c.host)
+	if c.proved != nil {
+		c.proved()
+	}
 	return nil
+}
+
+// release takes a connection that the node relays out of the gate, without counting it as proven.
+// Member says whether its address is known to be a member's.
+func (c *gated) release(member bool) {
+	c.gate.mu.Lock()
+	defer c.gate.mu.Unlock()
+	if c.gate.leave(c); member {
+		c.gate.show(c.host)
+	}
 }
 
 // show remembers an address instead of the one that was shown longest ago. The lock is held.

@@ -45,7 +45,7 @@ func come(g *Gate, from ...string) (shams []*sham, gates []*gated) {
 	for _, f := range from {
 		s := &sham{from: f}
 		shams = append(shams, s)
-		gates = append(gates, g.enter(s))
+		gates = append(gates, g.enterFrom(s, hostOf(s.RemoteAddr())))
 	}
 	return shams, gates
 }

@@ -20,6 +20,7 @@ type connection struct {
 	inbound bool
 	// programs says that it was dialled for their calls.
 	programs bool
+	via      string                                       // the address of the relay that it goes through, if any
 	verify   func([]byte, pki.Genesis) (pki.Chain, error) // of chains; nil for pki's
 	key      any                                          // of an inbound one, in the registry
 	claims   pki.LeafClaims                               // of the other end's verified leaf; zero where it showed none

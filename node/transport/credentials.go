@@ -11,6 +11,8 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/relay"
+	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -127,6 +129,9 @@ func (c serverCredentials) Clone() credentials.TransportCredentials { return c }
 // so at its first call; its connection stays in the gate.
 func (c serverCredentials) ServerHandshake(accepted net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	open := &connection{raw: hook(accepted), inbound: true, verify: c.registry.VerifyChain}
+	if g, ok := accepted.(*gated); ok {
+		open.via = g.via
+	}
 	counted := c.registry.traffic.count(open.raw, &c.registry.traffic.accepted)
 	if c.calls != nil {
 		open.load = c.calls.Open(inflight.Member, open.end)
@@ -141,6 +146,9 @@ func (c serverCredentials) ServerHandshake(accepted net.Conn) (net.Conn, credent
 		return nil, nil, err
 	}
 	counted.over()
+	if open.via != "" {
+		return acknowledge(conn, false), info, nil
+	}
 	return conn, info, nil
 }
 
@@ -193,6 +201,7 @@ type peerCredentials struct {
 	registry *Registry
 	expected pki.ID // zero for any member: a service is visited, whoever answers
 	programs bool   // the connection is for their calls
+	via      string // the address of the relay that was dialed, if any
 
 	result *handshakeResult // receives the outcome of each handshake; may be nil
 }
@@ -201,18 +210,33 @@ func (c peerCredentials) Clone() credentials.TransportCredentials { return c }
 
 // ClientHandshake refuses everybody but the expected node, before this node has shown its own leaf.
 func (c peerCredentials) ClientHandshake(ctx context.Context, _ string, dialled net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	route, _ := dialled.(routed)
+	if address, relayed := view.SplitPath(route.path); relayed {
+		c.via = address
+	}
+	began := time.Now()
 	conn, _, err := c.greet(ctx, dialled)
+	if err != nil && c.via != "" {
+		err = fmt.Errorf("through relay %s: %w", c.via, err)
+	}
 	if c.result != nil {
 		c.result.set(err)
 	}
 	if err != nil {
+		if route.path != "" {
+			c.registry.dials.failed(ctx, c.expected, route.path, began, err)
+		}
 		return nil, nil, err
+	}
+	c.registry.dials.connected(c.expected, route.path, c.via)
+	if c.via != "" {
+		return acknowledge(conn, true), tlsInfo(conn), nil
 	}
 	return conn, tlsInfo(conn), nil
 }
 
 func (c peerCredentials) greet(ctx context.Context, dialled net.Conn) (*tls.Conn, pki.LeafClaims, error) {
-	open := &connection{raw: hook(dialled), programs: c.programs, verify: c.registry.VerifyChain}
+	open := &connection{raw: hook(dialled), programs: c.programs, via: c.via, verify: c.registry.VerifyChain}
 	counted := c.registry.traffic.count(open.raw, &c.registry.traffic.dialled)
 	conn := tls.Client(counted, c.config(open))
 	if err := c.shake(ctx, conn, open); err != nil {
@@ -226,6 +250,9 @@ func (c peerCredentials) greet(ctx context.Context, dialled net.Conn) (*tls.Conn
 
 func (c peerCredentials) config(open *connection) *tls.Config {
 	config := tlsConfig()
+	if c.via != "" {
+		config.ServerName = relay.ServerName(c.expected, c.programs)
+	}
 	config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return showLeaf(c.source) }
 	config.VerifyConnection = func(s tls.ConnectionState) (err error) {
 		if open.claims, err = c.registry.verifyLeaf(s); err != nil {

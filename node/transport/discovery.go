@@ -18,11 +18,19 @@ func Found(ctx context.Context, c PoolConfig, address string, node pki.ID) error
 	}
 	defer func() { _ = raw.Close() }()
 	conn, _, err := peerCredentials{source: c.Source, registry: c.Registry, expected: node}.greet(ctx, raw)
+	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, ErrHandshakeTimeout) {
+		return slowHandshake{err}
+	}
 	if err != nil {
 		return err
 	}
 	return conn.Close()
 }
+
+// slowHandshake is the error of a connection that was established, but whose handshake timed out.
+type slowHandshake struct{ error }
+
+func (e slowHandshake) Unwrap() error { return e.error }
 
 // Visit connects to an address that many members may share, and tells who answered: any server-mode member, this very node
 // among them. The connection is new and never reconnects, so that what was said of it stays true.

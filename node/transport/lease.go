@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/g2g-net/g2g/node/client"
+	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -98,7 +99,12 @@ func (p *Pool) dialLent(ctx context.Context, address string) (net.Conn, error) {
 	if closed {
 		return nil, ErrPoolClosed
 	}
-	return p.connect(ctx, address)
+	id, _ := client.Expected(credentials.ClientHandshakeInfoFromContext(ctx).Attributes)
+	conn, err := p.connect(ctx, id, address)
+	if _, relayed := view.SplitPath(address); relayed && err == nil {
+		return routed{hook(conn), address}, nil
+	}
+	return conn, err // unwrapped, so that gRPC can set its TCP options
 }
 
 // expectedCredentials are those of connections to many peers: whom to find is said beside each address.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/netip"
 	"slices"
 	"sync"
 	"time"
@@ -16,6 +15,7 @@ import (
 	"google.golang.org/grpc/resolver/manual"
 	"google.golang.org/grpc/stats"
 
+	"github.com/g2g-net/g2g/node/internal/relay"
 	"github.com/g2g-net/g2g/node/latency"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -63,6 +63,9 @@ type PoolConfig struct {
 	// Watch is told of the calls of programs; nil for nobody.
 	Watch  stats.Handler
 	Limits Limits
+	// Hub, if set, reaches the node's own edges. IsOwn reports whether a relay's address is the node's.
+	Hub   *relay.Hub
+	IsOwn func(address string) bool
 }
 
 // A Pool holds the connections from here to peers: one for gossip, and one for the calls of programs once there are any. Whoever
@@ -96,8 +99,8 @@ func dialTCP(ctx context.Context, address string) (net.Conn, error) {
 	return new(net.Dialer).DialContext(ctx, "tcp", address)
 }
 
-// Conn gives gossip's connection to a peer and makes it where there is none. The addresses are those of the peer's newest
-// contact, in the order to try; other ones than before are tried at once, however long the old ones had failed. Without any
+// Conn gives gossip's connection to a peer and makes it where there is none. The addresses are the view.Paths of the
+// peer's newest contact; other ones than before are tried at once, however long the old ones had failed. Without any
 // the ones before stand.
 func (p *Pool) Conn(id pki.ID, addresses []string) (*grpc.ClientConn, error) {
 	return p.get(id, forGossip, addresses)
@@ -248,19 +251,9 @@ func connectParams() grpc.ConnectParams {
 	}
 }
 
-// connect bounds the connect alone: gRPC's own time-out grows with the backoff. Where a name must be looked up only that one counts.
-func (p *Pool) connect(ctx context.Context, address string) (net.Conn, error) {
-	if _, err := netip.ParseAddrPort(address); err == nil {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, connectTimeout)
-		defer cancel()
-	}
-	return p.config.Dial(ctx, address)
-}
-
 func (p *Pool) dial(ctx context.Context, id pki.ID, u use, l *line, address string) (net.Conn, error) {
 	began := l.dials()
-	conn, err := p.connect(ctx, address)
+	conn, err := p.connect(ctx, id, address)
 	l.dialled(began, address, isRefused(err))
 	if err != nil {
 		l.handshake.set(nil)
@@ -270,9 +263,9 @@ func (p *Pool) dial(ctx context.Context, id pki.ID, u use, l *line, address stri
 	c := hook(conn)
 	if u == forGossip && p.config.Broken != nil {
 		// Closing a connection waits for its reader, and the pool closes some while it is locked: the reader must not wait for the pool.
-		return &watched{raw: c, broken: func() { go p.broken(id) }}, nil
+		c = &watched{raw: c, broken: func() { go p.broken(id) }}
 	}
-	return c, nil
+	return routed{c, address}, nil
 }
 
 // broken tells of a connection that ended, unless the pool gave it up itself.

@@ -74,8 +74,8 @@ func (http2HandshakeError) Error() string   { return "handshake failed" }
 func (http2HandshakeError) Unwrap() []error { return []error{ErrCrowded, ErrUnreachable} }
 
 // overOne makes a client of one connection, once the other end has answered in HTTP/2 over it.
-func overOne(ctx context.Context, conn net.Conn) (*grpc.ClientConn, error) {
-	client, err := grpc.NewClient("passthrough:///"+authority, append(dialOptions(),
+func overOne(ctx context.Context, conn net.Conn, options ...grpc.DialOption) (*grpc.ClientConn, error) {
+	client, err := grpc.NewClient("passthrough:///"+authority, append(append(dialOptions(), options...),
 		grpc.WithTransportCredentials(shaken{}),
 		grpc.WithContextDialer(once(conn)),
 	)...)

@@ -44,6 +44,7 @@ type Registry struct {
 	counts Counts
 
 	traffic *traffic
+	dials   dialLog
 }
 
 // Counts says how many connections are open, to how many different nodes, and how many calls were refused so far.
@@ -63,6 +64,7 @@ func NewRegistry() *Registry {
 		VerifyChain: pki.VerifyChain,
 
 		traffic: newTraffic(),
+		dials:   dialLog{peers: map[pki.ID]*Dials{}},
 	}
 }
 

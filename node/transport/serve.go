@@ -42,6 +42,7 @@ type GossipService struct {
 	Queries  Queries // what peers ask the network
 	Giver    Giver
 	Registry *Registry // of the server
+	Relaying Relaying
 }
 
 // AddTo registers the service with a server that NewGossipServer made.
@@ -153,7 +154,7 @@ func (s *GossipService) Reach(ctx context.Context, pb *gossippb.ReachRequest) (*
 		if errors.Is(err, ErrBusy) {
 			return nil, handlerError(err)
 		}
-		resp.Error = printable(err.Error())
+		resp.Error, resp.Slow = printable(err.Error()), errors.As(err, new(slowHandshake))
 	}
 	return resp, nil
 }

@@ -1,6 +1,10 @@
 package view
 
-import "strings"
+import (
+	"net/netip"
+	"slices"
+	"strings"
+)
 
 // A Relay is a gossip address of a member that passes connections on to the owner of a [Contact].
 type Relay struct {
@@ -15,18 +19,35 @@ const relayMark = "/relay"
 // Paths returns the ways to connect to the contact's owner. See [Paths].
 func (c *Contact) Paths() []string { return Paths(c.Addresses, c.Relays) }
 
-// Paths returns the ways to connect to a member, in the order to try: its first address, its relays,
-// and then its other addresses. Use [SplitPath] to dial one.
+// Paths returns the ways to connect to a member, in the order to try: its first address, its first
+// public IPv4 address, its relays, and then its other addresses. Use [SplitPath] to dial one.
 func Paths(addresses []string, relays []Relay) []string {
 	if len(relays) == 0 {
 		return addresses
 	}
-	first := min(1, len(addresses))
-	paths := append(make([]string, 0, len(addresses)+len(relays)), addresses[:first]...)
+	public := slices.IndexFunc(addresses, func(a string) bool { return IsPublic(a) && a[0] != '[' })
+	var paths, others []string
+	for i, a := range addresses {
+		if i == 0 || i == public {
+			paths = append(paths, a)
+		} else {
+			others = append(others, a)
+		}
+	}
 	for _, r := range relays {
 		paths = append(paths, r.Address+relayMark)
 	}
-	return append(paths, addresses[first:]...)
+	return append(paths, others...)
+}
+
+// sharedSpace is the range of carrier-grade NAT (RFC 6598).
+var sharedSpace = netip.MustParsePrefix("100.64.0.0/10")
+
+// IsPublic reports whether the host in host:port is a DNS name or is routed on the internet.
+func IsPublic(address string) bool {
+	a, err := netip.ParseAddrPort(address)
+	ip := a.Addr().Unmap()
+	return err != nil || ip.IsGlobalUnicast() && !ip.IsPrivate() && !sharedSpace.Contains(ip)
 }
 
 // SplitPath returns the address to dial for one of [Paths], and whether it is a relay's.

@@ -79,7 +79,7 @@ func Encode(m gossip.Message) proto.Message {
 	case gossip.ReachRequest:
 		return &gossippb.ReachRequest{Address: m.Address}
 	case gossip.ReachResponse:
-		return &gossippb.ReachResponse{Error: m.Error}
+		return &gossippb.ReachResponse{Error: m.Error, Slow: m.Slow}
 	case gossip.PingRequest:
 		return &gossippb.PingRequest{}
 	case gossip.PingResponse:

@@ -305,5 +305,5 @@ func reachResponse(m *gossippb.ReachResponse) (gossip.Message, error) {
 		return gossip.ReachResponse{}, nil
 	}
 	why, err := text("reason", m.GetError())
-	return gossip.ReachResponse{Error: why}, err
+	return gossip.ReachResponse{Error: why, Slow: m.GetSlow()}, err
 }

@@ -2138,7 +2138,9 @@ func (x *ReachRequest) GetAddress() string {
 type ReachResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The reason that the caller could not be reached at the address. Empty on success.
-	Error         string `protobuf:"bytes,1,opt,name=error,proto3" json:"error,omitempty"`
+	Error string `protobuf:"bytes,1,opt,name=error,proto3" json:"error,omitempty"`
+	// Whether the TCP connection was established but the TLS handshake timed out.
+	Slow          bool `protobuf:"varint,2,opt,name=slow,proto3" json:"slow,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2178,6 +2180,13 @@ func (x *ReachResponse) GetError() string {
 		return x.Error
 	}
 	return ""
+}
+
+func (x *ReachResponse) GetSlow() bool {
+	if x != nil {
+		return x.Slow
+	}
+	return false
 }
 
 type RelayRequest struct {
@@ -4133,9 +4142,10 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\fPingResponse\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x06R\x06number\"(\n" +
 	"\fReachRequest\x12\x18\n" +
-	"\aaddress\x18\x01 \x01(\tR\aaddress\"%\n" +
+	"\aaddress\x18\x01 \x01(\tR\aaddress\"9\n" +
 	"\rReachResponse\x12\x14\n" +
-	"\x05error\x18\x01 \x01(\tR\x05error\"Y\n" +
+	"\x05error\x18\x01 \x01(\tR\x05error\x12\x12\n" +
+	"\x04slow\x18\x02 \x01(\bR\x04slow\"Y\n" +
 	"\fRelayRequest\x12\x16\n" +
 	"\x06proven\x18\x01 \x03(\fR\x06proven\x121\n" +
 	"\acontact\x18\x02 \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\acontact\"\x82\x01\n" +

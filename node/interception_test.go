@@ -21,33 +21,33 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-// relay ends the joiner's TLS with a leaf of its own, begins its own at the real acceptor, carries every byte and reads along.
-type relay struct {
+// interceptor ends the joiner's TLS with a leaf of its own, begins its own at the real acceptor, carries every byte and reads along.
+type interceptor struct {
 	mu  sync.Mutex
 	saw bytes.Buffer // what the joiner sent, in the clear
 }
 
-func (r *relay) Write(b []byte) (int, error) {
+func (r *interceptor) Write(b []byte) (int, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.saw.Write(b)
 }
 
 // sent tells whether the joiner said something in the clear.
-func (r *relay) sent(what []byte) bool {
+func (r *interceptor) sent(what []byte) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return bytes.Contains(r.saw.Bytes(), what)
 }
 
 // relayTo listens with the attacker's leaf before the real acceptor, until the test ends.
-func (a *attacker) relayTo(acceptor string) (*relay, string) {
+func (a *attacker) relayTo(acceptor string) (*interceptor, string) {
 	a.w.t.Helper()
 	l, err := a.host.Listen(":0")
 	if err != nil {
 		a.w.t.Fatal(err)
 	}
-	r := &relay{}
+	r := &interceptor{}
 	var carriers sync.WaitGroup
 	carriers.Go(func() {
 		for {
@@ -65,7 +65,7 @@ func (a *attacker) relayTo(acceptor string) (*relay, string) {
 	return r, l.Addr().String()
 }
 
-func (a *attacker) carry(in net.Conn, acceptor string, r *relay) {
+func (a *attacker) carry(in net.Conn, acceptor string, r *interceptor) {
 	careless := &tls.Config{MinVersion: tls.VersionTLS13, NextProtos: []string{"h2"}, InsecureSkipVerify: true}
 	out, err := a.host.Dial(context.Background(), acceptor)
 	if err != nil {

@@ -1,0 +1,219 @@
+package gossip
+
+import (
+	"slices"
+	"time"
+
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+const (
+	reachFirst   = time.Second      // from having a peer to the first test, and to the first retry
+	reachEvery   = 10 * time.Minute // between two tests that agree with the current verdict
+	reachConfirm = 10 * time.Second // between two tests that contradict it
+	reachDoubt   = time.Minute      // between two tests that peers cause
+	reachTimeout = 3 * time.Second  // for one request, including the peer's attempt to dial
+	reachAtOnce  = 4                // requests to one peer
+
+	// reachGood is how many tests in a row must succeed before a node gives up its relays, and how
+	// many must end in a slow handshake before that counts as a failure.
+	reachGood = 3
+)
+
+// reachability finds out whether every peer can connect to this node, by asking two of them to dial
+// its addresses. An [inboundCheck] answers a different question: whether any peer can.
+type reachability struct {
+	started   time.Time // when the machine did
+	next      time.Time // when the next test starts; zero until the node has a peer
+	retry     time.Duration
+	addresses []string // of the latest test
+	trials    []*trial // of the test in progress
+
+	doubter pki.ID    // a peer that seems unable to connect, and is asked next
+	doubted time.Time // when a doubt last caused a test
+	called  bool      // a server-mode peer has called this node
+
+	decided bool   // a test has had a result
+	failed  *trial // the latest failure; nil while all peers seem able to connect
+	partly  bool   // another peer connected in the same test
+	good    int    // successful tests since then
+	slow    int    // consecutive tests in which a handshake timed out
+}
+
+// A trial is one peer's part in a test.
+type trial struct {
+	peer     pki.ID
+	name     string
+	queue    []string // addresses that are still to be tried
+	open     int      // requests in flight
+	failures []DialFailure
+	reached  bool
+	unclear  bool // a request went unanswered, which is no evidence
+	slow     bool // a handshake timed out, as it does on an overloaded machine
+}
+
+func (t *trial) over() bool { return t.reached || t.unclear || t.open == 0 && len(t.queue) == 0 }
+
+// doubtReach schedules a test because peer seems unable to connect to this node.
+func (m *Machine) doubtReach(peer pki.ID) {
+	if m.reach.failed == nil && m.reach.doubter.IsZero() {
+		m.reach.doubter = peer
+	}
+}
+
+// testReach starts a test if one is due.
+func (m *Machine) testReach(now time.Time) {
+	r := &m.reach
+	if !m.testsReach() {
+		*r = reachability{}
+		return
+	}
+	if len(m.active.ids) == 0 || len(r.trials) > 0 || m.verifyingObserved() {
+		return
+	}
+	switch {
+	case r.next.IsZero():
+		r.next = now.Add(reachFirst - 2*roundSlack) // the next round
+		return
+	case !now.Before(r.next), r.addresses != nil && !slices.Equal(r.addresses, m.contact.Addresses):
+	case r.decided && !r.doubter.IsZero() && now.Sub(r.doubted) >= reachDoubt:
+		r.doubted = now
+	default:
+		return
+	}
+	r.addresses = m.contact.Addresses
+	for _, e := range m.witnesses(now) {
+		r.trials = append(r.trials, m.beginTrial(now, e))
+	}
+	r.doubter = pki.ID{}
+	m.judgeReach(now)
+}
+
+func (m *Machine) testsReach() bool {
+	return m.mode() == pki.Server && len(m.contact.Addresses) > 0 && (m.cfg.Relay.Offer || len(m.cfg.Relay.Use) > 0)
+}
+
+// witnesses selects the peers to ask: the one that is most likely to fail, and one elsewhere.
+func (m *Machine) witnesses(now time.Time) []*view.Entry {
+	var peers []*view.Entry
+	for _, i := range m.cfg.Random.Perm(len(m.active.ids)) {
+		if e := m.linked(i); e != nil && !e.Unreachable {
+			peers = append(peers, e)
+		}
+	}
+	// Links go both ways, so an active peer that does not call probably cannot.
+	slices.SortStableFunc(peers, func(a, b *view.Entry) int { return m.attempt(a.ID).called.Compare(m.attempt(b.ID).called) })
+	if e := m.likelyFailure(); e != nil {
+		peers = slices.Insert(slices.DeleteFunc(peers, func(p *view.Entry) bool { return p == e }), 0, e)
+	}
+	if len(peers) <= 2 {
+		return peers
+	}
+	paths := m.distances.Paths(now)
+	elsewhere := slices.IndexFunc(peers[1:], func(e *view.Entry) bool {
+		return !m.otherFamily(e) && paths[e.ID].Group != paths[peers[0].ID].Group
+	})
+	if elsewhere < 0 {
+		return []*view.Entry{peers[0], peers[len(peers)-1]}
+	}
+	return []*view.Entry{peers[0], peers[1+elsewhere]}
+}
+
+// likelyFailure returns the peer that failed before or has caused a doubt, or else one that may have
+// no IP version in common with this node. It returns nil if there is none.
+func (m *Machine) likelyFailure() *view.Entry {
+	id := m.reach.doubter
+	if m.reach.failed != nil {
+		id = m.reach.failed.peer
+	}
+	if e := m.view.Get(id); e != nil && e.Server() && e.State == view.Alive && (!e.Unreachable || m.otherFamily(e)) {
+		return e
+	}
+	return m.otherFamilyPeer()
+}
+
+// otherFamily reports whether a peer and this node advertise no IP version in common.
+func (m *Machine) otherFamily(e *view.Entry) bool {
+	return len(e.Addresses) > 0 && len(m.contact.Addresses) > 0 && familiesOf(e.Addresses)&familiesOf(m.contact.Addresses) == 0
+}
+
+func (m *Machine) otherFamilyPeer() *view.Entry {
+	for _, e := range m.view.Entries() {
+		if e.State == view.Alive && m.otherFamily(e) {
+			return e
+		}
+	}
+	return nil
+}
+
+// beginTrial asks a peer to dial the first address, which usually settles the matter. If that fails,
+// the peer tries the others, and the first one again.
+func (m *Machine) beginTrial(now time.Time, e *view.Entry) *trial {
+	t, addresses := &trial{peer: e.ID, name: e.Name}, m.reach.addresses
+	if e.Unreachable { // it cannot even be asked
+		for _, a := range addresses {
+			t.failures = append(t.failures, DialFailure{a, "the two nodes have no IP version in common"})
+		}
+		return t
+	}
+	t.queue = append(slices.Clone(addresses), addresses[0])
+	m.continueTrial(now, t, 1)
+	return t
+}
+
+func (m *Machine) continueTrial(now time.Time, t *trial, atOnce int) {
+	for ; t.open < atOnce && len(t.queue) > 0; t.queue = t.queue[1:] {
+		t.open++
+		m.send(now, t.peer, ReachRequest{Address: t.queue[0]}).trial = t
+		m.effects.Sends[len(m.effects.Sends)-1].Timeout = reachTimeout
+	}
+}
+
+// trialAnswered records the outcome of a trial's request. The response is nil if there was none.
+func (m *Machine) trialAnswered(now time.Time, t *trial, address string, resp *ReachResponse) {
+	if t.over() || m.left {
+		return
+	}
+	switch t.open--; {
+	case resp == nil:
+		t.unclear = true
+	case resp.Error == "":
+		t.reached = true
+	default:
+		t.slow = t.slow || resp.Slow
+		if !slices.ContainsFunc(t.failures, func(f DialFailure) bool { return f.Address == address }) {
+			t.failures = append(t.failures, DialFailure{address, resp.Error})
+		}
+		m.continueTrial(now, t, reachAtOnce)
+	}
+	m.judgeReach(now)
+	m.tendRelays(now)
+}
+
+// judgeReach ends the test once all of its trials are over, and schedules the next.
+func (m *Machine) judgeReach(now time.Time) {
+	r := &m.reach
+	if slices.ContainsFunc(r.trials, func(t *trial) bool { return !t.over() }) {
+		return
+	}
+	trials := r.trials
+	r.trials, r.next = nil, now.Add(reachEvery)
+	if r.slow++; !slices.ContainsFunc(trials, func(t *trial) bool { return t.slow && !t.reached }) {
+		r.slow = 0
+	}
+	reached := slices.ContainsFunc(trials, func(t *trial) bool { return t.reached })
+	failed := slices.IndexFunc(trials, func(t *trial) bool { return !t.reached && !t.unclear && (!t.slow || r.slow >= reachGood) })
+	switch {
+	case !slices.Equal(r.addresses, m.contact.Addresses): // the next round tests the new ones
+	case failed >= 0:
+		r.decided, r.retry, r.failed, r.partly, r.good = true, 0, trials[failed], reached, 0
+	case !reached || slices.ContainsFunc(trials, func(t *trial) bool { return !t.reached }):
+		r.decided, r.retry = r.decided || reached, min(max(reachFirst, 2*r.retry), reachEvery)
+		r.next = now.Add(m.spread(r.retry))
+	case r.failed != nil && r.good+1 < reachGood:
+		r.good, r.retry, r.next = r.good+1, 0, now.Add(reachConfirm)
+	default:
+		r.decided, r.retry, r.failed = true, 0, nil
+	}
+}

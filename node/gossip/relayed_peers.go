@@ -1,0 +1,91 @@
+package gossip
+
+import (
+	"slices"
+	"time"
+
+	"github.com/g2g-net/g2g/node/liveness"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// relayPatience is the extra time that a relayed peer has to answer. A new connection waits for the
+// peer's own address and perhaps for a failed relay, and then needs two more round trips.
+const relayPatience = time.Second
+
+// relayed reports whether a peer has relays, or had them recently. A refused or closed connection
+// then says nothing about the peer, because the relay may have failed.
+func (m *Machine) relayed(now time.Time, id pki.ID) bool {
+	e := m.view.Get(id)
+	return e != nil && (len(e.Relays) > 0 || now.Sub(m.attempt(id).relayed) < relayMemory)
+}
+
+// relaysChanged handles a peer's new member record, given the relays in the previous one.
+func (m *Machine) relaysChanged(now time.Time, e *view.Entry, before []view.Relay) {
+	if len(before) == 0 && len(e.Relays) > 0 && m.otherFamily(e) {
+		m.doubtReach(e.ID)
+	}
+	if slices.EqualFunc(before, e.Relays, func(a, b view.Relay) bool { return a.Address == b.Address }) {
+		return
+	}
+	a := m.attempt(e.ID)
+	a.relayed, a.next = now, time.Time{}
+	m.effects.Rerouted = append(m.effects.Rerouted, e.ID)
+	m.distances.ContactsChanged()
+	if e.Unreachable && len(e.Relays) > 0 && liveness.Judgeable(e) && !m.left {
+		m.sendProbe(now, e)
+	}
+}
+
+// EdgeAttached records that a member has taken this node as its relay.
+func (m *Machine) EdgeAttached(now time.Time, edge *view.Contact) {
+	m.forgetEdge(edge.ID)
+	m.relays.edges = append(m.relays.edges, edge)
+	if m.learn(now, edge.ID, edge); !m.Whole(now) {
+		m.Pin(now, edge)
+	}
+}
+
+// EdgeDetached records that an edge's stream has ended. The edge is probed, as it may have failed.
+func (m *Machine) EdgeDetached(now time.Time, id pki.ID) {
+	m.forgetEdge(id)
+	if e := m.view.Get(id); liveness.Judgeable(e) && !m.left {
+		m.sendProbe(now, e)
+	}
+}
+
+func (m *Machine) forgetEdge(id pki.ID) {
+	m.relays.edges = slices.DeleteFunc(m.relays.edges, func(c *view.Contact) bool { return c.ID == id })
+}
+
+// pinRelays keeps this node's relays and edges in its view.
+func (m *Machine) pinRelays(now time.Time) {
+	if now.Before(m.relays.nextPin) || m.Whole(now) {
+		return
+	}
+	m.relays.nextPin = now.Add(PinLife / 4)
+	for _, c := range append(m.WantedRelays(), m.relays.edges...) {
+		m.Pin(now, c)
+	}
+}
+
+// Relays returns the relays in a peer's member record.
+func (m *Machine) Relays(id pki.ID) []view.Relay {
+	if e := m.view.Get(id); e != nil {
+		return e.Relays
+	}
+	return nil
+}
+
+// RelayName returns the name of the relay at an address, or the address if it is not in the view.
+func (m *Machine) RelayName(address string) string {
+	if slices.Contains(m.contact.Addresses, address) {
+		return m.contact.Name
+	}
+	for _, e := range m.view.Entries() {
+		if e.OffersRelay && !e.State.Fallen() && slices.Contains(e.Addresses, address) {
+			return e.Name
+		}
+	}
+	return address
+}

@@ -1,0 +1,339 @@
+package gossip
+
+import (
+	"net"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+const (
+	// MaxRelays is how many relays a node takes.
+	MaxRelays = 2
+
+	// relayGrace is how long a node with another relay keeps one that it has marked dead.
+	relayGrace = 10 * time.Second
+
+	// relayRetry is the longest time for which a node avoids a relay that failed.
+	relayRetry = time.Minute
+
+	// relayMemory is how long after a peer last had relays its refused connections prove nothing.
+	relayMemory = time.Minute
+
+	// directPeers is how many active peers without relays a relayed node tries to have, so that its
+	// heartbeats get out when a relay fails.
+	directPeers = 2
+
+	relayAuto = "auto"
+)
+
+// RelaySettings configures relays. With the zero value, a node neither uses nor offers one.
+type RelaySettings struct {
+	Offer bool
+	Use   []string // "auto", or names and IDs; empty for none
+}
+
+func (s RelaySettings) auto() bool { return len(s.Use) == 1 && s.Use[0] == relayAuto }
+
+func (s RelaySettings) allows(c *view.Contact) bool {
+	return len(c.Addresses) > 0 && (s.auto() || slices.ContainsFunc(s.Use, func(use string) bool { return names(use, c) }))
+}
+
+func names(use string, c *view.Contact) bool { return use == c.Name || use == c.ID.String() }
+
+// relays holds the relays of this node, and the edges that it relays for.
+type relays struct {
+	links     []*relayLink
+	announced []view.Relay // as the member record lists them
+	offered   bool         // as the member record says
+	lacking   time.Time    // since when the node has had no relay although it wants one
+	warned    bool         // about that
+	tooLarge  string       // why the member record cannot list the relays
+
+	edges   []*view.Contact
+	nextPin time.Time
+}
+
+// A relayLink is a relay that this node uses or is connecting to.
+type relayLink struct {
+	contact *view.Contact
+	asked   time.Time
+	since   time.Time // when it accepted this node; zero until then
+	slowed  time.Time // when it last began to throttle
+	RelayState
+}
+
+// RelayState is what the driver knows about an open stream to a relay.
+type RelayState struct {
+	Dialed       string // the relay's address that the stream uses
+	RegisterPort uint16
+	Throttled    bool
+}
+
+// relayBackoff records why a peer failed as a relay, and when to try it again.
+type relayBackoff struct {
+	reason string
+	delay  time.Duration
+	next   time.Time
+}
+
+func (l *relayLink) up() bool { return !l.since.IsZero() }
+
+// throttled stays true for a while, so that a relay cannot make the node publish record after record.
+func (l *relayLink) throttled(now time.Time) bool {
+	return l.Throttled || now.Sub(l.slowed) < relayGrace
+}
+
+func (r *relays) find(id pki.ID) *relayLink {
+	if i := slices.IndexFunc(r.links, func(l *relayLink) bool { return l.contact.ID == id }); i >= 0 {
+		return r.links[i]
+	}
+	return nil
+}
+
+func (r *relays) working() []*relayLink {
+	return slices.DeleteFunc(slices.Clone(r.links), func(l *relayLink) bool { return !l.up() })
+}
+
+// WantedRelays returns the relays to which the driver should keep a stream open. Effects.Relays
+// reports a change.
+func (m *Machine) WantedRelays() (wanted []*view.Contact) {
+	for _, l := range m.relays.links {
+		wanted = append(wanted, l.contact)
+	}
+	return wanted
+}
+
+// RelayUp records that a relay has accepted this node, or that the state of its stream has changed.
+func (m *Machine) RelayUp(now time.Time, id pki.ID, state RelayState) {
+	l := m.relays.find(id)
+	if l == nil {
+		return
+	}
+	if !l.up() {
+		l.since = now
+		m.notice(KindRelay, Info, id, "now reachable through relay %s", l.contact.Name)
+	}
+	if state.Throttled && !l.throttled(now) {
+		l.slowed = now
+		m.notice(KindRelay, Warning, id, "%s", ThrottledAdvice("connections to this node", l.contact.Name))
+	}
+	l.RelayState = state
+	m.tendRelays(now)
+}
+
+// ThrottledAdvice tells a user how to speed up connections that a relay's rate limit is delaying.
+func ThrottledAdvice(connections, relay string) string {
+	return connections + " are slowed by the rate limit of a relay; raise relay.rate on " + relay
+}
+
+// RelayDown records that a stream to a relay has ended or could not be opened. If the relay is full,
+// the node waits longer before it asks again.
+func (m *Machine) RelayDown(now time.Time, id pki.ID, reason string, full bool) {
+	l := m.relays.find(id)
+	if l == nil {
+		return
+	}
+	b := &m.attempt(id).relay
+	if full && b.reason != reason {
+		m.notice(KindRelay, Warning, id, "cannot use relay %s: %s", l.contact.Name, reason)
+	}
+	if l.up() && now.Sub(l.since) >= relayRetry {
+		b.delay = 0
+	}
+	if b.delay = min(max(firstRetry, 2*b.delay), relayRetry); full {
+		b.delay = relayRetry
+	}
+	b.reason, b.next = reason, now.Add(m.spread(b.delay))
+	m.dropRelay(l, reason)
+	m.tendRelays(now)
+}
+
+// dropRelay gives up a relay. An empty reason means that the node no longer wants it.
+func (m *Machine) dropRelay(l *relayLink, reason string) {
+	m.relays.links = slices.DeleteFunc(m.relays.links, func(other *relayLink) bool { return other == l })
+	m.effects.Relays = true
+	switch {
+	case !l.up() || m.left:
+	case reason != "":
+		m.notice(KindRelay, Warning, l.contact.ID, "lost relay %s: %s", l.contact.Name, reason)
+	case m.cfg.Relay.auto():
+		m.notice(KindRelay, Info, l.contact.ID, "peers can connect directly again; no longer using relay %s", l.contact.Name)
+	default:
+		m.notice(KindRelay, Info, l.contact.ID, "no longer using relay %s, which is not in relay.use", l.contact.Name)
+	}
+}
+
+func (m *Machine) wantRelays() int {
+	switch use := m.cfg.Relay; {
+	case m.mode() != pki.Server || use.auto() && m.reach.failed == nil:
+		return 0
+	case use.auto():
+		return MaxRelays
+	default:
+		return min(len(use.Use), MaxRelays)
+	}
+}
+
+// tendRelays drops and takes relays as needed, and updates the member record.
+func (m *Machine) tendRelays(now time.Time) {
+	if m.left {
+		return
+	}
+	for _, l := range slices.Clone(m.relays.links) {
+		if reason, drop := m.reviewRelay(now, l); drop {
+			m.dropRelay(l, reason)
+		}
+	}
+	for len(m.relays.links) < m.wantRelays() {
+		e := m.chooseRelay(now)
+		if e == nil {
+			break
+		}
+		m.relays.links, m.effects.Relays = append(m.relays.links, &relayLink{contact: e.Contact, asked: now}), true
+		m.relays.nextPin = time.Time{}
+	}
+	m.announceRelays(now)
+	m.warnLacking(now)
+}
+
+// reviewRelay reports whether to drop a relay, and why.
+func (m *Machine) reviewRelay(now time.Time, l *relayLink) (reason string, drop bool) {
+	switch e := m.view.Get(l.contact.ID); {
+	case m.wantRelays() == 0:
+		return "", true
+	case e == nil:
+		return "it is no longer listed", true
+	case !m.cfg.Relay.allows(e.Contact):
+		return "", true
+	case e.State == view.Evicted:
+		return "it was evicted", true
+	case e.State == view.Left:
+		return "it has shut down", true
+	case !e.OffersRelay:
+		return "it no longer offers to relay", true
+	case e.State == view.Dead && (len(m.relays.working()) < MaxRelays || now.Sub(e.Since) >= relayGrace):
+		return "it is dead", true
+	default:
+		m.effects.Relays = m.effects.Relays || e.Contact != l.contact
+		l.contact = e.Contact
+		return "", false
+	}
+}
+
+// offersRelay reports whether this node should offer to relay. One that some peer cannot reach does
+// so only if it has a public address and another peer can.
+func (m *Machine) offersRelay() bool {
+	return m.cfg.Relay.Offer && m.mode() == pki.Server &&
+		(m.reach.failed == nil || m.reach.partly && slices.ContainsFunc(m.cfg.Addresses, view.IsPublic))
+}
+
+// announceRelays publishes a member record if the relays or the offer to relay have changed.
+func (m *Machine) announceRelays(now time.Time) {
+	r := &m.relays
+	var list []view.Relay
+	for i := range view.MaxRelays / MaxRelays { // each relay's best address comes first
+		for _, l := range r.working() {
+			addresses := relayAddresses(l.contact, l.Dialed)
+			if i < len(addresses) && !slices.ContainsFunc(list, func(r view.Relay) bool { return r.Address == addresses[i] }) {
+				list = append(list, view.Relay{Address: addresses[i], Throttled: l.throttled(now)})
+			}
+		}
+	}
+	// Peers accept only a few records in a row, so good news waits a moment for the other relay.
+	if len(list) >= len(r.announced) && slices.ContainsFunc(r.links, func(l *relayLink) bool {
+		return !l.up() && now.Sub(l.asked) < lookEvery/2
+	}) {
+		return
+	}
+	announced, offered := r.announced, r.offered
+	if r.announced, r.offered = list, m.offersRelay(); slices.Equal(list, announced) && r.offered == offered {
+		return
+	}
+	if err := m.publish(now); err != nil {
+		if r.announced, r.offered = announced, offered; r.tooLarge == "" {
+			m.notice(KindRelay, Error, pki.ID{}, "cannot advertise relays: %v", err)
+		}
+		r.tooLarge = err.Error()
+		return
+	}
+	r.tooLarge = ""
+	m.tellActive(now)
+	for _, l := range r.working() {
+		if !m.Active(l.contact.ID) {
+			m.tell(now, l.contact.ID)
+		}
+	}
+}
+
+// warnLacking reports once that the node has had no relay for a while, although it wants one.
+func (m *Machine) warnLacking(now time.Time) {
+	switch r := &m.relays; {
+	case m.wantRelays() == 0 || len(r.announced) > 0 || len(m.active.ids) == 0:
+		r.lacking, r.warned = time.Time{}, false
+	case r.lacking.IsZero():
+		r.lacking = now
+	case !r.warned && now.Sub(r.lacking) >= relayGrace:
+		r.warned = true
+		m.notice(KindRelay, Warning, pki.ID{}, "this node has no relay: %s", m.relayStatus(now).Error)
+	}
+}
+
+// keepDirectPeers joins a peer that has no relays if too few active peers are like that.
+func (m *Machine) keepDirectPeers(now time.Time) {
+	if !m.lacksDirectPeers() || m.joining() > 0 {
+		return
+	}
+	direct := slices.DeleteFunc(slices.Clone(m.view.Entries()), func(e *view.Entry) bool {
+		return len(e.Relays) > 0 || e.Unreachable || m.Active(e.ID) || !m.joinable(now, e, m.attempts[e.ID])
+	})
+	if len(direct) > 0 {
+		m.join(now, direct[m.cfg.Random.IntN(len(direct))].ID)
+	}
+}
+
+func (m *Machine) lacksDirectPeers() bool {
+	return len(m.relays.announced) > 0 && len(m.active.ids)-len(m.relayedPeers()) < directPeers
+}
+
+func (m *Machine) relayedPeers() (ids []pki.ID) {
+	for i, id := range m.active.ids {
+		if e := m.linked(i); e != nil && len(e.Relays) > 0 {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
+// makeRoomForDirect parts with a relayed active peer if e is a direct one that this node lacks.
+func (m *Machine) makeRoomForDirect(now time.Time, e *view.Entry) {
+	if len(m.active.ids) == MaxActive && len(e.Relays) == 0 && !m.Active(e.ID) && m.lacksDirectPeers() {
+		relayed := m.relayedPeers()
+		m.part(now, relayed[m.cfg.Random.IntN(len(relayed))])
+	}
+}
+
+// registerAddress returns the address of the relay's registration port, or "" if it has none.
+func (l *relayLink) registerAddress() string {
+	host, _, err := net.SplitHostPort(relayAddresses(l.contact, l.Dialed)[0])
+	if err != nil || l.RegisterPort == 0 {
+		return ""
+	}
+	return net.JoinHostPort(host, strconv.Itoa(int(l.RegisterPort)))
+}
+
+// TokenAddresses returns the registration addresses for a token, given this node's own. Those of its
+// relays come after the first.
+func (m *Machine) TokenAddresses(own []string) []string {
+	var relays []string
+	for _, l := range m.relays.working() {
+		if a := l.registerAddress(); a != "" && !slices.Contains(own, a) && !slices.Contains(relays, a) {
+			relays = append(relays, a)
+		}
+	}
+	all := slices.Insert(slices.Clone(own), min(1, len(own)), relays...)
+	return all[:min(len(all), pki.MaxTokenAddresses)]
+}

@@ -1,0 +1,135 @@
+package relay
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// Burst is how long a relay can save up its rate.
+	Burst = 256 * time.Second
+
+	// maxTurn is the most that an edge sends in one turn. At low rates a turn is smaller, so that
+	// gossip never waits longer than a second divided by turnsPerSecond.
+	maxTurn        = 32 << 10
+	turnsPerSecond = 8
+
+	// gossipTurns is how many turns' worth of gossip can pass while a program waits. Callers choose
+	// their class, so gossip must not be able to take the whole rate.
+	gossipTurns = 3
+)
+
+// A class is a priority for the rate.
+type class int
+
+const (
+	gossipClass class = iota
+	programClass
+	classes
+)
+
+// A pacer is a token bucket that edges share in turns.
+type pacer struct {
+	rate atomic.Int64 // bytes per second; 0 for no limit
+
+	mu      sync.Mutex
+	tokens  float64
+	filled  time.Time
+	turns   [classes][]*share // the edges that wait, the next one first
+	favored int               // bytes of gossip that have passed since a waiting program's last turn
+	timer   *time.Timer
+}
+
+// A share is one edge's place in a pacer, which guards it.
+type share struct{ waiting [classes][]*request }
+
+type request struct {
+	size     int
+	granted  chan struct{}
+	canceled atomic.Bool
+}
+
+func (p *pacer) setRate(rate int64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.refill()
+	if p.rate.Swap(rate) == 0 {
+		p.tokens = float64(rate) * Burst.Seconds()
+	}
+	p.dispatch()
+}
+
+// turn returns the most that one request may ask for, or 0 if there is no limit.
+func (p *pacer) turn() int { return int(min(maxTurn, p.rate.Load()/turnsPerSecond)) }
+
+// take waits until size bytes may pass or done is closed, and returns how long that took.
+func (p *pacer) take(s *share, c class, size int, done <-chan struct{}) time.Duration {
+	if p.rate.Load() == 0 {
+		return 0
+	}
+	r := &request{size: size, granted: make(chan struct{})}
+	p.mu.Lock()
+	if len(s.waiting[c]) == 0 {
+		p.turns[c] = append(p.turns[c], s)
+	}
+	s.waiting[c] = append(s.waiting[c], r)
+	p.dispatch()
+	p.mu.Unlock()
+	select {
+	case <-r.granted:
+		return 0
+	default:
+	}
+	began := time.Now()
+	select {
+	case <-r.granted:
+	case <-done:
+		r.canceled.Store(true)
+	}
+	return time.Since(began)
+}
+
+func (p *pacer) refill() {
+	now, rate := time.Now(), float64(p.rate.Load())
+	p.tokens, p.filled = min(p.tokens+rate*now.Sub(p.filled).Seconds(), rate*Burst.Seconds()), now
+}
+
+// dispatch grants requests while there are tokens, and then sets the timer for the next one.
+func (p *pacer) dispatch() {
+	p.refill()
+	for len(p.turns[gossipClass])+len(p.turns[programClass]) > 0 {
+		c, contested := gossipClass, len(p.turns[programClass]) > 0
+		if contested && (len(p.turns[gossipClass]) == 0 || p.favored >= gossipTurns*p.turn()) {
+			c = programClass
+		}
+		s := p.turns[c][0]
+		r := s.waiting[c][0]
+		if rate := float64(p.rate.Load()); rate > 0 && !r.canceled.Load() {
+			if missing := float64(r.size) - p.tokens; missing > 0 {
+				p.wake(time.Duration(missing/rate*float64(time.Second)) + time.Microsecond)
+				return
+			}
+			p.tokens -= float64(r.size)
+			if p.favored += r.size; c == programClass || !contested {
+				p.favored = 0
+			}
+		}
+		close(r.granted)
+		if s.waiting[c], p.turns[c] = s.waiting[c][1:], p.turns[c][1:]; len(s.waiting[c]) > 0 {
+			p.turns[c] = append(p.turns[c], s)
+		}
+	}
+}
+
+func (p *pacer) wake(after time.Duration) {
+	if p.timer != nil {
+		p.timer.Reset(after)
+		return
+	}
+	p.timer = time.AfterFunc(after, func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.dispatch()
+	})
+}

@@ -1,0 +1,161 @@
+package transport
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"net"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/relay"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// A routed connection is one that was dialed by one of view.Paths, and is about to shake hands.
+type routed struct {
+	raw
+	path string
+}
+
+// connect opens a raw connection by one of a peer's paths. It limits the time to connect, which in
+// gRPC grows with the backoff. Where a name must be looked up, only gRPC's limit applies.
+func (p *Pool) connect(ctx context.Context, id pki.ID, path string) (net.Conn, error) {
+	address, relayed := view.SplitPath(path)
+	if relayed && p.config.Hub != nil && p.config.IsOwn(address) {
+		if conn, err := p.config.Hub.Dial(ctx, id); !errors.Is(err, relay.ErrNoEdge) {
+			return conn, err
+		}
+	}
+	if _, err := netip.ParseAddrPort(address); err == nil {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, connectTimeout)
+		defer cancel()
+	}
+	began := time.Now()
+	conn, err := p.config.Dial(ctx, address)
+	if err != nil {
+		p.config.Registry.dials.failed(ctx, id, path, began, err)
+	}
+	return conn, err
+}
+
+// Move gives a peer in the pool new paths. Connections by a path that is gone finish their calls.
+func (p *Pool) Move(id pki.ID, paths []string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if peer := p.peers[id]; peer != nil && !p.closed {
+		peer.move(paths)
+	}
+}
+
+// PreferDirect tries the paths of a peer that come before its relays. If the peer answers there, new
+// calls use a new connection.
+func (p *Pool) PreferDirect(ctx context.Context, id pki.ID, paths []string) {
+	for _, path := range paths {
+		if _, relayed := view.SplitPath(path); relayed {
+			return
+		}
+		if Found(ctx, p.config, path, id) == nil {
+			p.Redial(id)
+			return
+		}
+	}
+}
+
+// Dials describes how a node last connected to a peer.
+type Dials struct {
+	Via      string                 // the relay of the latest connection; empty if that was direct
+	Failures map[string]DialFailure // by path, for those whose latest attempt failed
+}
+
+// A DialFailure is a failed attempt to connect.
+type DialFailure struct {
+	Error string
+	At    time.Time
+}
+
+// dialLog holds the [Dials] of at most MaxLeaves peers.
+type dialLog struct {
+	mu    sync.Mutex
+	peers map[pki.ID]*Dials
+}
+
+// of returns the entry for a peer. The lock must be held.
+func (l *dialLog) of(id pki.ID) *Dials {
+	if l.peers[id] == nil {
+		for other := range l.peers { // any one makes room
+			if len(l.peers) < MaxLeaves {
+				break
+			}
+			delete(l.peers, other)
+		}
+		l.peers[id] = &Dials{}
+	}
+	return l.peers[id]
+}
+
+func (l *dialLog) connected(id pki.ID, path, via string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	d := l.of(id)
+	d.Via = via
+	delete(d.Failures, path)
+}
+
+// failed records the failure of an attempt that began at the given time, in ctx.
+func (l *dialLog) failed(ctx context.Context, id pki.ID, path string, began time.Time, err error) {
+	failure := DialFailure{Error: printable(err.Error()), At: time.Now()}
+	if errors.Is(ctx.Err(), context.Canceled) {
+		if time.Since(began) < dialApart-dialApart/5 {
+			return // another path was merely faster
+		}
+		failure.Error = "no response"
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	d := l.of(id)
+	if d.Failures == nil || len(d.Failures) >= view.MaxAddresses+view.MaxRelays {
+		d.Failures = map[string]DialFailure{}
+	}
+	d.Failures[path] = failure
+}
+
+// Dials returns how this node last connected to a peer.
+func (r *Registry) Dials(id pki.ID) (_ Dials, ok bool) {
+	r.dials.mu.Lock()
+	defer r.dials.mu.Unlock()
+	d := r.dials.peers[id]
+	if d == nil {
+		return Dials{}, false
+	}
+	return Dials{Via: d.Via, Failures: maps.Clone(d.Failures)}, true
+}
+
+// Relayed returns the peers to which this node has connected through a relay, each with the relays
+// that carry the calls of programs.
+func (r *Registry) Relayed() map[pki.ID][]string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	peers := map[pki.ID][]string{}
+	for id, conns := range r.peers {
+		for _, c := range conns {
+			if c.inbound || c.via == "" {
+				continue
+			}
+			if peers[id] = slices.Clip(peers[id]); c.programs {
+				peers[id] = append(peers[id], c.via)
+			}
+		}
+	}
+	return peers
+}
+
+// CloseVia closes the connections that go through a relay with the given addresses: all of them, or
+// only those that this node opened for programs.
+func (r *Registry) CloseVia(addresses []string, all bool) int {
+	return r.end(func(c *connection) bool { return (all || c.programs) && slices.Contains(addresses, c.via) })
+}

@@ -1,0 +1,262 @@
+package transport
+
+import (
+	"context"
+	"errors"
+	"io"
+	"math"
+	"net"
+	"net/netip"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/keepalive"
+	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/relay"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/node/wire"
+	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/gossippb"
+)
+
+const (
+	// A stream to a relay is idle most of the time. Its pings keep NAT mappings open.
+	relayPing        = 15 * time.Second
+	relayPingTimeout = 5 * time.Second
+
+	// relayLook is how often a link checks whether the node has a new certificate. It is also how
+	// long a stream must have lasted for the link to reopen it without reporting a failure.
+	relayLook = 5 * time.Second
+
+	// maxPickups limits the connections that a link is opening at once, so that they fit into the
+	// relay's gate.
+	maxPickups = MaxUnproven / 2
+
+	// maxRelayedUnproven limits the unproven connections that arrive through one relay.
+	maxRelayedUnproven = relay.NewBurst + MaxUnproven
+)
+
+// A RelayLink makes a node reachable through one relay.
+type RelayLink struct {
+	Config  PoolConfig
+	Port    *Port
+	Relay   atomic.Pointer[view.Contact] // the relay's latest member record
+	Contact func() *view.Contact         // returns this node's
+	Up      func(gossip.RelayState)      // is called when the relay accepts the node, and with each change
+
+	// The relay's word on callers' addresses counts only in this gate.
+	gate    *Gate
+	proofs  proofs
+	pickups chan pickup
+}
+
+// A RelayError is why a [RelayLink] ended.
+type RelayError struct {
+	Reason string
+	Full   bool // the relay has no room for another member
+}
+
+func (e *RelayError) Error() string { return e.Reason }
+
+// A relayStream is one call of the Relay method, on a connection of its own.
+type relayStream struct {
+	leaf   *pki.Leaf
+	opened time.Time
+	ended  chan error
+}
+
+// A pickup is a connection that waits at a relay.
+type pickup struct {
+	relay.Offer
+	dialed  string // the relay's address as its member record has it
+	address string // the one to dial
+	expires time.Time
+}
+
+// Run keeps a stream to the relay open until that fails or ctx ends. Connections that have arrived
+// stay open after it returns.
+func (l *RelayLink) Run(ctx context.Context) *RelayError {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	l.gate = NewGate(GateConfig{Known: func(netip.Addr) bool { return true }})
+	l.gate.room = maxRelayedUnproven
+	l.pickups = make(chan pickup, relay.MaxEdgeConnections)
+	go l.pickUpAll(ctx)
+	look := time.NewTicker(relayLook)
+	defer look.Stop()
+	current, err := l.open(ctx)
+	for err == nil {
+		select {
+		case err = <-current.ended: // as it does when either node revokes its certificates
+			if Unreached(err) && time.Since(current.opened) >= relayLook {
+				current, err = l.open(ctx)
+			}
+		case <-look.C:
+			// The relay judges this node's membership by the stream's certificate. It ends the old stream.
+			if l.Config.Source.Leaf() != current.leaf {
+				current, err = l.open(ctx)
+			}
+		}
+	}
+	return &RelayError{Reason: status.Convert(err).Message(), Full: status.Code(err) == codes.ResourceExhausted}
+}
+
+// open starts a stream and waits until the relay has accepted it.
+func (l *RelayLink) open(ctx context.Context) (*relayStream, error) {
+	s := &relayStream{leaf: l.Config.Source.Leaf(), opened: time.Now(), ended: make(chan error, 1)}
+	ctx, cancel := context.WithCancel(ctx)
+	timeout := time.AfterFunc(greetTimeout, cancel)
+	defer timeout.Stop()
+	accepted := make(chan struct{})
+	go func() {
+		defer cancel()
+		s.ended <- l.stream(ctx, accepted)
+	}()
+	select {
+	case <-accepted:
+		return s, nil
+	case err := <-s.ended:
+		if ctx.Err() != nil && time.Since(s.opened) >= greetTimeout {
+			err = errors.New("it does not respond")
+		}
+		return nil, err
+	}
+}
+
+// stream runs one stream to its end. It closes accepted when the relay's first message arrives.
+func (l *RelayLink) stream(ctx context.Context, accepted chan<- struct{}) error {
+	conn, err := l.connect(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = conn.Close() }()
+	stream, err := gossippb.NewGossipClient(conn).Relay(ctx)
+	if err != nil {
+		return err
+	}
+	_ = stream.Send(&gossippb.RelayRequest{Contact: wire.Envelope(l.Contact().Sealed)}) // Recv reports a failure
+	resp, err := stream.Recv()
+	if err != nil {
+		return err
+	}
+	close(accepted)
+	go l.proofs.send(ctx, stream)
+	state := gossip.RelayState{Dialed: conn.dialed, Throttled: resp.GetThrottled()}
+	if port := resp.GetRegisterPort(); port <= math.MaxUint16 {
+		state.RegisterPort = uint16(port)
+	}
+	l.Up(state)
+	for {
+		if resp, err = stream.Recv(); err != nil {
+			return err
+		}
+		if resp.GetThrottled() != state.Throttled {
+			state.Throttled = resp.GetThrottled()
+			l.Up(state)
+		}
+		l.queue(resp, conn)
+	}
+}
+
+// A relayConn is the connection of one stream.
+type relayConn struct {
+	*grpc.ClientConn
+	dialed  string
+	address string // dialed, or the IP address that it resolved to
+}
+
+func (l *RelayLink) connect(ctx context.Context) (relayConn, error) {
+	to := l.Relay.Load()
+	return First(ctx, to.Addresses, func(ctx context.Context, address string) (relayConn, error) {
+		raw, err := l.Config.Dial(ctx, address)
+		if err != nil {
+			return relayConn{}, err
+		}
+		relaxKeepalive(raw)
+		conn, _, err := peerCredentials{source: l.Config.Source, registry: l.Config.Registry, expected: to.ID}.greet(ctx, raw)
+		if err != nil {
+			return relayConn{}, err
+		}
+		client, err := overOne(ctx, conn, grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: relayPing, Timeout: relayPingTimeout}))
+		if err != nil {
+			_ = conn.Close()
+			return relayConn{}, err
+		}
+		c := relayConn{client, address, address}
+		if _, isIP := netip.ParseAddrPort(address); isIP != nil && hostOf(raw.RemoteAddr()).IsValid() {
+			c.address = raw.RemoteAddr().String()
+		}
+		return c, nil
+	}, func(c relayConn) { _ = c.Close() })
+}
+
+// queue schedules the pickup of an offered connection, unless too many are waiting.
+func (l *RelayLink) queue(resp *gossippb.RelayResponse, from relayConn) {
+	if len(resp.GetTicket()) != len(relay.Ticket{}) {
+		return
+	}
+	caller, _ := netip.AddrFromSlice(resp.GetCaller())
+	offer := relay.Offer{Ticket: relay.Ticket(resp.GetTicket()), Caller: plain(caller)}
+	select {
+	case l.pickups <- pickup{offer, from.dialed, from.address, time.Now().Add(relay.PickupTime)}:
+	default:
+	}
+}
+
+func (l *RelayLink) pickUpAll(ctx context.Context) {
+	slots := make(chan struct{}, maxPickups)
+	for {
+		select {
+		case p := <-l.pickups:
+			slots <- struct{}{}
+			go func() {
+				defer func() { <-slots }()
+				l.pickUp(ctx, p)
+			}()
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// pickUp connects to the relay with a ticket, and gives the connection to the gossip server.
+func (l *RelayLink) pickUp(ctx context.Context, p pickup) {
+	ctx, cancel := context.WithDeadline(ctx, p.expires)
+	defer cancel()
+	raw, err := l.Config.Dial(ctx, p.address)
+	if err != nil {
+		return
+	}
+	relaxKeepalive(raw)
+	stop := context.AfterFunc(ctx, func() { _ = raw.Close() })
+	first := make([]byte, 1) // shows that the relay has taken the connection out of its gate
+	if _, err = raw.Write(p.Ticket.Pickup()); err == nil {
+		_, err = io.ReadFull(raw, first)
+	}
+	if !stop() || err != nil {
+		_ = raw.Close()
+		return
+	}
+	conn := l.gate.enterFrom(relayedConn{raw, relayedAddr(p.dialed)}, p.Caller)
+	conn.unread, conn.via, conn.proved = first, p.dialed, func() { l.proofs.add(p.Ticket) }
+	l.Port.deliver(accepted{conn: conn})
+}
+
+// A relayedConn is a connection that arrived through a relay. It has no remote IP address, because
+// neither the relay's nor the one that the relay claims can be treated as the caller's.
+type relayedConn struct {
+	net.Conn
+	remote relayedAddr
+}
+
+func (c relayedConn) RemoteAddr() net.Addr { return c.remote }
+
+// relayedAddr is the address of a relay, in place of a caller's.
+type relayedAddr string
+
+func (relayedAddr) Network() string  { return "relay" }
+func (a relayedAddr) String() string { return "via " + string(a) }

@@ -1,0 +1,115 @@
+package transport
+
+import (
+	"errors"
+	"net"
+	"sync"
+
+	"github.com/g2g-net/g2g/node/internal/relay"
+)
+
+// A Port is the listener of the gossip server. It hands the connections that are for the node's edges
+// to the hub, and adds those that arrive through the node's own relays.
+type Port struct {
+	listener  net.Listener
+	gate      *Gate
+	hub       *relay.Hub
+	strangers *limiter
+
+	accepted chan accepted
+	closed   chan struct{}
+	close    func() error
+}
+
+type accepted struct {
+	conn net.Conn
+	err  error
+}
+
+// NewPort starts accepting connections on l, behind the gate.
+func NewPort(l net.Listener, gate *Gate, hub *relay.Hub) *Port {
+	p := &Port{listener: l, gate: gate, hub: hub, strangers: newLimiter(), accepted: make(chan accepted), closed: make(chan struct{})}
+	p.close = sync.OnceValue(func() error {
+		close(p.closed)
+		return l.Close()
+	})
+	go p.accept()
+	return p
+}
+
+func (p *Port) accept() {
+	for {
+		conn, err := p.gate.accept(p.listener)
+		switch {
+		case err != nil: // the server knows which errors are temporary, and how long to pause
+			if !p.deliver(accepted{err: err}) || errors.Is(err, net.ErrClosed) {
+				return
+			}
+		case p.hub.Idle():
+			p.deliver(accepted{conn: conn})
+		default:
+			go p.route(conn)
+		}
+	}
+}
+
+// route reads the start of a connection to find out whom it is for. The gate limits how long that takes.
+func (p *Port) route(conn *gated) {
+	opening, err := relay.ReadOpening(conn)
+	switch {
+	case err != nil:
+		_ = conn.Close()
+	case opening.Ticket != nil:
+		if conn.free.Store(true); !p.hub.Pickup(*opening.Ticket, conn) {
+			_ = conn.Close()
+			return
+		}
+		conn.release(false)
+	case p.hub.Serves(opening):
+		p.pass(conn, opening)
+	default:
+		conn.unread = opening.Bytes
+		p.deliver(accepted{conn: conn})
+	}
+}
+
+// pass relays a connection. The hub limits its time and bytes from here on. A stranger also keeps
+// its place in the gate until the edge has authenticated it.
+func (p *Port) pass(conn *gated, opening relay.Opening) {
+	if conn.free.Store(true); conn.known {
+		conn.release(false)
+	} else if !p.strangers.allow(conn.source) {
+		_ = conn.Close()
+		return
+	}
+	p.hub.Pass(relay.Caller{Conn: conn, Opening: opening, Host: conn.host, Known: conn.known, Proven: func() { conn.release(true) }})
+}
+
+// deliver waits for the server to accept. It reports false if the port was closed first.
+func (p *Port) deliver(a accepted) bool {
+	select {
+	case p.accepted <- a:
+		return true
+	case <-p.closed:
+		if a.conn != nil {
+			_ = a.conn.Close()
+		}
+		return false
+	}
+}
+
+// Accept implements [net.Listener].
+func (p *Port) Accept() (net.Conn, error) {
+	select {
+	case a := <-p.accepted:
+		return a.conn, a.err
+	case <-p.closed:
+		return nil, net.ErrClosed
+	}
+}
+
+// Close closes the socket. Accepted and relayed connections stay open.
+func (p *Port) Close() error { return p.close() }
+
+// Addr implements [net.Listener].
+func (p *Port) Addr() net.Addr { return p.listener.Addr() }

@@ -1,0 +1,72 @@
+package transport
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/g2g-net/g2g/node/internal/relay"
+	"github.com/g2g-net/g2g/proto/gossippb"
+)
+
+// proofs holds the tickets of the callers that have recently authenticated as members. Each new
+// stream reports all of them, because a report can be lost with the stream that it replaces.
+type proofs struct {
+	mu      sync.Mutex
+	recent  []proof
+	expired int           // how many came before recent
+	added   chan struct{} // closed by the next add; nil if nobody waits
+}
+
+type proof struct {
+	ticket relay.Ticket
+	at     time.Time
+}
+
+func (p *proofs) add(t relay.Ticket) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.recent = append(p.recent, proof{t, time.Now()})
+	old := slices.IndexFunc(p.recent, func(p proof) bool { return time.Since(p.at) < relay.ProofTime })
+	p.recent, p.expired = p.recent[old:], p.expired+old
+	if p.added != nil {
+		close(p.added)
+		p.added = nil
+	}
+}
+
+// after returns one message's worth of the tickets that follow the first sent ones, and the new count.
+func (p *proofs) after(sent int) (tickets [][]byte, total int, added <-chan struct{}) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	sent = max(sent, p.expired)
+	unsent := p.recent[sent-p.expired:]
+	for _, proof := range unsent[:min(len(unsent), relay.MaxEdgeConnections)] {
+		tickets = append(tickets, proof.ticket[:])
+	}
+	if p.added == nil {
+		p.added = make(chan struct{})
+	}
+	return tickets, sent + len(tickets), p.added
+}
+
+// send reports tickets to the relay until the stream ends.
+func (p *proofs) send(ctx context.Context, stream grpc.BidiStreamingClient[gossippb.RelayRequest, gossippb.RelayResponse]) {
+	for sent := 0; ; {
+		tickets, total, added := p.after(sent)
+		if sent = total; len(tickets) > 0 {
+			if stream.Send(&gossippb.RelayRequest{Proven: tickets}) != nil {
+				return
+			}
+			continue
+		}
+		select {
+		case <-added:
+		case <-ctx.Done():
+			return
+		}
+	}
+}

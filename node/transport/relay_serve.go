@@ -1,0 +1,114 @@
+package transport
+
+import (
+	"errors"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/node/internal/relay"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/gossippb"
+)
+
+// Relaying is what the gossip service needs to act as a relay.
+type Relaying struct {
+	Hub          *relay.Hub
+	Source       Source
+	RegisterPort uint16
+
+	// Attached and Detached are told when a member takes this node as its relay, and when that ends.
+	Attached func(*view.Contact)
+	Detached func(pki.ID)
+}
+
+type relayServerStream = grpc.BidiStreamingServer[gossippb.RelayRequest, gossippb.RelayResponse]
+
+// Relay passes connections on to the caller until either end closes the stream.
+func (s *GossipService) Relay(stream relayServerStream) error {
+	member, ok := MemberFrom(stream.Context())
+	if !ok || s.Relaying.Hub == nil {
+		return status.Error(codes.FailedPrecondition, relay.ErrNotOffered.Error())
+	}
+	first, err := stream.Recv()
+	if err != nil {
+		return err
+	}
+	contact, err := s.Gate.Contact(time.Now(), first.GetContact())
+	if err != nil {
+		return status.Error(codes.InvalidArgument, err.Error())
+	}
+	if contact.ID != member.ID {
+		return status.Error(codes.InvalidArgument, "read relay request: the member record is not the caller's")
+	}
+	open := connectionFrom(stream.Context())
+	session, err := s.Relaying.Hub.Attach(relay.Credentials{ID: member.ID, Epoch: open.claims.Epoch, Member: func() bool {
+		_, err := open.judge(s.Relaying.Source.Trust(), time.Now())
+		return !out(err)
+	}})
+	if err != nil {
+		return relayError(err)
+	}
+	s.Relaying.Attached(contact)
+	defer func() {
+		if session.Close() {
+			s.Relaying.Detached(member.ID)
+		}
+	}()
+	return s.Relaying.serve(stream, session)
+}
+
+func (r Relaying) serve(stream relayServerStream, session *relay.Session) error {
+	// A member that does not read can block a send, which must not keep the stream from ending.
+	ended := make(chan error, 2)
+	go func() { ended <- receiveProofs(stream, session) }()
+	go func() { ended <- r.sendOffers(stream, session) }()
+	select {
+	case err := <-ended:
+		return err
+	case <-session.Done:
+		return relayError(session.Err)
+	}
+}
+
+func receiveProofs(stream relayServerStream, session *relay.Session) error {
+	for {
+		req, err := stream.Recv()
+		if err != nil {
+			return err
+		}
+		for _, ticket := range req.GetProven() {
+			if len(ticket) != len(relay.Ticket{}) {
+				return status.Error(codes.InvalidArgument, "read relay request: a ticket has the wrong length")
+			}
+			session.Prove(relay.Ticket(ticket))
+		}
+	}
+}
+
+func (r Relaying) sendOffers(stream relayServerStream, session *relay.Session) error {
+	for next := (&gossippb.RelayResponse{RegisterPort: uint32(r.RegisterPort)}); ; {
+		next.Throttled = session.Throttled()
+		if err := stream.Send(next); err != nil {
+			return err
+		}
+		select {
+		case offer := <-session.Offers:
+			next = &gossippb.RelayResponse{Ticket: offer.Ticket[:], Caller: offer.Caller.AsSlice()}
+		case <-session.Changed:
+			next = &gossippb.RelayResponse{}
+		case <-session.Done:
+			return relayError(session.Err)
+		}
+	}
+}
+
+func relayError(err error) error {
+	if errors.Is(err, relay.ErrFull) {
+		return status.Error(codes.ResourceExhausted, err.Error())
+	}
+	return status.Error(codes.FailedPrecondition, err.Error())
+}
