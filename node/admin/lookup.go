@@ -60,9 +60,9 @@ func (s *service) Members(pb *adminpb.MembersRequest, stream grpc.ServerStreamin
 	if err != nil {
 		return err
 	}
-	listed := map[pki.ID]*adminpb.Peer{}
+	listed, relays := map[pki.ID]*adminpb.Peer{}, newRelayIndex(p)
 	for _, peer := range p.Gossip.Peers {
-		listed[peer.ID] = peerOf(p, peer)
+		listed[peer.ID] = peerOf(p, peer, relays)
 	}
 	for records := range slices.Chunk(members.Records, peersPerMessage) {
 		part := &adminpb.MembersResponse{}

@@ -22,8 +22,9 @@ func snapshotOf(p Picture) *adminpb.Snapshot {
 	s := &adminpb.Snapshot{TimeMs: milli(p.Now), Self: selfOf(p)}
 	local := health.Local{Stopping: p.Leaving, DiskDelay: p.DiskDelay}
 	if g := p.Gossip; g != nil {
+		relays := newRelayIndex(p)
 		for _, peer := range byName(g.Peers) {
-			s.Peers = append(s.Peers, peerOf(p, peer))
+			s.Peers = append(s.Peers, peerOf(p, peer, relays))
 		}
 		s.Self.Groups, s.Self.Order = groupsOf(g.Groups), orderOf(g.Order)
 		local.StallLimit, local.InboundError = g.StallLimit, g.InboundError
@@ -48,6 +49,8 @@ func fit(s *adminpb.Snapshot) *adminpb.Snapshot {
 		func(p *adminpb.Peer) { p.Chain = nil },
 		func(p *adminpb.Peer) { p.Services = nil },
 		func(p *adminpb.Peer) { p.Offers = nil },
+		func(p *adminpb.Peer) { p.DialFailures = nil },
+		func(p *adminpb.Peer) { p.Relays = nil },
 		func(p *adminpb.Peer) { p.Addresses = p.Addresses[:min(1, len(p.Addresses))] },
 	} {
 		if proto.Size(s) <= MaxMessage {
@@ -95,7 +98,7 @@ func selfOf(p Picture) *adminpb.Self {
 	self.Clients, self.Active = clientsOf(g.Peers), count(len(g.Active))
 	self.MemberFrom, self.MemberUntil, self.Evicted = g.MemberFrom, g.MemberUntil, utf8Of(g.Evicted)
 	self.Converged, self.Isolated, self.Disagree = g.Converged, g.Isolated, namesOf(p).all(g.Disagree)
-	self.PartialView = g.PartialView
+	self.PartialView, self.Relay = g.PartialView, relayStatusOf(p)
 	return self
 }
 
@@ -125,7 +128,7 @@ func clientsOf(peers []gossip.Peer) (n uint32) {
 	return n
 }
 
-func peerOf(p Picture, peer gossip.Peer) *adminpb.Peer {
+func peerOf(p Picture, peer gossip.Peer, relays relayIndex) *adminpb.Peer {
 	leaf := &adminpb.Leaf{Epoch: peer.Epoch, NotAfter: peer.LeafEnds} // what its contact tells of one that no connection has shown yet
 	if shown, ok := p.Leaves[peer.ID]; ok && shown.Epoch >= peer.Epoch {
 		leaf = leafOf(shown)
@@ -138,6 +141,9 @@ func peerOf(p Picture, peer gossip.Peer) *adminpb.Peer {
 		Tags: pki.TagMap(peer.Tags), Active: peer.Active, ContactSequence: peer.Sequence, Incarnation: peer.Incarnation, Chain: chainOf(peer.Chain),
 	}
 	out.Offers = offersOf(peer.Offers)
+	out.Relays, out.OffersRelay = relays.of(peer.Contact), peer.OffersRelay
+	dials := p.Dials[peer.ID]
+	out.Via, out.DialFailures = relays.via(peer.ID, dials.Via, out.Relays), dialFailuresOf(dials.Failures)
 	out.Group, out.Position = peer.Path.Group, count(peer.Position)
 	if d := peer.Path; d.N > 0 {
 		out.LatencyMs, out.MedianMs, out.P99Ms = proto.Float64(fraction(d.Distance)), proto.Float64(fraction(d.Median)), proto.Float64(fraction(d.P99))

@@ -72,6 +72,7 @@ func TestSnapshotOf(t *testing.T) {
 		Signature: &adminpb.Signature{Sequence: 7, AgeMs: 1200}, Depth: 1, Chain: []*adminpb.ChainLink{w.adaLink()},
 		Clients: 1, Active: 1, Isolated: true, Disagree: []string{"node-a", w.founder.ID().Short()},
 		Pid: count(os.Getpid()), HasRules: true, Diagnosed: true, Findings: wantFinding(t, got, health.Isolated),
+		Relay: &adminpb.RelayStatus{Relaying: &adminpb.Relaying{}},
 	})
 	carol := w.peerMessage(w.carol, "node-a", w.serverToken, "alive")
 	carol.Active, carol.LastExchangeMs = true, noonMs
@@ -152,6 +153,15 @@ func (w world) full(t *testing.T) Picture {
 			ID: pki.ID{byte(i >> 8), byte(i)}, Name: strings.Repeat("n", pki.MaxName), Mode: pki.Server, Chain: chain,
 			Addresses: long(view.MaxAddresses), Services: long(4),
 		}}})
+	}
+	p.Dials = map[pki.ID]Dials{}
+	for _, peer := range p.Gossip.Peers {
+		dials := Dials{Via: peer.Addresses[0] + "0"}
+		for _, address := range long(view.MaxRelays) {
+			peer.Relays = append(peer.Relays, view.Relay{Address: address + "0"})
+			dials.Failures = append(dials.Failures, DialFailure{Address: address, Error: strings.Repeat("e", 1000)})
+		}
+		p.Dials[peer.ID] = dials
 	}
 	return p
 }

@@ -368,6 +368,7 @@ type Self struct {
 	Forwards      []*ProxyRule    `protobuf:"bytes,46,rep,name=forwards,proto3" json:"forwards,omitempty"`                             // In the order of the configuration.
 	Offers        []*Offer        `protobuf:"bytes,47,rep,name=offers,proto3" json:"offers,omitempty"`                                 // The services that the node advertises.
 	ServiceStats  []*ServiceStats `protobuf:"bytes,48,rep,name=service_stats,json=serviceStats,proto3" json:"service_stats,omitempty"` // Sorted by service, then by side.
+	Relay         *RelayStatus    `protobuf:"bytes,36,opt,name=relay,proto3" json:"relay,omitempty"`                                   // Unset if the node has not joined a network or its version has no relays.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -724,6 +725,387 @@ func (x *Self) GetServiceStats() []*ServiceStats {
 	return nil
 }
 
+func (x *Self) GetRelay() *RelayStatus {
+	if x != nil {
+		return x.Relay
+	}
+	return nil
+}
+
+// RelayStatus describes how a node uses relays, and what it relays for others. See docs/relays.md.
+type RelayStatus struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Use   []string               `protobuf:"bytes,1,rep,name=use,proto3" json:"use,omitempty"` // The relay.use setting: "auto", or names and IDs. Empty for none.
+	// True while the node is finding out whether it needs relays, or is connecting to its first one.
+	Pending     bool           `protobuf:"varint,2,opt,name=pending,proto3" json:"pending,omitempty"`
+	Needed      bool           `protobuf:"varint,3,opt,name=needed,proto3" json:"needed,omitempty"`  // True if a peer cannot connect to this node directly.
+	Witness     string         `protobuf:"bytes,4,opt,name=witness,proto3" json:"witness,omitempty"` // ID of that peer.
+	WitnessName string         `protobuf:"bytes,5,opt,name=witness_name,json=witnessName,proto3" json:"witness_name,omitempty"`
+	Failures    []*DialFailure `protobuf:"bytes,6,rep,name=failures,proto3" json:"failures,omitempty"` // That peer's error for each of this node's addresses.
+	Relays      []*Relay       `protobuf:"bytes,7,rep,name=relays,proto3" json:"relays,omitempty"`     // The relays in use, at most two.
+	Error       string         `protobuf:"bytes,8,opt,name=error,proto3" json:"error,omitempty"`       // Why the node has fewer relays than it wants.
+	// Names of the live peers whose g2g version cannot connect through a relay. Empty if relays is.
+	OldPeers      []string  `protobuf:"bytes,9,rep,name=old_peers,json=oldPeers,proto3" json:"old_peers,omitempty"`
+	Relaying      *Relaying `protobuf:"bytes,10,opt,name=relaying,proto3" json:"relaying,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RelayStatus) Reset() {
+	*x = RelayStatus{}
+	mi := &file_adminpb_admin_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RelayStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RelayStatus) ProtoMessage() {}
+
+func (x *RelayStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_adminpb_admin_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RelayStatus.ProtoReflect.Descriptor instead.
+func (*RelayStatus) Descriptor() ([]byte, []int) {
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *RelayStatus) GetUse() []string {
+	if x != nil {
+		return x.Use
+	}
+	return nil
+}
+
+func (x *RelayStatus) GetPending() bool {
+	if x != nil {
+		return x.Pending
+	}
+	return false
+}
+
+func (x *RelayStatus) GetNeeded() bool {
+	if x != nil {
+		return x.Needed
+	}
+	return false
+}
+
+func (x *RelayStatus) GetWitness() string {
+	if x != nil {
+		return x.Witness
+	}
+	return ""
+}
+
+func (x *RelayStatus) GetWitnessName() string {
+	if x != nil {
+		return x.WitnessName
+	}
+	return ""
+}
+
+func (x *RelayStatus) GetFailures() []*DialFailure {
+	if x != nil {
+		return x.Failures
+	}
+	return nil
+}
+
+func (x *RelayStatus) GetRelays() []*Relay {
+	if x != nil {
+		return x.Relays
+	}
+	return nil
+}
+
+func (x *RelayStatus) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+func (x *RelayStatus) GetOldPeers() []string {
+	if x != nil {
+		return x.OldPeers
+	}
+	return nil
+}
+
+func (x *RelayStatus) GetRelaying() *Relaying {
+	if x != nil {
+		return x.Relaying
+	}
+	return nil
+}
+
+// Relay is a member that passes connections on to another member.
+type Relay struct {
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Id              string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`                                                  // Empty if no member known to this node has the relay's address.
+	Name            string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`                                              // Empty if id is.
+	Addresses       []string               `protobuf:"bytes,3,rep,name=addresses,proto3" json:"addresses,omitempty"`                                    // Gossip addresses.
+	Throttled       bool                   `protobuf:"varint,4,opt,name=throttled,proto3" json:"throttled,omitempty"`                                   // True if the relay's relay.rate is delaying the relayed member's connections.
+	RegisterAddress string                 `protobuf:"bytes,5,opt,name=register_address,json=registerAddress,proto3" json:"register_address,omitempty"` // Set only for this node's own relays.
+	SinceMs         int64                  `protobuf:"varint,6,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`                        // When this node took the relay, in Unix milliseconds; 0 for a peer's relay.
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *Relay) Reset() {
+	*x = Relay{}
+	mi := &file_adminpb_admin_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Relay) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Relay) ProtoMessage() {}
+
+func (x *Relay) ProtoReflect() protoreflect.Message {
+	mi := &file_adminpb_admin_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Relay.ProtoReflect.Descriptor instead.
+func (*Relay) Descriptor() ([]byte, []int) {
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *Relay) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *Relay) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Relay) GetAddresses() []string {
+	if x != nil {
+		return x.Addresses
+	}
+	return nil
+}
+
+func (x *Relay) GetThrottled() bool {
+	if x != nil {
+		return x.Throttled
+	}
+	return false
+}
+
+func (x *Relay) GetRegisterAddress() string {
+	if x != nil {
+		return x.RegisterAddress
+	}
+	return ""
+}
+
+func (x *Relay) GetSinceMs() int64 {
+	if x != nil {
+		return x.SinceMs
+	}
+	return 0
+}
+
+// Relaying describes a node's work as a relay.
+type Relaying struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Members       []string               `protobuf:"bytes,1,rep,name=members,proto3" json:"members,omitempty"`                    // Names of the members that use this node as their relay.
+	Connections   uint32                 `protobuf:"varint,2,opt,name=connections,proto3" json:"connections,omitempty"`           // Number of open relayed connections.
+	Bytes         uint64                 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`                       // Bytes relayed since the node started.
+	Rate          uint64                 `protobuf:"varint,4,opt,name=rate,proto3" json:"rate,omitempty"`                         // Recent traffic, in bytes per second.
+	Limit         uint64                 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`                       // The relay.rate setting, in bytes per second; 0 for no limit.
+	WaitedMs      int64                  `protobuf:"varint,6,opt,name=waited_ms,json=waitedMs,proto3" json:"waited_ms,omitempty"` // Total time that connections have waited for the limit.
+	Throttled     bool                   `protobuf:"varint,7,opt,name=throttled,proto3" json:"throttled,omitempty"`               // True if the limit has recently delayed connections.
+	Full          bool                   `protobuf:"varint,8,opt,name=full,proto3" json:"full,omitempty"`                         // True if the node accepts no more members.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Relaying) Reset() {
+	*x = Relaying{}
+	mi := &file_adminpb_admin_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Relaying) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Relaying) ProtoMessage() {}
+
+func (x *Relaying) ProtoReflect() protoreflect.Message {
+	mi := &file_adminpb_admin_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Relaying.ProtoReflect.Descriptor instead.
+func (*Relaying) Descriptor() ([]byte, []int) {
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *Relaying) GetMembers() []string {
+	if x != nil {
+		return x.Members
+	}
+	return nil
+}
+
+func (x *Relaying) GetConnections() uint32 {
+	if x != nil {
+		return x.Connections
+	}
+	return 0
+}
+
+func (x *Relaying) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *Relaying) GetRate() uint64 {
+	if x != nil {
+		return x.Rate
+	}
+	return 0
+}
+
+func (x *Relaying) GetLimit() uint64 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+func (x *Relaying) GetWaitedMs() int64 {
+	if x != nil {
+		return x.WaitedMs
+	}
+	return 0
+}
+
+func (x *Relaying) GetThrottled() bool {
+	if x != nil {
+		return x.Throttled
+	}
+	return false
+}
+
+func (x *Relaying) GetFull() bool {
+	if x != nil {
+		return x.Full
+	}
+	return false
+}
+
+// DialFailure is a failed attempt to connect to a member.
+type DialFailure struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Address       string                 `protobuf:"bytes,1,opt,name=address,proto3" json:"address,omitempty"`
+	Error         string                 `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
+	Relayed       bool                   `protobuf:"varint,3,opt,name=relayed,proto3" json:"relayed,omitempty"`             // True if the address belongs to one of the member's relays.
+	TimeMs        int64                  `protobuf:"varint,4,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"` // Unix milliseconds; 0 if unknown.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DialFailure) Reset() {
+	*x = DialFailure{}
+	mi := &file_adminpb_admin_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DialFailure) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DialFailure) ProtoMessage() {}
+
+func (x *DialFailure) ProtoReflect() protoreflect.Message {
+	mi := &file_adminpb_admin_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DialFailure.ProtoReflect.Descriptor instead.
+func (*DialFailure) Descriptor() ([]byte, []int) {
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *DialFailure) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *DialFailure) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+func (x *DialFailure) GetRelayed() bool {
+	if x != nil {
+		return x.Relayed
+	}
+	return false
+}
+
+func (x *DialFailure) GetTimeMs() int64 {
+	if x != nil {
+		return x.TimeMs
+	}
+	return 0
+}
+
 // ProxyRule is a route or a forward that is in effect.
 type ProxyRule struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -744,7 +1126,7 @@ type ProxyRule struct {
 
 func (x *ProxyRule) Reset() {
 	*x = ProxyRule{}
-	mi := &file_adminpb_admin_proto_msgTypes[6]
+	mi := &file_adminpb_admin_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -756,7 +1138,7 @@ func (x *ProxyRule) String() string {
 func (*ProxyRule) ProtoMessage() {}
 
 func (x *ProxyRule) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[6]
+	mi := &file_adminpb_admin_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -769,7 +1151,7 @@ func (x *ProxyRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProxyRule.ProtoReflect.Descriptor instead.
 func (*ProxyRule) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{6}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ProxyRule) GetService() string {
@@ -861,7 +1243,7 @@ type Offer struct {
 
 func (x *Offer) Reset() {
 	*x = Offer{}
-	mi := &file_adminpb_admin_proto_msgTypes[7]
+	mi := &file_adminpb_admin_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -873,7 +1255,7 @@ func (x *Offer) String() string {
 func (*Offer) ProtoMessage() {}
 
 func (x *Offer) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[7]
+	mi := &file_adminpb_admin_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -886,7 +1268,7 @@ func (x *Offer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Offer.ProtoReflect.Descriptor instead.
 func (*Offer) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{7}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Offer) GetService() string {
@@ -925,7 +1307,7 @@ type ServiceStats struct {
 
 func (x *ServiceStats) Reset() {
 	*x = ServiceStats{}
-	mi := &file_adminpb_admin_proto_msgTypes[8]
+	mi := &file_adminpb_admin_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -937,7 +1319,7 @@ func (x *ServiceStats) String() string {
 func (*ServiceStats) ProtoMessage() {}
 
 func (x *ServiceStats) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[8]
+	mi := &file_adminpb_admin_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -950,7 +1332,7 @@ func (x *ServiceStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceStats.ProtoReflect.Descriptor instead.
 func (*ServiceStats) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{8}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ServiceStats) GetService() string {
@@ -1010,7 +1392,7 @@ type Finding struct {
 
 func (x *Finding) Reset() {
 	*x = Finding{}
-	mi := &file_adminpb_admin_proto_msgTypes[9]
+	mi := &file_adminpb_admin_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1022,7 +1404,7 @@ func (x *Finding) String() string {
 func (*Finding) ProtoMessage() {}
 
 func (x *Finding) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[9]
+	mi := &file_adminpb_admin_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1035,7 +1417,7 @@ func (x *Finding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Finding.ProtoReflect.Descriptor instead.
 func (*Finding) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{9}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Finding) GetKind() string {
@@ -1092,7 +1474,7 @@ type Group struct {
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_adminpb_admin_proto_msgTypes[10]
+	mi := &file_adminpb_admin_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1104,7 +1486,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[10]
+	mi := &file_adminpb_admin_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1117,7 +1499,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{10}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Group) GetLetter() string {
@@ -1153,7 +1535,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_adminpb_admin_proto_msgTypes[11]
+	mi := &file_adminpb_admin_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1165,7 +1547,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[11]
+	mi := &file_adminpb_admin_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1178,7 +1560,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{11}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Member) GetId() string {
@@ -1218,7 +1600,7 @@ type Place struct {
 
 func (x *Place) Reset() {
 	*x = Place{}
-	mi := &file_adminpb_admin_proto_msgTypes[12]
+	mi := &file_adminpb_admin_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1230,7 +1612,7 @@ func (x *Place) String() string {
 func (*Place) ProtoMessage() {}
 
 func (x *Place) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[12]
+	mi := &file_adminpb_admin_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1243,7 +1625,7 @@ func (x *Place) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Place.ProtoReflect.Descriptor instead.
 func (*Place) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{12}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Place) GetPosition() uint32 {
@@ -1308,7 +1690,7 @@ type Leaf struct {
 
 func (x *Leaf) Reset() {
 	*x = Leaf{}
-	mi := &file_adminpb_admin_proto_msgTypes[13]
+	mi := &file_adminpb_admin_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1320,7 +1702,7 @@ func (x *Leaf) String() string {
 func (*Leaf) ProtoMessage() {}
 
 func (x *Leaf) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[13]
+	mi := &file_adminpb_admin_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1333,7 +1715,7 @@ func (x *Leaf) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Leaf.ProtoReflect.Descriptor instead.
 func (*Leaf) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{13}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Leaf) GetEpoch() uint64 {
@@ -1378,7 +1760,7 @@ type Signature struct {
 
 func (x *Signature) Reset() {
 	*x = Signature{}
-	mi := &file_adminpb_admin_proto_msgTypes[14]
+	mi := &file_adminpb_admin_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1390,7 +1772,7 @@ func (x *Signature) String() string {
 func (*Signature) ProtoMessage() {}
 
 func (x *Signature) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[14]
+	mi := &file_adminpb_admin_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1403,7 +1785,7 @@ func (x *Signature) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Signature.ProtoReflect.Descriptor instead.
 func (*Signature) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{14}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Signature) GetSequence() uint64 {
@@ -1450,7 +1832,7 @@ type ChainLink struct {
 
 func (x *ChainLink) Reset() {
 	*x = ChainLink{}
-	mi := &file_adminpb_admin_proto_msgTypes[15]
+	mi := &file_adminpb_admin_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1462,7 +1844,7 @@ func (x *ChainLink) String() string {
 func (*ChainLink) ProtoMessage() {}
 
 func (x *ChainLink) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[15]
+	mi := &file_adminpb_admin_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1475,7 +1857,7 @@ func (x *ChainLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChainLink.ProtoReflect.Descriptor instead.
 func (*ChainLink) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{15}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ChainLink) GetSubject() string {
@@ -1574,14 +1956,21 @@ type Peer struct {
 	// and own_ms multiplied by Self.stretch.
 	Suspect bool `protobuf:"varint,31,opt,name=suspect,proto3" json:"suspect,omitempty"`
 	// The services in serves, and those whose backends are unhealthy. May be empty even if serves is not.
-	Offers        []*Offer `protobuf:"bytes,35,rep,name=offers,proto3" json:"offers,omitempty"`
+	Offers []*Offer `protobuf:"bytes,35,rep,name=offers,proto3" json:"offers,omitempty"`
+	// The relay that this node's latest connection to the peer went through, with the address that it
+	// used. It can be this node. Unset if the connection was direct or there has been none.
+	Via         *Relay   `protobuf:"bytes,34,opt,name=via,proto3" json:"via,omitempty"`
+	Relays      []*Relay `protobuf:"bytes,36,rep,name=relays,proto3" json:"relays,omitempty"`                               // The relays through which the peer can be reached.
+	OffersRelay bool     `protobuf:"varint,37,opt,name=offers_relay,json=offersRelay,proto3" json:"offers_relay,omitempty"` // True if the peer offers to relay for other members.
+	// The addresses at which this node's latest attempt to connect failed, in the order it tries them.
+	DialFailures  []*DialFailure `protobuf:"bytes,38,rep,name=dial_failures,json=dialFailures,proto3" json:"dial_failures,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Peer) Reset() {
 	*x = Peer{}
-	mi := &file_adminpb_admin_proto_msgTypes[16]
+	mi := &file_adminpb_admin_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1593,7 +1982,7 @@ func (x *Peer) String() string {
 func (*Peer) ProtoMessage() {}
 
 func (x *Peer) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[16]
+	mi := &file_adminpb_admin_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1606,7 +1995,7 @@ func (x *Peer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Peer.ProtoReflect.Descriptor instead.
 func (*Peer) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{16}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Peer) GetId() string {
@@ -1847,6 +2236,34 @@ func (x *Peer) GetOffers() []*Offer {
 	return nil
 }
 
+func (x *Peer) GetVia() *Relay {
+	if x != nil {
+		return x.Via
+	}
+	return nil
+}
+
+func (x *Peer) GetRelays() []*Relay {
+	if x != nil {
+		return x.Relays
+	}
+	return nil
+}
+
+func (x *Peer) GetOffersRelay() bool {
+	if x != nil {
+		return x.OffersRelay
+	}
+	return false
+}
+
+func (x *Peer) GetDialFailures() []*DialFailure {
+	if x != nil {
+		return x.DialFailures
+	}
+	return nil
+}
+
 type EventsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	SinceMs       int64                  `protobuf:"varint,1,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"` // Maximum age of past events to return; 0 for all retained events.
@@ -1857,7 +2274,7 @@ type EventsRequest struct {
 
 func (x *EventsRequest) Reset() {
 	*x = EventsRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[17]
+	mi := &file_adminpb_admin_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1869,7 +2286,7 @@ func (x *EventsRequest) String() string {
 func (*EventsRequest) ProtoMessage() {}
 
 func (x *EventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[17]
+	mi := &file_adminpb_admin_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1882,7 +2299,7 @@ func (x *EventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsRequest.ProtoReflect.Descriptor instead.
 func (*EventsRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{17}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *EventsRequest) GetSinceMs() int64 {
@@ -1916,7 +2333,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_adminpb_admin_proto_msgTypes[18]
+	mi := &file_adminpb_admin_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1928,7 +2345,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[18]
+	mi := &file_adminpb_admin_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1941,7 +2358,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{18}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Event) GetSeq() uint64 {
@@ -2025,7 +2442,7 @@ type NominateRequest struct {
 
 func (x *NominateRequest) Reset() {
 	*x = NominateRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[19]
+	mi := &file_adminpb_admin_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2037,7 +2454,7 @@ func (x *NominateRequest) String() string {
 func (*NominateRequest) ProtoMessage() {}
 
 func (x *NominateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[19]
+	mi := &file_adminpb_admin_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2050,7 +2467,7 @@ func (x *NominateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NominateRequest.ProtoReflect.Descriptor instead.
 func (*NominateRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{19}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *NominateRequest) GetMode() string {
@@ -2121,7 +2538,7 @@ type NominateResponse struct {
 
 func (x *NominateResponse) Reset() {
 	*x = NominateResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[20]
+	mi := &file_adminpb_admin_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2133,7 +2550,7 @@ func (x *NominateResponse) String() string {
 func (*NominateResponse) ProtoMessage() {}
 
 func (x *NominateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[20]
+	mi := &file_adminpb_admin_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2146,7 +2563,7 @@ func (x *NominateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NominateResponse.ProtoReflect.Descriptor instead.
 func (*NominateResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{20}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *NominateResponse) GetToken() string {
@@ -2178,7 +2595,7 @@ type TokensRequest struct {
 
 func (x *TokensRequest) Reset() {
 	*x = TokensRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[21]
+	mi := &file_adminpb_admin_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2190,7 +2607,7 @@ func (x *TokensRequest) String() string {
 func (*TokensRequest) ProtoMessage() {}
 
 func (x *TokensRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[21]
+	mi := &file_adminpb_admin_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2203,7 +2620,7 @@ func (x *TokensRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokensRequest.ProtoReflect.Descriptor instead.
 func (*TokensRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{21}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{25}
 }
 
 type TokensResponse struct {
@@ -2215,7 +2632,7 @@ type TokensResponse struct {
 
 func (x *TokensResponse) Reset() {
 	*x = TokensResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[22]
+	mi := &file_adminpb_admin_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2227,7 +2644,7 @@ func (x *TokensResponse) String() string {
 func (*TokensResponse) ProtoMessage() {}
 
 func (x *TokensResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[22]
+	mi := &file_adminpb_admin_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2240,7 +2657,7 @@ func (x *TokensResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokensResponse.ProtoReflect.Descriptor instead.
 func (*TokensResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{22}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *TokensResponse) GetNominations() []*Nomination {
@@ -2276,7 +2693,7 @@ type Nomination struct {
 
 func (x *Nomination) Reset() {
 	*x = Nomination{}
-	mi := &file_adminpb_admin_proto_msgTypes[23]
+	mi := &file_adminpb_admin_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2288,7 +2705,7 @@ func (x *Nomination) String() string {
 func (*Nomination) ProtoMessage() {}
 
 func (x *Nomination) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[23]
+	mi := &file_adminpb_admin_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2301,7 +2718,7 @@ func (x *Nomination) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Nomination.ProtoReflect.Descriptor instead.
 func (*Nomination) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{23}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Nomination) GetTokenId() string {
@@ -2420,7 +2837,7 @@ type TokenUse struct {
 
 func (x *TokenUse) Reset() {
 	*x = TokenUse{}
-	mi := &file_adminpb_admin_proto_msgTypes[24]
+	mi := &file_adminpb_admin_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2432,7 +2849,7 @@ func (x *TokenUse) String() string {
 func (*TokenUse) ProtoMessage() {}
 
 func (x *TokenUse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[24]
+	mi := &file_adminpb_admin_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2445,7 +2862,7 @@ func (x *TokenUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenUse.ProtoReflect.Descriptor instead.
 func (*TokenUse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{24}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *TokenUse) GetId() string {
@@ -2478,7 +2895,7 @@ type RevokeTokenRequest struct {
 
 func (x *RevokeTokenRequest) Reset() {
 	*x = RevokeTokenRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[25]
+	mi := &file_adminpb_admin_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2490,7 +2907,7 @@ func (x *RevokeTokenRequest) String() string {
 func (*RevokeTokenRequest) ProtoMessage() {}
 
 func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[25]
+	mi := &file_adminpb_admin_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2503,7 +2920,7 @@ func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenRequest.ProtoReflect.Descriptor instead.
 func (*RevokeTokenRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{25}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *RevokeTokenRequest) GetTokenId() string {
@@ -2522,7 +2939,7 @@ type RevokeTokenResponse struct {
 
 func (x *RevokeTokenResponse) Reset() {
 	*x = RevokeTokenResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[26]
+	mi := &file_adminpb_admin_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2534,7 +2951,7 @@ func (x *RevokeTokenResponse) String() string {
 func (*RevokeTokenResponse) ProtoMessage() {}
 
 func (x *RevokeTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[26]
+	mi := &file_adminpb_admin_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2547,7 +2964,7 @@ func (x *RevokeTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenResponse.ProtoReflect.Descriptor instead.
 func (*RevokeTokenResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{26}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *RevokeTokenResponse) GetNomination() *Nomination {
@@ -2589,7 +3006,7 @@ type EvictRequest struct {
 
 func (x *EvictRequest) Reset() {
 	*x = EvictRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[27]
+	mi := &file_adminpb_admin_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2601,7 +3018,7 @@ func (x *EvictRequest) String() string {
 func (*EvictRequest) ProtoMessage() {}
 
 func (x *EvictRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[27]
+	mi := &file_adminpb_admin_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2614,7 +3031,7 @@ func (x *EvictRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EvictRequest.ProtoReflect.Descriptor instead.
 func (*EvictRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{27}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *EvictRequest) GetPeer() string {
@@ -2706,7 +3123,7 @@ type VouchRequest struct {
 
 func (x *VouchRequest) Reset() {
 	*x = VouchRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[28]
+	mi := &file_adminpb_admin_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2718,7 +3135,7 @@ func (x *VouchRequest) String() string {
 func (*VouchRequest) ProtoMessage() {}
 
 func (x *VouchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[28]
+	mi := &file_adminpb_admin_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2731,7 +3148,7 @@ func (x *VouchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VouchRequest.ProtoReflect.Descriptor instead.
 func (*VouchRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{28}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *VouchRequest) GetPeer() string {
@@ -2775,7 +3192,7 @@ type PreviewRequest struct {
 
 func (x *PreviewRequest) Reset() {
 	*x = PreviewRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[29]
+	mi := &file_adminpb_admin_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2787,7 +3204,7 @@ func (x *PreviewRequest) String() string {
 func (*PreviewRequest) ProtoMessage() {}
 
 func (x *PreviewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[29]
+	mi := &file_adminpb_admin_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2800,7 +3217,7 @@ func (x *PreviewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviewRequest.ProtoReflect.Descriptor instead.
 func (*PreviewRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{29}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *PreviewRequest) GetRequest() isPreviewRequest_Request {
@@ -2853,7 +3270,7 @@ type AdmissionsRequest struct {
 
 func (x *AdmissionsRequest) Reset() {
 	*x = AdmissionsRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[30]
+	mi := &file_adminpb_admin_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2865,7 +3282,7 @@ func (x *AdmissionsRequest) String() string {
 func (*AdmissionsRequest) ProtoMessage() {}
 
 func (x *AdmissionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[30]
+	mi := &file_adminpb_admin_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2878,7 +3295,7 @@ func (x *AdmissionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdmissionsRequest.ProtoReflect.Descriptor instead.
 func (*AdmissionsRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{30}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *AdmissionsRequest) GetPeer() string {
@@ -2900,7 +3317,7 @@ type AdmissionsResponse struct {
 
 func (x *AdmissionsResponse) Reset() {
 	*x = AdmissionsResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[31]
+	mi := &file_adminpb_admin_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2912,7 +3329,7 @@ func (x *AdmissionsResponse) String() string {
 func (*AdmissionsResponse) ProtoMessage() {}
 
 func (x *AdmissionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[31]
+	mi := &file_adminpb_admin_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2925,7 +3342,7 @@ func (x *AdmissionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdmissionsResponse.ProtoReflect.Descriptor instead.
 func (*AdmissionsResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{31}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *AdmissionsResponse) GetMembers() []*Admission {
@@ -2970,7 +3387,7 @@ type Admission struct {
 
 func (x *Admission) Reset() {
 	*x = Admission{}
-	mi := &file_adminpb_admin_proto_msgTypes[32]
+	mi := &file_adminpb_admin_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2982,7 +3399,7 @@ func (x *Admission) String() string {
 func (*Admission) ProtoMessage() {}
 
 func (x *Admission) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[32]
+	mi := &file_adminpb_admin_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2995,7 +3412,7 @@ func (x *Admission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Admission.ProtoReflect.Descriptor instead.
 func (*Admission) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{32}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Admission) GetId() string {
@@ -3092,7 +3509,7 @@ type EvictResponse struct {
 
 func (x *EvictResponse) Reset() {
 	*x = EvictResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[33]
+	mi := &file_adminpb_admin_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3104,7 +3521,7 @@ func (x *EvictResponse) String() string {
 func (*EvictResponse) ProtoMessage() {}
 
 func (x *EvictResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[33]
+	mi := &file_adminpb_admin_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3117,7 +3534,7 @@ func (x *EvictResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EvictResponse.ProtoReflect.Descriptor instead.
 func (*EvictResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{33}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *EvictResponse) GetName() string {
@@ -3206,7 +3623,7 @@ type RulingsRequest struct {
 
 func (x *RulingsRequest) Reset() {
 	*x = RulingsRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[34]
+	mi := &file_adminpb_admin_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3218,7 +3635,7 @@ func (x *RulingsRequest) String() string {
 func (*RulingsRequest) ProtoMessage() {}
 
 func (x *RulingsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[34]
+	mi := &file_adminpb_admin_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3231,7 +3648,7 @@ func (x *RulingsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RulingsRequest.ProtoReflect.Descriptor instead.
 func (*RulingsRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{34}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *RulingsRequest) GetVerify() bool {
@@ -3252,7 +3669,7 @@ type RulingsResponse struct {
 
 func (x *RulingsResponse) Reset() {
 	*x = RulingsResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[35]
+	mi := &file_adminpb_admin_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3264,7 +3681,7 @@ func (x *RulingsResponse) String() string {
 func (*RulingsResponse) ProtoMessage() {}
 
 func (x *RulingsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[35]
+	mi := &file_adminpb_admin_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3277,7 +3694,7 @@ func (x *RulingsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RulingsResponse.ProtoReflect.Descriptor instead.
 func (*RulingsResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{35}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *RulingsResponse) GetRulings() []*Ruling {
@@ -3325,7 +3742,7 @@ type Ruling struct {
 
 func (x *Ruling) Reset() {
 	*x = Ruling{}
-	mi := &file_adminpb_admin_proto_msgTypes[36]
+	mi := &file_adminpb_admin_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3337,7 +3754,7 @@ func (x *Ruling) String() string {
 func (*Ruling) ProtoMessage() {}
 
 func (x *Ruling) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[36]
+	mi := &file_adminpb_admin_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3350,7 +3767,7 @@ func (x *Ruling) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ruling.ProtoReflect.Descriptor instead.
 func (*Ruling) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{36}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Ruling) GetPeer() string {
@@ -3454,7 +3871,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[37]
+	mi := &file_adminpb_admin_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3466,7 +3883,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[37]
+	mi := &file_adminpb_admin_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3479,7 +3896,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{37}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *JoinRequest) GetToken() string {
@@ -3511,7 +3928,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[38]
+	mi := &file_adminpb_admin_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3523,7 +3940,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[38]
+	mi := &file_adminpb_admin_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3536,7 +3953,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{38}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *JoinResponse) GetNetwork() string {
@@ -3597,7 +4014,7 @@ type FoundRequest struct {
 
 func (x *FoundRequest) Reset() {
 	*x = FoundRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[39]
+	mi := &file_adminpb_admin_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3609,7 +4026,7 @@ func (x *FoundRequest) String() string {
 func (*FoundRequest) ProtoMessage() {}
 
 func (x *FoundRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[39]
+	mi := &file_adminpb_admin_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3622,7 +4039,7 @@ func (x *FoundRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FoundRequest.ProtoReflect.Descriptor instead.
 func (*FoundRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{39}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *FoundRequest) GetNetwork() string {
@@ -3647,7 +4064,7 @@ type FoundResponse struct {
 
 func (x *FoundResponse) Reset() {
 	*x = FoundResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[40]
+	mi := &file_adminpb_admin_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3659,7 +4076,7 @@ func (x *FoundResponse) String() string {
 func (*FoundResponse) ProtoMessage() {}
 
 func (x *FoundResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[40]
+	mi := &file_adminpb_admin_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3672,7 +4089,7 @@ func (x *FoundResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FoundResponse.ProtoReflect.Descriptor instead.
 func (*FoundResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{40}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *FoundResponse) GetId() string {
@@ -3733,7 +4150,7 @@ type RotateRequest struct {
 
 func (x *RotateRequest) Reset() {
 	*x = RotateRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[41]
+	mi := &file_adminpb_admin_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3745,7 +4162,7 @@ func (x *RotateRequest) String() string {
 func (*RotateRequest) ProtoMessage() {}
 
 func (x *RotateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[41]
+	mi := &file_adminpb_admin_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3758,7 +4175,7 @@ func (x *RotateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateRequest.ProtoReflect.Descriptor instead.
 func (*RotateRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{41}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *RotateRequest) GetRevoke() bool {
@@ -3780,7 +4197,7 @@ type RotateResponse struct {
 
 func (x *RotateResponse) Reset() {
 	*x = RotateResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[42]
+	mi := &file_adminpb_admin_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3792,7 +4209,7 @@ func (x *RotateResponse) String() string {
 func (*RotateResponse) ProtoMessage() {}
 
 func (x *RotateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[42]
+	mi := &file_adminpb_admin_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3805,7 +4222,7 @@ func (x *RotateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateResponse.ProtoReflect.Descriptor instead.
 func (*RotateResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{42}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *RotateResponse) GetLeaf() *Leaf {
@@ -3839,7 +4256,7 @@ type PingRequest struct {
 
 func (x *PingRequest) Reset() {
 	*x = PingRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[43]
+	mi := &file_adminpb_admin_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3851,7 +4268,7 @@ func (x *PingRequest) String() string {
 func (*PingRequest) ProtoMessage() {}
 
 func (x *PingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[43]
+	mi := &file_adminpb_admin_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3864,7 +4281,7 @@ func (x *PingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingRequest.ProtoReflect.Descriptor instead.
 func (*PingRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{43}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *PingRequest) GetPeer() string {
@@ -3894,7 +4311,7 @@ type PingResponse struct {
 
 func (x *PingResponse) Reset() {
 	*x = PingResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[44]
+	mi := &file_adminpb_admin_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3906,7 +4323,7 @@ func (x *PingResponse) String() string {
 func (*PingResponse) ProtoMessage() {}
 
 func (x *PingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[44]
+	mi := &file_adminpb_admin_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3919,7 +4336,7 @@ func (x *PingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingResponse.ProtoReflect.Descriptor instead.
 func (*PingResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{44}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *PingResponse) GetSeq() uint32 {
@@ -3958,7 +4375,7 @@ type ServicesRequest struct {
 
 func (x *ServicesRequest) Reset() {
 	*x = ServicesRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[45]
+	mi := &file_adminpb_admin_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3970,7 +4387,7 @@ func (x *ServicesRequest) String() string {
 func (*ServicesRequest) ProtoMessage() {}
 
 func (x *ServicesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[45]
+	mi := &file_adminpb_admin_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3983,7 +4400,7 @@ func (x *ServicesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServicesRequest.ProtoReflect.Descriptor instead.
 func (*ServicesRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{45}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{49}
 }
 
 type ServicesResponse struct {
@@ -3995,7 +4412,7 @@ type ServicesResponse struct {
 
 func (x *ServicesResponse) Reset() {
 	*x = ServicesResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[46]
+	mi := &file_adminpb_admin_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4007,7 +4424,7 @@ func (x *ServicesResponse) String() string {
 func (*ServicesResponse) ProtoMessage() {}
 
 func (x *ServicesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[46]
+	mi := &file_adminpb_admin_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4020,7 +4437,7 @@ func (x *ServicesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServicesResponse.ProtoReflect.Descriptor instead.
 func (*ServicesResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{46}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ServicesResponse) GetServices() []*Service {
@@ -4048,7 +4465,7 @@ type Service struct {
 
 func (x *Service) Reset() {
 	*x = Service{}
-	mi := &file_adminpb_admin_proto_msgTypes[47]
+	mi := &file_adminpb_admin_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4060,7 +4477,7 @@ func (x *Service) String() string {
 func (*Service) ProtoMessage() {}
 
 func (x *Service) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[47]
+	mi := &file_adminpb_admin_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4073,7 +4490,7 @@ func (x *Service) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Service.ProtoReflect.Descriptor instead.
 func (*Service) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{47}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Service) GetAddress() string {
@@ -4148,7 +4565,7 @@ type AddServiceRequest struct {
 
 func (x *AddServiceRequest) Reset() {
 	*x = AddServiceRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[48]
+	mi := &file_adminpb_admin_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4160,7 +4577,7 @@ func (x *AddServiceRequest) String() string {
 func (*AddServiceRequest) ProtoMessage() {}
 
 func (x *AddServiceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[48]
+	mi := &file_adminpb_admin_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4173,7 +4590,7 @@ func (x *AddServiceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddServiceRequest.ProtoReflect.Descriptor instead.
 func (*AddServiceRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{48}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *AddServiceRequest) GetAddress() string {
@@ -4192,7 +4609,7 @@ type RemoveServiceRequest struct {
 
 func (x *RemoveServiceRequest) Reset() {
 	*x = RemoveServiceRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[49]
+	mi := &file_adminpb_admin_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4204,7 +4621,7 @@ func (x *RemoveServiceRequest) String() string {
 func (*RemoveServiceRequest) ProtoMessage() {}
 
 func (x *RemoveServiceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[49]
+	mi := &file_adminpb_admin_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4217,7 +4634,7 @@ func (x *RemoveServiceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServiceRequest.ProtoReflect.Descriptor instead.
 func (*RemoveServiceRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{49}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *RemoveServiceRequest) GetAddress() string {
@@ -4236,7 +4653,7 @@ type ShowSignatureRequest struct {
 
 func (x *ShowSignatureRequest) Reset() {
 	*x = ShowSignatureRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[50]
+	mi := &file_adminpb_admin_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4248,7 +4665,7 @@ func (x *ShowSignatureRequest) String() string {
 func (*ShowSignatureRequest) ProtoMessage() {}
 
 func (x *ShowSignatureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[50]
+	mi := &file_adminpb_admin_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4261,7 +4678,7 @@ func (x *ShowSignatureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShowSignatureRequest.ProtoReflect.Descriptor instead.
 func (*ShowSignatureRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{50}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ShowSignatureRequest) GetPeer() string {
@@ -4293,7 +4710,7 @@ type ShowSignatureResponse struct {
 
 func (x *ShowSignatureResponse) Reset() {
 	*x = ShowSignatureResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[51]
+	mi := &file_adminpb_admin_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4305,7 +4722,7 @@ func (x *ShowSignatureResponse) String() string {
 func (*ShowSignatureResponse) ProtoMessage() {}
 
 func (x *ShowSignatureResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[51]
+	mi := &file_adminpb_admin_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4318,7 +4735,7 @@ func (x *ShowSignatureResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShowSignatureResponse.ProtoReflect.Descriptor instead.
 func (*ShowSignatureResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{51}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ShowSignatureResponse) GetId() string {
@@ -4412,7 +4829,7 @@ type PublishSignatureRequest struct {
 
 func (x *PublishSignatureRequest) Reset() {
 	*x = PublishSignatureRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[52]
+	mi := &file_adminpb_admin_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4424,7 +4841,7 @@ func (x *PublishSignatureRequest) String() string {
 func (*PublishSignatureRequest) ProtoMessage() {}
 
 func (x *PublishSignatureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[52]
+	mi := &file_adminpb_admin_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4437,7 +4854,7 @@ func (x *PublishSignatureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishSignatureRequest.ProtoReflect.Descriptor instead.
 func (*PublishSignatureRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{52}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *PublishSignatureRequest) GetMean() []float64 {
@@ -4479,7 +4896,7 @@ type PublishSignatureResponse struct {
 
 func (x *PublishSignatureResponse) Reset() {
 	*x = PublishSignatureResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[53]
+	mi := &file_adminpb_admin_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4491,7 +4908,7 @@ func (x *PublishSignatureResponse) String() string {
 func (*PublishSignatureResponse) ProtoMessage() {}
 
 func (x *PublishSignatureResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[53]
+	mi := &file_adminpb_admin_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4504,7 +4921,7 @@ func (x *PublishSignatureResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishSignatureResponse.ProtoReflect.Descriptor instead.
 func (*PublishSignatureResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{53}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *PublishSignatureResponse) GetSequence() uint64 {
@@ -4530,7 +4947,7 @@ type Sample struct {
 
 func (x *Sample) Reset() {
 	*x = Sample{}
-	mi := &file_adminpb_admin_proto_msgTypes[54]
+	mi := &file_adminpb_admin_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4542,7 +4959,7 @@ func (x *Sample) String() string {
 func (*Sample) ProtoMessage() {}
 
 func (x *Sample) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[54]
+	mi := &file_adminpb_admin_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4555,7 +4972,7 @@ func (x *Sample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Sample.ProtoReflect.Descriptor instead.
 func (*Sample) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{54}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Sample) GetValues() []float32 {
@@ -4579,7 +4996,7 @@ type LoadDataRequest struct {
 
 func (x *LoadDataRequest) Reset() {
 	*x = LoadDataRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[55]
+	mi := &file_adminpb_admin_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4591,7 +5008,7 @@ func (x *LoadDataRequest) String() string {
 func (*LoadDataRequest) ProtoMessage() {}
 
 func (x *LoadDataRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[55]
+	mi := &file_adminpb_admin_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4604,7 +5021,7 @@ func (x *LoadDataRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadDataRequest.ProtoReflect.Descriptor instead.
 func (*LoadDataRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{55}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *LoadDataRequest) GetSamples() []*Sample {
@@ -4640,7 +5057,7 @@ type LoadDataResponse struct {
 
 func (x *LoadDataResponse) Reset() {
 	*x = LoadDataResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[56]
+	mi := &file_adminpb_admin_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4652,7 +5069,7 @@ func (x *LoadDataResponse) String() string {
 func (*LoadDataResponse) ProtoMessage() {}
 
 func (x *LoadDataResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[56]
+	mi := &file_adminpb_admin_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4665,7 +5082,7 @@ func (x *LoadDataResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadDataResponse.ProtoReflect.Descriptor instead.
 func (*LoadDataResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{56}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *LoadDataResponse) GetAdded() uint32 {
@@ -4707,7 +5124,7 @@ type ClearDataRequest struct {
 
 func (x *ClearDataRequest) Reset() {
 	*x = ClearDataRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[57]
+	mi := &file_adminpb_admin_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4719,7 +5136,7 @@ func (x *ClearDataRequest) String() string {
 func (*ClearDataRequest) ProtoMessage() {}
 
 func (x *ClearDataRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[57]
+	mi := &file_adminpb_admin_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4732,7 +5149,7 @@ func (x *ClearDataRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearDataRequest.ProtoReflect.Descriptor instead.
 func (*ClearDataRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{57}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ClearDataRequest) GetReceived() bool {
@@ -4751,7 +5168,7 @@ type ClearDataResponse struct {
 
 func (x *ClearDataResponse) Reset() {
 	*x = ClearDataResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[58]
+	mi := &file_adminpb_admin_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4763,7 +5180,7 @@ func (x *ClearDataResponse) String() string {
 func (*ClearDataResponse) ProtoMessage() {}
 
 func (x *ClearDataResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[58]
+	mi := &file_adminpb_admin_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4776,7 +5193,7 @@ func (x *ClearDataResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearDataResponse.ProtoReflect.Descriptor instead.
 func (*ClearDataResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{58}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ClearDataResponse) GetRemoved() uint32 {
@@ -4796,7 +5213,7 @@ type PurgeDataRequest struct {
 
 func (x *PurgeDataRequest) Reset() {
 	*x = PurgeDataRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[59]
+	mi := &file_adminpb_admin_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4808,7 +5225,7 @@ func (x *PurgeDataRequest) String() string {
 func (*PurgeDataRequest) ProtoMessage() {}
 
 func (x *PurgeDataRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[59]
+	mi := &file_adminpb_admin_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4821,7 +5238,7 @@ func (x *PurgeDataRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeDataRequest.ProtoReflect.Descriptor instead.
 func (*PurgeDataRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{59}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *PurgeDataRequest) GetOrigin() string {
@@ -4848,7 +5265,7 @@ type PurgeDataResponse struct {
 
 func (x *PurgeDataResponse) Reset() {
 	*x = PurgeDataResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[60]
+	mi := &file_adminpb_admin_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4860,7 +5277,7 @@ func (x *PurgeDataResponse) String() string {
 func (*PurgeDataResponse) ProtoMessage() {}
 
 func (x *PurgeDataResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[60]
+	mi := &file_adminpb_admin_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4873,7 +5290,7 @@ func (x *PurgeDataResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeDataResponse.ProtoReflect.Descriptor instead.
 func (*PurgeDataResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{60}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *PurgeDataResponse) GetRemoved() uint32 {
@@ -4898,7 +5315,7 @@ type DataOriginsRequest struct {
 
 func (x *DataOriginsRequest) Reset() {
 	*x = DataOriginsRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[61]
+	mi := &file_adminpb_admin_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4910,7 +5327,7 @@ func (x *DataOriginsRequest) String() string {
 func (*DataOriginsRequest) ProtoMessage() {}
 
 func (x *DataOriginsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[61]
+	mi := &file_adminpb_admin_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4923,7 +5340,7 @@ func (x *DataOriginsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataOriginsRequest.ProtoReflect.Descriptor instead.
 func (*DataOriginsRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{61}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{65}
 }
 
 type DataOrigin struct {
@@ -4936,7 +5353,7 @@ type DataOrigin struct {
 
 func (x *DataOrigin) Reset() {
 	*x = DataOrigin{}
-	mi := &file_adminpb_admin_proto_msgTypes[62]
+	mi := &file_adminpb_admin_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4948,7 +5365,7 @@ func (x *DataOrigin) String() string {
 func (*DataOrigin) ProtoMessage() {}
 
 func (x *DataOrigin) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[62]
+	mi := &file_adminpb_admin_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4961,7 +5378,7 @@ func (x *DataOrigin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataOrigin.ProtoReflect.Descriptor instead.
 func (*DataOrigin) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{62}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *DataOrigin) GetId() string {
@@ -4986,7 +5403,7 @@ type DataStatRequest struct {
 
 func (x *DataStatRequest) Reset() {
 	*x = DataStatRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[63]
+	mi := &file_adminpb_admin_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4998,7 +5415,7 @@ func (x *DataStatRequest) String() string {
 func (*DataStatRequest) ProtoMessage() {}
 
 func (x *DataStatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[63]
+	mi := &file_adminpb_admin_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5011,7 +5428,7 @@ func (x *DataStatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataStatRequest.ProtoReflect.Descriptor instead.
 func (*DataStatRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{63}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{67}
 }
 
 type DataStatResponse struct {
@@ -5030,7 +5447,7 @@ type DataStatResponse struct {
 
 func (x *DataStatResponse) Reset() {
 	*x = DataStatResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[64]
+	mi := &file_adminpb_admin_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5042,7 +5459,7 @@ func (x *DataStatResponse) String() string {
 func (*DataStatResponse) ProtoMessage() {}
 
 func (x *DataStatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[64]
+	mi := &file_adminpb_admin_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5055,7 +5472,7 @@ func (x *DataStatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataStatResponse.ProtoReflect.Descriptor instead.
 func (*DataStatResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{64}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *DataStatResponse) GetCount() uint32 {
@@ -5109,7 +5526,7 @@ type DrawDataRequest struct {
 
 func (x *DrawDataRequest) Reset() {
 	*x = DrawDataRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[65]
+	mi := &file_adminpb_admin_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5121,7 +5538,7 @@ func (x *DrawDataRequest) String() string {
 func (*DrawDataRequest) ProtoMessage() {}
 
 func (x *DrawDataRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[65]
+	mi := &file_adminpb_admin_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5134,7 +5551,7 @@ func (x *DrawDataRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrawDataRequest.ProtoReflect.Descriptor instead.
 func (*DrawDataRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{65}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *DrawDataRequest) GetCount() uint32 {
@@ -5163,7 +5580,7 @@ type ItemsTask struct {
 
 func (x *ItemsTask) Reset() {
 	*x = ItemsTask{}
-	mi := &file_adminpb_admin_proto_msgTypes[66]
+	mi := &file_adminpb_admin_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5175,7 +5592,7 @@ func (x *ItemsTask) String() string {
 func (*ItemsTask) ProtoMessage() {}
 
 func (x *ItemsTask) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[66]
+	mi := &file_adminpb_admin_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5188,7 +5605,7 @@ func (x *ItemsTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemsTask.ProtoReflect.Descriptor instead.
 func (*ItemsTask) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{66}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ItemsTask) GetNumber() uint64 {
@@ -5250,7 +5667,7 @@ type ItemsAnswer struct {
 
 func (x *ItemsAnswer) Reset() {
 	*x = ItemsAnswer{}
-	mi := &file_adminpb_admin_proto_msgTypes[67]
+	mi := &file_adminpb_admin_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5262,7 +5679,7 @@ func (x *ItemsAnswer) String() string {
 func (*ItemsAnswer) ProtoMessage() {}
 
 func (x *ItemsAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[67]
+	mi := &file_adminpb_admin_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5275,7 +5692,7 @@ func (x *ItemsAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemsAnswer.ProtoReflect.Descriptor instead.
 func (*ItemsAnswer) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{67}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ItemsAnswer) GetNumber() uint64 {
@@ -5330,7 +5747,7 @@ type BroadcastRequest struct {
 
 func (x *BroadcastRequest) Reset() {
 	*x = BroadcastRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[68]
+	mi := &file_adminpb_admin_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5342,7 +5759,7 @@ func (x *BroadcastRequest) String() string {
 func (*BroadcastRequest) ProtoMessage() {}
 
 func (x *BroadcastRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[68]
+	mi := &file_adminpb_admin_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5355,7 +5772,7 @@ func (x *BroadcastRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BroadcastRequest.ProtoReflect.Descriptor instead.
 func (*BroadcastRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{68}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *BroadcastRequest) GetName() string {
@@ -5380,7 +5797,7 @@ type BroadcastResponse struct {
 
 func (x *BroadcastResponse) Reset() {
 	*x = BroadcastResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[69]
+	mi := &file_adminpb_admin_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5392,7 +5809,7 @@ func (x *BroadcastResponse) String() string {
 func (*BroadcastResponse) ProtoMessage() {}
 
 func (x *BroadcastResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[69]
+	mi := &file_adminpb_admin_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5405,7 +5822,7 @@ func (x *BroadcastResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BroadcastResponse.ProtoReflect.Descriptor instead.
 func (*BroadcastResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{69}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{73}
 }
 
 type SetTagsRequest struct {
@@ -5418,7 +5835,7 @@ type SetTagsRequest struct {
 
 func (x *SetTagsRequest) Reset() {
 	*x = SetTagsRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[70]
+	mi := &file_adminpb_admin_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5430,7 +5847,7 @@ func (x *SetTagsRequest) String() string {
 func (*SetTagsRequest) ProtoMessage() {}
 
 func (x *SetTagsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[70]
+	mi := &file_adminpb_admin_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5443,7 +5860,7 @@ func (x *SetTagsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTagsRequest.ProtoReflect.Descriptor instead.
 func (*SetTagsRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{70}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *SetTagsRequest) GetSet() map[string]string {
@@ -5469,7 +5886,7 @@ type SetTagsResponse struct {
 
 func (x *SetTagsResponse) Reset() {
 	*x = SetTagsResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[71]
+	mi := &file_adminpb_admin_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5481,7 +5898,7 @@ func (x *SetTagsResponse) String() string {
 func (*SetTagsResponse) ProtoMessage() {}
 
 func (x *SetTagsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[71]
+	mi := &file_adminpb_admin_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5494,7 +5911,7 @@ func (x *SetTagsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTagsResponse.ProtoReflect.Descriptor instead.
 func (*SetTagsResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{71}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *SetTagsResponse) GetTags() []*Tag {
@@ -5515,7 +5932,7 @@ type Tag struct {
 
 func (x *Tag) Reset() {
 	*x = Tag{}
-	mi := &file_adminpb_admin_proto_msgTypes[72]
+	mi := &file_adminpb_admin_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5527,7 +5944,7 @@ func (x *Tag) String() string {
 func (*Tag) ProtoMessage() {}
 
 func (x *Tag) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[72]
+	mi := &file_adminpb_admin_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5540,7 +5957,7 @@ func (x *Tag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tag.ProtoReflect.Descriptor instead.
 func (*Tag) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{72}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *Tag) GetKey() string {
@@ -5573,7 +5990,7 @@ type WhyRequest struct {
 
 func (x *WhyRequest) Reset() {
 	*x = WhyRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[73]
+	mi := &file_adminpb_admin_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5585,7 +6002,7 @@ func (x *WhyRequest) String() string {
 func (*WhyRequest) ProtoMessage() {}
 
 func (x *WhyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[73]
+	mi := &file_adminpb_admin_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5598,7 +6015,7 @@ func (x *WhyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhyRequest.ProtoReflect.Descriptor instead.
 func (*WhyRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{73}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *WhyRequest) GetPeer() string {
@@ -5620,7 +6037,7 @@ type WhyResponse struct {
 
 func (x *WhyResponse) Reset() {
 	*x = WhyResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[74]
+	mi := &file_adminpb_admin_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5632,7 +6049,7 @@ func (x *WhyResponse) String() string {
 func (*WhyResponse) ProtoMessage() {}
 
 func (x *WhyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[74]
+	mi := &file_adminpb_admin_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5645,7 +6062,7 @@ func (x *WhyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhyResponse.ProtoReflect.Descriptor instead.
 func (*WhyResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{74}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *WhyResponse) GetRoundTrips() []*RoundTrip {
@@ -5692,7 +6109,7 @@ type Verdict struct {
 
 func (x *Verdict) Reset() {
 	*x = Verdict{}
-	mi := &file_adminpb_admin_proto_msgTypes[75]
+	mi := &file_adminpb_admin_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5704,7 +6121,7 @@ func (x *Verdict) String() string {
 func (*Verdict) ProtoMessage() {}
 
 func (x *Verdict) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[75]
+	mi := &file_adminpb_admin_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5717,7 +6134,7 @@ func (x *Verdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Verdict.ProtoReflect.Descriptor instead.
 func (*Verdict) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{75}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *Verdict) GetTimeMs() int64 {
@@ -5779,7 +6196,7 @@ type RoundTrip struct {
 
 func (x *RoundTrip) Reset() {
 	*x = RoundTrip{}
-	mi := &file_adminpb_admin_proto_msgTypes[76]
+	mi := &file_adminpb_admin_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5791,7 +6208,7 @@ func (x *RoundTrip) String() string {
 func (*RoundTrip) ProtoMessage() {}
 
 func (x *RoundTrip) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[76]
+	mi := &file_adminpb_admin_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5804,7 +6221,7 @@ func (x *RoundTrip) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoundTrip.ProtoReflect.Descriptor instead.
 func (*RoundTrip) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{76}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *RoundTrip) GetAgeMs() int64 {
@@ -5830,7 +6247,7 @@ type BackupRequest struct {
 
 func (x *BackupRequest) Reset() {
 	*x = BackupRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[77]
+	mi := &file_adminpb_admin_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5842,7 +6259,7 @@ func (x *BackupRequest) String() string {
 func (*BackupRequest) ProtoMessage() {}
 
 func (x *BackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[77]
+	mi := &file_adminpb_admin_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5855,7 +6272,7 @@ func (x *BackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRequest.ProtoReflect.Descriptor instead.
 func (*BackupRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{77}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *BackupRequest) GetSkipSamples() bool {
@@ -5875,7 +6292,7 @@ type BackupResponse struct {
 
 func (x *BackupResponse) Reset() {
 	*x = BackupResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[78]
+	mi := &file_adminpb_admin_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5887,7 +6304,7 @@ func (x *BackupResponse) String() string {
 func (*BackupResponse) ProtoMessage() {}
 
 func (x *BackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[78]
+	mi := &file_adminpb_admin_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5900,7 +6317,7 @@ func (x *BackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupResponse.ProtoReflect.Descriptor instead.
 func (*BackupResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{78}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *BackupResponse) GetData() []byte {
@@ -5918,7 +6335,7 @@ type JoinStatusRequest struct {
 
 func (x *JoinStatusRequest) Reset() {
 	*x = JoinStatusRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[79]
+	mi := &file_adminpb_admin_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5930,7 +6347,7 @@ func (x *JoinStatusRequest) String() string {
 func (*JoinStatusRequest) ProtoMessage() {}
 
 func (x *JoinStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[79]
+	mi := &file_adminpb_admin_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5943,7 +6360,7 @@ func (x *JoinStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinStatusRequest.ProtoReflect.Descriptor instead.
 func (*JoinStatusRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{79}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{83}
 }
 
 type JoinStatusResponse struct {
@@ -5955,7 +6372,7 @@ type JoinStatusResponse struct {
 
 func (x *JoinStatusResponse) Reset() {
 	*x = JoinStatusResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[80]
+	mi := &file_adminpb_admin_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5967,7 +6384,7 @@ func (x *JoinStatusResponse) String() string {
 func (*JoinStatusResponse) ProtoMessage() {}
 
 func (x *JoinStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[80]
+	mi := &file_adminpb_admin_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5980,7 +6397,7 @@ func (x *JoinStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinStatusResponse.ProtoReflect.Descriptor instead.
 func (*JoinStatusResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{80}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *JoinStatusResponse) GetRetrying() string {
@@ -5998,7 +6415,7 @@ type ConfigRequest struct {
 
 func (x *ConfigRequest) Reset() {
 	*x = ConfigRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[81]
+	mi := &file_adminpb_admin_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6010,7 +6427,7 @@ func (x *ConfigRequest) String() string {
 func (*ConfigRequest) ProtoMessage() {}
 
 func (x *ConfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[81]
+	mi := &file_adminpb_admin_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6023,7 +6440,7 @@ func (x *ConfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigRequest.ProtoReflect.Descriptor instead.
 func (*ConfigRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{81}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{85}
 }
 
 type ConfigResponse struct {
@@ -6037,7 +6454,7 @@ type ConfigResponse struct {
 
 func (x *ConfigResponse) Reset() {
 	*x = ConfigResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[82]
+	mi := &file_adminpb_admin_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6049,7 +6466,7 @@ func (x *ConfigResponse) String() string {
 func (*ConfigResponse) ProtoMessage() {}
 
 func (x *ConfigResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[82]
+	mi := &file_adminpb_admin_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6062,7 +6479,7 @@ func (x *ConfigResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigResponse.ProtoReflect.Descriptor instead.
 func (*ConfigResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{82}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *ConfigResponse) GetSettings() []*Setting {
@@ -6103,7 +6520,7 @@ type Setting struct {
 
 func (x *Setting) Reset() {
 	*x = Setting{}
-	mi := &file_adminpb_admin_proto_msgTypes[83]
+	mi := &file_adminpb_admin_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6115,7 +6532,7 @@ func (x *Setting) String() string {
 func (*Setting) ProtoMessage() {}
 
 func (x *Setting) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[83]
+	mi := &file_adminpb_admin_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6128,7 +6545,7 @@ func (x *Setting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Setting.ProtoReflect.Descriptor instead.
 func (*Setting) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{83}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *Setting) GetKey() string {
@@ -6188,7 +6605,7 @@ type ReloadRequest struct {
 
 func (x *ReloadRequest) Reset() {
 	*x = ReloadRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[84]
+	mi := &file_adminpb_admin_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6200,7 +6617,7 @@ func (x *ReloadRequest) String() string {
 func (*ReloadRequest) ProtoMessage() {}
 
 func (x *ReloadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[84]
+	mi := &file_adminpb_admin_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6213,7 +6630,7 @@ func (x *ReloadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReloadRequest.ProtoReflect.Descriptor instead.
 func (*ReloadRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{84}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{88}
 }
 
 // ReloadResponse describes settings as they were before the reload.
@@ -6228,7 +6645,7 @@ type ReloadResponse struct {
 
 func (x *ReloadResponse) Reset() {
 	*x = ReloadResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[85]
+	mi := &file_adminpb_admin_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6240,7 +6657,7 @@ func (x *ReloadResponse) String() string {
 func (*ReloadResponse) ProtoMessage() {}
 
 func (x *ReloadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[85]
+	mi := &file_adminpb_admin_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6253,7 +6670,7 @@ func (x *ReloadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReloadResponse.ProtoReflect.Descriptor instead.
 func (*ReloadResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{85}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *ReloadResponse) GetChanged() []*Setting {
@@ -6286,7 +6703,7 @@ type ForgetRequest struct {
 
 func (x *ForgetRequest) Reset() {
 	*x = ForgetRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[86]
+	mi := &file_adminpb_admin_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6298,7 +6715,7 @@ func (x *ForgetRequest) String() string {
 func (*ForgetRequest) ProtoMessage() {}
 
 func (x *ForgetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[86]
+	mi := &file_adminpb_admin_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6311,7 +6728,7 @@ func (x *ForgetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetRequest.ProtoReflect.Descriptor instead.
 func (*ForgetRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{86}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *ForgetRequest) GetPeers() []string {
@@ -6337,7 +6754,7 @@ type ForgetResponse struct {
 
 func (x *ForgetResponse) Reset() {
 	*x = ForgetResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[87]
+	mi := &file_adminpb_admin_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6349,7 +6766,7 @@ func (x *ForgetResponse) String() string {
 func (*ForgetResponse) ProtoMessage() {}
 
 func (x *ForgetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[87]
+	mi := &file_adminpb_admin_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6362,7 +6779,7 @@ func (x *ForgetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetResponse.ProtoReflect.Descriptor instead.
 func (*ForgetResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{87}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *ForgetResponse) GetForgot() uint32 {
@@ -6415,7 +6832,7 @@ type LeaveRequest struct {
 
 func (x *LeaveRequest) Reset() {
 	*x = LeaveRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[88]
+	mi := &file_adminpb_admin_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6427,7 +6844,7 @@ func (x *LeaveRequest) String() string {
 func (*LeaveRequest) ProtoMessage() {}
 
 func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[88]
+	mi := &file_adminpb_admin_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6440,7 +6857,7 @@ func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveRequest.ProtoReflect.Descriptor instead.
 func (*LeaveRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{88}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{92}
 }
 
 type LeaveResponse struct {
@@ -6451,7 +6868,7 @@ type LeaveResponse struct {
 
 func (x *LeaveResponse) Reset() {
 	*x = LeaveResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[89]
+	mi := &file_adminpb_admin_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6463,7 +6880,7 @@ func (x *LeaveResponse) String() string {
 func (*LeaveResponse) ProtoMessage() {}
 
 func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[89]
+	mi := &file_adminpb_admin_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6476,7 +6893,7 @@ func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveResponse.ProtoReflect.Descriptor instead.
 func (*LeaveResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{89}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{93}
 }
 
 type CountersRequest struct {
@@ -6487,7 +6904,7 @@ type CountersRequest struct {
 
 func (x *CountersRequest) Reset() {
 	*x = CountersRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[90]
+	mi := &file_adminpb_admin_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6499,7 +6916,7 @@ func (x *CountersRequest) String() string {
 func (*CountersRequest) ProtoMessage() {}
 
 func (x *CountersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[90]
+	mi := &file_adminpb_admin_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6512,7 +6929,7 @@ func (x *CountersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountersRequest.ProtoReflect.Descriptor instead.
 func (*CountersRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{90}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{94}
 }
 
 type CountersResponse struct {
@@ -6525,7 +6942,7 @@ type CountersResponse struct {
 
 func (x *CountersResponse) Reset() {
 	*x = CountersResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[91]
+	mi := &file_adminpb_admin_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6537,7 +6954,7 @@ func (x *CountersResponse) String() string {
 func (*CountersResponse) ProtoMessage() {}
 
 func (x *CountersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[91]
+	mi := &file_adminpb_admin_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6550,7 +6967,7 @@ func (x *CountersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountersResponse.ProtoReflect.Descriptor instead.
 func (*CountersResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{91}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *CountersResponse) GetUptimeUs() int64 {
@@ -6579,7 +6996,7 @@ type Counter struct {
 
 func (x *Counter) Reset() {
 	*x = Counter{}
-	mi := &file_adminpb_admin_proto_msgTypes[92]
+	mi := &file_adminpb_admin_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6591,7 +7008,7 @@ func (x *Counter) String() string {
 func (*Counter) ProtoMessage() {}
 
 func (x *Counter) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[92]
+	mi := &file_adminpb_admin_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6604,7 +7021,7 @@ func (x *Counter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Counter.ProtoReflect.Descriptor instead.
 func (*Counter) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{92}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *Counter) GetName() string {
@@ -6646,7 +7063,7 @@ type QueryRequest struct {
 
 func (x *QueryRequest) Reset() {
 	*x = QueryRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[93]
+	mi := &file_adminpb_admin_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6658,7 +7075,7 @@ func (x *QueryRequest) String() string {
 func (*QueryRequest) ProtoMessage() {}
 
 func (x *QueryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[93]
+	mi := &file_adminpb_admin_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6671,7 +7088,7 @@ func (x *QueryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryRequest.ProtoReflect.Descriptor instead.
 func (*QueryRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{93}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *QueryRequest) GetName() string {
@@ -6751,7 +7168,7 @@ type QueryResponse struct {
 
 func (x *QueryResponse) Reset() {
 	*x = QueryResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[94]
+	mi := &file_adminpb_admin_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6763,7 +7180,7 @@ func (x *QueryResponse) String() string {
 func (*QueryResponse) ProtoMessage() {}
 
 func (x *QueryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[94]
+	mi := &file_adminpb_admin_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6776,7 +7193,7 @@ func (x *QueryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryResponse.ProtoReflect.Descriptor instead.
 func (*QueryResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{94}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *QueryResponse) GetAnswers() []*QueryAnswer {
@@ -6882,7 +7299,7 @@ type QueryMember struct {
 
 func (x *QueryMember) Reset() {
 	*x = QueryMember{}
-	mi := &file_adminpb_admin_proto_msgTypes[95]
+	mi := &file_adminpb_admin_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6894,7 +7311,7 @@ func (x *QueryMember) String() string {
 func (*QueryMember) ProtoMessage() {}
 
 func (x *QueryMember) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[95]
+	mi := &file_adminpb_admin_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6907,7 +7324,7 @@ func (x *QueryMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryMember.ProtoReflect.Descriptor instead.
 func (*QueryMember) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{95}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *QueryMember) GetId() string {
@@ -6941,7 +7358,7 @@ type FindRequest struct {
 
 func (x *FindRequest) Reset() {
 	*x = FindRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[96]
+	mi := &file_adminpb_admin_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6953,7 +7370,7 @@ func (x *FindRequest) String() string {
 func (*FindRequest) ProtoMessage() {}
 
 func (x *FindRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[96]
+	mi := &file_adminpb_admin_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6966,7 +7383,7 @@ func (x *FindRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindRequest.ProtoReflect.Descriptor instead.
 func (*FindRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{96}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *FindRequest) GetPeer() string {
@@ -6993,7 +7410,7 @@ type FindResponse struct {
 
 func (x *FindResponse) Reset() {
 	*x = FindResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[97]
+	mi := &file_adminpb_admin_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7005,7 +7422,7 @@ func (x *FindResponse) String() string {
 func (*FindResponse) ProtoMessage() {}
 
 func (x *FindResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[97]
+	mi := &file_adminpb_admin_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7018,7 +7435,7 @@ func (x *FindResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindResponse.ProtoReflect.Descriptor instead.
 func (*FindResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{97}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *FindResponse) GetIncomplete() string {
@@ -7038,7 +7455,7 @@ type MembersRequest struct {
 
 func (x *MembersRequest) Reset() {
 	*x = MembersRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[98]
+	mi := &file_adminpb_admin_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7050,7 +7467,7 @@ func (x *MembersRequest) String() string {
 func (*MembersRequest) ProtoMessage() {}
 
 func (x *MembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[98]
+	mi := &file_adminpb_admin_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7063,7 +7480,7 @@ func (x *MembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersRequest.ProtoReflect.Descriptor instead.
 func (*MembersRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{98}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *MembersRequest) GetPeer() string {
@@ -7098,7 +7515,7 @@ type MembersResponse struct {
 
 func (x *MembersResponse) Reset() {
 	*x = MembersResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[99]
+	mi := &file_adminpb_admin_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7110,7 +7527,7 @@ func (x *MembersResponse) String() string {
 func (*MembersResponse) ProtoMessage() {}
 
 func (x *MembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[99]
+	mi := &file_adminpb_admin_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7123,7 +7540,7 @@ func (x *MembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
 func (*MembersResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{99}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *MembersResponse) GetPeers() []*Peer {
@@ -7177,7 +7594,7 @@ type QueryAnswer struct {
 
 func (x *QueryAnswer) Reset() {
 	*x = QueryAnswer{}
-	mi := &file_adminpb_admin_proto_msgTypes[100]
+	mi := &file_adminpb_admin_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7189,7 +7606,7 @@ func (x *QueryAnswer) String() string {
 func (*QueryAnswer) ProtoMessage() {}
 
 func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[100]
+	mi := &file_adminpb_admin_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7202,7 +7619,7 @@ func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryAnswer.ProtoReflect.Descriptor instead.
 func (*QueryAnswer) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{100}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *QueryAnswer) GetId() string {
@@ -7272,7 +7689,7 @@ type QueryLink struct {
 
 func (x *QueryLink) Reset() {
 	*x = QueryLink{}
-	mi := &file_adminpb_admin_proto_msgTypes[101]
+	mi := &file_adminpb_admin_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7284,7 +7701,7 @@ func (x *QueryLink) String() string {
 func (*QueryLink) ProtoMessage() {}
 
 func (x *QueryLink) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[101]
+	mi := &file_adminpb_admin_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7297,7 +7714,7 @@ func (x *QueryLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryLink.ProtoReflect.Descriptor instead.
 func (*QueryLink) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{101}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *QueryLink) GetIdBegins() []byte {
@@ -7339,7 +7756,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\n" +
 	"latency_ms\x18\x02 \x03(\x02R\tlatencyMs\x12\x15\n" +
 	"\x06age_ms\x18\x03 \x03(\x02R\x05ageMs\x12\x1a\n" +
-	"\bdistance\x18\x04 \x03(\x02R\bdistance\"\x80\f\n" +
+	"\bdistance\x18\x04 \x03(\x02R\bdistance\"\xb1\f\n" +
 	"\x04Self\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -7391,7 +7808,41 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x06routes\x18- \x03(\v2\x17.g2g.admin.v1.ProxyRuleR\x06routes\x123\n" +
 	"\bforwards\x18. \x03(\v2\x17.g2g.admin.v1.ProxyRuleR\bforwards\x12+\n" +
 	"\x06offers\x18/ \x03(\v2\x13.g2g.admin.v1.OfferR\x06offers\x12?\n" +
-	"\rservice_stats\x180 \x03(\v2\x1a.g2g.admin.v1.ServiceStatsR\fserviceStatsJ\x04\b\x0e\x10\x0f\"\xa6\x02\n" +
+	"\rservice_stats\x180 \x03(\v2\x1a.g2g.admin.v1.ServiceStatsR\fserviceStats\x12/\n" +
+	"\x05relay\x18$ \x01(\v2\x19.g2g.admin.v1.RelayStatusR\x05relayJ\x04\b\x0e\x10\x0f\"\xd9\x02\n" +
+	"\vRelayStatus\x12\x10\n" +
+	"\x03use\x18\x01 \x03(\tR\x03use\x12\x18\n" +
+	"\apending\x18\x02 \x01(\bR\apending\x12\x16\n" +
+	"\x06needed\x18\x03 \x01(\bR\x06needed\x12\x18\n" +
+	"\awitness\x18\x04 \x01(\tR\awitness\x12!\n" +
+	"\fwitness_name\x18\x05 \x01(\tR\vwitnessName\x125\n" +
+	"\bfailures\x18\x06 \x03(\v2\x19.g2g.admin.v1.DialFailureR\bfailures\x12+\n" +
+	"\x06relays\x18\a \x03(\v2\x13.g2g.admin.v1.RelayR\x06relays\x12\x14\n" +
+	"\x05error\x18\b \x01(\tR\x05error\x12\x1b\n" +
+	"\told_peers\x18\t \x03(\tR\boldPeers\x122\n" +
+	"\brelaying\x18\n" +
+	" \x01(\v2\x16.g2g.admin.v1.RelayingR\brelaying\"\xad\x01\n" +
+	"\x05Relay\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1c\n" +
+	"\taddresses\x18\x03 \x03(\tR\taddresses\x12\x1c\n" +
+	"\tthrottled\x18\x04 \x01(\bR\tthrottled\x12)\n" +
+	"\x10register_address\x18\x05 \x01(\tR\x0fregisterAddress\x12\x19\n" +
+	"\bsince_ms\x18\x06 \x01(\x03R\asinceMs\"\xd5\x01\n" +
+	"\bRelaying\x12\x18\n" +
+	"\amembers\x18\x01 \x03(\tR\amembers\x12 \n" +
+	"\vconnections\x18\x02 \x01(\rR\vconnections\x12\x14\n" +
+	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\x12\x12\n" +
+	"\x04rate\x18\x04 \x01(\x04R\x04rate\x12\x14\n" +
+	"\x05limit\x18\x05 \x01(\x04R\x05limit\x12\x1b\n" +
+	"\twaited_ms\x18\x06 \x01(\x03R\bwaitedMs\x12\x1c\n" +
+	"\tthrottled\x18\a \x01(\bR\tthrottled\x12\x12\n" +
+	"\x04full\x18\b \x01(\bR\x04full\"p\n" +
+	"\vDialFailure\x12\x18\n" +
+	"\aaddress\x18\x01 \x01(\tR\aaddress\x12\x14\n" +
+	"\x05error\x18\x02 \x01(\tR\x05error\x12\x18\n" +
+	"\arelayed\x18\x03 \x01(\bR\arelayed\x12\x17\n" +
+	"\atime_ms\x18\x04 \x01(\x03R\x06timeMs\"\xa6\x02\n" +
 	"\tProxyRule\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x1a\n" +
 	"\bprotocol\x18\x02 \x01(\tR\bprotocol\x12\x18\n" +
@@ -7460,7 +7911,8 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x05depth\x18\x04 \x01(\rR\x05depth\x12\x1b\n" +
 	"\tissued_at\x18\x05 \x01(\x03R\bissuedAt\x12\x19\n" +
 	"\btoken_id\x18\x06 \x01(\tR\atokenId\x12!\n" +
-	"\fmay_nominate\x18\a \x01(\bR\vmayNominate\"\xf8\b\n" +
+	"\fmay_nominate\x18\a \x01(\bR\vmayNominate\"\xaf\n" +
+	"\n" +
 	"\x04Peer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -7497,7 +7949,11 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x06serves\x18  \x03(\tR\x06serves\x120\n" +
 	"\x04tags\x18! \x03(\v2\x1c.g2g.admin.v1.Peer.TagsEntryR\x04tags\x12\x18\n" +
 	"\asuspect\x18\x1f \x01(\bR\asuspect\x12+\n" +
-	"\x06offers\x18# \x03(\v2\x13.g2g.admin.v1.OfferR\x06offers\x1a7\n" +
+	"\x06offers\x18# \x03(\v2\x13.g2g.admin.v1.OfferR\x06offers\x12%\n" +
+	"\x03via\x18\" \x01(\v2\x13.g2g.admin.v1.RelayR\x03via\x12+\n" +
+	"\x06relays\x18$ \x03(\v2\x13.g2g.admin.v1.RelayR\x06relays\x12!\n" +
+	"\foffers_relay\x18% \x01(\bR\voffersRelay\x12>\n" +
+	"\rdial_failures\x18& \x03(\v2\x19.g2g.admin.v1.DialFailureR\fdialFailures\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\r\n" +
@@ -7991,7 +8447,7 @@ func file_adminpb_admin_proto_rawDescGZIP() []byte {
 	return file_adminpb_admin_proto_rawDescData
 }
 
-var file_adminpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 106)
+var file_adminpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 110)
 var file_adminpb_admin_proto_goTypes = []any{
 	(*ShowRequest)(nil),              // 0: g2g.admin.v1.ShowRequest
 	(*WatchRequest)(nil),             // 1: g2g.admin.v1.WatchRequest
@@ -7999,246 +8455,257 @@ var file_adminpb_admin_proto_goTypes = []any{
 	(*History)(nil),                  // 3: g2g.admin.v1.History
 	(*Series)(nil),                   // 4: g2g.admin.v1.Series
 	(*Self)(nil),                     // 5: g2g.admin.v1.Self
-	(*ProxyRule)(nil),                // 6: g2g.admin.v1.ProxyRule
-	(*Offer)(nil),                    // 7: g2g.admin.v1.Offer
-	(*ServiceStats)(nil),             // 8: g2g.admin.v1.ServiceStats
-	(*Finding)(nil),                  // 9: g2g.admin.v1.Finding
-	(*Group)(nil),                    // 10: g2g.admin.v1.Group
-	(*Member)(nil),                   // 11: g2g.admin.v1.Member
-	(*Place)(nil),                    // 12: g2g.admin.v1.Place
-	(*Leaf)(nil),                     // 13: g2g.admin.v1.Leaf
-	(*Signature)(nil),                // 14: g2g.admin.v1.Signature
-	(*ChainLink)(nil),                // 15: g2g.admin.v1.ChainLink
-	(*Peer)(nil),                     // 16: g2g.admin.v1.Peer
-	(*EventsRequest)(nil),            // 17: g2g.admin.v1.EventsRequest
-	(*Event)(nil),                    // 18: g2g.admin.v1.Event
-	(*NominateRequest)(nil),          // 19: g2g.admin.v1.NominateRequest
-	(*NominateResponse)(nil),         // 20: g2g.admin.v1.NominateResponse
-	(*TokensRequest)(nil),            // 21: g2g.admin.v1.TokensRequest
-	(*TokensResponse)(nil),           // 22: g2g.admin.v1.TokensResponse
-	(*Nomination)(nil),               // 23: g2g.admin.v1.Nomination
-	(*TokenUse)(nil),                 // 24: g2g.admin.v1.TokenUse
-	(*RevokeTokenRequest)(nil),       // 25: g2g.admin.v1.RevokeTokenRequest
-	(*RevokeTokenResponse)(nil),      // 26: g2g.admin.v1.RevokeTokenResponse
-	(*EvictRequest)(nil),             // 27: g2g.admin.v1.EvictRequest
-	(*VouchRequest)(nil),             // 28: g2g.admin.v1.VouchRequest
-	(*PreviewRequest)(nil),           // 29: g2g.admin.v1.PreviewRequest
-	(*AdmissionsRequest)(nil),        // 30: g2g.admin.v1.AdmissionsRequest
-	(*AdmissionsResponse)(nil),       // 31: g2g.admin.v1.AdmissionsResponse
-	(*Admission)(nil),                // 32: g2g.admin.v1.Admission
-	(*EvictResponse)(nil),            // 33: g2g.admin.v1.EvictResponse
-	(*RulingsRequest)(nil),           // 34: g2g.admin.v1.RulingsRequest
-	(*RulingsResponse)(nil),          // 35: g2g.admin.v1.RulingsResponse
-	(*Ruling)(nil),                   // 36: g2g.admin.v1.Ruling
-	(*JoinRequest)(nil),              // 37: g2g.admin.v1.JoinRequest
-	(*JoinResponse)(nil),             // 38: g2g.admin.v1.JoinResponse
-	(*FoundRequest)(nil),             // 39: g2g.admin.v1.FoundRequest
-	(*FoundResponse)(nil),            // 40: g2g.admin.v1.FoundResponse
-	(*RotateRequest)(nil),            // 41: g2g.admin.v1.RotateRequest
-	(*RotateResponse)(nil),           // 42: g2g.admin.v1.RotateResponse
-	(*PingRequest)(nil),              // 43: g2g.admin.v1.PingRequest
-	(*PingResponse)(nil),             // 44: g2g.admin.v1.PingResponse
-	(*ServicesRequest)(nil),          // 45: g2g.admin.v1.ServicesRequest
-	(*ServicesResponse)(nil),         // 46: g2g.admin.v1.ServicesResponse
-	(*Service)(nil),                  // 47: g2g.admin.v1.Service
-	(*AddServiceRequest)(nil),        // 48: g2g.admin.v1.AddServiceRequest
-	(*RemoveServiceRequest)(nil),     // 49: g2g.admin.v1.RemoveServiceRequest
-	(*ShowSignatureRequest)(nil),     // 50: g2g.admin.v1.ShowSignatureRequest
-	(*ShowSignatureResponse)(nil),    // 51: g2g.admin.v1.ShowSignatureResponse
-	(*PublishSignatureRequest)(nil),  // 52: g2g.admin.v1.PublishSignatureRequest
-	(*PublishSignatureResponse)(nil), // 53: g2g.admin.v1.PublishSignatureResponse
-	(*Sample)(nil),                   // 54: g2g.admin.v1.Sample
-	(*LoadDataRequest)(nil),          // 55: g2g.admin.v1.LoadDataRequest
-	(*LoadDataResponse)(nil),         // 56: g2g.admin.v1.LoadDataResponse
-	(*ClearDataRequest)(nil),         // 57: g2g.admin.v1.ClearDataRequest
-	(*ClearDataResponse)(nil),        // 58: g2g.admin.v1.ClearDataResponse
-	(*PurgeDataRequest)(nil),         // 59: g2g.admin.v1.PurgeDataRequest
-	(*PurgeDataResponse)(nil),        // 60: g2g.admin.v1.PurgeDataResponse
-	(*DataOriginsRequest)(nil),       // 61: g2g.admin.v1.DataOriginsRequest
-	(*DataOrigin)(nil),               // 62: g2g.admin.v1.DataOrigin
-	(*DataStatRequest)(nil),          // 63: g2g.admin.v1.DataStatRequest
-	(*DataStatResponse)(nil),         // 64: g2g.admin.v1.DataStatResponse
-	(*DrawDataRequest)(nil),          // 65: g2g.admin.v1.DrawDataRequest
-	(*ItemsTask)(nil),                // 66: g2g.admin.v1.ItemsTask
-	(*ItemsAnswer)(nil),              // 67: g2g.admin.v1.ItemsAnswer
-	(*BroadcastRequest)(nil),         // 68: g2g.admin.v1.BroadcastRequest
-	(*BroadcastResponse)(nil),        // 69: g2g.admin.v1.BroadcastResponse
-	(*SetTagsRequest)(nil),           // 70: g2g.admin.v1.SetTagsRequest
-	(*SetTagsResponse)(nil),          // 71: g2g.admin.v1.SetTagsResponse
-	(*Tag)(nil),                      // 72: g2g.admin.v1.Tag
-	(*WhyRequest)(nil),               // 73: g2g.admin.v1.WhyRequest
-	(*WhyResponse)(nil),              // 74: g2g.admin.v1.WhyResponse
-	(*Verdict)(nil),                  // 75: g2g.admin.v1.Verdict
-	(*RoundTrip)(nil),                // 76: g2g.admin.v1.RoundTrip
-	(*BackupRequest)(nil),            // 77: g2g.admin.v1.BackupRequest
-	(*BackupResponse)(nil),           // 78: g2g.admin.v1.BackupResponse
-	(*JoinStatusRequest)(nil),        // 79: g2g.admin.v1.JoinStatusRequest
-	(*JoinStatusResponse)(nil),       // 80: g2g.admin.v1.JoinStatusResponse
-	(*ConfigRequest)(nil),            // 81: g2g.admin.v1.ConfigRequest
-	(*ConfigResponse)(nil),           // 82: g2g.admin.v1.ConfigResponse
-	(*Setting)(nil),                  // 83: g2g.admin.v1.Setting
-	(*ReloadRequest)(nil),            // 84: g2g.admin.v1.ReloadRequest
-	(*ReloadResponse)(nil),           // 85: g2g.admin.v1.ReloadResponse
-	(*ForgetRequest)(nil),            // 86: g2g.admin.v1.ForgetRequest
-	(*ForgetResponse)(nil),           // 87: g2g.admin.v1.ForgetResponse
-	(*LeaveRequest)(nil),             // 88: g2g.admin.v1.LeaveRequest
-	(*LeaveResponse)(nil),            // 89: g2g.admin.v1.LeaveResponse
-	(*CountersRequest)(nil),          // 90: g2g.admin.v1.CountersRequest
-	(*CountersResponse)(nil),         // 91: g2g.admin.v1.CountersResponse
-	(*Counter)(nil),                  // 92: g2g.admin.v1.Counter
-	(*QueryRequest)(nil),             // 93: g2g.admin.v1.QueryRequest
-	(*QueryResponse)(nil),            // 94: g2g.admin.v1.QueryResponse
-	(*QueryMember)(nil),              // 95: g2g.admin.v1.QueryMember
-	(*FindRequest)(nil),              // 96: g2g.admin.v1.FindRequest
-	(*FindResponse)(nil),             // 97: g2g.admin.v1.FindResponse
-	(*MembersRequest)(nil),           // 98: g2g.admin.v1.MembersRequest
-	(*MembersResponse)(nil),          // 99: g2g.admin.v1.MembersResponse
-	(*QueryAnswer)(nil),              // 100: g2g.admin.v1.QueryAnswer
-	(*QueryLink)(nil),                // 101: g2g.admin.v1.QueryLink
-	nil,                              // 102: g2g.admin.v1.Peer.TagsEntry
-	nil,                              // 103: g2g.admin.v1.SetTagsRequest.SetEntry
-	nil,                              // 104: g2g.admin.v1.QueryRequest.TagsEntry
-	nil,                              // 105: g2g.admin.v1.MembersRequest.TagsEntry
+	(*RelayStatus)(nil),              // 6: g2g.admin.v1.RelayStatus
+	(*Relay)(nil),                    // 7: g2g.admin.v1.Relay
+	(*Relaying)(nil),                 // 8: g2g.admin.v1.Relaying
+	(*DialFailure)(nil),              // 9: g2g.admin.v1.DialFailure
+	(*ProxyRule)(nil),                // 10: g2g.admin.v1.ProxyRule
+	(*Offer)(nil),                    // 11: g2g.admin.v1.Offer
+	(*ServiceStats)(nil),             // 12: g2g.admin.v1.ServiceStats
+	(*Finding)(nil),                  // 13: g2g.admin.v1.Finding
+	(*Group)(nil),                    // 14: g2g.admin.v1.Group
+	(*Member)(nil),                   // 15: g2g.admin.v1.Member
+	(*Place)(nil),                    // 16: g2g.admin.v1.Place
+	(*Leaf)(nil),                     // 17: g2g.admin.v1.Leaf
+	(*Signature)(nil),                // 18: g2g.admin.v1.Signature
+	(*ChainLink)(nil),                // 19: g2g.admin.v1.ChainLink
+	(*Peer)(nil),                     // 20: g2g.admin.v1.Peer
+	(*EventsRequest)(nil),            // 21: g2g.admin.v1.EventsRequest
+	(*Event)(nil),                    // 22: g2g.admin.v1.Event
+	(*NominateRequest)(nil),          // 23: g2g.admin.v1.NominateRequest
+	(*NominateResponse)(nil),         // 24: g2g.admin.v1.NominateResponse
+	(*TokensRequest)(nil),            // 25: g2g.admin.v1.TokensRequest
+	(*TokensResponse)(nil),           // 26: g2g.admin.v1.TokensResponse
+	(*Nomination)(nil),               // 27: g2g.admin.v1.Nomination
+	(*TokenUse)(nil),                 // 28: g2g.admin.v1.TokenUse
+	(*RevokeTokenRequest)(nil),       // 29: g2g.admin.v1.RevokeTokenRequest
+	(*RevokeTokenResponse)(nil),      // 30: g2g.admin.v1.RevokeTokenResponse
+	(*EvictRequest)(nil),             // 31: g2g.admin.v1.EvictRequest
+	(*VouchRequest)(nil),             // 32: g2g.admin.v1.VouchRequest
+	(*PreviewRequest)(nil),           // 33: g2g.admin.v1.PreviewRequest
+	(*AdmissionsRequest)(nil),        // 34: g2g.admin.v1.AdmissionsRequest
+	(*AdmissionsResponse)(nil),       // 35: g2g.admin.v1.AdmissionsResponse
+	(*Admission)(nil),                // 36: g2g.admin.v1.Admission
+	(*EvictResponse)(nil),            // 37: g2g.admin.v1.EvictResponse
+	(*RulingsRequest)(nil),           // 38: g2g.admin.v1.RulingsRequest
+	(*RulingsResponse)(nil),          // 39: g2g.admin.v1.RulingsResponse
+	(*Ruling)(nil),                   // 40: g2g.admin.v1.Ruling
+	(*JoinRequest)(nil),              // 41: g2g.admin.v1.JoinRequest
+	(*JoinResponse)(nil),             // 42: g2g.admin.v1.JoinResponse
+	(*FoundRequest)(nil),             // 43: g2g.admin.v1.FoundRequest
+	(*FoundResponse)(nil),            // 44: g2g.admin.v1.FoundResponse
+	(*RotateRequest)(nil),            // 45: g2g.admin.v1.RotateRequest
+	(*RotateResponse)(nil),           // 46: g2g.admin.v1.RotateResponse
+	(*PingRequest)(nil),              // 47: g2g.admin.v1.PingRequest
+	(*PingResponse)(nil),             // 48: g2g.admin.v1.PingResponse
+	(*ServicesRequest)(nil),          // 49: g2g.admin.v1.ServicesRequest
+	(*ServicesResponse)(nil),         // 50: g2g.admin.v1.ServicesResponse
+	(*Service)(nil),                  // 51: g2g.admin.v1.Service
+	(*AddServiceRequest)(nil),        // 52: g2g.admin.v1.AddServiceRequest
+	(*RemoveServiceRequest)(nil),     // 53: g2g.admin.v1.RemoveServiceRequest
+	(*ShowSignatureRequest)(nil),     // 54: g2g.admin.v1.ShowSignatureRequest
+	(*ShowSignatureResponse)(nil),    // 55: g2g.admin.v1.ShowSignatureResponse
+	(*PublishSignatureRequest)(nil),  // 56: g2g.admin.v1.PublishSignatureRequest
+	(*PublishSignatureResponse)(nil), // 57: g2g.admin.v1.PublishSignatureResponse
+	(*Sample)(nil),                   // 58: g2g.admin.v1.Sample
+	(*LoadDataRequest)(nil),          // 59: g2g.admin.v1.LoadDataRequest
+	(*LoadDataResponse)(nil),         // 60: g2g.admin.v1.LoadDataResponse
+	(*ClearDataRequest)(nil),         // 61: g2g.admin.v1.ClearDataRequest
+	(*ClearDataResponse)(nil),        // 62: g2g.admin.v1.ClearDataResponse
+	(*PurgeDataRequest)(nil),         // 63: g2g.admin.v1.PurgeDataRequest
+	(*PurgeDataResponse)(nil),        // 64: g2g.admin.v1.PurgeDataResponse
+	(*DataOriginsRequest)(nil),       // 65: g2g.admin.v1.DataOriginsRequest
+	(*DataOrigin)(nil),               // 66: g2g.admin.v1.DataOrigin
+	(*DataStatRequest)(nil),          // 67: g2g.admin.v1.DataStatRequest
+	(*DataStatResponse)(nil),         // 68: g2g.admin.v1.DataStatResponse
+	(*DrawDataRequest)(nil),          // 69: g2g.admin.v1.DrawDataRequest
+	(*ItemsTask)(nil),                // 70: g2g.admin.v1.ItemsTask
+	(*ItemsAnswer)(nil),              // 71: g2g.admin.v1.ItemsAnswer
+	(*BroadcastRequest)(nil),         // 72: g2g.admin.v1.BroadcastRequest
+	(*BroadcastResponse)(nil),        // 73: g2g.admin.v1.BroadcastResponse
+	(*SetTagsRequest)(nil),           // 74: g2g.admin.v1.SetTagsRequest
+	(*SetTagsResponse)(nil),          // 75: g2g.admin.v1.SetTagsResponse
+	(*Tag)(nil),                      // 76: g2g.admin.v1.Tag
+	(*WhyRequest)(nil),               // 77: g2g.admin.v1.WhyRequest
+	(*WhyResponse)(nil),              // 78: g2g.admin.v1.WhyResponse
+	(*Verdict)(nil),                  // 79: g2g.admin.v1.Verdict
+	(*RoundTrip)(nil),                // 80: g2g.admin.v1.RoundTrip
+	(*BackupRequest)(nil),            // 81: g2g.admin.v1.BackupRequest
+	(*BackupResponse)(nil),           // 82: g2g.admin.v1.BackupResponse
+	(*JoinStatusRequest)(nil),        // 83: g2g.admin.v1.JoinStatusRequest
+	(*JoinStatusResponse)(nil),       // 84: g2g.admin.v1.JoinStatusResponse
+	(*ConfigRequest)(nil),            // 85: g2g.admin.v1.ConfigRequest
+	(*ConfigResponse)(nil),           // 86: g2g.admin.v1.ConfigResponse
+	(*Setting)(nil),                  // 87: g2g.admin.v1.Setting
+	(*ReloadRequest)(nil),            // 88: g2g.admin.v1.ReloadRequest
+	(*ReloadResponse)(nil),           // 89: g2g.admin.v1.ReloadResponse
+	(*ForgetRequest)(nil),            // 90: g2g.admin.v1.ForgetRequest
+	(*ForgetResponse)(nil),           // 91: g2g.admin.v1.ForgetResponse
+	(*LeaveRequest)(nil),             // 92: g2g.admin.v1.LeaveRequest
+	(*LeaveResponse)(nil),            // 93: g2g.admin.v1.LeaveResponse
+	(*CountersRequest)(nil),          // 94: g2g.admin.v1.CountersRequest
+	(*CountersResponse)(nil),         // 95: g2g.admin.v1.CountersResponse
+	(*Counter)(nil),                  // 96: g2g.admin.v1.Counter
+	(*QueryRequest)(nil),             // 97: g2g.admin.v1.QueryRequest
+	(*QueryResponse)(nil),            // 98: g2g.admin.v1.QueryResponse
+	(*QueryMember)(nil),              // 99: g2g.admin.v1.QueryMember
+	(*FindRequest)(nil),              // 100: g2g.admin.v1.FindRequest
+	(*FindResponse)(nil),             // 101: g2g.admin.v1.FindResponse
+	(*MembersRequest)(nil),           // 102: g2g.admin.v1.MembersRequest
+	(*MembersResponse)(nil),          // 103: g2g.admin.v1.MembersResponse
+	(*QueryAnswer)(nil),              // 104: g2g.admin.v1.QueryAnswer
+	(*QueryLink)(nil),                // 105: g2g.admin.v1.QueryLink
+	nil,                              // 106: g2g.admin.v1.Peer.TagsEntry
+	nil,                              // 107: g2g.admin.v1.SetTagsRequest.SetEntry
+	nil,                              // 108: g2g.admin.v1.QueryRequest.TagsEntry
+	nil,                              // 109: g2g.admin.v1.MembersRequest.TagsEntry
 }
 var file_adminpb_admin_proto_depIdxs = []int32{
 	5,   // 0: g2g.admin.v1.Snapshot.self:type_name -> g2g.admin.v1.Self
-	16,  // 1: g2g.admin.v1.Snapshot.peers:type_name -> g2g.admin.v1.Peer
+	20,  // 1: g2g.admin.v1.Snapshot.peers:type_name -> g2g.admin.v1.Peer
 	3,   // 2: g2g.admin.v1.Snapshot.history:type_name -> g2g.admin.v1.History
 	4,   // 3: g2g.admin.v1.History.peers:type_name -> g2g.admin.v1.Series
-	13,  // 4: g2g.admin.v1.Self.leaf:type_name -> g2g.admin.v1.Leaf
-	14,  // 5: g2g.admin.v1.Self.signature:type_name -> g2g.admin.v1.Signature
-	15,  // 6: g2g.admin.v1.Self.chain:type_name -> g2g.admin.v1.ChainLink
-	10,  // 7: g2g.admin.v1.Self.groups:type_name -> g2g.admin.v1.Group
-	12,  // 8: g2g.admin.v1.Self.order:type_name -> g2g.admin.v1.Place
-	72,  // 9: g2g.admin.v1.Self.tags:type_name -> g2g.admin.v1.Tag
-	9,   // 10: g2g.admin.v1.Self.findings:type_name -> g2g.admin.v1.Finding
-	6,   // 11: g2g.admin.v1.Self.routes:type_name -> g2g.admin.v1.ProxyRule
-	6,   // 12: g2g.admin.v1.Self.forwards:type_name -> g2g.admin.v1.ProxyRule
-	7,   // 13: g2g.admin.v1.Self.offers:type_name -> g2g.admin.v1.Offer
-	8,   // 14: g2g.admin.v1.Self.service_stats:type_name -> g2g.admin.v1.ServiceStats
-	11,  // 15: g2g.admin.v1.Group.members:type_name -> g2g.admin.v1.Member
-	13,  // 16: g2g.admin.v1.Peer.leaf:type_name -> g2g.admin.v1.Leaf
-	15,  // 17: g2g.admin.v1.Peer.chain:type_name -> g2g.admin.v1.ChainLink
-	102, // 18: g2g.admin.v1.Peer.tags:type_name -> g2g.admin.v1.Peer.TagsEntry
-	7,   // 19: g2g.admin.v1.Peer.offers:type_name -> g2g.admin.v1.Offer
-	23,  // 20: g2g.admin.v1.NominateResponse.nomination:type_name -> g2g.admin.v1.Nomination
-	23,  // 21: g2g.admin.v1.TokensResponse.nominations:type_name -> g2g.admin.v1.Nomination
-	24,  // 22: g2g.admin.v1.Nomination.users:type_name -> g2g.admin.v1.TokenUse
-	23,  // 23: g2g.admin.v1.RevokeTokenResponse.nomination:type_name -> g2g.admin.v1.Nomination
-	27,  // 24: g2g.admin.v1.PreviewRequest.evict:type_name -> g2g.admin.v1.EvictRequest
-	28,  // 25: g2g.admin.v1.PreviewRequest.vouch:type_name -> g2g.admin.v1.VouchRequest
-	32,  // 26: g2g.admin.v1.AdmissionsResponse.members:type_name -> g2g.admin.v1.Admission
-	32,  // 27: g2g.admin.v1.EvictResponse.members:type_name -> g2g.admin.v1.Admission
-	36,  // 28: g2g.admin.v1.RulingsResponse.rulings:type_name -> g2g.admin.v1.Ruling
-	13,  // 29: g2g.admin.v1.RotateResponse.leaf:type_name -> g2g.admin.v1.Leaf
-	47,  // 30: g2g.admin.v1.ServicesResponse.services:type_name -> g2g.admin.v1.Service
-	54,  // 31: g2g.admin.v1.LoadDataRequest.samples:type_name -> g2g.admin.v1.Sample
-	64,  // 32: g2g.admin.v1.LoadDataResponse.stat:type_name -> g2g.admin.v1.DataStatResponse
-	103, // 33: g2g.admin.v1.SetTagsRequest.set:type_name -> g2g.admin.v1.SetTagsRequest.SetEntry
-	72,  // 34: g2g.admin.v1.SetTagsResponse.tags:type_name -> g2g.admin.v1.Tag
-	76,  // 35: g2g.admin.v1.WhyResponse.round_trips:type_name -> g2g.admin.v1.RoundTrip
-	75,  // 36: g2g.admin.v1.WhyResponse.verdict:type_name -> g2g.admin.v1.Verdict
-	83,  // 37: g2g.admin.v1.ConfigResponse.settings:type_name -> g2g.admin.v1.Setting
-	83,  // 38: g2g.admin.v1.ReloadResponse.changed:type_name -> g2g.admin.v1.Setting
-	83,  // 39: g2g.admin.v1.ReloadResponse.waiting:type_name -> g2g.admin.v1.Setting
-	83,  // 40: g2g.admin.v1.ReloadResponse.overridden:type_name -> g2g.admin.v1.Setting
-	95,  // 41: g2g.admin.v1.ForgetResponse.failed:type_name -> g2g.admin.v1.QueryMember
-	92,  // 42: g2g.admin.v1.CountersResponse.counters:type_name -> g2g.admin.v1.Counter
-	104, // 43: g2g.admin.v1.QueryRequest.tags:type_name -> g2g.admin.v1.QueryRequest.TagsEntry
-	100, // 44: g2g.admin.v1.QueryResponse.answers:type_name -> g2g.admin.v1.QueryAnswer
-	95,  // 45: g2g.admin.v1.QueryResponse.reached:type_name -> g2g.admin.v1.QueryMember
-	95,  // 46: g2g.admin.v1.QueryResponse.missed:type_name -> g2g.admin.v1.QueryMember
-	105, // 47: g2g.admin.v1.MembersRequest.tags:type_name -> g2g.admin.v1.MembersRequest.TagsEntry
-	16,  // 48: g2g.admin.v1.MembersResponse.peers:type_name -> g2g.admin.v1.Peer
-	95,  // 49: g2g.admin.v1.MembersResponse.missed:type_name -> g2g.admin.v1.QueryMember
-	101, // 50: g2g.admin.v1.QueryAnswer.links:type_name -> g2g.admin.v1.QueryLink
-	0,   // 51: g2g.admin.v1.Admin.Show:input_type -> g2g.admin.v1.ShowRequest
-	1,   // 52: g2g.admin.v1.Admin.Watch:input_type -> g2g.admin.v1.WatchRequest
-	17,  // 53: g2g.admin.v1.Admin.Events:input_type -> g2g.admin.v1.EventsRequest
-	19,  // 54: g2g.admin.v1.Admin.Nominate:input_type -> g2g.admin.v1.NominateRequest
-	21,  // 55: g2g.admin.v1.Admin.Tokens:input_type -> g2g.admin.v1.TokensRequest
-	25,  // 56: g2g.admin.v1.Admin.RevokeToken:input_type -> g2g.admin.v1.RevokeTokenRequest
-	27,  // 57: g2g.admin.v1.Admin.Evict:input_type -> g2g.admin.v1.EvictRequest
-	28,  // 58: g2g.admin.v1.Admin.Vouch:input_type -> g2g.admin.v1.VouchRequest
-	29,  // 59: g2g.admin.v1.Admin.Preview:input_type -> g2g.admin.v1.PreviewRequest
-	30,  // 60: g2g.admin.v1.Admin.Admissions:input_type -> g2g.admin.v1.AdmissionsRequest
-	34,  // 61: g2g.admin.v1.Admin.Rulings:input_type -> g2g.admin.v1.RulingsRequest
-	37,  // 62: g2g.admin.v1.Admin.Join:input_type -> g2g.admin.v1.JoinRequest
-	79,  // 63: g2g.admin.v1.Admin.JoinStatus:input_type -> g2g.admin.v1.JoinStatusRequest
-	39,  // 64: g2g.admin.v1.Admin.Found:input_type -> g2g.admin.v1.FoundRequest
-	41,  // 65: g2g.admin.v1.Admin.Rotate:input_type -> g2g.admin.v1.RotateRequest
-	43,  // 66: g2g.admin.v1.Admin.Ping:input_type -> g2g.admin.v1.PingRequest
-	93,  // 67: g2g.admin.v1.Admin.Query:input_type -> g2g.admin.v1.QueryRequest
-	96,  // 68: g2g.admin.v1.Admin.Find:input_type -> g2g.admin.v1.FindRequest
-	98,  // 69: g2g.admin.v1.Admin.Members:input_type -> g2g.admin.v1.MembersRequest
-	45,  // 70: g2g.admin.v1.Admin.Services:input_type -> g2g.admin.v1.ServicesRequest
-	48,  // 71: g2g.admin.v1.Admin.AddService:input_type -> g2g.admin.v1.AddServiceRequest
-	49,  // 72: g2g.admin.v1.Admin.RemoveService:input_type -> g2g.admin.v1.RemoveServiceRequest
-	90,  // 73: g2g.admin.v1.Admin.Counters:input_type -> g2g.admin.v1.CountersRequest
-	50,  // 74: g2g.admin.v1.Admin.ShowSignature:input_type -> g2g.admin.v1.ShowSignatureRequest
-	52,  // 75: g2g.admin.v1.Admin.PublishSignature:input_type -> g2g.admin.v1.PublishSignatureRequest
-	55,  // 76: g2g.admin.v1.Admin.LoadData:input_type -> g2g.admin.v1.LoadDataRequest
-	57,  // 77: g2g.admin.v1.Admin.ClearData:input_type -> g2g.admin.v1.ClearDataRequest
-	55,  // 78: g2g.admin.v1.Admin.PreviewData:input_type -> g2g.admin.v1.LoadDataRequest
-	59,  // 79: g2g.admin.v1.Admin.PurgeData:input_type -> g2g.admin.v1.PurgeDataRequest
-	61,  // 80: g2g.admin.v1.Admin.DataOrigins:input_type -> g2g.admin.v1.DataOriginsRequest
-	63,  // 81: g2g.admin.v1.Admin.DataStat:input_type -> g2g.admin.v1.DataStatRequest
-	65,  // 82: g2g.admin.v1.Admin.DrawData:input_type -> g2g.admin.v1.DrawDataRequest
-	68,  // 83: g2g.admin.v1.Admin.Broadcast:input_type -> g2g.admin.v1.BroadcastRequest
-	70,  // 84: g2g.admin.v1.Admin.SetTags:input_type -> g2g.admin.v1.SetTagsRequest
-	67,  // 85: g2g.admin.v1.Admin.Items:input_type -> g2g.admin.v1.ItemsAnswer
-	73,  // 86: g2g.admin.v1.Admin.Why:input_type -> g2g.admin.v1.WhyRequest
-	77,  // 87: g2g.admin.v1.Admin.Backup:input_type -> g2g.admin.v1.BackupRequest
-	81,  // 88: g2g.admin.v1.Admin.Config:input_type -> g2g.admin.v1.ConfigRequest
-	84,  // 89: g2g.admin.v1.Admin.Reload:input_type -> g2g.admin.v1.ReloadRequest
-	86,  // 90: g2g.admin.v1.Admin.Forget:input_type -> g2g.admin.v1.ForgetRequest
-	88,  // 91: g2g.admin.v1.Admin.Leave:input_type -> g2g.admin.v1.LeaveRequest
-	2,   // 92: g2g.admin.v1.Admin.Show:output_type -> g2g.admin.v1.Snapshot
-	2,   // 93: g2g.admin.v1.Admin.Watch:output_type -> g2g.admin.v1.Snapshot
-	18,  // 94: g2g.admin.v1.Admin.Events:output_type -> g2g.admin.v1.Event
-	20,  // 95: g2g.admin.v1.Admin.Nominate:output_type -> g2g.admin.v1.NominateResponse
-	22,  // 96: g2g.admin.v1.Admin.Tokens:output_type -> g2g.admin.v1.TokensResponse
-	26,  // 97: g2g.admin.v1.Admin.RevokeToken:output_type -> g2g.admin.v1.RevokeTokenResponse
-	33,  // 98: g2g.admin.v1.Admin.Evict:output_type -> g2g.admin.v1.EvictResponse
-	33,  // 99: g2g.admin.v1.Admin.Vouch:output_type -> g2g.admin.v1.EvictResponse
-	33,  // 100: g2g.admin.v1.Admin.Preview:output_type -> g2g.admin.v1.EvictResponse
-	31,  // 101: g2g.admin.v1.Admin.Admissions:output_type -> g2g.admin.v1.AdmissionsResponse
-	35,  // 102: g2g.admin.v1.Admin.Rulings:output_type -> g2g.admin.v1.RulingsResponse
-	38,  // 103: g2g.admin.v1.Admin.Join:output_type -> g2g.admin.v1.JoinResponse
-	80,  // 104: g2g.admin.v1.Admin.JoinStatus:output_type -> g2g.admin.v1.JoinStatusResponse
-	40,  // 105: g2g.admin.v1.Admin.Found:output_type -> g2g.admin.v1.FoundResponse
-	42,  // 106: g2g.admin.v1.Admin.Rotate:output_type -> g2g.admin.v1.RotateResponse
-	44,  // 107: g2g.admin.v1.Admin.Ping:output_type -> g2g.admin.v1.PingResponse
-	94,  // 108: g2g.admin.v1.Admin.Query:output_type -> g2g.admin.v1.QueryResponse
-	97,  // 109: g2g.admin.v1.Admin.Find:output_type -> g2g.admin.v1.FindResponse
-	99,  // 110: g2g.admin.v1.Admin.Members:output_type -> g2g.admin.v1.MembersResponse
-	46,  // 111: g2g.admin.v1.Admin.Services:output_type -> g2g.admin.v1.ServicesResponse
-	46,  // 112: g2g.admin.v1.Admin.AddService:output_type -> g2g.admin.v1.ServicesResponse
-	46,  // 113: g2g.admin.v1.Admin.RemoveService:output_type -> g2g.admin.v1.ServicesResponse
-	91,  // 114: g2g.admin.v1.Admin.Counters:output_type -> g2g.admin.v1.CountersResponse
-	51,  // 115: g2g.admin.v1.Admin.ShowSignature:output_type -> g2g.admin.v1.ShowSignatureResponse
-	53,  // 116: g2g.admin.v1.Admin.PublishSignature:output_type -> g2g.admin.v1.PublishSignatureResponse
-	56,  // 117: g2g.admin.v1.Admin.LoadData:output_type -> g2g.admin.v1.LoadDataResponse
-	58,  // 118: g2g.admin.v1.Admin.ClearData:output_type -> g2g.admin.v1.ClearDataResponse
-	56,  // 119: g2g.admin.v1.Admin.PreviewData:output_type -> g2g.admin.v1.LoadDataResponse
-	60,  // 120: g2g.admin.v1.Admin.PurgeData:output_type -> g2g.admin.v1.PurgeDataResponse
-	62,  // 121: g2g.admin.v1.Admin.DataOrigins:output_type -> g2g.admin.v1.DataOrigin
-	64,  // 122: g2g.admin.v1.Admin.DataStat:output_type -> g2g.admin.v1.DataStatResponse
-	54,  // 123: g2g.admin.v1.Admin.DrawData:output_type -> g2g.admin.v1.Sample
-	69,  // 124: g2g.admin.v1.Admin.Broadcast:output_type -> g2g.admin.v1.BroadcastResponse
-	71,  // 125: g2g.admin.v1.Admin.SetTags:output_type -> g2g.admin.v1.SetTagsResponse
-	66,  // 126: g2g.admin.v1.Admin.Items:output_type -> g2g.admin.v1.ItemsTask
-	74,  // 127: g2g.admin.v1.Admin.Why:output_type -> g2g.admin.v1.WhyResponse
-	78,  // 128: g2g.admin.v1.Admin.Backup:output_type -> g2g.admin.v1.BackupResponse
-	82,  // 129: g2g.admin.v1.Admin.Config:output_type -> g2g.admin.v1.ConfigResponse
-	85,  // 130: g2g.admin.v1.Admin.Reload:output_type -> g2g.admin.v1.ReloadResponse
-	87,  // 131: g2g.admin.v1.Admin.Forget:output_type -> g2g.admin.v1.ForgetResponse
-	89,  // 132: g2g.admin.v1.Admin.Leave:output_type -> g2g.admin.v1.LeaveResponse
-	92,  // [92:133] is the sub-list for method output_type
-	51,  // [51:92] is the sub-list for method input_type
-	51,  // [51:51] is the sub-list for extension type_name
-	51,  // [51:51] is the sub-list for extension extendee
-	0,   // [0:51] is the sub-list for field type_name
+	17,  // 4: g2g.admin.v1.Self.leaf:type_name -> g2g.admin.v1.Leaf
+	18,  // 5: g2g.admin.v1.Self.signature:type_name -> g2g.admin.v1.Signature
+	19,  // 6: g2g.admin.v1.Self.chain:type_name -> g2g.admin.v1.ChainLink
+	14,  // 7: g2g.admin.v1.Self.groups:type_name -> g2g.admin.v1.Group
+	16,  // 8: g2g.admin.v1.Self.order:type_name -> g2g.admin.v1.Place
+	76,  // 9: g2g.admin.v1.Self.tags:type_name -> g2g.admin.v1.Tag
+	13,  // 10: g2g.admin.v1.Self.findings:type_name -> g2g.admin.v1.Finding
+	10,  // 11: g2g.admin.v1.Self.routes:type_name -> g2g.admin.v1.ProxyRule
+	10,  // 12: g2g.admin.v1.Self.forwards:type_name -> g2g.admin.v1.ProxyRule
+	11,  // 13: g2g.admin.v1.Self.offers:type_name -> g2g.admin.v1.Offer
+	12,  // 14: g2g.admin.v1.Self.service_stats:type_name -> g2g.admin.v1.ServiceStats
+	6,   // 15: g2g.admin.v1.Self.relay:type_name -> g2g.admin.v1.RelayStatus
+	9,   // 16: g2g.admin.v1.RelayStatus.failures:type_name -> g2g.admin.v1.DialFailure
+	7,   // 17: g2g.admin.v1.RelayStatus.relays:type_name -> g2g.admin.v1.Relay
+	8,   // 18: g2g.admin.v1.RelayStatus.relaying:type_name -> g2g.admin.v1.Relaying
+	15,  // 19: g2g.admin.v1.Group.members:type_name -> g2g.admin.v1.Member
+	17,  // 20: g2g.admin.v1.Peer.leaf:type_name -> g2g.admin.v1.Leaf
+	19,  // 21: g2g.admin.v1.Peer.chain:type_name -> g2g.admin.v1.ChainLink
+	106, // 22: g2g.admin.v1.Peer.tags:type_name -> g2g.admin.v1.Peer.TagsEntry
+	11,  // 23: g2g.admin.v1.Peer.offers:type_name -> g2g.admin.v1.Offer
+	7,   // 24: g2g.admin.v1.Peer.via:type_name -> g2g.admin.v1.Relay
+	7,   // 25: g2g.admin.v1.Peer.relays:type_name -> g2g.admin.v1.Relay
+	9,   // 26: g2g.admin.v1.Peer.dial_failures:type_name -> g2g.admin.v1.DialFailure
+	27,  // 27: g2g.admin.v1.NominateResponse.nomination:type_name -> g2g.admin.v1.Nomination
+	27,  // 28: g2g.admin.v1.TokensResponse.nominations:type_name -> g2g.admin.v1.Nomination
+	28,  // 29: g2g.admin.v1.Nomination.users:type_name -> g2g.admin.v1.TokenUse
+	27,  // 30: g2g.admin.v1.RevokeTokenResponse.nomination:type_name -> g2g.admin.v1.Nomination
+	31,  // 31: g2g.admin.v1.PreviewRequest.evict:type_name -> g2g.admin.v1.EvictRequest
+	32,  // 32: g2g.admin.v1.PreviewRequest.vouch:type_name -> g2g.admin.v1.VouchRequest
+	36,  // 33: g2g.admin.v1.AdmissionsResponse.members:type_name -> g2g.admin.v1.Admission
+	36,  // 34: g2g.admin.v1.EvictResponse.members:type_name -> g2g.admin.v1.Admission
+	40,  // 35: g2g.admin.v1.RulingsResponse.rulings:type_name -> g2g.admin.v1.Ruling
+	17,  // 36: g2g.admin.v1.RotateResponse.leaf:type_name -> g2g.admin.v1.Leaf
+	51,  // 37: g2g.admin.v1.ServicesResponse.services:type_name -> g2g.admin.v1.Service
+	58,  // 38: g2g.admin.v1.LoadDataRequest.samples:type_name -> g2g.admin.v1.Sample
+	68,  // 39: g2g.admin.v1.LoadDataResponse.stat:type_name -> g2g.admin.v1.DataStatResponse
+	107, // 40: g2g.admin.v1.SetTagsRequest.set:type_name -> g2g.admin.v1.SetTagsRequest.SetEntry
+	76,  // 41: g2g.admin.v1.SetTagsResponse.tags:type_name -> g2g.admin.v1.Tag
+	80,  // 42: g2g.admin.v1.WhyResponse.round_trips:type_name -> g2g.admin.v1.RoundTrip
+	79,  // 43: g2g.admin.v1.WhyResponse.verdict:type_name -> g2g.admin.v1.Verdict
+	87,  // 44: g2g.admin.v1.ConfigResponse.settings:type_name -> g2g.admin.v1.Setting
+	87,  // 45: g2g.admin.v1.ReloadResponse.changed:type_name -> g2g.admin.v1.Setting
+	87,  // 46: g2g.admin.v1.ReloadResponse.waiting:type_name -> g2g.admin.v1.Setting
+	87,  // 47: g2g.admin.v1.ReloadResponse.overridden:type_name -> g2g.admin.v1.Setting
+	99,  // 48: g2g.admin.v1.ForgetResponse.failed:type_name -> g2g.admin.v1.QueryMember
+	96,  // 49: g2g.admin.v1.CountersResponse.counters:type_name -> g2g.admin.v1.Counter
+	108, // 50: g2g.admin.v1.QueryRequest.tags:type_name -> g2g.admin.v1.QueryRequest.TagsEntry
+	104, // 51: g2g.admin.v1.QueryResponse.answers:type_name -> g2g.admin.v1.QueryAnswer
+	99,  // 52: g2g.admin.v1.QueryResponse.reached:type_name -> g2g.admin.v1.QueryMember
+	99,  // 53: g2g.admin.v1.QueryResponse.missed:type_name -> g2g.admin.v1.QueryMember
+	109, // 54: g2g.admin.v1.MembersRequest.tags:type_name -> g2g.admin.v1.MembersRequest.TagsEntry
+	20,  // 55: g2g.admin.v1.MembersResponse.peers:type_name -> g2g.admin.v1.Peer
+	99,  // 56: g2g.admin.v1.MembersResponse.missed:type_name -> g2g.admin.v1.QueryMember
+	105, // 57: g2g.admin.v1.QueryAnswer.links:type_name -> g2g.admin.v1.QueryLink
+	0,   // 58: g2g.admin.v1.Admin.Show:input_type -> g2g.admin.v1.ShowRequest
+	1,   // 59: g2g.admin.v1.Admin.Watch:input_type -> g2g.admin.v1.WatchRequest
+	21,  // 60: g2g.admin.v1.Admin.Events:input_type -> g2g.admin.v1.EventsRequest
+	23,  // 61: g2g.admin.v1.Admin.Nominate:input_type -> g2g.admin.v1.NominateRequest
+	25,  // 62: g2g.admin.v1.Admin.Tokens:input_type -> g2g.admin.v1.TokensRequest
+	29,  // 63: g2g.admin.v1.Admin.RevokeToken:input_type -> g2g.admin.v1.RevokeTokenRequest
+	31,  // 64: g2g.admin.v1.Admin.Evict:input_type -> g2g.admin.v1.EvictRequest
+	32,  // 65: g2g.admin.v1.Admin.Vouch:input_type -> g2g.admin.v1.VouchRequest
+	33,  // 66: g2g.admin.v1.Admin.Preview:input_type -> g2g.admin.v1.PreviewRequest
+	34,  // 67: g2g.admin.v1.Admin.Admissions:input_type -> g2g.admin.v1.AdmissionsRequest
+	38,  // 68: g2g.admin.v1.Admin.Rulings:input_type -> g2g.admin.v1.RulingsRequest
+	41,  // 69: g2g.admin.v1.Admin.Join:input_type -> g2g.admin.v1.JoinRequest
+	83,  // 70: g2g.admin.v1.Admin.JoinStatus:input_type -> g2g.admin.v1.JoinStatusRequest
+	43,  // 71: g2g.admin.v1.Admin.Found:input_type -> g2g.admin.v1.FoundRequest
+	45,  // 72: g2g.admin.v1.Admin.Rotate:input_type -> g2g.admin.v1.RotateRequest
+	47,  // 73: g2g.admin.v1.Admin.Ping:input_type -> g2g.admin.v1.PingRequest
+	97,  // 74: g2g.admin.v1.Admin.Query:input_type -> g2g.admin.v1.QueryRequest
+	100, // 75: g2g.admin.v1.Admin.Find:input_type -> g2g.admin.v1.FindRequest
+	102, // 76: g2g.admin.v1.Admin.Members:input_type -> g2g.admin.v1.MembersRequest
+	49,  // 77: g2g.admin.v1.Admin.Services:input_type -> g2g.admin.v1.ServicesRequest
+	52,  // 78: g2g.admin.v1.Admin.AddService:input_type -> g2g.admin.v1.AddServiceRequest
+	53,  // 79: g2g.admin.v1.Admin.RemoveService:input_type -> g2g.admin.v1.RemoveServiceRequest
+	94,  // 80: g2g.admin.v1.Admin.Counters:input_type -> g2g.admin.v1.CountersRequest
+	54,  // 81: g2g.admin.v1.Admin.ShowSignature:input_type -> g2g.admin.v1.ShowSignatureRequest
+	56,  // 82: g2g.admin.v1.Admin.PublishSignature:input_type -> g2g.admin.v1.PublishSignatureRequest
+	59,  // 83: g2g.admin.v1.Admin.LoadData:input_type -> g2g.admin.v1.LoadDataRequest
+	61,  // 84: g2g.admin.v1.Admin.ClearData:input_type -> g2g.admin.v1.ClearDataRequest
+	59,  // 85: g2g.admin.v1.Admin.PreviewData:input_type -> g2g.admin.v1.LoadDataRequest
+	63,  // 86: g2g.admin.v1.Admin.PurgeData:input_type -> g2g.admin.v1.PurgeDataRequest
+	65,  // 87: g2g.admin.v1.Admin.DataOrigins:input_type -> g2g.admin.v1.DataOriginsRequest
+	67,  // 88: g2g.admin.v1.Admin.DataStat:input_type -> g2g.admin.v1.DataStatRequest
+	69,  // 89: g2g.admin.v1.Admin.DrawData:input_type -> g2g.admin.v1.DrawDataRequest
+	72,  // 90: g2g.admin.v1.Admin.Broadcast:input_type -> g2g.admin.v1.BroadcastRequest
+	74,  // 91: g2g.admin.v1.Admin.SetTags:input_type -> g2g.admin.v1.SetTagsRequest
+	71,  // 92: g2g.admin.v1.Admin.Items:input_type -> g2g.admin.v1.ItemsAnswer
+	77,  // 93: g2g.admin.v1.Admin.Why:input_type -> g2g.admin.v1.WhyRequest
+	81,  // 94: g2g.admin.v1.Admin.Backup:input_type -> g2g.admin.v1.BackupRequest
+	85,  // 95: g2g.admin.v1.Admin.Config:input_type -> g2g.admin.v1.ConfigRequest
+	88,  // 96: g2g.admin.v1.Admin.Reload:input_type -> g2g.admin.v1.ReloadRequest
+	90,  // 97: g2g.admin.v1.Admin.Forget:input_type -> g2g.admin.v1.ForgetRequest
+	92,  // 98: g2g.admin.v1.Admin.Leave:input_type -> g2g.admin.v1.LeaveRequest
+	2,   // 99: g2g.admin.v1.Admin.Show:output_type -> g2g.admin.v1.Snapshot
+	2,   // 100: g2g.admin.v1.Admin.Watch:output_type -> g2g.admin.v1.Snapshot
+	22,  // 101: g2g.admin.v1.Admin.Events:output_type -> g2g.admin.v1.Event
+	24,  // 102: g2g.admin.v1.Admin.Nominate:output_type -> g2g.admin.v1.NominateResponse
+	26,  // 103: g2g.admin.v1.Admin.Tokens:output_type -> g2g.admin.v1.TokensResponse
+	30,  // 104: g2g.admin.v1.Admin.RevokeToken:output_type -> g2g.admin.v1.RevokeTokenResponse
+	37,  // 105: g2g.admin.v1.Admin.Evict:output_type -> g2g.admin.v1.EvictResponse
+	37,  // 106: g2g.admin.v1.Admin.Vouch:output_type -> g2g.admin.v1.EvictResponse
+	37,  // 107: g2g.admin.v1.Admin.Preview:output_type -> g2g.admin.v1.EvictResponse
+	35,  // 108: g2g.admin.v1.Admin.Admissions:output_type -> g2g.admin.v1.AdmissionsResponse
+	39,  // 109: g2g.admin.v1.Admin.Rulings:output_type -> g2g.admin.v1.RulingsResponse
+	42,  // 110: g2g.admin.v1.Admin.Join:output_type -> g2g.admin.v1.JoinResponse
+	84,  // 111: g2g.admin.v1.Admin.JoinStatus:output_type -> g2g.admin.v1.JoinStatusResponse
+	44,  // 112: g2g.admin.v1.Admin.Found:output_type -> g2g.admin.v1.FoundResponse
+	46,  // 113: g2g.admin.v1.Admin.Rotate:output_type -> g2g.admin.v1.RotateResponse
+	48,  // 114: g2g.admin.v1.Admin.Ping:output_type -> g2g.admin.v1.PingResponse
+	98,  // 115: g2g.admin.v1.Admin.Query:output_type -> g2g.admin.v1.QueryResponse
+	101, // 116: g2g.admin.v1.Admin.Find:output_type -> g2g.admin.v1.FindResponse
+	103, // 117: g2g.admin.v1.Admin.Members:output_type -> g2g.admin.v1.MembersResponse
+	50,  // 118: g2g.admin.v1.Admin.Services:output_type -> g2g.admin.v1.ServicesResponse
+	50,  // 119: g2g.admin.v1.Admin.AddService:output_type -> g2g.admin.v1.ServicesResponse
+	50,  // 120: g2g.admin.v1.Admin.RemoveService:output_type -> g2g.admin.v1.ServicesResponse
+	95,  // 121: g2g.admin.v1.Admin.Counters:output_type -> g2g.admin.v1.CountersResponse
+	55,  // 122: g2g.admin.v1.Admin.ShowSignature:output_type -> g2g.admin.v1.ShowSignatureResponse
+	57,  // 123: g2g.admin.v1.Admin.PublishSignature:output_type -> g2g.admin.v1.PublishSignatureResponse
+	60,  // 124: g2g.admin.v1.Admin.LoadData:output_type -> g2g.admin.v1.LoadDataResponse
+	62,  // 125: g2g.admin.v1.Admin.ClearData:output_type -> g2g.admin.v1.ClearDataResponse
+	60,  // 126: g2g.admin.v1.Admin.PreviewData:output_type -> g2g.admin.v1.LoadDataResponse
+	64,  // 127: g2g.admin.v1.Admin.PurgeData:output_type -> g2g.admin.v1.PurgeDataResponse
+	66,  // 128: g2g.admin.v1.Admin.DataOrigins:output_type -> g2g.admin.v1.DataOrigin
+	68,  // 129: g2g.admin.v1.Admin.DataStat:output_type -> g2g.admin.v1.DataStatResponse
+	58,  // 130: g2g.admin.v1.Admin.DrawData:output_type -> g2g.admin.v1.Sample
+	73,  // 131: g2g.admin.v1.Admin.Broadcast:output_type -> g2g.admin.v1.BroadcastResponse
+	75,  // 132: g2g.admin.v1.Admin.SetTags:output_type -> g2g.admin.v1.SetTagsResponse
+	70,  // 133: g2g.admin.v1.Admin.Items:output_type -> g2g.admin.v1.ItemsTask
+	78,  // 134: g2g.admin.v1.Admin.Why:output_type -> g2g.admin.v1.WhyResponse
+	82,  // 135: g2g.admin.v1.Admin.Backup:output_type -> g2g.admin.v1.BackupResponse
+	86,  // 136: g2g.admin.v1.Admin.Config:output_type -> g2g.admin.v1.ConfigResponse
+	89,  // 137: g2g.admin.v1.Admin.Reload:output_type -> g2g.admin.v1.ReloadResponse
+	91,  // 138: g2g.admin.v1.Admin.Forget:output_type -> g2g.admin.v1.ForgetResponse
+	93,  // 139: g2g.admin.v1.Admin.Leave:output_type -> g2g.admin.v1.LeaveResponse
+	99,  // [99:140] is the sub-list for method output_type
+	58,  // [58:99] is the sub-list for method input_type
+	58,  // [58:58] is the sub-list for extension type_name
+	58,  // [58:58] is the sub-list for extension extendee
+	0,   // [0:58] is the sub-list for field type_name
 }
 
 func init() { file_adminpb_admin_proto_init() }
@@ -8246,22 +8713,22 @@ func file_adminpb_admin_proto_init() {
 	if File_adminpb_admin_proto != nil {
 		return
 	}
-	file_adminpb_admin_proto_msgTypes[14].OneofWrappers = []any{}
-	file_adminpb_admin_proto_msgTypes[16].OneofWrappers = []any{}
-	file_adminpb_admin_proto_msgTypes[27].OneofWrappers = []any{}
-	file_adminpb_admin_proto_msgTypes[29].OneofWrappers = []any{
+	file_adminpb_admin_proto_msgTypes[18].OneofWrappers = []any{}
+	file_adminpb_admin_proto_msgTypes[20].OneofWrappers = []any{}
+	file_adminpb_admin_proto_msgTypes[31].OneofWrappers = []any{}
+	file_adminpb_admin_proto_msgTypes[33].OneofWrappers = []any{
 		(*PreviewRequest_Evict)(nil),
 		(*PreviewRequest_Vouch)(nil),
 	}
-	file_adminpb_admin_proto_msgTypes[51].OneofWrappers = []any{}
-	file_adminpb_admin_proto_msgTypes[83].OneofWrappers = []any{}
+	file_adminpb_admin_proto_msgTypes[55].OneofWrappers = []any{}
+	file_adminpb_admin_proto_msgTypes[87].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_adminpb_admin_proto_rawDesc), len(file_adminpb_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   106,
+			NumMessages:   110,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
