@@ -10,6 +10,8 @@ tests:
       - {series: 'g2g_finding{job="g2g",instance="a",kind="stalled",severity="error"}', values: 0x30}
       - {series: 'g2g_finding{job="g2g",instance="a",kind="expiring",severity="warning"}', values: 0x30}
       - {series: 'g2g_membership_expiry_timestamp_seconds{job="g2g",instance="a"}', values: 86400x30} # a short-lived token
+      - {series: 'g2g_finding{job="g2g",instance="a",kind="no_relay",severity="warning"}', values: 0x30}
+      - {series: 'g2g_relay_wait_seconds_total{job="g2g",instance="a"}', values: 0+1x30} # brief waits
       - {series: 'g2g_converged{job="g2g",instance="a"}', values: 1x30}
       - {series: 'g2g_peers{job="g2g",instance="a",mode="server",state="alive"}', values: 4x30}
       - {series: 'g2g_peers{job="g2g",instance="a",mode="server",state="dead"}', values: 0x30}
@@ -28,6 +30,8 @@ tests:
       - {series: 'g2g_finding{job="g2g",instance="b",kind="disk_slow",severity="warning"}', values: 1x30}
       - {series: 'g2g_finding{job="g2g",instance="b",kind="expiring",severity="warning"}', values: 1x30}
       - {series: 'g2g_membership_expiry_timestamp_seconds{job="g2g",instance="b"}', values: 86400x30}
+      - {series: 'g2g_finding{job="g2g",instance="b",kind="no_relay",severity="warning"}', values: 1x30}
+      - {series: 'g2g_relay_wait_seconds_total{job="g2g",instance="b"}', values: 0+50x30}
       - {series: 'g2g_converged{job="g2g",instance="b"}', values: 0x30}
       - {series: 'g2g_peers{job="g2g",instance="b",mode="server",state="alive"}', values: 4x30}
       - {series: 'g2g_peers{job="g2g",instance="b",mode="server",state="dead"}', values: 1x30}
@@ -42,6 +46,8 @@ tests:
           - {labels: '{alertname="G2GIsolated"}', value: 1}
           - {labels: '{alertname="G2GUnhealthy"}', value: 1}
           - {labels: '{alertname="G2GSlowDisk"}', value: 1}
+          - {labels: '{alertname="G2GNoRelay"}', value: 1}
+          - {labels: '{alertname="G2GRelayThrottled"}', value: 1}
           - {labels: '{alertname="G2GStandingTokenExpiring"}', value: 1}
           - {labels: '{alertname="G2GMembershipExpiring"}', value: 1}
           - {labels: '{alertname="G2GPeerDead"}', value: 1}

@@ -25,6 +25,19 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has a slow disk, which delays joins, evictions and broadcasts"
+      - alert: G2GNoRelay
+        expr: g2g_finding{kind="no_relay"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has no relay, so some peers may be unable to call it; run g2g doctor there"
+      - alert: G2GRelayThrottled
+        # Fires only for the relay, which is where the setting must change.
+        expr: rate(g2g_relay_wait_seconds_total[5m]) > 0.1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is throttling relayed traffic; raise its limit with g2g config set relay.rate RATE"
       - alert: G2GStandingTokenExpiring
         # With the default TTL of 90 days, this fires 10 days before new nodes can no longer join.
         expr: max by (job) (g2g_finding{kind="expiring"}) == 1

@@ -42,10 +42,18 @@ var (
 		"Histogram of the duration of a gRPC call, or of a tunnel's time to connect, by service and side.", "service", "side")
 	routeUp = describe("g2g_route_up", "0 while the route's backend is unhealthy, otherwise 1, by service.", "service")
 
+	relays           = describe("g2g_relays", "Number of relays through which this node can be reached.")
+	relayEdges       = describe("g2g_relay_edges", "Number of members that use this node as their relay.")
+	relayConnections = describe("g2g_relay_connections", "Number of open connections that this node relays.")
+	relayBytes       = describe("g2g_relay_bytes_total", "Bytes that this node has relayed, in both directions.")
+	relayWait        = describe("g2g_relay_wait_seconds_total",
+		"Total time that relayed connections have waited because of this node's relay.rate.")
+
 	descriptions = []*prometheus.Desc{
 		buildInfo, member, ready, findings, peers, isolated, converged, leafEnd, membershipExpiry, tokenExpiry,
 		events, calls, readBytes, writtenBytes,
 		serviceCalls, serviceErrors, serviceDenied, serviceRunning, serviceLatency, routeUp,
+		relays, relayEdges, relayConnections, relayBytes, relayWait,
 	}
 )
 
@@ -111,6 +119,7 @@ func (m metrics) show(p report) {
 	if at := p.Gossip.TokenExpiry; at != 0 {
 		m.gauge(tokenExpiry, float64(at))
 	}
+	m.relay(p)
 	m.flag(isolated, p.Gossip.Isolated)
 	m.flag(converged, p.Gossip.Converged)
 	m.gauge(leafEnd, float64(p.Leaf.NotAfter.Unix()))
@@ -127,6 +136,14 @@ func (m metrics) show(p report) {
 			m.gauge(peers, float64(sizes[group{mode, state}]), mode.String(), state.String())
 		}
 	}
+}
+
+func (m metrics) relay(p report) {
+	m.gauge(relays, float64(len(p.Gossip.Relay.Relays)))
+	m.gauge(relayEdges, float64(len(p.Relaying.Edges)))
+	m.gauge(relayConnections, float64(p.Relaying.Connections))
+	m.add(relayBytes, prometheus.CounterValue, float64(p.Relaying.Bytes))
+	m.add(relayWait, prometheus.CounterValue, p.Relaying.Waited.Seconds())
 }
 
 // services reports only the services in the node's own configuration, so callers cannot add labels.

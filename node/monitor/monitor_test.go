@@ -64,6 +64,8 @@ func memberPicture() admin.Picture {
 	p := admin.Picture{Name: "node-a", Version: "v1.2.3", GossipAddress: "192.0.2.7:7401", Gossip: &gossip.Snapshot{Converged: true}}
 	p.Leaf.NotAfter = time.Unix(1_800_000_000, 0)
 	p.DiskDelay, p.Gossip.MemberUntil, p.Gossip.TokenExpiry = time.Minute, 1_900_000_000, 1_850_000_000
+	p.Gossip.Relay.Relays = make([]gossip.Relay, 2)
+	p.Relaying = admin.Relaying{Edges: make([]pki.ID, 3), Connections: 12, Bytes: 4096, Waited: 1500 * time.Millisecond}
 	p.Gossip.Peers = []gossip.Peer{peer(pki.Server, view.Alive), peer(pki.Server, view.Alive), peer(pki.Server, view.Dead), peer(pki.Client, view.Late)}
 	return p
 }
@@ -95,8 +97,10 @@ g2g_finding{kind="disk_slow",severity="warning"} 1
 g2g_finding{kind="evicted",severity="error"} 0
 g2g_finding{kind="expiring",severity="warning"} 0
 g2g_finding{kind="isolated",severity="error"} 0
+g2g_finding{kind="no_relay",severity="warning"} 0
 g2g_finding{kind="outage",severity="warning"} 0
 g2g_finding{kind="partitioned",severity="error"} 0
+g2g_finding{kind="relay_throttled",severity="warning"} 0
 g2g_finding{kind="stalled",severity="error"} 0
 g2g_finding{kind="stopping",severity="warning"} 0
 g2g_finding{kind="unjoined",severity="warning"} 0
@@ -125,6 +129,21 @@ g2g_peers{mode="server",state="left"} 0
 # HELP g2g_ready 1 if the node passes its readiness check, otherwise 0.
 # TYPE g2g_ready gauge
 g2g_ready 1
+# HELP g2g_relay_bytes_total Bytes that this node has relayed, in both directions.
+# TYPE g2g_relay_bytes_total counter
+g2g_relay_bytes_total 4096
+# HELP g2g_relay_connections Number of open connections that this node relays.
+# TYPE g2g_relay_connections gauge
+g2g_relay_connections 12
+# HELP g2g_relay_edges Number of members that use this node as their relay.
+# TYPE g2g_relay_edges gauge
+g2g_relay_edges 3
+# HELP g2g_relay_wait_seconds_total Total time that relayed connections have waited because of this node's relay.rate.
+# TYPE g2g_relay_wait_seconds_total counter
+g2g_relay_wait_seconds_total 1.5
+# HELP g2g_relays Number of relays through which this node can be reached.
+# TYPE g2g_relays gauge
+g2g_relays 2
 # HELP g2g_socket_read_bytes_total Bytes read from connections between nodes.
 # TYPE g2g_socket_read_bytes_total counter
 g2g_socket_read_bytes_total 111

@@ -33,6 +33,9 @@ const (
 	DiskSlow    Kind = "disk_slow"
 	Expiring    Kind = "expiring"
 	Backend     Kind = "backend"
+
+	NoRelay        Kind = "no_relay"
+	RelayThrottled Kind = "relay_throttled"
 )
 
 // Severities of findings.
@@ -67,6 +70,8 @@ var Classes = []Class{
 	{DiskSlow, Warning, false, "the disk is slow"},
 	{Expiring, Warning, false, "the node needs a newer standing token"},
 	{Backend, Warning, false, "a route's backend is unhealthy"},
+	{NoRelay, Warning, false, "the node has no relay"},
+	{RelayThrottled, Warning, false, "relayed traffic is throttled"},
 }
 
 const (
@@ -121,6 +126,7 @@ func Diagnose(s *adminpb.Snapshot, local Local) []*adminpb.Finding {
 		d.peers()
 		d.expiry()
 		d.backends()
+		d.throttling()
 	}
 	d.disk()
 	slices.SortFunc(d.findings, func(a, b *adminpb.Finding) int { return rank(Kind(a.GetKind())) - rank(Kind(b.GetKind())) })
@@ -180,13 +186,6 @@ func (d *diagnosis) heartbeat() {
 	waited := min(millis(d.self.GetUptimeMs()), d.now.Sub(time.Unix(d.self.GetMemberFrom(), 0)))
 	if waited > max(limit, FirstHeartbeat) {
 		d.add(Stalled, "no heartbeat since it started "+span(waited)+" ago", advice)
-	}
-}
-
-func (d *diagnosis) inbound() {
-	if d.local.InboundError != "" {
-		d.add(Unreachable, d.local.InboundError, "check that "+strings.Join(d.self.GetAdvertised(), " or ")+
-			" leads to this node (gossip.advertise), and that no firewall blocks it")
 	}
 }
 

@@ -1,0 +1,126 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+// EnableRelayAdvice explains how to let a node whose relay.use is empty take relays.
+const EnableRelayAdvice = "to use a relay, run g2g config set relay.use auto"
+
+const (
+	thisNode       = "this node"
+	maxNamedRelays = 3 // in one finding
+)
+
+// RelayName returns the name of a relay, or its address if the name is unknown. It returns "" for nil.
+func RelayName(r *adminpb.Relay) string {
+	if r.GetName() == "" && len(r.GetAddresses()) > 0 {
+		return r.GetAddresses()[0]
+	}
+	return r.GetName()
+}
+
+// RateAdvice explains how to raise the rate limit of other nodes, whose current limit is unknown.
+func RateAdvice(relays ...string) string {
+	return "on " + listRelays(relays) + ", run g2g config set relay.rate 4MiB " +
+		"(or any rate per second above the current one; 0 removes the limit)"
+}
+
+func listRelays(names []string) string {
+	if more := len(names) - maxNamedRelays; more > 0 {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxNamedRelays], ", "), more)
+	}
+	if last := len(names) - 1; last > 0 {
+		return strings.Join(names[:last], ", ") + " and " + names[last]
+	}
+	return strings.Join(names, "")
+}
+
+// inbound reports a node that peers can reach neither directly nor through a relay. The node's own
+// addresses are expected to fail while it has a relay.
+func (d *diagnosis) inbound() {
+	r := d.self.GetRelay()
+	if r.GetPending() || len(r.GetRelays()) > 0 {
+		return
+	}
+	enabled, auto := len(r.GetUse()) > 0, slices.Contains(r.GetUse(), "auto")
+	direct := "check that " + cmp.Or(strings.Join(d.self.GetAdvertised(), " or "), "an advertised address") +
+		" leads to this node (gossip.advertise), and that no firewall blocks it"
+	cause, relayed := r.GetError(), "to use a relay, run a member that all peers can reach, with relay.offer enabled"
+	switch {
+	case !enabled:
+		cause, relayed = "relay.use is empty", EnableRelayAdvice
+	case !auto:
+		relayed = "check that the members in relay.use are running and reachable, with relay.offer enabled"
+	}
+	switch {
+	case d.local.InboundError != "":
+		detail := d.local.InboundError
+		if cause != "" {
+			detail += "; no relay: " + cause
+		}
+		d.add(Unreachable, detail, direct+"; "+relayed)
+	case !enabled: // the operator may mean to keep some peers out
+	case r.GetNeeded():
+		detail := cmp.Or(r.GetWitnessName(), "a peer") + " cannot connect to it"
+		if failures := r.GetFailures(); len(failures) > 0 {
+			detail += " (" + failures[0].GetAddress() + ": " + failures[0].GetError() + ")"
+		}
+		if cause != "" {
+			detail += "; " + cause
+		}
+		d.add(NoRelay, detail, direct+"; "+relayed)
+	case !auto && cause != "":
+		d.add(NoRelay, cause, relayed)
+	}
+}
+
+// throttling reports the relays whose rate limit affects this node as a relay, a relayed member or a
+// caller. The detail names the setting and the nodes, because g2g top does not show advice.
+func (d *diagnosis) throttling() {
+	relaying := d.self.GetRelay().GetRelaying()
+	local := relaying.GetThrottled()
+	var others []string
+	note := func(r *adminpb.Relay) {
+		switch name := RelayName(r); {
+		case !r.GetThrottled():
+		case r.GetId() != "" && r.GetId() == d.self.GetId(): // relaying is more recent than the peer's record
+		case !slices.Contains(others, name):
+			others = append(others, name)
+		}
+	}
+	for _, r := range d.self.GetRelay().GetRelays() {
+		note(r)
+	}
+	for _, p := range d.snapshot.GetPeers() {
+		if p.GetState() == "alive" || p.GetState() == "late" {
+			note(p.GetVia())
+		}
+	}
+	var names, advice []string
+	if local {
+		names = append(names, thisNode)
+		advice = append(advice, "on this node, run g2g config set relay.rate "+higherRate(relaying.GetLimit())+
+			" (per second; 0 removes the limit)")
+	}
+	if len(others) > 0 {
+		names, advice = append(names, others...), append(advice, RateAdvice(others...))
+	}
+	if len(names) > 0 {
+		d.add(RelayThrottled, "raise relay.rate on "+listRelays(names), strings.Join(advice, "; "))
+	}
+}
+
+// higherRate returns a valid value for relay.rate that is well above limit.
+func higherRate(limit uint64) string {
+	const mib, most = 1 << 20, 1 << 40
+	if limit > most/4 {
+		return "0"
+	}
+	return fmt.Sprintf("%dMiB", max(4, (4*limit+mib-1)/mib))
+}
