@@ -95,8 +95,9 @@ func helpLine(a area, b key.Binding) {
 // helpLegend says what the shapes mean.
 var helpLegend = [][]word{
 	{
-		{good, "●"}, {plain, " alive  "}, {warn, "◐"}, {plain, " alive but unreachable  "}, {warn, "▲"}, {plain, " late  "},
-		{bad, "✗"}, {plain, " dead  "}, {dim, "○"}, {plain, " left  "}, {bad, "⊘"}, {plain, " evicted"},
+		{good, "●"}, {plain, " alive  "}, {warn, "◐"}, {plain, " alive, unreachable  "}, {warn, "▲"}, {plain, " late  "},
+		{bad, "✗"}, {plain, " dead  "}, {dim, "○"}, {plain, " left  "}, {bad, "⊘"}, {plain, " evicted  "},
+		{bold, "~"}, {plain, " relayed"},
 	},
 	{
 		{good, "▮"}, {plain, " heartbeat  "}, {dim, "·"}, {plain, " no heartbeat  "}, {bold, "┃"}, {plain, " failure threshold  "},

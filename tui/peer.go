@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // spans are how much of the past the charts of a peer show, in samples.
@@ -75,6 +76,10 @@ func drawIdentity(a area, s *scene, p *adminpb.Peer) {
 	switch {
 	case p.GetUnreachable():
 		link = word{warn, "unreachable from this node"}
+	case p.GetVia().GetThrottled():
+		link = word{warn, "via " + health.RelayName(p.GetVia()) + " (throttled)"}
+	case p.GetVia() != nil:
+		link = word{plain, "via " + health.RelayName(p.GetVia())}
 	case !p.GetActive():
 		link = word{dim, "not an active peer"}
 	}
@@ -87,7 +92,7 @@ func drawIdentity(a area, s *scene, p *adminpb.Peer) {
 	case p.GetPosition() == 0:
 		where = word{plain, "not queried, group " + p.GetGroup()}
 	}
-	add("RTT", word{bold, latency(latencyOf(p))}, word{dim, "  median " + latency(orNaN(p.MedianMs)) + "  p99 " + latency(orNaN(p.P99Ms))})
+	add("RTT", word{bold, rtt(p)}, word{dim, "  median " + latency(orNaN(p.MedianMs)) + "  p99 " + latency(orNaN(p.P99Ms))})
 	add("order", where)
 	add("member", word{plain, fmt.Sprintf("%s mode, depth %d, since %s", orDash(p.GetMode()), p.GetDepth(), s.clock(admittedMs(p), "2006-01-02 15:04"))})
 	add("seen", word{plain, fmt.Sprintf("first %s, last exchange %s", s.clock(p.GetFirstSeenMs(), "2006-01-02 15:04"), s.ago(p.GetLastExchangeMs()))})

@@ -70,6 +70,7 @@ func small(s *adminpb.Snapshot) *adminpb.Snapshot {
 	out := proto.Clone(s).(*adminpb.Snapshot)
 	for _, p := range out.GetPeers() {
 		p.Addresses, p.Services, p.Serves, p.Offers, p.Chain = nil, nil, nil, nil, nil
+		p.Relays, p.DialFailures = nil, nil // the dashboard shows only Via
 	}
 	return out
 }

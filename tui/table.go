@@ -64,8 +64,8 @@ var columns = [columnKinds]column{
 		}
 		return word{plain, fmt.Sprint(p.GetPosition())}
 	}},
-	latencyColumn: {title: "RTT", help: "20th percentile of recent round-trip times", width: 7, cell: func(_ *scene, p *adminpb.Peer) word {
-		return word{plain, latency(latencyOf(p))}
+	latencyColumn: {title: "RTT", help: "20th percentile round-trip time; ~ if relayed", width: 7, cell: func(_ *scene, p *adminpb.Peer) word {
+		return word{plain, rtt(p)}
 	}},
 	lifeColumn: {title: "HEARTBEATS", help: "heartbeats in the last minute", width: strips[0], left: true},
 	medianColumn: {title: "MEDIAN", help: "median round-trip time", width: 7, cell: func(_ *scene, p *adminpb.Peer) word {
@@ -113,6 +113,15 @@ var columns = [columnKinds]column{
 		}
 		return word{plain, p.GetAddresses()[0]}
 	}},
+}
+
+// rtt formats the peer's RTT, with "~" in front if the connection goes through a relay.
+func rtt(p *adminpb.Peer) string {
+	text := latency(latencyOf(p))
+	if p.GetVia() != nil && p.LatencyMs != nil {
+		return "~" + text
+	}
+	return text
 }
 
 func orDash(text string) string {
