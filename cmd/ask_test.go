@@ -294,7 +294,7 @@ func TestCompletionIsLive(t *testing.T) {
 	// The shells' scripts keep what begins as the word typed; here all of it is seen.
 	for line, want := range map[string]string{
 		"cert show --dir DIR _":              "node-b\talive server\nnode-c\tdead server\nnode-d\tlate server\n:4",
-		"peers --dir DIR --filter sta":       "\nstate:\ntag:\nunreachable:\n:6",
+		"peers --dir DIR --filter sta":       "\nstate:\ntag:\nunreachable:\nvia:\n:6",
 		"peers --dir DIR --filter state:a":   "state:alive\nstate:late\nstate:dead\n",
 		"peers --dir DIR --filter name:n":    "name:node-b\talive server\n",
 		"wait --dir DIR --for peer:node-b=d": "\npeer:node-b=dead\n",

@@ -23,6 +23,7 @@ var filterKeys = map[string][]string{
 	"reason":        {"stalled", "silent"},
 	"name":          nil,
 	"serves":        nil,
+	"via":           nil,
 	tagKey:          nil,
 	"group":         {"A", "B", "C", "D", "E", "F", "G", "H"},
 	api.Unreachable: {"true", "false"},
@@ -91,6 +92,8 @@ func (f filter) fits(p api.PeerView) bool {
 		return p.Reason == f.value
 	case "group":
 		return p.Group == f.value
+	case "via":
+		return p.Via != "" && f.matches(p.Via)
 	case api.Unreachable:
 		return fmt.Sprint(p.Unreachable) == f.value
 	case tagKey:

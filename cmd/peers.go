@@ -30,6 +30,8 @@ The table includes these columns:
   DIVERGENCE  how much the peer's data differs from this node's, from 0 to 1 (called "distance" in
               JSON and --sort)
   POS         the peer's position in the query order (see "g2g order")
+  VIA         the relay through which this node is connected to the peer, or in parentheses the
+              peer's relays if it is not using one; shown only if a listed peer has relays
   SEEDS       the peer's seed addresses (see "g2g services")
   DEPTH       length of the peer's admission chain, the admissions that lead from the founder key
               to the peer
@@ -62,6 +64,7 @@ func (a *app) peersCommand() *cobra.Command {
 		Example: `  g2g peers
   g2g peers --filter state:dead --allow-empty -o name
   g2g peers --filter serves:pkg.Search --filter tag:zone=eu
+  g2g peers --filter 'via:*'
   g2g peers --sort -age,name --watch
   g2g peers --all --filter state:dead
   g2g peers --admitted
@@ -150,9 +153,10 @@ func (c peerChoice) of(peers []api.PeerView) []api.PeerView {
 
 func (a *app) printPeers(p api.Picture, f string, choice peerChoice) error {
 	peers := choice.of(p.Peers)
-	if err := peerListing.Write(a.Out, f, peers); err != nil {
+	if err := writePeers(a.Out, f, peers); err != nil {
 		return err
 	}
+	a.warnThrottled(peers...)
 	if p.Self.PartialView {
 		a.Note("this node knows only part of the network; add --all to list all members")
 	}
@@ -191,7 +195,7 @@ func (a *app) watchPeers(c *cobra.Command, f string, choice peerChoice) error {
 			if _, err := fmt.Fprint(a.Out, before); err != nil {
 				return err
 			}
-			return peerListing.Write(a.Out, f, choice.of(p.Peers))
+			return writePeers(a.Out, f, choice.of(p.Peers))
 		})
 	})
 	return muteInterrupt(c, err)

@@ -35,7 +35,7 @@ func (a *app) printAllPeers(ctx context.Context, f string, choice peerChoice) er
 		return err
 	}
 	peers := choice.of(members.Peers)
-	switch err := peerListing.Write(a.Out, f, peers); {
+	switch err := writePeers(a.Out, f, peers); {
 	case err != nil:
 		return err
 	case !members.Complete:

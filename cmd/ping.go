@@ -2,6 +2,7 @@ package cmd
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -23,6 +24,7 @@ type pingView struct {
 	MedianMS   *float64       `json:"median_ms"`
 	MaxMS      *float64       `json:"max_ms"`
 	RoundTrips []api.TripView `json:"round_trips"`
+	Via        string         `json:"via"` // the relay that the pings went through; empty if none
 }
 
 // maxPings bounds one ping, as the node does.
@@ -33,7 +35,8 @@ func (a *app) pingCommand() *cobra.Command {
 		Use:   "ping PEER",
 		Short: "Measure the round-trip time to a peer",
 		Long: `Sends a series of pings from this node to PEER and prints the round-trip time of each. The
-connection is established first, so the times do not include the handshake.
+connection is established first, so the times do not include the handshake. If the connection
+goes through a relay, the summary names it.
 
 PEER is a node name, an ID or a unique ID prefix. Exits with status 3 if the peer is unreachable,
 or 5 if it is not found.`,
@@ -77,6 +80,11 @@ func (a *app) ping(c *cobra.Command, peer api.PeerView, times int, f string) err
 		return unreached(peer, err, admin.NotMember(err))
 	}
 	done.sum()
+	if done.Answered > 0 {
+		peer = a.refreshPeer(c.Context(), peer) // the first ping may have opened the connection
+		done.Via = peer.Via
+		defer a.warnThrottled(peer)
+	}
 	if telling := a.tellPing(done, f); telling != nil {
 		return telling
 	}
@@ -85,6 +93,15 @@ func (a *app) ping(c *cobra.Command, peer api.PeerView, times int, f string) err
 		err = unreached(peer, &cli.Failure{Why: errors.New(trip.Error), Code: cli.ExitUnreachable}, trip.NotMember)
 	}
 	return muteInterrupt(c, err)
+}
+
+// refreshPeer returns the node's current view of peer, or peer itself if that is not available.
+func (a *app) refreshPeer(ctx context.Context, peer api.PeerView) api.PeerView {
+	p, _ := a.picture(ctx) // the result of the pings stands even if this fails
+	if i := slices.IndexFunc(p.Peers, func(q api.PeerView) bool { return q.ID == peer.ID }); i >= 0 {
+		return p.Peers[i]
+	}
+	return peer
 }
 
 // unreached adds what a person can do about a peer that does not answer.
@@ -98,7 +115,7 @@ func unreached(peer api.PeerView, err error, notMember bool) error {
 	}
 	if f.Hint == "" && f.Code == cli.ExitUnreachable {
 		f.Hint = fmt.Sprintf("the peer was last seen as %s (%s); check that this machine can connect to it",
-			api.Describe(peer), cmp.Or(cli.List(peer.Addresses), "no address"))
+			api.Describe(peer), cmp.Or(peer.DialTargets(), "no address"))
 	}
 	return &f
 }
@@ -150,6 +167,11 @@ func (a *app) tellPing(p pingView, f string) error {
 	case f == cli.AsLines || p.Answered == 0:
 		return nil
 	}
-	_, err := fmt.Fprintf(a.Out, "%d of %d answered: min %.3fms, median %.3fms, max %.3fms\n", p.Answered, p.Sent, *p.MinMS, *p.MedianMS, *p.MaxMS)
+	via := ""
+	if p.Via != "" {
+		via = " through relay " + cli.Printable(p.Via)
+	}
+	_, err := fmt.Fprintf(a.Out, "%d of %d answered%s: min %.3fms, median %.3fms, max %.3fms\n",
+		p.Answered, p.Sent, via, *p.MinMS, *p.MedianMS, *p.MaxMS)
 	return err
 }

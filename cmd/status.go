@@ -9,6 +9,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 func (a *app) statusCommand() *cobra.Command {
@@ -16,7 +17,8 @@ func (a *app) statusCommand() *cobra.Command {
 		Use:   "status",
 		Short: "Show the status of this node",
 		Long: `Shows this node's health, identity, network, addresses and certificate. The output also includes the
-number of peers in each state and a summary of the node's data.
+number of peers in each state and a summary of the node's data. If the node uses relays or is one,
+the output has a relay line.
 
 Exits with status 3 if the node is not running or does not respond. Findings do not affect the exit
 status; to test for them in a script, use "g2g doctor" or "g2g wait --for healthy".`,
@@ -40,6 +42,9 @@ func healthFields(p api.Picture) []cli.Field {
 	fields := []cli.Field{{Label: "ready", Value: cli.YesNo(s.Ready)}}
 	for _, f := range s.Findings {
 		fields = append(fields, cli.Field{Label: f.Severity, Value: f.Message})
+		if f.Kind == health.RelayThrottled {
+			fields = append(fields, cli.Field{Value: f.Advice})
+		}
 	}
 	switch {
 	case !p.Self.Diagnosed:
@@ -66,6 +71,7 @@ func statusFields(p api.Picture) []cli.Field {
 		{Label: "register", Value: s.RegisterAddress},
 		{Label: "advertised", Value: cli.List(s.Advertised)},
 		{Label: "observed", Value: cli.List(s.Observed)},
+	}, relayFields(s), []cli.Field{
 		{Label: "peers", Value: statusPeers(s.Peers)},
 		{Label: "clients", Value: fmt.Sprint(s.Clients)},
 		{Label: "connected", Value: cli.Count(int(s.Active), "peer")},

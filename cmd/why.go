@@ -26,6 +26,8 @@ type whyView struct {
 	Distance distanceView `json:"latency"`
 	Group    whyGroupView `json:"group"`
 	Position whyPlaceView `json:"position"`
+
+	Connection connectionView `json:"connection"`
 }
 
 // A whyAgeView is what stands behind the peer's state.
@@ -97,7 +99,8 @@ func (a *app) whyCommand() *cobra.Command {
 		Short: "Explain a peer's state, latency group and query position",
 		Long: `Shows the measurements that determine a peer's state: its heartbeat age and interval, the failure
 threshold, unanswered calls, and how many other members suspect it. For a dead peer, it shows when and
-why this node declared it dead, with the measurements from that moment.
+why this node declared it dead, with the measurements from that moment. It also lists the
+peer's relays, and each address at which the latest attempt to connect to the peer failed.
 
 The command also explains the peer's position in the query order, or why the peer is excluded from
 that order. It shows the recent round-trip times (RTTs) to the peer, the RTT estimate computed from
@@ -148,8 +151,9 @@ func whyOf(p api.Picture, peer api.PeerView, reply *adminpb.WhyResponse) whyView
 			Samples: []sampleView{}, CountS: reply.GetCountsMs() / 1000,
 			LatencyMS: peer.LatencyMS, MedianMS: peer.MedianMS, P99MS: peer.P99MS,
 		},
-		Group:    whyGroup(p, peer, reply.GetFloor()),
-		Position: whyPlaceView{Position: peer.Position, Of: len(p.Order), Why: whyPlace(p, peer)},
+		Group:      whyGroup(p, peer, reply.GetFloor()),
+		Position:   whyPlaceView{Position: peer.Position, Of: len(p.Order), Why: whyPlace(p, peer)},
+		Connection: connectionView{Via: peer.Via, Throttled: peer.Throttled, Relays: peer.Relays, Failures: peer.DialFailures},
 	}
 	for _, s := range reply.GetRoundTrips() {
 		view.Distance.Samples = append(view.Distance.Samples, sampleView{
@@ -319,7 +323,7 @@ func whyFields(v whyView, now time.Time) []cli.Field {
 		{Label: "name", Value: v.Name}, {Label: "id", Value: v.ID}, {Label: "state", Value: v.State},
 		{Label: "age", Value: age},
 		{Label: "", Value: v.Age.Why},
-	}, evidenceFields(v, now), []cli.Field{
+	}, evidenceFields(v, now), connectionFields(v.Connection, now), []cli.Field{
 		{Label: "latency", Value: latencyText(v.Distance.LatencyMS)},
 		{Label: "", Value: estimate},
 		{Label: "median, p99", Value: latencyText(v.Distance.MedianMS) + ", " + latencyText(v.Distance.P99MS)},

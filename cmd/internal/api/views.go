@@ -81,6 +81,9 @@ type StatusView struct {
 	PID      uint32        `json:"pid"` // 0 if the node's version does not report it
 	Ready    bool          `json:"ready"`
 	Findings []FindingView `json:"findings"`
+
+	Relay    RelayUseView `json:"relay"`
+	Relaying RelayingView `json:"relaying"`
 }
 
 // FindingView is a problem that the node has detected.
@@ -154,6 +157,12 @@ type PeerView struct {
 	LatencyMS    *float64          `json:"latency_ms"`
 	MedianMS     *float64          `json:"median_ms"`
 	P99MS        *float64          `json:"p99_ms"`
+	Via          string            `json:"via"` // the relay that the latest connection went through; empty if none
+	Relays       []RelayView       `json:"relays"`
+	OffersRelay  bool              `json:"offers_relay"`
+
+	Throttled    bool              `json:"-"` // the rate limit of Via is delaying the peer's connections
+	DialFailures []DialFailureView `json:"-"`
 
 	Leaf   LeafView `json:"-"`
 	chain  []linkView
@@ -255,7 +264,7 @@ func selfOf(s *adminpb.Self, peers []PeerView) selfView {
 			},
 			Leaf: leaf, Isolated: s.GetIsolated(), Converged: s.GetConverged(), DiskError: s.GetDiskError(), Evicted: s.GetEvicted(),
 			MemberFrom: AtSecond(s.GetMemberFrom()), MemberUntil: AtSecond(s.GetMemberUntil()), StandingToken: standing,
-			PID: s.GetPid(),
+			PID: s.GetPid(), Relay: relayUseOf(s.GetRelay()), Relaying: relayingOf(s.GetRelay().GetRelaying()),
 		},
 	}
 }
@@ -299,6 +308,8 @@ func peerOf(p *adminpb.Peer) PeerView {
 		Group: p.GetGroup(), Position: p.GetPosition(), LatencyMS: p.LatencyMs, MedianMS: p.MedianMs, P99MS: p.P99Ms,
 		FirstSeen: atMilli(p.GetFirstSeenMs()), LastExchange: atMilli(p.GetLastExchangeMs()),
 		Leaf: leaf, chain: linksOf(p.GetChain()), offers: offersOf(p),
+		Via: health.RelayName(p.GetVia()), Throttled: p.GetVia().GetThrottled(), Relays: relaysOf(p.GetRelays()),
+		OffersRelay: p.GetOffersRelay(), DialFailures: dialFailuresOf(p.GetDialFailures()),
 	}
 }
 

@@ -42,9 +42,9 @@ func NewCommand(a *cli.App) *cobra.Command {
 
 The checks cover the data directory, the configuration and the system clock. If the node is running,
 the command first reports the node's own diagnosis, such as a stall, a blocked port, a partition or
-a slow disk. It then checks the node's ports, certificate, advertised addresses, connections to
-peers, the dimension of their data, and recent warnings. If the node is not running, the command
-checks whether it could start.
+a slow disk. It then checks the node's ports, certificate, advertised addresses, relays,
+connections to peers, the dimension of their data, and recent warnings. If the node is not running,
+the command checks whether it could start.
 
 Each finding has one of three levels:
 

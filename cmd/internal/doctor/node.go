@@ -57,6 +57,7 @@ func (d *doctor) node(ctx context.Context, c config.Loaded, known bool) {
 	d.addresses(ctx, p.Self.Status)
 	member := p.Self.Status.Evicted == ""
 	if member {
+		d.relays(p.Self.Status)
 		d.peers(ctx, node, p)
 		d.services(ctx, node)
 	} else {

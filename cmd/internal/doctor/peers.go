@@ -39,6 +39,10 @@ func (d *doctor) addresses(ctx context.Context, s api.StatusView) {
 		}
 		kinds[kind]++
 	}
+	if len(s.Relay.Relays) > 0 {
+		d.relayedAddresses(s)
+		return
+	}
 	switch all := cli.List(s.Advertised); len(s.Advertised) {
 	case 0:
 		d.problem("addresses", hint, "the node does not advertise any address")
@@ -107,7 +111,7 @@ func (d *doctor) peers(ctx context.Context, node *api.Client, p api.Picture) {
 		d.ok("peers", "the node has no known peers")
 	}
 	for _, q := range servers[:min(len(servers), maxPinged)] {
-		hint := "check that the peer is running and that this machine can connect to " + cli.List(q.Addresses)
+		hint := "check that the peer is running and that this machine can connect to " + q.DialTargets()
 		if q.Reason == stale.Stalled.String() {
 			hint = "the peer responds but is not producing heartbeats; check its log, then restart it"
 		}
@@ -194,7 +198,7 @@ func (d *doctor) call(ctx context.Context, node *api.Client, peers []api.PeerVie
 			answered++
 			continue
 		}
-		hint := "check that this machine can connect to " + cli.List(peers[i].Addresses)
+		hint := "check that this machine can connect to " + peers[i].DialTargets()
 		if notMember[i] {
 			hint = "one node does not accept the other as a member; run g2g status and g2g peers --evicted on both"
 		}

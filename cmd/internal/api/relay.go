@@ -1,0 +1,126 @@
+package api
+
+import (
+	"strings"
+	"time"
+
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/health"
+)
+
+// RelayView is a member that passes connections on to another member.
+type RelayView struct {
+	ID              string     `json:"id"`   // empty if the node does not know the relay
+	Name            string     `json:"name"` // its address if the node does not know it
+	Addresses       []string   `json:"addresses"`
+	Throttled       bool       `json:"throttled"`
+	RegisterAddress string     `json:"register_address,omitempty"` // only for the node's own relays
+	Since           *time.Time `json:"since,omitempty"`            // only for the node's own relays
+}
+
+// RelayUseView describes how a node uses relays. See RelayStatus in admin.proto for the fields.
+type RelayUseView struct {
+	Use         []string          `json:"use"`
+	Pending     bool              `json:"pending"`
+	Needed      bool              `json:"needed"`
+	Witness     string            `json:"witness"`
+	WitnessName string            `json:"witness_name"`
+	Failures    []DialFailureView `json:"failures"`
+	Relays      []RelayView       `json:"relays"`
+	Error       string            `json:"error"`
+	OldPeers    []string          `json:"old_peers"`
+}
+
+// RelayingView describes a node's work as a relay.
+type RelayingView struct {
+	Members     []string `json:"members"`
+	Connections uint32   `json:"connections"`
+	Bytes       uint64   `json:"bytes"`
+	Rate        uint64   `json:"rate"`  // bytes per second
+	Limit       uint64   `json:"limit"` // bytes per second; 0 for none
+	WaitedMS    int64    `json:"waited_ms"`
+	Throttled   bool     `json:"throttled"`
+	Full        bool     `json:"full"`
+}
+
+// DialFailureView is a failed attempt to connect to a member.
+type DialFailureView struct {
+	Address string     `json:"address"`
+	Relayed bool       `json:"relayed"` // the address belongs to one of the member's relays
+	Error   string     `json:"error"`
+	Time    *time.Time `json:"time"`
+}
+
+// RelayNames returns the name of each relay.
+func RelayNames(relays []RelayView) []string {
+	names := make([]string, len(relays))
+	for i, r := range relays {
+		names[i] = r.Name
+	}
+	return names
+}
+
+// String returns the relay's name and addresses.
+func (r RelayView) String() string {
+	if addresses := cli.List(r.Addresses); addresses != r.Name {
+		return r.Name + " at " + addresses
+	}
+	return r.Name
+}
+
+// RegisterAddresses returns the registration addresses of the node's relays.
+func (r RelayUseView) RegisterAddresses() (addresses []string) {
+	for _, relay := range r.Relays {
+		if relay.RegisterAddress != "" {
+			addresses = append(addresses, relay.RegisterAddress)
+		}
+	}
+	return addresses
+}
+
+// DialTargets lists the peer's addresses and relays, for a hint about a failed connection.
+func (p PeerView) DialTargets() string {
+	var targets []string
+	if len(p.Addresses) > 0 {
+		targets = append(targets, cli.List(p.Addresses))
+	}
+	for _, r := range p.Relays {
+		targets = append(targets, "its relay "+r.String())
+	}
+	return strings.Join(targets, " or ")
+}
+
+func relayUseOf(r *adminpb.RelayStatus) RelayUseView {
+	return RelayUseView{
+		Use: cli.NonNil(r.GetUse()), Pending: r.GetPending(), Needed: r.GetNeeded(),
+		Witness: r.GetWitness(), WitnessName: r.GetWitnessName(), Failures: dialFailuresOf(r.GetFailures()),
+		Relays: relaysOf(r.GetRelays()), Error: r.GetError(), OldPeers: cli.NonNil(r.GetOldPeers()),
+	}
+}
+
+func relayingOf(r *adminpb.Relaying) RelayingView {
+	return RelayingView{
+		Members: cli.NonNil(r.GetMembers()), Connections: r.GetConnections(), Bytes: r.GetBytes(),
+		Rate: r.GetRate(), Limit: r.GetLimit(), WaitedMS: r.GetWaitedMs(), Throttled: r.GetThrottled(), Full: r.GetFull(),
+	}
+}
+
+func relaysOf(relays []*adminpb.Relay) []RelayView {
+	views := make([]RelayView, len(relays))
+	for i, r := range relays {
+		views[i] = RelayView{
+			ID: r.GetId(), Name: health.RelayName(r), Addresses: cli.NonNil(r.GetAddresses()), Throttled: r.GetThrottled(),
+			RegisterAddress: r.GetRegisterAddress(), Since: atMilli(r.GetSinceMs()),
+		}
+	}
+	return views
+}
+
+func dialFailuresOf(failures []*adminpb.DialFailure) []DialFailureView {
+	views := make([]DialFailureView, len(failures))
+	for i, f := range failures {
+		views[i] = DialFailureView{Address: f.GetAddress(), Relayed: f.GetRelayed(), Error: f.GetError(), Time: atMilli(f.GetTimeMs())}
+	}
+	return views
+}
