@@ -77,6 +77,7 @@ evicted.`,
 		if err != nil {
 			return local.JoinFailure(err)
 		}
+		a.hintDialBack(c.Context(), joined, o)
 		return a.tellJoined(joined, o, f.Value)
 	}
 	return c
@@ -268,16 +269,34 @@ func keepConfig(dir string, c config.Config) (made bool, err error) {
 	return true, nil
 }
 
-// tellWarning says that a join stands though the acceptor could not reach the node.
-func (a *app) tellWarning(j api.JoinedView) {
-	if j.Warning != "" {
-		a.Hint("the accepting member could not connect back to this node (%s); check the gossip port and --advertise",
-			j.Warning)
+// hintDialBack explains what happens next if the accepting member could not reach the node.
+func (a *app) hintDialBack(ctx context.Context, j api.JoinedView, o joinOptions) {
+	if j.Warning == "" {
+		return
 	}
+	advice := "check the gossip port and --advertise"
+	if a.usesRelays(ctx, j, o) {
+		who := "g2g serve"
+		if j.Running {
+			who = "the node"
+		}
+		advice = who + " will look for a relay; for a direct path, forward the gossip port or set --advertise"
+	}
+	a.Hint("the accepting member could not connect back to this node (%s); %s", j.Warning, advice)
+}
+
+// usesRelays reports whether relay.use allows the node that joined to take a relay.
+func (a *app) usesRelays(ctx context.Context, j api.JoinedView, o joinOptions) bool {
+	if j.Running {
+		p, err := a.picture(ctx)
+		return err == nil && len(p.Self.Status.Relay.Use) > 0
+	}
+	loaded, err := a.Load(o.dir, o.flags)
+	use := loaded.Config.Relay.Use
+	return err == nil && len(use) > 0 && use[0] != config.RelayNone
 }
 
 func (a *app) tellJoined(j api.JoinedView, o joinOptions, f string) error {
-	a.tellWarning(j)
 	next := "next: g2g serve" + a.AtDir(o.dir)
 	if j.Running {
 		next = "next: g2g peers" + a.AtDir(o.dir)

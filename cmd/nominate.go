@@ -21,6 +21,10 @@ even while its issuer is offline. Nodes that join with it remain members after t
 for a further third of the token's lifetime (--ttl). By default, the token expires after 90 days,
 and the memberships expire 30 days later. Replace the token before it expires.
 
+If this node is reached through relays, the token also contains their registration addresses, and the
+command warns if none of them accepts a connection. The node's relays can change, so give a standing
+token a stable address with --at.
+
 With --founder-key, the founder key issues the token instead of this node. The founder key can
 issue only standing tokens.
 
@@ -74,6 +78,7 @@ func (a *app) nominateCommand() *cobra.Command {
 		if err := printToken(a, f.Value, minted); err != nil {
 			return err
 		}
+		a.checkTokenRelays(c.Context(), n)
 		if !n.Standing {
 			a.Note("issued a %s-mode token: %s, expires in %s", minted.Mode, cli.Count(int(minted.Uses), "use"),
 				cli.InDays(n.TTL))

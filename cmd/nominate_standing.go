@@ -86,15 +86,19 @@ func nominateAs(ctx context.Context, c *api.Client, n api.Nomination, founder *p
 	}}, nil
 }
 
-// registerAddresses are the hosts that a node tells with its Registration port, as it writes them into its own tokens.
+// registerAddresses returns the addresses for a token, in the order that the node uses for its own
+// tokens: its first advertised host with its registration port, its relays, then its other hosts.
 func registerAddresses(s api.StatusView) (out []string) {
-	_, port, err := net.SplitHostPort(s.RegisterAddress)
-	if err != nil {
-		return nil
+	var own []string
+	if _, port, err := net.SplitHostPort(s.RegisterAddress); err == nil {
+		for _, a := range s.Advertised {
+			if host, _, err := net.SplitHostPort(a); err == nil {
+				own = append(own, net.JoinHostPort(host, port))
+			}
+		}
 	}
-	for _, a := range s.Advertised {
-		host, _, err := net.SplitHostPort(a)
-		if at := net.JoinHostPort(host, port); err == nil && !slices.Contains(out, at) && len(out) < pki.MaxTokenAddresses {
+	for _, at := range slices.Insert(own, min(1, len(own)), s.Relay.RegisterAddresses()...) {
+		if !slices.Contains(out, at) && len(out) < pki.MaxTokenAddresses {
 			out = append(out, at)
 		}
 	}

@@ -107,7 +107,7 @@ type MintedView struct {
 
 // Nominate mints a token, which is shown this once and kept nowhere.
 func (c *Client) Nominate(ctx context.Context, n Nomination) (MintedView, error) {
-	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
+	ctx, cancel := context.WithTimeout(ctx, 2*CallTimeout) // the node may first wait for a relay
 	defer cancel()
 	reply, err := c.RPC.Nominate(ctx, &adminpb.NominateRequest{
 		Mode: n.Mode, TtlS: int64(n.TTL / time.Second), Uses: n.Uses, For: n.ForID, Label: n.Label,

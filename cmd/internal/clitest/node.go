@@ -68,6 +68,9 @@ func (f *FakeNode) Show(ctx context.Context, _ *adminpb.ShowRequest) (*adminpb.S
 	if err := f.wait(ctx); err != nil {
 		return nil, err
 	}
+	if len(f.Shows) == 0 {
+		return nil, status.Error(codes.Unimplemented, "the fake node has no snapshot")
+	}
 	return f.Shows[0], nil
 }
 

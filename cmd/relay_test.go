@@ -1,0 +1,179 @@
+package cmd
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/clitest"
+	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+// relayedPicture is FakePicture with node-b behind two relays, of which the one in use is throttled.
+func relayedPicture() *adminpb.Snapshot {
+	s := clitest.FakePicture()
+	vm := &adminpb.Relay{Id: clitest.FakeID(7), Name: "vm", Addresses: []string{"192.0.2.7:7401"}, Throttled: true}
+	unknown := &adminpb.Relay{Addresses: []string{"192.0.2.8:7401"}}
+	s.Peers[0].Via, s.Peers[0].Relays = vm, []*adminpb.Relay{vm, unknown}
+	s.Peers[0].DialFailures = []*adminpb.DialFailure{
+		{Address: "192.0.2.2:7401", Error: "timed out", TimeMs: s.GetTimeMs() - 12_000},
+		{Address: "192.0.2.8:7401", Error: "connection refused", Relayed: true},
+	}
+	s.Peers[1].Relays = []*adminpb.Relay{vm}
+	return s
+}
+
+func serveSnapshot(t *testing.T, s *adminpb.Snapshot) string {
+	t.Helper()
+	return clitest.ServeFake(t, &clitest.FakeNode{
+		Shows: []*adminpb.Snapshot{s}, Trips: []*adminpb.PingResponse{{Seq: 1, RttUs: 500}},
+	}).Dir
+}
+
+func TestCommandsShowRelayedPeer(t *testing.T) {
+	dir := serveSnapshot(t, relayedPicture())
+	const advice = "on vm, run g2g config set relay.rate 4MiB"
+	for command, want := range map[string][]string{
+		"peers":              {" VIA ADDRESSES ", " vm 192.0.2.2:7401", " (vm) 192.0.2.3:7401", advice},
+		"peers -o jsonl":     {`"via":"vm"`, `{"id":"","name":"192.0.2.8:7401",`, `"via":"","relays":[]`},
+		"status":             {"raise relay.rate on vm", advice},
+		"ping node-b":        {"1 of 1 answered through relay vm: min", advice},
+		"ping node-b --json": {`"via": "vm"`},
+		"why node-b --json":  {`"connection": { "via": "vm", "throttled": true`, `"relayed": true`},
+		"why node-b": {
+			"via vm", advice, "relay vm at 192.0.2.7:7401 (throttled", "dial failed 192.0.2.2:7401, 12s ago: timed out",
+			"dial failed relay 192.0.2.8:7401: connection refused",
+		},
+	} {
+		t.Run(command, func(t *testing.T) {
+			got := run(t, "", nil, append(strings.Fields(command), "--dir", dir)...)
+			clitest.WantContains(t, strings.Join(strings.Fields(got.out+got.err), " "), want...)
+		})
+	}
+	if got := run(t, "", nil, "peers", "-f", "via:*", "-o", "name", "--dir", dir); got.out != "node-b\n" {
+		t.Errorf("via:* lists %q", got.out)
+	}
+	if got := run(t, "", nil, "peers", "-f", "name:node-d", "--dir", dir); strings.Contains(got.out, "VIA") || got.err != "" {
+		t.Errorf("a peer without relays: %s%s", got.out, got.err)
+	}
+}
+
+func TestStatusShowsRelayRoles(t *testing.T) {
+	relaying := func(rate, limit uint64) *adminpb.RelayStatus {
+		return &adminpb.RelayStatus{Relaying: &adminpb.Relaying{Members: []string{"x", "y", "z"}, Connections: 12, Rate: rate, Limit: limit}}
+	}
+	for want, relay := range map[string]*adminpb.RelayStatus{
+		"":                     {Use: []string{"auto"}, Pending: true},
+		"looking for a relay":  {Use: []string{"auto"}, Pending: true, Needed: true},
+		"reached through a, b": {Relays: []*adminpb.Relay{{Name: "a"}, {Name: "b"}}},
+		"relays for 3 members: 12 connections, 80 of 256 KiB/s":     relaying(80<<10, 256<<10),
+		"relays for 3 members: 12 connections, 0.5 of 16 MiB/s":     relaying(512<<10, 16<<20),
+		"relays for 3 members: 12 connections, 80 KiB/s (no limit)": relaying(80<<10, 0),
+	} {
+		s := clitest.FakePicture()
+		s.Self.Relay = relay
+		dir, got := serveSnapshot(t, s), ""
+		for line := range strings.Lines(run(t, "", nil, "status", "--dir", dir).out) {
+			if text, ok := strings.CutPrefix(line, "relay "); ok {
+				got += strings.TrimSpace(text)
+			}
+		}
+		if got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+		var view api.StatusView
+		if err := json.Unmarshal([]byte(run(t, "", nil, "status", "--json", "--dir", dir).out), &view); err != nil {
+			t.Fatal(err)
+		}
+		if len(view.Relay.Relays) != len(relay.GetRelays()) || view.Relaying.Rate != relay.GetRelaying().GetRate() {
+			t.Errorf("%s: JSON has %+v and %+v", want, view.Relay, view.Relaying)
+		}
+	}
+}
+
+func TestNominateChecksRelays(t *testing.T) {
+	listen := func() net.Listener {
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = l.Close() })
+		return l
+	}
+	open, closed := listen(), listen()
+	_ = closed.Close()
+	through := func(listeners ...net.Listener) *adminpb.RelayStatus {
+		r := &adminpb.RelayStatus{Needed: true}
+		for _, l := range listeners {
+			r.Relays = append(r.Relays, &adminpb.Relay{RegisterAddress: l.Addr().String()})
+		}
+		return r
+	}
+	const port, missing, stable = "cannot connect to the registration port", "it has no relay", "stable DNS name"
+	for name, c := range map[string]struct {
+		relay       *adminpb.RelayStatus
+		flags, want string
+	}{
+		"reachable":          {nil, "", ""},
+		"one port is open":   {through(closed, open), "", ""},
+		"no port is open":    {through(closed), "", port},
+		"explicit address":   {through(closed), "--at 192.0.2.1:7402", ""},
+		"no relay":           {through(), "", missing},
+		"standing":           {through(open), "--standing", stable},
+		"standing with --at": {through(), "--standing --at 192.0.2.1:7402", ""},
+	} {
+		s := clitest.FakePicture()
+		s.Self.Relay = c.relay
+		got := run(t, "", nil, append(strings.Fields("nominate "+c.flags), "--dir", serveSnapshot(t, s))...)
+		for _, text := range []string{port, missing, stable} {
+			if strings.Contains(got.err, text) != (text == c.want) || got.code != 0 || got.out != "g2gs1_secret\n" {
+				t.Errorf("%s: exit %d, %q; want %q", name, got.code, got.err, c.want)
+			}
+		}
+	}
+}
+
+func TestRegisterAddressesIncludeRelays(t *testing.T) {
+	s := api.StatusView{RegisterAddress: "[::]:7402"}
+	s.Relay.Relays = []api.RelayView{{RegisterAddress: "a:1"}, {RegisterAddress: "b:1"}}
+	if got := registerAddresses(s); !slices.Equal(got, []string{"a:1", "b:1"}) {
+		t.Errorf("without own addresses: %v", got)
+	}
+	for i := range pki.MaxTokenAddresses {
+		s.Advertised = append(s.Advertised, fmt.Sprintf("10.0.0.%d:7401", i+1))
+	}
+	got := registerAddresses(s)
+	if len(got) != pki.MaxTokenAddresses || !slices.Equal(got[:4], []string{"10.0.0.1:7402", "a:1", "b:1", "10.0.0.2:7402"}) {
+		t.Errorf("got %v", got)
+	}
+}
+
+func TestDialBackHint(t *testing.T) {
+	const old = "check the gossip port and --advertise"
+	for name, c := range map[string]struct {
+		environ []string
+		running *adminpb.RelayStatus
+		want    string
+	}{
+		"default":           {nil, nil, "g2g serve will look for a relay"},
+		"disabled":          {[]string{"G2G_RELAY_USE=none"}, nil, old},
+		"running":           {nil, &adminpb.RelayStatus{Use: []string{"auto"}}, "the node will look for a relay"},
+		"running, disabled": {nil, &adminpb.RelayStatus{}, old},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := clitest.FakePicture()
+			s.Self.Relay = c.running
+			var out bytes.Buffer
+			a := newApp(strings.NewReader(""), &out, &out, c.environ)
+			a.DirFlag = serveSnapshot(t, s)
+			a.hintDialBack(t.Context(), api.JoinedView{Warning: "timeout", Running: c.running != nil}, joinOptions{dir: a.DirFlag})
+			clitest.WantContains(t, out.String(), c.want)
+		})
+	}
+}
