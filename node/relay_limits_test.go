@@ -1,0 +1,410 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/relay"
+	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/transport"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/node/wire"
+	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/gossippb"
+	"github.com/g2g-net/g2g/proto/health"
+)
+
+func pathThrough(relay string) []string { return view.Paths(nil, []view.Relay{{Address: relay}}) }
+
+func (a *attacker) through(relay string, edge pki.ID) *grpc.ClientConn {
+	a.w.t.Helper()
+	conn, err := a.pool.Conn(edge, pathThrough(relay))
+	if err != nil {
+		a.w.t.Fatal(err)
+	}
+	return conn
+}
+
+// rawCall opens a stream to an edge through a relay, and reports its end.
+func (n *natWorld) rawCall(from *attacker, relay, edge *actor) chan error {
+	n.t.Helper()
+	conn := from.pool.Channel(edge.ID(), pathThrough(relay.Info().Gossip), func(context.Context) []string { return nil })
+	s, err := conn.NewStream(n.t.Context(), &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, echoStream)
+	if err == nil {
+		err = errors.Join(s.SendMsg(durationpb.New(0)), s.RecvMsg(new(durationpb.Duration)))
+	}
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	ended := make(chan error, 1)
+	go func() { ended <- s.RecvMsg(new(durationpb.Duration)) }()
+	return ended
+}
+
+// attach makes a member an edge of a relay, and returns the relay's first answer.
+func (a *attacker) attach(relay *actor, contact *view.Contact) (grpc.BidiStreamingClient[gossippb.RelayRequest, gossippb.RelayResponse], error) {
+	stream, err := a.gossip(relay).Relay(a.w.t.Context())
+	if err == nil {
+		_ = stream.Send(&gossippb.RelayRequest{Contact: wire.Envelope(contact.Sealed)})
+		_, err = stream.Recv()
+	}
+	return stream, err
+}
+
+func TestWhoMayUseARelay(t *testing.T) {
+	inNAT(t, natWorld{}, 1, 1, func(n *natWorld) {
+		pub := n.public[0]
+		member, client, stranger := n.member("10.9.0.1", pub, pki.Server), n.member("10.9.0.2", pub, pki.Client), n.stranger("10.9.0.3", pub)
+		_, err := client.attach(pub, client.contact())
+		n.expectCode("a client as an edge", err, codes.PermissionDenied)
+		_, err = stranger.attach(pub, stranger.contact())
+		n.expectCode("a stranger as an edge", err, codes.PermissionDenied)
+		_, err = member.attach(pub, n.edges[0].contact.Load())
+		n.expectCode("a member with another's record", err, codes.InvalidArgument)
+
+		_, err = transport.Ping(n.t.Context(), stranger.through(pub.Info().Gossip, n.edges[0].ID()))
+		n.expectCode("a stranger's call through the relay", err, codes.PermissionDenied)
+		if _, err = transport.Ping(n.t.Context(), member.through(pub.Info().Gossip, n.edges[0].ID())); err != nil {
+			t.Errorf("a member's call through the relay: %v", err)
+		}
+
+		pub.changeRelay(func(c *config.Relay) { c.Offer = false })
+		_, err = member.attach(pub, member.contact())
+		n.expectCode("an edge of a node that does not offer", err, codes.FailedPrecondition)
+	})
+}
+
+// A relay that answers in place of its edge is found out like any other impostor.
+func TestRelayCannotPoseAsTheEdge(t *testing.T) {
+	inNAT(t, natWorld{}, 1, 1, func(n *natWorld) {
+		caller, impostor := n.member("10.9.0.1", n.public[0], pki.Server), n.member("10.9.0.2", n.public[0], pki.Server)
+		_, err := transport.Ping(n.t.Context(), caller.through(impostor.serveGossip(gossippb.UnimplementedGossipServer{}), n.edges[0].ID()))
+		contains(t, err, fmt.Sprintf("expected node %s, found %s", n.edges[0].ID(), impostor.ID()))
+	})
+}
+
+// lyingRelay becomes a relay of the edge, and returns an address whose callers it claims come from host.
+func (n *natWorld) lyingRelay(edge *actor, host netip.Addr) string {
+	liar, hub := n.member("10.9.0.9", n.public[0], pki.Server), new(relay.Hub)
+	hub.Configure(true, 0)
+	listen := func() net.Listener {
+		l, err := liar.host.Listen(":0")
+		if err != nil {
+			n.t.Fatal(err)
+		}
+		n.t.Cleanup(func() { _ = l.Close() })
+		return l
+	}
+	port, front := transport.NewPort(listen(), transport.NewGate(transport.GateConfig{}), hub), listen()
+	server := transport.NewGossipServer(transport.ServerConfig{Source: liar, Registry: liar.registry})
+	(&transport.GossipService{Gate: wire.NewGate(liar.genesis), Registry: liar.registry, Relaying: transport.Relaying{
+		Hub: hub, Source: liar, Attached: func(*view.Contact) {}, Detached: func(pki.ID) {},
+	}}).AddTo(server)
+	go func() { _ = server.Serve(port) }()
+	n.t.Cleanup(server.Stop)
+	n.t.Cleanup(hub.Close)
+	go func() {
+		for conn, err := front.Accept(); err == nil; conn, err = front.Accept() {
+			opening, _ := relay.ReadOpening(conn)
+			go hub.Pass(relay.Caller{Conn: conn, Opening: opening, Host: host, Known: true, Proven: func() {}})
+		}
+	}()
+	link := &transport.RelayLink{
+		Config: transport.PoolConfig{Source: doors{edge.Node}, Registry: edge.member.Load().registry, Dial: edge.dial},
+		Port:   edge.member.Load().gossip.port, Contact: edge.contact.Load, Up: func(gossip.RelayState) {},
+	}
+	link.Relay.Store(liar.contact(func(c *view.Contact) { c.Addresses = []string{port.Addr().String()} }))
+	go func() { _ = link.Run(n.t.Context()) }()
+	n.pass(time.Second)
+	return front.Addr().String()
+}
+
+func TestRelayCannotClaimLoopback(t *testing.T) {
+	inNAT(t, natWorld{}, 1, 1, func(n *natWorld) {
+		edge, caller := n.edges[0], n.member("10.9.0.1", n.public[0], pki.Server)
+		local, err := n.net.Host("127.0.0.1").Listen(":0")
+		if err != nil {
+			n.t.Fatal(err)
+		}
+		defer local.Close()
+		go func() {
+			if _, err := local.Accept(); err == nil {
+				t.Error("the edge dialed a loopback address")
+			}
+		}()
+		client := gossippb.NewGossipClient(caller.through(n.lyingRelay(edge, netip.MustParseAddr("127.0.0.1")), edge.ID()))
+		_, err = client.Reach(n.t.Context(), &gossippb.ReachRequest{Address: local.Addr().String()})
+		n.expectCode("Reach", err, codes.ResourceExhausted)
+		resp, err := client.Join(n.t.Context(), &gossippb.JoinRequest{Contact: wire.Envelope(caller.contact().Sealed)})
+		if err != nil || resp.GetObservedAddress() != "" {
+			t.Errorf("the edge observed the caller at %q: %v", resp.GetObservedAddress(), err)
+		}
+	})
+}
+
+// stillOpen opens count silent connections, and returns how many the other end keeps.
+func (n *natWorld) stillOpen(from, to string, count int) (open int) {
+	var conns []net.Conn
+	for range count {
+		conn, err := n.net.Host(from).Dial(n.t.Context(), to)
+		if err != nil {
+			n.t.Fatal(err)
+		}
+		conns = append(conns, conn)
+	}
+	for _, conn := range conns {
+		_ = conn.SetReadDeadline(time.Now().Add(100 * time.Millisecond))
+		if _, err := conn.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
+			open++
+		}
+		_ = conn.Close()
+	}
+	return open
+}
+
+func TestRelayCannotMakeAnAddressKnown(t *testing.T) {
+	inNAT(t, natWorld{}, 1, 1, func(n *natWorld) {
+		edge, caller := n.edges[0], n.member("10.9.0.1", n.public[0], pki.Server)
+		if _, err := transport.Ping(n.t.Context(), caller.through(n.lyingRelay(edge, netip.MustParseAddr("10.66.0.1")), edge.ID())); err != nil {
+			n.t.Fatal(err)
+		}
+		if open := n.stillOpen("10.66.0.1", edge.Info().Gossip, 10); open != transport.MaxUnprovenPerAddress {
+			t.Errorf("the edge keeps %d connections from the invented address", open)
+		}
+	})
+}
+
+// The edge is driven by hand, so it does not close its connections itself.
+func TestRelayClosesConnectionsOfAnEdgeThatIsOut(t *testing.T) {
+	for name, oust := range map[string]func(n *natWorld, edge *attacker){
+		"evicted": func(n *natWorld, edge *attacker) {
+			if err := n.public[0].Evict(n.t.Context(), edge.ID(), ""); err != nil {
+				n.t.Fatal(err)
+			}
+		},
+		"revoked": func(n *natWorld, edge *attacker) {
+			c := edge.contact(func(c *view.Contact) { c.Epoch, c.MinEpoch = 2, 2 })
+			_, _ = edge.gossip(n.public[0]).Push(n.t.Context(), &gossippb.PushRequest{Contacts: []*gossippb.Envelope{wire.Envelope(c.Sealed)}})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inNAT(t, natWorld{}, 1, 0, func(n *natWorld) {
+				pub := n.public[0]
+				edge := n.member("10.9.0.1", pub, pki.Server)
+				n.holdConnection(edge, pub)
+				if n.pass(20 * time.Second); pub.fullPicture().Relaying.Connections != 1 {
+					n.t.Fatal("the proven connection was closed")
+				}
+				oust(n, edge)
+				if n.pass(100 * time.Millisecond); pub.fullPicture().Relaying.Connections != 0 {
+					t.Error("the connection is still open")
+				}
+			})
+		})
+	}
+}
+
+// holdConnection attaches an edge, calls it, and picks up and vouches for that connection.
+func (n *natWorld) holdConnection(edge *attacker, at *actor) {
+	stream, err := edge.attach(at, edge.contact())
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	caller := n.member("10.9.0.2", at, pki.Server)
+	caller.pool = transport.NewPool(transport.PoolConfig{Source: caller, Registry: caller.registry, Dial: func(ctx context.Context, address string) (net.Conn, error) {
+		conn, err := caller.host.Dial(ctx, address)
+		return unclosable{conn}, err
+	}})
+	caller.through(at.Info().Gossip, edge.ID()).Connect()
+	offer, err := stream.Recv()
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	conn, err := edge.host.Dial(n.t.Context(), at.Info().Gossip)
+	if err == nil {
+		_, err = conn.Write(relay.Ticket(offer.GetTicket()).Pickup())
+	}
+	if err := errors.Join(err, stream.Send(&gossippb.RelayRequest{Proven: [][]byte{offer.GetTicket()}})); err != nil {
+		n.t.Fatal(err)
+	}
+	caller.pool.Close()
+}
+
+// An unclosable connection stays open at the other end.
+type unclosable struct{ net.Conn }
+
+func (c unclosable) Close() error { return c.SetDeadline(time.Now()) }
+
+func TestFullRelay(t *testing.T) {
+	inNAT(t, natWorld{}, 1, 0, func(n *natWorld) {
+		pub := n.public[0]
+		n.public = append(n.public, n.joinerWith(1, pub, n.configure), n.joinerWith(2, pub, n.configure))
+		for _, a := range n.public[1:] {
+			a.changeRelay(func(c *config.Relay) { c.Offer = false })
+		}
+		var last *attacker
+		for i := range relay.MaxEdges {
+			last = n.member(fmt.Sprint("10.9.0.", i+1), pub, pki.Server)
+			if _, err := last.attach(pub, last.contact()); err != nil {
+				n.t.Fatal(err)
+			}
+		}
+		edge := n.addEdge()
+		edge.awaitRelayEvent(10*time.Second, "cannot use relay n0: it already relays for the maximum of 32 members")
+		pub.awaitRelayEvent(0, "this node is full")
+		n.pass(30 * time.Second)
+		if kinds, ready := edge.diagnosis(); ready || !slices.Contains(kinds, health.Unreachable) {
+			t.Errorf("the edge has the findings %v", kinds)
+		}
+		n.expectNoAlarm(gossip.KindDead)
+		last.pool.Close()
+		edge.awaitRelayEvent(2*time.Minute, "now reachable through relay n0")
+	})
+}
+
+// serveBulk registers streams that move data in one direction only, until the caller ends them.
+func serveBulk(received *atomic.Int64) func(*actor) {
+	return func(a *actor) {
+		echo := a.services
+		a.services = func(r grpc.ServiceRegistrar) {
+			echo(r)
+			r.RegisterService(&grpc.ServiceDesc{ServiceName: "test.Bulk", Streams: []grpc.StreamDesc{
+				{StreamName: "Up", ClientStreams: true, ServerStreams: true, Handler: func(_ any, s grpc.ServerStream) error { return sink(s, received) }},
+				{StreamName: "Down", ClientStreams: true, ServerStreams: true, Handler: func(_ any, s grpc.ServerStream) error { return pour(s) }},
+			}}, nil)
+		}
+	}
+}
+
+func pour(s interface{ SendMsg(any) error }) (err error) {
+	for chunk := wrapperspb.Bytes(make([]byte, 32<<10)); err == nil; {
+		err = s.SendMsg(chunk)
+	}
+	return err
+}
+
+func sink(s interface{ RecvMsg(any) error }, received *atomic.Int64) (err error) {
+	for chunk := new(wrapperspb.BytesValue); err == nil; received.Add(int64(len(chunk.GetValue()))) {
+		err = s.RecvMsg(chunk)
+	}
+	return err
+}
+
+// One edge uses the whole rate. Its transfers are so slow that keepalive pings wait for minutes.
+func TestSaturatedRelay(t *testing.T) {
+	testenv.Long(t)
+	const rate = 32 << 10
+	var received atomic.Int64
+	slow := func(a *actor) { a.cfg.Relay.Rate = rate }
+	inNAT(t, natWorld{silent: true, changes: []func(*actor){slow, serveBulk(&received)}}, 1, 4, func(n *natWorld) {
+		pub, busy := n.public[0], n.edges[0]
+		laptop := n.client(50, pub, n.configure)
+		n.others = append(n.others, laptop)
+		n.pass(3 * time.Second)
+		ctx, stop := context.WithCancel(n.t.Context())
+		var transfers sync.WaitGroup
+		for i, from := range []*actor{laptop, n.edges[1], n.edges[2]} {
+			method := []string{"Up", "Down", "Down"}[i]
+			s, err := from.program(busy.name).NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, "/test.Bulk/"+method)
+			if err != nil {
+				n.t.Fatal(err)
+			}
+			if method == "Up" {
+				go func() { _ = pour(s) }()
+			}
+			transfers.Go(func() {
+				if err := sink(s, &received); status.Code(err) != codes.Canceled {
+					t.Errorf("the transfer %s of %s ended: %v", method, from.name, err)
+				}
+			})
+		}
+		n.pass(30 * time.Second)
+		before := pub.fullPicture().Relaying.Bytes
+		for began := time.Now(); time.Since(began) < 5*time.Minute; n.pass(5 * time.Second) {
+			if start := time.Now(); shout(n.edges[1].program(n.edges[3].name), 0) != nil || time.Since(start) > 3*time.Second {
+				t.Errorf("a call to another edge failed or took %s", time.Since(start))
+			}
+		}
+		if got := float64(pub.fullPicture().Relaying.Bytes-before) / 300 / rate; got < 0.95 || got > 1.05 || received.Load() < 500*rate*3/4 {
+			t.Errorf("the relay carried %.2f times its rate, and %d bytes arrived", got, received.Load())
+		}
+		n.expectNoAlarm(gossip.KindLate, gossip.KindDead)
+		n.expectThrottled(pub, busy, laptop)
+		pub.changeRelay(func(c *config.Relay) { c.Rate = 1 << 20 })
+		stop()
+		transfers.Wait()
+		for _, a := range []*actor{pub, busy, laptop} {
+			a.awaitFindings(2 * time.Minute)
+		}
+	})
+}
+
+// expectThrottled checks that the relay, an edge and its caller all name the setting and the node.
+func (n *natWorld) expectThrottled(relay *actor, others ...*actor) {
+	n.t.Helper()
+	relay.awaitRelayEvent(0, "raise relay.rate on this node")
+	for _, a := range others {
+		a.awaitRelayEvent(0, "raise relay.rate on "+relay.name)
+		if !slices.ContainsFunc(a.findings(), func(s string) bool { return strings.Contains(s, "raise relay.rate on "+relay.name) }) {
+			n.t.Errorf("%s has the findings %q", a.name, a.findings())
+		}
+	}
+}
+
+func (a *actor) findings() (all []string) {
+	for _, f := range admin.Findings(a.fullPicture()) {
+		all = append(all, f.String())
+	}
+	return all
+}
+
+func TestManyCallersAtOnce(t *testing.T) {
+	testenv.Long(t)
+	inNAT(t, natWorld{}, 1, 2, func(n *natWorld) {
+		pub, edge := n.public[0], n.edges[0]
+		var callers []*attacker
+		for i := range 200 {
+			caller := n.member(fmt.Sprint("10.9.0.", i+1), pub, pki.Server)
+			if _, err := transport.Ping(n.t.Context(), caller.to(pub)); err != nil {
+				n.t.Fatal(err)
+			}
+			callers = append(callers, caller)
+		}
+		var calls sync.WaitGroup
+		for _, caller := range callers {
+			calls.Go(func() {
+				ctx, cancel := context.WithTimeout(n.t.Context(), gossip.CallTimeout)
+				defer cancel()
+				_, err := gossippb.NewGossipClient(caller.through(pub.Info().Gossip, edge.ID())).Ping(ctx, &gossippb.PingRequest{}, grpc.WaitForReady(true))
+				if err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		calls.Wait()
+		n.pass(20 * time.Second)
+		if open := pub.fullPicture().Relaying.Connections; open < len(callers) {
+			t.Errorf("%d connections are open", open)
+		}
+		n.expectNoAlarm(gossip.KindLate, gossip.KindDead)
+	})
+}
