@@ -70,7 +70,7 @@ func (m *Machine) observedHosts() (hosts []string) {
 
 // verifyObserved asks peers to dial this node. It tests the advertised addresses if no peer calls,
 // and it tests a host at which peers see this node before advertising it. Two peers must have seen
-// that host, unless there is only one.
+// that host, unless only one can: a peer that is called through its relay does not see it.
 func (m *Machine) verifyObserved(now time.Time) {
 	m.checkInbound(now)
 	if !m.cfg.Observe || m.mode() != pki.Server || len(m.active.ids) == 0 || len(m.cfg.Addresses) == 0 {
@@ -79,7 +79,7 @@ func (m *Machine) verifyObserved(now time.Time) {
 	for i := range m.addresses.observed {
 		o := &m.addresses.observed[i]
 		address, ok := m.candidate(o.host)
-		if !ok || o.asked || len(o.witnesses) < min(2, len(m.active.ids)) || now.Sub(o.tried) < reachAgain {
+		if !ok || o.asked || len(o.witnesses) < min(2, len(m.active.ids)-len(m.relayedPeers())) || now.Sub(o.tried) < reachAgain {
 			continue
 		}
 		o.tried, o.asked = now, true

@@ -30,6 +30,7 @@ import (
 const (
 	stockService = "shop.Stock"
 	anyLoopback  = "127.0.0.1:0"
+	relayedStock = "stock-1" // can be reached only through relays
 )
 
 // TestNetworkLargerThanTheView runs complete nodes with default settings in virtual time, through
@@ -50,7 +51,7 @@ func TestNetworkLargerThanTheView(t *testing.T) {
 		for i := range 3 {
 			stock = append(stock, f.add(fmt.Sprint("stock-", i), node.Options{Token: main.Reveal(), Services: serveStock}))
 		}
-		time.Sleep(3 * time.Second)
+		time.Sleep(4 * time.Second)
 		f.reachesAll(founder)
 		f.calls(stock)
 		f.forward(stock)
@@ -87,6 +88,9 @@ func (f *fleet) start(name, dir string, opt node.Options) *node.Node {
 	ip := fmt.Sprintf("10.0.%d.%d", f.added/250, f.added%250+1)
 	host, cfg := f.net.Host(ip), node.DefaultConfig()
 	cfg.Name, cfg.Gossip.Listen, cfg.Register.Listen = name, ip+":0", ip+":0"
+	if name == relayedStock {
+		cfg.Gossip.Advertise = []string{"192.168.0.2:7401"}
+	}
 	opt.NoAdmin, opt.Dial = true, host.Dial
 	opt.Listen = func(_, address string) (net.Listener, error) {
 		if address == anyLoopback {
@@ -180,7 +184,7 @@ func (f *fleet) calls(stock []*node.Node) {
 			defer conn.Close()
 			return callStock(ctx, conn)
 		},
-		"dial by name": dial("stock-1"),
+		"dial by name": dial(relayedStock),
 		"dial by ID":   dial(stock[2].ID().String()),
 		"ping": func(n *node.Node) error {
 			return n.Ping(ctx, stock[0].ID(), 1, func(_ time.Duration, err error) error { return err })

@@ -116,3 +116,18 @@ func TestNobodyIsAskedTwiceInARow(t *testing.T) {
 		c.Ended(now, next, 100, 100)
 	}
 }
+
+func TestDirectPeersComeFirst(t *testing.T) {
+	c, now := NewChooser(rand.New(rand.NewPCG(1, 1))), time.Unix(0, 0)
+	direct, relayed := Candidate{ID: pki.ID{1}, Distance: 0.01}, Candidate{ID: pki.ID{2}, Distance: 1, Relayed: true}
+	for range 10 {
+		if next, _ := c.Next(now, []Candidate{direct, relayed}); next != direct {
+			t.Fatal("the relayed peer was chosen while the direct one had new data")
+		}
+		c.Ended(now, direct, 100, 100)
+	}
+	c.Ended(now, direct, 100, 0)
+	if next, _ := c.Next(now, []Candidate{direct, relayed}); next != relayed {
+		t.Error("the relayed peer was not chosen after that")
+	}
+}

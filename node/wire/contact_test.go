@@ -30,7 +30,10 @@ func TestContactRoundTrip(t *testing.T) {
 		{Name: "z.Future", Flags: 1 << 7},
 	}
 	routed.Serves = view.Available(routed.Offers)
+	relayed := w.serverContact
+	relayed.Relays, relayed.OffersRelay = []view.Relay{{Address: "a:1"}, {Address: "b:1", Throttled: true}}, true
 	for name, c := range map[string]*view.Contact{
+		"relayed": w.seal(w.server, relayed),
 		"routed":  w.seal(w.server, routed),
 		"server":  w.oak(),
 		"client":  w.seal(w.client, w.clientContact),
@@ -98,6 +101,8 @@ func TestContactRefusals(t *testing.T) {
 		"addresses":        {func(c *gossippb.Contact) { c.Addresses = make([]string, 17) }, "read member record: 17 addresses exceed the limit of 16"},
 		"address":          {func(c *gossippb.Contact) { c.Addresses[0] = "10.0.0.1" }, `read member record: addresses: address "10.0.0.1": missing port`},
 		"address twice":    {func(c *gossippb.Contact) { c.Addresses[1] = c.Addresses[0] }, `read member record: addresses: duplicate address "10.0.0.1:7401"`},
+		"relays":           {func(c *gossippb.Contact) { c.Relays = make([]string, 5) }, "read member record: 5 relay addresses exceed the limit of 4"},
+		"relay":            {func(c *gossippb.Contact) { c.Relays = []string{"a"} }, `read member record: relay addresses: address "a": missing port`},
 		"services":         {func(c *gossippb.Contact) { c.Services = make([]string, 65) }, "read member record: 65 seed addresses exceed the limit of 64"},
 		"service":          {func(c *gossippb.Contact) { c.Services = []string{"A:1"} }, `read member record: seed addresses: address "A:1": host "A" is not a valid lowercase DNS name`},
 		"service twice":    {func(c *gossippb.Contact) { c.Services = []string{"a:1", "a:1"} }, `read member record: seed addresses: duplicate address "a:1"`},
@@ -190,6 +195,9 @@ func TestClientHasNoAddresses(t *testing.T) {
 	pb.Addresses, pb.Serves = nil, []string{"a.B"}
 	_, err = w.gate.Contact(now, w.sealPayload(w.client, testutil.Must(proto.Marshal(pb))))
 	equal(t, err, "read member record: a client-mode member cannot serve gRPC services")
+	pb.Serves, pb.Relays = nil, []string{"10.0.0.1:1"}
+	_, err = w.gate.Contact(now, w.sealPayload(w.client, testutil.Must(proto.Marshal(pb))))
+	equal(t, err, "read member record: a client-mode member cannot use or offer a relay")
 }
 
 func TestStandingIsJudgedAnew(t *testing.T) {

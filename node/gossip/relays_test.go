@@ -1,0 +1,209 @@
+package gossip
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+var autoRelays = RelaySettings{Offer: true, Use: []string{relayAuto}}
+
+// A bench is one machine whose peers the test plays by hand.
+type bench struct {
+	*actor
+	peers map[string]*view.Entry
+}
+
+// newBench makes a node at 192.168.1.2 with active peers that offer to relay, each given as its
+// name followed by its hosts.
+func newBench(t *testing.T, seed uint64, peers ...string) bench {
+	b := bench{newWorld(t, seed).add("edge", nil, pki.Server), map[string]*view.Entry{}}
+	if err := b.Configure(start, Settings{Name: "edge", Addresses: []string{"192.168.1.2:1"}, Interval: time.Second, Relay: autoRelays}); err != nil {
+		t.Fatal(err)
+	}
+	for i, peer := range peers {
+		c, fields := b.invented(i), strings.Fields(peer)
+		c.Name, c.Addresses, c.OffersRelay = fields[0], nil, true
+		for _, host := range fields[1:] {
+			c.Addresses = append(c.Addresses, host+":1")
+		}
+		b.peers[c.Name] = b.hold(c, view.Alive)
+		b.activate(c.ID)
+	}
+	return b
+}
+
+// test runs one test of reachability. Answer returns nil for a request that gets no response.
+func (b bench) test(answer func(peer string) *ReachResponse) {
+	b.reach.next = start
+	b.testReach(start)
+	for sends := b.Effects().Sends; len(sends) > 0; sends = b.Effects().Sends {
+		for _, s := range sends {
+			if _, ok := s.Request.(ReachRequest); !ok {
+				continue
+			}
+			if resp := answer(b.Held(s.To).Name); resp != nil {
+				b.Reply(start, s.Call, *resp)
+			} else {
+				b.Fail(start, s.Call, Unanswered)
+			}
+		}
+	}
+}
+
+func failsAt(name string) func(string) *ReachResponse {
+	return func(peer string) *ReachResponse {
+		if peer == name {
+			return &ReachResponse{Error: "timeout"}
+		}
+		return &ReachResponse{}
+	}
+}
+
+func (b bench) wanted() string {
+	var names []string
+	for _, c := range b.WantedRelays() {
+		names = append(names, c.Name)
+	}
+	return strings.Join(names, " ")
+}
+
+func TestChoiceOfRelays(t *testing.T) {
+	for name, c := range map[string]struct {
+		peers []string // the first fails to connect, and the others have called
+		want  string   // the possible outcomes
+	}{
+		"public before the witness": {[]string{"witness 10.1.0.1", "public 198.51.100.1", "private 10.2.0.1"}, "public witness"},
+		"the witness before others": {[]string{"witness 10.1.0.1", "a 10.2.0.1", "cgnat 100.64.0.1"}, "witness a,witness cgnat"},
+		"no neighbor":               {[]string{"witness 198.51.100.1", "neighbor 192.168.1.3"}, "witness"},
+		"a gateway":                 {[]string{"witness 10.1.0.1", "gateway 192.168.1.1 10.1.0.2"}, "witness gateway"},
+		"another subnet":            {[]string{"a 198.51.100.1", "b 198.51.100.2", "c 203.0.113.1"}, "a c,b c,c a,c b"},
+		"the witness's IP version":  {[]string{"witness [2001:db8::1]", "v4 198.51.100.1", "dual 10.1.0.1 [fd00::1]"}, "witness dual"},
+	} {
+		seen := map[string]bool{}
+		for seed := range uint64(40) {
+			b := newBench(t, seed, c.peers...)
+			for _, peer := range c.peers[1:] {
+				b.calledBy(start, b.peers[strings.Fields(peer)[0]].ID)
+			}
+			b.test(failsAt(strings.Fields(c.peers[0])[0]))
+			seen[b.wanted()] = true
+		}
+		want := strings.Split(c.want, ",")
+		if len(seen) != len(want) || slices.ContainsFunc(want, func(s string) bool { return !seen[s] }) {
+			t.Errorf("%s: chose %v, want %q", name, seen, want)
+		}
+	}
+}
+
+func TestNearRelaysAreChosen(t *testing.T) {
+	for seed := range uint64(20) {
+		b := newBench(t, seed, "a 198.51.100.1", "b 198.51.101.1", "far 198.51.102.1")
+		for name, ms := range map[string]time.Duration{"a": 10, "b": 19, "far": 60} {
+			b.Timed(start, b.peers[name].ID, slices.Repeat([]time.Duration{ms * time.Millisecond}, 8))
+		}
+		if b.test(func(string) *ReachResponse { return &ReachResponse{Error: "timeout"} }); b.wanted() != "a b" && b.wanted() != "b a" {
+			t.Errorf("seed %d: chose %s", seed, b.wanted())
+		}
+	}
+}
+
+func TestEvidenceForRelays(t *testing.T) {
+	b := newBench(t, 1, "a 198.51.100.1", "b 203.0.113.1")
+	expect := func(when string, needed bool) {
+		t.Helper()
+		if s := b.Snapshot(start); s.Relay.Needed != needed || (b.wanted() != "") != needed {
+			t.Fatalf("%s: %+v, relays %q", when, s.Relay, b.wanted())
+		}
+	}
+	for range 5 {
+		b.test(func(string) *ReachResponse { return nil })
+		expect("without an answer", false)
+	}
+	if b.peers["a"].Unreachable || b.judge.Suspects(b.peers["a"].ID) {
+		t.Error("a busy witness is suspected")
+	}
+	for i := range reachGood {
+		b.test(func(string) *ReachResponse { return &ReachResponse{Error: "timeout", Slow: true} })
+		expect("after a slow handshake", i == reachGood-1)
+	}
+	for range 2 {
+		b.test(failsAt("b"))
+		for range reachGood - 1 {
+			b.test(failsAt("nobody"))
+			expect("after a good test", true)
+		}
+	}
+	b.test(failsAt("nobody"))
+	if expect("after enough good tests", false); !b.Contact().OffersRelay {
+		t.Error("the node does not offer to relay again")
+	}
+}
+
+func TestRelayAddresses(t *testing.T) {
+	for _, c := range []struct{ all, dialed, want string }{
+		{"10.0.0.1:1 172.17.0.1:1", "10.0.0.1:1", "10.0.0.1:1"},
+		{"172.17.0.1:1 10.0.0.1:1", "10.0.0.1:1", "10.0.0.1:1"},
+		{"10.0.0.1:1 198.51.100.1:1", "10.0.0.1:1", "198.51.100.1:1 10.0.0.1:1"},
+		{"198.51.100.1:1 198.51.100.2:1 [2001:db8::1]:1", "198.51.100.2:1", "198.51.100.2:1 [2001:db8::1]:1"},
+	} {
+		if got := strings.Join(relayAddresses(&view.Contact{Addresses: strings.Fields(c.all)}, c.dialed), " "); got != c.want {
+			t.Errorf("%s, dialed at %s: got %s, want %s", c.all, c.dialed, got, c.want)
+		}
+	}
+}
+
+// relayedBench has one relay, which has accepted the node.
+func relayedBench(t *testing.T) (bench, pki.ID) {
+	b := newBench(t, 1, "relay 198.51.100.1")
+	b.test(failsAt("relay"))
+	b.RelayUp(start, b.peers["relay"].ID, RelayState{RegisterPort: 2})
+	return b, b.peers["relay"].ID
+}
+
+func TestTokensKeepRoomForRelays(t *testing.T) {
+	b, _ := relayedBench(t)
+	var own []string
+	for i := range pki.MaxTokenAddresses {
+		own = append(own, fmt.Sprintf("10.0.0.%d:2", i))
+	}
+	if got := b.TokenAddresses(own); len(got) != len(own) || got[0] != own[0] || got[1] != "198.51.100.1:2" {
+		t.Errorf("got %v", got)
+	}
+}
+
+// Peers ignore a node that publishes records too fast, and would then find it dead.
+func TestRelayCannotFloodTheMemberRecord(t *testing.T) {
+	b, relay := relayedBench(t)
+	records := map[uint64]bool{}
+	for i := range 600 {
+		b.RelayUp(start.Add(time.Duration(i)*100*time.Millisecond), relay, RelayState{Throttled: i%2 == 0})
+		records[b.Contact().Sequence] = true
+	}
+	if len(records) > 13 {
+		t.Errorf("%d records in a minute", len(records))
+	}
+}
+
+func TestRelayedNodeKeepsDirectPeers(t *testing.T) {
+	b, _ := relayedBench(t)
+	for i := 1; i < MaxActive; i++ {
+		c := b.invented(i)
+		c.Relays = []view.Relay{{Address: "198.51.100.1:1"}}
+		b.activate(b.hold(c, view.Alive).ID)
+	}
+	direct := b.hold(b.invented(100), view.Alive)
+	b.Effects()
+	b.keepDirectPeers(start)
+	for _, s := range b.Effects().Sends {
+		b.Reply(start, s.Call, JoinResponse{Contact: direct.Contact, Active: true})
+	}
+	if !b.Active(direct.ID) || len(b.active.ids) != MaxActive {
+		t.Errorf("the direct peer is active: %t, among %d", b.Active(direct.ID), len(b.active.ids))
+	}
+}

@@ -1,0 +1,216 @@
+package relay
+
+import (
+	"bytes"
+	"crypto/tls"
+	"errors"
+	"io"
+	"net"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/g2g-net/g2g/pki"
+)
+
+// hello returns the first bytes that a TLS client sends.
+func hello(name string) []byte {
+	client, server := net.Pipe()
+	go func() { _ = tls.Client(client, &tls.Config{ServerName: name, InsecureSkipVerify: true}).Handshake() }() //nolint:gosec // no certificate arrives
+	defer server.Close()
+	b := make([]byte, MaxRecord)
+	n, _ := server.Read(b)
+	return b[:n]
+}
+
+type fixture struct {
+	*testing.T
+	*Hub
+	openings map[pki.ID]Opening
+}
+
+func withHub(t *testing.T, f func(fixture)) {
+	synctest.Test(t, func(t *testing.T) {
+		h := fixture{t, new(Hub), map[pki.ID]Opening{}}
+		h.Configure(true, 0)
+		defer h.Close()
+		f(h)
+	})
+}
+
+func (f fixture) attach(n byte) *Session {
+	f.Helper()
+	id := pki.ID{n}
+	s, err := f.Attach(Credentials{ID: id, Member: func() bool { return true }})
+	if err == nil {
+		f.openings[id], err = ReadOpening(bytes.NewReader(hello(ServerName(id, true))))
+	}
+	if err != nil {
+		f.Fatal(err)
+	}
+	return s
+}
+
+// call returns the caller's end of a new connection, and its offer unless it was refused.
+func (f fixture) call(s *Session, known bool) (conn net.Conn, offer Offer, offered bool) {
+	conn, far := net.Pipe()
+	go f.Pass(Caller{Conn: far, Opening: f.openings[s.edge.id], Known: known, Proven: func() {}})
+	synctest.Wait()
+	select {
+	case offer = <-s.Offers:
+		return conn, offer, true
+	default:
+		return conn, offer, false
+	}
+}
+
+// join returns both ends of a new connection.
+func (f fixture) join(s *Session) (caller, edge net.Conn, t Ticket) {
+	f.Helper()
+	caller, offer, _ := f.call(s, true)
+	edge, far := net.Pipe()
+	want := f.openings[s.edge.id].Bytes
+	got := make([]byte, len(want))
+	if !f.Pickup(offer.Ticket, far) {
+		f.Fatal("the ticket was refused")
+	}
+	if _, err := io.ReadFull(edge, got); err != nil || !bytes.Equal(got, want) {
+		f.Fatalf("the edge did not get the caller's first record: %v", err)
+	}
+	return caller, edge, offer.Ticket
+}
+
+// closedWithin reports whether the hub closes a silent connection in time.
+func closedWithin(conn net.Conn, d time.Duration) bool {
+	_ = conn.SetReadDeadline(time.Now().Add(d))
+	_, err := conn.Read(make([]byte, 1))
+	return errors.Is(err, io.EOF)
+}
+
+func TestTicketWorksOnce(t *testing.T) {
+	withHub(t, func(f fixture) {
+		s := f.attach(1)
+		_, _, used := f.join(s)
+		waiting, offer, _ := f.call(s, true)
+		guessed := offer.Ticket
+		guessed[15]++
+		conn, _ := net.Pipe()
+		if f.Pickup(used, conn) || f.Pickup(guessed, conn) || f.Pickup(Ticket{}, conn) {
+			f.Error("a used or guessed ticket was accepted")
+		}
+		if !closedWithin(waiting, PickupTime+time.Second) || f.Pickup(offer.Ticket, conn) {
+			f.Error("the ticket did not expire")
+		}
+	})
+}
+
+func TestOnlyItsEdgeProvesACaller(t *testing.T) {
+	withHub(t, func(f fixture) {
+		own, other := f.attach(1), f.attach(2)
+		member, _, proven := f.join(own)
+		stranger, _, unproven := f.join(own)
+		own.Prove(proven)
+		other.Prove(unproven)
+		if !closedWithin(stranger, ProofTime+time.Second) || closedWithin(member, time.Hour) {
+			f.Error("the stranger's connection stayed open, or the member's was closed")
+		}
+	})
+}
+
+func TestUnprovenCallerWaits(t *testing.T) {
+	withHub(t, func(f fixture) {
+		s := f.attach(1)
+		caller, edge, ticket := f.join(s)
+		const sent = 1 << 20
+		go func() { _, _ = caller.Write(make([]byte, sent)) }()
+		read := func() int {
+			_ = edge.SetReadDeadline(time.Now().Add(time.Second))
+			n, _ := io.Copy(io.Discard, edge)
+			return int(n)
+		}
+		before := read()
+		s.Prove(ticket)
+		if after := read(); before+len(f.openings[s.edge.id].Bytes) != UnprovenBytes || before+after != sent {
+			f.Errorf("%d bytes passed before the proof and %d after it", before, after)
+		}
+	})
+}
+
+func TestLimitsOnConnections(t *testing.T) {
+	withHub(t, func(f fixture) {
+		offered := func(s *Session, known bool) (n int) {
+			for _, _, ok := f.call(s, known); ok; _, _, ok = f.call(s, known) {
+				n++
+			}
+			return n
+		}
+		fill := func(s *Session) (n int) { // slowly, so that only the totals limit it
+			for {
+				caller, offer, ok := f.call(s, true)
+				if !ok {
+					return n
+				}
+				edge, far := net.Pipe()
+				go func() { _, _ = io.Copy(io.Discard, edge) }()
+				f.Pickup(offer.Ticket, far)
+				s.Prove(offer.Ticket)
+				closedWithin(caller, time.Second)
+				n++
+			}
+		}
+		first := f.attach(1)
+		if strangers, known := offered(first, false), offered(first, true); strangers != NewBurst || known != NewBurst {
+			f.Errorf("%d strangers and then %d known callers were accepted at once", strangers, known)
+		}
+		<-time.After(time.Minute)
+		for i, want := range []int{MaxEdgeConnections, MaxEdgeConnections, MaxEdgeConnections, MaxEdgeConnections, 0} {
+			if got := fill(f.attach(byte(i + 1))); got != want {
+				f.Errorf("edge %d got %d connections, want %d", i+1, got, want)
+			}
+		}
+	})
+}
+
+func TestNewSessionReplacesTheOld(t *testing.T) {
+	withHub(t, func(f fixture) {
+		old := f.attach(1)
+		for i := 2; i <= MaxEdges; i++ {
+			f.attach(byte(i))
+		}
+		caller, _, ticket := f.join(old)
+		next := f.attach(1)
+		next.Prove(ticket)
+		if !errors.Is(old.Err, ErrReplaced) || old.Close() || closedWithin(caller, time.Minute) {
+			f.Errorf("the old session ended with %v, or took the edge or its connection along", old.Err)
+		}
+		if _, err := f.Attach(Credentials{ID: pki.ID{99}}); !errors.Is(err, ErrFull) {
+			f.Errorf("one edge too many: %v", err)
+		}
+		if !next.Close() || closedWithin(caller, time.Minute) {
+			f.Error("the edge is still attached, or its connection was closed")
+		}
+		f.attach(99)
+	})
+}
+
+func FuzzReadOpening(f *testing.F) {
+	f.Add(hello(ServerName(pki.ID{1}, false)))
+	f.Add(hello("example.com"))
+	f.Add(Ticket{1}.Pickup())
+	f.Add([]byte("GET / HTTP/1.1\r\n"))
+	f.Add([]byte{recordType, 3, 1, 0xff, 0xff, 0})
+	f.Fuzz(func(t *testing.T, input []byte) {
+		r := bytes.NewReader(input)
+		o, err := ReadOpening(r)
+		if err != nil {
+			return
+		}
+		rest, _ := io.ReadAll(r)
+		if len(o.Bytes) > MaxRecord || !bytes.Equal(append(o.Bytes, rest...), input) {
+			t.Errorf("%d bytes were read, or some were lost", len(o.Bytes))
+		}
+		if o.Ticket != nil && (o.named || !bytes.Equal(o.Ticket.Pickup(), o.Bytes)) {
+			t.Errorf("the ticket %x does not match the input", *o.Ticket)
+		}
+	})
+}

@@ -1,0 +1,79 @@
+package relay
+
+import (
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// However many connections the edges keep busy, the rate holds, edges get equal shares, gossip
+// waits briefly, and an edge that labels everything as gossip cannot starve the programs.
+func TestPacerSharesTheRate(t *testing.T) {
+	for seed := range uint64(12) {
+		synctest.Test(t, func(t *testing.T) {
+			random := rand.New(rand.NewPCG(seed, 0))
+			rate, greedy := int64(32<<10)<<random.IntN(5), seed%2 == 1
+			p, done := new(pacer), make(chan struct{})
+			p.setRate(rate)
+			p.take(new(share), programClass, int(float64(rate)*Burst.Seconds()), done)
+			var senders sync.WaitGroup
+			send := func(s *share, c class, sent *atomic.Int64) {
+				senders.Go(func() {
+					for p.take(s, c, p.turn(), done); !isClosed(done); p.take(s, c, p.turn(), done) {
+						sent.Add(int64(p.turn()))
+					}
+				})
+			}
+			sent, labeled := make([]atomic.Int64, 2+random.IntN(5)), new(atomic.Int64)
+			for i := range sent {
+				for s, n := new(share), 1+random.IntN(20); n > 0; n-- {
+					send(s, programClass, &sent[i])
+				}
+			}
+			if greedy {
+				send(new(share), gossipClass, labeled)
+			}
+			const length = 2 * time.Minute
+			for began, quiet := time.Now(), new(share); time.Since(began) < length; <-time.After(time.Second) {
+				if waited := p.take(quiet, gossipClass, 100, done); waited > 3*time.Second/turnsPerSecond {
+					t.Errorf("seed %d: gossip waited for %s", seed, waited)
+				}
+			}
+			close(done)
+			senders.Wait()
+			var programs int64
+			for i := range sent {
+				if programs += sent[i].Load(); max(sent[i].Load()-sent[0].Load(), sent[0].Load()-sent[i].Load()) > 2*int64(p.turn()) {
+					t.Errorf("seed %d: edges sent %d and %d bytes", seed, sent[0].Load(), sent[i].Load())
+				}
+			}
+			allowed := float64(rate) * length.Seconds()
+			if total := float64(programs + labeled.Load()); total < 0.97*allowed || total > 1.02*allowed || float64(programs) < total/5 {
+				t.Errorf("seed %d: programs sent %d and gossip %d of %.0f bytes", seed, programs, labeled.Load(), allowed)
+			}
+		})
+	}
+}
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
+
+func TestLiftingTheRateReleasesWaiters(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := new(pacer)
+		p.setRate(32 << 10)
+		time.AfterFunc(time.Second, func() { p.setRate(0) })
+		if waited := p.take(new(share), programClass, 1<<30, nil); waited != time.Second {
+			t.Errorf("waited for %s", waited)
+		}
+	})
+}
