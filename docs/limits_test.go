@@ -105,6 +105,14 @@ var limits = []struct {
 		{"Concurrent calls per connection, on a node without services", transport.MaxStreams, ""},
 		{"Members in the outbound connection pool", transport.MaxPool, ""},
 	}},
+	{"Relays", []limit{
+		{"Relays that a node uses", gossip.MaxRelays, ""},
+		{"Members per relay", 32, ""},
+		{"Relayed connections per relay", 2048, ""},
+		{"Of those, connections to one member", 512, ""},
+		{"New relayed connections to one member, per second", 32, ""},
+		{"New relayed connections to one member, at once", 256, ""},
+	}},
 	{"Messages", []limit{
 		{"Size of a message between nodes", wire.MaxMessage, "bytes"},
 		{"Timeout of a gossip RPC", gossip.CallTimeout, ""},

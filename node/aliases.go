@@ -41,6 +41,7 @@ import (
 //	Routes     local gRPC and TCP backends that members can reach through this node
 //	Forwards   local ports that lead to services on other members
 //	Proxy      limits on the message size and memory of calls and tunnels
+//	Relay      whether the node uses and offers relays, and their rate limit
 //
 // The fields Monitor, Log, On and Handlers apply to "g2g serve" and have no effect on an embedded
 // node. Use [github.com/g2g-net/g2g/node/monitor], Options.Log and [Node.Events] instead. The node
@@ -248,6 +249,8 @@ type Answers = fanout.Result
 //	Routes          []admin.Rule              // routes in effect, sorted by service
 //	Forwards        []admin.Rule              // forwards in effect
 //	ServiceStats    []admin.ServiceStats      // calls, errors and latency per service
+//	Relaying        admin.Relaying            // what this node relays for other members
+//	Dials           map[pki.ID]admin.Dials    // the latest connection attempts to peers
 type Picture = admin.Picture
 
 // A Counter is a cumulative count of a node's activity, as returned by [Node.Counters]. It is an

@@ -74,6 +74,7 @@ func TestNodeFindsItselfUnreachable(t *testing.T) {
 		root := w.founder()
 		other := w.joiner(1, root)
 		hidden := w.joinerWith(2, root, func(a *actor) {
+			a.cfg.Relay.Use = nil
 			a.bind = func(address string) (net.Listener, error) {
 				l, err := a.host.Listen(address)
 				return firewalledPort{l, &blocked}, err

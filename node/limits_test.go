@@ -8,6 +8,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/internal/admissions"
 	"github.com/g2g-net/g2g/node/internal/lookup"
+	"github.com/g2g-net/g2g/node/internal/relay"
 	"github.com/g2g-net/g2g/node/internal/replay"
 	"github.com/g2g-net/g2g/node/internal/revocations"
 	"github.com/g2g-net/g2g/node/internal/testutil"
@@ -30,6 +31,11 @@ func TestInternalLimitsAreDocumented(t *testing.T) {
 		"Interval between such searches after the burst":                     lookup.RelayEvery.Seconds(),
 		"Searches per second that a node relays for all targets":             lookup.RelayRate,
 		"Burst of searches that a node relays for all targets":               lookup.RelayBurstAll,
+		"Members per relay":                                 relay.MaxEdges,
+		"Relayed connections per relay":                     relay.MaxConnections,
+		"Of those, connections to one member":               relay.MaxEdgeConnections,
+		"New relayed connections to one member, per second": relay.NewRate,
+		"New relayed connections to one member, at once":    relay.NewBurst,
 	} {
 		if !regexp.MustCompile(fmt.Sprintf(`\| %s \| %g( s)? \|`, regexp.QuoteMeta(row), value)).Match(page) {
 			t.Errorf("limits.md does not give %g for %q", value, row)

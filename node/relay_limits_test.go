@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -406,5 +407,31 @@ func TestManyCallersAtOnce(t *testing.T) {
 			t.Errorf("%d connections are open", open)
 		}
 		n.expectNoAlarm(gossip.KindLate, gossip.KindDead)
+	})
+}
+
+// The server name is visible on the wire, so anybody can ask a relay for an edge.
+func TestStrangerFloodsAnEdge(t *testing.T) {
+	inNAT(t, natWorld{}, 1, 1, func(n *natWorld) {
+		pub, edge := n.public[0], n.edges[0]
+		stranger, member := n.stranger("10.9.0.1", pub), n.member("10.9.0.2", pub, pki.Client)
+		config := &tls.Config{ServerName: relay.ServerName(edge.ID(), false), InsecureSkipVerify: true} //nolint:gosec // a flood
+		passed, began := 0, time.Now()
+		for range 100 {
+			conn, err := stranger.host.Dial(n.t.Context(), pub.Info().Gossip)
+			if err != nil {
+				n.t.Fatal(err)
+			}
+			if tls.Client(conn, config).Handshake() == nil {
+				passed++
+			}
+			_ = conn.Close()
+		}
+		if allowed := transport.RegistrationBurst + transport.RegistrationRate*time.Since(began).Seconds(); passed == 0 || float64(passed) > allowed {
+			t.Errorf("%d connections reached the edge, but only %.0f may", passed, allowed)
+		}
+		if _, err := transport.Ping(n.t.Context(), member.through(pub.Info().Gossip, edge.ID())); err != nil {
+			t.Errorf("a member at an unknown address: %v", err)
+		}
 	})
 }

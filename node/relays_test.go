@@ -434,3 +434,30 @@ func TestRelayedMemberByStandingToken(t *testing.T) {
 		}
 	})
 }
+
+// tlsOnly is a connection through a firewall that drops whatever does not start like TLS.
+type tlsOnly struct{ net.Conn }
+
+func (c tlsOnly) Write(b []byte) (int, error) {
+	if strings.HasPrefix(string(b), "g2g-relay") {
+		return len(b), nil
+	}
+	return c.Conn.Write(b)
+}
+
+func TestRelayThatDoesNotWorkIsNotAdvertised(t *testing.T) {
+	inNAT(t, natWorld{}, 1, 0, func(n *natWorld) {
+		edge := n.addEdge(func(a *actor) {
+			dial := a.dial
+			a.dial = func(ctx context.Context, address string) (net.Conn, error) {
+				conn, err := dial(ctx, address)
+				return tlsOnly{conn}, err
+			}
+		})
+		edge.awaitRelayEvent(time.Minute, "this node has no relay: n0: a test connection through it failed")
+		n.pass(time.Minute)
+		if _, ready := edge.diagnosis(); ready || len(edge.contact.Load().Relays) > 0 {
+			t.Errorf("the node is ready, or advertises %v", edge.contact.Load().Relays)
+		}
+	})
+}

@@ -54,6 +54,9 @@ var reloads = map[string]struct {
 	"proxy.memory": {}, // TestClientThatNeverReads in cmd/e2e
 	"route":        {}, // TestRulesAreAddedAndRemovedByReload
 	"forward":      {},
+	"relay.offer":  {}, // TestRelayFailureKillsNoEdge
+	"relay.rate":   {}, // TestSaturatedRelay
+	"relay.use":    {}, // TestNamedRelays
 }
 
 // Every setting that is said to count after a reload does, and is undone by the next one.

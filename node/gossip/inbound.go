@@ -42,7 +42,7 @@ func (m *Machine) calledBy(now time.Time, id pki.ID) {
 // checkInbound sends the next request of the test, if one is due.
 func (m *Machine) checkInbound(now time.Time) {
 	c, addresses := &m.addresses.inbound, m.contact.Addresses
-	if c.since.IsZero() || m.mode() != pki.Server || len(m.active.ids) == 0 || len(addresses) == 0 {
+	if c.since.IsZero() || m.mode() != pki.Server || len(m.active.ids) == 0 || len(addresses) == 0 || len(m.relays.announced) > 0 {
 		*c = inboundCheck{since: now}
 		return
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
 )
 
 // relayLatencySlack is the least by which a relay's latency may exceed the lowest.
@@ -108,7 +109,7 @@ func relayAddresses(relay *view.Contact, dialed string) []string {
 func (m *Machine) whyNoRelay(now time.Time) string {
 	var reasons []string
 	for _, e := range m.view.Entries() {
-		if a := m.attempts[e.ID]; a != nil && now.Before(a.relay.next) && !e.State.Fallen() && m.cfg.Relay.allows(e.Contact) {
+		if a := m.attempts[e.ID]; a != nil && m.failedAsRelay(now, e.ID, a) && !e.State.Fallen() && m.cfg.Relay.allows(e.Contact) {
 			reasons = append(reasons, e.Name+": "+a.relay.reason)
 		}
 	}
@@ -123,6 +124,14 @@ func (m *Machine) whyNoRelay(now time.Time) string {
 		return "no other reachable member offers to relay"
 	}
 	return strings.Join(reasons[:min(len(reasons), 4)], "; ")
+}
+
+// failedAsRelay reports whether the node is waiting to try a relay again, or is doing so now.
+func (m *Machine) failedAsRelay(now time.Time, id pki.ID, a *attempt) bool {
+	if l := m.relays.find(id); l != nil {
+		return !l.up() && a.relay.reason != ""
+	}
+	return now.Before(a.relay.next.Add(2 * lookEvery))
 }
 
 func (m *Machine) whyNotNamed(use string) string {

@@ -1,9 +1,9 @@
 package gossip
 
 import (
-	"net"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/g2g-net/g2g/node/view"
@@ -318,11 +318,11 @@ func (m *Machine) makeRoomForDirect(now time.Time, e *view.Entry) {
 
 // registerAddress returns the address of the relay's registration port, or "" if it has none.
 func (l *relayLink) registerAddress() string {
-	host, _, err := net.SplitHostPort(relayAddresses(l.contact, l.Dialed)[0])
-	if err != nil || l.RegisterPort == 0 {
+	if l.RegisterPort == 0 {
 		return ""
 	}
-	return net.JoinHostPort(host, strconv.Itoa(int(l.RegisterPort)))
+	gossip := relayAddresses(l.contact, l.Dialed)[0]
+	return gossip[:strings.LastIndexByte(gossip, ':')+1] + strconv.Itoa(int(l.RegisterPort))
 }
 
 // TokenAddresses returns the registration addresses for a token, given this node's own. Those of its

@@ -12,12 +12,16 @@ import (
 
 // Found tells whether the node is at the address: it makes a handshake there, expecting exactly that node, and goes away.
 func Found(ctx context.Context, c PoolConfig, address string, node pki.ID) error {
-	raw, err := c.Dial(ctx, address)
+	return peerCredentials{source: c.Source, registry: c.Registry, expected: node}.find(ctx, c.Dial, address)
+}
+
+func (c peerCredentials) find(ctx context.Context, dial Dialer, address string) error {
+	raw, err := dial(ctx, address)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = raw.Close() }()
-	conn, _, err := peerCredentials{source: c.Source, registry: c.Registry, expected: node}.greet(ctx, raw)
+	conn, _, err := c.greet(ctx, raw)
 	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, ErrHandshakeTimeout) {
 		return slowHandshake{err}
 	}

@@ -3,6 +3,7 @@ package transport
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"math"
 	"net"
@@ -28,6 +29,8 @@ const (
 	relayPing        = 15 * time.Second
 	relayPingTimeout = 5 * time.Second
 
+	relayOpenTimeout = 2 * greetTimeout
+
 	// relayLook is how often a link checks whether the node has a new certificate. It is also how
 	// long a stream must have lasted for the link to reopen it without reporting a failure.
 	relayLook = 5 * time.Second
@@ -52,7 +55,10 @@ type RelayLink struct {
 	gate    *Gate
 	proofs  proofs
 	pickups chan pickup
+	tested  atomic.Bool
 }
+
+type relayClientStream = grpc.BidiStreamingClient[gossippb.RelayRequest, gossippb.RelayResponse]
 
 // A RelayError is why a [RelayLink] ended.
 type RelayError struct {
@@ -109,7 +115,7 @@ func (l *RelayLink) Run(ctx context.Context) *RelayError {
 func (l *RelayLink) open(ctx context.Context) (*relayStream, error) {
 	s := &relayStream{leaf: l.Config.Source.Leaf(), opened: time.Now(), ended: make(chan error, 1)}
 	ctx, cancel := context.WithCancel(ctx)
-	timeout := time.AfterFunc(greetTimeout, cancel)
+	timeout := time.AfterFunc(relayOpenTimeout, cancel)
 	defer timeout.Stop()
 	accepted := make(chan struct{})
 	go func() {
@@ -120,14 +126,14 @@ func (l *RelayLink) open(ctx context.Context) (*relayStream, error) {
 	case <-accepted:
 		return s, nil
 	case err := <-s.ended:
-		if ctx.Err() != nil && time.Since(s.opened) >= greetTimeout {
+		if ctx.Err() != nil && time.Since(s.opened) >= relayOpenTimeout {
 			err = errors.New("it does not respond")
 		}
 		return nil, err
 	}
 }
 
-// stream runs one stream to its end. It closes accepted when the relay's first message arrives.
+// stream runs one stream to its end. It closes accepted once the relay is known to work.
 func (l *RelayLink) stream(ctx context.Context, accepted chan<- struct{}) error {
 	conn, err := l.connect(ctx)
 	if err != nil {
@@ -143,23 +149,60 @@ func (l *RelayLink) stream(ctx context.Context, accepted chan<- struct{}) error 
 	if err != nil {
 		return err
 	}
-	close(accepted)
-	go l.proofs.send(ctx, stream)
-	state := gossip.RelayState{Dialed: conn.dialed, Throttled: resp.GetThrottled()}
+	state := gossip.RelayState{Dialed: conn.dialed}
 	if port := resp.GetRegisterPort(); port <= math.MaxUint16 {
 		state.RegisterPort = uint16(port)
 	}
-	l.Up(state)
-	for {
-		if resp, err = stream.Recv(); err != nil {
+	var throttled atomic.Bool
+	throttled.Store(resp.GetThrottled())
+	changed, ended := make(chan struct{}, 1), make(chan error, 1)
+	go l.proofs.send(ctx, stream)
+	go func() { ended <- l.receive(stream, conn, &throttled, changed) }()
+	if err := l.test(ctx, conn.address); err != nil {
+		return err
+	}
+	for close(accepted); ; {
+		state.Throttled = throttled.Load()
+		l.Up(state)
+		select {
+		case <-changed:
+		case err := <-ended:
 			return err
 		}
-		if resp.GetThrottled() != state.Throttled {
-			state.Throttled = resp.GetThrottled()
-			l.Up(state)
-		}
-		l.queue(resp, conn)
 	}
+}
+
+// receive handles the relay's messages until the stream ends.
+func (l *RelayLink) receive(stream relayClientStream, from relayConn, throttled *atomic.Bool, changed chan<- struct{}) error {
+	for {
+		resp, err := stream.Recv()
+		if err != nil {
+			return err
+		}
+		if throttled.Swap(resp.GetThrottled()) != resp.GetThrottled() {
+			select {
+			case changed <- struct{}{}:
+			default:
+			}
+		}
+		l.queue(resp, from)
+	}
+}
+
+// test has the node call itself through the relay, once per link. An open stream is not proof enough,
+// because a firewall or a load balancer can let it through and still break the pickups.
+func (l *RelayLink) test(ctx context.Context, address string) error {
+	if l.tested.Load() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, greetTimeout)
+	defer cancel()
+	self := peerCredentials{source: l.Config.Source, registry: l.Config.Registry, expected: l.Contact().ID, via: address}
+	if err := self.find(ctx, l.Config.Dial, address); err != nil {
+		return fmt.Errorf("a test connection through it failed: %w", err)
+	}
+	l.tested.Store(true)
+	return nil
 }
 
 // A relayConn is the connection of one stream.
@@ -187,7 +230,7 @@ func (l *RelayLink) connect(ctx context.Context) (relayConn, error) {
 			return relayConn{}, err
 		}
 		c := relayConn{client, address, address}
-		if _, isIP := netip.ParseAddrPort(address); isIP != nil && hostOf(raw.RemoteAddr()).IsValid() {
+		if _, err := netip.ParseAddrPort(address); err != nil && hostOf(raw.RemoteAddr()).IsValid() {
 			c.address = raw.RemoteAddr().String()
 		}
 		return c, nil

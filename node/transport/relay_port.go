@@ -14,7 +14,7 @@ type Port struct {
 	listener  net.Listener
 	gate      *Gate
 	hub       *relay.Hub
-	strangers *limiter
+	strangers *limiter // relayed connections from unknown addresses have the limits of registrations
 
 	accepted chan accepted
 	closed   chan struct{}

@@ -6,8 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"google.golang.org/grpc"
-
 	"github.com/g2g-net/g2g/node/internal/relay"
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
@@ -54,7 +52,7 @@ func (p *proofs) after(sent int) (tickets [][]byte, total int, added <-chan stru
 }
 
 // send reports tickets to the relay until the stream ends.
-func (p *proofs) send(ctx context.Context, stream grpc.BidiStreamingClient[gossippb.RelayRequest, gossippb.RelayResponse]) {
+func (p *proofs) send(ctx context.Context, stream relayClientStream) {
 	for sent := 0; ; {
 		tickets, total, added := p.after(sent)
 		if sent = total; len(tickets) > 0 {
