@@ -25,6 +25,7 @@ import (
 //	Offers     []view.Offer      // its services with their protocol and health
 //	Features   uint32            // optional protocol features that it supports
 //	Tags       map[string]string // its tags
+//	Relays     []view.Relay      // addresses of its relays, if it has any
 //
 // Place also embeds latency.Estimate, which describes the RTT to the peer. Its fields are the
 // statistics Distance (the 20th percentile), Median, P99 and Spread. N is the number of

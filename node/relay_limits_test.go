@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net"
 	"net/netip"
 	"slices"
@@ -202,15 +203,23 @@ func TestRelayClosesConnectionsOfAnEdgeThatIsOut(t *testing.T) {
 				n.t.Fatal(err)
 			}
 		},
+		"expired": func(n *natWorld, _ *attacker) { n.pass(10 * time.Minute) },
 		"revoked": func(n *natWorld, edge *attacker) {
-			c := edge.contact(func(c *view.Contact) { c.Epoch, c.MinEpoch = 2, 2 })
+			c := edge.contact(func(c *view.Contact) {
+				c.Epoch, c.MinEpoch, c.Incarnation = math.MaxUint32, math.MaxUint32, math.MaxUint32
+			})
 			_, _ = edge.gossip(n.public[0]).Push(n.t.Context(), &gossippb.PushRequest{Contacts: []*gossippb.Envelope{wire.Envelope(c.Sealed)}})
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inNAT(t, natWorld{}, 1, 0, func(n *natWorld) {
 				pub := n.public[0]
-				edge := n.member("10.9.0.1", pub, pki.Server)
+				pod, edge := n.pods(1, 1, pub.standing(2*time.Minute), pub)[0], n.stranger("10.9.0.1", pub)
+				edge.identity, edge.chain = n.root(pod)
+				epoch := pod.contact.Load().Epoch
+				pod.halt()
+				edge.mint(epoch, time.Hour)
+				n.pass(time.Second)
 				n.holdConnection(edge, pub)
 				if n.pass(20 * time.Second); pub.fullPicture().Relaying.Connections != 1 {
 					n.t.Fatal("the proven connection was closed")

@@ -207,3 +207,27 @@ func TestRelayedNodeKeepsDirectPeers(t *testing.T) {
 		t.Errorf("the direct peer is active: %t, among %d", b.Active(direct.ID), len(b.active.ids))
 	}
 }
+
+// A killed relay looks like a killed edge: the connection closes, and new ones are refused. That
+// holds for a while after the edge has dropped the relay, too.
+func TestRefusalsProveNothingAboutARelayedPeer(t *testing.T) {
+	for since, wantDead := range map[time.Duration]bool{2 * time.Second: false, relayMemory + 5*time.Second: true} {
+		w := settled(t, 3, 4, 10*time.Second)
+		a, edge := w.nodes[0], w.nodes[1]
+		edge.do(func() { // the next round withdraws it
+			edge.relays.announced = []view.Relay{{Address: "relay:1"}}
+			if err := edge.publish(w.now); err != nil {
+				t.Fatal(err)
+			}
+			edge.tellActive(w.now)
+		})
+		w.run(since)
+		id := edge.ID()
+		edge.kill()
+		a.do(func() { a.Broken(w.now, id) })
+		w.run(500 * time.Millisecond)
+		if dead := a.Held(id).State == view.Dead; dead != wantDead || a.attempt(id).closed.IsZero() == wantDead {
+			t.Errorf("%s after it had a relay, the peer is %s", since, a.Held(id).State)
+		}
+	}
+}
