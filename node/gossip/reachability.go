@@ -107,17 +107,35 @@ func (m *Machine) witnesses(now time.Time) []*view.Entry {
 	if e := m.likelyFailure(); e != nil {
 		peers = slices.Insert(slices.DeleteFunc(peers, func(p *view.Entry) bool { return p == e }), 0, e)
 	}
-	if len(peers) <= 2 {
-		return peers
+	if len(peers) == 0 {
+		return nil
+	}
+	if second := m.secondWitness(now, peers[0], peers[1:]); second != nil {
+		return []*view.Entry{peers[0], second}
+	}
+	return peers[:1]
+}
+
+// secondWitness prefers a peer without relays, in another latency group than the first. Others are the
+// remaining active peers, which may all have relays.
+func (m *Machine) secondWitness(now time.Time, first *view.Entry, others []*view.Entry) *view.Entry {
+	plain := func(e *view.Entry) bool {
+		return e != first && e.Server() && e.State == view.Alive && !e.Unreachable && len(e.Relays) == 0 && !m.otherFamily(e)
 	}
 	paths := m.distances.Paths(now)
-	elsewhere := slices.IndexFunc(peers[1:], func(e *view.Entry) bool {
-		return !m.otherFamily(e) && paths[e.ID].Group != paths[peers[0].ID].Group
-	})
-	if elsewhere < 0 {
-		return []*view.Entry{peers[0], peers[len(peers)-1]}
+	elsewhere := func(e *view.Entry) bool { return plain(e) && paths[e.ID].Group != paths[first.ID].Group }
+	for _, fits := range []func(*view.Entry) bool{elsewhere, plain} {
+		if i := slices.IndexFunc(others, fits); i >= 0 {
+			return others[i]
+		}
 	}
-	return []*view.Entry{peers[0], peers[1+elsewhere]}
+	if inactive := slices.DeleteFunc(slices.Clone(m.view.Entries()), func(e *view.Entry) bool { return !plain(e) }); len(inactive) > 0 {
+		return inactive[m.cfg.Random.IntN(len(inactive))]
+	}
+	if len(others) == 0 {
+		return nil
+	}
+	return others[0]
 }
 
 // likelyFailure returns the peer that failed before or has caused a doubt, or else one that may have

@@ -229,5 +229,22 @@ func TestRefusalsProveNothingAboutARelayedPeer(t *testing.T) {
 		if dead := a.Held(id).State == view.Dead; dead != wantDead || a.attempt(id).closed.IsZero() == wantDead {
 			t.Errorf("%s after it had a relay, the peer is %s", since, a.Held(id).State)
 		}
+		w.run(10 * time.Second)
+		i := slices.IndexFunc(a.notices, func(n Notice) bool { return n.Kind == KindDead })
+		if i < 0 || strings.Contains(a.notices[i].Detail, "refused") != wantDead {
+			t.Errorf("%s after it had a relay, the events are %v", since, a.notices)
+		}
+	}
+}
+
+// A peer that is called through its relay does not dial loopback addresses, and sees no public one.
+func TestOneWitnessHasNoRelay(t *testing.T) {
+	b := newBench(t, 1, "a 10.1.0.1", "b 10.2.0.1", "direct 198.51.100.1")
+	b.deactivate(b.peers["direct"].ID)
+	for _, name := range []string{"a", "b"} {
+		b.peers[name].Relays = []view.Relay{{Address: "198.51.100.1:1"}}
+	}
+	if b.test(failsAt("direct")); !b.Snapshot(start).Relay.Needed {
+		t.Error("the direct peer was not asked")
 	}
 }
