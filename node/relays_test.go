@@ -461,3 +461,28 @@ func TestRelayThatDoesNotWorkIsNotAdvertised(t *testing.T) {
 		}
 	})
 }
+
+// Three nodes have the least traffic to compare with. Each tests its addresses once in the window.
+func TestIdleCostOfRelaySupport(t *testing.T) {
+	testenv.Long(t)
+	traffic := func(change func(*actor)) (bytes float64) {
+		inNAT(t, natWorld{changes: []func(*actor){change}}, 3, 0, func(n *natWorld) {
+			written := func() (sum float64) {
+				for _, a := range n.all() {
+					traffic := a.member.Load().registry.Traffic()
+					sum += float64(traffic.Handshake.Written + traffic.Socket.Written)
+				}
+				return sum
+			}
+			n.pass(time.Minute)
+			before := written()
+			n.pass(10 * time.Minute)
+			bytes = written() - before
+		})
+		return bytes
+	}
+	with, without := traffic(func(*actor) {}), traffic(func(a *actor) { a.cfg.Relay = config.Relay{} })
+	if t.Logf("idle traffic rises by %.1f%%", 100*(with/without-1)); with > 1.05*without {
+		t.Error("that is more than 5%")
+	}
+}

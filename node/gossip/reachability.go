@@ -38,6 +38,7 @@ type reachability struct {
 	failed  *trial // the latest failure; nil while all peers seem able to connect
 	partly  bool   // another peer connected in the same test
 	good    int    // successful tests since then
+	routine bool   // the latest test succeeded, so the next scheduled one asks only one peer
 	slow    int    // consecutive tests in which a handshake timed out
 }
 
@@ -76,10 +77,11 @@ func (m *Machine) testReach(now time.Time) {
 	case r.next.IsZero():
 		r.next = now.Add(reachFirst - 2*roundSlack) // the next round
 		return
-	case !now.Before(r.next), r.addresses != nil && !slices.Equal(r.addresses, m.contact.Addresses):
+	case r.addresses != nil && !slices.Equal(r.addresses, m.contact.Addresses):
+		r.routine = false
 	case r.decided && !r.doubter.IsZero() && now.Sub(r.doubted) >= reachDoubt:
-		r.doubted = now
-	default:
+		r.routine, r.doubted = false, now
+	case now.Before(r.next):
 		return
 	}
 	r.addresses = m.contact.Addresses
@@ -110,7 +112,7 @@ func (m *Machine) witnesses(now time.Time) []*view.Entry {
 	if len(peers) == 0 {
 		return nil
 	}
-	if second := m.secondWitness(now, peers[0], peers[1:]); second != nil {
+	if second := m.secondWitness(now, peers[0], peers[1:]); second != nil && !m.reach.routine {
 		return []*view.Entry{peers[0], second}
 	}
 	return peers[:1]
@@ -224,6 +226,11 @@ func (m *Machine) judgeReach(now time.Time) {
 	failed := slices.IndexFunc(trials, func(t *trial) bool { return !t.reached && !t.unclear && (!t.slow || r.slow >= reachGood) })
 	switch {
 	case !slices.Equal(r.addresses, m.contact.Addresses): // the next round tests the new ones
+	case r.routine && !reached:
+		r.routine, r.next = false, now
+		if failed >= 0 {
+			r.doubter = trials[failed].peer
+		}
 	case failed >= 0:
 		r.decided, r.retry, r.failed, r.partly, r.good = true, 0, trials[failed], reached, 0
 	case !reached || slices.ContainsFunc(trials, func(t *trial) bool { return !t.reached }):
@@ -232,6 +239,6 @@ func (m *Machine) judgeReach(now time.Time) {
 	case r.failed != nil && r.good+1 < reachGood:
 		r.good, r.retry, r.next = r.good+1, 0, now.Add(reachConfirm)
 	default:
-		r.decided, r.retry, r.failed = true, 0, nil
+		r.decided, r.retry, r.failed, r.routine = true, 0, nil, true
 	}
 }

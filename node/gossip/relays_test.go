@@ -143,6 +143,13 @@ func TestEvidenceForRelays(t *testing.T) {
 	if expect("after enough good tests", false); !b.Contact().OffersRelay {
 		t.Error("the node does not offer to relay again")
 	}
+	b.calledBy(start, b.peers["a"].ID)
+	b.test(failsAt("b"))
+	if expect("after a routine test that failed", false); b.reach.next.After(start) {
+		t.Error("the failure is not checked at once")
+	}
+	b.test(failsAt("b"))
+	expect("after the full test", true)
 }
 
 func TestRelayAddresses(t *testing.T) {
