@@ -154,6 +154,7 @@ func (n *Node) watchRelays(now time.Time) {
 			n.tasks.Go(func() {
 				ctx, cancel := context.WithTimeout(context.Background(), 3*dialTimeout)
 				defer cancel()
+				defer n.life.whenStopped(cancel)()
 				m.pool.PreferDirect(ctx, id, paths)
 			})
 		}

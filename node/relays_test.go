@@ -333,7 +333,7 @@ func TestReturnToADirectPath(t *testing.T) {
 		a, b := n.edges[0], n.edges[1]
 		stream := a.talk(b)
 		closePort := balance(n.t, n.world, b.cfg.Gossip.Advertise[0], []string{b.Info().Gossip})
-		b.awaitRelayEvent(11*time.Minute, "peers can connect directly again")
+		b.awaitRelayEvent(2*time.Minute, "peers can connect directly again")
 		n.pass(2 * time.Second)
 		if err := shout(a.program(b.name), 0); err != nil || n.relayBetween(a, b) != nil || len(stream) > 0 {
 			t.Errorf("the call failed with %v or was relayed, or the stream ended", err)

@@ -10,9 +10,9 @@ import (
 
 const (
 	reachFirst   = time.Second      // from having a peer to the first test, and to the first retry
-	reachEvery   = 10 * time.Minute // between two tests that agree with the current verdict
-	reachConfirm = 10 * time.Second // between two tests that contradict it
-	reachDoubt   = time.Minute      // between two tests that peers cause
+	reachEvery   = 10 * time.Minute // after a test that succeeded
+	reachConfirm = 10 * time.Second // between the tests that let a node give up its relays
+	reachDoubt   = time.Minute      // after a test that failed, and between two that peers cause
 	reachTimeout = 3 * time.Second  // for one request, including the peer's attempt to dial
 	reachAtOnce  = 4                // requests to one peer
 
@@ -233,10 +233,11 @@ func (m *Machine) judgeReach(now time.Time) {
 		}
 	case failed >= 0:
 		r.decided, r.retry, r.failed, r.partly, r.good = true, 0, trials[failed], reached, 0
+		r.next = now.Add(reachDoubt)
 	case !reached || slices.ContainsFunc(trials, func(t *trial) bool { return !t.reached }):
 		r.decided, r.retry = r.decided || reached, min(max(reachFirst, 2*r.retry), reachEvery)
 		r.next = now.Add(m.spread(r.retry))
-	case r.failed != nil && r.good+1 < reachGood:
+	case r.failed != nil && len(m.relays.links) > 0 && r.good+1 < reachGood:
 		r.good, r.retry, r.next = r.good+1, 0, now.Add(reachConfirm)
 	default:
 		r.decided, r.retry, r.failed, r.routine = true, 0, nil, true
