@@ -424,7 +424,7 @@ func TestStrangerFloodsAnEdge(t *testing.T) {
 	inNAT(t, natWorld{}, 1, 1, func(n *natWorld) {
 		pub, edge := n.public[0], n.edges[0]
 		stranger, member := n.stranger("10.9.0.1", pub), n.member("10.9.0.2", pub, pki.Client)
-		config := &tls.Config{ServerName: relay.ServerName(edge.ID(), false), InsecureSkipVerify: true} //nolint:gosec // a flood
+		config := &tls.Config{ServerName: relay.ServerName(edge.ID(), false), InsecureSkipVerify: true}
 		passed, began := 0, time.Now()
 		for range 100 {
 			conn, err := stranger.host.Dial(n.t.Context(), pub.Info().Gossip)

@@ -97,7 +97,7 @@ func (n *Node) applyRelays(effects gossip.Effects) {
 
 // startLink connects to a relay in the background, and reports the outcome to the machine.
 func (n *Node) startLink(m *member, to *view.Contact) {
-	ctx, stop := context.WithCancel(context.Background()) //nolint:gosec // the link calls it
+	ctx, stop := context.WithCancel(context.Background())
 	l := &relayLink{stop: stop}
 	report := func(f func(time.Time, *gossip.Machine)) {
 		n.post(func(now time.Time, machine *gossip.Machine) {

@@ -486,3 +486,53 @@ func TestIdleCostOfRelaySupport(t *testing.T) {
 		t.Error("that is more than 5%")
 	}
 }
+
+// Members of one site reach each other, so only the peer outside can tell them that they need it.
+func TestSiteLearnsThatAPeerCannotCallIt(t *testing.T) {
+	testenv.Long(t)
+	inNAT(t, natWorld{}, 5, 0, func(n *natWorld) {
+		outside := n.public[0]
+		n.public, n.edges = n.public[:1], n.public[1:]
+		n.pass(time.Minute)
+		outside.kill()
+		for _, a := range n.edges {
+			host, _, _ := net.SplitHostPort(a.Info().Gossip)
+			outside.silentAt(host)
+		}
+		for _, outage := range []time.Duration{0, 2 * time.Minute} {
+			n.pass(outage)
+			outside.start()
+			took := n.until(2*time.Minute, "all can be called from outside", func() bool {
+				n.pass(time.Second)
+				return !slices.ContainsFunc(n.edges, func(a *actor) bool { return !slices.Equal(a.relayNames(), []string{"n0"}) })
+			})
+			t.Logf("relayed after %s", took)
+			n.pass(2 * time.Second)
+			for _, a := range n.edges {
+				if err := shout(outside.program(a.name), 0); err != nil {
+					t.Error(err)
+				}
+			}
+			outside.halt()
+		}
+	})
+}
+
+// A relay that has restarted cannot call anybody, so the others must find it.
+func TestOnlyRelayRestarts(t *testing.T) {
+	inNAT(t, natWorld{silent: true}, 1, 2, func(n *natWorld) {
+		pub, laptop := n.public[0], n.client(50, n.public[0], n.configure)
+		n.others = append(n.others, laptop)
+		for _, outage := range []time.Duration{time.Second, 20 * time.Second} {
+			n.pass(10 * time.Second)
+			pub.halt()
+			n.pass(outage)
+			pub.start()
+			took := n.until(20*time.Second, "calls work again", func() bool {
+				n.pass(200 * time.Millisecond)
+				return !slices.ContainsFunc([]*actor{laptop, n.edges[0]}, func(a *actor) bool { return shout(a.program(n.edges[1].name), 0) != nil })
+			})
+			t.Logf("%s after an outage of %s", took, outage)
+		}
+	})
+}

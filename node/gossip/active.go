@@ -83,7 +83,7 @@ func (m *Machine) activate(id pki.ID) {
 		return
 	}
 	a := m.attempt(id)
-	a.mutual = false
+	a.mutual, a.linked = false, time.Time{}
 	m.active.insert(i, id, link{attempt: a})
 	m.effects.Links = true
 	if e := m.view.Get(id); e != nil {

@@ -39,9 +39,11 @@ type attempt struct {
 	broken time.Time // when it was last probed because of that
 	lost   uint64    // its incarnation, where it was an active peer when it could not be reached any more
 
-	called  time.Time    // when it last called this node
-	relayed time.Time    // when its relays last changed
-	relay   relayBackoff // as a relay for this node
+	linked    time.Time    // the first round after it became active; zero until then
+	witnessed time.Time    // when it last tested this node's addresses because it seemed unable to connect
+	called    time.Time    // when it last called this node
+	relayed   time.Time    // when its relays last changed
+	relay     relayBackoff // as a relay for this node
 
 	summary summary.Peer
 	gives   bool   // data to who asks

@@ -35,7 +35,7 @@ type inboundCheck struct {
 func (m *Machine) calledBy(now time.Time, id pki.ID) {
 	if e := m.view.Get(id); e != nil && e.Server() {
 		m.addresses.inbound = inboundCheck{since: now}
-		m.attempt(id).called, m.reach.called = now, true
+		m.noteCall(now, id)
 	}
 }
 

@@ -33,6 +33,9 @@ func (m *Machine) Warm(id pki.ID) bool { return m.distances.Warm(id) }
 // Timed takes round trips to a peer that visited this node, as timed on this side.
 func (m *Machine) Timed(now time.Time, id pki.ID, rtts []time.Duration) {
 	m.distances.Visited(now, id, rtts)
+	if m.Active(id) {
+		m.noteCall(now, id)
+	}
 }
 
 // measure asks peers for round trips. A node that starts measures none: it would measure how busy its machine is.

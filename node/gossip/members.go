@@ -348,7 +348,7 @@ func (m *Machine) lost(now time.Time, most int) (ids []pki.ID, recent, fallen bo
 			k++
 		}
 		there := k < len(all) && all[k] == a.ID
-		if there && held[k].State != view.Dead && held[k].State != view.Unheard {
+		if there && held[k].State != view.Dead && held[k].State != view.Unheard && !m.awaitsRelay(held[k]) {
 			continue
 		}
 		fallen = fallen || there && held[k].State == view.Dead

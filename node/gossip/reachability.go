@@ -38,7 +38,7 @@ type reachability struct {
 	failed  *trial // the latest failure; nil while all peers seem able to connect
 	partly  bool   // another peer connected in the same test
 	good    int    // successful tests since then
-	routine bool   // the latest test succeeded, so the next scheduled one asks only one peer
+	routine bool   // the latest test succeeded, so the next one asks only one peer
 	slow    int    // consecutive tests in which a handshake timed out
 }
 
@@ -56,6 +56,13 @@ type trial struct {
 
 func (t *trial) over() bool { return t.reached || t.unclear || t.open == 0 && len(t.queue) == 0 }
 
+// noteCall records a call from a server-mode peer.
+func (m *Machine) noteCall(now time.Time, peer pki.ID) {
+	if m.testsReach() {
+		m.attempt(peer).called, m.reach.called = now, true
+	}
+}
+
 // doubtReach schedules a test because peer seems unable to connect to this node.
 func (m *Machine) doubtReach(peer pki.ID) {
 	if m.reach.failed == nil && m.reach.doubter.IsZero() {
@@ -70,6 +77,11 @@ func (m *Machine) testReach(now time.Time) {
 		*r = reachability{}
 		return
 	}
+	for _, l := range m.active.links {
+		if l.attempt.linked.IsZero() {
+			l.attempt.linked = now
+		}
+	}
 	if len(m.active.ids) == 0 || len(r.trials) > 0 || m.verifyingObserved() {
 		return
 	}
@@ -79,8 +91,8 @@ func (m *Machine) testReach(now time.Time) {
 		return
 	case r.addresses != nil && !slices.Equal(r.addresses, m.contact.Addresses):
 		r.routine = false
-	case r.decided && !r.doubter.IsZero() && now.Sub(r.doubted) >= reachDoubt:
-		r.routine, r.doubted = false, now
+	case r.decided && now.Sub(r.doubted) >= reachDoubt && m.findDoubter(now):
+		r.doubted = now
 	case now.Before(r.next):
 		return
 	}
@@ -90,6 +102,21 @@ func (m *Machine) testReach(now time.Time) {
 	}
 	r.doubter = pki.ID{}
 	m.judgeReach(now)
+}
+
+// findDoubter reports whether a peer seems unable to connect. Links go both ways, so that includes an
+// active peer that has not called for longer than it takes to call all of its own.
+func (m *Machine) findDoubter(now time.Time) bool {
+	for i, l := range m.active.links {
+		a, limit := l.attempt, reachConfirm
+		if a.called.After(a.linked) {
+			limit += 2 * MaxActive * m.apart(now)
+		}
+		if now.Sub(latest(a.called, a.linked)) > limit && now.Sub(a.witnessed) >= reachEvery {
+			m.doubtReach(m.active.ids[i])
+		}
+	}
+	return !m.reach.doubter.IsZero()
 }
 
 func (m *Machine) testsReach() bool {
@@ -104,7 +131,6 @@ func (m *Machine) witnesses(now time.Time) []*view.Entry {
 			peers = append(peers, e)
 		}
 	}
-	// Links go both ways, so an active peer that does not call probably cannot.
 	slices.SortStableFunc(peers, func(a, b *view.Entry) int { return m.attempt(a.ID).called.Compare(m.attempt(b.ID).called) })
 	if e := m.likelyFailure(); e != nil {
 		peers = slices.Insert(slices.DeleteFunc(peers, func(p *view.Entry) bool { return p == e }), 0, e)
@@ -171,6 +197,9 @@ func (m *Machine) otherFamilyPeer() *view.Entry {
 // the peer tries the others, and the first one again.
 func (m *Machine) beginTrial(now time.Time, e *view.Entry) *trial {
 	t, addresses := &trial{peer: e.ID, name: e.Name}, m.reach.addresses
+	if e.ID == m.reach.doubter {
+		m.attempt(e.ID).witnessed = now
+	}
 	if e.Unreachable { // it cannot even be asked
 		for _, a := range addresses {
 			t.failures = append(t.failures, DialFailure{a, "the two nodes have no IP version in common"})
@@ -237,9 +266,22 @@ func (m *Machine) judgeReach(now time.Time) {
 	case !reached || slices.ContainsFunc(trials, func(t *trial) bool { return !t.reached }):
 		r.decided, r.retry = r.decided || reached, min(max(reachFirst, 2*r.retry), reachEvery)
 		r.next = now.Add(m.spread(r.retry))
+	case m.awaitsWitness(trials):
+		r.next = now.Add(reachDoubt)
 	case r.failed != nil && len(m.relays.links) > 0 && r.good+1 < reachGood:
 		r.good, r.retry, r.next = r.good+1, 0, now.Add(reachConfirm)
 	default:
 		r.decided, r.retry, r.failed, r.routine = true, 0, nil, true
 	}
+}
+
+// awaitsWitness reports whether the peer that failed had no part in a test, but may return. Without
+// it, the neighbors behind a NAT would assure each other that all is well.
+func (m *Machine) awaitsWitness(trials []*trial) bool {
+	failed := m.reach.failed
+	if failed == nil || slices.ContainsFunc(trials, func(t *trial) bool { return t.peer == failed.peer }) {
+		return false
+	}
+	e := m.view.Get(failed.peer)
+	return e != nil && e.Listed() && e.State != view.Evicted
 }

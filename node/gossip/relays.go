@@ -178,6 +178,12 @@ func (m *Machine) wantRelays() int {
 	}
 }
 
+// awaitsRelay reports whether to keep dialing a peer that has left. Normally such a peer calls when
+// it returns, but it cannot call a node that lacks a relay.
+func (m *Machine) awaitsRelay(e *view.Entry) bool {
+	return e.State == view.Left && e.OffersRelay && len(m.relays.links) < m.wantRelays()
+}
+
 // tendRelays drops and takes relays as needed, and updates the member record.
 func (m *Machine) tendRelays(now time.Time) {
 	if m.left {

@@ -104,8 +104,8 @@ func TestChoiceOfRelays(t *testing.T) {
 func TestNearRelaysAreChosen(t *testing.T) {
 	for seed := range uint64(20) {
 		b := newBench(t, seed, "a 198.51.100.1", "b 198.51.101.1", "far 198.51.102.1")
-		for name, ms := range map[string]time.Duration{"a": 10, "b": 19, "far": 60} {
-			b.Timed(start, b.peers[name].ID, slices.Repeat([]time.Duration{ms * time.Millisecond}, 8))
+		for name, ms := range map[string]int{"a": 10, "b": 19, "far": 60} {
+			b.Timed(start, b.peers[name].ID, slices.Repeat([]time.Duration{time.Duration(ms) * time.Millisecond}, 8))
 		}
 		if b.test(func(string) *ReachResponse { return &ReachResponse{Error: "timeout"} }); b.wanted() != "a b" && b.wanted() != "b a" {
 			t.Errorf("seed %d: chose %s", seed, b.wanted())

@@ -17,8 +17,10 @@ const (
 	PickupTime = 5 * time.Second
 
 	// ProofTime is how long a connection stays open unless its edge reports that the caller is a
-	// member. Until then, the relay reads at most UnprovenBytes from the caller.
-	ProofTime     = 10 * time.Second
+	// member.
+	ProofTime = 10 * time.Second
+
+	// UnprovenBytes is how much the relay reads from the caller before that report.
 	UnprovenBytes = 32 << 10
 
 	// An idle connection holds only a small buffer.
@@ -142,7 +144,7 @@ func (h *Hub) offer(ctx context.Context, from Caller) (*call, error) {
 		edge: e, epoch: e.session.credentials.Epoch, programs: from.Opening.programs, stranger: !from.Known,
 		pickup: make(chan net.Conn, 1), proven: make(chan struct{}),
 	}
-	c.ctx, c.cancel = context.WithCancel(ctx) //nolint:gosec // finish calls it
+	c.ctx, c.cancel = context.WithCancel(ctx)
 	c.prove = sync.OnceFunc(func() {
 		close(c.proven)
 		from.Proven()

@@ -16,7 +16,7 @@ import (
 // hello returns the first bytes that a TLS client sends.
 func hello(name string) []byte {
 	client, server := net.Pipe()
-	go func() { _ = tls.Client(client, &tls.Config{ServerName: name, InsecureSkipVerify: true}).Handshake() }() //nolint:gosec // no certificate arrives
+	go func() { _ = tls.Client(client, &tls.Config{ServerName: name, InsecureSkipVerify: true}).Handshake() }()
 	defer server.Close()
 	b := make([]byte, MaxRecord)
 	n, _ := server.Read(b)
