@@ -1,0 +1,116 @@
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/g2g-net/g2g/node/testenv"
+)
+
+// A hostShell is a user's shell on a host of a lab, with its own home directory.
+type hostShell struct {
+	console
+	node *site // the node in ~/.g2g
+}
+
+// openShell starts a shell that exits at the first failing command. Its background processes end with
+// it. In the shell, ssh NAME runs a command in the home directory homes/NAME.
+func (h *host) openShell(homes, name string) hostShell {
+	h.t.Helper()
+	home := filepath.Join(homes, name)
+	if err := os.Mkdir(home, 0o700); err != nil {
+		h.t.Fatal(err)
+	}
+	node := h.site(name)
+	node.dir, node.log = filepath.Join(home, ".g2g"), filepath.Join(home, "g2g.log")
+	c := node.command("unshare", "--pid", "--ipc", "--fork", "--kill-child", "bash", "-euo", "pipefail")
+	c.Dir, c.Env = home, append(c.Env, "HOME="+home, "G2G_DIR=")
+	s := hostShell{startConsole(h.t, c), node}
+	s.run(`ssh() { HOME=${HOME%/*}/$1 "${@:2}"; }`)
+	return s
+}
+
+// run executes commands and returns what they printed.
+func (s hostShell) run(commands string) string {
+	s.t.Helper()
+	const end = "end of commands\n"
+	fmt.Fprintf(s.in, "{ %s\n} </dev/null\necho %s", commands, end)
+	var output strings.Builder
+	for {
+		line, err := s.out.ReadString('\n')
+		if err != nil {
+			s.t.Fatalf("%s\nfailed on %s: %v\n%s", commands, s.node.name, err, output.String())
+		}
+		if line == end {
+			return output.String()
+		}
+		output.WriteString(line)
+	}
+}
+
+// startPostgres starts a server on the host's default port, with the user and database "app".
+func (s hostShell) startPostgres() {
+	s.t.Helper()
+	found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb")
+	if len(found) == 0 {
+		testenv.Missing(s.t, "Debian's postgresql package is not installed")
+	}
+	// The data directory is a private tmpfs, which disappears with the server.
+	s.run(fmt.Sprintf(`unshare --mount sh -ec '
+		mount -t tmpfs -o mode=1777 tmpfs /dev/shm
+		cd /dev/shm
+		nobody="setpriv --reuid nobody --regid nogroup --clear-groups"
+		$nobody %[1]s/initdb --no-sync --no-locale -A trust -U app -D data
+		$nobody %[1]s/pg_ctl start --wait -D data -l log -o "-F -h 127.0.0.1 -k /dev/shm"
+		createdb -h 127.0.0.1 -U app app'`, filepath.Dir(found[0])))
+}
+
+// TestRelaysPage runs every command of docs/relays.md as printed. The first line of each block names
+// its host. If the page shows output, the commands must print each of its lines.
+func TestRelaysPage(t *testing.T) {
+	testenv.Long(t)
+	t.Parallel()
+	l, homes := newLab(t, 0), t.TempDir()
+	testenv.NeedPrograms(t, "bash", "createdb", "mount", "psql", "setpriv", "unshare")
+	if out, err := exec.Command("unshare", "--pid", "--ipc", "--mount", "--fork", "true").CombinedOutput(); err != nil {
+		testenv.Missing(t, "cannot create namespaces: %v: %s", err, out)
+	}
+	shells := map[string]hostShell{}
+	for name, h := range map[string]*host{
+		"vm": l.add(), "vm-2": l.add(), "db": l.addNAT("192.168.1").addHost(), "laptop": l.addNAT("192.168.2").addHost(),
+	} {
+		shells[name] = h.openShell(homes, name)
+	}
+	shells["db"].startPostgres()
+
+	page, compared := readRepoFile(t, "docs/relays.md"), 0
+	for _, step := range tutorialStep.FindAllStringSubmatch(page, -1) {
+		commands, want := step[1], step[2]
+		first, _, _ := strings.Cut(commands, "\n")
+		shell, ok := shells[strings.TrimPrefix(first, "# On ")]
+		if !ok {
+			t.Fatalf("this block does not name its host:\n%s", commands)
+		}
+		output := shell.run(commands)
+		t.Logf("%s%s", commands, output)
+		for line := range strings.Lines(want) {
+			if !strings.Contains(strings.Join(strings.Fields(output), " "), strings.Join(strings.Fields(line), " ")) {
+				t.Errorf("the output lacks %q", line)
+			}
+		}
+		if want != "" {
+			compared++
+		}
+		if strings.Contains(commands, "--name vm-2") {
+			shells["db"].node.awaitRelay(shell.node)
+		}
+	}
+	if shown := strings.Count(page, "```text"); compared == 0 || compared != shown {
+		t.Errorf("compared %d of the page's %d outputs", compared, shown)
+	}
+	checkNeverDead(t, shells["vm"].node, shells["vm-2"].node, shells["db"].node, shells["laptop"].node)
+}
