@@ -195,6 +195,10 @@ func (l *lab) addIPv6(i int) {
 	l.hosts[i].sh(fmt.Sprintf(`
 		ip addr add 2001:db8:%[1]d::2/64 dev wan0 nodad
 		ip -6 route add default via 2001:db8:%[1]d::1`, i+1))
+	// The router forwards nothing until its link-local address has passed duplicate address detection.
+	pollUntil(l.t, clitest.Timeout, func() error {
+		return l.router.shell(fmt.Sprintf("ip -6 addr show dev v%d scope link -tentative | grep -q inet6", i+1)).Run()
+	})
 }
 
 // The relay can reach both members directly, but they have no address family in common.
