@@ -39,6 +39,7 @@ func TestAddressTranslation(t *testing.T) {
 	t.Logf("it was pinged from the other side after %s", sites[1].reaches("inner"))
 
 	hidden := l.add().behind(2, false).site("hidden")
+	hidden.env = append(hidden.env, "G2G_RELAY_USE=none")
 	hidden.join(sites[0])
 	hidden.start()
 	await(t, append(slices.Clone(sites), hidden), "alive==3")
