@@ -54,6 +54,7 @@ var diagnosisCases = map[string]diagnosisCase{
 	"unreachable": {health.Unreachable, "ERROR  peers cannot connect", false, cli.ExitUnhealthy, func(t *testing.T) *site {
 		nodes := monitoredNetwork(t, 2)
 		nodes[1].stop()
+		nodes[1].env = append(nodes[1].env, "G2G_RELAY_USE=none")
 		nodes[1].start(monitorFlag, "--advertise", nodes[0].ready["register"]) // not its gossip port
 		return nodes[1]
 	}},
