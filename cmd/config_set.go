@@ -169,6 +169,9 @@ func (a *app) applyEdit(ctx context.Context, node *api.Client, v *editView) erro
 	if v.Key == "tags" {
 		a.Hint("tags that were set with g2g tags set still override these until the node restarts; g2g tags shows the result")
 	}
+	if v.Key == "relay.use" {
+		a.warnUnusableRelays(ctx)
+	}
 	others := slices.DeleteFunc(keysWith(changes, api.ChangeApplied), func(k string) bool { return k == v.Key })
 	if len(others) > 0 {
 		a.Warn("the reload also applied earlier changes to %s", cli.List(others))

@@ -271,6 +271,9 @@ func keepConfig(dir string, c config.Config) (made bool, err error) {
 
 // hintDialBack explains what happens next if the accepting member could not reach the node.
 func (a *app) hintDialBack(ctx context.Context, j api.JoinedView, o joinOptions) {
+	if j.Advice != "" {
+		a.Warn("%s", j.Advice)
+	}
 	if j.Warning == "" {
 		return
 	}

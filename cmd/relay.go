@@ -1,6 +1,7 @@
 package cmd
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"math"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/proto/health"
 )
 
@@ -42,6 +44,22 @@ func (a *app) warnThrottled(peers ...api.PeerView) {
 	}
 	if len(relays) > 0 {
 		a.Warn("relayed traffic is throttled; %s", health.RateAdvice(relays...))
+	}
+}
+
+// warnUnusableRelays warns about the members in relay.use that are unknown or do not offer to relay.
+func (a *app) warnUnusableRelays(ctx context.Context) {
+	p, err := a.picture(ctx)
+	if err != nil {
+		return // the setting is in effect regardless
+	}
+	for _, use := range p.Self.Status.Relay.Use {
+		offers := func(peer api.PeerView) bool {
+			return (peer.Name == use || peer.ID == use) && peer.OffersRelay && peer.State == api.StateAlive
+		}
+		if use != config.RelayAuto && !slices.ContainsFunc(p.Peers, offers) {
+			a.Warn("this node lists no live peer %s that offers to relay", use)
+		}
 	}
 }
 

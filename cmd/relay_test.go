@@ -38,7 +38,7 @@ func serveSnapshot(t *testing.T, s *adminpb.Snapshot) string {
 
 func TestCommandsShowRelayedPeer(t *testing.T) {
 	dir := serveSnapshot(t, relayedPicture())
-	const advice = "on vm, run g2g config set relay.rate 4MiB"
+	const advice = "on vm, run g2g config set relay.rate RATE"
 	for command, want := range map[string][]string{
 		"peers":              {" VIA ADDRESSES ", " vm 192.0.2.2:7401", " (vm) 192.0.2.3:7401", advice},
 		"peers -o jsonl":     {`"via":"vm"`, `{"id":"","name":"192.0.2.8:7401",`, `"via":"","relays":[]`},

@@ -5,7 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net"
+	"net/netip"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc"
@@ -28,6 +31,7 @@ import (
 //	Depth     int           // length of this node's admission chain
 //	Warning   string        // why the acceptor could not connect back; empty on success
 //	Observed  string        // this node's address as seen by the acceptor
+//	Advice    string        // what else may keep this node from connecting; usually empty
 type Joined = admin.Joined
 
 // JoinTimeout is the time limit for one call to [Node.Join], across all of the token's addresses.
@@ -144,7 +148,7 @@ func (n *Node) joinOnce(ctx context.Context, token pki.Token, addresses []string
 	for _, address := range addresses {
 		out, err := n.register(ctx, token, address, p)
 		if err == nil {
-			return joinedBy(out), nil
+			return joinedBy(out, address), nil
 		}
 		if errors.Is(err, errNotKept) {
 			return Joined{}, fmt.Errorf("join: %w", err) // at another address it would be the same
@@ -167,11 +171,27 @@ func (n *Node) joinOnce(ctx context.Context, token pki.Token, addresses []string
 	return Joined{}, fmt.Errorf("join: %w: %w", ErrRefused, err)
 }
 
-func joinedBy(out transport.Outcome) Joined {
+func joinedBy(out transport.Outcome, address string) Joined {
 	return Joined{
 		Network: out.Genesis.Network(), Acceptor: out.Acceptor.ID, Nominator: out.Chain.Nominator(),
 		Mode: out.Chain.Mode(), Depth: out.Chain.Depth(), Warning: out.Warning, Observed: out.Observed,
+		Advice: acceptorAdvice(out.Acceptor, address, out.Observed),
 	}
+}
+
+// acceptorAdvice detects an acceptor that was reached over the internet at address, but does not know
+// its public address. That is the default on a cloud VM.
+func acceptorAdvice(acceptor *view.Contact, address, observed string) string {
+	host, _, _ := net.SplitHostPort(address)
+	public := func(host string) bool {
+		ip, err := netip.ParseAddr(host)
+		return err == nil && view.IsPublic(netip.AddrPortFrom(ip, 0).String())
+	}
+	if !public(host) && !public(observed) || len(acceptor.Relays) > 0 || slices.ContainsFunc(acceptor.Addresses, view.IsPublic) {
+		return ""
+	}
+	return fmt.Sprintf("%s accepted this node at %s, but advertises only %s, which this node probably cannot reach; "+
+		"set gossip.advertise on %[1]s to its public address", acceptor.Name, address, strings.Join(acceptor.Addresses, ", "))
 }
 
 func (n *Node) register(ctx context.Context, token pki.Token, address string, p ports) (transport.Outcome, error) {

@@ -95,12 +95,11 @@ func TestWhoMayUseARelay(t *testing.T) {
 	})
 }
 
-// A relay that answers in place of its edge is found out like any other impostor.
 func TestRelayCannotPoseAsTheEdge(t *testing.T) {
 	inNAT(t, natWorld{}, 1, 1, func(n *natWorld) {
 		caller, impostor := n.member("10.9.0.1", n.public[0], pki.Server), n.member("10.9.0.2", n.public[0], pki.Server)
 		_, err := transport.Ping(n.t.Context(), caller.through(impostor.serveGossip(gossippb.UnimplementedGossipServer{}), n.edges[0].ID()))
-		contains(t, err, fmt.Sprintf("expected node %s, found %s", n.edges[0].ID(), impostor.ID()))
+		contains(t, err, n.edges[0].ID().Short()+" is not connected to this relay")
 	})
 }
 

@@ -37,6 +37,7 @@ type relays struct {
 	links    map[pki.ID]*relayLink
 	peers    map[pki.ID]*relayedPeer
 	lookupAt time.Time
+	offerAt  time.Time // when relay.offer was last seen to be on
 }
 
 // A relayLink is a running stream to one of the node's relays.
@@ -135,6 +136,7 @@ func (r *relays) close() {
 func (n *Node) watchRelays(now time.Time) {
 	m, r := n.member.Load(), &n.relays
 	r.hub.Enforce(n.trust.Load().MinEpoch) // memberships expire
+	n.enforceOptOut(now)
 	if !now.Before(r.lookupAt) {
 		for _, name := range n.machine.MissingRelays(now) {
 			r.lookupAt = now.Add(relayLookupEvery)
@@ -159,6 +161,20 @@ func (n *Node) watchRelays(now time.Time) {
 			})
 		}
 		n.warnThrottled(now, id, p, carriers)
+	}
+}
+
+// enforceOptOut closes the connections that the settings no longer allow. Turning off relay.use keeps
+// members out, so it applies at once. After relay.offer is turned off, calls have stop.timeout to end.
+func (n *Node) enforceOptOut(now time.Time) {
+	cfg, r := n.cfg.Load(), &n.relays
+	if len(relaySettings(cfg.Relay).Use) == 0 {
+		n.member.Load().registry.CloseRelayedInbound()
+	}
+	if cfg.Relay.Offer {
+		r.offerAt = now
+	} else if now.Sub(r.offerAt) >= cfg.Stop.Timeout+hostsEvery {
+		r.hub.CloseConnections()
 	}
 }
 
@@ -215,7 +231,7 @@ func (n *Node) describeRelays(m *member, p *admin.Picture) {
 		var d admin.Dials
 		for _, path := range peer.Paths() {
 			address, relayed := view.SplitPath(path)
-			if relayed && address == log.Via {
+			if relayed && address == log.Via && !peer.Unreachable && !peer.State.Fallen() {
 				d.Via = address
 			}
 			if f, failed := log.Failures[path]; failed {

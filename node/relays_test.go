@@ -294,6 +294,7 @@ func TestRelayFailureKillsNoEdge(t *testing.T) {
 
 // With its only relay gone, an edge still has a direct peer that carries its heartbeats.
 func TestEdgeOutlivesItsOnlyRelay(t *testing.T) {
+	testenv.Long(t)
 	onlyFounder := func(a *actor) { a.cfg.Relay.Offer = a.name == "n0" }
 	inNAT(t, natWorld{changes: []func(*actor){onlyFounder}}, 1, 0, func(n *natWorld) {
 		n.public = append(n.public, n.joinerWith(1, n.public[0], n.configure), n.joinerWith(2, n.public[0], n.configure))
@@ -535,4 +536,51 @@ func TestOnlyRelayRestarts(t *testing.T) {
 			t.Logf("%s after an outage of %s", took, outage)
 		}
 	})
+}
+
+func TestOptingOutClosesConnections(t *testing.T) {
+	inNAT(t, natWorld{}, 1, 3, func(n *natWorld) {
+		pub, caller := n.public[0], n.edges[0]
+		shut, open := caller.talk(n.edges[1]), caller.talk(n.edges[2])
+		n.edges[1].changeRelay(func(c *config.Relay) { c.Use = nil })
+		pub.changeRelay(func(c *config.Relay) { c.Offer = false })
+		if n.pass(time.Second); len(shut) == 0 || shout(pub.program(n.edges[1].name), 0) == nil {
+			t.Error("the node without relays can still be called")
+		}
+		if n.pass(pub.cfg.Stop.Timeout - 2*time.Second); len(open) > 0 {
+			t.Error("the relay did not wait for the stream")
+		}
+		if n.pass(3 * hostsEvery); len(open) == 0 {
+			t.Error("the relay still carries the stream")
+		}
+	})
+}
+
+func TestRestartedEdgeIsHealthyOnceItCanBeCalled(t *testing.T) {
+	inNAT(t, natWorld{silent: true}, 1, 2, func(n *natWorld) {
+		edge := n.edges[0]
+		edge.halt()
+		edge.start()
+		n.until(10*time.Second, "the edge is healthy", func() bool { return len(edge.findings()) == 0 })
+		if len(edge.contact.Load().Relays) == 0 {
+			t.Error("it has no relay yet")
+		}
+	})
+}
+
+func TestJoinerNoticesAnAcceptorWithoutItsPublicAddress(t *testing.T) {
+	for _, c := range []struct {
+		advertised, dialed, observed string
+		warns                        bool
+	}{
+		{"10.0.0.2:7401", "198.51.100.1:7402", "", true},
+		{"10.0.0.2:7401", "vm.example:7402", "203.0.113.1", true},
+		{"10.0.0.2:7401", "vm.internal:7402", "10.0.0.3", false},
+		{"vm.example:7401", "198.51.100.1:7402", "203.0.113.1", false},
+	} {
+		advice := acceptorAdvice(&view.Contact{Name: "vm", Addresses: []string{c.advertised}}, c.dialed, c.observed)
+		if strings.Contains(advice, "set gossip.advertise on vm") != c.warns {
+			t.Errorf("%+v: %q", c, advice)
+		}
+	}
 }

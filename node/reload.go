@@ -81,6 +81,7 @@ func (n *Node) configure(now time.Time, machine *gossip.Machine, cfg config.Conf
 	change.Commit(next.Stop.Timeout)
 	if m := n.member.Load(); m != nil && m.gossip != nil {
 		n.applyRoutes(m)
+		n.enforceOptOut(now)
 		n.advertiseHealth(now, machine)
 	}
 	return nil

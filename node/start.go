@@ -102,6 +102,9 @@ func (n *Node) JoinUntil(ctx context.Context, token Token, at string) error {
 		if err != nil && n.life.asked() {
 			return ErrStopped
 		}
+		if joined.Advice != "" {
+			n.log.Warn("joined, but the network may be unreachable", "detail", joined.Advice)
+		}
 		switch {
 		case err == nil && joined.Warning != "":
 			n.log.Warn("joined, but the acceptor could not connect back; this node needs an open gossip port or a relay",

@@ -217,6 +217,7 @@ type Joined struct {
 	Depth     int           // length of this node's admission chain
 	Warning   string        // why the acceptor could not connect back; empty on success
 	Observed  string        // this node's address as seen by the acceptor
+	Advice    string        // what else may keep this node from connecting; usually empty
 }
 
 // Founded describes a newly created network and its first node.

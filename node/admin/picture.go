@@ -27,7 +27,7 @@ func snapshotOf(p Picture) *adminpb.Snapshot {
 			s.Peers = append(s.Peers, peerOf(p, peer, relays))
 		}
 		s.Self.Groups, s.Self.Order = groupsOf(g.Groups), orderOf(g.Order)
-		local.StallLimit, local.InboundError = g.StallLimit, g.InboundError
+		local.StallLimit, local.InboundError, local.Connecting = g.StallLimit, g.InboundError, g.Relay.Starting
 		if g.TokenExpiry != 0 {
 			local.TokenExpiry = time.Unix(g.TokenExpiry, 0)
 		}

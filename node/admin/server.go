@@ -131,7 +131,7 @@ func (s *service) Join(ctx context.Context, pb *adminpb.JoinRequest) (*adminpb.J
 	}
 	return &adminpb.JoinResponse{
 		Network: j.Network.String(), Acceptor: j.Acceptor.String(), Nominator: j.Nominator.String(), Mode: j.Mode.String(),
-		Depth: count(j.Depth), Warning: utf8Of(j.Warning), ObservedAddress: utf8Of(j.Observed),
+		Depth: count(j.Depth), Warning: utf8Of(j.Warning), ObservedAddress: utf8Of(j.Observed), Advice: j.Advice,
 	}, nil
 }
 

@@ -1,8 +1,15 @@
 package config
 
-import "github.com/g2g-net/g2g/pki"
+import (
+	"slices"
+
+	"github.com/g2g-net/g2g/pki"
+)
 
 func checkRelay(text string) string {
+	if slices.Contains([]string{"true", "false", "on", "off", "yes", "no"}, text) {
+		return "not a switch; to mean a node with this name, give its ID"
+	}
 	if _, err := pki.ParseID(text); err != nil && pki.CheckName(text) != nil {
 		return "not a node name or a full node ID"
 	}

@@ -13,6 +13,7 @@ func TestRelayUse(t *testing.T) {
 		"":                                  "",
 		"none":                              "",
 		"vm " + id.String():                 "",
+		"off":                               "not a switch",
 		"auto vm":                           "must be the only entry",
 		"vm none":                           "must be the only entry",
 		id.Short():                          "not a node name or a full node ID",

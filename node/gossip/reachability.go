@@ -34,6 +34,7 @@ type reachability struct {
 	doubted time.Time // when a doubt last caused a test
 	called  bool      // a server-mode peer has called this node
 
+	settled bool   // the node has stopped waiting for its first verdict or relay
 	decided bool   // a test has had a result
 	failed  *trial // the latest failure; nil while all peers seem able to connect
 	partly  bool   // another peer connected in the same test

@@ -111,6 +111,8 @@ func (m *Machine) whyNoRelay(now time.Time) string {
 	for _, e := range m.view.Entries() {
 		if a := m.attempts[e.ID]; a != nil && m.failedAsRelay(now, e.ID, a) && !e.State.Fallen() && m.cfg.Relay.allows(e.Contact) {
 			reasons = append(reasons, e.Name+": "+a.relay.reason)
+		} else if e.OffersRelay && (e.State == view.Dead || e.State == view.Left) && m.cfg.Relay.auto() {
+			reasons = append(reasons, "relay "+e.Name+" is down")
 		}
 	}
 	if !m.cfg.Relay.auto() {

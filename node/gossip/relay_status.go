@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -14,6 +15,10 @@ type RelayStatus struct {
 	// Pending means that the node is still finding out whether it needs relays, or is connecting to
 	// its first one.
 	Pending bool
+
+	// Starting means that the node has been pending since it started, and that peers probably cannot
+	// call it yet.
+	Starting bool
 
 	// Needed means that a peer cannot connect to this node. The peer is Witness, and Failures has its
 	// error for each address.
@@ -41,6 +46,7 @@ type Relay struct {
 
 func (m *Machine) relayStatus(now time.Time) RelayStatus {
 	s := RelayStatus{Use: m.cfg.Relay.Use, Pending: m.RelaysPending(now), Error: m.relays.tooLarge}
+	s.Starting = s.Pending && !m.reach.settled && m.seemsHidden()
 	if t := m.reach.failed; t != nil {
 		s.Needed, s.Witness, s.WitnessName, s.Failures = true, t.peer, t.name, t.failures
 	}
@@ -48,6 +54,9 @@ func (m *Machine) relayStatus(now time.Time) RelayStatus {
 		return s
 	}
 	for _, l := range m.relays.working() {
+		if e := m.view.Get(l.contact.ID); e != nil && e.State == view.Dead {
+			continue
+		}
 		s.Relays = append(s.Relays, Relay{
 			ID: l.contact.ID, Name: l.contact.Name, Addresses: relayAddresses(l.contact, l.Dialed),
 			Register: l.registerAddress(), Throttled: l.throttled(now), Since: l.since,
@@ -70,4 +79,17 @@ func (m *Machine) RelaysPending(now time.Time) bool {
 		return m.Isolated() && now.Sub(m.reach.started) < CallTimeout
 	}
 	return !m.reach.decided && !m.reach.called && m.reach.retry < reachConfirm
+}
+
+// seemsHidden reports whether a peer has failed to connect, or peers see the node only at IP addresses
+// that it does not advertise, as they do behind NAT.
+func (m *Machine) seemsHidden() bool {
+	if m.reach.failed != nil || slices.ContainsFunc(m.reach.trials, func(t *trial) bool { return len(t.failures) > 0 }) {
+		return true
+	}
+	observed := m.observedHosts()
+	return len(observed) > 0 && !slices.ContainsFunc(m.contact.Addresses, func(address string) bool {
+		ip, isIP := ipOf(address)
+		return !isIP || slices.Contains(observed, ip.String())
+	})
 }

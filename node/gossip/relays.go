@@ -204,6 +204,7 @@ func (m *Machine) tendRelays(now time.Time) {
 	}
 	m.announceRelays(now)
 	m.warnLacking(now)
+	m.reach.settled = m.reach.settled || !m.RelaysPending(now)
 }
 
 // reviewRelay reports whether to drop a relay, and why.

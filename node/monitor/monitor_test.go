@@ -92,6 +92,7 @@ g2g_events_total{kind="dead"} 2
 # TYPE g2g_finding gauge
 g2g_finding{kind="alone",severity="warning"} 0
 g2g_finding{kind="backend",severity="warning"} 0
+g2g_finding{kind="connecting",severity="warning"} 0
 g2g_finding{kind="disk_failing",severity="error"} 0
 g2g_finding{kind="disk_slow",severity="warning"} 1
 g2g_finding{kind="evicted",severity="error"} 0

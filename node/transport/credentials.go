@@ -280,6 +280,9 @@ func (c peerCredentials) shake(ctx context.Context, conn *tls.Conn, open *connec
 func (c peerCredentials) judge(open *connection) error {
 	found := open.claims.ID
 	if !c.expected.IsZero() && found != c.expected {
+		if c.via != "" { // a relay serves the connections that are not for one of its edges
+			return fmt.Errorf("node %s is not connected to this relay", c.expected.Short())
+		}
 		return fmt.Errorf("expected node %s, found %s", c.expected, found)
 	}
 	member, err := open.judge(c.source.Trust(), time.Now())

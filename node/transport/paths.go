@@ -159,3 +159,8 @@ func (r *Registry) Relayed() map[pki.ID][]string {
 func (r *Registry) CloseVia(addresses []string, all bool) int {
 	return r.end(func(c *connection) bool { return (all || c.programs) && slices.Contains(addresses, c.via) })
 }
+
+// CloseRelayedInbound closes the connections that have arrived through any relay.
+func (r *Registry) CloseRelayedInbound() int {
+	return r.end(func(c *connection) bool { return c.inbound && c.via != "" })
+}

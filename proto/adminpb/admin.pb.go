@@ -3922,6 +3922,7 @@ type JoinResponse struct {
 	Depth           uint32                 `protobuf:"varint,5,opt,name=depth,proto3" json:"depth,omitempty"`
 	Warning         string                 `protobuf:"bytes,6,opt,name=warning,proto3" json:"warning,omitempty"` // Why the acceptor could not connect back to this node; empty on success.
 	ObservedAddress string                 `protobuf:"bytes,7,opt,name=observed_address,json=observedAddress,proto3" json:"observed_address,omitempty"`
+	Advice          string                 `protobuf:"bytes,8,opt,name=advice,proto3" json:"advice,omitempty"` // What else may keep this node from connecting; usually empty.
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -4001,6 +4002,13 @@ func (x *JoinResponse) GetWarning() string {
 func (x *JoinResponse) GetObservedAddress() string {
 	if x != nil {
 		return x.ObservedAddress
+	}
+	return ""
+}
+
+func (x *JoinResponse) GetAdvice() string {
+	if x != nil {
+		return x.Advice
 	}
 	return ""
 }
@@ -8107,7 +8115,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\fmember_count\x18\r \x01(\rR\vmemberCount\"3\n" +
 	"\vJoinRequest\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\tR\x05token\x12\x0e\n" +
-	"\x02at\x18\x02 \x01(\tR\x02at\"\xd1\x01\n" +
+	"\x02at\x18\x02 \x01(\tR\x02at\"\xe9\x01\n" +
 	"\fJoinResponse\x12\x18\n" +
 	"\anetwork\x18\x01 \x01(\tR\anetwork\x12\x1a\n" +
 	"\bacceptor\x18\x02 \x01(\tR\bacceptor\x12\x1c\n" +
@@ -8115,7 +8123,8 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x04mode\x18\x04 \x01(\tR\x04mode\x12\x14\n" +
 	"\x05depth\x18\x05 \x01(\rR\x05depth\x12\x18\n" +
 	"\awarning\x18\x06 \x01(\tR\awarning\x12)\n" +
-	"\x10observed_address\x18\a \x01(\tR\x0fobservedAddress\"(\n" +
+	"\x10observed_address\x18\a \x01(\tR\x0fobservedAddress\x12\x16\n" +
+	"\x06advice\x18\b \x01(\tR\x06advice\"(\n" +
 	"\fFoundRequest\x12\x18\n" +
 	"\anetwork\x18\x01 \x01(\tR\anetwork\"\xc9\x01\n" +
 	"\rFoundResponse\x12\x0e\n" +

@@ -34,6 +34,7 @@ const (
 	Expiring    Kind = "expiring"
 	Backend     Kind = "backend"
 
+	Connecting     Kind = "connecting"
 	NoRelay        Kind = "no_relay"
 	RelayThrottled Kind = "relay_throttled"
 )
@@ -62,6 +63,7 @@ var Classes = []Class{
 	{Evicted, Error, true, "the node is no longer a member of its network"},
 	{Stalled, Error, true, "the node is stalled"},
 	{Unreachable, Error, true, "peers cannot connect to the node"},
+	{Connecting, Warning, true, "peers may not be able to call the node yet"},
 	{Isolated, Error, false, "the node is isolated"},
 	{Partitioned, Error, false, "the network may be partitioned"},
 	{DiskFailing, Error, false, "the node cannot write to its disk"},
@@ -88,6 +90,7 @@ type Local struct {
 	Stopping     bool
 	StallLimit   time.Duration // heartbeat age above which the node is stalled; 0 if unknown
 	InboundError string        // why peers cannot connect to the node
+	Connecting   bool          // the node has just started, and probably needs a relay that it does not have yet
 	DiskDelay    time.Duration // duration of a recent or pending write
 	TokenExpiry  time.Time     // when the node's standing token stops admitting nodes
 }
@@ -208,8 +211,11 @@ func (d *diagnosis) peers() {
 	case known == 0 && left > 0:
 		d.add(Alone, peerCount(left)+" left the network", "if those peers should be running, start them with g2g serve")
 	case d.self.GetIsolated(), alive == 0 && known > 0:
-		d.add(Isolated, fmt.Sprintf("%s known, %d alive", peerCount(known), alive),
-			"check that this machine is online and can reach its peers' gossip ports; g2g events shows the likely cause")
+		hint := "check that this machine is online and can reach its peers' gossip ports; g2g events shows the likely cause"
+		if alive > 0 {
+			hint += "; peers behind NAT need a reachable member with relay.offer enabled"
+		}
+		d.add(Isolated, fmt.Sprintf("%s known, %d alive", peerCount(known), alive), hint)
 	case loss.Majority:
 		d.add(Partitioned, loss.text(), advice)
 	case loss.Outage():

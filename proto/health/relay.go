@@ -27,8 +27,8 @@ func RelayName(r *adminpb.Relay) string {
 
 // RateAdvice explains how to raise the rate limit of other nodes, whose current limit is unknown.
 func RateAdvice(relays ...string) string {
-	return "on " + listRelays(relays) + ", run g2g config set relay.rate 4MiB " +
-		"(or any rate per second above the current one; 0 removes the limit)"
+	return "on " + listRelays(relays) + ", run g2g config set relay.rate RATE " +
+		"(g2g status there suggests a rate; 0 removes the limit)"
 }
 
 func listRelays(names []string) string {
@@ -45,6 +45,9 @@ func listRelays(names []string) string {
 // addresses are expected to fail while it has a relay.
 func (d *diagnosis) inbound() {
 	r := d.self.GetRelay()
+	if d.local.Connecting {
+		d.add(Connecting, "it is looking for a relay", "wait a few seconds")
+	}
 	if r.GetPending() || len(r.GetRelays()) > 0 {
 		return
 	}

@@ -57,7 +57,7 @@ func TestMissingRelay(t *testing.T) {
 
 func TestThrottlingNamesTheSettingAndTheNode(t *testing.T) {
 	vm := &adminpb.Relay{Id: "1", Name: "vm", Throttled: true}
-	onVM := []string{"raise relay.rate on vm |", "on vm, run g2g config set relay.rate 4MiB"}
+	onVM := []string{"raise relay.rate on vm |", "on vm, run g2g config set relay.rate RATE"}
 	for name, c := range map[string]struct {
 		change func(*adminpb.Snapshot)
 		text   []string // nil for no finding

@@ -53,6 +53,8 @@ type JoinedView struct {
 	Observed  string `json:"observed"` // this node's host as the acceptor saw it
 	Warning   string `json:"warning"`  // why the acceptor could not call back; empty when it could
 
+	Advice string `json:"advice,omitempty"` // what else may keep the node from connecting
+
 	Running bool `json:"-"` // a node that goes on running has joined
 	Already bool `json:"-"` // before
 }
@@ -67,7 +69,7 @@ func (c *Client) Join(ctx context.Context, token, at string) (JoinedView, error)
 	}
 	return JoinedView{
 		Network: reply.GetNetwork(), Acceptor: reply.GetAcceptor(), Nominator: reply.GetNominator(), Mode: reply.GetMode(),
-		Depth: int(reply.GetDepth()), Warning: reply.GetWarning(), Observed: reply.GetObservedAddress(),
+		Depth: int(reply.GetDepth()), Warning: reply.GetWarning(), Observed: reply.GetObservedAddress(), Advice: reply.GetAdvice(),
 	}, nil
 }
 

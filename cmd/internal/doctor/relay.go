@@ -20,6 +20,8 @@ func (d *doctor) relays(s api.StatusView) {
 	r := s.Relay
 	unreachable := slices.ContainsFunc(s.Findings, func(f api.FindingView) bool { return f.Kind == health.Unreachable })
 	switch {
+	case len(r.Relays) == 1 && r.Error != "" && !slices.Contains(r.Use, "auto"):
+		d.warn("relay", "check the members in relay.use", "reached only through %s: %s", r.Relays[0].Name, r.Error)
 	case len(r.Relays) == 1:
 		what := "reached through " + r.Relays[0].Name + ", the node's only relay"
 		if r.Error != "" {

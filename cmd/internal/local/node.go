@@ -60,7 +60,7 @@ func (r *Running) Join(ctx context.Context, text, at string) (api.JoinedView, er
 	}
 	return api.JoinedView{
 		Network: j.Network.String(), Acceptor: j.Acceptor.String(), Nominator: j.Nominator.String(),
-		Mode: j.Mode.String(), Depth: j.Depth, Observed: j.Observed, Warning: j.Warning,
+		Mode: j.Mode.String(), Depth: j.Depth, Observed: j.Observed, Warning: j.Warning, Advice: j.Advice,
 	}, nil
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
@@ -116,6 +117,9 @@ func JoinFailure(err error) error {
 			"or try another member with --at HOST:PORT"
 	case f.Code == cli.ExitRefused:
 		f.Hint = "run g2g nominate on an existing member to issue a new token"
+		if strings.Contains(err.Error(), pki.ErrUniform) { // an acceptor does not tell a stranger why
+			f.Hint = "check that the token's issuer is running, or " + f.Hint
+		}
 	case cli.HasNetwork(err):
 		f.Hint = "to leave the current network permanently, stop the node and run g2g join --leave-network"
 	}

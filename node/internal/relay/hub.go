@@ -136,8 +136,11 @@ func (h *Hub) Stop() {
 // Close is like Stop, but also closes all connections.
 func (h *Hub) Close() {
 	h.Stop()
-	h.closeIf(func(*call) bool { return true })
+	h.CloseConnections()
 }
+
+// CloseConnections closes all relayed connections.
+func (h *Hub) CloseConnections() { h.closeIf(func(*call) bool { return true }) }
 
 func (h *Hub) endSessions(err error) {
 	for _, e := range h.edges {
