@@ -16,7 +16,7 @@ type attempt struct {
 	exchanging  bool
 	exchanged   time.Time // when this node last began an exchange with it
 	warm        bool      // the last call was answered
-	known       bool      // it has answered here
+	known       bool      // it has answered at an address of its own
 	mutual      bool      // nothing speaks against it that an active peer has this node active, too: they have exchanged since
 	delay       time.Duration
 	failures    int

@@ -171,6 +171,7 @@ func (m *Machine) failed(now time.Time, c *call, how Failure) {
 		m.judge.Failed(now, liveness.Call{
 			To: c.to, Begun: c.begun, Probe: probe, Slow: join,
 			Refused: how == Absent && (a.known || tellers > 0), Closed: a.closed,
+			Hidden: m.relayed(now, c.to) && len(m.Relays(c.to)) == 0,
 		})
 	}
 }

@@ -77,7 +77,7 @@ func (m *Machine) Reply(now time.Time, id uint64, resp Message) {
 	m.welcomed(now, c.to)
 	m.judge.HeardAnswer(now, c.to, c.begun)
 	a := m.attempt(c.to)
-	a.known = true
+	a.known = !m.relayed(now, c.to)
 	m.timed(now, c)
 	if a.failures > 0 { // a peer that has enough active ones keeps the time it was given
 		a.failures, a.delay, a.next = 0, 0, time.Time{}

@@ -18,6 +18,7 @@ type Call struct {
 	Refused bool // nobody listens there, where the peer has answered before
 
 	Closed time.Time // when the peer's host last closed a connection (see [Judge.Closed]); may be zero
+	Hidden bool      // the peer has just lost its relays, so no member may be able to call it and refute a suspicion
 }
 
 // Failed takes a call without an answer.
@@ -93,7 +94,7 @@ func (j *Judge) refuteBy(now time.Time, s *suspicion, c Call) time.Time {
 	if s.tellers == 0 {
 		known = now.Add(askSoon) // they are told when the second call has failed
 	}
-	if j.cfg.View.Full() {
+	if j.cfg.View.Full() || c.Hidden {
 		return known.Add(refuteFar)
 	}
 	return known.Add(refuteTime)
