@@ -103,7 +103,7 @@ var Version = "devel"
 
 const (
 	inboxSize     = 256             // requests that wait for the loop; one more is refused
-	maxReaching   = 16              // dials on behalf of members under way
+	maxReaching   = 16              // concurrent dials for Reach requests
 	maxRelocating = 4               // background lookups of dialed peers
 	goodbyeTime   = 2 * time.Second // that a leaving node waits for its goodbye to be heard
 	dialTimeout   = time.Second

@@ -53,7 +53,7 @@ func (p *Port) accept() {
 	}
 }
 
-// route reads the start of a connection to find out whom it is for. The gate limits how long that takes.
+// route reads the start of a connection to identify its destination. The gate limits how long that takes.
 func (p *Port) route(conn *gated) {
 	opening, err := relay.ReadOpening(conn)
 	switch {

@@ -59,7 +59,7 @@ type Opening struct {
 	programs bool
 }
 
-// ReadOpening reads just enough of a connection to tell whom it is for.
+// ReadOpening reads just enough of a connection to identify its destination.
 func ReadOpening(r io.Reader) (o Opening, err error) {
 	o.Bytes = make([]byte, recordHeader)
 	if _, err := io.ReadFull(r, o.Bytes); err != nil {
