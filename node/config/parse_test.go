@@ -288,6 +288,22 @@ func TestTemplate(t *testing.T) {
 	}
 }
 
+// Released binaries must be able to open a data directory that this version created.
+func TestDefaultTemplateHasOnlyFormatOneStatements(t *testing.T) {
+	c := Default()
+	c.Name = "alpha"
+	var got []string
+	for line := range strings.Lines(string(Template(c))) {
+		if line = strings.TrimSpace(line); line != "" && !strings.HasPrefix(line, "#") {
+			got = append(got, line)
+		}
+	}
+	want := []string{`name = "alpha"`, "[gossip]", "[register]", "[signature]", "[stale]", "[order]", "[leaf]", "[log]"}
+	if !reflect.DeepEqual(got, want) {
+		t.Errorf("statements = %q, want %q", got, want)
+	}
+}
+
 // Removing the # of every key gives the same configuration: what the comments show is what holds.
 func TestTemplateShowsDefaults(t *testing.T) {
 	c := Default()

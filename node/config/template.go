@@ -13,9 +13,10 @@ const templateHead = `# Configuration file for a g2g node. Flags override enviro
 # "g2g config view --origin" to see each value and its source.
 `
 
-// laterTables are refused by the binaries of format 1, also while they are empty. Their keys stand before all tables, with their paths: behind a # such
-// a binary passes them by, and serves the folder.
-var laterTables = []string{"data", "dead", "handlers", "monitor", "proxy", "stop", "view"}
+// formatOneTables are the tables that every release accepts. A release rejects any other table that
+// it does not know, even an empty one. Keys of other tables are therefore written as dotted keys
+// before the first table, where they are only comments until they are set.
+var formatOneTables = []string{"gossip", "register", "signature", "stale", "order", "leaf", "log"}
 
 // Template returns a commented configuration file for c. Parsing the file and applying the result
 // to [Default] reproduces c.
@@ -56,7 +57,7 @@ func Template(c Config) []byte {
 
 // place is the table in the file that a key stands in, and its name there.
 func (k Key) place() (table, key string) {
-	if table, key = splitPath(k.Path); slices.Contains(laterTables, table) {
+	if table, key = splitPath(k.Path); !slices.Contains(formatOneTables, table) {
 		return "", k.Path
 	}
 	return table, key
