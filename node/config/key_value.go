@@ -1,0 +1,130 @@
+package config
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/g2g-net/g2g/pki"
+)
+
+// texts returns the key's value in c as it is written in a flag, one text for each entry of a list.
+func (k Key) texts(c Config) []string {
+	switch field := k.field(&c).(type) {
+	case *string:
+		return []string{*field}
+	case *time.Duration:
+		return []string{formatDuration(*field)}
+	case *Bytes:
+		return []string{field.String()}
+	case *int:
+		return []string{strconv.Itoa(*field)}
+	case *[]string:
+		return slices.Clone(*field)
+	case *bool:
+		return []string{strconv.FormatBool(*field)}
+	case *[]Passage:
+		var texts []string
+		for _, p := range *field {
+			texts = append(texts, p.text())
+		}
+		return texts
+	case *[]Handler:
+		var texts []string
+		for _, h := range *field {
+			texts = append(texts, h.text())
+		}
+		return texts
+	default:
+		panic("config: key " + k.Path + " has an unsupported field type")
+	}
+}
+
+// assign sets the key's field in c from texts; it fails, changing nothing, when they cannot be of its type.
+// Whether the value keeps the rules is for Validate.
+func (k Key) assign(c *Config, texts []string) error {
+	switch list := k.field(c).(type) {
+	case *[]string:
+		*list = nil
+		for _, text := range texts {
+			if k.Type == Addresses {
+				text = pki.CleanAddress(text)
+			}
+			*list = append(*list, text)
+		}
+		return nil
+	case *[]Passage:
+		return k.assignPassages(list, texts)
+	case *[]Handler:
+		var handlers []Handler
+		for _, text := range texts {
+			h, err := parseHandler(text)
+			if err != nil {
+				return err
+			}
+			handlers = append(handlers, h)
+		}
+		*list = handlers
+		return nil
+	}
+	if len(texts) != 1 {
+		return fmt.Errorf("%s: given %d times; expected one value", k.Path, len(texts))
+	}
+	switch field := k.field(c).(type) {
+	case *string:
+		if *field = texts[0]; k.Type == Address {
+			*field = pki.CleanAddress(texts[0])
+		}
+	case *time.Duration:
+		d, err := time.ParseDuration(texts[0])
+		if err != nil {
+			return fmt.Errorf("%s = %s: invalid duration; expected a value such as \"500ms\", \"10s\" or \"1h30m\"", k.Path, quoted(texts[0]))
+		}
+		*field = d
+	case *int:
+		n, err := strconv.Atoi(texts[0])
+		if err != nil {
+			return fmt.Errorf("%s = %s: not an integer", k.Path, quoted(texts[0]))
+		}
+		*field = n
+	case *Bytes:
+		n, err := ParseBytes(texts[0])
+		if err != nil {
+			return fmt.Errorf("%s = %s: %w", k.Path, quoted(texts[0]), err)
+		}
+		*field = n
+	case *bool:
+		if texts[0] != "true" && texts[0] != "false" {
+			return fmt.Errorf("%s = %s: expected true or false", k.Path, quoted(texts[0]))
+		}
+		*field = texts[0] == "true"
+	}
+	return nil
+}
+
+func (k Key) assignPassages(list *[]Passage, texts []string) error {
+	var passages []Passage
+	for _, text := range texts {
+		p, err := parsePassage(text)
+		if err != nil {
+			return fmt.Errorf("%s = %s: %w", k.Path, quoted(text), err)
+		}
+		passages = append(passages, p.clean(k))
+	}
+	*list = passages
+	return nil
+}
+
+// formatDuration writes d as time.Duration does, without parts that are zero at the end: 24h, not 24h0m0s.
+func formatDuration(d time.Duration) string {
+	text := d.String()
+	if strings.HasSuffix(text, "m0s") {
+		text = strings.TrimSuffix(text, "0s")
+	}
+	if strings.HasSuffix(text, "h0m") {
+		text = strings.TrimSuffix(text, "0m")
+	}
+	return text
+}
