@@ -124,7 +124,7 @@ func TestEvictedIsShutOut(t *testing.T) {
 		})
 		const why = "evicted by g2gn1_"
 		n1.refusedBy(why, f, n3)
-		n2.refusedBy("n1, which stands above it, was "+why, f, n3)
+		n2.refusedBy("its ancestor n1 was "+why, f, n3)
 		for _, a := range []*actor{f, n3, guest} {
 			if _, err := a.pingOnce(context.Background(), a.member.Load(), n1.ID()); err == nil || !strings.Contains(err.Error(), why) {
 				t.Errorf("%s calls the evicted: %v", a.name, err)
@@ -295,7 +295,7 @@ func TestEvictedKeyAdmitsNobody(t *testing.T) {
 				t.Fatal(err)
 			}
 			w.until(2*time.Second, "the evicted is out everywhere", func() bool { return all(states([]*actor{f, n3}, n1), view.Evicted) })
-			const why = "n1, which stands above it, was evicted by g2gn1_"
+			const why = "its ancestor n1 was evicted by g2gn1_"
 			for _, a := range []*attacker{before, n1.accomplice("10.0.9.2", time.Now().Add(-year)), n1.accomplice("10.0.9.3", time.Now())} {
 				for _, victim := range []*actor{f, n3} {
 					contains(t, a.ping(victim), why)

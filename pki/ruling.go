@@ -264,9 +264,9 @@ func (e *Eviction) Error() string {
 	case !e.Ruling.Token.IsZero() && e.Above == "":
 		text = fmt.Sprintf("its token %s was evicted by %s", e.Ruling.Token, by)
 	case !e.Ruling.Token.IsZero():
-		text = fmt.Sprintf("%s, which stands above it, joined by token %s, which was evicted by %s", e.Above, e.Ruling.Token, by)
+		text = fmt.Sprintf("its ancestor %s joined with token %s, which was evicted by %s", e.Above, e.Ruling.Token, by)
 	case e.Above != "":
-		text = fmt.Sprintf("%s, which stands above it, was evicted by %s", e.Above, by)
+		text = fmt.Sprintf("its ancestor %s was evicted by %s", e.Above, by)
 	}
 	if e.Ruling.Reason != "" {
 		text += ": " + e.Ruling.Reason

@@ -46,7 +46,7 @@ func TestOnlyWhoStandsAboveEvicts(t *testing.T) {
 	c, _ := below(t, b, bKey, "c")
 	niece, _ := below(t, sister, sisterKey, "niece")
 	short := func(c Chain) string { return c.Subject().ID().Short() }
-	above := func(c Chain) string { return short(c) + ", which stands above it, was evicted by " }
+	above := func(c Chain) string { return "its ancestor " + short(c) + " was evicted by " }
 	token := c.last().Token
 	for _, x := range []struct {
 		what    string
@@ -74,7 +74,7 @@ func TestOnlyWhoStandsAboveEvicts(t *testing.T) {
 		{"c's token, by others", []Ruling{evictToken(c.Subject(), token), evictToken(sister.Subject(), token)}, "", "", ""},
 		{"b's token, by its maker", []Ruling{evictToken(a.Subject(), b.last().Token)},
 			"", fmt.Sprintf("its token %s was evicted by %s", b.last().Token, short(a)),
-			fmt.Sprintf("%s, which stands above it, joined by token %s, which was evicted by %s", short(b), b.last().Token, short(a))},
+			fmt.Sprintf("its ancestor %s joined with token %s, which was evicted by %s", short(b), b.last().Token, short(a))},
 		{"c is kept, its token is not", []Ruling{evict(f, c, c), evictToken(f, token)},
 			"", "", fmt.Sprintf("its token %s was evicted by the founder key", token)},
 		{"c's token is kept, c is not", []Ruling{evict(f, c), evictToken(f, token, c)}, "", "", "evicted by the founder key"},
@@ -99,7 +99,7 @@ func TestEvictionSaysWhy(t *testing.T) {
 	leaf, err := MintLeaf(chance("leaf"), someone(t, "b"), w.genesis.Network(), b, 1, noon, time.Hour)
 	must(t, err)
 	member, err := (&Trust{Genesis: w.genesis, Rulings: NewRulings([]Ruling{r})}).Judge(leaf.Claims)
-	refused(t, member, err, "not a member of this network: node-a, which stands above it, was evicted by the founder key: laptop stolen")
+	refused(t, member, err, "not a member of this network: its ancestor node-a was evicted by the founder key: laptop stolen")
 	var e *Eviction
 	if !errors.Is(err, ErrStranger) || !errors.As(err, &e) || !e.Founder || e.Ruling.Node != w.root.ID() {
 		t.Errorf("it says %+v", e)
@@ -107,7 +107,7 @@ func TestEvictionSaysWhy(t *testing.T) {
 	r.Node, r.Token, r.Name = ID{}, b.last().Token, "a label"
 	c, _ := below(t, b, someone(t, "b"), "c")
 	_, err = NewRulings([]Ruling{r}).Judge(c)
-	refused(t, nil, err, fmt.Sprintf("%s, which stands above it, joined by token %s, which was evicted by the founder key: laptop stolen",
+	refused(t, nil, err, fmt.Sprintf("its ancestor %s joined with token %s, which was evicted by the founder key: laptop stolen",
 		b.Subject().ID().Short(), r.Token))
 }
 
