@@ -20,6 +20,9 @@ heartbeat ages, excluding outliers.
 The threshold never drops below a floor, which is the median heartbeat interval multiplied by a
 tolerance factor. The node learns this factor ("stretch" in JSON) by observing healthy peers.
 
+That threshold allows for the delay of gossip. When a peer reports its heartbeat age itself, a lower
+direct threshold applies, so a stalled peer is usually detected well before it reaches the first.
+
 A table then shows the state of each server-mode peer, with these columns:
 
   AGE        age of the peer's latest heartbeat
@@ -27,7 +30,8 @@ A table then shows the state of each server-mode peer, with these columns:
   TRUSTED    whether its heartbeat age is used to compute the threshold
   SUSPECT    whether this node suspects that the peer has failed
   FAILURES   number of calls that the peer did not answer
-  WITNESSES  number of other members that also suspect the peer`,
+  WITNESSES  number of other members that also suspect the peer
+  DIRECT     the peer's direct threshold`,
 		Example: "  g2g staleness\n  g2g staleness -o json | jq .limit_ms",
 		Args:    cli.ExactArgs(0),
 	}
@@ -79,6 +83,12 @@ var ageListing = cli.Listing[api.AgeView]{
 		{Title: "SUSPECT", Cell: func(v api.AgeView) string { return cli.YesNo(v.Suspect) }},
 		{Title: "FAILURES", Cell: func(v api.AgeView) string { return fmt.Sprint(v.Failures) }},
 		{Title: "WITNESSES", Cell: func(v api.AgeView) string { return fmt.Sprint(v.Witnesses) }},
+		{Title: "DIRECT", Cell: func(v api.AgeView) string {
+			if v.DirectLimitMS == 0 {
+				return ""
+			}
+			return cli.Milliseconds(v.DirectLimitMS)
+		}},
 	},
 	Name: func(v api.AgeView) string { return v.Name },
 }

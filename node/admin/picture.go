@@ -140,7 +140,7 @@ func peerOf(p Picture, peer gossip.Peer, relays relayIndex) *adminpb.Peer {
 		Depth: count(peer.Chain.Depth()), FirstSeenMs: milli(peer.FirstSeen), LastExchangeMs: milli(peer.LastExchange),
 		Tags: pki.TagMap(peer.Tags), Active: peer.Active, ContactSequence: peer.Sequence, Incarnation: peer.Incarnation, Chain: chainOf(peer.Chain),
 	}
-	out.Offers = offersOf(peer.Offers)
+	out.Offers, out.DirectLimitMs = offersOf(peer.Offers), span(peer.DirectLimit)
 	out.Relays, out.OffersRelay = relays.of(peer.Contact), peer.OffersRelay
 	dials := p.Dials[peer.ID]
 	out.Via, out.DialFailures = relays.via(peer.ID, dials.Via, out.Relays), dialFailuresOf(dials.Failures)

@@ -67,12 +67,13 @@ type Peer struct {
 
 	// The remaining fields come from the latest failure detection pass. They are zero for a peer
 	// that was not evaluated.
-	Own       time.Duration // the peer's heartbeat interval
-	Limit     time.Duration // heartbeat age at which the peer is late
-	Trusted   bool          // whether its heartbeat age contributes to the failure threshold
-	Suspect   bool          // its age exceeds both the threshold and the allowance for its interval
-	Failures  int           // unanswered calls from this node that are evidence of a failure
-	Witnesses int           // other members that also suspect the peer
+	Own         time.Duration // the peer's heartbeat interval
+	Limit       time.Duration // heartbeat age at which the peer is late
+	DirectLimit time.Duration // the same for an age that the peer reports itself; 0 if Limit is lower
+	Trusted     bool          // whether its heartbeat age contributes to the failure threshold
+	Suspect     bool          // its age exceeds both the threshold and the allowance for its interval
+	Failures    int           // unanswered calls from this node that are evidence of a failure
+	Witnesses   int           // other members that also suspect the peer
 }
 
 // Snapshot returns the state of the machine at the given time.
@@ -161,7 +162,7 @@ func (m *Machine) peer(now time.Time, e *view.Entry, a stale.Age) Peer {
 	p := Peer{Entry: *e, Age: e.Age(now), Active: m.Active(e.ID), Own: a.Own, Trusted: a.Trusted, Suspect: a.Suspect}
 	p.Distance, p.Comparable = m.said.Distance(e)
 	p.Failures, p.Witnesses = m.judge.Against(e.ID)
-	p.Limit, p.Verdict = m.judge.Limit(e), m.judge.Verdict(e)
+	p.Limit, p.DirectLimit, p.Verdict = m.judge.Limit(e), m.judge.DirectLimit(e), m.judge.Verdict(e)
 	return p
 }
 

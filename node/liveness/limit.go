@@ -49,6 +49,15 @@ func (j *Judge) Limit(e *view.Entry) time.Duration {
 	}
 }
 
+// DirectLimit returns the threshold for a heartbeat age that the peer reports itself, or 0 if the
+// peer is never asked or its other threshold is lower.
+func (j *Judge) DirectLimit(e *view.Entry) time.Duration {
+	if direct := j.detector.Direct(e.ID, e.Period); e.Server() && direct <= j.limitOf(e) {
+		return direct
+	}
+	return 0
+}
+
 func (j *Judge) overdue(now time.Time, e *view.Entry) bool {
 	limit := j.limitOf(e)
 	return limit > 0 && e.Age(now) > limit

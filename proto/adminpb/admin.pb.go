@@ -1963,7 +1963,10 @@ type Peer struct {
 	Relays      []*Relay `protobuf:"bytes,36,rep,name=relays,proto3" json:"relays,omitempty"`                               // The relays through which the peer can be reached.
 	OffersRelay bool     `protobuf:"varint,37,opt,name=offers_relay,json=offersRelay,proto3" json:"offers_relay,omitempty"` // True if the peer offers to relay for other members.
 	// The addresses at which this node's latest attempt to connect failed, in the order it tries them.
-	DialFailures  []*DialFailure `protobuf:"bytes,38,rep,name=dial_failures,json=dialFailures,proto3" json:"dial_failures,omitempty"`
+	DialFailures []*DialFailure `protobuf:"bytes,38,rep,name=dial_failures,json=dialFailures,proto3" json:"dial_failures,omitempty"`
+	// The direct threshold: the peer is late if it reports a heartbeat age above this one itself. It
+	// has no allowance for gossip delay. 0 for a client-mode peer, or if limit_ms is lower.
+	DirectLimitMs int64 `protobuf:"varint,39,opt,name=direct_limit_ms,json=directLimitMs,proto3" json:"direct_limit_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2262,6 +2265,13 @@ func (x *Peer) GetDialFailures() []*DialFailure {
 		return x.DialFailures
 	}
 	return nil
+}
+
+func (x *Peer) GetDirectLimitMs() int64 {
+	if x != nil {
+		return x.DirectLimitMs
+	}
+	return 0
 }
 
 type EventsRequest struct {
@@ -7919,7 +7929,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x05depth\x18\x04 \x01(\rR\x05depth\x12\x1b\n" +
 	"\tissued_at\x18\x05 \x01(\x03R\bissuedAt\x12\x19\n" +
 	"\btoken_id\x18\x06 \x01(\tR\atokenId\x12!\n" +
-	"\fmay_nominate\x18\a \x01(\bR\vmayNominate\"\xaf\n" +
+	"\fmay_nominate\x18\a \x01(\bR\vmayNominate\"\xd7\n" +
 	"\n" +
 	"\x04Peer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
@@ -7961,7 +7971,8 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x03via\x18\" \x01(\v2\x13.g2g.admin.v1.RelayR\x03via\x12+\n" +
 	"\x06relays\x18$ \x03(\v2\x13.g2g.admin.v1.RelayR\x06relays\x12!\n" +
 	"\foffers_relay\x18% \x01(\bR\voffersRelay\x12>\n" +
-	"\rdial_failures\x18& \x03(\v2\x19.g2g.admin.v1.DialFailureR\fdialFailures\x1a7\n" +
+	"\rdial_failures\x18& \x03(\v2\x19.g2g.admin.v1.DialFailureR\fdialFailures\x12&\n" +
+	"\x0fdirect_limit_ms\x18' \x01(\x03R\rdirectLimitMs\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\r\n" +

@@ -31,6 +31,8 @@ type AgeView struct {
 	Reason    string `json:"reason"`
 	Failures  uint32 `json:"failures"`
 	Witnesses uint32 `json:"witnesses"`
+
+	DirectLimitMS int64 `json:"direct_limit_ms"` // for an age that the peer reports itself; 0 for none
 }
 
 // stalenessOf draws the oldest first.
@@ -53,5 +55,6 @@ func ageOf(p *adminpb.Peer) AgeView {
 	return AgeView{
 		ID: p.GetId(), Name: p.GetName(), AgeMS: p.GetAgeMs(), OwnMS: p.GetOwnMs(), Trusted: p.GetTrusted(), Suspect: p.GetSuspect(),
 		State: p.GetState(), Reason: p.GetReason(), Failures: p.GetFailures(), Witnesses: p.GetWitnesses(),
+		DirectLimitMS: p.GetDirectLimitMs(),
 	}
 }
