@@ -22,7 +22,10 @@ func (a *app) groupsCommand() *cobra.Command {
 		Short: "List the latency groups",
 		Long: `Lists the latency groups, from farthest to nearest. A latency group is a set of peers with similar
 round-trip times (RTTs) from this node, typically one site or region. Group A is the nearest. The
-LATENCY column (label_ms in JSON) is the mean RTT of the group's members.`,
+LATENCY column (label_ms in JSON) is the mean RTT of the group's members.
+
+The groups are provisional for about two minutes after the node starts or many peers join, and the
+command then says so.`,
 		Example: "  g2g groups\n  g2g groups -o json | jq '.[].label_ms'",
 		Args:    cli.ExactArgs(0),
 	}
@@ -31,6 +34,9 @@ LATENCY column (label_ms in JSON) is the mean RTT of the group's members.`,
 		p, err := a.picture(c.Context())
 		if err != nil {
 			return err
+		}
+		if p.ProvisionalGroups {
+			a.Note("these groups are provisional: the node is still measuring its peers")
 		}
 		return groupListing.Write(a.Out, f.Value, p.Groups)
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // firstCheckTime is how long route add waits for the first health check of a gRPC backend.
@@ -61,7 +62,7 @@ func (a *app) reportRoutes(ctx context.Context, node *api.Client, added []config
 		routes = api.Matching(p.Self.Routes, func(r api.RouteView) bool {
 			return slices.ContainsFunc(added, func(rule config.Passage) bool { return rule.Service == r.Service })
 		})
-		pending := slices.ContainsFunc(routes, func(r api.RouteView) bool { return r.Health == api.Unchecked })
+		pending := slices.ContainsFunc(routes, func(r api.RouteView) bool { return r.Health == health.Unchecked })
 		if !pending || added[0].TCP() || added[0].NoHealthCheck || time.Now().After(deadline) {
 			break
 		}
@@ -77,7 +78,7 @@ func (a *app) reportRoutes(ctx context.Context, node *api.Client, added []config
 			a.Warn("%s gets no calls until its backend is up: %s", r.Service, r.Error)
 		case r.Protocol == config.ProtocolTCP:
 			a.Note("the backend of %s is not checked until a client connects; g2g doctor tests it now", r.Service)
-		case r.Health == api.Healthy:
+		case r.Health == health.Healthy:
 			if known := reflectedServices(ctx, r.Backend); len(known) > 0 && !slices.Contains(known, r.Service) {
 				a.Warn("the backend does not list %s among its services: %s", r.Service, cli.ListFirst(known))
 			}

@@ -57,7 +57,7 @@ func nominationListing(now time.Time) cli.Listing[api.NominationView] {
 			{Title: "TOKEN", Cell: func(n api.NominationView) string { return n.TokenID }},
 			{Title: "ISSUER", Cell: nominatorName},
 			{Title: "MODE", Cell: func(n api.NominationView) string { return n.Mode }},
-			{Title: "STATE", Cell: func(n api.NominationView) string { return nominationState(n, now) }},
+			{Title: "STATE", Cell: func(n api.NominationView) string { return string(n.State(now)) }},
 			{Title: "USED", Cell: nominationUses},
 			{Title: "EXPIRES", Cell: func(n api.NominationView) string { return cli.Until(n.NotAfter, now) }},
 			{Title: "MEMBERS UNTIL", Cell: func(n api.NominationView) string { return cli.Moment(n.Ends) }},
@@ -90,21 +90,6 @@ func nominationUsers(n api.NominationView) string {
 		}
 	}
 	return cli.List(names)
-}
-
-// nominationState says what would happen to somebody who came with the token now.
-func nominationState(n api.NominationView, now time.Time) string {
-	switch {
-	case n.RevokedAt != nil:
-		return "revoked"
-	case n.UsesLeft == 0 && !n.Standing:
-		return "used up"
-	case n.NotAfter != nil && !now.Before(*n.NotAfter):
-		return "expired"
-	case n.Standing:
-		return "standing"
-	}
-	return "open"
 }
 
 // completeTokens offers the IDs of the nominations known here.

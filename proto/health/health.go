@@ -237,7 +237,7 @@ func (d *diagnosis) backends() {
 	var services []string
 	var cause string
 	for _, r := range d.self.GetRoutes() {
-		if r.GetHealth() == "unhealthy" {
+		if r.GetHealth() == Unhealthy {
 			services, cause = append(services, r.GetService()), cmp.Or(cause, r.GetError())
 		}
 	}
@@ -265,8 +265,7 @@ func (d *diagnosis) expiry() {
 	detail := "the membership " + d.expires(until)
 	if !token.IsZero() {
 		detail = "the token " + d.expires(token) + "; " + detail
-		// A membership outlasts its token by a third of the TTL.
-		if at := token.Add(-until.Sub(token) / 3); at.Before(warnAt) {
+		if at := tokenWarning(token, until); at.Before(warnAt) {
 			warnAt = at
 		}
 	}

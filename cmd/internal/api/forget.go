@@ -25,7 +25,7 @@ type ForgottenView struct {
 
 // Forget asks every server-mode member to stop listing the dead or left peers that text refers to.
 func (c *Client) Forget(ctx context.Context, text string) (ForgottenView, error) {
-	ids, err := c.forgettable(ctx, text)
+	ids, err := c.Forgettable(ctx, text)
 	if err != nil {
 		return ForgottenView{}, err
 	}
@@ -42,9 +42,9 @@ func (c *Client) Forget(ctx context.Context, text string) (ForgottenView, error)
 	}, err
 }
 
-// forgettable returns the IDs of all dead or left peers with a name, or of the one with an ID or ID
+// Forgettable returns the IDs of all dead or left peers with a name, or of the one with an ID or ID
 // prefix. It includes the peers that only other members list.
-func (c *Client) forgettable(ctx context.Context, text string) ([]string, error) {
+func (c *Client) Forgettable(ctx context.Context, text string) ([]string, error) {
 	p, err := c.Picture(ctx)
 	if err != nil {
 		return nil, err

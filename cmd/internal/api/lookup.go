@@ -97,7 +97,7 @@ func (c *Client) Members(ctx context.Context, req *adminpb.MembersRequest) (Memb
 			return MembersView{}, err
 		}
 		for _, p := range part.GetPeers() {
-			v.Peers = append(v.Peers, peerOf(p))
+			v.Peers = append(v.Peers, PeerOf(p))
 		}
 		v.Missed, v.MissedCount = membersOf(part.GetMissed()), int(part.GetMissedCount())
 		v.Complete = part.GetCoverage() == Complete

@@ -7,13 +7,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/proto/adminpb"
-)
-
-// The health of a route's backend.
-const (
-	Healthy   = "healthy"
-	Unchecked = "unchecked"
-	Unhealthy = "unhealthy"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // RouteView is one row of g2g route list.
@@ -79,7 +73,7 @@ type ProviderView struct {
 }
 
 // Available reports whether calls can go to the provider.
-func (p ProviderView) Available() bool { return p.Health == Healthy || p.Health == Unchecked }
+func (p ProviderView) Available() bool { return health.Available(p.Health) }
 
 // Catalog returns the services of this node and of the given peers, sorted by name. Within a service,
 // available providers come first, the nearest at the top. Members that left or were evicted are omitted.
@@ -91,13 +85,11 @@ func (p Picture) Catalog(peers []PeerView) (entries []ServiceEntry) {
 		}
 		for _, o := range peer.offers {
 			v := ProviderView{
-				ID: peer.ID, Name: peer.Name, Self: peer.ID == p.Self.ID, Protocol: o.GetProtocol(), Health: o.GetHealth(),
-				LatencyMS: peer.LatencyMS, Tags: peer.Tags,
+				ID: peer.ID, Name: peer.Name, Self: peer.ID == p.Self.ID, Protocol: o.GetProtocol(),
+				Health: health.OfProvider(peer.State, peer.Unreachable, o), Tags: peer.Tags,
 			}
-			if peer.State != StateAlive {
-				v.Health = peer.State
-			} else if peer.Unreachable {
-				v.Health = Unreachable
+			if peer.State != StateDead {
+				v.LatencyMS = peer.LatencyMS
 			}
 			byName[o.GetService()] = append(byName[o.GetService()], v)
 		}
@@ -126,17 +118,6 @@ func compareProviders(a, b ProviderView) int {
 	classA, latencyA := rank(a)
 	classB, latencyB := rank(b)
 	return cmp.Or(cmp.Compare(classA, classB), cmp.Compare(latencyA, latencyB), cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID))
-}
-
-// offersOf returns a peer's offers. Older nodes report only the names.
-func offersOf(p *adminpb.Peer) []*adminpb.Offer {
-	offers := p.GetOffers()
-	if len(offers) == 0 {
-		for _, name := range p.GetServes() {
-			offers = append(offers, &adminpb.Offer{Service: name, Protocol: config.ProtocolGRPC, Health: Unchecked})
-		}
-	}
-	return offers
 }
 
 // selfAsPeer describes the local node as a provider.

@@ -21,6 +21,8 @@ type Picture struct {
 	Staleness StalenessView
 	Groups    []GroupView // farthest first
 	Order     []PlaceView
+
+	ProvisionalGroups bool
 }
 
 type selfView struct {
@@ -212,6 +214,13 @@ type NominationView struct {
 	Users         []UseView  `json:"users"`
 	Standing      bool       `json:"standing"` // admits any number of nodes
 	Ends          *time.Time `json:"ends"`     // when the memberships by a standing token end
+
+	record *adminpb.Nomination
+}
+
+// State says whether a node could join with the token at the given time.
+func (n NominationView) State(now time.Time) health.TokenState {
+	return health.StateOfToken(n.record, now)
 }
 
 // UseView records that a node joined with a token.
@@ -225,13 +234,13 @@ type UseView struct {
 func PictureOf(s *adminpb.Snapshot) Picture {
 	p := Picture{Taken: time.UnixMilli(s.GetTimeMs()).UTC(), Peers: make([]PeerView, len(s.GetPeers()))}
 	for i, peer := range s.GetPeers() {
-		p.Peers[i] = peerOf(peer)
+		p.Peers[i] = PeerOf(peer)
 	}
 	p.Self = selfOf(s.GetSelf(), p.Peers)
 	findings := health.Of(s)
 	p.Self.Status.Ready, p.Self.Status.Findings = health.Blocking(findings) == nil, findingsOf(findings)
 	p.Self.Diagnosed = s.GetSelf().GetDiagnosed()
-	p.Staleness = stalenessOf(s)
+	p.Staleness, p.ProvisionalGroups = stalenessOf(s), health.ProvisionalGroups(s)
 	p.Groups, p.Order = groupsOf(s.GetSelf().GetGroups()), orderOf(s.GetSelf().GetOrder())
 	return p
 }
@@ -295,7 +304,8 @@ func countsOf(peers []PeerView) PeerCounts {
 	}
 }
 
-func peerOf(p *adminpb.Peer) PeerView {
+// PeerOf converts a peer from the admin API.
+func PeerOf(p *adminpb.Peer) PeerView {
 	leaf, tags := leafOf(p.GetLeaf()), p.GetTags()
 	if tags == nil {
 		tags = map[string]string{}
@@ -307,7 +317,7 @@ func peerOf(p *adminpb.Peer) PeerView {
 		Depth: p.GetDepth(), NominatedBy: p.GetNominatedBy(), Active: p.GetActive(),
 		Group: p.GetGroup(), Position: p.GetPosition(), LatencyMS: p.LatencyMs, MedianMS: p.MedianMs, P99MS: p.P99Ms,
 		FirstSeen: atMilli(p.GetFirstSeenMs()), LastExchange: atMilli(p.GetLastExchangeMs()),
-		Leaf: leaf, chain: linksOf(p.GetChain()), offers: offersOf(p),
+		Leaf: leaf, chain: linksOf(p.GetChain()), offers: health.Offers(p),
 		Via: health.RelayName(p.GetVia()), Throttled: p.GetVia().GetThrottled(), Relays: relaysOf(p.GetRelays()),
 		OffersRelay: p.GetOffersRelay(), DialFailures: dialFailuresOf(p.GetDialFailures()),
 	}
@@ -348,7 +358,7 @@ func NominationOf(n *adminpb.Nomination) NominationView {
 		Uses: n.GetUses(), Used: n.GetUsed(), UsesLeft: n.GetUses() - min(n.GetUses(), n.GetUsed()),
 		NotBefore: AtSecond(n.GetNotBefore()), NotAfter: AtSecond(n.GetNotAfter()), RevokedAt: AtSecond(n.GetRevokedAt()),
 		For: n.GetFor(), Label: n.GetLabel(), MayNominate: n.GetMayNominate(), Users: make([]UseView, len(n.GetUsers())),
-		Standing: n.GetStanding(), Ends: AtSecond(n.GetEnds()),
+		Standing: n.GetStanding(), Ends: AtSecond(n.GetEnds()), record: n,
 	}
 	for i, u := range n.GetUsers() {
 		view.Users[i] = UseView{ID: u.GetId(), Name: u.GetName(), Time: AtSecond(u.GetTime())}

@@ -7,6 +7,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // proxy checks the backends of the routes and the providers of the forwards. An older node does not
@@ -18,7 +19,7 @@ func (d *doctor) proxy(ctx context.Context, node *api.Client, c config.Config, p
 			caveat = "; routes added to " + config.FileName + " take effect on restart"
 		}
 		for _, r := range c.Routes {
-			routes = append(routes, api.RouteView{Service: r.Service, Backend: r.Address, Health: api.Unchecked})
+			routes = append(routes, api.RouteView{Service: r.Service, Backend: r.Address, Health: health.Unchecked})
 		}
 		for _, f := range c.Forwards {
 			forwards = append(forwards, api.ForwardView{Service: f.Service})
@@ -40,7 +41,7 @@ func (d *doctor) routes(ctx context.Context, routes []api.RouteView, caveat stri
 	ctx, cancel := context.WithTimeout(ctx, answerTime)
 	defer cancel()
 	for _, r := range routes {
-		if r.Health == api.Unhealthy {
+		if r.Health == health.Unhealthy {
 			continue // the node reports it as a finding
 		}
 		conn, err := new(net.Dialer).DialContext(ctx, "tcp", r.Backend)

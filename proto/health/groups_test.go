@@ -1,0 +1,39 @@
+package health
+
+import (
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+func TestProvisionalGroups(t *testing.T) {
+	for name, c := range map[string]struct {
+		uptime          time.Duration
+		recent, noGroup int // of four peers
+		want            bool
+	}{
+		"settled":              {time.Hour, 0, 0, false},
+		"just started":         {time.Minute, 0, 0, true},
+		"one new peer":         {time.Hour, 1, 0, false},
+		"half the peers new":   {time.Hour, 2, 0, true},
+		"half without a group": {time.Hour, 0, 2, true},
+	} {
+		s := with(network("alive", "alive", "alive", "alive"), func(s *adminpb.Self) { s.UptimeMs = c.uptime.Milliseconds() })
+		for i, p := range s.Peers {
+			p.Position, p.FirstSeenMs = uint32(i+1), now.Add(-time.Hour).UnixMilli()
+			if i < c.recent {
+				p.FirstSeenMs = now.Add(-time.Minute).UnixMilli()
+			}
+			if i >= c.noGroup {
+				p.Group = "A"
+			}
+		}
+		if got := ProvisionalGroups(s); got != c.want {
+			t.Errorf("%s: got %t", name, got)
+		}
+	}
+	if ProvisionalGroups(network()) {
+		t.Error("a node without peers has provisional groups")
+	}
+}
