@@ -1,6 +1,7 @@
 package cmd
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -36,28 +37,28 @@ if there are any. On a client-mode member, the command changes only its own list
 	}
 	f := cli.Output(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
-		var v api.ForgottenView
-		err := a.ask(c.Context(), func(node *api.Client) (err error) {
-			v, err = node.Forget(c.Context(), args[0])
-			return orTooOld(err, "g2g forget")
-		})
-		if err != nil {
-			return err
-		}
-		err = cli.WriteObject(a.Out, f.Value, v, strings.Join(v.Peers, ","), []cli.Field{
-			{Label: "peer", Value: cli.List(v.Peers)},
-			{Label: "forgotten by", Value: cli.Count(v.Forgot, "node")},
-			{Label: "not listed by", Value: cli.Count(v.Unlisted, "node")},
-		})
-		if err != nil {
-			return err
-		}
-		if v.Clients {
-			a.Warn("client-mode members were not asked; run g2g forget on each one, or wait for dead.keep to pass")
-		}
-		return forgetGap(v)
+		return a.ask(c.Context(), func(node *api.Client) error { return a.forget(c.Context(), node, args[0], f.Value) })
 	}
 	return c
+}
+
+func (a *app) forget(ctx context.Context, node *api.Client, peer, format string) error {
+	v, err := node.Forget(ctx, peer)
+	if err != nil {
+		return orTooOld(err, "g2g forget")
+	}
+	err = cli.WriteObject(a.Out, format, v, strings.Join(v.Peers, ","), []cli.Field{
+		{Label: "peer", Value: cli.List(v.Peers)},
+		{Label: "forgotten by", Value: cli.Count(v.Forgot, "node")},
+		{Label: "not listed by", Value: cli.Count(v.Unlisted, "node")},
+	})
+	if err != nil {
+		return err
+	}
+	if v.Clients {
+		a.Warn("client-mode members were not asked; run g2g forget on each one, or wait for dead.keep to pass")
+	}
+	return forgetGap(v)
 }
 
 // forgetGap returns an error if some server-mode members may still list the peer, or if none did.

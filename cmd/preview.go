@@ -24,6 +24,9 @@ type changeOptions struct {
 	dryRun, force bool
 	seenWithin    *time.Duration // nil unless the flag is set
 	format        *cli.Format
+
+	// review, if set, receives the preview in place of the table of members. An error cancels the change.
+	review func(api.RuledView) error
 }
 
 func (o *changeOptions) addFlags(c *cobra.Command, formats ...string) {
@@ -110,7 +113,11 @@ func (a *app) showPreview(preview api.RuledView, c change) error {
 	if c.dryRun {
 		to = a.Out
 	}
-	if len(preview.Members) > 0 && (c.dryRun && c.format.Value == cli.AsTable || !c.dryRun && (c.asks || !a.Quiet)) {
+	if c.review != nil {
+		if err := c.review(preview); err != nil {
+			return err
+		}
+	} else if len(preview.Members) > 0 && (c.dryRun && c.format.Value == cli.AsTable || !c.dryRun && (c.asks || !a.Quiet)) {
 		if err := admissionListing(time.Now(), true).Write(to, cli.AsTable, preview.Members); err != nil {
 			return err
 		}
@@ -127,17 +134,20 @@ func (a *app) showPreview(preview api.RuledView, c change) error {
 	return nil
 }
 
-// reportDifferences reports what a change did beyond its preview.
-func (a *app) reportDifferences(preview, done api.RuledView) {
+// unlistedEffects returns the members that a later result treats in a way that the preview did not list.
+func unlistedEffects(preview, later api.RuledView) []api.AdmissionView {
 	type effect struct{ id, action string }
 	listed := map[effect]bool{}
 	for _, m := range preview.Members {
 		listed[effect{m.ID, m.Action}] = true
 	}
-	for _, m := range done.Members {
-		if !listed[effect{m.ID, m.Action}] {
-			a.Warn("the network changed after the preview; also applied: %s %s (%s)", m.Action, m.Label(), m.ID)
-		}
+	return api.Matching(later.Members, func(m api.AdmissionView) bool { return !listed[effect{m.ID, m.Action}] })
+}
+
+// reportDifferences reports what a change did beyond its preview.
+func (a *app) reportDifferences(preview, done api.RuledView) {
+	for _, m := range unlistedEffects(preview, done) {
+		a.Warn("the network changed after the preview; also applied: %s %s (%s)", m.Action, m.Label(), m.ID)
 	}
 	for _, warning := range done.Warnings {
 		if !slices.Contains(preview.Warnings, warning) {

@@ -79,20 +79,29 @@ and are lost on restart. A node can have up to 64 tags, with a total size of up 
 	}
 	f := cli.Output(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
-		set := map[string]string{}
-		for _, tag := range args {
-			if err := pki.CheckTag(tag); err != nil {
-				return cli.WrongUsage(err.Error(), "try zone=eu")
-			}
-			key, value, _ := strings.Cut(tag, "=")
-			if _, twice := set[key]; twice {
-				return cli.WrongUsage(fmt.Sprintf("tag %s is specified more than once", key), "")
-			}
-			set[key] = value
+		set, err := parseTags(args)
+		if err != nil {
+			return err
 		}
-		return a.tellTags(c, f.Value, set, nil)
+		return a.tellTags(c.Context(), f.Value, set, nil)
 	}
 	return c
+}
+
+// parseTags parses KEY=VALUE arguments.
+func parseTags(args []string) (map[string]string, error) {
+	set := map[string]string{}
+	for _, tag := range args {
+		if err := pki.CheckTag(tag); err != nil {
+			return nil, cli.WrongUsage(err.Error(), "try zone=eu")
+		}
+		key, value, _ := strings.Cut(tag, "=")
+		if _, twice := set[key]; twice {
+			return nil, cli.WrongUsage(fmt.Sprintf("tag %s is specified more than once", key), "")
+		}
+		set[key] = value
+	}
+	return set, nil
 }
 
 func (a *app) tagsRemoveCommand() *cobra.Command {
@@ -108,14 +117,21 @@ Exits with status 5 if a tag is not found.`,
 	}
 	f := cli.Output(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
-		for _, key := range args {
-			if err := pki.CheckTag(key + "="); err != nil || strings.Contains(key, "=") {
-				return cli.WrongUsage(fmt.Sprintf("invalid tag key %q", key), "specify only the key, such as zone")
-			}
+		if err := checkTagKeys(args); err != nil {
+			return err
 		}
-		return a.tellTags(c, f.Value, nil, args)
+		return a.tellTags(c.Context(), f.Value, nil, args)
 	}
 	return c
+}
+
+func checkTagKeys(keys []string) error {
+	for _, key := range keys {
+		if err := pki.CheckTag(key + "="); err != nil || strings.Contains(key, "=") {
+			return cli.WrongUsage(fmt.Sprintf("invalid tag key %q", key), "specify only the key, such as zone")
+		}
+	}
+	return nil
 }
 
 // oneOrMore takes one argument or more.
@@ -126,8 +142,8 @@ func oneOrMore(name string) cobra.PositionalArgs {
 }
 
 // tellTags changes tags and, but for people, prints all that the node has then.
-func (a *app) tellTags(c *cobra.Command, f string, set map[string]string, remove []string) error {
-	tags, err := a.changeTags(c.Context(), set, remove)
+func (a *app) tellTags(ctx context.Context, f string, set map[string]string, remove []string) error {
+	tags, err := a.changeTags(ctx, set, remove)
 	if err != nil {
 		return err
 	}

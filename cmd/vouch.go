@@ -42,18 +42,8 @@ Exits with status 4 if this node lacks the authority, or 5 if the peer is not fo
 	c.RunE = func(c *cobra.Command, args []string) error {
 		var ruled api.RuledView
 		ctx, asks := c.Context(), a.interactive() && !*yes
-		err := a.askAs(ctx, *key, func(node *api.Client, founder *pki.Identity) error {
-			peer, err := node.Member(ctx, args[0], true)
-			if err != nil {
-				return err
-			}
-			req := &adminpb.VouchRequest{Peer: peer.ID, Founder: founder != nil}
-			ruled, err = a.carryOut(ctx, node, change{
-				changeOptions: &o, asks: asks, confirm: a.askToProceed(ctx, asks, "Reinstate "+peer.Name+"?"),
-				preview: &adminpb.PreviewRequest{Request: &adminpb.PreviewRequest_Vouch{Vouch: req}},
-				apply:   func() (api.RuledView, error) { return node.Vouch(ctx, peer.ID, founder) },
-			})
-			ruled.ID, ruled.Name = peer.ID, peer.Name
+		err := a.askAs(ctx, *key, func(node *api.Client, founder *pki.Identity) (err error) {
+			ruled, err = a.vouch(ctx, node, args[0], &o, founder, asks)
 			return err
 		})
 		if err != nil {
@@ -66,6 +56,23 @@ Exits with status 4 if this node lacks the authority, or 5 if the peer is not fo
 		return cli.WriteObject(a.Out, o.format.Value, ruled, "", nil)
 	}
 	return c
+}
+
+func (a *app) vouch(
+	ctx context.Context, node *api.Client, text string, o *changeOptions, founder *pki.Identity, asks bool,
+) (api.RuledView, error) {
+	peer, err := node.Member(ctx, text, true)
+	if err != nil {
+		return api.RuledView{}, err
+	}
+	req := &adminpb.VouchRequest{Peer: peer.ID, Founder: founder != nil}
+	ruled, err := a.carryOut(ctx, node, change{
+		changeOptions: o, asks: asks, confirm: a.askToProceed(ctx, asks, "Reinstate "+peer.Name+"?"),
+		preview: &adminpb.PreviewRequest{Request: &adminpb.PreviewRequest_Vouch{Vouch: req}},
+		apply:   func() (api.RuledView, error) { return node.Vouch(ctx, peer.ID, founder) },
+	})
+	ruled.ID, ruled.Name = peer.ID, peer.Name
+	return ruled, err
 }
 
 func (a *app) tellVouched(r api.RuledView) {

@@ -114,33 +114,52 @@ PEER is a node name, an ID or a unique ID prefix. Exits with status 5 if the pee
 	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		return a.ask(c.Context(), func(node *api.Client) error {
-			p, err := node.PictureWith(c.Context(), args[0])
+			view, now, err := explain(c.Context(), node, args[0])
 			if err != nil {
 				return err
 			}
-			peer, err := api.Resolve(p.Peers, args[0])
-			if err != nil {
-				return err
-			}
-			view, err := askWhy(c.Context(), node, p, peer)
-			if err != nil {
-				return err
-			}
-			return cli.WriteObject(a.Out, f.Value, view, peer.Name, whyFields(view, p.Taken))
+			return cli.WriteObject(a.Out, f.Value, view, view.Name, whyFields(view, now))
 		})
 	}
 	return c
 }
 
-// askWhy asks for what stands behind a peer's place in a picture.
-func askWhy(ctx context.Context, c *api.Client, p api.Picture, peer api.PeerView) (whyView, error) {
+// explain returns the measurements of the peer that text refers to, and the node's time.
+func explain(ctx context.Context, node *api.Client, text string) (whyView, time.Time, error) {
+	p, err := node.PictureWith(ctx, text)
+	if err != nil {
+		return whyView{}, time.Time{}, err
+	}
+	peer, err := api.Resolve(p.Peers, text)
+	if err != nil {
+		return whyView{}, time.Time{}, err
+	}
 	ctx, cancel := context.WithTimeout(ctx, api.CallTimeout)
 	defer cancel()
-	reply, err := c.RPC.Why(ctx, &adminpb.WhyRequest{Peer: peer.ID})
+	reply, err := node.RPC.Why(ctx, &adminpb.WhyRequest{Peer: peer.ID})
 	if err != nil {
-		return whyView{}, err
+		return whyView{}, time.Time{}, err
 	}
-	return whyOf(p, peer, reply), nil
+	return whyOf(p, peer, reply), p.Taken, nil
+}
+
+// reasons summarizes the view for the dashboard.
+func (v whyView) reasons() []string {
+	state := "heartbeat: " + v.Age.Why
+	if d := v.Verdict; d != nil {
+		state = "declared dead " + cli.Milliseconds(d.AgeMS) + " after its last heartbeat: " + d.Why
+		if d.LimitMS > 0 && d.AgeMS > d.LimitMS {
+			state += " (" + cli.Milliseconds(d.LimitMS) + ")"
+		}
+	}
+	reasons := []string{state}
+	if failures := v.Connection.Failures; len(failures) > 0 {
+		reasons = append(reasons, "dial failed: "+failures[0].Address+": "+failures[0].Error)
+	}
+	if v.Position.Position == 0 {
+		return append(reasons, v.Position.Why)
+	}
+	return append(reasons, "group: "+v.Group.Why, "order: "+v.Position.Why)
 }
 
 func whyOf(p api.Picture, peer api.PeerView, reply *adminpb.WhyResponse) whyView {
@@ -191,11 +210,16 @@ func whyAge(p api.Picture, peer api.PeerView) whyAgeView {
 		view.Why = "no longer monitored; a newer heartbeat or member record will mark the peer alive again"
 	case peer.State == api.StateEvicted:
 		view.Why = "not monitored because the peer is no longer a member; see g2g peers --evicted"
+	case peer.State == api.StateLate && peer.LimitMS > 0:
+		view.Why = "exceeds this peer's threshold of " + cli.Milliseconds(peer.LimitMS) + "; probing the peer"
 	case view.OwnMS == 0:
 		view.Why = "heartbeat age is not monitored: this node just started, " +
 			"or its view is full and the peer is not an active peer"
 	case view.AgeMS <= s.LimitMS:
 		view.Why = "within the failure threshold of " + limit
+		if view.DirectLimitMS > 0 {
+			view.Why += "; the direct threshold, for an age that the peer reports itself, is " + cli.Milliseconds(view.DirectLimitMS)
+		}
 	case view.Suspect:
 		view.Why = fmt.Sprintf("exceeds both the failure threshold of %s and the %s allowed for this peer's "+
 			"heartbeat interval; probing the peer", limit, own)
@@ -213,6 +237,9 @@ func whyGroup(p api.Picture, peer api.PeerView, floor float64) whyGroupView {
 	view := whyGroupView{Letter: peer.Group, Floor: floor,
 		Why: "RTT has not been measured, so the peer has no latency group and is queried last"}
 	i := slices.IndexFunc(p.Groups, func(g api.GroupView) bool { return g.Letter == peer.Group })
+	if peer.State != api.StateAlive && peer.State != api.StateLate {
+		i = -1 // it keeps its letter until the groups are rebuilt
+	}
 	switch {
 	case i < 0 && peer.Mode == api.ModeClient:
 		view.Why = "RTT cannot be measured because client-mode peers do not accept connections"
