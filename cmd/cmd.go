@@ -217,7 +217,7 @@ func (a *app) addCommands(root *cobra.Command) {
 	add(groupLook, a.topCommand(), a.statusCommand(), a.peersCommand(), a.groupsCommand(), a.orderCommand(), a.whyCommand(), a.stalenessCommand(),
 		a.eventsCommand(), a.waitCommand(), a.servicesCommand(), a.signatureCommand(), a.pingCommand(), a.queryCommand(), a.broadcastCommand(),
 		a.catalogCommand(), doctor.NewCommand(a.App))
-	add(groupOther, a.configCommand(), demo.NewCommand(a.App), bench.NewCommand(a.App), sim.NewCommand(a.App), a.generateCommand(), a.versionCommand(),
+	add(groupOther, a.configCommand(), demo.NewCommand(a.App, connectDashboard), bench.NewCommand(a.App), sim.NewCommand(a.App), a.generateCommand(), a.versionCommand(),
 		a.completionCommand(), a.docsCommand())
 	for _, c := range root.Commands() {
 		c.SuggestFor = otherNames[c.Name()]

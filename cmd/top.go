@@ -33,26 +33,30 @@ type topFlags struct {
 	theme          string
 	ascii, mouse   bool
 	size           string
+	view, filter   string
 }
 
 func (a *app) topCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "top",
 		Short: "Open a live dashboard of the network",
-		Long: `Opens a terminal dashboard that shows the network as this node sees it. The second line of the
-screen summarizes peer health, latency, the query order, data divergence and the next certificate
-to expire. The panels below that line show the details.
+		Long: `Opens a terminal dashboard that shows the network as this node sees it. The overview has the
+latency groups, the query order and each peer's signature staleness, below a summary of what is
+wrong. Keys 2 to 5 open the views for a peer, events, services and tokens. Press ? for all keys.
 
 Press < and > to step through the last ten minutes of history. If the node stops, the dashboard
 keeps the last data on screen and reconnects when the node returns.
 
-The dashboard is read-only by default. With --allow-actions, you can also ping peers, rotate the
-certificate and issue tokens. Each action displays the equivalent g2g command.
+The dashboard is read-only by default. With --allow-actions, you can ping, evict, vouch for and
+forget peers, issue and revoke tokens, edit this node's tags and rotate its certificate. Every
+change needs confirmation, and shows the equivalent g2g command.
 
 Use --record to save a session to a file and --replay to view it later without a running node.
 Without a terminal, the command exits with status 2 unless you pass --once or --batch.`,
 		Example: `  g2g top
   g2g top --once                          # print one screen as text
+  g2g top --once --view services
+  g2g top --filter tag:zone=eu --allow-actions
   g2g top --record trouble.jsonl          # record the session
   g2g top --replay trouble.jsonl`,
 		Args: cli.ExactArgs(0),
@@ -64,13 +68,17 @@ Without a terminal, the command exits with status 2 unless you pass --once or --
 	c.Flags().StringVar(&f.record, "record", "", "record the session to this file, which must not already exist")
 	c.Flags().StringVar(&f.replay, "replay", "", "replay this recording instead of connecting to a node")
 	c.Flags().BoolVar(&f.actions, "allow-actions", false,
-		"enable the keys that ping peers, rotate the certificate and issue tokens")
+		"enable the keys that change the node or the network, such as evict")
 	cli.DurationFlag(c, &f.interval, "interval", time.Second, "minimum time between updates (at least 200ms)")
 	c.Flags().StringVar(&f.theme, "theme", "auto", "color theme: "+strings.Join(tui.Themes, "|"))
 	c.Flags().BoolVar(&f.ascii, "ascii", false, "draw with ASCII characters only")
 	c.Flags().BoolVar(&f.mouse, "mouse", false, "enable mouse clicks and scrolling")
 	c.Flags().StringVar(&f.size, "size", "", "size of text output as WIDTHxHEIGHT (default: the terminal size, or 120x36)")
 	cli.MustComplete(c, "theme", cobra.FixedCompletions(tui.Themes, cobra.ShellCompDirectiveNoFileComp))
+	c.Flags().StringVar(&f.view, "view", tui.Views[0], "view to open: "+strings.Join(tui.Views, "|"))
+	c.Flags().StringVarP(&f.filter, "filter", "f", "", "initial filter, as typed after /")
+	cli.MustComplete(c, "view", cobra.FixedCompletions(tui.Views, cobra.ShellCompDirectiveNoFileComp))
+	cli.MustComplete(c, "filter", a.completeFilter)
 	c.RunE = func(c *cobra.Command, _ []string) error { return a.top(c.Context(), f) }
 	return c
 }
@@ -88,6 +96,8 @@ func (f *topFlags) check() error {
 		return cli.WrongUsage("--record and --replay cannot be used together", "")
 	case !slices.Contains(tui.Themes, f.theme):
 		return cli.WrongUsage(fmt.Sprintf("unknown theme %q", f.theme), "valid themes: "+strings.Join(tui.Themes, ", "))
+	case !slices.Contains(tui.Views, f.view):
+		return cli.WrongChoice("view", f.view, tui.Views)
 	case f.actions && (f.replay != "" || f.once || f.batch):
 		return cli.WrongUsage("--allow-actions cannot be used with --replay, --once or --batch", "")
 	}
@@ -105,6 +115,7 @@ func (a *app) top(ctx context.Context, f *topFlags) error {
 	}
 	opt := tui.Options{
 		In: a.In, Out: a.Out, Interval: f.interval, Theme: f.theme, ASCII: f.ascii || a.ASCII(), Mouse: f.mouse, AllowActions: f.actions,
+		View: f.view, Filter: f.filter, ParseFilter: dashboardFilter,
 	}
 	if err := a.topSource(&opt, f); err != nil {
 		return err
@@ -148,11 +159,10 @@ func (a *app) topSource(opt *tui.Options, f *topFlags) error {
 	if err != nil {
 		return err
 	}
-	opt.Name = dir
 	if a.DirFlag != "" {
 		opt.Dir = cli.ShellWord(dir)
 	}
-	opt.Dial = api.TopDial(dir)
+	connectDashboard(opt, dir)
 	return nil
 }
 

@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -28,7 +30,10 @@ func TestTopShowsTheNumbersOfTheCommands(t *testing.T) {
 		if err := json.Unmarshal([]byte(status.out), &told); err != nil || screen.code != cli.ExitDone {
 			t.Fatalf("%s: %v, exit %d %s", name, err, screen.code, screen.err)
 		}
-		want := []string{fmt.Sprintf("%d alive", told.Peers.Alive), fmt.Sprintf("(n %d)", told.LimitN), fmt.Sprintf("threshold %.1fs", float64(told.LimitMS)/1000)}
+		want := []string{fmt.Sprintf("threshold %.1fs via gossip", float64(told.LimitMS)/1000)}
+		if !regexp.MustCompile(fmt.Sprintf(` %d (peers )?alive`, told.Peers.Alive)).MatchString(screen.out) {
+			t.Errorf("%s: the screen does not count %d live peers\n%s", name, told.Peers.Alive, screen.out)
+		}
 		peers := run(t, "", nil, "peers", "-o", "json", "--dir", f.Dir)
 		var views []api.PeerView
 		if err := json.Unmarshal([]byte(peers.out), &views); err != nil {
@@ -59,7 +64,7 @@ func TestTopAsText(t *testing.T) {
 		t.Errorf("exit %d: %s\n%s", got.code, got.err, got.out)
 	}
 	again := run(t, "", nil, "top", "--once", "--replay", kept)
-	if again.code != cli.ExitDone || !strings.Contains(again.out, fmt.Sprintf("● %d alive", len(clitest.LastSnapshot(t, "../tui/testdata/well.jsonl").Peers))) || !strings.Contains(again.out, "1 event") {
+	if again.code != cli.ExitDone || !strings.Contains(again.out, fmt.Sprintf("● %d peers alive", len(clitest.LastSnapshot(t, "../tui/testdata/well.jsonl").Peers))) || !strings.Contains(again.out, "1 event") {
 		t.Errorf("the recording shows, exit %d: %s\n%s", again.code, again.err, again.out)
 	}
 	for _, c := range []struct {
@@ -71,6 +76,8 @@ func TestTopAsText(t *testing.T) {
 		{"top --once --dir " + t.TempDir(), cli.ExitUnreachable, "no node is running"},
 		{"top --once --size 80", cli.ExitUsage, "expected WIDTHxHEIGHT"},
 		{"top --once --theme pink --dir " + f.Dir, cli.ExitUsage, "unknown theme"},
+		{"top --once --view pods", cli.ExitUsage, "services"},
+		{"top --once --filter colour:red --dir " + f.Dir, cli.ExitUsage, "filter key"},
 		{"top --once -n 3", cli.ExitUsage, "-n requires --batch"},
 		{"top --once --interval 1ms", cli.ExitUsage, "at least 200ms"},
 		{"top --once --allow-actions", cli.ExitUsage, "--allow-actions cannot be used with"},
@@ -107,6 +114,45 @@ func TestTopInALocale(t *testing.T) {
 		got := run(t, "", strings.Fields(environ), "top", "--once", "--dir", f.Dir)
 		if got.code != cli.ExitDone || strings.ContainsFunc(got.out, func(r rune) bool { return r > 0x7f }) == ascii {
 			t.Errorf("%q: exit %d\n%s", environ, got.code, got.out)
+		}
+	}
+}
+
+// A filter selects the same peers in the dashboard as in g2g peers.
+func TestTopFiltersLikePeers(t *testing.T) {
+	s := clitest.FakePicture()
+	s.Peers[0].Tags, s.Peers[0].Serves, s.Peers[0].Group = map[string]string{"zone": "eu"}, []string{"hello.Greeter"}, "A"
+	s.Peers[1].Tags, s.Peers[2].Via = map[string]string{"zone": "us"}, &adminpb.Relay{Id: clitest.FakeID(2), Name: "node-b"}
+	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{s}})
+	row := regexp.MustCompile(`(?m)^[ ▸]\S [a-z ]+ (node-[b-d]) `)
+	shown := func(filter string) (names []string) {
+		screen := run(t, "", nil, "top", "--once", "--size", "80x24", "--filter", filter, "--dir", f.Dir)
+		for _, match := range row.FindAllStringSubmatch(screen.out, -1) {
+			names = append(names, match[1])
+		}
+		return slices.Sorted(slices.Values(names))
+	}
+	filters := []string{
+		"state:dead", "mode:server", "reason:silent", "name:*-[bc]", "serves:hello.*", "via:node-b", "tag:zone=eu", "tag:zone",
+		"group:A", "unreachable:true",
+	}
+	for key := range filterKeys {
+		if !slices.ContainsFunc(filters, func(f string) bool { return strings.HasPrefix(f, key+":") }) {
+			t.Errorf("the filter key %s is not tested", key)
+		}
+	}
+	for _, filter := range filters {
+		want := strings.Fields(run(t, "", nil, "peers", "--filter", filter, "-o", "name", "--dir", f.Dir).out)
+		if got := shown(filter); len(want) == 0 || !slices.Equal(got, slices.Sorted(slices.Values(want))) {
+			t.Errorf("%s: top shows %q, and peers lists %q", filter, got, want)
+		}
+	}
+	for filter, want := range map[string]string{
+		"service:hello.Greeter": "node-b", "service:g2g.example:7401": "node-b", "state:silent": "node-c", "group:a": "node-b",
+		"E-D": "node-d", "tag:zone !state:dead": "node-b",
+	} {
+		if got := strings.Join(shown(filter), " "); got != want {
+			t.Errorf("%s: top shows %q, want %q", filter, got, want)
 		}
 	}
 }

@@ -2,7 +2,6 @@ package tui
 
 import (
 	"context"
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
@@ -29,12 +28,14 @@ type Control struct {
 type call struct {
 	command string
 	do      func(ctx context.Context, node adminpb.AdminClient) (string, error)
+	secret  bool // the result is a token, which must be shown in full
 }
 
 // doneMsg is how a call ended.
 type doneMsg struct {
 	command, text string
 	err           error
+	secret        bool
 }
 
 const (
@@ -52,18 +53,28 @@ func calling(ctx context.Context, dial Dial) func(call) tea.Cmd {
 			defer cancel()
 			conn, err := dial(ctx)
 			if err != nil {
-				return doneMsg{c.command, "", err}
+				return doneMsg{c.command, "", err, c.secret}
 			}
 			defer conn.Close()
 			text, err := c.do(ctx, conn)
-			return doneMsg{c.command, text, err}
+			return doneMsg{c.command, text, err, c.secret}
 		}
 	}
 }
 
 func (m *model) done(d doneMsg) {
+	if d.secret {
+		m.ui.dialog = nil
+	}
 	if d.err != nil {
 		m.fail(d.command + ": " + reason(d.err))
+		return
+	}
+	if d.secret {
+		m.ui.note = ""
+		m.ui.dialog = &dialog{
+			title: "New token", text: "This token is shown only once. Pass it to g2g join.", secret: d.text, command: d.command, phase: finished,
+		}
 		return
 	}
 	if d.text == "" {
@@ -104,12 +115,28 @@ func (m *model) pressDo(k tea.KeyMsg) tea.Cmd {
 		}
 		m.note("mouse off")
 		return tea.DisableMouse
+	case key.Matches(k, keys.Why):
+		return m.openWhy()
 	case key.Matches(k, keys.Ping):
 		return m.ping()
 	case key.Matches(k, keys.Rotate):
-		m.ask(m.at("g2g cert rotate"), "Rotate this node's certificate?", rotate)
+		m.ask("Rotate this node's certificate?", call{command: m.at("g2g cert rotate"), do: rotate})
 	case key.Matches(k, keys.Nominate):
-		m.ask(m.at("g2g nominate"), "Issue a single-use server-mode token, valid for 30m?", nominate)
+		m.ask("Issue a single-use server-mode token, valid for 30m?", call{command: m.at("g2g nominate"), do: nominate, secret: true})
+	case key.Matches(k, keys.Evict):
+		return m.onPeer("Evict", m.opt.Console.Evict)
+	case key.Matches(k, keys.Vouch):
+		return m.vouch()
+	case key.Matches(k, keys.Forget):
+		return m.onPeer("Forget", m.opt.Console.Forget)
+	case key.Matches(k, keys.Revoke):
+		return m.revokeToken()
+	case key.Matches(k, keys.Tags):
+		m.editTags()
+	case keys.disabled(k) && m.link.replay:
+		m.fail("a recording is read-only")
+	case keys.disabled(k):
+		m.fail("read-only; run g2g top --allow-actions to use this key")
 	}
 	for i, b := range keys.Controls {
 		if key.Matches(k, b) {
@@ -141,33 +168,38 @@ func (m *model) save(ending string, write func(io.Writer) error) {
 	m.note(text)
 }
 
-// selected is the peer under the cursor.
+const noPeerSelected = "no peer is selected"
+
+// selected returns the peer that the screen shows as selected, or nil.
 func (m *model) selected() *adminpb.Peer {
-	if m.pic == nil {
+	if m.pic == nil || m.ui.page.isList() {
 		return nil
 	}
-	return m.pic.byID[m.ui.cursor]
+	p := m.pic.byID[m.ui.cursor]
+	if p == nil || m.ui.page == overviewPage && !m.ui.filter.matches(p) {
+		return nil
+	}
+	return p
 }
 
-// copyID puts the selected peer's ID into the clipboard, by the terminal's OSC 52. Terminals without it ignore that.
+// copyID puts the ID of the selected peer or token into the clipboard.
 func (m *model) copyID() tea.Cmd {
-	p := m.selected()
-	if p == nil {
-		m.fail("no peer is selected")
+	id := m.selected().GetId()
+	if m.ui.page == tokensPage {
+		id = m.selectedToken().GetTokenId()
+	}
+	if id == "" {
+		m.fail(noPeerSelected)
 		return nil
 	}
-	id := p.GetId()
 	m.note("copied: " + id)
-	return func() tea.Msg {
-		_, _ = fmt.Fprintf(m.opt.Out, "\x1b]52;c;%s\a", base64.StdEncoding.EncodeToString([]byte(id)))
-		return nil
-	}
+	return m.copyText(id)
 }
 
 func (m *model) ping() tea.Cmd {
 	p := m.selected()
 	if p == nil {
-		m.fail("no peer is selected")
+		m.fail(noPeerSelected)
 		return nil
 	}
 	c := call{command: m.at(fmt.Sprintf("g2g ping %s -c %d", name(p), pings))}
@@ -197,12 +229,15 @@ func ping(ctx context.Context, node adminpb.AdminClient, p *adminpb.Peer) (strin
 }
 
 // ask wants a y before it acts.
-func (m *model) ask(command, question string, do func(context.Context, adminpb.AdminClient) (string, error)) {
+func (m *model) ask(question string, c call) {
 	p := newPrompt(question, "")
-	p.asks, p.command = true, command
+	p.asks, p.command = true, c.command
 	p.done = func(m *model, _ string) tea.Cmd {
 		m.note("waiting for the node …")
-		return m.call(call{command: command, do: do})
+		if c.secret { // no other dialog may open before the token arrives
+			m.ui.dialog = &dialog{title: "New token", phase: applying}
+		}
+		return m.call(c)
 	}
 	m.ui.prompt = p
 }
@@ -235,6 +270,6 @@ func (m *model) control(c Control) tea.Cmd {
 	return func() tea.Msg {
 		ctx, cancel := context.WithTimeout(context.Background(), actTime)
 		defer cancel()
-		return doneMsg{c.Command(who), "", c.Do(ctx, who)}
+		return doneMsg{command: c.Command(who), err: c.Do(ctx, who)}
 	}
 }

@@ -2,6 +2,7 @@ package tui
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/g2g-net/g2g/proto/adminpb"
 	"github.com/g2g-net/g2g/proto/health"
@@ -44,6 +45,7 @@ func drawBanner(a area, s *scene) {
 		more = fmt.Sprintf(" (+%d in g2g status)", n)
 	}
 	x := a.put(1, 0, reverse|bold|color, label) + 1
-	x = a.put(x, 0, bold|color, fit(health.Text(first), max(0, a.w-x-width(more))))
+	text := strings.Replace(health.Text(first), "the node", "this node", 1)
+	x = a.put(x, 0, bold|color, fit(text, max(0, a.w-x-width(more))))
 	a.put(x, 0, plain, more)
 }

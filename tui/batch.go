@@ -21,7 +21,7 @@ func Batch(ctx context.Context, opt Options, size Size, n int) error {
 		return err
 	}
 	m := newModel(opt, look)
-	if err := m.ui.keys.clash(); err != nil {
+	if err := m.check(); err != nil {
 		return err
 	}
 	m.w, m.h = size.Width, size.Height
@@ -45,7 +45,16 @@ func Batch(ctx context.Context, opt Options, size Size, n int) error {
 		if err != nil {
 			return err
 		}
-		if err := errors.Join(recordTo(opt.Record, eventsMsg{fresh(m.behind, events)}), recordTo(opt.Record, pictureMsg{s})); err != nil {
+		recorded := recordTo(opt.Record, eventsMsg{fresh(m.behind, events)})
+		tokens := fetchTokens(ctx, conn)
+		if tokens.err != nil && m.ui.page == tokensPage {
+			return fmt.Errorf("list tokens: %w", tokens.err)
+		}
+		if !tokens.same(m.tokens) {
+			recorded = errors.Join(recorded, recordTo(opt.Record, tokens))
+			m.Update(tokens)
+		}
+		if err := errors.Join(recorded, recordTo(opt.Record, pictureMsg{s})); err != nil {
 			return fmt.Errorf("write recording: %w", err)
 		}
 		m.behind = nil // all of them have come again
@@ -82,6 +91,8 @@ func (m *model) batchReplay(n int) error {
 		switch one := one.(type) {
 		case *adminpb.Event:
 			m.Update(eventsMsg{[]*adminpb.Event{one}})
+		case *adminpb.TokensResponse:
+			m.Update(tokensMsg{list: one})
 		case *adminpb.Snapshot:
 			m.Update(pictureMsg{one})
 			if n > 1 {

@@ -1,6 +1,7 @@
 package tui
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -14,6 +15,29 @@ const (
 	alike = 0.05
 	apart = 0.2
 )
+
+// diverged reports whether a running peer holds data of another kind than this node.
+func diverged(p *adminpb.Peer) bool {
+	return distanceOf(p) >= apart && (p.GetState() == "alive" || p.GetState() == "late")
+}
+
+// outliers returns the diverged peers, the farthest first, unless they are the majority.
+func (p *picture) outliers() (outliers []*adminpb.Peer) {
+	compared := 0
+	for _, peer := range p.GetPeers() {
+		if peer.Distance != nil && worse(peer) > 0 && !gone(peer) {
+			compared++
+		}
+		if diverged(peer) {
+			outliers = append(outliers, peer)
+		}
+	}
+	if 2*len(outliers) > compared {
+		return nil
+	}
+	slices.SortStableFunc(outliers, func(a, b *adminpb.Peer) int { return cmp.Compare(distanceOf(b), distanceOf(a)) })
+	return outliers
+}
 
 // An agreement says whether data are alike, and where they go.
 type agreement struct {
@@ -87,7 +111,7 @@ func (p *picture) circles() []circle {
 	out := []circle{{word: "diverged", s: bad}, {word: "drift", s: warn}, {word: "in sync", s: good}}
 	for _, peer := range p.GetPeers() {
 		d := distanceOf(peer)
-		if math.IsNaN(d) || peer.GetState() == "left" || peer.GetState() == "evicted" {
+		if math.IsNaN(d) || gone(peer) {
 			continue
 		}
 		i := 2

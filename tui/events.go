@@ -2,7 +2,6 @@ package tui
 
 import (
 	"fmt"
-	"strings"
 
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
@@ -36,26 +35,12 @@ func (s *scene) chosen(peer string) []*adminpb.Event {
 			peer == "" && s.ui.page == overviewPage && s.ui.zoom == noPanel && minor[e.GetKind()],
 			s.ui.serious && peer == "" && e.GetSeverity() == "info",
 			s.ui.kind != "" && peer == "" && e.GetKind() != s.ui.kind,
-			peer == "" && s.ui.page == eventsPage && !eventFits(e, s.ui.filter):
+			peer == "" && s.ui.page == eventsPage && !textMatches(e.GetName()+" "+e.GetKind()+" "+e.GetDetail(), s.ui.filter.text):
 		default:
 			out = append(out, e)
 		}
 	}
 	return out
-}
-
-func eventFits(e *adminpb.Event, filter string) bool {
-	text := strings.ToLower(e.GetName() + " " + e.GetKind() + " " + e.GetDetail())
-	for _, w := range strings.Fields(strings.ToLower(filter)) {
-		w, not := strings.CutPrefix(w, "!")
-		if _, value, ok := strings.Cut(w, ":"); ok {
-			w = value
-		}
-		if strings.Contains(text, w) == not {
-			return false
-		}
-	}
-	return true
 }
 
 // kinds are those of the events, in the order of their first coming.
@@ -103,37 +88,14 @@ func drawEvents(a area, s *scene, framed bool, title, peer string) {
 func drawTallEvent(a area, s *scene, e *adminpb.Event, named bool) int {
 	drawEvent(a, 0, s, &adminpb.Event{TimeMs: e.GetTimeMs(), Kind: e.GetKind(), Severity: e.GetSeverity(), Name: e.GetName(), Peer: e.GetPeer()}, named)
 	const left, most = 9, 3
-	text := []rune(e.GetDetail())
-	y := 1
-	for ; len(text) > 0 && y <= most; y++ {
-		n, w := 0, 0
-		for n < len(text) && w+runeWidth(text[n]) <= a.w-left {
-			w += runeWidth(text[n])
-			n++
-		}
-		if n == 0 {
-			break
-		}
-		if y == most {
-			a.put(left, y, plain, fit(string(text), a.w-left))
-			continue
-		}
-		if blank := lastBlank(text[:n]); n < len(text) && blank > 0 {
-			n = blank + 1
-		}
-		a.put(left, y, plain, string(text[:n]))
-		text = text[n:]
+	lines := wrap(e.GetDetail(), a.w-left)
+	if len(lines) > most {
+		lines = append(lines[:most-1], fit(lines[most-1]+" "+lines[most], a.w-left))
 	}
-	return y
-}
-
-func lastBlank(text []rune) int {
-	for i := len(text) - 1; i > 0; i-- {
-		if text[i] == ' ' {
-			return i
-		}
+	for y, line := range lines {
+		a.put(left, y+1, plain, line)
 	}
-	return -1
+	return 1 + len(lines)
 }
 
 func eventsRight(s *scene, n int) []word {
@@ -144,8 +106,8 @@ func eventsRight(s *scene, n int) []word {
 	if s.ui.kind != "" {
 		words = append(words, word{plain, "  " + s.ui.kind})
 	}
-	if s.ui.filter != "" && s.ui.page == eventsPage {
-		words = append(words, word{plain, "  /" + s.ui.filter})
+	if s.ui.filter.text != "" && s.ui.page == eventsPage {
+		words = append(words, word{plain, "  /" + s.ui.filter.text})
 	}
 	if s.ui.eventTop > 0 && s.ui.page == eventsPage {
 		words = append(words, word{warn, fmt.Sprintf("  %d newer above", s.ui.eventTop)})
@@ -165,8 +127,8 @@ func drawEvent(a area, y int, s *scene, e *adminpb.Event, named bool) {
 	x += kind + 1
 	if named {
 		who := e.GetName()
-		if who == "" {
-			who = short(e.GetPeer())
+		if who == "" { // a node's name is not yet known when it is admitted
+			who = s.pic.named(e.GetPeer())
 		}
 		w := min(max(8, a.w/10), 14)
 		a.put(x, y, bold, fit(who, w))

@@ -1,6 +1,7 @@
 package tui
 
 import (
+	"io"
 	"math"
 	"math/rand/v2"
 	"strings"
@@ -55,9 +56,25 @@ func (h hostile) peer() *adminpb.Peer {
 	}
 	for range h.IntN(4) {
 		p.Addresses, p.Services = append(p.Addresses, h.text()), append(p.Services, h.text())
-		p.Chain = append(p.Chain, &adminpb.ChainLink{Subject: h.text(), Nominator: h.text(), IssuedAt: h.whole()})
+		p.Chain = append(p.Chain, &adminpb.ChainLink{Subject: h.text(), Nominator: h.text(), IssuedAt: h.whole(), TokenId: h.text()})
+		p.Offers, p.Tags, p.DirectLimitMs = append(p.Offers, h.offer()), map[string]string{h.text(): h.text()}, h.whole()
 	}
 	return p
+}
+
+func (h hostile) offer() *adminpb.Offer {
+	return &adminpb.Offer{Service: h.text(), Protocol: h.text(), Health: []string{"healthy", "unhealthy", h.text()}[h.IntN(3)]}
+}
+
+func (h hostile) tokens() tokensMsg {
+	list := &adminpb.TokensResponse{}
+	for range h.IntN(30) {
+		list.Nominations = append(list.Nominations, &adminpb.Nomination{
+			TokenId: h.text(), Label: h.text(), Mode: h.text(), NominatorName: h.text(), For: h.text(), Standing: h.IntN(2) == 0,
+			Uses: uint32(h.IntN(3)), Used: uint32(h.IntN(3)), NotAfter: h.whole(), Ends: h.whole(), Users: []*adminpb.TokenUse{{Name: h.text()}},
+		})
+	}
+	return tokensMsg{list: list}
 }
 
 func (h hostile) snapshot(at int64) *adminpb.Snapshot {
@@ -101,7 +118,8 @@ func (h hostile) event() *adminpb.Event {
 	}
 }
 
-var allKeys = strings.Fields("up down k j pgup pgdown g G enter l esc h [ ] 1 2 3 space r / s S c z + - v t ? m a x y backspace p R N")
+var allKeys = strings.Fields("up down k j pgup pgdown g G enter l esc h [ ] 1 2 3 space r / s S c z + - v t ? m a x y backspace p R N " +
+	"4 5 w e V F D T")
 
 // FuzzScreen lets a dashboard bear random pictures, keys and sizes: no line is wider than the screen, there are no more lines
 // than it has, nothing from outside reaches the terminal as a command, and nothing panics.
@@ -111,7 +129,8 @@ func FuzzScreen(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, seed uint64, w, h uint16) {
 		from := hostile{rand.New(rand.NewPCG(seed, 1))}
-		m := newModel(Options{Interval: time.Second, AllowActions: from.IntN(2) == 0}, &look{ascii: from.IntN(4) == 0})
+		opt := Options{Interval: time.Second, AllowActions: from.IntN(2) == 0, Out: io.Discard, Console: &fakeConsole{preview: from.text()}}
+		m := newModel(opt, &look{ascii: from.IntN(4) == 0})
 		now := start
 		m.clockOf, m.now, m.mouse = func() time.Time { return now }, now, true
 		if from.IntN(2) == 0 {
@@ -125,12 +144,13 @@ func FuzzScreen(f *testing.F) {
 				m.Update(pictureMsg{from.snapshot(now.UnixMilli())})
 			case 1:
 				m.Update(eventsMsg{[]*adminpb.Event{from.event(), from.event()}})
+				m.Update(from.tokens())
 			case 2:
 				m.Update(lostMsg{why: from.text(), try: from.IntN(9), next: now.Add(time.Duration(from.IntN(9)) * time.Second)})
 			case 3:
 				m.w, m.h = 40+from.IntN(161), 10+from.IntN(51)
 			default:
-				m.Update(keyOf(allKeys[from.IntN(len(allKeys))]))
+				typeAndFinish(m, allKeys[from.IntN(len(allKeys))])
 			}
 			bounded(t, m)
 		}

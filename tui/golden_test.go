@@ -68,6 +68,34 @@ func TestScreens(t *testing.T) {
 	}
 }
 
+// Each of these faults can be diagnosed from an 80x24 overview.
+func TestFaultsAreNamed(t *testing.T) {
+	for name, want := range map[string]string{
+		"own-stall":  "this node is stalled",
+		"region-cut": "region at",
+		"outlier":    "data outlier",
+		"backend":    "backend unhealthy on node-3",
+		"token":      "join token",
+		"released":   "node-7 stalled", // recorded by 3a0db46
+	} {
+		m := replayed(t, opened(t, name), Size{80, 24})
+		wantOnScreen(t, m, want, "farthest", "Query order: node-", "stalest peer node-")
+		golden(t, name+"-80x24.txt", []byte(m.View()+"\n"))
+	}
+}
+
+func TestListViews(t *testing.T) {
+	var b strings.Builder
+	for _, size := range sizes[1:4] {
+		for _, view := range []struct{ recording, key string }{{"backend", "4"}, {"token", "5"}} {
+			m := replayed(t, opened(t, view.recording), size)
+			type_(m, view.key)
+			b.WriteString(m.View() + "\n\n")
+		}
+	}
+	golden(t, "lists.txt", []byte(b.String()))
+}
+
 func TestPages(t *testing.T) {
 	for _, size := range sizes[:4] {
 		var b strings.Builder

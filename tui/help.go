@@ -101,7 +101,7 @@ var helpLegend = [][]word{
 	},
 	{
 		{good, "▮"}, {plain, " heartbeat  "}, {dim, "·"}, {plain, " no heartbeat  "}, {bold, "┃"}, {plain, " failure threshold  "},
-		{bold, "!"}, {plain, " cert expires soon  "}, {bold, "↓"}, {plain, " data converging"},
+		{bold, "!"}, {plain, " needs attention  "}, {bold, "↓"}, {plain, " data converging"},
 	},
 }
 

@@ -2,8 +2,10 @@ package tui
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/charmbracelet/bubbles/key"
+	tea "github.com/charmbracelet/bubbletea"
 )
 
 // A keyMap is every key that does something. The help page and the foot of the screen are made from it.
@@ -11,14 +13,15 @@ type keyMap struct {
 	Up, Down, PageUp, PageDown, First, Last key.Binding
 	Open, Back, Previous, Next              key.Binding
 
-	Overview, Peer, Events, Pause, Now, Earlier, Later key.Binding
+	Overview, Peer, Events, Services, Tokens, Why key.Binding
+	Pause, Now, Earlier, Later                    key.Binding
 
 	Filter, Sort, Reverse, Columns, Zoom, In, Out key.Binding
 	Serious, Kind                                 key.Binding
 
 	Export, Save, Copy, Mouse, Help, Quit key.Binding
 
-	Ping, Rotate, Nominate key.Binding
+	Ping, Rotate, Nominate, Evict, Vouch, Forget, Revoke, Tags key.Binding
 
 	Controls []key.Binding // of a demo
 }
@@ -37,6 +40,7 @@ func newKeys(actions bool, controls []Control) keyMap {
 		Previous: bind("[", "previous peer", "["), Next: bind("]", "next peer", "]"),
 
 		Overview: bind("1", "overview", "1"), Peer: bind("2", "peer details", "2"), Events: bind("3", "events", "3"),
+		Services: bind("4", "services", "4"), Tokens: bind("5", "tokens", "5"), Why: bind("w", "explain peer", "w"),
 		Pause: bind("space", "pause", " "), Now: bind("r", "reconnect now", "r"),
 
 		Earlier: bind("<", "rewind", "<"), Later: bind(">", "skip forward", ">"),
@@ -50,15 +54,28 @@ func newKeys(actions bool, controls []Control) keyMap {
 		Copy: bind("y", "copy peer ID", "y"), Mouse: bind("m", "toggle mouse", "m"), Help: bind("?", "help", "?"), Quit: bind("q", "quit", "q", "ctrl+c"),
 
 		Ping: bind("p", "ping peer", "p"), Rotate: bind("R", "rotate own cert", "R"),
-		Nominate: bind("N", "issue a token", "N"),
+		Nominate: bind("N", "issue a token", "N"), Evict: bind("e", "evict peer", "e"), Vouch: bind("V", "vouch for peer", "V"),
+		Forget: bind("F", "forget peer", "F"), Revoke: bind("D", "revoke token", "D"), Tags: bind("T", "edit own tags", "T"),
 	}
-	for _, b := range []*key.Binding{&k.Ping, &k.Rotate, &k.Nominate} {
+	for _, b := range k.actions() {
 		b.SetEnabled(actions)
 	}
 	for _, c := range controls {
 		k.Controls = append(k.Controls, bind(c.Key, c.Help, c.Key))
 	}
 	return k
+}
+
+// actions returns the keys that require --allow-actions.
+func (k *keyMap) actions() []*key.Binding {
+	return []*key.Binding{&k.Ping, &k.Evict, &k.Vouch, &k.Forget, &k.Revoke, &k.Tags, &k.Rotate, &k.Nominate}
+}
+
+// disabled reports whether a key belongs to an action that is not allowed.
+func (k keyMap) disabled(pressed tea.KeyMsg) bool {
+	return slices.ContainsFunc(k.actions(), func(b *key.Binding) bool {
+		return !b.Enabled() && slices.Contains(b.Keys(), pressed.String())
+	})
 }
 
 // clash says which key of a control does something else already.
@@ -88,11 +105,17 @@ func (k keyMap) groups() []keyGroup {
 	if k.Ping.Enabled() {
 		act = "Actions"
 	}
+	var actions []key.Binding
+	for _, b := range k.actions() {
+		actions = append(actions, *b)
+	}
 	groups := []keyGroup{
 		{"Navigation", []key.Binding{k.Up, k.Down, k.PageUp, k.PageDown, k.First, k.Last, k.Open, k.Back, k.Previous, k.Next}},
-		{"Views", []key.Binding{k.Overview, k.Peer, k.Events, k.Filter, k.Sort, k.Reverse, k.Columns, k.Zoom, k.In, k.Out, k.Serious, k.Kind}},
+		{"Views", []key.Binding{
+			k.Overview, k.Peer, k.Events, k.Services, k.Tokens, k.Why, k.Filter, k.Sort, k.Reverse, k.Columns, k.Zoom, k.In, k.Out, k.Serious, k.Kind,
+		}},
 		{"General", []key.Binding{k.Pause, k.Earlier, k.Later, k.Now, k.Export, k.Save, k.Copy, k.Mouse, k.Help, k.Quit}},
-		{act, []key.Binding{k.Ping, k.Rotate, k.Nominate}},
+		{act, actions},
 	}
 	if len(k.Controls) > 0 {
 		groups = append(groups, keyGroup{"Demo (acts on the selected node)", k.Controls})
@@ -103,40 +126,44 @@ func (k keyMap) groups() []keyGroup {
 // inFoot is how many controls come before the other keys in the foot: more has no room on a small screen.
 const inFoot = 6
 
-// shortHelp is what the foot of the screen says of them.
+// shortHelp returns the keys for the footer, the most useful first.
 func (k keyMap) shortHelp(s *scene) []key.Binding {
-	move := bind("↑↓", "peer", "up")
-	views := bind("1-3", "view", "1")
-	detail := bind("enter", "details", "enter")
+	move, detail := bind("↑↓", "select", "up"), bind("enter", "details", "enter")
+	views := []key.Binding{k.Events, k.Services, k.Tokens}
+	brief := func(b key.Binding, text string) key.Binding {
+		b.SetHelp(b.Help().Key, text)
+		return b
+	}
+	onPeer := []key.Binding{brief(k.Ping, "ping"), brief(k.Evict, "evict"), brief(k.Vouch, "vouch"), brief(k.Forget, "forget")}
 	var out []key.Binding
 	switch {
 	case s.ui.help > 0, s.ui.choosing:
 		return []key.Binding{k.Back, k.Quit}
 	case s.ui.page == peerPage:
-		out = append(out, k.Back, bind("[ ]", "prev/next peer", "["), bind("+ -", "zoom", "+"))
+		out = slices.Concat([]key.Binding{k.Back, bind("[ ]", "prev/next", "["), brief(k.Why, "why")}, onPeer)
 	case s.ui.page == eventsPage:
 		out = append(out, k.Back, bind("t", "kind", "t"), bind("v", "severity", "v"), k.Filter)
+	case s.ui.page == servicesPage:
+		out = append(out, k.Back, move, k.Filter, k.Tokens)
+	case s.ui.page == tokensPage:
+		out = append(out, k.Back, move, k.Filter, brief(k.Revoke, "revoke"), brief(k.Nominate, "issue"), k.Services)
 	case len(s.ui.briefs) > 0:
 		out = append(out, move)
 		for i, b := range k.Controls {
 			if i == inFoot {
-				out = append(out, detail, k.Filter)
+				out = slices.Concat(out, views[1:], []key.Binding{detail, k.Filter})
 			}
-			out = append(out, bind(b.Help().Key, s.ui.briefs[i], b.Keys()...))
+			out = append(out, brief(b, s.ui.briefs[i]))
 		}
-		out = append(out, k.Sort)
 	default:
-		out = append(out, move, detail, views, k.Sort, k.Filter)
+		out = slices.Concat([]key.Binding{detail}, views, []key.Binding{k.Filter}, onPeer, []key.Binding{brief(k.Tags, "tags"), k.Sort})
 	}
-	if !s.ui.paused.IsZero() {
-		out = append(out, bind("space", "resume", " "))
-	} else {
+	if s.ui.paused.IsZero() {
 		out = append(out, k.Pause)
+	} else {
+		out = slices.Insert(out, 0, brief(k.Pause, "resume"))
 	}
-	if k.Ping.Enabled() {
-		out = append(out, bind("p", "ping", "p"), bind("R", "rotate", "R"), bind("N", "nominate", "N"))
-	}
-	return append(out, k.Help, k.Quit)
+	return append(slices.DeleteFunc(out, func(b key.Binding) bool { return !b.Enabled() }), k.Help, k.Quit)
 }
 
 // drawKeys writes as many keys as there is room for. The last two always have room: help, which shows all others, and quit.

@@ -93,22 +93,30 @@ func nearest(lanes []lane, ms float64) int {
 	return best
 }
 
-// word says which of n lanes are the far and the near end, and of which no peer is left.
-func (l lane) word(i, n int) string {
+// down reports whether no peer of the lane is running.
+func (l lane) down() bool {
+	running := func(p *adminpb.Peer) bool { return p.GetState() == "alive" || p.GetState() == "late" }
+	return l.letter == "" && l.asked == 0 && !slices.ContainsFunc(l.beside, running)
+}
+
+// laneWord labels the farthest and nearest lanes that are in use, and those that are not.
+func laneWord(lanes []lane, i int) string {
+	inUse := func(l lane) bool { return !math.IsNaN(l.ms) && !l.down() }
+	farther, nearer := slices.ContainsFunc(lanes[:i], inUse), slices.ContainsFunc(lanes[i+1:], inUse)
 	switch {
-	case math.IsNaN(l.ms):
+	case math.IsNaN(lanes[i].ms):
 		return "new"
-	case l.letter == "" && l.asked == 0 && !slices.ContainsFunc(l.beside, func(p *adminpb.Peer) bool { return p.GetState() == "alive" || p.GetState() == "late" }):
+	case lanes[i].down():
 		return "down"
-	case i == 0 && n > 1:
-		return "far"
-	case i == n-1 && n > 1:
-		return "near"
+	case nearer && !farther:
+		return "farthest"
+	case farther && !nearer:
+		return "nearest"
 	}
 	return ""
 }
 
-// common is the beginning up to the last dash that more than half of the names share: node-1 and node-12 are then 1 and 12.
+// common is the beginning up to the last dash that more than half of the names share.
 func common(peers []*adminpb.Peer) string {
 	times := map[string]int{}
 	for _, p := range peers {

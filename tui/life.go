@@ -1,6 +1,7 @@
 package tui
 
 import (
+	"cmp"
 	"math"
 	"strings"
 
@@ -86,37 +87,23 @@ func standing(p *adminpb.Peer, w int) string {
 	return why[0]
 }
 
-// limitAt is the column of a bar where the limit stands: the same in every row, so that the limits are one line.
-func limitAt(w int) int { return w * 3 / 4 }
+// limitWidth is the room at the end of a bar for the threshold's mark and value.
+const limitWidth = 5
 
-// drawBar shows an age against the limit that the peer is held to. All limits stand in one column. The header has their value, but for a
-// late peer, which is held to one of its own.
+// drawBar compares a peer's heartbeat age with the threshold that applies to it now. For a peer that
+// is dead or gone, it gives the reason instead.
 func drawBar(a area, s *scene, p *adminpb.Peer) {
-	if why := standing(p, a.w); why != "" {
-		a.put(0, 0, markOf(p).s, fit(why, a.w))
+	limit := cmp.Or(p.GetLimitMs(), s.pic.GetSelf().GetLimitMs())
+	at, st := a.w-limitWidth, markOf(p).s
+	if why := standing(p, a.w); why != "" || limit <= 0 || at < 1 {
+		a.put(0, 0, st, fit(why, a.w))
 		return
 	}
-	general := s.pic.GetSelf().GetLimitMs()
-	limit := p.GetLimitMs()
-	if limit <= 0 {
-		limit = general
-	}
-	if limit <= 0 || a.w < 4 {
-		return
-	}
-	at := limitAt(a.w)
-	halves := int(math.Round(min(max(float64(p.GetAgeMs()), 0)*float64(at)/float64(limit), float64(4*a.w)) * 2))
-	st := markOf(p).s
-	full := min(halves/2, a.w)
-	a.put(0, 0, st, strings.Repeat("━", full))
-	if halves%2 == 1 && full < a.w {
-		a.put(full, 0, st, "╸")
-	}
-	if halves > 2*a.w {
-		a.put(a.w-1, 0, st|bold, "▶")
-	}
+	halves := int(math.Round(min(max(float64(p.GetAgeMs()), 0)/float64(limit), 1) * float64(2*at)))
+	a.put(0, 0, st, strings.Repeat("━", halves/2)+strings.Repeat("╸", halves%2))
 	a.put(at, 0, bold, "┃")
-	if limit != general && p.GetState() == "late" {
-		a.right(at, 0, bold|st, " "+span(millis(limit)))
+	if st == good {
+		st = dim
 	}
+	a.right(a.w, 0, st, span(millis(limit)))
 }

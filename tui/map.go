@@ -23,44 +23,50 @@ type chart struct {
 // drawMap shows the network as the node sees it: peers on lanes by distance, joined by the way that a query takes.
 func drawMap(a area, s *scene, framed bool) {
 	order, lanes := s.pic.GetSelf().GetOrder(), s.pic.lanes
-	const title = "Latency groups / Query order"
-	in := panel(a, framed, title, nil)
+	title := "Latency groups"
+	if s.pic.provisional {
+		title += " (provisional)"
+	}
+	title += " / Query order"
+	if len(order) > 0 {
+		if first := ": " + s.pic.named(order[0].GetId()) + " first"; width(title+first) <= a.w-6 {
+			title += first
+		}
+	}
+	in := panel(a, framed, title, []word{{dim, "read left to right"}})
 	if len(lanes) == 0 {
 		in.put(0, 0, dim, "no peers to query yet")
 		return
 	}
 	c := newChart(in, s, lanes, order)
-	edge(a, 2, a.w-2, title, c.words())
 	c.drawLabels(lanes)
 	c.drawWay()
+	c.drawRest(order[len(c.stops):])
 	c.drawBeside(lanes)
 	c.drawFoot(len(order))
 }
 
-// words say how to read the map.
-func (c *chart) words() []word {
-	text := "queried left to right"
-	for _, stop := range c.stops {
-		if full := c.s.pic.named(stop.GetId()); c.prefix != "" && strings.HasPrefix(full, c.prefix) {
-			return []word{{dim, c.label(stop.GetId()) + " = " + fit(full, 16) + ", " + text}}
-		}
-	}
-	return []word{{dim, text}}
-}
+const (
+	wideLabels   = 19 // columns before the lanes
+	narrowLabels = 15 // the same on a narrow screen
+	longestLabel = 14 // of a peer
+	restWidth    = 4  // for the number of a lane's peers that do not fit
+)
 
-// newChart places the stops with their whole names. Where these do not fit it leaves out the beginning that they share, then the last stops.
+// newChart places as many stops as fit.
 func newChart(in area, s *scene, lanes []lane, order []*adminpb.Place) *chart {
-	c := &chart{a: in, s: s, left: 16}
+	c := &chart{a: in, s: s, left: wideLabels, prefix: common(s.pic.GetPeers())}
 	if in.w < 70 {
-		c.left = 10
+		c.left = narrowLabels
 	}
 	c.rows = rowsOf(len(lanes), max(1, in.h-1))
 	room := in.w - c.left - c.besideWidth(lanes)
-	if c.place(order, room); len(c.stops) < len(order) {
-		c.prefix = common(s.pic.GetPeers())
-		c.place(order, room)
-	}
+	c.place(order, room)
 	c.beside = c.at[len(c.stops)] + 1
+	if len(c.stops) < len(order) {
+		c.place(order, room-restWidth)
+		c.beside = c.at[len(c.stops)] + 1 + restWidth
+	}
 	return c
 }
 
@@ -69,7 +75,7 @@ func (c *chart) place(order []*adminpb.Place, room int) {
 	var widths []int
 	sum, widest := 0, 0
 	for _, p := range order {
-		w := min(width(c.label(p.GetId())), 14) + 2
+		w := min(width(c.label(p.GetId())), longestLabel) + 2
 		if sum += w; sum > room {
 			break
 		}
@@ -97,9 +103,13 @@ func rowsOf(lanes, n int) []int {
 	return rows
 }
 
-// label is what a peer is called on the map.
+// label returns a peer's name. A name that is too long loses the prefix that it shares with others.
 func (c *chart) label(id string) string {
-	return strings.TrimPrefix(c.s.pic.named(id), c.prefix)
+	full := c.s.pic.named(id)
+	if rest, ok := strings.CutPrefix(full, c.prefix); ok && c.prefix != "" && width(full) > longestLabel {
+		return "…" + rest
+	}
+	return full
 }
 
 // besideWidth is the room for the peers that are not asked, a third at most.
@@ -108,7 +118,7 @@ func (c *chart) besideWidth(lanes []lane) int {
 	for _, l := range lanes {
 		n := 0
 		for _, p := range l.beside {
-			n += width(name(p)) + 2
+			n += width(c.label(p.GetId())) + 2
 		}
 		most = max(most, n)
 	}
@@ -127,14 +137,15 @@ func (c *chart) drawLabels(lanes []lane) {
 			c.a.put(c.left-1, y, faint, "│")
 			continue
 		}
-		word := l.word(i, len(lanes))
+		word := laneWord(lanes, i)
 		x := max(2, c.a.put(0, y, bold, fit(l.letter, 2))+1)
 		if word == "down" {
 			c.a.put(0, y, bold|bad, "✗")
 		}
-		if c.left >= 16 {
-			c.a.put(x, y, map[bool]style{true: bad, false: plain}[word == "down"], word)
+		if c.left < wideLabels {
+			word = strings.NewReplacer("farthest", "far", "nearest", "near").Replace(word)
 		}
+		c.a.put(x, y, map[bool]style{true: bad, false: plain}[word == "down"], word)
 		if l.ms > 0 {
 			c.a.right(c.left-2, y, plain, latency(l.ms))
 		}
@@ -169,6 +180,17 @@ func (c *chart) drawWay() {
 		}
 		c.a.put(joint, y, good, leave)
 		c.a.put(joint, next, good, arrive)
+	}
+}
+
+// drawRest counts the places that do not fit, at the end of their lanes.
+func (c *chart) drawRest(rest []*adminpb.Place) {
+	counts := map[int]int{}
+	for _, p := range rest {
+		counts[c.row(p)]++
+	}
+	for y, n := range counts {
+		c.a.put(c.at[len(c.stops)], y, dim, fmt.Sprintf("+%d", n))
 	}
 }
 
@@ -218,12 +240,13 @@ func (c *chart) foot() int { return slices.Max(c.rows) + 1 }
 func (c *chart) drawFoot(all int) {
 	y, free := c.foot(), 0
 	for i := range c.stops {
-		text := fmt.Sprint(i + 1)
+		text := ordinal(i + 1)
 		if x := c.at[i]; x >= free && x+width(text) < c.beside {
 			free = c.a.put(x, y, dim, text) + 1
 		}
 	}
-	if more := all - len(c.stops); more > 0 {
-		c.a.put(0, y, dim, fmt.Sprintf("+%d more", more))
+	if len(c.stops) < all {
+		c.a.put(c.at[len(c.stops)], y, dim, "…")
 	}
+	c.a.right(c.left-1, y, dim, "queried")
 }

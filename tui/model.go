@@ -1,6 +1,7 @@
 package tui
 
 import (
+	"context"
 	"time"
 
 	tea "github.com/charmbracelet/bubbletea"
@@ -23,10 +24,15 @@ type model struct {
 	clockOf func() time.Time      // of the screen
 	draw    func(s *scene) string // view, but for tests
 	mouse   bool
+
+	ctx          context.Context // ends with the dashboard
+	latestTokens tokensMsg       // the newest, while paused
+	whyAt        time.Time       // when the explanation arrived
+	askingWhy    bool
 }
 
 func newModel(opt Options, look *look) *model {
-	m := &model{opt: opt, clockOf: time.Now, draw: view, mouse: opt.Mouse}
+	m := &model{opt: opt, clockOf: time.Now, draw: view, mouse: opt.Mouse, ctx: context.Background()}
 	if opt.Zone != nil {
 		m.clockOf = func() time.Time { return time.Now().In(opt.Zone) }
 	}
@@ -42,6 +48,8 @@ func newModel(opt Options, look *look) *model {
 	m.again, m.skip, m.call = func() {}, func(time.Duration) {}, func(call) tea.Cmd { return nil }
 	m.reel.all = m.link.replay
 	m.now = m.clockOf()
+	m.ui.page = viewPages[opt.View]
+	m.setFilter(opt.Filter)
 	return m
 }
 
@@ -73,11 +81,23 @@ func (m *model) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 		if !m.clockOf().Before(m.noteEnd) {
 			m.ui.note = ""
 		}
-		return m, tick()
+		return m, tea.Batch(tick(), m.refreshWhy())
 	case pictureMsg:
 		m.take(msg.s)
 	case eventsMsg:
 		m.hear(msg.events)
+	case tokensMsg:
+		if m.latestTokens = msg; m.ui.paused.IsZero() {
+			m.tokens = msg
+		}
+	case whyMsg:
+		m.takeWhy(msg)
+		cmd := m.refreshWhy()
+		return m, cmd
+	case planMsg:
+		m.confirm(msg)
+	case resultMsg:
+		msg.to.finish(msg.text, msg.err)
 	case lostMsg:
 		m.link.down, m.link.try, m.link.next = msg.why, msg.try, msg.next
 	case endedMsg:
@@ -91,9 +111,11 @@ func (m *model) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 			return m, nil
 		}
 		cmd := m.press(msg)
-		return m, cmd
+		return m, tea.Batch(cmd, m.refreshWhy())
 	case tea.MouseMsg:
-		m.click(msg)
+		if m.ui.dialog == nil {
+			m.click(msg)
+		}
 	}
 	return m, nil
 }
@@ -113,11 +135,24 @@ func (m *model) take(s *adminpb.Snapshot) {
 		m.ui.waiting++
 		return
 	}
+	if m.pic != nil {
+		p.previousStats, p.sincePrevious = m.pic.GetSelf().GetServiceStats(), millis(s.GetTimeMs()-m.pic.GetTimeMs())
+	}
 	m.pic = p
-	if m.ui.cursor == "" {
-		if rows := m.rows(); len(rows) > 0 {
-			m.ui.cursor = rows[0].GetId()
-		}
+	m.keepCursorInTable()
+}
+
+// keepCursorInTable selects the first row if the selected peer is not in the table. The peer page
+// stays with its peer.
+func (m *model) keepCursorInTable() {
+	if m.pic == nil || m.ui.page == peerPage && m.ui.cursor != "" {
+		return
+	}
+	if p := m.pic.byID[m.ui.cursor]; p != nil && m.ui.filter.matches(p) {
+		return
+	}
+	if rows := m.rows(); len(rows) > 0 {
+		m.ui.cursor = rows[0].GetId()
 	}
 }
 
@@ -137,7 +172,7 @@ func (m *model) pause() {
 	}
 	m.ui.paused, m.ui.ago = time.Time{}, 0
 	m.pic, m.latest, m.past = m.latest, nil, m.whole
-	m.events = m.behind
+	m.events, m.tokens = m.behind, m.latestTokens
 }
 
 const (
@@ -167,10 +202,19 @@ func (m *model) hold() {
 
 // move selects another row. The selection is an ID: it stays with its peer wherever that goes.
 func (m *model) move(by int) {
-	if m.ui.page == eventsPage {
+	switch m.ui.page {
+	case eventsPage:
 		m.ui.eventTop = max(0, min(m.ui.eventTop+by, len(m.chosen(""))-1))
-		return
+	case servicesPage:
+		m.ui.service = moveRow(m.serviceRows(), m.ui.service, by)
+	case tokensPage:
+		m.ui.token = moveRow(m.tokenRows(), m.ui.token, by)
+	case overviewPage, peerPage:
+		m.movePeer(by)
 	}
+}
+
+func (m *model) movePeer(by int) {
 	m.hold()
 	rows := m.rows()
 	if len(rows) == 0 {
@@ -183,6 +227,7 @@ func (m *model) move(by int) {
 
 // follow scrolls to where the cursor is.
 func (m *model) follow() {
+	m.keepCursorInTable()
 	rows := m.rows()
 	m.ui.top = scroll(m.ui.top, place(rows, m.ui.cursor), tableHeight(&m.scene), len(rows))
 }

@@ -4,7 +4,7 @@ import (
 	"fmt"
 )
 
-// The least screen that is drawn; below it five lines say what they can.
+// The least screen that is drawn; a smaller one shows only a summary.
 const minWidth, minHeight = 60, 16
 
 // View draws a scene. It is never wider nor higher than the scene says, and its lines do not wrap.
@@ -30,6 +30,8 @@ func view(s *scene) string {
 	}
 	drawFooter(a.at(0, a.h-1, a.w, 1), s)
 	switch {
+	case s.ui.dialog != nil:
+		drawDialog(body, s.ui.dialog)
 	case s.ui.help > 0:
 		drawHelp(body, s)
 	case s.ui.choosing:
@@ -56,6 +58,10 @@ func drawBody(a area, s *scene) {
 		in.put(0, 0, warn, "the node no longer tracks this peer")
 	case s.ui.page == eventsPage:
 		drawEvents(a, s, framed, "Events", "")
+	case s.ui.page == servicesPage:
+		drawServices(a, s)
+	case s.ui.page == tokensPage:
+		drawTokens(a, s)
 	case s.ui.zoom != noPanel:
 		drawPanel(a, s, s.ui.zoom, framed)
 	default:
@@ -84,7 +90,7 @@ func overview(s *scene, a area) []placed {
 	list := func(a area, peers int) []placed {
 		return append(out, placed{peersPanel, a.at(0, 0, a.w, peers)}, placed{eventsPanel, a.at(0, peers, a.w, a.h)})
 	}
-	peers := len(s.pic.GetPeers()) + border + 1
+	peers := len(s.pic.GetPeers()) + border + tableHead
 	const panels, events = 5, 4
 	switch {
 	case !s.framed() && rest.h-peers < 3:
@@ -132,11 +138,11 @@ func tableHeight(s *scene) int {
 	}
 	a := s.body()
 	if s.ui.zoom == peersPanel {
-		return max(0, a.h-tableBorder(s.framed())-1)
+		return max(0, a.h-tableBorder(s.framed())-tableHead)
 	}
 	for _, p := range overview(s, a) {
 		if p.kind == peersPanel {
-			return max(0, p.area.h-tableBorder(s.framed())-1)
+			return max(0, p.area.h-tableBorder(s.framed())-tableHead)
 		}
 	}
 	return 0
@@ -151,7 +157,7 @@ func drawWaiting(a area, s *scene) {
 	a.put(2, 4, dim, "Retrying automatically. Press r to retry now, q to quit.")
 }
 
-// drawSmall is for screens that are too small for more: the verdict in three lines.
+// drawSmall is for screens that are too small for more: it shows only the summary.
 func drawSmall(a area, s *scene) {
 	title := s.link.name
 	if s.pic != nil {
@@ -168,12 +174,17 @@ func drawSmall(a area, s *scene) {
 	case s.outside() != "":
 		a.put(0, 1, plain, fit(s.outside(), a.w))
 	default:
-		answer(a.at(0, 1, a.w, 1), stateVerdict(s))
+		answer(a.at(0, 1, a.w, 1), stateVerdict(s), serviceVerdict(s), tokenVerdict(s))
 		answer(a.at(0, 2, a.w, 1), farVerdict(s), orderVerdict(s))
-		answer(a.at(0, 3, a.w, 1), dataVerdict(s), endVerdict(s))
+		answer(a.at(0, 3, a.w, 1), stalestVerdict(s), thresholdVerdict(s))
+		answer(a.at(0, 4, a.w, 1), dataVerdict(s), endVerdict(s))
 	}
-	drawBanner(a.at(0, 4, a.w, 1), s)
-	a.put(0, 4+s.bannerHeight(), plain, "press q to quit")
+	drawBanner(a.at(0, 5, a.w, 1), s)
+	footer := "press q to quit"
+	if s.ui.dialog != nil {
+		footer = "enlarge the terminal to continue, or press esc"
+	}
+	a.put(0, 5+s.bannerHeight(), plain, footer)
 	if s.stale() {
 		a.mute()
 	}

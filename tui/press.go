@@ -11,6 +11,8 @@ import (
 func (m *model) press(k tea.KeyMsg) tea.Cmd {
 	keys := m.ui.keys
 	switch {
+	case m.ui.dialog != nil:
+		return m.pressDialog(k)
 	case m.ui.prompt != nil:
 		return m.ui.prompt.press(m, k)
 	case key.Matches(k, keys.Quit):
@@ -24,7 +26,7 @@ func (m *model) press(k tea.KeyMsg) tea.Cmd {
 		m.ui.help = (m.ui.help + 1) % (len(helpPages(&m.scene)) + 1)
 		return nil
 	}
-	m.ui.help = 0
+	m.ui.help, m.ui.note = 0, ""
 	if m.pressMove(k) || m.pressLook(k) {
 		return nil
 	}
@@ -38,12 +40,14 @@ func (m *model) back() {
 		m.ui.help = 0
 	case m.ui.choosing:
 		m.ui.choosing = false
+	case m.ui.page.isList() && m.ui.search != "":
+		m.ui.search = ""
 	case m.ui.page != overviewPage:
 		m.ui.page = overviewPage
 	case m.ui.zoom != noPanel:
 		m.ui.zoom = noPanel
-	case m.ui.filter != "":
-		m.ui.filter = ""
+	case m.ui.filter.text != "":
+		m.setFilter("")
 	case m.ui.ago > 0:
 		m.pause()
 	}
@@ -84,6 +88,10 @@ func (m *model) pressLook(k tea.KeyMsg) bool {
 		ui.page = peerPage
 	case key.Matches(k, keys.Events):
 		ui.page, ui.eventTop = eventsPage, 0
+	case key.Matches(k, keys.Services):
+		ui.page, ui.search = servicesPage, ""
+	case key.Matches(k, keys.Tokens):
+		ui.page, ui.search = tokensPage, ""
 	case key.Matches(k, keys.Pause):
 		m.pause()
 	case key.Matches(k, keys.Earlier):
@@ -134,15 +142,24 @@ func (m *model) nextKind() {
 }
 
 func (m *model) askFilter() {
-	p := newPrompt("/", m.ui.filter)
-	p.change = func(m *model, text string) {
-		m.ui.filter, m.ui.until = text, time.Time{}
-		if rows := m.rows(); len(rows) > 0 && m.ui.page == overviewPage {
-			m.ui.cursor = rows[place(rows, m.ui.cursor)].GetId()
-		}
-		m.follow()
+	text := m.ui.filter.text
+	if m.ui.page.isList() {
+		text = m.ui.search
 	}
+	p := newPrompt("/", text)
+	p.change = (*model).setFilter
+	p.cancel = func(m *model) { m.setFilter("") }
 	m.ui.prompt = p
+}
+
+// setFilter sets the filter of the current view.
+func (m *model) setFilter(text string) {
+	if m.ui.page.isList() {
+		m.ui.search = text
+		return
+	}
+	m.ui.filter, m.ui.until = newPeerFilter(text, m.opt.ParseFilter), time.Time{}
+	m.follow()
 }
 
 // choose is a key while the columns are chosen; others than these close nothing and do their own work.
@@ -188,7 +205,7 @@ func (m *model) clickRow(x, y int) {
 		panels = overview(&m.scene, m.body())
 	}
 	for _, p := range panels {
-		row := y - p.area.y - 2
+		row := y - p.area.y - 1 - tableHead
 		if p.kind != peersPanel || x < p.area.x || x >= p.area.x+p.area.w || row < -1 || row >= tableHeight(&m.scene) {
 			continue
 		}

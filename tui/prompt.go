@@ -11,6 +11,7 @@ type prompt struct {
 	text    []rune
 	asks    bool // for one key: only y is yes
 	change  func(m *model, text string)
+	cancel  func(m *model)
 	done    func(m *model, text string) tea.Cmd
 }
 
@@ -19,12 +20,21 @@ func newPrompt(label, text string) *prompt {
 }
 
 func (p *prompt) draw(a area) {
-	x := a.put(1, 0, bold, p.label)
+	const choices = " = yes, other keys = no"
+	room := a.w - 2 - min(width(string(p.text)), a.w/2)
+	if p.asks {
+		room = a.w - 3 - width(choices)
+	}
+	x := a.put(1, 0, bold, fit(p.label, room))
 	if p.asks {
 		x = a.put(x+1, 0, bold|warn, "y")
-		x = a.put(x, 0, plain, " = yes, other keys = no")
+		x = a.put(x, 0, plain, choices)
 	} else {
-		x = a.put(x, 0, plain, string(p.text))
+		visible := p.text
+		for len(visible) > 0 && x+width(string(visible)) >= a.w {
+			visible = visible[1:]
+		}
+		x = a.put(x, 0, plain, string(visible))
 		a.put(x, 0, bold, "█")
 	}
 	if p.command != "" && x+width(p.command)+3 < a.w {
@@ -43,14 +53,13 @@ func (p *prompt) press(m *model, k tea.KeyMsg) tea.Cmd {
 			return p.done(m, "y")
 		}
 		m.note("canceled")
+		p.dismiss(m)
 		return nil
 	}
 	switch k.Type {
 	case tea.KeyEsc:
 		m.ui.prompt = nil
-		if p.change != nil {
-			p.change(m, "")
-		}
+		p.dismiss(m)
 		return nil
 	case tea.KeyEnter:
 		m.ui.prompt = nil
@@ -74,5 +83,11 @@ func (p *prompt) press(m *model, k tea.KeyMsg) tea.Cmd {
 	return nil
 }
 
+func (p *prompt) dismiss(m *model) {
+	if p.cancel != nil {
+		p.cancel(m)
+	}
+}
+
 // maxText bounds what is typed, in characters.
-const maxText = 200
+const maxText = 2048

@@ -23,10 +23,11 @@ const maxRecord = 64 << 20
 // tailPictures are the last pictures of a recording that its last screen is drawn from: a minute and more.
 const tailPictures = 100
 
-// A record is one line of a recording: a picture or an event, as the node sent it.
+// A record is one line of a recording: a snapshot, an event or the list of tokens.
 type record struct {
 	Snapshot json.RawMessage `json:"snapshot,omitempty"`
 	Event    json.RawMessage `json:"event,omitempty"`
+	Tokens   json.RawMessage `json:"tokens,omitempty"`
 }
 
 // A Recording is a file of snapshots and events in the order they were received. It is read one
@@ -140,6 +141,9 @@ func readRecord(line []byte) (any, error) {
 	case r.Event != nil:
 		e := &adminpb.Event{}
 		return e, lenient.Unmarshal(r.Event, e)
+	case r.Tokens != nil:
+		t := &adminpb.TokensResponse{}
+		return t, lenient.Unmarshal(r.Tokens, t)
 	}
 	return nil, fmt.Errorf("expected a snapshot or an event")
 }
@@ -153,6 +157,8 @@ func writeRecord(w io.Writer, one any) error {
 		r.Snapshot, err = protojson.Marshal(one)
 	case *adminpb.Event:
 		r.Event, err = protojson.Marshal(one)
+	case *adminpb.TokensResponse:
+		r.Tokens, err = protojson.Marshal(one)
 	}
 	if err != nil {
 		return err
@@ -167,10 +173,8 @@ func writeRecord(w io.Writer, one any) error {
 
 // export writes the picture of a scene with its past and its events, so that it can be shown again.
 func export(w io.Writer, s *scene) error {
-	for _, e := range s.events {
-		if err := writeRecord(w, e); err != nil {
-			return err
-		}
+	if err := errors.Join(recordTo(w, eventsMsg{s.events}), recordTo(w, s.tokens)); err != nil {
+		return err
 	}
 	return writeRecord(w, &adminpb.Snapshot{
 		TimeMs: s.pic.GetTimeMs(), Self: s.pic.GetSelf(), Peers: s.pic.GetPeers(), History: s.past.upTo(s.slot(), s.pic.GetPeers()),
@@ -230,6 +234,8 @@ func (r *Recording) play(tell func(any), wait func(time.Duration) bool) {
 		switch one := one.(type) {
 		case *adminpb.Event:
 			tell(eventsMsg{[]*adminpb.Event{one}})
+		case *adminpb.TokensResponse:
+			tell(tokensMsg{list: one})
 		case *adminpb.Snapshot:
 			if on = before == 0 || wait(min(max(millis(one.GetTimeMs()-before), 0), longestPause)); on {
 				before = one.GetTimeMs()

@@ -69,8 +69,8 @@ func (r *reel) thin() {
 func small(s *adminpb.Snapshot) *adminpb.Snapshot {
 	out := proto.Clone(s).(*adminpb.Snapshot)
 	for _, p := range out.GetPeers() {
-		p.Addresses, p.Services, p.Serves, p.Offers, p.Chain = nil, nil, nil, nil, nil
-		p.Relays, p.DialFailures = nil, nil // the dashboard shows only Via
+		p.Addresses, p.Services, p.Chain = nil, nil, nil
+		p.Relays, p.DialFailures = nil, nil
 	}
 	return out
 }
@@ -83,8 +83,8 @@ func (f still) snapshot(newer *picture) *adminpb.Snapshot {
 	}
 	for _, p := range s.GetPeers() {
 		if now := newer.byID[p.GetId()]; now != nil {
-			p.Addresses, p.Services, p.Serves, p.Chain = now.GetAddresses(), now.GetServices(), now.GetServes(), now.GetChain()
-			p.Offers = now.GetOffers()
+			p.Addresses, p.Services, p.Chain = now.GetAddresses(), now.GetServices(), now.GetChain()
+			p.Relays = now.GetRelays()
 		}
 	}
 	return s

@@ -46,10 +46,13 @@ type row struct {
 // rankers put first what needs attention: the oldest, the farthest, the certificate that ends next.
 var rankers = [sortKeys]func(p *adminpb.Peer) row{
 	byTrouble: func(p *adminpb.Peer) row {
-		if worse(p) < 3 { // the latest first, as in the verdict
+		switch {
+		case worse(p) < 3: // the latest first, as in the verdict
 			return row{rank: worse(p), key: -float64(p.GetAgeMs())}
+		case diverged(p):
+			return row{rank: worse(p), key: letterOf(p.GetGroup())}
 		}
-		return row{rank: worse(p), key: letterOf(p.GetGroup())} // not by age: the ages of peers that are well change places every second
+		return row{rank: worse(p) + 1, key: letterOf(p.GetGroup())} // not by age: the ages of peers that are well change places every second
 	},
 	byAge:      func(p *adminpb.Peer) row { return row{key: float64(p.GetAgeMs())} },
 	byLatency:  func(p *adminpb.Peer) row { return row{key: latencyOf(p)} },
@@ -121,9 +124,8 @@ func (s *scene) rows() []*adminpb.Peer {
 		return nil
 	}
 	sorted := make([]row, 0, len(s.pic.GetPeers()))
-	fits := filterOf(s.ui.filter)
 	for _, p := range s.pic.GetPeers() {
-		if fits(p) {
+		if s.ui.filter.matches(p) {
 			r := rankers[s.ui.sort](p)
 			r.peer, r.text = p, name(p)
 			sorted = append(sorted, r)
@@ -156,40 +158,6 @@ func held(rows []*adminpb.Peer, ids []string) []*adminpb.Peer {
 		return cmp.Compare(pa, pb)
 	})
 	return rows
-}
-
-// filterOf reads words that must all fit: `state:late`, `group:D`, `mode:client`, `name:ams`, `service:NAME`, or a part of a
-// name or ID. A `!` before one turns it round.
-func filterOf(text string) func(*adminpb.Peer) bool {
-	words := strings.Fields(strings.ToLower(text))
-	return func(p *adminpb.Peer) bool {
-		for _, w := range words {
-			w, not := strings.CutPrefix(w, "!")
-			if w != "" && fitsWord(p, w) == not {
-				return false
-			}
-		}
-		return true
-	}
-}
-
-func fitsWord(p *adminpb.Peer, word string) bool {
-	key, value, ok := strings.Cut(word, ":")
-	if ok {
-		switch key {
-		case "state":
-			return p.GetState() == value || p.GetReason() == value || value == "unreachable" && p.GetUnreachable()
-		case "group":
-			return strings.EqualFold(p.GetGroup(), value)
-		case "mode":
-			return p.GetMode() == value
-		case "service":
-			return slices.Contains(p.GetServices(), value)
-		case "name":
-			word = value
-		}
-	}
-	return strings.Contains(strings.ToLower(name(p)), word) || strings.HasPrefix(p.GetId(), word)
 }
 
 // place is where the selected peer stands among the rows; the first where it does not.

@@ -1,7 +1,6 @@
 package tui
 
 import (
-	"slices"
 	"strings"
 	"time"
 
@@ -16,13 +15,20 @@ const (
 	overviewPage page = iota
 	peerPage
 	eventsPage
+	servicesPage
+	tokensPage
 )
+
+// isList reports whether the page lists services or tokens.
+func (p page) isList() bool { return p == servicesPage || p == tokensPage }
 
 // A scene is everything that a screen is drawn from. Drawing changes nothing in it.
 type scene struct {
 	pic    *picture // nil before the first
 	past   *history
 	events []*adminpb.Event // oldest first
+	tokens tokensMsg
+	why    whyMsg // for the peer page
 	link   link
 	now    time.Time // of the clock on the screen, in its zone
 	look   *look
@@ -49,7 +55,11 @@ type ui struct {
 	top      int    // first row of the table that is shown
 	sort     sortKey
 	backward bool
-	filter   string
+	filter   peerFilter
+	search   string // filter of the services or tokens view
+	service  string // name of the selected service
+	token    string // ID of the selected token
+	dialog   *dialog
 	hidden   [columnKinds]bool
 	zoom     panelKind
 	back     int  // how much of the past the charts show: an index of spans
@@ -85,6 +95,11 @@ type picture struct {
 	alerts []*adminpb.Finding // shown in the banner
 	far    *adminpb.Peer      // the peer in reach with the greatest latency; nil for none
 	end    leafEnd            // the certificate that ends first
+
+	services      []*service
+	provisional   bool                    // the latency groups are likely to change
+	previousStats []*adminpb.ServiceStats // of the previous snapshot
+	sincePrevious time.Duration           // 0 if there is no previous snapshot
 }
 
 func newPicture(s *adminpb.Snapshot) *picture {
@@ -98,7 +113,8 @@ func newPicture(s *adminpb.Snapshot) *picture {
 	p.groups = groupsOf(s)
 	p.lanes, p.laneOf = lanesOf(s, p.groups)
 	p.lost, p.far, p.end = health.LossOf(s), p.farthest(), p.nextEnd()
-	p.alerts = alertsOf(p)
+	p.alerts, p.services = alertsOf(p), servicesOf(s)
+	p.provisional = health.ProvisionalGroups(s) || len(p.groups) < len(s.GetSelf().GetGroups())
 	return p
 }
 
@@ -170,6 +186,9 @@ func worse(p *adminpb.Peer) int {
 	return 5
 }
 
+// gone reports whether a peer has left or was evicted.
+func gone(p *adminpb.Peer) bool { return p.GetState() == "left" || p.GetState() == "evicted" }
+
 // name is what a peer is called; its ID where it has not said.
 func name(p *adminpb.Peer) string {
 	if p.GetName() != "" {
@@ -201,23 +220,6 @@ func (p *picture) farthest() *adminpb.Peer {
 		}
 	}
 	return far
-}
-
-// sweep is the letters of the groups in the order of the first round of queries; none where there are no groups.
-func (p *picture) sweep() []string {
-	var letters []string
-	if len(p.groups) == 0 {
-		return nil
-	}
-	for _, place := range p.GetSelf().GetOrder() {
-		if slices.Contains(letters, place.GetGroup()) {
-			break
-		}
-		if place.GetGroup() != "" {
-			letters = append(letters, place.GetGroup())
-		}
-	}
-	return letters
 }
 
 // clock is a moment of the node, in the zone of the screen.

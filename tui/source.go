@@ -156,6 +156,8 @@ func (l *live) watch(ctx context.Context, conn Conn, pictures <-chan *adminpb.Sn
 	defer quiet.Stop()
 	due := time.NewTimer(0)
 	defer due.Stop()
+	tokens := make(chan tokensMsg)
+	go pollTokens(ctx, conn, tokens)
 	var waiting *adminpb.Snapshot
 	ready := false
 	show := func() {
@@ -183,6 +185,8 @@ func (l *live) watch(ctx context.Context, conn Conn, pictures <-chan *adminpb.Sn
 			if events := l.fresh(gather(e, happened)); len(events) > 0 {
 				tell(eventsMsg{events})
 			}
+		case msg := <-tokens:
+			tell(msg)
 		case <-quiet.C:
 			s, err := ask(ctx, conn)
 			if err != nil {

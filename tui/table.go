@@ -2,6 +2,7 @@ package tui
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
@@ -55,7 +56,10 @@ var columns = [columnKinds]column{
 	nameColumn: {title: "PEER", help: "peer name", left: true, cell: func(_ *scene, p *adminpb.Peer) word {
 		return word{plain, name(p)}
 	}},
-	groupColumn: {title: "GRP", help: "latency group; A is the nearest", width: 3, left: true, cell: func(_ *scene, p *adminpb.Peer) word {
+	groupColumn: {title: "GRP", help: "latency group; A is the nearest; ? if provisional", width: 3, left: true, cell: func(s *scene, p *adminpb.Peer) word {
+		if s.pic.provisional && p.GetGroup() != "" {
+			return word{dim, " " + p.GetGroup() + "?"}
+		}
 		return word{plain, " " + orDash(p.GetGroup())}
 	}},
 	placeColumn: {title: "#", help: "position in the query order", width: 3, cell: func(_ *scene, p *adminpb.Peer) word {
@@ -79,7 +83,14 @@ var columns = [columnKinds]column{
 	}},
 	barColumn: {title: "THRESHOLD", help: "age vs. failure threshold, or state details", left: true},
 	distanceColumn: {title: "DATA", help: "divergence from this node's data (0 to 1)", width: 5, cell: func(_ *scene, p *adminpb.Peer) word {
-		return word{plain, distance(distanceOf(p))}
+		switch d := distanceOf(p); {
+		case diverged(p):
+			return word{bold | bad, distance(d) + "!"}
+		case d >= alike:
+			return word{warn, distance(d)}
+		default:
+			return word{plain, distance(d)}
+		}
 	}},
 	endColumn: {title: "CERT", help: "time until the certificate expires", width: 6, cell: func(s *scene, p *adminpb.Peer) word {
 		end := endOf("", p.GetLeaf(), s.pic.GetTimeMs())
@@ -214,24 +225,34 @@ func layout(s *scene, rows []*adminpb.Peer, w int) []slotted {
 // drawPeers is the table: a header, and the rows around the selected one.
 func drawPeers(a area, s *scene, framed bool) {
 	rows := s.rows()
-	n := max(0, a.h-tableBorder(framed)-1)
+	n := max(0, a.h-tableBorder(framed)-tableHead)
 	cursor := place(rows, s.ui.cursor)
 	top := scroll(s.ui.top, cursor, n, len(rows))
-	in := panel(a, framed, tableTitle(s, a.w), tableRight(s, top, min(top+n, len(rows)), len(rows)))
+	in := panel(a, framed, tableTitle(s), tableRight(s, top, min(top+n, len(rows)), len(rows)))
 	if in.w == 0 || in.h == 0 {
 		return
 	}
-	in = area{c: in.c, x: in.x - 1, y: in.y, w: in.w + 1, h: in.h} // the cursor stands at the border
+	answer(in.at(0, 0, in.w, 1), stalestVerdict(s), thresholdVerdict(s))
+	in = withCursorColumn(in.at(0, 1, in.w, in.h))
 	slots := layout(s, rows, in.w)
 	drawHeader(in, s, slots)
-	if len(rows) == 0 {
-		in.put(1, 1, dim, "no peers"+map[bool]string{true: " match the filter", false: " yet"}[s.ui.filter != ""])
-		return
+	switch {
+	case s.ui.filter.err != nil:
+		for y, line := range wrap(strings.ReplaceAll(s.ui.filter.err.Error(), "\n", "; "), in.w-margin) {
+			in.put(margin, y+1, warn, line)
+		}
+	case len(rows) == 0 && s.ui.filter.text != "":
+		in.put(margin, 1, dim, "no peers match the filter")
+	case len(rows) == 0:
+		in.put(margin, 1, dim, "no peers yet")
 	}
 	for y, p := range rows[top:min(top+n, len(rows))] {
 		drawRow(in, y+1, s, p, slots, top+y == cursor && s.ui.cursor != "")
 	}
 }
+
+// tableHead is the number of lines above the rows: the staleness summary and the column titles.
+const tableHead = 2
 
 func tableBorder(framed bool) int {
 	if framed {
@@ -240,14 +261,12 @@ func tableBorder(framed bool) int {
 	return 1
 }
 
-func tableTitle(s *scene, w int) string {
-	if s.ui.filter != "" {
-		return "Peers [/" + s.ui.filter + "]"
+func tableTitle(s *scene) string {
+	const title = "Peers / Signature staleness"
+	if s.ui.filter.text != "" {
+		return "[/" + s.ui.filter.text + "] " + title
 	}
-	if w >= 80 {
-		return "Peers / Signature staleness"
-	}
-	return "Peers"
+	return title
 }
 
 func tableRight(s *scene, from, to, total int) []word {
@@ -276,33 +295,12 @@ func drawHeader(a area, s *scene, slots []slotted) {
 		if sortedColumns[s.ui.sort] == sl.kind {
 			st = bold
 		}
-		switch {
-		case sl.kind == barColumn:
-			drawBarHeader(a.at(sl.x, 0, sl.w, 1), s)
-		case c.left:
+		if c.left && sl.kind != barColumn {
 			a.put(sl.x, 0, st, fit(c.title, sl.w))
-		default:
+		} else {
 			a.right(sl.x+sl.w, 0, st, c.title)
 		}
 	}
-}
-
-// drawBarHeader says what the limit is and how many ages it stands on.
-func drawBarHeader(a area, s *scene) {
-	self := s.pic.GetSelf()
-	if self.GetLimitMs() <= 0 {
-		a.put(0, 0, dim, fit(fmt.Sprintf("no threshold (n %d)", self.GetLimitN()), a.w))
-		return
-	}
-	at := limitAt(a.w)
-	limit := span(millis(self.GetLimitMs()))
-	for _, text := range []string{fmt.Sprintf("threshold %s (n %d)", limit, self.GetLimitN()), "threshold " + limit, limit} {
-		if width(text) <= at {
-			a.right(at, 0, dim, text)
-			break
-		}
-	}
-	a.put(at, 0, bold, "┃")
 }
 
 func drawRow(a area, y int, s *scene, p *adminpb.Peer, slots []slotted, selected bool) {
@@ -338,7 +336,7 @@ func drawCell(a area, y int, s *scene, p *adminpb.Peer, sl slotted, selected boo
 	w := c.cell(s, p)
 	text := fit(w.text, sl.w)
 	st := w.s
-	if p.GetState() == "left" || p.GetState() == "evicted" {
+	if gone(p) {
 		st = dim
 	}
 	if c.left {

@@ -107,6 +107,10 @@ func drawFooter(a area, s *scene) {
 		s.ui.prompt.draw(a)
 		return
 	}
+	if s.ui.dialog != nil {
+		s.ui.dialog.drawFooter(a)
+		return
+	}
 	if s.ui.note != "" {
 		st := bold
 		if s.ui.noteBad {

@@ -32,7 +32,11 @@ type Options struct {
 	ASCII        bool
 	Mouse        bool
 	AllowActions bool
-	Record       io.Writer // if not nil, receives a recording of all snapshots and events
+	Console      Console     // required with Dial, except by Batch
+	ParseFilter  ParseFilter // required
+	View         string      // one of Views; empty for the overview
+	Filter       string      // initial filter of that view
+	Record       io.Writer   // if not nil, receives a recording of all snapshots and events
 	Controls     []Control
 	Try          string         // optional hint in the title bar; %s expands to the selected peer's name
 	Zone         *time.Location // time zone for displayed times; nil means local time
@@ -49,10 +53,23 @@ func Run(ctx context.Context, opt Options) error {
 		return err
 	}
 	m := newModel(opt, look)
-	if err := m.ui.keys.clash(); err != nil {
+	if err := m.check(); err != nil {
 		return err
 	}
 	return m.run(ctx)
+}
+
+// Views lists the valid values of [Options.View].
+var Views = []string{"overview", "events", "services", "tokens"}
+
+var viewPages = map[string]page{"events": eventsPage, "services": servicesPage, "tokens": tokensPage}
+
+// check returns an error if the options conflict or the initial filter is invalid.
+func (m *model) check() error {
+	if err := m.ui.filter.err; err != nil && m.ui.page == overviewPage {
+		return err
+	}
+	return m.ui.keys.clash()
 }
 
 // run shows the model until its reader quits or ctx ends.
@@ -60,6 +77,7 @@ func (m *model) run(ctx context.Context) error {
 	opt := m.opt
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	m.ctx = ctx
 	options := []tea.ProgramOption{
 		tea.WithContext(ctx), tea.WithInput(input(opt.In)), tea.WithOutput(opt.Out), tea.WithAltScreen(), tea.WithFPS(framesPerSecond),
 		tea.WithoutSignalHandler(), // cmd has one for all commands
@@ -148,6 +166,10 @@ func recordTo(w io.Writer, msg any) error {
 	switch msg := msg.(type) {
 	case pictureMsg:
 		return writeRecord(w, msg.s)
+	case tokensMsg:
+		if msg.list != nil {
+			return writeRecord(w, msg.list)
+		}
 	case eventsMsg:
 		for _, e := range msg.events {
 			if err := writeRecord(w, e); err != nil {

@@ -3,7 +3,7 @@ package tui
 import (
 	"fmt"
 	"math"
-	"strings"
+	"slices"
 )
 
 // A word is text in one style.
@@ -38,8 +38,7 @@ func (a area) words(x, y int, words []word) int {
 	return x
 }
 
-// verdict answers the five questions of an operator in one line: who is late or dead and why, who is far, in which order would a
-// query go, do the data agree, whose certificate ends next.
+// verdict draws the summary line: the health of peers, services, tokens, data and certificates.
 func verdict(a area, s *scene) {
 	a = a.at(1, 0, a.w-1, 1)
 	switch {
@@ -47,7 +46,7 @@ func verdict(a area, s *scene) {
 	case s.outside() != "":
 		a.put(0, 0, bold|bad, fit(s.outside(), a.w))
 	default:
-		answer(a, stateVerdict(s), farVerdict(s), orderVerdict(s), dataVerdict(s), endVerdict(s))
+		answer(a, stateVerdict(s), serviceVerdict(s), tokenVerdict(s), dataVerdict(s), endVerdict(s))
 	}
 }
 
@@ -62,8 +61,9 @@ func (s *scene) outside() string {
 	return ""
 }
 
-// answer says in one line as much of some phrases as there is room for.
+// answer says in one line as much of some phrases as there is room for. It skips nil phrases.
 func answer(a area, phrases ...phrase) {
+	phrases = slices.DeleteFunc(phrases, func(p phrase) bool { return p == nil })
 	between := " │ "
 	chosen, fits := fitPhrases(phrases, a.w, width(between))
 	if !fits {
@@ -117,8 +117,8 @@ func stateVerdict(s *scene) phrase {
 	}
 	troubles := s.pic.troubles()
 	if len(troubles) == 0 {
-		all := fmt.Sprintf("● %d alive", alive)
-		return phrase{say(9, word{bold | good, all}, word{plain, ", none late or dead"}), say(5, word{bold | good, all}, word{plain, ", none late"}), say(0, word{bold | good, all})}
+		all := word{bold | good, "● " + count(alive, "peer") + " alive"}
+		return phrase{say(9, all, word{plain, ", none late or dead"}), say(5, all), say(0, word{all.s, fmt.Sprintf("● %d alive", alive)})}
 	}
 	var out phrase
 	ranks := [wordings]int{8, 2, 1, 0}
@@ -144,36 +144,23 @@ func stateVerdict(s *scene) phrase {
 func farVerdict(s *scene) phrase {
 	far := s.pic.far
 	if far == nil {
-		return phrase{say(3, word{dim, "no RTT yet"}), say(0, word{dim, "far -"})}
+		return phrase{say(0, word{dim, "no RTT yet"})}
 	}
-	ms := latency(far.GetLatencyMs())
-	if far.GetGroup() == "" || len(s.pic.groups) == 0 {
-		return phrase{say(4, word{plain, "far "}, word{bold, fit(name(far), 16) + " " + ms}), say(0, word{plain, "far "}, word{bold, ms})}
+	who := fit(name(far), 16)
+	if far.GetGroup() != "" && len(s.pic.groups) > 0 {
+		who = "group " + far.GetGroup()
 	}
-	return phrase{
-		say(10, word{plain, "far "}, word{bold, far.GetGroup() + " " + fit(name(far), 16) + " " + ms}), say(4, word{plain, "far "}, word{bold, far.GetGroup() + " " + ms}),
-		say(0, word{plain, "far "}, word{bold, far.GetGroup()}),
-	}
+	label := word{plain, "farthest "}
+	return phrase{say(4, label, word{bold, who + " " + latency(far.GetLatencyMs())}), say(0, label, word{bold, who})}
 }
 
 func orderVerdict(s *scene) phrase {
 	order := s.pic.GetSelf().GetOrder()
 	if len(order) == 0 {
-		return phrase{say(3, word{dim, "no peers to query"}), say(0, word{dim, "query -"})}
+		return phrase{say(0, word{dim, "no peers to query"})}
 	}
-	first := fit(s.pic.named(order[0].GetId()), 16)
-	letters := s.pic.sweep()
-	if len(letters) == 0 {
-		return phrase{say(3, word{plain, "query "}, word{bold, first + " first"}), say(0, word{bold, fit(first, 8)})}
-	}
-	if len(letters) > 8 {
-		letters = append(letters[:8:8], "…")
-	}
-	sweep := word{bold, strings.Join(letters, "›")}
-	return phrase{
-		say(11, word{plain, "query "}, sweep, word{plain, ", " + first + " first"}), say(6, word{plain, "query "}, sweep), say(3, sweep),
-		say(0, word{bold, strings.Join(letters, "")}),
-	}
+	first := word{bold, fit(s.pic.named(order[0].GetId()), 16)}
+	return phrase{say(3, first, word{plain, " queried first"}), say(0, first, word{plain, " first"})}
 }
 
 func dataVerdict(s *scene) phrase {
@@ -181,15 +168,23 @@ func dataVerdict(s *scene) phrase {
 	if math.IsNaN(mean) {
 		return phrase{say(8, word{dim, "no data to compare"}), say(0, word{dim, "data -"})}
 	}
+	if outliers := s.pic.outliers(); len(outliers) > 0 {
+		who, value := listed(outliers, 1), distance(distanceOf(outliers[0]))
+		return phrase{
+			say(7, word{bold | bad, "▲ data outlier: " + who + " diverges by " + value}),
+			say(1, word{bold | bad, "▲ data outlier " + who + " " + value}),
+			say(0, word{bold | bad, "▲ outlier " + who}),
+		}
+	}
 	v := s.agreement(mean)
 	st := v.s
 	if st != plain {
 		st |= bold
 	}
 	value := distance(mean)
-	brief, rank := phrase{say(0, word{st, v.word + " " + value + v.arrow}), say(0, word{st, "data " + value + v.arrow})}, 4
-	if v.arrow == "=" {
-		brief, rank = phrase{say(3, word{st, "data in sync"}), say(0, word{st, "in sync"})}, 7
+	brief := phrase{say(0, word{st, v.word + " " + value + v.arrow}), say(0, word{st, "data " + value + v.arrow})}
+	if v.arrow == "=" && !s.pic.lost.Majority {
+		return phrase{say(3, word{st, "data in sync"}), say(0, word{st, "in sync"})}
 	}
 	if lost := s.pic.lost; lost.Majority { // what the others have now is not known
 		with := lost.Known - len(lost.Peers)
@@ -198,7 +193,7 @@ func dataVerdict(s *scene) phrase {
 	}
 	return append(phrase{
 		say(12, word{plain, "data "}, word{st, v.word + " " + value + ", " + v.way}),
-		say(rank, word{plain, "data "}, word{st, v.word + " " + value + " " + v.arrow}),
+		say(4, word{plain, "data "}, word{st, v.word + " " + value + " " + v.arrow}),
 	}, brief...)
 }
 
@@ -212,9 +207,12 @@ func endVerdict(s *scene) phrase {
 	if end.left <= 0 || end.s != plain {
 		in = " "
 	}
-	who := fit(end.name, 16)
+	who, rank := fit(end.name, 16), 9
+	if end.s != plain {
+		rank = 2
+	}
 	return phrase{
-		say(8, word{plain, "next cert "}, word{st, who + in + end.text()}), say(2, word{plain, "cert "}, word{st, who + " " + end.text()}),
+		say(10, word{plain, "next cert expiry "}, word{st, who + in + end.text()}), say(rank, word{plain, "cert "}, word{st, who + " " + end.text()}),
 		say(0, word{plain, "cert "}, word{st, end.text()}),
 	}
 }

@@ -11,16 +11,15 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// Each situation is answered by the second line of a small screen alone: who is in trouble and why, who is far, who is asked first, do
-// the data agree, whose certificate ends.
+// The summary line of a small screen says what is wrong in each situation.
 func TestVerdictIsRight(t *testing.T) {
 	for name, want := range map[string][]string{
-		"well":          {"● 14 alive", "far D", "D›A›C›B", "data drift 0.06 ↓", "bru-1 9h"},
-		"late-and-dead": {"✗ akl-1 stalled", "▲ chi-1 late", "far D", "D›A›C›B", "bru-1 9h"},
-		"region-cut":    {"✗ region at 286ms down", "far C", "C›A›B", "bru-1 9h"},
-		"cut-off":       {"◐ partition? 11 of 14 silent", "far A", "drift (3/14)", "ams-2 10h"},
-		"diverging":     {"● 14 alive", "DIVERGED 0.56 ↑", "bru-1 9h"},
-		"certificate":   {"● 14 alive", "fra-2 47m!"},
+		"well":          {"● 14 peers alive", "data drift 0.06 ↓", "bru-1 9h"},
+		"late-and-dead": {"✗ akl-1 stalled", "▲ chi-1 late", "cert 9h"},
+		"region-cut":    {"✗ region at 286ms down: syd-1, syd-2, akl-1", "bru-1 9h"},
+		"cut-off":       {"◐ possible partition: 11 of 14 silent", "drift 0.06 (3 of 14)"},
+		"diverging":     {"● 14 peers alive", "DIVERGED 0.56 ↑", "bru-1 9h"},
+		"certificate":   {"● 14 peers alive", "fra-2 47m!"},
 	} {
 		got := line(replayed(t, made(name), Size{80, 24}).View(), 1)
 		for _, answer := range want {
@@ -68,7 +67,7 @@ func TestLossIsOneFault(t *testing.T) {
 
 // A new node has all peers in one group. Its letter would tell neither who is far nor who is asked first.
 func TestVerdictBeforeThereAreGroups(t *testing.T) {
-	m := watched(t, "well", Size{80, 24})
+	m := watched(t, "well", Size{50, 12})
 	s := proto.Clone(m.pic.Snapshot).(*adminpb.Snapshot)
 	var all adminpb.Group
 	for _, g := range slices.Backward(s.Self.Groups) {
@@ -77,8 +76,18 @@ func TestVerdictBeforeThereAreGroups(t *testing.T) {
 	all.Letter, s.Self.Groups = "A", []*adminpb.Group{&all}
 	s.TimeMs += 1000
 	m.Update(pictureMsg{s})
-	if got := line(m.View(), 1); !strings.Contains(got, "far akl-1 305ms │ query akl-1 first") {
-		t.Errorf("got %q", got)
+	wantOnScreen(t, m, "farthest akl-1 305ms")
+}
+
+// One peer with very different data sorts first and is named, although the mean is low.
+func TestOutlierIsNamed(t *testing.T) {
+	m := watched(t, "well", Size{80, 24})
+	s := proto.Clone(m.pic.Snapshot).(*adminpb.Snapshot)
+	s.Peers[slices.IndexFunc(s.Peers, func(p *adminpb.Peer) bool { return p.GetName() == "ams-4" })].Distance = new(0.99)
+	m.Update(pictureMsg{s})
+	wantOnScreen(t, m, "data outlier", "ams-4", "0.99")
+	if first := name(m.rows()[0]); first != "ams-4" {
+		t.Errorf("the first row is %s", first)
 	}
 }
 

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Records the situations of this folder from a demo that runs, with what an operator would type: tui/testdata/record.sh [G2G]. It takes
-# about eight minutes; `go test ./tui ./docs -update` then makes the screens and pictures of it.
+# Records the situations in this directory from a running demo. Usage: tui/testdata/record.sh [G2G]
+# It takes about ten minutes. Afterwards, `go test ./tui ./docs -update` redraws the screens and pictures.
+# released.jsonl was recorded by 3a0db46 and must stay as it is.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
 g2g=${1:-g2g}
@@ -8,7 +9,7 @@ work=$(mktemp -d)
 trap 'kill $(jobs -p) 2>/dev/null || true; wait; rm -rf "$work"' EXIT
 export G2G_DIR=$work/d/node-1
 
-# A recording is one picture with the minute before it, and the events. Where the folder was is nobody's business.
+# A recording is one snapshot with a minute of history, the events and the tokens. It omits local paths.
 keep() {
 	sed -E 's/"adminAddress":"[^"]*",//' "$work/record" >"$1.jsonl"
 	"$g2g" top --once --replay "$1.jsonl" --size 80x24
@@ -26,9 +27,10 @@ echo '' | tee well.jsonl >"$work/record"
 "$g2g" demo --headless --nodes 12 --regions 4 --seed 7 --dir "$work/d" >"$work/out" &
 until grep -q '^node node-12 ' "$work/out"; do sleep 1; done
 well
-# Again, if this machine stood still meanwhile.
+while "$g2g" groups 2>&1 | grep provisional >/dev/null; do sleep 5; done
+# Repeat if the machine paused meanwhile.
 until grep -q '"state":"alive"' well.jsonl && ! grep -Eq '"state":"(late|dead)"|"ageMs":"[0-9]{5,}"' well.jsonl; do
-	sleep 62
+	sleep 10
 	well
 	record well
 done
@@ -36,7 +38,7 @@ done
 act stall node-7
 "$g2g" wait --for peer:node-7=dead --timeout 60s
 sleep 20
-# To be late lasts half a second, and only the node that finds it out first shows it: all are watched.
+# A peer is late for half a second, and only on the node that notices first, so watch them all.
 until grep -q '"state":"late"' "$work/record" && grep -q '"state":"dead"' "$work/record"; do
 	act heal node-2
 	"$g2g" wait --for late==0 --for order==10 --timeout 60s
@@ -50,7 +52,7 @@ until grep -q '"state":"late"' "$work/record" && grep -q '"state":"dead"' "$work
 	wait "${watched[@]}"
 	first=$(grep -l '"state":"late"' "$work"/many-* | head -1 || true)
 	if [ -n "$first" ]; then
-		awk '/^{"event"/ { print } /"state":"late"/ { print; exit }' "$first" >"$work/record"
+		awk '/^{"(event|tokens)"/ { print } /"state":"late"/ { print; exit }' "$first" >"$work/record"
 	fi
 done
 keep late-and-dead
@@ -64,7 +66,7 @@ record region-cut
 act heal all
 well
 
-# The region of the node that is watched.
+# Cut off the watched node's own region.
 act cut region-1
 "$g2g" wait --for order==2 --timeout 60s
 sleep 15
@@ -72,7 +74,25 @@ record cut-off
 act heal all
 well
 
-# Each node gets data of another kind. They exchange them at once, so that this lasts for seconds.
+act stall node-1
+sleep 20
+record own-stall
+act heal all
+well
+
+act fail node-3
+sleep 20
+record backend
+act heal all
+
+# One node gets different data. Replication soon spreads it.
+awk 'BEGIN { for (i = 0; i < 100000; i++) print rand() + 9 "," rand() - 9 "," rand() + 9 "," rand() }' >"$work/odd.csv"
+sleep 20
+"$g2g" data load "$work/odd.csv" --dir "$work/d/node-8" -q >/dev/null
+until grep -q 'data outlier' "$work/screen" 2>/dev/null; do record outlier >"$work/screen"; done
+sleep 60
+
+# Each node gets different data, which lasts only until they have exchanged it.
 for node in $(seq 12); do
 	awk -v seed="$node" -v mean="$((node % 4))" 'BEGIN {
 		srand(seed)
@@ -85,10 +105,14 @@ sleep 2
 record apart
 sleep 30
 
-# A node with certificates of an hour.
+# A node joins with a short-lived standing token and one-hour certificates.
 export G2G_LEAF_LIFE=1h
-"$g2g" nominate | "$g2g" join - --dir "$work/brief" --name brief --listen 127.0.0.1:0 --register 127.0.0.1:0
+"$g2g" nominate --standing --label web --ttl 3m | "$g2g" join - --dir "$work/brief" --name brief --listen 127.0.0.1:0 --register 127.0.0.1:0
 "$g2g" serve --dir "$work/brief" >/dev/null 2>&1 &
 "$g2g" wait --for order==12 --for 'groups==4' --timeout 120s
 sleep 62
 record certificate
+until grep -q 'join token' "$work/screen"; do
+	sleep 2
+	record token >"$work/screen"
+done

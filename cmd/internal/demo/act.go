@@ -91,7 +91,7 @@ func (d *demo) restart(ctx context.Context, node *demoNode) error {
 		return errors.New("the node is already running")
 	}
 	node.stalled.Store(false)
-	again, err := local.StartWith(ctx, node.dir, demoConfig(node.name), d.options(node))
+	again, err := local.StartWith(ctx, node.dir, d.configOf(node), d.options(node))
 	if err == nil {
 		node.Running = again
 	}
@@ -123,10 +123,13 @@ func (d *demo) cut(_ context.Context, node *demoNode) error {
 	return nil
 }
 
-// heal ends what stall and cut began.
+// heal undoes a stall, a cut and a backend failure.
 func (d *demo) heal(_ context.Context, node *demoNode) error {
 	node.stalled.Store(false)
 	d.net.setCut(node.index, false)
+	if node.backend != nil {
+		node.backend.failing.Store(false)
+	}
 	return nil
 }
 

@@ -37,9 +37,10 @@ var demoActs = []demoAct{
 	{"stop", "Stop a node gracefully", "X", "stop", (*demo).halt},
 	{"stall", "Pause a node's heartbeats", "Z", "stall", (*demo).stall},
 	{"cut", "Disconnect a node", "C", "cut", (*demo).cut},
-	{"heal", "Undo a stall or cut", "H", "heal", (*demo).heal},
+	{"heal", "Undo a node's faults", "H", "heal", (*demo).heal},
 	{"restart", "Restart a node", "B", "back", (*demo).again},
 	{"rotate", "Rotate a node's certificate", "O", "rotate", (*demo).rotate},
+	{"fail", "Make a node's backend fail", "U", "fail backend", (*demo).failBackend},
 }
 
 // demoActHelp holds the first help paragraph of each subcommand, by verb.
@@ -51,8 +52,11 @@ heartbeats. Use "g2g demo heal" to resume the heartbeats.`,
 	"cut": `Simulates a network partition in a running demo by blocking all traffic to and from a node. If you
 specify a region or "all", only traffic between regions is blocked, and nodes in the same region can
 still reach each other. Use "g2g demo heal" to end the partition.`,
-	"heal": `Undoes "g2g demo stall" and "g2g demo cut" in a running demo. To reconnect a partitioned region,
+	"heal": `Undoes "g2g demo stall", "cut" and "fail" in a running demo. To reconnect a partitioned region,
 specify the region or "all" rather than one of its nodes.`,
+	"fail": `Makes a provider of demo.Greeter fail its calls and health checks in a running demo. The node stays
+alive, and calls move to the other providers once it reports its backend as unhealthy. Use
+"g2g demo heal" to fix the backend.`,
 	"restart": `Restarts a node in a running demo, or starts a node that was stopped with "g2g demo stop".`,
 	"rotate": `Rotates the TLS certificate of a node in a running demo. This is equivalent to running "g2g cert
 rotate" on that node.`,

@@ -21,13 +21,17 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/local"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/tui"
 )
 
 // maxDemoNodes keeps a demo within what one process and the view of one node hold.
 const maxDemoNodes = 64
 
+// A Connect points a dashboard at the node in a data directory.
+type Connect func(opt *tui.Options, dir string)
+
 // NewCommand returns the demo command.
-func NewCommand(a *cli.App) *cobra.Command {
+func NewCommand(a *cli.App, connect Connect) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "demo",
 		Short: "Run a local demo network in a single process",
@@ -39,7 +43,7 @@ Select a node in the dashboard and use these keys to inject faults:
 
 ` + demoKeys() + `
   K  Disconnect a node's region from the other regions
-  L  Undo all stalls and cuts
+  L  Undo all faults
   A  Rotate the certificates of all nodes
 
 You can perform the same actions from another terminal with subcommands such as "g2g demo stall".
@@ -53,7 +57,8 @@ Each node has its own temporary data directory. Pass --dir to keep the directori
 run the same demo again.
 
 Nodes are assigned to simulated regions in round-robin order: node-1 to region-1, node-2 to
-region-2, and so on. The round-trip time is 1 ms within a region and 8 to 240 ms between regions.`,
+region-2, and so on. The round-trip time is 1 ms within a region and 8 to 240 ms between regions.
+node-1 makes five calls a second to the service demo.Greeter, which node-2 to node-4 provide.`,
 		Example: "  g2g demo\n  g2g demo --headless --nodes 8 --regions 3 --seed 7\n  g2g peers --dir DIR      # in another terminal\n  g2g demo cut node-2",
 		Args:    cli.ExactArgs(0),
 	}
@@ -72,7 +77,8 @@ region-2, and so on. The round-trip time is 1 ms within a region and 8 to 240 ms
 		if *regions < 1 || *regions > maxRegions {
 			return cli.WrongUsage(fmt.Sprintf("invalid --regions %d: must be between 1 and %d", *regions, maxRegions), "")
 		}
-		return run(c.Context(), a, *nodes, *headless, newDemoNet(*regions, *seed))
+		d := &demo{a: a, net: newDemoNet(*regions, *seed), size: *nodes, connect: connect}
+		return d.run(c.Context(), *headless)
 	}
 	for _, act := range demoActs {
 		c.AddCommand(demoActCommand(a, act))
@@ -82,26 +88,30 @@ region-2, and so on. The round-trip time is 1 ms within a region and 8 to 240 ms
 
 // A demo is the nodes of one process, the founder first.
 type demo struct {
-	a      *cli.App
-	net    *demoNet
-	dir    string
-	nodes  []*demoNode
-	acting sync.Mutex // one act at a time; it guards what runs of each node
-	over   bool       // nothing is done any more
+	a        *cli.App
+	net      *demoNet
+	size     int // number of nodes
+	connect  Connect
+	dir      string
+	nodes    []*demoNode
+	backends []*backend
+	acting   sync.Mutex // one act at a time; it guards what runs of each node
+	over     bool       // nothing is done any more
 }
 
 type demoNode struct {
 	name, dir string
 	index     int
 	stalled   atomic.Bool
+	backend   *backend // nil unless the node provides the demo service
 	*local.Running
 }
 
 // run runs a network until ctx ends.
-func run(ctx context.Context, a *cli.App, n int, headless bool, net *demoNet) (err error) {
+func (d *demo) run(ctx context.Context, headless bool) (err error) {
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGHUP) // a terminal that is closed leaves nothing behind either
 	defer stop()
-	d := &demo{a: a, net: net}
+	a, n := d.a, d.size
 	if a.DirFlag != "" {
 		if d.dir, err = a.Dir(); err != nil {
 			return err
@@ -121,6 +131,7 @@ func run(ctx context.Context, a *cli.App, n int, headless bool, net *demoNet) (e
 		return err
 	}
 	defer stopListening()
+	defer d.startTraffic(ctx)()
 	if !headless {
 		return d.dashboard(ctx)
 	}
@@ -169,15 +180,20 @@ func (d *demo) measured(ctx context.Context) error {
 
 // add brings one more node up; unless its folder is a member from before, it founds or joins.
 func (d *demo) add(ctx context.Context, name string) error {
-	c := demoConfig(name)
 	node := &demoNode{name: name, dir: filepath.Join(d.dir, name), index: len(d.nodes)}
 	if len(d.nodes) == 0 {
-		if _, err := local.Found(node.dir, c, local.FoundOptions{Network: "demo"}); err != nil && !cli.HasNetwork(err) {
+		if _, err := local.Found(node.dir, demoConfig(name), local.FoundOptions{Network: "demo"}); err != nil && !cli.HasNetwork(err) {
 			return err
 		}
 	}
 	var err error
-	if node.Running, err = local.StartWith(ctx, node.dir, c, d.options(node)); err != nil {
+	if d.provides(node) {
+		if node.backend, err = startBackend(); err != nil {
+			return err
+		}
+		d.backends = append(d.backends, node.backend)
+	}
+	if node.Running, err = local.StartWith(ctx, node.dir, d.configOf(node), d.options(node)); err != nil {
 		return err
 	}
 	d.nodes = append(d.nodes, node)
@@ -292,6 +308,9 @@ func (d *demo) stop() error {
 		all.Go(func() { errs[i] = node.failure(node.Stop()) })
 	}
 	all.Wait()
+	for _, b := range d.backends {
+		b.server.Stop()
+	}
 	return errors.Join(errs...)
 }
 

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/tui"
 )
@@ -15,10 +14,12 @@ import (
 // dashboard shows the network as its first node sees it, until the reader quits or ctx ends.
 func (d *demo) dashboard(ctx context.Context) error {
 	dir := d.nodes[0].dir
-	return tui.Run(ctx, tui.Options{
-		Dial: api.TopDial(dir), Name: dir, Dir: cli.ShellWord(dir), In: d.a.In, Out: d.a.Out, Interval: time.Second, Theme: "auto", ASCII: d.a.ASCII(),
+	opt := tui.Options{
+		Dir: cli.ShellWord(dir), In: d.a.In, Out: d.a.Out, Interval: time.Second, Theme: "auto", ASCII: d.a.ASCII(),
 		AllowActions: true, Controls: d.controls(), Try: "try: Z stalls %s, H heals it",
-	})
+	}
+	d.connect(&opt, dir)
+	return tui.Run(ctx, opt)
 }
 
 // controls are the keys of the dashboard that act on the selected node, its region, or all nodes.
@@ -39,7 +40,7 @@ func (d *demo) controls() []tui.Control {
 		add(act.key, act.brief, strings.ToLower(act.short[:1])+act.short[1:], act.verb, itself)
 	}
 	add("K", "cut region", "disconnect a node's region", "cut", d.regionOf)
-	add("L", "heal all", "undo all stalls and cuts", "heal", everybody)
+	add("L", "heal all", "undo all faults", "heal", everybody)
 	add("A", "rotate all", "rotate all certificates", "rotate", everybody)
 	return keys
 }

@@ -1,0 +1,160 @@
+package demo
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/emptypb"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/node/config"
+)
+
+const (
+	demoService   = "demo.Greeter"
+	demoProviders = 3                      // the nodes after the first provide the service
+	callInterval  = 200 * time.Millisecond // between the first node's calls to the service
+)
+
+// provides reports whether a node has a backend for the demo service.
+func (d *demo) provides(node *demoNode) bool {
+	return node.index <= demoProviders && (node.index > 0 || d.size == 1)
+}
+
+// configOf returns a node's settings. The first node forwards calls to the service, and providers route
+// them to their backends.
+func (d *demo) configOf(node *demoNode) config.Config {
+	c := demoConfig(node.name)
+	c.Tags = []string{"region=" + fmt.Sprint(d.net.region(node.index)+1)}
+	if node.index == 0 {
+		c.Forwards = []config.Passage{{Service: demoService, Address: "127.0.0.1:0"}}
+	}
+	if node.backend != nil {
+		c.Routes = []config.Passage{{Service: demoService, Address: node.backend.address}}
+	}
+	return c
+}
+
+// A backend is a gRPC server that answers every call with an empty message, unless it is failing.
+type backend struct {
+	grpc_health_v1.UnimplementedHealthServer
+
+	server  *grpc.Server
+	address string
+	failing atomic.Bool
+}
+
+func startBackend() (*backend, error) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return nil, fmt.Errorf("start the backend of %s: %w", demoService, err)
+	}
+	b := &backend{address: l.Addr().String()}
+	b.server = grpc.NewServer(grpc.UnknownServiceHandler(b.handle))
+	grpc_health_v1.RegisterHealthServer(b.server, b)
+	go func() { _ = b.server.Serve(l) }() // returns when the demo stops the server
+	return b, nil
+}
+
+func (b *backend) handle(_ any, stream grpc.ServerStream) error {
+	if err := stream.RecvMsg(&emptypb.Empty{}); err != nil {
+		return err
+	}
+	if b.failing.Load() {
+		return status.Error(codes.Internal, "simulated backend failure")
+	}
+	return stream.SendMsg(&emptypb.Empty{})
+}
+
+// Check implements the gRPC health service.
+func (b *backend) Check(context.Context, *grpc_health_v1.HealthCheckRequest) (*grpc_health_v1.HealthCheckResponse, error) {
+	if b.failing.Load() {
+		return &grpc_health_v1.HealthCheckResponse{Status: grpc_health_v1.HealthCheckResponse_NOT_SERVING}, nil
+	}
+	return &grpc_health_v1.HealthCheckResponse{Status: grpc_health_v1.HealthCheckResponse_SERVING}, nil
+}
+
+// failBackend makes a node's backend fail its calls and health checks.
+func (d *demo) failBackend(_ context.Context, node *demoNode) error {
+	if node.backend == nil {
+		return errNoBackend
+	}
+	node.backend.failing.Store(true)
+	return nil
+}
+
+var errNoBackend = errors.New("the node does not provide " + demoService + "; g2g catalog lists those that do")
+
+// startTraffic runs generateTraffic in the background and returns a function that stops it.
+func (d *demo) startTraffic(ctx context.Context) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		d.generateTraffic(ctx)
+	}()
+	return func() {
+		cancel()
+		<-done
+	}
+}
+
+// generateTraffic calls the service through the first node until ctx is done. The node counts the
+// calls that fail.
+func (d *demo) generateTraffic(ctx context.Context) {
+	var conn *grpc.ClientConn
+	disconnect := func() {
+		if conn != nil {
+			_ = conn.Close()
+			conn = nil
+		}
+	}
+	defer disconnect()
+	ticker := time.NewTicker(callInterval)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ticker.C:
+		case <-ctx.Done():
+			return
+		}
+		if conn == nil {
+			conn, _ = d.dialForward(ctx) // fails while the node is stopped
+		}
+		if conn != nil && status.Code(callService(ctx, conn)) == codes.Unavailable {
+			disconnect() // a restarted node listens on another port
+		}
+	}
+}
+
+func callService(ctx context.Context, conn *grpc.ClientConn) error {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	return conn.Invoke(ctx, "/"+demoService+"/Greet", &emptypb.Empty{}, &emptypb.Empty{})
+}
+
+// dialForward returns a client for the first node's forward.
+func (d *demo) dialForward(ctx context.Context) (*grpc.ClientConn, error) {
+	node, err := api.Dial(ctx, d.nodes[0].dir)
+	if err != nil {
+		return nil, err
+	}
+	defer node.Close()
+	p, err := node.Picture(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if len(p.Self.Forwards) == 0 {
+		return nil, errors.New("the node has no forward")
+	}
+	return grpc.NewClient(p.Self.Forwards[0].Listen, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy())
+}

@@ -1,0 +1,239 @@
+package cmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/tui"
+)
+
+// A console implements the dashboard's actions with the code of the corresponding commands.
+type console struct {
+	dir     string
+	dirFlag string // to append to a displayed command
+}
+
+// connectDashboard points a dashboard at the node in dir.
+func connectDashboard(opt *tui.Options, dir string) {
+	c := console{dir: dir}
+	if opt.Dir != "" {
+		c.dirFlag = " --dir " + opt.Dir
+	}
+	opt.Name, opt.Dial, opt.Console, opt.ParseFilter = dir, api.TopDial(dir), c, dashboardFilter
+}
+
+// dashboardFilter parses a filter of g2g peers for the dashboard.
+func dashboardFilter(term string) (tui.Match, error) {
+	f, err := parseFilter(term)
+	if err != nil {
+		return nil, &hintedError{cli.Explain(err)}
+	}
+	return func(p *adminpb.Peer) bool { return f.fits(api.PeerOf(p)) }, nil
+}
+
+// A hintedError includes a failure's hint in its text.
+type hintedError struct{ cli.Failure }
+
+func (e *hintedError) Error() string {
+	if e.Hint == "" {
+		return e.Failure.Error()
+	}
+	return e.Failure.Error() + "\nhint: " + strings.Replace(e.Hint, "try --filter ", "try ", 1)
+}
+
+// Unwrap returns the failure, which has the exit code.
+func (e *hintedError) Unwrap() error { return &cli.Failure{Why: e.Why, Code: e.Code} }
+
+// capture calls f with a connection to the node, and returns what it printed.
+func (c console) capture(ctx context.Context, f func(*app, *api.Client) error) (string, error) {
+	var out strings.Builder
+	a := newApp(strings.NewReader(""), &out, &out, nil)
+	a.DirFlag = c.dir
+	err := a.ask(ctx, func(node *api.Client) error { return f(a, node) })
+	text := strings.ReplaceAll("\n"+out.String(), "\ng2g: ", "\n")[1:]
+	if err != nil {
+		return text, &hintedError{cli.Explain(err)}
+	}
+	return text, nil
+}
+
+// Why implements tui.Console.
+func (c console) Why(ctx context.Context, id string) (e tui.Explanation, err error) {
+	e.Full, err = c.capture(ctx, func(a *app, node *api.Client) error {
+		view, now, err := explain(ctx, node, id)
+		if err != nil {
+			return err
+		}
+		e.Reasons = view.reasons()
+		return cli.WriteObject(a.Out, cli.AsTable, view, "", whyFields(view, now))
+	})
+	return e, err
+}
+
+// A membershipChange runs evict, vouch or token revoke with the given options.
+type membershipChange func(context.Context, *app, *api.Client, changeOptions) error
+
+var errPreviewOutdated = errors.New("the affected members changed after the preview, so nothing was changed; try again")
+
+// plan previews a change with a dry run. The plan refuses to affect a member that the preview did not list.
+func (c console) plan(ctx context.Context, run membershipChange) (plan tui.Plan, preview api.RuledView, err error) {
+	table := &cli.Format{Value: cli.AsTable}
+	plan.Preview, err = c.capture(ctx, func(a *app, node *api.Client) error {
+		a.Quiet = true
+		return run(ctx, a, node, changeOptions{dryRun: true, format: table, review: func(r api.RuledView) error {
+			preview = r
+			return writeAffected(a, r)
+		}})
+	})
+	plan.Apply = func(ctx context.Context) (string, error) {
+		return c.capture(ctx, func(a *app, node *api.Client) error {
+			return run(ctx, a, node, changeOptions{format: table, review: func(now api.RuledView) error {
+				if len(unlistedEffects(preview, now)) > 0 || now.MemberCount > preview.MemberCount {
+					return errPreviewOutdated
+				}
+				return nil
+			}})
+		})
+	}
+	return plan, preview, err
+}
+
+// writeAffected lists the members that a change affects, in a table that fits 80 columns.
+func writeAffected(a *app, r api.RuledView) error {
+	if len(r.Members) == 0 {
+		return nil
+	}
+	listing := admissionListing(time.Now(), true)
+	listing.Columns = slices.DeleteFunc(listing.Columns, func(c cli.Column[api.AdmissionView]) bool {
+		return c.Title == "TOKEN" || c.Title == "MEMBER UNTIL"
+	})
+	fmt.Fprintf(a.Out, "This affects %s:\n\n", cli.Count(r.MemberCount, "known member"))
+	return listing.Write(a.Out, cli.AsTable, r.Members)
+}
+
+// Evict implements tui.Console.
+func (c console) Evict(ctx context.Context, id string) (tui.Plan, error) {
+	var name string
+	plan, _, err := c.plan(ctx, func(ctx context.Context, a *app, node *api.Client, o changeOptions) error {
+		e := eviction{changeOptions: o, peer: id, yes: id}
+		ruled, err := a.evict(ctx, node, e, nil)
+		if o.dryRun {
+			name = ruled.Name
+		} else if err == nil {
+			a.tellEvicted(ruled, e)
+		}
+		return err
+	})
+	plan.Preview += "\nAll members will reject the evicted nodes. To keep those that joined through " + name +
+		", run g2g evict --keep-others instead."
+	plan.Command, plan.Question, plan.Answer = "g2g evict "+id+c.dirFlag, "Type "+name+" to confirm the eviction: ", name
+	return orNoPlan(plan, err)
+}
+
+// Vouch implements tui.Console.
+func (c console) Vouch(ctx context.Context, peer string) (tui.Plan, error) {
+	var name string
+	plan, preview, err := c.plan(ctx, func(ctx context.Context, a *app, node *api.Client, o changeOptions) error {
+		ruled, err := a.vouch(ctx, node, peer, &o, nil, false)
+		if o.dryRun {
+			peer, name = ruled.ID, ruled.Name
+		} else if err == nil {
+			a.tellVouched(ruled)
+		}
+		return err
+	})
+	if err == nil && preview.Unchanged {
+		return tui.Plan{Preview: name + " is not evicted; nothing was changed"}, nil
+	}
+	plan.Command, plan.Question = "g2g vouch "+peer+c.dirFlag, "Reinstate "+name+"?"
+	return orNoPlan(plan, err)
+}
+
+// RevokeToken implements tui.Console.
+func (c console) RevokeToken(ctx context.Context, id string) (tui.Plan, error) {
+	plan, _, err := c.plan(ctx, func(ctx context.Context, a *app, node *api.Client, o changeOptions) error {
+		_, err := a.revoke(ctx, node, id, &o, nil, false)
+		if err != nil {
+			return withIssuerHint(err)
+		}
+		return nil
+	})
+	plan.Preview = "No more nodes can join with this token. Nodes that have joined with it remain members, unless the " +
+		"list says otherwise. If the token has leaked, run g2g evict --token instead.\n\n" + plan.Preview
+	plan.Command, plan.Question = "g2g token revoke "+id+c.dirFlag, "Revoke token "+id+"?"
+	return orNoPlan(plan, err)
+}
+
+// Forget implements tui.Console.
+func (c console) Forget(ctx context.Context, id string) (tui.Plan, error) {
+	_, err := c.capture(ctx, func(_ *app, node *api.Client) error {
+		_, err := node.Forgettable(ctx, id)
+		return orTooOld(err, "g2g forget")
+	})
+	return orNoPlan(tui.Plan{
+		Command: "g2g forget " + id + c.dirFlag, Question: "Forget this peer?",
+		Preview: "Every server-mode member will stop listing this peer. Its credentials stay valid, and it is listed " +
+			"again if it starts. To revoke them, evict it.",
+		Apply: func(ctx context.Context) (string, error) {
+			return c.capture(ctx, func(a *app, node *api.Client) error { return a.forget(ctx, node, id, cli.AsTable) })
+		},
+	}, err)
+}
+
+// EditTags implements tui.Console.
+func (c console) EditTags(_ context.Context, edits string) (tui.Plan, error) {
+	var tags, remove []string
+	for edit := range strings.SplitSeq(edits, ",") {
+		edit = strings.TrimSpace(edit)
+		if key, ok := strings.CutPrefix(edit, "-"); ok {
+			remove = append(remove, key)
+		} else if edit != "" {
+			tags = append(tags, edit)
+		}
+	}
+	set, err := parseTags(tags)
+	if err == nil {
+		err = checkTagKeys(remove)
+	}
+	if err != nil {
+		return tui.Plan{}, &hintedError{cli.Explain(err)}
+	}
+	if len(set)+len(remove) == 0 {
+		return tui.Plan{Preview: "no changes were entered"}, nil
+	}
+	var preview, commands []string
+	describe := func(verb string, items []string) {
+		if len(items) == 0 {
+			return
+		}
+		command := "g2g tags " + verb
+		for _, item := range items {
+			preview, command = append(preview, verb+" "+item), command+" "+cli.ShellWord(item)
+		}
+		commands = append(commands, command+c.dirFlag)
+	}
+	describe("set", pki.TagList(set))
+	describe("remove", remove)
+	return tui.Plan{
+		Command: strings.Join(commands, " && "), Question: "Change the tags?",
+		Preview: strings.Join(preview, "\n") + "\n\nThese changes are lost when the node restarts.",
+		Apply: func(ctx context.Context) (string, error) {
+			return c.capture(ctx, func(a *app, _ *api.Client) error { return a.tellTags(ctx, cli.AsTable, set, remove) })
+		},
+	}, nil
+}
+
+func orNoPlan(plan tui.Plan, err error) (tui.Plan, error) {
+	if err != nil {
+		return tui.Plan{}, err
+	}
+	return plan, nil
+}

@@ -1,0 +1,184 @@
+package tui
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	tea "github.com/charmbracelet/bubbletea"
+
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+// A Console gives the dashboard the g2g commands that explain peers and change the network. Each
+// method that returns a Plan only previews its change. Methods may be called concurrently.
+type Console interface {
+	Why(ctx context.Context, id string) (Explanation, error)
+	Evict(ctx context.Context, id string) (Plan, error)
+	Vouch(ctx context.Context, peer string) (Plan, error) // takes a name, an ID or an ID prefix
+	Forget(ctx context.Context, id string) (Plan, error)
+	RevokeToken(ctx context.Context, id string) (Plan, error)
+	EditTags(ctx context.Context, edits string) (Plan, error) // takes "KEY=VALUE, -KEY"
+}
+
+// An Explanation is the output of g2g why.
+type Explanation struct {
+	Reasons []string // a sentence each on the peer's state, latency group and query position
+	Full    string
+}
+
+// A Plan is a change that awaits confirmation. Its target is fixed.
+type Plan struct {
+	Command  string // the equivalent g2g command
+	Preview  string
+	Question string
+	Answer   string // the text that confirms the change; empty if pressing y does
+
+	// Apply makes the change and describes what it did, even if it fails partway. It is nil if there
+	// is nothing to change.
+	Apply func(context.Context) (string, error)
+}
+
+type (
+	// planMsg delivers the preview that a dialog is waiting for.
+	planMsg struct {
+		to   *dialog
+		plan Plan
+		err  error
+	}
+	// resultMsg delivers the final text of a dialog.
+	resultMsg struct {
+		to   *dialog
+		text string
+		err  error
+	}
+)
+
+// consoleTime limits a call to the Console, which may have to search the whole network.
+const consoleTime = 2 * time.Minute
+
+// inBackground returns a command that calls f with a deadline.
+func (m *model) inBackground(f func(context.Context) tea.Msg) tea.Cmd {
+	ctx := m.ctx
+	return func() tea.Msg {
+		ctx, cancel := context.WithTimeout(ctx, consoleTime)
+		defer cancel()
+		return f(ctx)
+	}
+}
+
+// preview opens a dialog and fills it with the plan for a target.
+func (m *model) preview(title, target string, plan func(context.Context, string) (Plan, error)) tea.Cmd {
+	d := &dialog{title: title, phase: loading}
+	m.ui.dialog = d
+	return m.inBackground(func(ctx context.Context) tea.Msg {
+		p, err := plan(ctx, target)
+		return planMsg{d, p, err}
+	})
+}
+
+// confirm shows a plan and asks whether to apply it.
+func (m *model) confirm(msg planMsg) {
+	d, plan := msg.to, msg.plan
+	if m.ui.dialog != d { // the user canceled while it was loading
+		return
+	}
+	if msg.err != nil || plan.Apply == nil {
+		d.finish(plan.Preview, msg.err)
+		return
+	}
+	d.phase, d.text, d.command = confirming, plan.Preview, plan.Command
+	p := newPrompt(plan.Question, "")
+	p.asks, p.cancel = plan.Answer == "", (*model).cancelDialog
+	p.done = func(m *model, typed string) tea.Cmd {
+		if !p.asks && strings.TrimSpace(typed) != plan.Answer {
+			m.ui.dialog = nil
+			m.fail("nothing was changed: the confirmation does not match " + plan.Answer)
+			return nil
+		}
+		d.phase = applying
+		return m.inBackground(func(ctx context.Context) tea.Msg {
+			text, err := plan.Apply(ctx)
+			return resultMsg{d, text, err}
+		})
+	}
+	m.ui.prompt = p
+}
+
+func (m *model) cancelDialog() {
+	m.ui.dialog = nil
+	m.note("canceled; nothing was changed")
+}
+
+// target returns the peer that a change would apply to, or nil. The events view shows no selection.
+func (m *model) target() *adminpb.Peer {
+	if m.ui.page == eventsPage {
+		return nil
+	}
+	return m.selected()
+}
+
+// onPeer previews a change to the selected peer.
+func (m *model) onPeer(verb string, plan func(context.Context, string) (Plan, error)) tea.Cmd {
+	p := m.target()
+	if p == nil {
+		m.fail(noPeerSelected)
+		return nil
+	}
+	return m.preview(verb+" "+name(p), p.GetId(), plan)
+}
+
+// vouch reinstates the selected peer if it is evicted. Otherwise it asks for a name, because an
+// evicted peer does not stay in the list.
+func (m *model) vouch() tea.Cmd {
+	if m.target().GetState() == "evicted" {
+		return m.onPeer("Vouch for", m.opt.Console.Vouch)
+	}
+	p := newPrompt("Vouch for which evicted peer? Name or ID: ", "")
+	p.done = func(m *model, typed string) tea.Cmd {
+		if typed = strings.TrimSpace(typed); typed == "" {
+			return nil
+		}
+		return m.preview("Vouch for "+typed, typed, m.opt.Console.Vouch)
+	}
+	m.ui.prompt = p
+	return nil
+}
+
+func (m *model) revokeToken() tea.Cmd {
+	t := m.selectedToken()
+	if t == nil || m.ui.page != tokensPage {
+		m.fail("no token is selected; press 5 to list the tokens")
+		return nil
+	}
+	return m.preview("Revoke token "+t.GetTokenId(), t.GetTokenId(), m.opt.Console.RevokeToken)
+}
+
+// editTags asks for changes to the tags of the local node. No node can change another node's tags.
+func (m *model) editTags() {
+	if m.pic == nil {
+		m.fail("not connected to the node")
+		return
+	}
+	title := "Edit the tags of this node, " + m.pic.GetSelf().GetName()
+	m.ui.dialog = &dialog{title: title, phase: confirming, text: tagsText(m.pic.GetSelf().GetTags())}
+	p := newPrompt("Changes: ", "")
+	p.cancel = (*model).cancelDialog
+	p.done = func(m *model, typed string) tea.Cmd { return m.preview(title, typed, m.opt.Console.EditTags) }
+	m.ui.prompt = p
+}
+
+func tagsText(tags []*adminpb.Tag) string {
+	var b strings.Builder
+	b.WriteString("Type KEY=VALUE to set a tag, or -KEY to remove one. Separate changes with commas.\n\nCurrent tags:")
+	for _, t := range tags {
+		b.WriteString("\n  " + t.GetKey() + "=" + t.GetValue())
+		if t.GetOrigin() == "config" {
+			b.WriteString("  (from the configuration)")
+		}
+	}
+	if len(tags) == 0 {
+		b.WriteString(" none")
+	}
+	return b.String()
+}

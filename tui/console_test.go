@@ -1,0 +1,190 @@
+package tui
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+
+	tea "github.com/charmbracelet/bubbletea"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+// A fakeConsole records the changes that are applied.
+type fakeConsole struct {
+	preview  string
+	applyErr error
+	applied  []string
+}
+
+func (c *fakeConsole) plan(verb, target, answer string) (Plan, error) {
+	return Plan{
+		Command: "g2g " + verb, Preview: c.preview, Question: "Sure?", Answer: answer,
+		Apply: func(context.Context) (string, error) {
+			c.applied = append(c.applied, verb+" "+target)
+			return "result of " + verb, c.applyErr
+		},
+	}, nil
+}
+
+func (c *fakeConsole) Why(context.Context, string) (Explanation, error) {
+	return Explanation{Reasons: []string{c.preview}, Full: c.preview}, nil
+}
+
+func (c *fakeConsole) Evict(_ context.Context, id string) (Plan, error) {
+	return c.plan("evict", id, "sure")
+}
+
+func (c *fakeConsole) Vouch(_ context.Context, peer string) (Plan, error) {
+	return c.plan("vouch", peer, "")
+}
+
+func (c *fakeConsole) Forget(_ context.Context, id string) (Plan, error) {
+	return c.plan("forget", id, "")
+}
+
+func (c *fakeConsole) RevokeToken(_ context.Context, id string) (Plan, error) {
+	return c.plan("revoke", id, "")
+}
+
+func (c *fakeConsole) EditTags(_ context.Context, edits string) (Plan, error) {
+	return c.plan("tags", edits, "")
+}
+
+// withConsole returns a live 80x24 dashboard that allows actions and has two tokens.
+func withConsole(t *testing.T) (*model, *fakeConsole) {
+	t.Helper()
+	m, c := watched(t, "well", Size{80, 24}), &fakeConsole{preview: "the preview"}
+	m.opt.Console, m.ui.keys, m.ui.actions = c, newKeys(true, nil), true
+	m.Update(tokensMsg{list: &adminpb.TokensResponse{Nominations: []*adminpb.Nomination{
+		{TokenId: "first", Uses: 1, NotAfter: start.Unix() + 200}, {TokenId: "second", Uses: 1, NotAfter: start.Unix() + 100},
+	}}})
+	return m, c
+}
+
+// finish runs a command, and those that follow from it, and delivers their messages.
+func finish(m *model, cmd tea.Cmd) {
+	if cmd == nil {
+		return
+	}
+	msg := cmd()
+	if batch, ok := msg.(tea.BatchMsg); ok {
+		for _, cmd := range batch {
+			finish(m, cmd)
+		}
+		return
+	}
+	_, next := m.Update(msg)
+	finish(m, next)
+}
+
+// typeAndFinish is like type_, but completes the work that each key starts.
+func typeAndFinish(m *model, keys string) {
+	for k := range strings.FieldsSeq(keys) {
+		_, cmd := m.Update(keyOf(k))
+		finish(m, cmd)
+	}
+}
+
+func wantOnScreen(t *testing.T, m *model, texts ...string) {
+	t.Helper()
+	screen := m.View()
+	for _, text := range texts {
+		if !strings.Contains(screen, text) {
+			t.Errorf("no %q in\n%s", text, screen)
+		}
+	}
+}
+
+func TestActionKeepsItsTargetWhenRowsChange(t *testing.T) {
+	peer := idOf("syd-1")
+	for _, c := range []struct{ open, confirm, want string }{
+		{"/ syd-1 enter esc e", "sure enter", "evict " + peer},
+		{"/ syd-1 enter esc F", "y", "forget " + peer},
+		{"5 down D", "y", "revoke second"},
+		{"V ams-2 enter", "y", "vouch ams-2"},
+		{"T a=b enter", "y", "tags a=b"},
+	} {
+		m, console := withConsole(t)
+		typeAndFinish(m, c.open)
+		wantOnScreen(t, m, "the preview", "Sure?", "Equivalent command: g2g ")
+
+		next := proto.Clone(m.pic.Snapshot).(*adminpb.Snapshot)
+		next.Peers = slices.DeleteFunc(next.Peers, func(p *adminpb.Peer) bool { return p.GetId() == peer })
+		m.Update(pictureMsg{next})
+		m.Update(tokensMsg{list: &adminpb.TokensResponse{Nominations: []*adminpb.Nomination{{TokenId: "third", Uses: 1}}}})
+		typeAndFinish(m, "down up")
+		if len(console.applied) > 0 {
+			t.Fatalf("%s: applied before the confirmation", c.open)
+		}
+		typeAndFinish(m, c.confirm)
+		if !slices.Equal(console.applied, []string{c.want}) {
+			t.Errorf("%s: applied %q, want %q", c.open, console.applied, c.want)
+		}
+	}
+}
+
+func TestOnlyTheAnswerConfirms(t *testing.T) {
+	for _, keys := range []string{"e enter", "e y enter", "e sure esc", "F enter", "F n", "F Y", "F esc", "5 D enter", "T a=b esc y"} {
+		m, console := withConsole(t)
+		m.opt.Out = &strings.Builder{}
+		if typeAndFinish(m, keys); len(console.applied) > 0 || m.ui.dialog != nil {
+			t.Errorf("%s: applied %q, and the dialog is %+v", keys, console.applied, m.ui.dialog)
+		}
+	}
+}
+
+func TestUnseenPreviewCannotBeConfirmed(t *testing.T) {
+	m, console := withConsole(t)
+	_, preview := m.Update(keyOf("F"))
+	typeAndFinish(m, "y") // before the preview arrives
+	finish(m, preview)
+	m.Update(tea.WindowSizeMsg{Width: 40, Height: 10})
+	typeAndFinish(m, "y") // while the terminal is too small to show it
+	m.Update(tea.WindowSizeMsg{Width: 80, Height: 24})
+	wantOnScreen(t, m, "Sure?")
+
+	typeAndFinish(m, "esc")
+	_, preview = m.Update(keyOf("F"))
+	typeAndFinish(m, "esc")
+	finish(m, preview) // after the user canceled
+	if len(console.applied) > 0 || m.ui.prompt != nil {
+		t.Errorf("applied %q, and the prompt is %+v", console.applied, m.ui.prompt)
+	}
+}
+
+func TestPartialFailureShowsErrorAndResult(t *testing.T) {
+	m, console := withConsole(t)
+	console.applyErr = errors.New("2 members did not answer")
+	typeAndFinish(m, "F y")
+	wantOnScreen(t, m, "error: 2 members did not answer", "result of forget")
+}
+
+func TestLongPreviewScrolls(t *testing.T) {
+	m, console := withConsole(t)
+	console.preview = strings.Repeat("a member\n", 50) + "the last member"
+	typeAndFinish(m, "F")
+	wantOnScreen(t, m, "lines 1-20 of 53")
+	typeAndFinish(m, "pgdown pgdown")
+	wantOnScreen(t, m, "the last member", "Sure?")
+}
+
+func TestNewTokenIsShownWhole(t *testing.T) {
+	m, _ := withConsole(t)
+	token := "g2gt1_" + strings.Repeat("abcdefghij", 40)
+	m.Update(doneMsg{command: "g2g nominate", text: token, secret: true})
+	if got := strings.Join(strings.Fields(m.View()), ""); !strings.Contains(got, token) {
+		t.Errorf("the token is incomplete:\n%s", m.View())
+	}
+}
+
+func TestHiddenPeerIsNotATarget(t *testing.T) {
+	m, _ := withConsole(t)
+	for _, keys := range []string{"/ nobody enter e", "esc 3 e", "4 F"} {
+		typeAndFinish(m, keys)
+		wantOnScreen(t, m, noPeerSelected)
+	}
+}

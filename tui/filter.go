@@ -1,0 +1,90 @@
+package tui
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/health"
+)
+
+// A Match reports whether a peer passes a filter.
+type Match func(*adminpb.Peer) bool
+
+// A ParseFilter parses a KEY:VALUE filter of g2g peers.
+type ParseFilter func(term string) (Match, error)
+
+// A peerFilter is a parsed list of terms. The zero value matches every peer.
+type peerFilter struct {
+	text  string
+	terms []Match
+	err   error // an invalid filter matches no peer
+}
+
+// newPeerFilter parses space-separated terms, all of which must match. A leading ! negates a term.
+func newPeerFilter(text string, parse ParseFilter) peerFilter {
+	f := peerFilter{text: text}
+	for term := range strings.FieldsSeq(text) {
+		term, negated := strings.CutPrefix(term, "!")
+		if term == "" {
+			continue
+		}
+		match, err := parseTerm(term, parse)
+		if err != nil {
+			return peerFilter{text: text, err: err}
+		}
+		f.terms = append(f.terms, func(p *adminpb.Peer) bool { return match(p) != negated })
+	}
+	return f
+}
+
+func (f peerFilter) matches(p *adminpb.Peer) bool {
+	return f.err == nil && !slices.ContainsFunc(f.terms, func(match Match) bool { return !match(p) })
+}
+
+// parseTerm accepts the filters of g2g peers and the dashboard's shorthands for them.
+func parseTerm(term string, parse ParseFilter) (Match, error) {
+	key, value, keyed := strings.Cut(term, ":")
+	key, lower := strings.ToLower(key), strings.ToLower(value)
+	switch {
+	case !keyed:
+		return nameContains(key), nil
+	case key == "name" && !strings.ContainsAny(value, "*?["):
+		return nameContains(lower), nil
+	case key == "service":
+		return func(p *adminpb.Peer) bool {
+			return slices.Contains(p.GetServices(), lower) ||
+				slices.ContainsFunc(health.Offers(p), func(o *adminpb.Offer) bool { return strings.EqualFold(o.GetService(), value) })
+		}, nil
+	case key == "state" && lower == "unreachable":
+		key, value = lower, "true"
+	case key == "state" && (lower == "stalled" || lower == "silent"):
+		key, value = "reason", lower
+	case key == "state", key == "mode":
+		value = lower
+	case key == "group":
+		value = strings.ToUpper(value)
+	}
+	return parse(key + ":" + value)
+}
+
+func nameContains(lower string) Match {
+	return func(p *adminpb.Peer) bool {
+		return strings.Contains(strings.ToLower(name(p)), lower) || strings.HasPrefix(p.GetId(), lower)
+	}
+}
+
+// textMatches reports whether text contains every term of a filter, and none of the negated terms.
+func textMatches(text, filter string) bool {
+	text = strings.ToLower(text)
+	for term := range strings.FieldsSeq(strings.ToLower(filter)) {
+		term, negated := strings.CutPrefix(term, "!")
+		if _, value, ok := strings.Cut(term, ":"); ok {
+			term = value
+		}
+		if term != "" && strings.Contains(text, term) == negated {
+			return false
+		}
+	}
+	return true
+}

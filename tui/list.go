@@ -1,0 +1,110 @@
+package tui
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// A listRow is a row of the services or tokens view.
+type listRow struct {
+	id    string
+	cells []word
+}
+
+// search returns the rows whose text matches a filter.
+func search(rows []listRow, filter string) []listRow {
+	return slices.DeleteFunc(rows, func(r listRow) bool {
+		var text strings.Builder
+		for _, c := range r.cells {
+			text.WriteString(c.text + " ")
+		}
+		return !textMatches(text.String(), filter)
+	})
+}
+
+// rowIndex returns the index of the row with the given ID, or 0.
+func rowIndex(rows []listRow, id string) int {
+	return max(0, slices.IndexFunc(rows, func(r listRow) bool { return r.id == id }))
+}
+
+// moveRow returns the ID of the row that is by rows away from the given one, or "" if there are no rows.
+func moveRow(rows []listRow, id string, by int) string {
+	if len(rows) == 0 {
+		return ""
+	}
+	return rows[max(0, min(rowIndex(rows, id)+by, len(rows)-1))].id
+}
+
+// noCursor is the cursor of a list in which nothing can be selected.
+const noCursor = -1
+
+// drawList draws a table with a header, scrolled so that the cursor is visible.
+func drawList(a area, header []string, rows []listRow, cursor int) {
+	widths := listWidths(header, rows, a.w-margin)
+	line := func(y int, cell func(column int) word) {
+		x := margin
+		for i, w := range widths {
+			c := cell(i)
+			a.put(x, y, c.s, fit(c.text, w))
+			x += w + listGap
+		}
+	}
+	line(0, func(i int) word { return word{dim, header[i]} })
+	visible := max(0, a.h-1)
+	if cursor == noCursor && len(rows) > visible && visible > 0 {
+		visible--
+		a.put(margin, visible+1, dim, fmt.Sprintf("and %d more", len(rows)-visible))
+	}
+	top := scroll(0, cursor, visible, len(rows))
+	for y, r := range rows[top:min(top+visible, len(rows))] {
+		line(y+1, func(i int) word {
+			if top+y == cursor && i == 0 {
+				return word{r.cells[0].s | reverse | bold, r.cells[0].text}
+			}
+			return r.cells[i]
+		})
+		if top+y == cursor {
+			a.put(0, y+1, bold, "▸")
+		}
+	}
+}
+
+const listGap = 2 // spaces between the columns of a list
+
+// listWidths gives each column the width of its widest cell, then narrows the widest until all fit.
+func listWidths(header []string, rows []listRow, room int) []int {
+	widths, total := make([]int, len(header)), listGap*(len(header)-1)
+	for i, title := range header {
+		widths[i] = width(title)
+		for _, r := range rows {
+			widths[i] = max(widths[i], min(width(r.cells[i].text), room))
+		}
+		total += widths[i]
+	}
+	for ; total > max(room, listGap*len(header)); total-- {
+		widths[slices.Index(widths, slices.Max(widths))]--
+	}
+	return widths
+}
+
+// listPanels draws the panel of a list and returns its inside, with the area left over for details.
+func listPanels(a area, s *scene, title string, rows, cursor int) (list, rest area) {
+	if s.ui.search != "" {
+		title += " [/" + s.ui.search + "]"
+	}
+	var right []word
+	if rows > 0 {
+		right = []word{{plain, fmt.Sprintf("%d of %d", cursor+1, rows)}}
+	}
+	h := min(max(rows, 1)+1+tableBorder(s.framed()), a.h*3/5)
+	return withCursorColumn(panel(a.at(0, 0, a.w, h), s.framed(), title, right)), a.at(0, h, a.w, a.h)
+}
+
+// withCursorColumn widens the inside of a panel by the column next to its left border.
+func withCursorColumn(in area) area {
+	if in.w == 0 {
+		return in
+	}
+	return area{c: in.c, x: in.x - margin, y: in.y, w: in.w + margin, h: in.h}
+}

@@ -1,0 +1,137 @@
+package tui
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/health"
+)
+
+// peerFields returns the details of a peer for a panel of width w, the most important first.
+func peerFields(s *scene, p *adminpb.Peer, w int) (fields []field) {
+	add := func(label string, words ...word) { fields = append(fields, field{label, words}) }
+	text := func(label, text string) { add(label, word{plain, text}) }
+	text("ID", p.GetId())
+	text("address", commaList(p.GetAddresses()))
+	add("link", linkOf(p))
+	text("tags", orDash(tagList(p)))
+	text("services", offerList(p))
+	add("RTT", word{bold, rtt(p)}, word{dim, "  median " + latency(orNaN(p.MedianMs)) + "  p99 " + latency(orNaN(p.P99Ms))})
+	text("order", positionOf(s, p))
+	add("cert", certificateWords(s, p.GetLeaf(), w)...)
+	const minutes = "2006-01-02 15:04"
+	text("member", fmt.Sprintf("%s mode, depth %d, since %s", orDash(p.GetMode()), p.GetDepth(), s.clock(admittedMs(p), minutes)))
+	text("chain", chainOf(s, p))
+	text("seen", fmt.Sprintf("first %s, last exchange %s", s.clock(p.GetFirstSeenMs(), minutes), s.ago(p.GetLastExchangeMs())))
+	text("signature", fmt.Sprintf("sequence %d, data divergence %s", p.GetSequence(), distance(distanceOf(p))))
+	if len(p.GetServices()) > 0 {
+		text("seeds", commaList(p.GetServices()))
+	}
+	return fields
+}
+
+// linkOf describes the connection to a peer, and the peer's relays.
+func linkOf(p *adminpb.Peer) word {
+	link := word{plain, "direct"}
+	switch {
+	case p.GetUnreachable():
+		link = word{warn, "unreachable from this node"}
+	case gone(p), p.GetState() == "dead" && p.GetReason() != "stalled":
+		link = word{dim, "none"}
+	case p.GetVia().GetThrottled():
+		link = word{warn, "via " + health.RelayName(p.GetVia()) + " (throttled)"}
+	case p.GetVia() != nil:
+		link = word{plain, "via " + health.RelayName(p.GetVia())}
+	case !p.GetActive():
+		link = word{dim, "not an active peer"}
+	}
+	var relays []string
+	for _, r := range p.GetRelays() {
+		relays = append(relays, health.RelayName(r))
+	}
+	if len(relays) > 0 {
+		link.text += "; its relays: " + commaList(relays)
+	}
+	return link
+}
+
+func tagList(p *adminpb.Peer) string {
+	var tags []string
+	for _, key := range slices.Sorted(maps.Keys(p.GetTags())) {
+		tags = append(tags, key+"="+p.GetTags()[key])
+	}
+	return strings.Join(tags, ", ")
+}
+
+func offerList(p *adminpb.Peer) string {
+	var offers []string
+	for _, o := range health.Offers(p) {
+		state := health.OfProvider(p.GetState(), p.GetUnreachable(), o)
+		offers = append(offers, fmt.Sprintf("%s (%s, %s)", o.GetService(), o.GetProtocol(), state))
+	}
+	return commaList(offers)
+}
+
+func positionOf(s *scene, p *adminpb.Peer) string {
+	position, group := "not queried", "no latency group"
+	if p.GetPosition() > 0 {
+		position = fmt.Sprintf("position %d of %d", p.GetPosition(), len(s.pic.GetSelf().GetOrder()))
+	}
+	if p.GetGroup() != "" {
+		group = "group " + p.GetGroup()
+	}
+	return position + ", " + group
+}
+
+// certificateWords shows the used part of a certificate's lifetime as a bar.
+func certificateWords(s *scene, l *adminpb.Leaf, w int) (words []word) {
+	end := endOf("", l, s.pic.GetTimeMs())
+	if !end.ok {
+		return []word{{dim, fmt.Sprintf("epoch %d, expiry not known yet", l.GetEpoch())}}
+	}
+	if bar, life := min(16, w-64), lifeOf(l); life > 0 && bar > 3 {
+		used := int((1 - min(max(end.left.Seconds()/life.Seconds(), 0), 1)) * float64(bar))
+		words = []word{{end.s, strings.Repeat("█", used)}, {dim, strings.Repeat("░", bar-used) + " "}}
+	}
+	remaining := end.text()
+	if end.left > 0 {
+		remaining += " left"
+	}
+	until := s.clock(seconds64(l.GetNotAfter()), "01-02 15:04")
+	return append(words, word{end.s | bold, remaining}, word{dim, fmt.Sprintf("  until %s, epoch %d", until, l.GetEpoch())})
+}
+
+// chainOf lists the admissions from a peer back to the founder key.
+func chainOf(s *scene, p *adminpb.Peer) string {
+	chain := p.GetChain()
+	if len(chain) == 0 {
+		return "not reported by the node"
+	}
+	names := []string{name(p)}
+	for _, link := range chain[:len(chain)-1] {
+		names = append(names, s.pic.named(link.GetNominator()))
+	}
+	return strings.Join(append(names, "founder key"), " ← ")
+}
+
+// admittedMs is when it became a member.
+func admittedMs(p *adminpb.Peer) int64 {
+	if len(p.GetChain()) == 0 {
+		return 0
+	}
+	return seconds64(p.GetChain()[0].GetIssuedAt())
+}
+
+// seconds64 is Unix seconds as Unix milliseconds, as far as there are such.
+func seconds64(s int64) int64 { return min(max(s, 0), maxMillis/1000) * 1000 }
+
+// ago is how long before the picture something was.
+func (s *scene) ago(ms int64) string {
+	if ms == 0 {
+		return "never"
+	}
+	return seconds(millis(s.pic.GetTimeMs()-ms)) + " ago"
+}

@@ -1,0 +1,96 @@
+package tui
+
+import (
+	"fmt"
+	"strings"
+)
+
+// wrap breaks text into lines of at most w cells, at spaces where possible.
+func wrap(text string, w int) (lines []string) {
+	for width(text) > w && w > 1 {
+		end, used := 0, 0
+		for i, r := range text {
+			if used += runeWidth(r); used > w {
+				end = i
+				break
+			}
+		}
+		if space := strings.LastIndexByte(text[:end+1], ' '); space > 0 && strings.TrimSpace(text[:space]) != "" {
+			end = space
+		}
+		lines, text = append(lines, text[:end]), strings.TrimLeft(text[end:], " ")
+	}
+	return append(lines, text)
+}
+
+// wrapRow is like wrap, but indents the further lines of a table row to its second column.
+func wrapRow(row string, w int) []string {
+	label, rest, _ := strings.Cut(row, "  ")
+	rest = strings.TrimLeft(rest, " ")
+	indent := width(row) - width(rest)
+	if rest == "" || indent > w/3 {
+		return wrap(row, w)
+	}
+	lines := wrap(rest, w-indent)
+	for i := range lines {
+		lines[i], label = pad(label, indent)+lines[i], ""
+	}
+	return lines
+}
+
+// A field is a labeled value in a details panel.
+type field struct {
+	label string
+	words []word
+}
+
+// labelWidth is the room for the label of a field.
+const labelWidth = 11
+
+// wrapFields continues a field on further lines if its single word does not fit in width w.
+func wrapFields(fields []field, w int) (lines []field) {
+	for _, f := range fields {
+		if len(f.words) != 1 {
+			lines = append(lines, f)
+			continue
+		}
+		for _, part := range wrap(f.words[0].text, w-labelWidth) {
+			lines, f.label = append(lines, field{f.label, []word{{f.words[0].s, part}}}), ""
+		}
+	}
+	return lines
+}
+
+// drawFields draws fields and returns the number of lines that they take. If they do not fit, the last
+// line says so.
+func drawFields(a area, fields []field) int {
+	lines := wrapFields(fields, a.w)
+	if more := len(lines) - a.h + 1; more > 1 && a.h > 0 {
+		lines = append(lines[:a.h-1], field{"…", []word{{dim, count(more, "more line")}}})
+	}
+	for y, f := range lines {
+		a.put(0, y, dim, f.label)
+		a.words(labelWidth, y, f.words)
+	}
+	return len(lines)
+}
+
+// commaList joins items, or returns "-" if there are none.
+func commaList(items []string) string { return orDash(strings.Join(items, ", ")) }
+
+// andMore counts the items that a summary leaves out.
+func andMore(n int) string {
+	if n <= 0 {
+		return ""
+	}
+	return fmt.Sprintf(" +%d", n)
+}
+
+// ordinal returns 1st, 2nd and so on.
+func ordinal(n int) string {
+	suffix := "th"
+	if last := n % 10; last >= 1 && last <= 3 && n%100/10 != 1 {
+		suffix = []string{"st", "nd", "rd"}[last-1]
+	}
+	return fmt.Sprint(n, suffix)
+}

@@ -1,0 +1,83 @@
+package tui
+
+import (
+	"context"
+	"time"
+
+	tea "github.com/charmbracelet/bubbletea"
+)
+
+// whyInterval is how often the peer page refreshes its explanation.
+const whyInterval = 2 * time.Second
+
+// whyMsg is the explanation of one peer.
+type whyMsg struct {
+	id      string
+	reasons []string
+	err     error
+}
+
+// refreshWhy fetches the explanation for the peer page if it is due. One call runs at a time.
+func (m *model) refreshWhy() tea.Cmd {
+	id, console := m.ui.cursor, m.opt.Console
+	current := m.why.id == id && m.now.Sub(m.whyAt) < whyInterval
+	if console == nil || m.ui.page != peerPage || m.selected() == nil || !m.ui.paused.IsZero() || m.askingWhy || current {
+		return nil
+	}
+	m.askingWhy = true
+	return m.inBackground(func(ctx context.Context) tea.Msg {
+		e, err := console.Why(ctx, id)
+		return whyMsg{id, e.Reasons, err}
+	})
+}
+
+func (m *model) takeWhy(msg whyMsg) {
+	m.askingWhy = false
+	if m.ui.paused.IsZero() {
+		m.why, m.whyAt = msg, m.now
+	}
+}
+
+// openWhy shows the whole output of g2g why for the selected peer.
+func (m *model) openWhy() tea.Cmd {
+	p, console := m.selected(), m.opt.Console
+	switch {
+	case console == nil:
+		m.fail("a recording has no explanations")
+		return nil
+	case p == nil:
+		m.fail(noPeerSelected)
+		return nil
+	}
+	d := &dialog{title: "Why " + name(p), command: m.at("g2g why " + name(p)), phase: loading}
+	m.ui.dialog = d
+	return m.inBackground(func(ctx context.Context) tea.Msg {
+		e, err := console.Why(ctx, p.GetId())
+		return resultMsg{d, e.Full, err}
+	})
+}
+
+// whyLines returns the explanation of a peer, wrapped to width w. It returns nil if the explanation
+// is not known for the snapshot on the screen.
+func (s *scene) whyLines(id string, w int) (lines []string) {
+	if s.why.id != id || s.ui.ago > 0 {
+		return nil
+	}
+	if s.why.err != nil {
+		return wrap(reason(s.why.err), w)
+	}
+	for _, text := range s.why.reasons {
+		lines = append(lines, wrap(text, w)...)
+	}
+	return lines
+}
+
+func drawWhy(a area, lines []string, framed bool) {
+	in := panel(a, framed, "Why", []word{{dim, "w shows all measurements"}})
+	for y, line := range lines {
+		if y == in.h-1 && len(lines) > in.h {
+			line = fit(line+" …", in.w)
+		}
+		in.put(0, y, plain, line)
+	}
+}
