@@ -170,8 +170,12 @@ func dataVerdict(s *scene) phrase {
 	}
 	if outliers := s.pic.outliers(); len(outliers) > 0 {
 		who, value := listed(outliers, 1), distance(distanceOf(outliers[0]))
+		long := "▲ data outlier: " + who + " diverges by " + value
+		if len(outliers) > 1 {
+			long = "▲ data outliers: " + who + " diverge by up to " + value
+		}
 		return phrase{
-			say(7, word{bold | bad, "▲ data outlier: " + who + " diverges by " + value}),
+			say(7, word{bold | bad, long}),
 			say(1, word{bold | bad, "▲ data outlier " + who + " " + value}),
 			say(0, word{bold | bad, "▲ outlier " + who}),
 		}

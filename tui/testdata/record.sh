@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Records the situations in this directory from a running demo. Usage: tui/testdata/record.sh [G2G]
-# It takes about ten minutes. Afterwards, `go test ./tui ./docs -update` redraws the screens and pictures.
+# It needs jq and takes about ten minutes. Afterwards, `go test ./tui ./docs -update` redraws the screens and pictures.
 # released.jsonl was recorded by 3a0db46 and must stay as it is.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
@@ -85,13 +85,6 @@ sleep 20
 record backend
 act heal all
 
-# One node gets different data. Replication soon spreads it.
-awk 'BEGIN { for (i = 0; i < 100000; i++) print rand() + 9 "," rand() - 9 "," rand() + 9 "," rand() }' >"$work/odd.csv"
-sleep 20
-"$g2g" data load "$work/odd.csv" --dir "$work/d/node-8" -q >/dev/null
-until grep -q 'data outlier' "$work/screen" 2>/dev/null; do record outlier >"$work/screen"; done
-sleep 60
-
 # Each node gets different data, which lasts only until they have exchanged it.
 for node in $(seq 12); do
 	awk -v seed="$node" -v mean="$((node % 4))" 'BEGIN {
@@ -108,11 +101,26 @@ sleep 30
 # A node joins with a short-lived standing token and one-hour certificates.
 export G2G_LEAF_LIFE=1h
 "$g2g" nominate --standing --label web --ttl 3m | "$g2g" join - --dir "$work/brief" --name brief --listen 127.0.0.1:0 --register 127.0.0.1:0
-"$g2g" serve --dir "$work/brief" >/dev/null 2>&1 &
+"$g2g" serve --dir "$work/brief" >/dev/null 2>&1 & brief=$!
 "$g2g" wait --for order==12 --for 'groups==4' --timeout 120s
 sleep 62
 record certificate
-until grep -q 'join token' "$work/screen"; do
+until grep -qs 'join token' "$work/screen"; do
 	sleep 2
 	record token >"$work/screen"
 done
+kill "$brief"
+"$g2g" wait --for peer:brief=left --timeout 60s
+sleep 5
+"$g2g" forget brief
+"$g2g" token revoke --yes "$("$g2g" token list -o json | jq -r '.[] | select(.standing).token_id')"
+unset G2G_LEAF_LIFE
+
+# A node joins that has different data and does not replicate.
+"$g2g" nominate | "$g2g" join - --dir "$work/lab" --name lab --listen 127.0.0.1:0 --register 127.0.0.1:0
+G2G_DATA_RATE=0 "$g2g" serve --dir "$work/lab" >/dev/null 2>&1 &
+"$g2g" wait --for order==12 --for 'groups==4' --timeout 120s
+awk 'BEGIN { for (i = 0; i < 4000; i++) print rand() + 9 "," rand() - 9 "," rand() + 9 "," rand() }' >"$work/lab.csv"
+"$g2g" data load "$work/lab.csv" --dir "$work/lab" -q
+sleep 62
+record outlier
