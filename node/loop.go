@@ -201,7 +201,7 @@ func (n *Node) apply(effects gossip.Effects, j *job) {
 		n.trust.Store(n.machine.Trust())
 		n.enforce(n.machine.Trust())
 	}
-	n.order.changed = n.order.changed || effects.Order
+	n.order.changed = n.order.changed || effects.Order || effects.Trust
 	if now := time.Now(); n.order.changed && !now.Before(n.order.next()) {
 		n.publishOrder(now)
 	}
@@ -246,6 +246,9 @@ func (n *Node) enforce(t *pki.Trust) {
 		}
 		m.registry.CloseOut(t, time.Now())
 		n.relays.hub.Enforce(t.MinEpoch)
+		if !t.Rulings.IsEmpty() {
+			n.services.calls.Recheck()
+		}
 	}
 }
 

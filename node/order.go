@@ -34,8 +34,9 @@ type Place = gossip.Place
 
 // queryOrder is one order that was published, with the parts of it that somebody asked for. It is immutable but for these.
 type queryOrder struct {
-	places   []Place
-	replaced chan struct{} // closed when another order stands in its place
+	places     []Place
+	evictedIDs []pki.ID      // those of the places to which ErrEvictedID applies
+	replaced   chan struct{} // closed when another order stands in its place
 
 	mu      sync.Mutex
 	serving map[string][]Place
@@ -94,9 +95,9 @@ type publishedOrder struct {
 // next is when another order may be published.
 func (o *publishedOrder) next() time.Time { return o.at.Add(orderSpacing) }
 
-func (o *publishedOrder) replace(now time.Time, places []Place) {
+func (o *publishedOrder) replace(now time.Time, next *queryOrder) {
 	o.at, o.changed = now, false
-	close(o.now.Swap(newQueryOrder(places)).replaced)
+	close(o.now.Swap(next).replaced)
 }
 
 // Order returns the current virtual query order, which is the order in which this node queries its
@@ -128,7 +129,12 @@ func (n *Node) OrderReplaced() <-chan struct{} { return n.order.now.Load().repla
 // publishOrder shows the order to everybody, and the client set how far away its peers are.
 func (n *Node) publishOrder(now time.Time) {
 	places := n.machine.Order(now)
-	n.order.replace(now, places)
+	next := newQueryOrder(places)
+	next.evictedIDs = n.evictedIDs(places)
+	n.order.replace(now, next)
+	if len(next.evictedIDs) > 0 {
+		n.services.calls.Recheck()
+	}
 	m := n.member.Load()
 	if m == nil {
 		return // the first turn is taken before there is anybody to connect to

@@ -53,7 +53,7 @@ func (n *Node) openServices(cfg config.Config) {
 	s.limits = transport.Limits{MaxMessage: int32(limits.MaxMessage), Window: int32(limits.Window)} //nolint:gosec // validated
 	s.calls = inflight.NewTracker(inflight.Config{
 		Window: int64(limits.Window), MaxMessage: int64(limits.MaxMessage), OwnsHeap: n.opt.Standalone,
-		Denied: n.reportDenial, Shed: n.reportOverload,
+		EvictedID: n.evictedID, Denied: n.reportDenial, Shed: n.reportOverload,
 	})
 	s.calls.SetMemory(int64(limits.Memory))
 	s.rules = map[string]*inflight.Rule{}

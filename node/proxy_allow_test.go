@@ -3,6 +3,9 @@ package node
 import (
 	"context"
 	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"testing"
 	"time"
@@ -14,6 +17,8 @@ import (
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/store"
 )
 
 // changeRules reloads the node after applying f to each of its routes and forwards.
@@ -99,6 +104,72 @@ func TestForwardUsesOnlyAllowedProviders(t *testing.T) {
 		}
 		_ = conn.Close()
 		haltAll([]*actor{own, impostor})
+		genuine.close()
+		fake.close()
+	})
+}
+
+// A stolen identity that has also joined through another branch is still a member after its eviction.
+// The evicting node and its descendants do not let it in by its ID.
+func TestAllowListsRefuseAnEvictedID(t *testing.T) {
+	inWorld(t, time.Millisecond, func(w *world) {
+		ctx := context.Background()
+		genuine, fake := w.backend(), w.backend()
+		root := w.founder()
+		issuer := w.joiner(1, root)
+		laptop := w.joiner(2, issuer)
+		server, caller := w.joinerWith(3, issuer, routing(genuine)), w.joinerWith(4, issuer, forwarding)
+		w.allAlive(time.Minute, []*actor{root, issuer, laptop, server, caller}, 4)
+		server.allow(laptop)
+		caller.allow(laptop)
+		stolen := laptop.ID()
+		laptop.halt()
+
+		// The eviction reaches the other nodes only after the thief has opened streams.
+		issuer.cut.Store(true)
+		w.pass(time.Minute)
+		testutil.NoError(t, issuer.Evict(ctx, stolen, "stolen"))
+		thief := w.actor(5)
+		routing(fake)(thief)
+		key := testutil.Must(os.ReadFile(filepath.Join(laptop.dir, store.IdentityFile)))
+		testutil.NoError(t, os.WriteFile(filepath.Join(thief.dir, store.IdentityFile), key, 0o600))
+		thief.start()
+		testutil.NoError(t, thief.joins(root.standing(time.Hour), root))
+		w.until(time.Minute, "the services are known", func() bool {
+			return len(thief.Serving(backendName)) == 1 && len(caller.Serving(backendName)) == 2
+		})
+		forward := w.plain(caller.Info().Forwards[0])
+		conns := []grpc.ClientConnInterface{thief.program(server.name), forward}
+		inbound, outbound := w.chat(conns[0]), w.chat(conns[1])
+		w.expectCode("before the eviction is known", errors.Join(inbound.ping(), outbound.ping()), codes.OK)
+
+		issuer.cut.Store(false)
+		w.pass(time.Minute)
+		w.expectCode("the stream from the thief", inbound.ping(), codes.PermissionDenied)
+		w.expectCode("the stream to the thief", outbound.ping(), codes.PermissionDenied)
+		for _, conn := range conns {
+			wantText(t, "a new call", fmt.Sprint(w.chat(conn).ping()), "is in the allow list, but its ID is evicted")
+		}
+
+		server.changeRules(func(p *config.Passage) { p.Allow = Allow(config.AnyMember) })
+		w.expectCall(conns[0], codes.OK) // it is a member, after all
+		caller.allow(thief, server)
+		for range 20 {
+			w.expectCall(forward, codes.OK)
+		}
+		if got := fake.all(); len(got) != 1 {
+			t.Errorf("the thief got %q", got)
+		}
+
+		server.allow(thief)
+		caller.allow(thief)
+		testutil.NoError(t, issuer.Vouch(ctx, stolen))
+		w.pass(10 * time.Second)
+		for _, conn := range conns {
+			w.expectCall(conn, codes.OK)
+		}
+		_ = forward.Close()
+		haltAll([]*actor{root, issuer, server, caller, thief})
 		genuine.close()
 		fake.close()
 	})

@@ -63,6 +63,26 @@ func (n *Node) checkSender(chain *pki.Chain) error {
 	return nil
 }
 
+// evictedID reports whether [ErrEvictedID] applies to a member. If chain is zero, the member must be
+// in the query order.
+func (n *Node) evictedID(id pki.ID, chain pki.Chain) bool {
+	if chain.IsZero() {
+		return slices.Contains(n.order.now.Load().evictedIDs, id)
+	}
+	m := n.member.Load()
+	return m != nil && n.trust.Load().Rulings.JudgeSender(*m.chain.Load(), chain) != nil
+}
+
+// evictedIDs returns the peers to which [ErrEvictedID] applies. It runs in the event loop.
+func (n *Node) evictedIDs(places []Place) (ids []pki.ID) {
+	for _, p := range places {
+		if e := n.machine.Held(p.ID); e != nil && !e.Chain.IsZero() && n.evictedID(p.ID, e.Chain) {
+			ids = append(ids, p.ID)
+		}
+	}
+	return ids
+}
+
 // HandleSignedQuery is like [Node.HandleQuery], but runs h only for queries whose sender is proven.
 // If any IDs are given, the sender must be one of them. [SenderFrom] returns the sender.
 //

@@ -29,6 +29,9 @@ func (c carrier) Serving(service string) []Place {
 	return slices.DeleteFunc(slices.Clone(places), func(p Place) bool { return !c.forward.Keep(p) })
 }
 
+// EvictedID implements [proxy.Network].
+func (c carrier) EvictedID(id pki.ID) bool { return c.evictedID(id, pki.Chain{}) }
+
 // Connect returns the connection of a forward.
 func (c carrier) Connect(s proxy.Selection) (*grpc.ClientConn, error) {
 	options, err := c.serviceOptions(&s)

@@ -143,7 +143,7 @@ func (r *Routes) Handle(in grpc.ServerStream, conn *inflight.Conn, caller pki.Me
 	if rt == nil { // the caller may not have learned yet that the route is gone
 		return unsent(in, status.Errorf(codes.Unimplemented, "no method %s here", method))
 	}
-	call, err := rt.rule.Begin(conn, caller.ID, conn.Aborter(ctx))
+	call, err := rt.rule.Begin(conn, caller, conn.Aborter(ctx))
 	if err != nil {
 		return unsent(in, err)
 	}

@@ -21,6 +21,9 @@ type Network interface {
 	Order() []gossip.Place
 	Serving(selector string) []gossip.Place
 
+	// EvictedID reports whether lists of IDs must refuse an available peer.
+	EvictedID(pki.ID) bool
+
 	// Connect returns a load-balanced connection to the providers that s describes.
 	Connect(s Selection) (*grpc.ClientConn, error)
 }
@@ -118,7 +121,10 @@ func (u *upstream) searches() (list []Search) {
 	return list
 }
 
-func (u *upstream) keeps(p gossip.Place) bool { return u.allows(p.ID) && u.suits(p) }
+func (u *upstream) keeps(p gossip.Place) bool {
+	everyone := u.allows(pki.ID{})
+	return (everyone || u.allows(p.ID) && !u.network.EvictedID(p.ID)) && u.suits(p)
+}
 
 // suits reports whether a provider has the right protocol and, if that matters, the right server.
 func (u *upstream) suits(p gossip.Place) bool {
@@ -143,13 +149,14 @@ func (u *upstream) providers() (list []gossip.Place) {
 
 func (u *upstream) allowsNobody() bool { return u.Allow == config.Allow() }
 
-// excluded returns a provider that only the allow list keeps out, if there is no other.
+// excluded returns a provider that only the allow list keeps out, if there is no other. It
+// prefers one that is in the list but evicted.
 func (u *upstream) excluded() (id pki.ID, ok bool) {
 	for _, p := range u.network.Serving(u.Service) {
 		if u.keeps(p) {
 			return pki.ID{}, false
 		}
-		if u.suits(p) {
+		if u.suits(p) && (!ok || u.allows(p.ID)) {
 			id, ok = p.ID, true
 		}
 	}

@@ -88,7 +88,7 @@ func (c checks) track(stream grpc.ServerStream, handle func(grpc.ServerStream) e
 	ctx := stream.Context()
 	caller, _ := MemberFrom(ctx)
 	conn := connectionFrom(ctx).load
-	call, err := c.rule.Begin(conn, caller.ID, conn.Aborter(ctx))
+	call, err := c.rule.Begin(conn, caller, conn.Aborter(ctx))
 	if err != nil {
 		stream.SetTrailer(metadata.Pairs(inflight.Unsent, "true"))
 		return err

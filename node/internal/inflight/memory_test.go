@@ -59,7 +59,7 @@ func (s *scene) open(calls int, size int64, stalled bool, backlog int) *client {
 	c.conn.Queued(backlog)
 	s.heap.Add(int64(backlog))
 	for range calls {
-		call, err := s.rule.Begin(c.conn, pki.ID{}, func(why *status.Status) {
+		call, err := s.rule.Begin(c.conn, pki.Member{}, func(why *status.Status) {
 			if why.Code() == codes.ResourceExhausted {
 				c.aborted.Add(1)
 				c.calls.Add(-1)

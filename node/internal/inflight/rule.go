@@ -48,15 +48,15 @@ func (t *Tracker) NewRule(side Side, service string, allows func(pki.ID) bool) *
 	return &Rule{tracker: t, side: side, service: service, stats: t.stats[key], allows: allows, calls: map[*Call]struct{}{}}
 }
 
-// Begin admits a call that arrived on conn, or returns a status error. On the server side, peer is
-// the caller; a forward passes the zero ID and uses [Call.SetPeer]. The tracker ends the call by
-// calling abort, which must not block. The caller must call [Call.End].
-func (r *Rule) Begin(conn *Conn, peer pki.ID, abort func(*status.Status)) (*Call, error) {
-	t := r.tracker
-	c := &Call{rule: r, conn: conn, peer: peer, began: time.Now(), abort: abort}
+// Begin admits a call that arrived on conn, or returns a status error. A forward passes the zero
+// Member and uses [Call.SetPeer]. The tracker ends the call by calling abort, which must not block.
+// The caller must call [Call.End].
+func (r *Rule) Begin(conn *Conn, from pki.Member, abort func(*status.Status)) (*Call, error) {
+	t, peer := r.tracker, from.ID
+	c := &Call{rule: r, conn: conn, peer: peer, chain: from.Chain, began: time.Now(), abort: abort}
 	t.mu.Lock()
 	r.stats.Calls++
-	if r.side == Server && !r.allows(peer) {
+	if r.side == Server && !c.allowed() {
 		r.stats.fail(codes.PermissionDenied)
 		t.mu.Unlock()
 		return nil, r.Deny(peer)
@@ -97,15 +97,19 @@ func (r *Rule) Deny(peer pki.ID) error {
 	t := r.tracker
 	t.mu.Lock()
 	r.stats.Denied++
+	why := r.denial(peer)
 	t.mu.Unlock()
 	if t.config.Denied != nil {
 		t.config.Denied(r.side, r.service, peer)
 	}
-	return r.denial(peer).Err()
+	return why.Err()
 }
 
+// denial says why the rule refuses peer. The caller holds the lock.
 func (r *Rule) denial(peer pki.ID) *status.Status {
 	switch {
+	case !peer.IsZero() && r.allows(peer):
+		return status.Newf(codes.PermissionDenied, "%s: node %s is in the allow list, but its ID is evicted", r.service, peer)
 	case r.side == Server:
 		return status.Newf(codes.PermissionDenied, "%s: node %s is not in the provider's allow list", r.service, peer)
 	case peer.IsZero():
@@ -120,23 +124,31 @@ func (r *Rule) removed() *status.Status {
 
 // SetAllow replaces the allow list, and ends the calls in flight that it does not allow.
 func (r *Rule) SetAllow(allows func(pki.ID) bool) {
-	var denied []pki.ID
-	var aborts []func()
 	r.tracker.mu.Lock()
 	r.allows = allows
-	for c := range r.calls {
-		if c.peer.IsZero() || allows(c.peer) {
+	denied := condemnDenied(r.calls)
+	r.tracker.mu.Unlock()
+	for _, end := range denied {
+		end()
+	}
+}
+
+// condemnDenied condemns the calls that their rules do not allow. The caller holds the lock, and calls
+// the results after releasing it.
+func condemnDenied(calls map[*Call]struct{}) (denied []func()) {
+	for c := range calls {
+		peer := c.peer
+		if peer.IsZero() || c.allowed() {
 			continue
 		}
-		if abort, ok := c.condemn(r.denial(c.peer)); ok {
-			denied, aborts = append(denied, c.peer), append(aborts, abort)
+		if abort, ok := c.condemn(c.rule.denial(peer)); ok {
+			denied = append(denied, func() {
+				abort()
+				_ = c.rule.Deny(peer)
+			})
 		}
 	}
-	r.tracker.mu.Unlock()
-	for i, abort := range aborts {
-		abort()
-		_ = r.Deny(denied[i])
-	}
+	return denied
 }
 
 // Retire refuses new calls, and ends those that are still in flight after grace. It calls drained,

@@ -30,6 +30,10 @@ type Config struct {
 	// OwnsHeap means that nothing but the node allocates in this process; see [Tracker.SetMemory].
 	OwnsHeap bool
 
+	// EvictedID reports whether a list of IDs must refuse a member although it contains the member's
+	// ID. The chain is zero for the provider of a forward. It may be nil, and must not block.
+	EvictedID func(pki.ID, pki.Chain) bool
+
 	// Denied is called for each call that an allow list refuses or ends. Shed is called when calls
 	// or connections were ended to free memory. Either may be nil, and neither may block.
 	Denied func(side Side, service string, peer pki.ID)
@@ -57,6 +61,9 @@ func NewTracker(c Config) *Tracker {
 	if c.heap == nil {
 		c.heap = heapSize
 	}
+	if c.EvictedID == nil {
+		c.EvictedID = func(pki.ID, pki.Chain) bool { return false }
+	}
 	if c.Shed == nil {
 		c.Shed = func(int, int) {}
 	}
@@ -68,6 +75,20 @@ func (t *Tracker) Running(side Side) int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.running[side]
+}
+
+// Recheck ends the calls in flight that their rules no longer allow. Call it when the results of
+// Config.EvictedID may have changed.
+func (t *Tracker) Recheck() {
+	var denied []func()
+	t.mu.Lock()
+	for conn := range t.conns {
+		denied = append(denied, condemnDenied(conn.tracked)...)
+	}
+	t.mu.Unlock()
+	for _, end := range denied {
+		end()
+	}
 }
 
 // A Kind says who is at the other end of a connection.
@@ -148,6 +169,7 @@ const (
 type Call struct {
 	rule    *Rule
 	conn    *Conn
+	chain   pki.Chain // of the caller; zero in a forward
 	began   time.Time
 	abort   func(*status.Status)
 	sending [2]atomic.Int64 // by Direction: when the current send began, in Unix nanoseconds; 0 if none
@@ -206,7 +228,7 @@ func (c *Call) Connected() {
 func (c *Call) SetPeer(id pki.ID) error {
 	r := c.rule
 	r.tracker.mu.Lock()
-	if c.peer = id; id.IsZero() || r.allows(id) {
+	if c.peer = id; id.IsZero() || c.allowed() {
 		r.tracker.mu.Unlock()
 		return nil
 	}
@@ -216,6 +238,13 @@ func (c *Call) SetPeer(id pki.ID) error {
 		abort()
 	}
 	return r.Deny(id)
+}
+
+// allowed reports whether the rule accepts the call's peer. The caller holds the lock.
+func (c *Call) allowed() bool {
+	r := c.rule
+	everyone := r.allows(pki.ID{})
+	return everyone || r.allows(c.peer) && !r.tracker.config.EvictedID(c.peer, c.chain)
 }
 
 // End records the outcome. It returns err, or the reason if the tracker ended the call.
