@@ -49,7 +49,7 @@ func (a *app) dataCommand() *cobra.Command {
 	return cli.Group(&cobra.Command{
 		Use:     "data",
 		Short:   "Load and inspect replicated data",
-		Long:    "Loads, inspects and deletes data. All but origins and purge also work while the node is stopped.\n\n" + dataLong,
+		Long:    "Loads, inspects and deletes data. Only origins and purge need a running node.\n\n" + dataLong,
 		Example: "  g2g data load vectors.csv\n  g2g data stat",
 	}, a.dataLoadCommand(), a.dataStatCommand(), a.dataSampleCommand(), a.dataClearCommand(),
 		a.dataOriginsCommand(), a.dataPurgeCommand())

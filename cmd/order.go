@@ -71,8 +71,8 @@ With --pick near, the command lists the nearest group first. This nearest-first 
 gRPC calls made to g2g:///pkg.Service or through a [[forward]] proxy rule in g2g.toml. Those calls
 are balanced across the peers in the nearest group that responds.
 
-Use --service to include only the peers that offer the given gRPC service or advertise the given
-seed address. A gRPC service name can include tags, as in pkg.Search?zone=eu.
+Use --service to include only the peers that offer the given service or advertise the given seed
+address. A service name can include tags, as in pkg.Search?zone=eu.
 
 Use --filter to compute the order from only the peers that match all the given tags. The command
 exits with status 5 if --service or --filter matches no peers.`
@@ -89,7 +89,7 @@ func (a *app) orderCommand() *cobra.Command {
 		Args: cli.ExactArgs(0),
 	}
 	limit := c.Flags().Int("limit", 0, "maximum number of peers to show (0 for all)")
-	service := c.Flags().String("service", "", "include only peers with this gRPC service or seed address")
+	service := c.Flags().String("service", "", "include only peers with this service or seed address")
 	tags := c.Flags().StringArrayP("filter", "f", nil,
 		"include only peers that match tag:KEY=VALUE or tag:KEY (repeatable)")
 	pick := c.Flags().String("pick", config.PickOrder,

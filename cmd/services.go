@@ -22,7 +22,7 @@ The ORIGIN column shows where each address came from:
 
   config  g2g.toml, the environment or a "g2g serve" flag
   added   "g2g services add"
-  peers   advertised by a peer, and dialed only if this node cannot reach any other member`
+  peers   advertised by a peer; dialed only while this node has no active peer, and for an hour after`
 
 func (a *app) servicesCommand() *cobra.Command {
 	c := cli.Group(&cobra.Command{

@@ -21,7 +21,7 @@ The threshold never drops below a floor, which is the median heartbeat interval 
 tolerance factor. The node learns this factor ("stretch" in JSON) by observing healthy peers.
 
 That threshold allows for the delay of gossip. When a peer reports its heartbeat age itself, a lower
-direct threshold applies, so a stalled peer is usually detected well before it reaches the first.
+direct threshold applies, so a stalled peer is usually detected well before the gossip threshold.
 
 A table then shows the state of each server-mode peer, with these columns:
 

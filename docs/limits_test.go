@@ -111,10 +111,10 @@ var limits = []struct {
 		{"Relayed connections per relay", 2048, ""},
 		{"Of those, connections to one member", 512, ""},
 		{"New relayed connections to one member, per second", 32, ""},
-		{"New relayed connections to one member, at once", 256, ""},
+		{"New relayed connections to one member, in a burst", 256, ""},
 	}},
 	{"Messages", []limit{
-		{"Size of a message between nodes", wire.MaxMessage, "bytes"},
+		{"Size of a gossip message, except a query request", wire.MaxMessage, "bytes"},
 		{"Timeout of a gossip RPC", gossip.CallTimeout, ""},
 		{"Size of a signed payload, such as a member record", pki.MaxPayload, "bytes"},
 		{"Maximum lifetime of a member record", wire.MaxContactLife, ""},

@@ -35,7 +35,7 @@ func TestInternalLimitsAreDocumented(t *testing.T) {
 		"Relayed connections per relay":                     relay.MaxConnections,
 		"Of those, connections to one member":               relay.MaxEdgeConnections,
 		"New relayed connections to one member, per second": relay.NewRate,
-		"New relayed connections to one member, at once":    relay.NewBurst,
+		"New relayed connections to one member, in a burst": relay.NewBurst,
 	} {
 		if !regexp.MustCompile(fmt.Sprintf(`\| %s \| %g( s)? \|`, regexp.QuoteMeta(row), value)).Match(page) {
 			t.Errorf("limits.md does not give %g for %q", value, row)

@@ -191,7 +191,7 @@ type Options struct {
 	// heartbeats and does not gossip, so its peers list it only once it is started without this option.
 	JoinOnly bool
 
-	// What Start does with a folder that belongs to no network. Open and OpenWith pass by it.
+	// Only Start uses the following options. Open and OpenWith ignore them.
 
 	// Token is a token as printed by "g2g nominate". Start uses it to join if the node does not yet
 	// belong to a network. A different standing token replaces the one that the node joined with.

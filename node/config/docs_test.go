@@ -78,7 +78,7 @@ var typeNames = map[Type]string{Text: "string", Amount: "size", Switch: "boolean
 
 // codeSpans matches the commands, examples and patterns that the page formats as code.
 var codeSpans = regexp.MustCompile(`g2g (peers( -f [\w:=]+)?|data load|serve)|pkg\.[\w.:=?]*\w|\[\[route]]|` +
-	`[\w.]+\*|G2G_[A-Z]+\*?|\w+=[\w/]+|pick = "order"|/(metrics|healthz|readyz)|signature\.period|--dir|@FILE`)
+	`postgres=\S*\w|[\w.]+\*|G2G_[A-Z]+\*?|\w+=[\w/]+|pick = "order"|/(metrics|healthz|readyz)|signature\.period|--dir|@FILE`)
 
 func markdown(text string) string { return codeSpans.ReplaceAllString(text, "`$0`") }
 

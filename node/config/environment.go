@@ -24,7 +24,7 @@ var otherVariables = []Variable{
 	{"G2G_TOKEN", "The join token, or @FILE to read it from a file. A token argument overrides it."},
 	{"G2G_EVENT", "The event kind. g2g sets this variable and G2G_DIR when it runs a handler."},
 	{"G2G_EVENT_NAME", "The name of the broadcast or query. g2g sets it for handlers."},
-	{"G2G_EVENT_FROM", "The ID of the node that sent the broadcast. g2g sets it for handlers."},
+	{"G2G_EVENT_FROM", "The ID of the node that sent the broadcast or query, if known. g2g sets it for handlers."},
 	{"G2G_EVENT_IDS", "The node ID of each input line, separated by spaces. g2g sets it for handlers."},
 	{"G2G_EVENT_REASON", "The cause of a member event, such as moved. g2g sets it for handlers."},
 }

@@ -106,8 +106,8 @@ var table = []Key{
 	{
 		Path: "gossip.advertise", Flag: "advertise", Type: Addresses, Live: true, most: MaxAdvertise,
 		Rule: "up to 16 host:port addresses. " + addressRule,
-		Doc: "The addresses at which peers should dial this node's gossip port. Set this if the node is behind " +
-			"NAT or a port mapping. If an address is wrong, peers lose time trying to connect to it. By " +
+		Doc: "The addresses at which peers should dial this node's gossip port. Set this if you forward a port " +
+			"to a node behind NAT. If an address is wrong, peers lose time trying to connect to it. By " +
 			"default, the node advertises the host's own addresses. It also advertises its public address if " +
 			"peers can reach the node at that address.",
 		field: func(c *Config) any { return &c.Gossip.Advertise }, check: checkAddress,
@@ -273,7 +273,7 @@ var table = []Key{
 		Path: "relay.use", Type: Members, Live: true, most: MaxRelayUse,
 		Rule: `["auto"], up to 16 node names or IDs, or [] for none (in an environment variable, none)`,
 		Doc: "The relays through which this node can be reached. With \"auto\", the node takes two relays if a " +
-			"peer cannot connect to it. With names or IDs, it always uses two of those members. Set it to [] " +
+			"peer cannot connect to it. With names or IDs, it always uses up to two of those members. Set it to [] " +
 			"where a firewall is meant to keep members from calling this node.",
 		field: func(c *Config) any { return &c.Relay.Use }, check: checkRelay, cross: crossRelays,
 	},

@@ -46,7 +46,7 @@ a slow disk. It then checks the node's ports, certificate, advertised addresses,
 connections to peers, the dimension of their data, and recent warnings. If the node is not running,
 the command checks whether it could start.
 
-Each finding has one of three levels:
+Each result has one of three levels:
 
   ok       the check passed
   warning  the node works, but may not behave as you intend
