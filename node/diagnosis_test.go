@@ -11,6 +11,7 @@ import (
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/proto/health"
 )
 
@@ -156,6 +157,29 @@ func TestNodeFindsItselfStalled(t *testing.T) {
 		checkListed(true)
 		app.awaitFindings(10*time.Second, health.Stalled)
 		checkListed(false)
+	})
+}
+
+// The direct threshold that is shown for a healthy peer is the one that later detects its stall.
+func TestDirectLimitPredictsTheVerdict(t *testing.T) {
+	inWorld(t, 5*time.Millisecond, func(w *world) {
+		nodes := w.network(8) // in a smaller one, gossip has too little delay
+		root := nodes[0]
+		app := w.joinerWith(8, root, func(a *actor) { a.cfg.Signature.Source = config.SourceApplication })
+		defer haltAll(append(nodes, app))
+		for range 60 {
+			testutil.Must(app.Publish(context.Background(), []float64{1}, []float64{1}, 1))
+			w.pass(time.Second)
+		}
+		seen := func() gossip.Peer {
+			peers := testutil.Must(root.Picture(context.Background())).Gossip.Peers
+			return peers[slices.IndexFunc(peers, func(p gossip.Peer) bool { return p.ID == app.ID() })]
+		}
+		healthy := seen()
+		w.until(time.Minute, "the stall is detected", func() bool { return seen().Verdict != nil })
+		if v := seen().Verdict; (v.Limit - healthy.DirectLimit).Abs() > 250*time.Millisecond {
+			t.Errorf("got %+v, after thresholds of %s direct and %s via gossip", v, healthy.DirectLimit, healthy.Limit)
+		}
 	})
 }
 

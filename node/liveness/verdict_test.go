@@ -4,7 +4,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -40,23 +39,6 @@ func TestVerdictKeepsEvidence(t *testing.T) {
 				t.Errorf("got %+v for a peer that is %s", v, w.state(p))
 			}
 		})
-	}
-}
-
-// The direct threshold of a healthy peer is the one that later detects its stall.
-func TestDirectLimitPredictsTheVerdict(t *testing.T) {
-	w := startWorld(t, 6)
-	w.gossip = 500 * time.Millisecond
-	w.run(time.Minute)
-	p := w.peers[0]
-	e := w.view.Get(p.id)
-	var direct, gossip time.Duration
-	for p.stalls(); e.State == view.Alive; w.run(100 * time.Millisecond) {
-		direct, gossip = w.judge.DirectLimit(e), w.judge.Limit(e)
-	}
-	w.run(time.Minute)
-	if v := w.judge.Verdict(e); v == nil || v.Limit != direct || v.Age >= gossip {
-		t.Errorf("got %+v, after thresholds of %s direct and %s via gossip", v, direct, gossip)
 	}
 }
 
