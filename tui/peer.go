@@ -107,7 +107,7 @@ func drawAge(a area, s *scene, p *adminpb.Peer) {
 	limit := p.GetLimitMs()
 	x := a.put(0, 0, ageStyle(p)|bold, pad(span(millis(p.GetAgeMs())), 7))
 	if limit <= 0 {
-		a.put(x, 0, dim, fmt.Sprintf("no threshold yet (n %d)", s.pic.GetSelf().GetLimitN()))
+		a.put(x, 0, dim, "no threshold yet")
 	} else {
 		text := " threshold"
 		switch direct := directLimit(p, s.pic.GetSelf().GetLimitMs()); {

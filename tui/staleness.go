@@ -57,13 +57,14 @@ func thresholdVerdict(s *scene) phrase {
 		return phrase{say(0, word{dim, "no threshold yet"})}
 	}
 	gossip, direct := span(millis(self.GetLimitMs())), s.pic.medianDirectLimit()
-	long := fmt.Sprintf("threshold %s via gossip (n %d)", gossip, self.GetLimitN())
-	if direct == 0 {
+	long := fmt.Sprintf("threshold %s via gossip (from %s)", gossip, count(int(self.GetLimitN()), "node"))
+	if direct == 0 || direct >= self.GetLimitMs() {
 		return phrase{say(4, word{dim, long}), say(0, word{dim, "threshold " + gossip})}
 	}
 	asked := span(millis(direct))
 	return phrase{
 		say(4, word{dim, long + ", " + asked + " when the peer is asked directly"}),
+		say(3, word{dim, "threshold " + gossip + " via gossip, " + asked + " if asked directly"}),
 		say(2, word{dim, "threshold " + gossip + " via gossip, " + asked + " direct"}),
 		say(0, word{dim, "threshold " + gossip + ", " + asked + " direct"}),
 	}

@@ -228,7 +228,11 @@ func drawPeers(a area, s *scene, framed bool) {
 	n := max(0, a.h-tableBorder(framed)-tableHead)
 	cursor := place(rows, s.ui.cursor)
 	top := scroll(s.ui.top, cursor, n, len(rows))
-	in := panel(a, framed, tableTitle(s), tableRight(s, top, min(top+n, len(rows)), len(rows)))
+	title, right := tableTitle(s), tableRight(s, top, min(top+n, len(rows)), len(rows))
+	if width(title)+wordsWidth(right)+titlePadding > a.w {
+		right = right[:1] // the row count matters more than the sort order
+	}
+	in := panel(a, framed, title, right)
 	if in.w == 0 || in.h == 0 {
 		return
 	}
@@ -260,6 +264,9 @@ func tableBorder(framed bool) int {
 	}
 	return 1
 }
+
+// titlePadding is the least width that a panel's top edge needs around its two texts.
+const titlePadding = 10
 
 func tableTitle(s *scene) string {
 	const title = "Peers / Signature staleness"
