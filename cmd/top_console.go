@@ -206,6 +206,11 @@ func (c console) EditTags(_ context.Context, edits string) (tui.Plan, error) {
 	if err != nil {
 		return tui.Plan{}, &hintedError{cli.Explain(err)}
 	}
+	for _, key := range remove {
+		if _, both := set[key]; both {
+			return tui.Plan{}, fmt.Errorf("cannot both set and remove the tag %s", key)
+		}
+	}
 	if len(set)+len(remove) == 0 {
 		return tui.Plan{Preview: "no changes were entered"}, nil
 	}

@@ -122,7 +122,7 @@ func TestTopInALocale(t *testing.T) {
 func TestTopFiltersLikePeers(t *testing.T) {
 	s := clitest.FakePicture()
 	s.Peers[0].Tags, s.Peers[0].Serves, s.Peers[0].Group = map[string]string{"zone": "eu"}, []string{"hello.Greeter"}, "A"
-	s.Peers[1].Tags, s.Peers[2].Via = map[string]string{"zone": "us"}, &adminpb.Relay{Id: clitest.FakeID(2), Name: "node-b"}
+	s.Peers[1].Tags, s.Peers[2].Via = map[string]string{"zone": "us east"}, &adminpb.Relay{Id: clitest.FakeID(2), Name: "node-b"}
 	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{s}})
 	row := regexp.MustCompile(`(?m)^[ ▸]\S [a-z ]+ (node-[b-d]) `)
 	shown := func(filter string) (names []string) {
@@ -149,7 +149,7 @@ func TestTopFiltersLikePeers(t *testing.T) {
 	}
 	for filter, want := range map[string]string{
 		"service:hello.Greeter": "node-b", "service:g2g.example:7401": "node-b", "state:silent": "node-c", "group:a": "node-b",
-		"E-D": "node-d", "tag:zone !state:dead": "node-b",
+		"E-D": "node-d", "tag:zone !state:dead": "node-b", `tag:zone="us east" node`: "node-c",
 	} {
 		if got := strings.Join(shown(filter), " "); got != want {
 			t.Errorf("%s: top shows %q, want %q", filter, got, want)

@@ -62,12 +62,23 @@ func calling(ctx context.Context, dial Dial) func(call) tea.Cmd {
 	}
 }
 
+// showFailure reports a failed call in the footer, or in a dialog if it is too long for that.
+func (m *model) showFailure(d doneMsg) {
+	text := d.command + ": " + reason(d.err)
+	if width(text) < m.w || m.ui.dialog != nil || m.ui.prompt != nil {
+		m.fail(text)
+		return
+	}
+	m.ui.note, m.ui.dialog = "", &dialog{title: "Action failed", command: d.command}
+	m.ui.dialog.finish("", d.err)
+}
+
 func (m *model) done(d doneMsg) {
 	if d.secret {
 		m.ui.dialog = nil
 	}
 	if d.err != nil {
-		m.fail(d.command + ": " + reason(d.err))
+		m.showFailure(d)
 		return
 	}
 	if d.secret {
@@ -202,7 +213,7 @@ func (m *model) ping() tea.Cmd {
 		m.fail(noPeerSelected)
 		return nil
 	}
-	c := call{command: m.at(fmt.Sprintf("g2g ping %s -c %d", name(p), pings))}
+	c := call{command: m.at(fmt.Sprintf("g2g ping %s -c %d", m.pic.argument(p), pings))}
 	c.do = func(ctx context.Context, node adminpb.AdminClient) (string, error) { return ping(ctx, node, p) }
 	m.note("pinging " + name(p) + " …")
 	return m.call(c)

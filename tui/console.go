@@ -110,6 +110,17 @@ func (m *model) cancelDialog() {
 	m.note("canceled; nothing was changed")
 }
 
+// cancelIfReplaced withdraws an unanswered question when another node appears in the data directory.
+func (m *model) cancelIfReplaced(nodeID string) {
+	replaced := m.nodeID != "" && m.nodeID != nodeID
+	m.nodeID = nodeID
+	pending := m.ui.prompt != nil || m.ui.dialog != nil && m.ui.dialog.phase == loading
+	if replaced && pending {
+		m.ui.dialog, m.ui.prompt = nil, nil
+		m.fail("canceled: another node now uses this data directory")
+	}
+}
+
 // target returns the peer that a change would apply to, or nil. The events view shows no selection.
 func (m *model) target() *adminpb.Peer {
 	if m.ui.page == eventsPage {

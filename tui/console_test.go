@@ -188,3 +188,58 @@ func TestHiddenPeerIsNotATarget(t *testing.T) {
 		wantOnScreen(t, m, noPeerSelected)
 	}
 }
+
+// changeSnapshot delivers a changed copy of the current snapshot.
+func changeSnapshot(m *model, change func(*adminpb.Snapshot)) {
+	next := proto.Clone(m.pic.Snapshot).(*adminpb.Snapshot)
+	change(next)
+	m.Update(pictureMsg{next})
+}
+
+func TestQuestionIsWithdrawnWhenTheNodeIsReplaced(t *testing.T) {
+	for _, keys := range []string{"T a=b enter", "F", "R"} {
+		m, console := withConsole(t)
+		m.opt.Out = &strings.Builder{}
+		m.call = func(call) tea.Cmd { t.Errorf("%s: the node was called", keys); return nil }
+		typeAndFinish(m, keys)
+		changeSnapshot(m, func(s *adminpb.Snapshot) { s.Self.Id = idOf("another") })
+		wantOnScreen(t, m, "canceled: another node")
+		if typeAndFinish(m, "y"); len(console.applied) > 0 {
+			t.Errorf("%s: applied %q", keys, console.applied)
+		}
+	}
+}
+
+func TestLongFailureIsShownWhole(t *testing.T) {
+	m, _ := withConsole(t)
+	m.Update(doneMsg{command: "g2g ping ams-2 --dir " + strings.Repeat("/long", 20), err: errors.New("connection refused")})
+	wantOnScreen(t, m, "error: connection refused")
+}
+
+func TestCommandNamesAnAmbiguousPeerByID(t *testing.T) {
+	m, _ := withConsole(t)
+	changeSnapshot(m, func(s *adminpb.Snapshot) {
+		for _, p := range s.GetPeers() {
+			p.Name = "twin"
+		}
+	})
+	typeAndFinish(m, "w")
+	wantOnScreen(t, m, m.selected().GetId())
+}
+
+func TestRewoundScreenHasNoTokens(t *testing.T) {
+	m, _ := withConsole(t)
+	changeSnapshot(m, func(s *adminpb.Snapshot) { s.TimeMs += 10_000 })
+	typeAndFinish(m, "5 <")
+	wantOnScreen(t, m, "tokens have no history")
+	typeAndFinish(m, "space")
+	wantOnScreen(t, m, "second")
+}
+
+func TestForwardThatExcludesEveryProviderIsNotUp(t *testing.T) {
+	m := replayed(t, opened(t, "well"), Size{80, 24})
+	typeAndFinish(m, "4")
+	wantOnScreen(t, m, "● up")
+	changeSnapshot(m, func(s *adminpb.Snapshot) { s.Self.Forwards[0].Providers = 0 })
+	wantOnScreen(t, m, "forward for demo.Greeter has no provider", "✗ excluded", "allow list")
+}

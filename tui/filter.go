@@ -1,6 +1,7 @@
 package tui
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 
@@ -24,7 +25,7 @@ type peerFilter struct {
 // newPeerFilter parses space-separated terms, all of which must match. A leading ! negates a term.
 func newPeerFilter(text string, parse ParseFilter) peerFilter {
 	f := peerFilter{text: text}
-	for term := range strings.FieldsSeq(text) {
+	for _, term := range filterTerms(text) {
 		term, negated := strings.CutPrefix(term, "!")
 		if term == "" {
 			continue
@@ -36,6 +37,20 @@ func newPeerFilter(text string, parse ParseFilter) peerFilter {
 		f.terms = append(f.terms, func(p *adminpb.Peer) bool { return match(p) != negated })
 	}
 	return f
+}
+
+var (
+	quotedText = regexp.MustCompile(`"([^"]*)"`)
+	filterTerm = regexp.MustCompile(`("[^"]*"|\S)+`)
+)
+
+// filterTerms splits a filter at the spaces outside double quotes, and removes the quotes.
+func filterTerms(text string) []string {
+	terms := filterTerm.FindAllString(text, -1)
+	for i, term := range terms {
+		terms[i] = quotedText.ReplaceAllString(term, "$1")
+	}
+	return terms
 }
 
 func (f peerFilter) matches(p *adminpb.Peer) bool {
@@ -77,7 +92,7 @@ func nameContains(lower string) Match {
 // textMatches reports whether text contains every term of a filter, and none of the negated terms.
 func textMatches(text, filter string) bool {
 	text = strings.ToLower(text)
-	for term := range strings.FieldsSeq(strings.ToLower(filter)) {
+	for _, term := range filterTerms(strings.ToLower(filter)) {
 		term, negated := strings.CutPrefix(term, "!")
 		if _, value, ok := strings.Cut(term, ":"); ok {
 			term = value

@@ -29,6 +29,7 @@ type model struct {
 	latestTokens tokensMsg       // the newest, while paused
 	whyAt        time.Time       // when the explanation arrived
 	askingWhy    bool
+	nodeID       string // of the latest snapshot
 }
 
 func newModel(opt Options, look *look) *model {
@@ -130,6 +131,7 @@ func (m *model) take(s *adminpb.Snapshot) {
 	}
 	m.link.at, m.link.down = m.now, ""
 	p := newPicture(s)
+	m.cancelIfReplaced(s.GetSelf().GetId())
 	if !m.ui.paused.IsZero() {
 		m.latest = p
 		m.ui.waiting++

@@ -173,7 +173,7 @@ func writeRecord(w io.Writer, one any) error {
 
 // export writes the picture of a scene with its past and its events, so that it can be shown again.
 func export(w io.Writer, s *scene) error {
-	if err := errors.Join(recordTo(w, eventsMsg{s.events}), recordTo(w, s.tokens)); err != nil {
+	if err := errors.Join(recordTo(w, eventsMsg{s.events}), recordTo(w, tokensMsg{list: s.shownTokens()})); err != nil {
 		return err
 	}
 	return writeRecord(w, &adminpb.Snapshot{

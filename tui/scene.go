@@ -1,6 +1,7 @@
 package tui
 
 import (
+	"slices"
 	"strings"
 	"time"
 
@@ -188,6 +189,15 @@ func worse(p *adminpb.Peer) int {
 
 // gone reports whether a peer has left or was evicted.
 func gone(p *adminpb.Peer) bool { return p.GetState() == "left" || p.GetState() == "evicted" }
+
+// argument returns what to call a peer in a command: its name, or its ID if that name is not unique.
+func (p *picture) argument(peer *adminpb.Peer) string {
+	namesake := func(other *adminpb.Peer) bool { return other != peer && other.GetName() == peer.GetName() }
+	if slices.ContainsFunc(p.GetPeers(), namesake) {
+		return peer.GetId()
+	}
+	return name(peer)
+}
 
 // name is what a peer is called; its ID where it has not said.
 func name(p *adminpb.Peer) string {

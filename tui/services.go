@@ -16,6 +16,7 @@ type service struct {
 	name, protocol string
 	providers      []provider
 	available      int
+	stranded       bool // one of this node's forwards can use none of the providers
 	stats          serviceStats
 }
 
@@ -60,7 +61,9 @@ func servicesOf(s *adminpb.Snapshot) []*service {
 		}
 	}
 	for _, f := range self.GetForwards() {
-		get(f.GetService(), f.GetProtocol())
+		if svc := get(f.GetService(), f.GetProtocol()); f.GetProviders() == 0 {
+			svc.stranded = true
+		}
 	}
 	for name, svc := range byName {
 		svc.stats = statsOf(self.GetServiceStats(), name)
@@ -98,17 +101,19 @@ func (svc *service) status() word {
 	switch {
 	case svc.available == 0:
 		return word{bold | bad, "✗ down"}
+	case svc.stranded:
+		return word{bold | bad, "✗ excluded"}
 	case svc.available < len(svc.providers):
 		return word{bold | warn, "▲ degraded"}
 	}
 	return word{good, "● up"}
 }
 
-// serviceVerdict names a service with an unhealthy backend or no provider. It returns nil if there is none.
+// serviceVerdict names a service with an unhealthy backend or no usable provider. It returns nil if there is none.
 func serviceVerdict(s *scene) phrase {
 	var failing []*service
 	for _, svc := range s.pic.services {
-		if len(svc.unhealthy()) > 0 || svc.available == 0 && !s.pic.GetSelf().GetPartialView() {
+		if len(svc.unhealthy()) > 0 || (svc.available == 0 || svc.stranded) && !s.pic.GetSelf().GetPartialView() {
 			failing = append(failing, svc)
 		}
 	}
@@ -119,6 +124,9 @@ func serviceVerdict(s *scene) phrase {
 	st, what := svc.status().s, fit(svc.name, 24)
 	others := andMore(len(failing) - 1)
 	names := svc.unhealthy()
+	if svc.stranded && svc.available > 0 {
+		return phrase{say(1, word{st, "✗ forward for " + what + " has no provider" + others}), say(0, word{st, "✗ forward down"})}
+	}
 	if len(names) == 0 {
 		return phrase{say(1, word{st, "✗ " + what + " has no provider" + others}), say(0, word{st, "✗ service down"})}
 	}
@@ -225,6 +233,9 @@ func localRules(self *adminpb.Self, svc *service) (fields []field) {
 		if serviceName(f.GetService()) == svc.name {
 			text := fmt.Sprintf("from %s to %s, %s", f.GetAddress(), f.GetService(), count(int(f.GetProviders()), "provider"))
 			fields = append(fields, field{"forward", []word{{plain, text}}})
+			if f.GetProviders() == 0 && svc.available > 0 {
+				fields = append(fields, field{"", []word{{bad, "its tags, protocol or allow list exclude every other member that provides it"}}})
+			}
 		}
 	}
 	if len(fields) > 0 || svc.stats != (serviceStats{}) {

@@ -64,8 +64,16 @@ func (s *scene) timeLeft(unix int64) time.Duration {
 	return millis(seconds64(unix) - s.pic.GetTimeMs())
 }
 
+// shownTokens returns the tokens, or nil while the screen is rewound, because they have no history.
+func (s *scene) shownTokens() *adminpb.TokensResponse {
+	if s.ui.ago > 0 {
+		return nil
+	}
+	return s.tokens.list
+}
+
 func (s *scene) expiringTokens() []*adminpb.Nomination {
-	return health.ExpiringTokens(s.tokens.list.GetNominations(), s.nodeTime())
+	return health.ExpiringTokens(s.shownTokens().GetNominations(), s.nodeTime())
 }
 
 // tokenVerdict names a standing token that needs a replacement. It returns nil if there is none.
@@ -95,7 +103,7 @@ func (s *scene) tokenRows() (rows []listRow) {
 		return nil
 	}
 	now, expiring := s.nodeTime(), s.expiringTokens()
-	tokens := slices.Clone(s.tokens.list.GetNominations())
+	tokens := slices.Clone(s.shownTokens().GetNominations())
 	slices.SortStableFunc(tokens, func(a, b *adminpb.Nomination) int {
 		return cmp.Or(
 			compareBool(slices.Contains(expiring, b), slices.Contains(expiring, a)),
@@ -130,7 +138,7 @@ func (s *scene) tokenRow(t *adminpb.Nomination, expiring bool) listRow {
 // selectedToken returns the token under the cursor of the tokens view, or nil.
 func (s *scene) selectedToken() *adminpb.Nomination {
 	id := moveRow(s.tokenRows(), s.ui.token, 0)
-	for _, t := range s.tokens.list.GetNominations() {
+	for _, t := range s.shownTokens().GetNominations() {
 		if id != "" && t.GetTokenId() == id {
 			return t
 		}
@@ -148,6 +156,8 @@ func drawTokens(a area, s *scene) {
 	case t != nil:
 		in := panel(rest, s.framed(), "Token "+t.GetTokenId(), nil)
 		drawFields(in, s.tokenFields(t))
+	case s.ui.ago > 0:
+		list.put(margin, 1, dim, "tokens have no history; press space to resume")
 	case s.tokens.err != nil:
 		list.put(margin, 1, bad, fit("cannot list the tokens: "+reason(s.tokens.err), list.w-margin))
 	case s.tokens.list == nil && s.link.replay:

@@ -49,7 +49,7 @@ func (m *model) openWhy() tea.Cmd {
 		m.fail(noPeerSelected)
 		return nil
 	}
-	d := &dialog{title: "Why " + name(p), command: m.at("g2g why " + name(p)), phase: loading}
+	d := &dialog{title: "Why " + name(p), command: m.at("g2g why " + m.pic.argument(p)), phase: loading}
 	m.ui.dialog = d
 	return m.inBackground(func(ctx context.Context) tea.Msg {
 		e, err := console.Why(ctx, p.GetId())

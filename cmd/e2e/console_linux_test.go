@@ -250,6 +250,8 @@ func TestConsoleEditsTags(t *testing.T) {
 	}
 	edit("no good", "error:", "esc closes")
 	c.closeDialog()
+	edit("old=2, -old", "error: cannot both set and remove the tag old", "esc closes")
+	c.closeDialog()
 	edit("zone=eu, -missing", "Change the tags?")
 	c.press("y", "error:", "missing", "esc closes")
 	c.closeDialog()

@@ -35,7 +35,7 @@ func (d *demo) provides(node *demoNode) bool {
 func (d *demo) configOf(node *demoNode) config.Config {
 	c := demoConfig(node.name)
 	c.Tags = []string{"region=" + fmt.Sprint(d.net.region(node.index)+1)}
-	if node.index == 0 {
+	if node.index == 0 && d.size > 1 { // a forward does not call its own node
 		c.Forwards = []config.Passage{{Service: demoService, Address: "127.0.0.1:0"}}
 	}
 	if node.backend != nil {
@@ -100,7 +100,9 @@ func (d *demo) startTraffic(ctx context.Context) (stop func()) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		d.generateTraffic(ctx)
+		if d.size > 1 {
+			d.generateTraffic(ctx)
+		}
 	}()
 	return func() {
 		cancel()
