@@ -8,6 +8,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/broadcasts"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/access"
 )
 
 // Broadcast sends a named message to every member, including this node. Each member receives it
@@ -19,7 +20,7 @@ import (
 // returns an error, but the message is still sent once the write ends.
 //
 // The payload is limited to 1,024 bytes. A node can send 32 broadcasts in ten minutes; beyond that,
-// Broadcast returns [ErrBusy].
+// Broadcast returns [ErrBusy]. It returns [ErrRefused] if this node is no longer a member.
 func (n *Node) Broadcast(ctx context.Context, name string, payload []byte) error {
 	if _, err := n.membership(); err != nil {
 		return fmt.Errorf("broadcast: %w", err)
@@ -34,6 +35,8 @@ func (n *Node) Broadcast(ctx context.Context, name string, payload []byte) error
 	switch {
 	case errors.Is(verdict, broadcasts.ErrFull):
 		return also{verdict, ErrBusy}
+	case errors.As(verdict, new(access.Refusal)):
+		return also{verdict, ErrRefused}
 	case verdict != nil:
 		return also{verdict, ErrInvalid}
 	case err == nil || queued && errors.Is(err, ErrNoRoom): // it is sent even if it filled the disk

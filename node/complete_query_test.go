@@ -147,6 +147,9 @@ func TestQueryOnAnEvictedNode(t *testing.T) {
 			if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "no longer a member") || !errors.Is(listErr, ErrRefused) {
 				t.Errorf("%s: %v; %v", a.name, err, listErr)
 			}
+			if err := a.Broadcast(context.Background(), "deploy", nil); !errors.Is(err, ErrRefused) || errors.Is(err, ErrInvalid) {
+				t.Errorf("%s broadcasts: %v", a.name, err)
+			}
 		}
 		check(running)
 		running.halt()

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/broadcasts"
+	"github.com/g2g-net/g2g/node/internal/access"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -13,11 +14,8 @@ import (
 // Broadcast sends a small named message to every member, including this node. The driver must save
 // the message's ID before it sends or delivers the message.
 func (m *Machine) Broadcast(now time.Time, name string, payload []byte) error {
-	if why := m.cut(now, m.cfg.Chain); why != nil {
-		return fmt.Errorf("broadcast: this node is no longer a member: %w", why)
-	}
-	if why := m.toldFromAbove(now); why != "" {
-		return fmt.Errorf("broadcast: this node is no longer a member: %s", why)
+	if why := m.lostMembership(now); why != "" {
+		return access.Refusal("broadcast: this node is no longer a member: " + why)
 	}
 	m.forgetBroadcasts(now)
 	number, err := m.broadcasts.Next(now, m.cfg.Identity.Key())
