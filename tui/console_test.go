@@ -243,3 +243,12 @@ func TestForwardThatExcludesEveryProviderIsNotUp(t *testing.T) {
 	changeSnapshot(m, func(s *adminpb.Snapshot) { s.Self.Forwards[0].Providers = 0 })
 	wantOnScreen(t, m, "forward for demo.Greeter has no provider", "✗ excluded", "allow list")
 }
+
+func TestServicesOfAnOlderNodeAreUnknown(t *testing.T) {
+	m := replayed(t, opened(t, "released"), Size{80, 24})
+	typeAndFinish(m, "4")
+	wantOnScreen(t, m, "too old to report")
+	if strings.Contains(m.View(), "no services") {
+		t.Errorf("the view claims that there are no services:\n%s", m.View())
+	}
+}

@@ -149,10 +149,13 @@ func (s *scene) serviceRows() (rows []listRow) {
 		if svc.stats.errors > 0 {
 			errors.s = warn
 		}
-		rows = append(rows, listRow{svc.name, []word{
+		traffic := []word{{plain, fmt.Sprint(svc.stats.calls)}, {plain, s.pic.callRate(svc)}, errors}
+		if !s.pic.GetSelf().GetHasRules() {
+			traffic = slices.Repeat([]word{{dim, "-"}}, len(traffic))
+		}
+		rows = append(rows, listRow{svc.name, append([]word{
 			{plain, svc.name}, {plain, svc.protocol}, svc.status(), {plain, fmt.Sprintf("%d of %d", svc.available, len(svc.providers))},
-			{plain, fmt.Sprint(svc.stats.calls)}, {plain, s.pic.callRate(svc)}, errors,
-		}})
+		}, traffic...)})
 	}
 	return search(rows, s.ui.search)
 }
@@ -172,9 +175,15 @@ func drawServices(a area, s *scene) {
 	cursor := rowIndex(rows, s.ui.service)
 	list, rest := listPanels(a, s, "Services (calls through this node)", len(rows), cursor)
 	drawList(list, serviceHeader, rows, cursor)
-	if s.pic.GetSelf().GetPartialView() {
-		rest.put(1, rest.h-1, warn, fit("This node sees only part of the network; g2g catalog lists all providers.", rest.w-1))
+	caveat := func(text string) {
+		rest.put(1, rest.h-1, warn, fit(text, rest.w-1))
 		rest = rest.at(0, 0, rest.w, rest.h-1)
+	}
+	if s.pic.GetSelf().GetPartialView() {
+		caveat("This node sees only part of the network; g2g catalog lists all providers.")
+	}
+	if !s.pic.GetSelf().GetHasRules() {
+		caveat("This node is too old to report its own services and calls.")
 	}
 	switch {
 	case len(rows) > 0:
@@ -182,7 +191,7 @@ func drawServices(a area, s *scene) {
 		drawService(rest, s, s.pic.services[i])
 	case s.ui.search != "":
 		list.put(margin, 1, dim, "no services match the filter")
-	default:
+	case s.pic.GetSelf().GetHasRules():
 		list.put(margin, 1, dim, "no services; add one with g2g route add")
 	}
 }
