@@ -38,7 +38,8 @@ Each additional node on one machine needs its own --dir, --name and ports. With 
 
 If the node is already a member of the token's network, the command succeeds without changing
 anything. It cannot restore a membership, so it fails if the node knows that it was evicted or that
-its membership has expired. A stopped node does not know about evictions since it last ran.
+its membership has expired. A node learns of its eviction when peers reject it, so the command
+usually cannot detect the eviction of a stopped node.
 
 If the node belongs to a different network, the command fails unless you pass --leave-network. With
 that flag, the node abandons the old network and archives that network's founder key, if it has the
@@ -306,6 +307,9 @@ func (a *app) tellJoined(j api.JoinedView, o joinOptions, f string) error {
 	}
 	if j.Already {
 		a.Note("already a member in %s mode; %s", j.Mode, next)
+		if !j.Running {
+			a.Note("a stopped node cannot tell whether it has been evicted; start it and run g2g status to find out")
+		}
 	} else {
 		a.Note("joined as %s; %s", j.Mode, next)
 	}
