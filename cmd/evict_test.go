@@ -202,6 +202,22 @@ func TestDryRun(t *testing.T) {
 	}
 }
 
+func TestEvictionWarnsOfMembersWithoutAnotherRelay(t *testing.T) {
+	f := clitest.ServeRuler(t, &adminpb.EvictResponse{
+		Members: []*adminpb.Admission{{Id: clitest.FakeID(3), Name: "node-c", Action: "evict"}}, MemberCount: 1,
+	})
+	evicted, other := &adminpb.Relay{Id: clitest.FakeID(3)}, &adminpb.Relay{Id: clitest.FakeID(7)}
+	for _, relays := range [][]*adminpb.Relay{nil, {evicted}, {evicted, other}} {
+		s := clitest.FakePicture()
+		s.Peers[0].Relays = relays
+		f.Shows = []*adminpb.Snapshot{s}
+		got := run(t, "", nil, "evict", "node-c", "--dry-run", "--dir", f.Dir)
+		if warned := strings.Contains(got.err, "this evicts every relay of node-b;"); warned != (len(relays) == 1) {
+			t.Errorf("%d relays: %+v", len(relays), got)
+		}
+	}
+}
+
 func TestChangesAfterThePreviewAreReported(t *testing.T) {
 	f := clitest.ServeRuler(t, &adminpb.EvictResponse{Members: []*adminpb.Admission{{Id: clitest.FakeID(7), Name: "late", Action: "keep"}}})
 	f.Previewed = &adminpb.EvictResponse{}

@@ -80,6 +80,7 @@ func (a *app) carryOut(ctx context.Context, node *api.Client, c change) (api.Rul
 	case err != nil:
 		return preview, err
 	}
+	preview.Warnings = append(preview.Warnings, relayWarnings(ctx, node, preview)...)
 	if err := a.showPreview(preview, c); err != nil || c.dryRun {
 		return preview, err
 	}
@@ -91,6 +92,29 @@ func (a *app) carryOut(ctx context.Context, node *api.Client, c change) (api.Rul
 		a.reportDifferences(preview, done)
 	}
 	return done, err
+}
+
+// relayWarnings warns about the members that stay in the network but lose all their relays.
+func relayWarnings(ctx context.Context, node *api.Client, preview api.RuledView) []string {
+	evicted := map[string]bool{}
+	for _, m := range preview.Members {
+		if m.Action == "evict" {
+			evicted[m.ID] = true
+		}
+	}
+	if len(evicted) == 0 {
+		return nil
+	}
+	p, err := node.Picture(ctx)
+	if err != nil {
+		return []string{"cannot check whether members lose their relays: " + err.Error()}
+	}
+	names := p.RelayedOnlyBy(evicted)
+	if len(names) == 0 {
+		return nil
+	}
+	return []string{"this evicts every relay of " + cli.ListFirst(names) + "; unless they can use another reachable " +
+		"member, they are cut off, and not even g2g vouch reaches them"}
 }
 
 func tooOld(feature string) error {

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"slices"
 	"strings"
 	"time"
 
@@ -123,4 +124,21 @@ func dialFailuresOf(failures []*adminpb.DialFailure) []DialFailureView {
 		views[i] = DialFailureView{Address: f.GetAddress(), Relayed: f.GetRelayed(), Error: f.GetError(), Time: atMilli(f.GetTimeMs())}
 	}
 	return views
+}
+
+// RelayedOnlyBy returns the names of this node and its live peers that are not in a set of node IDs,
+// but whose relays all are.
+func (p Picture) RelayedOnlyBy(set map[string]bool) (names []string) {
+	check := func(id, name string, relays []RelayView) {
+		if !set[id] && len(relays) > 0 && !slices.ContainsFunc(relays, func(r RelayView) bool { return !set[r.ID] }) {
+			names = append(names, name)
+		}
+	}
+	check(p.Self.ID, p.Self.Name, p.Self.Status.Relay.Relays)
+	for _, peer := range p.Peers {
+		if peer.State == StateAlive || peer.State == StateLate {
+			check(peer.ID, peer.Name, peer.Relays)
+		}
+	}
+	return names
 }
