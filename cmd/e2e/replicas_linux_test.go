@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
@@ -24,7 +25,7 @@ import (
 
 // TestCallsSurviveReplicas has eight callers with gRPC's retry policy, and eight without, call a service that six processes serve. Leaves rotate all the
 // time, after a while with revoke, too. The process that is called most is killed, then another is stopped (SIGSTOP), then a third leaves. It prints how many
-// calls failed; with the policy none may. REPLICAS_SECONDS sets for how long.
+// calls failed; with the policy, only those whose response had begun may. REPLICAS_SECONDS sets for how long.
 func TestCallsSurviveReplicas(t *testing.T) {
 	quarter := time.Duration(envInt(t, "REPLICAS_SECONDS", 6)) * time.Second / 4
 	r := newReplicas(t, 6)
@@ -54,7 +55,7 @@ func TestCallsSurviveReplicas(t *testing.T) {
 		t.Logf("%-16s %-48s %s", what, plain.told(i), retrying.told(i))
 	}
 	for _, c := range retrying.calls {
-		if c.err != nil {
+		if c.err != nil && !c.committed {
 			t.Errorf("%s: %v after %s", r.phases[c.phase], c.err, c.took)
 		}
 	}
@@ -166,6 +167,8 @@ type endedCall struct {
 	phase int32   // in which it ended
 	took  time.Duration
 	err   error
+
+	committed bool // the response had begun, after which gRPC does not retry
 }
 
 func (r *replicas) callers(service string) *callers {
@@ -191,8 +194,9 @@ func (c *callers) call(phase *atomic.Int32) {
 	var e endedCall
 	ctx := balancer.WithPicked(context.Background(), func(peer node.ID) { e.peer = peer })
 	began := time.Now()
-	e.err = c.conn.Invoke(ctx, echoUnary, durationpb.New(20*time.Millisecond), new(durationpb.Duration))
-	e.phase, e.took = phase.Load(), time.Since(began)
+	var header metadata.MD
+	e.err = c.conn.Invoke(ctx, echoUnary, durationpb.New(20*time.Millisecond), new(durationpb.Duration), grpc.Header(&header))
+	e.phase, e.took, e.committed = phase.Load(), time.Since(began), len(header) > 0
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.calls = append(c.calls, e)
