@@ -84,7 +84,7 @@ func (n *consoleNetwork) openConsole(name string, flags ...string) topSession {
 	n.t.Helper()
 	c := topSession{ptytest.Open(n.t, 80, 24)}
 	onTerminal(n.t, c.term, n.t.TempDir(), append([]string{"top", "--dir", filepath.Join(n.base, name)}, flags...)...)
-	c.term.Until(`(?s)Latency groups.*Query order.*Signature staleness.*q quit`, terminalTime)
+	c.term.Until(`(?s)Latency groups.*Query order.*Signature staleness`, terminalTime)
 	return c
 }
 

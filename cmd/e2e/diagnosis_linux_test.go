@@ -33,13 +33,13 @@ type diagnosisCase struct {
 }
 
 var diagnosisCases = map[string]diagnosisCase{
-	"healthy": {"", "2 alive", true, cli.ExitDone, func(t *testing.T) *site { return monitoredNetwork(t, 3)[0] }},
+	"healthy": {"", "2 peers alive", true, cli.ExitDone, func(t *testing.T) *site { return monitoredNetwork(t, 3)[0] }},
 	"dead peer": {"", "n2 silent", true, cli.ExitDone, func(t *testing.T) *site {
 		nodes := monitoredNetwork(t, 3)
 		nodes[2].kill()
 		return nodes[0]
 	}},
-	"stalled": {health.Stalled, "ERROR  the node is stalled", false, cli.ExitUnhealthy, func(t *testing.T) *site {
+	"stalled": {health.Stalled, "ERROR  this node is stalled", false, cli.ExitUnhealthy, func(t *testing.T) *site {
 		s := newSite(t, "app")
 		s.env = []string{"G2G_SIGNATURE_SOURCE=application"}
 		s.found()
@@ -89,7 +89,7 @@ var diagnosisCases = map[string]diagnosisCase{
 		s.run("route", "add", "pkg.Down", "--backend", "127.0.0.1:9")
 		return s
 	}},
-	"expiring": {health.Expiring, "WARNING  the node needs a newer standing token", true, cli.ExitDone, func(t *testing.T) *site {
+	"expiring": {health.Expiring, "WARNING  this node needs a newer standing token", true, cli.ExitDone, func(t *testing.T) *site {
 		founder, pod := monitoredNetwork(t, 1)[0], newSite(t, "pod")
 		pod.start(monitorFlag, "--name", pod.name, "--join", founder.run("nominate", "-q", "--standing", "--ttl", "1m"))
 		return pod

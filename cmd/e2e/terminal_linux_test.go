@@ -38,7 +38,7 @@ func TestDemoOnATerminal(t *testing.T) {
 		nodes, until, keys, then string
 		exit                     int
 	}{
-		{"3", "2 alive", "C", `done: g2g demo cut node-[23] --dir`, cli.ExitDone},
+		{"3", "2 peers alive", "C", `done: g2g demo cut node-[23] --dir`, cli.ExitDone},
 		{"8", `node \d+ of|alive`, "", "", cli.ExitDone},
 	} {
 		term := ptytest.Open(t, 120, 36)
