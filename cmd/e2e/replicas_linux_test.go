@@ -55,7 +55,8 @@ func TestCallsSurviveReplicas(t *testing.T) {
 		t.Logf("%-16s %-48s %s", what, plain.told(i), retrying.told(i))
 	}
 	for _, c := range retrying.calls {
-		if c.err != nil && !c.committed {
+		// Only the phases after the first break connections. A plain rotation must never cost a call.
+		if c.err != nil && (c.phase == 0 || !c.committed) {
 			t.Errorf("%s: %v after %s", r.phases[c.phase], c.err, c.took)
 		}
 	}
