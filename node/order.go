@@ -35,8 +35,8 @@ type Place = gossip.Place
 // queryOrder is one order that was published, with the parts of it that somebody asked for. It is immutable but for these.
 type queryOrder struct {
 	places     []Place
-	evictedIDs []pki.ID      // those of the places to which ErrEvictedID applies
-	replaced   chan struct{} // closed when another order stands in its place
+	evictedIDs []pki.ID      // peers in places to which ErrEvictedID applies
+	replaced   chan struct{} // closed when a newer order is published
 
 	mu      sync.Mutex
 	serving map[string][]Place
