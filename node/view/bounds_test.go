@@ -27,10 +27,10 @@ func checkBounds(t *testing.T, v *View) {
 			t.Fatal("the entries are not ordered by ID")
 		}
 	}
-	if servers > MaxServers || clients > MaxClients || fallen > MaxFallen || len(v.tombstones) > MaxTombstones || len(v.brief)+len(v.lasting) != len(v.tombstones) || len(v.lasting) > maxLasting {
-		t.Fatalf("%d servers, %d clients, %d fallen, %d tombstones in an order of %d", servers, clients, fallen, len(v.tombstones), len(v.brief)+len(v.lasting))
+	if servers > MaxServers || clients > MaxClients || fallen > MaxFallen || len(v.tombstones) > MaxTombstones || len(v.shortLived)+len(v.longLived) != len(v.tombstones) || len(v.longLived) > maxLongLived {
+		t.Fatalf("%d servers, %d clients, %d fallen, %d tombstones in an order of %d", servers, clients, fallen, len(v.tombstones), len(v.shortLived)+len(v.longLived))
 	}
-	for _, id := range slices.Concat(v.brief, v.lasting) {
+	for _, id := range slices.Concat(v.shortLived, v.longLived) {
 		if _, ok := v.tombstones[id]; !ok {
 			t.Fatal("the order of the tombstones names one that is not there")
 		}
@@ -67,7 +67,7 @@ func TestFlood(t *testing.T) {
 		}
 		if v.Judge(now, c) == Newer {
 			e, _ := v.Put(now, c)
-			e.beats.heard = i%2 == 0
+			e.heartbeats.heard = i%2 == 0
 		}
 		if e := v.entries[i%len(v.entries)]; i%16 == 2 && (e.State == Dead || e.State == Unheard) {
 			v.Revive(now, e.ID)
@@ -91,10 +91,10 @@ func TestReturnOfTheFallen(t *testing.T) {
 	for wave := range 2 {
 		for i := range MaxServers {
 			e := put(t, v, now, invented(wave*MaxServers+i, chains[wave*MaxServers+i], now))
-			e.beats.heard = true
-			v.turn(e, Alive)
+			e.heartbeats.heard = true
+			v.setState(e, Alive)
 			if wave == 0 && i%2 == 0 {
-				v.turn(e, Left)
+				v.setState(e, Left)
 			}
 		}
 		if wave == 0 {
@@ -134,7 +134,7 @@ func TestOtherModeNeedsAPlace(t *testing.T) {
 			}
 			c.Left = i >= MaxServers && i%2 == 1
 			if e := put(t, v, start, c); !c.Left {
-				v.turn(e, Alive)
+				v.setState(e, Alive)
 			}
 		}
 		checkBounds(t, v)
@@ -170,8 +170,8 @@ func TestPassersByLeaveTombstones(t *testing.T) {
 	honest := g.writer(1, pki.Server)
 	v := New(pki.ID{})
 	e := put(t, v, start, honest.contact(5))
-	v.turn(e, Alive)
-	e.Seen = start.Add(lastingLife)
+	v.setState(e, Alive)
+	e.Seen = start.Add(longLivedAfter)
 	v.Drop(e.ID)
 	chains := g.chains(g.root, g.chain, 0, 100, pki.Server)
 	pass := func(from, to int, life time.Duration) {
@@ -182,7 +182,7 @@ func TestPassersByLeaveTombstones(t *testing.T) {
 		}
 		checkBounds(t, v)
 	}
-	pass(0, 3*MaxTombstones, lastingLife-1)
+	pass(0, 3*MaxTombstones, longLivedAfter-1)
 	if n := len(v.tombstones); n != MaxTombstones {
 		t.Errorf("%d tombstones", n)
 	}
@@ -190,7 +190,7 @@ func TestPassersByLeaveTombstones(t *testing.T) {
 		t.Errorf("an old contact of one that was here for long is %s", verdict)
 	}
 	pass(0, 1, 0) // one that comes again
-	pass(3*MaxTombstones, 3*MaxTombstones+maxLasting, lastingLife)
+	pass(3*MaxTombstones, 3*MaxTombstones+maxLongLived, longLivedAfter)
 	if verdict := v.Judge(start, honest.contact(4)); verdict != Newer {
 		t.Errorf("after as many that were, too, it is %s", verdict)
 	}
@@ -228,8 +228,8 @@ func TestOneMemberCannotCrowdOut(t *testing.T) {
 		honest := g.chains(g.root, g.chain, 0, 101, pki.Server)
 		for i, chain := range honest[:100] {
 			e := put(t, v, start, invented(i, chain, start))
-			e.beats.heard = i > 0
-			v.turn(e, min(State(i), Alive))
+			e.heartbeats.heard = i > 0
+			v.setState(e, min(State(i), Alive))
 		}
 		brood := shape()
 		for i := range 5000 {
@@ -237,7 +237,7 @@ func TestOneMemberCannotCrowdOut(t *testing.T) {
 			c := invented(10_000+i, brood[i%len(brood)], now)
 			if v.Judge(now, c) == Newer {
 				e, _ := v.Put(now, c)
-				v.turn(e, State(i%3))
+				v.setState(e, State(i%3))
 			}
 		}
 		checkBounds(t, v)
@@ -267,11 +267,11 @@ func TestVictim(t *testing.T) {
 			chain = ofB[i-130]
 		}
 		e := put(t, v, start.Add(time.Duration(i)*time.Second), invented(i, chain, start))
-		v.turn(e, Alive)
+		v.setState(e, Alive)
 	}
 	id := func(i int) pki.ID { return invented(i, chainA, start).ID }
 	for _, i := range []int{50, 60, 200} {
-		v.turn(v.Get(id(i)), Unheard)
+		v.setState(v.Get(id(i)), Unheard)
 	}
 	now := start.Add(time.Hour)
 	for i, want := range []string{"50", "60"} {
@@ -280,7 +280,7 @@ func TestVictim(t *testing.T) {
 			t.Fatalf("newcomer %d is judged %s", i, verdict)
 		}
 		_, dropped := v.Put(now, c)
-		v.turn(v.Get(c.ID), Alive)
+		v.setState(v.Get(c.ID), Alive)
 		if got := nameOf(dropped, id, MaxServers); got != want {
 			t.Errorf("newcomer %d replaces %s, want %s", i, got, want)
 		}
@@ -334,9 +334,9 @@ func TestSqueeze(t *testing.T) {
 	for _, e := range v.Entries()[1:] {
 		e.Active = false
 	}
-	spared := v.Entries()[0].ID
+	protected := v.Entries()[0].ID
 	dropped, ok := v.Squeeze(late)
-	if !ok || dropped == spared || byBranch[dropped] != 0 || v.Get(dropped) != nil {
+	if !ok || dropped == protected || byBranch[dropped] != 0 || v.Get(dropped) != nil {
 		t.Errorf("dropped one of branch %d, done: %t", byBranch[dropped], ok)
 	}
 	put(t, v, start, late)
@@ -345,9 +345,9 @@ func TestSqueeze(t *testing.T) {
 // TestActiveMakePlaceForNobody: in a full view it is the others of the largest branch that make place, as long as there are any.
 func TestActiveMakePlaceForNobody(t *testing.T) {
 	g, v := newGrove(), New(pki.ID{1})
-	large, small, twig := identity(1), identity(2), identity(3)
+	large, small, branch := identity(1), identity(2), identity(3)
 	ofLarge, ofSmall := g.admit(g.root, g.chain, large.Key(), pki.Server), g.admit(g.root, g.chain, small.Key(), pki.Server)
-	ofTwig := g.admit(large, ofLarge, twig.Key(), pki.Server)
+	ofTwig := g.admit(large, ofLarge, branch.Key(), pki.Server)
 	for i := range MaxServers {
 		chain := ofLarge
 		if i < 8 {

@@ -3,20 +3,20 @@ package view
 import "time"
 
 const (
-	contactSpacing = 2 * time.Second // of new contacts by one ID, on average
-	contactBurst   = 4               // at once
+	recordSpacing = 2 * time.Second // average interval between new records from one peer
+	recordBurst   = 4               // new records accepted at once
 )
 
-// A budget is how many new contacts a peer may bring: a token bucket of contactBurst, one more each contactSpacing.
+// A budget is a token bucket that limits how often a peer's member record may change.
 type budget struct {
-	left float64 // at that time
+	left float64 // tokens left as of at
 	at   time.Time
 }
 
-// refilled is what is left now.
+// refilled returns the number of tokens available at now.
 func (b budget) refilled(now time.Time) float64 {
-	return min(contactBurst, b.left+now.Sub(b.at).Seconds()/contactSpacing.Seconds())
+	return min(recordBurst, b.left+now.Sub(b.at).Seconds()/recordSpacing.Seconds())
 }
 
-// spend takes one contact from it.
+// spend takes one token.
 func (b *budget) spend(now time.Time) { b.left, b.at = b.refilled(now)-1, now }

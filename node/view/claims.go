@@ -5,23 +5,23 @@ import (
 	"time"
 )
 
-// beats are what an entry keeps of its peer's beats, beside the sequence of the last one and when that was seen.
-type beats struct {
-	claimed time.Duration // how old the last one was when it came, as its sender said
-	heard   bool          // one advanced since the entry was made
-	link    Link          // of the last one; the anchor before the first
-	relied  claims        // those that came with answers to this node's own calls
+// heartbeats holds an entry's heartbeat state, apart from Entry.BeatSequence and Entry.Seen.
+type heartbeats struct {
+	claimed   time.Duration // age of the latest heartbeat on arrival, as reported by its sender
+	heard     bool          // a heartbeat has arrived since the entry was created
+	link      Link          // link of the latest heartbeat, or the anchor before the first
+	solicited claims        // ages reported in responses to this node's own calls
 }
 
-// claimsKept is how many claims of a peer's age the median stands on.
+// claimsKept is the number of reported ages over which the median is taken.
 const claimsKept = 9
 
-// claims are the latest ages that were claimed of a peer's beats.
+// claims tracks the median of the most recently reported ages of a peer's heartbeats.
 type claims struct {
-	median  time.Duration // 0 without any
-	count   uint32        // of all that were added
+	median  time.Duration // 0 if there are no claims
+	count   uint32        // total number added
 	latest  [claimsKept]time.Duration
-	ordered [claimsKept]uint8 // their places, the smallest first
+	ordered [claimsKept]uint8 // indexes into latest, sorted by value
 }
 
 func (c *claims) add(claim time.Duration) {
@@ -29,7 +29,7 @@ func (c *claims) add(claim time.Duration) {
 	last := min(int(c.count), claimsKept-1)
 	at := last
 	if c.count >= claimsKept {
-		at = slices.Index(c.ordered[:], place) // of the oldest, which makes place
+		at = slices.Index(c.ordered[:], place) // the oldest claim, which is overwritten
 	}
 	c.latest[place] = claim
 	c.count++

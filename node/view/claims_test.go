@@ -13,12 +13,12 @@ func TestUsualIsTheMedian(t *testing.T) {
 		var e Entry
 		var all []time.Duration
 		for range 50 {
-			e.beats.claimed = time.Duration(r.IntN(12))
+			e.heartbeats.claimed = time.Duration(r.IntN(12))
 			e.Relied()
-			all = append(all, e.beats.claimed)
+			all = append(all, e.heartbeats.claimed)
 			latest := slices.Sorted(slices.Values(all[max(0, len(all)-claimsKept):]))
-			if want := latest[len(latest)/2]; e.beats.relied.median != want {
-				t.Fatalf("seed %d: %d of %v, want %d", seed, e.beats.relied.median, latest, want)
+			if want := latest[len(latest)/2]; e.heartbeats.solicited.median != want {
+				t.Fatalf("seed %d: %d of %v, want %d", seed, e.heartbeats.solicited.median, latest, want)
 			}
 		}
 	}

@@ -1,5 +1,10 @@
-// Package view maintains a node's size-limited table of peers, with their member records and
-// heartbeats.
+// Package view maintains a node's size-limited table of peers. It owns their member records and
+// heartbeats, the choice of which peer to drop when the table is full, and the digests and deltas
+// that gossip exchanges.
+//
+// The package is part of the state machine, so it must not perform I/O or read a clock, and it is
+// not safe for concurrent use. It verifies heartbeat hash chains but not signatures, which is the
+// job of package wire. Package liveness decides whether a peer has failed.
 package view
 
 import (
@@ -9,22 +14,22 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// Bounds of a contact. wire refuses what is over them.
+// Limits on a member record. Package wire rejects records that exceed them.
 const (
 	MaxAddresses = 16
 	MaxServices  = 64
 	MaxServes    = 64
 	MaxRelays    = 4 // addresses
-	// MinPeriod and MaxPeriod bound the declared time between beats.
+	// MinPeriod and MaxPeriod bound the heartbeat interval that a member may declare.
 	MinPeriod = 10 * time.Millisecond
 	MaxPeriod = 24 * time.Hour
 )
 
-// Features of a contact.
+// Feature flags that a member record can advertise.
 const (
-	FeatureRulings        = 1  // rulings: who is out of the network
-	FeatureWideSignatures = 2  // signatures of more than signature.MaxMean dimensions
-	FeatureLongQueries    = 4  // questions of more than fanout.ShortQuestion bytes
+	FeatureRulings        = 1  // revocation records
+	FeatureWideSignatures = 2  // data signatures of more than signature.MaxMean dimensions
+	FeatureLongQueries    = 4  // query payloads of more than fanout.ShortQuestion bytes
 	FeatureBroadcasts     = 8  // messages to all members
 	FeatureDigests        = 16 // digests of up to MaxLongDigest versions
 	FeatureRelays         = 32 // dialing a peer through its relays
@@ -35,54 +40,55 @@ const (
 	FeatureSignedQueries   = 512  // the proof field of a query
 	FeatureManifests       = 1024 // sample labels and manifests in transfers
 
-	// Features are all that this version understands.
+	// Features is the set of all flags that this version supports.
 	Features = FeatureRulings | FeatureWideSignatures | FeatureLongQueries | FeatureBroadcasts | FeatureDigests | FeatureRelays |
 		FeatureCompleteQueries | FeatureRevocations | FeatureAdmissions | FeatureSignedQueries | FeatureManifests
 )
 
-// A Contact is the slow record that a peer seals about itself. It is immutable once made, and passed by pointer. What is asked for
-// with every beat stands first.
+// A Contact is a member record: a node's signed description of itself. It is immutable and passed
+// by pointer. The fields that are read for every heartbeat come first.
 //
-//  1. wire has verified its seal, its chain (whose subject is Key) and every bound; view checks none of them again.
-//  2. ID is Key's. Mode is the chain's.
-//  3. Sequence grows at each change and is kept on disk by its owner.
+//   - Package wire has verified its signature, its chain (whose subject is Key) and all limits.
+//     This package does not check them again.
+//   - ID is derived from Key, and Mode from the chain.
+//   - Sequence increases with each change, and the owner persists it.
 type Contact struct {
 	ID          pki.ID
 	Incarnation uint64
 	shared      *shared // nil outside of simulations
-	NotAfter    int64   // Unix seconds, checked with pki.Tolerance; afterwards the contact is no longer believed
+	NotAfter    int64   // expiry in Unix seconds, checked with pki.Tolerance
 	Sequence    uint64
-	Period      time.Duration // declared time between beats
+	Period      time.Duration // declared heartbeat interval
 	Key         pki.Key
 	Name        string
 	Mode        pki.Mode
 	Epoch       uint64
 	MinEpoch    uint64
 	Anchor      Link
-	Addresses   []string     // Gossip addresses, host:port
-	Services    []string     // shared rendezvous addresses, host:port
-	Serves      []string     // full names of the gRPC services on its Gossip port, ordered
-	Offers      []Offer      // Serves and the unhealthy routes, ordered; may be nil, see AllOffers
-	Chain       pki.Chain    // zero only in the contact of a joiner
-	Left        bool         // its owner said goodbye
-	Tags        []string     // key=value each, ordered; its owner's claims
-	LeafEnds    int64        // Unix seconds: when the leaf of Epoch ends, by its owner's word; 0 for unknown
-	Features    uint32       // what its owner understands beyond the first version of the protocol
-	Sealed      pki.Envelope // as sent, to be relayed
+	Addresses   []string     // gossip addresses, as host:port
+	Services    []string     // seed addresses, as host:port
+	Serves      []string     // full names of the gRPC services on its gossip port, sorted
+	Offers      []Offer      // Serves and the unhealthy routes, sorted; may be nil, see AllOffers
+	Chain       pki.Chain    // zero only in the record of a joining node
+	Left        bool         // the owner has left gracefully
+	Tags        []string     // self-assigned key=value pairs, sorted
+	LeafEnds    int64        // self-reported expiry of certificate Epoch in Unix seconds; 0 if unknown
+	Features    uint32       // the owner's feature flags
+	Sealed      pki.Envelope // the signed record as received, for forwarding
 
 	Relays      []Relay // where callers that cannot reach Addresses connect instead
 	OffersRelay bool    // its owner passes connections on to other members
 }
 
-// Located is where a contact's owner can be reached, and the hash of the chain that was verified with it: what is kept of a member that is
-// not in the view. It is immutable.
+// Located holds a member's addresses and the hash of its verified admission chain. It is what a
+// node remembers about a member outside its view. It is immutable.
 type Located struct {
 	ID        pki.ID
 	Addresses []string
-	Chain     [32]byte // pki.Chain.Hash: its seals need not be verified again; zero where none was
+	Chain     [32]byte // pki.Chain.Hash of a chain that need not be verified again; zero if none
 }
 
-// Located is that of the contact's owner.
+// Located returns the addresses and chain hash of the record's owner.
 func (c *Contact) Located() *Located {
 	if c.shared != nil {
 		return c.shared.located
@@ -90,36 +96,38 @@ func (c *Contact) Located() *Located {
 	return &Located{c.ID, c.Addresses, c.Chain.Hash()}
 }
 
-// shared is what all holders of a contact keep of it together.
+// shared is the state that all holders of a member record share in a simulation.
 type shared struct {
 	located *Located
 	proofs  proofs
 }
 
-// Share has all holders of this contact keep one Located, and take a link of its ladder that one of them has proved without another hash. It
-// is for simulations, in which thousands hold one contact in one goroutine, and prove each link thousands of times.
+// Share makes all holders of the record use one Located and one cache of verified hash chain links.
+// It is for simulations, where thousands of nodes in one goroutine hold the same record and would
+// each verify every link.
 func (c *Contact) Share() { c.shared = &shared{located: c.Located()} }
 
-// low is what a digest carries of the sequence.
+// low returns the low bits of the sequence number, which is all that a digest carries.
 func (c *Contact) low() uint32 { return uint32(c.Sequence) } //nolint:gosec // low bits are meant
 
-// same tells whether two contacts of equal sequence are one.
+// same reports whether two records with equal sequence numbers are identical.
 func (c *Contact) same(other *Contact) bool {
 	return c == other || bytes.Equal(c.Sealed.Payload, other.Sealed.Payload)
 }
 
-// Size bounds what the contact takes in a message, in bytes.
+// Size returns an upper bound on the record's encoded size in bytes.
 func (c *Contact) Size() int {
 	return len(c.Sealed.Payload) + len(c.Sealed.Key) + len(c.Sealed.Seal) + envelopeFrame
 }
 
-// envelopeFrame is what a message adds to an envelope's three parts: tags and lengths.
+// envelopeFrame is the encoding overhead of an envelope's three fields: tags and lengths.
 const envelopeFrame = 16
 
-// Expired tells whether the contact is past its life at now.
+// Expired reports whether the record has expired, allowing for clock skew.
 func (c *Contact) Expired(now time.Time) bool {
 	return now.Add(-pki.Tolerance).Unix() > c.NotAfter
 }
 
-// Current tells whether the contact may be passed on at now: everybody whose clock is within pki.Tolerance still takes it.
+// Current reports whether the record may be forwarded at now, meaning that every node whose clock
+// is within pki.Tolerance still accepts it.
 func (c *Contact) Current(now time.Time) bool { return now.Unix() <= c.NotAfter }

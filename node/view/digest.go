@@ -9,16 +9,17 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// A Version is what a digest says of one record: a salted hash of its ID, and the low bits of its contact's and its beat's
-// sequences. The salt is drawn for each message, so that a collision of two IDs does not last.
+// A Version is one element of a digest: a salted hash of a member's ID, and the low bits of the
+// sequence numbers of its record and heartbeat. Each message has a new salt, so a collision between
+// two IDs does not persist.
 type Version struct {
 	Hash    uint32
 	Contact uint32
 	Beat    uint32
 }
 
-// SaltedHash shortens an ID for a digest. IDs are hashes already, so mixing eight bytes of them with the salt is enough
-// (the finaliser of MurmurHash3, Appleby).
+// SaltedHash shortens an ID for a digest. IDs are already hashes, so it is enough to mix eight
+// bytes with the salt, using the finalizer of Appleby's MurmurHash3.
 func SaltedHash(salt uint64, id pki.ID) uint32 { return saltedHash(salt, id.Prefix()) }
 
 func saltedHash(salt, prefix uint64) uint32 {
@@ -31,15 +32,18 @@ func saltedHash(salt, prefix uint64) uint32 {
 	return uint32(x) //nolint:gosec // 32 bits are meant
 }
 
-// Digest lists the versions held, the owner's own first, and the entries in the same places: nil for the owner's. Client-mode
-// members are not in it, nor are those that died long ago. Both are put into the slices that are given, where these are large enough. Where there are
-// more than most, the salt says where it begins, and whole tells that there are not.
-func (v *View) Digest(salt uint64, own *Contact, beat uint64, most int, versions []Version, held []*Entry) (_ []Version, _ []*Entry, whole bool) {
+// Digest returns the versions in the view and, at the same indexes, their entries. The local node
+// comes first, with a nil entry. Client-mode members and peers that have been dead for longer than
+// Forget are omitted. Digest reuses the given slices if they are large enough.
+//
+// At most limit versions are returned, and whole reports whether that is all of them. If they may
+// not fit, the salt selects the starting point.
+func (v *View) Digest(salt uint64, own *Contact, beat uint64, limit int, versions []Version, held []*Entry) (_ []Version, _ []*Entry, whole bool) {
 	versions = slices.Grow(versions[:0], len(v.entries)+1)[:1]
 	held = append(slices.Grow(held[:0], len(v.entries)+1), nil)
 	versions[0] = Version{SaltedHash(salt, own.ID), own.low(), uint32(beat)} //nolint:gosec // at most LadderLength
 	i := 0
-	if len(v.entries) >= most {
+	if len(v.entries) >= limit {
 		i = int(salt % uint64(len(v.entries))) //nolint:gosec // below their number
 	}
 	i--
@@ -51,16 +55,17 @@ func (v *View) Digest(salt uint64, own *Contact, beat uint64, most int, versions
 		if !e.listing.server || e.listing.past {
 			continue
 		}
-		if len(held) == most {
+		if len(held) == limit {
 			return versions, held, false
 		}
-		versions = append(versions, Version{saltedHash(salt, v.places[i]), e.listing.low, uint32(e.BeatSequence)}) //nolint:gosec // at most LadderLength
+		versions = append(versions, Version{saltedHash(salt, v.prefixes[i]), e.listing.low, uint32(e.BeatSequence)}) //nolint:gosec // at most LadderLength
 		held = append(held, e)
 	}
 	return versions, held, true
 }
 
-// Still is what the view holds now of a peer that it held then, or nil.
+// Still returns the current entry for the peer of e, or nil if e is nil or the peer is no longer in
+// the view.
 func (v *View) Still(e *Entry) *Entry {
 	if e != nil && e.listing.gone {
 		return v.Get(e.ID)
@@ -68,43 +73,45 @@ func (v *View) Still(e *Entry) *Entry {
 	return e
 }
 
-// A Reader matches a digest of somebody else with the view. A view has one, so that it and what it gives hold until the next digest is read.
+// A Reader compares a peer's digest with the view. Each view has one Reader, so the Reader and its
+// results are valid only until the next call of [View.Read].
 type Reader struct {
-	v       *View
-	salt    uint64
-	digest  []Version
-	index   index
-	places  []int  // in digest, of the view's entries; -1 for none
-	changes uint64 // of the view, that places counts for
-	most    int    // contacts that the delta has of those that are not in the digest
+	v         *View
+	salt      uint64
+	digest    []Version
+	index     index
+	positions []int  // index in digest of each entry of the view, or -1
+	changes   uint64 // value of View.changes for which positions is valid
+	limit     int    // limit on the records in a delta that the digest does not list
 
-	held  []*Entry // room for what it gives
+	held  []*Entry // held and the following fields are reused buffers
 	fresh []freshEntry
 	order []uint64
 	delta Delta
 }
 
-// maxLook bounds the steps of one look into an index. Where no hash was chosen hardly one in a million needs more, and costs a peer told in vain.
-const maxLook = 64
+// maxProbes bounds the steps of one index lookup. With random hashes, about one lookup in a million
+// needs more, and the only cost is that a record is sent unnecessarily.
+const maxProbes = 64
 
-// An index finds the places of a digest by their hashes: open addressing, about half full at most. Where its sender chose hashes that fall together
-// most of them are not found.
+// An index maps hashes to positions in a digest. It uses open addressing and is at most about half
+// full. If the sender chose colliding hashes, most of them are not found.
 type index struct {
-	slots []uint16 // places in the digest, from 1 on; 0 for none
-	keys  int      // different hashes
+	slots []uint16 // 1-based positions in the digest; 0 if empty
+	keys  int      // number of distinct hashes
 }
 
-// slot is where a hash stands, or would: another may stand there.
+// slot returns the slot for hash. After maxProbes steps, it may return one that holds another hash.
 func (x *index) slot(digest []Version, hash uint32) *uint16 {
 	for i := uint64(hash); ; i++ {
 		s := &x.slots[i%uint64(len(x.slots))]
-		if *s == 0 || digest[*s-1].Hash == hash || i == uint64(hash)+maxLook {
+		if *s == 0 || digest[*s-1].Hash == hash || i == uint64(hash)+maxProbes {
 			return s
 		}
 	}
 }
 
-// fill takes the digest. Of equal hashes the last counts.
+// fill indexes digest. If a hash repeats, the last occurrence wins.
 func (x *index) fill(digest []Version) {
 	digest = digest[:min(len(digest), MaxLongDigest)]
 	x.slots = sized(x.slots, max(1024, 2<<bits.Len(uint(len(digest)))))
@@ -118,30 +125,31 @@ func (x *index) fill(digest []Version) {
 	}
 }
 
-// Read makes a Reader of a digest.
+// Read returns a Reader for digest, invalidating the previous one.
 func (v *View) Read(salt uint64, digest []Version) *Reader {
 	r := &v.reader
-	r.v, r.salt, r.digest, r.most = v, salt, digest, MaxLongDigest
-	r.index.keys, r.places = 0, r.places[:0]
+	r.v, r.salt, r.digest, r.limit = v, salt, digest, MaxLongDigest
+	r.index.keys, r.positions = 0, r.positions[:0]
 	r.index.fill(digest)
 	r.match()
 	return r
 }
 
-// match looks every entry up once, for all that is asked of the reader while nobody comes and goes.
+// match returns the position in the digest of each entry of the view, or -1. The result is cached
+// until an entry is added or removed.
 func (r *Reader) match() []int {
-	if len(r.places) == len(r.v.entries) && r.changes == r.v.changes {
-		return r.places
+	if len(r.positions) == len(r.v.entries) && r.changes == r.v.changes {
+		return r.positions
 	}
-	r.places, r.changes = sized(r.places, len(r.v.entries)), r.v.changes
-	for k, prefix := range r.v.places {
-		r.places[k] = r.place(prefix)
+	r.positions, r.changes = sized(r.positions, len(r.v.entries)), r.v.changes
+	for k, prefix := range r.v.prefixes {
+		r.positions[k] = r.position(prefix)
 	}
-	return r.places
+	return r.positions
 }
 
-// place is where in the digest an ID is that begins so, or -1.
-func (r *Reader) place(prefix uint64) int {
+// position returns the index in the digest of the ID with the given prefix, or -1.
+func (r *Reader) position(prefix uint64) int {
 	hash := saltedHash(r.salt, prefix)
 	i := int(*r.index.slot(r.digest, hash)) - 1
 	if i >= 0 && r.digest[i].Hash != hash {
@@ -150,7 +158,7 @@ func (r *Reader) place(prefix uint64) int {
 	return i
 }
 
-// Entries are those of the digest's places: nil where nothing is held of one.
+// Entries returns the view's entry for each position in the digest, or nil where it has none.
 func (r *Reader) Entries() []*Entry {
 	r.held = sized(r.held, len(r.digest))
 	clear(r.held)
@@ -162,11 +170,11 @@ func (r *Reader) Entries() []*Entry {
 	return r.held
 }
 
-// sized gives a slice another length, and keeps its memory where that is enough.
+// sized returns a slice of length n, reusing the memory of s if possible.
 func sized[T any](s []T, n int) []T { return slices.Grow(s[:0], n)[:n] }
 
-// Lacks tells whether the digest holds a contact that the view does not, so that asking its sender is worth a call.
-// Places where the view holds nothing count only up to the view's bound.
+// Lacks reports whether the digest lists a record that the view lacks, which makes it worth calling
+// the sender. Unknown members count only while the view has a free slot.
 func (r *Reader) Lacks() bool {
 	known := 0
 	for k, i := range r.match() {
@@ -178,41 +186,45 @@ func (r *Reader) Lacks() bool {
 			return true
 		}
 	}
-	if r.place(r.v.self.Prefix()) >= 0 {
+	if r.position(r.v.self.Prefix()) >= 0 {
 		known++
 	}
 	return known < r.index.keys && r.v.live(pki.Server) < r.v.size
 }
 
-// Strangers bounds how many contacts the delta has of those that are not in the digest.
-func (r *Reader) Strangers(most int) { r.most = most }
+// Strangers limits the number of records that Delta returns for members missing from the digest.
+func (r *Reader) Strangers(limit int) { r.limit = limit }
 
-// Delta is what a digest lacks.
+// A Delta holds the heartbeats and member records that the sender of a digest lacks.
 type Delta struct {
 	Beats    []Beat
-	Places   []int    // of Beats: in the digest, or from its length on in Contacts
-	Low      []uint16 // of Beats: low bits of the contact's sequence
+	Places   []int    // per heartbeat: an index into the digest, or len(digest) + an index into Contacts
+	Low      []uint16 // per heartbeat: the low bits of its record's sequence number
 	Contacts []*Contact
-	More     bool // there are more contacts
+	More     bool // some records did not fit
 }
 
-// Delta gathers what the digest lacks of the owner's own record and of every server-mode peer that has not fallen: at most
-// beats beats, those that advanced last first, and contacts contacts of bytes bytes together, beginning at a random place so
-// that none waits for ever.
-// A peer that left is told too, as long as it is kept: its goodbye is a contact. So is the digest's own sender, at the first
-// place, in either mode: one that came back from a backup learns from its own newer contact what to go on from, and from an older one that what it
-// told since was not taken. A contact past its life is told to nobody: with another's clock the whole message would be refused for it.
+// Delta returns what the digest lacks about the local node (own) and the server-mode peers that
+// have not fallen. The result has at most beats heartbeats, newest first, and at most contacts
+// records that total at most bytes. The scan begins at start, which should be random so that no
+// record is starved.
+//
+// The record of a graceful leave is included for as long as the view keeps it. So is the record of
+// the digest's sender, at index 0, in either mode and whether it is newer or older. A newer one
+// shows a node restored from a backup where to continue, and an older one shows it that its updates
+// were not accepted. Expired records are omitted, because a receiver with a different clock might
+// reject the whole message.
 func (r *Reader) Delta(now time.Time, own *Entry, beats, contacts, bytes, start int) Delta {
 	d := Delta{Beats: r.delta.Beats[:0], Places: r.delta.Places[:0], Low: r.delta.Low[:0]}
 	fresh := r.fresh[:0]
-	entries, places, strangers := r.v.entries, r.match(), 0
+	entries, positions, unlisted := r.v.entries, r.match(), 0
 	for k := -1; k < len(entries); k++ {
 		e, i := own, -1
 		if k >= 0 {
 			at := (k + start) % len(entries)
-			e, i = entries[at], places[at]
+			e, i = entries[at], positions[at]
 		} else if own != nil {
-			i = r.place(own.ID.Prefix())
+			i = r.position(own.ID.Prefix())
 		}
 		if e == nil || !e.listing.server && i != 0 {
 			continue
@@ -222,17 +234,17 @@ func (r *Reader) Delta(now time.Time, own *Entry, beats, contacts, bytes, start 
 			continue
 		}
 		if ok && e.listing.low == r.digest[i].Contact && e.BeatSequence <= uint64(r.digest[i].Beat) || !e.Current(now) {
-			continue // most are known: only what is told needs to be current
+			continue // most entries are already known, so expiry is checked last
 		}
 		switch {
-		case !ok && (e.State == Left || strangers == r.most): // a goodbye is of no use to somebody who never knew its owner
+		case !ok && (e.State == Left || unlisted == r.limit): // a leave is useless to a node that never knew the peer
 		case !ok || i == 0 && e.listing.low != r.digest[i].Contact || int32(e.listing.low-r.digest[i].Contact) > 0: //nolint:gosec // serial number arithmetic (RFC 1982)
 			if len(d.Contacts) < contacts && len(d.Beats) < beats && bytes >= e.Size() {
 				d.add(now, e, len(r.digest)+len(d.Contacts))
 				d.Contacts = append(d.Contacts, e.Contact)
 				bytes -= e.Size()
 				if !ok {
-					strangers++
+					unlisted++
 				}
 			} else {
 				d.More = true
@@ -244,21 +256,21 @@ func (r *Reader) Delta(now time.Time, own *Entry, beats, contacts, bytes, start 
 	r.fresh = fresh
 	for _, k := range r.latest(now) {
 		if len(d.Beats) < beats {
-			d.add(now, fresh[k%MaxLongDigest].entry, fresh[k%MaxLongDigest].place)
+			d.add(now, fresh[k%MaxLongDigest].entry, fresh[k%MaxLongDigest].position)
 		}
 	}
 	r.delta = d
 	return d
 }
 
-// freshEntry is one whose beat the digest lacks, with its place there.
+// A freshEntry is an entry with a newer heartbeat than the digest, and its position in the digest.
 type freshEntry struct {
-	entry *Entry
-	place int
+	entry    *Entry
+	position int
 }
 
-// latest orders what is fresh: those that advanced last first, of those that did together the one found first. A number modulo MaxLongDigest is a place
-// among them, of which there are no more.
+// latest returns sort keys for r.fresh, with the most recent heartbeat first and ties in scan
+// order. A key modulo MaxLongDigest is an index into r.fresh, which is never longer than that.
 func (r *Reader) latest(now time.Time) []uint64 {
 	order := r.order[:0]
 	for k, e := range r.fresh {
@@ -270,11 +282,11 @@ func (r *Reader) latest(now time.Time) []uint64 {
 	return order
 }
 
-func (d *Delta) add(now time.Time, e *Entry, place int) {
+func (d *Delta) add(now time.Time, e *Entry, position int) {
 	if e.BeatSequence == 0 {
 		return
 	}
 	d.Beats = append(d.Beats, e.Beat(now))
-	d.Places = append(d.Places, place)
+	d.Places = append(d.Places, position)
 	d.Low = append(d.Low, uint16(e.listing.low)) //nolint:gosec // low bits are meant
 }

@@ -123,7 +123,7 @@ func (c cell) fill(w *writer, teller, asker *View) {
 	add := func(v *View, sequence, beat uint64, state State) {
 		e, _ := v.Put(start, w.contact(sequence, func(c *Contact) { c.Mode = mode }))
 		e.BeatSequence = beat
-		v.turn(e, state)
+		v.setState(e, state)
 	}
 	if c.told > 0 {
 		add(teller, c.told, c.beat, c.state)
@@ -191,7 +191,7 @@ func TestDeltaOfOwn(t *testing.T) {
 	w, asker := g.writer(1, pki.Server), g.writer(2, pki.Server)
 	v := New(w.id.ID())
 	put(t, v, start, asker.contact(5))
-	v.turn(v.Get(asker.id.ID()), Dead)
+	v.setState(v.Get(asker.id.ID()), Dead)
 	for _, c := range []struct {
 		now    time.Time
 		own    *Contact
@@ -307,7 +307,7 @@ func TestStrangers(t *testing.T) {
 	}
 }
 
-// The attack: a member sends a digest whose hashes all fall together. To read it takes no longer than maxLook steps for each, so most are not found.
+// The attack: a member sends a digest whose hashes all fall together. To read it takes no longer than maxProbes steps for each, so most are not found.
 func TestHashesThatFallTogether(t *testing.T) {
 	v := New(pki.ID{})
 	for _, apart := range []uint32{2654435761, 1 << 13} {
@@ -316,7 +316,7 @@ func TestHashesThatFallTogether(t *testing.T) {
 			digest[i].Hash = uint32(i) * apart
 		}
 		chosen := apart == 1<<13
-		if keys := v.Read(1, digest).index.keys; chosen && keys > 2*maxLook || !chosen && keys != len(digest) {
+		if keys := v.Read(1, digest).index.keys; chosen && keys > 2*maxProbes || !chosen && keys != len(digest) {
 			t.Errorf("%d apart: %d of %d are found", apart, keys, len(digest))
 		}
 	}

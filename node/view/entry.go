@@ -6,127 +6,128 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// State is what this node holds of a peer.
+// State is a peer's state as seen by this node.
 type State uint8
 
-// The states. Unheard is a peer whose contact came without a beat: it is on nobody's list yet.
+// Peer states. An Unheard peer has a member record but no heartbeat yet, and is not listed.
 const (
 	Unheard State = iota
 	Alive
 	Late
 	Dead
 	Left
-	Evicted // a ruling cuts its chain
+	Evicted // a revocation record invalidates its admission chain
 )
 
-// String is the word for people and JSON.
+// String returns the name used in text and JSON output.
 func (s State) String() string {
 	return [...]string{"unheard", "alive", "late", "dead", "left", "evicted"}[s]
 }
 
-// Fallen tells the states that are no longer passed on as live.
+// Fallen reports whether s is Dead, Left or Evicted. Such peers are not gossiped as live.
 func (s State) Fallen() bool { return s == Dead || s == Left || s == Evicted }
 
-// An Entry is one peer as this node knows it.
+// An Entry is what this node knows about one peer.
 //
-// What whole views are walked for stands first, in one line of the processor's cache.
+// The fields that scans of the whole view read come first, so that they share a cache line.
 type Entry struct {
 	*Contact
-	BeatSequence uint64    // of the last verified beat; 0 for none
-	Seen         time.Time // when the last beat was first seen here, or the contact if there is none
+	BeatSequence uint64    // sequence number of the latest verified heartbeat; 0 if none
+	Seen         time.Time // when that heartbeat arrived, or the record if there is none
 	listing      listing
 	State        State
 	Unreachable  bool
-	Active       bool  // an active peer of the owner's makes place for nobody
-	Pinned       bool  // in use after a lookup, so it is not dropped for another peer
-	Instead      bool  // it took the place of another in a full view, and no newer contact of it came since
-	beats        beats // what is claimed of the last one ends the line
+	Active       bool       // an active peer, which is never dropped for another peer
+	Pinned       bool       // in use after a lookup, so it is not dropped for another peer
+	Instead      bool       // it replaced a peer in a full view, and has sent no newer record since
+	heartbeats   heartbeats // its first field ends the cache line
 
 	Place        int // Deprecated: it is always 0.
 	Since        time.Time
 	FirstSeen    time.Time
 	Direct       Direct
-	LastExchange time.Time // zero for never
-	Reason       string    // of a dead peer: stalled or silent
-	UnreachedAt  time.Time // since when
-	AliveHash    uint64    // of its alive set, when it was last told
+	LastExchange time.Time // zero if never
+	Reason       string    // why the peer is dead: "stalled" or "silent"
+	UnreachedAt  time.Time // when it became unreachable
+	AliveHash    uint64    // hash of its set of alive members, as last reported
 	HashAt       time.Time
-	Summary      *Summary // its newest signature, as it told it to this node; nil before that
-	kept         kept
+	Summary      *Summary // the latest data signature that it sent to this node; nil if none
+	book         bookkeeping
 }
 
-// kept is what the view keeps of a peer for itself.
-type kept struct {
+// bookkeeping is the per-peer state that only the view uses.
+type bookkeeping struct {
 	admission admission
-	minEpoch  uint64 // the highest that a contact of the peer named: it holds, whatever a restored backup says
-	budget    budget // of new contacts
+	minEpoch  uint64 // highest MinEpoch in any of its records, so that a restored backup cannot lower it
+	budget    budget // rate limit on new records
 }
 
-// Direct is when a peer last showed by itself that it is there, whatever others pass on of its beats.
+// Direct records when a peer last gave a sign of life other than a gossiped heartbeat.
 type Direct struct {
-	Met      time.Time // it told its own newest beat, or was asked because it had not
-	Answered time.Time // it answered the owner
-	Shown    time.Time // it called the owner, or a member said to have reached it
+	Met      time.Time // it reported its own latest heartbeat, or was probed because it had not
+	Answered time.Time // it answered a call from this node
+	Shown    time.Time // it called this node, or a member reported reaching it
 }
 
-// A listing is how an entry stands in digests, so that these are made without a look at each contact.
+// A listing caches what digests need, so that building one does not read every member record.
 type listing struct {
-	low    uint32 // what a digest carries of the contact's sequence
-	server bool   // as the contact says; others are in no digest
-	past   bool   // dead for longer than Forget: it is in no digest
+	low    uint32 // low bits of the record's sequence number
+	server bool   // in server mode; digests omit other members
+	past   bool   // dead for longer than Forget, so digests omit it
 	hidden bool   // dead or left, and forgotten before its record is dropped
-	gone   bool   // the view holds it no more
+	gone   bool   // removed from the view
 }
 
-// holds gives an entry its contact.
-func (e *Entry) holds(c *Contact) {
+// setRecord sets the entry's member record and updates its listing.
+func (e *Entry) setRecord(c *Contact) {
 	e.Contact, e.listing.low, e.listing.server = c, c.low(), c.Mode == pki.Server
 }
 
-// Touch gives 0.
+// Touch returns 0.
 //
 // Deprecated: it has no use.
 func (*Entry) Touch() uint64 { return 0 }
 
-// TouchProof gives 0.
+// TouchProof returns 0.
 //
 // Deprecated: it has no use.
 func (*Entry) TouchProof(Beat) uint64 { return 0 }
 
-// spared reports whether the peer must not be dropped to make room for another.
-func (e *Entry) spared() bool { return e.Active || e.Pinned }
+// protected reports whether the peer must not be dropped to free a slot for another.
+func (e *Entry) protected() bool { return e.Active || e.Pinned }
 
 // Listed reports whether users see the peer: it has sent a heartbeat and has not been forgotten.
 func (e *Entry) Listed() bool { return e.State != Unheard && !e.listing.hidden }
 
-// Server tells whether the peer is in server mode.
+// Server reports whether the peer is in server mode.
 func (e *Entry) Server() bool { return e.listing.server }
 
-// Age is the time since the peer's signature is known to have advanced.
-func (e *Entry) Age(now time.Time) time.Duration { return now.Sub(e.Seen) + e.beats.claimed }
+// Age returns the age of the peer's latest known heartbeat.
+func (e *Entry) Age(now time.Time) time.Duration { return now.Sub(e.Seen) + e.heartbeats.claimed }
 
-// Relied notes that the claim of the last beat came with an answer to a call of this node's own. What others send unasked, as often
-// as they like, says nothing about how long news takes to come.
-func (e *Entry) Relied() { e.beats.relied.add(e.beats.claimed) }
+// Relied records that the latest heartbeat's reported age came in a response to this node's own
+// call. Unsolicited reports can be sent at any rate, so they are no measure of gossip delay.
+func (e *Entry) Relied() { e.heartbeats.solicited.add(e.heartbeats.claimed) }
 
-// Completed is the age just before a newer beat is taken, as a sample of how old the peer gets while it is well: the time since the
-// last one came, on this node's clock, and the median of what it took to come here. A relay that claims too much moves one of
-// several claims.
+// Completed returns a sample of how old a healthy peer's heartbeat gets. Call it just before
+// accepting a newer heartbeat. The sample is the local time since the previous one arrived plus the
+// median gossip delay, so a member that exaggerates an age affects only one of several reports.
 func (e *Entry) Completed(now time.Time) time.Duration {
-	return now.Sub(e.Seen) + e.beats.relied.median
+	return now.Sub(e.Seen) + e.heartbeats.solicited.median
 }
 
-// Born is when the last beat was made, as far as its age tells: later than it was by the latency of its path.
-func (e *Entry) Born() time.Time { return e.Seen.Add(-e.beats.claimed) }
+// Born estimates when the latest heartbeat was produced. The estimate is late by the network
+// latency of the heartbeat's path.
+func (e *Entry) Born() time.Time { return e.Seen.Add(-e.heartbeats.claimed) }
 
-// Beat is the last verified beat as it is passed on at now.
+// Beat returns the latest verified heartbeat, for forwarding at now.
 func (e *Entry) Beat(now time.Time) Beat {
-	return Beat{Sequence: e.BeatSequence, Link: e.beats.link, Age: e.Age(now)}
+	return Beat{Sequence: e.BeatSequence, Link: e.heartbeats.link, Age: e.Age(now)}
 }
 
-// OwnEntry is the owner's own record in the form that a delta takes.
+// OwnEntry returns an entry for the local node, to pass to [Reader.Delta].
 func OwnEntry(c *Contact, b Beat, published time.Time) Entry {
-	e := Entry{BeatSequence: b.Sequence, Seen: published, State: Alive, beats: beats{link: b.Link, heard: true}}
-	e.holds(c)
+	e := Entry{BeatSequence: b.Sequence, Seen: published, State: Alive, heartbeats: heartbeats{link: b.Link, heard: true}}
+	e.setRecord(c)
 	return e
 }

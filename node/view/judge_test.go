@@ -17,7 +17,7 @@ func TestVerdicts(t *testing.T) {
 	held := func(v *View) { put(t, v, start, w.contact(10, later, epoch(5))) }
 	dropped := func(v *View) { held(v); v.Drop(w.id.ID()) }
 	burst := func(v *View) {
-		for i := range uint64(contactBurst) {
+		for i := range uint64(recordBurst) {
 			put(t, v, start, w.contact(10+i, later, epoch(5)))
 		}
 	}
@@ -46,8 +46,8 @@ func TestVerdicts(t *testing.T) {
 		{"dropped: lower epoch", dropped, 0, w.contact(11, later, epoch(4)), Newer},
 		{"dropped: higher sequence", dropped, 0, w.contact(11, later, epoch(6)), Newer},
 		{"after a burst", burst, 0, w.contact(20, later, epoch(5)), Hasty},
-		{"after a burst, almost in time", burst, contactSpacing - 1, w.contact(20, later, epoch(5)), Hasty},
-		{"after a burst, in time", burst, contactSpacing, w.contact(20, later, epoch(5)), Newer},
+		{"after a burst, almost in time", burst, recordSpacing - 1, w.contact(20, later, epoch(5)), Hasty},
+		{"after a burst, in time", burst, recordSpacing, w.contact(20, later, epoch(5)), Newer},
 	} {
 		v := New(self.id.ID())
 		if c.before != nil {

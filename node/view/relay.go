@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// A Relay is a gossip address of a member that passes connections on to the owner of a [Contact].
+// A Relay is the gossip address of a member that forwards connections to the owner of a [Contact].
 type Relay struct {
 	Address   string // host:port
 	Throttled bool   // the relay's rate limit is delaying the owner's connections
@@ -16,7 +16,7 @@ type Relay struct {
 // family from gRPC, which orders its connection attempts by it.
 const relayMark = "/relay"
 
-// Paths returns the ways to connect to the contact's owner. See [Paths].
+// Paths returns the ways to connect to the record's owner. See [Paths].
 func (c *Contact) Paths() []string { return Paths(c.Addresses, c.Relays) }
 
 // Paths returns the ways to connect to a member, in the order to try: its first address, its first

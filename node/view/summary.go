@@ -8,32 +8,31 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// A Summary is the signature that a node sealed about itself, in its short or its full form. It is immutable once made, and
+// A Summary is a node's signed data signature, in its short or full form. It is immutable and
 // passed by pointer.
 //
-//  1. wire has verified its seal and every bound.
-//  2. ID is that of the key that sealed it.
+// Package wire has verified its cryptographic signature and all limits. ID identifies the signer.
 type Summary struct {
 	ID pki.ID
 	signature.Statement
-	Hash   uint64 // of the payload: what is told of a summary that is held
+	Hash   uint64 // hash of the payload, with which a node reports the version that it has
 	Sealed pki.Envelope
 }
 
-// NewSummary puts a sealed statement together.
+// NewSummary returns the Summary for a statement and its signed envelope.
 func NewSummary(s signature.Statement, sealed pki.Envelope) *Summary {
 	hash := sha256.Sum256(sealed.Payload)
 	return &Summary{ID: sealed.Key.ID(), Statement: s, Hash: binary.BigEndian.Uint64(hash[:]), Sealed: sealed}
 }
 
-// TakeSummary keeps a newer signature of a peer.
+// TakeSummary stores s if it belongs to the peer and is newer than the stored data signature.
 func (e *Entry) TakeSummary(s *Summary) {
 	if s.ID == e.ID && (e.Summary == nil || s.Newer(e.Summary.Statement)) {
 		e.Summary = s
 	}
 }
 
-// SummaryHeld is the hash of the peer's signature that is held; 0 for none.
+// SummaryHeld returns the hash of the peer's stored data signature, or 0 if there is none.
 func (e *Entry) SummaryHeld() uint64 {
 	if e.Summary == nil {
 		return 0

@@ -9,61 +9,62 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// Bounds of a view.
+// Limits of a view.
 const (
-	MaxServers    = 256  // server-mode peers that are neither dead nor left, unless Size says more
-	MostServers   = 3500 // the most that Size takes: more would not fit into a digest
-	MaxClients    = 1024 // client-mode members that talk to this node, as long as they are neither
-	MaxFallen     = 256  // dead and left peers whose contact is kept
-	MaxTombstones = 4096 // peers of which only the last sequence is remembered
-	// MaxDigest bounds a digest for a peer that does not show FeatureDigests: the owner, its peers, and those that fell lately. MaxLongDigest is for
-	// the others.
+	MaxServers    = 256  // server-mode peers that have not fallen, unless Size raises the limit
+	MostServers   = 3500 // upper bound for Size; more would not fit in a digest
+	MaxClients    = 1024 // client-mode members of this node that have not fallen
+	MaxFallen     = 256  // dead, left and evicted peers whose records are kept
+	MaxTombstones = 4096 // dropped peers whose versions are remembered
+	// MaxDigest bounds a digest for a peer without FeatureDigests. It covers the local node, its
+	// peers and those that fell recently. MaxLongDigest is the bound for other peers.
 	MaxDigest     = 1 + MaxServers + MaxFallen
 	MaxLongDigest = 1 + MostServers + MaxFallen
 
 	// Forget is how long the record of a dead or left peer is kept, unless Keep extends that for a
 	// dead one. The peer can be unlisted earlier.
 	Forget = 10 * time.Minute
-	// UnheardLife is how long a contact is kept of which no beat comes.
+	// UnheardLife is how long a member record is kept if no heartbeat arrives for it.
 	UnheardLife = 30 * time.Second
 
-	lastingLife = 10 * time.Minute      // a peer that made progress for so long is no passer-by
-	maxLasting  = MaxTombstones * 3 / 4 // of the tombstones are those of such peers at most
+	longLivedAfter = 10 * time.Minute      // how long a peer must send heartbeats to count as long-lived
+	maxLongLived   = MaxTombstones * 3 / 4 // limit on the tombstones of long-lived peers
 )
 
-// A View holds at most MaxServers (or Size), MaxClients and MaxFallen records.
+// A View is a table of peers, limited by MaxServers (or Size), MaxClients and MaxFallen. It
+// maintains these invariants:
 //
-//  1. The version held for an ID never goes back, also after the entry is dropped, as long as its tombstone stands.
-//  2. entries is sorted by ID, without the owner. ids and places go with it.
-//  3. Every contact passed wire; View checks no seals but the links of the ladder.
-//  4. servers, clients, crowd and the entries' twigs go with the entries' states, which only View changes.
+//   - The version stored for an ID never decreases while the ID has an entry or a tombstone.
+//   - entries is sorted by ID and excludes the local node. ids and prefixes are parallel to it.
+//   - Package wire has validated every record. View verifies only hash chain links.
+//   - servers, clients and tree match the states of the entries, which only View changes.
 type View struct {
 	self       pki.ID
 	entries    []*Entry
-	ids        []pki.ID  // of the entries
-	places     []uint64  // of the entries: how their IDs begin, to find them without a look at each
-	changes    uint64    // counts comings and goings
-	nextGone   time.Time // before which nobody is to be forgotten
+	ids        []pki.ID
+	prefixes   []uint64  // ID prefixes, for searching without reading the entries
+	changes    uint64    // number of insertions and removals
+	nextExpiry time.Time // no entry expires before this time
 	keep       time.Duration
-	size       int      // server-mode peers that have not fallen, at most
-	lost       []*Entry // dead ones that were dropped since Lost
+	size       int      // limit on server-mode peers that have not fallen
+	lost       []*Entry // dead peers dropped or unlisted since the last call of Lost
 	servers    int      // server-mode entries that have not fallen
 	clients    int      // client-mode entries that have not fallen
-	crowd      twig     // the tree that admitted the servers
-	reader     Reader   // of the last digest
+	tree       branch   // admission tree of the entries counted in servers
+	reader     Reader   // for the latest digest
 	tombstones map[pki.ID]tombstone
-	brief      []pki.ID // the tombstones, oldest first: of peers that were here for less than lastingLife
-	lasting    []pki.ID // and of the others
+	shortLived []pki.ID // tombstones of short-lived peers, oldest first
+	longLived  []pki.ID // tombstones of long-lived peers, oldest first
 }
 
-// New makes the empty view of self.
+// New returns an empty view for the node self.
 func New(self pki.ID) *View {
 	return &View{self: self, keep: Forget, size: MaxServers, tombstones: map[pki.ID]tombstone{}}
 }
 
 // Keep sets how long dead peers stay listed; zero means Forget. After Forget, they are left out of
 // digests, because peers that have dropped them would ask for them.
-func (v *View) Keep(dead time.Duration) { v.keep, v.nextGone = cmp.Or(dead, Forget), time.Time{} }
+func (v *View) Keep(dead time.Duration) { v.keep, v.nextExpiry = cmp.Or(dead, Forget), time.Time{} }
 
 // Unlist hides a dead or left peer until its state changes, and reports whether it was listed. The
 // record stays until Forget has passed, so that what other nodes still say about the peer is not news.
@@ -72,14 +73,14 @@ func (v *View) Unlist(e *Entry) bool {
 		return false
 	}
 	e.listing.hidden = true
-	v.awaits(e)
+	v.scheduleExpiry(e)
 	return true
 }
 
-// Size has the view hold more peers than MaxServers.
+// Size sets the limit on server-mode peers, clamped to between MaxServers and MostServers.
 func (v *View) Size(servers int) { v.size = min(max(servers, MaxServers), MostServers) }
 
-// Bound is how many server-mode peers it holds at most.
+// Bound returns the limit on server-mode peers.
 func (v *View) Bound() int { return v.size }
 
 // Lost returns the dead peers that were dropped or unlisted by dead.keep since the last call.
@@ -89,13 +90,14 @@ func (v *View) Lost() []*Entry {
 	return lost
 }
 
-// Entries are all records ordered by ID. The caller must not keep or change the slice.
+// Entries returns all entries, sorted by ID. The caller must not keep or modify the slice.
 func (v *View) Entries() []*Entry { return v.entries }
 
-// IDs are those of the entries, in the same places. They lie side by side, which an entry and its contact do not.
+// IDs returns the IDs of Entries, in the same order. They are contiguous in memory, so scanning
+// them is faster than scanning the entries.
 func (v *View) IDs() []pki.ID { return v.ids }
 
-// Get finds a peer, or nil.
+// Get returns a peer's entry, or nil.
 func (v *View) Get(id pki.ID) *Entry {
 	if i, ok := v.find(id); ok {
 		return v.entries[i]
@@ -104,11 +106,12 @@ func (v *View) Get(id pki.ID) *Entry {
 }
 
 func (v *View) find(id pki.ID) (int, bool) {
-	return Find(v.places, id, func(i int) pki.ID { return v.ids[i] })
+	return Find(v.prefixes, id, func(i int) pki.ID { return v.ids[i] })
 }
 
-// Find is where an ID stands or would among others in their order, of which there are how they begin (pki.ID.Prefix), side by side, and each
-// by its place. IDs that begin alike are as many as somebody cares to make.
+// Find returns the position at which id is, or would be, in a sorted list of IDs, and whether it is
+// there. prefixes holds the pki.ID.Prefix of each element, and at returns a full ID. Full IDs must
+// be compared because an attacker can create IDs that share a prefix.
 func Find(prefixes []uint64, id pki.ID, at func(int) pki.ID) (int, bool) {
 	prefix := id.Prefix()
 	i, _ := slices.BinarySearch(prefixes, prefix)
@@ -120,44 +123,44 @@ func Find(prefixes []uint64, id pki.ID, at func(int) pki.ID) (int, bool) {
 	return i, false
 }
 
-// insert puts an entry where find found no other.
+// insert adds e at the position that find returned.
 func (v *View) insert(i int, e *Entry) {
 	v.entries = slices.Insert(v.entries, i, e)
 	v.ids = slices.Insert(v.ids, i, e.ID)
-	v.places = slices.Insert(v.places, i, e.ID.Prefix())
+	v.prefixes = slices.Insert(v.prefixes, i, e.ID.Prefix())
 	v.changes++
-	v.weigh(e, 1)
+	v.account(e, 1)
 }
 
 func (v *View) remove(i int) {
-	v.weigh(v.entries[i], -1)
+	v.account(v.entries[i], -1)
 	v.entries[i].listing.gone = true
 	v.entries = slices.Delete(v.entries, i, i+1)
 	v.ids = slices.Delete(v.ids, i, i+1)
-	v.places = slices.Delete(v.places, i, i+1)
+	v.prefixes = slices.Delete(v.prefixes, i, i+1)
 	v.changes++
 }
 
-// A Verdict is what Judge says of a contact.
+// A Verdict is the result of [View.Judge].
 type Verdict uint8
 
-// The verdicts.
+// Values of Verdict.
 const (
-	Newer    Verdict = iota // to be Put
-	Same                    // held already
-	Old                     // an older one, or one past its life
-	Own                     // the owner's own
-	Conflict                // equal sequence, different bytes: two holders of one identity
-	Full                    // no place
-	Hasty                   // its owner changes too often
+	Newer    Verdict = iota // should be stored with Put
+	Same                    // already stored
+	Old                     // outdated or expired
+	Own                     // describes the local node
+	Conflict                // same sequence number, different payload: two nodes share an identity
+	Full                    // the view has no slot for it
+	Hasty                   // its owner has exceeded the rate limit on new records
 )
 
-// String is the word for counters and tests.
+// String returns the name used in counters and tests.
 func (v Verdict) String() string {
 	return [...]string{"newer", "same", "old", "own", "conflict", "full", "hasty"}[v]
 }
 
-// Judge says what would become of the contact. It changes nothing.
+// Judge classifies a received member record without changing the view.
 func (v *View) Judge(now time.Time, c *Contact) Verdict {
 	if c.ID == v.self {
 		return Own
@@ -167,7 +170,7 @@ func (v *View) Judge(now time.Time, c *Contact) Verdict {
 	}
 	e := v.Get(c.ID)
 	if e == nil {
-		return v.judgeUnknown(c)
+		return v.classifyUnknown(c)
 	}
 	switch {
 	case c.Sequence < e.Sequence || c.Incarnation < e.Incarnation:
@@ -175,126 +178,129 @@ func (v *View) Judge(now time.Time, c *Contact) Verdict {
 	case c.Sequence == e.Sequence && c.same(e.Contact):
 		return Same
 	case c.Sequence == e.Sequence:
-		if victim, ok := v.room(c); e.comes(c) && (!ok || victim != nil) {
-			return Full // nobody makes place for a conflict
+		if victim, ok := v.findSlot(c); e.needsSlot(c) && (!ok || victim != nil) {
+			return Full // a conflicting record never displaces another peer
 		}
 		return Conflict
-	case e.kept.budget.refilled(now) < 1 && (!c.Left || e.State == Left):
-		return Hasty // but not of one goodbye for every contact that was taken
+	case e.book.budget.refilled(now) < 1 && (!c.Left || e.State == Left):
+		return Hasty // one graceful leave per accepted record is exempt
 	}
-	if _, ok := v.room(c); e.comes(c) && !ok {
+	if _, ok := v.findSlot(c); e.needsSlot(c) && !ok {
 		return Full
 	}
 	return Newer
 }
 
-// comes tells whether an entry needs another place for a contact: after a goodbye or an eviction, or in the other mode.
-func (e *Entry) comes(c *Contact) bool {
+// needsSlot reports whether storing c in e takes a new slot, because the peer had left, was evicted
+// or has changed its mode.
+func (e *Entry) needsSlot(c *Contact) bool {
 	return e.State == Left || e.State == Evicted || e.State != Dead && e.Mode != c.Mode
 }
 
-func (v *View) judgeUnknown(c *Contact) Verdict {
+func (v *View) classifyUnknown(c *Contact) Verdict {
 	t, known := v.tombstones[c.ID]
 	if known && (c.Sequence < t.sequence || c.Incarnation < t.incarnation) {
 		return Old
 	}
-	if _, ok := v.room(c); !ok {
+	if _, ok := v.findSlot(c); !ok {
 		return Full
 	}
 	return Newer
 }
 
-// Put takes a contact that Judge called Newer, and returns its entry and the ID that had to make place, if any.
+// Put stores a record that Judge classified as Newer. It returns the entry, and the ID of the peer
+// that was dropped for it, if any.
 func (v *View) Put(now time.Time, c *Contact) (e *Entry, dropped pki.ID) {
 	if i, ok := v.find(c.ID); ok {
 		e = v.entries[i]
-		if e.comes(c) {
-			dropped = v.makeRoom(c)
+		if e.needsSlot(c) {
+			dropped = v.freeSlot(c)
 		}
 		if !c.Left {
-			e.kept.budget.spend(now)
+			e.book.budget.spend(now)
 		}
 		v.replace(now, e, c)
 		return e, dropped
 	}
-	dropped = v.makeRoom(c)
-	e = &Entry{Seen: now, FirstSeen: now, Since: now, Instead: !dropped.IsZero(), beats: beats{link: c.Anchor}, kept: kept{budget: budget{contactBurst - 1, now}}}
-	e.holds(c)
+	dropped = v.freeSlot(c)
+	e = &Entry{Seen: now, FirstSeen: now, Since: now, Instead: !dropped.IsZero(), heartbeats: heartbeats{link: c.Anchor}, book: bookkeeping{budget: budget{recordBurst - 1, now}}}
+	e.setRecord(c)
 	t, known := v.tombstones[c.ID]
 	if known && t.incarnation == c.Incarnation && t.anchor == c.Anchor {
-		e.BeatSequence, e.beats.link = t.beat, t.link // a beat that was seen before proves nothing new
+		e.BeatSequence, e.heartbeats.link = t.beat, t.link // a replayed heartbeat must not count as new
 	}
-	e.kept.minEpoch = max(c.MinEpoch, t.minEpoch)
+	e.book.minEpoch = max(c.MinEpoch, t.minEpoch)
 	i, _ := v.find(c.ID)
 	v.insert(i, e)
-	v.awaits(e)
+	v.scheduleExpiry(e)
 	if c.Left {
-		v.turn(e, Left)
-		v.bury()
+		v.setState(e, Left)
+		v.trimFallen()
 	}
 	return e, dropped
 }
 
-// makeRoom drops the entry that a contact replaces in a full view.
-func (v *View) makeRoom(c *Contact) (dropped pki.ID) {
-	if victim, _ := v.room(c); victim != nil {
+// freeSlot drops the entry that c replaces in a full view, if any, and returns its ID.
+func (v *View) freeSlot(c *Contact) (dropped pki.ID) {
+	if victim, _ := v.findSlot(c); victim != nil {
 		dropped = victim.ID
 		v.Drop(dropped)
 	}
 	return dropped
 }
 
-// replace gives an entry another contact. Beats go on where the ladder does; only its owner can begin another.
+// replace stores c in e. Heartbeat verification restarts if the owner has begun a new hash chain.
 func (v *View) replace(now time.Time, e *Entry, c *Contact) {
 	if c.Incarnation != e.Incarnation || c.Anchor != e.Anchor {
-		e.BeatSequence, e.beats.link = 0, c.Anchor
+		e.BeatSequence, e.heartbeats.link = 0, c.Anchor
 	}
-	v.weigh(e, -1)
+	v.account(e, -1)
 	e.Instead = false
-	e.holds(c)
-	e.kept.minEpoch = max(e.kept.minEpoch, c.MinEpoch)
-	v.weigh(e, 1)
+	e.setRecord(c)
+	e.book.minEpoch = max(e.book.minEpoch, c.MinEpoch)
+	v.account(e, 1)
 	switch {
 	case c.Left && e.State != Left:
-		v.turn(e, Left)
+		v.setState(e, Left)
 		e.Since, e.Reason = now, ""
-		v.bury()
-	case !c.Left && (e.State == Left || e.State == Evicted): // the latter by a chain that is not cut
-		v.turn(e, Unheard)
-		e.Since, e.Seen, e.beats.claimed, e.beats.heard = now, now, 0, false
+		v.trimFallen()
+	case !c.Left && (e.State == Left || e.State == Evicted): // an evicted peer has returned with a valid chain
+		v.setState(e, Unheard)
+		e.Since, e.Seen, e.heartbeats.claimed, e.heartbeats.heard = now, now, 0, false
 	}
-	v.awaits(e)
+	v.scheduleExpiry(e)
 }
 
-// turn gives an entry another state.
-func (v *View) turn(e *Entry, s State) {
+// setState changes the state of e and keeps the counts consistent.
+func (v *View) setState(e *Entry, s State) {
 	e.listing.past, e.listing.hidden = false, false
 	if e.State.Fallen() == s.Fallen() {
 		e.State = s
 		return
 	}
-	v.weigh(e, -1)
+	v.account(e, -1)
 	e.State = s
-	v.weigh(e, 1)
+	v.account(e, 1)
 }
 
-// weigh counts an entry that has not fallen, or takes it from the count.
-func (v *View) weigh(e *Entry, by int) {
+// account adds e to the counts and the admission tree if by is 1, or removes it if by is -1. It
+// ignores fallen entries.
+func (v *View) account(e *Entry, by int) {
 	switch {
 	case e.State.Fallen():
 	case e.Mode != pki.Server:
 		v.clients += by
 	case by > 0:
 		v.servers++
-		v.crowd.grow(pathOf(e.Contact), e)
+		v.tree.insert(pathOf(e.Contact), e)
 	default:
 		v.servers--
-		e.kept.admission.twig.shed(e)
+		e.book.admission.branch.remove(e)
 	}
 }
 
-// Settle keeps one of two contacts that Judge called a Conflict: that of the later incarnation, of equal ones the one with the
-// lower payload, so that all agree.
+// Settle resolves a Conflict so that all nodes agree. It keeps the record with the higher
+// incarnation or, on a tie, the payload that sorts first.
 func (v *View) Settle(now time.Time, c *Contact) {
 	e := v.Get(c.ID)
 	if e == nil || c.Incarnation < e.Incarnation {
@@ -305,44 +311,45 @@ func (v *View) Settle(now time.Time, c *Contact) {
 	}
 }
 
-// BeatVerdict is what Advance says of a beat.
+// A BeatVerdict is the result of [View.Advance].
 type BeatVerdict uint8
 
-// The verdicts.
+// Values of BeatVerdict.
 const (
 	Advanced  BeatVerdict = iota
-	Revived               // it brought the peer back among the living
-	Known                 // held already, or older
-	Unheld                // its contact is not held
-	FalseLink             // it does not lead to the anchor: a lie of whoever sent it
+	Revived               // accepted for a dead or unheard peer; see View.Revive
+	Known                 // not newer than the stored heartbeat
+	Unheld                // the view does not have its member record
+	FalseLink             // its link does not hash to the anchor, so the sender is lying
 )
 
-// Advance judges a beat of the peer and takes it if it is newer. The contact's low bits say which contact it belongs to.
-// A false link costs at most LadderLength hashes.
+// Advance verifies a peer's heartbeat and stores it if it is newer. low holds the low bits of the
+// sequence number of the heartbeat's member record. A forged link costs at most LadderLength
+// hashes.
 func (v *View) Advance(now time.Time, id pki.ID, low uint16, b Beat) BeatVerdict {
 	return v.Get(id).Advance(now, low, b)
 }
 
-// Advance is View.Advance for one that was looked up already, or nil.
+// Advance is like [View.Advance] for an entry that the caller already has. e may be nil.
 func (e *Entry) Advance(now time.Time, low uint16, b Beat) BeatVerdict {
 	switch {
 	case e == nil || e.listing.low&0xffff != uint32(low):
 		return Unheld
-	case b.Sequence == e.BeatSequence && b.Age < e.beats.claimed:
-		e.beats.claimed = max(0, b.Age)
+	case b.Sequence == e.BeatSequence && b.Age < e.heartbeats.claimed:
+		e.heartbeats.claimed = max(0, b.Age)
 		return Known
 	case b.Sequence <= e.BeatSequence || b.Sequence > LadderLength:
 		return Known
-	case !e.proves(b):
+	case !e.verifyLink(b):
 		return FalseLink
 	}
 	claimed := max(0, b.Age)
-	if e.beats.heard && e.BeatSequence > 0 {
-		claimed = min(claimed, e.Age(now)) // made after the one before it: so no relay makes a peer older than it was
+	if e.heartbeats.heard && e.BeatSequence > 0 {
+		claimed = min(claimed, e.Age(now)) // a forwarder cannot make it older than the previous heartbeat
 	}
-	e.BeatSequence, e.beats.link, e.Seen, e.beats.claimed, e.beats.heard = b.Sequence, b.Link, now, claimed, true
+	e.BeatSequence, e.heartbeats.link, e.Seen, e.heartbeats.claimed, e.heartbeats.heard = b.Sequence, b.Link, now, claimed, true
 	if e.State == Left || e.State == Evicted {
-		return Known // it said goodbye in a contact; only a newer contact brings it back
+		return Known // only a newer member record brings the peer back
 	}
 	if e.State == Unheard || e.State == Dead {
 		return Revived
@@ -350,7 +357,7 @@ func (e *Entry) Advance(now time.Time, low uint16, b Beat) BeatVerdict {
 	return Advanced
 }
 
-// Steps is how many hashes Advance would spend on a beat. The entry may be nil.
+// Steps returns the number of hashes that Advance would compute for b. e may be nil.
 func (e *Entry) Steps(low uint16, b Beat) uint64 {
 	if e == nil || e.listing.low&0xffff != uint32(low) || b.Sequence <= e.BeatSequence || b.Sequence > LadderLength {
 		return 0
@@ -358,64 +365,64 @@ func (e *Entry) Steps(low uint16, b Beat) uint64 {
 	return b.Sequence - e.BeatSequence
 }
 
-// SetLate says whether a peer that is alive or late is late now.
+// SetLate moves a peer between the states Alive and Late.
 func (v *View) SetLate(now time.Time, id pki.ID, late bool) {
 	e := v.Get(id)
 	e.Since = now
 	if late {
-		v.turn(e, Late)
+		v.setState(e, Late)
 	} else {
-		v.turn(e, Alive)
+		v.setState(e, Alive)
 	}
 }
 
-// Convict makes the peer dead, for a reason: stalled or silent.
+// Convict marks a peer dead. The reason is "stalled" or "silent".
 func (v *View) Convict(now time.Time, id pki.ID, reason string) {
 	e := v.Get(id)
-	v.turn(e, Dead)
+	v.setState(e, Dead)
 	e.Since, e.Reason = now, reason
-	v.awaits(e)
-	v.bury()
+	v.scheduleExpiry(e)
+	v.trimFallen()
 }
 
-// Evict makes the peer one whose chain is cut. It is listed until Forget after the last call of this.
+// Evict marks a peer evicted. It stays listed for Forget after the last call of Evict.
 func (v *View) Evict(now time.Time, id pki.ID) {
 	e := v.Get(id)
 	fallen := e.State.Fallen()
-	v.turn(e, Evicted)
+	v.setState(e, Evicted)
 	e.Since, e.Reason = now, ""
-	v.awaits(e)
+	v.scheduleExpiry(e)
 	if !fallen {
-		v.bury()
+		v.trimFallen()
 	}
 }
 
-// Clients counts the client-mode members that have not fallen.
+// Clients returns the number of client-mode members that have not fallen.
 func (v *View) Clients() int { return v.clients }
 
-// Full tells whether a server-mode peer more would need another's place.
+// Full reports whether another server-mode peer would have to replace an existing one.
 func (v *View) Full() bool { return v.Room() <= 0 }
 
-// Room is how many server-mode peers more find a place that is nobody's.
+// Room returns the number of free slots for server-mode peers.
 func (v *View) Room() int { return v.size - v.live(pki.Server) }
 
-// Look forgets those that fell long ago and those that were never heard, and returns their IDs.
+// Look drops the fallen and unheard entries that have expired, and returns their IDs.
 func (v *View) Look(now time.Time) (gone []pki.ID) {
-	if !now.After(v.nextGone) {
+	if !now.After(v.nextExpiry) {
 		return nil
 	}
-	v.nextGone = now.Add(UnheardLife)
+	v.nextExpiry = now.Add(UnheardLife)
 	for _, e := range v.entries {
-		end, ends := v.ends(e)
+		end, expires := v.expiry(e)
 		switch {
-		case !ends || !now.After(end):
-			v.awaits(e)
+		case !expires || !now.After(end):
+			v.scheduleExpiry(e)
 		case e.State == Dead && !e.listing.hidden && v.keep < Forget:
 			v.Unlist(e)
 			v.lost = append(v.lost, e)
 		case e.State == Dead && !e.listing.hidden && !e.listing.past && v.keep > Forget:
 			e.listing.past = true
-			v.awaits(e)
+			v.scheduleExpiry(e)
 		default:
 			gone = append(gone, e.ID)
 		}
@@ -426,15 +433,15 @@ func (v *View) Look(now time.Time) (gone []pki.ID) {
 	return gone
 }
 
-// awaits notes when an entry is to be forgotten, unless it makes progress before.
-func (v *View) awaits(e *Entry) {
-	if end, ends := v.ends(e); ends && end.Before(v.nextGone) {
-		v.nextGone = end
+// scheduleExpiry lowers v.nextExpiry to the expiry of e, if that is earlier.
+func (v *View) scheduleExpiry(e *Entry) {
+	if end, expires := v.expiry(e); expires && end.Before(v.nextExpiry) {
+		v.nextExpiry = end
 	}
 }
 
-// ends is until when an entry stays what it is without progress, where there is such a time.
-func (v *View) ends(e *Entry) (at time.Time, ends bool) {
+// expiry returns when the current state of e times out, and whether it does so at all.
+func (v *View) expiry(e *Entry) (at time.Time, expires bool) {
 	switch {
 	case e.listing.hidden:
 		return e.Since.Add(Forget), true
@@ -448,18 +455,19 @@ func (v *View) ends(e *Entry) (at time.Time, ends bool) {
 	return at, false
 }
 
-// Revive makes the peer alive after a beat that Advance called Revived. It returns the state before, and the ID that had to
-// make place, if any; where nobody has to and the view is full, the peer stays dead and ok is false.
+// Revive marks a peer alive after Advance returned Revived. It returns the previous state, and the
+// ID of the peer that was dropped to free a slot, if any. If the view is full and no peer can be
+// dropped, the peer stays dead and ok is false.
 func (v *View) Revive(now time.Time, id pki.ID) (from State, dropped pki.ID, ok bool) {
 	e := v.Get(id)
 	from = e.State
 	if from == Dead {
-		if _, ok := v.room(e.Contact); !ok {
+		if _, ok := v.findSlot(e.Contact); !ok {
 			return from, pki.ID{}, false
 		}
-		dropped = v.makeRoom(e.Contact)
+		dropped = v.freeSlot(e.Contact)
 	}
-	v.turn(e, Alive)
+	v.setState(e, Alive)
 	e.Since, e.Reason = now, ""
 	return from, dropped, true
 }

@@ -75,18 +75,18 @@ func squeezes(t *testing.T, v *View, c *Contact, every int) {
 
 // obviousNearest builds the tree anew, without the active ones.
 func obviousNearest(v *View, c *Contact) *Entry {
-	var t twig
+	var t branch
 	for _, e := range v.entries {
-		if e.kept.admission.twig != nil && !e.Active {
+		if e.book.admission.branch != nil && !e.Active {
 			like := *e // which has a place in one tree only
-			t.grow(pathOf(e.Contact), &like)
+			t.insert(pathOf(e.Contact), &like)
 		}
 	}
 	own, p := &t, pathOf(c)
 	for depth := 0; depth < p.depth && own.child(p.keys[depth]) != nil; depth++ {
 		own = own.child(p.keys[depth])
 	}
-	if like := own.deepest().foremost(nil); like != nil {
+	if like := own.deepest().firstToDrop(nil); like != nil {
 		return v.Get(like.ID)
 	}
 	return nil

@@ -1,0 +1,249 @@
+package view
+
+import (
+	"encoding/binary"
+
+	"github.com/g2g-net/g2g/pki"
+)
+
+// findSlot reports whether c fits in the view, and returns the entry to drop for it, if any. The
+// record of a graceful leave always fits, because it displaces the oldest fallen entry.
+func (v *View) findSlot(c *Contact) (victim *Entry, ok bool) {
+	switch {
+	case c.Left:
+		return nil, true
+	case c.Mode == pki.Client:
+		return nil, v.live(pki.Client) < MaxClients
+	case v.live(pki.Server) < v.size:
+		return nil, true
+	}
+	victim = v.victimFor(c)
+	return victim, victim != nil
+}
+
+// live returns the number of entries of the given mode that have not fallen.
+func (v *View) live(mode pki.Mode) int {
+	if mode == pki.Server {
+		return v.servers
+	}
+	return v.clients
+}
+
+// victimFor returns the entry that the new peer c replaces in a full view, or nil. It descends the
+// admission tree for as long as c's branch is the largest among its siblings. The victim comes from
+// the first sibling with at least two more entries than c's branch. A member that admits thousands
+// of nodes, directly or indirectly, therefore displaces its own descendants first.
+func (v *View) victimFor(c *Contact) *Entry {
+	t, p := &v.tree, pathOf(c)
+	for depth := range p.depth {
+		own := t.child(p.keys[depth])
+		largest := t.largest(own)
+		switch {
+		case largest == nil:
+			return nil
+		case largest == own:
+			t = own
+		case largest.size <= own.count()+1:
+			return nil
+		default:
+			return largest.pickVictim()
+		}
+	}
+	return nil
+}
+
+// pickVictim returns the entry to drop from t, searching upward from its deepest large branch. It
+// returns nil if every entry is protected.
+func (t *branch) pickVictim() *Entry {
+	for d := t.deepest(); ; d = d.parent {
+		if victim := d.firstToDrop(nil); victim != nil || d == t {
+			return victim
+		}
+	}
+}
+
+// firstToDrop returns the best entry to drop among victim, which may be nil, and those in t. It
+// skips active and pinned peers.
+func (t *branch) firstToDrop(victim *Entry) *Entry {
+	for e := t.first; e != nil; e = e.book.admission.sibling {
+		if !e.protected() && (victim == nil || dropsBefore(e, victim)) {
+			victim = e
+		}
+	}
+	for o := t.firstChild; o != nil; o = o.sibling {
+		victim = o.firstToDrop(victim)
+	}
+	return victim
+}
+
+// dropsBefore reports whether a should be dropped before b. Unheard peers go first, and then those
+// with the oldest heartbeat.
+func dropsBefore(a, b *Entry) bool {
+	if (a.State == Unheard) != (b.State == Unheard) {
+		return a.State == Unheard
+	}
+	if c := a.Seen.Compare(b.Seen); c != 0 {
+		return c < 0
+	}
+	return a.ID.Compare(b.ID) < 0
+}
+
+// Squeeze drops a peer to free a slot for a record that Judge rejected as Full. It reports false if
+// no peer can be dropped. The victim is the closest relative of c in the admission tree that is not
+// active or pinned. The new peer thus displaces only nodes admitted by its own ancestors, and every
+// member can be in some view, however large the network is.
+func (v *View) Squeeze(c *Contact) (dropped pki.ID, ok bool) {
+	if c.Mode != pki.Server {
+		return pki.ID{}, false
+	}
+	victim := v.nearest(c)
+	if victim == nil {
+		return pki.ID{}, false
+	}
+	v.Drop(victim.ID)
+	return victim.ID, true
+}
+
+// nearest returns the entry to drop from the deepest branch on c's path that has an unprotected
+// entry, or nil.
+func (v *View) nearest(c *Contact) *Entry {
+	v.adjustProtected(-1)
+	defer v.adjustProtected(1)
+	own, p := &v.tree, pathOf(c)
+	for _, key := range p.keys[:p.depth] {
+		next := own.child(key)
+		if next.count() == 0 {
+			break
+		}
+		own = next
+	}
+	return own.deepest().firstToDrop(nil)
+}
+
+// adjustProtected adds by to the branch sizes for each active or pinned peer.
+func (v *View) adjustProtected(by int) {
+	for _, e := range v.entries {
+		if e.protected() {
+			for t := e.book.admission.branch; t != nil; t = t.parent {
+				t.size += by
+			}
+		}
+	}
+}
+
+// A path identifies the members of an admission chain by their key prefixes, starting with the
+// member that the founder admitted. The prefixes are long enough that finding another key with the
+// same prefix is impractical.
+type path struct {
+	keys  [pki.MaxDepth]uint64
+	depth int
+}
+
+func pathOf(c *Contact) (p path) {
+	p.depth = c.Chain.Depth()
+	for i := range p.depth {
+		key := c.Chain.Member(i)
+		p.keys[i] = binary.BigEndian.Uint64(key[:])
+	}
+	return p
+}
+
+// A branch is a node of the admission tree: a member, or the root. The tree holds the chains of the
+// server-mode entries that have not fallen, so it has at most View.size * pki.MaxDepth nodes.
+type branch struct {
+	key        uint64  // prefix of the member's key
+	size       int     // number of entries whose chains pass through this node
+	parent     *branch // nil for the root
+	firstChild *branch // first of the members that this member admitted
+	sibling    *branch // next member with the same parent
+	first      *Entry  // list of the entries whose chains end here; usually just one
+}
+
+// An admission is an entry's position in the admission tree. It is zero if the entry is in client
+// mode or has fallen.
+type admission struct {
+	branch  *branch
+	sibling *Entry // next entry in the branch's list
+}
+
+// insert adds e to the tree at path p.
+func (t *branch) insert(p path, e *Entry) {
+	t.size++
+	for _, key := range p.keys[:p.depth] {
+		next := t.child(key)
+		if next == nil {
+			next = &branch{key: key, parent: t, sibling: t.firstChild}
+			t.firstChild = next
+		}
+		t = next
+		t.size++
+	}
+	e.book.admission = admission{t, t.first}
+	t.first = e
+}
+
+// remove takes e, whose chain must end at t, out of the tree and prunes empty branches.
+func (t *branch) remove(e *Entry) {
+	at := &t.first
+	for *at != e {
+		at = &(*at).book.admission.sibling
+	}
+	*at, e.book.admission = e.book.admission.sibling, admission{}
+	for t.size--; t.parent != nil; t.size-- {
+		last := t
+		if t = t.parent; last.size == 0 {
+			t.removeChild(last)
+		}
+	}
+}
+
+// removeChild unlinks a child of t.
+func (t *branch) removeChild(gone *branch) {
+	at := &t.firstChild
+	for *at != gone {
+		at = &(*at).sibling
+	}
+	*at = gone.sibling
+}
+
+// child returns the child with the given key, or nil.
+func (t *branch) child(key uint64) *branch {
+	for o := t.firstChild; o != nil; o = o.sibling {
+		if o.key == key {
+			return o
+		}
+	}
+	return nil
+}
+
+// count returns t.size, or 0 if t is nil.
+func (t *branch) count() int {
+	if t == nil {
+		return 0
+	}
+	return t.size
+}
+
+// largest returns the child with the most entries, or nil if there is none. Ties go to preferred,
+// and then to the lowest key.
+func (t *branch) largest(preferred *branch) *branch {
+	best := preferred
+	for o := t.firstChild; o != nil; o = o.sibling {
+		if o.size > best.count() || o.size == best.count() && best != preferred && o.key < best.key {
+			best = o
+		}
+	}
+	return best
+}
+
+// deepest descends into the largest child for as long as that child has more than one entry.
+func (t *branch) deepest() *branch {
+	for t.size > 1 {
+		next := t.largest(nil)
+		if next.count() <= 1 {
+			break
+		}
+		t = next
+	}
+	return t
+}
