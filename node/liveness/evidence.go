@@ -10,34 +10,36 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// Progressed takes a newer beat of a peer, that was as old as age and last seen at a time before.
+// Progressed records a newer heartbeat from a peer. The previous heartbeat arrived at seen and had
+// reached the given age.
 func (j *Judge) Progressed(now time.Time, e *view.Entry, age time.Duration, seen time.Time) {
-	if j.judged(e) {
+	if j.usesThreshold(e) {
 		j.detector.Beat(e.ID, e.Incarnation, e.BeatSequence, e.Born())
-		if seen.After(j.blind) {
+		if seen.After(j.outageEnd) {
 			j.detector.Completed(e.ID, age)
 		}
 	}
-	if s := j.suspicion(e.ID); s != nil && (e.Born().After(s.since.Add(refuteSlack)) || s.failures+s.answers+s.tellers == 0 && !j.overdue(now, e)) {
-		if len(s.members) > 0 { // the suspicion has spread, and exchanges would bring the beat too late
-			j.pass(now, e.ID, false)
+	if s := j.suspicion(e.ID); s != nil && (e.Born().After(s.since.Add(refuteSlack)) || s.failures+s.answers+s.reporters == 0 && !j.overdue(now, e)) {
+		if len(s.members) > 0 { // the suspicion has spread, and gossip would refute it too late
+			j.reportAlive(now, e.ID, false)
 		}
-		j.acquit(e.ID)
+		j.clearSuspicion(e.ID)
 	}
 	if e.State == view.Late && !j.overdue(now, e) {
 		j.late(now, e, false)
 	}
 }
 
-// Told takes the word of a member that a peer fails. An exchange that only named the peer is not contradicted: its answer brings the newest beats. What a
-// liar can make this node do is bounded.
+// Told handles a member's report that a peer has failed. If named is set, the hint came with a
+// gossip exchange and needs no refutation, because the response carries the latest heartbeats. The
+// work that false reports can cause is rate limited.
 func (j *Judge) Told(now time.Time, from pki.ID, e *view.Entry, h Hint, named bool) {
 	if !Judgeable(e) || j.Starting(now) {
 		return
 	}
 	s, exited := j.suspicion(e.ID), h.Exited && h.Incarnation == e.Incarnation
 	// A timeout takes longer than these intervals, but a process can exit right after a call.
-	recent := now.Sub(e.Direct.Shown) < askSpacing || s != nil && now.Sub(s.passed) < refuteTime
+	recent := now.Sub(e.Direct.Shown) < probeSpacing || s != nil && now.Sub(s.reportedAlive) < refuteTime
 	if there := OneWay(e) || recent && !exited; there && !h.Stalled && !j.overdue(now, e) {
 		if !named {
 			j.refute(now, from, e.ID)
@@ -45,30 +47,30 @@ func (j *Judge) Told(now time.Time, from pki.ID, e *view.Entry, h Hint, named bo
 		return
 	}
 	if s == nil {
-		if !j.spread.follows(now) {
+		if !j.outbox.allowHint(now) {
 			return
 		}
 		s = j.suspect(now, e)
 	}
-	if !slices.Contains(s.members, from) && len(s.members) < mostMembers {
-		s.members = slices.Insert(s.members, s.tellers, from)
-		s.tellers++
+	if !slices.Contains(s.members, from) && len(s.members) < maxInformed {
+		s.members = slices.Insert(s.members, s.reporters, from)
+		s.reporters++
 	}
 	s.stalled = s.stalled || h.Stalled
 	if exited {
 		s.exit()
 	}
-	j.tell(now, s.hint(h.Stalled))
+	j.report(now, s.hint(h.Stalled))
 	switch {
 	case exited && s.refused:
 		j.conclude(now, s)
-	case now.Sub(s.asked) >= askSpacing:
-		j.ask(now, s)
+	case now.Sub(s.probed) >= probeSpacing:
+		j.probe(now, s)
 	}
 }
 
-// There takes a sign that a peer is there, though it may be that it cannot be called: it called this node, or a member reached it. Nobody is kept alive
-// so past its limit.
+// There records a sign of life from a peer that may be unreachable: it called this node (called),
+// or a member reached it. This does not keep a peer alive past its failure threshold.
 func (j *Judge) There(now time.Time, e *view.Entry, called bool) {
 	if e == nil || j.overdue(now, e) {
 		return
@@ -78,75 +80,81 @@ func (j *Judge) There(now time.Time, e *view.Entry, called bool) {
 		return // the member's report predates the exit
 	}
 	e.Direct.Shown = now
-	if s == nil || s.failures+s.tellers == 0 || now.Sub(s.passed) < askSpacing {
+	if s == nil || s.failures+s.reporters == 0 || now.Sub(s.reportedAlive) < probeSpacing {
 		return
 	}
-	s.failures, s.calls, s.refused, s.passed = 0, 0, false, now
+	s.failures, s.calls, s.refused, s.reportedAlive = 0, 0, false, now
 	if called {
 		s.exited = false
-		j.cfg.Node.Probe(now, e, false) // where it answers others will find that, too
+		j.cfg.Node.Probe(now, e, false) // if it answers, other members will reach it too
 	}
-	j.pass(now, e.ID, called)
+	j.reportAlive(now, e.ID, called)
 }
 
-// Answered takes the answer of a suspect to a call that began at a time, and what it says itself of its newest beat.
-func (j *Judge) Answered(now time.Time, e *view.Entry, begun time.Time, word view.Beat) {
+// Answered records a suspect's answer to a call that started at begun. reported is the suspect's
+// own account of its latest heartbeat.
+func (j *Judge) Answered(now time.Time, e *view.Entry, begun time.Time, reported view.Beat) {
 	s := j.suspicion(e.ID)
 	if s == nil {
 		return
 	}
-	s.asking = false
-	switch stuck := j.stuck(now, e, word); {
+	s.probing = false
+	switch stuck := j.stuck(now, e, reported); {
 	case !Judgeable(e):
-		j.acquit(e.ID)
+		j.clearSuspicion(e.ID)
 	case stuck <= 0 && !j.overdue(now, e):
-		j.acquit(e.ID)
-		for _, id := range s.members[:min(s.tellers, mostTold)] {
+		j.clearSuspicion(e.ID)
+		for _, id := range s.members[:min(s.reporters, maxRefutedTo)] {
 			j.refute(now, id, e.ID)
 		}
-	case begun.After(j.blind):
-		j.idle(now, s, s.stalled && stuck > askSoon)
+	case begun.After(j.outageEnd):
+		j.noteStall(now, s, s.stalled && stuck > probeSoon)
 	}
 }
 
-// idle notes that a peer answers without progress. One answer proves that where a member found it, too, and the peer was asked long after its limit.
-func (j *Judge) idle(now time.Time, s *suspicion, proved bool) {
+// noteStall records that a suspect answered without making progress. Two such answers declare it
+// dead. One is enough if proved is set, which means that another member also found it stalled and
+// that it is well past its threshold.
+func (j *Judge) noteStall(now time.Time, s *suspicion, proved bool) {
 	s.failures, s.calls, s.refused, s.exited = 0, 0, false, false
-	j.late(now, s.about, true)
+	j.late(now, s.entry, true)
 	if s.answers++; s.answers >= enough || proved {
 		s.since = now
-		j.convict(now, s, stale.Stalled)
+		j.declareDead(now, s, stale.Stalled)
 	}
 }
 
-// Met takes what a peer that was met by chance says of its newest beat. Where that is too old it is asked again.
-func (j *Judge) Met(now time.Time, e *view.Entry, word view.Beat) {
-	if !Judgeable(e) || e.BeatSequence != word.Sequence {
+// Met records the heartbeat that a peer reported about itself in a routine call. If the heartbeat
+// is too old, the peer becomes a suspect and is probed again.
+func (j *Judge) Met(now time.Time, e *view.Entry, reported view.Beat) {
+	if !Judgeable(e) || e.BeatSequence != reported.Sequence {
 		return
 	}
 	e.Direct.Met = now
 	s := j.suspicion(e.ID)
 	if s == nil && j.Sees(now) {
-		j.detector.Met(e.ID, word.Sequence, ownAge(now, e, word), e.Period)
+		j.detector.Met(e.ID, reported.Sequence, ownAge(now, e, reported), e.Period)
 	}
-	if s == nil && j.stuck(now, e, word) > 0 {
+	if s == nil && j.stuck(now, e, reported) > 0 {
 		s = j.suspect(now, e)
-		s.asked = now
-		j.idle(now, s, false)
+		s.probed = now
+		j.noteStall(now, s, false)
 	}
 }
 
-// ownAge is the age of a peer's newest beat by its own word. It cannot be younger than the beat was seen here.
-func ownAge(now time.Time, e *view.Entry, word view.Beat) time.Duration {
-	return max(word.Age, now.Sub(e.Seen))
+// ownAge returns the heartbeat age that a peer reported, but no less than the time since this node
+// first saw that heartbeat.
+func ownAge(now time.Time, e *view.Entry, reported view.Beat) time.Duration {
+	return max(reported.Age, now.Sub(e.Seen))
 }
 
-// stuck is for how long a peer by its own word has been past its limit without progress. No delay of gossip is in that word, so the limit is lower.
-func (j *Judge) stuck(now time.Time, e *view.Entry, word view.Beat) time.Duration {
-	if !Judgeable(e) || e.BeatSequence != word.Sequence || !j.Sees(now) {
+// stuck returns how far a peer's self-reported heartbeat age exceeds the direct threshold. That
+// threshold is lower than the usual one, because the age includes no gossip delay.
+func (j *Judge) stuck(now time.Time, e *view.Entry, reported view.Beat) time.Duration {
+	if !Judgeable(e) || e.BeatSequence != reported.Sequence || !j.Sees(now) {
 		return 0
 	}
-	return ownAge(now, e, word) - j.detector.Direct(e.ID, e.Period)
+	return ownAge(now, e, reported) - j.detector.Direct(e.ID, e.Period)
 }
 
 func (j *Judge) late(now time.Time, e *view.Entry, late bool) {

@@ -9,23 +9,23 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// A Call is one that had no answer.
+// A Call describes a call that failed.
 type Call struct {
 	To      pki.ID
 	Begun   time.Time
-	Probe   bool // of this judge's own
-	Slow    bool // a handshake, which takes long on a busy machine
-	Refused bool // nobody listens there, where the peer has answered before
+	Probe   bool // the failure detector requested it
+	Slow    bool // it needed a handshake, which is slow on a busy machine
+	Refused bool // the connection was refused at an address where the peer answered before
 
 	Closed time.Time // when the peer's host last closed a connection (see [Judge.Closed]); may be zero
-	Hidden bool      // the peer has just lost its relays, so no member may be able to call it and refute a suspicion
+	Hidden bool      // the peer just lost its relays, so members may be unable to reach it and refute
 }
 
-// Failed takes a call without an answer.
+// Failed records a failed call.
 func (j *Judge) Failed(now time.Time, c Call) {
 	e, s := j.cfg.View.Get(c.To), j.suspicion(c.To)
 	if s != nil && c.Probe {
-		s.asking = false
+		s.probing = false
 	}
 	if !Judgeable(e) || s == nil && OneWay(e) || !j.Counts(now, c) {
 		return
@@ -42,9 +42,9 @@ func (j *Judge) Failed(now time.Time, c Call) {
 		}
 		s.refused, s.failures, s.failed = true, enough, now
 		if !s.exited {
-			j.compare(now, s.id) // a refusal is too quick for the control probe that ask schedules
+			j.sendControl(now, s.id) // a refusal is too quick for the control probe that probe schedules
 		}
-	case s.refused || e.Born().After(c.Begun) || e.Direct.Shown.After(c.Begun) || s.failures > 0 && c.Begun.Before(s.failed) || !j.worked(now, c):
+	case s.refused || e.Born().After(c.Begun) || e.Direct.Shown.After(c.Begun) || s.failures > 0 && c.Begun.Before(s.failed) || !j.wasConnected(now, c):
 		// The failure adds no evidence: the peer already refuses connections or has been heard from
 		// since, the call overlapped an earlier failed one, or this node may be cut off.
 	default:
@@ -54,8 +54,8 @@ func (j *Judge) Failed(now time.Time, c Call) {
 		s.failed = now
 	}
 	j.conclude(now, s)
-	if j.suspicion(c.To) == s && s.failures < enough && (!c.Probe || now.Sub(c.Begun) >= lookSoon) {
-		j.ask(now, s) // but where calls fail at once Look does, or there would be no end
+	if j.suspicion(c.To) == s && s.failures < enough && (!c.Probe || now.Sub(c.Begun) >= checkSoon) {
+		j.probe(now, s) // if probes fail instantly, Look retries them, to avoid a busy loop
 	}
 }
 
@@ -73,26 +73,26 @@ func (j *Judge) startGrace(now time.Time, s *suspicion, c Call) {
 //
 // Closed affects only a current suspicion. For later ones, the caller sets [Call.Closed].
 func (j *Judge) Closed(now time.Time, id pki.ID) {
-	if s := j.suspicion(id); s != nil && Judgeable(s.about) {
+	if s := j.suspicion(id); s != nil && Judgeable(s.entry) {
 		s.exit()
 		j.conclude(now, s)
 	}
 }
 
 // exit records that the suspect's process appears to have exited. That is news even to the members
-// that were told of the suspicion.
+// that already know of the suspicion.
 func (s *suspicion) exit() {
 	if !s.exited {
-		s.exited, s.members = true, s.members[:s.tellers]
+		s.exited, s.members = true, s.members[:s.reporters]
 	}
 }
 
-// refuteBy returns when the time of a suspect ends, whose first call has failed. The time runs while other members know of the suspicion: only
-// they can refute it.
+// refuteBy returns the end of the grace period for a suspect whose first call has failed. The
+// period starts once other members know of the suspicion, because only they can refute it.
 func (j *Judge) refuteBy(now time.Time, s *suspicion, c Call) time.Time {
 	known := latest(s.since, c.Begun)
-	if s.tellers == 0 {
-		known = now.Add(askSoon) // they are told when the second call has failed
+	if s.reporters == 0 {
+		known = now.Add(probeSoon) // they are notified after the second failed call
 	}
 	if j.cfg.View.Full() || c.Hidden {
 		return known.Add(refuteFar)
@@ -100,23 +100,24 @@ func (j *Judge) refuteBy(now time.Time, s *suspicion, c Call) time.Time {
 	return known.Add(refuteTime)
 }
 
-// conclude finds a peer dead that does not answer, once another peer answered a call that began later. Where there is no other the refusal to
-// connect shows that the network works.
+// conclude reports an unresponsive suspect, and declares it dead once its grace period is over or
+// waived. It first requires proof that the network works: another peer must have answered a call
+// that began after the last failure. If there is no other peer, a refused connection is enough.
 func (j *Judge) conclude(now time.Time, s *suspicion) {
 	if s.failures < enough {
 		return
 	}
-	j.tell(now, s.hint(false))
+	j.report(now, s.hint(false))
 	switch {
-	case !s.gone() && !j.overdue(now, s.about) && !j.unrefuted(now, s):
-	case j.answeredSince(s.failed, s.id), s.refused && !j.others(s.id):
-		j.convict(now, s, stale.Silent)
+	case !s.gone() && !j.overdue(now, s.entry) && !j.unrefuted(now, s):
+	case j.answeredSince(s.failed, s.id), s.refused && !j.hasOthers(s.id):
+		j.declareDead(now, s, stale.Silent)
 	default:
-		j.compare(now, s.id)
+		j.sendControl(now, s.id)
 	}
 }
 
-// others tells whether peers are known beside one that are not dead.
-func (j *Judge) others(id pki.ID) bool {
+// hasOthers reports whether the view has an alive or late server-mode peer other than id.
+func (j *Judge) hasOthers(id pki.ID) bool {
 	return slices.ContainsFunc(j.cfg.View.Entries(), func(e *view.Entry) bool { return e.ID != id && Judgeable(e) })
 }

@@ -9,44 +9,45 @@ import (
 )
 
 const (
-	settleIn     = 3 * time.Second        // after a start, and after the last peer that came then
-	settleAtMost = 15 * time.Second       // after a start, whoever comes
-	settling     = 2 * time.Second        // since this node was blind, until ages count again
-	overslept    = 500 * time.Millisecond // a driver that is later than this was asleep
+	settleIn     = 3 * time.Second        // startup lasts this long after the start or the latest new peer
+	settleAtMost = 15 * time.Second       // but no longer than this
+	settling     = 2 * time.Second        // how long ages are ignored after a pause or an outage
+	overslept    = 500 * time.Millisecond // a driver that is later than this was paused
 
-	controlDelay = 150 * time.Millisecond // after a probe, until another peer is asked beside it
-	hearsAfter   = controlDelay / 2       // after a call began, when somebody has to be heard
+	controlDelay = 150 * time.Millisecond // delay between a probe and its control probe
+	heardAfter   = controlDelay / 2       // a peer heard this long into a call shows that the network works
 
-	strainAllowed = 40 * time.Millisecond // lateness of the driver
-	strainHalves  = time.Second           // in which it is forgotten by half
+	strainAllowed  = 40 * time.Millisecond // lateness of the driver that is tolerated
+	strainHalfLife = time.Second           // half-life of the recorded lateness
 )
 
-// Health tells whether what this node sees of others counts now, or may be its own fault. The idea is that of Lifeguard's local health
-// (arXiv:1707.00788, section IV-A).
+// Health tracks whether this node's observations of its peers can be trusted, or may result from
+// its own problems. It follows Lifeguard's local health (arXiv:1707.00788, section IV-A).
 type Health struct {
-	began   time.Time
-	ran     time.Time     // Advance, for the last time
-	came    time.Time     // when a peer that was new here was first heard
-	blind   time.Time     // until when it slept, or was cut off
-	deaf    bool          // a probe failed, and nobody was heard meanwhile
-	heard   time.Time     // when anybody last asked or answered
-	called  time.Time     // when anybody last asked
-	strain  time.Duration // how late the driver was of late
-	answers [2]answer
-	halts   halts
-	vain    time.Time // when the first probe failed since anybody was heard; zero for none
+	began        time.Time
+	ran          time.Time     // last call of Advance
+	came         time.Time     // when the latest new peer was first heard
+	outageEnd    time.Time     // end of the latest pause or network outage
+	cutOff       bool          // a probe failed, and no peer was heard in the meantime
+	heard        time.Time     // latest incoming call or answer
+	called       time.Time     // latest incoming call
+	strain       time.Duration // recent lateness of the driver
+	answers      [2]answer
+	pauses       pauses
+	failingSince time.Time // first failed probe since a peer was heard; zero if none
 }
 
-// An answer is a call that came back.
+// An answer records a successful call.
 type answer struct {
 	from  pki.ID
 	begun time.Time
 }
 
-// Starting tells whether this node began so lately that what fails may be its own start, or that of a whole network.
+// Starting reports whether the node started so recently that failures may be due to its own startup
+// or that of the whole network.
 func (h *Health) Starting(now time.Time) bool { return now.Before(h.Settled()) }
 
-// Settled is when it does not any more.
+// Settled returns the time at which Starting becomes false.
 func (h *Health) Settled() time.Time {
 	settled := h.came.Add(settleIn)
 	if most := h.began.Add(settleAtMost); settled.After(most) {
@@ -55,55 +56,58 @@ func (h *Health) Settled() time.Time {
 	return latest(h.began.Add(settleIn), settled)
 }
 
-// Came notes that a peer is new here. It gives when one last was.
+// Came records that a new peer has appeared.
 func (h *Health) Came(now time.Time) { h.came = now }
 
-// Gathering tells whether this node starts, and a new peer came within a time.
+// Gathering reports whether the node is starting and a new peer appeared within the given time.
 func (h *Health) Gathering(now time.Time, within time.Duration) bool {
 	return h.Starting(now) && now.Sub(h.came) < within
 }
 
-// Busy tells whether handshakes that can wait should.
+// Busy reports whether handshakes that are not urgent should be postponed.
 func (h *Health) Busy(now time.Time) bool { return h.Starting(now) || h.Strained() }
 
-// Strained tells whether this node is late with its own work.
+// Strained reports whether the driver is running late.
 func (h *Health) Strained() bool { return h.strain > strainAllowed }
 
-// Strains notes how late the driver is. One that is later than overslept was asleep, and is well again at once.
+// Strains records how late the driver is. A delay long enough to count as a pause is ignored,
+// because a paused process recovers at once.
 func (h *Health) Strains(now time.Time, by time.Duration) {
-	h.strain = time.Duration(float64(h.strain) * math.Exp2(-now.Sub(h.ran).Seconds()/strainHalves.Seconds()))
+	h.strain = time.Duration(float64(h.strain) * math.Exp2(-now.Sub(h.ran).Seconds()/strainHalfLife.Seconds()))
 	if !Overslept(by) {
 		h.strain = max(h.strain, by)
 	}
 }
 
-// Sees tells whether ages count.
+// Sees reports whether heartbeat ages can be trusted.
 func (h *Health) Sees(now time.Time) bool {
-	return !h.Starting(now) && (h.blind.IsZero() || now.Sub(h.blind) >= settling)
+	return !h.Starting(now) && (h.outageEnd.IsZero() || now.Sub(h.outageEnd) >= settling)
 }
 
-// Counts tells whether a call that had no answer may say something of the peer.
+// Counts reports whether a failed call may count as evidence against the peer.
 func (h *Health) Counts(now time.Time, c Call) bool {
-	return !h.Starting(now) && !c.Begun.Before(h.blind) && (c.Refused || !c.Slow && !h.Strained())
+	return !h.Starting(now) && !c.Begun.Before(h.outageEnd) && (c.Refused || !c.Slow && !h.Strained())
 }
 
-// worked tells whether this node was well while it waited for an answer: somebody was heard when the answer was to come. What failed at once was
-// answered by something, if only by this machine, which may have no network: then nobody answers others that are asked either.
-func (h *Health) worked(now time.Time, c Call) bool {
-	if h.heard.After(c.Begun.Add(hearsAfter)) {
+// wasConnected reports whether this node's network worked during the failed call c, which it did if
+// some peer was heard while the answer was due. An instant failure also counts unless probes keep
+// failing with no peer heard. The error may come from a local host that has no network, but then
+// the control probe fails too.
+func (h *Health) wasConnected(now time.Time, c Call) bool {
+	if h.heard.After(c.Begun.Add(heardAfter)) {
 		return true
 	}
 	atOnce := now.Sub(c.Begun) < controlDelay
 	if c.Probe {
-		if h.vain.IsZero() {
-			h.vain = now
+		if h.failingSince.IsZero() {
+			h.failingSince = now
 		}
-		h.deaf = h.deaf || !atOnce || now.Sub(h.vain) >= askSoon
+		h.cutOff = h.cutOff || !atOnce || now.Sub(h.failingSince) >= probeSoon
 	}
-	return atOnce && !h.deaf
+	return atOnce && !h.cutOff
 }
 
-// answered keeps, of the two peers whose answers came last, when their calls began.
+// answered records an answer. It keeps the two peers whose answered calls began most recently.
 func (h *Health) answered(from pki.ID, begun time.Time) {
 	a := &h.answers
 	switch {
@@ -117,13 +121,14 @@ func (h *Health) answered(from pki.ID, begun time.Time) {
 	}
 }
 
-// answeredSince tells whether a peer other than one answered a call that began at a time or later.
+// answeredSince reports whether a peer other than except answered a call that began at or after t.
 func (h *Health) answeredSince(t time.Time, except pki.ID) bool {
 	return slices.ContainsFunc(h.answers[:], func(a answer) bool { return !a.from.IsZero() && a.from != except && !a.begun.Before(t) })
 }
 
-// Overslept tells whether a driver that is late by so much was asleep.
+// Overslept reports whether a delay of the driver is long enough to count as a pause.
 func Overslept(late time.Duration) bool { return late > overslept }
 
-// Blames tells whether a call that began at a time and had no answer may be this node's own fault.
-func (h *Health) Blames(begun time.Time) bool { return begun.Before(h.blind) || h.Strained() }
+// Blames reports whether this node may itself have caused the failure of a call that started at
+// begun.
+func (h *Health) Blames(begun time.Time) bool { return begun.Before(h.outageEnd) || h.Strained() }

@@ -56,9 +56,9 @@ func TestNoVerdictWhileUnwell(t *testing.T) {
 			w.nobody()
 			w.run(20 * time.Second)
 			w.nobody()
-			for _, told := range w.told {
-				if told[:4] == "dead" {
-					t.Errorf("%s", told)
+			for _, reported := range w.reported {
+				if reported[:4] == "dead" {
+					t.Errorf("%s", reported)
 				}
 			}
 			p := w.peers[0]

@@ -1,5 +1,10 @@
-// Package liveness decides which peers are late or dead. It performs no I/O: the caller supplies
-// timestamped observations and sends the probes that the package requests.
+// Package liveness is the failure detector. It owns suspicions, probes, the reports that members
+// exchange about suspects, and the decision that a peer is late or dead. Package stale computes the
+// failure threshold that it applies.
+//
+// The package is part of the state machine, so it must not perform I/O or read a clock, and it is
+// not safe for concurrent use. The caller supplies timestamped observations and sends the probes
+// that the package requests.
 package liveness
 
 import (
@@ -12,102 +17,106 @@ import (
 )
 
 const (
-	enough = 2 // calls without an answer, or answers without progress, that a verdict stands on
+	enough = 2 // failed calls, or answers without progress, needed for a verdict
 
-	// refuteTime is what a peer has to show life since members heard that it fails, and refuteFar the same in a full view: not all members hold the
-	// peer there, so that word of it takes longer. With less, peers that call others but cannot be called are found dead; with more, a stopped one
-	// is found later (go test ./node/sim -run TestOutcomes).
+	// refuteTime is the grace period in which a suspect can show that it is alive, counted from
+	// when members hear of the suspicion. refuteFar applies in a full view, where news travels more
+	// slowly because not every member tracks the peer. With shorter periods, peers that can call
+	// but cannot be called are declared dead. Longer ones delay the detection of a suspended peer.
+	// See go test ./node/sim -run TestOutcomes.
 	refuteTime = 2 * time.Second
 	refuteFar  = 3 * time.Second
 
-	refuteSlack = 500 * time.Millisecond // a beat seems younger than it is by the latency of its path
-	mostAsked   = 32                     // suspects at once
-	askSpacing  = time.Second
-	askSoon     = 500 * time.Millisecond // where the last answer showed no progress
-	lookSoon    = 200 * time.Millisecond // while there are suspects
-	leastLimit  = 500 * time.Millisecond
+	refuteSlack  = 500 * time.Millisecond // a heartbeat seems younger than it is by its path's latency
+	maxProbing   = 32                     // suspects probed concurrently
+	probeSpacing = time.Second
+	probeSoon    = 500 * time.Millisecond // probe interval after an answer without progress
+	checkSoon    = 200 * time.Millisecond // check interval while there are suspects
+	minLimit     = 500 * time.Millisecond
 )
 
-// A Node does at once what a Judge wants.
+// A Node carries out the requests of a [Judge] immediately.
 type Node interface {
-	// Active are the peers with warm connections.
+	// Active returns the active peers.
 	Active() []pki.ID
-	// Probe asks a peer for its newest beat; failed tells that a call to it had no answer just now.
+	// Probe asks a peer for its latest heartbeat. failed is set if a call to it has just failed.
 	Probe(now time.Time, e *view.Entry, failed bool)
-	// Suspect tells a member of peers that seem to have failed.
+	// Suspect reports suspected peers to a member.
 	Suspect(now time.Time, to pki.ID, hints []Hint)
-	// Refute tells a member that peers live.
+	// Refute reports to a member that the given peers are alive.
 	Refute(now time.Time, to pki.ID, live []pki.ID)
-	// Drop forgets a peer of which nothing was heard for long, without a verdict.
+	// Drop removes a peer that has not been heard of for a long time, without declaring it dead.
 	Drop(now time.Time, e *view.Entry)
-	// Judged follows another state of a peer, and why.
+	// Judged is called after a peer's state has changed, with the reason.
 	Judged(now time.Time, e *view.Entry, why string)
 }
 
-// Config is what a Judge needs to know of its node.
+// Config holds the settings and dependencies of a [Judge].
 type Config struct {
 	Self   pki.ID
 	View   *view.View
 	Node   Node
 	Random *rand.Rand
-	Period time.Duration // between two beats
-	Strict bool          // the plain rule for ages
-	Silent bool          // it tells no suspicions, as in client mode
+	Period time.Duration // heartbeat interval
+	Strict bool          // use the basic threshold rule; see stale.Config
+	Silent bool          // never report suspicions, as in client mode
 }
 
-// A Judge holds one suspicion at most of each peer:
+// A Judge is a failure detector. It holds at most one suspicion per peer, with these transitions:
 //
-//	state    what happens                                                    state then   and
-//	alive    a call to it fails, or its newest beat is past its limit        suspect      it is asked
-//	alive    a member suspects it                                            suspect      it is asked, others are told
-//	suspect  two calls failed, or its host refuses connections               suspect      others are told
-//	suspect  it answers within its limit, or made a beat since               alive        whoever suspects it is told
-//	suspect  it called this node, or a member reached it                     suspect      its calls are counted anew, others are told
-//	suspect  two calls failed, and nothing of it was heard for refuteTime    dead         silent
-//	suspect  two calls failed, and it is past its limit                      dead         silent
-//	suspect  its host refuses connections, and its process has exited        dead         silent
-//	suspect  two answers without progress, past its limit                    dead         stalled
-//	dead     it made a beat since                                            alive        later where it fell often
+//	from     event                                       to       action
+//	alive    a call fails, or its heartbeat is overdue   suspect  probe it
+//	alive    a member suspects it                        suspect  probe it, notify others
+//	suspect  two calls fail, or a connection is refused  suspect  notify others
+//	suspect  it answers with a recent or new heartbeat   alive    refute the suspicion
+//	suspect  it calls this node, or a member reaches it  suspect  reset failures, notify others
+//	suspect  two calls fail, and the grace period ends   dead     silent
+//	suspect  two calls fail, and it is overdue           dead     silent
+//	suspect  it refuses connections and has exited       dead     silent
+//	suspect  two answers without progress while overdue  dead     stalled
+//	dead     it produces a new heartbeat                 alive    delayed if it is flapping
 //
-// What this node sees counts while Health says so.
+// A new heartbeat clears a suspicion whether it comes in an answer or by gossip. Observations count
+// only while [Health] says that they can be trusted.
 type Judge struct {
 	Health
-	cfg      Config
-	detector *stale.Detector
-	bound    stale.Bound // the limit of the last look
-	ages     []stale.Age // that it stands on
-	nextAges time.Time
-	suspects []*suspicion // ordered by ID
-	falls    map[pki.ID]*fall
-	nextTurn time.Time // when the next member of a full view is asked
-	control  time.Time // when another peer may be asked beside the suspects; zero for not
-	compared time.Time // when one last was
-	spread   spread
+	cfg         Config
+	detector    *stale.Detector
+	bound       stale.Bound // the threshold from the latest check
+	ages        []stale.Age // the ages that it was computed from
+	nextAges    time.Time
+	suspects    []*suspicion // sorted by ID
+	histories   map[pki.ID]*history
+	nextTurn    time.Time // when the next round-robin probe of a full view is due
+	control     time.Time // when the next control probe is due; zero if none is
+	lastControl time.Time // when the last control probe was sent
+	outbox      outbox
 }
 
-// New makes the judge of a node that starts now.
+// New returns a failure detector for a node that starts at now.
 func New(cfg Config, now time.Time) *Judge {
 	return &Judge{
-		Health: Health{began: now, ran: now}, cfg: cfg, falls: map[pki.ID]*fall{}, spread: newSpread(),
-		detector: stale.NewDetector(stale.Config{Strict: cfg.Strict, Period: cfg.Period, Least: leastLimit}),
+		Health: Health{began: now, ran: now}, cfg: cfg, histories: map[pki.ID]*history{}, outbox: newOutbox(),
+		detector: stale.NewDetector(stale.Config{Strict: cfg.Strict, Period: cfg.Period, Least: minLimit}),
 	}
 }
 
-// Judgeable are the peers that are judged by calls and ages: those that other members are told of.
+// Judgeable reports whether e is an alive or late server-mode peer. Only such peers are probed and
+// reported to other members. e may be nil.
 func Judgeable(e *view.Entry) bool {
 	return e != nil && e.Server() && (e.State == view.Alive || e.State == view.Late)
 }
 
-// OneWay tells whether a peer cannot be called from here, and went on making progress since.
+// OneWay reports whether a peer has produced a heartbeat since it became unreachable.
 func OneWay(e *view.Entry) bool {
 	return e.Unreachable && e.Born().After(e.UnreachedAt.Add(refuteSlack))
 }
 
-// Forget drops what is known of a peer that the view holds no more.
+// Forget discards all state for a peer that is no longer in the view.
 func (j *Judge) Forget(id pki.ID) {
-	j.acquit(id)
+	j.clearSuspicion(id)
 	j.detector.Forget(id)
-	delete(j.falls, id)
+	delete(j.histories, id)
 }
 
 func latest(a, b time.Time) time.Time {

@@ -42,7 +42,7 @@ func TestStates(t *testing.T) {
 			w.wants(p, "suspect")
 			w.run(50 * time.Millisecond)
 			if !w.did("probe p0") || !w.did("suspect p0") || w.did("suspect p0 to p1") {
-				w.t.Errorf("it is to be asked, and all others to be told: %v", w.told)
+				w.t.Errorf("it is to be asked, and all others to be told: %v", w.reported)
 			}
 		},
 		"two calls failed": func(w *world, p, _ *peer) {
@@ -145,7 +145,7 @@ func TestStates(t *testing.T) {
 			w.run(8 * time.Second)
 			w.wants(p, "dead stalled")
 			if !w.did("late p0") || !w.did("suspect p0") {
-				w.t.Errorf("it was not late before, or others are not told: %v", w.told)
+				w.t.Errorf("it was not late before, or others are not told: %v", w.reported)
 			}
 		},
 		"it made a beat since its death": func(w *world, p, _ *peer) {

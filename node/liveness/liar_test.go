@@ -22,7 +22,7 @@ func TestHintsOfALiar(t *testing.T) {
 		w.nobody()
 	}
 	// For each peer that is asked another is at most.
-	if most := 2 * (followBurst + 60*followRefill); w.probes > most || w.probes == 0 {
+	if most := 2 * (hintBurst + 60*hintRate); w.probes > most || w.probes == 0 {
 		t.Errorf("%d probes, at most %d are allowed and some are wanted", w.probes, most)
 	}
 }
@@ -62,14 +62,14 @@ func TestTheDeadAreNotVouchedFor(t *testing.T) {
 			t.Fatalf("%s after %s, with a limit of %s", w.state(p), w.now.Sub(died), bound.Limit)
 		}
 	}
-	passed := 0
-	for _, told := range w.told {
-		if told == "refute p0" {
-			passed++
+	reportedAlive := 0
+	for _, reported := range w.reported {
+		if reported == "refute p0" {
+			reportedAlive++
 		}
 	}
-	if passed == 0 || passed > 4*passFanOut {
-		t.Errorf("others are told %d times that it lives", passed)
+	if reportedAlive == 0 || reportedAlive > 4*aliveFanOut {
+		t.Errorf("others are told %d times that it lives", reportedAlive)
 	}
 }
 
@@ -85,12 +85,12 @@ func TestWhatPeersMakeGrowIsBounded(t *testing.T) {
 			}
 			j.There(w.now, w.view.Get(p.id), false)
 		}
-		hints, refutals, there, named := len(j.spread.hints), len(j.spread.refutals), len(j.spread.there), len(j.Named(w.now))
-		if hints > MaxHints || refutals > mostRefutes || there > mostRefutes || named > mostNamed {
-			t.Fatalf("%d hints, %d refutals and %d more wait, %d are named", hints, refutals, there, named)
+		hints, refutations, there, named := len(j.outbox.hints), len(j.outbox.refutations), len(j.outbox.sightings), len(j.Named(w.now))
+		if hints > MaxHints || refutations > maxRefutations || there > maxRefutations || named > maxNamed {
+			t.Fatalf("%d hints, %d refutals and %d more wait, %d are named", hints, refutations, there, named)
 		}
 		for _, s := range j.suspects {
-			if len(s.members) > mostMembers {
+			if len(s.members) > maxInformed {
 				t.Fatalf("%d members are remembered", len(s.members))
 			}
 		}
@@ -99,8 +99,8 @@ func TestWhatPeersMakeGrowIsBounded(t *testing.T) {
 	for _, p := range w.peers {
 		w.Drop(w.now, w.view.Get(p.id))
 	}
-	if len(j.suspects)+len(j.falls) > 0 || j.detector.Knows(w.peers[0].id) {
-		t.Errorf("%d suspicions and %d falls are left of peers that the view forgot", len(j.suspects), len(j.falls))
+	if len(j.suspects)+len(j.histories) > 0 || j.detector.Knows(w.peers[0].id) {
+		t.Errorf("%d suspicions and %d falls are left of peers that the view forgot", len(j.suspects), len(j.histories))
 	}
 }
 
@@ -114,7 +114,7 @@ func TestManyFallAtOnce(t *testing.T) {
 		w.call(p)
 	}
 	w.probes = 0
-	if w.run(timeout + 10*time.Millisecond); w.probes > mostAsked+2 || w.probes == 0 {
+	if w.run(timeout + 10*time.Millisecond); w.probes > maxProbing+2 || w.probes == 0 {
 		t.Errorf("%d are asked at once", w.probes)
 	}
 	for _, p := range fell {
@@ -129,9 +129,9 @@ func TestManyFallAtOnce(t *testing.T) {
 	}
 	for i := range view.MaxServers { // others take their places, and fall as well
 		e := w.add(fmt.Sprint("n", i), pki.Server)
-		w.judge.convict(w.now, &suspicion{id: e.ID, about: e, since: w.now}, stale.Silent)
+		w.judge.declareDead(w.now, &suspicion{id: e.ID, entry: e, since: w.now}, stale.Silent)
 	}
-	if n := len(w.judge.spread.verdicts); n > view.MaxServers {
+	if n := len(w.judge.outbox.verdicts); n > view.MaxServers {
 		t.Errorf("%d verdicts are remembered", n)
 	}
 }
@@ -153,7 +153,7 @@ func TestManyClientsFallAtOnce(t *testing.T) {
 	if n := len(w.judge.Named(w.now)); n > 0 {
 		t.Errorf("others are told of %d", n)
 	}
-	if w.judge.Prune(); len(w.judge.falls) > view.MaxFallen {
-		t.Errorf("%d falls are remembered", len(w.judge.falls))
+	if w.judge.Prune(); len(w.judge.histories) > view.MaxFallen {
+		t.Errorf("%d falls are remembered", len(w.judge.histories))
 	}
 }

@@ -10,25 +10,26 @@ import (
 )
 
 const (
-	agesEvery = 3 * time.Second // at least
+	agesEvery = 3 * time.Second // longest interval between checks of the ages
 
-	// Of a client-mode member only its own calls tell.
+	// A client-mode member is assessed only by the time since its last call.
 	clientLate = 10 * time.Second
 	clientDead = 30 * time.Second
 
-	// In a full view most peers are far from the paths that beats take: only those with warm connections are judged by the age of their beats.
+	// In a full view, the heartbeats of most peers take a long path, so the threshold applies only
+	// to active peers. The others get at least farLimit.
 	farLimit  = 2 * time.Minute
-	quiet     = 5 * time.Second // one with a warm connection that tells nothing of itself is asked
-	turnEvery = time.Second     // between two members that are asked so
+	quiet     = 5 * time.Second // an active peer that has not reported for this long is probed
+	turnEvery = time.Second     // interval between round-robin probes
 )
 
-// judged tells whether a peer is judged by the age of its beats as gossip brings them.
-func (j *Judge) judged(e *view.Entry) bool { return e.Active || !j.cfg.View.Full() }
+// usesThreshold reports whether the adaptive threshold applies to the peer's gossiped heartbeats.
+func (j *Judge) usesThreshold(e *view.Entry) bool { return e.Active || !j.cfg.View.Full() }
 
-// limitOf is how old a peer's newest beat may be; 0 before the first look.
+// limitOf returns the threshold for the peer's gossiped heartbeats, or 0 before the first check.
 func (j *Judge) limitOf(e *view.Entry) time.Duration {
 	switch {
-	case !j.judged(e):
+	case !j.usesThreshold(e):
 		return max(j.bound.Limit, farLimit)
 	case j.cfg.Strict:
 		return j.bound.Limit
@@ -36,8 +37,8 @@ func (j *Judge) limitOf(e *view.Entry) time.Duration {
 	return max(j.bound.Limit, time.Duration(j.bound.Stretch*float64(j.detector.Own(e.ID, e.Period))))
 }
 
-// Limit is the age that a peer is held to; 0 while there is none. One that was found late told its age itself: no delay of gossip is in that, so that
-// limit is lower.
+// Limit returns the failure threshold for a peer, or 0 if there is none yet. For a late or dead
+// peer, which has reported its own age, the lower direct threshold applies.
 func (j *Judge) Limit(e *view.Entry) time.Duration {
 	switch limit := j.limitOf(e); {
 	case !e.Server():
@@ -63,47 +64,49 @@ func (j *Judge) overdue(now time.Time, e *view.Entry) bool {
 	return limit > 0 && e.Age(now) > limit
 }
 
-// Look judges the ages, and asks suspects again. It gives the time until the next look where that has to be soon.
+// Look checks heartbeat ages and probes suspects again. published is when this node produced its
+// latest heartbeat. Look returns the time until the next check if that must be soon, or else 0.
 func (j *Judge) Look(now, published time.Time) time.Duration {
 	if !j.Sees(now) {
 		return 0
 	}
 	if len(j.suspects) > 0 || !now.Before(j.nextAges) {
-		j.judgeAges(now, published)
+		j.checkAges(now, published)
 	}
-	for i := len(j.suspects) - 1; i >= 0; i-- { // from the end, since some are acquitted or convicted on the way
+	for i := len(j.suspects) - 1; i >= 0; i-- { // backward, because the loop removes suspects
 		if i < len(j.suspects) {
-			j.again(now, j.suspects[i])
+			j.recheck(now, j.suspects[i])
 		}
 	}
 	if j.cfg.View.Full() && !now.Before(j.nextTurn) {
 		j.nextTurn = now.Add(turnEvery)
-		j.askInTurn(now)
+		j.probeNext(now)
 	}
 	if len(j.suspects) > 0 {
-		return lookSoon
+		return checkSoon
 	}
 	return 0
 }
 
-// again sees to a suspect for which time has passed.
-func (j *Judge) again(now time.Time, s *suspicion) {
-	wait := askSpacing
+// recheck re-evaluates a suspect, and probes it again if a probe is due.
+func (j *Judge) recheck(now time.Time, s *suspicion) {
+	wait := probeSpacing
 	if s.answers > 0 {
-		wait = askSoon
+		wait = probeSoon
 	}
-	if !Judgeable(s.about) || j.cfg.View.Still(s.about) == nil {
-		j.acquit(s.id)
+	if !Judgeable(s.entry) || j.cfg.View.Still(s.entry) == nil {
+		j.clearSuspicion(s.id)
 		return
 	}
 	j.conclude(now, s)
-	if s.about.State != view.Dead && !s.asking && now.Sub(s.asked) >= wait {
-		j.ask(now, s)
+	if s.entry.State != view.Dead && !s.probing && now.Sub(s.probed) >= wait {
+		j.probe(now, s)
 	}
 }
 
-// judgeAges finds the limit and who is past it. It does so again when somebody's age may have grown to the floor.
-func (j *Judge) judgeAges(now, published time.Time) {
+// checkAges recomputes the threshold and suspects the peers that exceed it. It schedules the next
+// check for when the oldest age could reach the threshold's floor.
+func (j *Judge) checkAges(now, published time.Time) {
 	j.ages = j.ages[:0]
 	if !published.IsZero() {
 		j.ages = append(j.ages, stale.Age{ID: j.cfg.Self, Age: now.Sub(published), Period: j.cfg.Period})
@@ -112,15 +115,15 @@ func (j *Judge) judgeAges(now, published time.Time) {
 	for _, e := range j.cfg.View.Entries() {
 		switch {
 		case !e.Server():
-			if j.judgeClient(now, e) {
+			if j.checkClient(now, e) {
 				silent = append(silent, e)
 			}
-		case Judgeable(e) && j.judged(e):
+		case Judgeable(e) && j.usesThreshold(e):
 			j.ages = append(j.ages, stale.Age{ID: e.ID, Age: e.Age(now), Period: e.Period})
 		}
 	}
-	for _, e := range silent { // not before: a view that holds too many dead drops some
-		j.convict(now, &suspicion{id: e.ID, about: e, since: now}, stale.Silent)
+	for _, e := range silent { // after the scan, because too many dead peers make the view drop some
+		j.declareDead(now, &suspicion{id: e.ID, entry: e, since: now}, stale.Silent)
 	}
 	j.bound = j.detector.Limit(j.ages)
 	var oldest time.Duration
@@ -134,18 +137,20 @@ func (j *Judge) judgeAges(now, published time.Time) {
 	j.nextAges = now.Add(min(agesEvery, j.bound.Floor-oldest))
 }
 
-// pastLimit has a peer asked: news of it may only have been slow to come. One that cannot be asked is late.
+// pastLimit probes a peer that exceeds the threshold, since gossip may just be slow. The peer is
+// marked late at once only if it is unreachable or the basic rule applies.
 func (j *Judge) pastLimit(now time.Time, e *view.Entry) {
 	if j.suspicion(e.ID) == nil {
-		j.ask(now, j.suspect(now, e))
+		j.probe(now, j.suspect(now, e))
 	}
 	if e.Unreachable || j.cfg.Strict {
 		j.late(now, e, true)
 	}
 }
 
-// judgeClient judges a client-mode member by its silence, and tells whether it is dead.
-func (j *Judge) judgeClient(now time.Time, e *view.Entry) (dead bool) {
+// checkClient marks a client-mode member late or alive, and reports whether it should be declared
+// dead.
+func (j *Judge) checkClient(now time.Time, e *view.Entry) (dead bool) {
 	switch {
 	case e.State != view.Alive && e.State != view.Late:
 		return false
@@ -156,9 +161,10 @@ func (j *Judge) judgeClient(now time.Time, e *view.Entry) (dead bool) {
 	return false
 }
 
-// askInTurn asks a member of a full view: one with a warm connection that told nothing of itself for quiet, or one of the others that was not heard of
-// for long. One that stays unheard makes place.
-func (j *Judge) askInTurn(now time.Time) {
+// probeNext probes one peer of a full view in round-robin order. It considers active peers that
+// have been silent for quiet, and others that have been silent for farLimit. It drops one of the
+// others if the silence lasts twice that long.
+func (j *Judge) probeNext(now time.Time) {
 	var next *view.Entry
 	for _, e := range j.cfg.View.Entries() {
 		wait := farLimit
@@ -179,14 +185,15 @@ func (j *Judge) askInTurn(now time.Time) {
 	}
 }
 
-// Judgement is what the last look found of all peers that are judged by their ages, and the limit that they were held to.
+// Judgement returns the threshold from the latest check, and the ages that it was computed from.
 func (j *Judge) Judgement() (stale.Bound, []stale.Age) { return j.bound, j.ages }
 
-// Prune forgets the peers that the view dropped by itself, and how beats came of those that are not judged by their ages any more.
+// Prune discards the state of peers that the view has dropped, and the heartbeat statistics of
+// peers to which the threshold no longer applies.
 func (j *Judge) Prune() {
 	j.detector.Keep(func(id pki.ID) bool {
 		e := j.cfg.View.Get(id)
-		return e != nil && j.judged(e)
+		return e != nil && j.usesThreshold(e)
 	})
-	maps.DeleteFunc(j.falls, func(id pki.ID, _ *fall) bool { return j.cfg.View.Get(id) == nil })
+	maps.DeleteFunc(j.histories, func(id pki.ID, _ *history) bool { return j.cfg.View.Get(id) == nil })
 }

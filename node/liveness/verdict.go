@@ -33,7 +33,7 @@ type Verdict struct {
 
 // Verdict returns the evidence against a dead peer, or nil if the peer is not dead.
 func (j *Judge) Verdict(e *view.Entry) *Verdict {
-	f := j.falls[e.ID]
+	f := j.histories[e.ID]
 	if f == nil || e.State != view.Dead {
 		return nil
 	}
@@ -43,13 +43,13 @@ func (j *Judge) Verdict(e *view.Entry) *Verdict {
 
 // verdictOn collects the evidence against a suspect that is about to be declared dead.
 func (j *Judge) verdictOn(now time.Time, s *suspicion, why stale.Reason) Verdict {
-	e := s.about
+	e := s.entry
 	if !e.Server() {
 		return Verdict{At: now, Cause: CauseNoCalls, Age: e.Age(now), Limit: clientDead}
 	}
 	v := Verdict{
 		At: now, Age: e.Age(now), Limit: j.limitOf(e), Own: j.detector.Own(e.ID, e.Period),
-		Failures: s.calls, Witnesses: s.tellers,
+		Failures: s.calls, Witnesses: s.reporters,
 	}
 	switch {
 	case why == stale.Stalled:

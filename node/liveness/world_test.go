@@ -21,19 +21,19 @@ const (
 
 // A world is one judge with peers that a test plays. Nothing sleeps: time is a variable, and what is to happen later waits in a list.
 type world struct {
-	t      *testing.T
-	now    time.Time
-	view   *view.View
-	judge  *Judge
-	peers  []*peer
-	later  []event
-	gossip time.Duration // how much older one beat is than the next when it comes
-	cut    bool          // nothing comes to the node or leaves it
-	noWay  bool          // and every call fails at once, as without a network
-	told   []string      // what the judge wanted done, in order: "suspect p0 to p3", "refute p0 to p3", "dead p0", ...
-	probes int
-	turn   int // whose it is to be called
-	look   time.Time
+	t        *testing.T
+	now      time.Time
+	view     *view.View
+	judge    *Judge
+	peers    []*peer
+	later    []event
+	gossip   time.Duration // how much older one beat is than the next when it comes
+	cut      bool          // nothing comes to the node or leaves it
+	noWay    bool          // and every call fails at once, as without a network
+	reported []string      // what the judge wanted done, in order: "suspect p0 to p3", "refute p0 to p3", "dead p0", ...
+	probes   int
+	turn     int // whose it is to be called
+	look     time.Time
 }
 
 type event struct {
@@ -58,7 +58,7 @@ func newWorld(t *testing.T, peers int) *world {
 	t.Helper()
 	w := startWorld(t, peers)
 	w.run(time.Minute)
-	w.told, w.probes = nil, 0
+	w.reported, w.probes = nil, 0
 	return w
 }
 
@@ -265,7 +265,7 @@ func (w *world) wants(p *peer, state string) {
 }
 
 // did tells whether the judge had something done since the last time.
-func (w *world) did(what string) bool { return slices.Contains(w.told, what) }
+func (w *world) did(what string) bool { return slices.Contains(w.reported, what) }
 
 // nobody fails if there was a verdict.
 func (w *world) nobody() {
@@ -290,7 +290,7 @@ func (w *world) Active() (ids []pki.ID) {
 
 func (w *world) Probe(_ time.Time, e *view.Entry, failed bool) {
 	w.probes++
-	w.told = append(w.told, "probe "+e.Name)
+	w.reported = append(w.reported, "probe "+e.Name)
 	wait := timeout
 	if failed {
 		wait /= 2
@@ -307,7 +307,7 @@ func (w *world) Suspect(_ time.Time, to pki.ID, hints []Hint) {
 		w.t.Errorf("%d hints in a message", len(hints))
 	}
 	for _, h := range hints {
-		w.told = append(w.told, "suspect "+w.name(h.ID), fmt.Sprintf("suspect %s to %s", w.name(h.ID), w.name(to)))
+		w.reported = append(w.reported, "suspect "+w.name(h.ID), fmt.Sprintf("suspect %s to %s", w.name(h.ID), w.name(to)))
 	}
 	for _, p := range w.peers {
 		if p.id == to {
@@ -318,7 +318,7 @@ func (w *world) Suspect(_ time.Time, to pki.ID, hints []Hint) {
 
 func (w *world) Refute(_ time.Time, to pki.ID, live []pki.ID) {
 	for _, id := range live {
-		w.told = append(w.told, "refute "+w.name(id), fmt.Sprintf("refute %s to %s", w.name(id), w.name(to)))
+		w.reported = append(w.reported, "refute "+w.name(id), fmt.Sprintf("refute %s to %s", w.name(id), w.name(to)))
 	}
 }
 
@@ -328,5 +328,5 @@ func (w *world) Drop(_ time.Time, e *view.Entry) {
 }
 
 func (w *world) Judged(_ time.Time, e *view.Entry, _ string) {
-	w.told = append(w.told, e.State.String()+" "+e.Name)
+	w.reported = append(w.reported, e.State.String()+" "+e.Name)
 }

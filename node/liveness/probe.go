@@ -1,0 +1,168 @@
+package liveness
+
+import (
+	"time"
+
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+const controlSpacing = 250 * time.Millisecond
+
+// Deadline returns when Advance next has work to do, or the zero time if it has none.
+func (j *Judge) Deadline() time.Time {
+	if j.control.IsZero() || !j.outbox.next.IsZero() && j.outbox.next.Before(j.control) {
+		return j.outbox.next
+	}
+	return j.control
+}
+
+// Advance sends the queued reports and the control probe that are due.
+func (j *Judge) Advance(now time.Time) {
+	j.ran = now
+	if !j.outbox.next.IsZero() && !now.Before(j.outbox.next) {
+		j.flush(now)
+	}
+	if j.control.IsZero() || now.Before(j.control) {
+		return
+	}
+	j.control = time.Time{}
+	for _, s := range j.suspects {
+		if s.probing && (!j.answeredSince(s.probed, s.id) || !j.heard.After(s.probed.Add(heardAfter))) {
+			j.sendControl(now, s.id) // one answer shows, for all suspects, that this node is connected
+			j.scheduleControl(now.Add(controlSpacing))
+			return
+		}
+	}
+}
+
+// Rest cancels all pending reports and probes. Call it when the node leaves.
+func (j *Judge) Rest() { j.control, j.outbox.next, j.suspects = time.Time{}, time.Time{}, nil }
+
+// probe asks a suspect for its latest heartbeat. It also schedules a control probe, which is
+// skipped if another peer answers first.
+func (j *Judge) probe(now time.Time, s *suspicion) {
+	probing := 0
+	for _, o := range j.suspects {
+		if o.probing {
+			probing++
+		}
+	}
+	if s.probing || probing >= maxProbing {
+		return
+	}
+	s.probing, s.probed = true, now
+	j.cfg.Node.Probe(now, s.entry, s.failures > 0)
+	j.scheduleControl(now.Add(controlDelay))
+}
+
+func (j *Judge) scheduleControl(at time.Time) {
+	if j.control.IsZero() || at.Before(j.control) {
+		j.control = at
+	}
+}
+
+// sendControl sends a control probe to a peer that is not suspected. An answer shows that this
+// node's own connectivity works. The probe names the suspects so that the peer can refute them,
+// because pushed refutations alone miss one node in twenty.
+func (j *Judge) sendControl(now time.Time, except pki.ID) {
+	if next := j.lastControl.Add(controlSpacing); now.Before(next) {
+		j.scheduleControl(next)
+		return
+	}
+	fits := func(e *view.Entry) bool { return Judgeable(e) && e.ID != except && j.suspicion(e.ID) == nil }
+	var known []*view.Entry
+	for _, id := range j.cfg.Node.Active() {
+		if e := j.cfg.View.Get(id); fits(e) {
+			known = append(known, e)
+		}
+	}
+	if len(known) == 0 {
+		for _, e := range j.cfg.View.Entries() {
+			if fits(e) {
+				known = append(known, e)
+			}
+		}
+	}
+	if len(known) == 0 {
+		return
+	}
+	j.lastControl = now
+	control := known[j.cfg.Random.IntN(len(known))]
+	if hints := j.unanswered(); len(hints) > 0 && !j.cfg.Silent {
+		j.cfg.Node.Suspect(now, control.ID, hints)
+	} else {
+		j.cfg.Node.Probe(now, control, false)
+	}
+}
+
+// unanswered returns hints for the suspects that do not answer. It omits a single failed call that
+// no member confirms, which is probably a lost message.
+func (j *Judge) unanswered() (hints []Hint) {
+	for _, s := range j.suspects {
+		if s.failures > 0 && s.failures+s.reporters >= enough && len(hints) < MaxHints {
+			hints = append(hints, s.hint(false))
+		}
+	}
+	return hints
+}
+
+// Heard records an incoming call from a peer.
+func (j *Judge) Heard(now time.Time, from pki.ID) {
+	if now.Sub(j.called) > refuteTime { // this node's port may have been blocked, keeping refutations out
+		for _, s := range j.suspects {
+			if s.failures > 0 {
+				s.until = latest(s.until, now.Add(probeSpacing))
+			}
+		}
+	}
+	j.called = now
+	j.noteHeard(now)
+	j.There(now, j.cfg.View.Get(from), true)
+}
+
+func (j *Judge) noteHeard(now time.Time) {
+	if j.cutOff { // suspicions formed while this node was cut off are meaningless
+		j.cutOff, j.outageEnd, j.suspects = false, now, nil
+	}
+	j.heard, j.failingSince = now, time.Time{}
+}
+
+// HeardAnswer records a peer's answer to a call that started at begun. A verdict on another peer
+// may have been waiting for that answer; see [Judge.Decide].
+func (j *Judge) HeardAnswer(now time.Time, from pki.ID, begun time.Time) {
+	j.noteHeard(now)
+	if e := j.cfg.View.Get(from); e != nil {
+		e.Direct.Answered = now
+	}
+	j.answered(from, begun)
+}
+
+// Decide re-evaluates the suspects whose verdicts were waiting for an answer from another peer.
+func (j *Judge) Decide(now time.Time) {
+	for i := len(j.suspects) - 1; i >= 0; i-- {
+		if i < len(j.suspects) && j.suspects[i].failures >= enough && Judgeable(j.suspects[i].entry) {
+			j.conclude(now, j.suspects[i])
+		}
+	}
+}
+
+// Slept records that the process was paused past the time when Advance was due, and discards all
+// suspicions. It returns the result of [Judge.Halted].
+func (j *Judge) Slept(due, now time.Time) (halted bool) {
+	j.pauses.note(due.Add(-due.Sub(j.ran)/2), now) // the pause began between the last turn and due
+	j.outageEnd, j.answers, j.suspects = now, [2]answer{}, nil
+	return j.Halted(now)
+}
+
+// Halted reports whether the process has recently been paused repeatedly and for most of the time.
+// Such a node is unhealthy and must not report progress.
+func (j *Judge) Halted(now time.Time) bool { return j.pauses.excessive(now) }
+
+// unrefuted reports whether a suspect's grace period is over and a refutation could have arrived,
+// because some peer called this node. Clients are exempt, since nobody calls them. If there is no
+// other peer, a refused connection shows that the network works.
+func (j *Judge) unrefuted(now time.Time, s *suspicion) bool {
+	return !now.Before(s.until) &&
+		(j.cfg.Silent || j.called.After(s.until.Add(-refuteTime)) || s.refused && !j.hasOthers(s.id))
+}
