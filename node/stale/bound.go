@@ -9,33 +9,34 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// deviations is how many standard deviations above the mean an age may be: the rule that the project began with.
+// deviations is the number of standard deviations by which an age may exceed the mean.
 const deviations = 2
 
-// An Age is one node of the list that a limit stands on: what is known of it, and what Limit finds.
+// An Age describes one node for [Detector.Limit]. The caller sets the first three fields, and Limit
+// fills in the rest.
 type Age struct {
 	ID     pki.ID
-	Age    time.Duration // since its signature is known to have advanced, on this node's clock
-	Period time.Duration // that it declares; 0 for none
+	Age    time.Duration // age of its latest known heartbeat, on this node's clock
+	Period time.Duration // its declared heartbeat interval; 0 if none
 
-	Own     time.Duration // its own pace
-	Trusted bool          // it is in the list that mean and deviation stand on
-	Late    bool          // past the limit: not to be queried
-	Suspect bool          // past the limit, and past what its own pace may be stretched to: to be asked, then convicted
+	Own     time.Duration // its typical heartbeat interval
+	Trusted bool          // included in the mean and standard deviation
+	Late    bool          // past the threshold, so it should not be queried
+	Suspect bool          // also past Own times the tolerance factor, so it should be probed
 }
 
-// A Bound is a limit with the numbers behind it.
+// A Bound is a failure threshold and the figures that it was computed from.
 type Bound struct {
 	Limit   time.Duration
 	Mean    time.Duration // of the trusted ages
-	StdDev  time.Duration // of the trusted ages, as a population
-	N       int           // how many ages are trusted
-	Stretch float64       // what an own pace may be stretched by; 0 under the plain rule
-	Floor   time.Duration // stretch x the median of the own paces, below which no limit falls; 0 under the plain rule
+	StdDev  time.Duration // population standard deviation of the trusted ages
+	N       int           // number of trusted ages
+	Stretch float64       // the tolerance factor; 0 under the basic rule
+	Floor   time.Duration // lower bound of Limit: Stretch times the median interval; 0 under the basic rule
 }
 
-// Limit finds the limit over the ages, and fills in what it finds of each. The ages are those of the peers that count and
-// the node's own. Their order changes nothing.
+// Limit computes the failure threshold and fills in the results for each element of ages. ages
+// holds the local node and the peers to which the threshold applies, in any order.
 func (d *Detector) Limit(ages []Age) Bound {
 	if d.cfg.Strict {
 		return d.plain(ages)
@@ -45,23 +46,23 @@ func (d *Detector) Limit(ages []Age) Bound {
 		ages[i].Own = d.Own(ages[i].ID, ages[i].Period)
 		d.paces = append(d.paces, ages[i].Own)
 	}
-	b := Bound{Stretch: d.stretched(), Floor: d.cfg.Least}
+	b := Bound{Stretch: d.tolerance(), Floor: d.cfg.Least}
 	if len(ages) > 0 {
 		b.Floor = max(b.Floor, times(nth(d.paces, len(d.paces)/2), b.Stretch))
 	}
-	list, youth := d.trust(ages, b.Floor)
+	list, cutoff := d.trust(ages, b.Floor)
 	b.N, b.Mean, b.StdDev = list.n, round(list.mean), round(list.deviation())
 	b.Limit = max(b.Floor, round(list.limit()))
 	for i := range ages {
 		a := &ages[i]
-		a.Trusted = a.Age <= youth
+		a.Trusted = a.Age <= cutoff
 		a.Late = a.Age > b.Limit
 		a.Suspect = a.Late && a.Age > times(a.Own, b.Stretch)
 	}
 	return b
 }
 
-// plain is mean + 2 standard deviations over all ages.
+// plain applies the basic rule: the mean of all ages plus two standard deviations.
 func (d *Detector) plain(ages []Age) Bound {
 	var list moments
 	for i := range ages {
@@ -77,11 +78,12 @@ func (d *Detector) plain(ages []Age) Bound {
 	return b
 }
 
-// trust gathers the ages that the limit stands on: those up to the floor, and then the next older one as long as it is
-// within the limit of those before it. So it follows the bulk where all grow slow together, and the dead, who are far
-// from the bulk, stay out however many they are. It gives the age up to which all are trusted.
-func (d *Detector) trust(ages []Age, floor time.Duration) (list moments, youth time.Duration) {
-	youth, d.outside = floor, d.outside[:0]
+// trust selects the ages that the threshold is computed from, and returns their moments and the
+// cutoff. It takes all ages up to floor, and then each next older one while that is within the
+// threshold of those before it. The threshold therefore follows a general slowdown, but excludes
+// dead peers however many there are.
+func (d *Detector) trust(ages []Age, floor time.Duration) (list moments, cutoff time.Duration) {
+	cutoff, d.outside = floor, d.outside[:0]
 	for i := range ages {
 		if ages[i].Age <= floor {
 			list.add(ages[i].Age)
@@ -90,7 +92,7 @@ func (d *Detector) trust(ages []Age, floor time.Duration) (list moments, youth t
 		}
 	}
 	if list.n == 0 {
-		return list, youth
+		return list, cutoff
 	}
 	slices.Sort(d.outside)
 	for _, age := range d.outside {
@@ -98,16 +100,16 @@ func (d *Detector) trust(ages []Age, floor time.Duration) (list moments, youth t
 			break
 		}
 		list.add(age)
-		youth = age
+		cutoff = age
 	}
-	return list, youth
+	return list, cutoff
 }
 
-// moments are mean and spread of a list, kept so that adding a long age to long ages loses nothing (Welford 1962).
+// moments accumulates a mean and variance in a numerically stable way (Welford 1962).
 type moments struct {
 	n       int
 	mean    float64
-	squares float64 // of the differences to the mean
+	squares float64 // sum of squared differences from the mean
 }
 
 func (m *moments) add(age time.Duration) {
@@ -126,7 +128,8 @@ func (m *moments) deviation() float64 {
 
 func (m *moments) limit() float64 { return m.mean + deviations*m.deviation() }
 
-// round gives a duration, to the nanosecond, so that an age that is exactly at the limit is not past it.
+// round converts ns to the nearest Duration, so that an age exactly at the threshold does not
+// exceed it. It saturates on overflow.
 func round(ns float64) time.Duration {
 	if ns >= math.MaxInt64 {
 		return math.MaxInt64
@@ -136,7 +139,7 @@ func round(ns float64) time.Duration {
 
 func times(d time.Duration, by float64) time.Duration { return round(float64(d) * by) }
 
-// nth gives the k-th smallest, counted from 0, and leaves s in another order (Hoare's quickselect).
+// nth returns the k-th smallest element, counting from 0. It reorders s (Hoare's quickselect).
 func nth[T cmp.Ordered](s []T, k int) T {
 	low, high := 0, len(s)-1
 	for low < high {

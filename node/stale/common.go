@@ -2,14 +2,15 @@ package stale
 
 import "time"
 
-// commonSamples is how many completed ages the common pace is the median of.
+// commonSamples is the number of samples over which the common interval is the median.
 const commonSamples = 64
 
-// A common is how old peers in general get before news of them comes: in a network that just fits into a view several times as old as what
-// they declare. It stands for the pace of whoever has not shown its own yet. The zero value knows nothing.
+// A common tracks the typical heartbeat interval across all peers. It stands in for the interval of
+// a peer with too few samples. In a network that barely fits in a view, it is several times the
+// declared interval. The zero value is ready to use.
 //
-//  1. ages[:count] are the latest completed ages of all peers; the oldest of them is overwritten next.
-//  2. pace is their upper median, unless changed; 0 before half of them are known.
+//   - ages[:count] is a ring of the latest samples from all peers.
+//   - pace is their upper median unless changed is set. It is 0 until the ring is half full.
 type common struct {
 	ages    [commonSamples]time.Duration
 	count   int
@@ -18,14 +19,14 @@ type common struct {
 	changed bool
 }
 
-func (c *common) complete(age time.Duration) {
+func (c *common) addSample(age time.Duration) {
 	c.ages[c.next] = age
 	c.next = (c.next + 1) % commonSamples
 	c.count = min(c.count+1, commonSamples)
 	c.changed = true
 }
 
-// median is found when somebody asks for it: most often every peer has a pace of its own.
+// median returns the common interval. It is computed on demand, because most peers have their own.
 func (c *common) median() time.Duration {
 	if c.changed && c.count >= commonSamples/2 {
 		ages := c.ages

@@ -29,7 +29,7 @@ func TestCommonPace(t *testing.T) {
 		d.Completed(pki.ID{byte(i)}, 2*time.Second) // and now news comes sooner
 	}
 	is(time.Second, 2*time.Second)
-	for range paceLeast {
+	for range minPaceSamples {
 		d.Completed(newcomer, time.Second)
 	}
 	is(time.Minute, time.Second) // its own

@@ -10,30 +10,31 @@ import (
 )
 
 const (
-	ringSamples   = 1024 // shapes remembered over all peers
-	leastShare    = 4    // of them of each peer, however many there are
-	firstStretch  = 5.0  // until stretchLeast shapes are known
-	stretchLeast  = 64
-	stretchFactor = 1.25 // above the largest shape
-	leastStretch  = 1.5
-	mostStretch   = 20.0
-	roomSize      = 21 // peers for which room is made at once: 8 KiB
-	droppedPart   = 10 // one peer in so many may stretch its ages without stretching the limit
+	maxRatios        = 1024 // ratios stored across all peers
+	minShare         = 4    // minimum quota of ratios per peer
+	initialTolerance = 5.0  // tolerance factor until minRatios ratios are known
+	minRatios        = 64
+	toleranceMargin  = 1.25 // margin above the largest ratio
+	minTolerance     = 1.5
+	maxTolerance     = 20.0
+	blockSize        = 21 // peers allocated at once: 8 KiB
+	ignoredPart      = 10 // one peer in this many can be slow without raising the threshold
 )
 
-// A Config says how ages are judged.
+// Config holds the settings of a [Detector].
 type Config struct {
-	Strict bool          // the plain rule: mean + 2 standard deviations over all ages, and nothing else
-	Period time.Duration // the pace of a peer that has shown none and declared none
-	// Least is the smallest limit. A lower one finds the dead sooner on a quiet network, and makes a busy machine or a
-	// dropped packet look like a death. It should not be less than what the driver may oversleep unnoticed.
+	Strict bool          // use only the basic rule: the mean of all ages plus two standard deviations
+	Period time.Duration // heartbeat interval assumed for a peer that has not declared or shown one
+	// Least is the minimum threshold. A lower value detects failures sooner on a quiet network, but
+	// mistakes a busy machine or a dropped packet for a failure. It should be at least as long as
+	// the longest pause that the driver does not notice.
 	Least time.Duration
 }
 
-// DefaultConfig is what suits a node that publishes every second.
+// DefaultConfig returns settings for a node that produces a heartbeat every second.
 func DefaultConfig() Config { return Config{Period: time.Second, Least: 500 * time.Millisecond} }
 
-// Validate reports everything that is wrong at once.
+// Validate returns an error that lists every invalid setting.
 func (c Config) Validate() error {
 	var errs []error
 	if c.Period <= 0 {
@@ -45,68 +46,71 @@ func (c Config) Validate() error {
 	return errors.Join(errs...)
 }
 
-// forever is the limit where there is none.
+// forever is a threshold that is never exceeded.
 const forever = time.Duration(math.MaxInt64)
 
-// A Detector remembers how the ages of the peers ran, and says from it which age is too much.
+// A Detector learns the heartbeat intervals of peers and derives failure thresholds from them.
 //
-//  1. A peer is remembered from its first completed age or beat until Forget. Who calls Completed and Beat bounds how many there are.
-//  2. The dead complete nothing, so they weigh on no pace and on no stretch.
-//  3. Of the shapes each peer has at most its share, so one that publishes often drives out only its own.
-//  4. It reads no clock: what it knows was measured by the node that owns it, on that one's clock.
+//   - It tracks a peer from the first call of Completed or Beat until Forget. The caller must limit
+//     the number of peers.
+//   - Dead peers produce no samples, so they affect neither intervals nor the tolerance factor.
+//   - Each peer has a quota of ratios, so frequent heartbeats displace only its own history.
+//   - It reads no clock. The caller measures all times on the local node's clock.
 type Detector struct {
 	cfg   Config
-	index map[pki.ID]int // places in peers
+	index map[pki.ID]int // indexes into peers
 	peers []*pace
-	free  []*pace // room for more
+	free  []*pace // allocated but unused
 
-	ages   pool // of the ages as gossip brings them
-	direct pool // of those by the peers' own word
+	ages   pool // ratios of gossiped ages
+	direct pool // ratios of self-reported ages
 	common common
-	began  time.Time // what marks count from
+	began  time.Time // origin of the times in marks
 
-	paces   []time.Duration // room to work in
+	paces   []time.Duration // paces and the following fields are reused buffers
 	tops    []float32
 	outside []time.Duration
 }
 
-// NewDetector makes one that knows nothing. The configuration must be valid.
+// NewDetector returns a Detector with no history. cfg must be valid.
 func NewDetector(cfg Config) *Detector {
 	return &Detector{cfg: cfg, index: map[pki.ID]int{}}
 }
 
-// Completed says that a newer sequence of a peer came, and how old the peer was just before. The return of a peer that
-// was dead is none: that age is the length of its death. Nor is an age that grew while this node itself was paused.
+// Completed records a sample: a peer's heartbeat age just before a newer heartbeat arrived. Do not
+// call it when a dead peer returns or after this node was paused, because such an age measures the
+// outage.
 func (d *Detector) Completed(id pki.ID, age time.Duration) {
-	at := d.place(id)
+	at := d.track(id)
 	p := d.peers[at]
-	p.complete(age, max(leastShare, ringSamples/len(d.peers)))
-	d.ages.note(at, &p.shapes)
-	d.common.complete(age)
+	p.addSample(age, max(minShare, maxRatios/len(d.peers)))
+	d.ages.note(at, &p.ratios)
+	d.common.addSample(age)
 }
 
-// Knows says whether anything is remembered of a peer.
+// Knows reports whether the detector tracks a peer.
 func (d *Detector) Knows(id pki.ID) bool {
 	_, known := d.index[id]
 	return known
 }
 
-// place is where a peer is remembered, from now on if it was not.
-func (d *Detector) place(id pki.ID) int {
+// track returns the index of a peer in d.peers, adding the peer if necessary.
+func (d *Detector) track(id pki.ID) int {
 	at, known := d.index[id]
 	if !known {
 		at = len(d.peers)
 		d.index[id] = at
-		d.peers = append(d.peers, d.room(id))
-		d.ages.bests, d.direct.bests = append(d.ages.bests, best{}), append(d.direct.bests, best{})
+		d.peers = append(d.peers, d.alloc(id))
+		d.ages.peaks, d.direct.peaks = append(d.ages.peaks, peak{}), append(d.direct.peaks, peak{})
 	}
 	return at
 }
 
-// room is where a peer is remembered from now on. It is made for several at once, since many come together, and never moved.
-func (d *Detector) room(id pki.ID) *pace {
+// alloc returns the state for a new peer. It allocates in blocks, because peers tend to arrive
+// together, and never moves the state.
+func (d *Detector) alloc(id pki.ID) *pace {
 	if len(d.free) == 0 {
-		for block := make([]pace, roomSize); len(block) > 0; block = block[1:] {
+		for block := make([]pace, blockSize); len(block) > 0; block = block[1:] {
 			d.free = append(d.free, &block[0])
 		}
 	}
@@ -117,7 +121,7 @@ func (d *Detector) room(id pki.ID) *pace {
 	return p
 }
 
-// Forget drops what is known of a peer.
+// Forget discards a peer's history.
 func (d *Detector) Forget(id pki.ID) {
 	at, known := d.index[id]
 	if !known {
@@ -135,17 +139,18 @@ func (d *Detector) Forget(id pki.ID) {
 	d.free = append(d.free, forgotten)
 }
 
-// Keep forgets all peers but those that are to be kept.
+// Keep forgets every peer for which keep returns false.
 func (d *Detector) Keep(keep func(pki.ID) bool) {
-	for at := len(d.peers) - 1; at >= 0; at-- { // the last takes the place of one that is forgotten
+	for at := len(d.peers) - 1; at >= 0; at-- { // backward, because Forget moves the last peer
 		if id := d.peers[at].id; !keep(id) {
 			d.Forget(id)
 		}
 	}
 }
 
-// Own is a peer's own pace: the median of its completed ages or, before there are enough, what it declares, or what is common among
-// the peers where that is longer.
+// Own returns a peer's typical heartbeat interval, which is the median of its samples. Until there
+// are enough samples, it returns the longer of the declared interval and the median across all
+// peers.
 func (d *Detector) Own(id pki.ID, declared time.Duration) time.Duration {
 	if at, known := d.index[id]; known && d.peers[at].settled() {
 		return d.peers[at].own
@@ -153,31 +158,32 @@ func (d *Detector) Own(id pki.ID, declared time.Duration) time.Duration {
 	if declared <= 0 {
 		declared = d.cfg.Period
 	}
-	return max(leastPace, declared, d.common.median())
+	return max(minPace, declared, d.common.median())
 }
 
-// A pool is how far shapes of all peers stretch a pace.
+// A pool derives a tolerance factor from the ratios of all peers.
 //
-//  1. bests goes with the detector's peers.
-//  2. top and samples are of the bests as they are, unless changed.
+//   - peaks is parallel to Detector.peers.
+//   - top and samples match peaks unless changed is set.
 type pool struct {
-	bests   []best
-	peers   int     // that have any shape
-	top     float32 // the largest of a peer that counts
-	samples int     // shapes of the peers whose largest is no larger
+	peaks   []peak
+	peers   int     // number of peers with at least one ratio
+	top     float32 // largest ratio among the peers that are not ignored
+	samples int     // number of ratios from peers whose peak is at most top
 	changed bool
 }
 
-// A best is the largest shape of one peer, and how many it has.
-type best struct {
+// A peak holds a peer's largest ratio and its number of ratios.
+type peak struct {
 	top   float32
 	count int32
 }
 
-// note takes what a peer's shapes are now. Most often the one that counts is the same as before.
-func (l *pool) note(at int, s *shapes) {
-	was, is := l.bests[at], best{s.top, int32(len(s.list))} //nolint:gosec // at most ringSamples
-	if l.bests[at] = is; was.count == 0 && is.count > 0 {
+// note updates the peak of the peer at index at. Usually top is unaffected, so nothing needs to be
+// recomputed.
+func (l *pool) note(at int, s *ratios) {
+	was, is := l.peaks[at], peak{s.top, int32(len(s.list))} //nolint:gosec // at most maxRatios
+	if l.peaks[at] = is; was.count == 0 && is.count > 0 {
 		l.peers++
 		l.changed = true
 	}
@@ -189,52 +195,54 @@ func (l *pool) note(at int, s *shapes) {
 	}
 }
 
-// forget moves the last peer to the place of one that is forgotten.
+// forget removes the peer at index at, and moves the last peer there.
 func (l *pool) forget(at int) {
-	if l.bests[at].count > 0 {
+	if l.peaks[at].count > 0 {
 		l.peers--
 	}
-	last := len(l.bests) - 1
-	l.bests[at] = l.bests[last]
-	l.bests = l.bests[:last]
+	last := len(l.peaks) - 1
+	l.peaks[at] = l.peaks[last]
+	l.peaks = l.peaks[:last]
 	l.changed = true
 }
 
-// stretched is how many times its own pace a peer's age may reach: the largest shape that the peers have shown and a
-// quarter more, so that the next age is beyond it about once in as many as there are shapes, whatever their
-// distribution. The tenth of the peers with the largest shapes is left out (one peer at least, but not the only one):
-// so few cannot stretch it by being slow on purpose.
-func (l *pool) stretched(d *Detector, first, least, factor float64) float64 {
+// tolerance returns the multiple of its typical interval that a peer's age may reach: factor times
+// the largest ratio seen, but no less than least. Whatever the distribution, a new ratio exceeds
+// the largest of n about once in n times. Until there are enough ratios, it returns first.
+//
+// The tenth of the peers with the largest ratios is ignored (at least one peer, unless it is the
+// only one), so a few deliberately slow peers cannot raise the result.
+func (l *pool) tolerance(d *Detector, first, least, factor float64) float64 {
 	if l.peers == 0 {
 		return first
 	}
 	if l.changed {
 		l.measure(d)
 	}
-	if l.samples < stretchLeast {
+	if l.samples < minRatios {
 		return first
 	}
-	return min(mostStretch, max(least, factor*float64(l.top)))
+	return min(maxTolerance, max(least, factor*float64(l.top)))
 }
 
-// stretched is that of the ages as gossip brings them.
-func (d *Detector) stretched() float64 {
-	return d.ages.stretched(d, firstStretch, leastStretch, stretchFactor)
+// tolerance returns the tolerance factor for gossiped ages.
+func (d *Detector) tolerance() float64 {
+	return d.ages.tolerance(d, initialTolerance, minTolerance, toleranceMargin)
 }
 
-// measure finds the largest shape that counts.
+// measure recomputes top and samples.
 func (l *pool) measure(d *Detector) {
 	d.tops = d.tops[:0]
-	for i := range l.bests {
-		if b := &l.bests[i]; b.count > 0 {
+	for i := range l.peaks {
+		if b := &l.peaks[i]; b.count > 0 {
 			d.tops = append(d.tops, b.top)
 		}
 	}
 	n := len(d.tops)
-	l.top = nth(d.tops, n-1-min(n-1, max(1, n/droppedPart)))
+	l.top = nth(d.tops, n-1-min(n-1, max(1, n/ignoredPart)))
 	l.samples, l.changed = 0, false
-	for i := range l.bests {
-		if b := &l.bests[i]; b.top <= l.top {
+	for i := range l.peaks {
+		if b := &l.peaks[i]; b.top <= l.top {
 			l.samples += int(b.count)
 		}
 	}

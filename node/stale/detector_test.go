@@ -51,17 +51,17 @@ func TestPaceIsTheMedianOfTheLast(t *testing.T) {
 		var all []time.Duration
 		for range 1 + random.IntN(100) {
 			age := time.Duration(random.IntN(20)) * 500 * time.Millisecond // exact in binary, and often equal
-			p.complete(age, 1000)
+			p.addSample(age, 1000)
 			all = append(all, age)
 		}
 		last := slices.Sorted(slices.Values(all[max(0, len(all)-paceSamples):]))
-		if want := max(leastPace, last[len(last)/2]); p.own != want {
+		if want := max(minPace, last[len(last)/2]); p.own != want {
 			t.Fatalf("%v: pace %s, want %s", all, p.own, want)
 		}
-		if p.settled() != (len(all) >= paceLeast) {
+		if p.settled() != (len(all) >= minPaceSamples) {
 			t.Fatalf("%d ages: settled %v", len(all), p.settled())
 		}
-		if want := max(0, len(all)-paceLeast); len(p.list) != want {
+		if want := max(0, len(all)-minPaceSamples); len(p.list) != want {
 			t.Fatalf("%d ages: %d shapes, want %d", len(all), len(p.list), want)
 		}
 	}
@@ -78,15 +78,15 @@ func TestOwnPace(t *testing.T) {
 	check(0, 3*time.Second)
 	check(-time.Second, 3*time.Second)
 	check(time.Second, time.Second)
-	check(time.Nanosecond, leastPace)
-	teach(d, 1, paceLeast-1, func(int) time.Duration { return 2 * time.Second })
+	check(time.Nanosecond, minPace)
+	teach(d, 1, minPaceSamples-1, func(int) time.Duration { return 2 * time.Second })
 	check(time.Second, time.Second)
 	teach(d, 1, 1, func(int) time.Duration { return 2 * time.Second })
 	check(time.Second, 2*time.Second)
 	d.Forget(id(1))
 	check(time.Second, time.Second)
-	teach(d, 1, paceLeast, func(int) time.Duration { return -time.Hour })
-	check(time.Second, leastPace)
+	teach(d, 1, minPaceSamples, func(int) time.Duration { return -time.Hour })
+	check(time.Second, minPace)
 }
 
 func TestStretchIsTheLargestShapeAndAQuarter(t *testing.T) {
@@ -100,7 +100,7 @@ func TestStretchIsTheLargestShapeAndAQuarter(t *testing.T) {
 		}
 	}
 	stretch(5)
-	teach(d, n, paceLeast+7, even)
+	teach(d, n, minPaceSamples+7, even)
 	stretch(5) // 56 shapes without those of the peer that is left out
 	teach(d, n, 1, even)
 	stretch(1.5) // 1.25 is below the least
@@ -116,13 +116,13 @@ func TestStretchIsTheLargestShapeAndAQuarter(t *testing.T) {
 	stretch(20) // the most
 	d.Forget(id(1))
 	stretch(5)
-	teach(d, n, ringSamples/7, even)
+	teach(d, n, maxRatios/7, even)
 	stretch(1.5) // all that was slow is forgotten
 }
 
 func TestTheOnlyPeerIsNotLeftOut(t *testing.T) {
 	d := NewDetector(DefaultConfig())
-	teach(d, 1, paceLeast+stretchLeast, func(int) time.Duration { return time.Second })
+	teach(d, 1, minPaceSamples+minRatios, func(int) time.Duration { return time.Second })
 	d.Completed(id(1), 4*time.Second)
 	if got := d.Limit(nil).Stretch; got != 5 {
 		t.Errorf("stretch %v, want 5", got)
@@ -150,8 +150,8 @@ func TestNoPeerDrivesOutTheShapesOfOthers(t *testing.T) {
 			t.Errorf("peer %d has %d shapes left", i+1, len(p.list))
 		}
 	}
-	if total > ringSamples {
-		t.Errorf("%d shapes are held, %d are allowed", total, ringSamples)
+	if total > maxRatios {
+		t.Errorf("%d shapes are held, %d are allowed", total, maxRatios)
 	}
 }
 
@@ -167,7 +167,7 @@ func TestForgetLeavesTheOthers(t *testing.T) {
 			continue
 		}
 		own[p] = time.Duration(p) * time.Second
-		for range paceLeast {
+		for range minPaceSamples {
 			d.Completed(id(p), own[p])
 		}
 	}

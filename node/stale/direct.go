@@ -8,43 +8,45 @@ import (
 )
 
 const (
-	spanLeast    = 8   // beats that a peer's true pace is found over, before which it is not known
-	spanBeats    = 32  // to twice as many once it is
-	directFactor = 2.0 // above the largest shape of those
-	firstDirect  = 6.0 // until stretchLeast of those are known, or a peer's pace is
-	leastDirect  = 2.0 // x the pace: the smallest age by a peer's own word that is too much
-	directFloor  = 2   // x Config.Least, as that limit's floor
+	minSpan       = 8   // heartbeats needed to measure a peer's true interval
+	spanBeats     = 32  // it is then measured over this many heartbeats, or up to twice as many
+	directFactor  = 2.0 // margin above the largest ratio of self-reported ages
+	initialDirect = 6.0 // tolerance factor until minRatios ratios, or the peer's interval, are known
+	minDirect     = 2.0 // minimum tolerance factor
+	directFloor   = 2   // minimum direct threshold, as a multiple of Config.Least
 )
 
-// A mark is one beat of a peer, and when it was made, on the observer's clock.
+// A mark records when a heartbeat was produced, on the observer's clock.
 type mark struct {
-	made     time.Duration // since the detector's first
+	made     time.Duration // since Detector.began
 	sequence uint64
 }
 
-// Direct is what beats and the peer's own word say, which contain no delay of gossip: how far apart its beats are made, whoever passed
-// them on, and how old the newest was whenever the peer was met. The zero value knows nothing.
+// direct holds the measurements of a peer that include no gossip delay: the interval at which it
+// produces heartbeats, and the ages that it reports itself. The zero value is ready to use.
 //
-//  1. first, middle and last are of one incarnation; zero sequences stand for none.
-//  2. met is the beat that was the newest when the peer was last met, 0 for none since, and shape its age then by the pace.
+//   - first, middle and last belong to one incarnation. A zero sequence number means unset.
+//   - met is the heartbeat that the peer last reported itself, or 0 if none is pending. ratio is
+//     the reported age divided by the interval.
 type direct struct {
-	shapes
+	ratios
 	incarnation         uint64
 	first, middle, last mark
 	met                 uint64
-	shape               float32
-	before              time.Duration // the pace before the last restart; 0 for unknown
+	ratio               float32
+	before              time.Duration // the interval before the last restart; 0 if unknown
 }
 
-// beat takes a newer beat. What was seen of the one before it becomes a shape: the dead, who make no beat any more, add none.
-func (d *direct) beat(incarnation uint64, b mark, share int) (shaped bool) {
+// beat records a newer heartbeat, and reports whether it stored the pending ratio. A ratio is
+// stored only once a newer heartbeat follows it, so dead peers contribute none.
+func (d *direct) beat(incarnation uint64, b mark, share int) (stored bool) {
 	if incarnation != d.incarnation || b.sequence <= d.last.sequence {
 		d.restart()
 		d.incarnation = incarnation
 	}
 	if d.met > 0 && b.sequence > d.met {
-		d.add(d.shape, share)
-		d.met, shaped = 0, true
+		d.add(d.ratio, share)
+		d.met, stored = 0, true
 	}
 	if d.first.sequence == 0 {
 		d.first, d.middle = b, b
@@ -52,59 +54,62 @@ func (d *direct) beat(incarnation uint64, b mark, share int) (shaped bool) {
 	if d.last = b; b.sequence-d.middle.sequence >= spanBeats {
 		d.first, d.middle = d.middle, b
 	}
-	return shaped
+	return stored
 }
 
-// restart forgets all but the shapes, and the pace as it was: that of a program that goes on is most likely the same.
+// restart resets d but keeps the ratios and the interval, which a restarted program is likely to
+// repeat.
 func (d *direct) restart() {
 	before := d.before
 	if pace, known := d.pace(); known {
 		before = pace
 	}
-	*d = direct{shapes: d.shapes, before: before}
+	*d = direct{ratios: d.ratios, before: before}
 }
 
-// pace is how far apart the peer's beats are made, once that is known.
+// pace returns the interval at which the peer produces heartbeats, if it is known.
 func (d *direct) pace() (pace time.Duration, known bool) {
 	beats := d.last.sequence - d.first.sequence
-	if d.first.sequence == 0 || beats < spanLeast {
+	if d.first.sequence == 0 || beats < minSpan {
 		return 0, false
 	}
-	return (d.last.made - d.first.made) / time.Duration(beats), true //nolint:gosec // at most the length of a ladder
+	return (d.last.made - d.first.made) / time.Duration(beats), true //nolint:gosec // at most the length of a hash chain
 }
 
-// shapes are ages divided by a pace, oldest first, with the largest of them. They are not to be copied to another place.
-type shapes struct {
-	list []float32
-	near [leastShare]float32 // what list is of until it has been longer, as where peers are few
-	top  float32             // 0 without any
+// ratios holds ages divided by a heartbeat interval, oldest first. It must not be copied elsewhere,
+// because list may point into inline.
+type ratios struct {
+	list   []float32
+	inline [minShare]float32 // initial storage for list
+	top    float32           // the largest ratio; 0 if none
 }
 
-// add keeps at most share.
-func (s *shapes) add(shape float32, share int) {
+// add appends a ratio and keeps only the latest share.
+func (s *ratios) add(ratio float32, share int) {
 	if s.list == nil {
-		s.list = s.near[:0]
+		s.list = s.inline[:0]
 	}
 	if old := len(s.list) + 1 - share; old > 0 {
 		s.list = slices.Delete(s.list, 0, old)
 	}
-	s.list = append(s.list, shape)
+	s.list = append(s.list, ratio)
 	s.top = slices.Max(s.list)
 }
 
-// Beat says that a newer beat of a peer came, and when it was made.
+// Beat records a peer's newer heartbeat and the time when it was produced.
 func (d *Detector) Beat(id pki.ID, incarnation, sequence uint64, made time.Time) {
 	if d.began.IsZero() {
 		d.began = made
 	}
-	at := d.place(id)
+	at := d.track(id)
 	p := &d.peers[at].direct
-	if p.beat(incarnation, mark{made.Sub(d.began), sequence}, max(leastShare, ringSamples/max(1, d.direct.peers))) {
-		d.direct.note(at, &p.shapes)
+	if p.beat(incarnation, mark{made.Sub(d.began), sequence}, max(minShare, maxRatios/max(1, d.direct.peers))) {
+		d.direct.note(at, &p.ratios)
 	}
 }
 
-// Met says that a peer was met by chance, not because it was doubted, and how old its newest beat was then by its own word.
+// Met records the heartbeat age that a peer reported about itself in a routine call. Answers to
+// probes of a suspect must not be recorded.
 func (d *Detector) Met(id pki.ID, sequence uint64, age, declared time.Duration) {
 	at, known := d.index[id]
 	if !known {
@@ -112,24 +117,25 @@ func (d *Detector) Met(id pki.ID, sequence uint64, age, declared time.Duration) 
 	}
 	p := &d.peers[at].direct
 	if pace, known := p.pace(); known && sequence == p.last.sequence {
-		p.met, p.shape = sequence, float32(float64(age)/float64(d.atLeast(pace, declared)))
+		p.met, p.ratio = sequence, float32(float64(age)/float64(d.atLeast(pace, declared)))
 	}
 }
 
-// Fell says that a peer was convicted: how old it was then is nobody's pace.
+// Fell records that a peer was declared dead, so that the outage is not measured as an interval.
 func (d *Detector) Fell(id pki.ID) {
 	if at, known := d.index[id]; known {
 		d.peers[at].direct.restart()
 	}
 }
 
-// Direct is how old a peer's newest beat may be by its own word. No delay of gossip is in that, so it is far less than an age may be
-// that came by others. The plain rule has none.
+// Direct returns the threshold for a heartbeat age that the peer reports itself. Such an age
+// includes no gossip delay, so this is much lower than the threshold for gossiped ages. Under the
+// basic rule, it is infinite.
 func (d *Detector) Direct(id pki.ID, declared time.Duration) time.Duration {
 	if d.cfg.Strict {
 		return forever
 	}
-	stretch := d.direct.stretched(d, firstDirect, leastDirect, directFactor)
+	stretch := d.direct.tolerance(d, initialDirect, minDirect, directFactor)
 	floor, before := directFloor*d.cfg.Least, time.Duration(0)
 	if at, known := d.index[id]; known {
 		p := &d.peers[at].direct
@@ -138,13 +144,14 @@ func (d *Detector) Direct(id pki.ID, declared time.Duration) time.Duration {
 		}
 		before = p.before
 	}
-	return max(floor, times(before, stretch), times(d.atLeast(0, declared), max(firstDirect, stretch)))
+	return max(floor, times(before, stretch), times(d.atLeast(0, declared), max(initialDirect, stretch)))
 }
 
-// atLeast is a pace, or what the peer declares where that is longer: it may rest for so long whenever it likes.
+// atLeast returns the longer of pace and the declared interval, which a peer may always use in
+// full.
 func (d *Detector) atLeast(pace, declared time.Duration) time.Duration {
 	if declared <= 0 {
 		declared = d.cfg.Period
 	}
-	return max(pace, declared, leastPace)
+	return max(pace, declared, minPace)
 }

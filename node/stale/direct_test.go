@@ -11,7 +11,7 @@ var dawn = time.Unix(1_800_000_000, 0)
 
 // beats tells a detector of beats of a peer, a gap apart, and after each the age at which the peer was met.
 func beats(d *Detector, peer, n int, gap, age time.Duration) {
-	at := d.peers[d.place(id(peer))].direct.last
+	at := d.peers[d.track(id(peer))].direct.last
 	for i := range n {
 		sequence := at.sequence + uint64(i) + 1
 		d.Beat(id(peer), 1, sequence, dawn.Add(time.Duration(sequence)*gap))
@@ -26,7 +26,7 @@ func TestTruePaceIsOfBeatsWhateverWasMissed(t *testing.T) {
 			d.Beat(id(1), 7, s, dawn.Add(time.Duration(s)*4*time.Second))
 			at := &d.peers[0].direct
 			pace, known := at.pace()
-			if want := s-5 >= spanLeast; known != want || known && pace != 4*time.Second {
+			if want := s-5 >= minSpan; known != want || known && pace != 4*time.Second {
 				t.Fatalf("every %d. beat, at %d: pace %s, known %v", step, s, pace, known)
 			}
 			if span := at.last.sequence - at.first.sequence; span >= 2*spanBeats+step {

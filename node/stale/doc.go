@@ -33,7 +33,10 @@
 //
 // Three rules limit the influence of malicious members. The tolerance factor ignores the 10% of
 // peers with the largest ratios, so a few deliberately slow peers cannot raise the threshold. Each
-// peer has its own quota of stored ratios, so frequent heartbeats displace only that peer's history.
-// An age reported by a third party is sampled only if it arrived in response to the observer's own
-// call, and only as the median of several reports.
+// peer has its own quota of stored ratios, so frequent heartbeats displace only that peer's
+// history. An age reported by a third party is sampled only if it arrived in response to the
+// observer's own call, and only as the median of several reports.
+//
+// The package also dampens flapping; see [Past]. It only computes: it must not perform I/O, read a
+// clock or change a peer's state. Package liveness acts on its results.
 package stale

@@ -8,33 +8,34 @@ import (
 )
 
 const (
-	paceSamples = 32 // completed ages a peer's own pace is the median of
-	paceLeast   = 8  // of them before the median counts
-	leastPace   = 10 * time.Millisecond
+	paceSamples    = 32 // number of samples over which a peer's interval is the median
+	minPaceSamples = 8  // samples needed before the median is used
+	minPace        = 10 * time.Millisecond
 )
 
-// A pace is what the completed ages of one peer say. The zero value knows nothing.
+// A pace holds the samples of one peer and its typical heartbeat interval. The zero value is ready
+// to use.
 //
-//  1. ages[:count] are the latest, in seconds; the oldest of them is overwritten next.
-//  2. order[:count] are their places, the smallest age first.
-//  3. own is the upper median of the ages, at least leastPace.
+//   - ages[:count] is a ring of the latest samples, in seconds.
+//   - order[:count] holds their indexes, sorted by age.
+//   - own is their upper median, but at least minPace.
 type pace struct {
 	id     pki.ID
 	own    time.Duration
 	count  uint8
 	next   uint8
-	shapes // ages divided by the own pace before them
+	ratios // each sample divided by the value of own before it
 	order  [paceSamples]uint8
 	ages   [paceSamples]float32
 	direct direct
 }
 
-// settled tells whether there are ages enough for the own pace to count.
-func (p *pace) settled() bool { return p.count >= paceLeast }
+// settled reports whether there are enough samples to use own.
+func (p *pace) settled() bool { return p.count >= minPaceSamples }
 
-// complete takes a completed age, and keeps at most share shapes. An age before the pace has settled has no shape, since there
-// is nothing to divide it by but what the peer says of itself.
-func (p *pace) complete(age time.Duration, share int) {
+// addSample records a sample and keeps at most share ratios. It stores no ratio until the interval
+// has settled, because the only divisor would be the peer's own declaration.
+func (p *pace) addSample(age time.Duration, share int) {
 	if p.settled() {
 		p.add(float32(float64(age)/float64(p.own)), share)
 	}
@@ -44,7 +45,7 @@ func (p *pace) complete(age time.Duration, share int) {
 	p.ages[p.next] = float32(age.Seconds())
 	p.place(p.next)
 	p.next = (p.next + 1) % paceSamples
-	p.own = max(leastPace, time.Duration(float64(p.ages[p.order[p.count/2]])*float64(time.Second)))
+	p.own = max(minPace, time.Duration(float64(p.ages[p.order[p.count/2]])*float64(time.Second)))
 }
 
 func (p *pace) place(slot uint8) {

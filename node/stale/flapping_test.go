@@ -28,9 +28,9 @@ func TestReturn(t *testing.T) {
 func TestThirdFallWaits(t *testing.T) {
 	start := time.Unix(1e9, 0)
 	for _, c := range []struct {
-		own     time.Duration
-		falls   []float64 // seconds
-		waiting float64   // seconds after the last, rounded up
+		own      time.Duration
+		failures []float64 // seconds
+		waiting  float64   // seconds after the last, rounded up
 	}{
 		{time.Second, []float64{0}, 0},
 		{time.Second, []float64{0, 1}, 0},
@@ -45,19 +45,19 @@ func TestThirdFallWaits(t *testing.T) {
 	} {
 		var p Past
 		var last time.Time
-		for _, f := range c.falls {
+		for _, f := range c.failures {
 			last = start.Add(seconds(f))
 			p.Fell(last, last, Silent, c.own)
 		}
 		wait := max(0, p.Until().Sub(last))
 		if got := math.Ceil(wait.Seconds()); got != c.waiting {
-			t.Errorf("falls at %v: it waits %s, want %vs", c.falls, wait, c.waiting)
+			t.Errorf("falls at %v: it waits %s, want %vs", c.failures, wait, c.waiting)
 		}
 		if wait > 0 && (p.Returns(last.Add(wait-1)) || !p.Held(last.Add(wait-1))) {
-			t.Errorf("falls at %v: it is back before its wait is over", c.falls)
+			t.Errorf("falls at %v: it is back before its wait is over", c.failures)
 		}
 		if p.Held(last.Add(wait)) || !p.Returns(last.Add(wait)) {
-			t.Errorf("falls at %v: it is held longer than its wait", c.falls)
+			t.Errorf("falls at %v: it is held longer than its wait", c.failures)
 		}
 	}
 }
@@ -74,7 +74,7 @@ func TestStoppedInTurnsIsNotShownAsWell(t *testing.T) {
 		}
 		now = now.Add(time.Second)
 	}
-	if wait := p.Until().Sub(now); wait > 4*leastHalfLife {
+	if wait := p.Until().Sub(now); wait > 4*minHalfLife {
 		t.Errorf("after it is well it waits another %s", wait)
 	}
 }
