@@ -6,17 +6,18 @@ import (
 	"time"
 )
 
-// An assignment says which group each peer of a list is in. The list is sorted by distance.
+// An assignment gives the group number of each peer in a list that is sorted by distance.
 //
-//  1. Numbers begin with 0, none is left out, and a lower one has the smaller mean distance.
+// Groups are numbered from 0 without gaps, in order of increasing mean distance.
 type assignment []int
 
-// nobody is the group of a peer that has none yet.
-const nobody = -1
+// noGroup is the group number of a peer that has not been assigned yet.
+const noGroup = -1
 
-// FloorOf is the standard deviation of log latency that is believed of every group of these peers: Floor, or where round
-// trips scatter so much that distances are less certain, the standard error of the distance of the middle one of the peers. That
-// is about 1.7 ln(median / distance) / sqrt(round trips), with what is waited for in both.
+// FloorOf returns the minimum standard deviation of log latency to assume for a group of these
+// peers. It is the median standard error of their log distances, clamped to between Floor and
+// MaxFloor, so jitter raises it. The standard error is about 1.7 ln(median / distance) /
+// sqrt(samples), with the offset from [WaitingOf] added to both RTTs.
 func FloorOf(peers []Peer) float64 {
 	var errors []float64
 	for _, p := range peers {
@@ -32,7 +33,7 @@ func FloorOf(peers []Peer) float64 {
 	return min(max(Floor, errors[(len(errors)-1)/2]), MaxFloor)
 }
 
-// assign cuts the peers into the best partition.
+// assign returns the best partition of peers.
 func (r *Room) assign(peers []Peer, floor float64) assignment {
 	logs := make([]float64, len(peers))
 	for i, p := range peers {
@@ -55,7 +56,7 @@ func (a assignment) groups() int {
 	return n
 }
 
-// labels are the mean distances of the groups.
+// labels returns the mean distance of each group.
 func (a assignment) labels(peers []Peer) []time.Duration {
 	sums, sizes := make([]time.Duration, a.groups()), make([]time.Duration, a.groups())
 	for i, group := range a {
@@ -70,12 +71,13 @@ func (a assignment) labels(peers []Peer) []time.Duration {
 	return sums
 }
 
-// meanLogs are the means of the groups' log distances: infinite where nobody is in a group, none where nobody is in any.
+// meanLogs returns the mean log distance of each group, or infinity for an empty group. It returns
+// nil if no peer has a group.
 func (a assignment) meanLogs(peers []Peer, groups int) []float64 {
 	sums, sizes := make([]float64, groups), make([]float64, groups)
 	any := false
 	for i, group := range a {
-		if group != nobody {
+		if group != noGroup {
 			sums[group] += peers[i].log()
 			sizes[group]++
 			any = true
@@ -104,7 +106,7 @@ func nearest(means []float64, x float64) int {
 	return best
 }
 
-// numbered gives the groups that have members the numbers of invariant 1.
+// numbered renumbers the nonempty groups from 0, in order of increasing mean distance.
 func (a assignment) numbered(peers []Peer) assignment {
 	labels := a.labels(peers)
 	var held []int
@@ -125,7 +127,7 @@ func (a assignment) numbered(peers []Peer) assignment {
 	return out
 }
 
-// uncertainties are the means of what the groups' distances are uncertain by.
+// uncertainties returns the mean standard error of the distances in each group.
 func (a assignment) uncertainties(peers []Peer) []float64 {
 	sums, sizes := make([]float64, a.groups()), make([]float64, a.groups())
 	for i, group := range a {
@@ -138,8 +140,8 @@ func (a assignment) uncertainties(peers []Peer) []float64 {
 	return sums
 }
 
-// merged makes one of neighbours whose labels differ by less than Alike, or by less than so many times their uncertainty, until
-// none do.
+// merged repeatedly merges adjacent groups whose labels differ by less than Alike, or by less than
+// times their combined uncertainty.
 func (a assignment) merged(peers []Peer, times float64) assignment {
 	out := slices.Clone(a)
 	for {
@@ -162,7 +164,8 @@ func (a assignment) merged(peers []Peer, times float64) assignment {
 	}
 }
 
-// cost is the sum of the squared differences to the means of the groups, whether or not these are stretches of the line, with their sizes.
+// cost returns the sum of the squared differences from the group means, and the group sizes. The
+// groups need not be contiguous.
 func (a assignment) cost(peers []Peer) (cost float64, size []int) {
 	means, size := a.meanLogs(peers, a.groups()), make([]int, a.groups())
 	for i, group := range a {
@@ -173,22 +176,22 @@ func (a assignment) cost(peers []Peer) (cost float64, size []int) {
 	return cost, size
 }
 
-// variance is what is believed of every group.
+// variance returns the variance that is assumed for every group.
 func (a assignment) variance(peers []Peer, floor float64) float64 {
 	cost, _ := a.cost(peers)
 	return variance(cost, len(peers), floor)
 }
 
-// criterion is that of the partition where a variance is believed of every group.
+// criterion scores the assignment, assuming the variance v for every group. Lower is better.
 func (a assignment) criterion(peers []Peer, v float64) float64 {
 	cost, size := a.cost(peers)
 	return criterionAt(size, cost, v)
 }
 
-// strays tells for each peer whether it lies outside its group, the others of it, by more than strayFloors. One that is
-// alone is the group.
+// strays reports for each peer whether it is more than strayFloors floors away from the rest of its
+// group. The only member of a group is never a stray.
 func (a assignment) strays(peers []Peer, floor float64) []bool {
-	members := make([][]int, a.groups()) // nearest first, as the peers are
+	members := make([][]int, a.groups()) // nearest first, like peers
 	for i, group := range a {
 		members[group] = append(members[group], i)
 	}
@@ -205,13 +208,14 @@ func (a assignment) strays(peers []Peer, floor float64) []bool {
 	return out
 }
 
-// same tells whether two assignments keep together and apart the same peers, as far as those that count are concerned.
+// same reports whether a and b group the peers identically, ignoring group numbers and the peers
+// for which counts returns false.
 func (a assignment) same(b assignment, counts func(int) bool) bool {
-	there, back := slices.Repeat([]int{nobody}, a.groups()), slices.Repeat([]int{nobody}, b.groups())
+	there, back := slices.Repeat([]int{noGroup}, a.groups()), slices.Repeat([]int{noGroup}, b.groups())
 	for i := range a {
 		if to, from := there[a[i]], back[b[i]]; to == b[i] && from == a[i] || !counts(i) {
 			continue
-		} else if to != nobody || from != nobody {
+		} else if to != noGroup || from != noGroup {
 			return false
 		}
 		there[a[i]], back[b[i]] = b[i], a[i]
@@ -219,7 +223,8 @@ func (a assignment) same(b assignment, counts func(int) bool) bool {
 	return true
 }
 
-// movedBetween tells for each peer whether it is not in what became of most of its group. Groups that became one moved nobody.
+// movedBetween reports for each peer whether it was separated from the largest part of its old
+// group. Merging groups moves no peer.
 func movedBetween(from, to assignment) []bool {
 	common := make([][]int, from.groups())
 	for i, group := range from {

@@ -10,39 +10,45 @@ import (
 )
 
 const (
-	// Alike is the difference of two labels below which neighbouring groups are one.
+	// Alike is the difference between labels below which adjacent groups are merged.
 	Alike = 100 * time.Microsecond
-	// Two groups are one, too, whose labels differ by less than so many times what the distances of both are uncertain by. A new
-	// partition must be surer than one that stands: else groups would come and go.
+	// Groups are also merged if their labels differ by less than these multiples of their combined
+	// uncertainty. A new partition must meet a stricter bound than the current one, so that groups
+	// do not flap.
 	surelyApart = 3
 	stillApart  = 2
-	// MaxWaiting bounds what is added to distances: more would make one of regions that are near each other.
+	// MaxWaiting bounds the offset added to distances. A larger one would merge nearby regions.
 	MaxWaiting = 10 * time.Millisecond
-	// Strong is by how much a new partition's criterion must be less than the old one's to take its place.
+	// Strong is the margin by which a new partition must beat the current one to replace it.
 	Strong = 6
-	// strayRounds is for how many rounds in a row a peer must lie outside its group to be moved without that.
+	// strayRounds is the number of consecutive rounds after which a peer outside its group is moved
+	// regardless of Strong.
 	strayRounds = 3
-	// strayFloors is how many floors outside that is.
+	// strayFloors is the distance, in floors, at which a peer is outside its group.
 	strayFloors = 2
 )
 
-// A Peer is one that was measured.
+// A Peer is a peer's ID and RTT estimate.
 type Peer struct {
 	ID pki.ID
 	Estimate
 }
 
-// log is the peer's place on the line that is cut into groups: the logarithm in milliseconds of its distance and of what is waited for.
+// log returns the value by which the peer is clustered: the logarithm of its distance plus the
+// offset, in milliseconds.
 func (p Peer) log() float64 { return p.logOf(p.Distance) }
 
 func (p Peer) logOf(d time.Duration) float64 {
-	return math.Log(float64(d+p.waiting) / float64(time.Millisecond))
+	return math.Log(float64(d+p.offset) / float64(time.Millisecond))
 }
 
-// WaitingOf is what is added to the distances of peers before they are compared: what makes a spread as large as that of near peers' round
-// trips no more than Floor. What near peers' round trips differ by is waiting, for a processor as a rule, and it is no shorter on the
-// way to others: where it is milliseconds, distances of milliseconds are as good as equal, and remain far from hundreds. It is that of the
-// middle one of the three nearest, and at most MaxWaiting. The peers are sorted, nearest first.
+// WaitingOf returns the offset to add to distances before comparing them. peers must be sorted,
+// nearest first.
+//
+// The RTTs of nearby peers vary mostly because of scheduling delays, which affect all paths alike.
+// The offset reduces the median spread of the three nearest peers to Floor on the log scale, and is
+// at most MaxWaiting. If delays take milliseconds, distances of a few milliseconds thus compare as
+// equal, but remain distinct from distances of hundreds.
 func WaitingOf(peers []Peer) time.Duration {
 	var spreads []time.Duration
 	for _, p := range peers[:min(len(peers), 3)] {
@@ -55,19 +61,19 @@ func WaitingOf(peers []Peer) time.Duration {
 	return min(time.Duration(float64(spreads[(len(spreads)-1)/2])/Floor), MaxWaiting)
 }
 
-// uncertainty is the standard error of the distance, estimated by how far the median of the round trips lies above it: 1.7 times that, by
-// the root of their number. It is large where a near peer's round trips are mostly waiting for a processor.
+// uncertainty estimates the standard error of the distance as 1.7 (median - distance) /
+// sqrt(samples). It is large if a nearby peer's RTTs consist mostly of scheduling delay.
 func (p Peer) uncertainty() float64 {
 	return 1.7 * float64(p.Median-p.Distance) / math.Sqrt(float64(p.N))
 }
 
-// A Group is the peers that are about as far away as each other.
+// A Group is a set of peers with similar RTTs.
 type Group struct {
 	Label   time.Duration // mean distance of the members
 	Members []Peer        // nearest first
 }
 
-// LabelMS is the label in milliseconds with two significant digits, as people and programs are told it.
+// LabelMS returns the label as it is reported: in milliseconds, with two significant digits.
 func (g Group) LabelMS() float64 { return significant(float64(g.Label) / float64(time.Millisecond)) }
 
 func significant(x float64) float64 {
@@ -76,79 +82,84 @@ func significant(x float64) float64 {
 	}
 	unit := math.Pow(10, math.Floor(math.Log10(x))-1)
 	if unit < 1 {
-		return math.Round(x/unit) / math.Round(1/unit) // so that 0.29 is 0.29
+		return math.Round(x/unit) / math.Round(1/unit) // so that 0.29 is exactly 0.29
 	}
 	return math.Round(x/unit) * unit
 }
 
-// Letter names the group at a place of a list that begins with the farthest: A is the nearest.
+// Letter returns the name of the group at the given index in a list sorted farthest first. The
+// nearest group is A.
 func Letter(place, groups int) string { return "ABCDEFGH"[groups-1-place : groups-place] }
 
-// A Change is what a round did to the partition.
+// A Change describes how an update changed the partition.
 type Change struct {
-	Regrouped bool     // peers that were together are not any more, or the other way round
-	Moved     []pki.ID // those that left what became of most of their group
+	Regrouped bool     // some peers were separated or brought together
+	Moved     []pki.ID // peers that were separated from the largest part of their group
 }
 
-// A Grouping remembers the partition of one round for the next.
+// A Grouping keeps the partition from one round to the next.
 //
-//  1. of has exactly the peers that had Enough round trips in the last round, each with a group below groups.
-//  2. strays has only peers of of.
+//   - of holds exactly the peers that had Enough samples in the last round, each with a group
+//     number below groups.
+//   - Every peer in strays is also in of.
 type Grouping struct {
-	of     map[pki.ID]int
-	groups int
-	floor  float64        // of the last round
-	strays map[pki.ID]int // rounds in a row that a peer has lain outside its group
-	room   *Room
+	of      map[pki.ID]int
+	groups  int
+	floor   float64        // of the last round
+	strays  map[pki.ID]int // consecutive rounds in which a peer was outside its group
+	scratch *Room
 }
 
-// NewGrouping remembers nothing. It works in the room that is given, or where that is nil in one of its own.
+// NewGrouping returns an empty Grouping that uses the scratch space r, or its own if r is nil.
 func NewGrouping(r *Room) *Grouping {
 	if r == nil {
 		r = &Room{}
 	}
-	return &Grouping{of: map[pki.ID]int{}, strays: map[pki.ID]int{}, floor: Floor, room: r}
+	return &Grouping{of: map[pki.ID]int{}, strays: map[pki.ID]int{}, floor: Floor, scratch: r}
 }
 
-// Floor is the standard deviation that the last round believed of every group at least.
+// Floor returns the minimum standard deviation that the last round assumed for a group.
 func (g *Grouping) Floor() float64 { return g.floor }
 
-// Update groups the peers anew, farthest group first. The old partition stays unless the new one is better by Strong, or
-// brings home a peer that has lain outside its group for long. Peers with fewer round trips than Enough join the nearest group
-// and decide nothing; those without any are in no group. The list is sorted, nearest first.
+// Update regroups the peers and returns the groups, farthest first. It sorts peers in place,
+// nearest first.
+//
+// The current partition stays unless the new one is better by Strong, or moves a peer that has long
+// been outside its group. Peers with fewer than Enough samples join the nearest group without
+// affecting the partition. Peers without samples are in no group.
 func (g *Grouping) Update(peers []Peer) ([]Group, Change) {
 	slices.SortFunc(peers, nearer)
-	founding := peers
-	r := g.room
+	established := peers
+	r := g.scratch
 	if few := func(p Peer) bool { return p.N < Enough }; slices.ContainsFunc(peers, few) {
-		r.founding = slices.DeleteFunc(append(r.founding[:0], peers...), few)
-		founding = r.founding
+		r.established = slices.DeleteFunc(append(r.established[:0], peers...), few)
+		established = r.established
 	}
-	waiting := WaitingOf(founding)
+	offset := WaitingOf(established)
 	for i := range peers {
-		peers[i].waiting = waiting
+		peers[i].offset = offset
 	}
-	for i := range founding {
-		founding[i].waiting = waiting
+	for i := range established {
+		established[i].offset = offset
 	}
-	floor := FloorOf(founding)
+	floor := FloorOf(established)
 	g.floor = floor
-	best := r.assign(founding, floor)
-	old, fresh := g.carried(founding), best.merged(founding, surelyApart)
+	best := r.assign(established, floor)
+	old, fresh := g.carried(established), best.merged(established, surelyApart)
 	next := fresh
-	if old != nil && !g.better(founding, old, fresh, floor, best.variance(founding, floor)) {
-		next = old.merged(founding, stillApart)
+	if old != nil && !g.better(established, old, fresh, floor, best.variance(established, floor)) {
+		next = old.merged(established, stillApart)
 	}
-	change := g.change(founding, old, next)
-	g.remember(founding, next)
-	return assemble(peers, founding, next), change
+	change := g.change(established, old, next)
+	g.remember(established, next)
+	return assemble(peers, established, next), change
 }
 
-// Room is what an Update works in. Groupings may share one in one goroutine.
+// Room is scratch space for [Grouping.Update]. Groupings in the same goroutine may share one.
 type Room struct {
-	founding []Peer
-	best     []float64
-	from     []int32
+	established []Peer
+	best        []float64
+	from        []int32
 }
 
 func nearer(a, b Peer) int {
@@ -158,12 +169,12 @@ func nearer(a, b Peer) int {
 	return a.ID.Compare(b.ID)
 }
 
-// carried is the old partition on the new distances. A peer that is new joins the group whose mean is nearest. It is nil where
-// nobody is known.
+// carried applies the previous partition to the new distances. A new peer joins the group with the
+// nearest mean. It returns nil if all peers are new.
 func (g *Grouping) carried(peers []Peer) assignment {
 	known := make(assignment, len(peers))
 	for i, p := range peers {
-		known[i] = nobody
+		known[i] = noGroup
 		if group, ok := g.of[p.ID]; ok {
 			known[i] = group
 		}
@@ -173,30 +184,31 @@ func (g *Grouping) carried(peers []Peer) assignment {
 		return nil
 	}
 	for i, p := range peers {
-		if known[i] == nobody {
+		if known[i] == noGroup {
 			known[i] = nearest(means, p.log())
 		}
 	}
 	return known.numbered(peers)
 }
 
-// better tells whether the fresh partition takes the old one's place, and counts rounds of strays. Both are judged by the variance of the best
-// one: where peers are together only because they are not surely apart, that they differ says nothing of how much the others may.
+// better reports whether fresh should replace old, and counts the rounds of strays. Both are scored
+// with v, the variance of the best unmerged partition. Groups that were merged only for lack of
+// certainty would otherwise inflate the variance of all the others.
 func (g *Grouping) better(peers []Peer, old, fresh assignment, floor, v float64) bool {
 	moved, strays := movedBetween(old, fresh), old.strays(peers, floor)
-	home := false
+	rehome := false
 	for i, p := range peers {
 		if !strays[i] {
 			delete(g.strays, p.ID)
 			continue
 		}
 		g.strays[p.ID]++
-		home = home || g.strays[p.ID] >= strayRounds && moved[i]
+		rehome = rehome || g.strays[p.ID] >= strayRounds && moved[i]
 	}
-	return home || fresh.criterion(peers, v)+Strong < old.criterion(peers, v)
+	return rehome || fresh.criterion(peers, v)+Strong < old.criterion(peers, v)
 }
 
-// change compares two partitions as far as they are about peers of the last round.
+// change compares two partitions, considering only the peers of the last round.
 func (g *Grouping) change(peers []Peer, old, next assignment) (c Change) {
 	if old == nil || old.same(next, func(i int) bool { _, known := g.of[peers[i].ID]; return known }) {
 		return Change{}
@@ -222,10 +234,10 @@ func (g *Grouping) remember(peers []Peer, a assignment) {
 	}
 }
 
-// assemble makes the groups that people see of the partition, with the peers that only join.
-func assemble(peers, founding []Peer, a assignment) []Group {
+// assemble builds the groups from the partition, and adds the peers that have too few samples.
+func assemble(peers, established []Peer, a assignment) []Group {
 	groups := make([]Group, a.groups())
-	means := a.meanLogs(founding, len(groups))
+	means := a.meanLogs(established, len(groups))
 	sizes := make([]int, len(groups))
 	for _, group := range a {
 		sizes[group]++
@@ -233,7 +245,7 @@ func assemble(peers, founding []Peer, a assignment) []Group {
 	for group, size := range sizes {
 		groups[group].Members = make([]Peer, 0, size)
 	}
-	for i, p := range founding { // nearest first, as they are
+	for i, p := range established { // already sorted nearest first
 		groups[a[i]].Members = append(groups[a[i]].Members, p)
 	}
 	for _, p := range peers {

@@ -6,19 +6,20 @@ import (
 )
 
 const (
-	// MaxGroups bounds the groups of a partition.
+	// MaxGroups is the maximum number of groups.
 	MaxGroups = 8
-	// Floor is the least standard deviation that is believed of a group's log latencies, about 10 % of the latency: closer
-	// ones are as good as equal.
+	// Floor is the minimum standard deviation assumed for a group's log latencies. Latencies within
+	// about 10% of each other count as equal.
 	Floor = 0.10
-	// MaxFloor bounds what jitter may raise the floor to: more would make one group of two that are a factor of two apart.
+	// MaxFloor bounds how far jitter can raise the floor. A higher floor would merge groups that
+	// are a factor of two apart.
 	MaxFloor = 0.25
 )
 
-// sums answers in constant time what a stretch of sorted values costs as one group: the sum of the squared distances to
-// their mean.
+// sums holds the prefix sums of sorted values, to compute the cost of a group in constant time. The
+// cost is the sum of the squared differences from the group's mean.
 type sums struct {
-	origin          float64 // taken from every value, so that the squares lose no digits
+	origin          float64 // subtracted from every value to preserve precision
 	values, squares []float64
 }
 
@@ -35,25 +36,25 @@ func newSums(sorted []float64) sums {
 	return s
 }
 
-// cost is that of the values from i up to, not including, j.
+// cost returns the cost of the values in [i, j) as one group.
 func (s sums) cost(i, j int) float64 {
 	sum := s.values[j] - s.values[i]
 	return max(0, s.squares[j]-s.squares[i]-sum*sum/float64(j-i))
 }
 
-// A layer is one step of the dynamic programme: best[j] is the least cost of the first j values in so many groups, and
-// from[j] is where the last of these groups begins.
+// A layer is one step of the dynamic program, for a fixed number of groups. best[j] is the lowest
+// cost of the first j values, and from[j] is where their last group begins.
 type layer struct {
 	best []float64
 	from []int32
 }
 
-// layers finds, for 1 up to k groups, the partitions of the values that cost least. Where the last group of the best partition of
-// the first j values begins never goes back as j grows, which halves the search at every step: k n log n instead of k n^2.
+// layers finds the cheapest partitions into 1 to k groups. The start of the last group never
+// decreases as j grows, so divide and conquer takes O(k n log n) instead of O(k n^2).
 func (s sums) layers(k int, r *Room) []layer {
 	n := len(s.values) - 1
 	out := make([]layer, k)
-	r.best, r.from = slices.Grow(r.best[:0], k*(n+1)), slices.Grow(r.from[:0], k*(n+1)) // each place that counts is written before it is read
+	r.best, r.from = slices.Grow(r.best[:0], k*(n+1)), slices.Grow(r.from[:0], k*(n+1)) // elements are written before they are read
 	best, from := r.best[:k*(n+1)], r.from[:k*(n+1)]
 	for g := range out {
 		out[g] = layer{best: best[g*(n+1):][:n+1], from: from[g*(n+1):][:n+1]}
@@ -68,8 +69,8 @@ func (s sums) layers(k int, r *Room) []layer {
 	return out
 }
 
-// fill finds best and from for every j in [low, high], knowing that the last group begins in [first, last]. The g groups
-// before take at least one value each.
+// fill computes best and from for every j in [low, high], given that the last group begins in
+// [first, last]. Each of the g earlier groups has at least one value.
 func (s sums) fill(before []float64, to layer, g, low, high, first, last int) {
 	if low > high {
 		return
@@ -88,7 +89,7 @@ func (s sums) fill(before []float64, to layer, g, low, high, first, last int) {
 	s.fill(before, to, g, j+1, high, at, last)
 }
 
-// ends walks back through the layers: where each of k groups ends, nearest first.
+// ends backtracks through the layers and returns the end of each of k groups, nearest first.
 func ends(layers []layer, k, n int) []int {
 	out := make([]int, k)
 	for g := k - 1; g >= 0; g-- {
@@ -98,8 +99,9 @@ func ends(layers []layer, k, n int) []int {
 	return out
 }
 
-// partition cuts sorted log latencies into groups, and returns where each ends, nearest first. Among all partitions into
-// the same number of groups it costs least; among the numbers it has the least criterion, and the smallest of equals.
+// partition splits sorted log latencies into groups and returns the end of each, nearest first. It
+// takes the cheapest partition for each number of groups, and chooses the one with the lowest
+// criterion. Ties go to fewer groups.
 func (r *Room) partition(sorted []float64, floor float64) []int {
 	n := len(sorted)
 	if n == 0 {
@@ -127,22 +129,23 @@ func sizes(ends []int) []int {
 	return out
 }
 
-// criterion is the Bayesian information criterion of a partition into groups of these sizes, whose squared distances to
-// their groups' means sum to cost: less is better. It is that of normal distributions with one standard deviation, at least floor:
+// criterion returns the Bayesian information criterion of a partition with the given group sizes
+// and cost. Lower is better. The model is normal distributions with a common standard deviation of
+// at least floor:
 //
 //	n ln v + cost / v + 2 sum(size ln(n / size)) + 3 k ln n, where v = max(cost / n, floor^2)
 //
-// The third term is what it takes to say which group each peer is in. Without it every cloud of points would fall in two.
-// The last charges a group for its mean, its share and its edge, as if each had a deviation of its own too: with a lesser price, one
-// site of few peers falls in two more often (draws_test.go).
+// The third term is the cost of encoding each peer's group. Without it, every cluster would be
+// split. The last term charges three parameters per group, as if each also had its own deviation.
+// With a lower penalty, a site with few peers is split more often (see draws_test.go).
 func criterion(sizes []int, cost, floor float64) float64 {
 	return criterionAt(sizes, cost, variance(cost, sum(sizes), floor))
 }
 
-// variance is what is believed of every group of n values.
+// variance returns the variance assumed for every group in a partition of n values.
 func variance(cost float64, n int, floor float64) float64 { return max(cost/float64(n), floor*floor) }
 
-// criterionAt is the same where a variance is believed.
+// criterionAt is like criterion, with a given variance.
 func criterionAt(sizes []int, cost, v float64) float64 {
 	n := float64(sum(sizes))
 	c := n*math.Log(v) + cost/v + 3*float64(len(sizes))*math.Log(n)

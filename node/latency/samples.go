@@ -1,4 +1,6 @@
-// Package latency estimates each peer's RTT from measurements and clusters peers into latency groups.
+// Package latency estimates each peer's RTT from measurements and clusters peers into latency
+// groups. It only computes: it must not perform I/O or read a clock. Package distance decides when
+// to measure and when to regroup.
 package latency
 
 import (
@@ -7,34 +9,35 @@ import (
 )
 
 const (
-	// Kept is how many round trips are remembered of a peer.
+	// Kept is the number of RTT samples stored per peer.
 	Kept = 20
-	// Fresh is for how long a round trip counts, where peers are measured more often than that.
+	// Fresh is how long a sample stays valid if peers are measured more often than that.
 	Fresh = 5 * time.Minute
-	// Enough is how many round trips make an estimate that may found or move groups. One on fewer is provisional.
+	// Enough is the number of samples that an estimate needs to affect the partition. An estimate
+	// from fewer is provisional.
 	Enough = 3
 )
 
-// A Sample is one round trip.
+// A Sample is one RTT measurement.
 type Sample struct {
 	At  time.Time
 	RTT time.Duration
 }
 
-// Samples are the last round trips to one peer, at most Kept. The zero Samples are empty.
+// Samples holds the latest Kept samples of one peer. The zero value is empty.
 type Samples struct {
-	began   time.Time // when the first came
+	began   time.Time // time of the first sample
 	ring    [Kept]sample
 	next, n uint8
 }
 
-// A sample is a Sample in half of the room: a node keeps thousands.
+// A sample is a Sample in half the memory, because a node stores thousands.
 type sample struct {
 	at  time.Duration // since began
 	rtt time.Duration
 }
 
-// Add takes one more, which pushes out the oldest. One that is not above zero measures nothing and is not taken.
+// Add records a sample, replacing the oldest if s is full. It ignores an RTT that is not positive.
 func (s *Samples) Add(at time.Time, rtt time.Duration) {
 	if rtt <= 0 {
 		return
@@ -47,7 +50,7 @@ func (s *Samples) Add(at time.Time, rtt time.Duration) {
 	s.n = min(s.n+1, Kept)
 }
 
-// Since gives those that are not older than a time, oldest first.
+// Since returns the samples taken at or after t, oldest first.
 func (s *Samples) Since(t time.Time) []Sample {
 	out := make([]Sample, 0, s.n)
 	for i := range s.n {
@@ -58,7 +61,7 @@ func (s *Samples) Since(t time.Time) []Sample {
 	return out
 }
 
-// Count tells how many are not older than a time.
+// Count returns the number of samples taken at or after since.
 func (s *Samples) Count(since time.Time) (n int) {
 	after := since.Sub(s.began)
 	for _, one := range s.ring[:s.n] {
@@ -69,19 +72,19 @@ func (s *Samples) Count(since time.Time) (n int) {
 	return n
 }
 
-// An Estimate is what the round trips to a peer say. Distance stands for the path: a fifth of the round trips were as short,
-// so that pauses of either side do not move it. Median and P99 stand for path and load together.
+// An Estimate summarizes the RTTs to a peer. Distance is the 20th percentile, which reflects the
+// network path and is unaffected by pauses at either end. Median and P99 also reflect load.
 type Estimate struct {
-	N        int // round trips that it stands on; 0 for none
+	N        int // number of samples
 	Distance time.Duration
 	Median   time.Duration
 	P99      time.Duration
-	Spread   time.Duration // half of what lies between a fifth and four fifths of them
+	Spread   time.Duration // half the range from the 20th to the 80th percentile
 
-	waiting time.Duration // WaitingOf the peers that it is compared with
+	offset time.Duration // WaitingOf the peers that it is compared with
 }
 
-// Estimate is made of the round trips that are not older than a time.
+// Estimate summarizes the samples taken at or after since.
 func (s *Samples) Estimate(since time.Time) Estimate {
 	var sorted [Kept]time.Duration
 	n, after := 0, since.Sub(s.began)
@@ -100,7 +103,7 @@ func (s *Samples) Estimate(since time.Time) Estimate {
 	return e
 }
 
-// rank is the smallest value that so many of a hundred do not exceed (nearest rank). The values are sorted.
+// rank returns a percentile of sorted values, by the nearest-rank method.
 func rank(sorted []time.Duration, percent int) time.Duration {
 	return sorted[(len(sorted)*percent+99)/100-1]
 }
