@@ -11,55 +11,57 @@ import (
 )
 
 const (
-	regroupedAtOnce = 32          // peers measured: for each so many more groups wait for a round more
-	roundsApart     = time.Second // between two rounds, when peers are measured for the first time, for each placedAtOnce that were measured
-	placedAtOnce    = 4
-	placedSlower    = 32 // peers measured, for each of which after the first that time is as long once more
-	maxNamed        = 8  // peers that one text names
+	peersPerRound    = 32          // measured peers per extra round between regroupings
+	delayUnit        = time.Second // unit of the delay before a newly measured peer is grouped
+	peersPerUnit     = 4           // measured peers per extra unit of that delay
+	peersPerMultiple = 32          // the delay is multiplied by the number of measured peers divided by this
+	maxNamed         = 8           // peers named in one message
 )
 
-// A Group is the peers that are about as far away as each other, as of the last round.
+// A Group is a latency group as of the last round.
 type Group struct {
 	Letter  string  // A is the nearest
 	Label   float64 // milliseconds, two significant digits
 	Members []Member
 }
 
-// A Member is one peer of a group, with its distance of the last round.
+// A Member is a peer in a group, with its RTT estimate from the last round.
 type Member struct {
 	ID       pki.ID
 	Name     string
 	Distance time.Duration
 }
 
-// A Path is how far away one peer is, and how that is known.
+// A Path is the RTT estimate for one peer, with the samples behind it.
 type Path struct {
 	latency.Estimate
-	Samples []latency.Sample // that count, oldest first
-	Counts  time.Duration    // for how long one does
-	Group   string           // letter; empty without one
+	Samples []latency.Sample // the valid samples, oldest first
+	Counts  time.Duration    // how long a sample stays valid
+	Group   string           // the group's letter; empty if none
 }
 
-// NextRound is when Round is due.
+// NextRound returns when Round is due.
 func (t *Tracker) NextRound() time.Time { return t.nextRound }
 
-// Round has the order made again, of new groups where it is time. It says for people how the groups changed, and nothing where they did not.
+// Round marks the query order for rebuilding, and regroups the peers if that is due. It returns a
+// description of how the groups changed, or "" if they did not.
 //
-// Groups cost as much as there are peers, and few of many are measured between two rounds: the more there are, the fewer rounds make groups.
+// The more peers there are, the fewer rounds regroup: the cost grows with their number, while a
+// smaller share of them has new samples.
 func (t *Tracker) Round(now time.Time) (change string) {
 	t.nextRound = now.Add(t.cfg.Rebuild)
 	if !now.Before(t.nextGroups) {
 		change = t.regroup(now)
-		t.nextGroups = now.Add(t.cfg.Rebuild * time.Duration(1+len(t.paths)/regroupedAtOnce))
+		t.nextGroups = now.Add(t.cfg.Rebuild * time.Duration(1+len(t.paths)/peersPerRound))
 	}
 	t.PeersChanged()
 	return change
 }
 
-// regroup makes the groups, and forgets the paths to peers that the view no longer holds.
+// regroup recomputes the groups, and forgets the peers that are no longer in the view.
 func (t *Tracker) regroup(now time.Time) (change string) {
 	peers := t.cfg.Room.peers[:0]
-	for id := range t.paths { // in any order: each is judged alone, and Update sorts those that count
+	for id := range t.paths { // iteration order does not matter, because Update sorts
 		e := t.cfg.View.Get(id)
 		if e == nil {
 			delete(t.paths, id)
@@ -83,10 +85,10 @@ func (t *Tracker) regroup(now time.Time) (change string) {
 	return change
 }
 
-// regroupSoon has groups made soon for a peer that may join one. In a full view it is one of hundreds, most of which were not measured yet
-// either: they wait for a round.
+// regroupSoon schedules an early regrouping for a newly measured peer. In a full view, where
+// hundreds of peers are still unmeasured, it waits for a regular round.
 func (t *Tracker) regroupSoon(now time.Time) {
-	in := placedIn(len(t.paths))
+	in := regroupDelay(len(t.paths))
 	if t.cfg.View.Full() {
 		in = max(in, t.cfg.Rebuild)
 	}
@@ -94,12 +96,13 @@ func (t *Tracker) regroupSoon(now time.Time) {
 	t.nextRound, t.nextGroups = earliest(t.nextRound, soon), earliest(t.nextGroups, soon)
 }
 
-// placedIn is in what time groups are made where a peer may join one, of so many that were measured.
-func placedIn(measured int) time.Duration {
-	return roundsApart * time.Duration(1+measured/placedAtOnce*max(1, measured/placedSlower))
+// regroupDelay returns how long a newly measured peer waits to be grouped, given the number of
+// measured peers.
+func regroupDelay(measured int) time.Duration {
+	return delayUnit * time.Duration(1+measured/peersPerUnit*max(1, measured/peersPerMultiple))
 }
 
-// Groups are those of the last round, farthest first, without the peers that have gone since.
+// Groups returns the groups of the last round, farthest first, without peers that have since gone.
 func (t *Tracker) Groups() (out []Group) {
 	for i, g := range t.groups {
 		group := Group{Letter: t.letter(i), Label: g.LabelMS()}
@@ -115,10 +118,10 @@ func (t *Tracker) Groups() (out []Group) {
 	return out
 }
 
-// Floor is the deviation of log latency that the groups stand on.
+// Floor returns the minimum standard deviation of log latency that the last round assumed.
 func (t *Tracker) Floor() float64 { return t.grouping.Floor() }
 
-// Paths are those to the peers of the view that were measured.
+// Paths returns the estimates for the measured peers in the view.
 func (t *Tracker) Paths(now time.Time) map[pki.ID]Path {
 	letters := map[pki.ID]string{}
 	for i, g := range t.groups {
@@ -129,17 +132,17 @@ func (t *Tracker) Paths(now time.Time) map[pki.ID]Path {
 	out := map[pki.ID]Path{}
 	for _, e := range t.cfg.View.Entries() {
 		if estimate := t.Estimate(now, e); estimate.N > 0 {
-			counts := t.counts(e)
-			out[e.ID] = Path{Estimate: estimate, Samples: t.paths[e.ID].samples.Since(now.Add(-counts)), Counts: counts, Group: letters[e.ID]}
+			sampleLife := t.sampleLife(e)
+			out[e.ID] = Path{Estimate: estimate, Samples: t.paths[e.ID].samples.Since(now.Add(-sampleLife)), Counts: sampleLife, Group: letters[e.ID]}
 		}
 	}
 	return out
 }
 
-// letter names a group of the last round by its place.
+// letter returns the name of the group at the given index in t.groups.
 func (t *Tracker) letter(place int) string { return latency.Letter(place, len(t.groups)) }
 
-// labels is the groups for people, nearest first.
+// labels formats the groups for a message, nearest first.
 func labels(groups []latency.Group) string {
 	var texts []string
 	for i, g := range slices.Backward(groups) {
@@ -148,7 +151,7 @@ func labels(groups []latency.Group) string {
 	return strings.Join(texts, ", ")
 }
 
-// names is peers for people, the first maxNamed by name.
+// names formats peers for a message, naming at most maxNamed of them.
 func (t *Tracker) names(ids []pki.ID) string {
 	var names []string
 	for _, id := range ids[:min(len(ids), maxNamed)] {

@@ -11,24 +11,24 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// A Place is one place of the query order, with what a caller needs to ask the peer there.
+// A Place is one position in the query order, with what a caller needs to call the peer.
 type Place struct {
 	ID               pki.ID
 	Name             string
-	Group            string  // letter; empty where the peer was never measured
+	Group            string  // the group's letter; empty if the peer is unmeasured
 	GroupLabel       float64 // milliseconds
-	Rank             int     // the group's place among the groups, the farthest being 0; order.Unmeasured without one
-	latency.Estimate         // of now
+	Rank             int     // the group's index, with the farthest at 0, or order.Unmeasured
+	latency.Estimate         // the current estimate
 	Addresses        []string
 	Services         []string
-	Serves           []string     // full names of the gRPC services on its Gossip port, ordered
+	Serves           []string     // full names of the gRPC services on its gossip port, sorted
 	Offers           []view.Offer // Serves and the unhealthy routes, with their properties
-	Features         uint32       // what it understands beyond the first version of the protocol
+	Features         uint32       // its feature flags
 	Tags             map[string]string
 	Relays           []view.Relay // where to connect if Addresses cannot be reached
 }
 
-// Order is the virtual query order of now: each eligible peer once.
+// Order returns the current virtual query order, which lists each eligible peer once.
 func (t *Tracker) Order(now time.Time) []Place {
 	if t.stale {
 		t.arrange()
@@ -52,20 +52,22 @@ func (t *Tracker) Order(now time.Time) []Place {
 	return places
 }
 
-// PeersChanged notes that other peers may be eligible now. The order is made when it is next looked at; until then this costs nothing.
+// PeersChanged records that the set of eligible peers may have changed. It is cheap, because the
+// order is rebuilt only when it is next read.
 func (t *Tracker) PeersChanged() { t.stale, t.moved, t.changed = true, true, true }
 
-// ContactsChanged notes that the order may say something else of the same peers.
+// ContactsChanged records that the member record of a peer in the order may have changed.
 func (t *Tracker) ContactsChanged() { t.changed = true }
 
-// Changed tells whether the order may be another than at the last call.
+// Changed reports whether the order may have changed since the last call.
 func (t *Tracker) Changed() bool {
 	changed := t.changed
 	t.changed = false
 	return changed
 }
 
-// Moves says for people who came into the order and who went since the last call, and nothing where none did.
+// Moves describes which peers entered or left the order since the last call, or returns "" if none
+// did.
 func (t *Tracker) Moves() string {
 	if !t.moved {
 		return ""
@@ -91,7 +93,7 @@ func (t *Tracker) Moves() string {
 	return text
 }
 
-// without are the IDs of a that are not in b, which is ordered.
+// without returns the IDs in a that are not in b, which must be sorted.
 func without(a, b []pki.ID) (out []pki.ID) {
 	for _, id := range a {
 		if _, there := slices.BinarySearchFunc(b, id, pki.ID.Compare); !there {
@@ -101,12 +103,12 @@ func without(a, b []pki.ID) (out []pki.ID) {
 	return out
 }
 
-// eligible tells whether a peer has a place in the order.
+// eligible reports whether a peer belongs in the query order.
 func eligible(e *view.Entry) bool {
 	return e != nil && e.Server() && e.State == view.Alive && !e.Unreachable
 }
 
-// arrange makes the order of the groups and of the peers that are there now. Those in no group come last.
+// arrange rebuilds the order from the groups and the eligible peers. Ungrouped peers come last.
 func (t *Tracker) arrange() {
 	t.stale = false
 	stacks := make([][]pki.ID, len(t.groups)+1)
@@ -133,7 +135,7 @@ func (t *Tracker) arrange() {
 	t.places = order.Append(order.Of(stacks[:last]), stacks[last])
 }
 
-// stack puts the members of each group in the order in which they came.
+// stack sorts the members of each group by when they were first seen.
 func (t *Tracker) stack(stacks [][]pki.ID) {
 	for _, s := range stacks {
 		slices.SortFunc(s, func(a, b pki.ID) int {

@@ -1,5 +1,8 @@
-// Package distance schedules RTT measurements and maintains the latency groups and the virtual
-// query order.
+// Package distance owns a node's RTT samples, latency groups and virtual query order, and decides
+// which peers to measure and when. The algorithms are in packages latency and order.
+//
+// The package is part of the state machine, so it must not perform I/O or read a clock. It reads
+// the view but must not modify it.
 package distance
 
 import (
@@ -15,56 +18,57 @@ import (
 // rebuildEvery is the default of Config.Rebuild.
 const rebuildEvery = 30 * time.Second
 
-// Config is what a Tracker works with.
+// Config holds the settings and dependencies of a [Tracker].
 type Config struct {
 	View    *view.View    // the peers; a Tracker only reads it
-	Random  *rand.Rand    // decides between equals
-	Rebuild time.Duration // between two rounds that make the order, and the groups unless there are many peers; zero for 30 s
-	Stacks  bool          // the members of a group stay in the order in which they came
-	Room    *Room         // nil for one of its own
+	Random  *rand.Rand    // breaks ties
+	Rebuild time.Duration // interval between rounds (see Tracker.Round); zero means 30 s
+	Stacks  bool          // keep the members of a group in order of arrival instead of shuffling
+	Room    *Room         // scratch space; nil allocates a private one
 }
 
-// A Room is memory that a call works in. Trackers may share one in one goroutine.
+// A Room is scratch space. Trackers in the same goroutine may share one.
 type Room struct {
 	grouping latency.Room
 	peers    []latency.Peer
 	turns    []turn
 }
 
-// A Tracker knows how far away the peers of a view are. Like the machine that it belongs to it has no clock, socket or goroutine.
+// A Tracker tracks the RTTs to the peers in a view. It is not safe for concurrent use.
 //
-//  1. paths has only peers that were in the view at the last round, or were asked or measured since.
-//  2. places follows from groups and from the view as it was when stale was last false.
+//   - paths holds only peers that were in the view at the last round, or were probed or measured
+//     since.
+//   - places reflects groups and the view as of when stale was last false.
 type Tracker struct {
 	cfg   Config
 	paths map[pki.ID]*path
 
-	takers    int    // peers that take turns in being visited
-	turns     []turn // the next of them
-	nextVisit time.Time
-	nextBusy  time.Time // a busy node measures no peer before
+	roundRobin int    // number of peers that are probed in round-robin order
+	turns      []turn // the next few of them
+	nextProbe  time.Time
+	nextBusy   time.Time // a busy node sends no probes before this time
 
 	grouping   *latency.Grouping
 	groups     []latency.Group // of the last round, farthest first
 	nextRound  time.Time
-	nextGroups time.Time // no round makes new groups before
+	nextGroups time.Time // no round regroups before this time
 
 	places  []order.Place[pki.ID]
 	stale   bool     // places may be out of date
-	changed bool     // the order may be another than when Changed last told
-	moved   bool     // the order may have other peers than listed
-	listed  []pki.ID // who was in the order when Moves last told, ordered
+	changed bool     // the order may have changed since the last call of Changed
+	moved   bool     // the peers in the order may differ from listed
+	listed  []pki.ID // the peers in the order at the last call of Moves, sorted
 }
 
-// A path is what is remembered of measuring one peer.
+// A path holds the measurement state of one peer.
 type path struct {
 	samples latency.Samples
-	asked   time.Time // by this node, or when the peer visited it
-	visited time.Time // by this node, over a connection that stays up for a while
-	asking  bool
+	probed  time.Time // last probe in either direction
+	dialed  time.Time // last probe by this node, whose connection stays open for a while
+	probing bool
 }
 
-// New makes a Tracker that has measured no peer. Its first round is due.
+// New returns a Tracker with no samples. Its first round is due immediately.
 func New(cfg Config, now time.Time) *Tracker {
 	if cfg.Rebuild <= 0 {
 		cfg.Rebuild = rebuildEvery
@@ -73,7 +77,7 @@ func New(cfg Config, now time.Time) *Tracker {
 		cfg.Room = &Room{}
 	}
 	return &Tracker{
-		cfg: cfg, paths: map[pki.ID]*path{}, nextVisit: now,
+		cfg: cfg, paths: map[pki.ID]*path{}, nextProbe: now,
 		grouping: latency.NewGrouping(&cfg.Room.grouping), nextRound: now, stale: true, moved: true,
 	}
 }
@@ -87,19 +91,19 @@ func (t *Tracker) path(id pki.ID) *path {
 	return p
 }
 
-// Answered takes the outcome of a Ping: the round trips, or none where the peer did not answer.
+// Answered records the result of a [Ping]. rtts is empty if the peer did not answer.
 func (t *Tracker) Answered(now time.Time, id pki.ID, rtts []time.Duration) {
-	t.path(id).asking = false
+	t.path(id).probing = false
 	if t.cfg.View.Get(id) != nil {
 		t.add(now, id, rtts)
 	}
 }
 
-// Visited takes round trips to a peer that visited this node, as timed on this side. This node need not visit it then: of two that are not
-// active peers of each other one does.
+// Visited records RTTs that this node measured during a peer's probe. That counts as this node's
+// own probe, so only one of two nodes that are not active peers has to dial the other.
 func (t *Tracker) Visited(now time.Time, id pki.ID, rtts []time.Duration) {
 	if e := t.cfg.View.Get(id); e != nil && measurable(e) {
-		t.path(id).asked = now
+		t.path(id).probed = now
 		t.add(now, id, rtts)
 	}
 }
@@ -109,31 +113,33 @@ func (t *Tracker) add(now time.Time, id pki.ID, rtts []time.Duration) {
 	for _, rtt := range rtts {
 		p.samples.Add(now, rtt)
 		if p.samples.Count(now.Add(-latency.Fresh)) == latency.Enough {
-			t.regroupSoon(now) // it can have a group of its own now
+			t.regroupSoon(now) // it now has enough samples to form a group
 		}
 	}
 }
 
-// Estimate is how far away a peer of the view is.
+// Estimate returns the RTT estimate for a peer in the view.
 func (t *Tracker) Estimate(now time.Time, e *view.Entry) latency.Estimate {
 	p := t.paths[e.ID]
 	if p == nil {
 		return latency.Estimate{}
 	}
-	return p.samples.Estimate(now.Add(-t.counts(e)))
+	return p.samples.Estimate(now.Add(-t.sampleLife(e)))
 }
 
-// counts is for how long a round trip to a peer does: some minutes, or two cycles of visits where these take longer. A cycle is half of all
-// visits, as the other half comes from the peers. A visit brings several round trips at once, so those of visits may count for less long than
-// those of active peers: a peer that moved is noticed as soon.
-func (t *Tracker) counts(e *view.Entry) time.Duration {
+// sampleLife returns how long a peer's samples stay valid: a few minutes, or two round-robin cycles
+// if those take longer. In a cycle, this node probes half of the peers, and the other half probe
+// it. A round-robin probe takes several samples at once, so they can expire sooner than those of an
+// active peer, and a change in RTT is detected just as quickly.
+func (t *Tracker) sampleLife(e *view.Entry) time.Duration {
 	if e.Active {
 		return latency.Fresh
 	}
-	return max(latency.Fresh/2, visitSpacing*time.Duration(t.takers))
+	return max(latency.Fresh/2, probeSpacing*time.Duration(t.roundRobin))
 }
 
-// measurable tells whether a peer has a place among the groups: it can be called, and it is not gone.
+// measurable reports whether a peer belongs in a latency group: it is an alive or late server-mode
+// member.
 func measurable(e *view.Entry) bool {
 	return e.Server() && e.State != view.Unheard && !e.State.Fallen()
 }

@@ -1,0 +1,174 @@
+package distance
+
+import (
+	"slices"
+	"time"
+
+	"github.com/g2g-net/g2g/node/latency"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+const (
+	activeSpacing = 45 * time.Second // interval between samples of an active peer
+	activeAtOnce  = 4                // active peers probed per call of Pings
+	probeSpacing  = 15 * time.Second // interval between round-robin probes of the other peers
+	firstSpacing  = 8 * time.Second  // replaces probeSpacing while some peers are unmeasured
+	probePings    = 5                // samples per round-robin probe
+	busySpacing   = 5 * time.Second  // a busy node still measures this often
+	peersPerTurn  = 16               // round-robin peers per extra turn in a batch
+	maxKeptOpen   = 24               // with up to this many round-robin peers, their connections stay open
+	idleLife      = 45 * time.Second // how long a probe's connection is assumed to stay open
+)
+
+// A Ping is a request to measure the RTT to a peer.
+type Ping struct {
+	To    pki.ID
+	Count int // number of consecutive samples
+}
+
+// A turn is a scheduled round-robin probe. It is void if the peer was measured after it was drawn.
+type turn struct {
+	id     pki.ID
+	probed time.Time
+}
+
+// Pings returns the peers to measure now. Call it about once a second, and pass each result to
+// Answered.
+//
+// Active peers are measured regularly, which costs a small call each. The others need a handshake,
+// so they are probed one at a time, least recently measured first. Every peer is therefore
+// measured, but the cost does not grow with the view.
+//
+// A busy node measures rarely, because it would mostly measure its own load. Pings also includes
+// one unreachable peer for which dialable returns true, so that it can return to the query order.
+// dialable may be nil.
+func (t *Tracker) Pings(now time.Time, active []pki.ID, busy bool, dialable func(pki.ID) bool) []Ping {
+	if busy && now.Before(t.nextBusy) {
+		return nil
+	}
+	t.nextBusy = now.Add(busySpacing)
+	pings := t.pingActive(now, active)
+	if dialable != nil {
+		pings = t.pingUnreachable(now, pings, dialable)
+	}
+	if now.Before(t.nextProbe) {
+		return pings
+	}
+	t.nextProbe = now.Add(probeSpacing)
+	if next, ok := t.nextTurn(); ok {
+		if next.probed.IsZero() {
+			t.nextProbe = now.Add(firstSpacing)
+		}
+		pings = append(pings, t.ping(now, t.cfg.View.Get(next.id)))
+	}
+	return pings
+}
+
+func (t *Tracker) pingActive(now time.Time, active []pki.ID) (pings []Ping) {
+	for _, id := range active {
+		if p := t.path(id); !p.probing && now.Sub(p.probed) >= activeSpacing && len(pings) < activeAtOnce {
+			pings = append(pings, t.ping(now, t.cfg.View.Get(id)))
+		}
+	}
+	return pings
+}
+
+func (t *Tracker) pingUnreachable(now time.Time, pings []Ping, dialable func(pki.ID) bool) []Ping {
+	for _, e := range t.cfg.View.Entries() {
+		if e.Unreachable && measurable(e) && dialable(e.ID) && !t.path(e.ID).probing {
+			return append(pings, t.ping(now, e))
+		}
+	}
+	return pings
+}
+
+// ping starts a probe with as many samples as the peer's estimate needs.
+func (t *Tracker) ping(now time.Time, e *view.Entry) Ping {
+	p := t.path(e.ID)
+	count := probePings
+	switch {
+	case e.Unreachable, e.Active && p.samples.Count(now.Add(-latency.Fresh)) >= latency.Enough:
+		count = 1 // enough to test reachability, or for a peer that is measured often
+	case p.probed.IsZero():
+		count = latency.Enough // enough to group it; more follow in its turn
+	}
+	p.probed, p.dialed, p.probing = now, now, true
+	return Ping{e.ID, count}
+}
+
+// nextTurn returns the next peer to probe. Turns are drawn in batches to avoid scanning the view
+// each time.
+func (t *Tracker) nextTurn() (turn, bool) {
+	if next, ok := t.takeTurn(); ok {
+		return next, true
+	}
+	t.drawTurns()
+	return t.takeTurn()
+}
+
+// takeTurn removes and returns the first turn that is still valid.
+func (t *Tracker) takeTurn() (turn, bool) {
+	for len(t.turns) > 0 {
+		next := t.turns[0]
+		t.turns = t.turns[1:]
+		if e := t.cfg.View.Get(next.id); e == nil || !measurable(e) || e.Active {
+			continue
+		}
+		if p := t.path(next.id); !p.probing && p.probed.Equal(next.probed) {
+			return next, true
+		}
+	}
+	return turn{}, false
+}
+
+// drawTurns counts the round-robin peers and queues those that were measured least recently.
+// Unmeasured peers are shuffled, or all nodes would probe the same ones.
+func (t *Tracker) drawTurns() {
+	t.roundRobin = 0
+	all, ids := t.cfg.Room.turns[:0], t.cfg.View.IDs()
+	for i, e := range t.cfg.View.Entries() {
+		if !measurable(e) || e.Active {
+			continue
+		}
+		t.roundRobin++
+		if p := t.paths[ids[i]]; p == nil {
+			all = append(all, turn{id: ids[i]})
+		} else if !p.probing {
+			all = append(all, turn{ids[i], p.probed})
+		}
+	}
+	t.cfg.Room.turns = all
+	t.cfg.Random.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
+	slices.SortStableFunc(all, func(a, b turn) int { return a.probed.Compare(b.probed) })
+	t.turns = slices.Clone(all[:min(len(all), 1+t.roundRobin/peersPerTurn)])
+}
+
+// Came schedules a newly heard peer ahead of those that were already measured. If all queued turns
+// are for new peers, it waits for the next draw.
+func (t *Tracker) Came(e *view.Entry) {
+	if p := t.paths[e.ID]; !e.Server() || p != nil && !p.probed.IsZero() {
+		return // it is a client, or was measured before it left
+	}
+	t.roundRobin++ // until the next draw recounts
+	measured := slices.IndexFunc(t.turns, func(next turn) bool { return !next.probed.IsZero() })
+	if len(t.turns) > t.cfg.View.Bound() {
+		t.turns = nil // force a new draw
+	} else if measured >= 0 {
+		t.turns = slices.Insert(t.turns, t.cfg.Random.IntN(measured+1), turn{id: e.ID})
+	}
+}
+
+// Warm reports whether an idle connection to the peer should stay open. It should for an active
+// peer, and for all peers if there are few, because a handshake costs more than idling until the
+// next probe.
+func (t *Tracker) Warm(id pki.ID) bool {
+	e := t.cfg.View.Get(id)
+	return e != nil && (e.Active || t.roundRobin <= maxKeptOpen)
+}
+
+// Connected reports whether a connection to the peer is probably open because of a recent probe.
+func (t *Tracker) Connected(now time.Time, id pki.ID) bool {
+	p := t.paths[id]
+	return p != nil && !p.probing && !p.dialed.IsZero() && now.Sub(p.dialed) < idleLife
+}
