@@ -1,5 +1,6 @@
 // Package order builds the virtual query order by alternating between distant and nearby latency
-// groups.
+// groups, and derives variants of it for particular callers. It only rearranges lists: it must not
+// perform I/O, or decide which peers are eligible or how they are grouped.
 package order
 
 import (
@@ -8,19 +9,21 @@ import (
 	"slices"
 )
 
-// Unmeasured is the group of a peer that has none, because nobody knows how far away it is.
+// Unmeasured is the group of a peer whose RTT is unknown.
 const Unmeasured = -1
 
-// A Place is one place of the order.
+// A Place is one position in the order.
 type Place[T any] struct {
 	Peer  T
-	Group int // its place in the list of groups, the farthest being 0; or Unmeasured
+	Group int // index of its group, with the farthest at 0, or Unmeasured
 }
 
-// Of is the virtual query order of groups, farthest first. Sweep after sweep, one is popped from the farthest group that has
-// not had its turn, then one from its mirror, the nearest; a group in the middle without a mirror gives one a sweep. Groups are
-// stacks: the last member is popped first. A group that has no member from the start is none, and mirrors nobody. Every peer is there
-// exactly once.
+// Of returns the virtual query order for groups, which are sorted farthest first. Every peer
+// appears exactly once.
+//
+// Each sweep takes one peer from every group: the farthest, the nearest, the second farthest, the
+// second nearest, and so on. Groups are stacks, so their last member is taken first. Groups that
+// are empty from the start are ignored.
 func Of[T any](groups [][]T) []Place[T] {
 	var turns []int // the groups with members
 	left := make([]int, len(groups))
@@ -49,7 +52,7 @@ func Of[T any](groups [][]T) []Place[T] {
 	return out
 }
 
-// Append adds peers of no group at the end: nothing is known of them, so they are asked last.
+// Append adds unmeasured peers at the end of the order.
 func Append[T any](places []Place[T], peers []T) []Place[T] {
 	for _, p := range peers {
 		places = append(places, Place[T]{Peer: p, Group: Unmeasured})
@@ -57,15 +60,15 @@ func Append[T any](places []Place[T], peers []T) []Place[T] {
 	return places
 }
 
-// Shuffle draws the order in which the members of each group are popped, so that it varies between nodes and over time.
+// Shuffle shuffles the members of each group, so that the order varies between nodes and over time.
 func Shuffle[T any](groups [][]T, random *rand.Rand) {
 	for _, g := range groups {
 		random.Shuffle(len(g), func(i, j int) { g[i], g[j] = g[j], g[i] })
 	}
 }
 
-// Only is the order that there would be if only the wanted peers were there, each group popped as before. So it alternates far
-// and near too, which what is left of a longer order need not.
+// Only rebuilds the order from the wanted peers, keeping their order within each group. Unlike a
+// filtered order, the result still alternates between distant and nearby groups.
 func Only[T any](places []Place[T], wanted func(T) bool) []Place[T] {
 	var groups [][]T
 	var last []T
@@ -86,16 +89,16 @@ func Only[T any](places []Place[T], wanted func(T) bool) []Place[T] {
 	return Append(Of(groups), last)
 }
 
-// Nearest is the order in which one call looks for a peer that answers it: the nearest group first, the members of each as they were, and at the
-// end those that were never measured.
+// Nearest returns the order in which a single call tries peers: the nearest group first and
+// unmeasured peers last. It keeps the order within each group.
 func Nearest[T any](peers []T, group func(T) int) []T {
 	out := slices.Clone(peers)
-	slices.SortStableFunc(out, func(a, b T) int { return cmp.Compare(group(b), group(a)) }) // the farthest is 0, Unmeasured below it
+	slices.SortStableFunc(out, func(a, b T) int { return cmp.Compare(group(b), group(a)) }) // the farthest is 0, and Unmeasured is lower
 	return out
 }
 
-// Rotate is the order begun at another pair of groups: sweeps stay what they are, but each starts at a pair that is drawn. Who asks only the
-// first few peers would else never get to the groups in the middle. It is for such callers; the order itself begins with the farthest.
+// Rotate makes every sweep start at the same randomly chosen pair of groups. It is for callers that
+// use only the first few peers, and would otherwise never reach the middle groups.
 func Rotate[T any](places []Place[T], random *rand.Rand) []Place[T] {
 	var sweeps [][]Place[T]
 	for _, p := range places {
