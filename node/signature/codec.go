@@ -7,17 +7,17 @@ import (
 	"math"
 )
 
-// A Statement is a signature as its owner publishes it.
+// A Statement is a data signature as its owner publishes it.
 //
-//  1. Of two statements the one of the later incarnation is the newer, of equal ones the one of the higher version. Both are 1 or more.
-//  2. The version grows when the content changes, and only then.
+// Statements are ordered by incarnation and then by version, both of which are at least 1. The
+// version increases if and only if the content changes.
 type Statement struct {
 	Incarnation uint64
 	Version     uint64
 	Signature
 }
 
-// Newer tells whether the statement replaces another one of the same owner.
+// Newer reports whether s supersedes another statement from the same owner.
 func (s Statement) Newer(other Statement) bool {
 	if s.Incarnation != other.Incarnation {
 		return s.Incarnation > other.Incarnation
@@ -30,14 +30,14 @@ const (
 	headSize     = 1 + 8 + 8 + 8 + 2 + 2 + 1
 	numberSize   = 4
 
-	// MaxStatement bounds an encoded statement, in bytes.
+	// MaxStatement is the maximum size of an encoded statement, in bytes.
 	MaxStatement = headSize + numberSize*(MaxMean+MaxBins)
-	// MaxShortStatement bounds one in the short form.
+	// MaxShortStatement is the maximum size of one in the short form.
 	MaxShortStatement = headSize + numberSize*(ShortMean+MaxBins)
 )
 
-// AppendBinary encodes the statement: u8 1, u64 incarnation, u64 version, u64 count, u16 dimension, u16 coordinates, u8 bins, then both lists
-// as float32, all big-endian.
+// AppendBinary appends the statement's encoding to b: u8 1, u64 incarnation, u64 version, u64
+// count, u16 dimension, u16 coordinates, u8 bins, and then both lists as float32, all big-endian.
 func (s Statement) AppendBinary(b []byte) []byte {
 	b = append(b, codecVersion)
 	b = binary.BigEndian.AppendUint64(b, s.Incarnation)
@@ -55,8 +55,9 @@ func Parse(b []byte) (Statement, error) { return parse(b, MaxMean) }
 // ParseShort reads a statement in its short form.
 func ParseShort(b []byte) (Statement, error) { return parse(b, ShortMean) }
 
-// parse reads a statement whose mean has at most so many coordinates, and is in its short form if it had more. Everything has one form: it encodes to the same bytes.
-func parse(b []byte, most int) (Statement, error) {
+// parse decodes a statement. Its mean must be in the short form if the dimension exceeds limit. The
+// encoding is canonical: the result encodes to the same bytes.
+func parse(b []byte, limit int) (Statement, error) {
 	if len(b) < headSize {
 		return Statement{}, errors.New("truncated input")
 	}
@@ -79,7 +80,7 @@ func parse(b []byte, most int) (Statement, error) {
 	}
 	s.Mean, s.Histogram = numbers(b[:numberSize*means]), numbers(b[numberSize*means:])
 	needed := s.Dimension
-	if needed > most {
+	if needed > limit {
 		needed = ShortMean
 	}
 	if err := s.check(needed); err != nil {
@@ -104,7 +105,8 @@ func numbers(b []byte) (list []float32) {
 
 const sumVersion = 1
 
-// AppendBinary encodes the sum: u8 1, u64 count, u16 dimension, the totals as float64, the bins as u64, all big-endian.
+// AppendBinary appends the sum's encoding to b: u8 1, u64 count, u16 dimension, the totals as
+// float64, and the bins as u64, all big-endian.
 func (s Sum) AppendBinary(b []byte) []byte {
 	b = append(b, sumVersion)
 	b = binary.BigEndian.AppendUint64(b, s.count)
@@ -118,7 +120,7 @@ func (s Sum) AppendBinary(b []byte) []byte {
 	return b
 }
 
-// ParseSum reads what AppendBinary of a sum wrote.
+// ParseSum decodes the output of [Sum.AppendBinary].
 func ParseSum(b []byte) (Sum, error) {
 	const head = 1 + 8 + 2
 	if len(b) < head || b[0] != sumVersion {

@@ -2,11 +2,13 @@ package signature
 
 import "math"
 
-// Distance tells how far apart the data are that two signatures summarise, from 0 to 1 (docs/signature.md). It is the mean of
-// two metrics: of the root mean square r of the differences between the means' coordinates, in the unit of the data, as
-// r/(1+r); of the histograms half the sum of the differences between their shares. So it is a metric of (mean, shares) among the
-// signatures that can be compared, up to rounding. Those without samples, of different dimensions or numbers of bins, or in
-// different forms, cannot.
+// Distance returns the divergence of two data signatures, from 0 to 1 (see docs/signature.md). It
+// averages two metrics: r/(1+r), where r is the root mean square difference between the means in
+// the data's unit, and the total variation distance between the histograms. It is therefore itself
+// a metric, up to rounding.
+//
+// Signatures are not comparable if either has no samples, or if they differ in dimension, number of
+// bins or form.
 func Distance(a, b Signature) (distance float64, comparable bool) {
 	if a.Count == 0 || b.Count == 0 || a.Dimension != b.Dimension || len(a.Mean) != len(b.Mean) || len(a.Histogram) != len(b.Histogram) {
 		return 0, false
@@ -24,7 +26,7 @@ func meanDifference(a, b Signature) float64 {
 	return math.Sqrt(sum / float64(a.Dimension))
 }
 
-// shareDifference is the total variation distance.
+// shareDifference returns the total variation distance between two histograms.
 func shareDifference(a, b []float32) float64 {
 	totalA, totalB, sum := total(a), total(b), 0.0
 	for i := range a {

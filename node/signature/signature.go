@@ -1,5 +1,6 @@
-// Package signature computes data signatures: compact summaries that let two nodes estimate how
-// much their data differs.
+// Package signature computes, encodes and compares data signatures: compact summaries that let two
+// nodes estimate how much their data differs. It must not perform I/O, and has nothing to do with
+// cryptographic signatures, which belong in package pki.
 package signature
 
 import (
@@ -9,22 +10,24 @@ import (
 	"slices"
 )
 
-// Bounds of a signature. What is over them is refused, whoever made it.
+// Limits on a data signature, whether it is local or from a peer.
 const (
 	MaxDimension = 4096    // coordinates of a sample, and so of a mean
-	MaxMean      = 1024    // coordinates of a mean that is told in full; a longer one is told in its short form alone
+	MaxMean      = 1024    // coordinates of a mean that is sent in full; longer ones are sent only in short form
 	MaxBins      = 128     // of a histogram
-	MaxCount     = 1 << 53 // samples: as many as a JSON number counts exactly
+	MaxCount     = 1 << 53 // samples; the largest count that a JSON number represents exactly
 	ShortMean    = 128     // coordinates of a mean in its short form
 )
 
-// A Signature is the mean and the histogram of all of a node's data. It is immutable once made.
+// A Signature holds the mean and the histogram of all of a node's data. It is immutable.
 //
-//  1. Without samples it has neither mean nor histogram: it says nothing.
-//  2. Else Mean has Dimension coordinates, or in its short form at most ShortMean; all are finite.
-//  3. Histogram has 1 to MaxBins bins, none negative, not all zero. Only their shares count.
+//   - If Count is 0, Mean and Histogram are empty.
+//   - Otherwise, Mean has Dimension finite coordinates, or at most ShortMean in the short form.
+//   - Histogram then has 1 to MaxBins bins, none negative and not all zero. Only their proportions
+//     matter.
 //
-// Check finds what breaks this. Sum, Of, Short and Parse give nothing that does, and Distance relies on it.
+// Check verifies these invariants. Sum, Of, Short and Parse maintain them, and Distance relies on
+// them.
 type Signature struct {
 	Dimension int
 	Mean      []float32
@@ -32,7 +35,7 @@ type Signature struct {
 	Count     uint64
 }
 
-// Of makes a signature of numbers that somebody else worked out, rounded to float32.
+// Of returns a validated signature for statistics that the caller computed, rounded to float32.
 func Of(mean, histogram []float64, count uint64) (Signature, error) {
 	s := Signature{Dimension: len(mean), Count: count}
 	var err error
@@ -48,7 +51,7 @@ func Of(mean, histogram []float64, count uint64) (Signature, error) {
 	return s, nil
 }
 
-// round checks the count before it allocates.
+// round converts numbers to float32. It checks their count before it allocates.
 func round(what string, numbers []float64, bound int) ([]float32, error) {
 	if len(numbers) > bound {
 		return nil, fmt.Errorf("%s has %d values; the limit is %d", what, len(numbers), bound)
@@ -63,10 +66,10 @@ func round(what string, numbers []float64, bound int) ([]float32, error) {
 	return out, nil
 }
 
-// Check reports the first rule that a full signature breaks.
+// Check returns an error for the first invariant that a full signature violates.
 func (s Signature) Check() error { return s.check(s.Dimension) }
 
-// check is Check for either form: means is how many coordinates the mean must have.
+// check is Check for either form. means is the required length of the mean.
 func (s Signature) check(means int) error {
 	switch {
 	case s.Dimension < 0 || s.Dimension > MaxDimension:
@@ -106,17 +109,17 @@ func checkHistogram(bins []float32) error {
 
 func finite(x float32) bool { return !math.IsNaN(float64(x)) && !math.IsInf(float64(x), 0) }
 
-// Equal tells whether two signatures say the same in the same form.
+// Equal reports whether two signatures have the same content and form.
 func (s Signature) Equal(other Signature) bool {
 	return s.Dimension == other.Dimension && s.Count == other.Count && slices.Equal(s.Mean, other.Mean) && slices.Equal(s.Histogram, other.Histogram)
 }
 
-// IsShort tells whether the mean is projected.
+// IsShort reports whether s is in the short form.
 func (s Signature) IsShort() bool { return len(s.Mean) < s.Dimension }
 
-// Short is the form that travels to every peer that is talked to: a mean of more than ShortMean coordinates is projected onto
-// as many. Each coordinate is added to one place, or taken from it; which and whether, a hash of its index says, the same at
-// every node. The projection is linear, and keeps distances about as they are.
+// Short returns the form that is sent to every active peer, with the mean projected onto at most
+// ShortMean coordinates. A hash of each coordinate's index selects its target and sign, identically
+// on every node. The projection is linear and approximately preserves distances.
 func (s Signature) Short() Signature {
 	if s.Dimension <= ShortMean || s.IsShort() {
 		return s
@@ -138,7 +141,7 @@ func (s Signature) Short() Signature {
 	return short
 }
 
-// Mix is the finaliser of SplitMix64 (Steele, Lea, Flood 2014).
+// Mix is the finalizer of SplitMix64 (Steele, Lea and Flood, 2014).
 func Mix(x uint64) uint64 {
 	x += 0x9e3779b97f4a7c15
 	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9

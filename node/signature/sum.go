@@ -7,11 +7,12 @@ import (
 	"slices"
 )
 
-// Bins is the number of bins that a Sum counts values in: half for each sign, and of those one for what is below 2^-8, one for what is
-// 2^7 or more, the others half an octave each. They are the same for all data, so that any two sums can be merged.
+// Bins is the number of histogram bins in a Sum. Each sign has half of them: one for magnitudes
+// below 2^-8, one for 2^7 and above, and half an octave each in between. The bins are fixed, so any
+// two sums can be merged.
 const Bins = 64
 
-// edges are where the bins of one sign begin, but for the first: 2^-8, 2^-7.5, up to 2^7.
+// edges holds the boundaries between the bins of one sign: 2^-8, 2^-7.5, and so on up to 2^7.
 var edges = func() (e [Bins/2 - 1]float64) {
 	for k := range e {
 		e[k] = math.Ldexp(1, k/2-8)
@@ -22,7 +23,7 @@ var edges = func() (e [Bins/2 - 1]float64) {
 	return e
 }()
 
-// bin is where a value is counted. 0 counts as positive.
+// bin returns the index of the bin for x. Zero counts as positive.
 func bin(x float32) int {
 	k, exact := slices.BinarySearch(edges[:], math.Abs(float64(x)))
 	if exact {
@@ -34,17 +35,19 @@ func bin(x float32) int {
 	return Bins/2 + k
 }
 
-// A Sum is what the signature of samples is made of. It grows by samples or by other sums, in any order. The zero Sum is of none.
+// A Sum accumulates samples and other sums, in any order, to produce a signature. The zero value is
+// empty.
 //
-//  1. total has one number for each dimension of the samples, and none before the first.
-//  2. Counts and bins are exact. totals are so but for rounding, which the order of additions decides.
+//   - total has one element per dimension, and is empty if there are no samples.
+//   - count and bins are exact. total has rounding errors that depend on the order of additions.
 type Sum struct {
 	count uint64
 	total []float64
 	bins  [Bins]uint64
 }
 
-// CheckSample reports what is wrong with a sample of a set of that dimension; 0 for any.
+// CheckSample validates a sample for a data set of the given dimension. A dimension of 0 allows
+// any.
 func CheckSample(sample []float32, dimension int) error {
 	switch n := len(sample); {
 	case n == 0:
@@ -60,7 +63,7 @@ func CheckSample(sample []float32, dimension int) error {
 	return nil
 }
 
-// Add takes one sample in. One that CheckSample refuses changes nothing.
+// Add adds a sample. If CheckSample rejects it, s is unchanged.
 func (s *Sum) Add(sample []float32) error {
 	if err := CheckSample(sample, s.Dimension()); err != nil {
 		return err
@@ -76,7 +79,7 @@ func (s *Sum) Add(sample []float32) error {
 	return nil
 }
 
-// Merge takes in all that another sum has. One of another dimension changes nothing.
+// Merge adds the samples of other. If the dimensions differ, it fails and s is unchanged.
 func (s *Sum) Merge(other Sum) error {
 	if other.count == 0 {
 		return nil
@@ -97,24 +100,24 @@ func (s *Sum) Merge(other Sum) error {
 	return nil
 }
 
-// Clone is an independent copy.
+// Clone returns a deep copy.
 func (s Sum) Clone() Sum {
 	s.total = slices.Clone(s.total)
 	return s
 }
 
-// Count is the number of samples.
+// Count returns the number of samples.
 func (s Sum) Count() uint64 { return s.count }
 
-// Dimension is that of the samples; 0 without any.
+// Dimension returns the dimension of the samples, or 0 if there are none.
 func (s Sum) Dimension() int { return len(s.total) }
 
-// SameSamples tells whether two sums can be of the same samples: they agree in all that is exact.
+// SameSamples reports whether two sums may cover the same samples, because their exact parts match.
 func (s Sum) SameSamples(other Sum) bool {
 	return s.count == other.count && len(s.total) == len(other.total) && s.bins == other.bins
 }
 
-// Signature is what the sum says of its samples.
+// Signature returns the data signature of the samples.
 func (s Sum) Signature() Signature {
 	if s.count == 0 {
 		return Signature{}
@@ -129,7 +132,7 @@ func (s Sum) Signature() Signature {
 	return sig
 }
 
-// Remove takes a sample out that was added before.
+// Remove subtracts a sample that was added earlier.
 func (s *Sum) Remove(sample []float32) error {
 	if err := CheckSample(sample, s.Dimension()); err != nil {
 		return err
