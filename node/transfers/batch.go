@@ -59,11 +59,11 @@ func (l *Link) Received(size, least int, elapsed time.Duration) (pause time.Dura
 // TimedOut records a transfer that did not finish in time.
 func (l *Link) TimedOut() { l.batch, l.extra, l.slow = max(l.Batch()/4, MinBatch), 0, true }
 
-// Enlarge makes the next request larger than one for room bytes, in which an item may not have fit.
-// It reports false if room was already the maximum.
-func (l *Link) Enlarge(room int) bool {
-	if room < MaxBatch {
-		l.extra = min(4*room, MaxBatch)
+// Enlarge makes the next request larger than size, in which an item may not have fit. It reports
+// false if size was already the maximum.
+func (l *Link) Enlarge(size int) bool {
+	if size < MaxBatch {
+		l.extra = min(4*size, MaxBatch)
 	}
-	return room < MaxBatch
+	return size < MaxBatch
 }

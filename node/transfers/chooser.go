@@ -1,4 +1,6 @@
-// Package transfers schedules data replication: it decides which peer a node pulls from, and when.
+// Package transfers schedules data replication: it decides which peer a node pulls from, when, and
+// in what batch size. It must not perform I/O or read a clock. The caller runs the transfers and
+// reports their results.
 package transfers
 
 import (
@@ -10,23 +12,24 @@ import (
 )
 
 const (
-	firstRest = time.Second
-	lastRest  = time.Hour
-	otherRest = time.Minute      // at most, of a peer whose distance is another one since: it, or this node, has other data
-	hashRest  = 10 * time.Second // at most, of a peer whose content hash has changed
-	pollRest  = time.Minute      // at most, of a peer that publishes no content hash
-	sameRest  = 10 * time.Minute // of a peer with the same data signature and content hash
-	busyRest  = 8 * time.Second  // at most, of a peer that was busy
-	maxParts  = 200              // transfers without news that may go over parts of a peer's data before it rests
-	alike     = 0.000001         // a distance below which rounding may be all that differs
-	farther   = 2                // times the distance of the last transfer, from which a peer need not rest any more
+	minBackoff     = time.Second
+	maxBackoff     = time.Hour
+	changedBackoff = time.Minute      // limit for a peer whose divergence has changed
+	hashBackoff    = 10 * time.Second // limit for a peer whose content hash has changed
+	pollBackoff    = time.Minute      // limit for a peer that publishes no content hash
+	sameBackoff    = 10 * time.Minute // for a peer with the same data signature and content hash
+	busyBackoff    = 8 * time.Second  // limit for a peer that was busy
+	maxParts       = 200              // partial transfers after which an empty one starts a backoff
+	epsilon        = 0.000001         // a divergence below this may be rounding error
+	growthFactor   = 2                // growth in divergence, as a factor, that ends a backoff
 )
 
-// A Candidate is an active peer that gives data. Distance is that between its data and this node's, 1 where one of the two has none.
+// A Candidate is an active peer that serves data. Distance is its divergence from this node, or 1
+// if either has no data.
 type Candidate struct {
 	ID       pki.ID
 	Distance float64
-	Same     bool   // both have as many samples, spread alike, and no content hashes that differ
+	Same     bool   // sample counts and distributions match, and content hashes do not differ
 	Hash     uint64 // the peer's content hash, or 0 for none
 
 	Manifests bool // whether the peer supports sample manifests
@@ -34,31 +37,33 @@ type Candidate struct {
 }
 
 // inSync reports whether the peer seems to have the same data as this node.
-func (c Candidate) inSync() bool { return c.Same && c.Distance < alike }
+func (c Candidate) inSync() bool { return c.Same && c.Distance < epsilon }
 
-// A Chooser remembers what came of asking each peer. Like a machine it has no clock, and is not safe for concurrent use.
+// A Chooser picks the peer to pull from, based on the results of earlier transfers. It is not safe
+// for concurrent use.
 type Chooser struct {
 	random *rand.Rand
-	peers  map[pki.ID]*rest
+	peers  map[pki.ID]*backoff
 	last   pki.ID
 }
 
-// A rest is how long a peer is left alone.
-type rest struct {
+// A backoff records how long to wait before pulling from a peer again.
+type backoff struct {
 	until  time.Time
 	length time.Duration
 	seen   Candidate // at the last transfer
-	banned bool      // the peer misbehaved, so no change ends the rest
+	banned bool      // the peer misbehaved, so no change ends the backoff
 
-	parts, bytes, fresh int // of transfers since it last rested
+	parts, bytes, fresh int // totals of the partial transfers since the last backoff
 }
 
-// NewChooser makes one that draws by random.
+// NewChooser returns a Chooser that draws from random.
 func NewChooser(random *rand.Rand) *Chooser {
-	return &Chooser{random: random, peers: map[pki.ID]*rest{}}
+	return &Chooser{random: random, peers: map[pki.ID]*backoff{}}
 }
 
-// Next draws whom to ask now, the farther the likelier, and not the same peer twice in a row while another is due.
+// Next picks a peer that is due, at random and weighted by divergence. It prefers peers without
+// relays, and avoids the previous peer if another is due.
 func (c *Chooser) Next(now time.Time, candidates []Candidate) (next Candidate, ok bool) {
 	due := make([]Candidate, 0, len(candidates))
 	for _, p := range candidates {
@@ -75,40 +80,40 @@ func (c *Chooser) Next(now time.Time, candidates []Candidate) (next Candidate, o
 	}
 	total := 0.0
 	for _, p := range due {
-		total += max(p.Distance, alike)
+		total += max(p.Distance, epsilon)
 	}
 	at := c.random.Float64() * total
 	for i, p := range due {
-		if at -= max(p.Distance, alike); at < 0 || i == len(due)-1 {
+		if at -= max(p.Distance, epsilon); at < 0 || i == len(due)-1 {
 			return p, true
 		}
 	}
 	return Candidate{}, false
 }
 
-// over reports whether the peer is due. A change in its data shortens the rest or ends it.
-func (r *rest) over(now time.Time, p Candidate) bool {
+// over reports whether the peer is due. A change in its data shortens or ends the backoff.
+func (r *backoff) over(now time.Time, p Candidate) bool {
 	left := r.until.Sub(now)
 	switch {
 	case r.banned, p.inSync() && r.seen.inSync():
 	case p.inSync():
-		left -= max(0, r.length-otherRest)
-	case r.seen.inSync(), p.Distance > farther*r.seen.Distance:
+		left -= max(0, r.length-changedBackoff)
+	case r.seen.inSync(), p.Distance > growthFactor*r.seen.Distance:
 		return true
 	case p.Hash != r.seen.Hash:
-		left -= max(0, r.length-hashRest)
+		left -= max(0, r.length-hashBackoff)
 	case p.Distance != r.seen.Distance:
-		left -= max(0, r.length-otherRest)
+		left -= max(0, r.length-changedBackoff)
 	}
 	return left <= 0
 }
 
-// of is what is remembered of a peer, which was asked just now.
-func (c *Chooser) of(with Candidate) *rest {
+// record notes a transfer with a peer and returns the peer's backoff.
+func (c *Chooser) record(with Candidate) *backoff {
 	c.last = with.ID
 	r := c.peers[with.ID]
 	if r == nil {
-		r = &rest{}
+		r = &backoff{}
 		c.peers[with.ID] = r
 	}
 	if r.seen.inSync() && !with.inSync() {
@@ -118,11 +123,11 @@ func (c *Chooser) of(with Candidate) *rest {
 	return r
 }
 
-// Part takes note of a transfer that went over a part of the peer's data. The others come next, so the peer need not rest: what all of them brought
-// counts when the last has Ended.
+// Part records a transfer that covered part of the peer's data. The peer stays due for the
+// remaining parts, and Ended evaluates their totals.
 func (c *Chooser) Part(now time.Time, with Candidate, bytes, fresh int) {
-	r := c.of(with)
-	if r.parts++; fresh == 0 && r.parts > maxParts { // a peer that never comes to the end
+	r := c.record(with)
+	if r.parts++; fresh == 0 && r.parts > maxParts { // the peer never reaches the end
 		c.Ended(now, with, bytes, 0)
 		return
 	}
@@ -130,52 +135,53 @@ func (c *Chooser) Part(now time.Time, with Candidate, bytes, fresh int) {
 	r.until = now
 }
 
-// Ended takes note of a transfer: how many bytes went both ways, and how many of these were news.
+// Ended records a completed transfer of the given number of bytes in both directions, of which
+// fresh were new data.
 func (c *Chooser) Ended(now time.Time, with Candidate, bytes, fresh int) {
-	r := c.of(with)
+	r := c.record(with)
 	bytes, fresh = bytes+r.bytes, fresh+r.fresh
 	r.parts, r.bytes, r.fresh = 0, 0, 0
 	switch {
 	case fresh > 0 && 2*fresh >= bytes:
 		r.length = 0
 	case fresh > 0:
-		r.length = max(firstRest, r.length)
+		r.length = max(minBackoff, r.length)
 	case with.Hash == 0:
-		r.length = min(max(firstRest, 2*r.length), pollRest)
+		r.length = min(max(minBackoff, 2*r.length), pollBackoff)
 	case with.inSync():
-		r.length = sameRest
+		r.length = sameBackoff
 	default:
-		r.length = min(max(firstRest, 2*r.length), lastRest)
+		r.length = min(max(minBackoff, 2*r.length), maxBackoff)
 	}
 	r.until = now.Add(r.length)
 }
 
-// Failed records a transfer that failed. The peer may still have data, so it is tried again within
-// pollRest.
+// Failed records a transfer that failed. The peer may still have data, so it is retried within
+// pollBackoff.
 func (c *Chooser) Failed(now time.Time, with Candidate) {
-	r := c.of(with)
-	r.length = min(max(firstRest, 2*r.length), pollRest)
+	r := c.record(with)
+	r.length = min(max(minBackoff, 2*r.length), pollBackoff)
 	r.until = now.Add(r.length)
 }
 
-// Busy has a peer that gives others enough rest for some seconds.
+// Busy backs off for a few seconds from a peer that is busy serving others.
 func (c *Chooser) Busy(now time.Time, with Candidate) {
-	r := c.of(with)
-	r.length = max(r.length, min(max(firstRest, 2*r.length), busyRest))
-	r.until = now.Add(min(r.length, busyRest))
+	r := c.record(with)
+	r.length = max(r.length, min(max(minBackoff, 2*r.length), busyBackoff))
+	r.until = now.Add(min(r.length, busyBackoff))
 }
 
-// Misbehaved has a peer rest for as long as any does.
+// Misbehaved backs off from a peer for the maximum time.
 func (c *Chooser) Misbehaved(now time.Time, with Candidate) {
 	c.Ended(now, with, 0, 0)
-	c.peers[with.ID].length, c.peers[with.ID].until = lastRest, now.Add(lastRest)
+	c.peers[with.ID].length, c.peers[with.ID].until = maxBackoff, now.Add(maxBackoff)
 	c.peers[with.ID].banned = true
 }
 
-// Forget drops what is remembered of peers that are no candidates any more and whose rest is over.
+// Forget drops the state of peers whose backoff ended more than maxBackoff ago.
 func (c *Chooser) Forget(now time.Time) {
-	for id, r := range c.peers { // the order decides nothing: each is judged alone
-		if now.Sub(r.until) > lastRest {
+	for id, r := range c.peers { // iteration order does not matter
+		if now.Sub(r.until) > maxBackoff {
 			delete(c.peers, id)
 		}
 	}

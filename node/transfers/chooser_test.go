@@ -11,9 +11,9 @@ import (
 // How long a peer is left alone after a transfer, whatever others do.
 func TestRests(t *testing.T) {
 	peer := Candidate{ID: pki.ID{1}, Distance: 0.2, Hash: 1}
-	rest := func(c *Chooser, from time.Time, p Candidate) time.Duration {
+	backoff := func(c *Chooser, from time.Time, p Candidate) time.Duration {
 		for d := time.Duration(0); ; d += time.Second {
-			if _, ok := c.Next(from.Add(d), []Candidate{p}); ok || d > 2*lastRest {
+			if _, ok := c.Next(from.Add(d), []Candidate{p}); ok || d > 2*maxBackoff {
 				return d
 			}
 		}
@@ -62,22 +62,22 @@ func TestRests(t *testing.T) {
 	} {
 		chooser := NewChooser(rand.New(rand.NewPCG(1, 1)))
 		c.do(chooser)
-		if got := rest(chooser, now, peer); got != c.want {
+		if got := backoff(chooser, now, peer); got != c.want {
 			t.Errorf("%s: it rests for %s, want %s", c.what, got, c.want)
 		}
 	}
 	c := NewChooser(rand.New(rand.NewPCG(1, 1)))
 	c.Ended(now, peer, 100, 0)
-	if far := (Candidate{ID: peer.ID, Distance: 0.5}); rest(c, now, far) != 0 {
+	if far := (Candidate{ID: peer.ID, Distance: 0.5}); backoff(c, now, far) != 0 {
 		t.Error("a peer whose data have become others goes on resting")
 	}
 	for range 100 {
 		c.Ended(now, peer, 100, 0)
 	}
-	if other := (Candidate{ID: peer.ID, Distance: 0.1, Hash: 1}); rest(c, now, other) != time.Minute {
-		t.Errorf("a peer with other data that are no farther rests for %s", rest(c, now, other))
+	if other := (Candidate{ID: peer.ID, Distance: 0.1, Hash: 1}); backoff(c, now, other) != time.Minute {
+		t.Errorf("a peer with other data that are no farther rests for %s", backoff(c, now, other))
 	}
-	if c.Misbehaved(now, peer); rest(c, now, Candidate{ID: peer.ID, Distance: 1}) != time.Hour {
+	if c.Misbehaved(now, peer); backoff(c, now, Candidate{ID: peer.ID, Distance: 1}) != time.Hour {
 		t.Error("another signature ends the rest of a peer that misbehaved")
 	}
 	same, unhashed := Candidate{ID: peer.ID, Same: true, Hash: 1}, Candidate{ID: peer.ID, Same: true}
@@ -91,13 +91,13 @@ func TestRests(t *testing.T) {
 		"the content hash changed":          {peer, Candidate{ID: peer.ID, Distance: peer.Distance, Hash: 2}, 10 * time.Second},
 	} {
 		c := NewChooser(rand.New(rand.NewPCG(1, 1)))
-		if got := rest(c, now, test.before); got != 0 {
+		if got := backoff(c, now, test.before); got != 0 {
 			t.Errorf("%s: the first transfer waits for %s", what, got)
 		}
 		for range 100 {
 			c.Ended(now, test.before, 100, 0)
 		}
-		if got := rest(c, now, test.after); got != test.want {
+		if got := backoff(c, now, test.after); got != test.want {
 			t.Errorf("%s: it rests for %s, want %s", what, got, test.want)
 		}
 	}
