@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// inFlight bounds what one direction of a connection holds, in bytes: sent and not yet read. A writer waits beyond it.
+// inFlight is the number of unread bytes in one direction at which writes block.
 const inFlight = 1 << 20
 
 // conn is one end of a connection.
@@ -19,11 +19,12 @@ type conn struct {
 	local, remote netip.AddrPort
 }
 
-// A Latency says how long what is sent now takes. It is asked for each segment, so it may change and scatter; what was sent
-// first arrives first all the same.
+// A Latency returns the current one-way delay. It is called for each segment, so it may vary, but
+// segments still arrive in order.
 type Latency func() time.Duration
 
-// pair makes the two ends of a connection; there and back are the latencies of the directions, seen from the first end.
+// pair returns the two ends of a connection. there is the latency from ours to theirs, and back is
+// the reverse.
 func pair(local, remote netip.AddrPort, there, back Latency) (ours, theirs *conn) {
 	out, in := newHalf(there), newHalf(back)
 	return &conn{in: in, out: out, local: local, remote: remote}, &conn{in: out, out: in, local: remote, remote: local}
@@ -32,7 +33,8 @@ func pair(local, remote netip.AddrPort, there, back Latency) (ours, theirs *conn
 func (c *conn) Read(b []byte) (int, error)  { return c.in.read(b) }
 func (c *conn) Write(b []byte) (int, error) { return c.out.write(b) }
 
-// Close ends both directions: the other end reads what was sent, then the end; what it writes is lost.
+// Close closes both directions. The other end reads the remaining data and then EOF, and its writes
+// are discarded.
 func (c *conn) Close() error {
 	if !c.in.abandon() {
 		return net.ErrClosed
@@ -59,9 +61,10 @@ func (c *conn) SetWriteDeadline(t time.Time) error {
 	return nil
 }
 
-// half is one direction: a queue of segments, each of which is there only when it is due.
+// half is one direction of a connection: a queue of segments that become readable when they are
+// due.
 //
-//  1. Segments are due in the order of the queue, the last of them at last.
+// Due times never decrease along the queue, and last is the latest of them.
 type half struct {
 	latency Latency
 
@@ -70,14 +73,14 @@ type half struct {
 	queue     []segment
 	last      time.Time
 	size      int  // bytes in the queue
-	finished  bool // the writer closed: an end stands last in the queue
-	abandoned bool // the reader closed
-	reset     bool // the writer has learnt of it
+	finished  bool // the writer has closed, so the queue ends with EOF
+	abandoned bool // the reader has closed
+	reset     bool // the reader's close has reached the writer
 	reading   deadline
 	writing   deadline
 }
 
-// segment is what one write sent. One without bytes is the end of the stream.
+// segment is the data of one write. A segment with nil bytes marks EOF.
 type segment struct {
 	bytes []byte
 	due   time.Time
@@ -96,7 +99,7 @@ func newHalf(latency Latency) *half {
 	return h
 }
 
-// arrival is when what is sent now arrives. The lock is held.
+// arrival returns when data sent now will arrive. h.mu must be held.
 func (h *half) arrival(now time.Time) time.Time {
 	if at := now.Add(h.latency()); at.After(h.last) {
 		h.last = at
@@ -104,8 +107,8 @@ func (h *half) arrival(now time.Time) time.Time {
 	return h.last
 }
 
-// at does something, and wakes whoever waits, when it is time. Segments are stamped before their timer is set, so a timer never fires
-// before its segment is due. The lock is held.
+// at calls then at the time due, and wakes all waiters. A segment's due time is set before its
+// timer, so the timer never fires early. h.mu must be held.
 func (h *half) at(now, due time.Time, then func()) {
 	if !due.After(now) {
 		then()
@@ -167,7 +170,7 @@ func (h *half) read(b []byte) (int, error) {
 	}
 }
 
-// take reads from the first segment; the end of the stream stays where it is.
+// take reads from the first segment. It leaves an EOF marker in the queue.
 func (h *half) take(b []byte) (int, error) {
 	first := &h.queue[0]
 	if first.bytes == nil {
@@ -184,7 +187,7 @@ func (h *half) take(b []byte) (int, error) {
 	return n, nil
 }
 
-// finish is the writer's close.
+// finish closes the writing end.
 func (h *half) finish() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -195,7 +198,7 @@ func (h *half) finish() {
 	}
 }
 
-// abandon is the reader's close; it tells whether this was the first.
+// abandon closes the reading end, and reports whether it was open.
 func (h *half) abandon() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()

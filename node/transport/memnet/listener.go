@@ -34,7 +34,7 @@ func (l *listener) gone() error {
 	return &net.OpError{Op: "accept", Net: "tcp", Addr: l.Addr(), Err: net.ErrClosed}
 }
 
-// Close frees the port and breaks the connections that nobody accepted.
+// Close frees the port and closes the connections that have not been accepted.
 func (l *listener) Close() error {
 	l.once.Do(func() {
 		l.network.mu.Lock()
@@ -52,5 +52,5 @@ func (l *listener) Close() error {
 	}
 }
 
-// Addr is the port's address.
+// Addr returns the listener's address.
 func (l *listener) Addr() net.Addr { return net.TCPAddrFromAddrPort(l.at) }

@@ -1,10 +1,11 @@
 // Package memnet provides an in-memory network for tests, with hosts, listeners and connections
 // that have configurable latency.
 //
-// It starts no goroutines and blocks only on timers, channels and condition variables, so it works
-// inside a [testing/synctest] bubble, where its latencies are exact. Create and use each network
-// within a single bubble. The bubble's clock stops when the test function returns, so on a network
-// with latency, the test must first wait for any goroutine that needs to see a connection close.
+// It never opens a real socket and is not for use outside tests. A Network starts no goroutines and
+// blocks only on timers, channels and condition variables, so it works inside a [testing/synctest]
+// bubble, where its latencies are exact. Create and use each network within a single bubble. The
+// bubble's clock stops when the test function returns, so on a network with latency, the test must
+// first wait for any goroutine that needs to see a connection close.
 package memnet
 
 import (
@@ -18,22 +19,24 @@ import (
 )
 
 const (
-	// backlog is how many connections wait at a listener; a dial to a full one waits, as a lost SYN would.
+	// backlog is the length of a listener's queue. When it is full, dials block as after a lost
+	// SYN.
 	backlog = 128
-	// firstEphemeral is where the ports begin that a host gives out by itself (RFC 6335).
+	// firstEphemeral is the lowest automatically assigned port (RFC 6335).
 	firstEphemeral = 49152
 )
 
-// A Network joins hosts. Everything on it is safe for concurrent use.
+// A Network connects hosts. It is safe for concurrent use, as are its listeners and connections.
 type Network struct {
 	latency func(from, to netip.Addr) time.Duration
 
 	mu        sync.Mutex
 	listeners map[netip.AddrPort]*listener
-	ports     map[netip.Addr]uint16 // the last port given out
+	ports     map[netip.Addr]uint16 // the last port assigned on each host
 }
 
-// New makes a network. The latency is one way, from a host to another; it is asked for each segment, and may be nil for none.
+// New returns a network. latency is called for each segment and returns the one-way delay between
+// two hosts. If it is nil, there is no delay.
 func New(latency func(from, to netip.Addr) time.Duration) *Network {
 	if latency == nil {
 		latency = func(netip.Addr, netip.Addr) time.Duration { return 0 }
@@ -47,12 +50,13 @@ type Host struct {
 	address netip.Addr
 }
 
-// Host gives the host of an IP address. It panics where that is none: it is a test's own mistake.
+// Host returns the host with the given IP address. It panics if ip is invalid.
 func (n *Network) Host(ip string) *Host {
 	return &Host{network: n, address: netip.MustParseAddr(ip).Unmap()}
 }
 
-// Listen opens a port. The host part of the address may be empty, unspecified or the host's own; port 0 takes a free one.
+// Listen opens a port. The IP in address may be empty, unspecified or the host's own. Port 0
+// selects a free port.
 func (h *Host) Listen(address string) (net.Listener, error) {
 	host, port, err := split(address)
 	if err != nil || host.IsValid() && !host.IsUnspecified() && host != h.address {
@@ -73,7 +77,7 @@ func (h *Host) Listen(address string) (net.Listener, error) {
 	return l, nil
 }
 
-// Dial opens a connection from this host, with an address that names an IP. It takes a round trip.
+// Dial connects to address, which must be an IP and port. It takes one round trip.
 func (h *Host) Dial(ctx context.Context, address string) (net.Conn, error) {
 	to, port, err := split(address)
 	if err != nil || !to.IsValid() {
@@ -107,7 +111,8 @@ func (h *Host) fail(op, address string, err error) error {
 	return &net.OpError{Op: op, Net: "tcp", Err: fmt.Errorf("%q: %w", address, err)}
 }
 
-// free gives the next port on which nobody listens. Ports of connections may come back after 16,000 others.
+// free returns the next port without a listener. A connection's port may be reused after about
+// 16,000 others.
 func (n *Network) free(host netip.Addr) uint16 {
 	for {
 		port := max(n.ports[host]+1, firstEphemeral)
@@ -118,7 +123,7 @@ func (n *Network) free(host netip.Addr) uint16 {
 	}
 }
 
-// split takes host:port apart; the host may be empty.
+// split parses host:port. The host may be empty.
 func split(address string) (netip.Addr, uint16, error) {
 	if len(address) > 0 && address[0] == ':' {
 		address = "0.0.0.0" + address

@@ -6,9 +6,9 @@ import (
 	"net/netip"
 )
 
-// Slow gives a connection another end that is farther away: what is written there takes a time to get to it, and what it
-// brings takes one to get out. Closing the far end closes the connection once what was written has gone; when the connection
-// ends, the far end reads what came before, then the end.
+// Slow wraps c to add latency: there to writes and back to reads. Closing the wrapper closes c once
+// pending writes have been delivered. When c ends, the wrapper returns the remaining data and then
+// EOF.
 func Slow(c net.Conn, there, back Latency) net.Conn {
 	ours, theirs := pair(addressOf(c.LocalAddr()), addressOf(c.RemoteAddr()), there, back)
 	go func() {
