@@ -205,13 +205,6 @@ func TestEvents(t *testing.T) {
 	}
 }
 
-// A node that is gone for good ends what followed it, as scripts rely on.
-func TestANodeThatStaysAway(t *testing.T) {
-	if _, err := awaited(t.Context(), t.TempDir(), 0); cli.CodeOf(err) != cli.ExitUnreachable {
-		t.Errorf("exit %d, %v", cli.CodeOf(err), err)
-	}
-}
-
 func TestWaitAgainstANode(t *testing.T) {
 	before := clitest.FakePicture()
 	before.Self.Network = ""

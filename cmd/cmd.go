@@ -5,6 +5,7 @@ package cmd
 import (
 	"cmp"
 	"context"
+	"embed"
 	"io"
 	"os"
 	"os/signal"
@@ -15,13 +16,23 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/backup"
 	"github.com/g2g-net/g2g/cmd/internal/bench"
+	"github.com/g2g-net/g2g/cmd/internal/certs"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/data"
 	"github.com/g2g-net/g2g/cmd/internal/demo"
 	"github.com/g2g-net/g2g/cmd/internal/doctor"
+	"github.com/g2g-net/g2g/cmd/internal/generate"
+	"github.com/g2g-net/g2g/cmd/internal/inspect"
+	"github.com/g2g-net/g2g/cmd/internal/members"
+	"github.com/g2g-net/g2g/cmd/internal/query"
+	"github.com/g2g-net/g2g/cmd/internal/routes"
 	"github.com/g2g-net/g2g/cmd/internal/serve"
+	"github.com/g2g-net/g2g/cmd/internal/settings"
+	"github.com/g2g-net/g2g/cmd/internal/setup"
 	"github.com/g2g-net/g2g/cmd/internal/sim"
+	"github.com/g2g-net/g2g/cmd/internal/top"
 	"github.com/g2g-net/g2g/node/config"
 )
 
@@ -209,16 +220,22 @@ func (a *app) addCommands(root *cobra.Command) {
 			root.AddCommand(c)
 		}
 	}
-	add(groupSetUp, a.initCommand(), serve.NewCommand(a.App), a.nominateCommand(), a.joinCommand(), a.tokenCommand(),
-		a.founderKeyCommand(),
-		a.reloadCommand(), a.leaveCommand(), a.forgetCommand(), a.evictCommand(),
-		a.vouchCommand(), a.certCommand(), a.tagsCommand(), a.dataCommand())
-	add(groupSetUp, a.routeCommand(), a.forwardCommand(), a.backupCommand(), a.restoreCommand())
-	add(groupLook, a.topCommand(), a.statusCommand(), a.peersCommand(), a.groupsCommand(), a.orderCommand(), a.whyCommand(), a.stalenessCommand(),
-		a.eventsCommand(), a.waitCommand(), a.servicesCommand(), a.signatureCommand(), a.pingCommand(), a.queryCommand(), a.broadcastCommand(),
-		a.catalogCommand(), doctor.NewCommand(a.App))
-	add(groupOther, a.configCommand(), demo.NewCommand(a.App, connectDashboard), bench.NewCommand(a.App), sim.NewCommand(a.App), a.generateCommand(), a.versionCommand(),
-		a.completionCommand(), a.docsCommand())
+	add(groupSetUp, serve.NewCommand(a.App), certs.NewCommand(a.App),
+		setup.NewInitCommand(a.App), setup.NewJoinCommand(a.App), setup.NewLeaveCommand(a.App),
+		members.NewNominateCommand(a.App), members.NewTokenCommand(a.App), members.NewFounderKeyCommand(a.App),
+		members.NewEvictCommand(a.App), members.NewVouchCommand(a.App), members.NewForgetCommand(a.App),
+		settings.NewReloadCommand(a.App), settings.NewTagsCommand(a.App), data.NewDataCommand(a.App),
+		routes.NewRouteCommand(a.App), routes.NewForwardCommand(a.App),
+		backup.NewBackupCommand(a.App), backup.NewRestoreCommand(a.App))
+	add(groupLook, top.NewCommand(a.App, connectDashboard), doctor.NewCommand(a.App),
+		inspect.NewStatusCommand(a.App), inspect.NewPeersCommand(a.App), inspect.NewGroupsCommand(a.App),
+		inspect.NewOrderCommand(a.App), inspect.NewWhyCommand(a.App), inspect.NewStalenessCommand(a.App),
+		inspect.NewEventsCommand(a.App), inspect.NewWaitCommand(a.App), inspect.NewPingCommand(a.App),
+		query.NewQueryCommand(a.App), query.NewBroadcastCommand(a.App),
+		settings.NewServicesCommand(a.App), data.NewSignatureCommand(a.App), routes.NewCatalogCommand(a.App))
+	add(groupOther, settings.NewConfigCommand(a.App), generate.NewCommand(a.App, templates),
+		demo.NewCommand(a.App, connectDashboard), bench.NewCommand(a.App), sim.NewCommand(a.App),
+		a.versionCommand(), a.completionCommand(), a.docsCommand())
 	for _, c := range root.Commands() {
 		c.SuggestFor = otherNames[c.Name()]
 	}
@@ -234,54 +251,7 @@ func (a *app) addCommands(root *cobra.Command) {
 	root.RunE = func(c *cobra.Command, _ []string) error { return c.Help() }
 }
 
-// ask reaches the node in the folder for the time of one call.
-func (a *app) ask(ctx context.Context, call func(*api.Client) error) error {
-	dir, err := a.Dir()
-	if err != nil {
-		return err
-	}
-	c, err := api.Dial(ctx, dir)
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-	return call(c)
-}
-
-// picture asks the node what it shows now.
-func (a *app) picture(ctx context.Context) (p api.Picture, err error) {
-	err = a.ask(ctx, func(c *api.Client) error {
-		p, err = c.Picture(ctx)
-		return err
-	})
-	return p, err
-}
-
-// pictureWith is like picture, but first has the node look up a peer that may be outside its view.
-func (a *app) pictureWith(ctx context.Context, peer string) (p api.Picture, err error) {
-	err = a.ask(ctx, func(c *api.Client) error {
-		p, err = c.PictureWith(ctx, peer)
-		return err
-	})
-	return p, err
-}
-
-// pictureServing is like picture, but first has the node look up a service that its view may lack.
-func (a *app) pictureServing(ctx context.Context, service string) (p api.Picture, err error) {
-	err = a.ask(ctx, func(c *api.Client) error {
-		p, err = c.PictureServing(ctx, service)
-		return err
-	})
-	return p, err
-}
-
-// completionPicture is the picture, or an empty one when the node does not show it in time.
-func (a *app) completionPicture(ctx context.Context) api.Picture {
-	ctx, cancel := context.WithTimeout(ctx, cli.CompletionTimeout)
-	defer cancel()
-	p, err := a.picture(ctx)
-	if err != nil {
-		return api.Picture{}
-	}
-	return p
-}
+// templates holds the files of g2g generate. Releases and the manual refer to them by their paths.
+//
+//go:embed generate
+var templates embed.FS

@@ -14,6 +14,21 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
+const (
+	anImage       = "IMAGE" // the placeholder in the templates
+	unitDir       = "/var/lib/g2g"
+	maxObjectName = 253 // in Kubernetes
+)
+
+func template(t *testing.T, file string) string {
+	t.Helper()
+	text, err := templates.ReadFile("generate/" + file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
 // fileBlock finds the files on a page of the manual.
 var fileBlock = regexp.MustCompile("(?s)```(?:ini|yaml|dockerfile)\n(.*?)```")
 
@@ -34,7 +49,7 @@ func TestPagesShowTheGeneratedFiles(t *testing.T) {
 		}
 		for _, block := range fileBlock.FindAllStringSubmatch(string(text), -1) {
 			for _, f := range files {
-				if whole := template(f.Name()); firstLine(block[1]) == firstLine(whole) && block[1] != whole {
+				if whole := template(t, f.Name()); firstLine(block[1]) == firstLine(whole) && block[1] != whole {
 					t.Errorf("%s shows another file than cmd/generate/%s", page, f.Name())
 				}
 			}
@@ -64,34 +79,6 @@ func TestGenerate(t *testing.T) {
 	}
 }
 
-func TestUnit(t *testing.T) {
-	plain, err := unitFor(unitBinary, unitDir)
-	if err != nil || plain != template("g2g.service") {
-		t.Errorf("%s, %v", plain, err)
-	}
-	for _, c := range []struct {
-		dir       string
-		has, lack string
-	}{
-		{"/var/lib/mesh/a", "\nStateDirectory=mesh/a\n", "ReadWritePaths"},
-		{"/srv/g2g", "\nReadWritePaths=/srv/g2g\n", "StateDirectory"},
-		{"/home/ann/.g2g", "\nReadWritePaths=/home/ann/.g2g\n", "ProtectHome"},
-		{"/run/user/1000/g2g", "\nPrivateTmp=yes\n", "ProtectHome"},
-		{"/var/tmp/g2g", "\nProtectHome=yes\n", "PrivateTmp"},
-	} {
-		unit, err := unitFor("/opt/g2g", c.dir)
-		commands := "\nExecStart=/opt/g2g serve --dir " + c.dir + "\nExecReload=/opt/g2g reload --dir " + c.dir + "\n"
-		if err != nil || !strings.Contains(unit, commands) || !strings.Contains(unit, c.has) || strings.Contains(unit, c.lack) {
-			t.Errorf("%s: %v\n%s", c.dir, err, unit)
-		}
-	}
-	for _, dir := range []string{"/srv/my nodes", "/srv/%h", "/srv/a\nUser=root", "relative"} {
-		if unit, err := unitFor(unitBinary, dir); err == nil {
-			t.Errorf("%q was accepted:\n%s", dir, unit)
-		}
-	}
-}
-
 func TestUnitCanExecuteItsBinary(t *testing.T) {
 	for _, c := range []struct{ binary, dir, hiddenBy string }{
 		{"/home/ann/go/bin/g2g", unitDir, "ProtectHome"},
@@ -113,21 +100,13 @@ func TestUnitCanExecuteItsBinary(t *testing.T) {
 			t.Errorf("%v: exit %d, %s%s", c, got.code, got.out, got.err)
 		}
 	}
-
-	hidden, link := t.TempDir(), filepath.Join(t.TempDir(), "g2g")
-	if err := os.Symlink(hidden, link); err != nil {
-		t.Fatal(err)
-	}
-	if !(sandboxRule{hidden: []string{hidden}}).hides(link) {
-		t.Error("a link into a hidden directory counts as visible")
-	}
 }
 
 func TestKubernetesFlags(t *testing.T) {
 	generate := func(flags ...string) call {
 		return run(t, "", nil, append([]string{"generate", "kubernetes", "--image", anImage}, flags...)...)
 	}
-	if got := generate(); got.out != template("kubernetes.yaml") {
+	if got := generate(); got.out != template(t, "kubernetes.yaml") {
 		t.Errorf("the defaults differ from the template:\n%s%s", got.out, got.err)
 	}
 	got := generate("--replicas", "12", "--storage", "5Gi")

@@ -58,9 +58,6 @@ On a terminal, progress updates in place on a single line. Otherwise, each step 
 own line. Use -q to suppress progress and success messages. Color is used only on a terminal, and
 is disabled by NO_COLOR or TERM=dumb.`
 
-// configHelp is the help topic behind `g2g help config`: the command's usage stands there too, for config is both.
-func configHelp() string { return config.Help() }
-
 // helpCommand shows help, and refuses what it has no page for.
 func helpCommand() *cobra.Command {
 	return &cobra.Command{

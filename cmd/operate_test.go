@@ -2,7 +2,6 @@ package cmd
 
 import (
 	"encoding/json"
-	"fmt"
 	"strings"
 	"testing"
 
@@ -145,7 +144,7 @@ func TestPing(t *testing.T) {
 		t.Errorf("%q", got.out)
 	}
 	got = run(t, "", nil, "ping", "node-b", "-c", "1", "--dir", f.Dir, "-o", "json")
-	var view pingView
+	var view api.PingView
 	if err := json.Unmarshal([]byte(got.out), &view); err != nil || view.Name != "node-b" || view.Sent != 1 || *view.MedianMS != 0.3 {
 		t.Errorf("%v, %q", err, got.out)
 	}
@@ -201,14 +200,6 @@ func TestPingRefuses(t *testing.T) {
 		words := append([]string{"ping", "--dir", f.Dir}, strings.Fields(line)...)
 		if got := run(t, "", nil, words...); got.code != code {
 			t.Errorf("ping %s: exit %d, %s", line, got.code, got.err)
-		}
-	}
-}
-
-func TestMedian(t *testing.T) {
-	for want, sorted := range map[float64][]float64{3: {3}, 2.5: {2, 3}, 5: {1, 5, 100}, 2: {1, 1, 3, 9}} {
-		if got := median(sorted); fmt.Sprint(got) != fmt.Sprint(want) {
-			t.Errorf("median of %v is %v, want %v", sorted, got, want)
 		}
 	}
 }

@@ -13,9 +13,13 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/bench"
+	"github.com/g2g-net/g2g/cmd/internal/certs"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
 	"github.com/g2g-net/g2g/cmd/internal/doctor"
+	"github.com/g2g-net/g2g/cmd/internal/inspect"
+	"github.com/g2g-net/g2g/cmd/internal/members"
+	"github.com/g2g-net/g2g/cmd/internal/settings"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
@@ -62,15 +66,15 @@ func TestFormats(t *testing.T) {
 	for _, f := range []string{cli.AsTable, cli.AsJSON, cli.AsLines, cli.AsName} {
 		var b bytes.Buffer
 		for _, err := range []error{
-			peerListing.Write(&b, f, p.Peers),
-			cli.WriteObject(&b, f, p.Self.Status, p.Self.Name, statusFields(p)),
-			nominationListing(now).Write(&b, f, nominations),
-			eventListing.Write(&b, f, events),
-			cli.WriteObject(&b, f, api.CertsOf(p)[2], "node-c", certFields(api.CertsOf(p)[2], p)),
-			peerListing.Write(&b, f, nil),
-			serviceListing(now).Write(&b, f, api.ServicesOf(&adminpb.ServicesResponse{Services: clitest.FakeServices()})),
-			dueListing(now).Write(&b, f, api.DueOf(api.CertsOf(p), now, 30*time.Hour)),
-			cli.WriteObject(&b, f, rotated, "8", rotatedFields(rotated, now)),
+			inspect.PeerListing.Write(&b, f, p.Peers),
+			cli.WriteObject(&b, f, p.Self.Status, p.Self.Name, inspect.StatusFields(p)),
+			members.NominationListing(now).Write(&b, f, nominations),
+			inspect.EventListing.Write(&b, f, events),
+			cli.WriteObject(&b, f, api.CertsOf(p)[2], "node-c", certs.ChainFields(api.CertsOf(p)[2], p)),
+			inspect.PeerListing.Write(&b, f, nil),
+			settings.ServiceListing(now).Write(&b, f, api.ServicesOf(&adminpb.ServicesResponse{Services: clitest.FakeServices()})),
+			certs.DueListing(now).Write(&b, f, api.DueOf(api.CertsOf(p), now, 30*time.Hour)),
+			cli.WriteObject(&b, f, rotated, "8", certs.RotatedFields(rotated, now)),
 			doctor.WriteFindings(&b, f, findings),
 			cli.WriteObject(&b, f, measured, "", bench.Fields(measured)),
 		} {
@@ -100,7 +104,7 @@ func TestJSONFieldsAreTheContract(t *testing.T) {
 		{"tags", api.TagView{}, "key value origin"},
 		{"version", cli.VersionView{}, "version commit go protocol_min protocol_max"},
 		{"services", api.ServiceView{}, "address origin last_visit last_id last_name self error visits told_by"},
-		{"ping", pingView{}, "id name sent answered min_ms median_ms max_ms round_trips"},
+		{"ping", api.PingView{}, "id name sent answered min_ms median_ms max_ms round_trips"},
 		{"ping.round_trips", api.TripView{}, "seq rtt_ms error"},
 		{"query", api.AnswerView{}, "id name hops elapsed_ms answer answer_base64 error unknown component"},
 		{"query --map", api.QueryView{}, "answers links components left_out"},

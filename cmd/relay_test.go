@@ -1,17 +1,13 @@
 package cmd
 
 import (
-	"bytes"
 	"encoding/json"
-	"fmt"
 	"net"
-	"slices"
 	"strings"
 	"testing"
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
-	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
@@ -136,44 +132,5 @@ func TestNominateChecksRelays(t *testing.T) {
 				t.Errorf("%s: exit %d, %q; want %q", name, got.code, got.err, c.want)
 			}
 		}
-	}
-}
-
-func TestRegisterAddressesIncludeRelays(t *testing.T) {
-	s := api.StatusView{RegisterAddress: "[::]:7402"}
-	s.Relay.Relays = []api.RelayView{{RegisterAddress: "a:1"}, {RegisterAddress: "b:1"}}
-	if got := registerAddresses(s); !slices.Equal(got, []string{"a:1", "b:1"}) {
-		t.Errorf("without own addresses: %v", got)
-	}
-	for i := range pki.MaxTokenAddresses {
-		s.Advertised = append(s.Advertised, fmt.Sprintf("10.0.0.%d:7401", i+1))
-	}
-	got := registerAddresses(s)
-	if len(got) != pki.MaxTokenAddresses || !slices.Equal(got[:4], []string{"10.0.0.1:7402", "a:1", "b:1", "10.0.0.2:7402"}) {
-		t.Errorf("got %v", got)
-	}
-}
-
-func TestDialBackHint(t *testing.T) {
-	const old = "check the gossip port and --advertise"
-	for name, c := range map[string]struct {
-		environ []string
-		running *adminpb.RelayStatus
-		want    string
-	}{
-		"default":           {nil, nil, "g2g serve will look for a relay"},
-		"disabled":          {[]string{"G2G_RELAY_USE=none"}, nil, old},
-		"running":           {nil, &adminpb.RelayStatus{Use: []string{"auto"}}, "the node will look for a relay"},
-		"running, disabled": {nil, &adminpb.RelayStatus{}, old},
-	} {
-		t.Run(name, func(t *testing.T) {
-			s := clitest.FakePicture()
-			s.Self.Relay = c.running
-			var out bytes.Buffer
-			a := newApp(strings.NewReader(""), &out, &out, c.environ)
-			a.DirFlag = serveSnapshot(t, s)
-			a.hintDialBack(t.Context(), api.JoinedView{Warning: "timeout", Running: c.running != nil}, joinOptions{dir: a.DirFlag})
-			clitest.WantContains(t, out.String(), c.want)
-		})
 	}
 }

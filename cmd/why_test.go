@@ -36,12 +36,22 @@ func TestWhyShowsVerdict(t *testing.T) {
 			t.Errorf("no %q in\n%s", want, text)
 		}
 	}
-	var got whyView
+	type verdictView struct {
+		Time      time.Time `json:"time"`
+		Cause     string    `json:"cause"`
+		Why       string    `json:"why"`
+		AgeMS     int64     `json:"age_ms"`
+		LimitMS   int64     `json:"limit_ms"`
+		OwnMS     int64     `json:"own_ms"`
+		Failures  uint32    `json:"failures"`
+		Witnesses uint32    `json:"witnesses"`
+	}
+	var got struct{ Verdict *verdictView }
 	if err := json.Unmarshal([]byte(run(t, "", nil, "why", "node-c", "-o", "json", "--dir", f.Dir).out), &got); err != nil {
 		t.Fatal(err)
 	}
 	want := verdictView{
-		Time: at, Cause: "unanswered", Why: causeText["unanswered"],
+		Time: at, Cause: "unanswered", Why: "calls went unanswered, and no member heard from it during the grace period",
 		AgeMS: 3400, LimitMS: 5000, OwnMS: 1000, Failures: 3, Witnesses: 2,
 	}
 	if got.Verdict == nil || *got.Verdict != want {

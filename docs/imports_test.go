@@ -60,9 +60,11 @@ var floors = map[string]int{
 	"cmd/internal/cli":          edge + 2,
 	"cmd/internal/api":          edge + 3,
 	"cmd/internal/local":        edge + 4,
-	"cmd/internal":              edge + 5, // the command packages, which therefore cannot import each other
-	"cmd":                       edge + 6,
-	"":                          edge + 7, // main
+	"cmd/internal/peerfilter":   edge + 4,
+	"cmd/internal/complete":     edge + 5,
+	"cmd/internal":              edge + 6, // the command packages, which therefore cannot import each other
+	"cmd":                       edge + 7,
+	"":                          edge + 8, // main
 }
 
 const (
@@ -209,6 +211,7 @@ func TestImportsRuleBites(t *testing.T) {
 		{"cmd/internal/api/a.go", file("api", ours+"node"), []string{"cmd/internal/api/a.go:2: cmd/internal/api imports " + ours + "node: " + nodeReaders}},
 		{"cmd/internal/cli/a.go", file("cli", ours+"cmd/internal/api"), []string{"cmd/internal/cli/a.go:2: cmd/internal/cli imports " + ours + "cmd/internal/api: imports point from cmd down to pki"}},
 		{"cmd/internal/demo/a.go", file("demo", ours+"cmd/internal/serve"), []string{"cmd/internal/demo/a.go:2: cmd/internal/demo imports " + ours + "cmd/internal/serve: imports point from cmd down to pki"}},
+		{"cmd/internal/top/a.go", file("top", ours+"cmd/internal/complete", ours+"cmd/internal/members"), []string{"cmd/internal/top/a.go:3: cmd/internal/top imports " + ours + "cmd/internal/members: imports point from cmd down to pki"}},
 		{"cmd/internal/clitest/a.go", file("clitest", ours+"cmd"), []string{"cmd/internal/clitest/a.go:2: cmd/internal/clitest imports " + ours + "cmd: only main may"}},
 		{"cmd/a.go", file("cmd", ours+"cmd/internal/clitest"), []string{"cmd/a.go:2: cmd imports " + ours + "cmd/internal/clitest: only tests may"}},
 		{neighbors + "/a.go", file("main", ours+"node", ours+"node/signature"), []string{neighbors + "/a.go:3: " + neighbors + " imports " + ours + "node/signature: the example uses only the public API"}},

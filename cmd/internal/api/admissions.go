@@ -168,3 +168,39 @@ func (c *Client) candidates(ctx context.Context, text string) (known []PeerView,
 	}
 	return known, list, nil
 }
+
+// AdmissionListing lists members with their admissions. withAction adds what a change does to each.
+func AdmissionListing(now time.Time, withAction bool) cli.Listing[AdmissionView] {
+	columns := []cli.Column[AdmissionView]{
+		{Title: "ACTION", Cell: func(m AdmissionView) string { return m.Action }},
+		{Title: "NAME", Cell: func(m AdmissionView) string { return m.Name }},
+		{Title: "ID", Cell: func(m AdmissionView) string { return cli.ShortID(m.ID) }},
+		{Title: "MODE", Cell: func(m AdmissionView) string { return m.Mode }},
+		{Title: "STATE", Cell: func(m AdmissionView) string { return m.State }},
+		{Title: "LAST SEEN", Cell: func(m AdmissionView) string { return lastSeen(m, now) }},
+		{Title: "ADMITTED BY", Cell: func(m AdmissionView) string {
+			if m.TokenID == "" {
+				return "the founder key"
+			}
+			return cmp.Or(m.NominatorName, cli.ShortID(m.Nominator))
+		}},
+		{Title: "TOKEN", Cell: func(m AdmissionView) string { return m.TokenID }},
+		{Title: "MEMBER UNTIL", Cell: func(m AdmissionView) string { return cli.Moment(m.Ends) }},
+	}
+	if !withAction {
+		columns = columns[1:]
+	}
+	return cli.Listing[AdmissionView]{
+		Name: func(m AdmissionView) string { return cmp.Or(m.Name, m.ID) }, Columns: columns,
+	}
+}
+
+func lastSeen(m AdmissionView, now time.Time) string {
+	switch {
+	case m.State == StateRunning:
+		return "now"
+	case m.LastSeen == nil:
+		return ""
+	}
+	return cli.Span(max(time.Second, now.Sub(*m.LastSeen)).Round(time.Second)) + " ago"
+}

@@ -103,3 +103,16 @@ type CounterView struct {
 	Method string // of gRPC; empty where it is about none
 	Value  uint64
 }
+
+// PingView is the JSON output of g2g ping: all round trips and their summary.
+type PingView struct {
+	ID         string     `json:"id"`
+	Name       string     `json:"name"`
+	Sent       int        `json:"sent"`
+	Answered   int        `json:"answered"`
+	MinMS      *float64   `json:"min_ms"` // null where no answer came
+	MedianMS   *float64   `json:"median_ms"`
+	MaxMS      *float64   `json:"max_ms"`
+	RoundTrips []TripView `json:"round_trips"`
+	Via        string     `json:"via"` // the relay that the pings went through; empty if none
+}

@@ -19,7 +19,6 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/proto/adminpb"
-	"github.com/g2g-net/g2g/tui"
 )
 
 const (
@@ -168,16 +167,5 @@ func (c *Client) Events(ctx context.Context, since time.Duration, follow bool, s
 		if err := see(EventOf(e)); err != nil {
 			return err
 		}
-	}
-}
-
-// TopDial reaches the node in a folder for a dashboard.
-func TopDial(dir string) tui.Dial {
-	return func(ctx context.Context) (tui.Conn, error) {
-		c, err := Dial(ctx, dir)
-		if err != nil {
-			return tui.Conn{}, err
-		}
-		return tui.Conn{AdminClient: c.RPC, Close: c.Close}, nil
 	}
 }

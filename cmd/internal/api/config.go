@@ -50,6 +50,7 @@ const (
 	ChangeApplied    = "applied"    // the new value is in effect
 	ChangeRestart    = "restart"    // it takes effect when the node restarts
 	ChangeOverridden = "overridden" // a flag or environment variable takes precedence over it
+	ChangeSaved      = "saved"      // only the file was edited; no running node has seen the change
 )
 
 // ChangeView is a difference between g2g.toml and the settings that a node was using.
@@ -77,4 +78,14 @@ func (c *Client) Reload(ctx context.Context) ([]ChangeView, error) {
 		changes = append(changes, ChangeView{s.GetKey(), s.GetValue(), s.GetOverridden(), ChangeOverridden, s.GetOrigin()})
 	}
 	return changes, err
+}
+
+// KeysWith returns the keys of the changes that have the given status.
+func KeysWith(changes []ChangeView, status string) (keys []string) {
+	for _, c := range changes {
+		if c.Status == status {
+			keys = append(keys, c.Key)
+		}
+	}
+	return keys
 }

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -53,6 +54,9 @@ type RulingView struct {
 	Out     bool   `json:"-"`
 	WhyVoid string `json:"-"`
 }
+
+// Label returns the name of the record's target, or else its node ID or token ID.
+func (r RulingView) Label() string { return cmp.Or(r.Name, r.ID, r.TokenID) }
 
 // Evicts reports whether the record is an eviction that is not known to have no effect.
 func (r RulingView) Evicts() bool { return r.Out && r.Status != Void && r.Status != superseded }
@@ -196,4 +200,11 @@ func (c *Client) rulings(ctx context.Context, verify bool) (RulingList, error) {
 		})
 	}
 	return RulingList{views, reply.GetOld(), reply.GetGap()}, err
+}
+
+// WarnOldPeers names the peers that ignore evictions.
+func WarnOldPeers(a *cli.App, old []string) {
+	if len(old) > 0 {
+		a.Warn("these peers run an older version of g2g and will ignore the eviction: %s", cli.ListFirst(old))
+	}
 }

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"strings"
 
+	"github.com/spf13/cobra"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -191,3 +192,27 @@ func PreferCause(ctx context.Context, err error) error {
 	}
 	return err
 }
+
+// MuteInterrupt lets a stream that a person ended go without words.
+func MuteInterrupt(c *cobra.Command, err error) error {
+	if err != nil && c.Context().Err() != nil {
+		return &Failure{Why: ErrInterrupted, Code: ExitInterrupted, Mute: true}
+	}
+	return err
+}
+
+// WithHint returns err with its hint in its text, for display in the dashboard.
+func WithHint(err error) error { return &hintedError{Explain(err)} }
+
+// A hintedError includes a failure's hint in its text.
+type hintedError struct{ Failure }
+
+func (e *hintedError) Error() string {
+	if e.Hint == "" {
+		return e.Failure.Error()
+	}
+	return e.Failure.Error() + "\nhint: " + strings.Replace(e.Hint, "try --filter ", "try ", 1)
+}
+
+// Unwrap returns the failure, which has the exit code.
+func (e *hintedError) Unwrap() error { return &Failure{Why: e.Why, Code: e.Code} }

@@ -159,3 +159,9 @@ func NonNil[T any](rows []T) []T {
 	}
 	return rows
 }
+
+// Print writes text to standard output.
+func (a *App) Print(text string) error {
+	_, err := fmt.Fprint(a.Out, text)
+	return err
+}

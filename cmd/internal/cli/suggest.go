@@ -125,3 +125,20 @@ func ExactArgs(required int, names ...string) cobra.PositionalArgs {
 		return nil
 	}
 }
+
+// WithSuffix returns the words with suffix appended to each.
+func WithSuffix(words []string, suffix string) []string {
+	all := make([]string, len(words))
+	for i, word := range words {
+		all[i] = word + suffix
+	}
+	return all
+}
+
+// FirstArg returns the first argument, or "" if there is none.
+func FirstArg(args []string) string {
+	if len(args) == 0 {
+		return ""
+	}
+	return args[0]
+}

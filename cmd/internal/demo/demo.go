@@ -21,17 +21,13 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/local"
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/tui"
 )
 
 // maxDemoNodes keeps a demo within what one process and the view of one node hold.
 const maxDemoNodes = 64
 
-// A Connect points a dashboard at the node in a data directory.
-type Connect func(opt *tui.Options, dir string)
-
 // NewCommand returns the demo command.
-func NewCommand(a *cli.App, connect Connect) *cobra.Command {
+func NewCommand(a *cli.App, connect api.Connect) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "demo",
 		Short: "Run a local demo network in a single process",
@@ -91,7 +87,7 @@ type demo struct {
 	a        *cli.App
 	net      *demoNet
 	size     int // number of nodes
-	connect  Connect
+	connect  api.Connect
 	dir      string
 	nodes    []*demoNode
 	backends []*backend

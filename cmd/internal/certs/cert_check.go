@@ -1,0 +1,124 @@
+package certs
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/proto/health"
+)
+
+func certCheckCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "check",
+		Short: "Check for certificates that are about to expire",
+		Long: `Checks whether this node's certificate is about to expire. If it is, the command lists the
+certificate and exits with status 7.
+
+By default, the check fails when less than a quarter of the certificate's lifetime remains (6h for
+a 24h certificate). Nodes renew their certificates before that point, so a failure means that
+automatic renewal is not working. Use --within to set a different threshold.
+
+With --peers, the certificates of connected peers are also checked. A peer that has announced a
+newer certificate passes, even if its open connections still use the old one.
+
+If this node joined with a standing token (a reusable token from "g2g nominate --standing"), its
+membership of the network also has an expiry time. The command exits with status 7 during the last
+third of the membership period. To renew the membership, give the node a newer token.`,
+		Example: "  g2g cert check || echo the certificate was not renewed\n  g2g cert check --within 8h --peers -o json",
+		Args:    cli.ExactArgs(0),
+	}
+	var within time.Duration
+	cli.DurationFlag(c, &within, "within", 0, "minimum remaining validity (default: a quarter of the certificate lifetime)")
+	peers := c.Flags().Bool("peers", false, "also check the certificates of connected peers")
+	f := cli.Output(c)
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		if within < 0 || c.Flags().Changed("within") && within == 0 {
+			return cli.WrongUsage("--within must be greater than zero", "try --within 8h")
+		}
+		p, err := api.Fetch(c.Context(), a)
+		if err != nil {
+			return err
+		}
+		if p.Self.Leaf.NotAfter == nil {
+			return &cli.Failure{
+				Why:  errors.New("this node has no certificate because it has not joined a network"),
+				Hint: "join a network with g2g join",
+				Code: cli.ExitFailed,
+			}
+		}
+		certs := api.CertsOf(p)
+		if !*peers {
+			certs = certs[:1]
+		}
+		return tellDue(a, append(api.DueOf(certs, p.Taken, within), p.Self.Status.DueMembership(p.Taken)...), f.Value, certs, p.Taken)
+	}
+	return c
+}
+
+func tellDue(a *cli.App, due []api.DueView, f string, certs []api.ChainView, now time.Time) error {
+	if f != cli.AsTable || len(due) > 0 {
+		if err := DueListing(now).Write(a.Out, f, due); err != nil {
+			return err
+		}
+	}
+	unknown := 0
+	for _, c := range certs {
+		if c.NotAfter == nil {
+			unknown++
+		}
+	}
+	if len(due) == 0 {
+		a.Note("checked %s, none expiring soon%s", leaves(len(certs)-unknown), unseen(unknown))
+		return nil
+	}
+	n := len(due)
+	if due[n-1].What == api.DueMembership {
+		n--
+	}
+	var why, hints []string
+	if n > 0 {
+		why = append(why, fmt.Sprintf("expired or expiring certificates: %d of %d%s", n, len(certs)-unknown, unseen(unknown)))
+		hints = append(hints, "check the affected node's log and g2g events for the cause, "+
+			"or run g2g cert rotate on it to renew now")
+	}
+	if n < len(due) {
+		why = append(why, "this node's membership has expired or expires soon")
+		hints = append(hints, health.RenewAdvice)
+	}
+	return &cli.Failure{Why: errors.New(strings.Join(why, "; ")), Hint: strings.Join(hints, "; "), Code: cli.ExitUnhealthy}
+}
+
+func leaves(n int) string {
+	if n == 1 {
+		return "1 certificate"
+	}
+	return fmt.Sprintf("%d certificates", n)
+}
+
+func unseen(n int) string {
+	if n == 0 {
+		return ""
+	}
+	return fmt.Sprintf("; skipped %s whose certificate this node has not seen yet", cli.Count(n, "peer"))
+}
+
+// DueListing returns the output of g2g cert check.
+func DueListing(now time.Time) cli.Listing[api.DueView] {
+	return cli.Listing[api.DueView]{
+		Name: func(d api.DueView) string { return d.Name },
+		Columns: []cli.Column[api.DueView]{
+			{Title: "NAME", Cell: func(d api.DueView) string { return d.Name }},
+			{Title: "SELF", Cell: func(d api.DueView) string { return cli.YesNo(d.Self) }},
+			{Title: "EPOCH", Cell: func(d api.DueView) string { return fmt.Sprint(d.Epoch) }},
+			{Title: "EXPIRES", Cell: func(d api.DueView) string { return cli.Until(d.NotAfter, now) }},
+			{Title: "ID", Cell: func(d api.DueView) string { return cli.ShortID(d.ID) }},
+			{Title: "TYPE", Cell: func(d api.DueView) string { return d.What }},
+		},
+	}
+}

@@ -1,0 +1,95 @@
+// Package complete provides the shell completions that several command packages share. They ask the
+// running node, and must neither print an error nor wait longer than cli.CompletionTimeout.
+package complete
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/peerfilter"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// Snapshot is the picture, or an empty one when the node does not show it in time.
+func Snapshot(ctx context.Context, a *cli.App) api.Picture {
+	ctx, cancel := context.WithTimeout(ctx, cli.CompletionTimeout)
+	defer cancel()
+	p, err := api.Fetch(ctx, a)
+	if err != nil {
+		return api.Picture{}
+	}
+	return p
+}
+
+// Peers offers the names of the peers that the node shows, silently nothing when there is none in time.
+func Peers(a *cli.App) cobra.CompletionFunc {
+	return func(c *cobra.Command, _ []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
+		return PeerNames(c.Context(), a, ""), cobra.ShellCompDirectiveNoFileComp
+	}
+}
+
+// PeerNames are completions made of the peers' names, or of their IDs where the name means another one or several.
+func PeerNames(ctx context.Context, a *cli.App, before string) []cobra.Completion {
+	var names []cobra.Completion
+	peers := Snapshot(ctx, a).Peers
+	for _, p := range peers {
+		word := p.Name
+		if meant, err := api.Resolve(peers, p.Name); err != nil || meant.ID != p.ID {
+			word = p.ID
+		}
+		names = append(names, cobra.CompletionWithDesc(before+word, p.State+" "+p.Mode))
+	}
+	return names
+}
+
+// Filter offers keys, then the values of a key.
+func Filter(a *cli.App) cobra.CompletionFunc {
+	return func(c *cobra.Command, _ []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
+		key, _, ok := strings.Cut(typed, ":")
+		switch {
+		case !ok:
+			return cli.WithSuffix(cli.KeysOf(peerfilter.Keys), ":"), cobra.ShellCompDirectiveNoSpace | cobra.ShellCompDirectiveNoFileComp
+		case key == "name":
+			return PeerNames(c.Context(), a, "name:"), cobra.ShellCompDirectiveNoFileComp
+		case key == "serves":
+			serves := ServicesOfPeers(c.Context(), a, func(p api.PeerView) []string { return p.Serves })
+			return cli.WithPrefix("serves:", serves), cobra.ShellCompDirectiveNoFileComp
+		case key == peerfilter.TagKey:
+			return cli.WithPrefix("tag:", tagsOfPeers(c.Context(), a)), cobra.ShellCompDirectiveNoFileComp
+		}
+		return cli.WithPrefix(key+":", peerfilter.Keys[key]), cobra.ShellCompDirectiveNoFileComp
+	}
+}
+
+// TagFilter completes the filters of a command that selects only by tag.
+func TagFilter(a *cli.App) cobra.CompletionFunc {
+	return func(c *cobra.Command, _ []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
+		return cli.WithPrefix(peerfilter.TagKey+":", tagsOfPeers(c.Context(), a)), cobra.ShellCompDirectiveNoFileComp
+	}
+}
+
+// ServicesOfPeers is what the peers name, each once, ordered.
+func ServicesOfPeers(ctx context.Context, a *cli.App, of func(api.PeerView) []string) (services []string) {
+	for _, p := range Snapshot(ctx, a).Peers {
+		services = append(services, of(p)...)
+	}
+	slices.Sort(services)
+	return slices.Compact(services)
+}
+
+// tagsOfPeers are the tags that peers have, each once, ordered.
+func tagsOfPeers(ctx context.Context, a *cli.App) []string {
+	tags := map[string]bool{}
+	for _, p := range Snapshot(ctx, a).Peers {
+		for _, tag := range pki.TagList(p.Tags) {
+			tags[tag] = true
+		}
+	}
+	return slices.Sorted(maps.Keys(tags))
+}

@@ -1,0 +1,220 @@
+// Package data implements g2g data and signature, which manage a node's samples and data signature.
+// It uses the running node if there is one, and otherwise the data directory. Parsing input files
+// belongs to node/dataset.
+package data
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+)
+
+const dataLong = `A node's data is a set of samples. Each sample is a vector of 1 to 4,096 numbers, and all samples
+must have the same dimension. A node stores up to 100,000 unique samples in its data directory and
+publishes a statistical summary of them, called its data signature.
+
+Loaded data replicates to all members of the network, with two exceptions: client-mode nodes, and
+nodes that set signature.source = "application". To turn off replication on a node, set
+data.rate = "0" in its g2g.toml.`
+
+// A dataView is how much data there is.
+type dataView struct {
+	Count     int   `json:"count"`
+	Dimension int   `json:"dimension"`
+	Bytes     int64 `json:"bytes"`
+	Received  int   `json:"received"` // samples that came from peers
+}
+
+// A loadedView is what became of a load.
+type loadedView struct {
+	Added      int      `json:"added"`
+	Duplicates int      `json:"duplicates"`
+	Removed    int      `json:"removed"` // samples that were there and are not in the file
+	Count      int      `json:"count"`   // of all samples now
+	Dimension  int      `json:"dimension"`
+	Bytes      int64    `json:"bytes"`
+	Header     bool     `json:"header"`   // the first line was taken for one
+	Labels     bool     `json:"labels"`   // a column of text was left out
+	LeftOut    []string `json:"left_out"` // lines and columns that are part of no sample
+	Bad        int      `json:"bad"`      // lines; then nothing was added
+	Faults     []string `json:"faults"`   // the first of them
+}
+
+// NewDataCommand returns the data command.
+func NewDataCommand(a *cli.App) *cobra.Command {
+	return cli.Group(&cobra.Command{
+		Use:     "data",
+		Short:   "Load and inspect replicated data",
+		Long:    "Loads, inspects and deletes data. Only origins and purge need a running node.\n\n" + dataLong,
+		Example: "  g2g data load vectors.csv\n  g2g data stat",
+	}, dataLoadCommand(a), dataStatCommand(a), dataSampleCommand(a), dataClearCommand(a),
+		dataOriginsCommand(a), dataPurgeCommand(a))
+}
+
+// A dataFolder is a folder's data, through the node that runs there or without one.
+type dataFolder interface {
+	Stat(ctx context.Context) (dataView, error)
+	Draw(ctx context.Context, n int) ([][]float32, error)
+	// Begin begins a load. Its Add may keep the sample; Commit or Abort ends it.
+	Begin(ctx context.Context, replace bool) (dataLoad, error)
+	// Preview is like Begin, but its Commit only returns the counts and changes nothing.
+	Preview(ctx context.Context, replace bool) (dataLoad, error)
+	// Clear removes what was loaded here, or with received what peers gave.
+	Clear(ctx context.Context, received bool) (removed int, err error)
+}
+
+type dataLoad interface {
+	Add(sample []float32) error
+	Commit() (loadedView, error)
+	Abort() error
+}
+
+// withData uses the data of the folder: the running node's, else the folder's itself.
+func withData(ctx context.Context, a *cli.App, use func(dataFolder) error) error {
+	dir, err := a.Dir()
+	if err != nil {
+		return err
+	}
+	node, err := api.Dial(ctx, dir)
+	switch {
+	case err == nil:
+		defer node.Close()
+		return use(nodeData{node})
+	case !errors.Is(err, api.ErrNoNode):
+		return err
+	}
+	return withStoppedData(dir, err, use)
+}
+
+func dataStatCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "stat",
+		Short: "Show the number and size of stored samples",
+		Long: `Shows how many samples this node stores and how many of them came from peers. It also shows the
+dimension of the samples and their total size in bytes.
+
+The size includes only the sample values. The database file is larger because it also contains
+partly filled and free pages.`,
+		Example: "  g2g data stat -o json",
+		Args:    cli.ExactArgs(0),
+	}
+	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		return withData(c.Context(), a, func(d dataFolder) error {
+			stat, err := d.Stat(c.Context())
+			if err != nil {
+				return err
+			}
+			return cli.WriteObject(a.Out, f.Value, stat, "", []cli.Field{
+				{Label: "samples", Value: strconv.Itoa(stat.Count)},
+				{Label: "received", Value: strconv.Itoa(stat.Received)},
+				{Label: "dimension", Value: strconv.Itoa(stat.Dimension)},
+				{Label: "bytes", Value: strconv.FormatInt(stat.Bytes, 10)},
+			})
+		})
+	}
+	return c
+}
+
+func dataClearCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "clear",
+		Short: "Delete the samples loaded on this node",
+		Long: `Deletes the samples that were loaded on this node. The deletion replicates: peers delete their
+copies too, unless they loaded the same samples themselves. Samples that this node received from
+peers are kept.
+
+With --received, the command instead deletes this node's copies of the samples that it received.
+Peers are not affected, and the node fetches the samples again unless data.rate = "0" is set.`,
+		Example: "  g2g data clear\n  g2g data clear --received",
+		Args:    cli.ExactArgs(0),
+	}
+	received := c.Flags().Bool("received", false, "delete only the local copies of samples received from peers")
+	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		var local []string
+		var stopped bool
+		if !*received {
+			local, stopped = whyDataStaysLocal(c.Context(), a)
+		}
+		return withData(c.Context(), a, func(d dataFolder) error {
+			removed, err := d.Clear(c.Context(), *received)
+			if err != nil {
+				return err
+			}
+			a.Note("%s removed", cli.Count(removed, "sample"))
+			switch {
+			case removed == 0:
+			case len(local) > 0:
+				a.Warn("the deletion does not replicate, because %s", strings.Join(local, " and "))
+			case stopped:
+				a.Note(`peers keep their copies until this node runs again; if it never will, use "g2g data purge" on another node`)
+			}
+			if f.Value == cli.AsTable {
+				return nil
+			}
+			return cli.WriteObject(a.Out, f.Value, struct {
+				Removed int `json:"removed"`
+			}{removed}, "", nil)
+		})
+	}
+	return c
+}
+
+// maxDrawn bounds what one call draws, as the node does.
+const maxDrawn = 1000
+
+func dataSampleCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "sample [-n N]",
+		Short: "Print randomly selected samples",
+		Long: `Selects stored samples at random, without repetition, and prints each as a line of CSV. Use
+-o json for a single array of arrays, or -o jsonl for one array per line.`,
+		Example: "  g2g data sample -n 10\n  g2g data sample -n 100 -o jsonl > some.jsonl",
+		Args:    cli.ExactArgs(0),
+	}
+	n := c.Flags().IntP("number", "n", 10, fmt.Sprintf("number of samples to print (1 to %d)", maxDrawn))
+	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		if *n < 1 || *n > maxDrawn {
+			return cli.WrongUsage(fmt.Sprintf("invalid -n %d: must be between 1 and %d", *n, maxDrawn), "")
+		}
+		return withData(c.Context(), a, func(d dataFolder) error {
+			samples, err := d.Draw(c.Context(), *n)
+			if err != nil {
+				return err
+			}
+			return printSamples(a, f.Value, samples)
+		})
+	}
+	return c
+}
+
+func printSamples(a *cli.App, f string, samples [][]float32) error {
+	switch f {
+	case cli.AsJSON:
+		return cli.WriteJSON(a.Out, cli.NonNil(samples))
+	case cli.AsLines:
+		return cli.WriteLines(a.Out, samples)
+	}
+	var b strings.Builder
+	for _, sample := range samples {
+		for i, x := range sample {
+			if i > 0 {
+				b.WriteByte(',')
+			}
+			b.WriteString(strconv.FormatFloat(float64(x), 'g', -1, 32))
+		}
+		b.WriteByte('\n')
+	}
+	_, err := io.WriteString(a.Out, b.String())
+	return err
+}

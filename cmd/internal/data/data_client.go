@@ -1,0 +1,129 @@
+package data
+
+import (
+	"context"
+	"errors"
+	"io"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+// chunkBytes is how much of a load travels in one message: well below what the node takes.
+const chunkBytes = 1 << 20
+
+// statTimeout is long because the node answers only after a large deletion has finished.
+const statTimeout = 2 * time.Minute
+
+// nodeData is the data of a node that runs.
+type nodeData struct{ *api.Client }
+
+func (c nodeData) Stat(ctx context.Context) (dataView, error) {
+	stat, err := c.stat(ctx)
+	return dataOf(stat), err
+}
+
+func (c nodeData) stat(ctx context.Context) (*adminpb.DataStatResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, statTimeout)
+	defer cancel()
+	return c.RPC.DataStat(ctx, &adminpb.DataStatRequest{})
+}
+
+func dataOf(s *adminpb.DataStatResponse) dataView {
+	return dataView{Count: int(s.GetCount()), Dimension: int(s.GetDimension()), Bytes: s.GetBytes(), Received: int(s.GetReceived())}
+}
+
+func (c nodeData) Draw(ctx context.Context, n int) ([][]float32, error) {
+	stream, err := c.RPC.DrawData(ctx, &adminpb.DrawDataRequest{Count: uint32(n)}) //nolint:gosec // at most maxDrawn
+	if err != nil {
+		return nil, err
+	}
+	var samples [][]float32
+	for {
+		sample, err := stream.Recv()
+		if errors.Is(err, io.EOF) {
+			return samples, nil
+		}
+		if err != nil {
+			return nil, err
+		}
+		samples = append(samples, sample.GetValues())
+	}
+}
+
+func (c nodeData) Clear(ctx context.Context, received bool) (int, error) {
+	reply, err := c.RPC.ClearData(ctx, &adminpb.ClearDataRequest{Received: received})
+	return int(reply.GetRemoved()), err
+}
+
+func (c nodeData) Begin(ctx context.Context, replace bool) (dataLoad, error) {
+	return beginLoad(ctx, c.RPC.LoadData, replace)
+}
+
+func (c nodeData) Preview(ctx context.Context, replace bool) (dataLoad, error) {
+	return beginLoad(ctx, c.RPC.PreviewData, replace)
+}
+
+type loadStream = grpc.ClientStreamingClient[adminpb.LoadDataRequest, adminpb.LoadDataResponse]
+
+func beginLoad(ctx context.Context, open func(context.Context, ...grpc.CallOption) (loadStream, error), replace bool) (dataLoad, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	stream, err := open(ctx)
+	if err != nil {
+		cancel()
+		return nil, err
+	}
+	return &nodeLoad{stream: stream, cancel: cancel, replace: replace}, nil
+}
+
+// nodeLoad streams samples to the node in chunks.
+type nodeLoad struct {
+	stream  loadStream
+	cancel  context.CancelFunc
+	replace bool
+	chunk   []*adminpb.Sample
+	bytes   int
+}
+
+func (l *nodeLoad) Add(sample []float32) error {
+	l.chunk, l.bytes = append(l.chunk, &adminpb.Sample{Values: sample}), l.bytes+8+4*len(sample)
+	if l.bytes < chunkBytes {
+		return nil
+	}
+	return l.send(false)
+}
+
+// send sends what has gathered. Where the node has ended the stream, its reason is the error.
+func (l *nodeLoad) send(commit bool) error {
+	err := l.stream.Send(&adminpb.LoadDataRequest{Samples: l.chunk, Commit: commit, Replace: l.replace})
+	l.chunk, l.bytes = nil, 0
+	if errors.Is(err, io.EOF) {
+		_, err = l.stream.CloseAndRecv()
+	}
+	return api.OrTooOld(err, "--dry-run")
+}
+
+func (l *nodeLoad) Commit() (loadedView, error) {
+	defer l.cancel()
+	if err := l.send(true); err != nil {
+		return loadedView{}, err
+	}
+	reply, err := l.stream.CloseAndRecv()
+	if err != nil {
+		return loadedView{}, api.OrTooOld(err, "--dry-run")
+	}
+	stat := dataOf(reply.GetStat())
+	return loadedView{
+		Added: int(reply.GetAdded()), Duplicates: int(reply.GetDuplicates()), Removed: int(reply.GetRemoved()),
+		Count: stat.Count, Dimension: stat.Dimension, Bytes: stat.Bytes,
+	}, nil
+}
+
+// Abort ends the stream without a commit, upon which the node drops what it got.
+func (l *nodeLoad) Abort() error {
+	l.cancel()
+	return nil
+}

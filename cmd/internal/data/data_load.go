@@ -1,0 +1,349 @@
+package data
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/local"
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/dataset"
+	"github.com/g2g-net/g2g/pki"
+)
+
+const dataLoadLong = `The input can be a table, JSON, a NumPy .npy array or an .fvecs file. Table columns can be separated
+by commas, tabs, semicolons or spaces. The command skips headers, comments, text columns and row
+numbers, and reports what it skipped. If one column holds an entire vector in each cell, such as
+"[0.25, -0.5]", only that column is loaded. The command warns if it loads a column that looks like
+an ID or a timestamp.
+
+Samples that the node already has are skipped and counted as duplicates.
+
+Loading is atomic. If any value is invalid, or the input is truncated or is not data, the command
+loads nothing, reports the problem and exits with status 1.
+
+With --replace, the command also deletes any sample that was loaded on this node earlier and is not
+in FILE. These deletions replicate to peers too. If the replacement changes the dimension, the
+command prints a warning. On a terminal, it also asks for confirmation unless you pass --yes.
+
+With --dry-run, the command validates the whole file and reports what it would load, but changes
+nothing.`
+
+type loadOptions struct {
+	dataset.Options
+	replace, yes bool
+	dryRun       bool
+	fromStdin    bool
+	output       string
+	local        []string // reasons why the node does not replicate
+}
+
+// A loadResultView is the JSON output of g2g data load.
+type loadResultView struct {
+	loadedView
+	DryRun      bool         `json:"dry_run"`
+	Format      string       `json:"format"`
+	Columns     []columnView `json:"columns"`
+	FirstSample []float32    `json:"first_sample"`
+	Warnings    []string     `json:"warnings"`
+}
+
+type columnView struct {
+	Number int    `json:"number"`
+	Name   string `json:"name"`
+}
+
+func dataLoadCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "load FILE|-",
+		Short: "Load samples from a file and replicate them",
+		Long:  "Loads samples from FILE, or from standard input if FILE is -.\n\n" + dataLong + "\n\n" + dataLoadLong,
+		Example: `  g2g data load vectors.csv
+  g2g data load --sep ';' --columns 2-4,x export.txt
+  g2g data load --replace --dry-run embeddings.npy
+  zcat vectors.jsonl.gz | g2g data load -`,
+		Args: cli.ExactArgs(1, "FILE"),
+	}
+	var o loadOptions
+	c.Flags().BoolVar(&o.replace, "replace", false, "delete previously loaded samples that are not in the file")
+	c.Flags().BoolVar(&o.dryRun, "dry-run", false, "report what would be loaded without changing anything")
+	c.Flags().BoolVar(&o.yes, "yes", false, "do not ask for confirmation if --replace changes the dimension")
+	c.Flags().StringVar(&o.Separator, "sep", "",
+		"column separator: a single character, tab or space (default: auto-detect)")
+	c.Flags().BoolVar(&o.Header, "header", false, "treat the first line as a header")
+	c.Flags().BoolVar(&o.NoHeader, "no-header", false, "treat the first line as data")
+	c.Flags().StringVar(&o.Columns, "columns", "",
+		"columns to load, in order, as 1-based numbers, ranges or names (for example, 2-4,x)")
+	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
+	c.RunE = func(c *cobra.Command, args []string) error {
+		if word, ok := map[string]string{"tab": "\t", `\t`: "\t", "space": " "}[o.Separator]; ok {
+			o.Separator = word
+		}
+		if c.Flags().Changed("sep") && utf8.RuneCountInString(o.Separator) != 1 {
+			return cli.WrongUsage(fmt.Sprintf("--sep must be a single character, got %q", o.Separator),
+				"try --sep ';' or --sep tab")
+		}
+		if o.Header && o.NoHeader {
+			return cli.WrongUsage("--header and --no-header cannot be used together", "")
+		}
+		o.Name, o.output = args[0], f.Value
+		return loadFile(c.Context(), a, o)
+	}
+	return c
+}
+
+func loadFile(ctx context.Context, a *cli.App, o loadOptions) error {
+	input := a.In // not wrapped, so that a redirected file remains seekable
+	if o.fromStdin = o.Name == "-" || o.Name == "/dev/stdin"; o.Name != "-" {
+		file, err := os.Open(o.Name)
+		if err != nil {
+			return err
+		}
+		defer file.Close()
+		input = file
+	}
+	o.local, _ = whyDataStaysLocal(ctx, a) // before withData locks the directory
+	return withData(ctx, a, func(d dataFolder) error { return loadData(ctx, a, d, input, o) })
+}
+
+// whyDataStaysLocal returns the reasons why the node does not replicate its samples, and whether it
+// is a member that is not running. It ignores what it cannot read, because that need not prevent a load.
+func whyDataStaysLocal(ctx context.Context, a *cli.App) (reasons []string, stopped bool) {
+	dir, err := a.Dir()
+	if err != nil {
+		return nil, false
+	}
+	if m, running, err := local.CurrentMembership(ctx, dir); err == nil {
+		stopped = !running && m.ID != ""
+		if m.Mode == pki.Client.String() {
+			reasons = append(reasons, "the node is in client mode")
+		}
+		if m.Evicted() {
+			reasons = append(reasons, "the node is no longer a member")
+		}
+	}
+	source, rate := dataSettings(ctx, a, dir)
+	if source == config.SourceApplication {
+		reasons = append(reasons, `signature.source is "application"`)
+	}
+	if source != "" && rate == 0 {
+		reasons = append(reasons, `data.rate is "0"`)
+	}
+	return reasons, stopped
+}
+
+// dataSettings returns signature.source and data.rate of the running node, or else of the
+// configuration. The source is empty if neither can be read.
+func dataSettings(ctx context.Context, a *cli.App, dir string) (source string, rate uint64) {
+	if node, err := api.Dial(ctx, dir); err == nil {
+		defer node.Close()
+		if stat, err := (nodeData{node}).stat(ctx); err == nil && stat.GetSource() != "" {
+			return stat.GetSource(), stat.GetRate()
+		}
+	}
+	loaded, err := config.Load(dir, a.Getenv, nil)
+	if err != nil {
+		return "", 0
+	}
+	return loaded.Config.Signature.Source, uint64(max(0, loaded.Config.Data.Rate))
+}
+
+func loadData(ctx context.Context, a *cli.App, d dataFolder, input io.Reader, o loadOptions) error {
+	before, err := d.Stat(ctx)
+	if err != nil {
+		return err
+	}
+	if !o.replace && before.Received < before.Count {
+		o.Dimension = before.Dimension // otherwise the stored samples give way to the new ones
+	}
+	begin := d.Begin
+	if o.dryRun {
+		begin = d.Preview
+	}
+	load, err := begin(ctx, o.replace)
+	if err != nil {
+		return err
+	}
+	report, first, err := readSamples(ctx, a, input, o.Options, load)
+	if err != nil || report.Bad > 0 {
+		return errors.Join(readFailure(err, report, o.Dimension), load.Abort())
+	}
+	result := loadResultView{DryRun: o.dryRun, Format: report.Format, FirstSample: first, Warnings: cli.NonNil(report.Warnings)}
+	for _, c := range report.Columns {
+		result.Columns = append(result.Columns, columnView(c))
+	}
+	changesDimension := before.Count > 0 && before.Dimension != report.Dimension
+	if changesDimension {
+		result.Warnings = append(result.Warnings, dimensionWarning(before, report.Dimension))
+	}
+	if len(o.local) > 0 {
+		result.Warnings = append(result.Warnings, "the samples stay on this node and do not replicate, because "+strings.Join(o.local, " and "))
+	}
+	for _, warning := range result.Warnings {
+		a.Warn("%s", warning)
+	}
+	if changesDimension && o.replace && !o.yes && !o.dryRun {
+		if err := confirmReplace(ctx, a, o.fromStdin); err != nil {
+			return errors.Join(err, load.Abort())
+		}
+	}
+	if result.loadedView, err = load.Commit(); err != nil {
+		return err
+	}
+	result.Header, result.Labels, result.Faults = report.Header, report.Labels, []string{}
+	result.LeftOut = cli.NonNil(report.LeftOut)
+	if o.dryRun {
+		return printDryRun(a, result, report, o.output)
+	}
+	return printLoad(a, result, o)
+}
+
+// readSamples adds the samples of the input to load, and returns the first of them.
+func readSamples(
+	ctx context.Context, a *cli.App, input io.Reader, o dataset.Options, load dataLoad,
+) (report dataset.Report, first []float32, err error) {
+	p := a.Progress("loading")
+	defer p.End()
+	n := 0
+	report, err = dataset.Read(input, o, func(sample []float32) error {
+		if n++; n == 1 {
+			first = slices.Clone(sample)
+		} else if n%10_000 == 0 {
+			p.Step("loading: %d samples", n)
+		}
+		if err := context.Cause(ctx); err != nil {
+			return err
+		}
+		return load.Add(sample)
+	})
+	return report, first, err
+}
+
+// dimensionWarning describes what a load of another dimension does to the stored samples.
+func dimensionWarning(before dataView, dimension int) string {
+	var effects []string
+	if own := before.Count - before.Received; own > 0 {
+		effects = append(effects, fmt.Sprintf("deletes the %s loaded on this node, including any replicas", cli.Count(own, "sample")))
+	}
+	if before.Received > 0 {
+		effects = append(effects, fmt.Sprintf("drops the %s received from peers", cli.Count(before.Received, "sample")))
+	}
+	return fmt.Sprintf("this load changes the dimension from %d to %d, which %s",
+		before.Dimension, dimension, strings.Join(effects, " and "))
+}
+
+// confirmReplace asks for confirmation if there is a terminal to ask on. If standard input carried
+// the data, the answer is read from the controlling terminal instead.
+func confirmReplace(ctx context.Context, a *cli.App, fromStdin bool) error {
+	if fromStdin && !a.CanPrompt() && cli.IsTerminal(a.Err) {
+		name := "/dev/tty"
+		if runtime.GOOS == "windows" {
+			name = "CONIN$"
+		}
+		if terminal, err := os.Open(name); err == nil {
+			defer terminal.Close()
+			a.In = terminal
+		}
+	}
+	if !a.CanPrompt() {
+		return nil
+	}
+	return a.Confirm(ctx, "Replace the stored samples?")
+}
+
+func printLoad(a *cli.App, r loadResultView, o loadOptions) error {
+	removed := ""
+	if o.replace {
+		removed = fmt.Sprintf(", %d removed", r.Removed)
+	}
+	a.Note("%s added, %d already present%s; the node now has %s of dimension %d",
+		cli.Count(r.Added, "sample"), r.Duplicates, removed, cli.Count(r.Count, "sample"), r.Dimension)
+	if len(o.local) == 0 {
+		a.Note("loaded data replicates between server-mode members unless data.rate = \"0\" is set in g2g.toml")
+	}
+	if len(r.LeftOut) > 0 {
+		a.Note("skipped: %s", strings.Join(r.LeftOut, ", "))
+	}
+	if o.output == cli.AsTable {
+		return nil
+	}
+	return cli.WriteObject(a.Out, o.output, r, "", nil)
+}
+
+func printDryRun(a *cli.App, r loadResultView, report dataset.Report, output string) error {
+	var names, values []string
+	for _, c := range r.Columns {
+		if c.Name != "" {
+			names = append(names, c.Name)
+		}
+	}
+	columns := report.ColumnRanges()
+	if len(names) > 0 {
+		columns += " (" + abbreviate(names) + ")"
+	}
+	for _, x := range r.FirstSample {
+		values = append(values, strconv.FormatFloat(float64(x), 'g', -1, 32))
+	}
+	a.Note("dry run, so nothing was changed")
+	return cli.WriteObject(a.Out, output, r, "", []cli.Field{
+		{Label: "format", Value: r.Format},
+		{Label: "columns", Value: columns},
+		{Label: "skipped", Value: strings.Join(r.LeftOut, ", ")},
+		{Label: "dimension", Value: strconv.Itoa(r.Dimension)},
+		{Label: "first sample", Value: abbreviate(values)},
+		{Label: "would add", Value: strconv.Itoa(r.Added)},
+		{Label: "already present", Value: strconv.Itoa(r.Duplicates)},
+		{Label: "would remove", Value: strconv.Itoa(r.Removed)},
+		{Label: "would store", Value: strconv.Itoa(r.Count)},
+	})
+}
+
+// abbreviate joins items with commas. It omits the middle of a long list.
+func abbreviate(items []string) string {
+	const head, tail = 5, 2
+	if len(items) > head+tail+1 {
+		items = slices.Concat(items[:head], []string{"..."}, items[len(items)-tail:])
+	}
+	return strings.Join(items, ", ")
+}
+
+// readFailure explains why the input was rejected. dimension is what the stored samples require, or 0.
+func readFailure(err error, r dataset.Report, dimension int) error {
+	if refusal, ok := errors.AsType[*dataset.Refusal](err); ok {
+		return &cli.Failure{Why: fmt.Errorf("nothing was loaded: %w", err), Hint: refusal.Hint, Code: cli.ExitFailed}
+	}
+	if err != nil {
+		return err
+	}
+	unit := "line"
+	if r.Faults[0].Binary {
+		unit = "row"
+	}
+	var lines strings.Builder
+	for _, fault := range r.Faults {
+		lines.WriteString("\n  " + fault.String())
+	}
+	if more := r.Bad - len(r.Faults); more > 0 {
+		fmt.Fprintf(&lines, "\n  and %d more", more)
+	}
+	hint := "fix these " + unit + "s and load the file again"
+	if dimension > 0 {
+		hint += fmt.Sprintf("; the existing samples have %d values each", dimension)
+	}
+	return &cli.Failure{
+		Why:  fmt.Errorf("%s; nothing was loaded%s", cli.Count(r.Bad, "invalid "+unit), lines.String()),
+		Hint: hint,
+		Code: cli.ExitFailed,
+	}
+}

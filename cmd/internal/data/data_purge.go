@@ -1,0 +1,152 @@
+package data
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+func dataOriginsCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "origins",
+		Short: "List the nodes that loaded the stored samples",
+		Long: `Lists the nodes that loaded the samples stored on this node, with the number of samples from each.
+A sample that several nodes loaded is counted for one of them. The origin is unknown for samples that
+came from a g2g version that does not record origins. The node must be running.`,
+		Example: "  g2g data origins\n  g2g data origins -o json",
+		Args:    cli.ExactArgs(0),
+	}
+	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		return api.Call(c.Context(), a, func(node *api.Client) error {
+			list, err := origins(c.Context(), a, node)
+			if err != nil {
+				return api.OrTooOld(err, "data origins")
+			}
+			return cli.Listing[api.OriginView]{Columns: []cli.Column[api.OriginView]{
+				{Title: "NAME", Cell: api.OriginView.Label},
+				{Title: "ID", Cell: func(o api.OriginView) string { return cli.ShortID(o.ID) }},
+				{Title: "STATE", Cell: func(o api.OriginView) string { return o.State }},
+				{Title: "SAMPLES", Cell: func(o api.OriginView) string { return strconv.Itoa(o.Samples) }},
+			}}.Write(a.Out, f.Value, list.Origins)
+		})
+	}
+	return c
+}
+
+// A purgedView is the result of a purge.
+type purgedView struct {
+	ID      string   `json:"id"` // empty for --unknown
+	Name    string   `json:"name"`
+	Removed int      `json:"removed"` // on this node
+	Old     []string `json:"old"`     // peers that do not record origins
+}
+
+func dataPurgeCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "purge PEER|--unknown",
+		Short: "Delete the samples of a retired or evicted node everywhere",
+		Long: `Deletes the samples that PEER loaded. They are deleted on this node at once, on other members as
+they replicate, and on absent members when they return. Run the command on any running node that
+replicates samples. On a terminal, it asks for confirmation.
+
+PEER must not be running; use "g2g data clear" on a node that is. A node always keeps the samples
+that it loaded, so they replicate again if PEER starts again without having been evicted. A sample
+that another node also loaded may be deleted too, until that node replicates it again.
+
+With --unknown, the command instead deletes the samples whose origin is unknown, because they came
+from a g2g version that does not record origins. It covers those that this node stores. Running
+nodes that loaded them replicate them again.
+
+PEER is a node name, an ID or a unique ID prefix. "g2g data origins" lists the candidates. Exits with
+status 5 if the peer is not found.`,
+		Example: "  g2g data purge node-d\n  g2g data purge --unknown --yes",
+		Args:    cobra.ArbitraryArgs,
+	}
+	unknown := c.Flags().Bool("unknown", false, "delete the samples whose origin is unknown")
+	yes := c.Flags().Bool("yes", false, "do not ask for confirmation")
+	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
+	c.RunE = func(c *cobra.Command, args []string) error {
+		if *unknown && len(args) != 0 || !*unknown && len(args) != 1 {
+			return cli.WrongUsage("expected either one PEER or --unknown", `"g2g data origins" lists the nodes that loaded samples`)
+		}
+		var purged purgedView
+		err := api.Call(c.Context(), a, func(node *api.Client) error {
+			list, err := origins(c.Context(), a, node)
+			target := list.Unknown()
+			if err == nil && !*unknown {
+				target, err = node.PurgeTarget(c.Context(), list, args[0])
+			}
+			if err == nil {
+				purged, err = purge(c.Context(), a, node, target, a.CanPrompt() && !*yes)
+			}
+			if left := list.Unknown().Samples; err == nil && !*unknown && left > 0 {
+				a.Warn("the origin of %s is unknown, and the purge does not cover them; see --unknown", cli.Count(left, "sample"))
+			}
+			return api.OrTooOld(err, "data purge")
+		})
+		if err != nil || f.Value == cli.AsTable {
+			return err
+		}
+		return cli.WriteObject(a.Out, f.Value, purged, "", nil)
+	}
+	return c
+}
+
+// origins lists the origins of the node's samples, and warns if their states may be out of date.
+func origins(ctx context.Context, a *cli.App, node *api.Client) (api.OriginList, error) {
+	list, err := node.Origins(ctx)
+	if list.Gap != "" {
+		a.Warn("a node that seems absent may be running, and would then restore its samples after a purge: %s", list.Gap)
+	}
+	return list, err
+}
+
+func purge(ctx context.Context, a *cli.App, node *api.Client, target api.OriginView, asks bool) (purgedView, error) {
+	if target.State == api.StateRunning {
+		return purgedView{}, cli.WrongUsage(fmt.Sprintf("cannot purge the samples of %s: it is running", target.Label()),
+			`run "g2g data clear" there, or evict it first`)
+	}
+	what := "the samples whose origin is unknown"
+	if target.ID != "" {
+		what = fmt.Sprintf("the samples that %s (%s) loaded", target.Label(), cli.ShortID(target.ID))
+	}
+	if asks {
+		if err := a.Confirm(ctx, fmt.Sprintf("Delete %s on all members? This node has %d.", what, target.Samples)); err != nil {
+			return purgedView{}, err
+		}
+	}
+	reply, err := node.RPC.PurgeData(ctx, &adminpb.PurgeDataRequest{Origin: target.ID, Unknown: target.ID == ""})
+	if err != nil {
+		return purgedView{}, err
+	}
+	purged := purgedView{ID: target.ID, Name: target.Name, Removed: int(reply.GetRemoved()), Old: cli.NonNil(reply.GetOld())}
+	if purged.Removed > 0 {
+		a.Note("%s removed here; peers remove theirs as they replicate", cli.Count(purged.Removed, "sample"))
+	} else {
+		a.Warn(`this node has none of %s; see "g2g data origins"`, what)
+	}
+	if p, err := node.Picture(ctx); err == nil && p.Self.Status.Isolated {
+		a.Warn("this node is not connected to any peer, so the purge spreads only once it is")
+	}
+	if target.ID == "" {
+		if purged.Removed > 0 {
+			a.Note("any of these samples that a running node loaded will replicate again")
+		}
+		return purged, nil
+	}
+	if len(purged.Old) > 0 {
+		a.Warn("these peers run an older version of g2g and delete only the samples that a newer peer also had: %s",
+			cli.ListFirst(purged.Old))
+	}
+	if target.State == "absent" {
+		a.Note("%s is not evicted, so its samples return if it starts again", target.Label())
+	}
+	return purged, nil
+}

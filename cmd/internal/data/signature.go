@@ -1,0 +1,263 @@
+package data
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/complete"
+	"github.com/g2g-net/g2g/node/text"
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+// maxSignatureFile bounds what is read of a file, in bytes.
+const maxSignatureFile = 1 << 20
+
+// NewSignatureCommand returns the signature command.
+func NewSignatureCommand(a *cli.App) *cobra.Command {
+	return cli.Group(&cobra.Command{
+		Use:   "signature",
+		Short: "Show and publish data signatures",
+		Long: `Shows and publishes data signatures. A data signature is a statistical summary of a node's data: a
+mean, a histogram and a sample count. A node produces a heartbeat each time it publishes its data
+signature.`,
+		Example: "  g2g signature show node-b",
+	}, signatureShowCommand(a), signaturePublishCommand(a))
+}
+
+func signatureShowCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "show [PEER]",
+		Short: "Show a node's data signature and divergence",
+		Long: `Shows the data signature (mean, histogram and sample count) of PEER, or of this node if PEER is
+omitted. If the peer cannot be reached, the command shows the last signature received from that
+peer, in compact form. In this form, a mean with more than 128 dimensions is projected onto fewer
+dimensions.
+
+Divergence ("distance" in JSON) measures how much the peer's data differs from this node's, from 0
+to 1. Divergence is undefined if either signature has no samples. It is also undefined if the two
+signatures differ in their dimensions or histogram bins.
+
+PEER is a node name, an ID or a unique ID prefix. Exits with status 5 if the peer is not found.`,
+		Example:           "  g2g signature show\n  g2g signature show node-b -o json | jq .distance",
+		Args:              cobra.MaximumNArgs(1),
+		ValidArgsFunction: complete.Peers(a),
+	}
+	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
+	c.RunE = func(c *cobra.Command, args []string) error {
+		return api.Call(c.Context(), a, func(node *api.Client) error {
+			id := ""
+			if len(args) == 1 {
+				p, err := node.PictureWith(c.Context(), args[0])
+				if err != nil {
+					return err
+				}
+				if args[0] != p.Self.Name && args[0] != p.Self.ID {
+					peer, err := api.Resolve(p.Peers, args[0])
+					if err != nil {
+						return err
+					}
+					id = peer.ID
+				}
+			}
+			s, err := node.Signature(c.Context(), id)
+			if err != nil {
+				return err
+			}
+			return cli.WriteObject(a.Out, f.Value, s, s.Name, signatureFields(s))
+		})
+	}
+	return c
+}
+
+func signatureFields(s api.ShownSignature) []cli.Field {
+	fields := []cli.Field{{Label: "name", Value: s.Name}, {Label: "id", Value: s.ID}}
+	if !s.Published {
+		return append(fields, cli.Field{Label: "signature", Value: "unknown"})
+	}
+	mean := fmt.Sprintf("%d coordinates: %s", s.Dimension, someOf(s.Mean))
+	if s.Short {
+		mean = fmt.Sprintf("%d coordinates, projected onto %d: %s", s.Dimension, len(s.Mean), someOf(s.Mean))
+	}
+	return append(fields,
+		cli.Field{Label: "sequence", Value: strconv.FormatUint(s.Sequence, 10)},
+		cli.Field{Label: "age", Value: cli.Milliseconds(s.AgeMS)},
+		cli.Field{Label: "count", Value: strconv.FormatUint(s.Count, 10)},
+		cli.Field{Label: "mean", Value: mean},
+		cli.Field{Label: "histogram", Value: fmt.Sprintf("%d bins", len(s.Histogram))},
+		cli.Field{Label: "divergence", Value: api.DistanceText(s.Distance)})
+}
+
+// someOf are the first of many numbers.
+func someOf(numbers []float32) string {
+	text := ""
+	for i, x := range numbers[:min(len(numbers), 4)] {
+		if i > 0 {
+			text += " "
+		}
+		text += strconv.FormatFloat(float64(x), 'g', 4, 32)
+	}
+	if len(numbers) > 4 {
+		text += " ..."
+	}
+	return text
+}
+
+// A publication is the parsed input of "g2g signature publish".
+type publication struct {
+	Mean      []float64 `json:"mean"`
+	Histogram []float64 `json:"histogram"`
+	Count     uint64    `json:"count"`
+	Hash      uint64    `json:"-"` // see contentHash
+}
+
+// contentHash reduces s to the first 64 bits of its SHA-256 digest. It returns 0, which means no
+// hash, for the empty string.
+func contentHash(s string) uint64 {
+	if s == "" {
+		return 0
+	}
+	sum := sha256.Sum256([]byte(s))
+	return binary.BigEndian.Uint64(sum[:])
+}
+
+func signaturePublishCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "publish FILE|-",
+		Short: "Publish an application's data signature as a heartbeat",
+		Long: `Publishes a data signature on behalf of an application. The signature is read from FILE, or from
+standard input if FILE is -, in this JSON format:
+
+  {"mean": [...], "histogram": [...], "count": N, "hash": "..."}
+
+The hash is optional. It is any string that identifies the content of the data, such as the output
+of sha256sum, and lets peers detect a change that leaves the signature the same. Nodes that hold the
+same data must publish the same string. If the running node is too old to support hashes, it
+publishes the signature alone and the command exits with status 1.
+
+The node must be configured with signature.source = "application". With that setting, the node
+produces a heartbeat only when the application publishes a signature. Publish one at least once per
+signature.period, even if the data has not changed. Do this from the application's work loop so that
+peers can detect when the application hangs.`,
+		Example: `  echo '{"mean": [0.5, 2], "histogram": [3, 9, 1], "count": 13}' | g2g signature publish -
+  jq --arg hash "$(sha256sum < items.txt)" '.hash = $hash' signature.json | g2g signature publish -`,
+		Args: cli.ExactArgs(1, "FILE"),
+	}
+	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
+	c.RunE = func(c *cobra.Command, args []string) error {
+		text, err := open(a, args[0])
+		if err != nil {
+			return err
+		}
+		defer func() { _ = text.Close() }()
+		p, err := readPublication(text)
+		if err != nil {
+			return err
+		}
+		return api.Call(c.Context(), a, func(node *api.Client) error {
+			reply, err := node.RPC.PublishSignature(c.Context(), &adminpb.PublishSignatureRequest{
+				Mean: p.Mean, Histogram: p.Histogram, Count: p.Count, Hash: p.Hash,
+			})
+			if err != nil {
+				return err
+			}
+			if reply.GetHash() != p.Hash {
+				return &cli.Failure{
+					Why:  errors.New("the running node published the data signature but ignored its hash"),
+					Hint: `restart the node with this version of g2g, or omit "hash"`, Code: cli.ExitFailed,
+				}
+			}
+			a.Note("published data signature %d", reply.GetSequence())
+			if f.Value == cli.AsTable {
+				return nil
+			}
+			return cli.WriteObject(a.Out, f.Value, struct {
+				Sequence uint64 `json:"sequence"`
+			}{reply.GetSequence()}, "", nil)
+		})
+	}
+	return c
+}
+
+func readPublication(from io.Reader) (p publication, err error) {
+	b, err := io.ReadAll(io.LimitReader(text.NewReader(from), maxSignatureFile+1))
+	switch {
+	case err != nil:
+		return p, fmt.Errorf("read data signature: %w", err)
+	case len(b) > maxSignatureFile:
+		return p, fmt.Errorf("read data signature: input exceeds %d bytes", maxSignatureFile)
+	}
+	if err := strictJSON(b, &p); err != nil {
+		return publication{}, &cli.Failure{
+			Why:  fmt.Errorf("read data signature: %w", err),
+			Hint: `expected JSON such as {"mean": [0.5, 2], "histogram": [3, 9, 1], "count": 13}`, Code: cli.ExitUsage,
+		}
+	}
+	return p, nil
+}
+
+// strictJSON takes one object with known fields only, whose arrays hold numbers and no null.
+func strictJSON(b []byte, p *publication) error {
+	var q struct {
+		Mean      []*float64 `json:"mean"`
+		Histogram []*float64 `json:"histogram"`
+		Count     *float64   `json:"count"`
+		Hash      string     `json:"hash"`
+	}
+	d := json.NewDecoder(bytes.NewReader(b))
+	d.DisallowUnknownFields()
+	var wrong *json.UnmarshalTypeError
+	if err := d.Decode(&q); errors.As(err, &wrong) {
+		if wrong.Field == "hash" {
+			return fmt.Errorf("hash must be a string, got %s", wrong.Value)
+		}
+		return fmt.Errorf("unexpected %s for %s", wrong.Value, cmp.Or(wrong.Field, "the top-level object"))
+	} else if err != nil {
+		return err
+	}
+	if d.More() {
+		return errors.New("input contains more than one object")
+	}
+	if q.Count == nil {
+		return errors.New("count is required")
+	}
+	if p.Count = uint64(max(0, *q.Count)); float64(p.Count) != *q.Count {
+		return fmt.Errorf("count must be a non-negative integer, got %v", *q.Count)
+	}
+	p.Hash = contentHash(q.Hash)
+	for _, list := range []struct {
+		from []*float64
+		to   *[]float64
+	}{{q.Mean, &p.Mean}, {q.Histogram, &p.Histogram}} {
+		for _, x := range list.from {
+			if x == nil {
+				return errors.New("mean and histogram must not contain null")
+			}
+			*list.to = append(*list.to, *x)
+		}
+	}
+	return nil
+}
+
+// open opens a file, or stdin for -.
+func open(a *cli.App, name string) (io.ReadCloser, error) {
+	if name == "-" {
+		return io.NopCloser(a.In), nil
+	}
+	file, err := os.Open(name)
+	if err != nil {
+		return nil, err
+	}
+	return file, nil
+}

@@ -1,0 +1,100 @@
+package inspect
+
+import (
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/tui"
+)
+
+// NewEventsCommand returns the events command.
+func NewEventsCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "events",
+		Short: "Show or follow this node's event log",
+		Long: `Shows the recent events recorded by this node, such as joins, peer state changes, refused
+connections and certificate rotations.
+
+With --follow, the command prints the recorded events and then streams new ones. It reconnects if
+the node restarts, and exits with status 3 if the node is unavailable for a minute. With -o jsonl,
+it prints one object per line.`,
+		Example: `  g2g events --since 10m
+  g2g events --follow -o jsonl | jq -r 'select(.severity == "warning") | .detail'`,
+		Args: cli.ExactArgs(0),
+	}
+	var since time.Duration
+	cli.DurationFlag(c, &since, "since", 0, "show only events newer than this duration")
+	follow := c.Flags().BoolP("follow", "f", false, "stream new events as they occur")
+	f := cli.Output(c)
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		if since < 0 {
+			return cli.WrongUsage("--since must not be negative", "try --since 10m")
+		}
+		if *follow && f.Value == cli.AsJSON && c.Flags().Changed("json") {
+			f.Value = cli.AsLines
+		}
+		if *follow && f.Value == cli.AsJSON {
+			return cli.WrongUsage("-o json cannot be used with --follow", "use -o jsonl to stream one object per line")
+		}
+		if *follow {
+			return followEvents(a, c, f.Value, since)
+		}
+		var events []api.EventView
+		err := api.Call(c.Context(), a, func(node *api.Client) error {
+			return node.Events(c.Context(), since, false, func(e api.EventView) error {
+				events = append(events, e)
+				return nil
+			})
+		})
+		if err != nil {
+			return err
+		}
+		return EventListing.Write(a.Out, f.Value, events)
+	}
+	return c
+}
+
+// followEvents prints each event as it comes: columns cannot be measured beforehand, so they are fixed.
+func followEvents(a *cli.App, c *cobra.Command, f string, since time.Duration) error {
+	started := time.Now()
+	var told tui.Told
+	see := func(e api.EventView) error {
+		if e.Time != nil && told.Again(e.Seq, e.Time.UnixMilli()) {
+			return nil // from before the connection broke
+		}
+		if f == cli.AsTable {
+			return cli.Table(a.Out, nil, EventListing.Cells([]api.EventView{e}))
+		}
+		return EventListing.Write(a.Out, f, []api.EventView{e})
+	}
+	err := follow(c.Context(), a, func(node *api.Client) error {
+		age := since
+		if age > 0 {
+			age += time.Since(started)
+		}
+		return node.Events(c.Context(), age, true, see)
+	})
+	return cli.MuteInterrupt(c, err)
+}
+
+// EventListing is the output of g2g events.
+var EventListing = cli.Listing[api.EventView]{
+	Name: func(e api.EventView) string { return e.Kind },
+	Columns: []cli.Column[api.EventView]{
+		{Title: "TIME", Cell: func(e api.EventView) string { return cli.Moment(e.Time) }},
+		{Title: "SEVERITY", Cell: func(e api.EventView) string { return e.Severity }},
+		{Title: "KIND", Cell: func(e api.EventView) string { return e.Kind }},
+		{Title: "PEER", Cell: eventPeer},
+		{Title: "DETAIL", Cell: func(e api.EventView) string { return e.Detail }},
+	},
+}
+
+func eventPeer(e api.EventView) string {
+	if e.Name != "" {
+		return e.Name
+	}
+	return cli.ShortID(e.Peer)
+}

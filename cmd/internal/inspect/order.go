@@ -1,0 +1,185 @@
+package inspect
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/complete"
+	"github.com/g2g-net/g2g/cmd/internal/peerfilter"
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// NewGroupsCommand returns the groups command.
+func NewGroupsCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "groups",
+		Short: "List the latency groups",
+		Long: `Lists the latency groups, from farthest to nearest. A latency group is a set of peers with similar
+round-trip times (RTTs) from this node, typically one site or region. Group A is the nearest. The
+LATENCY column (label_ms in JSON) is the mean RTT of the group's members.
+
+The groups are provisional for about two minutes after the node starts or many peers join, and the
+command then says so.`,
+		Example: "  g2g groups\n  g2g groups -o json | jq '.[].label_ms'",
+		Args:    cli.ExactArgs(0),
+	}
+	f := cli.Output(c)
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		p, err := api.Fetch(c.Context(), a)
+		if err != nil {
+			return err
+		}
+		if p.ProvisionalGroups {
+			a.Note("these groups are provisional: the node is still measuring its peers")
+		}
+		return groupListing.Write(a.Out, f.Value, p.Groups)
+	}
+	return c
+}
+
+var groupListing = cli.Listing[api.GroupView]{
+	Name: func(g api.GroupView) string { return g.Letter },
+	Columns: []cli.Column[api.GroupView]{
+		{Title: "GROUP", Cell: func(g api.GroupView) string { return g.Letter }},
+		{Title: "LATENCY", Cell: func(g api.GroupView) string { return cli.Fractional(g.LabelMS) }},
+		{Title: "PEERS", Cell: func(g api.GroupView) string { return strconv.Itoa(len(g.Members)) }},
+		{Title: "MEMBERS", Cell: func(g api.GroupView) string {
+			names := make([]string, len(g.Members))
+			for i, m := range g.Members {
+				names[i] = m.Name
+			}
+			return cli.List(names)
+		}},
+	},
+}
+
+// maxLimit bounds --limit: more than any view holds.
+const maxLimit = 1_000_000
+
+const orderLong = `Shows the order in which this node queries its peers. The order alternates between latency groups:
+a peer from the farthest group, then one from the nearest, then one from the second farthest, and
+so on. Peers change positions within their group each time the order is rebuilt. Only server-mode
+peers that are alive and reachable are included.
+
+With --pick near, the command lists the nearest group first. This nearest-first order applies to
+gRPC calls made to g2g:///pkg.Service or through a [[forward]] proxy rule in g2g.toml. Those calls
+are balanced across the peers in the nearest group that responds.
+
+Use --service to include only the peers that offer the given service or advertise the given seed
+address. A service name can include tags, as in pkg.Search?zone=eu.
+
+Use --filter to compute the order from only the peers that match all the given tags. The command
+exits with status 5 if --service or --filter matches no peers.`
+
+// NewOrderCommand returns the order command.
+func NewOrderCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "order",
+		Short: "Show the virtual query order",
+		Long:  orderLong,
+		Example: `  g2g order --limit 5
+  g2g order --filter tag:zone=eu
+  g2g order --service 'pkg.Search?zone=eu' -o name
+  g2g order --service pkg.Search --pick near`,
+		Args: cli.ExactArgs(0),
+	}
+	limit := c.Flags().Int("limit", 0, "maximum number of peers to show (0 for all)")
+	service := c.Flags().String("service", "", "include only peers with this service or seed address")
+	tags := c.Flags().StringArrayP("filter", "f", nil,
+		"include only peers that match tag:KEY=VALUE or tag:KEY (repeatable)")
+	pick := c.Flags().String("pick", config.PickOrder,
+		"peer selection policy: order (virtual query order) or near (nearest first)")
+	f := cli.Output(c)
+	cli.MustComplete(c, "service", completeService(a))
+	cli.MustComplete(c, "filter", complete.TagFilter(a))
+	cli.MustComplete(c, "pick", cobra.FixedCompletions([]cobra.Completion{config.PickOrder, config.PickNear}, cobra.ShellCompDirectiveNoFileComp))
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		if *pick != config.PickOrder && *pick != config.PickNear {
+			return cli.WrongUsage(fmt.Sprintf("invalid --pick %s: must be order or near", *pick), "")
+		}
+		if *limit < 0 || *limit > maxLimit {
+			return cli.WrongUsage(fmt.Sprintf("invalid --limit %d: must be between 0 and %d", *limit, maxLimit), "")
+		}
+		if _, err := pki.ParseSelector(*service); err != nil && strings.Contains(*service, "?") {
+			return cli.WrongUsage(err.Error(), "try --service 'pkg.Search?zone=eu'")
+		}
+		filters, err := peerfilter.ParseTags(*tags)
+		if err != nil {
+			return err
+		}
+		p, err := api.FetchServing(c.Context(), a, *service)
+		if err != nil {
+			return err
+		}
+		p.Peers = peerfilter.Select(p.Peers, filters)
+		places := p.Order
+		if len(filters) > 0 {
+			if places = p.Only(func(api.PeerView) bool { return true }); len(places) == 0 {
+				return &cli.Failure{
+					Why:  errors.New("no peers in the query order match the filter"),
+					Hint: "run g2g peers to see each peer's tags",
+					Code: cli.ExitNobody,
+				}
+			}
+		}
+		if c.Flags().Changed("service") {
+			if places = p.Serving(*service); len(places) == 0 {
+				return &cli.Failure{
+					Why:  fmt.Errorf("no peer in the query order serves %q", *service),
+					Hint: "run g2g peers -o json to see each peer's services",
+					Code: cli.ExitNobody,
+				}
+			}
+		}
+		if *pick == config.PickNear {
+			places = p.Nearest(places)
+		}
+		if *limit > 0 {
+			places = places[:min(*limit, len(places))]
+		}
+		return orderListing.Write(a.Out, f.Value, places)
+	}
+	return c
+}
+
+var orderListing = cli.Listing[api.PlaceView]{
+	Name: func(p api.PlaceView) string { return p.Name },
+	Columns: []cli.Column[api.PlaceView]{
+		{Title: "POS", Cell: func(p api.PlaceView) string { return strconv.Itoa(p.Position) }},
+		{Title: "NAME", Cell: func(p api.PlaceView) string { return p.Name }},
+		{Title: "GROUP", Cell: func(p api.PlaceView) string { return p.Group }},
+		{Title: "GROUP-RTT", Cell: func(p api.PlaceView) string { return latencyText(p.GroupLabelMS) }},
+		{Title: "LATENCY", Cell: func(p api.PlaceView) string { return latencyText(p.LatencyMS) }},
+		{Title: "ADDRESS", Cell: func(p api.PlaceView) string { return p.Address }},
+		{Title: "ID", Cell: func(p api.PlaceView) string { return cli.ShortID(p.ID) }},
+	},
+}
+
+func completeService(a *cli.App) cobra.CompletionFunc {
+	return func(c *cobra.Command, _ []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
+		named := func(p api.PeerView) []string { return slices.Concat(p.Serves, p.Services) }
+		return complete.ServicesOfPeers(c.Context(), a, named), cobra.ShellCompDirectiveNoFileComp
+	}
+}
+
+func latencyText(ms *float64) string {
+	if ms == nil {
+		return ""
+	}
+	return cli.Fractional(*ms)
+}
+
+func positionText(position uint32) string {
+	if position == 0 {
+		return ""
+	}
+	return strconv.Itoa(int(position))
+}

@@ -1,0 +1,225 @@
+package inspect
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/complete"
+	"github.com/g2g-net/g2g/cmd/internal/peerfilter"
+	"github.com/g2g-net/g2g/pki"
+)
+
+const peersHelp = `Lists the other members that this node knows about. Each peer is in one of these states:
+
+  alive    the peer's heartbeats are arriving on time
+  late     its latest heartbeat is older than the failure threshold (limit_ms in JSON)
+  dead     it is stalled (responds but produces no heartbeats) or silent (does not respond)
+  left     it shut down gracefully
+  evicted  its membership was revoked
+
+A peer is also marked unreachable while this node has no working connection to it.
+
+The table includes these columns:
+
+  AGE         age of the peer's latest heartbeat
+  DIVERGENCE  how much the peer's data differs from this node's, from 0 to 1 (called "distance" in
+              JSON and --sort)
+  POS         the peer's position in the query order (see "g2g order")
+  VIA         the relay through which this node is connected to the peer, or in parentheses the
+              peer's relays if it is not using one; shown only if a listed peer has relays
+  SEEDS       the peer's seed addresses (see "g2g services")
+  DEPTH       length of the peer's admission chain, the admissions that lead from the founder key
+              to the peer
+
+If you repeat --filter, a peer must match every filter. If no peers match, the command exits with
+status 5, so --filter state:dead exits with status 5 on a healthy network. With --allow-empty or
+--watch, an empty result is not an error.
+
+In a network with more server-mode members than view.size (256 by default), a node knows only some
+of them. With --all, the command queries every member and lists the whole network, including the
+client-mode members and those that recently died or left. Measurements such as latency are shown
+only for the peers that this node knows. If the list may be incomplete, the command prints it and
+exits with status 3.
+
+With --admitted, the command lists every member that any node has a record of, including this node
+and members that have been absent for a long time. It shows who admitted each one and when it was
+last seen. It exits with status 3 if some members could not be asked.
+
+With --evicted, the command lists each evicted peer or token, who evicted it and why, and the known
+members that lost access with it. The status is "enforced", or "unverified" if no member knows the
+peer's admission chain, which decides whether the eviction applies. An eviction that has no effect
+is not listed; the command prints a warning about it instead.`
+
+// NewPeersCommand returns the peers command.
+func NewPeersCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:     "peers",
+		Aliases: []string{"members"},
+		Short:   "List peers and their health",
+		Long:    peersHelp,
+		Example: `  g2g peers
+  g2g peers --filter state:dead --allow-empty -o name
+  g2g peers --filter serves:pkg.Search --filter tag:zone=eu
+  g2g peers --filter 'via:*'
+  g2g peers --sort -age,name --watch
+  g2g peers --all --filter state:dead
+  g2g peers --admitted
+  g2g peers --evicted`,
+		Args: cli.ExactArgs(0),
+	}
+	filters := c.Flags().StringArrayP("filter", "f", nil,
+		"filter by KEY:VALUE (repeatable); keys: "+strings.Join(cli.KeysOf(peerfilter.Keys), ", "))
+	sort := c.Flags().StringP("sort", "s", "name",
+		"comma-separated sort keys (prefix a key with - to reverse): "+strings.Join(cli.KeysOf(comparers), ", "))
+	watch := c.Flags().BoolP("watch", "w", false, "print the list again whenever it changes")
+	all := c.Flags().Bool("all", false, "list the whole network, not only the peers that this node knows")
+	evicted := c.Flags().Bool("evicted", false, "list the recorded evictions of peers and tokens")
+	admitted := c.Flags().Bool("admitted", false, "list every known member, including absent ones")
+	allowEmpty := c.Flags().Bool("allow-empty", false, "exit with status 0 instead of 5 if no peers match the filter")
+	f := cli.Output(c)
+	cli.MustComplete(c, "filter", complete.Filter(a))
+	cli.MustComplete(c, "sort", cobra.FixedCompletions(cli.KeysOf(comparers), cobra.ShellCompDirectiveNoFileComp))
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		if *all && (*evicted || *watch) {
+			return cli.WrongUsage("--all cannot be used with --evicted or --watch", "")
+		}
+		if *admitted {
+			for _, flag := range []string{"all", "evicted", "filter", "sort", "watch"} {
+				if c.Flags().Changed(flag) {
+					return cli.WrongUsage(fmt.Sprintf("--%s cannot be used with --admitted", flag), "")
+				}
+			}
+			return printAdmitted(c.Context(), a, f.Value)
+		}
+		if *evicted {
+			for _, flag := range []string{"filter", "sort", "watch"} {
+				if c.Flags().Changed(flag) {
+					return cli.WrongUsage(fmt.Sprintf("--%s cannot be used with --evicted", flag),
+						"to filter, sort or watch evicted peers, use g2g peers --filter state:evicted")
+				}
+			}
+			return printEvicted(c.Context(), a, f.Value)
+		}
+		choice, err := parseChoice(*filters, *sort)
+		if err != nil {
+			return err
+		}
+		choice.mustMatch = len(choice.filters) > 0 && !*allowEmpty
+		if *all {
+			return printAllPeers(c.Context(), a, f.Value, choice)
+		}
+		if *watch {
+			return watchPeers(a, c, f.Value, choice)
+		}
+		p, err := api.Fetch(c.Context(), a)
+		if err != nil {
+			return err
+		}
+		return printPeers(a, p, f.Value, choice)
+	}
+	return c
+}
+
+// A peerChoice says which peers are printed, and in which order.
+type peerChoice struct {
+	filters   []peerfilter.Filter
+	compare   func(a, b api.PeerView) int
+	mustMatch bool // an empty result is an error
+}
+
+func parseChoice(filters []string, sort string) (peerChoice, error) {
+	var choice peerChoice
+	for _, text := range filters {
+		f, err := peerfilter.Parse(text)
+		if err != nil {
+			return peerChoice{}, err
+		}
+		choice.filters = append(choice.filters, f)
+	}
+	var err error
+	choice.compare, err = parseSort(sort)
+	return choice, err
+}
+
+func (c peerChoice) of(peers []api.PeerView) []api.PeerView {
+	chosen := peerfilter.Select(peers, c.filters)
+	slices.SortStableFunc(chosen, c.compare)
+	return chosen
+}
+
+func printPeers(a *cli.App, p api.Picture, f string, choice peerChoice) error {
+	peers := choice.of(p.Peers)
+	if err := writePeers(a.Out, f, peers); err != nil {
+		return err
+	}
+	warnThrottled(a, peers...)
+	if p.Self.PartialView {
+		a.Note("this node knows only part of the network; add --all to list all members")
+	}
+	if len(peers) > 0 {
+		return nil
+	}
+	if choice.mustMatch {
+		return &cli.Failure{
+			Why:  errors.New("no peers match the filter"),
+			Hint: fmt.Sprintf("this node knows %s; run g2g peers for the full list", cli.Count(len(p.Peers), "peer")),
+			Code: cli.ExitNobody,
+		}
+	}
+	if p.Self.Network == "" {
+		a.Note("this node has not joined a network; join one with g2g join")
+	}
+	return nil
+}
+
+// watchPeers prints every picture: on a terminal over the last one, elsewhere one after another.
+func watchPeers(a *cli.App, c *cobra.Command, f string, choice peerChoice) error {
+	first := true
+	err := follow(c.Context(), a, func(node *api.Client) error {
+		return node.Watch(c.Context(), func(p api.Picture) error {
+			before := ""
+			switch {
+			case f == cli.AsTable && a.Screen:
+				before = cli.ClearScreen
+			case f == cli.AsTable && !first:
+				before = "\n"
+			}
+			first = false
+			if f == cli.AsJSON {
+				return cli.WriteLines(a.Out, [][]api.PeerView{cli.NonNil(choice.of(p.Peers))})
+			}
+			if _, err := fmt.Fprint(a.Out, before); err != nil {
+				return err
+			}
+			return writePeers(a.Out, f, choice.of(p.Peers))
+		})
+	})
+	return cli.MuteInterrupt(c, err)
+}
+
+// PeerListing is the output of g2g peers.
+var PeerListing = cli.Listing[api.PeerView]{
+	Name: func(p api.PeerView) string { return p.Name },
+	Columns: []cli.Column[api.PeerView]{
+		{Title: "NAME", Cell: func(p api.PeerView) string { return p.Name }},
+		{Title: "STATE", Cell: api.Describe},
+		{Title: "MODE", Cell: func(p api.PeerView) string { return p.Mode }},
+		{Title: "AGE", Cell: func(p api.PeerView) string { return cli.Milliseconds(p.AgeMS) }},
+		{Title: "DIVERGENCE", Cell: func(p api.PeerView) string { return api.DistanceText(p.Distance) }},
+		{Title: "GROUP", Cell: func(p api.PeerView) string { return p.Group }},
+		{Title: "POS", Cell: func(p api.PeerView) string { return positionText(p.Position) }},
+		{Title: "LATENCY", Cell: func(p api.PeerView) string { return latencyText(p.LatencyMS) }},
+		{Title: "P99", Cell: func(p api.PeerView) string { return latencyText(p.P99MS) }},
+		{Title: "ADDRESSES", Cell: func(p api.PeerView) string { return cli.List(p.Addresses) }},
+		{Title: "SEEDS", Cell: func(p api.PeerView) string { return cli.List(p.Services) }},
+		{Title: "TAGS", Cell: func(p api.PeerView) string { return cli.List(pki.TagList(p.Tags)) }},
+		{Title: "DEPTH", Cell: func(p api.PeerView) string { return fmt.Sprint(p.Depth) }},
+		{Title: "ID", Cell: func(p api.PeerView) string { return cli.ShortID(p.ID) }},
+	},
+}

@@ -1,0 +1,39 @@
+package inspect
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+)
+
+// printAdmitted lists every known member, running or not. It fails after printing if some members
+// could not be asked.
+func printAdmitted(ctx context.Context, a *cli.App, f string) error {
+	var list api.AdmissionList
+	err := api.Call(ctx, a, func(node *api.Client) (err error) {
+		list, err = node.Admissions(ctx, "")
+		return err
+	})
+	if status.Code(err) == codes.Unimplemented {
+		return api.TooOld("--admitted")
+	}
+	if err != nil {
+		return err
+	}
+	if err := api.AdmissionListing(time.Now(), false).Write(a.Out, f, list.Members); err != nil {
+		return err
+	}
+	for _, why := range list.Incomplete {
+		a.Warn("%s", why)
+	}
+	if list.Gap != "" {
+		return &cli.Failure{Why: fmt.Errorf("the list may be incomplete: %s", list.Gap), Code: cli.ExitUnreachable}
+	}
+	return nil
+}

@@ -1,0 +1,166 @@
+package inspect
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/complete"
+	"github.com/g2g-net/g2g/node/admin"
+)
+
+// maxPings bounds one ping, as the node does.
+const maxPings = 1000
+
+// NewPingCommand returns the ping command.
+func NewPingCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "ping PEER",
+		Short: "Measure the round-trip time to a peer",
+		Long: `Sends a series of pings from this node to PEER and prints the round-trip time of each. The
+connection is established first, so the times do not include the handshake. If the connection
+goes through a relay, the summary names it.
+
+PEER is a node name, an ID or a unique ID prefix. Exits with status 3 if the peer is unreachable,
+or 5 if it is not found.`,
+		Example:           "  g2g ping node-b\n  g2g ping node-b -c 100 -o json | jq .median_ms",
+		Args:              cli.ExactArgs(1, "PEER"),
+		ValidArgsFunction: complete.Peers(a),
+	}
+	times := c.Flags().IntP("count", "c", 4, fmt.Sprintf("number of pings to send (1 to %d)", maxPings))
+	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
+	c.RunE = func(c *cobra.Command, args []string) error {
+		if *times < 1 || *times > maxPings {
+			return cli.WrongUsage(fmt.Sprintf("invalid --count %d: must be between 1 and %d", *times, maxPings), "")
+		}
+		p, err := api.FetchWith(c.Context(), a, args[0])
+		if err != nil {
+			return err
+		}
+		peer, err := api.Resolve(p.Peers, args[0])
+		if cli.CodeOf(err) == cli.ExitNobody && (args[0] == p.Self.Name || args[0] == p.Self.ID) {
+			return cli.WrongUsage(fmt.Sprintf("cannot ping %q: it is the local node", args[0]),
+				"run g2g peers to list the other nodes")
+		}
+		if err != nil {
+			return err
+		}
+		return ping(a, c, peer, *times, f.Value)
+	}
+	return c
+}
+
+// ping prints each round trip as it comes, and what they come to.
+func ping(a *cli.App, c *cobra.Command, peer api.PeerView, times int, f string) error {
+	done := api.PingView{ID: peer.ID, Name: peer.Name, RoundTrips: []api.TripView{}}
+	err := api.Call(c.Context(), a, func(node *api.Client) error {
+		return node.Ping(c.Context(), peer.ID, uint32(times), func(t api.TripView) error { //nolint:gosec // at most maxPings
+			done.RoundTrips = append(done.RoundTrips, t)
+			return tellTrip(a, peer, t, f)
+		})
+	})
+	if err != nil && len(done.RoundTrips) == 0 {
+		return unreached(peer, err, admin.NotMember(err))
+	}
+	summarize(&done)
+	if done.Answered > 0 {
+		peer = refreshPeer(c.Context(), a, peer) // the first ping may have opened the connection
+		done.Via = peer.Via
+		defer warnThrottled(a, peer)
+	}
+	if telling := tellPing(a, done, f); telling != nil {
+		return telling
+	}
+	if err == nil && done.Answered == 0 {
+		trip := done.RoundTrips[0]
+		err = unreached(peer, &cli.Failure{Why: errors.New(trip.Error), Code: cli.ExitUnreachable}, trip.NotMember)
+	}
+	return cli.MuteInterrupt(c, err)
+}
+
+// refreshPeer returns the node's current view of peer, or peer itself if that is not available.
+func refreshPeer(ctx context.Context, a *cli.App, peer api.PeerView) api.PeerView {
+	p, _ := api.Fetch(ctx, a) // the result of the pings stands even if this fails
+	if i := slices.IndexFunc(p.Peers, func(q api.PeerView) bool { return q.ID == peer.ID }); i >= 0 {
+		return p.Peers[i]
+	}
+	return peer
+}
+
+// unreached adds what a person can do about a peer that does not answer.
+func unreached(peer api.PeerView, err error, notMember bool) error {
+	f := cli.Explain(err)
+	if f.Code == cli.ExitUnreachable && peer.Mode != api.ModeServer {
+		f.Why, f.Hint = fmt.Errorf("%s is a %s-mode node and does not accept connections", cmp.Or(peer.Name, peer.ID),
+			peer.Mode), "run g2g ping on that node instead"
+	} else if f.Code == cli.ExitUnreachable && notMember {
+		f.Hint = "one of the nodes does not accept the other as a member; check g2g status and g2g peers --evicted"
+	}
+	if f.Hint == "" && f.Code == cli.ExitUnreachable {
+		f.Hint = fmt.Sprintf("the peer was last seen as %s (%s); check that this machine can connect to it",
+			api.Describe(peer), cmp.Or(peer.DialTargets(), "no address"))
+	}
+	return &f
+}
+
+func tellTrip(a *cli.App, peer api.PeerView, t api.TripView, f string) error {
+	var err error
+	switch {
+	case f == cli.AsLines:
+		return cli.WriteLines(a.Out, []api.TripView{t})
+	case f == cli.AsJSON: // at the end
+	case t.RttMS == nil:
+		_, err = fmt.Fprintf(a.Out, "%s seq=%d %s\n", cli.Printable(peer.Name), t.Seq, cli.Printable(t.Error))
+	default:
+		_, err = fmt.Fprintf(a.Out, "%s seq=%d rtt=%.3fms\n", cli.Printable(peer.Name), t.Seq, *t.RttMS)
+	}
+	return err
+}
+
+// summarize computes the counts and statistics of p from its round trips.
+func summarize(p *api.PingView) {
+	var answered []float64
+	for _, t := range p.RoundTrips {
+		if t.RttMS != nil {
+			answered = append(answered, *t.RttMS)
+		}
+	}
+	p.Sent, p.Answered = len(p.RoundTrips), len(answered)
+	if len(answered) == 0 {
+		return
+	}
+	slices.Sort(answered)
+	middle := median(answered)
+	p.MinMS, p.MedianMS, p.MaxMS = &answered[0], &middle, &answered[len(answered)-1]
+}
+
+// median is that of numbers in order; there is at least one.
+func median(sorted []float64) float64 {
+	half := len(sorted) / 2
+	if len(sorted)%2 == 1 {
+		return sorted[half]
+	}
+	return (sorted[half-1] + sorted[half]) / 2
+}
+
+func tellPing(a *cli.App, p api.PingView, f string) error {
+	switch {
+	case f == cli.AsJSON:
+		return cli.WriteJSON(a.Out, p)
+	case f == cli.AsLines || p.Answered == 0:
+		return nil
+	}
+	via := ""
+	if p.Via != "" {
+		via = " through relay " + cli.Printable(p.Via)
+	}
+	_, err := fmt.Fprintf(a.Out, "%d of %d answered%s: min %.3fms, median %.3fms, max %.3fms\n",
+		p.Answered, p.Sent, via, *p.MinMS, *p.MedianMS, *p.MaxMS)
+	return err
+}

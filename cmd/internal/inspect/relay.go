@@ -1,0 +1,118 @@
+package inspect
+
+import (
+	"fmt"
+	"io"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/proto/health"
+)
+
+// writePeers prints a list of peers. The table has a VIA column only if a peer uses relays.
+func writePeers(w io.Writer, f string, peers []api.PeerView) error {
+	listing := PeerListing
+	if slices.ContainsFunc(peers, func(p api.PeerView) bool { return viaText(p) != "" }) {
+		at := slices.IndexFunc(listing.Columns, func(c cli.Column[api.PeerView]) bool { return c.Title == "ADDRESSES" })
+		listing.Columns = slices.Insert(slices.Clone(listing.Columns), at, cli.Column[api.PeerView]{Title: "VIA", Cell: viaText})
+	}
+	return listing.Write(w, f, peers)
+}
+
+func viaText(p api.PeerView) string {
+	if p.Via == "" && len(p.Relays) > 0 {
+		return "(" + cli.List(api.RelayNames(p.Relays)) + ")"
+	}
+	return p.Via
+}
+
+// warnThrottled warns if this node reaches any of the peers through a relay that is at its rate limit.
+func warnThrottled(a *cli.App, peers ...api.PeerView) {
+	var relays []string
+	for _, p := range peers {
+		live := p.State == api.StateAlive || p.State == api.StateLate
+		if live && p.Throttled && !slices.Contains(relays, p.Via) {
+			relays = append(relays, p.Via)
+		}
+	}
+	if len(relays) > 0 {
+		a.Warn("relayed traffic is throttled; %s", health.RateAdvice(relays...))
+	}
+}
+
+// relayFields returns a status line for each of the node's relay roles.
+func relayFields(s api.StatusView) (fields []cli.Field) {
+	add := func(text string) { fields = append(fields, cli.Field{Label: "relay", Value: text}) }
+	switch use := s.Relay; {
+	case len(use.Relays) > 0:
+		add("reached through " + strings.Join(api.RelayNames(use.Relays), ", "))
+	case use.Pending && use.Needed:
+		add("looking for a relay")
+	}
+	if r := s.Relaying; len(r.Members) > 0 || r.Connections > 0 {
+		add(fmt.Sprintf("relays for %s: %s, %s", cli.Count(len(r.Members), "member"),
+			cli.Count(int(r.Connections), "connection"), relayRateText(r.Rate, r.Limit)))
+	}
+	return fields
+}
+
+// relayRateText formats a rate and its limit in the same unit. Both are in bytes per second.
+func relayRateText(rate, limit uint64) string {
+	size, unit := 1024.0, "KiB/s"
+	if max(rate, limit) >= 10<<20 {
+		size, unit = 1<<20, "MiB/s"
+	}
+	scaled := func(n uint64) string {
+		value := float64(n) / size
+		if value < 10 {
+			return strconv.FormatFloat(math.Round(value*10)/10, 'f', -1, 64)
+		}
+		return strconv.FormatFloat(value, 'f', 0, 64)
+	}
+	if limit == 0 {
+		return fmt.Sprintf("%s %s (no limit)", scaled(rate), unit)
+	}
+	return fmt.Sprintf("%s of %s %s", scaled(rate), scaled(limit), unit)
+}
+
+// A connectionView describes how this node connects to a peer.
+type connectionView struct {
+	Via       string                `json:"via"`       // the relay that the latest connection went through; empty if none
+	Throttled bool                  `json:"throttled"` // that relay's rate limit is delaying the peer's connections
+	Relays    []api.RelayView       `json:"relays"`
+	Failures  []api.DialFailureView `json:"failures"`
+}
+
+// connectionFields returns the lines of g2g why about relays and failed addresses, if there are any.
+func connectionFields(c connectionView, now time.Time) (fields []cli.Field) {
+	add := func(label, text string) { fields = append(fields, cli.Field{Label: label, Value: text}) }
+	if c.Via != "" {
+		add("via", c.Via)
+	}
+	if c.Throttled {
+		add("", "throttled; "+health.RateAdvice(c.Via))
+	}
+	for _, r := range c.Relays {
+		text := r.String()
+		if r.Throttled {
+			text += " (throttled by its relay.rate)"
+		}
+		add("relay", text)
+	}
+	for _, f := range c.Failures {
+		text := f.Address
+		if f.Relayed {
+			text = "relay " + text
+		}
+		if f.Time != nil {
+			text += ", " + cli.Span(max(0, now.Sub(*f.Time))) + " ago"
+		}
+		add("dial failed", text+": "+f.Error)
+	}
+	return fields
+}

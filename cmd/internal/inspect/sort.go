@@ -1,0 +1,85 @@
+package inspect
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+)
+
+// comparers are what peers can be sorted by.
+var comparers = map[string]func(a, b api.PeerView) int{
+	"name": func(a, b api.PeerView) int { return cmp.Compare(a.Name, b.Name) },
+	"id":   func(a, b api.PeerView) int { return cmp.Compare(a.ID, b.ID) },
+	"mode": func(a, b api.PeerView) int { return cmp.Compare(a.Mode, b.Mode) },
+	"state": func(a, b api.PeerView) int {
+		return slices.Index(api.States, a.State) - slices.Index(api.States, b.State)
+	},
+	"age":           func(a, b api.PeerView) int { return cmp.Compare(a.AgeMS, b.AgeMS) },
+	"sequence":      func(a, b api.PeerView) int { return cmp.Compare(a.Sequence, b.Sequence) },
+	"distance":      func(a, b api.PeerView) int { return compareKnown(a.Distance, b.Distance) },
+	"epoch":         func(a, b api.PeerView) int { return cmp.Compare(a.Epoch, b.Epoch) },
+	"group":         func(a, b api.PeerView) int { return cmp.Compare(a.Group, b.Group) },
+	"position":      func(a, b api.PeerView) int { return cmp.Compare(a.Position-1, b.Position-1) }, // 0, out of the order, comes last
+	"latency":       func(a, b api.PeerView) int { return compareKnown(a.LatencyMS, b.LatencyMS) },
+	"median":        func(a, b api.PeerView) int { return compareKnown(a.MedianMS, b.MedianMS) },
+	"p99":           func(a, b api.PeerView) int { return compareKnown(a.P99MS, b.P99MS) },
+	"depth":         func(a, b api.PeerView) int { return cmp.Compare(a.Depth, b.Depth) },
+	"first_seen":    func(a, b api.PeerView) int { return compareTimes(a.FirstSeen, b.FirstSeen) },
+	"last_exchange": func(a, b api.PeerView) int { return compareTimes(a.LastExchange, b.LastExchange) },
+}
+
+// compareKnown puts what is not known last.
+func compareKnown(a, b *float64) int {
+	switch {
+	case a == nil && b == nil:
+		return 0
+	case a == nil:
+		return 1
+	case b == nil:
+		return -1
+	}
+	return cmp.Compare(*a, *b)
+}
+
+func compareTimes(a, b *time.Time) int {
+	switch {
+	case a == nil && b == nil:
+		return 0
+	case a == nil:
+		return -1
+	case b == nil:
+		return 1
+	}
+	return a.Compare(*b)
+}
+
+// parseSort reads keys apart by commas, each with a minus before it to turn it round; what they leave equal is ordered
+// by name, then ID.
+func parseSort(text string) (func(a, b api.PeerView) int, error) {
+	order := make([]func(a, b api.PeerView) int, 0, 4)
+	for word := range strings.SplitSeq(text, ",") {
+		key, reverse := strings.CutPrefix(strings.TrimSpace(word), "-")
+		compare, known := comparers[strings.ReplaceAll(key, "-", "_")]
+		if !known {
+			return nil, cli.WrongChoice("sort key", key, cli.KeysOf(comparers))
+		}
+		if reverse {
+			order = append(order, func(a, b api.PeerView) int { return compare(b, a) })
+			continue
+		}
+		order = append(order, compare)
+	}
+	order = append(order, comparers["name"], comparers["id"])
+	return func(a, b api.PeerView) int {
+		for _, compare := range order {
+			if c := compare(a, b); c != 0 {
+				return c
+			}
+		}
+		return 0
+	}, nil
+}

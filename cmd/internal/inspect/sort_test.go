@@ -1,0 +1,45 @@
+package inspect
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/clitest"
+)
+
+func TestSort(t *testing.T) {
+	for text, want := range map[string][]string{
+		"name":            {"node-b", "node-c", "node-d"},
+		"-name":           {"node-d", "node-c", "node-b"},
+		"age":             {"node-b", "node-d", "node-c"},
+		"-age":            {"node-c", "node-d", "node-b"},
+		"state":           {"node-b", "node-d", "node-c"},
+		"depth,-sequence": {"node-d", "node-c", "node-b"},
+		"last_exchange":   {"node-d", "node-b", "node-c"},
+		"-last-exchange":  {"node-b", "node-c", "node-d"},
+	} {
+		choice, err := parseChoice(nil, text)
+		if err != nil {
+			t.Errorf("%s: %v", text, err)
+			continue
+		}
+		if got := names(choice.of(api.PictureOf(clitest.FakePicture()).Peers)); !slices.Equal(got, want) {
+			t.Errorf("%s: %q, want %q", text, got, want)
+		}
+	}
+	for _, text := range []string{"", "agee", "name,", "--age"} {
+		if _, err := parseSort(text); err == nil || cli.CodeOf(err) != cli.ExitUsage {
+			t.Errorf("sort %q: %v, want a usage error", text, err)
+		}
+	}
+}
+
+func names(peers []api.PeerView) []string {
+	var all []string
+	for _, p := range peers {
+		all = append(all, p.Name)
+	}
+	return all
+}

@@ -1,0 +1,102 @@
+package inspect
+
+import (
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+)
+
+// NewStalenessCommand returns the staleness command.
+func NewStalenessCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "staleness",
+		Short: "Show heartbeat ages and the failure threshold",
+		Long: `Shows the failure threshold (limit_ms in JSON), which is the heartbeat age at which this node starts
+to suspect a peer. The threshold is computed from the mean and standard deviation of the peers'
+heartbeat ages, excluding outliers.
+
+The threshold never drops below a floor, which is the median heartbeat interval multiplied by a
+tolerance factor. The node learns this factor ("stretch" in JSON) by observing healthy peers.
+
+That threshold allows for the delay of gossip. When a peer reports its heartbeat age itself, a lower
+direct threshold applies, so a stalled peer is usually detected well before the gossip threshold.
+
+A table then shows the state of each server-mode peer, with these columns:
+
+  AGE        age of the peer's latest heartbeat
+  INTERVAL   the peer's typical heartbeat interval
+  TRUSTED    whether its heartbeat age is used to compute the threshold
+  SUSPECT    whether this node suspects that the peer has failed
+  FAILURES   number of calls that the peer did not answer
+  WITNESSES  number of other members that also suspect the peer
+  DIRECT     the peer's direct threshold`,
+		Example: "  g2g staleness\n  g2g staleness -o json | jq .limit_ms",
+		Args:    cli.ExactArgs(0),
+	}
+	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		p, err := api.Fetch(c.Context(), a)
+		if err != nil {
+			return err
+		}
+		return writeStaleness(p.Staleness, a, f.Value)
+	}
+	return c
+}
+
+func writeStaleness(s api.StalenessView, a *cli.App, f string) error {
+	if err := cli.WriteObject(a.Out, f, s, "", stalenessFields(s)); err != nil || f != cli.AsTable {
+		return err
+	}
+	if len(s.Peers) == 0 {
+		return nil
+	}
+	if _, err := fmt.Fprintln(a.Out); err != nil {
+		return err
+	}
+	return ageListing.Write(a.Out, f, s.Peers)
+}
+
+func stalenessFields(s api.StalenessView) []cli.Field {
+	limit := cli.Milliseconds(s.LimitMS)
+	if s.LimitMS == 0 {
+		limit = "none yet"
+	}
+	return []cli.Field{
+		{Label: "threshold", Value: limit},
+		{Label: "mean", Value: fmt.Sprintf("%s (standard deviation %s, from %s)",
+			cli.Milliseconds(int64(s.MeanMS)), cli.Milliseconds(int64(s.SdMS)), cli.Count(int(s.N), "heartbeat age"))},
+		{Label: "floor", Value: fmt.Sprintf("%s (median heartbeat interval x %.2f)", cli.Milliseconds(s.FloorMS), s.Stretch)},
+		{Label: "isolated", Value: cli.YesNo(s.Isolated)},
+	}
+}
+
+var ageListing = cli.Listing[api.AgeView]{
+	Columns: []cli.Column[api.AgeView]{
+		{Title: "NAME", Cell: func(v api.AgeView) string { return v.Name }},
+		{Title: "STATE", Cell: ageState},
+		{Title: "AGE", Cell: func(v api.AgeView) string { return cli.Milliseconds(v.AgeMS) }},
+		{Title: "INTERVAL", Cell: func(v api.AgeView) string { return cli.Milliseconds(v.OwnMS) }},
+		{Title: "TRUSTED", Cell: func(v api.AgeView) string { return cli.YesNo(v.Trusted) }},
+		{Title: "SUSPECT", Cell: func(v api.AgeView) string { return cli.YesNo(v.Suspect) }},
+		{Title: "FAILURES", Cell: func(v api.AgeView) string { return fmt.Sprint(v.Failures) }},
+		{Title: "WITNESSES", Cell: func(v api.AgeView) string { return fmt.Sprint(v.Witnesses) }},
+		{Title: "DIRECT", Cell: func(v api.AgeView) string {
+			if v.DirectLimitMS == 0 {
+				return ""
+			}
+			return cli.Milliseconds(v.DirectLimitMS)
+		}},
+	},
+	Name: func(v api.AgeView) string { return v.Name },
+}
+
+func ageState(v api.AgeView) string {
+	if v.Reason == "" {
+		return v.State
+	}
+	return v.State + " (" + v.Reason + ")"
+}

@@ -1,0 +1,142 @@
+// Package inspect implements the commands that show what a running node knows about itself and its
+// peers: status, peers, groups, order, why, staleness, ping, events and wait. None of them changes
+// the node's settings or the membership.
+package inspect
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/proto/health"
+)
+
+// NewStatusCommand returns the status command.
+func NewStatusCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "status",
+		Short: "Show the status of this node",
+		Long: `Shows this node's health, identity, network, addresses and certificate. The output also includes the
+number of peers in each state and a summary of the node's data. If the node uses relays or is one,
+the output has a relay line.
+
+Exits with status 3 if the node is not running or does not respond. Findings do not affect the exit
+status; to test for them in a script, use "g2g doctor" or "g2g wait --for healthy".`,
+		Example: "  g2g status\n  g2g status -o json | jq .peers.alive",
+		Args:    cli.ExactArgs(0),
+	}
+	f := cli.Output(c)
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		p, err := api.Fetch(c.Context(), a)
+		if err != nil {
+			return err
+		}
+		return cli.WriteObject(a.Out, f.Value, p.Self.Status, p.Self.Name, StatusFields(p))
+	}
+	return c
+}
+
+// healthFields lists the node's findings, one per row.
+func healthFields(p api.Picture) []cli.Field {
+	s := p.Self.Status
+	fields := []cli.Field{{Label: "ready", Value: cli.YesNo(s.Ready)}}
+	for _, f := range s.Findings {
+		fields = append(fields, cli.Field{Label: f.Severity, Value: f.Message})
+		if f.Kind == health.RelayThrottled {
+			fields = append(fields, cli.Field{Value: f.Advice})
+		}
+	}
+	switch {
+	case !p.Self.Diagnosed:
+		fields = append(fields, cli.Field{Label: "health", Value: "partly checked, because the node runs an older version"})
+	case len(s.Findings) == 0:
+		fields = append(fields, cli.Field{Label: "health", Value: "ok"})
+	}
+	return fields
+}
+
+// StatusFields returns the table of g2g status.
+func StatusFields(p api.Picture) []cli.Field {
+	s, now, pid := p.Self.Status, p.Taken, ""
+	if s.PID != 0 {
+		pid = fmt.Sprint(s.PID)
+	}
+	fields := slices.Concat([]cli.Field{{Label: "name", Value: s.Name}}, healthFields(p), []cli.Field{
+		{Label: "id", Value: s.ID},
+		{Label: "network", Value: cli.Named(s.Network, s.NetworkName)},
+		{Label: "mode", Value: statusMode(s)},
+		{Label: "version", Value: s.Version},
+		{Label: "pid", Value: pid},
+		{Label: "uptime", Value: cli.Span(max(time.Duration(s.UptimeS)*time.Second, time.Second))},
+		{Label: "gossip", Value: s.GossipAddress},
+		{Label: "register", Value: s.RegisterAddress},
+		{Label: "advertised", Value: cli.List(s.Advertised)},
+		{Label: "observed", Value: cli.List(s.Observed)},
+	}, relayFields(s), []cli.Field{
+		{Label: "peers", Value: statusPeers(s.Peers)},
+		{Label: "clients", Value: fmt.Sprint(s.Clients)},
+		{Label: "connected", Value: cli.Count(int(s.Active), "peer")},
+		{Label: "order", Value: fmt.Sprintf("%s in %s", cli.Count(s.OrderLength, "peer"), cli.Count(s.Groups, "group"))},
+		{Label: "threshold", Value: fmt.Sprintf("%s (from %s)", cli.Milliseconds(s.LimitMS),
+			cli.Count(int(s.LimitN), "heartbeat age"))},
+		{Label: "signature", Value: signatureText(s.Signature)},
+		{Label: "data", Value: dataText(s.Data)},
+		{Label: "certificate", Value: api.LeafText(s.Leaf, now)},
+		{Label: "converged", Value: cli.YesNo(s.Converged)},
+		{Label: "isolated", Value: cli.YesNo(s.Isolated)},
+	})
+	if s.Evicted != "" {
+		fields = append(fields, cli.Field{Label: "evicted", Value: s.Evicted})
+	}
+	if s.MemberUntil != nil {
+		fields = append(fields, cli.Field{Label: "member until",
+			Value: fmt.Sprintf("%s, granted by standing token %s", cli.Until(s.MemberUntil, now), s.StandingToken)})
+	}
+	if s.DiskError != "" {
+		fields = append(fields, cli.Field{Label: "disk", Value: s.DiskError})
+	}
+	return fields
+}
+
+func statusMode(s api.StatusView) string {
+	if s.Mode == "" {
+		return "not a member yet"
+	}
+	return fmt.Sprintf("%s, depth %d", s.Mode, s.Depth)
+}
+
+func statusPeers(n api.PeerCounts) string {
+	return fmt.Sprintf("%d alive, %d late, %d dead, %d left, %d evicted, %d unreachable",
+		n.Alive, n.Late, n.Dead, n.Left, n.Evicted, n.Unreachable)
+}
+
+func dataText(d api.TransferView) string {
+	return fmt.Sprintf("%d local, %d received; receiving %s, sending %s", d.Own, d.Received, rateText(d.TakeRate),
+		rateText(d.GiveRate))
+}
+
+func rateText(bytes uint64) string {
+	if bytes < 1000 {
+		return fmt.Sprintf("%d B/s", bytes)
+	}
+	return fmt.Sprintf("%d KB/s", bytes/1000)
+}
+
+func signatureText(s api.SignatureView) string {
+	text := fmt.Sprintf("sequence %d, %s old, %s", s.Sequence, cli.Milliseconds(s.AgeMS), countOf(s.Count))
+	if s.MeanDistance != nil {
+		text += ", mean divergence " + api.DistanceText(s.MeanDistance)
+	}
+	return text
+}
+
+func countOf(samples uint64) string {
+	if samples == 1 {
+		return "1 sample"
+	}
+	return fmt.Sprintf("%d samples", samples)
+}

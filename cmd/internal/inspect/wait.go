@@ -1,0 +1,92 @@
+package inspect
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/complete"
+)
+
+// NewWaitCommand returns the wait command.
+func NewWaitCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "wait --for COND...",
+		Short: "Wait until the network meets a condition",
+		Long: `Waits until the local node is running and all the given conditions are true from its point of view.
+With --any, one true condition is enough. On timeout, the command exits with status 6 and reports
+the last observed state of each condition, including the peers involved.
+
+Conditions:
+  joined           this node is a member of a network
+  ready            this node passes its readiness check
+  healthy          this node reports no findings in g2g status, not even warnings
+  converged        this node and its active peers agree on which members are alive
+  peers>=N         number of known peers, in any state or mode
+  alive==N         number of server-mode peers that are alive; you can also count
+                   late, dead, left, evicted or unreachable peers
+  clients>=N       number of known client-mode members
+  signatures<D     data divergence is known and below D for every active peer that is alive
+  order>=N         number of peers in the query order
+  groups==N        number of latency groups
+  peer:NAME=STATE  the named peer is alive, late, dead, left, evicted or unreachable
+
+The active peers are the peers that this node gossips with directly. Each side of a partition
+converges on its own, so use healthy or alive==N to detect one. Data divergence measures how much a
+peer's data differs from this node's, from 0 to 1.
+
+Counts can be compared with >=, <=, ==, !=, > or <. Quote conditions so that the shell does not
+interpret the operators.`,
+		Example: `  g2g wait --for joined
+  g2g wait --for 'alive==4' --for converged --timeout 30s
+  g2g wait --any --for peer:node-b=dead --for peer:node-b=left`,
+		Args: cli.ExactArgs(0),
+	}
+	texts := c.Flags().StringArray("for", nil, "condition to wait for (repeatable)")
+	any := c.Flags().Bool("any", false, "succeed as soon as any condition is true")
+	var timeout time.Duration
+	cli.DurationFlag(c, &timeout, "timeout", 60*time.Second, "maximum time to wait")
+	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
+	cli.MustComplete(c, "for", completeCondition(a))
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		if len(*texts) == 0 {
+			return cli.WrongUsage("at least one --for condition is required", "try g2g wait --for joined")
+		}
+		if timeout <= 0 {
+			return cli.WrongUsage("--timeout must be greater than zero", "try --timeout 30s")
+		}
+		w := api.Waiter{App: a, Any: *any}
+		for _, text := range *texts {
+			one, err := api.ParseCondition(text)
+			if err != nil {
+				return err
+			}
+			w.Conditions = append(w.Conditions, one)
+		}
+		dir, err := a.Dir()
+		if err != nil {
+			return err
+		}
+		return w.Run(c.Context(), dir, timeout, f.Value)
+	}
+	return c
+}
+
+// completeCondition offers subjects, then peers and states.
+func completeCondition(a *cli.App) cobra.CompletionFunc {
+	return func(c *cobra.Command, _ []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
+		rest, isPeer := strings.CutPrefix(typed, api.SubjectPeer+":")
+		if !isPeer {
+			words := slices.Concat(api.Simple, []string{api.SubjectSignatures + "<", api.SubjectPeer + ":"}, cli.WithSuffix(api.Counted, ">="))
+			return words, cobra.ShellCompDirectiveNoSpace | cobra.ShellCompDirectiveNoFileComp
+		}
+		if name, _, ok := strings.Cut(rest, "="); ok {
+			return cli.WithPrefix(api.SubjectPeer+":"+name+"=", append(slices.Clone(api.States), api.Unreachable)), cobra.ShellCompDirectiveNoFileComp
+		}
+		return complete.PeerNames(c.Context(), a, api.SubjectPeer+":"), cobra.ShellCompDirectiveNoSpace | cobra.ShellCompDirectiveNoFileComp
+	}
+}

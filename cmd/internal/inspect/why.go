@@ -1,0 +1,402 @@
+package inspect
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/complete"
+	"github.com/g2g-net/g2g/node/liveness"
+	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/tui"
+)
+
+// A whyView is every number behind a peer's place.
+type whyView struct {
+	ID       string       `json:"id"`
+	Name     string       `json:"name"`
+	State    string       `json:"state"`
+	Age      whyAgeView   `json:"staleness"`
+	Verdict  *verdictView `json:"verdict"` // null unless the peer is dead
+	Distance distanceView `json:"latency"`
+	Group    whyGroupView `json:"group"`
+	Position whyPlaceView `json:"position"`
+
+	Connection connectionView `json:"connection"`
+}
+
+// A whyAgeView is what stands behind the peer's state.
+type whyAgeView struct {
+	api.AgeView
+	LimitMS     int64   `json:"limit_ms"`
+	Stretch     float64 `json:"stretch"`
+	Unreachable bool    `json:"unreachable"`
+	Why         string  `json:"why"`
+}
+
+// A verdictView is the evidence that the node had when it declared the peer dead.
+type verdictView struct {
+	Time      time.Time `json:"time"`
+	Cause     string    `json:"cause"`
+	Why       string    `json:"why"`
+	AgeMS     int64     `json:"age_ms"`
+	LimitMS   int64     `json:"limit_ms"`
+	OwnMS     int64     `json:"own_ms"`
+	Failures  uint32    `json:"failures"`
+	Witnesses uint32    `json:"witnesses"`
+}
+
+// causeText explains each cause of a verdict.
+var causeText = map[liveness.Cause]string{
+	liveness.CauseExited:     "its process exited: its host closed a connection and refused new ones",
+	liveness.CauseRefused:    "connections were refused, and no member heard from it during the grace period",
+	liveness.CauseUnanswered: "calls went unanswered, and no member heard from it during the grace period",
+	liveness.CauseOverdue:    "calls failed, and its latest heartbeat was older than the failure threshold",
+	liveness.CauseStalled:    "it responded, but its latest heartbeat was older than the failure threshold",
+	liveness.CauseNoCalls:    "the client-mode peer stopped calling this node",
+}
+
+// A distanceView is what was measured, and what it comes to.
+type distanceView struct {
+	Samples   []sampleView `json:"samples"` // oldest first
+	CountS    int64        `json:"count_s"` // for how long a sample counts
+	LatencyMS *float64     `json:"latency_ms"`
+	MedianMS  *float64     `json:"median_ms"`
+	P99MS     *float64     `json:"p99_ms"`
+}
+
+type sampleView struct {
+	AgeS  float64 `json:"age_s"`
+	RTTMS float64 `json:"rtt_ms"`
+}
+
+// A whyGroupView is the peer's group, and where it ends.
+type whyGroupView struct {
+	Letter  string   `json:"letter"`
+	LabelMS *float64 `json:"label_ms"`
+	FromMS  *float64 `json:"from_ms"` // the nearest member
+	ToMS    *float64 `json:"to_ms"`
+	NearMS  *float64 `json:"near_ms"` // the farthest of the next nearer group
+	FarMS   *float64 `json:"far_ms"`  // the nearest of the next farther group
+	Floor   float64  `json:"floor"`
+	Why     string   `json:"why"`
+}
+
+type whyPlaceView struct {
+	Position uint32 `json:"position"`
+	Of       int    `json:"of"`
+	Why      string `json:"why"`
+}
+
+// NewWhyCommand returns the why command.
+func NewWhyCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "why PEER",
+		Short: "Explain a peer's state, latency group and query position",
+		Long: `Shows the measurements that determine a peer's state: its heartbeat age and interval, the failure
+threshold, unanswered calls, and how many other members suspect it. For a dead peer, it shows when and
+why this node declared it dead, with the measurements from that moment. It also lists the
+peer's relays, and each address at which the latest attempt to connect to the peer failed.
+
+The command also explains the peer's position in the query order, or why the peer is excluded from
+that order. It shows the recent round-trip times (RTTs) to the peer, the RTT estimate computed from
+them, and the range of RTTs in the peer's latency group.
+
+PEER is a node name, an ID or a unique ID prefix. Exits with status 5 if the peer is not found.`,
+		Example:           "  g2g why node-b\n  g2g why node-b -o json | jq .latency.samples",
+		Args:              cli.ExactArgs(1, "PEER"),
+		ValidArgsFunction: complete.Peers(a),
+	}
+	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
+	c.RunE = func(c *cobra.Command, args []string) error {
+		return api.Call(c.Context(), a, func(node *api.Client) error {
+			view, now, err := explain(c.Context(), node, args[0])
+			if err != nil {
+				return err
+			}
+			return cli.WriteObject(a.Out, f.Value, view, view.Name, whyFields(view, now))
+		})
+	}
+	return c
+}
+
+// explain returns the measurements of the peer that text refers to, and the node's time.
+func explain(ctx context.Context, node *api.Client, text string) (whyView, time.Time, error) {
+	p, err := node.PictureWith(ctx, text)
+	if err != nil {
+		return whyView{}, time.Time{}, err
+	}
+	peer, err := api.Resolve(p.Peers, text)
+	if err != nil {
+		return whyView{}, time.Time{}, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, api.CallTimeout)
+	defer cancel()
+	reply, err := node.RPC.Why(ctx, &adminpb.WhyRequest{Peer: peer.ID})
+	if err != nil {
+		return whyView{}, time.Time{}, err
+	}
+	return whyOf(p, peer, reply), p.Taken, nil
+}
+
+// reasons summarizes the view for the dashboard.
+func (v whyView) reasons() []string {
+	state := "heartbeat: " + v.Age.Why
+	if d := v.Verdict; d != nil {
+		state = "declared dead " + cli.Milliseconds(d.AgeMS) + " after its last heartbeat: " + d.Why
+		if d.LimitMS > 0 && d.AgeMS > d.LimitMS {
+			state += " (" + cli.Milliseconds(d.LimitMS) + ")"
+		}
+	}
+	reasons := []string{state}
+	if failures := v.Connection.Failures; len(failures) > 0 {
+		reasons = append(reasons, "dial failed: "+failures[0].Address+": "+failures[0].Error)
+	}
+	if v.Position.Position == 0 {
+		return append(reasons, v.Position.Why)
+	}
+	return append(reasons, "group: "+v.Group.Why, "order: "+v.Position.Why)
+}
+
+func whyOf(p api.Picture, peer api.PeerView, reply *adminpb.WhyResponse) whyView {
+	view := whyView{
+		ID: peer.ID, Name: peer.Name, State: api.Describe(peer), Age: whyAge(p, peer),
+		Verdict: verdictOf(reply.GetVerdict()),
+		Distance: distanceView{
+			Samples: []sampleView{}, CountS: reply.GetCountsMs() / 1000,
+			LatencyMS: peer.LatencyMS, MedianMS: peer.MedianMS, P99MS: peer.P99MS,
+		},
+		Group:      whyGroup(p, peer, reply.GetFloor()),
+		Position:   whyPlaceView{Position: peer.Position, Of: len(p.Order), Why: whyPlace(p, peer)},
+		Connection: connectionView{Via: peer.Via, Throttled: peer.Throttled, Relays: peer.Relays, Failures: peer.DialFailures},
+	}
+	for _, s := range reply.GetRoundTrips() {
+		view.Distance.Samples = append(view.Distance.Samples, sampleView{
+			AgeS: float64(s.GetAgeMs()) / 1000, RTTMS: float64(s.GetRttUs()) / 1000,
+		})
+	}
+	return view
+}
+
+func verdictOf(v *adminpb.Verdict) *verdictView {
+	if v == nil {
+		return nil
+	}
+	return &verdictView{
+		Time:  time.UnixMilli(v.GetTimeMs()).UTC(),
+		Cause: v.GetCause(), Why: cmp.Or(causeText[liveness.Cause(v.GetCause())], v.GetCause()),
+		AgeMS: v.GetAgeMs(), LimitMS: v.GetLimitMs(), OwnMS: v.GetOwnMs(),
+		Failures: v.GetFailures(), Witnesses: v.GetWitnesses(),
+	}
+}
+
+func whyAge(p api.Picture, peer api.PeerView) whyAgeView {
+	s := p.Staleness
+	view := whyAgeView{LimitMS: s.LimitMS, Stretch: s.Stretch, Unreachable: peer.Unreachable,
+		Why: "the state of a client-mode peer depends only on when it last called this node"}
+	i := slices.IndexFunc(s.Peers, func(a api.AgeView) bool { return a.ID == peer.ID })
+	if i < 0 {
+		view.AgeView = api.AgeView{ID: peer.ID, Name: peer.Name, AgeMS: peer.AgeMS, State: peer.State, Reason: peer.Reason}
+		return view
+	}
+	view.AgeView = s.Peers[i]
+	limit, own := cli.Milliseconds(s.LimitMS), cli.Milliseconds(int64(s.Stretch*float64(view.OwnMS)))
+	switch {
+	case peer.State == api.StateDead || peer.State == api.StateLeft:
+		view.Why = "no longer monitored; a newer heartbeat or member record will mark the peer alive again"
+	case peer.State == api.StateEvicted:
+		view.Why = "not monitored because the peer is no longer a member; see g2g peers --evicted"
+	case peer.State == api.StateLate && peer.LimitMS > 0:
+		view.Why = "exceeds this peer's threshold of " + cli.Milliseconds(peer.LimitMS) + "; probing the peer"
+	case view.OwnMS == 0:
+		view.Why = "heartbeat age is not monitored: this node just started, " +
+			"or its view is full and the peer is not an active peer"
+	case view.AgeMS <= s.LimitMS:
+		view.Why = "within the failure threshold of " + limit
+		if view.DirectLimitMS > 0 {
+			view.Why += "; the direct threshold, for an age that the peer reports itself, is " + cli.Milliseconds(view.DirectLimitMS)
+		}
+	case view.Suspect:
+		view.Why = fmt.Sprintf("exceeds both the failure threshold of %s and the %s allowed for this peer's "+
+			"heartbeat interval; probing the peer", limit, own)
+	default:
+		view.Why = fmt.Sprintf("exceeds the failure threshold of %s, "+
+			"but not the %s allowed for this peer's heartbeat interval", limit, own)
+	}
+	return view
+}
+
+// enoughSamples is how many an estimate needs to found or move groups (docs/latency.md).
+const enoughSamples = 3
+
+func whyGroup(p api.Picture, peer api.PeerView, floor float64) whyGroupView {
+	view := whyGroupView{Letter: peer.Group, Floor: floor,
+		Why: "RTT has not been measured, so the peer has no latency group and is queried last"}
+	i := slices.IndexFunc(p.Groups, func(g api.GroupView) bool { return g.Letter == peer.Group })
+	if peer.State != api.StateAlive && peer.State != api.StateLate {
+		i = -1 // it keeps its letter until the groups are rebuilt
+	}
+	switch {
+	case i < 0 && peer.Mode == api.ModeClient:
+		view.Why = "RTT cannot be measured because client-mode peers do not accept connections"
+		return view
+	case i < 0 && peer.State != api.StateAlive:
+		view.Why = "not grouped: the peer's state is " + api.Describe(peer)
+		return view
+	case i < 0 && peer.LatencyMS != nil:
+		view.Why = fmt.Sprintf("not grouped yet: the next rebuild forms groups from peers with at least %d RTT samples",
+			enoughSamples)
+		return view
+	case i < 0:
+		return view
+	}
+	g := p.Groups[i]
+	first, last := g.Members[0].LatencyMS, g.Members[len(g.Members)-1].LatencyMS
+	view.LabelMS, view.FromMS, view.ToMS = &g.LabelMS, &first, &last
+	view.Why = fmt.Sprintf("%s is the mean RTT of %s, ranging from %s to %s",
+		cli.Fractional(g.LabelMS), cli.Count(len(g.Members), "member"), cli.Fractional(first), cli.Fractional(last))
+	if i > 0 {
+		far := p.Groups[i-1].Members[0].LatencyMS
+		view.FarMS = &far
+		view.Why += fmt.Sprintf("; group %s starts at %s", p.Groups[i-1].Letter, cli.Fractional(far))
+	}
+	if i < len(p.Groups)-1 {
+		members := p.Groups[i+1].Members
+		near := members[len(members)-1].LatencyMS
+		view.NearMS = &near
+		view.Why += fmt.Sprintf("; group %s ends at %s", p.Groups[i+1].Letter, cli.Fractional(near))
+	}
+	return view
+}
+
+// whyPlace says why a peer has its place in the order, or none.
+func whyPlace(p api.Picture, peer api.PeerView) string {
+	switch {
+	case peer.Mode == api.ModeClient:
+		return "not in the query order: client-mode peers cannot be queried"
+	case peer.State != api.StateAlive:
+		return "not in the query order: the peer's state is " + api.Describe(peer)
+	case peer.Unreachable:
+		return "not in the query order: this node has no working connection to the peer"
+	case peer.Position == 0:
+		return "not in the query order yet: the peer was only just discovered"
+	case peer.Group == "":
+		return "at the end of the query order because its RTT is unknown"
+	}
+	var letters []string
+	turn := 0
+	for _, place := range p.Order[:peer.Position] {
+		letters = append(letters, place.Group)
+		if place.Group == peer.Group {
+			turn++
+		}
+	}
+	const shown = 12
+	if more := len(letters) - shown; more > 0 {
+		letters = append([]string{"..."}, letters[more:]...)
+	}
+	return fmt.Sprintf("currently number %d in its group; sequence of groups up to this position: %s", turn,
+		strings.Join(letters, " "))
+}
+
+// evidenceFields returns the evidence against the peer: the current evidence, or that of the verdict.
+func evidenceFields(v whyView, now time.Time) []cli.Field {
+	calls := func(failures, witnesses uint32) string {
+		return cli.Count(int(failures), "unanswered call") + ", suspected by " + cli.Count(int(witnesses), "other member")
+	}
+	d := v.Verdict
+	switch {
+	case d == nil && v.Age.State == api.StateDead:
+		return []cli.Field{{Label: "evidence", Value: "the running node is too old to keep it; see g2g events"}}
+	case d == nil:
+		return []cli.Field{{
+			Label: "evidence", Value: calls(v.Age.Failures, v.Age.Witnesses) + ", reachable: " + cli.YesNo(!v.Age.Unreachable),
+		}}
+	}
+	age := "no heartbeat for " + cli.Milliseconds(d.AgeMS)
+	if d.LimitMS > 0 {
+		age += ", failure threshold " + cli.Milliseconds(d.LimitMS)
+	}
+	if d.OwnMS > 0 {
+		age += ", heartbeat interval " + cli.Milliseconds(d.OwnMS)
+	}
+	return []cli.Field{
+		{Label: "declared dead", Value: fmt.Sprintf("%s (%s ago)", cli.Moment(&d.Time), cli.Span(max(0, now.Sub(d.Time))))},
+		{Label: "", Value: d.Why},
+		{Label: "evidence", Value: calls(d.Failures, d.Witnesses)},
+		{Label: "", Value: age},
+	}
+}
+
+func whyFields(v whyView, now time.Time) []cli.Field {
+	age := cli.Milliseconds(v.Age.AgeMS)
+	if v.Age.OwnMS > 0 {
+		age += " (heartbeat interval " + cli.Milliseconds(v.Age.OwnMS) + ")"
+	}
+	estimate := "no recent RTT samples"
+	if n := len(v.Distance.Samples); n > 0 {
+		estimate = fmt.Sprintf("20th percentile of %s from the last %s",
+			cli.Count(n, "sample"), cli.Span(time.Duration(v.Distance.CountS)*time.Second))
+	}
+	position := "none"
+	if v.Position.Position > 0 {
+		position = fmt.Sprintf("%s of %d", positionText(v.Position.Position), v.Position.Of)
+	}
+	fields := slices.Concat([]cli.Field{
+		{Label: "name", Value: v.Name}, {Label: "id", Value: v.ID}, {Label: "state", Value: v.State},
+		{Label: "age", Value: age},
+		{Label: "", Value: v.Age.Why},
+	}, evidenceFields(v, now), connectionFields(v.Connection, now), []cli.Field{
+		{Label: "latency", Value: latencyText(v.Distance.LatencyMS)},
+		{Label: "", Value: estimate},
+		{Label: "median, p99", Value: latencyText(v.Distance.MedianMS) + ", " + latencyText(v.Distance.P99MS)},
+		{Label: "samples", Value: samplesText(v.Distance.Samples)},
+		{Label: "group", Value: strings.TrimSpace(v.Group.Letter + " " + latencyText(v.Group.LabelMS))},
+		{Label: "", Value: v.Group.Why},
+		{Label: "floor", Value: fmt.Sprintf("%.2f (groups with RTTs within about %.0f%% of each other are merged)",
+			v.Group.Floor, 100*v.Group.Floor)},
+		{Label: "position", Value: position},
+		{Label: "", Value: v.Position.Why},
+	})
+	if len(v.Distance.Samples) == 0 {
+		return slices.DeleteFunc(fields, func(f cli.Field) bool { return f.Label == "median, p99" || f.Label == "floor" })
+	}
+	return fields
+}
+
+// samplesText are the samples sorted, since the distance is one of them.
+func samplesText(samples []sampleView) string {
+	var rtts []float64
+	for _, s := range samples {
+		rtts = append(rtts, s.RTTMS)
+	}
+	slices.Sort(rtts)
+	texts := make([]string, len(rtts))
+	for i, rtt := range rtts {
+		texts[i] = cli.Fractional(rtt)
+	}
+	return strings.Join(texts, " ")
+}
+
+// Explainer implements the part of tui.Console that corresponds to g2g why.
+type Explainer struct{ api.Console }
+
+// Why implements tui.Console.
+func (c Explainer) Why(ctx context.Context, id string) (e tui.Explanation, err error) {
+	e.Full, err = c.Capture(ctx, func(a *cli.App, node *api.Client) error {
+		view, now, err := explain(ctx, node, id)
+		if err != nil {
+			return err
+		}
+		e.Reasons = view.reasons()
+		return cli.WriteObject(a.Out, cli.AsTable, view, "", whyFields(view, now))
+	})
+	return e, err
+}

@@ -1,0 +1,134 @@
+package members
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/tui"
+)
+
+// Actions implements the part of tui.Console that changes the membership. It runs the code of the
+// corresponding commands, so both apply the same checks.
+type Actions struct{ api.Console }
+
+// A membershipChange runs evict, vouch or token revoke with the given options.
+type membershipChange func(context.Context, *cli.App, *api.Client, changeOptions) error
+
+var errPreviewOutdated = errors.New("the affected members changed after the preview, so nothing was changed; try again")
+
+// plan previews a change with a dry run. The plan refuses to affect a member that the preview did not list.
+func (c Actions) plan(ctx context.Context, run membershipChange) (plan tui.Plan, preview api.RuledView, err error) {
+	table := &cli.Format{Value: cli.AsTable}
+	plan.Preview, err = c.Capture(ctx, func(a *cli.App, node *api.Client) error {
+		a.Quiet = true
+		return run(ctx, a, node, changeOptions{dryRun: true, format: table, review: func(r api.RuledView) error {
+			preview = r
+			return writeAffected(a, r)
+		}})
+	})
+	plan.Apply = func(ctx context.Context) (string, error) {
+		return c.Capture(ctx, func(a *cli.App, node *api.Client) error {
+			return run(ctx, a, node, changeOptions{format: table, review: func(now api.RuledView) error {
+				if len(unlistedEffects(preview, now)) > 0 || now.MemberCount > preview.MemberCount {
+					return errPreviewOutdated
+				}
+				return nil
+			}})
+		})
+	}
+	return plan, preview, err
+}
+
+// writeAffected lists the members that a change affects, in a table that fits 80 columns.
+func writeAffected(a *cli.App, r api.RuledView) error {
+	if len(r.Members) == 0 {
+		return nil
+	}
+	listing := api.AdmissionListing(time.Now(), true)
+	listing.Columns = slices.DeleteFunc(listing.Columns, func(c cli.Column[api.AdmissionView]) bool {
+		return c.Title == "TOKEN" || c.Title == "MEMBER UNTIL"
+	})
+	fmt.Fprintf(a.Out, "This affects %s:\n\n", cli.Count(r.MemberCount, "known member"))
+	return listing.Write(a.Out, cli.AsTable, r.Members)
+}
+
+// Evict implements tui.Console.
+func (c Actions) Evict(ctx context.Context, id string) (tui.Plan, error) {
+	var name string
+	plan, _, err := c.plan(ctx, func(ctx context.Context, a *cli.App, node *api.Client, o changeOptions) error {
+		e := eviction{changeOptions: o, peer: id, yes: id}
+		ruled, err := evict(ctx, a, node, e, nil)
+		if o.dryRun {
+			name = ruled.Name
+		} else if err == nil {
+			tellEvicted(a, ruled, e)
+		}
+		return err
+	})
+	plan.Preview += "\nAll members will reject the evicted nodes. To keep those that joined through " + name +
+		", run g2g evict --keep-others instead."
+	plan.Command, plan.Question, plan.Answer = "g2g evict "+id+c.DirFlag, "Type "+name+" to confirm the eviction: ", name
+	return orNoPlan(plan, err)
+}
+
+// Vouch implements tui.Console.
+func (c Actions) Vouch(ctx context.Context, peer string) (tui.Plan, error) {
+	var name string
+	plan, preview, err := c.plan(ctx, func(ctx context.Context, a *cli.App, node *api.Client, o changeOptions) error {
+		ruled, err := vouch(ctx, a, node, peer, &o, nil, false)
+		if o.dryRun {
+			peer, name = ruled.ID, ruled.Name
+		} else if err == nil {
+			tellVouched(a, ruled)
+		}
+		return err
+	})
+	if err == nil && preview.Unchanged {
+		return tui.Plan{Preview: name + " is not evicted; nothing was changed"}, nil
+	}
+	plan.Command, plan.Question = "g2g vouch "+peer+c.DirFlag, "Reinstate "+name+"?"
+	return orNoPlan(plan, err)
+}
+
+// RevokeToken implements tui.Console.
+func (c Actions) RevokeToken(ctx context.Context, id string) (tui.Plan, error) {
+	plan, _, err := c.plan(ctx, func(ctx context.Context, a *cli.App, node *api.Client, o changeOptions) error {
+		_, err := revoke(ctx, a, node, id, &o, nil, false)
+		if err != nil {
+			return withIssuerHint(err)
+		}
+		return nil
+	})
+	plan.Preview = "No more nodes can join with this token. Nodes that have joined with it remain members, unless the " +
+		"list says otherwise. If the token has leaked, run g2g evict --token instead.\n\n" + plan.Preview
+	plan.Command, plan.Question = "g2g token revoke "+id+c.DirFlag, "Revoke token "+id+"?"
+	return orNoPlan(plan, err)
+}
+
+// Forget implements tui.Console.
+func (c Actions) Forget(ctx context.Context, id string) (tui.Plan, error) {
+	_, err := c.Capture(ctx, func(_ *cli.App, node *api.Client) error {
+		_, err := node.Forgettable(ctx, id)
+		return api.OrTooOld(err, "g2g forget")
+	})
+	return orNoPlan(tui.Plan{
+		Command: "g2g forget " + id + c.DirFlag, Question: "Forget this peer?",
+		Preview: "Every server-mode member will stop listing this peer. Its credentials stay valid, and it is listed " +
+			"again if it starts. To revoke them, evict it.",
+		Apply: func(ctx context.Context) (string, error) {
+			return c.Capture(ctx, func(a *cli.App, node *api.Client) error { return forget(ctx, a, node, id, cli.AsTable) })
+		},
+	}, err)
+}
+
+func orNoPlan(plan tui.Plan, err error) (tui.Plan, error) {
+	if err != nil {
+		return tui.Plan{}, err
+	}
+	return plan, nil
+}

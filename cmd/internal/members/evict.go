@@ -1,0 +1,204 @@
+package members
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/complete"
+	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+const evictHelp = `Revokes the membership of PEER so that all other members reject it. PEER is a node name, an ID or
+a unique ID prefix, and need not be running (see "g2g peers --admitted"). For a name or prefix, the
+command searches the whole network, and refuses unless exactly one member matches.
+
+Eviction also applies to the peer's descendants, which are the nodes that joined through it,
+directly or indirectly. With --token, the command revokes a token and evicts the members that joined
+with it.
+
+The command first lists every known member that it affects. With --dry-run, it stops there. On a
+terminal, it then asks you to confirm by typing the peer's name or the token ID. In scripts, pass
+that name or ID to --yes.
+
+With --keep-others, the known descendants remain members, even if they are absent. Review the list,
+because an attacker may have admitted some of them. Add --seen-within to leave out those that have
+been absent for long. The nodes and tokens that PEER evicted stay evicted, unless you add
+--reinstate. That flag also restores the descendants after an eviction without --keep-others.
+
+A node can evict only its own descendants, and the command fails unless it can prove that PEER is
+one. To evict any other peer, pass the network's founder key with --founder-key.
+
+To undo the eviction of a peer, use "g2g vouch". To stop a node without revoking its credentials,
+use "g2g leave".
+
+Exits with status 3 if the search is incomplete, 4 if the eviction is not permitted or this node
+cannot prove its authority, or 5 if the peer or token is not found.`
+
+// An eviction is what the operator asks of evict.
+type eviction struct {
+	changeOptions
+	peer, token           string // one of them
+	reason                string
+	yes                   string
+	keepOthers, reinstate bool
+}
+
+// NewEvictCommand returns the evict command.
+func NewEvictCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "evict [PEER]",
+		Short: "Evict a peer, or all nodes that joined with a token",
+		Long:  evictHelp,
+		Example: `  g2g evict node-c --dry-run
+  g2g evict node-c --reason "laptop stolen"
+  g2g evict node-c --keep-others --yes node-c
+  g2g evict --token 93f43563e7f08a56 --reason leaked --yes 93f43563e7f08a56
+  g2g evict node-a --founder-key /media/key/founder.key`,
+		Args:              cli.ExactArgs(0, "PEER"),
+		ValidArgsFunction: complete.Peers(a),
+	}
+	var e eviction
+	c.Flags().StringVar(&e.token, "token", "", "revoke the token with this ID and evict the nodes that joined with it")
+	c.Flags().StringVar(&e.reason, "reason", "", "reason for the eviction, visible to all members")
+	c.Flags().StringVar(&e.yes, "yes", "", "confirm without a prompt by repeating the peer name or token ID")
+	c.Flags().BoolVar(&e.keepOthers, "keep-others", false, "do not evict the known members that joined through the peer or with the token")
+	c.Flags().BoolVar(&e.reinstate, "reinstate", false,
+		"with --keep-others, restore the members that the peer evicted or that were evicted with it")
+	parsed := e.addKeepFlags(c, "proceed even if no member knows the peer, or the members to keep cannot all be listed")
+	key := founderFlag(c)
+	e.addFlags(c, cli.AsTable, cli.AsJSON, cli.AsLines)
+	cli.MustComplete(c, "token", completeTokens(a))
+	c.RunE = func(c *cobra.Command, args []string) error {
+		e.peer = cli.FirstArg(args)
+		if err := parsed(); err != nil {
+			return err
+		}
+		if err := e.check(a.CanPrompt()); err != nil {
+			return err
+		}
+		var ruled api.RuledView
+		err := askAs(c.Context(), a, *key, func(node *api.Client, founder *pki.Identity) (err error) {
+			ruled, err = evict(c.Context(), a, node, e, founder)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		tellEvicted(a, ruled, e)
+		if e.format.Value == cli.AsTable {
+			return nil
+		}
+		return cli.WriteObject(a.Out, e.format.Value, ruled, "", nil)
+	}
+	return c
+}
+
+// check refuses what cannot be meant. Only a person can be asked for the name.
+func (e eviction) check(person bool) error {
+	switch {
+	case (e.peer == "") == (e.token == ""):
+		return cli.WrongUsage("specify either PEER or --token", "list peers with g2g peers, or tokens with g2g token list")
+	case cli.IsToken(e.token):
+		return cli.WrongUsage("expected a token ID, not the token itself", "use g2g token inspect to find the token's ID")
+	case len(e.reason) > pki.MaxReason:
+		return cli.WrongUsage(fmt.Sprintf("--reason is %d bytes long; the maximum is %d", len(e.reason), pki.MaxReason), "")
+	case !e.keepOthers && (e.reinstate || e.seenWithin != nil):
+		return cli.WrongUsage("--reinstate and --seen-within require --keep-others", "")
+	case e.yes == "" && !person && !e.dryRun:
+		return cli.WrongUsage("--yes is required when not running in a terminal",
+			"to confirm the eviction, add --yes "+cli.ShellWord(e.peer+e.token))
+	}
+	return nil
+}
+
+func evict(ctx context.Context, a *cli.App, node *api.Client, e eviction, founder *pki.Identity) (ruled api.RuledView, err error) {
+	req := e.request(e.keepOthers)
+	req.Reason, req.Reinstate, req.Founder = e.reason, e.reinstate, founder != nil
+	var peer api.PeerView
+	var names []string // that confirm the eviction
+	if e.token != "" {
+		req.Token, err = node.TokenID(ctx, e.token)
+		names = []string{req.GetToken()}
+	} else {
+		peer, err = node.Member(ctx, e.peer, false)
+		req.Peer, names = peer.ID, []string{peer.Name, peer.ID}
+	}
+	if err == nil && e.yes != "" {
+		err = checkConfirmation(e.yes, names)
+	}
+	if err != nil {
+		return ruled, err
+	}
+	ruled, err = carryOut(ctx, a, node, change{
+		changeOptions: &e.changeOptions, asks: e.yes == "",
+		preview: &adminpb.PreviewRequest{Request: &adminpb.PreviewRequest_Evict{Evict: req}},
+		confirm: func(api.RuledView) error { return confirmEviction(ctx, a, e.yes, names) },
+		apply:   func() (api.RuledView, error) { return node.Evict(ctx, req, founder) },
+	})
+	if e.token == "" {
+		ruled.ID, ruled.Name = peer.ID, peer.Name
+	}
+	return ruled, err
+}
+
+// confirmEviction asks for one of the names, unless --yes has given it.
+func confirmEviction(ctx context.Context, a *cli.App, yes string, names []string) error {
+	if yes != "" {
+		return nil
+	}
+	typed, err := a.Prompt(ctx, fmt.Sprintf("Type %s to confirm the eviction: ", names[0]))
+	if err != nil {
+		return err
+	}
+	return checkConfirmation(typed, names)
+}
+
+func checkConfirmation(typed string, names []string) error {
+	for _, name := range names {
+		if typed == name && name != "" {
+			return nil
+		}
+	}
+	return cli.WrongUsage(fmt.Sprintf("confirmation %q does not match %q; nothing was evicted", typed, names[0]), "")
+}
+
+func tellEvicted(a *cli.App, r api.RuledView, e eviction) {
+	if r.DryRun {
+		tellDryRun(a, r)
+		return
+	}
+	what, below, names := r.Name, "that joined through it", ": "+cli.ListFirst(r.Below)
+	if r.ID == "" {
+		what, below, names = "token "+r.TokenID, "that joined with it", ""
+	}
+	switch n := len(r.Below); {
+	case r.ID != "" && r.MemberCount == 0 && e.force:
+		a.Note("recorded the eviction of %s", what)
+	case n == 0:
+		a.Note("evicted %s", what)
+	case e.keepOthers:
+		a.Note("evicted %s; kept %s %s%s", what, cli.Count(n, "member"), below, names)
+	default:
+		a.Note("evicted %s and %s %s%s", what, cli.Count(n, "member"), below, names)
+	}
+	if e.keepOthers {
+		tellNotKept(a, r)
+	}
+	if r.ID != "" && r.TokenID != "" {
+		a.Hint("the evicted node still has standing token %s; stop the node so that it cannot read a new token, "+
+			"then replace this one and evict it with g2g evict --token", r.TokenID)
+	}
+	api.WarnOldPeers(a, r.Old)
+}
+
+// tellNotKept names the members that lost access although others were kept.
+func tellNotKept(a *cli.App, r api.RuledView) {
+	if names := withAction(r, "evict"); len(names) > 0 {
+		a.Note("did not keep %s: %s", cli.Count(len(names), "member"), cli.ListFirst(names))
+	}
+}

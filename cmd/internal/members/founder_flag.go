@@ -1,0 +1,77 @@
+package members
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// founderFlag gives a command --founder-key.
+func founderFlag(c *cobra.Command) *string {
+	return c.Flags().String("founder-key", "",
+		"sign with the founder key in this file (- for stdin); the key is not sent to the node")
+}
+
+// askAs is ask for a command with --founder-key. Without that the call gets no key, and the node rules itself.
+func askAs(ctx context.Context, a *cli.App, keyFile string, call func(*api.Client, *pki.Identity) error) error {
+	if keyFile == "" {
+		return api.Call(ctx, a, func(node *api.Client) error { return call(node, nil) })
+	}
+	key, err := founderKey(ctx, a, keyFile)
+	if err != nil {
+		return err
+	}
+	return api.Call(ctx, a, func(node *api.Client) error {
+		p, err := node.Picture(ctx)
+		if err != nil {
+			return err
+		}
+		for _, link := range p.Self.Chain {
+			if link.Depth == 1 && link.Nominator != key.ID().String() {
+				if keyFile == "-" {
+					keyFile = "the key on standard input"
+				}
+				return &cli.Failure{
+					Why:  fmt.Errorf("%s is not the founder key of this node's network", keyFile),
+					Hint: "use the founder.key file that g2g init created for this network", Code: cli.ExitRefused,
+				}
+			}
+		}
+		if err := call(node, key); err != nil {
+			return err
+		}
+		if p.Self.Status.Evicted != "" { // no reason to refuse: where all are out, the repair has to begin at one of them
+			a.Hint("this node was evicted, so members that still reject it will not receive this change; " +
+				"run the command on one of those members")
+		}
+		return nil
+	})
+}
+
+func founderKey(ctx context.Context, a *cli.App, file string) (*pki.Identity, error) {
+	if file == "-" {
+		text, err := cli.ReadAll(ctx, a.In, "founder key", maxKeyText)
+		if err != nil {
+			return nil, err
+		}
+		key, err := pki.ParseIdentity([]byte(text))
+		if err != nil {
+			return nil, fmt.Errorf("read the founder key from standard input: %w", err)
+		}
+		return key, nil
+	}
+	path, err := cli.ExpandHome(file)
+	if err != nil {
+		return nil, err
+	}
+	return store.ReadKey(path)
+}
+
+// maxKeyText bounds a key that is read from standard input, in bytes.
+const maxKeyText = 4 << 10

@@ -1,0 +1,144 @@
+package members
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/local"
+	"github.com/g2g-net/g2g/pki"
+)
+
+const nominateLong = `Issues a join token and prints it to stdout. The token is not stored and cannot be shown again.
+Anyone who has it can join the network, so send it over a secure channel. By default, a token
+admits one node, expires after 30 minutes, and works only while this node is running.
+
+Use --standing for pods and other short-lived machines. A standing token admits any number of nodes,
+even while its issuer is offline. Nodes that join with it remain members after the token expires,
+for a further third of the token's lifetime (--ttl). By default, the token expires after 90 days,
+and the memberships expire 30 days later. Replace the token before it expires.
+
+If this node is reached through relays, the token also contains their registration addresses, and the
+command warns if none of them accepts a connection. The node's relays can change, so give a standing
+token a stable address with --at.
+
+With --founder-key, the founder key issues the token instead of this node. The founder key can
+issue only standing tokens.
+
+To prevent further joins with a token, use "g2g token revoke". To also evict the nodes that joined
+with it, use "g2g evict --token".`
+
+// NewNominateCommand returns the nominate command.
+func NewNominateCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "nominate",
+		Short: "Issue a token that lets another node join",
+		Long:  nominateLong,
+		Example: `  g2g nominate | ssh other g2g join -
+  g2g nominate --mode client --ttl 24h --uses 10 --label "build machines"
+  g2g nominate --dir a | g2g join - --dir b
+  g2g nominate --standing --ttl 90d --label web --at mesh.example:7402 | g2g generate secret | kubectl apply -f -`,
+		Args: cli.ExactArgs(0),
+	}
+	var n api.Nomination
+	c.Flags().StringVar(&n.Mode, "mode", api.ModeServer, "mode of the joining node: server or client")
+	cli.DurationFlag(c, &n.TTL, "ttl", 30*time.Minute,
+		"token lifetime, in whole seconds; --standing changes the default to 90d")
+	c.Flags().Uint32Var(&n.Uses, "uses", 1, "number of nodes that can join with the token")
+	c.Flags().StringVar(&n.ForID, "for", "", "restrict the token to the node with this ID")
+	c.Flags().StringVar(&n.Label, "label", "", "description to show in g2g token list")
+	c.Flags().BoolVar(&n.NoNominate, "no-nominate", false, "prevent nodes that join with the token from issuing tokens")
+	c.Flags().StringSliceVar(&n.At, "at", nil,
+		"registration address to include in the token (repeatable; default: the advertised addresses)")
+	c.Flags().BoolVar(&n.Standing, "standing", false, "issue a reusable token that works even while this node is offline")
+	key := founderFlag(c)
+	f := cli.Output(c)
+	cli.MustComplete(c, "mode", cobra.FixedCompletions([]string{api.ModeServer, api.ModeClient}, cobra.ShellCompDirectiveNoFileComp))
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		if err := settleStanding(&n, c.Flags().Changed, *key); err != nil {
+			return err
+		}
+		if err := checkNomination(n); err != nil {
+			return err
+		}
+		var minted api.MintedView
+		err := askAs(c.Context(), a, *key, func(node *api.Client, founder *pki.Identity) (err error) {
+			if founder != nil {
+				minted, err = nominateAs(c.Context(), node, n, founder)
+				return err
+			}
+			minted, err = node.Nominate(c.Context(), n)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		if err := printToken(a, f.Value, minted); err != nil {
+			return err
+		}
+		checkTokenRelays(c.Context(), a, n)
+		if !n.Standing {
+			a.Note("issued a %s-mode token: %s, expires in %s", minted.Mode, cli.Count(int(minted.Uses), "use"),
+				cli.InDays(n.TTL))
+			return nil
+		}
+		members := n.TTL
+		if minted.Ends != nil && minted.NotAfter != nil {
+			members += minted.Ends.Sub(*minted.NotAfter)
+		}
+		a.Note("issued standing token %s: the token expires in %s, and memberships expire in %s", minted.TokenID,
+			cli.InDays(n.TTL), cli.InDays(members))
+		if len(minted.Old) > 0 {
+			a.Hint("these peers run an older version of g2g that does not enforce membership expiry: %s",
+				cli.ListFirst(minted.Old))
+		}
+		return nil
+	}
+	return c
+}
+
+// printToken prints the token alone, unless the whole story is asked for.
+func printToken(a *cli.App, f string, m api.MintedView) error {
+	if f == cli.AsTable {
+		f = cli.AsName
+	}
+	return cli.WriteObject(a.Out, f, m, m.Token, nil)
+}
+
+// checkNomination refuses what the node would refuse too, before it is asked.
+func checkNomination(n api.Nomination) error {
+	switch {
+	case n.Mode != api.ModeServer && n.Mode != api.ModeClient:
+		return cli.WrongChoice("mode", n.Mode, []string{api.ModeServer, api.ModeClient})
+	case n.TTL < time.Second || n.TTL%time.Second != 0:
+		return cli.WrongUsage(fmt.Sprintf("invalid --ttl %s: must be a whole number of seconds, at least 1s", n.TTL),
+			"try --ttl 30m")
+	case n.Standing && (n.TTL < time.Minute || n.TTL > pki.MaxStandingLife):
+		return cli.WrongUsage(fmt.Sprintf("invalid --ttl %s: must be between 1m and %s", cli.InDays(n.TTL),
+			cli.InDays(pki.MaxStandingLife)), "")
+	case !n.Standing && n.TTL > pki.MaxTokenLife:
+		return cli.WrongUsage(fmt.Sprintf("--ttl %s exceeds the maximum of %s", cli.InDays(n.TTL),
+			cli.InDays(pki.MaxTokenLife)), "use --standing for a long-lived, reusable token")
+	case !n.Standing && (n.Uses == 0 || n.Uses > pki.MaxUses):
+		return cli.WrongUsage(fmt.Sprintf("invalid --uses %d: must be between 1 and %d", n.Uses, pki.MaxUses), "")
+	case len(n.At) > pki.MaxTokenAddresses:
+		return cli.WrongUsage(fmt.Sprintf("too many --at addresses: got %d, the maximum is %d", len(n.At),
+			pki.MaxTokenAddresses), "")
+	}
+	for i := range n.At {
+		if err := local.CheckAt(&n.At[i]); err != nil {
+			return err
+		}
+	}
+	if n.ForID == "" {
+		return nil
+	}
+	if err := cli.CheckID(n.ForID); err != nil {
+		return cli.WrongUsage(fmt.Sprintf("--for: %v", err),
+			"to find the ID, run this on the joining node: g2g status -o json | jq -r .id")
+	}
+	return nil
+}

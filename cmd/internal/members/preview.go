@@ -1,0 +1,186 @@
+package members
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+// changeOptions are the flags that evict, vouch and token revoke share.
+type changeOptions struct {
+	dryRun, force bool
+	seenWithin    *time.Duration // nil unless the flag is set
+	format        *cli.Format
+
+	// review, if set, receives the preview in place of the table of members. An error cancels the change.
+	review func(api.RuledView) error
+}
+
+func (o *changeOptions) addFlags(c *cobra.Command, formats ...string) {
+	c.Flags().BoolVar(&o.dryRun, "dry-run", false, "list the affected members without changing anything")
+	o.format = cli.Output(c, formats...)
+}
+
+// addKeepFlags adds the flags of a command that can keep members. Call the result once they are parsed.
+func (o *changeOptions) addKeepFlags(c *cobra.Command, forceUsage string) (parsed func() error) {
+	var within time.Duration
+	cli.DurationFlag(c, &within, "seen-within", 0, "keep only the members that are running or were seen within this time")
+	c.Flags().BoolVar(&o.force, "force", false, forceUsage)
+	return func() error {
+		if within < 0 {
+			return cli.WrongUsage("--seen-within must not be negative", "")
+		}
+		if c.Flags().Changed("seen-within") {
+			o.seenWithin = &within
+		}
+		return nil
+	}
+}
+
+// request returns an eviction request with the options set.
+func (o *changeOptions) request(keepOthers bool) *adminpb.EvictRequest {
+	req := &adminpb.EvictRequest{KeepOthers: keepOthers, DropAbsent: keepOthers, Force: o.force}
+	if o.seenWithin != nil {
+		req.SeenWithinMs = new(o.seenWithin.Milliseconds())
+	}
+	return req
+}
+
+// A change is an operation that affects who is a member.
+type change struct {
+	*changeOptions
+	preview *adminpb.PreviewRequest
+	asks    bool                      // whether confirm prompts, so that the list must be shown
+	confirm func(api.RuledView) error // receives the preview
+	apply   func() (api.RuledView, error)
+}
+
+// carryOut lists the members that a change affects, has it confirmed and applies it.
+func carryOut(ctx context.Context, a *cli.App, node *api.Client, c change) (api.RuledView, error) {
+	preview, err := node.Preview(ctx, c.preview)
+	needed := c.dryRun || c.seenWithin != nil || c.preview.GetEvict().GetReinstate()
+	switch {
+	case status.Code(err) == codes.Unimplemented && needed:
+		return preview, api.TooOld("these flags")
+	case status.Code(err) == codes.Unimplemented:
+		preview.Warnings = []string{"the running node is too old to list or check absent members; restart it with this version of g2g"}
+	case err != nil:
+		return preview, err
+	}
+	preview.Warnings = append(preview.Warnings, relayWarnings(ctx, node, preview)...)
+	if err := showPreview(a, preview, c); err != nil || c.dryRun {
+		return preview, err
+	}
+	if err := c.confirm(preview); err != nil {
+		return api.RuledView{}, err
+	}
+	done, err := c.apply()
+	if err == nil {
+		reportDifferences(a, preview, done)
+	}
+	return done, err
+}
+
+// relayWarnings warns about the members that stay in the network but lose all their relays.
+func relayWarnings(ctx context.Context, node *api.Client, preview api.RuledView) []string {
+	evicted := map[string]bool{}
+	for _, m := range preview.Members {
+		if m.Action == "evict" {
+			evicted[m.ID] = true
+		}
+	}
+	if len(evicted) == 0 {
+		return nil
+	}
+	p, err := node.Picture(ctx)
+	if err != nil {
+		return []string{"cannot check whether members lose their relays: " + err.Error()}
+	}
+	names := p.RelayedOnlyBy(evicted)
+	if len(names) == 0 {
+		return nil
+	}
+	return []string{"this evicts every relay of " + cli.ListFirst(names) + "; unless they can use another reachable " +
+		"member, they are cut off, and not even g2g vouch reaches them"}
+}
+
+// showPreview prints the affected members. They are the result of a dry run, and otherwise a message.
+func showPreview(a *cli.App, preview api.RuledView, c change) error {
+	to := a.Err
+	if c.dryRun {
+		to = a.Out
+	}
+	if c.review != nil {
+		if err := c.review(preview); err != nil {
+			return err
+		}
+	} else if len(preview.Members) > 0 && (c.dryRun && c.format.Value == cli.AsTable || !c.dryRun && (c.asks || !a.Quiet)) {
+		if err := api.AdmissionListing(time.Now(), true).Write(to, cli.AsTable, preview.Members); err != nil {
+			return err
+		}
+	}
+	if more := preview.MemberCount - len(preview.Members); more > 0 {
+		a.Warn("the list omits %s because of its size limit", cli.Count(more, "member"))
+	}
+	for _, warning := range preview.Warnings {
+		a.Warn("%s", warning)
+	}
+	if len(preview.Old) > 0 && c.dryRun {
+		api.WarnOldPeers(a, preview.Old)
+	}
+	return nil
+}
+
+// unlistedEffects returns the members that a later result treats in a way that the preview did not list.
+func unlistedEffects(preview, later api.RuledView) []api.AdmissionView {
+	type effect struct{ id, action string }
+	listed := map[effect]bool{}
+	for _, m := range preview.Members {
+		listed[effect{m.ID, m.Action}] = true
+	}
+	return api.Matching(later.Members, func(m api.AdmissionView) bool { return !listed[effect{m.ID, m.Action}] })
+}
+
+// reportDifferences reports what a change did beyond its preview.
+func reportDifferences(a *cli.App, preview, done api.RuledView) {
+	for _, m := range unlistedEffects(preview, done) {
+		a.Warn("the network changed after the preview; also applied: %s %s (%s)", m.Action, m.Label(), m.ID)
+	}
+	for _, warning := range done.Warnings {
+		if !slices.Contains(preview.Warnings, warning) {
+			a.Warn("%s", warning)
+		}
+	}
+}
+
+func tellDryRun(a *cli.App, r api.RuledView) {
+	a.Note("dry run, so nothing was changed; known members affected: %d", r.MemberCount)
+}
+
+// askToProceed returns a confirmation that prompts if asks is set and any member is affected.
+func askToProceed(ctx context.Context, a *cli.App, asks bool, question string) func(api.RuledView) error {
+	return func(preview api.RuledView) error {
+		if !asks || len(preview.Members) == 0 {
+			return nil
+		}
+		return a.Confirm(ctx, question)
+	}
+}
+
+// withAction returns the names of the members that a change treats in the given way.
+func withAction(r api.RuledView, action string) (names []string) {
+	for _, m := range r.Members {
+		if m.Action == action && m.ID != r.ID {
+			names = append(names, m.Label())
+		}
+	}
+	return names
+}

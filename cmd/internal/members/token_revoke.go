@@ -1,0 +1,150 @@
+package members
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+const tokenRevokeHelp = `Revokes a token so that no more nodes can join with it. TOKEN-ID is an ID from "g2g token list" or
+a unique prefix of one. Run the command on the node that issued the token, or pass --founder-key
+to revoke any token. An ancestor of the issuer can also revoke a standing token.
+
+Nodes that already joined with the token remain members. If the token has leaked, use
+"g2g evict --token" instead, which also evicts them.
+
+For a standing (reusable) token, the command first lists the known members that joined with it,
+running or not. With --dry-run, it stops there. On a terminal, it then asks for confirmation; in
+a script, it proceeds. The members that it keeps expire at the same time as before. Add
+--seen-within to leave out those that have been absent for long. At most 254 members can be kept; if
+there are more, those that have been absent longest lose access, and the command says so.
+
+Exits with status 3 if the members to keep cannot all be listed, or 4 if this node has no authority
+over a standing token. Exits with status 5 if the token is not found, or if it is not a standing
+token and another node issued it.`
+
+// revokedView is the result of g2g token revoke.
+type revokedView struct {
+	api.NominationView
+	api.EffectView
+}
+
+func tokenRevokeCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "revoke TOKEN-ID",
+		Short: "Revoke a token to prevent further joins",
+		Long:  tokenRevokeHelp,
+		Example: `  g2g token revoke 93f43563e7f08a56 --dry-run
+  g2g token revoke 93f43563e7f08a56 --seen-within 1d
+  g2g token revoke 93f43563e7f08a56 --founder-key /media/key/founder.key`,
+		Args:              cli.ExactArgs(1, "TOKEN-ID"),
+		ValidArgsFunction: completeTokens(a),
+	}
+	var o changeOptions
+	key := founderFlag(c)
+	yes := c.Flags().Bool("yes", false, "do not ask for confirmation")
+	parsed := o.addKeepFlags(c, "proceed even if the members to keep cannot all be listed")
+	o.addFlags(c)
+	c.RunE = func(c *cobra.Command, args []string) error {
+		if cli.IsToken(args[0]) {
+			return cli.WrongUsage("expected a token ID, not the token itself", "use g2g token inspect to find the token's ID")
+		}
+		if err := parsed(); err != nil {
+			return err
+		}
+		var revoked revokedView
+		err := askAs(c.Context(), a, *key, func(node *api.Client, founder *pki.Identity) (err error) {
+			revoked, err = revoke(c.Context(), a, node, args[0], &o, founder, a.CanPrompt() && !*yes)
+			return err
+		})
+		if err != nil && *key == "" {
+			return withIssuerHint(err)
+		}
+		if err != nil {
+			return err
+		}
+		if o.format.Value == cli.AsTable {
+			return nil
+		}
+		return cli.WriteObject(a.Out, o.format.Value, revoked, revoked.TokenID, nil)
+	}
+	return c
+}
+
+func revoke(
+	ctx context.Context, a *cli.App, node *api.Client, text string, o *changeOptions, founder *pki.Identity, asks bool,
+) (revokedView, error) {
+	id, err := node.TokenID(ctx, text)
+	if err != nil {
+		return revokedView{}, err
+	}
+	token, err := node.Nomination(ctx, id)
+	if err != nil {
+		return revokedView{}, err
+	}
+	ruled := api.RuledView{EffectView: api.EffectView{Members: []api.AdmissionView{}, Warnings: []string{}, DryRun: o.dryRun}}
+	if token.Standing || founder != nil { // a revocation record that keeps the members
+		req := o.request(true)
+		req.Token, req.Founder = id, founder != nil
+		ruled, err = carryOut(ctx, a, node, change{
+			changeOptions: o, asks: asks, confirm: askToProceed(ctx, a, asks, "Revoke token "+id+"?"),
+			preview: &adminpb.PreviewRequest{Request: &adminpb.PreviewRequest_Evict{Evict: req}},
+			apply:   func() (api.RuledView, error) { return node.Evict(ctx, req, founder) },
+		})
+	} else {
+		err = revokeAtIssuer(ctx, node, token, o)
+	}
+	if err == nil {
+		token, err = node.Nomination(ctx, id)
+	}
+	if err != nil {
+		return revokedView{}, err
+	}
+	tellRevoked(a, token, ruled)
+	return revokedView{token, ruled.EffectView}, nil
+}
+
+// revokeAtIssuer revokes a token that only its issuer can redeem. That affects no member.
+func revokeAtIssuer(ctx context.Context, node *api.Client, token api.NominationView, o *changeOptions) error {
+	if o.seenWithin != nil {
+		return cli.WrongUsage("--seen-within applies only to standing tokens", "")
+	}
+	if !o.dryRun {
+		return node.Revoke(ctx, token.TokenID)
+	}
+	p, err := node.Picture(ctx)
+	if err == nil && token.Nominator != p.Self.ID {
+		return &cli.Failure{Why: fmt.Errorf("token %s was not issued by this node", token.TokenID), Code: cli.ExitNobody}
+	}
+	return err
+}
+
+func tellRevoked(a *cli.App, token api.NominationView, r api.RuledView) {
+	switch {
+	case r.DryRun:
+		tellDryRun(a, r)
+		return
+	case token.Standing:
+		a.Note("revoked %s; kept %s that joined with it", token.TokenID, cli.Count(len(r.Below), "member"))
+	default:
+		a.Note("revoked %s (uses: %d of %d)", token.TokenID, token.Used, token.Uses)
+	}
+	tellNotKept(a, r)
+	api.WarnOldPeers(a, r.Old)
+}
+
+// withIssuerHint says where to revoke a token that this node did not issue.
+func withIssuerHint(err error) error {
+	f := cli.Explain(err)
+	if f.Code != cli.ExitNobody || f.Hint != "" {
+		return err
+	}
+	f.Hint = "run this on the node that issued the token (see g2g token list), or pass --founder-key FILE"
+	return &f
+}

@@ -1,0 +1,115 @@
+package members
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+// NewVouchCommand returns the vouch command.
+func NewVouchCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "vouch PEER",
+		Short: "Reinstate an evicted peer",
+		Long: `Undoes the eviction of PEER. The peer keeps its identity and its admission chain (the record of who
+admitted it), and it reconnects automatically. Nodes that were evicted because they had joined
+through the peer are also reinstated.
+
+The command first lists every known member that it affects. With --dry-run, it stops there. On a
+terminal, it then asks for confirmation; in a script, it proceeds. If the peer is not evicted, the
+command changes nothing.
+
+Run the command on the node that evicted the peer, or on one of that node's ancestors. A node's
+ancestors are the member that issued its token, the member that issued that member's token, and so
+on. To run the command on any other member, pass --founder-key.
+
+PEER is a node name, an ID or a unique ID prefix. Use "g2g peers --evicted" to list evicted peers.
+Exits with status 4 if this node lacks the authority, or 5 if the peer is not found.`,
+		Example: `  g2g vouch node-d --dry-run
+  g2g vouch node-d
+  g2g vouch node-d --founder-key /media/key/founder.key`,
+		Args:              cli.ExactArgs(1, "PEER"),
+		ValidArgsFunction: completeEvicted(a),
+	}
+	key := founderFlag(c)
+	yes := c.Flags().Bool("yes", false, "do not ask for confirmation")
+	var o changeOptions
+	o.addFlags(c, cli.AsTable, cli.AsJSON, cli.AsLines)
+	c.RunE = func(c *cobra.Command, args []string) error {
+		var ruled api.RuledView
+		ctx, asks := c.Context(), a.CanPrompt() && !*yes
+		err := askAs(ctx, a, *key, func(node *api.Client, founder *pki.Identity) (err error) {
+			ruled, err = vouch(ctx, a, node, args[0], &o, founder, asks)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		tellVouched(a, ruled)
+		if o.format.Value == cli.AsTable {
+			return nil
+		}
+		return cli.WriteObject(a.Out, o.format.Value, ruled, "", nil)
+	}
+	return c
+}
+
+func vouch(
+	ctx context.Context, a *cli.App, node *api.Client, text string, o *changeOptions, founder *pki.Identity, asks bool,
+) (api.RuledView, error) {
+	peer, err := node.Member(ctx, text, true)
+	if err != nil {
+		return api.RuledView{}, err
+	}
+	req := &adminpb.VouchRequest{Peer: peer.ID, Founder: founder != nil}
+	ruled, err := carryOut(ctx, a, node, change{
+		changeOptions: o, asks: asks, confirm: askToProceed(ctx, a, asks, "Reinstate "+peer.Name+"?"),
+		preview: &adminpb.PreviewRequest{Request: &adminpb.PreviewRequest_Vouch{Vouch: req}},
+		apply:   func() (api.RuledView, error) { return node.Vouch(ctx, peer.ID, founder) },
+	})
+	ruled.ID, ruled.Name = peer.ID, peer.Name
+	return ruled, err
+}
+
+func tellVouched(a *cli.App, r api.RuledView) {
+	switch others := withAction(r, "reinstate"); {
+	case r.Unchanged:
+		a.Note("%s is not evicted; nothing was changed", r.Name)
+	case r.DryRun:
+		tellDryRun(a, r)
+	case len(others) > 0:
+		a.Note("%s is reinstated, with %s: %s", r.Name, cli.Count(len(others), "other member"), cli.ListFirst(others))
+	default:
+		a.Note("%s is reinstated", r.Name)
+	}
+	if names := withAction(r, "evict"); len(names) > 0 && !r.DryRun {
+		a.Warn("the evictions that reinstated members had signed apply again, so these lost access: %s", cli.ListFirst(names))
+	}
+}
+
+// completeEvicted offers the names of the peers that are out.
+func completeEvicted(a *cli.App) cobra.CompletionFunc {
+	return func(c *cobra.Command, args []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
+		if len(args) > 0 {
+			return nil, cobra.ShellCompDirectiveNoFileComp
+		}
+		ctx, cancel := context.WithTimeout(c.Context(), cli.CompletionTimeout)
+		defer cancel()
+		var names []cobra.Completion
+		_ = api.Call(ctx, a, func(node *api.Client) error {
+			rulings, err := node.Rulings(ctx)
+			for _, r := range rulings {
+				if r.Evicts() && r.ID != "" {
+					names = append(names, cobra.CompletionWithDesc(r.Label(), r.Reason))
+				}
+			}
+			return err
+		})
+		return names, cobra.ShellCompDirectiveNoFileComp
+	}
+}

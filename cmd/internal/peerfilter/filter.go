@@ -1,0 +1,132 @@
+// Package peerfilter parses and applies the KEY:VALUE filters that select peers in commands and in
+// the dashboard. It never calls a node.
+package peerfilter
+
+import (
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/tui"
+)
+
+// A Filter keeps the peers whose value under a key fits.
+type Filter struct{ Key, Value string }
+
+// Keys are what peers can be filtered by, with the values that are possible (none: free text, * stands for any).
+var Keys = map[string][]string{
+	"state":         api.States,
+	"mode":          {api.ModeServer, api.ModeClient},
+	"reason":        {"stalled", "silent"},
+	"name":          nil,
+	"serves":        nil,
+	"via":           nil,
+	TagKey:          nil,
+	"group":         {"A", "B", "C", "D", "E", "F", "G", "H"},
+	api.Unreachable: {"true", "false"},
+}
+
+// Parse reads KEY:VALUE.
+func Parse(text string) (Filter, error) {
+	key, value, ok := strings.Cut(text, ":")
+	if !ok || value == "" {
+		return Filter{}, cli.WrongUsage(fmt.Sprintf("invalid filter %q: expected KEY:VALUE", text),
+			"try --filter state:alive")
+	}
+	values, known := Keys[key]
+	if !known {
+		return Filter{}, cli.WrongChoice("filter key", key, cli.KeysOf(Keys))
+	}
+	if values != nil && !slices.Contains(values, value) {
+		return Filter{}, cli.WrongChoice(key, value, values)
+	}
+	if key == TagKey {
+		return Filter{key, value}, checkTagFilter(value)
+	}
+	if _, err := path.Match(value, ""); err != nil {
+		return Filter{}, cli.WrongUsage(fmt.Sprintf("filter %q: malformed pattern", text), "")
+	}
+	return Filter{key, value}, nil
+}
+
+// TagKey is the filter by tags: tag:zone=eu, or tag:zone for any value.
+const TagKey = "tag"
+
+func checkTagFilter(text string) error {
+	if !strings.Contains(text, "=") {
+		text += "="
+	}
+	if err := pki.CheckTag(text); err != nil {
+		return cli.WrongUsage(err.Error(), "try --filter tag:zone=eu, or tag:zone for any value")
+	}
+	return nil
+}
+
+// ParseTags reads the filters of a command that chooses by tags alone.
+func ParseTags(texts []string) ([]Filter, error) {
+	var filters []Filter
+	for _, text := range texts {
+		if key, _, _ := strings.Cut(text, ":"); key != TagKey {
+			return nil, cli.WrongUsage(fmt.Sprintf("invalid filter %q: expected tag:KEY=VALUE", text),
+				"try --filter tag:zone=eu")
+		}
+		f, err := Parse(text)
+		if err != nil {
+			return nil, err
+		}
+		filters = append(filters, f)
+	}
+	return filters, nil
+}
+
+func (f Filter) fits(p api.PeerView) bool {
+	switch f.Key {
+	case "state":
+		return p.State == f.Value
+	case "mode":
+		return p.Mode == f.Value
+	case "reason":
+		return p.Reason == f.Value
+	case "group":
+		return p.Group == f.Value
+	case "via":
+		return p.Via != "" && f.matches(p.Via)
+	case api.Unreachable:
+		return fmt.Sprint(p.Unreachable) == f.Value
+	case TagKey:
+		key, value, exact := strings.Cut(f.Value, "=")
+		have, ok := p.Tags[key]
+		return ok && (!exact || have == value)
+	}
+	if f.Key == "serves" {
+		return slices.ContainsFunc(p.Serves, f.matches)
+	}
+	return f.matches(p.Name)
+}
+
+// matches holds a text against the pattern.
+func (f Filter) matches(text string) bool {
+	fits, err := path.Match(f.Value, text)
+	return fits && err == nil
+}
+
+// Select keeps the peers that fit every filter.
+func Select(peers []api.PeerView, filters []Filter) []api.PeerView {
+	return api.Matching(peers, func(p api.PeerView) bool {
+		return !slices.ContainsFunc(filters, func(f Filter) bool { return !f.fits(p) })
+	})
+}
+
+// ForDashboard parses a filter of g2g peers for the dashboard.
+func ForDashboard(term string) (tui.Match, error) {
+	f, err := Parse(term)
+	if err != nil {
+		return nil, cli.WithHint(err)
+	}
+	return func(p *adminpb.Peer) bool { return f.fits(api.PeerOf(p)) }, nil
+}

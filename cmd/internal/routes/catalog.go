@@ -1,0 +1,127 @@
+package routes
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+// NewCatalogCommand returns the catalog command.
+func NewCatalogCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "catalog [SERVICE]",
+		Short: "List gRPC and TCP services and their providers",
+		Long: `Lists the services that members provide through routes or Go programs, with each provider's health
+and its round-trip time from this node. SERVICE may have tags, as in postgres?role=primary.
+
+  healthy       the backend passes its health checks
+  unchecked     the service is offered but not checked: a TCP route, a Go service or an older node
+  unhealthy     the backend is failing, so the provider gets no calls
+  late, dead    the provider's node has stopped making progress
+  unreachable   this node cannot connect to the provider's node
+
+A backend's failure can take 15 seconds to show. The list does not say whether a provider allows this
+node. In a network larger than the view, the command queries every member.
+
+With SERVICE, exits with status 5 if no provider is healthy or unchecked. Exits with status 3 if some
+members could not be queried.`,
+		Example:           "  g2g catalog\n  g2g catalog postgres -o json | jq -r '.[].providers[].name'",
+		Args:              cli.ExactArgs(0, "SERVICE"),
+		ValidArgsFunction: cobra.NoFileCompletions,
+	}
+	f := cli.Output(c)
+	c.RunE = func(c *cobra.Command, args []string) error {
+		var want pki.Selector
+		if len(args) > 0 {
+			var err error
+			if want, err = pki.ParseSelector(args[0]); err != nil {
+				return cli.WrongUsage(err.Error(), "")
+			}
+		}
+		return api.Call(c.Context(), a, func(node *api.Client) error { return printCatalog(c.Context(), a, node, want, f.Value) })
+	}
+	return c
+}
+
+func printCatalog(ctx context.Context, a *cli.App, node *api.Client, want pki.Selector, format string) error {
+	p, err := proxyPicture(ctx, node, "g2g catalog")
+	if err != nil {
+		return err
+	}
+	members := api.MembersView{Peers: p.Peers, Complete: true}
+	if p.Self.PartialView {
+		if members, err = node.Members(ctx, &adminpb.MembersRequest{Tags: want.Tags}); err != nil {
+			return err
+		}
+	}
+	entries := selectServices(p.Catalog(members.Peers), want)
+	if err := writeCatalog(a, format, entries); err != nil {
+		return err
+	}
+	switch {
+	case !members.Complete:
+		return &cli.Failure{Why: fmt.Errorf("the list may be incomplete: %s", members.Gap()), Code: cli.ExitUnreachable}
+	case want.Service != "" && (len(entries) == 0 || entries[0].Available == 0):
+		return &cli.Failure{
+			Why: fmt.Errorf("%s has no available provider", want), Code: cli.ExitNobody,
+			Hint: "run g2g route list on the node that should provide it",
+		}
+	case len(entries) == 0:
+		a.Note("no member provides a service; add one with g2g route add")
+	}
+	return nil
+}
+
+// selectServices returns the entries that match want, or all if it names no service.
+func selectServices(entries []api.ServiceEntry, want pki.Selector) []api.ServiceEntry {
+	if want.Service == "" {
+		return entries
+	}
+	i := slices.IndexFunc(entries, func(e api.ServiceEntry) bool { return e.Service == want.Service })
+	if i < 0 {
+		return nil
+	}
+	providers := api.Matching(entries[i].Providers, func(p api.ProviderView) bool { return pki.HasTags(p.Tags, want.Tags) })
+	if len(providers) == 0 {
+		return nil
+	}
+	return []api.ServiceEntry{{
+		Service: want.Service, Providers: providers, Available: len(api.Matching(providers, api.ProviderView.Available)),
+	}}
+}
+
+// writeCatalog prints a table with a row per provider. The other formats have an item per service.
+func writeCatalog(a *cli.App, format string, entries []api.ServiceEntry) error {
+	if format != cli.AsTable {
+		return cli.Listing[api.ServiceEntry]{Name: func(e api.ServiceEntry) string { return e.Service }}.Write(a.Out, format, entries)
+	}
+	var rows [][]string
+	for _, e := range entries {
+		for _, p := range e.Providers {
+			latency := ""
+			if p.Self {
+				latency = "this node"
+			} else if p.LatencyMS != nil {
+				latency = cli.Fractional(*p.LatencyMS)
+			}
+			rows = append(rows, []string{e.Service, p.Protocol, p.Name, cli.ShortID(p.ID), p.Health, latency})
+		}
+	}
+	return cli.Table(a.Out, []string{"SERVICE", "PROTOCOL", "PROVIDER", "ID", "HEALTH", "LATENCY"}, rows)
+}
+
+// proxyPicture returns the state of a node that is recent enough for the given command.
+func proxyPicture(ctx context.Context, node *api.Client, command string) (api.Picture, error) {
+	p, err := node.Picture(ctx)
+	if err == nil && !p.Self.HasRules {
+		err = api.TooOld(command)
+	}
+	return p, err
+}

@@ -1,0 +1,102 @@
+package routes
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/node/config"
+)
+
+// NewForwardCommand returns the forward command.
+func NewForwardCommand(a *cli.App) *cobra.Command {
+	return cli.Group(&cobra.Command{
+		Use:   "forward",
+		Short: "Reach another member's gRPC or TCP service on a local port",
+		Long: `A forward listens on a loopback port and passes calls or connections to members that provide a
+service; see "g2g catalog". Any user on this host can connect to the port and act as this node.
+Forwards are stored as [[forward]] tables in g2g.toml.`,
+		Example: "  g2g forward add postgres --protocol tcp --listen 127.0.0.1:15432 --allow db-1\n  g2g forward list",
+	}, forwardAddCommand(a), ruleRemoveCommand(a, config.Forward), forwardListCommand(a))
+}
+
+func forwardAddCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "add SERVICE... --listen ADDRESS",
+		Short: "Add a forward",
+		Long: `Listens on a loopback address and passes calls or connections to the nearest providers of SERVICE.
+To use only providers with certain tags, write 'postgres?role=primary'. Several gRPC services can
+share an address.
+
+Only the members in --allow are used as providers. TCP forwards require it, because any member can
+claim to provide a service and would then receive the client's password.` + ruleAddHelp,
+		Example: `  g2g forward add hello.Greeter --listen 127.0.0.1:9100
+  g2g forward add redis --protocol tcp --listen 127.0.0.1:16379 --allow cache-1`,
+	}
+	var rule config.Passage
+	c.Flags().StringVar(&rule.Address, "listen", "", "loopback address to listen on, as HOST:PORT")
+	c.Flags().StringVar(&rule.Pick, "pick", "", "how to choose among providers: near (default) or order")
+	c.Flags().BoolVar(&rule.Wait, "wait", false, "hold calls and connections until a provider is available")
+	return ruleAddCommand(a, c, config.Forward, &rule, reportForwards)
+}
+
+// reportForwards prints the forwards that were added, and warns of those that have no provider.
+func reportForwards(ctx context.Context, a *cli.App, node *api.Client, added []config.Passage, format string) error {
+	var p api.Picture
+	for _, rule := range added {
+		var err error
+		if p, err = node.PictureServing(ctx, rule.Service); err != nil {
+			return err
+		}
+	}
+	forwards := api.Matching(p.Self.Forwards, func(f api.ForwardView) bool {
+		return slices.ContainsFunc(added, func(rule config.Passage) bool {
+			return rule.Service == f.Service && (rule.Address == f.Listen || strings.HasSuffix(rule.Address, ":0"))
+		})
+	})
+	for _, f := range forwards {
+		if f.Providers == 0 {
+			a.Warn("no allowed member provides %s over %s at the moment; see g2g catalog", f.Service, f.Protocol)
+		}
+	}
+	return forwardListing.Write(a.Out, format, forwards)
+}
+
+func forwardListCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "list",
+		Short: "List the forwards of the running node",
+		Long: `Lists the forwards that are in effect. PROVIDERS counts the available peers in this node's view that a
+forward can use, and ACTIVE counts its calls or connections in flight.`,
+		Example: "  g2g forward list -o json | jq -r '.[].listen'",
+		Args:    cli.ExactArgs(0),
+	}
+	f := cli.Output(c)
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		return api.Call(c.Context(), a, func(node *api.Client) error {
+			p, err := proxyPicture(c.Context(), node, "g2g forward")
+			if err != nil {
+				return err
+			}
+			return forwardListing.Write(a.Out, f.Value, p.Self.Forwards)
+		})
+	}
+	return c
+}
+
+var forwardListing = cli.Listing[api.ForwardView]{
+	Name: func(f api.ForwardView) string { return f.Listen },
+	Columns: []cli.Column[api.ForwardView]{
+		{Title: "SERVICE", Cell: func(f api.ForwardView) string { return f.Service }},
+		{Title: "PROTOCOL", Cell: func(f api.ForwardView) string { return f.Protocol }},
+		{Title: "LISTEN", Cell: func(f api.ForwardView) string { return f.Listen }},
+		{Title: "PROVIDERS", Cell: func(f api.ForwardView) string { return fmt.Sprint(f.Providers) }},
+		{Title: "ACTIVE", Cell: func(f api.ForwardView) string { return fmt.Sprint(f.Running) }},
+		{Title: "ALLOW", Cell: func(f api.ForwardView) string { return allowCell(f.Allow) }},
+	},
+}

@@ -1,0 +1,162 @@
+// Package routes implements g2g route, forward and catalog, which offer, reach and list gRPC and
+// TCP services. It edits the rules in g2g.toml, and leaves the proxying to the node. Despite its
+// name, g2g services manages seed addresses and belongs to package settings.
+package routes
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+	reflectionpb "google.golang.org/grpc/reflection/grpc_reflection_v1"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/proto/health"
+)
+
+// firstCheckTime is how long route add waits for the first health check of a gRPC backend.
+const firstCheckTime = 3 * time.Second
+
+// NewRouteCommand returns the route command.
+func NewRouteCommand(a *cli.App) *cobra.Command {
+	return cli.Group(&cobra.Command{
+		Use:   "route",
+		Short: "Offer a local gRPC or TCP service to other members",
+		Long: `A route passes calls or connections from other members to a backend on this host. Members reach it
+through a forward; see "g2g forward". Routes are stored as [[route]] tables in g2g.toml.`,
+		Example: "  g2g route add postgres --protocol tcp --backend 127.0.0.1:5432 --allow web-1\n  g2g route list",
+	}, routeAddCommand(a), ruleRemoveCommand(a, config.Route), routeListCommand(a))
+}
+
+func routeAddCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "add SERVICE... --backend ADDRESS",
+		Short: "Add a route",
+		Long: `Offers each SERVICE to other members, and passes their calls or connections to the backend. SERVICE
+is the full name of a gRPC service, or a name of your choice for a TCP service. Names consist of
+letters, digits, underscores and dots, and must not start with a digit.
+
+Only the members in --allow can use the route. TCP routes require it. Without it, every member can
+call a gRPC route.` + ruleAddHelp,
+		Example: `  g2g route add hello.Greeter --backend 127.0.0.1:9000
+  g2g route add redis --protocol tcp --backend 127.0.0.1:6379 --allow web-1,web-2`,
+	}
+	var rule config.Passage
+	c.Flags().StringVar(&rule.Address, "backend", "", "address of the local server, as HOST:PORT")
+	c.Flags().BoolVar(&rule.ProxyProtocol, "proxy-protocol", false, "send a TCP backend a PROXY v2 header with the caller's ID")
+	c.Flags().BoolVar(&rule.NoHealthCheck, "no-health-check", false, "advertise the service even while the backend is down")
+	return ruleAddCommand(a, c, config.Route, &rule, reportRoutes)
+}
+
+// reportRoutes prints the routes that were added, and warns if a backend fails its first check.
+func reportRoutes(ctx context.Context, a *cli.App, node *api.Client, added []config.Passage, format string) error {
+	var routes []api.RouteView
+	for deadline := time.Now().Add(firstCheckTime); ; cli.Pause(ctx, cli.RetryInterval) {
+		p, err := node.Picture(ctx)
+		if err != nil {
+			return err
+		}
+		routes = api.Matching(p.Self.Routes, func(r api.RouteView) bool {
+			return slices.ContainsFunc(added, func(rule config.Passage) bool { return rule.Service == r.Service })
+		})
+		pending := slices.ContainsFunc(routes, func(r api.RouteView) bool { return r.Health == health.Unchecked })
+		if !pending || added[0].TCP() || added[0].NoHealthCheck || time.Now().After(deadline) {
+			break
+		}
+	}
+	if len(routes) == 0 {
+		a.Warn("the route takes effect when this node has joined a network in server mode")
+	}
+	for _, r := range routes {
+		switch {
+		case strings.Contains(r.Error, "server preface"):
+			a.Warn("the backend of %s does not speak plaintext gRPC; for other protocols, pass --protocol tcp", r.Service)
+		case r.Error != "":
+			a.Warn("%s gets no calls until its backend is up: %s", r.Service, r.Error)
+		case r.Protocol == config.ProtocolTCP:
+			a.Note("the backend of %s is not checked until a client connects; g2g doctor tests it now", r.Service)
+		case r.Health == health.Healthy:
+			if known := reflectedServices(ctx, r.Backend); len(known) > 0 && !slices.Contains(known, r.Service) {
+				a.Warn("the backend does not list %s among its services: %s", r.Service, cli.ListFirst(known))
+			}
+		}
+	}
+	return routeListing.Write(a.Out, format, routes)
+}
+
+// reflectedServices returns the services of a gRPC server, or nil if it does not support reflection.
+func reflectedServices(ctx context.Context, address string) (names []string) {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	conn, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy())
+	if err != nil {
+		return nil
+	}
+	defer conn.Close()
+	stream, err := reflectionpb.NewServerReflectionClient(conn).ServerReflectionInfo(ctx)
+	if err != nil {
+		return nil
+	}
+	_ = stream.Send(&reflectionpb.ServerReflectionRequest{MessageRequest: &reflectionpb.ServerReflectionRequest_ListServices{}})
+	reply, _ := stream.Recv()
+	for _, s := range reply.GetListServicesResponse().GetService() {
+		names = append(names, s.GetName())
+	}
+	return names
+}
+
+func routeListCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "list",
+		Short: "List the routes of the running node",
+		Long: `Lists the routes that are in effect. HEALTH is healthy, failing after one failed check, or unhealthy
+after two. An unhealthy route gets no calls. A TCP backend is unchecked until a connection to it fails.
+ACTIVE counts the calls or connections in flight.`,
+		Example: "  g2g route list -o json | jq -r '.[] | select(.error != \"\") | .service'",
+		Args:    cli.ExactArgs(0),
+	}
+	f := cli.Output(c)
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		return api.Call(c.Context(), a, func(node *api.Client) error {
+			p, err := proxyPicture(c.Context(), node, "g2g route")
+			if err != nil {
+				return err
+			}
+			if p.Self.Mode != api.ModeServer {
+				a.Note("only a server-mode member has routes in effect")
+			}
+			return routeListing.Write(a.Out, f.Value, p.Self.Routes)
+		})
+	}
+	return c
+}
+
+var routeListing = cli.Listing[api.RouteView]{
+	Name: func(r api.RouteView) string { return r.Service },
+	Columns: []cli.Column[api.RouteView]{
+		{Title: "SERVICE", Cell: func(r api.RouteView) string { return r.Service }},
+		{Title: "PROTOCOL", Cell: func(r api.RouteView) string { return r.Protocol }},
+		{Title: "BACKEND", Cell: func(r api.RouteView) string { return r.Backend }},
+		{Title: "HEALTH", Cell: func(r api.RouteView) string { return r.Health }},
+		{Title: "ACTIVE", Cell: func(r api.RouteView) string { return fmt.Sprint(r.Running) }},
+		{Title: "ALLOW", Cell: func(r api.RouteView) string { return allowCell(r.Allow) }},
+	},
+}
+
+func allowCell(entries []string) string {
+	if len(entries) == 0 {
+		return "nobody"
+	}
+	short := make([]string, len(entries))
+	for i, entry := range entries {
+		short[i] = cli.ShortID(entry)
+	}
+	return cli.ListFirst(short)
+}

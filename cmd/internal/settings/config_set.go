@@ -1,0 +1,203 @@
+package settings
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/local"
+	"github.com/g2g-net/g2g/node/config"
+)
+
+const configEditHelp = `
+
+The command validates the result before it replaces the file, and keeps the file's comments, mode
+and owner. If the node is running, the command then reloads it, which also applies any other changes
+in the file. If the node rejects the result, the file is restored. The status is one of:
+
+  applied      the new value is in effect
+  restart      the new value takes effect when the node restarts
+  overridden   the node was started with a flag or environment variable that overrides the file
+  saved        only the file was changed, for example because the node is not running`
+
+func configSetCommand(a *cli.App) *cobra.Command {
+	return configEditCommand(a, &cobra.Command{
+		Use:   "set KEY VALUE...",
+		Short: "Change a setting in g2g.toml and apply it",
+		Long: `Sets a key in g2g.toml. A list takes several values, or "" to make it empty. For routes and
+forwards, use "g2g route" and "g2g forward". To change [[on]] tables, use an editor.` + configEditHelp,
+		Example: "  g2g config set log.level debug\n  g2g config set tags zone=eu role=web",
+		Args: func(c *cobra.Command, args []string) error {
+			return cli.ExactArgs(2, "KEY", "VALUE")(c, args[:min(len(args), 2)])
+		},
+	}, func(args []string) (config.Edit, error) { return config.Set(args[0], args[1:]...) })
+}
+
+func configUnsetCommand(a *cli.App) *cobra.Command {
+	return configEditCommand(a, &cobra.Command{
+		Use:     "unset KEY",
+		Short:   "Restore a setting's default value",
+		Long:    "Removes a key from g2g.toml, so that the node uses its default value." + configEditHelp,
+		Example: "  g2g config unset log.level",
+		Args:    cli.ExactArgs(1, "KEY"),
+	}, func(args []string) (config.Edit, error) { return config.Unset(args[0]) })
+}
+
+// editView is the result of g2g config set or unset.
+type editView struct {
+	Key    string `json:"key"`
+	Value  string `json:"value"`
+	Status string `json:"status"`
+	File   string `json:"file"`
+}
+
+// configEditCommand completes a command whose first argument is the key that it edits.
+func configEditCommand(a *cli.App, c *cobra.Command, parse func(args []string) (config.Edit, error)) *cobra.Command {
+	noReload := c.Flags().Bool("no-reload", false, "change only the file")
+	f := cli.Output(c)
+	c.ValidArgsFunction = completeSettings
+	c.RunE = func(c *cobra.Command, args []string) error {
+		edit, err := parse(args)
+		if err != nil {
+			return cli.WrongUsage(err.Error(), "run g2g help config for a list of settings")
+		}
+		v, err := editConfig(c.Context(), a, args[0], edit, !*noReload)
+		if err != nil {
+			return err
+		}
+		return cli.WriteObject(a.Out, f.Value, v, v.Key, []cli.Field{
+			{Label: "key", Value: v.Key}, {Label: "value", Value: v.Value}, {Label: "status", Value: v.Status},
+		})
+	}
+	return c
+}
+
+func editConfig(ctx context.Context, a *cli.App, key string, edit config.Edit, reload bool) (editView, error) {
+	dir, err := a.Dir()
+	if err != nil {
+		return editView{}, err
+	}
+	file, err := local.OpenConfig(ctx, dir)
+	if err != nil {
+		return editView{}, err
+	}
+	defer file.Close()
+	data, loaded, err := edit.Apply(file.Original, file.Path)
+	if err != nil {
+		return editView{}, &cli.Failure{Why: err, Hint: "the file was not changed", Code: cli.ExitFailed}
+	}
+	changed := !bytes.Equal(data, file.Original)
+	if changed {
+		if err := file.Write(data); err != nil {
+			return editView{}, err
+		}
+	}
+	for _, warning := range loaded.Config.Warnings() {
+		a.Warn("%s", warning)
+	}
+	entries := loaded.Entries()
+	entry := entries[slices.IndexFunc(entries, func(e config.Entry) bool { return e.Key == key })]
+	v := editView{Key: key, Value: entry.Value, Status: api.ChangeSaved, File: file.Path}
+	if !reload {
+		a.Note("to apply the change to a running node, run g2g reload%s", a.AtDir(dir))
+		return v, nil
+	}
+	err = api.Call(ctx, a, func(node *api.Client) error { return applyEdit(ctx, a, node, &v) })
+	switch rejected, _ := errors.AsType[rejectedEdit](err); {
+	case errors.Is(err, api.ErrNoNode):
+		a.Note("the node is not running; the change takes effect when it starts")
+	case status.Code(err) == codes.Unimplemented:
+		a.Warn("the running node is too old to be reloaded by this command, and may not know this setting; " +
+			"restart it with this version of g2g")
+	case rejected.error != nil && changed:
+		return v, errors.Join(err, file.Revert())
+	case rejected.error != nil:
+		return v, err
+	case err != nil:
+		return v, fmt.Errorf("%s was saved, but may not be in effect: %w", file.Path, err)
+	}
+	return v, nil
+}
+
+// A rejectedEdit is a reload that the node refused, so none of its settings have changed.
+type rejectedEdit struct{ error }
+
+// applyEdit reloads the node and sets the status of the edited setting.
+func applyEdit(ctx context.Context, a *cli.App, node *api.Client, v *editView) error {
+	running, err := node.Config(ctx)
+	if err != nil {
+		return err
+	}
+	if !running.Reloadable {
+		a.Warn("the running node is embedded in a program that does not support reloading and may not read the file")
+		return nil
+	}
+	changes, err := node.Reload(ctx)
+	if reply, answered := status.FromError(err); answered && reply.Code() == codes.Unknown {
+		return rejectedEdit{fmt.Errorf("the node rejected the change: %s", reply.Message())}
+	}
+	if err == nil {
+		running, err = node.Config(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	i := slices.IndexFunc(running.Settings, func(s api.SettingView) bool { return s.Key == v.Key })
+	switch {
+	case i < 0:
+		return api.TooOld("the setting " + v.Key)
+	case running.Settings[i].Pending != nil:
+		v.Status = api.ChangeRestart
+		a.Warn("restart the node to apply %s", v.Key)
+	case running.Settings[i].Value != v.Value:
+		v.Status = api.ChangeOverridden
+		a.Warn("the node still uses %q from %s", running.Settings[i].Value, running.Settings[i].Origin)
+	default:
+		v.Status = api.ChangeApplied
+	}
+	if v.Key == "tags" {
+		a.Hint("tags that were set with g2g tags set still override these until the node restarts; g2g tags shows the result")
+	}
+	if v.Key == "relay.use" {
+		warnUnusableRelays(ctx, a)
+	}
+	others := slices.DeleteFunc(api.KeysWith(changes, api.ChangeApplied), func(k string) bool { return k == v.Key })
+	if len(others) > 0 {
+		a.Warn("the reload also applied earlier changes to %s", cli.List(others))
+	}
+	return nil
+}
+
+// completeSettings offers the keys that g2g config set accepts.
+func completeSettings(_ *cobra.Command, args []string, _ string) (keys []cobra.Completion, _ cobra.ShellCompDirective) {
+	for _, k := range config.Keys() {
+		if _, err := config.Unset(k.Path); err == nil && len(args) == 0 {
+			keys = append(keys, k.Path)
+		}
+	}
+	return keys, cobra.ShellCompDirectiveNoFileComp
+}
+
+// warnUnusableRelays warns about the members in relay.use that are unknown or do not offer to relay.
+func warnUnusableRelays(ctx context.Context, a *cli.App) {
+	p, err := api.Fetch(ctx, a)
+	if err != nil {
+		return // the setting is in effect regardless
+	}
+	for _, use := range p.Self.Status.Relay.Use {
+		offers := func(peer api.PeerView) bool {
+			return (peer.Name == use || peer.ID == use) && peer.OffersRelay && peer.State == api.StateAlive
+		}
+		if use != config.RelayAuto && !slices.ContainsFunc(p.Peers, offers) {
+			a.Warn("this node lists no live peer %s that offers to relay", use)
+		}
+	}
+}

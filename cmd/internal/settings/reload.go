@@ -1,0 +1,63 @@
+package settings
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+)
+
+// NewReloadCommand returns the reload command.
+func NewReloadCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "reload",
+		Short: "Apply changes in g2g.toml to the running node",
+		Long: `Makes the running node read g2g.toml again, and lists each setting that differs, with its status:
+
+  applied      the new value is in effect
+  restart      the new value takes effect when the node restarts
+  overridden   the node was started with a flag or environment variable that overrides the file
+
+If the file is invalid, the node keeps all of its settings, and the command prints the errors and
+exits with status 1. Settings that require a restart cause a warning but not a failure.`,
+		Example: "  g2g reload\n  g2g reload -o json | jq -r '.[] | select(.status == \"restart\") | .key'",
+		Args:    cli.ExactArgs(0),
+	}
+	f := cli.Output(c)
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		var changes []api.ChangeView
+		err := api.Call(c.Context(), a, func(node *api.Client) (err error) {
+			changes, err = node.Reload(c.Context())
+			return api.OrTooOld(err, "g2g reload, only SIGHUP")
+		})
+		if err != nil {
+			return err
+		}
+		a.Note("configuration reloaded; %s changed", cli.Count(len(api.KeysWith(changes, api.ChangeApplied)), "setting"))
+		if keys := api.KeysWith(changes, api.ChangeRestart); len(keys) > 0 {
+			a.Warn("restart the node to apply %s", cli.List(keys))
+		}
+		if len(changes) == 0 && f.Value == cli.AsTable {
+			return nil
+		}
+		return changeListing().Write(a.Out, f.Value, changes)
+	}
+	return c
+}
+
+func changeListing() cli.Listing[api.ChangeView] {
+	return cli.Listing[api.ChangeView]{
+		Columns: []cli.Column[api.ChangeView]{
+			{Title: "KEY", Cell: func(c api.ChangeView) string { return c.Key }},
+			{Title: "OLD", Cell: func(c api.ChangeView) string { return c.Old }},
+			{Title: "NEW", Cell: func(c api.ChangeView) string { return c.New }},
+			{Title: "STATUS", Cell: func(c api.ChangeView) string {
+				if c.Status == api.ChangeOverridden {
+					return "overridden by " + c.Origin
+				}
+				return c.Status
+			}},
+		},
+		Name: func(c api.ChangeView) string { return c.Key },
+	}
+}

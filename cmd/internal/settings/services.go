@@ -1,0 +1,241 @@
+package settings
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/pki"
+)
+
+const servicesLong = `Lists the seed addresses that this node knows. A seed address is a DNS name, load balancer or
+Kubernetes Service that leads to a member of the network. The node dials its seed addresses
+periodically to discover peers. Seed addresses are unrelated to gRPC and TCP services; to list
+those, use "g2g catalog".
+
+The ORIGIN column shows where each address came from:
+
+  config  g2g.toml, the environment or a "g2g serve" flag
+  added   "g2g services add"
+  peers   advertised by a peer; dialed only while this node has no active peer, and for an hour after`
+
+// NewServicesCommand returns the services command.
+func NewServicesCommand(a *cli.App) *cobra.Command {
+	c := cli.Group(&cobra.Command{
+		Use:     "services",
+		Short:   "Manage the seed addresses used to discover peers",
+		Long:    servicesLong,
+		Example: "  g2g services\n  g2g services add mesh.example:7401",
+	}, servicesListCommand(a), servicesAddCommand(a), servicesRemoveCommand(a))
+	c.Use = "services [COMMAND]"
+	f := cli.Output(c)
+	c.Args = func(c *cobra.Command, args []string) error {
+		if len(args) > 0 {
+			return cli.UnknownCommand(c, c.CommandPath(), args[0])
+		}
+		return nil
+	}
+	c.RunE = func(c *cobra.Command, _ []string) error { return listServices(a, c, f.Value) }
+	return c
+}
+
+func servicesListCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:     "list",
+		Short:   "List seed addresses",
+		Long:    servicesLong,
+		Example: "  g2g services list -o json | jq -r '.[] | select(.error != \"\") | .address'",
+		Args:    cli.ExactArgs(0),
+	}
+	f := cli.Output(c)
+	c.RunE = func(c *cobra.Command, _ []string) error { return listServices(a, c, f.Value) }
+	return c
+}
+
+func listServices(a *cli.App, c *cobra.Command, f string) error {
+	return api.Call(c.Context(), a, func(node *api.Client) error {
+		services, err := node.Services(c.Context())
+		if err != nil {
+			return err
+		}
+		if f == cli.AsTable {
+			defer a.Note("these are seed addresses; g2g catalog lists gRPC and TCP services")
+		}
+		return ServiceListing(time.Now()).Write(a.Out, f, services)
+	})
+}
+
+func servicesAddCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "add ADDRESS",
+		Short: "Add a seed address",
+		Long: `Adds ADDRESS (HOST:PORT) to the seed addresses that this node dials to discover peers. The node
+dials the address immediately, advertises it to its peers and keeps it across restarts. A node can
+have up to 64 seed addresses.`,
+		Example:           "  g2g services add mesh.example:7401",
+		Args:              cli.ExactArgs(1, "ADDRESS"),
+		ValidArgsFunction: cobra.NoFileCompletions,
+	}
+	f := cli.Output(c)
+	c.RunE = func(c *cobra.Command, args []string) error {
+		args[0] = pki.CleanAddress(args[0])
+		if err := checkService(args[0]); err != nil {
+			return err
+		}
+		return api.Call(c.Context(), a, func(node *api.Client) error {
+			services, err := node.AddService(c.Context(), args[0])
+			if err != nil {
+				return err
+			}
+			s, ok := api.ServiceAt(services, args[0])
+			if !ok || s.Origin == api.OriginPeers {
+				return &cli.Failure{
+					Why:  fmt.Errorf("the node already has the maximum of %d seed addresses", config.MaxServices),
+					Hint: "remove an address first with g2g services remove ADDRESS", Code: cli.ExitFailed,
+				}
+			}
+			a.Note("using seed address %s (origin: %s)", s.Address, s.Origin)
+			return tellService(a, s, f.Value)
+		})
+	}
+	return c
+}
+
+func servicesRemoveCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "remove ADDRESS",
+		Short: "Remove a seed address",
+		Long: `Removes a seed address that was added with "g2g services add". To remove a configured address,
+edit the configuration instead. An address advertised by a peer must be removed on that peer.
+Exits with status 5 if the address is not found.`,
+		Example:           "  g2g services remove mesh.example:7401",
+		Args:              cli.ExactArgs(1, "ADDRESS"),
+		ValidArgsFunction: completeAdded(a),
+	}
+	f := cli.Output(c)
+	c.RunE = func(c *cobra.Command, args []string) error {
+		args[0] = pki.CleanAddress(args[0])
+		if err := checkService(args[0]); err != nil {
+			return err
+		}
+		return api.Call(c.Context(), a, func(node *api.Client) error {
+			before, err := node.Services(c.Context())
+			if err != nil {
+				return err
+			}
+			gone, err := removable(before, args[0])
+			if err != nil {
+				return err
+			}
+			if _, err := node.RemoveService(c.Context(), args[0]); err != nil {
+				return err
+			}
+			a.Note("removed seed address %s", gone.Address)
+			return tellService(a, gone, f.Value)
+		})
+	}
+	return c
+}
+
+func checkService(address string) error {
+	if err := pki.CheckAddress(address); err != nil {
+		return cli.WrongUsage(err.Error(), "use the form HOST:PORT, such as mesh.example:7401")
+	}
+	return nil
+}
+
+// tellService prints the service that a command changed; to people its note has said enough.
+func tellService(a *cli.App, s api.ServiceView, f string) error {
+	if f == cli.AsTable {
+		return nil
+	}
+	return cli.WriteObject(a.Out, f, s, s.Address, nil)
+}
+
+// removable finds the service to remove, or says why it cannot be removed here, before the node is asked.
+func removable(services []api.ServiceView, address string) (api.ServiceView, error) {
+	s, ok := api.ServiceAt(services, address)
+	switch {
+	case !ok:
+		return s, &cli.Failure{
+			Why:  fmt.Errorf("seed address %q not found", address),
+			Hint: "run g2g services to list the seed addresses",
+			Code: cli.ExitNobody,
+		}
+	case s.Origin == api.OriginConfig:
+		return s, &cli.Failure{
+			Why: fmt.Errorf("seed address %q is set in the configuration", address),
+			Hint: "remove it from g2g.toml and run g2g reload; if a flag or environment variable sets it, " +
+				"restart the node without it", Code: cli.ExitFailed,
+		}
+	case s.Origin == api.OriginPeers:
+		return s, &cli.Failure{
+			Why:  fmt.Errorf("seed address %q was learned from peers: %s", address, cli.List(s.ToldBy)),
+			Hint: "remove the address on those peers", Code: cli.ExitFailed,
+		}
+	}
+	return s, nil
+}
+
+// ServiceListing returns the output of g2g services.
+func ServiceListing(now time.Time) cli.Listing[api.ServiceView] {
+	return cli.Listing[api.ServiceView]{
+		Name: func(s api.ServiceView) string { return s.Address },
+		Columns: []cli.Column[api.ServiceView]{
+			{Title: "ADDRESS", Cell: func(s api.ServiceView) string { return s.Address }},
+			{Title: "ORIGIN", Cell: func(s api.ServiceView) string { return s.Origin }},
+			{Title: "DIALS", Cell: func(s api.ServiceView) string { return fmt.Sprint(s.Visits) }},
+			{Title: "LAST", Cell: func(s api.ServiceView) string { return ago(s.LastVisit, now) }},
+			{Title: "ANSWERED", Cell: answered},
+			{Title: "LEARNED FROM", Cell: func(s api.ServiceView) string { return cli.List(s.ToldBy) }},
+		},
+	}
+}
+
+// answered is who answered at a service, or why nobody did.
+func answered(s api.ServiceView) string {
+	switch {
+	case s.Error != "":
+		return s.Error
+	case s.Self:
+		return "this node"
+	case s.LastName != "":
+		return s.LastName
+	}
+	return cli.ShortID(s.LastID)
+}
+
+// ago is how long something is past, in a table.
+func ago(t *time.Time, now time.Time) string {
+	if t == nil {
+		return "never"
+	}
+	return cli.Span(max(0, now.Sub(*t))) + " ago"
+}
+
+// completeAdded offers the addresses that can be removed, silently nothing when the node does not tell them in time.
+func completeAdded(a *cli.App) cobra.CompletionFunc {
+	return func(c *cobra.Command, args []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
+		if len(args) > 0 {
+			return nil, cobra.ShellCompDirectiveNoFileComp
+		}
+		var added []cobra.Completion
+		ctx, cancel := context.WithTimeout(c.Context(), cli.CompletionTimeout)
+		defer cancel()
+		_ = api.Call(ctx, a, func(node *api.Client) error {
+			services, err := node.Services(ctx)
+			for _, s := range services {
+				if s.Origin == api.OriginAdded {
+					added = append(added, cobra.CompletionWithDesc(s.Address, s.Origin))
+				}
+			}
+			return err
+		})
+		return added, cobra.ShellCompDirectiveNoFileComp
+	}
+}

@@ -1,0 +1,264 @@
+package settings
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/tui"
+)
+
+// originSet is the origin of a tag that was set while the node runs.
+const originSet = "set"
+
+// NewTagsCommand returns the tags command.
+func NewTagsCommand(a *cli.App) *cobra.Command {
+	c := cli.Group(&cobra.Command{
+		Use:   "tags",
+		Short: "List and change this node's tags",
+		Long: `Lists this node's tags. A tag is a KEY=VALUE label that peers can see and use to select nodes.
+Each node chooses its own tags, so never use them for authorization.
+
+The ORIGIN column shows where each tag came from:
+
+  config  g2g.toml, the environment or a "g2g serve" flag
+  set     "g2g tags set"`,
+		Example: `  g2g tags
+  g2g tags set shard=7 zone=us
+  g2g peers --filter tag:zone=us`,
+	}, tagsListCommand(a), tagsSetCommand(a), tagsRemoveCommand(a))
+	c.Use = "tags [COMMAND]"
+	f := cli.Output(c)
+	c.Args = func(c *cobra.Command, args []string) error {
+		if len(args) > 0 {
+			return cli.UnknownCommand(c, c.CommandPath(), args[0])
+		}
+		return nil
+	}
+	c.RunE = func(c *cobra.Command, _ []string) error { return listTags(c.Context(), a, f.Value) }
+	return c
+}
+
+func tagsListCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:     "list",
+		Short:   "List this node's tags",
+		Long:    `Lists this node's tags, as "g2g tags" does.`,
+		Example: "  g2g tags list -o json",
+		Args:    cli.ExactArgs(0),
+	}
+	f := cli.Output(c)
+	c.RunE = func(c *cobra.Command, _ []string) error { return listTags(c.Context(), a, f.Value) }
+	return c
+}
+
+func listTags(ctx context.Context, a *cli.App, format string) error {
+	tags, err := changeTags(ctx, a, nil, nil)
+	if err != nil {
+		return err
+	}
+	return tagListing.Write(a.Out, format, tags)
+}
+
+func tagsSetCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "set KEY=VALUE...",
+		Short: "Add or replace tags",
+		Long: `Adds or replaces tags on the running node in a single atomic update. These tags override g2g.toml
+and are lost on restart. A node can have up to 64 tags, with a total size of up to 1,024 bytes.`,
+		Example:           "  g2g tags set shard=7 zone=us",
+		Args:              oneOrMore("KEY=VALUE"),
+		ValidArgsFunction: cobra.NoFileCompletions,
+	}
+	f := cli.Output(c)
+	c.RunE = func(c *cobra.Command, args []string) error {
+		set, err := parseTags(args)
+		if err != nil {
+			return err
+		}
+		return tellTags(c.Context(), a, f.Value, set, nil)
+	}
+	return c
+}
+
+// parseTags parses KEY=VALUE arguments.
+func parseTags(args []string) (map[string]string, error) {
+	set := map[string]string{}
+	for _, tag := range args {
+		if err := pki.CheckTag(tag); err != nil {
+			return nil, cli.WrongUsage(err.Error(), "try zone=eu")
+		}
+		key, value, _ := strings.Cut(tag, "=")
+		if _, twice := set[key]; twice {
+			return nil, cli.WrongUsage(fmt.Sprintf("tag %s is specified more than once", key), "")
+		}
+		set[key] = value
+	}
+	return set, nil
+}
+
+func tagsRemoveCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "remove KEY...",
+		Short: "Remove tags that were set at runtime",
+		Long: `Removes tags that were set with "g2g tags set". If the configuration defines a tag with the same
+key, the configured value takes effect again. To remove a configured tag, edit the configuration.
+Exits with status 5 if a tag is not found.`,
+		Example:           "  g2g tags remove shard",
+		Args:              oneOrMore("KEY"),
+		ValidArgsFunction: completeTags(a),
+	}
+	f := cli.Output(c)
+	c.RunE = func(c *cobra.Command, args []string) error {
+		if err := checkTagKeys(args); err != nil {
+			return err
+		}
+		return tellTags(c.Context(), a, f.Value, nil, args)
+	}
+	return c
+}
+
+func checkTagKeys(keys []string) error {
+	for _, key := range keys {
+		if err := pki.CheckTag(key + "="); err != nil || strings.Contains(key, "=") {
+			return cli.WrongUsage(fmt.Sprintf("invalid tag key %q", key), "specify only the key, such as zone")
+		}
+	}
+	return nil
+}
+
+// oneOrMore takes one argument or more.
+func oneOrMore(name string) cobra.PositionalArgs {
+	return func(c *cobra.Command, args []string) error {
+		return cli.ExactArgs(1, slices.Repeat([]string{name}, max(1, len(args)))...)(c, args)
+	}
+}
+
+// tellTags changes tags and, but for people, prints all that the node has then.
+func tellTags(ctx context.Context, a *cli.App, f string, set map[string]string, remove []string) error {
+	tags, err := changeTags(ctx, a, set, remove)
+	if err != nil {
+		return err
+	}
+	for _, tag := range pki.TagList(set) {
+		a.Note("set %s", tag)
+	}
+	for _, key := range remove {
+		a.Note("removed %s%s", key, stillThere(tags, key))
+	}
+	if f == cli.AsTable {
+		return nil
+	}
+	return tagListing.Write(a.Out, f, tags)
+}
+
+// stillThere says of a key that was removed what the configuration has for it.
+func stillThere(tags []api.TagView, key string) string {
+	for _, t := range tags {
+		if t.Key == key {
+			return fmt.Sprintf("; reverted to %s=%s from the configuration", t.Key, t.Value)
+		}
+	}
+	return ""
+}
+
+func changeTags(ctx context.Context, a *cli.App, set map[string]string, remove []string) (tags []api.TagView, err error) {
+	err = api.Call(ctx, a, func(c *api.Client) error {
+		tags, err = c.ChangeTags(ctx, set, remove)
+		return err
+	})
+	switch status.Code(err) {
+	case codes.InvalidArgument: // each of them is right
+		return nil, &cli.Failure{Why: err, Hint: "remove a tag first with g2g tags remove KEY", Code: cli.ExitFailed}
+	case codes.NotFound:
+		return nil, &cli.Failure{Why: err, Hint: "run g2g tags to list this node's tags", Code: cli.ExitNobody}
+	}
+	return tags, err
+}
+
+var tagListing = cli.Listing[api.TagView]{
+	Name: func(t api.TagView) string { return t.Key },
+	Columns: []cli.Column[api.TagView]{
+		{Title: "KEY", Cell: func(t api.TagView) string { return t.Key }},
+		{Title: "VALUE", Cell: func(t api.TagView) string { return t.Value }},
+		{Title: "ORIGIN", Cell: func(t api.TagView) string { return t.Origin }},
+	},
+}
+
+// completeTags offers the keys that can be removed.
+func completeTags(a *cli.App) cobra.CompletionFunc {
+	return func(c *cobra.Command, _ []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
+		ctx, cancel := context.WithTimeout(c.Context(), cli.CompletionTimeout)
+		defer cancel()
+		tags, err := changeTags(ctx, a, nil, nil)
+		if err != nil {
+			return nil, cobra.ShellCompDirectiveNoFileComp
+		}
+		var keys []cobra.Completion
+		for _, t := range tags {
+			if t.Origin == originSet {
+				keys = append(keys, cobra.CompletionWithDesc(t.Key, t.Value))
+			}
+		}
+		return keys, cobra.ShellCompDirectiveNoFileComp
+	}
+}
+
+// TagEditor implements the part of tui.Console that corresponds to g2g tags.
+type TagEditor struct{ api.Console }
+
+// EditTags implements tui.Console.
+func (c TagEditor) EditTags(_ context.Context, edits string) (tui.Plan, error) {
+	var tags, remove []string
+	for edit := range strings.SplitSeq(edits, ",") {
+		edit = strings.TrimSpace(edit)
+		if key, ok := strings.CutPrefix(edit, "-"); ok {
+			remove = append(remove, key)
+		} else if edit != "" {
+			tags = append(tags, edit)
+		}
+	}
+	set, err := parseTags(tags)
+	if err == nil {
+		err = checkTagKeys(remove)
+	}
+	if err != nil {
+		return tui.Plan{}, cli.WithHint(err)
+	}
+	for _, key := range remove {
+		if _, both := set[key]; both {
+			return tui.Plan{}, fmt.Errorf("cannot both set and remove the tag %s", key)
+		}
+	}
+	if len(set)+len(remove) == 0 {
+		return tui.Plan{Preview: "no changes were entered"}, nil
+	}
+	var preview, commands []string
+	describe := func(verb string, items []string) {
+		if len(items) == 0 {
+			return
+		}
+		command := "g2g tags " + verb
+		for _, item := range items {
+			preview, command = append(preview, verb+" "+item), command+" "+cli.ShellWord(item)
+		}
+		commands = append(commands, command+c.DirFlag)
+	}
+	describe("set", pki.TagList(set))
+	describe("remove", remove)
+	return tui.Plan{
+		Command: strings.Join(commands, " && "), Question: "Change the tags?",
+		Preview: strings.Join(preview, "\n") + "\n\nThese changes are lost when the node restarts.",
+		Apply: func(ctx context.Context) (string, error) {
+			return c.Capture(ctx, func(a *cli.App, _ *api.Client) error { return tellTags(ctx, a, cli.AsTable, set, remove) })
+		},
+	}, nil
+}

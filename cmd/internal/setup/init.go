@@ -1,0 +1,178 @@
+// Package setup implements g2g init, join and leave, which give the local node a network and stop
+// it. It starts a node only for the duration of a join; package serve runs one. Admitting other
+// nodes belongs to package members.
+package setup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/local"
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/store"
+)
+
+// NewInitCommand returns the init command.
+func NewInitCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "init",
+		Short: "Create a new network",
+		Long: `Creates a network with this node as its first member. The command sets up the data directory with
+an identity key, the network's founder key and a commented g2g.toml. Run "g2g serve" afterward to
+start the node.
+
+If the node's addresses are already known, the command also prints two join tokens, one for server
+mode and one for client mode. Tokens are not stored and cannot be shown again.
+
+Anyone who has the founder key can evict any member. The node runs without this key, so move
+founder.key to a safe place, or use --founder-key-out to save it outside the data directory. With
+"--founder-key-out -", the key is written to stdout and all other output goes to stderr. The key is
+lost if that output is, so in a container or over SSH use "g2g founder-key export" instead.
+
+The command exits with status 1 if the data directory already belongs to a network. To abandon that
+network, pass --force and --yes. The command then archives the old founder key, state and g2g.toml.
+The node keeps its identity. Tokens that the node issued stop working, except for standing
+(reusable) tokens.`,
+		Example: `  g2g init
+  g2g init --dir a --name node-a --listen 127.0.0.1:0 --register 127.0.0.1:0
+  g2g init --founder-key-out /media/safe/founder.key
+  g2g init --dry-run`,
+		Args: cli.ExactArgs(0),
+	}
+	var o local.FoundOptions
+	c.Flags().StringVar(&o.Network, "network", "", "display name of the network")
+	c.Flags().BoolVar(&o.DryRun, "dry-run", false, "show what would be created without changing anything")
+	c.Flags().BoolVar(&o.Force, "force", false, "abandon the node's current network and create a new one (requires --yes)")
+	c.Flags().StringVar(&o.KeyOut, "founder-key-out", "",
+		"save the founder key to this new file instead of the data directory (- for stdout)")
+	sure := c.Flags().Bool("yes", false, "confirm --force")
+	f := cli.Output(c)
+	flags := cli.WithNodeFlags(c, "log-format")
+	cli.MustComplete(c, "network", cobra.NoFileCompletions)
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		if o.Force && !*sure && !o.DryRun {
+			return cli.WrongUsage("--force abandons the node's current network, including its founder key and tokens",
+				"to confirm, add --yes")
+		}
+		dir, err := a.Dir()
+		if err != nil {
+			return err
+		}
+		loaded, err := a.Load(dir, flags.Values())
+		if err != nil {
+			return err
+		}
+		_, before := os.Lstat(filepath.Join(dir, config.FileName))
+		keep, err := keyKeeper(a, o)
+		if err != nil {
+			return err
+		}
+		made, err := foundAt(c.Context(), a, dir, loaded, o, flags.Values())
+		if err = keep(&made, err); err != nil {
+			return foundFailure(err, dir)
+		}
+		made.Dir, made.DryRun = dir, o.DryRun
+		if before == nil && !o.Force && len(flags.Values()) > 0 {
+			a.Hint("%s already exists and was not changed; add the settings from your flags to it, "+
+				"or the node will not use them", config.FileName)
+		}
+		return tellFounded(a, made, f.Value, loaded.Config)
+	}
+	return c
+}
+
+// foundAt founds a network in a folder. A node that waits there for one founds it itself.
+func foundAt(ctx context.Context, a *cli.App, dir string, loaded config.Loaded, o local.FoundOptions, flags config.Values) (api.FoundedView, error) {
+	if o.Force || o.DryRun {
+		return local.Found(dir, loaded.Config, o)
+	}
+	node, err := api.Dial(ctx, dir)
+	if errors.Is(err, api.ErrNoNode) {
+		return local.Found(dir, loaded.Config, o)
+	}
+	if err != nil {
+		return api.FoundedView{}, err
+	}
+	defer node.Close()
+	if len(flags) > 0 {
+		return api.FoundedView{}, settledBefore(dir)
+	}
+	return node.Found(ctx, o.Network)
+}
+
+// foundFailure says what stands in the way.
+func foundFailure(err error, dir string) error {
+	if !cli.HasNetwork(err) {
+		return err
+	}
+	there := folderContents(dir)
+	if there == "" {
+		return err
+	}
+	return &cli.Failure{
+		Why: fmt.Errorf("%w; %s contains %s", err, dir, there),
+		Hint: "start the existing node with g2g serve --dir " + cli.ShellWord(dir) +
+			", or choose another data directory with --dir", Code: cli.ExitFailed,
+	}
+}
+
+// folderContents names the files that a node keeps and that are in a folder.
+func folderContents(dir string) string {
+	var there []string
+	for _, name := range []string{store.IdentityFile, store.FounderFile, config.FileName, store.StateFile} {
+		if _, err := os.Lstat(filepath.Join(dir, name)); err == nil {
+			there = append(there, name)
+		}
+	}
+	return cli.List(there)
+}
+
+func tellFounded(a *cli.App, m api.FoundedView, f string, c config.Config) error {
+	fields := []cli.Field{{Label: "name", Value: m.Name}, {Label: "id", Value: m.ID}, {Label: "network", Value: cli.Named(m.Network, m.NetworkName)}}
+	for _, file := range m.Files {
+		fields = append(fields, cli.Field{Label: "file", Value: file})
+	}
+	if m.ServerToken != "" {
+		fields = append(fields, cli.Field{Label: "server token", Value: m.ServerToken}, cli.Field{Label: "client token", Value: m.ClientToken})
+	}
+	if m.DryRun {
+		fields = fields[3:] // keys are made by chance: there are none yet
+	}
+	out := a.Out
+	if m.KeyOut == "-" {
+		out = a.Err
+	}
+	if err := cli.WriteObject(out, f, m, m.Name, fields); err != nil {
+		return err
+	}
+	if m.DryRun {
+		a.Note("dry run: nothing was created")
+		return nil
+	}
+	if m.ServerToken == "" {
+		a.Note("no tokens were issued because the node's address is not known until it starts listening on %s; "+
+			"start the node, then run g2g nominate%s",
+			c.Register.Listen, a.AtDir(m.Dir))
+	} else {
+		a.Note("each token admits one node, expires in %s and will not be shown again",
+			cli.Span(time.Duration(m.TokenTTLS)*time.Second))
+	}
+	next := "g2g serve"
+	if m.Running {
+		next = "g2g nominate"
+	}
+	key := "move founder.key to a safe place"
+	if m.KeyOut != "" {
+		key = "keep the founder key safe, because the node has no copy"
+	}
+	a.Note("created a network; %s; next: %s%s", key, next, a.AtDir(m.Dir))
+	return nil
+}

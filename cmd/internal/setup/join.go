@@ -1,0 +1,318 @@
+package setup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/local"
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/store"
+)
+
+// NewJoinCommand returns the join command.
+func NewJoinCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "join [TOKEN|-|@FILE]",
+		Short: "Join a network with a token",
+		Long: `Joins a network using a token from "g2g nominate". Pass - to read the token from standard input, or
+@FILE to read it from a file. Alternatively, set G2G_TOKEN. You can also pass the token itself as an
+argument, but other users on the machine can then see it in the process list.
+
+If the node is running, it joins immediately. Otherwise, the command joins the network on the node's
+behalf and exits. Peers list the node once you start it with "g2g serve". If the data directory is
+new, the command creates an identity key and a g2g.toml in it. Any settings that you passed as flags
+are saved in that g2g.toml.
+
+Each additional node on one machine needs its own --dir, --name and ports. With --listen :0 and
+--register :0, the node picks free ports and reuses them when it restarts.
+
+If the node is already a member of the token's network, the command succeeds without changing
+anything. It cannot restore a membership, so it fails if the node knows that it was evicted or that
+its membership has expired. A node learns of its eviction when peers reject it, so the command
+usually cannot detect the eviction of a stopped node.
+
+If the node belongs to a different network, the command fails unless you pass --leave-network. With
+that flag, the node abandons the old network and archives that network's founder key, if it has the
+key. Tokens that the node issued stop working, except for standing (reusable) tokens.
+
+Exits with status 3 if no member can be reached, or 4 if the token is rejected or the node was
+evicted.`,
+		Example: `  g2g join @token.txt
+  ssh member g2g nominate | g2g join - --name node-b
+  g2g nominate --dir a | g2g join - --dir b --name b --listen :0 --register :0
+  g2g join - --at 192.0.2.7:7402 < token.txt`,
+		Args: cli.ExactArgs(0, "TOKEN"),
+	}
+	var o joinOptions
+	c.Flags().StringVar(&o.at, "at", "", "registration address (HOST:PORT) to use instead of the addresses in the token")
+	c.Flags().BoolVar(&o.leaveNetwork, "leave-network", false, "abandon the node's current network before joining")
+	f := cli.Output(c)
+	flags := cli.WithNodeFlags(c, "log-format")
+	cli.MustComplete(c, "at", cobra.NoFileCompletions)
+	c.RunE = func(c *cobra.Command, args []string) error {
+		var err error
+		if o.dir, err = a.Dir(); err != nil {
+			return err
+		}
+		if o.token, err = local.JoinToken(c.Context(), a, cli.FirstArg(args)); err != nil {
+			if done, ok := tokenGone(c.Context(), a, o, args, err); ok {
+				return tellJoined(a, done, o, f.Value)
+			}
+			return err
+		}
+		if err := local.CheckAt(&o.at); err != nil {
+			return err
+		}
+		o.flags = flags.Values()
+		joined, err := join(c.Context(), a, o)
+		if err != nil {
+			return local.JoinFailure(err)
+		}
+		hintDialBack(c.Context(), a, joined, o)
+		return tellJoined(a, joined, o, f.Value)
+	}
+	return c
+}
+
+// A joinOptions is what a person asked of join.
+type joinOptions struct {
+	dir, token, at string
+	leaveNetwork   bool
+	flags          config.Values
+}
+
+// join lets the node that runs in the folder join; without one it runs a node for as long as that takes.
+func join(ctx context.Context, a *cli.App, o joinOptions) (api.JoinedView, error) {
+	progress := a.Progress("joining")
+	defer progress.End()
+	if done, err := joinedBefore(ctx, a, o); done.Already || err != nil {
+		return done, err
+	}
+	running, err := api.Dial(ctx, o.dir)
+	switch {
+	case err == nil:
+		defer running.Close()
+		return joinRunning(ctx, a, running, o, progress)
+	case !errors.Is(err, api.ErrNoNode):
+		return api.JoinedView{}, err
+	}
+	if o.leaveNetwork {
+		progress.Step("leaving the old network")
+		if err := local.GiveUpNetwork(o.dir); err != nil {
+			return api.JoinedView{}, err
+		}
+	}
+	return joinAlone(ctx, a, o, progress)
+}
+
+// joinedBefore tells of a join that is done already: a second one with the same token, or one after it was killed late.
+func joinedBefore(ctx context.Context, a *cli.App, o joinOptions) (api.JoinedView, error) {
+	token, err := local.ParseToken(o.token)
+	if err != nil {
+		return api.JoinedView{}, err
+	}
+	held, running, err := local.CurrentMembership(ctx, o.dir)
+	if err != nil || !held.Holds(token) {
+		return api.JoinedView{}, local.BusyHint(err)
+	}
+	joined := held.Joined()
+	joined.Running = running
+	if held.Ignores(token) {
+		a.Warn("the token was not used; to switch a member to another standing token, start it with g2g serve --join @FILE")
+	}
+	return joined, held.CheckValid()
+}
+
+// tokenGone tells of a join that is done already, and whose token was taken away since: scripts join before each start.
+func tokenGone(ctx context.Context, a *cli.App, o joinOptions, args []string, fault error) (api.JoinedView, bool) {
+	gone := (len(args) > 0 || a.Getenv("G2G_TOKEN") != "") && (errors.Is(fault, fs.ErrNotExist) || cli.CodeOf(fault) == cli.ExitUsage)
+	if !gone || o.leaveNetwork {
+		return api.JoinedView{}, false
+	}
+	held, running, err := local.CurrentMembership(ctx, o.dir)
+	joined := held.Joined()
+	joined.Running = running
+	return joined, err == nil && held.ID != "" && held.CheckValid() == nil
+}
+
+func joinRunning(
+	ctx context.Context, a *cli.App, running *api.Client, o joinOptions, progress *cli.Progress,
+) (api.JoinedView, error) {
+	if o.leaveNetwork {
+		return api.JoinedView{}, &cli.Failure{
+			Why:  fmt.Errorf("cannot switch networks while the node in %s is running", o.dir),
+			Hint: "stop the node first with g2g leave" + a.AtDir(o.dir), Code: cli.ExitFailed,
+		}
+	}
+	if len(o.flags) > 0 {
+		return api.JoinedView{}, settledBefore(o.dir)
+	}
+	joined, err := watchJoin(ctx, a, progress, func() (api.JoinedView, error) { return running.Join(ctx, o.token, o.at) })
+	joined.Running = true
+	return joined, err
+}
+
+// watchJoin calls join and meanwhile shows why the node retries. If the join succeeds, it warns of a
+// live peer with the same name.
+func watchJoin(
+	ctx context.Context, a *cli.App, progress *cli.Progress, join func() (api.JoinedView, error),
+) (api.JoinedView, error) {
+	watching, stop := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		_ = api.Call(watching, a, func(node *api.Client) error {
+			for cli.Pause(watching, time.Second); watching.Err() == nil; cli.Pause(watching, time.Second) {
+				if reason := node.JoinRetry(watching); reason != "" {
+					progress.Step("retrying: %s", reason)
+				}
+			}
+			return nil
+		})
+	})
+	joined, err := join()
+	stop()
+	wg.Wait()
+	progress.End()
+	if err != nil {
+		return joined, err
+	}
+	p, _ := api.Fetch(ctx, a) // only for the warning
+	name := p.Self.Status.Name
+	namesake := func(peer api.PeerView) bool { return peer.Name == name && peer.State == api.StateAlive }
+	if slices.ContainsFunc(p.Peers, namesake) {
+		a.Warn("another member is also named %s; rename this node with g2g config set name NAME%s",
+			name, a.AtDir(a.DirFlag))
+	}
+	return joined, nil
+}
+
+// settledBefore is the refusal of flags for a node that runs.
+func settledBefore(dir string) error {
+	return cli.WrongUsage("cannot apply configuration flags: the node in "+dir+" is already running",
+		"omit the configuration flags, or stop the node first")
+}
+
+// joinAlone brings a node up, joins, and takes it down again.
+func joinAlone(ctx context.Context, a *cli.App, o joinOptions, progress *cli.Progress) (api.JoinedView, error) {
+	loaded, err := a.Load(o.dir, o.flags)
+	if err != nil {
+		return api.JoinedView{}, err
+	}
+	progress.Step("starting a node in %s", o.dir)
+	r, err := local.StartForJoin(ctx, o.dir, loaded.Config)
+	if err != nil {
+		return api.JoinedView{}, err
+	}
+	wasMember := r.Info().Member
+	progress.Step("joining")
+	joined, err := watchJoin(ctx, a, progress, func() (api.JoinedView, error) {
+		return joinKept(ctx, a, r, o, loaded.Config)
+	})
+	err = local.PortHint(err, o.dir, loaded.Config)
+	if stopErr := r.Stop(); err == nil {
+		err = stopErr
+	}
+	if err == nil && !wasMember {
+		// This short-lived node ran no handlers, so g2g serve must still deliver any broadcast it received.
+		err = os.RemoveAll(filepath.Join(o.dir, store.HeardFile))
+	}
+	return joined, err
+}
+
+// joinKept joins with the settings kept in the folder, so that the next serve is the same node. They are there before the
+// join: a node that is killed in the middle comes back as it was. A join that is refused leaves none behind.
+func joinKept(ctx context.Context, a *cli.App, r *local.Running, o joinOptions, c config.Config) (api.JoinedView, error) {
+	made, err := keepConfig(o.dir, c)
+	if err != nil {
+		return api.JoinedView{}, err
+	}
+	joined, err := r.Join(ctx, o.token, o.at)
+	switch {
+	case made && err != nil && !r.Info().Member:
+		err = errors.Join(err, os.Remove(filepath.Join(o.dir, config.FileName)))
+	case !made && err == nil && len(o.flags) > 0:
+		a.Hint("%s already exists and was not changed; your flags applied only to this join, "+
+			"so add them to the file with g2g config set to keep them", config.FileName)
+	}
+	return joined, err
+}
+
+// keepConfig writes the settings of a new folder, whole or not at all. A file that is there stays.
+func keepConfig(dir string, c config.Config) (made bool, err error) {
+	path := filepath.Join(dir, config.FileName)
+	if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
+		return false, err
+	}
+	err = store.WriteFileAtomic(path, false, func(f *os.File) error {
+		_, err := f.Write(config.Template(c))
+		return err
+	})
+	if err != nil {
+		return false, fmt.Errorf("write the configuration: %w", err)
+	}
+	return true, nil
+}
+
+// hintDialBack explains what happens next if the accepting member could not reach the node.
+func hintDialBack(ctx context.Context, a *cli.App, j api.JoinedView, o joinOptions) {
+	if j.Advice != "" {
+		a.Warn("%s", j.Advice)
+	}
+	if j.Warning == "" {
+		return
+	}
+	advice := "check the gossip port and --advertise"
+	if usesRelays(ctx, a, j, o) {
+		who := "g2g serve"
+		if j.Running {
+			who = "the node"
+		}
+		advice = who + " will look for a relay; for a direct path, forward the gossip port or set --advertise"
+	}
+	a.Hint("the accepting member could not connect back to this node (%s); %s", j.Warning, advice)
+}
+
+// usesRelays reports whether relay.use allows the node that joined to take a relay.
+func usesRelays(ctx context.Context, a *cli.App, j api.JoinedView, o joinOptions) bool {
+	if j.Running {
+		p, err := api.Fetch(ctx, a)
+		return err == nil && len(p.Self.Status.Relay.Use) > 0
+	}
+	loaded, err := a.Load(o.dir, o.flags)
+	use := loaded.Config.Relay.Use
+	return err == nil && len(use) > 0 && use[0] != config.RelayNone
+}
+
+func tellJoined(a *cli.App, j api.JoinedView, o joinOptions, f string) error {
+	next := "next: g2g serve" + a.AtDir(o.dir)
+	if j.Running {
+		next = "next: g2g peers" + a.AtDir(o.dir)
+	}
+	if j.Already {
+		a.Note("already a member in %s mode; %s", j.Mode, next)
+		if !j.Running {
+			a.Note("a stopped node cannot tell whether it has been evicted; start it and run g2g status to find out")
+		}
+	} else {
+		a.Note("joined as %s; %s", j.Mode, next)
+	}
+	return cli.WriteObject(a.Out, f, j, j.Network, []cli.Field{
+		{Label: "network", Value: j.Network},
+		{Label: "mode", Value: j.Mode},
+		{Label: "depth", Value: fmt.Sprint(j.Depth)},
+		{Label: "nominator", Value: j.Nominator},
+		{Label: "accepted by", Value: j.Acceptor},
+		{Label: "observed", Value: j.Observed},
+	})
+}

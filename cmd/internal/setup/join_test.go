@@ -1,0 +1,61 @@
+package setup
+
+import (
+	"bytes"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/clitest"
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+func TestKeepConfigKeepsWhatIsThere(t *testing.T) {
+	dir := t.TempDir()
+	c := config.Default()
+	c.Name, c.Gossip.Listen = "node-b", "127.0.0.1:0"
+	if made, err := keepConfig(dir, c); !made || err != nil {
+		t.Fatal(made, err)
+	}
+	loaded, err := config.Load(dir, func(string) string { return "" }, nil)
+	if err != nil || loaded.Config.Name != "node-b" || loaded.Config.Gossip.Listen != "127.0.0.1:0" {
+		t.Errorf("%+v, %v", loaded.Config, err)
+	}
+	c.Name = "other"
+	if made, err := keepConfig(dir, c); made || err != nil {
+		t.Fatal(made, err)
+	}
+	if files, err := os.ReadDir(dir); err != nil || len(files) != 1 {
+		t.Errorf("%v, %v: want one file", files, err)
+	}
+	if loaded, err := config.Load(dir, func(string) string { return "" }, nil); err != nil || loaded.Config.Name != "node-b" {
+		t.Errorf("the file was written over: %+v, %v", loaded.Config, err)
+	}
+}
+
+func TestDialBackHint(t *testing.T) {
+	const old = "check the gossip port and --advertise"
+	for name, c := range map[string]struct {
+		environ []string
+		running *adminpb.RelayStatus
+		want    string
+	}{
+		"default":           {nil, nil, "g2g serve will look for a relay"},
+		"disabled":          {[]string{"G2G_RELAY_USE=none"}, nil, old},
+		"running":           {nil, &adminpb.RelayStatus{Use: []string{"auto"}}, "the node will look for a relay"},
+		"running, disabled": {nil, &adminpb.RelayStatus{}, old},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := clitest.FakePicture()
+			s.Self.Relay = c.running
+			var out bytes.Buffer
+			a := cli.NewApp(strings.NewReader(""), &out, &out, c.environ)
+			a.DirFlag = clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{s}}).Dir
+			hintDialBack(t.Context(), a, api.JoinedView{Warning: "timeout", Running: c.running != nil}, joinOptions{dir: a.DirFlag})
+			clitest.WantContains(t, out.String(), c.want)
+		})
+	}
+}

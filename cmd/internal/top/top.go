@@ -1,0 +1,213 @@
+// Package top implements g2g top: its flags, recordings and text output. It draws nothing, which is
+// the job of package tui, and the dashboard's actions belong to the packages of their commands.
+package top
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/term"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/complete"
+	"github.com/g2g-net/g2g/cmd/internal/peerfilter"
+	"github.com/g2g-net/g2g/node/text"
+	"github.com/g2g-net/g2g/tui"
+)
+
+// topFlags are how a dashboard is shown.
+type topFlags struct {
+	once           bool
+	batch          bool
+	n              int
+	record, replay string
+	actions        bool
+	interval       time.Duration
+	theme          string
+	ascii, mouse   bool
+	size           string
+	view, filter   string
+}
+
+// NewCommand returns the top command.
+func NewCommand(a *cli.App, connect api.Connect) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "top",
+		Short: "Open a live dashboard of the network",
+		Long: `Opens a terminal dashboard that shows the network as this node sees it. The overview has the
+latency groups, the query order and each peer's signature staleness, below a summary of what is
+wrong. Keys 2 to 5 open the views for a peer, events, services and tokens. Press ? for all keys.
+
+Press < and > to step through the last ten minutes of history. If the node stops, the dashboard
+keeps the last data on screen and reconnects when the node returns.
+
+The dashboard is read-only by default. With --allow-actions, you can ping, evict, vouch for and
+forget peers, issue and revoke tokens, edit this node's tags and rotate its certificate. Every
+change needs confirmation, and shows the equivalent g2g command.
+
+Use --record to save a session to a file and --replay to view it later without a running node.
+Without a terminal, the command exits with status 2 unless you pass --once or --batch.`,
+		Example: `  g2g top
+  g2g top --once                          # print one screen as text
+  g2g top --once --view services
+  g2g top --filter tag:zone=eu --allow-actions
+  g2g top --record trouble.jsonl          # record the session
+  g2g top --replay trouble.jsonl`,
+		Args: cli.ExactArgs(0),
+	}
+	f := &topFlags{}
+	c.Flags().BoolVar(&f.once, "once", false, "print one screen as text and exit")
+	c.Flags().BoolVar(&f.batch, "batch", false, "print one screen as text per interval")
+	c.Flags().IntVarP(&f.n, "screens", "n", 1, "number of screens to print with --batch")
+	c.Flags().StringVar(&f.record, "record", "", "record the session to this file, which must not already exist")
+	c.Flags().StringVar(&f.replay, "replay", "", "replay this recording instead of connecting to a node")
+	c.Flags().BoolVar(&f.actions, "allow-actions", false,
+		"enable the keys that change the node or the network, such as evict")
+	cli.DurationFlag(c, &f.interval, "interval", time.Second, "minimum time between updates (at least 200ms)")
+	c.Flags().StringVar(&f.theme, "theme", "auto", "color theme: "+strings.Join(tui.Themes, "|"))
+	c.Flags().BoolVar(&f.ascii, "ascii", false, "draw with ASCII characters only")
+	c.Flags().BoolVar(&f.mouse, "mouse", false, "enable mouse clicks and scrolling")
+	c.Flags().StringVar(&f.size, "size", "", "size of text output as WIDTHxHEIGHT (default: the terminal size, or 120x36)")
+	cli.MustComplete(c, "theme", cobra.FixedCompletions(tui.Themes, cobra.ShellCompDirectiveNoFileComp))
+	c.Flags().StringVar(&f.view, "view", tui.Views[0], "view to open: "+strings.Join(tui.Views, "|"))
+	c.Flags().StringVarP(&f.filter, "filter", "f", "", "initial filter, as typed after /")
+	cli.MustComplete(c, "view", cobra.FixedCompletions(tui.Views, cobra.ShellCompDirectiveNoFileComp))
+	cli.MustComplete(c, "filter", complete.Filter(a))
+	c.RunE = func(c *cobra.Command, _ []string) error { return top(c.Context(), a, f, connect) }
+	return c
+}
+
+// check says what does not go together.
+func (f *topFlags) check() error {
+	switch {
+	case f.n < 1:
+		return cli.WrongUsage(fmt.Sprintf("invalid -n %d: must be at least 1", f.n), "")
+	case f.n > 1 && !f.batch:
+		return cli.WrongUsage("-n requires --batch", fmt.Sprintf("try g2g top --batch -n %d", f.n))
+	case f.interval < 200*time.Millisecond:
+		return cli.WrongUsage(fmt.Sprintf("invalid --interval %s: must be at least 200ms", f.interval), "")
+	case f.record != "" && f.replay != "":
+		return cli.WrongUsage("--record and --replay cannot be used together", "")
+	case !slices.Contains(tui.Themes, f.theme):
+		return cli.WrongUsage(fmt.Sprintf("unknown theme %q", f.theme), "valid themes: "+strings.Join(tui.Themes, ", "))
+	case !slices.Contains(tui.Views, f.view):
+		return cli.WrongChoice("view", f.view, tui.Views)
+	case f.actions && (f.replay != "" || f.once || f.batch):
+		return cli.WrongUsage("--allow-actions cannot be used with --replay, --once or --batch", "")
+	}
+	return nil
+}
+
+func top(ctx context.Context, a *cli.App, f *topFlags, connect api.Connect) error {
+	if err := f.check(); err != nil {
+		return err
+	}
+	text := f.once || f.batch
+	if !text && !a.Interactive() {
+		return cli.WrongUsage("the dashboard needs a terminal",
+			"use g2g top --once for text output; in scripts, use g2g peers -o json or g2g status -o json")
+	}
+	opt := tui.Options{
+		In: a.In, Out: a.Out, Interval: f.interval, Theme: f.theme, ASCII: f.ascii || a.ASCII(), Mouse: f.mouse, AllowActions: f.actions,
+		View: f.view, Filter: f.filter, ParseFilter: peerfilter.ForDashboard,
+	}
+	if err := topSource(a, &opt, f, connect); err != nil {
+		return err
+	}
+	if f.record != "" {
+		file, err := os.OpenFile(f.record, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+		if err != nil {
+			return fmt.Errorf("record: %w", err)
+		}
+		defer file.Close() // each write was looked at
+		opt.Record = file
+	}
+	if !text {
+		return tui.Run(ctx, opt)
+	}
+	size, err := textSize(a, f.size)
+	if err != nil {
+		return err
+	}
+	if !a.Screen && f.theme == "auto" {
+		opt.Theme = "none"
+	}
+	err = tui.Batch(ctx, opt, size, f.n)
+	if ctx.Err() == nil && (status.Code(err) == codes.DeadlineExceeded || errors.Is(err, context.DeadlineExceeded)) {
+		return api.TimeoutError(opt.Name)
+	}
+	return err
+}
+
+// topSource is what the dashboard shows: the node in the folder, or a recording.
+func topSource(a *cli.App, opt *tui.Options, f *topFlags, connect api.Connect) error {
+	if f.replay != "" {
+		opt.Name = f.replay
+		var err error
+		if opt.Replay, err = tui.ReadRecording(f.replay, openText(f.replay)); err == nil && opt.Replay.Cut {
+			a.Note("skipped the last line of %s because it is truncated", f.replay)
+		}
+		return err
+	}
+	dir, err := a.Dir()
+	if err != nil {
+		return err
+	}
+	if a.DirFlag != "" {
+		opt.Dir = cli.ShellWord(dir)
+	}
+	connect(opt, dir)
+	return nil
+}
+
+// openText opens a text file as people and their programs save them.
+func openText(path string) func() (io.ReadCloser, error) {
+	return func() (io.ReadCloser, error) {
+		file, err := os.Open(path)
+		if err != nil {
+			return nil, fmt.Errorf("replay: %w", err)
+		}
+		return struct {
+			io.Reader
+			io.Closer
+		}{text.NewReader(file), file}, nil
+	}
+}
+
+// textSize is that of a screen which is printed.
+func textSize(a *cli.App, asked string) (tui.Size, error) {
+	const usual, most = "120x36", 1000
+	if asked == "" {
+		if w, h, ok := screenSize(a.Out); ok && a.Screen {
+			return tui.Size{Width: w, Height: h - 1}, nil // the prompt has a line
+		}
+		asked = usual
+	}
+	w, h, ok := strings.Cut(asked, "x")
+	width, err1 := strconv.Atoi(w)
+	height, err2 := strconv.Atoi(h)
+	if !ok || err1 != nil || err2 != nil || width < 1 || height < 1 || width > most || height > most {
+		return tui.Size{}, cli.WrongUsage(fmt.Sprintf("invalid --size %q: expected WIDTHxHEIGHT", asked), "try --size "+usual)
+	}
+	return tui.Size{Width: width, Height: height}, nil
+}
+
+func screenSize(out io.Writer) (w, h int, ok bool) {
+	file, isFile := out.(*os.File)
+	if !isFile {
+		return 0, 0, false
+	}
+	w, h, err := term.GetSize(int(file.Fd()))
+	return w, h, err == nil && w > 0 && h > 1
+}
