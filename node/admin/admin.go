@@ -1,6 +1,10 @@
 // Package admin serves a node's admin API on a Unix socket in its data directory. The g2g commands
 // and local programs use this API to inspect and control a running node. Requests for the node's
 // state are answered from immutable snapshots.
+//
+// The package owns the socket, the validation of requests, the conversion to protobuf messages, the
+// event ring and the recent history of peers. It must not make protocol decisions or change a
+// node's state except through [Node].
 package admin
 
 import (
@@ -28,14 +32,14 @@ var (
 	ErrNoTag       = errors.New("no such tag")
 )
 
-// Node is the running node as admin sees it. Every method may be called from many goroutines at once.
+// Node is what the admin API needs from a running node. It must be safe for concurrent use.
 type Node interface {
 	Picture(ctx context.Context) (Picture, error)
-	// Turn grows whenever something may have changed. It is cheap.
+	// Turn returns a counter that increases whenever the state may have changed. It is cheap.
 	Turn() uint64
-	// Nominate fills the request's addresses where they are empty.
+	// Nominate issues a token. It uses the node's addresses if the request has none.
 	Nominate(ctx context.Context, req gossip.NominateRequest) (pki.Token, pki.Nomination, error)
-	// Revoke takes a token ID or an unambiguous prefix of one.
+	// Revoke revokes a token, given its ID or an unambiguous prefix of it.
 	Revoke(ctx context.Context, id string) (pki.Nomination, error)
 	// Rule evicts a member or a token, or vouches for a member.
 	Rule(ctx context.Context, req RuleRequest) (Ruled, error)
@@ -43,36 +47,36 @@ type Node interface {
 	Admissions(ctx context.Context, peer string) (Admissions, error)
 	// Audit reports the effect of each revocation record. With verify, it also asks other members.
 	Audit(ctx context.Context, verify bool) (access.Audit, error)
-	// Join asks at the address instead of the token's, unless it is empty.
+	// Join joins a network. If at is set, it replaces the token's addresses.
 	Join(ctx context.Context, token pki.Token, at string) (Joined, error)
-	// Found founds a network of this name, or of the node's where it is empty.
+	// Found creates a network. An empty network name defaults to the node's name.
 	Found(ctx context.Context, network string) (Founded, error)
-	// Rotate renews the leaf; with revoke older ones are refused everywhere.
+	// Rotate renews the certificate. With revoke, all members reject the older ones.
 	Rotate(ctx context.Context, revoke bool) (Rotated, error)
-	// Ping tells of count round trips to a peer, one after the other, until tell fails.
-	Ping(ctx context.Context, peer pki.ID, count int, tell func(time.Duration, error) error) error
-	// Query asks the network by the fan-out.
+	// Ping measures count round trips in sequence and reports each one. It stops if report fails.
+	Ping(ctx context.Context, peer pki.ID, count int, report func(time.Duration, error) error) error
+	// Query sends a query across the network and collects the answers.
 	Query(ctx context.Context, q fanout.Query) (fanout.Result, error)
 	// Find looks up a peer, or a service if peer is empty, and adds what it finds to the view.
 	Find(ctx context.Context, peer string, service pki.Selector) error
 	// Members lists the members of the whole network that match peer, if it is set, and the tags.
 	Members(ctx context.Context, peer string, tags map[string]string) (Members, error)
-	// Services lists the shared addresses; AddService and RemoveService change this node's.
+	// Services lists the known seed addresses. AddService and RemoveService change this node's own.
 	Services(ctx context.Context) ([]gossip.Service, error)
 	AddService(ctx context.Context, address string) error
 	RemoveService(ctx context.Context, address string) error
-	// Counters tells how much of what the node did since it started, in a fixed order.
+	// Counters returns the node's cumulative counters in a fixed order.
 	Counters() []Counter
 	// PublishWithHash publishes an application's data signature and content hash (0 for none).
 	PublishWithHash(ctx context.Context, mean, histogram []float64, count, hash uint64) (sequence uint64, err error)
-	// ShowSignature asks a peer, or takes this node's own for the zero ID.
+	// ShowSignature fetches a peer's data signature, or returns this node's for the zero ID.
 	ShowSignature(ctx context.Context, id pki.ID) (Signature, error)
-	// LoadData takes batches of samples from next until it says that there are no more: then all count. An error of next's, or a sample
-	// that is refused, changes nothing.
+	// LoadData reads batches of samples until next reports no more, then commits them all. If next
+	// fails or a sample is rejected, nothing changes.
 	LoadData(ctx context.Context, next func() (samples [][]float32, more bool, err error)) (Loaded, error)
-	// ReplaceData is LoadData, and removes the samples that next did not give.
+	// ReplaceData is like LoadData, but also removes the samples that next did not return.
 	ReplaceData(ctx context.Context, next func() (samples [][]float32, more bool, err error)) (Loaded, error)
-	// ClearData deletes the samples that were loaded here, or with received drops those of peers.
+	// ClearData deletes the samples loaded on this node or, with received, those from peers.
 	ClearData(ctx context.Context, received bool) (removed int, err error)
 	// PreviewData returns what LoadData or ReplaceData would do.
 	PreviewData(ctx context.Context, replace bool, next func() (samples [][]float32, more bool, err error)) (Loaded, error)
@@ -82,15 +86,15 @@ type Node interface {
 	DataStat(ctx context.Context) (DataStat, error)
 	// DataSettings returns signature.source and data.rate.
 	DataSettings() (source string, bytesPerSecond uint64)
-	// DrawData draws at most n different samples at random.
+	// DrawData returns at most n distinct random samples.
 	DrawData(ctx context.Context, n int) ([][]float32, error)
-	// ChangeTags changes this node's tags, in one change, and gives all that it has then.
+	// ChangeTags changes this node's tags atomically and returns the resulting tags.
 	ChangeTags(ctx context.Context, set map[string]string, remove []string) ([]Tag, error)
-	// Broadcast tells a small named message to all members.
+	// Broadcast sends a small named message to all members.
 	Broadcast(ctx context.Context, name string, payload []byte) error
 	// Backup writes an archive of the data directory to w.
 	Backup(ctx context.Context, w io.Writer, skipSamples bool) error
-	// Attach has the node exchange a program's data until detach.
+	// Attach replicates an application's data until detach is called.
 	Attach(items Items) (detach func(), err error)
 	// Config returns the settings in effect.
 	Config() Config
@@ -100,7 +104,7 @@ type Node interface {
 	Forget(ctx context.Context, peers []pki.ID) (Forgotten, error)
 	// JoinRetry returns why a join in progress is being retried, or nil.
 	JoinRetry() error
-	// Leave returns when goodbye was said. The node stops afterwards.
+	// Leave returns once the node has announced that it is leaving. The node then stops.
 	Leave(ctx context.Context) error
 }
 

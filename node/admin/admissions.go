@@ -9,7 +9,7 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// admissionsPerMessage keeps a part of a list of admissions below MaxMessage.
+// admissionsPerMessage keeps each message of an Admissions stream below MaxMessage.
 const admissionsPerMessage = 4096
 
 // Admissions lists the members that some node has a record of.

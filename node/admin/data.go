@@ -12,10 +12,10 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// maxDrawn bounds the samples of one request.
+// maxDrawn limits the samples in one DrawData request.
 const maxDrawn = 1000
 
-// ShowSignature gives a node's signature in full.
+// ShowSignature returns a node's full data signature.
 func (s *service) ShowSignature(ctx context.Context, pb *adminpb.ShowSignatureRequest) (*adminpb.ShowSignatureResponse, error) {
 	var id pki.ID
 	if pb.GetPeer() != "" {
@@ -29,7 +29,7 @@ func (s *service) ShowSignature(ctx context.Context, pb *adminpb.ShowSignatureRe
 		return nil, err
 	}
 	resp := &adminpb.ShowSignatureResponse{
-		Id: sig.ID.String(), Name: sig.Name, Sequence: sig.Sequence, AgeMs: span(sig.Age), Count: sig.Count, Dimension: count(sig.Dimension),
+		Id: sig.ID.String(), Name: sig.Name, Sequence: sig.Sequence, AgeMs: millis(sig.Age), Count: sig.Count, Dimension: count(sig.Dimension),
 		Mean: sig.Mean, Histogram: sig.Histogram, Short: sig.IsShort(), Published: sig.Published,
 	}
 	if sig.Comparable {
@@ -47,12 +47,12 @@ func (s *service) PublishSignature(ctx context.Context, pb *adminpb.PublishSigna
 	return &adminpb.PublishSignatureResponse{Sequence: sequence, Hash: pb.GetHash()}, nil
 }
 
-// errCut is a load whose stream ends without a commit.
-var errCut = errors.New("load data: the stream ended without a commit, so nothing was loaded")
+// errNoCommit reports a load whose stream ended without a commit.
+var errNoCommit = errors.New("load data: the stream ended without a commit, so nothing was loaded")
 
-func cut(err error) error {
+func loadStreamError(err error) error {
 	if errors.Is(err, io.EOF) {
-		return invalid{errCut}
+		return invalid{errNoCommit}
 	}
 	return err
 }
@@ -62,7 +62,7 @@ type (
 	nextBatch  = func() (samples [][]float32, more bool, err error)
 )
 
-// LoadData takes a stream of samples.
+// LoadData loads a stream of samples.
 func (s *service) LoadData(stream loadStream) error {
 	return receiveSamples(stream, func(ctx context.Context, replace bool, next nextBatch) (Loaded, error) {
 		if replace {
@@ -72,7 +72,7 @@ func (s *service) LoadData(stream loadStream) error {
 	})
 }
 
-// PreviewData is LoadData without the effect.
+// PreviewData reports what LoadData would do.
 func (s *service) PreviewData(stream loadStream) error {
 	return receiveSamples(stream, s.node.PreviewData)
 }
@@ -80,7 +80,7 @@ func (s *service) PreviewData(stream loadStream) error {
 func receiveSamples(stream loadStream, load func(ctx context.Context, replace bool, next nextBatch) (Loaded, error)) error {
 	first, err := stream.Recv()
 	if err != nil {
-		return cut(err)
+		return loadStreamError(err)
 	}
 	done := false
 	loaded, err := load(stream.Context(), first.GetReplace(), func() (samples [][]float32, more bool, err error) {
@@ -90,7 +90,7 @@ func receiveSamples(stream loadStream, load func(ctx context.Context, replace bo
 		pb := first
 		if first = nil; pb == nil {
 			if pb, err = stream.Recv(); err != nil {
-				return nil, false, cut(err)
+				return nil, false, loadStreamError(err)
 			}
 		}
 		done = pb.GetCommit()
@@ -156,7 +156,7 @@ func (s *service) DataOrigins(_ *adminpb.DataOriginsRequest, stream grpc.ServerS
 	return err
 }
 
-// DataStat tells how much data there is.
+// DataStat reports how much data the node stores.
 func (s *service) DataStat(ctx context.Context, _ *adminpb.DataStatRequest) (*adminpb.DataStatResponse, error) {
 	stat, err := s.node.DataStat(ctx)
 	if err != nil {

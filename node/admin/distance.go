@@ -16,7 +16,7 @@ func groupsOf(groups []gossip.Group) []*adminpb.Group {
 	for i, g := range groups {
 		out[i] = &adminpb.Group{Letter: g.Letter, LabelMs: g.Label}
 		for _, m := range g.Members {
-			out[i].Members = append(out[i].Members, &adminpb.Member{Id: m.ID.String(), Name: m.Name, LatencyMs: fraction(m.Distance)})
+			out[i].Members = append(out[i].Members, &adminpb.Member{Id: m.ID.String(), Name: m.Name, LatencyMs: floatMillis(m.Distance)})
 		}
 	}
 	return out
@@ -27,7 +27,7 @@ func orderOf(places []gossip.Place) []*adminpb.Place {
 	for i, p := range places {
 		out[i] = &adminpb.Place{
 			Position: count(i + 1), Id: p.ID.String(), Name: p.Name, Group: p.Group, GroupLabelMs: p.GroupLabel,
-			LatencyMs: fraction(p.Distance),
+			LatencyMs: floatMillis(p.Distance),
 		}
 		if len(p.Addresses) > 0 {
 			out[i].Address = p.Addresses[0]
@@ -36,7 +36,7 @@ func orderOf(places []gossip.Place) []*adminpb.Place {
 	return out
 }
 
-// Why gives what stands behind a peer's place.
+// Why returns the measurements behind a peer's state and its position in the query order.
 func (s *service) Why(ctx context.Context, pb *adminpb.WhyRequest) (*adminpb.WhyResponse, error) {
 	id, err := pki.ParseID(pb.GetPeer())
 	if err != nil {
@@ -57,15 +57,15 @@ func (s *service) Why(ctx context.Context, pb *adminpb.WhyRequest) (*adminpb.Why
 }
 
 func whyOf(p Picture, peer gossip.Peer) *adminpb.WhyResponse {
-	out := &adminpb.WhyResponse{CountsMs: span(peer.Path.Counts), Floor: p.Gossip.Floor}
+	out := &adminpb.WhyResponse{CountsMs: millis(peer.Path.Counts), Floor: p.Gossip.Floor}
 	if v := peer.Verdict; v != nil {
 		out.Verdict = &adminpb.Verdict{
-			TimeMs: milli(v.At), Cause: string(v.Cause), AgeMs: span(v.Age), LimitMs: span(v.Limit), OwnMs: span(v.Own),
+			TimeMs: unixMillis(v.At), Cause: string(v.Cause), AgeMs: millis(v.Age), LimitMs: millis(v.Limit), OwnMs: millis(v.Own),
 			Failures: count(v.Failures), Witnesses: count(v.Witnesses),
 		}
 	}
 	for _, sample := range peer.Path.Samples {
-		out.RoundTrips = append(out.RoundTrips, &adminpb.RoundTrip{AgeMs: span(p.Now.Sub(sample.At)), RttUs: sample.RTT.Microseconds()})
+		out.RoundTrips = append(out.RoundTrips, &adminpb.RoundTrip{AgeMs: millis(p.Now.Sub(sample.At)), RttUs: sample.RTT.Microseconds()})
 	}
 	return out
 }

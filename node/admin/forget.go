@@ -50,10 +50,10 @@ func (s *service) Forget(ctx context.Context, pb *adminpb.ForgetRequest) (*admin
 		Forgot: count(f.Forgot), Unlisted: count(f.Unlisted), FailedCount: count(len(f.Failed)),
 		Coverage: f.Coverage.String(), Clients: f.Clients,
 	}
-	room := MaxMessage / 2
+	remaining := MaxMessage / 2
 	for _, h := range f.Failed {
 		member := &adminpb.QueryMember{Id: h.ID.String(), Name: h.Name, Reason: utf8Of(h.Reason)}
-		if room -= proto.Size(member); room < 0 {
+		if remaining -= proto.Size(member); remaining < 0 {
 			break
 		}
 		resp.Failed = append(resp.Failed, member)

@@ -11,9 +11,10 @@ import (
 )
 
 const (
-	// HistorySize is how many samples of each peer a node keeps, so that a watcher sees the last minute at once.
+	// HistorySize is the number of samples kept per peer, so that a new watcher can show the last
+	// minute immediately.
 	HistorySize = 60
-	// historyStep is the time between two of them.
+	// historyStep is the time between samples.
 	historyStep = time.Second
 )
 
@@ -25,34 +26,35 @@ const (
 	quantities
 )
 
-// series is the samples of one quantity, those of slot n at n%HistorySize.
+// A series holds the samples of one quantity. Slot n is at index n%HistorySize.
 type series [HistorySize]float32
 
 var missing = float32(math.NaN())
 
-// A History is the last samples of the peers. A slot is Unix time by historyStep.
+// A History holds recent samples of each peer, one per slot. A slot is Unix time divided by
+// historyStep. It is safe for concurrent use. Invariants:
 //
-//  1. Slots from last-filled+1 to last hold samples, or NaN where one was missed or nothing was known.
-//  2. Who is not in the newest sample is forgotten, so peers holds no more than a sample. It is ordered by ID.
+//  1. Slots last-filled+1 through last hold samples, with NaN for a missed or unknown value.
+//  2. peers holds only the peers in the newest sample, sorted by ID.
 type History struct {
 	mu     sync.Mutex
 	last   int64
 	filled int
 	mean   series
-	peers  []pastOf
-	spare  []pastOf // room for the next peers
+	peers  []peerHistory
+	spare  []peerHistory // buffer that Add reuses for the next value of peers
 }
 
-// pastOf is the samples of one peer.
-type pastOf struct {
+// A peerHistory holds the samples of one peer.
+type peerHistory struct {
 	id pki.ID
 	of *[quantities]series
 }
 
-// NewHistory makes one that is empty.
+// NewHistory returns an empty History.
 func NewHistory() *History { return &History{} }
 
-// Due tells whether there is no sample of now yet.
+// Due reports whether the slot that contains now still needs a sample.
 func (h *History) Due(now time.Time) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -61,26 +63,27 @@ func (h *History) Due(now time.Time) bool {
 
 func slotOf(now time.Time) int64 { return now.UnixMilli() / historyStep.Milliseconds() }
 
-// Add takes a sample, ordered by ID. It is one walk: each second it goes over all that a node knows.
+// Add records readings, which must be sorted by ID. It merges them in a single pass, because it
+// runs every second on all known peers.
 func (h *History) Add(now time.Time, readings []gossip.Reading) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	at := h.turn(slotOf(now))
+	at := h.advance(slotOf(now))
 	h.mean[at] = meanOf(readings)
 	known, peers := h.peers, h.spare[:0]
 	for _, r := range readings {
 		for len(known) > 0 && known[0].id.Compare(r.ID) < 0 {
 			known = known[1:]
 		}
-		p := pastOf{id: r.ID}
+		p := peerHistory{id: r.ID}
 		if len(known) > 0 && known[0].id == r.ID {
 			p.of = known[0].of
 		} else {
-			p.of = newPast()
+			p.of = newPeerSeries()
 		}
-		p.of[ages][at], p.of[latencies][at], p.of[distances][at] = float32(span(r.Age)), missing, missing
+		p.of[ages][at], p.of[latencies][at], p.of[distances][at] = float32(millis(r.Age)), missing, missing
 		if r.Latency > 0 {
-			p.of[latencies][at] = float32(fraction(r.Latency))
+			p.of[latencies][at] = float32(floatMillis(r.Latency))
 		}
 		if r.Comparable {
 			p.of[distances][at] = float32(r.Distance)
@@ -91,7 +94,7 @@ func (h *History) Add(now time.Time, readings []gossip.Reading) {
 	h.peers, h.spare = peers, h.peers
 }
 
-func newPast() *[quantities]series {
+func newPeerSeries() *[quantities]series {
 	of := &[quantities]series{}
 	for q := range of {
 		for i := range of[q] {
@@ -101,7 +104,7 @@ func newPast() *[quantities]series {
 	return of
 }
 
-// meanOf is the mean distance of the peers that are neither dead nor gone.
+// meanOf returns the mean divergence of the peers that are neither dead nor left.
 func meanOf(readings []gossip.Reading) float32 {
 	mean, n := 0.0, 0
 	for _, r := range readings {
@@ -115,8 +118,9 @@ func meanOf(readings []gossip.Reading) float32 {
 	return float32(mean / float64(n))
 }
 
-// turn goes on to a slot and returns its place, which is to be filled. Slots between are missing; a clock that was set back begins anew.
-func (h *History) turn(slot int64) int {
+// advance moves to slot and returns the index for the caller to fill. It marks skipped slots as
+// missing, and starts over if the clock was set back.
+func (h *History) advance(slot int64) int {
 	if h.filled == 0 || slot < h.last || slot-h.last >= HistorySize {
 		h.last, h.filled = slot-1, 0
 	}
@@ -134,8 +138,8 @@ func (h *History) turn(slot int64) int {
 	return int(h.last % HistorySize)
 }
 
-// past is up to n samples of each peer, oldest first.
-func (h *History) past(n int) *adminpb.History {
+// recent returns up to n samples of each peer, oldest first.
+func (h *History) recent(n int) *adminpb.History {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	out := &adminpb.History{StepMs: historyStep.Milliseconds()}

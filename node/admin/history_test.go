@@ -61,7 +61,7 @@ func TestHistoryHasGaps(t *testing.T) {
 	h, all, now := NewHistory(), readingsOf(p), p.Now
 	h.Add(now, all)
 	h.Add(now.Add(3*time.Second), all[1:])
-	past := h.past(HistorySize)
+	past := h.recent(HistorySize)
 	if len(past.GetMeanDistance()) != 4 || len(past.GetPeers()) != len(all)-1 {
 		t.Fatalf("after four slots: %v", past)
 	}
@@ -71,7 +71,7 @@ func TestHistoryHasGaps(t *testing.T) {
 			t.Errorf("%s: ages %v", of.GetId(), a)
 		}
 	}
-	if h.Add(now.Add(-time.Hour), all); len(h.past(HistorySize).GetMeanDistance()) != 1 {
+	if h.Add(now.Add(-time.Hour), all); len(h.recent(HistorySize).GetMeanDistance()) != 1 {
 		t.Error("a clock that was set back begins a new history")
 	}
 }
@@ -101,7 +101,7 @@ func TestMeanIsOverThoseWhoCount(t *testing.T) {
 		{ID: pki.ID{1}, Distance: 2, Comparable: true, Counts: true}, {ID: pki.ID{2}, Distance: 4, Comparable: true, Counts: true},
 		{ID: pki.ID{3}, Distance: 100, Comparable: true}, {ID: pki.ID{4}, Counts: true},
 	})
-	past := h.past(1)
+	past := h.recent(1)
 	if past.GetMeanDistance()[0] != 3 || len(past.GetPeers()) != 4 {
 		t.Errorf("%v", past)
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// Items has a program in any language exchange its data, until it closes the stream.
+// Items replicates the data of an application in any language until it closes the stream.
 func (s *service) Items(stream grpc.BidiStreamingServer[adminpb.ItemsAnswer, adminpb.ItemsTask]) error {
 	if first, err := stream.Recv(); err != nil || first.GetNumber() != 0 {
 		return errors.Join(err, invalidf("items: the first message must have number 0"))
@@ -24,7 +24,7 @@ func (s *service) Items(stream grpc.BidiStreamingServer[adminpb.ItemsAnswer, adm
 	}
 	defer detach()
 	ended := make(chan error, 1)
-	go func() { ended <- p.read() }() // it ends with the stream
+	go func() { ended <- p.read() }() // returns when the stream ends
 	select {
 	case err := <-ended:
 		return err
@@ -33,11 +33,11 @@ func (s *service) Items(stream grpc.BidiStreamingServer[adminpb.ItemsAnswer, adm
 	}
 }
 
-// remoteItems are those of a program behind a stream.
+// remoteItems implements [Items] by forwarding each call to an application over a stream.
 type remoteItems struct {
 	stream grpc.BidiStreamingServer[adminpb.ItemsAnswer, adminpb.ItemsTask]
 
-	sending sync.Mutex // the stream's: one message at a time
+	sending sync.Mutex // serializes stream.Send
 
 	mu   sync.Mutex
 	last uint64
@@ -48,7 +48,7 @@ func (p *remoteItems) read() error {
 	for {
 		answer, err := p.stream.Recv()
 		if err != nil {
-			return nil //nolint:nilerr // the program has gone
+			return nil //nolint:nilerr // the application disconnected
 		}
 		p.mu.Lock()
 		to := p.open[answer.GetNumber()]
@@ -60,7 +60,7 @@ func (p *remoteItems) read() error {
 	}
 }
 
-// send gives the program a task. The answer comes by the channel, unless none is wanted.
+// send sends a task to the application. Its answer arrives on answered, unless that is nil.
 func (p *remoteItems) send(task *adminpb.ItemsTask, answered chan *adminpb.ItemsAnswer) error {
 	p.mu.Lock()
 	p.last++
@@ -100,25 +100,25 @@ func (p *remoteItems) ask(ctx context.Context, task *adminpb.ItemsTask) (*adminp
 	}
 }
 
-// Have asks the program.
+// Have implements [Items].
 func (p *remoteItems) Have(ctx context.Context, from pki.ID) ([]byte, error) {
 	answer, err := p.ask(ctx, &adminpb.ItemsTask{Call: "have", Peer: from.String()})
 	return answer.GetHave(), err
 }
 
-// Offer asks the program.
-func (p *remoteItems) Offer(ctx context.Context, to pki.ID, have []byte, room int) ([][]byte, error) {
-	answer, err := p.ask(ctx, &adminpb.ItemsTask{Call: "offer", Peer: to.String(), Have: have, Room: count(room)})
+// Offer implements [Items].
+func (p *remoteItems) Offer(ctx context.Context, to pki.ID, have []byte, capacity int) ([][]byte, error) {
+	answer, err := p.ask(ctx, &adminpb.ItemsTask{Call: "offer", Peer: to.String(), Have: have, Room: count(capacity)})
 	return answer.GetItems(), err
 }
 
-// Accept asks the program.
+// Accept implements [Items].
 func (p *remoteItems) Accept(ctx context.Context, from pki.ID, items [][]byte) (int, error) {
 	answer, err := p.ask(ctx, &adminpb.ItemsTask{Call: "accept", Peer: from.String(), Items: items})
 	return int(answer.GetFresh()), err
 }
 
-// Accepted tells the program.
+// Accepted implements [Items]. It does not wait for an answer.
 func (p *remoteItems) Accepted(to pki.ID, items [][]byte) {
-	_ = p.send(&adminpb.ItemsTask{Call: "accepted", Peer: to.String(), Items: items}, nil) // a program that has gone needs no word
+	_ = p.send(&adminpb.ItemsTask{Call: "accepted", Peer: to.String(), Items: items}, nil) // fails only if the application disconnected
 }

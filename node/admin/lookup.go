@@ -16,7 +16,7 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// peersPerMessage keeps a part of a member list below MaxMessage, even with the largest records.
+// peersPerMessage keeps a Members message below MaxMessage, even with the largest records.
 const peersPerMessage = 128
 
 // Members is a list of the members of the whole network. See lookup.Listing for its fields.
@@ -73,10 +73,10 @@ func (s *service) Members(pb *adminpb.MembersRequest, stream grpc.ServerStreamin
 			return err
 		}
 	}
-	room := MaxMessage / 2
+	remaining := MaxMessage / 2
 	return stream.Send(&adminpb.MembersResponse{
 		Coverage: members.Coverage.String(), Exhaustive: members.Exhaustive,
-		Missed: membersOf(members.Missed, &room), MissedCount: count(len(members.Missed)),
+		Missed: membersOf(members.Missed, &remaining), MissedCount: count(len(members.Missed)),
 	})
 }
 
@@ -84,11 +84,11 @@ func (s *service) Members(pb *adminpb.MembersRequest, stream grpc.ServerStreamin
 // has more detail.
 func describe(r wire.Record, listed *adminpb.Peer) *adminpb.Peer {
 	if listed.GetState() == r.State.String() && listed.GetContactSequence() == r.Sequence {
-		listed.AgeMs = min(listed.GetAgeMs(), span(r.Age))
+		listed.AgeMs = min(listed.GetAgeMs(), millis(r.Age))
 		return listed
 	}
 	out := &adminpb.Peer{
-		Id: r.ID.String(), Name: r.Name, Mode: r.Mode.String(), State: r.State.String(), AgeMs: span(r.Age),
+		Id: r.ID.String(), Name: r.Name, Mode: r.Mode.String(), State: r.State.String(), AgeMs: millis(r.Age),
 		Addresses: r.Addresses, Serves: r.Serves, Tags: pki.TagMap(r.Tags), Depth: count(r.Depth), ContactSequence: r.Sequence,
 		Offers: offersOf(r.Offers),
 	}

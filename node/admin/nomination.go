@@ -11,7 +11,7 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// names are those of this node and of the peers that it knows.
+// names maps the IDs of this node and its known peers to their names.
 type names map[pki.ID]string
 
 func namesOf(p Picture) names {
@@ -24,7 +24,7 @@ func namesOf(p Picture) names {
 	return n
 }
 
-// all names every ID, those that it does not know by a short form of the ID.
+// all returns the name for each ID, or the short form of the ID if the name is unknown.
 func (n names) all(ids []pki.ID) []string {
 	out := make([]string, len(ids))
 	for i, id := range ids {
@@ -36,7 +36,7 @@ func (n names) all(ids []pki.ID) []string {
 	return out
 }
 
-// tokensOf lists what the picture holds. Where the full table and all its users are over MaxMessage, the users are left out.
+// tokensOf lists the tokens in p. It omits their users if the response would exceed MaxMessage.
 func tokensOf(p Picture, audit access.Audit) *adminpb.TokensResponse {
 	known := names{}
 	maps.Copy(known, audit.Names)

@@ -11,16 +11,16 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// maxPings bounds one request.
+// maxPings limits the pings in one request.
 const maxPings = 1000
 
-// Rotate renews the node's leaf.
+// Rotate renews the node's certificate.
 func (s *service) Rotate(ctx context.Context, pb *adminpb.RotateRequest) (*adminpb.RotateResponse, error) {
 	r, err := s.node.Rotate(ctx, pb.GetRevoke())
 	if err != nil {
 		return nil, err
 	}
-	return &adminpb.RotateResponse{Leaf: leafOf(r.Leaf), MinEpoch: r.MinEpoch, Redialled: count(r.Redialled)}, nil
+	return &adminpb.RotateResponse{Leaf: certificateOf(r.Leaf), MinEpoch: r.MinEpoch, Redialled: count(r.Redialled)}, nil
 }
 
 // Ping measures round trips to a peer.
@@ -34,17 +34,17 @@ func (s *service) Ping(pb *adminpb.PingRequest, stream grpc.ServerStreamingServe
 		return invalidf("ping: count %d exceeds the limit of %d", n, maxPings)
 	}
 	seq := uint32(0)
-	return s.node.Ping(stream.Context(), id, n, func(rtt time.Duration, fault error) error {
+	return s.node.Ping(stream.Context(), id, n, func(rtt time.Duration, err error) error {
 		seq++
 		resp := &adminpb.PingResponse{Seq: seq, RttUs: rtt.Microseconds()}
-		if fault != nil {
-			resp.RttUs, resp.Error, resp.NotMember = 0, utf8Of(fault.Error()), NotMember(fault)
+		if err != nil {
+			resp.RttUs, resp.Error, resp.NotMember = 0, utf8Of(err.Error()), NotMember(err)
 		}
 		return stream.Send(resp)
 	})
 }
 
-// Counters tells how much of what the node did.
+// Counters returns the node's cumulative counters.
 func (s *service) Counters(ctx context.Context, _ *adminpb.CountersRequest) (*adminpb.CountersResponse, error) {
 	p, err := s.node.Picture(ctx)
 	if err != nil {
@@ -57,7 +57,7 @@ func (s *service) Counters(ctx context.Context, _ *adminpb.CountersRequest) (*ad
 	return resp, nil
 }
 
-// Services lists the shared addresses.
+// Services lists the known seed addresses.
 func (s *service) Services(ctx context.Context, _ *adminpb.ServicesRequest) (*adminpb.ServicesResponse, error) {
 	list, err := s.node.Services(ctx)
 	if err != nil {
@@ -66,7 +66,7 @@ func (s *service) Services(ctx context.Context, _ *adminpb.ServicesRequest) (*ad
 	return s.servicesOf(ctx, list), nil
 }
 
-// AddService makes an address one of this node's services.
+// AddService adds a seed address to this node.
 func (s *service) AddService(ctx context.Context, pb *adminpb.AddServiceRequest) (*adminpb.ServicesResponse, error) {
 	if err := pki.CheckAddress(pb.GetAddress()); err != nil {
 		return nil, invalidf("add seed address: %v", err)

@@ -14,7 +14,7 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// Query asks the network by the fan-out.
+// Query sends a query across the network and collects the answers.
 func (s *service) Query(ctx context.Context, pb *adminpb.QueryRequest) (*adminpb.QueryResponse, error) {
 	most := fanout.MaxBudget.Milliseconds()
 	if pb.GetTimeoutMs() < 0 || pb.GetTimeoutMs() > most {
@@ -33,8 +33,8 @@ func (s *service) Query(ctx context.Context, pb *adminpb.QueryRequest) (*adminpb
 	return out, nil
 }
 
-// resultOf converts a result and cuts it to MaxMessage. An answer that does not fit makes the
-// result partial. The lists of members take the room that the answers leave.
+// resultOf converts a result and truncates it to MaxMessage. An answer that does not fit makes the
+// result partial. The lists of members use the space that the answers leave.
 func resultOf(r fanout.Result) *adminpb.QueryResponse {
 	out := &adminpb.QueryResponse{
 		LeftOut: count(r.LeftOut), Asked: count(r.Asked), Seen: count(r.Seen), Failed: count(r.Failed),
@@ -68,17 +68,17 @@ func resultOf(r fanout.Result) *adminpb.QueryResponse {
 	return out
 }
 
-// membersOf converts as many members as fit into *room bytes, and deducts their size.
-func membersOf(members []fanout.Member, room *int) (out []*adminpb.QueryMember) {
+// membersOf converts as many members as fit into *remaining bytes, and deducts their size.
+func membersOf(members []fanout.Member, remaining *int) (out []*adminpb.QueryMember) {
 	const frame = 4
 	for _, m := range members {
 		one := &adminpb.QueryMember{Id: m.ID.String(), Name: m.Name, Reason: m.Reason.String()}
 		size := frame + proto.Size(one)
-		if size > *room {
+		if size > *remaining {
 			break
 		}
 		out = append(out, one)
-		*room -= size
+		*remaining -= size
 	}
 	return out
 }
@@ -88,7 +88,7 @@ func answerOf(a fanout.Answer) *adminpb.QueryAnswer {
 		Id: a.ID.String(), Name: a.Name, Hops: count(a.Hops), ElapsedUs: a.Elapsed.Microseconds(), Body: a.Body, Error: utf8Of(a.Error), Unknown: a.Unknown,
 	}
 	for _, l := range a.Links {
-		out.Links = append(out.Links, &adminpb.QueryLink{IdBegins: l.Peer[:], LatencyMs: fraction(l.Latency)})
+		out.Links = append(out.Links, &adminpb.QueryLink{IdBegins: l.Peer[:], LatencyMs: floatMillis(l.Latency)})
 	}
 	return out
 }

@@ -31,7 +31,7 @@ func relayStatusOf(p Picture) *adminpb.RelayStatus {
 	for _, relay := range r.Relays {
 		out.Relays = append(out.Relays, &adminpb.Relay{
 			Id: relay.ID.String(), Name: relay.Name, Addresses: relay.Addresses, Throttled: relay.Throttled,
-			RegisterAddress: relay.Register, SinceMs: milli(relay.Since),
+			RegisterAddress: relay.Register, SinceMs: unixMillis(relay.Since),
 		})
 	}
 	if len(r.Relays) == 0 {
@@ -50,7 +50,7 @@ func relayingOf(p Picture) *adminpb.Relaying {
 	r := p.Relaying
 	out := &adminpb.Relaying{
 		Connections: count(r.Connections), Bytes: r.Bytes, Rate: r.Rate, Limit: r.Limit,
-		WaitedMs: span(r.Waited), Throttled: r.Throttled, Full: r.Full,
+		WaitedMs: millis(r.Waited), Throttled: r.Throttled, Full: r.Full,
 	}
 	if len(r.Edges) > 0 {
 		out.Members = slices.Sorted(slices.Values(namesOf(p).all(r.Edges)))
@@ -68,7 +68,7 @@ func dialFailuresOf(failures []DialFailure) (out []*adminpb.DialFailure) {
 func dialFailureOf(f DialFailure) *adminpb.DialFailure {
 	return &adminpb.DialFailure{
 		Address: utf8Of(f.Address), Error: utf8Of(f.Error[:min(len(f.Error), maxDialError)]),
-		Relayed: f.Relayed, TimeMs: milli(f.At),
+		Relayed: f.Relayed, TimeMs: unixMillis(f.At),
 	}
 }
 

@@ -9,14 +9,14 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// What a nomination is that says nothing else.
+// Defaults for a NominateRequest.
 const (
 	defaultMode = pki.Server
 	defaultLife = 30 * time.Minute
 	defaultUses = 1
 )
 
-// nominateRequest is the gate of Nominate: what it returns needs no second look.
+// nominateRequest validates a Nominate request and fills in defaults.
 func nominateRequest(pb *adminpb.NominateRequest) (gossip.NominateRequest, error) {
 	fail := func(err error) (gossip.NominateRequest, error) {
 		return gossip.NominateRequest{}, invalidf("nominate: %w", err)
@@ -29,7 +29,7 @@ func nominateRequest(pb *adminpb.NominateRequest) (gossip.NominateRequest, error
 		}
 	}
 	if pb.GetTtlS() != 0 {
-		n.NotAfter = pb.GetTtlS() // seconds from 0, which is the NotBefore here
+		n.NotAfter = pb.GetTtlS() // relative to NotBefore, which is 0 here
 	}
 	if pb.GetUses() != 0 {
 		n.Uses = pb.GetUses()
@@ -68,7 +68,7 @@ func checkAddresses(list []string) error {
 	return nil
 }
 
-// joinRequest is the gate of Join. Its error never quotes the token.
+// joinRequest validates a Join request. Its error never quotes the token.
 func joinRequest(pb *adminpb.JoinRequest) (pki.Token, error) {
 	token, err := pki.ParseToken(pb.GetToken())
 	if err != nil {
@@ -83,10 +83,10 @@ func joinRequest(pb *adminpb.JoinRequest) (pki.Token, error) {
 	return token, nil
 }
 
-// maxSince keeps milliseconds within what a time.Duration holds.
+// maxSince is the largest number of milliseconds that fits in a time.Duration.
 const maxSince = int64(1<<63-1) / int64(time.Millisecond)
 
-// eventsRequest gives the age below which events are wanted; 0 for all.
+// eventsRequest validates an Events request and returns the maximum age of events, or 0 for all.
 func eventsRequest(pb *adminpb.EventsRequest) (time.Duration, error) {
 	if pb.GetSinceMs() < 0 {
 		return 0, invalidf("events: since_ms must not be negative, got %d", pb.GetSinceMs())
@@ -94,7 +94,8 @@ func eventsRequest(pb *adminpb.EventsRequest) (time.Duration, error) {
 	return time.Duration(min(pb.GetSinceMs(), maxSince)) * time.Millisecond, nil
 }
 
-// watchRequest is the gate of Watch: how many samples of the past are wanted, and how long there is between two pictures.
+// watchRequest validates a Watch request. It returns the number of history samples to send and the
+// interval between snapshots.
 func watchRequest(pb *adminpb.WatchRequest) (past int, interval time.Duration, err error) {
 	if pb.GetHistoryMs() < 0 || pb.GetIntervalMs() < 0 {
 		return 0, 0, invalidf("watch: history_ms and interval_ms must not be negative")

@@ -13,9 +13,9 @@ import (
 const (
 	// RingSize is how many of the latest events a node keeps.
 	RingSize = 10_000
-	// MaxDetail bounds an event's detail, in bytes. What is longer is cut.
+	// MaxDetail limits an event's detail, in bytes. A longer one is truncated.
 	MaxDetail = 1 << 10
-	// followBatch is how many events a follower takes from the ring at once.
+	// followBatch is how many events Follow reads from the ring at once.
 	followBatch = 256
 )
 
@@ -29,29 +29,29 @@ type Event struct {
 	Time time.Time
 }
 
-// A Ring keeps the latest RingSize events. Its methods may be called from many goroutines at once.
+// A Ring keeps the latest RingSize events. It is safe for concurrent use. Invariants:
 //
-//  1. events[(seq-1)%RingSize] is the event seq, for the last RingSize of them.
-//  2. Add never waits for a reader: one that is too slow finds that events are gone, and how many.
+//  1. Event seq is at events[(seq-1)%RingSize], if it is one of the latest RingSize.
+//  2. Add never waits for a reader. A slow reader learns how many events it missed.
 type Ring struct {
 	mu     sync.Mutex
 	events []Event
 	last   uint64        // seq of the latest event; 0 for none
-	added  chan struct{} // closed and renewed at each event
+	added  chan struct{} // closed and replaced on each event
 	done   chan struct{} // closed by Close
 	closer sync.Once
 }
 
-// NewRing makes an empty ring.
+// NewRing returns an empty ring.
 func NewRing() *Ring { return &Ring{added: make(chan struct{}), done: make(chan struct{})} }
 
-// Add keeps the notice, in place of the oldest event if the ring is full.
+// Add appends an event, replacing the oldest if the ring is full.
 func (r *Ring) Add(now time.Time, n gossip.Notice) {
 	n.Detail = utf8Of(n.Detail[:min(len(n.Detail), MaxDetail)])
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.last++
-	e := Event{Notice: n, Seq: r.last, Time: now.Round(0)} // by the calendar: a machine may sleep for a night
+	e := Event{Notice: n, Seq: r.last, Time: now.Round(0)} // wall clock only: the monotonic clock stops during suspend
 	if len(r.events) < RingSize {
 		r.events = append(r.events, e)
 	} else {
@@ -61,10 +61,12 @@ func (r *Ring) Add(now time.Time, n gossip.Notice) {
 	r.added = make(chan struct{})
 }
 
-// Close tells that no more events come, which ends the streams of the server. What is kept stays readable.
+// Close signals that no more events will be added, which ends the server's streams. Stored events
+// remain readable.
 func (r *Ring) Close() { r.closer.Do(func() { close(r.done) }) }
 
-// Since gives the events kept that are younger than age at now, oldest first; all of them for an age of 0.
+// Since returns the stored events that are younger than age at now, oldest first. An age of 0
+// selects all of them.
 func (r *Ring) Since(age time.Duration, now time.Time) []Event {
 	oldest, _ := r.bounds()
 	kept, _, _ := r.next(oldest-1, RingSize)
@@ -77,12 +79,13 @@ func (r *Ring) Since(age time.Duration, now time.Time) []Event {
 	return young
 }
 
-// younger judges each event by itself: a clock that was set back leaves their times unordered.
+// younger reports whether e is younger than age. Callers must test every event, because times are
+// out of order after the clock is set back.
 func (e Event) younger(age time.Duration, now time.Time) bool {
 	return age == 0 || now.Sub(e.Time) < age
 }
 
-// bounds are the seq of the oldest event kept and of the latest. Of an empty ring they are 1 and 0.
+// bounds returns the sequence numbers of the oldest and latest events, or 1 and 0 if it is empty.
 func (r *Ring) bounds() (oldest, latest uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -91,36 +94,37 @@ func (r *Ring) bounds() (oldest, latest uint64) {
 
 func (r *Ring) oldest() uint64 { return r.last - uint64(len(r.events)) + 1 }
 
-// next gives up to limit events after seq, how many of those after seq are gone already, and a channel that is closed when
-// one more has come.
-func (r *Ring) next(seq uint64, limit int) (events []Event, gone uint64, more <-chan struct{}) {
+// next returns up to limit events after seq, the number of events after seq that were already
+// dropped, and a channel that is closed when another event is added.
+func (r *Ring) next(seq uint64, limit int) (events []Event, dropped uint64, more <-chan struct{}) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if before := r.oldest() - 1; seq < before {
-		gone, seq = before-seq, before
+		dropped, seq = before-seq, before
 	}
 	for ; seq < r.last && len(events) < limit; seq++ {
 		events = append(events, r.events[seq%RingSize])
 	}
-	return events, gone, r.added
+	return events, dropped, r.added
 }
 
-// Latest is the seq of the latest event; 0 for none.
+// Latest returns the sequence number of the latest event, or 0 if there is none.
 func (r *Ring) Latest() uint64 {
 	_, latest := r.bounds()
 	return latest
 }
 
-// Follow gives every event after seq, until the context ends, or the ring is closed and empty. Nothing is queued for a slow reader: what the
-// ring dropped before it came is told in one gap.
+// Follow yields every event after seq. It blocks for new events until ctx is done or the ring is
+// closed and drained. Nothing is queued for a slow reader: one [KindGap] event replaces those that
+// it missed.
 func (r *Ring) Follow(ctx context.Context, seq uint64) iter.Seq[Event] {
 	return func(yield func(Event) bool) {
 		closing := false
 		for seq := seq; ctx.Err() == nil; {
-			events, gone, more := r.next(seq, followBatch)
-			if gone > 0 {
-				seq += gone
-				events = append([]Event{gap(seq, gone)}, events...)
+			events, dropped, more := r.next(seq, followBatch)
+			if dropped > 0 {
+				seq += dropped
+				events = append([]Event{gap(seq, dropped)}, events...)
 			}
 			for _, e := range events {
 				if seq = e.Seq; !yield(e) {
@@ -136,7 +140,7 @@ func (r *Ring) Follow(ctx context.Context, seq uint64) iter.Seq[Event] {
 			select {
 			case <-more:
 			case <-r.done:
-				closing = true // what came with the end is still to be told
+				closing = true // make one more pass, for events added just before Close
 			case <-ctx.Done():
 				return
 			}
@@ -144,7 +148,7 @@ func (r *Ring) Follow(ctx context.Context, seq uint64) iter.Seq[Event] {
 	}
 }
 
-// gap stands for n events up to seq.
+// gap returns the event that replaces n dropped events, the last of which is seq.
 func gap(seq, n uint64) Event {
 	return Event{Seq: seq, Time: time.Now(), Notice: gossip.Notice{
 		Kind: KindGap, Severity: gossip.Warning,

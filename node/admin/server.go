@@ -17,11 +17,13 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// MaxMessage bounds a message of the admin API, in bytes, either way. It is what a gRPC client takes unless told otherwise.
+// MaxMessage limits an admin API message in either direction, in bytes. It is the default receive
+// limit of a gRPC client.
 const MaxMessage = 4 << 20
 
-// NewServer makes the server of the admin API, to be served on a listener of Listen. Its streams end when the ring is
-// closed; until then GracefulStop waits for them. What watchers see of the past is in the history, which the node adds to.
+// NewServer returns the admin API server, to be served on a listener from [Listen]. Its streams end
+// when ring is closed, and GracefulStop waits for them until then. Watchers receive their history
+// from past, which the node fills.
 func NewServer(node Node, ring *Ring, past *History, log *slog.Logger) *grpc.Server {
 	recoverer := panics.New(log)
 	server := grpc.NewServer(
@@ -32,7 +34,8 @@ func NewServer(node Node, ring *Ring, past *History, log *slog.Logger) *grpc.Ser
 	return server
 }
 
-// service answers from pictures and hands requests that passed the gate to the node. It keeps no state but the last minute.
+// service implements the admin API. It answers reads from snapshots, and passes other requests to
+// the node after validating them. Its only state is the recent events and history.
 type service struct {
 	adminpb.UnimplementedAdminServer
 	node Node
@@ -40,7 +43,7 @@ type service struct {
 	past *History
 }
 
-// Show gives the picture of now.
+// Show returns a current snapshot.
 func (s *service) Show(ctx context.Context, _ *adminpb.ShowRequest) (*adminpb.Snapshot, error) {
 	p, err := s.node.Picture(ctx)
 	if err != nil {
@@ -49,7 +52,7 @@ func (s *service) Show(ctx context.Context, _ *adminpb.ShowRequest) (*adminpb.Sn
 	return snapshotOf(p), nil
 }
 
-// Nominate makes a token. Its text stands in the answer and nowhere else.
+// Nominate issues a token. The token's secret appears only in the response.
 func (s *service) Nominate(ctx context.Context, pb *adminpb.NominateRequest) (*adminpb.NominateResponse, error) {
 	req, err := nominateRequest(pb)
 	if err != nil {
@@ -85,7 +88,7 @@ func (s *service) Tokens(ctx context.Context, _ *adminpb.TokensRequest) (*adminp
 	return tokensOf(p, audit), nil
 }
 
-// RevokeToken takes a token of this node back.
+// RevokeToken revokes a token that this node issued.
 func (s *service) RevokeToken(ctx context.Context, pb *adminpb.RevokeTokenRequest) (*adminpb.RevokeTokenResponse, error) {
 	if pb.GetTokenId() == "" {
 		return nil, invalidf("revoke: a token ID is required")
@@ -110,7 +113,8 @@ func (s *service) RevokeToken(ctx context.Context, pb *adminpb.RevokeTokenReques
 	return &adminpb.RevokeTokenResponse{Nomination: list.GetNominations()[i]}, nil
 }
 
-// names are for an answer to something already done, so a picture that fails costs the names and not the answer.
+// names returns the known node names, or nil if the snapshot fails. Callers have already completed
+// their operation, and must respond even without names.
 func (s *service) names(ctx context.Context) names {
 	p, err := s.node.Picture(ctx)
 	if err != nil {
@@ -119,7 +123,7 @@ func (s *service) names(ctx context.Context) names {
 	return namesOf(p)
 }
 
-// Join lets a node that has no network register.
+// Join registers a node that has no network yet.
 func (s *service) Join(ctx context.Context, pb *adminpb.JoinRequest) (*adminpb.JoinResponse, error) {
 	token, err := joinRequest(pb)
 	if err != nil {
@@ -159,7 +163,7 @@ func withPortAdvice(err error) error {
 		"and its own --name", err)
 }
 
-// Found lets a node that has no network found one.
+// Found creates a network on a node that has none.
 func (s *service) Found(ctx context.Context, pb *adminpb.FoundRequest) (*adminpb.FoundResponse, error) {
 	f, err := s.node.Found(ctx, pb.GetNetwork())
 	if err != nil {
@@ -174,7 +178,7 @@ func (s *service) Found(ctx context.Context, pb *adminpb.FoundRequest) (*adminpb
 	return resp, nil
 }
 
-// Leave says goodbye. The node stops afterwards.
+// Leave announces that the node is leaving. The node then stops.
 func (s *service) Leave(ctx context.Context, _ *adminpb.LeaveRequest) (*adminpb.LeaveResponse, error) {
 	if err := s.node.Leave(ctx); err != nil {
 		return nil, err

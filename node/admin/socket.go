@@ -14,14 +14,14 @@ import (
 
 const (
 	socketFile  = "admin.sock"
-	pointerFile = "admin.path" // holds the socket's path where the one in the folder is too long
-	shortPrefix = "g2g-"       // of the folder in the system's temp folder that holds such a socket
+	pointerFile = "admin.path" // holds the socket's path if one in the data directory is too long
+	shortPrefix = "g2g-"       // prefix of the temporary directory that holds such a socket
 
-	// maxSocketPath bounds a socket's path, in bytes. Systems take 103 and more.
+	// maxSocketPath limits a socket's path, in bytes. Every system allows at least 103.
 	maxSocketPath = 100
 )
 
-// SocketPath is what clients of the node in the folder dial, whether or not one runs.
+// SocketPath returns the admin socket's path for a data directory, whether or not its node runs.
 func SocketPath(dir string) string {
 	dir = absolute(dir)
 	if path, ok := pointedPath(dir); ok {
@@ -30,16 +30,18 @@ func SocketPath(dir string) string {
 	return filepath.Join(dir, socketFile)
 }
 
-// absolute makes the length of a path, and so the choice, independent of where the process stands.
+// absolute returns dir as an absolute path, so that the choice of socket path, which depends on its
+// length, is independent of the working directory.
 func absolute(dir string) string {
 	if abs, err := filepath.Abs(dir); err == nil {
 		return abs
 	}
-	return dir // the working folder is gone; dialling will tell
+	return dir // the working directory is gone; dialing will report the error
 }
 
-// pointedPath reads the pointer, if it names a socket's place of ours. Temp folders are swept, and anybody can make one
-// there again, with a socket that would be given tokens: so it counts only if nobody but the node's user can be in it.
+// pointedPath returns the socket path in the pointer file, if it is safe to use. After a temporary
+// directory is cleaned up, anyone can recreate it with a socket that would receive tokens. The path
+// therefore counts only if its directory is private to the node's user.
 func pointedPath(dir string) (string, bool) {
 	b, err := os.ReadFile(filepath.Join(dir, pointerFile))
 	path := strings.TrimSpace(string(b))
@@ -47,17 +49,18 @@ func pointedPath(dir string) (string, bool) {
 		!strings.HasPrefix(filepath.Base(filepath.Dir(path)), shortPrefix) {
 		return "", false
 	}
-	folder, err := os.Lstat(filepath.Dir(path)) //nolint:gosec // the look is what judges the path
-	if err != nil || !folder.IsDir() {
+	socketDir, err := os.Lstat(filepath.Dir(path)) //nolint:gosec // this call is part of validating the path
+	if err != nil || !socketDir.IsDir() {
 		return "", false
 	}
-	home, err := os.Stat(dir)
-	return path, err == nil && private(folder, home)
+	dataDir, err := os.Stat(dir)
+	return path, err == nil && private(socketDir, dataDir)
 }
 
-// Listen opens the admin socket of the node in the folder, and gives the path that SocketPath gives from now on. A socket
-// that a dead process left is replaced, one that a live process serves is not. Only the user may connect: the socket's mode
-// is 0600, and the folder's is 0700 already, for the moment before that is set. Close removes what Listen made.
+// Listen opens the admin socket for a data directory and returns its path, which SocketPath also
+// returns from then on. It replaces a stale socket, but fails if a process is serving it. Only the
+// user can connect: the socket's mode is 0600, and the directory's mode of 0700 protects it until
+// that is set. Closing the listener removes the files that Listen created.
 func Listen(dir string) (net.Listener, string, error) {
 	l, path, err := listen(absolute(dir))
 	if err != nil {
@@ -90,24 +93,24 @@ func listenAt(path string) (net.Listener, error) {
 	return l, nil
 }
 
-// listenShort opens the socket in a new folder of its own, whose name nobody can know before.
+// listenShort opens the socket in a new temporary directory with an unpredictable name.
 func listenShort(dir string) (net.Listener, string, error) {
-	folder, err := os.MkdirTemp("", shortPrefix)
+	socketDir, err := os.MkdirTemp("", shortPrefix)
 	if err != nil {
 		return nil, "", err
 	}
-	path := absolute(filepath.Join(folder, socketFile))
+	path := absolute(filepath.Join(socketDir, socketFile))
 	if len(path) > maxSocketPath {
-		_ = os.Remove(folder)
+		_ = os.Remove(socketDir)
 		return nil, "", fmt.Errorf("fallback socket path %q exceeds %d bytes; use a shorter data directory or TMPDIR",
 			path, maxSocketPath)
 	}
 	l, err := listenAt(path)
 	if err != nil {
-		_ = os.Remove(folder)
+		_ = os.Remove(socketDir)
 		return nil, "", err
 	}
-	short := &shortListener{Listener: l, folder: folder, pointer: filepath.Join(dir, pointerFile)}
+	short := &shortListener{Listener: l, socketDir: socketDir, pointer: filepath.Join(dir, pointerFile)}
 	if err := replaceFile(short.pointer, path+"\n"); err != nil {
 		_ = short.Close()
 		return nil, "", err
@@ -115,7 +118,7 @@ func listenShort(dir string) (net.Listener, string, error) {
 	return short, path, nil
 }
 
-// replaceFile writes a file that readers see whole or not at all.
+// replaceFile writes a file atomically.
 func replaceFile(path, text string) error {
 	next := path + ".new"
 	if err := os.WriteFile(next, []byte(text), 0o600); err != nil {
@@ -124,25 +127,25 @@ func replaceFile(path, text string) error {
 	return os.Rename(next, path)
 }
 
-// A shortListener removes its socket's folder and the pointer to it when it is closed.
+// A shortListener removes its socket's directory and the pointer file when it is closed.
 type shortListener struct {
 	net.Listener
-	folder  string
-	pointer string
-	once    sync.Once
+	socketDir string
+	pointer   string
+	once      sync.Once
 }
 
-// Close closes the socket. Only the first time can remove anything, so that a successor's files are safe.
+// Close closes the socket. Only the first call removes files, which protects a later listener's.
 func (l *shortListener) Close() error {
 	err := l.Listener.Close()
 	l.once.Do(func() {
 		_ = os.Remove(l.pointer)
-		_ = os.Remove(l.folder)
+		_ = os.Remove(l.socketDir)
 	})
 	return err
 }
 
-// removeStale clears what a dead process left, in the folder and where the pointer leads.
+// removeStale removes the sockets and the pointer file that a dead process left behind.
 func removeStale(dir string) error {
 	if path, ok := pointedPath(dir); ok {
 		if err := removeDead(path); err != nil {
@@ -156,7 +159,7 @@ func removeStale(dir string) error {
 	return removeDead(filepath.Join(dir, socketFile))
 }
 
-// removeDead removes a socket that nobody serves.
+// removeDead removes a socket, and fails if a process is serving it.
 func removeDead(path string) error {
 	info, err := os.Lstat(path)
 	switch {

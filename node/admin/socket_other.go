@@ -4,8 +4,8 @@ package admin
 
 import "io/fs"
 
-// restrict has nothing to do where the folder's access list holds for the socket in it.
+// restrict does nothing, because the socket inherits its directory's access list.
 func restrict(string) error { return nil }
 
-// private is true where every user has a temp folder of their own.
+// private returns true, because every user has their own temporary directory on these systems.
 func private(_, _ fs.FileInfo) bool { return true }

@@ -11,9 +11,9 @@ import (
 // restrict lets only the user connect.
 func restrict(path string) error { return os.Chmod(path, 0o600) }
 
-// private tells whether only the owner of the node's folder, or root, can be in a folder.
-func private(folder, home fs.FileInfo) bool {
-	f, ok := folder.Sys().(*syscall.Stat_t)
-	h, also := home.Sys().(*syscall.Stat_t)
-	return ok && also && (f.Uid == h.Uid || f.Uid == 0) && folder.Mode().Perm()&0o077 == 0
+// private reports whether socketDir is accessible only to the owner of dataDir, or to root.
+func private(socketDir, dataDir fs.FileInfo) bool {
+	f, ok := socketDir.Sys().(*syscall.Stat_t)
+	h, also := dataDir.Sys().(*syscall.Stat_t)
+	return ok && also && (f.Uid == h.Uid || f.Uid == 0) && socketDir.Mode().Perm()&0o077 == 0
 }

@@ -16,8 +16,9 @@ import (
 	"github.com/g2g-net/g2g/node/tokens"
 )
 
-// statusCodes are what callers branch on. The first that fits counts: an error may hold several, as when one address of a
-// token refused and another did not answer, and a dial that ran out of time holds a context error too.
+// statusCodes maps errors to the codes that callers branch on. The first match wins, because an
+// error can wrap several: one of a token's addresses may refuse while another does not respond, and
+// a dial that timed out also wraps a context error.
 var statusCodes = []struct {
 	is   error
 	code codes.Code
@@ -38,7 +39,7 @@ var statusCodes = []struct {
 	{context.DeadlineExceeded, codes.DeadlineExceeded},
 }
 
-// statusOf is the one place where errors become codes. The message is the error's full text.
+// statusOf is the only place that converts errors to gRPC statuses. It keeps the error's full text.
 func statusOf(err error) error {
 	if err == nil {
 		return nil
@@ -58,17 +59,18 @@ func NotMember(err error) bool {
 	return reason != refusal.None
 }
 
-// An invalid is an ErrInvalid with a text of its own.
+// An invalid is an error that matches ErrInvalid but has its own text.
 type invalid struct{ error }
 
 func (i invalid) Unwrap() []error { return []error{ErrInvalid, i.error} }
 
 func invalidf(format string, args ...any) error { return invalid{fmt.Errorf(format, args...)} }
 
-// guardCall gives every call its code. A panic costs the call that met it, not the node.
+// guardCall returns an interceptor that converts errors to statuses and recovers from panics, so
+// that a panic fails only one call.
 func guardCall(r *panics.Recoverer) grpc.UnaryServerInterceptor {
 	return func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (reply any, err error) {
-		defer inside(&err)
+		defer hidePanic(&err)
 		defer r.Catch(info.FullMethod, &err)
 		reply, err = handle(ctx, req)
 		return reply, statusOf(err)
@@ -78,14 +80,14 @@ func guardCall(r *panics.Recoverer) grpc.UnaryServerInterceptor {
 // guardStream is guardCall for streams.
 func guardStream(r *panics.Recoverer) grpc.StreamServerInterceptor {
 	return func(srv any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handle grpc.StreamHandler) (err error) {
-		defer inside(&err)
+		defer hidePanic(&err)
 		defer r.Catch(info.FullMethod, &err)
 		return statusOf(handle(srv, stream))
 	}
 }
 
-// inside is what a caller reads of a panic.
-func inside(err *error) {
+// hidePanic replaces the error of a recovered panic with a generic status.
+func hidePanic(err *error) {
 	if _, panicked := errors.AsType[*panics.Error](*err); panicked {
 		*err = status.Error(codes.Internal, "internal error; see the node's log for details")
 	}

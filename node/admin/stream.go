@@ -10,13 +10,14 @@ import (
 )
 
 const (
-	// watchInterval is the least time between two pictures of one watcher, who may ask for a longer one up to an hour.
+	// watchInterval is the minimum time between two snapshots for one watcher. A watcher can
+	// request up to maxWatchInterval.
 	watchInterval    = 200 * time.Millisecond
 	maxWatchInterval = time.Hour
 )
 
-// Watch sends the picture, then a new one whenever the node's turn has moved on. Send waits for a slow reader, and what
-// changed meanwhile is in the one picture after it.
+// Watch sends a snapshot, and another whenever the node's state may have changed. Send blocks for a
+// slow reader, and the next snapshot covers all changes made in the meantime.
 func (s *service) Watch(pb *adminpb.WatchRequest, stream grpc.ServerStreamingServer[adminpb.Snapshot]) error {
 	past, interval, err := watchRequest(pb)
 	if err != nil {
@@ -24,28 +25,29 @@ func (s *service) Watch(pb *adminpb.WatchRequest, stream grpc.ServerStreamingSer
 	}
 	ctx := stream.Context()
 	for {
-		turn := s.node.Turn() // before the picture, which may be newer but never older
+		turn := s.node.Turn() // read first, so that the snapshot is at least this new
 		p, err := s.node.Picture(ctx)
 		if err != nil {
 			return err
 		}
-		picture := snapshotOf(p)
+		snapshot := snapshotOf(p)
 		if past > 0 && p.Gossip != nil {
-			picture.History = s.past.past(past)
-			fit(picture)
+			snapshot.History = s.past.recent(past)
+			fit(snapshot)
 			past = 0
 		}
-		if err := stream.Send(picture); err != nil {
+		if err := stream.Send(snapshot); err != nil {
 			return err
 		}
-		if going, err := s.nextTurn(ctx, turn, interval); !going {
+		if changed, err := s.awaitChange(ctx, turn, interval); !changed {
 			return err
 		}
 	}
 }
 
-// nextTurn waits for the interval, and then until the turn is another. It tells whether to go on.
-func (s *service) nextTurn(ctx context.Context, turn uint64, interval time.Duration) (bool, error) {
+// awaitChange waits for interval, and then until Node.Turn differs from turn. It returns false if
+// the stream should end.
+func (s *service) awaitChange(ctx context.Context, turn uint64, interval time.Duration) (bool, error) {
 	tick := time.NewTicker(interval)
 	defer tick.Stop()
 	for {
@@ -63,7 +65,7 @@ func (s *service) nextTurn(ctx context.Context, turn uint64, interval time.Durat
 	}
 }
 
-// Events sends those kept, and with follow those to come.
+// Events sends the stored events and, with follow, all later ones.
 func (s *service) Events(pb *adminpb.EventsRequest, stream grpc.ServerStreamingServer[adminpb.Event]) error {
 	age, err := eventsRequest(pb)
 	if err != nil {
@@ -80,8 +82,8 @@ func (s *service) Events(pb *adminpb.EventsRequest, stream grpc.ServerStreamingS
 	return nil
 }
 
-// follow sends every event from the oldest kept on, until the ring is closed and empty. Nothing is queued for a slow
-// reader: what the ring dropped before it came is told in one gap.
+// follow sends the stored events that are younger than age and all later events, until the ring is
+// closed and drained. See [Ring.Follow] for slow readers.
 func (s *service) follow(age time.Duration, stream grpc.ServerStreamingServer[adminpb.Event]) error {
 	start := time.Now()
 	oldest, latest := s.ring.bounds()
@@ -98,7 +100,7 @@ func (s *service) follow(age time.Duration, stream grpc.ServerStreamingServer[ad
 
 func eventOf(e Event) *adminpb.Event {
 	out := &adminpb.Event{
-		Seq: e.Seq, TimeMs: milli(e.Time), Kind: string(e.Kind), Severity: string(e.Severity), Name: utf8Of(e.Name), Detail: e.Detail,
+		Seq: e.Seq, TimeMs: unixMillis(e.Time), Kind: string(e.Kind), Severity: string(e.Severity), Name: utf8Of(e.Name), Detail: e.Detail,
 		Broadcast: e.Broadcast, Payload: []byte(e.Payload),
 	}
 	if !e.Peer.IsZero() {

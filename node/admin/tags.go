@@ -22,7 +22,7 @@ func tagsOf(tags []Tag) (out []*adminpb.Tag) {
 	return out
 }
 
-// Broadcast tells a small named message to all members.
+// Broadcast sends a small named message to all members.
 func (s *service) Broadcast(ctx context.Context, pb *adminpb.BroadcastRequest) (*adminpb.BroadcastResponse, error) {
 	if err := s.node.Broadcast(ctx, pb.GetName(), pb.GetPayload()); err != nil {
 		return nil, err

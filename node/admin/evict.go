@@ -14,7 +14,7 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// membersNamed limits the names in a Ruling, so that a full table fits in one message.
+// membersNamed limits the names per revocation record, so that a full table fits in one message.
 const membersNamed = 16
 
 // Evict revokes a member or a token.
@@ -118,15 +118,15 @@ func (s *service) rule(ctx context.Context, req RuleRequest) (*adminpb.EvictResp
 	}
 	if last := len(r.Rulings) - 1; req.Founder && !req.DryRun && last >= 0 {
 		out.Payload = r.Rulings[last].Payload()
-		for _, ruling := range r.Rulings[:last] {
-			out.MorePayloads = append(out.MorePayloads, ruling.Payload())
+		for _, record := range r.Rulings[:last] {
+			out.MorePayloads = append(out.MorePayloads, record.Payload())
 		}
 	}
-	room := MaxMessage - proto.Size(out)
+	remaining := MaxMessage - proto.Size(out)
 	for _, m := range r.Members {
 		const frame = 8
 		pb := admissionOf(m)
-		if room -= frame + proto.Size(pb); room < 0 {
+		if remaining -= frame + proto.Size(pb); remaining < 0 {
 			break
 		}
 		out.Members = append(out.Members, pb)
@@ -152,7 +152,7 @@ func (s *service) Rulings(ctx context.Context, req *adminpb.RulingsRequest) (*ad
 		pb := &adminpb.Ruling{
 			Name: r.Name, Reason: r.Reason, Out: r.Out, Kept: count(len(r.Kept)), Status: string(r.Status), WhyVoid: r.WhyVoid,
 			Members: r.Members[:min(len(r.Members), membersNamed)], MemberCount: count(len(r.Members)),
-			TimeMs: int64(r.Version), //nolint:gosec // milliseconds, or a lie
+			TimeMs: int64(r.Version), //nolint:gosec // Unix milliseconds, unless the signer misbehaves
 		}
 		if r.Node.IsZero() {
 			pb.TokenId = r.Token.String()
@@ -194,7 +194,7 @@ func standingOf(p Picture, known names, audit access.Audit) (out []*adminpb.Nomi
 	return out
 }
 
-// oldPeers names those whose version does not know rulings.
+// oldPeers returns the names of the peers whose version does not support revocation records.
 func oldPeers(peers []gossip.Peer) (names []string) {
 	for _, p := range peers {
 		if !p.State.Fallen() && p.Features&view.FeatureRulings == 0 {

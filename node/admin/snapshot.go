@@ -16,10 +16,10 @@ import (
 	"github.com/g2g-net/g2g/proto/health"
 )
 
-// snapshotOf converts a picture to its admin API form. Ages are as of p.Now, and states are those
-// of the latest failure detection pass.
+// snapshotOf converts p to its admin API form. Ages are as of p.Now, and states are those of the
+// latest failure detection pass.
 func snapshotOf(p Picture) *adminpb.Snapshot {
-	s := &adminpb.Snapshot{TimeMs: milli(p.Now), Self: selfOf(p)}
+	s := &adminpb.Snapshot{TimeMs: unixMillis(p.Now), Self: selfOf(p)}
 	local := health.Local{Stopping: p.Leaving, DiskDelay: p.DiskDelay}
 	if g := p.Gossip; g != nil {
 		relays := newRelayIndex(p)
@@ -36,11 +36,11 @@ func snapshotOf(p Picture) *adminpb.Snapshot {
 	return fit(s)
 }
 
-// Findings diagnoses the node in a picture. The result is the same as in the admin API's snapshot.
+// Findings diagnoses the node in p. The result is the same as in the admin API's snapshot.
 func Findings(p Picture) []*adminpb.Finding { return snapshotOf(p).GetSelf().GetFindings() }
 
-// fit keeps a picture below MaxMessage: rather less of each peer than no picture at all. Only a network that fills every
-// bound of the view with contacts of the greatest size comes to this.
+// fit drops details from s until it fits in MaxMessage, because a partial snapshot is better than
+// none. Only a view that is full of maximum-size member records needs this.
 func fit(s *adminpb.Snapshot) *adminpb.Snapshot {
 	if proto.Size(s) > MaxMessage {
 		s.History = nil
@@ -71,7 +71,7 @@ func byName(peers []gossip.Peer) []gossip.Peer {
 
 func selfOf(p Picture) *adminpb.Self {
 	self := &adminpb.Self{
-		Id: p.ID.String(), Name: p.Name, Version: p.Version, UptimeMs: span(p.Now.Sub(p.Started)), AdminAddress: p.AdminAddress,
+		Id: p.ID.String(), Name: p.Name, Version: p.Version, UptimeMs: millis(p.Now.Sub(p.Started)), AdminAddress: p.AdminAddress,
 		Pid:  count(os.Getpid()),
 		Tags: tagsOf(p.Tags), DiskError: utf8Of(p.DiskError), DataReceived: uint64(max(0, p.DataReceived)), TakeRate: p.TakeRate, GiveRate: p.GiveRate,
 	}
@@ -85,11 +85,11 @@ func selfOf(p Picture) *adminpb.Self {
 	if g.Contact != nil {
 		self.Advertised, self.Offers = g.Contact.Addresses, offersOf(g.Contact.AllOffers())
 	}
-	self.LimitMs, self.LimitN, self.FloorMs, self.Stretch = span(g.Bound.Limit), count(g.Bound.N), span(g.Bound.Floor), g.Bound.Stretch
-	self.MeanMs, self.SdMs = fraction(g.Bound.Mean), fraction(g.Bound.StdDev)
-	self.Leaf, self.Signature = leafOf(p.Leaf), &adminpb.Signature{Sequence: g.Sequence, Count: g.Signature.Count}
+	self.LimitMs, self.LimitN, self.FloorMs, self.Stretch = millis(g.Bound.Limit), count(g.Bound.N), millis(g.Bound.Floor), g.Bound.Stretch
+	self.MeanMs, self.SdMs = floatMillis(g.Bound.Mean), floatMillis(g.Bound.StdDev)
+	self.Leaf, self.Signature = certificateOf(p.Leaf), &adminpb.Signature{Sequence: g.Sequence, Count: g.Signature.Count}
 	if g.Sequence > 0 {
-		self.Signature.AgeMs = span(p.ageing(g.Age))
+		self.Signature.AgeMs = millis(p.currentAge(g.Age))
 	}
 	if mean, ok := meanDistance(g.Peers); ok {
 		self.Signature.MeanDistance = &mean
@@ -102,10 +102,10 @@ func selfOf(p Picture) *adminpb.Self {
 	return self
 }
 
-// ageing is an age of the machine's snapshot, carried on to the time of the picture.
-func (p Picture) ageing(age time.Duration) time.Duration { return age + p.Now.Sub(p.Gossip.At) }
+// currentAge advances an age from the time of the state machine's snapshot to p.Now.
+func (p Picture) currentAge(age time.Duration) time.Duration { return age + p.Now.Sub(p.Gossip.At) }
 
-// meanDistance is over the peers that are neither dead nor gone.
+// meanDistance returns the mean divergence of the server-mode peers that are neither dead nor left.
 func meanDistance(peers []gossip.Peer) (mean float64, ok bool) {
 	n := 0
 	for _, p := range peers {
@@ -129,24 +129,24 @@ func clientsOf(peers []gossip.Peer) (n uint32) {
 }
 
 func peerOf(p Picture, peer gossip.Peer, relays relayIndex) *adminpb.Peer {
-	leaf := &adminpb.Leaf{Epoch: peer.Epoch, NotAfter: peer.LeafEnds} // what its contact tells of one that no connection has shown yet
+	cert := &adminpb.Leaf{Epoch: peer.Epoch, NotAfter: peer.LeafEnds} // from the member record, until a handshake shows the certificate
 	if shown, ok := p.Leaves[peer.ID]; ok && shown.Epoch >= peer.Epoch {
-		leaf = leafOf(shown)
+		cert = certificateOf(shown)
 	}
 	out := &adminpb.Peer{
 		Id: peer.ID.String(), Name: peer.Name, Mode: peer.Mode.String(), State: peer.State.String(), Reason: peer.Reason,
-		Unreachable: peer.Unreachable, Addresses: peer.Addresses, AgeMs: span(p.ageing(peer.Age)),
-		LimitMs: span(peer.Limit), OwnMs: span(peer.Own), Trusted: peer.Trusted, Witnesses: count(peer.Witnesses), Failures: count(peer.Failures), Suspect: peer.Suspect, Sequence: peer.BeatSequence, Leaf: leaf, Services: peer.Services, Serves: peer.Serves,
-		Depth: count(peer.Chain.Depth()), FirstSeenMs: milli(peer.FirstSeen), LastExchangeMs: milli(peer.LastExchange),
+		Unreachable: peer.Unreachable, Addresses: peer.Addresses, AgeMs: millis(p.currentAge(peer.Age)),
+		LimitMs: millis(peer.Limit), OwnMs: millis(peer.Own), Trusted: peer.Trusted, Witnesses: count(peer.Witnesses), Failures: count(peer.Failures), Suspect: peer.Suspect, Sequence: peer.BeatSequence, Leaf: cert, Services: peer.Services, Serves: peer.Serves,
+		Depth: count(peer.Chain.Depth()), FirstSeenMs: unixMillis(peer.FirstSeen), LastExchangeMs: unixMillis(peer.LastExchange),
 		Tags: pki.TagMap(peer.Tags), Active: peer.Active, ContactSequence: peer.Sequence, Incarnation: peer.Incarnation, Chain: chainOf(peer.Chain),
 	}
-	out.Offers, out.DirectLimitMs = offersOf(peer.Offers), span(peer.DirectLimit)
+	out.Offers, out.DirectLimitMs = offersOf(peer.Offers), millis(peer.DirectLimit)
 	out.Relays, out.OffersRelay = relays.of(peer.Contact), peer.OffersRelay
 	dials := p.Dials[peer.ID]
 	out.Via, out.DialFailures = relays.via(peer.ID, dials.Via, out.Relays), dialFailuresOf(dials.Failures)
 	out.Group, out.Position = peer.Path.Group, count(peer.Position)
 	if d := peer.Path; d.N > 0 {
-		out.LatencyMs, out.MedianMs, out.P99Ms = proto.Float64(fraction(d.Distance)), proto.Float64(fraction(d.Median)), proto.Float64(fraction(d.P99))
+		out.LatencyMs, out.MedianMs, out.P99Ms = proto.Float64(floatMillis(d.Distance)), proto.Float64(floatMillis(d.Median)), proto.Float64(floatMillis(d.P99))
 	}
 	if peer.Comparable {
 		out.Distance = &peer.Distance
@@ -164,7 +164,7 @@ func modeOf(c pki.Chain) string {
 	return c.Mode().String()
 }
 
-func leafOf(c pki.LeafClaims) *adminpb.Leaf {
+func certificateOf(c pki.LeafClaims) *adminpb.Leaf {
 	if c.NotAfter.IsZero() {
 		return &adminpb.Leaf{Epoch: c.Epoch}
 	}
@@ -173,7 +173,7 @@ func leafOf(c pki.LeafClaims) *adminpb.Leaf {
 	}
 }
 
-// chainOf turns a chain upside down: from the subject up to the founder.
+// chainOf converts a chain and reverses it, so that it leads from the subject to the founder.
 func chainOf(c pki.Chain) []*adminpb.ChainLink {
 	links := c.Links()
 	slices.Reverse(links)
