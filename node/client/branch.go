@@ -9,91 +9,93 @@ import (
 	"google.golang.org/grpc/connectivity"
 )
 
-// branch is one peer below the balancer.
+// A branch is the balancer's state for one peer. Invariants:
 //
-//  1. link is changed with both locks of the policy held, so either is enough to look at it.
-//  2. target is as link. turn is guarded by the policy's calls lock; state, since and why by its mu.
-//  3. Without a link the state is Idle, or TransientFailure where there was no place for one.
+//  1. link and target change with both of the policy's locks held, so either lock is enough to read
+//     them.
+//  2. generation is guarded by policy.calls, and state, since and err by policy.mu.
+//  3. Without a link the state is Idle, or TransientFailure if the pool had no free slot.
 type branch struct {
-	policy *policy
-	target target
-	turn   int
-	link   *link
+	policy     *policy
+	target     target
+	generation int
+	link       *link
 
 	state balancer.State
-	since time.Time // of the state
-	why   error     // it failed
+	since time.Time // when the connectivity state last changed
+	err   error     // why the connection failed
 
-	standing standing
+	breaker breaker
 }
 
 func newBranch(p *policy, t target) *branch {
 	return &branch{policy: p, target: t, state: balancer.State{ConnectivityState: connectivity.Idle}}
 }
 
-// connected is asked with the policy's mu held.
+// connected reports whether the connection is ready. The caller holds policy.mu.
 func (b *branch) connected() bool { return b.state.ConnectivityState == connectivity.Ready }
 
-// set notes a state. The policy's mu is held.
+// set records a state. The caller holds policy.mu.
 func (b *branch) set(s balancer.State) {
 	if s.ConnectivityState != b.state.ConnectivityState {
 		b.since = time.Now()
 	}
-	b.state, b.why = s, nil
+	b.state, b.err = s, nil
 	if s.ConnectivityState == connectivity.TransientFailure && s.Picker != nil {
-		_, b.why = s.Picker.Pick(balancer.PickInfo{Ctx: context.Background()})
+		_, b.err = s.Picker.Pick(balancer.PickInfo{Ctx: context.Background()})
 	}
 }
 
-// connect makes a connection, or has the one that rests made anew.
+// connect creates a connection, or reconnects an idle one.
 func (b *branch) connect() {
 	if b.link != nil {
 		b.link.first.ExitIdle()
 		return
 	}
-	loan, err := b.policy.node.Lend(b.target.id, b.target.addresses, b.anew)
+	lease, err := b.policy.node.Lend(b.target.id, b.target.addresses, b.reconnect)
 	if err != nil {
 		b.policy.mu.Lock()
 		b.set(balancer.State{ConnectivityState: connectivity.TransientFailure})
-		b.why = err
+		b.err = err
 		b.policy.mu.Unlock()
 		return
 	}
-	l := newLink(b, loan)
+	l := newLink(b, lease)
 	b.policy.mu.Lock()
 	b.link = l
 	b.policy.mu.Unlock()
-	l.dial(b.target.endpoints(b.turn))
+	l.dial(b.target.endpoints(b.generation))
 }
 
-// move takes what another order says of the peer.
-func (b *branch) move(t target) {
+// update applies the peer's entry in a new query order, and redials if its addresses changed.
+func (b *branch) update(t target) {
 	moved := !slices.Equal(t.addresses, b.target.addresses)
 	b.policy.mu.Lock()
 	b.target = t
-	if b.link == nil { // for which there may be place now
+	if b.link == nil { // the pool may have a free slot now
 		b.set(balancer.State{ConnectivityState: connectivity.Idle})
 	}
 	b.policy.mu.Unlock()
 	if b.link != nil && moved {
-		b.link.dial(t.endpoints(b.turn))
+		b.link.dial(t.endpoints(b.generation))
 	}
 }
 
-// anew has the connection made anew, with the leaves of now; calls under way end on the old one.
-func (b *branch) anew() {
+// reconnect replaces the connection with one that uses the current certificates. It does not block.
+// Calls in flight finish on the old connection.
+func (b *branch) reconnect() {
 	go func() {
 		b.policy.calls.Lock()
 		defer b.policy.calls.Unlock()
 		if b.link != nil {
-			b.turn++
-			b.link.dial(b.target.endpoints(b.turn))
+			b.generation++
+			b.link.dial(b.target.endpoints(b.generation))
 		}
 	}()
 }
 
-// shut closes the connection, if there is one.
-func (b *branch) shut() {
+// disconnect closes the connection, if there is one.
+func (b *branch) disconnect() {
 	l := b.link
 	if l == nil {
 		return

@@ -22,6 +22,11 @@
 // process the call. If a connection breaks after a call was sent, the call may have been executed,
 // so the caller receives an error. To retry idempotent methods in that case too, configure a gRPC
 // retry policy. Retries go to a different peer.
+//
+// # Scope
+//
+// This package owns only the choice of peer for each call. It must not hold certificates or compute
+// the query order, both of which belong to the node.
 package client
 
 import (
@@ -67,14 +72,14 @@ type Node interface {
 	// Stopped returns a channel that is closed when the node has stopped.
 	Stopped() <-chan struct{}
 
-	// Lend reserves a slot in the node's connection pool for a connection to peer. The anew
-	// argument is a reconnect callback: the node calls it when the connection must be reestablished
-	// with current certificates. The callback must not block.
-	Lend(peer pki.ID, addresses []string, anew func()) (Loan, error)
+	// Lend reserves a slot in the node's connection pool for a connection to peer. The node calls
+	// reconnect when the connection must be reestablished with current certificates. The callback
+	// must not block.
+	Lend(peer pki.ID, addresses []string, reconnect func()) (Loan, error)
 }
 
-// A settler is a Node that is new for a while: that it knows of no peer that serves something says nothing then, and calls wait. Settled is closed
-// when that is over.
+// A settler is a Node with a startup period during which it may not know every provider yet, so
+// calls wait instead of failing. The channel from Settled is closed when that period ends.
 type settler interface{ Settled() <-chan struct{} }
 
 // A discoverer is a Node that can look up providers beyond its view. Discover runs until ctx is
@@ -83,9 +88,8 @@ type discoverer interface {
 	Discover(ctx context.Context, service string, ready func())
 }
 
-// A Loan is a slot in a node's connection pool that is reserved for one of the balancer's
-// connections. The balancer reports calls and state changes through the Loan to keep the pool's
-// statistics up to date.
+// A Loan is a lease on a slot in a node's connection pool, for one of the balancer's connections.
+// The balancer reports calls and state changes through it to keep the pool's statistics up to date.
 type Loan interface {
 	// Begin records the start of a call.
 	Begin()
@@ -103,29 +107,28 @@ type Loan interface {
 type pickedKey struct{}
 
 // WithPicked returns a context that reports which peers handle an RPC. When an RPC is made with
-// that context, the balancer passes the ID of the peer that it picks to the callback tell. If the
-// RPC is retried, tell can be called more than once. Callbacks already attached to ctx are also
-// called.
-func WithPicked(ctx context.Context, tell func(peer pki.ID)) context.Context {
+// that context, the balancer passes the ID of the peer that it picks to report. If the RPC is
+// retried, report can be called more than once. Callbacks already attached to ctx are also called.
+func WithPicked(ctx context.Context, report func(peer pki.ID)) context.Context {
 	if before, ok := ctx.Value(pickedKey{}).(func(pki.ID)); ok {
-		last := tell
-		tell = func(peer pki.ID) {
+		last := report
+		report = func(peer pki.ID) {
 			before(peer)
 			last(peer)
 		}
 	}
-	return context.WithValue(ctx, pickedKey{}, tell)
+	return context.WithValue(ctx, pickedKey{}, report)
 }
 
-// expectation is whom to find at an address. Another turn makes gRPC connect anew.
+// An expectation names the peer that must be at an address. A new generation makes gRPC reconnect.
 type expectation struct {
-	peer pki.ID
-	turn int
+	peer       pki.ID
+	generation int
 }
 
 type expectationKey struct{}
 
-// addressOf is an address of a peer's, with who must be found there.
+// addressOf returns a resolver address that carries e.
 func addressOf(address string, e expectation) resolver.Address {
 	return resolver.Address{Addr: address, Attributes: attributes.New(expectationKey{}, e)}
 }

@@ -12,13 +12,14 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// link is the connection to one peer, from when it is wanted until it is not: gRPC's own pick_first over the peer's addresses, in a place
-// of the client set. It is the ClientConn that pick_first sees.
+// A link is the connection to one peer, for as long as it is needed. It runs gRPC's pick_first over
+// the peer's addresses and holds a lease on a slot in the node's pool. It is also the ClientConn
+// that pick_first sees.
 type link struct {
 	balancer.ClientConn
 	branch *branch
 	peer   pki.ID
-	loan   Loan
+	lease  Loan
 	first  balancer.Balancer
 	done   func(balancer.DoneInfo)
 
@@ -26,15 +27,16 @@ type link struct {
 	used    atomic.Int64 // Unix nanoseconds at the last call's end
 }
 
-func newLink(b *branch, loan Loan) *link {
-	l := &link{ClientConn: b.policy.cc, branch: b, peer: b.target.id, loan: loan}
-	l.done = l.end // made once: a method value is an allocation
+func newLink(b *branch, lease Loan) *link {
+	l := &link{ClientConn: b.policy.cc, branch: b, peer: b.target.id, lease: lease}
+	l.done = l.end // bound once, because a method value allocates
 	l.used.Store(time.Now().UnixNano())
 	l.first = balancer.Get(pickfirst.Name).Build(l, b.policy.options)
 	return l
 }
 
-// UpdateState takes what pick_first says. It is called with pick_first's lock held, so it calls no link itself.
+// UpdateState records the state that pick_first reports. It runs with pick_first's lock held, so it
+// must not call into any link.
 func (l *link) UpdateState(s balancer.State) {
 	p := l.branch.policy
 	p.mu.Lock()
@@ -42,43 +44,44 @@ func (l *link) UpdateState(s balancer.State) {
 	if l.branch.link != l {
 		return
 	}
-	l.loan.Note(s.ConnectivityState)
+	l.lease.Note(s.ConnectivityState)
 	l.branch.set(s)
-	p.show()
-	p.tendSoon()
+	p.publish()
+	p.reconcileAsyncLocked()
 }
 
-// dial gives pick_first the addresses of now. What is wrong with them it says by its state.
+// dial passes the current addresses to pick_first, which reports any error through its state.
 func (l *link) dial(endpoints []resolver.Endpoint) {
 	_ = l.first.UpdateClientConnState(balancer.ClientConnState{ResolverState: resolver.State{Endpoints: endpoints}})
 }
 
 func (l *link) begin() {
 	l.running.Add(1)
-	l.loan.Begin()
+	l.lease.Begin()
 }
 
-// end is called at the end of each call, and of each that found the connection gone and began nowhere. gRPC picks for a retry after it.
+// end records the result of a call. gRPC also calls it for a call that found the connection closed
+// and was never sent, and calls it before it picks a peer for a retry.
 func (l *link) end(info balancer.DoneInfo) {
 	now := time.Now()
-	l.loan.End(info.Err, info.BytesSent || info.Err != nil)
+	l.lease.End(info.Err, info.BytesSent || info.Err != nil)
 	l.used.Store(now.UnixNano())
 	l.running.Add(-1)
-	if p := l.branch.policy; l.branch.standing.note(now, info) {
+	if p := l.branch.policy; l.branch.breaker.record(now, info) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		p.show()
+		p.publish()
 	}
 }
 
-// rested tells whether nobody has used the link for a while.
-func (l *link) rested(now time.Time) bool {
-	return l.running.Load() == 0 && now.Sub(time.Unix(0, l.used.Load())) >= rest
+// idle reports whether the link has been unused for idleTimeout.
+func (l *link) idle(now time.Time) bool {
+	return l.running.Load() == 0 && now.Sub(time.Unix(0, l.used.Load())) >= idleTimeout
 }
 
-// close ends the link; calls under way end on it.
+// close shuts the link down and releases its lease. Calls in flight still finish.
 func (l *link) close() {
 	l.first.Close()
-	l.loan.Note(connectivity.Shutdown)
-	l.loan.Return()
+	l.lease.Note(connectivity.Shutdown)
+	l.lease.Return()
 }

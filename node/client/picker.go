@@ -14,27 +14,27 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// picker spreads calls over connected peers, until another picker takes its place. It allocates nothing.
+// A picker spreads calls over connected peers until it is replaced. It does not allocate.
 type picker struct {
-	turn *atomic.Uint32 // the policy's
-	from []choice       // at least one
-	out  []choice       // peers that fail, and would else be called rather than these or beside them
+	turn    *atomic.Uint32 // round-robin counter, shared with the policy
+	from    []choice       // at least one
+	ejected []choice       // ejected peers that would otherwise get calls
 
-	better func() // makes another connection; it is called once, by the call that wants it
-	wants  int32  // the number of that call
-	asked  atomic.Int32
+	connect   func() // opens another connection; called at most once
+	connectAt int32  // which call, counting from 1, triggers connect
+	picks     atomic.Int32
 }
 
-// choice is a connected peer.
+// A choice is a connected peer.
 type choice struct {
 	link  *link
 	first balancer.Picker // of the link's pick_first
 }
 
-// Pick takes a connection.
+// Pick chooses the connection for a call.
 func (p *picker) Pick(info balancer.PickInfo) (balancer.PickResult, error) {
-	if p.better != nil && p.asked.Load() < p.wants && p.asked.Add(1) == p.wants {
-		p.better()
+	if p.connect != nil && p.picks.Load() < p.connectAt && p.picks.Add(1) == p.connectAt {
+		p.connect()
 	}
 	c := p.choose()
 	r, err := c.first.Pick(info)
@@ -43,23 +43,24 @@ func (p *picker) Pick(info balancer.PickInfo) (balancer.PickResult, error) {
 	}
 	c.link.begin()
 	r.Done = c.link.done
-	if tell, ok := info.Ctx.Value(pickedKey{}).(func(pki.ID)); ok {
-		tell(c.link.peer)
+	if report, ok := info.Ctx.Value(pickedKey{}).(func(pki.ID)); ok {
+		report(c.link.peer)
 	}
 	return r, nil
 }
 
-// choose gives the peer with the fewest calls under way; of several each in turn.
+// choose returns an ejected peer that is due for a probe, or else the peer with the fewest calls in
+// flight. Ties are broken round-robin.
 func (p *picker) choose() choice {
-	for _, c := range p.out {
-		if c.link.branch.standing.try(time.Now()) {
+	for _, c := range p.ejected {
+		if c.link.branch.breaker.tryProbe(time.Now()) {
 			return c
 		}
 	}
 	if len(p.from) == 1 {
 		return p.from[0]
 	}
-	turn, n := p.turn.Add(1), uint32(len(p.from)) //nolint:gosec // at most spread, or the peers of an order
+	turn, n := p.turn.Add(1), uint32(len(p.from)) //nolint:gosec // at most the number of peers
 	best := p.from[turn%n]
 	for i := uint32(1); i < n; i++ {
 		if c := p.from[(turn+i)%n]; c.link.running.Load() < best.link.running.Load() {
@@ -69,39 +70,39 @@ func (p *picker) choose() choice {
 	return best
 }
 
-// waiter has calls wait for the next picker.
+// A waiter makes calls wait for the next picker.
 type waiter struct {
-	better func() // as picker's
-	asked  atomic.Bool
+	connect func() // as in picker
+	called  atomic.Bool
 }
 
-// Pick has the call wait.
+// Pick makes the call wait.
 func (w *waiter) Pick(balancer.PickInfo) (balancer.PickResult, error) {
-	if w.better != nil && w.asked.CompareAndSwap(false, true) {
-		w.better()
+	if w.connect != nil && w.called.CompareAndSwap(false, true) {
+		w.connect()
 	}
 	return balancer.PickResult{}, balancer.ErrNoSubConnAvailable
 }
 
-// refuser fails calls, unless they wait for a connection.
-type refuser struct{ err error }
+// An errPicker fails every call that is not wait-for-ready.
+type errPicker struct{ err error }
 
-// Pick fails.
-func (r refuser) Pick(balancer.PickInfo) (balancer.PickResult, error) {
+// Pick returns the error.
+func (r errPicker) Pick(balancer.PickInfo) (balancer.PickResult, error) {
 	return balancer.PickResult{}, r.err
 }
 
-// show gives gRPC the picker of now. The policy's mu is held.
-func (p *policy) show() {
+// publish gives gRPC the current state and picker. The caller holds p.mu.
+func (p *policy) publish() {
 	p.cc.UpdateState(p.state())
 }
 
 func (p *policy) state() balancer.State {
 	if len(p.order) == 0 {
-		return balancer.State{ConnectivityState: connectivity.TransientFailure, Picker: refuser{p.none}}
+		return balancer.State{ConnectivityState: connectivity.TransientFailure, Picker: errPicker{p.none}}
 	}
-	if front := p.front(); len(front) > 0 {
-		return balancer.State{ConnectivityState: connectivity.Ready, Picker: p.pickerOf(front)}
+	if active := p.active(); len(active) > 0 {
+		return balancer.State{ConnectivityState: connectivity.Ready, Picker: p.pickerOf(active)}
 	}
 	idle := false
 	for _, b := range p.order {
@@ -114,49 +115,49 @@ func (p *policy) state() balancer.State {
 		}
 	}
 	if idle {
-		return balancer.State{ConnectivityState: connectivity.Idle, Picker: &waiter{better: p.wanted}}
+		return balancer.State{ConnectivityState: connectivity.Idle, Picker: &waiter{connect: p.connectAsync}}
 	}
-	return balancer.State{ConnectivityState: connectivity.TransientFailure, Picker: refuser{p.failures()}}
+	return balancer.State{ConnectivityState: connectivity.TransientFailure, Picker: errPicker{p.failures()}}
 }
 
-// pickerOf spreads calls over the front. The lock is held.
-func (p *policy) pickerOf(front []*branch) *picker {
+// pickerOf returns a picker that spreads calls over active. The caller holds p.mu.
+func (p *policy) pickerOf(active []*branch) *picker {
 	k := &picker{turn: &p.turn}
-	for _, b := range front {
+	for _, b := range active {
 		k.from = append(k.from, choice{b.link, b.state.Picker})
 	}
 	for _, b := range p.order {
-		if b.target.tier > front[0].target.tier {
+		if b.target.tier > active[0].target.tier {
 			break
 		}
-		if b.connected() && b.standing.out() && !slices.Contains(front, b) {
-			k.out = append(k.out, choice{b.link, b.state.Picker})
+		if b.connected() && b.breaker.ejected() && !slices.Contains(active, b) {
+			k.ejected = append(k.ejected, choice{b.link, b.state.Picker})
 		}
 	}
 	if next := p.next(time.Now()); next != nil {
-		k.better, k.wants = p.wanted, 1
-		if slices.Index(p.order, next) > slices.Index(p.order, front[0]) {
-			k.wants = 2 // a program that makes one call needs one connection
+		k.connect, k.connectAt = p.connectAsync, 1
+		if slices.Index(p.order, next) > slices.Index(p.order, active[0]) {
+			k.connectAt = 2 // a program that makes one call needs one connection
 		}
 	}
 	return k
 }
 
-// wanted connects to whoever comes first, without waiting: there is a call.
-func (p *policy) wanted() { go p.ExitIdle() }
+// connectAsync starts connecting to the next peer because a call needs it. It does not block.
+func (p *policy) connectAsync() { go p.ExitIdle() }
 
-// maxNamed bounds the peers that an error names.
+// maxNamed limits the peers that an error names.
 const maxNamed = 4
 
-// failures says why nobody is connected. The lock is held.
+// failures returns an error that explains why no peer is connected. The caller holds p.mu.
 func (p *policy) failures() error {
 	var texts []string
 	for _, b := range p.order[:min(len(p.order), maxNamed)] {
-		why := b.why
-		if why == nil {
-			why = errors.New("no connection")
+		err := b.err
+		if err == nil {
+			err = errors.New("no connection")
 		}
-		texts = append(texts, fmt.Sprintf("%s (%s): %v", b.target.name, b.target.id.Short(), why))
+		texts = append(texts, fmt.Sprintf("%s (%s): %v", b.target.name, b.target.id.Short(), err))
 	}
 	if more := len(p.order) - maxNamed; more > 0 {
 		texts = append(texts, fmt.Sprintf("%d more", more))

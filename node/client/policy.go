@@ -14,13 +14,14 @@ import (
 )
 
 const (
-	// headStart is how long a peer may take to connect before the next one is tried beside it. It is the time that gRPC gives one of
-	// several addresses.
+	// headStart is how long a peer may take to connect before the next one is tried in parallel.
+	// gRPC uses the same delay between the addresses of one target.
 	headStart = 250 * time.Millisecond
-	// rest is for how long a connection is kept that nobody uses.
-	rest = time.Minute
-	// spread bounds the connections that calls are spread over: as many more callers spread theirs over other peers.
-	spread = 4
+	// idleTimeout is how long an unused connection is kept.
+	idleTimeout = time.Minute
+	// maxActive limits the connections that calls are spread over. Other callers spread theirs over
+	// other peers.
+	maxActive = 4
 )
 
 func init() { balancer.Register(policyBuilder{}) }
@@ -33,12 +34,12 @@ func (policyBuilder) Build(cc balancer.ClientConn, options balancer.BuildOptions
 	return &policy{cc: cc, options: options, branches: map[pki.ID]*branch{}}
 }
 
-// policy is the balancer of one connection: calls go to the first peer that is connected and does not fail, and are spread over those of its
-// tier.
+// A policy is the balancer of one ClientConn. It spreads calls over the first connected peer that
+// is not ejected and the other peers in its tier. Invariants:
 //
-//  1. calls is held wherever a link is called, and taken before mu. Links call back with a lock of their own held, so what they call back
-//     takes mu alone.
-//  2. order has exactly the branches of the map; both change under both locks.
+//  1. calls is held for every call into a link, and is acquired before mu. Links call back with
+//     their own lock held, so callbacks acquire only mu.
+//  2. order holds exactly the values of branches. Both change under both locks.
 type policy struct {
 	cc      balancer.ClientConn
 	options balancer.BuildOptions
@@ -47,18 +48,18 @@ type policy struct {
 	node   Node
 	closed bool
 
-	mu       sync.Mutex
-	branches map[pki.ID]*branch
-	order    []*branch
-	none     error // why order is empty
-	tending  bool  // a goroutine is about to
-	timer    *time.Timer
-	turn     atomic.Uint32
+	mu          sync.Mutex
+	branches    map[pki.ID]*branch
+	order       []*branch
+	none        error // why order is empty
+	reconciling bool  // a goroutine is about to call reconcile
+	timer       *time.Timer
+	turn        atomic.Uint32
 }
 
-// UpdateClientConnState takes another query order.
+// UpdateClientConnState applies a new list of peers from the resolver.
 func (p *policy) UpdateClientConnState(s balancer.ClientConnState) error {
-	n, ok := s.ResolverState.Attributes.Value(newsKey{}).(*news)
+	n, ok := s.ResolverState.Attributes.Value(resolutionKey{}).(*resolution)
 	if !ok {
 		return errors.New("load balancer " + Policy + " supports only " + Scheme + ":/// targets")
 	}
@@ -66,15 +67,15 @@ func (p *policy) UpdateClientConnState(s balancer.ClientConnState) error {
 	defer p.calls.Unlock()
 	first := p.node == nil
 	p.node = n.node
-	for _, gone := range p.follow(n) {
-		gone.shut()
+	for _, gone := range p.setTargets(n) {
+		gone.disconnect()
 	}
-	p.tend(first) // the first list comes because there is a call
+	p.reconcile(first) // gRPC resolves for the first time because a call is waiting
 	return nil
 }
 
-// follow takes the order, and returns who is not in it any more.
-func (p *policy) follow(n *news) (gone []*branch) {
+// setTargets replaces the peers, and returns the branches of those that were removed.
+func (p *policy) setTargets(n *resolution) (gone []*branch) {
 	next := make(map[pki.ID]*branch, len(n.targets))
 	order := make([]*branch, 0, len(n.targets))
 	for _, t := range n.targets {
@@ -82,7 +83,7 @@ func (p *policy) follow(n *news) (gone []*branch) {
 		if b == nil {
 			b = newBranch(p, t)
 		} else {
-			b.move(t)
+			b.update(t)
 		}
 		next[t.id] = b
 		order = append(order, b)
@@ -98,20 +99,20 @@ func (p *policy) follow(n *news) (gone []*branch) {
 	return gone
 }
 
-// ResolverError cannot come: the resolver reports none.
+// ResolverError does nothing, because the resolver reports no errors.
 func (*policy) ResolverError(error) {}
 
-// UpdateSubConnState is of no use any more in gRPC.
+// UpdateSubConnState does nothing. gRPC has deprecated it.
 func (*policy) UpdateSubConnState(balancer.SubConn, balancer.SubConnState) {}
 
 // ExitIdle connects.
 func (p *policy) ExitIdle() {
 	p.calls.Lock()
 	defer p.calls.Unlock()
-	p.tend(true)
+	p.reconcile(true)
 }
 
-// Close ends all connections; calls under way end on them.
+// Close closes all connections. Calls in flight still finish.
 func (p *policy) Close() {
 	p.calls.Lock()
 	defer p.calls.Unlock()
@@ -120,43 +121,44 @@ func (p *policy) Close() {
 	p.stopTimer()
 	p.mu.Unlock()
 	for _, b := range p.order {
-		b.shut()
+		b.disconnect()
 	}
 }
 
-// tend connects to who comes first, and closes what nobody needs. The lock on calls is held. Wanted says that there is somebody to call;
-// otherwise a connection that is good enough stays the only one.
-func (p *policy) tend(wanted bool) {
+// reconcile connects to the preferred peers and closes unneeded connections. wanted means that a
+// call is waiting; without it, no connection is added to a usable one. The caller holds p.calls.
+func (p *policy) reconcile(wanted bool) {
 	if p.closed {
 		return
 	}
 	for b := p.due(wanted); b != nil; b = p.due(wanted) {
 		b.connect()
 	}
-	for _, b := range p.spare() {
-		b.shut()
+	for _, b := range p.unneeded() {
+		b.disconnect()
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.show()
-	p.wake()
+	p.publish()
+	p.schedule()
 }
 
-// due is the peer to connect to now.
+// due returns the peer to connect to now, or nil.
 func (p *policy) due(wanted bool) *branch {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !wanted && (len(p.front()) > 0 || !p.trying()) {
+	if !wanted && (len(p.active()) > 0 || !p.trying()) {
 		return nil
 	}
 	return p.next(time.Now())
 }
 
-// next is the first peer that does not try to connect, unless one before it has its head start still, or enough are connected. The lock is held.
+// next returns the first idle peer. It returns nil if an earlier peer still has its head start, or
+// if enough are connected. The caller holds p.mu.
 func (p *policy) next(now time.Time) *branch {
 	connected, tier := 0, 0
 	for _, b := range p.order {
-		if connected == spread || connected > 0 && b.target.tier != tier {
+		if connected == maxActive || connected > 0 && b.target.tier != tier {
 			return nil
 		}
 		switch b.state.ConnectivityState {
@@ -167,17 +169,17 @@ func (p *policy) next(now time.Time) *branch {
 				return nil
 			}
 		case connectivity.Ready:
-			if !b.standing.out() {
+			if !b.breaker.ejected() {
 				connected++
 				tier = b.target.tier
 			}
-		case connectivity.TransientFailure, connectivity.Shutdown: // the next one
+		case connectivity.TransientFailure, connectivity.Shutdown: // try the next peer
 		}
 	}
 	return nil
 }
 
-// trying tells whether somebody is to be connected to: a try is under way, or has failed. The lock is held.
+// trying reports whether a connection attempt is in progress or has failed. The caller holds p.mu.
 func (p *policy) trying() bool {
 	for _, b := range p.order {
 		if s := b.state.ConnectivityState; s == connectivity.Connecting || s == connectivity.TransientFailure {
@@ -187,48 +189,51 @@ func (p *policy) trying() bool {
 	return false
 }
 
-// front are the peers that calls are spread over: the first that is connected and does not fail, and others of its tier. Where there is none, nor
-// will be soon, those that fail are called in turn. The lock is held.
-func (p *policy) front() (front []*branch) {
-	hope := false
+// active returns the peers that calls are spread over: the first connected peer that is not
+// ejected, and others in its tier. If there is none and none can connect soon, it returns the
+// ejected peers that are connected. The caller holds p.mu.
+func (p *policy) active() (active []*branch) {
+	pending := false
 	for _, b := range p.order {
 		switch state := b.state.ConnectivityState; {
-		case len(front) == spread || len(front) > 0 && b.target.tier != front[0].target.tier:
-			return front
-		case b.standing.out():
+		case len(active) == maxActive || len(active) > 0 && b.target.tier != active[0].target.tier:
+			return active
+		case b.breaker.ejected():
 		case state == connectivity.Ready:
-			front = append(front, b)
+			active = append(active, b)
 		default:
-			hope = hope || state == connectivity.Idle || state == connectivity.Connecting
+			pending = pending || state == connectivity.Idle || state == connectivity.Connecting
 		}
 	}
-	if len(front) > 0 || hope {
-		return front
+	if len(active) > 0 || pending {
+		return active
 	}
 	return slices.DeleteFunc(slices.Clone(p.order), func(b *branch) bool { return !b.connected() })
 }
 
-// spare are the connections that nobody needs: those behind the first that is called, and those that are not called, once they have rested.
-func (p *policy) spare() (out []*branch) {
+// unneeded returns the branches to disconnect: those that are inactive and idle. It spares one that
+// ranks ahead of the active peers and is still trying to connect.
+func (p *policy) unneeded() (out []*branch) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
-	front := p.front()
-	if len(front) == 0 {
+	active := p.active()
+	if len(active) == 0 {
 		return nil
 	}
 	behind := false
 	for _, b := range p.order {
-		behind = behind || b == front[0]
-		if b.link != nil && (behind || b.connected()) && !slices.Contains(front, b) && b.link.rested(now) {
+		behind = behind || b == active[0]
+		if b.link != nil && (behind || b.connected()) && !slices.Contains(active, b) && b.link.idle(now) {
 			out = append(out, b)
 		}
 	}
 	return out
 }
 
-// wake has tend called again: when a head start ends, and while there are connections that may have rested. The lock is held.
-func (p *policy) wake() {
+// schedule sets the timer for the next reconcile: when a head start ends, or when one of several
+// connections may have become idle. The caller holds p.mu.
+func (p *policy) schedule() {
 	p.stopTimer()
 	links, starting := 0, false
 	for _, b := range p.order {
@@ -239,9 +244,9 @@ func (p *policy) wake() {
 	}
 	switch {
 	case starting:
-		p.timer = time.AfterFunc(headStart, p.soon)
+		p.timer = time.AfterFunc(headStart, p.reconcileAsync)
 	case links > 1:
-		p.timer = time.AfterFunc(rest, p.soon)
+		p.timer = time.AfterFunc(idleTimeout, p.reconcileAsync)
 	}
 }
 
@@ -251,24 +256,25 @@ func (p *policy) stopTimer() {
 	}
 }
 
-func (p *policy) soon() {
+func (p *policy) reconcileAsync() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.tendSoon()
+	p.reconcileAsyncLocked()
 }
 
-// tendSoon has tend called by a goroutine of its own, since the caller may hold a link's lock. The lock is held.
-func (p *policy) tendSoon() {
-	if p.tending {
+// reconcileAsyncLocked calls reconcile in a new goroutine, because the caller may hold a link's
+// lock. The caller holds p.mu.
+func (p *policy) reconcileAsyncLocked() {
+	if p.reconciling {
 		return
 	}
-	p.tending = true
+	p.reconciling = true
 	go func() {
 		p.mu.Lock()
-		p.tending = false
+		p.reconciling = false
 		p.mu.Unlock()
 		p.calls.Lock()
 		defer p.calls.Unlock()
-		p.tend(false)
+		p.reconcile(false)
 	}()
 }

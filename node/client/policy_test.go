@@ -153,11 +153,11 @@ func (c *channel) Lend(id pki.ID, _ []string, _ func()) (Loan, error) {
 
 // tell gives the policy an order, all of whose peers name the same address, as peers may.
 func (c *channel) tell(p balancer.Balancer, order []pki.ID) {
-	n := &news{node: c, none: errors.New("nobody serves it")}
+	n := &resolution{node: c, none: errors.New("nobody serves it")}
 	for i, id := range order {
 		n.targets = append(n.targets, target{id: id, name: fmt.Sprint("n", id[0]), addresses: []string{"10.0.0.1:1"}, tier: i / c.tier})
 	}
-	if err := p.UpdateClientConnState(balancer.ClientConnState{ResolverState: resolver.State{Attributes: attributes.New(newsKey{}, n)}}); err != nil {
+	if err := p.UpdateClientConnState(balancer.ClientConnState{ResolverState: resolver.State{Attributes: attributes.New(resolutionKey{}, n)}}); err != nil {
 		panic(err)
 	}
 	synctest.Wait()
@@ -185,7 +185,7 @@ func TestPolicyFollowsTheOrder(t *testing.T) {
 					}
 					c.tell(p, order)
 				case 1:
-					time.Sleep(time.Duration(random.IntN(int(2 * rest))))
+					time.Sleep(time.Duration(random.IntN(int(2 * idleTimeout))))
 				case 2:
 					c.mu.Lock()
 					c.full = !c.full
@@ -288,7 +288,7 @@ func TestConnectionsAreLazy(t *testing.T) {
 		subs[1].become(connectivity.Connecting)
 		subs[1].become(connectivity.Ready)
 		subs[0].become(connectivity.Ready)
-		time.Sleep(2*rest + time.Millisecond)
+		time.Sleep(2*idleTimeout + time.Millisecond)
 		made("nobody has used the second for a while", "a+b-")
 		c.tell(p, []pki.ID{b, a})
 		made("another order, and no call", "a+b-")
@@ -354,11 +354,11 @@ func TestCallsAreSpreadOverTheNearest(t *testing.T) {
 			id, _ := c.call(t, well)
 			got[id]++
 		}
-		if len(got) != spread || len(c.subs) != spread {
+		if len(got) != maxActive || len(c.subs) != maxActive {
 			t.Errorf("over %d connections calls went to %v", len(c.subs), got)
 		}
 		for id, n := range got {
-			if n != 100/spread || id[0] > 6 {
+			if n != 100/maxActive || id[0] > 6 {
 				t.Errorf("%d calls went to %v", n, id)
 			}
 		}
@@ -395,7 +395,7 @@ func TestPeerThatFailsIsLeft(t *testing.T) {
 				if failed, called := count(20*time.Second, all[0]); failed == 0 || failed > 8 {
 					t.Errorf("%s, tiers of %d: %d calls failed: %v", code, tier, failed, called)
 				}
-				count(rest)
+				count(idleTimeout)
 				if failed, called := count(time.Second); failed > 0 || called[all[0]] < 100/tier-1 {
 					t.Errorf("%s, tiers of %d: it is well again, and called so: %v", code, tier, called)
 				}

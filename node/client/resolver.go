@@ -31,7 +31,7 @@ func ServiceOf(target string) (string, error) {
 	return service, err
 }
 
-// parse reads a target: a service, with the tags that its peers must have, and how these are picked.
+// parse splits a target into the service, including its tag filter, and the balancing strategy.
 func parse(target string) (service, pick string, err error) {
 	rest, ok := strings.CutPrefix(target, Scheme+":///")
 	if !ok {
@@ -43,7 +43,7 @@ func parse(target string) (service, pick string, err error) {
 		return "", "", fmt.Errorf("target %q: %w", target, err)
 	}
 	pick = PickNear
-	if values, given := parameters["pick"]; given { // else a tag
+	if values, given := parameters["pick"]; given { // any other parameter is a tag
 		if len(values) != 1 || values[0] != PickNear && values[0] != PickOrder {
 			return "", "", fmt.Errorf("target %q: invalid pick value %q (valid values: %s, %s)",
 				target, strings.Join(values, " and "), PickNear, PickOrder)
@@ -65,14 +65,14 @@ type builder struct{ node Node }
 
 func (builder) Scheme() string { return Scheme }
 
-// Build begins to tell who serves what a target names.
+// Build starts a resolver for a target.
 func (b builder) Build(target resolver.Target, cc resolver.ClientConn, _ resolver.BuildOptions) (resolver.Resolver, error) {
 	service, pick, err := parse(target.URL.String())
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	l := &list{node: b.node, service: service, pick: pick, cc: cc, cancel: cancel}
+	l := &peerResolver{node: b.node, service: service, pick: pick, cc: cc, cancel: cancel}
 	var searched chan struct{}
 	if d, ok := b.node.(discoverer); ok {
 		searched = make(chan struct{})
@@ -83,8 +83,8 @@ func (b builder) Build(target resolver.Target, cc resolver.ClientConn, _ resolve
 	return l, nil
 }
 
-// list is one resolver: it tells of each new order.
-type list struct {
+// A peerResolver reports the providers of one service to gRPC.
+type peerResolver struct {
 	node    Node
 	service string
 	pick    string
@@ -95,8 +95,8 @@ type list struct {
 
 // watch reports the providers whenever the order changes. It does not report an empty list, which
 // fails calls, before the node has settled and searched is closed.
-func (l *list) watch(ctx context.Context, searched <-chan struct{}) {
-	var settled <-chan struct{} // nil once the node has, or where it does not say
+func (l *peerResolver) watch(ctx context.Context, searched <-chan struct{}) {
+	var settled <-chan struct{} // nil once the node has settled, or if it is not a settler
 	if s, ok := l.node.(settler); ok {
 		settled = s.Settled()
 	}
@@ -104,7 +104,7 @@ func (l *list) watch(ctx context.Context, searched <-chan struct{}) {
 		replaced := l.node.OrderReplaced()
 		if places := l.node.Serving(l.service); len(places) > 0 || settled == nil && searched == nil {
 			settled, searched = nil, nil
-			l.tell(places, nil)
+			l.update(places, nil)
 		}
 		select {
 		case <-replaced:
@@ -113,7 +113,7 @@ func (l *list) watch(ctx context.Context, searched <-chan struct{}) {
 		case <-searched:
 			searched = nil
 		case <-l.node.Stopped():
-			l.tell(nil, errStopped)
+			l.update(nil, errStopped)
 			return
 		case <-ctx.Done():
 			return
@@ -121,13 +121,14 @@ func (l *list) watch(ctx context.Context, searched <-chan struct{}) {
 	}
 }
 
-// tell gives gRPC the list of now. What it answers counts for nothing: the next order comes by itself.
-func (l *list) tell(places []gossip.Place, none error) {
+// update sends the current providers to gRPC. It ignores gRPC's error, because the next change of
+// the order sends another update anyway.
+func (l *peerResolver) update(places []gossip.Place, none error) {
 	if none == nil && len(places) == 0 {
 		none = fmt.Errorf("no available peer serves %s", l.service)
 	}
-	news := &news{node: l.node, none: none}
-	s := resolver.State{Attributes: attributes.New(newsKey{}, news)}
+	r := &resolution{node: l.node, none: none}
+	s := resolver.State{Attributes: attributes.New(resolutionKey{}, r)}
 	rank := func(p gossip.Place) int { return p.Rank }
 	if l.pick == PickNear {
 		places = order.Nearest(places, rank)
@@ -137,43 +138,44 @@ func (l *list) tell(places []gossip.Place, none error) {
 		if l.pick == PickNear {
 			t.tier = rank(p)
 		}
-		news.targets = append(news.targets, t)
+		r.targets = append(r.targets, t)
 		s.Endpoints = append(s.Endpoints, t.endpoints(0)...)
 	}
 	_ = l.cc.UpdateState(s)
 }
 
-// ResolveNow does nothing: who serves what is always known.
-func (*list) ResolveNow(resolver.ResolveNowOptions) {}
+// ResolveNow does nothing, because the list is always current.
+func (*peerResolver) ResolveNow(resolver.ResolveNowOptions) {}
 
-// Close ends the telling.
-func (l *list) Close() {
+// Close stops the resolver and waits for its goroutines.
+func (l *peerResolver) Close() {
 	l.cancel()
 	l.watched.Wait()
 }
 
-type newsKey struct{}
+type resolutionKey struct{}
 
-// news is what the resolver tells the balancer. gRPC is told the same peers as endpoints, which the balancer does not look at: two peers
-// may name the same addresses, and must not be taken for one.
-type news struct {
+// A resolution is what the resolver passes to the balancer. gRPC also receives the peers as
+// endpoints, but the balancer ignores those, because they would merge two peers that advertise the
+// same addresses.
+type resolution struct {
 	node    Node
 	targets []target // in the order to try
-	none    error    // why there is none
+	none    error    // why targets is empty
 }
 
-// target is a peer to call.
+// A target is a peer to call.
 type target struct {
 	id        pki.ID
 	name      string
 	addresses []string
-	tier      int // calls are spread over peers of one tier; these stand side by side
+	tier      int // calls are spread within a tier, whose peers are adjacent in the list
 }
 
-// endpoints is one an address, in the order to try.
-func (t target) endpoints(turn int) (out []resolver.Endpoint) {
+// endpoints returns one endpoint per address, in the order to try.
+func (t target) endpoints(generation int) (out []resolver.Endpoint) {
 	for _, a := range t.addresses {
-		out = append(out, resolver.Endpoint{Addresses: []resolver.Address{addressOf(a, expectation{t.id, turn})}})
+		out = append(out, resolver.Endpoint{Addresses: []resolver.Address{addressOf(a, expectation{t.id, generation})}})
 	}
 	return out
 }
