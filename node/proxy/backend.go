@@ -28,7 +28,7 @@ type Dialer func(ctx context.Context, address string) (net.Conn, error)
 type backend struct {
 	address string
 	dial    Dialer
-	streams atomic.Uint32 // that the server allows per connection; 0 until it has said
+	streams atomic.Uint32 // the server's limit per connection; 0 until it is known
 
 	mu     sync.Mutex
 	conns  []*backendConn
@@ -42,7 +42,7 @@ type backendConn struct {
 
 func (c *backendConn) release() { c.running.Add(-1) }
 
-// acquire returns a connection with room for a stream. The caller must release it.
+// acquire returns a connection with capacity for a stream. The caller must release it.
 func (b *backend) acquire(ctx context.Context) (*backendConn, error) {
 	if b.streams.Load() == 0 {
 		first, err := b.take()

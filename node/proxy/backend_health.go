@@ -15,7 +15,7 @@ const (
 	checkEvery   = 2 * time.Second
 	recheckEvery = time.Second // after a failure
 	checkTimeout = 2 * time.Second
-	maxFailures  = 2 // in a row make a backend unhealthy
+	maxFailures  = 2 // consecutive failures that make a backend unhealthy
 )
 
 // Health is what a route knows about its backend.

@@ -6,25 +6,26 @@ import (
 	"google.golang.org/grpc/mem"
 )
 
-// A frame is one message as it travels.
+// A frame is one encoded message.
 type frame struct{ data mem.BufferSlice }
 
-// free gives the memory back. Nobody may look at the frame afterwards.
+// free releases the frame's buffers, which must not be used afterward.
 func (f *frame) free() {
 	f.data.Free()
 	f.data = nil
 }
 
-// Codec leaves frames as they are, and encodes everything else as protobuf. A server that has routes needs it for all of its
-// services, since gRPC has one for a server.
+// Codec returns a codec that passes frames through unchanged and encodes everything else as
+// protobuf. A server with routes must use it for all services, because gRPC has one codec per
+// server.
 func Codec() encoding.CodecV2 { return codec{encoding.GetCodecV2("proto")} }
 
 type codec struct{ other encoding.CodecV2 }
 
-// Name is what callers choose it by: the plain one of gRPC.
+// Name returns "", so that calls use gRPC's default content type.
 func (codec) Name() string { return "" }
 
-// Marshal gives the frame's bytes, which gRPC frees when it has sent them.
+// Marshal returns a new reference to a frame's bytes, which gRPC frees after sending them.
 func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 	if f, ok := v.(*frame); ok {
 		f.data.Ref()
@@ -33,7 +34,7 @@ func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 	return c.other.Marshal(v)
 }
 
-// Unmarshal keeps the bytes, which gRPC would free.
+// Unmarshal takes a reference to the bytes for a frame, because gRPC frees its own.
 func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 	if f, ok := v.(*frame); ok {
 		data.Ref()

@@ -8,6 +8,10 @@
 // A forward retries a call on another peer only if the previous peer cannot have processed it.
 // Existing proxies (mwitkow/grpc-proxy, siderolabs/grpc-proxy) do not support this, because they
 // choose the destination once, before the call starts.
+//
+// The package owns the local ports, the connections to backends and their health checks. It must
+// not authenticate members or rank peers: the node passes it verified callers and load-balanced
+// connections.
 package proxy
 
 import (
@@ -18,8 +22,8 @@ import (
 
 // Limits on the connections to programs on this host.
 const (
-	// maxHeaders limits a call's headers, and its trailers. It leaves room for what nodes add within
-	// the 32 KiB that they accept from each other.
+	// maxHeaders limits a call's headers, and its trailers. It leaves space for what nodes add
+	// within the 32 KiB that they accept from each other.
 	maxHeaders = 30 << 10
 
 	// decodeHeaders is the limit of the HTTP/2 decoder, which fails the whole connection. It is

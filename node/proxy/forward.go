@@ -101,7 +101,7 @@ func (f *forward) relay(in grpc.ServerStream, conn *inflight.Conn, method string
 	relay.source.keepFirst = f.upstreams.current().Wait
 	var trailer metadata.MD
 	err = f.dispatch(ctx, call, func(up *upstream, conn grpc.ClientConnInterface, seen *reach) (again bool, err error) {
-		trailer, err = relay.over(ctx, conn, seen, compressionFor(ctx, up))
+		trailer, err = relay.run(ctx, conn, seen, compressionFor(ctx, up))
 		if again = seen.unseen(err); again {
 			trailer = nil
 		}

@@ -186,7 +186,7 @@ func forwardTo(t *testing.T, peers ...fakePeer) *grpc.ClientConn {
 func say(conn *grpc.ClientConn, words ...string) (answer string, by []string, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
-	s, err := conn.NewStream(ctx, both, "/a.B/Say")
+	s, err := conn.NewStream(ctx, bidiStream, "/a.B/Say")
 	if err != nil {
 		return "", nil, err
 	}

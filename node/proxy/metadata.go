@@ -11,25 +11,25 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// What a node says in a call's metadata. No other key that begins with g2g- gets through a node, in whatever spelling and whoever
-// sent it: so a backend that finds one knows that its own node wrote it.
+// Metadata keys that a node sets. A node strips every incoming key that starts with g2g-, in any
+// spelling and from any sender, so a backend that finds one knows that its own node wrote it.
 const (
-	// PeerID has the ID of the member at the other end of the secured connection: of the caller where a Route has brought the
-	// call, of the peer that answered in the headers or trailers that a Forward brings back.
+	// PeerID holds the ID of the member at the other end of the mTLS connection. A route sets it to
+	// the caller. A forward sets it to the provider, in the response headers or trailers.
 	PeerID = "g2g-peer-id"
-	// PeerMode has the caller's mode, server or client.
+	// PeerMode holds the caller's mode, server or client.
 	PeerMode = "g2g-peer-mode"
 
-	ours = "g2g-"
+	reservedPrefix = "g2g-"
 )
 
-// passing are the keys of gRPC's own that belong to the two ends of a call. The others belong to one connection.
-var passing = []string{
+// endToEnd lists the keys reserved by gRPC that a proxy passes on. The others are hop-by-hop.
+var endToEnd = []string{
 	"grpc-trace-bin", "grpc-tags-bin", "grpc-previous-rpc-attempts", "grpc-retry-pushback-ms", "grpc-status-details-bin",
 }
 
-// ofConnection are keys that belong to one connection, beside gRPC's own. A node's own connections have their own.
-var ofConnection = []string{"content-type", "user-agent", "te", "host", "connection", "keep-alive", "proxy-connection", "transfer-encoding", "upgrade"}
+// hopByHop lists the other keys that apply to a single connection and are not passed on.
+var hopByHop = []string{"content-type", "user-agent", "te", "host", "connection", "keep-alive", "proxy-connection", "transfer-encoding", "upgrade"}
 
 // strip deletes the keys that must not pass through a node, and returns md, which is never nil.
 func strip(md metadata.MD) metadata.MD {
@@ -93,9 +93,9 @@ func passes(key string) bool {
 	case key == "" || key[0] == ':':
 		return false
 	case strings.HasPrefix(key, "grpc-"):
-		return slices.Contains(passing, key)
-	case strings.HasPrefix(strings.ReplaceAll(key, "_", "-"), ours): // some programs take the two for one
+		return slices.Contains(endToEnd, key)
+	case strings.HasPrefix(strings.ReplaceAll(key, "_", "-"), reservedPrefix): // some programs treat _ and - alike
 		return false
 	}
-	return !slices.Contains(ofConnection, key)
+	return !slices.Contains(hopByHop, key)
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/g2g-net/g2g/node/internal/inflight"
 )
 
-// both describes a call of any kind, because they all look the same on the wire.
-var both = &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}
+// bidiStream describes a call of any kind, because all kinds are the same on the wire.
+var bidiStream = &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}
 
 var rawCodec = grpc.ForceCodecV2(Codec())
 
@@ -42,9 +42,9 @@ func newRelay(in grpc.ServerStream, call *inflight.Call, method string, maxMessa
 
 func (r *relay) close() { r.source.close() }
 
-// over makes the call on conn and relays it to its end. The trailers are for the caller, unless the
+// run makes the call on conn and relays it to its end. The trailers are for the caller, unless the
 // call is tried again.
-func (r *relay) over(ctx context.Context, conn grpc.ClientConnInterface, seen *reach, compression string) (metadata.MD, error) {
+func (r *relay) run(ctx context.Context, conn grpc.ClientConnInterface, seen *reach, compression string) (metadata.MD, error) {
 	ctx, cancel := context.WithCancel(metadata.NewOutgoingContext(ctx, r.headers))
 	defer cancel()
 	options := append(make([]grpc.CallOption, 0, 5), rawCodec, grpc.MaxCallRecvMsgSize(r.source.maxMessage))
@@ -54,7 +54,7 @@ func (r *relay) over(ctx context.Context, conn grpc.ClientConnInterface, seen *r
 	if compression != "" {
 		options = append(options, grpc.UseCompressor(compression))
 	}
-	out, err := conn.NewStream(seen.watch(ctx), both, r.method, options...)
+	out, err := conn.NewStream(seen.watch(ctx), bidiStream, r.method, options...)
 	if err == nil {
 		err = seen.allowed()
 	}
@@ -62,16 +62,16 @@ func (r *relay) over(ctx context.Context, conn grpc.ClientConnInterface, seen *r
 		return nil, err
 	}
 	r.source.attach(out, cancel)
-	trailer, err := r.answer(out, seen)
+	trailer, err := r.relayResponse(out, seen)
 	cancel() // unblocks the source
-	if fault := r.source.detach(); fault != nil {
-		return nil, fault
+	if sourceErr := r.source.detach(); sourceErr != nil {
+		return nil, sourceErr
 	}
 	return fitTrailers(trailer, err)
 }
 
-// answer relays the response, and returns its trailers and status.
-func (r *relay) answer(out grpc.ClientStream, seen *reach) (metadata.MD, error) {
+// relayResponse relays the response, and returns its trailers and status.
+func (r *relay) relayResponse(out grpc.ClientStream, seen *reach) (metadata.MD, error) {
 	in, call := r.source.in, r.source.call
 	header, _ := out.Header() // RecvMsg reports any error
 	if header != nil {
@@ -108,8 +108,8 @@ func tooLarge(size, limit int) error {
 		"the message has %d bytes, but proxy.max_message is %s on this node", size, config.Bytes(limit))
 }
 
-// explainSize adds the name of the setting to gRPC's error for a message that is too large. It cannot
-// tell whether a node or the backend rejected the message.
+// explainSize adds the name of the setting to gRPC's error for a message that is too large. The
+// error does not show whether a node or the backend rejected the message.
 func explainSize(err error) error {
 	const hint = "; raise proxy.max_message on both nodes, and check the backend's own limit"
 	if status.Code(err) != codes.ResourceExhausted {

@@ -42,7 +42,8 @@ type Routes struct {
 	watchers sync.WaitGroup
 }
 
-// A route is one backend. Its Passage has no allow list, which can change and is in rule and allow.
+// A route is one backend. Its embedded Passage has no allow list, because that can change; see the
+// rule and allow fields.
 type route struct {
 	config.Passage
 	allow      atomic.Pointer[config.AllowList]
@@ -175,7 +176,7 @@ func (r *Routes) relay(rt *route, in grpc.ServerStream, call *inflight.Call, cal
 	relay.source.settle()
 	relay.headers[PeerID], relay.headers[PeerMode] = []string{caller.ID.String()}, []string{caller.Mode().String()}
 	seen := reach{backend: true}
-	trailer, err := relay.over(ctx, conn, &seen, inflight.Compression(ctx))
+	trailer, err := relay.run(ctx, conn, &seen, inflight.Compression(ctx))
 	if seen.unsent.Store(false); seen.unseen(err) { // only nodes can say that a call was not sent
 		return r.unreachable(rt, in, err)
 	}
@@ -196,7 +197,7 @@ func (r *Routes) unreachable(rt *route, in grpc.ServerStream, cause error) error
 	return unsent(in, status.Errorf(codes.Unavailable, "route %s: the backend behind this node %s", rt.Service, state))
 }
 
-// unsent tells the caller that another provider may get the call, and returns err.
+// unsent sets the trailer that lets the caller try another provider, and returns err.
 func unsent(in grpc.ServerStream, err error) error {
 	in.SetTrailer(metadata.Pairs(inflight.Unsent, "true"))
 	return err

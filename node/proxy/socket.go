@@ -104,8 +104,8 @@ func (s *socket) send(to messageStream) error {
 }
 
 // consumedReset returns the error of a write that found the connection reset. The kernel reports a
-// reset only once, so a read after such a write looks like a normal end. EPIPE is different: the peer
-// had closed normally before.
+// reset only once, so a read after such a write appears to be a normal end. EPIPE is different: the
+// peer had closed normally before.
 func (s *socket) consumedReset() error {
 	_ = s.conn.SetWriteDeadline(time.Unix(1, 0)) // makes a blocked write release the lock
 	s.writing.Lock()

@@ -34,7 +34,7 @@ type source struct {
 	started  bool
 	ended    bool // the caller has sent its last message
 	closed   bool
-	fault    error
+	err      error
 }
 
 // attach replays the kept messages on out and sends later ones there.
@@ -48,7 +48,7 @@ func (s *source) attach(out grpc.ClientStream, cancel context.CancelFunc) {
 		}
 	}
 	switch {
-	case s.fault != nil:
+	case s.err != nil:
 		cancel()
 	case s.ended:
 		_ = out.CloseSend()
@@ -65,7 +65,7 @@ func (s *source) detach() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.out = nil
-	return s.fault
+	return s.err
 }
 
 // close releases the kept messages once the call is over.
@@ -129,14 +129,14 @@ func (s *source) end(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.ended = errors.Is(err, io.EOF); !s.ended {
-		s.fault = err
+		s.err = err
 		s.cancel()
 	} else if s.out != nil {
 		_ = s.out.CloseSend()
 	}
 }
 
-// settle says that the call stays on its stream.
+// settle commits the call to its current stream.
 func (s *source) settle() {
 	if !s.settled.Swap(true) && s.mu.TryLock() { // a send that holds the lock releases them itself
 		s.release()

@@ -112,7 +112,7 @@ func (f *forward) connect(ctx context.Context, s *socket, conn grpc.ClientConnIn
 	defer cancel()
 	timeout := time.AfterFunc(connectTime, cancel)
 	defer timeout.Stop()
-	out, err := conn.NewStream(seen.watch(ctx), both, tunnelMethod(f.service), rawCodec)
+	out, err := conn.NewStream(seen.watch(ctx), bidiStream, tunnelMethod(f.service), rawCodec)
 	if err == nil {
 		err = seen.allowed()
 	}

@@ -19,8 +19,8 @@ import (
 // holds bytes of the connection, and an empty one is a half-close.
 func tunnelMethod(service string) string { return "/" + service + "/g2g.Tunnel" }
 
-// tunnel connects a member's stream to the backend. The response headers tell the caller that the
-// backend is connected.
+// tunnel connects a member's stream to the backend. The response headers signal to the caller that
+// the backend is connected.
 func (r *Routes) tunnel(rt *route, in grpc.ServerStream, call *inflight.Call, caller pki.Member) error {
 	ctx := in.Context()
 	conn, err := r.config.Dial(ctx, rt.Address)

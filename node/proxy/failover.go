@@ -10,16 +10,16 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-// Again is for a program's connection to the peers that serve a service: a call that its peer has not seen goes to the next one.
-// The balancer does not pick the same one, since the call has failed there.
+// Again returns dial options that make a call fail over to the next provider if its peer did not
+// process it. The balancer avoids the first peer, because the call failed there.
 func Again(providers Providers) []grpc.DialOption {
-	return []grpc.DialOption{grpc.WithChainUnaryInterceptor(providers.unaryAgain), grpc.WithChainStreamInterceptor(providers.streamAgain)}
+	return []grpc.DialOption{grpc.WithChainUnaryInterceptor(providers.unaryFailover), grpc.WithChainStreamInterceptor(providers.streamFailover)}
 }
 
 // Providers returns how many peers serve a target.
 type Providers func(target string) int
 
-func (providers Providers) unaryAgain(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+func (providers Providers) unaryFailover(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 	var tried tries
 	for {
 		var seen reach
@@ -30,7 +30,7 @@ func (providers Providers) unaryAgain(ctx context.Context, method string, req, r
 	}
 }
 
-func (providers Providers) streamAgain(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+func (providers Providers) streamFailover(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 	s := &stream{open: func() (grpc.ClientStream, *reach, error) {
 		seen := new(reach)
 		now, err := open(seen.watch(ctx), desc, cc, method, opts...)
@@ -45,13 +45,13 @@ func (providers Providers) streamAgain(ctx context.Context, desc *grpc.StreamDes
 	return s, nil
 }
 
-// A stream is a program's call that begins again at the next peer while no peer has seen it. Only the first message is kept for that: a call that has
-// sent more stays where it is.
+// A stream is a client stream that restarts on the next provider as long as no peer has processed
+// it. It keeps only the first message, so it cannot restart after sending a second.
 type stream struct {
 	open      func() (grpc.ClientStream, *reach, error)
 	providers func() int
 
-	mu     sync.Mutex // held while something is sent
+	mu     sync.Mutex // held while sending
 	now    grpc.ClientStream
 	seen   *reach
 	tried  tries
@@ -66,10 +66,11 @@ func (s *stream) current() grpc.ClientStream {
 	return s.now
 }
 
-// again begins the call again if failed was refused. The lock is held.
-func (s *stream) again(failed grpc.ClientStream) bool {
+// restartLocked restarts the call if the stream failed was refused, and reports whether there is a
+// newer stream. The caller holds s.mu.
+func (s *stream) restartLocked(failed grpc.ClientStream) bool {
 	if s.now != failed {
-		return true // it has begun again already
+		return true // already restarted
 	}
 	if s.sent > 1 || !s.seen.unsent.Load() || !s.tried.more(s.seen, s.providers()) {
 		return false
@@ -80,7 +81,7 @@ func (s *stream) again(failed grpc.ClientStream) bool {
 	}
 	s.now, s.seen = next, seen
 	if s.sent > 0 {
-		_ = next.SendMsg(s.first) // what is received tells why it failed
+		_ = next.SendMsg(s.first) // RecvMsg reports any error
 	}
 	if s.closed {
 		_ = next.CloseSend()
@@ -88,10 +89,10 @@ func (s *stream) again(failed grpc.ClientStream) bool {
 	return true
 }
 
-// SendMsg sends a message, and all again where the peer has refused the call.
+// SendMsg sends a message, and restarts the call if the peer has refused it.
 func (s *stream) SendMsg(m any) error {
 	s.mu.Lock()
-	if s.sent++; s.sent > 1 { // the call stays where it is, and what is received must not wait until the peer takes this message
+	if s.sent++; s.sent > 1 { // no restart is possible now; unlock so that RecvMsg does not wait for this send
 		now := s.now
 		s.first = nil
 		s.mu.Unlock()
@@ -100,16 +101,16 @@ func (s *stream) SendMsg(m any) error {
 	defer s.mu.Unlock()
 	s.first = m
 	err := s.now.SendMsg(m)
-	if errors.Is(err, io.EOF) && s.again(s.now) {
+	if errors.Is(err, io.EOF) && s.restartLocked(s.now) {
 		return nil
 	}
 	if err != nil {
-		s.sent = 2 // the program may send no more: what another peer got would be cut short
+		s.sent = 2 // prevent a restart, which would give the next peer an incomplete call
 	}
 	return err
 }
 
-// CloseSend says that the program has sent its last.
+// CloseSend half-closes the stream.
 func (s *stream) CloseSend() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -117,36 +118,36 @@ func (s *stream) CloseSend() error {
 	return s.now.CloseSend()
 }
 
-// RecvMsg receives from the peer that takes the call.
+// RecvMsg receives from the peer that accepts the call.
 func (s *stream) RecvMsg(m any) error {
 	for {
 		now := s.current()
 		err := now.RecvMsg(m)
-		if err == nil || errors.Is(err, io.EOF) || !s.repeated(now) {
+		if err == nil || errors.Is(err, io.EOF) || !s.restart(now) {
 			return err
 		}
 	}
 }
 
-func (s *stream) repeated(failed grpc.ClientStream) bool {
+func (s *stream) restart(failed grpc.ClientStream) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.again(failed)
+	return s.restartLocked(failed)
 }
 
-// Header waits for the peer that takes the call.
+// Header waits for the headers of the peer that accepts the call.
 func (s *stream) Header() (metadata.MD, error) {
 	for {
 		now := s.current()
 		header, err := now.Header()
-		if header != nil || !s.repeated(now) {
+		if header != nil || !s.restart(now) {
 			return header, err
 		}
 	}
 }
 
-// Trailer is of the peer that ended the call.
+// Trailer returns the trailers of the peer that ended the call.
 func (s *stream) Trailer() metadata.MD { return s.current().Trailer() }
 
-// Context is of the try that is under way.
+// Context returns the context of the current attempt.
 func (s *stream) Context() context.Context { return s.current().Context() }
