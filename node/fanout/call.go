@@ -89,7 +89,7 @@ func (w *work) callOnce(p Peer, r Request) outcome {
 	out := outcome{peer: p, sent: sent.Sub(w.began)}
 	var hedge *time.Timer
 	if w.sampling {
-		hedge = time.AfterFunc(p.patience(carrier.Warm(p.ID)), func() {
+		hedge = time.AfterFunc(p.ackTimeout(carrier.Warm(p.ID)), func() {
 			select {
 			case w.slow <- struct{}{}:
 			case <-w.ctx.Done():
@@ -141,8 +141,8 @@ func (p Peer) costs() time.Duration {
 	return d + d/4 + baseMargin
 }
 
-// patience returns how long p may take to acknowledge a query before another peer is tried too.
-func (p Peer) patience(warm bool) time.Duration {
+// ackTimeout returns how long p may take to acknowledge a query before another peer is tried too.
+func (p Peer) ackTimeout(warm bool) time.Duration {
 	d := max(p.P99, p.Distance)
 	if d <= 0 {
 		d = unknownDistance

@@ -99,7 +99,7 @@ func (e *Engine) Handle(name string, h Handler) error {
 //   - the context's error, if ctx is done first.
 func (e *Engine) Query(ctx context.Context, q Query) (Result, error) {
 	all := q.Fanout == 0
-	q, err := q.normal()
+	q, err := q.normalize()
 	if err != nil {
 		return Result{}, err
 	}
@@ -125,7 +125,7 @@ func (e *Engine) start(ctx context.Context, r Request) (Result, error) {
 	waited := err != nil
 	for pause := firstPause; err != nil; w, err = e.begin(ctx, e.cfg.ID, r, began) {
 		if time.Since(began)+2*pause >= r.Budget || !backOff(ctx, &pause) {
-			return Result{}, both(err, ctx.Err())
+			return Result{}, joinErrors(err, ctx.Err())
 		}
 	}
 	if w == nil {
@@ -136,7 +136,7 @@ func (e *Engine) start(ctx context.Context, r Request) (Result, error) {
 	w.answers = answerSet{most: MaxMembers, bytes: maxResultBytes}
 	w.run()
 	result := w.result()
-	return result, both(result.err(r.RequireAll, waited), ctx.Err())
+	return result, joinErrors(result.err(r.RequireAll, waited), ctx.Err())
 }
 
 // Serve processes a request from a peer. It first acknowledges the request by calling the accepted
@@ -157,8 +157,8 @@ func (e *Engine) Serve(ctx context.Context, from pki.ID, r Request, accepted fun
 	if err := accepted(false); err != nil {
 		return Response{}, err
 	}
-	_, room := r.bounds()
-	w.answers = answerSet{most: r.maxAnswers(), bytes: room}
+	_, capacity := r.bounds()
+	w.answers = answerSet{most: r.maxAnswers(), bytes: capacity}
 	w.run()
 	if ctx.Done() == nil {
 		w.free()
@@ -168,8 +168,8 @@ func (e *Engine) Serve(ctx context.Context, from pki.ID, r Request, accepted fun
 	return w.response(), nil
 }
 
-// both combines two errors, either of which may be nil, on one line.
-func both(a, b error) error {
+// joinErrors combines two errors, either of which may be nil, on one line.
+func joinErrors(a, b error) error {
 	if a == nil || b == nil {
 		return cmp.Or(a, b)
 	}

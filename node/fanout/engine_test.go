@@ -80,9 +80,9 @@ func TestSlowPeersAreHedged(t *testing.T) {
 		if err != nil || len(r.Answers) != 4 || r.Asked != 5 || r.Instead != 2 || r.Failed != 2 {
 			t.Fatalf("%v: %+v", err, r)
 		}
-		patience := root.peers[0].patience(true)
+		ackTimeout := root.peers[0].ackTimeout(true)
 		for _, a := range r.Answers[1:] {
-			if want := []time.Duration{5 * time.Millisecond, patience + 5*time.Millisecond}; a.Elapsed != want[0] && a.Elapsed != want[1] {
+			if want := []time.Duration{5 * time.Millisecond, ackTimeout + 5*time.Millisecond}; a.Elapsed != want[0] && a.Elapsed != want[1] {
 				t.Errorf("an answer was given after %s, want one of %s", a.Elapsed, want)
 			}
 		}

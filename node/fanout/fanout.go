@@ -12,6 +12,9 @@
 //
 // Programs normally use Node.HandleQuery and Node.Query in package node instead of creating an
 // [Engine].
+//
+// The package owns the routing, limits and coverage of queries. It must not open connections or
+// read the state machine: it reaches peers through a [Carrier].
 package fanout
 
 import (
@@ -141,8 +144,8 @@ type Query struct {
 	Signed bool
 }
 
-// normal validates the query, applies the defaults and wraps the tags into the payload.
-func (q Query) normal() (Query, error) {
+// normalize validates the query, applies the defaults and wraps the tags into the payload.
+func (q Query) normalize() (Query, error) {
 	switch {
 	case q.RequireAll && q.Fanout != 0:
 		return q, fmt.Errorf("%w: a query with a fan-out samples the network, so it cannot require all answers", ErrQuery)
@@ -222,7 +225,7 @@ func (r Request) maxAnswers() int {
 	return MaxAnswers
 }
 
-// bounds are those of the answers to a request, in bytes: of one, and of all together.
+// bounds returns the size limits for one answer and for all answers together, in bytes.
 func (r Request) bounds() (one, all int) {
 	if r.Room == 0 {
 		return ShortAnswer, MaxBytes
@@ -290,7 +293,7 @@ type Link struct {
 	Latency time.Duration // RTT to the peer; zero if not measured
 }
 
-// size is what an answer takes in a message, or a little more.
+// size returns an upper bound on the answer's encoded size.
 func (a Answer) size() int {
 	const frame, link = 28, 12
 	return frame + len(a.ID) + len(a.Name) + len(a.Body) + len(a.Error) + link*len(a.Links)

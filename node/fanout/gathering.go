@@ -13,11 +13,11 @@ import (
 type Gathering struct {
 	to       Request
 	response Response
-	answers  int  // that came
-	members  int  // that came
+	answers  int  // number received
+	members  int  // number received
 	dropped  bool // a member did not fit
-	size     int  // of these, as Answer.size counts it
-	kept     bool // the answer that came last is the last one of the response
+	size     int  // bytes received, as Answer.size counts them
+	kept     bool // whether the latest answer was stored in response
 }
 
 // Gather returns an empty [Gathering] that collects the response to r.
@@ -30,11 +30,11 @@ func (g *Gathering) Add(a Answer) error {
 	if g.answers++; g.answers > g.to.maxAnswers() {
 		return fmt.Errorf("too many answers: %d (limit %d)", g.answers, g.to.maxAnswers())
 	}
-	room, err := g.take(a.size())
+	fits, err := g.reserve(a.size())
 	switch {
 	case err != nil:
 		return err
-	case !room:
+	case !fits:
 		g.LeaveOut(1)
 	default:
 		g.response.Answers, g.kept = append(g.response.Answers, a), true
@@ -51,12 +51,12 @@ func (g *Gathering) Extend(body []byte) error {
 	if !g.kept {
 		return g.count(len(body))
 	}
-	room, err := g.take(len(body))
+	fits, err := g.reserve(len(body))
 	if err != nil {
 		return err
 	}
 	last := len(g.response.Answers) - 1
-	if !room {
+	if !fits {
 		g.response.Answers, g.kept = g.response.Answers[:last], false
 		g.LeaveOut(1)
 		return nil
@@ -105,8 +105,8 @@ func (g *Gathering) Response() (Response, error) {
 	return g.response, nil
 }
 
-// take counts bytes that came, and asks for memory for them.
-func (g *Gathering) take(bytes int) (room bool, err error) {
+// reserve counts received bytes against the limit, and reports whether memory is available.
+func (g *Gathering) reserve(bytes int) (fits bool, err error) {
 	if err := g.count(bytes); err != nil {
 		return false, err
 	}

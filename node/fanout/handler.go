@@ -55,11 +55,11 @@ func (w *work) answer() <-chan handled {
 
 // handle runs the handler and returns its answer, of at most limit bytes, or the text of its error.
 // It copies the payload, which is also sent to peers, and the answer, which the handler may reuse.
-func (w *work) handle(limit int) (body []byte, fault string, busy bool) {
+func (w *work) handle(limit int) (body []byte, errText string, busy bool) {
 	var panicked error
 	defer func() {
 		if panicked != nil {
-			body, fault = nil, panicText
+			body, errText = nil, panicText
 		}
 	}()
 	defer w.engine.panics.Catch("query "+w.name, &panicked)

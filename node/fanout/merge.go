@@ -20,10 +20,10 @@ import (
 // of the same handler in different ways.
 func Merge[T any](r Result, read func(Answer) (T, error), merge func(before, next T) T) (value T, merged int, err error) {
 	var errs []error
-	caught := panics.New(nil) // err has all that is to be told
+	caught := panics.New(nil) // no log, because err reports everything
 	for _, a := range r.Answers {
 		if a.Unknown {
-			continue // it says whom it is connected to, and nothing else
+			continue // the answer holds only the node's links
 		}
 		into := func(next T) T { return next }
 		if merged > 0 {
@@ -42,7 +42,7 @@ func Merge[T any](r Result, read func(Answer) (T, error), merge func(before, nex
 
 func mergeOne[T any](caught *panics.Recoverer, a Answer, read func(Answer) (T, error), into func(T) T) (value T, err error) {
 	if a.Error != "" {
-		return value, fmt.Errorf("%q", a.Error) // its words are the peer's
+		return value, fmt.Errorf("%q", a.Error) // quoted, because the text comes from a peer
 	}
 	defer caught.Catch("read or merge function", &err)
 	next, err := read(a)

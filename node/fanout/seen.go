@@ -31,15 +31,15 @@ func (s *seen) knows(id ID) bool {
 // add records a query that starts now. The caller must call finish when it ends.
 func (s *seen) add(id ID, until time.Time) {
 	if len(s.until) >= MaxSeen {
-		s.makeRoom()
+		s.evictOne()
 	}
 	s.until[id] = until
 }
 
 func (s *seen) finish(id ID, from pki.ID) { s.finished[from] = append(s.finished[from], id) }
 
-// makeRoom forgets one finished query. There always is one, because MaxSeen exceeds MaxRunning.
-func (s *seen) makeRoom() {
+// evictOne forgets one finished query. There always is one, because MaxSeen exceeds MaxRunning.
+func (s *seen) evictOne() {
 	var sender pki.ID
 	var most []ID
 	for from, ids := range s.finished { // the order only breaks ties

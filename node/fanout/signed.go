@@ -94,7 +94,7 @@ type task struct {
 func (e *Engine) admit(ctx context.Context, from pki.ID, r Request) (context.Context, task) {
 	inner := r.unwrapped()
 	var t task
-	t.name, t.question, t.matches = inner.asked(e.cfg.Tagged)
+	t.name, t.question, t.matches = inner.unwrapTags(e.cfg.Tagged)
 	ctx = context.WithValue(ctx, nameKey{}, pki.DecodeMessageName(t.name))
 	t.name = e.handlerKey(t.name)
 	if e.cfg.Authenticator == nil || isLookup(r.Name) {

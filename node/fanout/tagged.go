@@ -7,11 +7,12 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// tagged is the name that a query with tags travels by. Its question is a line NAME?KEY=VALUE&KEY=VALUE, with the escapes of URLs, and what is asked
-// behind it. A node that knows no tags has no handler of this name: it passes the question on, and does not answer.
+// tagged is the wire name of a query with tags. Its payload is a URL-escaped line
+// NAME?KEY=VALUE&KEY=VALUE, followed by the real payload. A node without tag support has no handler
+// of this name, so it forwards the query without answering.
 const tagged = "g2g.tagged"
 
-// wrapped is a query with tags as it travels.
+// wrapped returns the wire form of a query with tags.
 func (q Query) wrapped() (Query, error) {
 	if err := pki.CheckTags(pki.TagList(q.Tags)); err != nil {
 		return q, err
@@ -24,9 +25,9 @@ func (q Query) wrapped() (Query, error) {
 	return q, nil
 }
 
-// asked is what a request asks the handlers of a node. It is not ok where the node lacks a tag that is wanted, nor where the request is malformed: then
-// it is only passed on.
-func (r Request) asked(node Tagged) (name string, question []byte, ok bool) {
+// unwrapTags returns the handler name and payload of a request. ok is false if the node lacks a
+// required tag or the request is malformed, in which case the node only forwards it.
+func (r Request) unwrapTags(node Tagged) (name string, question []byte, ok bool) {
 	if r.Name != tagged {
 		return r.Name, r.Question, true
 	}

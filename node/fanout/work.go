@@ -97,7 +97,7 @@ func (w *work) note(m Member) (added bool) {
 	return w.roster.note(m)
 }
 
-// takeOwn takes the result of the local handler.
+// takeOwn records the result of the local handler.
 func (w *work) takeOwn(a handled) {
 	switch {
 	case a.busy && w.req.All: // in a sample, only an answer can carry the error
@@ -118,7 +118,7 @@ func (w *work) keep(a Answer, rank uint64) bool {
 	return w.answers.add(a, rank)
 }
 
-// take takes the outcome of a call.
+// take records the outcome of a call.
 func (w *work) take(out outcome) {
 	w.running--
 	if out.busy {
@@ -137,7 +137,7 @@ func (w *work) take(out outcome) {
 	w.fallBack()
 }
 
-// merge takes a peer's response. It converts the peer's elapsed times to local ones by adding the
+// merge adds a peer's response. It converts the peer's elapsed times to local ones by adding the
 // time at which the request was sent and half of the wait for the acknowledgment.
 func (w *work) merge(out outcome) {
 	now, r := time.Since(w.began), out.response
