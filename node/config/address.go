@@ -16,7 +16,7 @@ const (
 		"Put IPv6 addresses in brackets. Port 0 picks a free port"
 )
 
-// checkListen says why text is no address to listen on; empty when it is one.
+// checkListen returns why text is not a valid listen address, or "" if it is one.
 func checkListen(text string) string {
 	host, _, reason := splitAddress(text)
 	if reason != "" || host == "" {
@@ -25,8 +25,8 @@ func checkListen(text string) string {
 	return checkHost(host)
 }
 
-// checkAddress says why text is no address that others could dial; empty when it is one. Loopback is allowed: a
-// network on one machine is a network.
+// checkAddress returns why text is not an address that others can dial, or "" if it is one. It
+// allows loopback addresses, for networks that run on one machine.
 func checkAddress(text string) string {
 	host, port, reason := splitAddress(text)
 	switch {
@@ -54,8 +54,8 @@ func checkAddress(text string) string {
 	return ""
 }
 
-// splitAddress parts host and port. Ports are decimal numbers without sign or leading zeros: one spelling each,
-// so that addresses can be compared as texts.
+// splitAddress splits an address into host and port. The port must be decimal, without a sign or
+// leading zeros, so that addresses can be compared as strings.
 func splitAddress(text string) (host string, port int, reason string) {
 	host, digits, err := net.SplitHostPort(text)
 	if err != nil {
@@ -65,14 +65,14 @@ func splitAddress(text string) (host string, port int, reason string) {
 	if err != nil || strconv.FormatUint(number, 10) != digits {
 		return "", 0, "port is not a number from 0 to 65535"
 	}
-	// Brackets are for IPv6 alone, and SplitHostPort would take "[a]:1" for a.
+	// Brackets are only for IPv6, but SplitHostPort also accepts "[a]:1".
 	if strings.HasPrefix(text, "[") && !strings.Contains(host, ":") {
 		return "", 0, "brackets are only allowed around an IPv6 address"
 	}
 	return host, int(number), ""
 }
 
-// checkHost says why host is neither an IP address nor a DNS name; empty when it is one.
+// checkHost returns why host is neither an IP address nor a DNS name, or "" if it is one.
 func checkHost(host string) string {
 	const bad = "host is not a valid IP address or DNS name"
 	if ip, err := netip.ParseAddr(host); err == nil {
@@ -92,14 +92,14 @@ func checkHost(host string) string {
 			return bad
 		}
 	}
-	// A last label of digits alone is a mistyped IPv4 address: no top-level domain is a number.
+	// A numeric last label is a mistyped IPv4 address: no top-level domain is numeric.
 	if strings.Trim(labels[len(labels)-1], "0123456789") == "" {
 		return bad
 	}
 	return ""
 }
 
-// isLabel accepts what resolvers do, '_' included: container networks use it in host names.
+// isLabel reports whether resolvers accept a DNS label. It allows '_' for container networks.
 func isLabel(label string) bool {
 	if label == "" || len(label) > 63 || label[0] == '-' || label[len(label)-1] == '-' {
 		return false

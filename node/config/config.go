@@ -2,6 +2,9 @@
 //
 // To configure a node in code, start with [Default] and change the fields you need. Use [Load] to
 // read settings from g2g.toml, environment variables and flags, as the g2g command does.
+//
+// The package owns the table of settings and the format of g2g.toml. It must not act on a setting
+// or depend on a running node.
 package config
 
 import (
@@ -167,7 +170,7 @@ type Log struct {
 func Default() Config {
 	host, err := os.Hostname()
 	if err != nil {
-		host = "" // cleanName has a name for a host without one
+		host = "" // cleanName supplies a default
 	}
 	return Config{
 		Name:      cleanName(host),
@@ -186,7 +189,8 @@ func Default() Config {
 	}
 }
 
-// cleanName makes a valid name of a host name: lower case, every run of other bytes one '-'.
+// cleanName converts a host name to a valid node name. It lowercases the name and replaces each run
+// of invalid bytes with '-'.
 func cleanName(host string) string {
 	var b strings.Builder
 	gap := false

@@ -41,8 +41,8 @@ func Set(path string, values ...string) (Edit, error) {
 	if err := e.key.assign(&c, texts); err != nil {
 		return Edit{}, err
 	}
-	if faults := e.key.faults(c); len(faults) > 0 {
-		return Edit{}, errors.New(faults[0].text)
+	if violations := e.key.violations(c); len(violations) > 0 {
+		return Edit{}, errors.New(violations[0].text)
 	}
 	return Edit{key: e.key, texts: e.key.texts(c)}, nil
 }
@@ -84,11 +84,11 @@ func (e Edit) Apply(data []byte, file string) ([]byte, Loaded, error) {
 		edited = bytes.ReplaceAll(edited, []byte("\n"), []byte("\r\n"))
 	}
 	layer, errs := parse(edited, file)
-	loaded, err := stack(errs, layer)
+	loaded, err := applyLayers(errs, layer)
 	if err != nil {
 		// If the file has errors already, report them with the line numbers that it has on disk.
 		layer, errs = parse(data, file)
-		if _, before := stack(errs, layer); before != nil {
+		if _, before := applyLayers(errs, layer); before != nil {
 			err = before
 		}
 		return nil, Loaded{}, err

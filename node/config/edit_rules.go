@@ -58,7 +58,7 @@ func EditRules(kind RuleKind, remove func(Passage) bool, add ...Passage) (Edit, 
 func (e Edit) editRules(data []byte, file string) ([]byte, error) {
 	layer, errs := parse(data, file)
 	if len(errs) > 0 {
-		return nil, errors.Join(atMost(errs)...)
+		return nil, errors.Join(truncateErrors(errs)...)
 	}
 	o := outlineOf(data)
 	if s, inline := o.find(func(s statement) bool { return !s.header && s.path() == e.key.Path }); inline {

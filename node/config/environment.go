@@ -9,7 +9,7 @@ import (
 	"github.com/g2g-net/g2g/node/spelling"
 )
 
-// prefix is what the names of all settings begin with.
+// prefix starts the name of every g2g environment variable.
 const prefix = "G2G_"
 
 // A Variable describes an environment variable that g2g reads, or that it sets for handlers.
@@ -18,7 +18,7 @@ type Variable struct {
 	Doc  string
 }
 
-// otherVariables begin with G2G_ and are no keys of the file; cmd reads or sets them.
+// otherVariables lists the G2G_ variables that are not settings. Package cmd reads or sets them.
 var otherVariables = []Variable{
 	{"G2G_DIR", "The node's data directory. The --dir flag overrides it."},
 	{"G2G_TOKEN", "The join token, or @FILE to read it from a file. A token argument overrides it."},
@@ -38,8 +38,8 @@ func Variables() []Variable {
 	return variables
 }
 
-// environmentLayer reads the variable of every key. An empty variable counts as unset, as in most shells and tools. The Layer lacks those
-// with an error.
+// environmentLayer reads the variable of every setting, and omits those with an error. An empty
+// variable counts as unset, as in most shells and tools.
 func environmentLayer(getenv func(string) string) (l Layer, errs []error) {
 	for _, k := range table {
 		name := envName(k.Path)
@@ -74,18 +74,18 @@ func splitList(k Key, text string) []string {
 // Call CheckEnvironment in addition to [Load], which only looks up known names.
 func CheckEnvironment(environ []string) error {
 	var errs []error
-	for _, name := range strangeNames(environ) {
+	for _, name := range unknownNames(environ) {
 		if meant := nearVariable(name); meant != "" {
 			errs = append(errs, fmt.Errorf("environment: unknown variable %s, did you mean %q?", quoted(name), meant))
 		}
 	}
-	return errors.Join(atMost(errs)...)
+	return errors.Join(truncateErrors(errs)...)
 }
 
 // Mistyped returns the first name in environ that looks like a misspelling of the given variable's
 // name, or "" if there is none.
 func Mistyped(environ []string, variable string) string {
-	names := strangeNames(environ)
+	names := unknownNames(environ)
 	i := slices.IndexFunc(names, func(name string) bool { return nearVariable(name) == variable })
 	if i < 0 {
 		return ""
@@ -97,11 +97,11 @@ func Mistyped(environ []string, variable string) string {
 // nor misspellings of them. g2g ignores these variables. For example, Kubernetes sets several such
 // variables for a Service named g2g, and a container image may set G2G_VERSION.
 func ForeignVariables(environ []string) []string {
-	return slices.DeleteFunc(strangeNames(environ), func(name string) bool { return nearVariable(name) != "" })
+	return slices.DeleteFunc(unknownNames(environ), func(name string) bool { return nearVariable(name) != "" })
 }
 
-// strangeNames begin with G2G_ and are no names of settings.
-func strangeNames(environ []string) (names []string) {
+// unknownNames returns the names in environ that start with G2G_ but are not g2g variables.
+func unknownNames(environ []string) (names []string) {
 	known := Variables()
 	for _, entry := range environ {
 		name, _, _ := strings.Cut(entry, "=")
@@ -112,8 +112,8 @@ func strangeNames(environ []string) (names []string) {
 	return names
 }
 
-// nearVariable is the variable that a name was meant to be, or empty: one with a typing error, two where it is long, or one that
-// was named after the flag.
+// nearVariable returns the variable that name probably means, or "". It allows one typo, or two in
+// a long name, and also recognizes a name derived from a setting's flag.
 func nearVariable(name string) string {
 	word := strings.NewReplacer("-", "_", ".", "_").Replace(strings.ToUpper(strings.TrimPrefix(name, prefix)))
 	for _, k := range table {
@@ -132,5 +132,5 @@ func nearVariable(name string) string {
 	return best
 }
 
-// longName is from how many letters on a name with two typing errors is still the same.
+// longName is the length from which a name may have two typos and still match.
 const longName = 8

@@ -71,14 +71,14 @@ const onRule = `up to 64 tables. "event" lists what triggers the handler. Each e
 	`and defaults to 30s. "from" is an optional list of node IDs that limits the handler to events about those ` +
 	`nodes, and to broadcasts and queries from them`
 
-// kinds are the events that a program can be run for.
+// kinds lists the event kinds that can trigger a handler.
 var kinds = []string{
 	"alive", "late", "dead", "forgotten", "left", "reachable", "unreachable", "nominated", "admitted", "refused", "revoked", "rotated", "address", "clone",
 	"misbehaved", "halted", "regrouped", "order", "isolated", "disk", "evicted", "vouched", "membership", "differing", "alike", "broadcast", "tags",
 	"dimension", "backend", "denied", "overloaded", "relay",
 }
 
-// handlerText is a Handler in JSON.
+// handlerText is the JSON form of a Handler.
 type handlerText struct {
 	Event   []string `json:"event"`
 	Run     []string `json:"run"`
@@ -103,7 +103,7 @@ func (h Handler) text() string {
 	return strings.TrimSpace(b.String())
 }
 
-// parseHandler reads what text wrote. Whether the parts keep the rules is for Validate.
+// parseHandler is the inverse of Handler.text. It checks only the syntax.
 func parseHandler(text string) (Handler, error) {
 	h := Handler{Timeout: handlerTimeout}
 	if !strings.HasPrefix(text, "{") {
@@ -183,17 +183,17 @@ func canonicalFilter(event string) string {
 }
 
 // crossHandlers rejects two handlers for the same query, because a node sends only one answer.
-func crossHandlers(k Key, c Config) (faults []fault) {
+func crossHandlers(k Key, c Config) (violations []violation) {
 	answered := map[string]bool{}
 	for i, h := range c.On {
 		for _, name := range h.Queries() {
 			if answered[name] {
-				faults = append(faults, k.fault(i, h.text(), "query:"+name+" already has a handler"))
+				violations = append(violations, k.violation(i, h.text(), "query:"+name+" already has a handler"))
 			}
 			answered[name] = true
 		}
 	}
-	return faults
+	return violations
 }
 
 // Warnings describes the settings that are valid but probably not what was intended.

@@ -43,11 +43,11 @@ type Key struct {
 	Live    bool   // whether a change takes effect on reload rather than on restart
 
 	field func(*Config) any   // *string, *[]string, *[]Passage, *[]Handler, *bool, *int, *Bytes or *time.Duration
-	check func(string) string // why one value breaks Rule; empty when it does not
-	most  int                 // entries of a list
-	// needs are the keys that each table of a list has, may those that it can have.
-	needs, may []string
-	cross      func(Key, Config) []fault // a rule that needs other keys; called only when every key alone is right
+	check func(string) string // returns why one value breaks Rule, or ""
+	most  int                 // maximum number of list entries
+	// required and optional are the keys of each table in a list of tables.
+	required, optional []string
+	cross              func(Key, Config) []violation // checks against other settings; called only if each is valid by itself
 }
 
 const durationUnit = "ms, s, m or h"
@@ -70,7 +70,7 @@ func Keys() []Key {
 	return keys
 }
 
-// table is never changed; Keys fills in what follows from it.
+// table defines all settings and is never modified. Keys fills in the derived fields.
 var table = []Key{
 	{
 		Path: "name", Flag: "name", Type: Text, Live: true,
@@ -278,7 +278,7 @@ var table = []Key{
 		field: func(c *Config) any { return &c.Relay.Use }, check: checkRelay, cross: crossRelays,
 	},
 	{
-		Path: "route", Type: Passages, Live: true, most: MaxRoutes, needs: []string{serviceKey, "backend"}, may: routeOptions, Rule: routeRule,
+		Path: "route", Type: Passages, Live: true, most: MaxRoutes, required: []string{serviceKey, "backend"}, optional: routeOptions, Rule: routeRule,
 		Doc: "Exposes a local gRPC or TCP service to other members. The node accepts each call or connection on " +
 			"its gossip port and passes it to the backend address. The connection to the backend is not encrypted, " +
 			"so run the backend on the same host. Only the members in allow can use the route; without allow, " +
@@ -290,7 +290,7 @@ var table = []Key{
 		check: checkPassage(pki.CheckServiceName, checkAddress, routeOptions), cross: crossRoutes,
 	},
 	{
-		Path: "forward", Type: Passages, Live: true, most: MaxForwards, needs: []string{serviceKey, "listen"}, may: forwardOptions, Rule: forwardRule,
+		Path: "forward", Type: Passages, Live: true, most: MaxForwards, required: []string{serviceKey, "listen"}, optional: forwardOptions, Rule: forwardRule,
 		Doc: "Opens a local plaintext port through which programs on this host can reach a gRPC or TCP service on " +
 			"other members. Any user on this host can connect to the port and make calls with this node's identity. " +
 			"Calls go only to peers that offer the service, match any tags you specify and are in allow, if it is " +
@@ -303,7 +303,7 @@ var table = []Key{
 		check: checkPassage(checkSelector, checkLoopback, forwardOptions), cross: crossForwards,
 	},
 	{
-		Path: "on", Type: Handlers, most: MaxHandlers, needs: []string{eventKey, runKey}, may: []string{timeoutKey, fromKey}, Rule: onRule,
+		Path: "on", Type: Handlers, most: MaxHandlers, required: []string{eventKey, runKey}, optional: []string{timeoutKey, fromKey}, Rule: onRule,
 		Doc: "Defines handlers, which are programs that g2g serve runs in response to an event, a broadcast or a " +
 			"query. A handler runs without a shell, as the same user as the node. It receives the details of " +
 			"the event on standard input and in the SERF_* and G2G_EVENT* environment variables. Always quote " +
@@ -314,7 +314,7 @@ var table = []Key{
 	},
 }
 
-// optional also takes the empty text, which stands for no value.
+// optional extends a check to accept the empty string, which means no value.
 func optional(check func(string) string) func(string) string {
 	return func(text string) string {
 		if text == "" {
@@ -340,12 +340,12 @@ func checkTag(text string) string {
 	return ""
 }
 
-// crossTags refuses tags that no contact can carry together.
-func crossTags(k Key, c Config) []fault {
+// crossTags rejects a set of tags that a member record cannot hold.
+func crossTags(k Key, c Config) []violation {
 	tags := slices.Clone(c.Tags)
 	slices.SortFunc(tags, pki.CompareTags)
 	if err := pki.CheckTags(tags); err != nil {
-		return []fault{k.fault(0, strings.Join(c.Tags, ","), err.Error())}
+		return []violation{k.violation(0, strings.Join(c.Tags, ","), err.Error())}
 	}
 	return nil
 }
@@ -373,7 +373,7 @@ func lookUp(path string) (Key, bool) {
 	return Key{}, false
 }
 
-// isTable tells whether some key stands in a table of that name.
+// isTable reports whether any setting is in a table with the given name.
 func isTable(name string) bool {
 	for _, k := range table {
 		if strings.HasPrefix(k.Path, name+".") {

@@ -10,7 +10,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// texts returns the key's value in c as it is written in a flag, one text for each entry of a list.
+// texts returns the setting's value in c in flag syntax, with one string per list entry.
 func (k Key) texts(c Config) []string {
 	switch field := k.field(&c).(type) {
 	case *string:
@@ -42,8 +42,8 @@ func (k Key) texts(c Config) []string {
 	}
 }
 
-// assign sets the key's field in c from texts; it fails, changing nothing, when they cannot be of its type.
-// Whether the value keeps the rules is for Validate.
+// assign sets the setting's field in c from texts. If they have the wrong type, it fails without
+// changing c. It does not validate the value.
 func (k Key) assign(c *Config, texts []string) error {
 	switch list := k.field(c).(type) {
 	case *[]string:
@@ -117,7 +117,7 @@ func (k Key) assignPassages(list *[]Passage, texts []string) error {
 	return nil
 }
 
-// formatDuration writes d as time.Duration does, without parts that are zero at the end: 24h, not 24h0m0s.
+// formatDuration formats d like time.Duration, but without trailing zero units: 24h, not 24h0m0s.
 func formatDuration(d time.Duration) string {
 	text := d.String()
 	if strings.HasSuffix(text, "m0s") {

@@ -17,10 +17,10 @@ type Layer struct {
 type setting struct {
 	texts   []string
 	origin  string
-	entries []string // the origin of each text of a list, where they differ
+	entries []string // origin of each list entry, if they differ
 }
 
-// originOf tells where one text of a list is from.
+// originOf returns the origin of one list entry.
 func (s setting) originOf(entry int) string {
 	if entry < len(s.entries) {
 		return s.entries[entry]
@@ -28,7 +28,7 @@ func (s setting) originOf(entry int) string {
 	return s.origin
 }
 
-// set records what a source says about k; an error leaves the layer as it was.
+// set stores a value for k. If it fails, the layer is unchanged.
 func (l *Layer) set(k Key, s setting) error {
 	var scratch Config
 	if err := k.assign(&scratch, s.texts); err != nil {
@@ -59,7 +59,7 @@ func (l Layer) Apply(c Config) Config {
 // per item. Every other setting has exactly one string.
 type Values map[string][]string
 
-// layer makes a Layer of the flags that were given. It lacks those with an error.
+// layer returns a Layer of the given flags, and omits those with an error.
 func (v Values) layer() (l Layer, errs []error) {
 	for _, path := range slices.Sorted(maps.Keys(v)) {
 		if err := l.setFlag(path, v[path]); err != nil {

@@ -38,7 +38,7 @@ func Load(dir string, getenv func(string) string, flags Values) (Loaded, error) 
 	}
 	environment, environmentErrs := environmentLayer(getenv)
 	flagged, flagErrs := flags.layer()
-	return stack(slices.Concat(errs, environmentErrs, flagErrs), file, environment, flagged)
+	return applyLayers(slices.Concat(errs, environmentErrs, flagErrs), file, environment, flagged)
 }
 
 // LoadFile applies the file at path to the defaults and validates the result. It ignores
@@ -48,16 +48,16 @@ func LoadFile(path string) (Loaded, error) {
 	if err != nil {
 		return Loaded{}, err
 	}
-	return stack(errs, file)
+	return applyLayers(errs, file)
 }
 
-// parseFile returns what is good in a file, and what is wrong in it. The error is the disk's.
+// parseFile returns a file's valid settings, the errors in its contents and any I/O error.
 func parseFile(path string) (Layer, []error, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return Layer{}, nil, fmt.Errorf("read configuration: %w", err)
 	}
-	defer f.Close() // only read: closing cannot lose anything
+	defer f.Close() // read-only, so the error does not matter
 	data, err := io.ReadAll(io.LimitReader(f, MaxFileSize+1))
 	if err != nil {
 		return Layer{}, nil, fmt.Errorf("read configuration: %w", err)
@@ -66,27 +66,28 @@ func parseFile(path string) (Layer, []error, error) {
 	return layer, errs, nil
 }
 
-// stack lays layers over the defaults, the last one uppermost, and validates what comes out. The errors are those of the layers.
-func stack(errs []error, file Layer, overrides ...Layer) (Loaded, error) {
+// applyLayers applies the layers to the defaults in order, and validates the result. errs holds the
+// errors from reading the layers.
+func applyLayers(errs []error, file Layer, overrides ...Layer) (Loaded, error) {
 	l := Loaded{Config: Default(), settings: make(map[string]setting), file: file}
 	for _, layer := range append([]Layer{file}, overrides...) {
 		l.Config = layer.Apply(l.Config)
 		maps.Copy(l.settings, layer.settings)
 	}
-	faults := l.Config.faults()
-	if len(errs) == 0 && len(faults) == 0 {
-		faults = l.Config.crossFaults()
+	violations := l.Config.violations()
+	if len(errs) == 0 && len(violations) == 0 {
+		violations = l.Config.crossViolations()
 	}
-	for _, f := range faults {
+	for _, f := range violations {
 		origin := "default"
 		if s, ok := l.settings[f.path]; ok {
 			origin = s.originOf(f.entry)
 		}
-		// "file" before a position would hide it from editors that jump to one.
+		// The prefix "file" would keep editors from recognizing the position.
 		errs = append(errs, fmt.Errorf("%s: %s", strings.TrimPrefix(origin, "file "), f.text))
 	}
 	if len(errs) > 0 {
-		return Loaded{}, errors.Join(atMost(errs)...)
+		return Loaded{}, errors.Join(truncateErrors(errs)...)
 	}
 	return l, nil
 }

@@ -116,7 +116,7 @@ func TestLoadPrecedenceOfEveryKey(t *testing.T) {
 			text := key + " = " + k.literal(value[:1])
 			switch k.Type {
 			case Passages:
-				text = "[[" + key + "]]\nservice = 'a.B'\n" + k.needs[1] + " = '127.0.0.1:1'"
+				text = "[[" + key + "]]\nservice = 'a.B'\n" + k.required[1] + " = '127.0.0.1:1'"
 			case Handlers:
 				text = "[[on]]\nevent = ['dead']\nrun = ['/a']"
 			}

@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/pelletier/go-toml/v2"
-	// The only part of go-toml that tells in which line a key stands, which the origin of a setting needs.
-	// Its interface may change with a new version of the module; the tests of this package would notice.
+	// This is the only part of go-toml that reports the line of a key, which origins need. Its API
+	// may change in a new version of the module, which this package's tests would detect.
 	"github.com/pelletier/go-toml/v2/unstable"
 
 	"github.com/g2g-net/g2g/node/text"
@@ -25,12 +25,12 @@ const MaxFileSize = 64 << 10
 func Parse(data []byte, file string) (Layer, error) {
 	layer, errs := parse(data, file)
 	if len(errs) > 0 {
-		return Layer{}, errors.Join(atMost(errs)...)
+		return Layer{}, errors.Join(truncateErrors(errs)...)
 	}
 	return layer, nil
 }
 
-// parse is Parse, with a Layer of what is good beside the errors.
+// parse is like Parse, but returns the valid settings along with the errors.
 func parse(data []byte, file string) (Layer, []error) {
 	if len(data) > MaxFileSize {
 		return Layer{}, []error{errTooLarge(file)}
@@ -39,7 +39,8 @@ func parse(data []byte, file string) (Layer, []error) {
 	if err := misplaced(data, file); err != nil {
 		return Layer{}, []error{err}
 	}
-	// The full decoder refuses what is no TOML, a key given twice among it; the walk below sees only the syntax.
+	// The full decoder rejects invalid TOML, including duplicate keys. The walk below checks only
+	// the syntax.
 	var whole map[string]any
 	if err := toml.Unmarshal(data, &whole); err != nil {
 		return Layer{}, []error{syntaxError(file, err)}
@@ -67,7 +68,7 @@ func syntaxError(file string, err error) error {
 	return fmt.Errorf("%s:%d:%d: %s", file, line, column, text)
 }
 
-// A walk goes once through a document's expressions, in order, and gathers a layer.
+// A walk builds a Layer in one pass over a document's expressions.
 type walk struct {
 	file   string
 	parser unstable.Parser
@@ -92,17 +93,18 @@ func (w *walk) document() {
 			switch {
 			case skip:
 			case w.open != nil:
-				w.within(node)
+				w.entryKey(node)
 			default:
 				w.keyValue(prefix, node)
 			}
 		}
 	}
 	w.end()
-	w.settle()
+	w.storeLists()
 }
 
-// header judges "[name]". The keys below a wrong one are skipped: their fault is the header's.
+// header checks a "[name]" line. The keys below an invalid header are skipped, so that only the
+// header is reported.
 func (w *walk) header(node *unstable.Node) (name string, skip bool) {
 	name = keyPath(node)
 	if k, ok := lookUp(name); ok && k.isTables() && node.Kind == unstable.ArrayTable {
@@ -120,7 +122,7 @@ func (w *walk) header(node *unstable.Node) (name string, skip bool) {
 	return name, false
 }
 
-// keyValue judges "key = value" in the table with that prefix.
+// keyValue checks and stores a "key = value" line in the table with the given prefix.
 func (w *walk) keyValue(prefix string, node *unstable.Node) {
 	path := prefix + keyPath(node)
 	value := node.Value()
@@ -147,7 +149,7 @@ func (w *walk) keyValue(prefix string, node *unstable.Node) {
 	}
 }
 
-// refuse reports a key that is unknown or whose value is of a wrong kind.
+// refuse reports a key that is unknown or whose value has the wrong type.
 func (w *walk) refuse(node *unstable.Node, path, found string) {
 	for _, k := range table {
 		switch {
@@ -166,13 +168,13 @@ func (w *walk) refuse(node *unstable.Node, path, found string) {
 	w.fail(node, "unknown key "+quoted(path)+suggestion(path, paths()))
 }
 
-// kind says what kind of TOML value k wants.
+// kind describes the TOML type that k requires.
 func (k Key) kind() string {
 	switch k.Type {
 	case Addresses:
 		return `a list of strings such as ["192.0.2.1:7401"]`
 	case Passages, Handlers:
-		return fmt.Sprintf("[[%s]] tables, each with %s", k.Path, strings.Join(k.needs, " and "))
+		return fmt.Sprintf("[[%s]] tables, each with %s", k.Path, strings.Join(k.required, " and "))
 	case Duration:
 		return `a string such as "10s"`
 	case Number:
@@ -191,8 +193,8 @@ func (k Key) kind() string {
 }
 
 func (w *walk) fail(node *unstable.Node, text string) {
-	if len(w.errs) >= maxFaults {
-		w.errs = append(w.errs, errCut) // finding a line costs a pass over the file; nobody will see this one
+	if len(w.errs) >= maxErrors {
+		w.errs = append(w.errs, errOmitted) // never displayed, and finding a line costs a pass over the file
 		return
 	}
 	line, column := w.position(node)
@@ -203,10 +205,10 @@ func (w *walk) failAt(line, column int, text string) {
 	w.errs = append(w.errs, fmt.Errorf("%s:%d:%d: %s", w.file, line, column, text))
 }
 
-// errCut stands for a fault that is only counted.
-var errCut = errors.New("too many errors")
+// errOmitted is a placeholder for an error that is counted but not listed.
+var errOmitted = errors.New("too many errors")
 
-// position returns where the key of node begins, counted from 1, the column in bytes.
+// position returns the line and byte column at which node's key begins, both starting at 1.
 func (w *walk) position(node *unstable.Node) (line, column int) {
 	key := node.Key()
 	key.Next() // every key has a part
@@ -214,7 +216,7 @@ func (w *walk) position(node *unstable.Node) (line, column int) {
 	return start.Line, start.Column
 }
 
-// keyPath joins the parts of a key with dots. A part that holds a dot itself must not look like two, so it is quoted.
+// keyPath joins the parts of a key with dots. It quotes a part that itself contains a dot.
 func keyPath(node *unstable.Node) string {
 	var parts []string
 	for key := node.Key(); key.Next(); {
@@ -229,7 +231,8 @@ func keyPath(node *unstable.Node) string {
 
 func (w *walk) origin(line int) string { return fmt.Sprintf("file %s:%d", w.file, line) }
 
-// stringsOf returns the strings of a value, and the origins of a list's; false when it is not what k wants.
+// stringsOf returns the strings in a value and, for a list, their origins. typed is false if the
+// value has the wrong type for k.
 func (w *walk) stringsOf(k Key, value *unstable.Node) (list, origins []string, typed bool) {
 	if k.Type == Switch {
 		return []string{string(value.Data)}, nil, value.Kind == unstable.Bool

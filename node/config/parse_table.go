@@ -16,7 +16,7 @@ type entry struct {
 	wrong        bool
 }
 
-// first is the value of a key that is a string, or empty.
+// first returns the value of a string key, or "".
 func (e *entry) first(name string) string {
 	if len(e.values[name]) == 0 {
 		return ""
@@ -24,29 +24,29 @@ func (e *entry) first(name string) string {
 	return e.values[name][0]
 }
 
-// isTables tells whether the values of k are tables with keys of their own.
-func (k Key) isTables() bool { return len(k.needs) > 0 }
+// isTables reports whether k is a list of tables.
+func (k Key) isTables() bool { return len(k.required) > 0 }
 
-// within are the keys of each table of k, with its own.
-func (k Key) within() (keys []string) {
-	for _, name := range slices.Concat(k.needs, k.may) {
+// tableKeys returns the full names of the keys in each table of k.
+func (k Key) tableKeys() (keys []string) {
+	for _, name := range slices.Concat(k.required, k.optional) {
 		keys = append(keys, k.Path+"."+name)
 	}
 	return keys
 }
 
-// begin opens an entry at a node's place.
+// begin opens an entry at the position of node.
 func (w *walk) begin(k Key, node *unstable.Node) {
 	line, column := w.position(node)
 	w.open = &entry{key: k, line: line, column: column, values: map[string][]string{}}
 }
 
-// within takes one key of the entry that is open.
-func (w *walk) within(node *unstable.Node) {
+// entryKey reads one key of the open entry.
+func (w *walk) entryKey(node *unstable.Node) {
 	e, name, value := w.open, keyPath(node), node.Value()
 	path := e.key.Path + "." + name
-	if !slices.Contains(e.key.within(), path) {
-		w.fail(node, "unknown key "+quoted(path)+suggestion(path, e.key.within()))
+	if !slices.Contains(e.key.tableKeys(), path) {
+		w.fail(node, "unknown key "+quoted(path)+suggestion(path, e.key.tableKeys()))
 		e.wrong = true
 		return
 	}
@@ -66,14 +66,14 @@ func (w *walk) within(node *unstable.Node) {
 	e.values[name] = texts
 }
 
-// end closes the entry that is open, if one is.
+// end closes the open entry, if any.
 func (w *walk) end() {
 	e := w.open
 	w.open = nil
 	if e == nil || e.wrong {
 		return
 	}
-	for _, name := range e.key.needs {
+	for _, name := range e.key.required {
 		if _, ok := e.values[name]; !ok {
 			w.failAt(e.line, e.column, fmt.Sprintf("%s: missing key %q; expected %s", e.key.Path, name, e.key.kind()))
 			return
@@ -88,11 +88,11 @@ func (w *walk) end() {
 	l.texts, l.entries = append(l.texts, text), append(l.entries, w.origin(e.line))
 }
 
-// text is the entry as the environment has it.
+// text returns the entry in environment variable syntax.
 func (e *entry) text() (string, error) {
 	if e.key.Type != Handlers {
-		p := Passage{Service: e.first(serviceKey), Address: e.first(e.key.needs[1])}
-		for _, name := range e.key.may {
+		p := Passage{Service: e.first(serviceKey), Address: e.first(e.key.required[1])}
+		for _, name := range e.key.optional {
 			if values, ok := e.values[name]; ok {
 				if err := p.setOption(option{name, values}); err != nil {
 					return "", err
@@ -114,7 +114,7 @@ func (e *entry) text() (string, error) {
 	return h.text(), nil
 }
 
-// list is where the tables of a key are gathered; the line is where the first stands.
+// list returns the setting that collects the tables of k. line is that of the first table.
 func (w *walk) list(k Key, line int) *setting {
 	if w.lists == nil {
 		w.lists = make(map[string]*setting)
@@ -125,7 +125,7 @@ func (w *walk) list(k Key, line int) *setting {
 	return w.lists[k.Path]
 }
 
-// inline takes tables that stand as a list of inline tables.
+// inline reads a list of inline tables.
 func (w *walk) inline(k Key, node, value *unstable.Node) {
 	line, _ := w.position(node)
 	w.list(k, line)
@@ -141,17 +141,17 @@ func (w *walk) inline(k Key, node, value *unstable.Node) {
 		w.begin(k, node)
 		w.open.line = w.parser.Shape(entry.Raw).Start.Line
 		for keys := entry.Children(); keys.Next(); {
-			w.within(keys.Node())
+			w.entryKey(keys.Node())
 		}
 		w.end()
 	}
 }
 
-// settle puts what was listed into the layer.
-func (w *walk) settle() {
+// storeLists stores the collected tables in the layer.
+func (w *walk) storeLists() {
 	for _, k := range table {
 		if l, ok := w.lists[k.Path]; ok {
-			_ = w.layer.set(k, *l) // texts of tables can be read
+			_ = w.layer.set(k, *l) // cannot fail: the texts were generated from parsed tables
 		}
 	}
 }

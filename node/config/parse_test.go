@@ -178,7 +178,7 @@ func TestParseListsAtMost(t *testing.T) {
 	}
 	_, err := Parse([]byte(b.String()), "f")
 	lines := strings.Split(errorText(err), "\n")
-	if len(lines) != maxFaults+1 || lines[maxFaults] != "and 4968 more errors" {
+	if len(lines) != maxErrors+1 || lines[maxErrors] != "and 4968 more errors" {
 		t.Errorf("%d lines, the last %q", len(lines), lines[len(lines)-1])
 	}
 }
@@ -364,7 +364,7 @@ func FuzzParse(f *testing.F) {
 // An error goes to a terminal: nothing of the input may reach it unquoted, and its length is bounded.
 func checkErrorText(t *testing.T, text string) {
 	t.Helper()
-	if len(text) > 64*(maxFaults+1)*100 {
+	if len(text) > 64*(maxErrors+1)*100 {
 		t.Fatalf("error of %d bytes", len(text))
 	}
 	for _, r := range text {
@@ -372,7 +372,7 @@ func checkErrorText(t *testing.T, text string) {
 			t.Fatalf("%q in the error %q", r, text)
 		}
 	}
-	if strings.Count(text, "\n") > maxFaults {
+	if strings.Count(text, "\n") > maxErrors {
 		t.Fatalf("error of %d lines", strings.Count(text, "\n"))
 	}
 }

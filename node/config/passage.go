@@ -32,9 +32,10 @@ const (
 	ProtocolTCP  = "tcp"  // tunnel each connection
 )
 
-// A Passage is a proxy rule, which corresponds to one [[route]] or [[forward]] table in g2g.toml.
-// A route rule passes calls or connections from other members to a local backend. A forward rule
-// passes them from a local port to other members. In both cases, the local connection is plaintext.
+// A Passage is a route or forward: a proxy rule that corresponds to one [[route]] or [[forward]]
+// table in g2g.toml. A route rule passes calls or connections from other members to a local
+// backend. A forward rule passes them from a local port to other members. In both cases, the local
+// connection is plaintext.
 //
 // As a string, a rule is written as service=address, optionally followed by its other keys, as in
 // service=address?protocol=tcp&allow=ID+ID.
@@ -91,7 +92,7 @@ const (
 		`free port. "pick" is "near" or "order", and "wait" is true or false`
 )
 
-// clean gives the address its one spelling. A forward listens on localhost by its IPv4 address.
+// clean canonicalizes the address. For a forward, localhost becomes its IPv4 address.
 func (p Passage) clean(k Key) Passage {
 	p.Address = pki.CleanAddress(p.Address)
 	if port, ok := strings.CutPrefix(p.Address, "localhost:"); ok && k.Path == "forward" {
@@ -100,7 +101,7 @@ func (p Passage) clean(k Key) Passage {
 	return p
 }
 
-// checkSelector refuses what is no service with tags.
+// checkSelector returns an error unless text is a service name with optional tags.
 func checkSelector(text string) error {
 	_, err := pki.ParseSelector(text)
 	return err
@@ -143,8 +144,9 @@ func (p Passage) checkOptions(valid []string) error {
 	return p.Allow.Validate()
 }
 
-// checkLoopback says why text is no address that this host alone can reach; empty when it is one. Whoever reaches a plaintext port
-// of a node calls as that node, so one that other hosts reach would hand out membership.
+// checkLoopback returns why text is not a loopback address, or "" if it is one. Anyone who can
+// reach a forward's plaintext port calls as the node, so a port open to other hosts would give away
+// its membership.
 func checkLoopback(text string) string {
 	host, _, reason := splitAddress(text)
 	if reason != "" {
@@ -157,52 +159,53 @@ func checkLoopback(text string) string {
 	return ""
 }
 
-// crossRoutes refuses two backends for one service, and a backend that is a forward of this node, which could send a call round
-// for ever.
-func crossRoutes(k Key, c Config) (faults []fault) {
+// crossRoutes rejects two backends for one service, and a backend that is one of this node's
+// forwards, which could make a call loop forever.
+func crossRoutes(k Key, c Config) (violations []violation) {
 	for i, r := range c.Routes {
 		for _, other := range c.Routes[:i] {
 			if other.Service == r.Service {
-				faults = append(faults, k.fault(i, r.text(), "the service already has a route"))
+				violations = append(violations, k.violation(i, r.text(), "the service already has a route"))
 			}
 		}
 		for _, f := range c.Forwards {
-			if meet(r.Address, f.Address) {
-				faults = append(faults, k.fault(i, r.text(), "the backend is one of this node's forwards, which could create a loop"))
+			if samePort(r.Address, f.Address) {
+				violations = append(violations, k.violation(i, r.text(), "the backend is one of this node's forwards, which could create a loop"))
 			}
 		}
 	}
-	return faults
+	return violations
 }
 
 // crossForwards rejects rules that cannot share their port.
-func crossForwards(k Key, c Config) (faults []fault) {
+func crossForwards(k Key, c Config) (violations []violation) {
 	for i, f := range c.Forwards {
 		for _, other := range c.Forwards[:i] {
 			switch {
-			case !meet(f.Address, other.Address):
+			case !samePort(f.Address, other.Address):
 			case f.TCP() || other.TCP():
-				faults = append(faults, k.fault(i, f.text(), "another forward already uses this port, and a TCP forward cannot share one"))
+				violations = append(violations, k.violation(i, f.text(), "another forward already uses this port, and a TCP forward cannot share one"))
 			case f.Name() == other.Name():
-				faults = append(faults, k.fault(i, f.text(), "another forward already uses this port for the service"))
+				violations = append(violations, k.violation(i, f.text(), "another forward already uses this port for the service"))
 			}
 		}
 	}
-	return faults
+	return violations
 }
 
 // crossProxy rejects a memory limit that a single call could exceed.
-func crossProxy(k Key, c Config) []fault {
+func crossProxy(k Key, c Config) []violation {
 	p := c.Proxy.WithDefaults()
 	if least := 4 * (p.MaxMessage + p.Window); p.Memory < least {
-		return []fault{k.fault(0, p.Memory.String(),
+		return []violation{k.violation(0, p.Memory.String(),
 			fmt.Sprintf("proxy.max_message and proxy.window require at least %s", least))}
 	}
 	return nil
 }
 
-// meet tells whether two addresses are one port of this host. Port 0 is a new one each time.
-func meet(a, b string) bool {
+// samePort reports whether two addresses are the same port on this host. Port 0 never is, because
+// it picks a free port.
+func samePort(a, b string) bool {
 	hostA, portA, _ := net.SplitHostPort(a) // both were checked
 	hostB, portB, _ := net.SplitHostPort(b)
 	if portA != portB || portA == "0" {

@@ -148,7 +148,7 @@ func (p *Passage) parseOptions(query string) error {
 
 // keys returns the lines of the table that describes p.
 func (p Passage) keys(k Key) []tableKey {
-	keys := []tableKey{{serviceKey, tomlString(p.Service)}, {k.needs[1], tomlString(p.Address)}}
+	keys := []tableKey{{serviceKey, tomlString(p.Service)}, {k.required[1], tomlString(p.Address)}}
 	for _, o := range p.options() {
 		switch {
 		case o.name == allowKey:

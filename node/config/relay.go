@@ -16,10 +16,10 @@ func checkRelay(text string) string {
 	return ""
 }
 
-func crossRelays(k Key, c Config) []fault {
+func crossRelays(k Key, c Config) []violation {
 	for i, use := range c.Relay.Use {
 		if (use == RelayAuto || use == RelayNone) && len(c.Relay.Use) > 1 {
-			return []fault{k.fault(i, use, "must be the only entry")}
+			return []violation{k.violation(i, use, "must be the only entry")}
 		}
 	}
 	return nil

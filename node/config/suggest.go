@@ -7,10 +7,10 @@ import (
 	"github.com/g2g-net/g2g/node/spelling"
 )
 
-// suggestion names the one known word that word was most likely meant to be, as the end of an error; empty when
-// none or several come equally near.
+// suggestion returns a suffix for an error that names the known word closest to word. It returns ""
+// if none is close, or if several are equally close.
 func suggestion(word string, known []string) string {
-	best, nearest := "", 3 // more than two typing errors is another word
+	best, nearest := "", 3 // more than two typos make it a different word
 	for _, candidate := range known {
 		d := spelling.Distance(word, candidate)
 		if strings.HasSuffix(candidate, "."+word) {

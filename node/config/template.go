@@ -55,7 +55,7 @@ func Template(c Config) []byte {
 	return []byte(b.String())
 }
 
-// place is the table in the file that a key stands in, and its name there.
+// place returns the table that k is written in, and its name within that table.
 func (k Key) place() (table, key string) {
 	if table, key = splitPath(k.Path); !slices.Contains(formatOneTables, table) {
 		return "", k.Path
@@ -63,7 +63,7 @@ func (k Key) place() (table, key string) {
 	return table, key
 }
 
-// tables writes the tables of k, or in a comment what one looks like.
+// tables formats the tables of k, or a commented-out example if c has none.
 func (k Key) tables(c Config) string {
 	var tables []string
 	switch k.Type {
@@ -83,7 +83,7 @@ func (k Key) tables(c Config) string {
 	example := Passage{Service: "pkg.Service", Address: "127.0.0.1:9000"}.keys(k)
 	switch k.Path {
 	case "forward":
-		example[1].text = tomlString("127.0.0.1:9100") // the examples of both may stand in one file
+		example[1].text = tomlString("127.0.0.1:9100") // a different port, so that both examples can be enabled together
 	case "on":
 		example = Handler{Event: []string{"dead", "left"}, Run: []string{"/etc/g2g/balancer.sh"}, Timeout: handlerTimeout}.keys()
 	}
@@ -112,7 +112,7 @@ func (h Handler) keys() []tableKey {
 	return keys
 }
 
-// splitPath parts "gossip.listen" into table and key; a key outside the tables has no table.
+// splitPath splits "gossip.listen" into table and key. The table is "" for a top-level key.
 func splitPath(path string) (name, key string) {
 	if name, key, ok := strings.Cut(path, "."); ok {
 		return name, key
@@ -120,7 +120,7 @@ func splitPath(path string) (name, key string) {
 	return "", path
 }
 
-// comment writes what the table says about k, as lines of a configuration file.
+// comment formats the documentation of k as comment lines.
 func (k Key) comment() string {
 	overrides := "Environment: " + k.Env
 	if k.Flag != "" {
@@ -130,7 +130,7 @@ func (k Key) comment() string {
 		wrap("# ", overrides+". Takes effect on "+k.takesEffectOn()+".", 100)
 }
 
-// literal writes texts as k's value in TOML.
+// literal formats texts as k's value in TOML.
 func (k Key) literal(texts []string) string {
 	if k.Type == Switch || k.Type == Number {
 		return strings.Join(texts, "")
@@ -149,7 +149,7 @@ func tomlList(texts []string) string {
 	return "[" + strings.Join(quoted, ", ") + "]"
 }
 
-// tomlString writes a basic string of TOML, whose escapes are fewer than Go's.
+// tomlString formats a TOML basic string, which has fewer escapes than a Go string.
 func tomlString(text string) string {
 	var b strings.Builder
 	b.WriteByte('"')
@@ -168,7 +168,7 @@ func tomlString(text string) string {
 	return b.String()
 }
 
-// wrap breaks text between words into lines of at most width bytes, each behind prefix.
+// wrap breaks text between words into lines of at most width bytes that start with prefix.
 func wrap(prefix, text string, width int) string {
 	var b strings.Builder
 	line := prefix

@@ -9,13 +9,13 @@ import (
 	"time"
 )
 
-// maxFaults bounds how many faults one error lists; a file of 64 KiB could hold thousands.
-const maxFaults = 32
+// maxErrors limits the problems that one error lists. A 64 KiB file could have thousands.
+const maxErrors = 32
 
-// A fault is one rule that one key breaks.
-type fault struct {
+// A violation is one rule that one setting breaks.
+type violation struct {
 	path  string
-	entry int    // of a list
+	entry int    // index in a list
 	text  string // begins with the path
 }
 
@@ -23,36 +23,36 @@ type fault struct {
 // its value, the reason and the valid values. Conflicts between settings are checked only if every
 // setting is valid on its own.
 func (c Config) Validate() error {
-	faults := c.faults()
-	if len(faults) == 0 {
-		faults = c.crossFaults()
+	violations := c.violations()
+	if len(violations) == 0 {
+		violations = c.crossViolations()
 	}
-	errs := make([]error, len(faults))
-	for i, f := range faults {
+	errs := make([]error, len(violations))
+	for i, f := range violations {
 		errs[i] = errors.New(f.text)
 	}
-	return errors.Join(atMost(errs)...)
+	return errors.Join(truncateErrors(errs)...)
 }
 
-// faults are those of each key alone.
-func (c Config) faults() (faults []fault) {
+// violations checks each setting by itself.
+func (c Config) violations() (violations []violation) {
 	for _, k := range table {
-		faults = append(faults, k.faults(c)...)
+		violations = append(violations, k.violations(c)...)
 	}
-	return faults
+	return violations
 }
 
-// crossFaults are those between keys that are right alone.
-func (c Config) crossFaults() (faults []fault) {
+// crossViolations checks for conflicts between settings, each of which must be valid by itself.
+func (c Config) crossViolations() (violations []violation) {
 	for _, k := range table {
 		if k.cross != nil {
-			faults = append(faults, k.cross(k, c)...)
+			violations = append(violations, k.cross(k, c)...)
 		}
 	}
-	return faults
+	return violations
 }
 
-func (k Key) faults(c Config) []fault {
+func (k Key) violations(c Config) []violation {
 	texts := k.texts(c)
 	if k.isList() && len(texts) > k.most {
 		what := "addresses"
@@ -64,9 +64,9 @@ func (k Key) faults(c Config) []fault {
 		case k.Type == Members:
 			what = "members"
 		}
-		return []fault{{k.Path, k.most, fmt.Sprintf("%s: too many %s (%d); valid values: %s", k.Path, what, len(texts), k.Rule)}}
+		return []violation{{k.Path, k.most, fmt.Sprintf("%s: too many %s (%d); valid values: %s", k.Path, what, len(texts), k.Rule)}}
 	}
-	var faults []fault
+	var violations []violation
 	for i, text := range texts {
 		reason := k.check(text)
 		if reason == "" && slices.Contains(texts[:i], text) {
@@ -75,17 +75,17 @@ func (k Key) faults(c Config) []fault {
 		if reason == "" {
 			continue
 		}
-		faults = append(faults, k.fault(i, text, reason))
+		violations = append(violations, k.violation(i, text, reason))
 	}
-	return faults
+	return violations
 }
 
-func (k Key) fault(entry int, text, reason string) fault {
+func (k Key) violation(entry int, text, reason string) violation {
 	name := k.Path
 	if k.isList() {
 		name = fmt.Sprintf("%s[%d]", k.Path, entry)
 	}
-	return fault{k.Path, entry, fmt.Sprintf("%s = %s: %s; valid values: %s", name, quoted(text), reason, k.Rule)}
+	return violation{k.Path, entry, fmt.Sprintf("%s = %s: %s; valid values: %s", name, quoted(text), reason, k.Rule)}
 }
 
 func checkName(text string) string {
@@ -126,19 +126,20 @@ func oneOf(words ...string) func(string) string {
 	}
 }
 
-// crossRegister refuses one port for both doors, which would fail at start with a message of the system's.
-func crossRegister(k Key, c Config) []fault {
+// crossRegister rejects a registration port equal to the gossip port, which would otherwise fail at
+// startup with a system error.
+func crossRegister(k Key, c Config) []violation {
 	return k.collides(c.Register.Listen, "gossip.listen", c.Gossip.Listen)
 }
 
-// crossMonitor keeps the plain port off the others.
-func crossMonitor(k Key, c Config) []fault {
+// crossMonitor rejects a monitoring port that equals one of the other ports.
+func crossMonitor(k Key, c Config) []violation {
 	return append(k.collides(c.Monitor.Listen, "gossip.listen", c.Gossip.Listen), k.collides(c.Monitor.Listen, "register.listen", c.Register.Listen)...)
 }
 
-// collides refuses a port that another key has. Port 0 is a new port each time. Two hosts that are not the same text may still be one; the system
-// decides then.
-func (k Key) collides(ours, path, theirs string) []fault {
+// collides rejects a port that another setting uses. Port 0 never collides. Different spellings of
+// one host are left for the operating system to detect.
+func (k Key) collides(ours, path, theirs string) []violation {
 	host, port, err := net.SplitHostPort(ours)
 	other, otherPort, otherErr := net.SplitHostPort(theirs)
 	if err != nil || otherErr != nil || port != otherPort || port == "0" {
@@ -147,10 +148,10 @@ func (k Key) collides(ours, path, theirs string) []fault {
 	if host != other && host != "" && other != "" {
 		return nil
 	}
-	return []fault{k.fault(0, ours, fmt.Sprintf("port conflicts with %s %q", path, theirs))}
+	return []violation{k.violation(0, ours, fmt.Sprintf("port conflicts with %s %q", path, theirs))}
 }
 
-// quoted quotes a value for an error; what is longer than any valid value is cut.
+// quoted quotes a value for an error, and truncates it if it is longer than any valid value.
 func quoted(text string) string {
 	const most = 300
 	if len(text) > most {
@@ -159,10 +160,10 @@ func quoted(text string) string {
 	return fmt.Sprintf("%q", text)
 }
 
-// atMost cuts a list of faults to maxFaults and says how many are left out.
-func atMost(errs []error) []error {
-	if len(errs) <= maxFaults {
+// truncateErrors limits a list to maxErrors, and reports how many it omitted.
+func truncateErrors(errs []error) []error {
+	if len(errs) <= maxErrors {
 		return errs
 	}
-	return append(errs[:maxFaults:maxFaults], fmt.Errorf("and %d more errors", len(errs)-maxFaults))
+	return append(errs[:maxErrors:maxErrors], fmt.Errorf("and %d more errors", len(errs)-maxErrors))
 }

@@ -143,7 +143,7 @@ func TestValidateListsAtMost(t *testing.T) {
 	c := Default()
 	c.Services = make([]string, 40)
 	lines := strings.Split(errorText(c.Validate()), "\n")
-	if len(lines) != maxFaults+1 || lines[maxFaults] != "and 8 more errors" {
+	if len(lines) != maxErrors+1 || lines[maxErrors] != "and 8 more errors" {
 		t.Errorf("%d lines, the last %q", len(lines), lines[len(lines)-1])
 	}
 }
