@@ -14,16 +14,17 @@ import (
 type kind int
 
 const (
-	nothing kind = iota // also a word for a value that is missing
-	number              // also one that is written in a way that parseNumber refuses, such as 1.234,5
+	nothing kind = iota // also a marker for a missing value
+	number              // also in a format that parseNumber rejects, such as 1.234,5
 	vector
 	words
 )
 
-// missing are the words that programs write for no value, in lower case.
+// missing lists the markers that programs write for a missing value, in lowercase.
 var missing = []string{"", "?", "na", "n/a", "#n/a", "null", "none", "nil"}
 
-// amount drops what people write round numbers: signs for money and thousands, and brackets for less than nothing.
+// amount strips the decoration of formatted numbers: currency and percent signs, thousands
+// separators, and the parentheses of negative amounts.
 var amount = strings.NewReplacer(",", "", " ", "", "\u00a0", "", "'", "", "(", "", ")", "", "%", "", "$", "", "€", "", "£", "")
 
 func kindOf(cell string) kind {
@@ -58,7 +59,8 @@ func holdsData(cell string) bool {
 
 func isMissing(cell string) bool { return slices.Contains(missing, strings.ToLower(cell)) }
 
-// isVector tells whether a cell is a list whose first proper value is a number. Values before it may be missing or NaN: these are faults to name.
+// isVector reports whether a cell is a list whose first proper value is a number. Earlier values
+// may be missing or NaN, and are reported as errors later.
 func isVector(cell string) bool {
 	texts, _ := elements(cell)
 	for _, text := range texts {
@@ -73,13 +75,13 @@ func isVector(cell string) bool {
 	return false
 }
 
-// isWhole tells whether a cell is a whole number, as IDs are.
+// isWhole reports whether a cell is an integer, as IDs are.
 func isWhole(cell string) bool {
 	_, err := strconv.ParseInt(strings.TrimSpace(cell), 10, 64)
 	return err == nil
 }
 
-// elements parts a cell that holds a vector: [1, 2], as NumPy prints it [1 2], or in PostgreSQL {1,2}.
+// elements splits a cell that holds a vector: [1, 2], NumPy's [1 2] or PostgreSQL's {1,2}.
 func elements(cell string) ([]string, error) {
 	cell = strings.TrimSpace(cell)
 	if len(cell) < 2 || cell[:1]+cell[len(cell)-1:] != "[]" && cell[:1]+cell[len(cell)-1:] != "{}" {
@@ -98,12 +100,12 @@ func elements(cell string) ([]string, error) {
 // scalarCall matches how Python prints a scalar of NumPy, PyTorch or the decimal module.
 var scalarCall = regexp.MustCompile(`\b(?:(?:np|numpy)\.(?:float|u?int)\d+|tensor|Decimal)\('?([-+.\w]+)'?\)`)
 
-// parseNumber reads a finite number, with decimalCommas also 0,5.
+// parseNumber parses a finite number. With decimalCommas, it also accepts 0,5.
 func parseNumber(cell string, decimalCommas bool) (float32, error) {
 	cell = strings.TrimSpace(cell)
 	x, err := strconv.ParseFloat(cell, 32)
 	if errors.Is(err, strconv.ErrSyntax) && cell != "" {
-		plain := strings.Replace(cell, "\u2212", "-", 1) // the minus sign of typesetters
+		plain := strings.Replace(cell, "\u2212", "-", 1) // the typographic minus sign
 		if strings.HasSuffix(cell, ")") {
 			plain = scalarCall.ReplaceAllString(plain, "$1")
 		}

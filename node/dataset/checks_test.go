@@ -121,12 +121,12 @@ func TestWrongInputIsRefused(t *testing.T) {
 func TestDamagedVectorsAreFaults(t *testing.T) {
 	for text, want := range map[string]string{
 		"[[1,2],[3,4],": "the outer JSON array is not closed",
-		withCells("[0.5 ... 0.25]", "[0.5 ... 0.75]"):                       "abbreviated",
-		withCells(`"[0.5,0.25,1]"`, "failed"):                               "line 3, column 3 (embedding)",
-		withCells(`"tensor([0.5, nan, 1])"`, `"tensor([0.5, 2, 1])"`):       `"nan" is not finite`,
-		`{"n": 1, "p": {"v": [0.5, 1]}} {"n": 2, "p": {}}`:                  `missing key "v"`,
-		"n,v\n" + strings.Repeat("1.5,\n", looked) + "2,\"[0.5,0.25]\"\n":   "unexpected value",
-		strings.Repeat(`{"n": 1.5}`, looked) + `{"n": 2, "v": [0.5, 0.25]}`: "2 columns, but other rows have 1",
+		withCells("[0.5 ... 0.25]", "[0.5 ... 0.75]"):                             "abbreviated",
+		withCells(`"[0.5,0.25,1]"`, "failed"):                                     "line 3, column 3 (embedding)",
+		withCells(`"tensor([0.5, nan, 1])"`, `"tensor([0.5, 2, 1])"`):             `"nan" is not finite`,
+		`{"n": 1, "p": {"v": [0.5, 1]}} {"n": 2, "p": {}}`:                        `missing key "v"`,
+		"n,v\n" + strings.Repeat("1.5,\n", sniffRecords) + "2,\"[0.5,0.25]\"\n":   "unexpected value",
+		strings.Repeat(`{"n": 1.5}`, sniffRecords) + `{"n": 2, "v": [0.5, 0.25]}`: "2 columns, but other rows have 1",
 	} {
 		if _, r, err := read(text, Options{}); err != nil || r.Bad == 0 || !strings.Contains(r.Faults[0].String(), want) {
 			t.Errorf("%.60q: got %v, %v; want %q", text, r.Faults, err, want)

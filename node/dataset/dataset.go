@@ -1,5 +1,6 @@
-// Package dataset parses samples from delimited text, such as CSV, and from JSON, .npy and
-// .fvecs files.
+// Package dataset parses samples from delimited text, such as CSV, and from JSON, .npy and .fvecs
+// files. It owns the detection of formats and columns. It must not store samples or depend on a
+// running node.
 package dataset
 
 import (
@@ -18,13 +19,13 @@ import (
 )
 
 const (
-	// MaxRecord bounds what one sample and its labels take in the text, in bytes.
+	// MaxRecord limits the text of one sample and its labels, in bytes.
 	MaxRecord = 1 << 20
-	// MaxFaults bounds the faults that are named; all are counted.
+	// MaxFaults limits the errors that a Report lists. All errors are counted.
 	MaxFaults = 20
 
-	looked    = 100 // records that decide how the others are read
-	maxQuoted = 40  // bytes of a value that a fault shows
+	sniffRecords = 100 // records that are examined to detect the layout
+	maxQuoted    = 40  // bytes of a value that an error quotes
 )
 
 // Values of [Report.Format].
@@ -35,27 +36,27 @@ const (
 	FormatFvecs = "fvecs"
 )
 
-// Options overrule what Read finds out itself.
+// Options override what Read detects.
 type Options struct {
-	Separator string // one character; a blank stands for any white space
-	Header    bool   // the first line is one, whatever it holds
-	NoHeader  bool   // no line is one
+	Separator string // one character; a space means any white space
+	Header    bool   // the first line is a header, whatever it holds
+	NoHeader  bool   // there is no header
 	Columns   string // numbers from 1, ranges and names, as in "2-4,x"
-	Dimension int    // of the samples that are there; 0 for any
+	Dimension int    // of the samples already stored; 0 for any
 	Name      string // file name, if any; its extension identifies formats without a magic number
 }
 
-// A Report is what Read found.
+// A Report describes what Read found.
 type Report struct {
 	Format    string
 	Columns   []Column // the columns that make up a sample, in order
 	Warnings  []string // signs that the samples are not what the user intended
-	Samples   int      // good ones
+	Samples   int      // number of valid samples
 	Dimension int
-	Header    bool     // the text begins with lines that are no samples
+	Header    bool     // the text begins with lines that are not samples
 	Labels    bool     // a column of text was left out
-	LeftOut   []string // lines and columns that are part of no sample
-	Bad       int      // records
+	LeftOut   []string // lines and columns that are not part of any sample
+	Bad       int      // number of invalid records
 	Faults    []Fault
 }
 
@@ -74,7 +75,7 @@ func (r Report) ColumnRanges() string {
 	return ranges(columns)
 }
 
-// A Fault is what is wrong with a record.
+// A Fault is an error in one record.
 type Fault struct {
 	Line   int    // from 1
 	Column string // its number from 1, and its name; empty for the whole record
@@ -93,35 +94,36 @@ func (f Fault) String() string {
 	return fmt.Sprintf("%s %d, column %s: %s", unit, f.Line, f.Column, f.Why)
 }
 
-// A Refusal is a text that cannot be read as samples.
+// A Refusal is the error for an input that cannot be read as samples at all.
 type Refusal struct {
 	Why  string
-	Hint string // what the reader of the message can do
+	Hint string // what the user can do about it
 }
 
 func (r *Refusal) Error() string { return r.Why }
 
-// A record is a row of a table: a line, or several where quotes hold line breaks, or a value of JSON.
+// A record is a JSON value or a table row, which spans lines if a quoted field holds line breaks.
 type record struct {
-	line  int
-	cells []string
-	fault string // why it has no cells
+	line    int
+	cells   []string
+	problem string // why it has no cells
 }
 
-// A source gives the records of a text that are not blank, then io.EOF.
+// A source returns the nonblank records of a text, followed by io.EOF.
 type source interface {
 	next() (record, error)
-	// keys are those of JSON objects so far. Later ones begin no column.
+	// keys returns the keys of the JSON objects read so far. Keys that first appear after this call
+	// do not become columns.
 	keys() []string
 }
 
-// Read detects the format of the input and calls take for each sample. After the first invalid
-// record, it stops calling take but continues to count faults. The error is a *Refusal, a read
-// error or the error from take.
+// Read detects the format of the input and calls yield for each sample. After the first invalid
+// record, it stops calling yield but continues to count errors. The error is a *Refusal, a read
+// error or the error from yield.
 //
 // Some problems, such as truncation, show only at the end of the input. The caller must discard the
 // samples if Read returns an error or Report.Bad is not zero.
-func Read(from io.Reader, o Options, take func(sample []float32) error) (Report, error) {
+func Read(from io.Reader, o Options, yield func(sample []float32) error) (Report, error) {
 	file, err := section(from)
 	if err != nil {
 		return Report{}, err
@@ -145,28 +147,28 @@ func Read(from io.Reader, o Options, take func(sample []float32) error) (Report,
 	case isFvecs(head), extension == ".fvecs" && len(head) >= 4 && head[3] == 0:
 		m, err = openFvecs(raw, head)
 	default:
-		return readText(raw, o, take)
+		return readText(raw, o, yield)
 	}
 	if err != nil {
 		return Report{}, err
 	}
-	return m.read(o, take)
+	return m.read(o, yield)
 }
 
-func readText(raw io.Reader, o Options, take func([]float32) error) (Report, error) {
+func readText(raw io.Reader, o Options, yield func([]float32) error) (Report, error) {
 	records, separator, err := open(bufio.NewReaderSize(text.NewReader(raw), MaxRecord), o.Separator)
 	if err != nil {
 		return Report{}, err
 	}
-	first, err := lookAt(records)
+	first, err := firstRecords(records)
 	if err != nil {
 		return Report{}, err
 	}
-	l, err := settle(first, records, separator, o)
+	l, err := detectLayout(first, records, separator, o)
 	if err != nil {
 		return Report{}, err
 	}
-	p := &reader{layout: l, take: take}
+	p := &reader{layout: l, yield: yield}
 	p.Dimension, p.Header, p.Labels, p.LeftOut = o.Dimension, l.skip > 0, l.labels, l.leftOut
 	p.Format, p.Columns, p.Warnings = FormatTable, l.used(), l.warnings
 	if l.json {
@@ -198,10 +200,11 @@ func (p *reader) checkCount(o Options) error {
 	return nil
 }
 
-// beginsJSON passes by lines of comment, and by the fence round a text that was copied from a page.
+// beginsJSON matches the start of JSON, after any comment lines and Markdown code fences.
 var beginsJSON = regexp.MustCompile("^\\s*((//|#|```).*\\n\\s*)*[\\[{]")
 
-// open finds out whether the text is JSON, for which the separator is 0, or a table.
+// open detects whether the text is JSON or a table, and returns its records and separator. The
+// separator is 0 for JSON.
 func open(in *bufio.Reader, separator string) (source, rune, error) {
 	head, err := in.Peek(MaxRecord)
 	if err != nil && !errors.Is(err, io.EOF) {
@@ -221,8 +224,8 @@ func open(in *bufio.Reader, separator string) (source, rune, error) {
 	return &table{text: in, separator: r}, r, nil
 }
 
-func lookAt(records source) (first []record, err error) {
-	for len(first) < looked {
+func firstRecords(records source) (first []record, err error) {
+	for len(first) < sniffRecords {
 		r, err := records.next()
 		if errors.Is(err, io.EOF) {
 			return first, nil
@@ -235,11 +238,11 @@ func lookAt(records source) (first []record, err error) {
 	return first, nil
 }
 
-// A reader goes over the records once their layout is known.
+// A reader converts records to samples once their layout is known.
 type reader struct {
 	Report
 	layout
-	take           func([]float32) error
+	yield          func([]float32) error
 	commas, points bool // seen within numbers
 	comments       int
 	records        int64 // valid or not
@@ -265,46 +268,46 @@ func (p *reader) all(first []record, rest source) error {
 	}
 }
 
-// record takes one in. Its error is take's.
+// record processes one record. It returns only errors from yield.
 func (p *reader) record(r record) error {
 	if isComment(r, p.width) {
 		p.comments++
 		return nil
 	}
-	sample, fault := p.sample(r)
-	if fault != nil {
-		fault.Line = r.line
+	sample, bad := p.sample(r)
+	if bad != nil {
+		bad.Line = r.line
 	}
-	return p.accept(sample, fault)
+	return p.accept(sample, bad)
 }
 
-// accept records the fault if there is one, and otherwise passes the sample to take.
-func (p *reader) accept(sample []float32, fault *Fault) error {
+// accept records bad if it is not nil, and otherwise passes the sample to yield.
+func (p *reader) accept(sample []float32, bad *Fault) error {
 	p.records++
 	switch {
-	case fault != nil:
+	case bad != nil:
 		if p.Bad++; len(p.Faults) < MaxFaults {
-			p.Faults = append(p.Faults, *fault)
+			p.Faults = append(p.Faults, *bad)
 		}
 	case p.Bad == 0:
 		p.Samples++
 		p.Dimension = len(sample)
-		return p.take(sample)
+		return p.yield(sample)
 	}
 	return nil
 }
 
-func (p *reader) sample(r record) (sample []float32, fault *Fault) {
+func (p *reader) sample(r record) (sample []float32, bad *Fault) {
 	switch {
-	case r.fault != "":
-		return nil, &Fault{Why: r.fault}
+	case r.problem != "":
+		return nil, &Fault{Why: r.problem}
 	case p.vectors:
-		sample, fault = p.vector(r.cells)
+		sample, bad = p.vector(r.cells)
 	default:
-		sample, fault = p.row(r.cells)
+		sample, bad = p.row(r.cells)
 	}
-	if fault != nil {
-		return nil, fault
+	if bad != nil {
+		return nil, bad
 	}
 	if err := signature.CheckSample(sample, p.Dimension); err != nil {
 		return nil, &Fault{Why: err.Error()}
@@ -312,14 +315,14 @@ func (p *reader) sample(r record) (sample []float32, fault *Fault) {
 	return sample, nil
 }
 
-// row makes a sample of the columns that count.
+// row builds a sample from the selected columns.
 func (p *reader) row(cells []string) ([]float32, *Fault) {
 	if len(cells) != p.width {
 		return nil, &Fault{Why: fmt.Sprintf("%s, but other rows have %d", columns(len(cells)), p.width)}
 	}
 	for _, c := range p.empty {
 		if cells[c] != "" && holdsData(cells[c]) {
-			return nil, p.fault(c, fmt.Errorf("unexpected value %s in a column that is empty in earlier rows", quoted(cells[c])))
+			return nil, p.errorAt(c, fmt.Errorf("unexpected value %s in a column that is empty in earlier rows", quoted(cells[c])))
 		}
 	}
 	sample := make([]float32, len(p.columns))
@@ -332,18 +335,18 @@ func (p *reader) row(cells []string) ([]float32, *Fault) {
 			}
 		}
 		if err != nil {
-			return nil, p.fault(c, err)
+			return nil, p.errorAt(c, err)
 		}
 		sample[i] = x
 	}
 	return sample, nil
 }
 
-// vector makes a sample of the one cell that holds it.
+// vector builds a sample from the single cell that holds it.
 func (p *reader) vector(cells []string) ([]float32, *Fault) {
 	c := p.columns[0]
 	if c >= len(cells) {
-		return nil, p.fault(c, errors.New("missing value"))
+		return nil, p.errorAt(c, errors.New("missing value"))
 	}
 	split := elements
 	if p.packing.readable {
@@ -351,20 +354,20 @@ func (p *reader) vector(cells []string) ([]float32, *Fault) {
 	}
 	texts, err := split(cells[c])
 	if err != nil {
-		return nil, p.fault(c, err)
+		return nil, p.errorAt(c, err)
 	}
 	sample := make([]float32, len(texts))
 	for i, text := range texts {
 		if strings.TrimSpace(text) == "..." {
-			return nil, p.fault(c, errors.New(`the vector was abbreviated with "..." when it was written; export it with tolist()`))
+			return nil, p.errorAt(c, errors.New(`the vector was abbreviated with "..." when it was written; export it with tolist()`))
 		}
 		if sample[i], err = parseNumber(text, false); err != nil {
-			return nil, p.fault(c, fmt.Errorf("value %d: %w", i+1, err))
+			return nil, p.errorAt(c, fmt.Errorf("value %d: %w", i+1, err))
 		}
 	}
 	return sample, nil
 }
 
-func (p *reader) fault(column int, why error) *Fault {
+func (p *reader) errorAt(column int, why error) *Fault {
 	return &Fault{Column: p.title(column), Why: why.Error()}
 }

@@ -7,9 +7,9 @@ import (
 	"strings"
 )
 
-// A layout is how the records of a text make samples.
+// A layout describes how the records of a text map to samples.
 type layout struct {
-	names         []string // of the columns; nil where they have none
+	names         []string // of the columns; nil if they have none
 	width         int      // cells of a record
 	columns       []int    // those of the sample, from 0
 	vectors       bool     // the one column holds whole samples
@@ -27,15 +27,16 @@ type layout struct {
 	inArray       bool // the JSON records are elements of an array
 }
 
-// settle finds the layout by the first records. JSON has the separator 0, and keys if it is of objects.
-func settle(first []record, from source, separator rune, o Options) (layout, error) {
+// detectLayout infers the layout from the first records. For JSON, separator is 0 and the keys of
+// objects name the columns.
+func detectLayout(first []record, from source, separator rune, o Options) (layout, error) {
 	keys := from.keys()
 	l := layout{names: keys, width: max(len(keys), usualWidth(first)), decimalCommas: separator != ',' && separator != 0}
 	if v, ok := from.(*values); ok {
 		l.json, l.inArray = true, v.inArray
 	}
 	for i, r := range first {
-		if n := len(keys) - len(r.cells); n > 0 && r.fault == "" {
+		if n := len(keys) - len(r.cells); n > 0 && r.problem == "" {
 			first[i].cells = slices.Concat(r.cells, make([]string, n))
 		}
 	}
@@ -114,9 +115,9 @@ func (l *layout) used() []Column {
 	return used
 }
 
-// header finds the records above the samples: a title, names, units.
+// header finds the records above the samples, such as a title, names or units.
 func (l *layout) header(first []record, forced bool) {
-	for l.skip < len(first) && l.isAbove(first[l.skip], l.skip) {
+	for l.skip < len(first) && l.isHeaderRow(first[l.skip], l.skip) {
 		l.skip++
 	}
 	if l.skip > 0 && l.isCounts(first[0]) {
@@ -129,7 +130,7 @@ func (l *layout) header(first []record, forced bool) {
 	most := 0
 	for _, r := range first[:l.skip] {
 		names := namesOf(r)
-		if len(names) > 1 && len(names) == l.width-1 && !l.isEmpty(first[l.skip:], l.width-1) { // R gives the numbers of rows no name
+		if len(names) > 1 && len(names) == l.width-1 && !l.isEmpty(first[l.skip:], l.width-1) { // R does not name its column of row numbers
 			names = append([]string{""}, names...)
 		}
 		named := len(names) - len(slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name != "" }))
@@ -149,10 +150,10 @@ func lines(from, to int) string {
 	return fmt.Sprintf("lines %d to %d", from, to)
 }
 
-// isAbove tells whether a record is no sample. It holds no value, or numbers that count columns, or what word2vec begins with: how many
-// vectors there are, and their size.
-func (l *layout) isAbove(r record, place int) bool {
-	if r.fault != "" {
+// isHeaderRow reports whether a record precedes the samples. Such a record has no values, or only
+// numbers the columns, or is a word2vec header.
+func (l *layout) isHeaderRow(r record, place int) bool {
+	if r.problem != "" {
 		return false
 	}
 	if isComment(r, l.width) {
@@ -193,7 +194,7 @@ func (l *layout) isCounts(r record) bool {
 	return len(r.cells) == 2 && l.width > 2 && isWhole(r.cells[0]) && strings.TrimSpace(r.cells[1]) == strconv.Itoa(l.width-1)
 }
 
-// countsFrom tells whether cells are a number, the next one and so on.
+// countsFrom reports whether cells hold consecutive numbers that start at n.
 func countsFrom(cells []string, n int) bool {
 	for i, cell := range cells {
 		if strings.TrimSpace(cell) != strconv.Itoa(n+i) {
@@ -203,7 +204,7 @@ func countsFrom(cells []string, n int) bool {
 	return true
 }
 
-// isComment tells whether a record begins with #, and not because that is a word beside numbers.
+// isComment reports whether a record starts with #, unless that is a label next to numbers.
 func isComment(r record, width int) bool {
 	if len(r.cells) == 0 || !strings.HasPrefix(r.cells[0], "#") {
 		return false
@@ -217,7 +218,7 @@ func isComment(r record, width int) bool {
 	return holds(words) || !holds(number, vector)
 }
 
-// namesOf reads a record as names. It may be a comment.
+// namesOf reads a record, which may be a comment, as column names.
 func namesOf(r record) []string {
 	names := make([]string, len(r.cells))
 	for i, cell := range r.cells {
@@ -246,7 +247,7 @@ func (l *layout) choose(body []record, separator rune, o Options) (candidates []
 		}
 	}
 	for _, c := range all {
-		switch held := holds(body, c); {
+		switch held := columnKind(body, c); {
 		case held == vector:
 			vectors = append(vectors, c)
 		case len(chosen) == 1 && held == words:
@@ -259,7 +260,7 @@ func (l *layout) choose(body []record, separator rune, o Options) (candidates []
 			numeric = append(numeric, c)
 		case held == nothing:
 			l.empty = append(l.empty, c)
-			if c < len(l.names) && l.names[c] != "" { // else it is a separator at the end of each line
+			if c < len(l.names) && l.names[c] != "" { // otherwise it is a trailing separator on each line
 				l.leftOut = append(l.leftOut, "empty column "+l.title(c))
 			}
 		case held == words:
@@ -299,8 +300,9 @@ func (l *layout) selectVector(column int, numeric []int) {
 	}
 }
 
-// holds tells what most cells of a column hold. On a tie between numbers and words the first column is one of words.
-func holds(body []record, c int) kind {
+// columnKind returns the most common kind of cell in column c. In the first column, a tie between
+// numbers and words goes to words.
+func columnKind(body []record, c int) kind {
 	var times [words + 1]int
 	for _, r := range body {
 		times[kindOf(r.cells[c])]++
@@ -322,7 +324,8 @@ func (l *layout) isEmpty(body []record, c int) bool {
 	return !slices.ContainsFunc(body, func(r record) bool { return c < len(r.cells) && strings.TrimSpace(r.cells[c]) != "" })
 }
 
-// isIndex tells whether a column numbers the records. Where no column has a name, the first does if it counts beside fractions.
+// isIndex reports whether a column numbers the records. If no column has a name, the first is an
+// index if it counts up and the others hold fractions.
 func (l *layout) isIndex(body []record, c int) bool {
 	cells := make([]string, len(body))
 	for i, r := range body {
@@ -335,7 +338,7 @@ func (l *layout) isIndex(body []record, c int) bool {
 		!slices.ContainsFunc(cells, func(cell string) bool { return !isWhole(cell) })
 }
 
-// isDecimal tells whether each record could be one number with a decimal comma.
+// isDecimal reports whether each record could be one number with a decimal comma.
 func isDecimal(body []record) bool {
 	return !slices.ContainsFunc(body, func(r record) bool {
 		return len(r.cells) != 2 || !isWhole(r.cells[0]) || strings.Trim(r.cells[1], "0123456789") != "" || r.cells[1] == ""
@@ -350,7 +353,7 @@ func (l *layout) name(c int) string {
 	return l.names[c]
 }
 
-// title is a column's number, with its name where it has one.
+// title returns a column's number, and its name if it has one.
 func (l *layout) title(c int) string {
 	if c >= len(l.names) || l.names[c] == "" {
 		return strconv.Itoa(c + 1)
@@ -358,7 +361,7 @@ func (l *layout) title(c int) string {
 	return fmt.Sprintf("%d (%s)", c+1, strings.Trim(quoted(l.names[c]), `"`))
 }
 
-// parseColumns reads Options.Columns, and keeps their order: nil for none.
+// parseColumns parses Options.Columns and preserves their order. It returns nil if text is empty.
 func (l *layout) parseColumns(text string) (chosen []int, err error) {
 	if text == "" {
 		return nil, nil
@@ -390,17 +393,17 @@ func (l *layout) parseColumns(text string) (chosen []int, err error) {
 	return chosen, nil
 }
 
-// noNumbers says why no column makes samples.
+// noNumbers returns the error that explains why no column holds samples.
 func noNumbers(first []record) error {
 	if len(first) == 0 {
 		return &Refusal{"the input is empty", ""}
 	}
-	if first[0].fault != "" {
+	if first[0].problem != "" {
 		hint := ""
-		if strings.HasPrefix(first[0].fault, "sample exceeds") {
+		if strings.HasPrefix(first[0].problem, "sample exceeds") {
 			hint = "if one JSON object wraps all the vectors, extract them first, for example with jq -c '.data[]' FILE"
 		}
-		return &Refusal{Fault{Line: first[0].line, Why: first[0].fault}.String(), hint}
+		return &Refusal{Fault{Line: first[0].line, Why: first[0].problem}.String(), hint}
 	}
 	begin := quoted(strings.Join(first[0].cells, " "))
 	return &Refusal{fmt.Sprintf("no numeric columns found; line %d starts with %s", first[0].line, begin), "check that the input has rows of numbers, or specify the column separator, for example --sep ';'"}

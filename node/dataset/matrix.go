@@ -18,9 +18,9 @@ type matrix struct {
 	next func(row []float64) error
 }
 
-// read passes the rows of m to take, as Read does.
-func (m matrix) read(o Options, take func([]float32) error) (Report, error) {
-	p := &reader{layout: layout{width: m.width}, take: take}
+// read passes the rows of m to yield, as Read does.
+func (m matrix) read(o Options, yield func([]float32) error) (Report, error) {
+	p := &reader{layout: layout{width: m.width}, yield: yield}
 	p.Format, p.Dimension = m.format, o.Dimension
 	if err := m.selectColumns(&p.layout, o); err != nil {
 		return p.Report, err
@@ -33,16 +33,16 @@ func (m matrix) read(o Options, take func([]float32) error) (Report, error) {
 		} else if err != nil {
 			return p.Report, err
 		}
-		if n <= looked {
+		if n <= sniffRecords {
 			for c, x := range row {
 				first[c] = append(first[c], x)
 			}
 		}
-		sample, fault := narrow(row, p.columns)
-		if fault != nil {
-			fault.Line, fault.Binary = n, true
+		sample, bad := narrow(row, p.columns)
+		if bad != nil {
+			bad.Line, bad.Binary = n, true
 		}
-		if err := p.accept(sample, fault); err != nil {
+		if err := p.accept(sample, bad); err != nil {
 			return p.Report, err
 		}
 	}

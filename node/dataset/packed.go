@@ -93,7 +93,7 @@ func isFraction(cell string) bool {
 }
 
 // isNumbers reports whether texts are numbers. Missing and non-finite values are allowed among
-// them, so that they are reported as faults later.
+// them, so that they are reported as errors later.
 func isNumbers(texts []string) bool {
 	found := false
 	for _, text := range texts {
@@ -273,7 +273,7 @@ func (c candidate) isMinor(numeric int) bool {
 }
 
 // resolve decides between the candidates and the columns that would otherwise be loaded. It selects
-// a candidate that is clearly the data, and refuses the input if it cannot tell.
+// a candidate that is clearly the data, and refuses ambiguous input.
 func (l *layout) resolve(body []record, candidates []candidate) error {
 	if l.vectors {
 		return l.checkRivals(body, candidates)

@@ -11,60 +11,60 @@ import (
 	"strings"
 )
 
-// A table gives the records of lines whose columns are separated.
+// A table is the source for delimited text.
 type table struct {
 	text      *bufio.Reader
 	separator rune
-	line      int // that was read last
+	line      int // number of the last line read
 }
 
 func (t *table) keys() []string { return nil }
 
 func (t *table) next() (record, error) {
 	for {
-		text, fault, err := t.read()
+		text, problem, err := t.read()
 		r := record{line: t.line}
-		if err == nil && fault == "" && strings.Count(text, `"`)%2 == 1 && t.separator != ' ' {
-			text, fault, err = t.quotes(text)
+		if err == nil && problem == "" && strings.Count(text, `"`)%2 == 1 && t.separator != ' ' {
+			text, problem, err = t.quotes(text)
 		}
 		if err != nil {
 			return record{}, err
 		}
-		if fault == "" {
-			r.cells, fault = split(text, t.separator)
+		if problem == "" {
+			r.cells, problem = split(text, t.separator)
 		}
-		if r.fault = fault; fault != "" || !isBlank(r.cells) {
+		if r.problem = problem; problem != "" || !isBlank(r.cells) {
 			return r, nil
 		}
 	}
 }
 
-// read reads a line; the fault is its length.
-func (t *table) read() (text, fault string, err error) {
+// read reads a line. problem is set if the line is too long.
+func (t *table) read() (text, problem string, err error) {
 	t.line++
 	line, err := t.text.ReadSlice('\n')
 	for errors.Is(err, bufio.ErrBufferFull) {
-		fault = fmt.Sprintf("record exceeds %d bytes", MaxRecord)
+		problem = fmt.Sprintf("record exceeds %d bytes", MaxRecord)
 		line, err = t.text.ReadSlice('\n')
 	}
 	switch {
-	case errors.Is(err, io.EOF) && (len(line) > 0 || fault != ""):
+	case errors.Is(err, io.EOF) && (len(line) > 0 || problem != ""):
 		err = nil
 	case err != nil && !errors.Is(err, io.EOF):
 		err = fmt.Errorf("read data: %w", err)
 	}
-	return string(bytes.TrimSuffix(line, []byte("\n"))), fault, err
+	return string(bytes.TrimSuffix(line, []byte("\n"))), problem, err
 }
 
-// quotes goes on with a line in which a quote is open until it is closed.
-func (t *table) quotes(line string) (text, fault string, err error) {
+// quotes appends further lines to one with an open quote, until the quote is closed.
+func (t *table) quotes(line string) (text, problem string, err error) {
 	for all := []byte(line); ; {
-		more, fault, err := t.read()
+		more, problem, err := t.read()
 		if err != nil && !errors.Is(err, io.EOF) {
 			return "", "", err
 		}
-		if err != nil || fault != "" || len(all)+len(more) > MaxRecord {
-			return "", "unterminated quoted field", nil //nolint:nilerr // the next line says io.EOF again
+		if err != nil || problem != "" || len(all)+len(more) > MaxRecord {
+			return "", "unterminated quoted field", nil //nolint:nilerr // the next read returns io.EOF again
 		}
 		all = append(append(all, '\n'), more...)
 		if strings.Count(more, `"`)%2 == 1 {
@@ -73,8 +73,9 @@ func (t *table) quotes(line string) (text, fault string, err error) {
 	}
 }
 
-// split parts the text of a record. White space as separator is any run of it, and there a quote can be a word.
-func split(text string, separator rune) (cells []string, fault string) {
+// split splits a record into cells. A white space separator matches any run of white space, and
+// then a quote character can be a cell by itself.
+func split(text string, separator rune) (cells []string, problem string) {
 	if strings.Contains(text, `"`) {
 		r := csv.NewReader(strings.NewReader(text))
 		r.Comma, r.TrimLeadingSpace = separator, separator != '\t'
@@ -104,7 +105,7 @@ func findSeparator(head []byte) rune {
 	tables := map[rune][]record{}
 	for _, separator := range "\t;, " {
 		t := table{text: bufio.NewReaderSize(bytes.NewReader(head), len(head)), separator: separator}
-		tables[separator], _ = lookAt(&t) // reading from memory cannot fail
+		tables[separator], _ = firstRecords(&t) // reading from memory cannot fail
 	}
 	isBracketed := func(cell string) bool {
 		texts, bracketed := splitList(strings.TrimSpace(cell))
@@ -159,7 +160,8 @@ func mostNumeric(tables map[rune][]record) (rune, float64) {
 	return found, most
 }
 
-// numbers is the share of cells that hold numbers, in records of the usual width. It is 0 where there is one column.
+// numbers returns the share of numeric cells in the records of the usual width, or 0 if there is
+// only one column.
 func numbers(first []record, decimalCommas bool) float64 {
 	width, all, good := usualWidth(first), 0, 0
 	if width < 2 {
@@ -179,7 +181,7 @@ func numbers(first []record, decimalCommas bool) float64 {
 	return float64(good) / float64(all)
 }
 
-// usualWidth is the number of cells that most records have, the larger one of two.
+// usualWidth returns the most common number of cells per record. A tie goes to the larger.
 func usualWidth(records []record) (width int) {
 	times := map[int]int{}
 	for _, r := range records {

@@ -9,13 +9,14 @@ import (
 	"strings"
 )
 
-// values gives the records of JSON: arrays and objects, one after the other or in an array. The keys of objects are columns.
+// values is the source for JSON. Its records are arrays or objects, either in sequence or within an
+// array. The keys of objects name the columns.
 type values struct {
 	text    *bufio.Reader
 	line    int
 	names   []string
 	column  map[string]int
-	closed  bool // to new keys
+	closed  bool // new keys no longer become columns
 	depth   int  // of the open arrays around the records
 	inArray bool // the records are elements of an array
 }
@@ -29,30 +30,30 @@ func (v *values) next() (record, error) {
 	c, err := v.begin()
 	if errors.Is(err, io.EOF) && v.depth > 0 {
 		v.depth = 0
-		return record{line: v.line, fault: "the input is truncated: the outer JSON array is not closed"}, nil
+		return record{line: v.line, problem: "the input is truncated: the outer JSON array is not closed"}, nil
 	}
 	if err != nil {
 		return record{}, err
 	}
 	r := record{line: v.line}
 	if c != '[' && c != '{' {
-		r.fault = fmt.Sprintf("expected a JSON array or object, found %q", c)
+		r.problem = fmt.Sprintf("expected a JSON array or object, found %q", c)
 		return r, v.skipLine()
 	}
-	text, fault, err := v.value(c)
-	if err != nil || fault != "" {
-		r.fault = fault
+	text, problem, err := v.value(c)
+	if err != nil || problem != "" {
+		r.problem = problem
 		return r, err
 	}
 	if c == '[' {
-		r.cells, r.fault = array(text)
+		r.cells, r.problem = array(text)
 	} else {
-		r.cells, r.fault = v.object(text)
+		r.cells, r.problem = v.object(text)
 	}
 	return r, nil
 }
 
-// begin returns the first character of the next record. It passes by the array in which records may stand.
+// begin returns the first character of the next record. It skips the syntax of any enclosing array.
 func (v *values) begin() (byte, error) {
 	for {
 		c, err := v.char()
@@ -74,7 +75,7 @@ func (v *values) begin() (byte, error) {
 	}
 }
 
-// isList tells whether an array that was opened holds arrays or objects.
+// isList reports whether the array that was just opened holds arrays or objects.
 func (v *values) isList() bool {
 	for n := 1; ; n++ {
 		b, err := v.text.Peek(n)
@@ -110,12 +111,12 @@ func (v *values) skipLine() error {
 }
 
 // value reads an array or an object to its end.
-func (v *values) value(first byte) (text, fault string, err error) {
+func (v *values) value(first byte) (text, problem string, err error) {
 	all, depth, quoted, escaped := []byte{first}, 1, false, false
 	for depth > 0 {
 		c, err := v.char()
 		if errors.Is(err, io.EOF) {
-			v.depth = 0 // one fault is enough
+			v.depth = 0 // avoid a second error
 			return "", "unterminated JSON array or object", nil
 		}
 		if err != nil {
@@ -143,8 +144,8 @@ func (v *values) value(first byte) (text, fault string, err error) {
 	return string(all), "", nil
 }
 
-// array parts one into its elements.
-func array(text string) (cells []string, fault string) {
+// array splits a JSON array into cells.
+func array(text string) (cells []string, problem string) {
 	if inner := text[1 : len(text)-1]; !strings.ContainsAny(inner, `"[{`) {
 		return strings.Split(inner, ","), ""
 	}
@@ -159,8 +160,8 @@ func array(text string) (cells []string, fault string) {
 	return cells, ""
 }
 
-// object puts values under their keys.
-func (v *values) object(text string) (cells []string, fault string) {
+// object converts a JSON object to cells, with each value in the column of its key.
+func (v *values) object(text string) (cells []string, problem string) {
 	d := json.NewDecoder(strings.NewReader(text))
 	if _, err := d.Token(); err != nil {
 		return nil, notJSON(err)
@@ -186,7 +187,7 @@ func (v *values) object(text string) (cells []string, fault string) {
 			}
 			v.column[name] = len(v.names)
 			v.names, cells = append(v.names, name), append(cells, scalar(value))
-		case holdsData(scalar(value)): // a column too many
+		case holdsData(scalar(value)): // data in a key that is not a column
 			cells = append(cells, scalar(value))
 		}
 	}
@@ -195,12 +196,12 @@ func (v *values) object(text string) (cells []string, fault string) {
 
 func notJSON(err error) string { return "invalid JSON: " + err.Error() }
 
-// scalar is a value as a cell: a string without its quotes, and null as nothing.
+// scalar converts a JSON value to a cell. A string loses its quotes, and null becomes "".
 func scalar(value json.RawMessage) string {
 	if value[0] != '"' && string(value) != "null" {
 		return string(value)
 	}
 	var text string
-	_ = json.Unmarshal(value, &text) // it was read once; null leaves the text empty
+	_ = json.Unmarshal(value, &text) // already validated; null leaves the text empty
 	return text
 }
