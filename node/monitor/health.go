@@ -11,18 +11,18 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// watchEvery is how soon a watcher hears of a change.
+// watchEvery is how often Watch polls for a change.
 const watchEvery = time.Second
 
 // healthService implements the gRPC health service for the node as a whole.
 type healthService struct {
 	grpc_health_v1.UnimplementedHealthServer
-	*looker
+	*reportCache
 }
 
-func healthServer(l *looker) http.Handler {
+func healthServer(cache *reportCache) http.Handler {
 	s := grpc.NewServer()
-	grpc_health_v1.RegisterHealthServer(s, healthService{looker: l})
+	grpc_health_v1.RegisterHealthServer(s, healthService{reportCache: cache})
 	return s
 }
 
@@ -46,18 +46,18 @@ func (h healthService) Check(_ context.Context, r *grpc_health_v1.HealthCheckReq
 
 // Watch implements the health service.
 func (h healthService) Watch(r *grpc_health_v1.HealthCheckRequest, stream grpc.ServerStreamingServer[grpc_health_v1.HealthCheckResponse]) error {
-	looks := time.NewTicker(watchEvery)
-	defer looks.Stop()
-	told := grpc_health_v1.HealthCheckResponse_UNKNOWN
+	ticker := time.NewTicker(watchEvery)
+	defer ticker.Stop()
+	sent := grpc_health_v1.HealthCheckResponse_UNKNOWN
 	for {
-		if now := h.now(r.GetService()); now != told {
+		if now := h.now(r.GetService()); now != sent {
 			if err := stream.Send(&grpc_health_v1.HealthCheckResponse{Status: now}); err != nil {
 				return err
 			}
-			told = now
+			sent = now
 		}
 		select {
-		case <-looks.C:
+		case <-ticker.C:
 		case <-stream.Context().Done():
 			return status.FromContextError(stream.Context().Err()).Err()
 		}

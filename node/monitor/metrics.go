@@ -17,7 +17,7 @@ var (
 	peers        = describe("g2g_peers", "Number of peers known to this node, by mode (server, client) and state (alive, late, dead, left, evicted).", "mode", "state")
 	isolated     = describe("g2g_isolated", "1 if the node has lost contact with all of its peers, otherwise 0.")
 	converged    = describe("g2g_converged", "1 if the node is not isolated and its active peers agree on which members are alive, otherwise 0.")
-	leafEnd      = describe("g2g_certificate_expiry_timestamp_seconds", "Unix time at which the node's current certificate expires.")
+	certExpiry   = describe("g2g_certificate_expiry_timestamp_seconds", "Unix time at which the node's current certificate expires.")
 	events       = describe("g2g_events_total", "Number of events emitted, by kind.", "kind")
 	calls        = describe("g2g_calls_total", "Number of RPCs between nodes, by method and side (client for outgoing, server for incoming).", "method", "side")
 	readBytes    = describe("g2g_socket_read_bytes_total", "Bytes read from connections between nodes.")
@@ -50,7 +50,7 @@ var (
 		"Total time that relayed connections have waited because of this node's relay.rate.")
 
 	descriptions = []*prometheus.Desc{
-		buildInfo, member, ready, findings, peers, isolated, converged, leafEnd, membershipExpiry, tokenExpiry,
+		buildInfo, member, ready, findings, peers, isolated, converged, certExpiry, membershipExpiry, tokenExpiry,
 		events, calls, readBytes, writtenBytes,
 		serviceCalls, serviceErrors, serviceDenied, serviceRunning, serviceLatency, routeUp,
 		relays, relayEdges, relayConnections, relayBytes, relayWait,
@@ -63,9 +63,9 @@ func describe(name, help string, labels ...string) *prometheus.Desc {
 
 // Collector returns a Prometheus collector for the g2g_* metrics, to register with your own
 // registry. If the node does not respond, the collector reports the counters and omits the gauges.
-func Collector(s Source) prometheus.Collector { return collector{&looker{source: s}} }
+func Collector(s Source) prometheus.Collector { return collector{&reportCache{source: s}} }
 
-type collector struct{ *looker }
+type collector struct{ *reportCache }
 
 // Describe implements prometheus.Collector.
 func (c collector) Describe(to chan<- *prometheus.Desc) {
@@ -78,12 +78,12 @@ func (c collector) Describe(to chan<- *prometheus.Desc) {
 func (c collector) Collect(to chan<- prometheus.Metric) {
 	m := metrics{to}
 	m.count(c.source.Counters())
-	if p, err := c.look(); err == nil {
+	if p, err := c.get(); err == nil {
 		m.show(p)
 	}
 }
 
-// metrics is where they go.
+// metrics sends metrics to a Prometheus channel.
 type metrics struct{ to chan<- prometheus.Metric }
 
 func (m metrics) add(d *prometheus.Desc, kind prometheus.ValueType, value float64, labels ...string) {
@@ -122,7 +122,7 @@ func (m metrics) show(p report) {
 	m.relay(p)
 	m.flag(isolated, p.Gossip.Isolated)
 	m.flag(converged, p.Gossip.Converged)
-	m.gauge(leafEnd, float64(p.Leaf.NotAfter.Unix()))
+	m.gauge(certExpiry, float64(p.Leaf.NotAfter.Unix()))
 	type group struct {
 		mode  pki.Mode
 		state view.State
@@ -162,7 +162,7 @@ func (m metrics) services(p report) {
 	}
 }
 
-// count turns the node's counters into metrics. Those that it has no name for are for its developers.
+// count converts the node's counters to metrics. It skips the others, which are only for debugging.
 func (m metrics) count(counters []admin.Counter) {
 	sides := map[string]string{"asked": "client", "answered": "server"}
 	var read, written uint64

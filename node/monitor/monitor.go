@@ -8,6 +8,8 @@
 //
 //	server := &http.Server{Addr: cfg.Monitor.Listen, Handler: monitor.Handler(n)}
 //	err := server.ListenAndServe()
+//
+// Package node must not import this package, which would link Prometheus into every program.
 package monitor
 
 import (
@@ -33,10 +35,10 @@ import (
 func init() { linked.Monitor = true }
 
 const (
-	// lookTime is how long a node that works takes at most to answer.
-	lookTime = 2 * time.Second
-	// lookEvery bounds how often the node is asked, however many ask here.
-	lookEvery = 200 * time.Millisecond
+	// pollTimeout is the longest that a healthy node takes to respond.
+	pollTimeout = 2 * time.Second
+	// cacheLife limits how often the node is polled, however many requests arrive.
+	cacheLife = 200 * time.Millisecond
 )
 
 // A Source supplies the state and counters of the monitored node. *node.Node implements Source.
@@ -55,29 +57,30 @@ type Source interface {
 // A node is not ready if it is not a member, is shutting down, has stalled or cannot be reached by
 // its peers. Dead peers and partitions do not affect readiness.
 func Handler(s Source) http.Handler {
-	l := &looker{source: s}
+	cache := &reportCache{source: s}
 	registry := prometheus.NewRegistry()
-	registry.MustRegister(collector{l}, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	registry.MustRegister(collector{cache}, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	mux := http.NewServeMux()
-	mux.Handle("GET /metrics", answering(l, promhttp.HandlerFor(registry, promhttp.HandlerOpts{})))
-	mux.Handle("GET /healthz", answering(l, http.HandlerFunc(fine)))
+	mux.Handle("GET /metrics", requireResponsive(cache, promhttp.HandlerFor(registry, promhttp.HandlerOpts{})))
+	mux.Handle("GET /healthz", requireResponsive(cache, http.HandlerFunc(serveOK)))
 	mux.Handle("GET /readyz", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if err := l.ready(); err != nil {
+		if err := cache.ready(); err != nil {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 			return
 		}
-		fine(w, r)
+		serveOK(w, r)
 	}))
-	mux.Handle("POST /grpc.health.v1.Health/", healthServer(l))
+	mux.Handle("POST /grpc.health.v1.Health/", healthServer(cache))
 	return mux
 }
 
-func fine(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") }
+func serveOK(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") }
 
-// answering refuses while the node does not answer: half of its metrics would look like those of a node without peers.
-func answering(l *looker, next http.Handler) http.Handler {
+// requireResponsive fails requests while the node does not respond, because its partial metrics
+// would resemble those of a node without peers.
+func requireResponsive(cache *reportCache, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if _, err := l.look(); err != nil {
+		if _, err := cache.get(); err != nil {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 			return
 		}
@@ -85,7 +88,7 @@ func answering(l *looker, next http.Handler) http.Handler {
 	})
 }
 
-// A report is a picture of the node together with its diagnosis.
+// A report is a snapshot of the node together with its diagnosis.
 type report struct {
 	admin.Picture
 	found   map[health.Kind]bool
@@ -104,8 +107,8 @@ func reportOf(p admin.Picture) report {
 	return r
 }
 
-// A looker caches the node's report, so that frequent requests do not load the node.
-type looker struct {
+// A reportCache caches the node's report, so that frequent requests do not load the node.
+type reportCache struct {
 	source Source
 
 	mu     sync.Mutex
@@ -116,24 +119,24 @@ type looker struct {
 
 var errSilent = errors.New("the node is not responding")
 
-func (l *looker) look() (report, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if time.Now().Before(l.until) {
-		return l.report, l.err
+func (cache *reportCache) get() (report, error) {
+	cache.mu.Lock()
+	defer cache.mu.Unlock()
+	if time.Now().Before(cache.until) {
+		return cache.report, cache.err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), lookTime)
+	ctx, cancel := context.WithTimeout(context.Background(), pollTimeout)
 	defer cancel()
-	l.report, l.err = report{}, errSilent // the real error may name the node
-	if p, err := l.source.Picture(ctx); err == nil {
-		l.report, l.err = reportOf(p), nil
+	cache.report, cache.err = report{}, errSilent // the real error may name the node
+	if p, err := cache.source.Picture(ctx); err == nil {
+		cache.report, cache.err = reportOf(p), nil
 	}
-	l.until = time.Now().Add(lookEvery)
-	return l.report, l.err
+	cache.until = time.Now().Add(cacheLife)
+	return cache.report, cache.err
 }
 
 // ready returns why the node is not ready, or nil.
-func (l *looker) ready() error {
-	r, err := l.look()
+func (cache *reportCache) ready() error {
+	r, err := cache.get()
 	return cmp.Or(err, r.unready)
 }
