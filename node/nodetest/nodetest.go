@@ -1,5 +1,5 @@
 // Package nodetest starts g2g networks for tests. The nodes run in the test process and communicate
-// over real loopback sockets.
+// over real loopback sockets. Only tests should import it.
 package nodetest
 
 import (
@@ -13,8 +13,8 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 )
 
-// startTime bounds the start of one network, on a machine that is busy with other tests, too.
-const startTime = time.Minute
+// startTimeout limits the start of one network, and allows for a machine busy with other tests.
+const startTimeout = time.Minute
 
 // publishSpacing is the minimum time between two calls to [node.Node.Publish].
 const publishSpacing = 50 * time.Millisecond
@@ -33,12 +33,12 @@ const publishSpacing = 50 * time.Millisecond
 // The nodes are closed when the test ends. It is safe to close a node earlier.
 func Start(t testing.TB, count int, changes ...func(i int, cfg *node.Config, opt *node.Options)) []*node.Node {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), startTime)
+	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
 	dirs, nodes := make([]string, count), make([]*node.Node, 0, count)
 	for i := range dirs {
 		dirs[i] = t.TempDir()
 	}
-	t.Cleanup(func() { closeAll(t, nodes) }) // before the folders go, which were made first
+	t.Cleanup(func() { closeAll(t, nodes) }) // runs before the directories are removed, because they were created first
 	var token string
 	var publishers sync.WaitGroup
 	defer publishers.Wait()
@@ -62,11 +62,11 @@ func Start(t testing.TB, count int, changes ...func(i int, cfg *node.Config, opt
 			publishers.Go(func() { publishPlaceholder(ctx, n, cfg.Signature.Period) })
 		}
 		if i == 0 {
-			token = mint(ctx, t, n, count)
+			token = issueToken(ctx, t, n, count)
 		}
 	}
 	for _, n := range nodes {
-		if err := complete(ctx, n, count-1); err != nil {
+		if err := awaitPeers(ctx, n, count-1); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -97,7 +97,7 @@ func publishPlaceholder(ctx context.Context, n *node.Node, period time.Duration)
 	}
 }
 
-func mint(ctx context.Context, t testing.TB, n *node.Node, count int) string {
+func issueToken(ctx context.Context, t testing.TB, n *node.Node, count int) string {
 	t.Helper()
 	token, _, err := n.Nominate(ctx, node.NominateRequest{Uses: uint32(count)}) //nolint:gosec // a handful
 	if err != nil {
@@ -106,7 +106,7 @@ func mint(ctx context.Context, t testing.TB, n *node.Node, count int) string {
 	return token.Reveal()
 }
 
-// closeAll ends all nodes at once.
+// closeAll closes all nodes concurrently.
 func closeAll(t testing.TB, nodes []*node.Node) {
 	var all sync.WaitGroup
 	for _, n := range nodes {
@@ -119,21 +119,21 @@ func closeAll(t testing.TB, nodes []*node.Node) {
 	all.Wait()
 }
 
-// complete waits until a node lists so many peers as alive.
-func complete(ctx context.Context, n *node.Node, want int) error {
+// awaitPeers waits until a node lists want peers as alive.
+func awaitPeers(ctx context.Context, n *node.Node, want int) error {
 	events := n.Events(ctx)
-	if ok, err := lists(ctx, n, want); ok || err != nil {
+	if ok, err := hasAlivePeers(ctx, n, want); ok || err != nil {
 		return err
 	}
 	for range events {
-		if ok, err := lists(ctx, n, want); ok || err != nil {
+		if ok, err := hasAlivePeers(ctx, n, want); ok || err != nil {
 			return err
 		}
 	}
-	return fmt.Errorf("%s did not see %d peers as alive within %s", n.Info().Name, want, startTime)
+	return fmt.Errorf("%s did not see %d peers as alive within %s", n.Info().Name, want, startTimeout)
 }
 
-func lists(ctx context.Context, n *node.Node, want int) (bool, error) {
+func hasAlivePeers(ctx context.Context, n *node.Node, want int) (bool, error) {
 	peers, err := n.Peers(ctx)
 	alive := 0
 	for _, p := range peers {

@@ -1,11 +1,13 @@
-// Package spelling computes edit distances for "did you mean" suggestions.
+// Package spelling computes edit distances for "did you mean" suggestions. It must not choose or
+// word a suggestion; its callers do.
 package spelling
 
-// maxGap bounds the work on a long word from outside.
+// maxGap limits the work for a long, untrusted word.
 const maxGap = 64
 
-// Distance counts the edits between two words: a byte inserted, deleted, replaced, or swapped with its neighbour. Words whose lengths differ by
-// more than 64 are not compared: their distance is that difference.
+// Distance returns the number of edits between two words. An edit inserts, deletes or replaces a
+// byte, or swaps it with its neighbor. If the lengths differ by more than 64, Distance returns that
+// difference without comparing the words.
 func Distance(a, b string) int {
 	if gap := max(len(a)-len(b), len(b)-len(a)); gap > maxGap {
 		return gap

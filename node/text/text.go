@@ -1,4 +1,5 @@
-// Package text reads text files, normalizing byte order marks, UTF-16 and line endings.
+// Package text reads text files, normalizing byte order marks, UTF-16 and line endings. It must not
+// interpret their contents.
 package text
 
 import (
@@ -9,12 +10,13 @@ import (
 	"golang.org/x/text/transform"
 )
 
-// NewReader gives the text of r in UTF-8, without a byte order mark, with \n at the end of each line. UTF-16 is known by its mark.
+// NewReader returns the text of r as UTF-8, without a byte order mark and with \n line endings. It
+// recognizes UTF-16 by its byte order mark.
 func NewReader(r io.Reader) io.Reader { return transform.NewReader(r, plain()) }
 
-// Plain does for bytes what NewReader does for a reader.
+// Plain is like NewReader for a byte slice.
 func Plain(b []byte) []byte {
-	b, _, _ = transform.Bytes(plain(), b) // neither step has an error of its own
+	b, _, _ = transform.Bytes(plain(), b) // neither transformer can fail
 	return b
 }
 
@@ -22,7 +24,7 @@ func plain() transform.Transformer {
 	return transform.Chain(unicode.BOMOverride(transform.Nop), lineEnds{})
 }
 
-// lineEnds makes \r\n, and \r alone, \n.
+// lineEnds converts \r\n and a lone \r to \n.
 type lineEnds struct{ transform.NopResetter }
 
 func (lineEnds) Transform(dst, src []byte, atEOF bool) (written, read int, err error) {

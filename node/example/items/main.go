@@ -93,7 +93,7 @@ func (w *words) Accept(_ context.Context, _ node.ID, items [][]byte) (fresh int,
 func (w *words) Accepted(node.ID, [][]byte) {}
 
 // summary returns the mean word length, a histogram of first letters, the number of words and a
-// content hash. The hash tells apart sets that agree in the other three, such as {ash} and {asp}.
+// content hash. The hash separates sets that agree in the other three, such as {ash} and {asp}.
 func (w *words) summary() node.Summary {
 	w.mu.Lock()
 	defer w.mu.Unlock()

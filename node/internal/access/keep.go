@@ -9,7 +9,7 @@ import (
 )
 
 // keptWhenCrowded is how many members a revocation keeps if it cannot keep all, unless more are
-// running. It leaves room in the record to vouch for members that were dropped.
+// running. It leaves space in the record to vouch for members that were dropped.
 const keptWhenCrowded = 192
 
 // branches returns the links that a record about s must exempt so that no member below s loses

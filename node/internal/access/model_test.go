@@ -71,7 +71,7 @@ func (w *world) randomRequest(r *rand.Rand) (signer *member, req Request, text s
 	target := pick(r, w.members)
 	signers := slices.DeleteFunc(slices.Clone(w.members), func(m *member) bool {
 		_, ancestor := target.chain.Place(m.ID())
-		_, ok := w.judge(m.chain)
+		_, ok := w.verify(m.chain)
 		return !ok || !m.chain.MayNominate() || !ancestor && r.IntN(8) > 0
 	})
 	signer, text = pick(r, append(signers, nil)), "the founder key"
@@ -98,11 +98,11 @@ type verdict struct {
 // verdicts judges every member, and then a newcomer with each standing token.
 func (w *world) verdicts(newcomers []pki.Chain) (list []verdict) {
 	for _, m := range w.members {
-		ends, ok := w.judge(m.chain)
+		ends, ok := w.verify(m.chain)
 		list = append(list, verdict{ends, ok})
 	}
 	for _, c := range newcomers {
-		ends, ok := w.judge(c)
+		ends, ok := w.verify(c)
 		list = append(list, verdict{ends, ok})
 	}
 	return list
@@ -159,13 +159,13 @@ func (w *world) checkAudit() (problem string) {
 			continue
 		}
 		for _, m := range w.members {
-			if _, ok := w.judge(m.chain); ok && (m.ID() == v.Node || slices.Contains(v.Members, m.name)) {
+			if _, ok := w.verify(m.chain); ok && (m.ID() == v.Node || slices.Contains(v.Members, m.name)) {
 				return m.name + " is listed as evicted, but has access"
 			}
 		}
 		for _, token := range w.tokens {
 			if token.ID() == v.Token {
-				if _, ok := w.judge(w.newcomer(token)); ok {
+				if _, ok := w.verify(w.newcomer(token)); ok {
 					return fmt.Sprintf("token %s is listed as evicted, but admits nodes", v.Token)
 				}
 			}

@@ -1,8 +1,10 @@
 // Package access works out who is a member, and what an eviction, a token revocation or a
 // reinstatement changes.
 //
-// It arranges the known admission chains in a tree and judges every branch before and after a
+// It arranges the known admission chains in a tree and verifies every branch before and after a
 // change. A preview is therefore the result of the same check that nodes apply to callers.
+//
+// The package only plans and reports. It must not sign, send or store a record.
 package access
 
 import (
@@ -92,7 +94,7 @@ func New(f Facts) *Network {
 	}
 	set := n.with()
 	for _, l := range n.links {
-		l.ends, l.denied = n.judge(set, l)
+		l.ends, l.denied = n.verify(set, l)
 	}
 	return n
 }
@@ -117,7 +119,7 @@ func (n *Network) insert(c pki.Chain) *link {
 	return l
 }
 
-func (n *Network) judge(set *pki.Rulings, l *link) (ends int64, err error) {
+func (n *Network) verify(set *pki.Rulings, l *link) (ends int64, err error) {
 	if ends, err = set.Judge(l.Chain); err == nil {
 		err = pki.Over(ends, n.Now)
 	}
@@ -125,7 +127,7 @@ func (n *Network) judge(set *pki.Rulings, l *link) (ends int64, err error) {
 }
 
 func (n *Network) allows(set *pki.Rulings, l *link) bool {
-	_, err := n.judge(set, l)
+	_, err := n.verify(set, l)
 	return err == nil
 }
 
@@ -166,8 +168,8 @@ func (n *Network) hasAuthority(signer pki.Key, l *link) bool {
 }
 
 // current returns the chain that a member uses, or nil if none is known. That is the newest one,
-// unless the member is running with another. Last-seen times do not tell, because connections with
-// the previous chain outlive a switch.
+// unless the member is running with another. Last-seen times do not decide, because connections
+// with the previous chain outlive a switch.
 func (n *Network) current(id pki.ID) *link {
 	links := n.bySubject[subject{node: id}]
 	if len(links) == 0 {

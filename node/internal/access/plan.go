@@ -156,7 +156,7 @@ func (p *planner) listMembers() {
 	}
 	after := p.after()
 	for _, l := range p.links {
-		ends, err := p.judge(after, l)
+		ends, err := p.verify(after, l)
 		var action Action
 		switch {
 		case l.denied == nil && err != nil:

@@ -77,7 +77,7 @@ func TestRecordsOfTheEvictedAreCarriedOver(t *testing.T) {
 			w.do(root, Request{Peer: c.ID(), Vouch: true})
 		}
 		w.wantAccess("root", "c", "pod")
-		if _, ok := w.judge(w.newcomer(token)); ok {
+		if _, ok := w.verify(w.newcomer(token)); ok {
 			t.Errorf("%s: the revoked token admits nodes again", how)
 		}
 	}
@@ -130,7 +130,7 @@ func TestRevocationKeepsTheExpiry(t *testing.T) {
 		for _, req := range reqs {
 			w.do(root, req)
 		}
-		if ends, ok := w.judge(pod.chain); !ok || ends != token.Ends() {
+		if ends, ok := w.verify(pod.chain); !ok || ends != token.Ends() {
 			t.Errorf("after %+v: access %t until %d, want until %d", reqs, ok, ends, token.Ends())
 		}
 	}

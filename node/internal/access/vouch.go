@@ -30,7 +30,7 @@ func (p *planner) vouch() error {
 	}
 	for range 2*pki.MaxDepth + 1 { // each link can have a record about its node and one about its token
 		after := p.after()
-		_, err := p.judge(after, l)
+		_, err := p.verify(after, l)
 		eviction, evicted := errors.AsType[*pki.Eviction](err)
 		if !evicted {
 			return p.protectBelow(l)

@@ -110,8 +110,8 @@ func (w *world) do(signer *member, req Request) Plan {
 	return plan
 }
 
-// judge applies the records as a node does to a caller.
-func (w *world) judge(c pki.Chain) (ends int64, ok bool) {
+// verify applies the records as a node does to a caller.
+func (w *world) verify(c pki.Chain) (ends int64, ok bool) {
 	var list []pki.Ruling
 	for _, s := range w.Existing {
 		list = append(list, s.Ruling)
@@ -130,7 +130,7 @@ func (w *world) wantAccess(want ...string) {
 	w.t.Helper()
 	var got []string
 	for _, m := range w.members {
-		if _, ok := w.judge(m.chain); ok {
+		if _, ok := w.verify(m.chain); ok {
 			got = append(got, m.name)
 		}
 	}

@@ -1,5 +1,7 @@
 // Package admissions records the members that a node has seen, so that they can be listed, evicted,
 // kept and reinstated while they are absent. A view forgets a member minutes after it stops.
+//
+// The state machine uses this package, so it must not do I/O or read a clock.
 package admissions
 
 import (

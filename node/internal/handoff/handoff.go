@@ -1,5 +1,5 @@
 // Package handoff lets one server take over a listening socket from another, so that no connection
-// is refused in between.
+// is refused in between. It must not read from or write to the connections.
 package handoff
 
 import (
@@ -16,7 +16,7 @@ type Socket struct {
 	close    func() error
 
 	mu      sync.Mutex
-	current *turn
+	current *serverListener
 }
 
 type result struct {
@@ -61,8 +61,8 @@ func (s *Socket) Next() net.Listener {
 	if s.current != nil {
 		_ = s.current.Close()
 	}
-	over := make(chan struct{})
-	s.current = &turn{socket: s, over: over, end: sync.OnceFunc(func() { close(over) })}
+	closed := make(chan struct{})
+	s.current = &serverListener{socket: s, closed: closed, end: sync.OnceFunc(func() { close(closed) })}
 	return s.current
 }
 
@@ -72,31 +72,31 @@ func (s *Socket) Addr() net.Addr { return s.listener.Addr() }
 // Close closes the socket. Accepted connections stay open.
 func (s *Socket) Close() error { return s.close() }
 
-// A turn is the listener of one server.
-type turn struct {
+// A serverListener is the listener of one server.
+type serverListener struct {
 	socket *Socket
-	over   chan struct{}
+	closed chan struct{}
 	end    func()
 }
 
-func (t *turn) Accept() (net.Conn, error) {
+func (l *serverListener) Accept() (net.Conn, error) {
 	select {
-	case <-t.over: // has priority over a waiting connection
+	case <-l.closed: // has priority over a waiting connection
 		return nil, net.ErrClosed
 	default:
 	}
 	select {
-	case r := <-t.socket.accepted:
+	case r := <-l.socket.accepted:
 		return r.conn, r.err
-	case <-t.over:
-	case <-t.socket.closed:
+	case <-l.closed:
+	case <-l.socket.closed:
 	}
 	return nil, net.ErrClosed
 }
 
-func (t *turn) Close() error {
-	t.end()
+func (l *serverListener) Close() error {
+	l.end()
 	return nil
 }
 
-func (t *turn) Addr() net.Addr { return t.socket.Addr() }
+func (l *serverListener) Addr() net.Addr { return l.socket.Addr() }

@@ -15,9 +15,10 @@ const (
 	checkEvery = 100 * time.Millisecond // while there are calls
 	stallTime  = 50 * time.Millisecond  // a send that takes longer counts as stalled
 
-	// patience is how many checks in a row must find no stalled calls that explain the excess before a
-	// connection is closed on suspicion. Calls may be about to stall, or a peer about to cancel them.
-	patience = 5
+	// maxUnexplained is how many checks in a row must find no stalled calls that explain the excess
+	// before a connection is closed on suspicion. Calls may be about to stall, or a peer about to
+	// cancel them.
+	maxUnexplained = 5
 )
 
 var errMemory = status.New(codes.ResourceExhausted,
@@ -44,14 +45,14 @@ func (t *Tracker) check() {
 		t.unexplained = 0
 	}
 	t.watching.Store(false)
-	if t.tidy(heap) || over {
+	if t.clampBacklogs(heap) || over {
 		t.watch()
 	}
 }
 
-// tidy lowers the backlogs that cannot be true because they exceed the heap. It reports whether any
-// connection has calls.
-func (t *Tracker) tidy(heap int64) (busy bool) {
+// clampBacklogs lowers the backlogs that cannot be true because they exceed the heap. It reports
+// whether any connection has calls.
+func (t *Tracker) clampBacklogs(heap int64) (busy bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for c := range t.conns {
@@ -129,7 +130,7 @@ func (t *Tracker) enforce(limit int64) bool {
 		t.config.Shed(t.shed(e.holders, min(e.held, used-limit+limit/8)))
 		return true
 	}
-	if t.unexplained++; t.unexplained < patience {
+	if t.unexplained++; t.unexplained < maxUnexplained {
 		return true
 	}
 	// Only closing frees what gRPC has queued, or what a caller has sent of a message without end.
@@ -145,7 +146,7 @@ func (t *Tracker) enforce(limit int64) bool {
 // shed ends calls and local connections whose estimates add up to excess, and returns their numbers.
 func (t *Tracker) shed(all []*holder, excess int64) (calls, conns int) {
 	for excess > 0 {
-		h := slices.MaxFunc(all, worse)
+		h := slices.MaxFunc(all, compareHolders)
 		if len(h.stalled) == 0 || h.conn.kind == Local && h.backlog > h.held/2 {
 			h.conn.close()
 			excess, *h = excess-h.held, holder{}
@@ -165,8 +166,8 @@ func (t *Tracker) shed(all []*holder, excess int64) (calls, conns int) {
 	return calls, conns
 }
 
-// worse orders holders by their estimates, and then by how long they have been stalled.
-func worse(a, b *holder) int {
+// compareHolders orders holders by their estimates, and then by how long they have been stalled.
+func compareHolders(a, b *holder) int {
 	if order := cmp.Compare(a.held, b.held); order != 0 || len(a.stalled) == 0 || len(b.stalled) == 0 {
 		return order
 	}

@@ -61,7 +61,7 @@ func (r *Rule) Begin(conn *Conn, from pki.Member, abort func(*status.Status)) (*
 		t.mu.Unlock()
 		return nil, r.Deny(peer)
 	}
-	if err := r.room(peer); err != nil {
+	if err := r.checkCapacity(peer); err != nil {
 		r.stats.fail(status.Code(err))
 		t.mu.Unlock()
 		return nil, err
@@ -77,8 +77,8 @@ func (r *Rule) Begin(conn *Conn, from pki.Member, abort func(*status.Status)) (*
 	return c, nil
 }
 
-// room returns an error if the rule cannot take another call. The caller holds the lock.
-func (r *Rule) room(peer pki.ID) error {
+// checkCapacity returns an error if the rule cannot take another call. The caller holds the lock.
+func (r *Rule) checkCapacity(peer pki.ID) error {
 	switch t := r.tracker; {
 	case r.retired:
 		return r.removed().Err()

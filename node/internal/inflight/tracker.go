@@ -1,5 +1,6 @@
 // Package inflight tracks the calls and tunnels that a node carries for applications. It enforces
-// allow lists and the limits on concurrency and memory, and it keeps statistics per service.
+// allow lists and the limits on concurrency and memory, and it keeps statistics per service. It
+// must not route calls or choose peers; packages proxy and client do.
 package inflight
 
 import (
@@ -47,7 +48,7 @@ type Tracker struct {
 	config      Config
 	memory      atomic.Int64
 	watching    atomic.Bool // a memory check is scheduled or running
-	unexplained int         // checks in a row; see patience
+	unexplained int         // checks in a row; see maxUnexplained
 
 	mu       sync.Mutex
 	conns    map[*Conn]struct{}
@@ -183,8 +184,8 @@ type Call struct {
 	timed   bool
 }
 
-// Sending marks the call as passing on a message of the given size, until [Call.Sent]. A call that stays in this state has
-// a receiver that does not keep up, so its buffers are filling.
+// Sending marks the call as passing on a message of the given size, until [Call.Sent]. A call that
+// stays in this state has a receiver that does not keep up, so its buffers are filling.
 func (c *Call) Sending(d Direction, size int) {
 	c.size.Store(int64(size))
 	c.sending[d].Store(time.Now().UnixNano())

@@ -4,6 +4,9 @@
 // It either searches wider and wider rings of active peers until one match is found, or lists the
 // matches of the whole network. See docs/design.md for the reasons and docs/protocol.md for the
 // messages.
+//
+// The package reads peers from overlay snapshots. It must use the state machine only through an
+// [overlay.Loop].
 package lookup
 
 import (

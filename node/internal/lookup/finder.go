@@ -76,7 +76,7 @@ func NewFinder(d *Directory, engine *fanout.Engine, loop overlay.Loop) *Finder {
 func (f *Finder) Find(ctx context.Context, l wire.Lookup) ([]*view.Contact, error) {
 	var failed error
 	for {
-		// Look at the view even after a failed search, because gossip may have brought a match.
+		// Check the view even after a failed search, because gossip may have brought a match.
 		found, err := f.listed(ctx, l)
 		if len(found) > 0 {
 			return found, nil
@@ -121,18 +121,18 @@ func (f *Finder) listed(ctx context.Context, l wire.Lookup) ([]*view.Contact, er
 	if err != nil {
 		return nil, err
 	}
-	var contacts []*view.Contact
+	var members []*view.Contact
 	for _, e := range candidates(s, l) {
-		if len(contacts) < MaxProviders {
-			contacts = append(contacts, e.Contact)
+		if len(members) < MaxProviders {
+			members = append(members, e.Contact)
 		}
 	}
-	return f.confirm(ctx, contacts)
+	return f.confirm(ctx, members)
 }
 
 // extend searches for a match in addition to the given number that the node has, unless a search is
 // running or one ended recently. It returns the time from which another search is worthwhile. A nil
-// error means that the caller should look at the view again.
+// error means that the caller should check the view again.
 func (f *Finder) extend(ctx context.Context, l wire.Lookup, have int) (next time.Time, err error) {
 	f.mu.Lock()
 	t := f.target(key(l))
@@ -186,7 +186,7 @@ func (t *target) record(err error, have int) {
 	t.next = time.Now().Add(t.pause - rand.N(t.pause/4))
 }
 
-// target returns the state for a key, or nil if there is no room for it. The caller holds the lock.
+// target returns the state for a key, or nil if the table is full. The caller holds the lock.
 func (f *Finder) target(key string) *target {
 	t := f.targets[key]
 	if t != nil {

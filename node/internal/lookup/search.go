@@ -136,12 +136,12 @@ func (f *Finder) ask(ctx context.Context, l wire.Lookup, known []*view.Contact, 
 
 // confirm pins the members, waits for their probes, and returns those that respond. Views can list
 // a member for minutes after it has stopped.
-func (f *Finder) confirm(ctx context.Context, contacts []*view.Contact) (live []*view.Contact, err error) {
+func (f *Finder) confirm(ctx context.Context, members []*view.Contact) (live []*view.Contact, err error) {
 	began := time.Now()
-	for pinned, pending := false, len(contacts) > 0; pending; pinned = true {
+	for pinned, pending := false, len(members) > 0; pending; pinned = true {
 		live, pending = nil, false
 		err := f.loop(ctx, func(now time.Time, m *gossip.Machine) {
-			for _, c := range contacts {
+			for _, c := range members {
 				if !pinned {
 					m.Pin(now, c)
 				}

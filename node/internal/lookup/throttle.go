@@ -59,7 +59,7 @@ func (t *throttle) allow(key string, hops int) bool {
 		return false
 	}
 	if b == nil {
-		t.makeRoom(now)
+		t.prune(now)
 		b = &bucket{Limiter: rate.NewLimiter(rate.Every(RelayEvery), RelayBurst)}
 		t.buckets[r] = b
 	}
@@ -67,9 +67,9 @@ func (t *throttle) allow(key string, hops int) bool {
 	return b.AllowN(now, 1)
 }
 
-// makeRoom drops the buckets that were not used recently, or all if that is not enough. The limit
-// on all searches still applies to their targets.
-func (t *throttle) makeRoom(now time.Time) {
+// prune drops the buckets that were not used recently, or all if that is not enough. The limit on
+// all searches still applies to their targets.
+func (t *throttle) prune(now time.Time) {
 	if len(t.buckets) >= maxBuckets {
 		maps.DeleteFunc(t.buckets, func(_ ring, b *bucket) bool { return now.Sub(b.used) > RelayEvery })
 	}

@@ -3,6 +3,8 @@
 // The node that loads a sample is its origin and gives it a serial number. The origin's manifest
 // lists the serial numbers that are still in use. A deletion is therefore the absence of a number,
 // and takes no space however many samples were deleted.
+//
+// The package owns the format and signature of manifests. It must not store or transfer them.
 package manifest
 
 import (

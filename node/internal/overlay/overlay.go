@@ -1,5 +1,5 @@
 // Package overlay gives queries and lookups an immutable copy of a node's peers, so that they do
-// not have to wait for the event loop.
+// not have to wait for the event loop. It must not change the state machine.
 package overlay
 
 import (

@@ -5,7 +5,7 @@ import (
 	"log/slog"
 )
 
-// handler is a program's log handler. A panic of it costs the record.
+// handler wraps a program's log handler. If that panics, only the log record is lost.
 type handler struct {
 	slog.Handler
 	recoverer *Recoverer
@@ -32,7 +32,7 @@ func (h handler) WithGroup(name string) slog.Handler {
 	return h.with(func() slog.Handler { return h.Handler.WithGroup(name) })
 }
 
-// with is the handler that a function makes of this one, or this one where it panics.
+// with returns the handler that change derives from h, or h itself if change panics.
 func (h handler) with(change func() slog.Handler) slog.Handler {
 	changed := h
 	func() {

@@ -1,5 +1,6 @@
 // Package panics recovers from panics in code that a node calls and converts them to errors, so
-// that neither a peer's input nor an application callback can crash the process.
+// that neither a peer's input nor an application callback can crash the process. It must not reveal
+// a panic's value to remote callers.
 package panics
 
 import (
@@ -14,47 +15,49 @@ import (
 )
 
 const (
-	// logEvery is how often a panic is logged at most for one name, so that a peer that can cause one cannot fill the log with it.
+	// logEvery limits how often a panic is logged per name, so that a peer cannot fill the log.
 	logEvery = time.Minute
-	// maxNames bounds the names that are remembered. What comes beyond them is limited together.
+	// maxNames limits the names that are tracked. All further names share one rate limit.
 	maxNames = 256
 )
 
-// An Error stands for a panic that was caught. Its text is for the program whose code it was; gRPC tells callers only where it was.
+// An Error is a recovered panic. Its text is for the local program. Remote gRPC callers learn only
+// where it happened.
 type Error struct {
 	In    string // what was called
-	Value string // that it panicked with
+	Value string // the panic's value
 }
 
 func (e *Error) Error() string { return e.In + " panicked: " + e.Value }
 
-// GRPCStatus is what a caller elsewhere learns.
+// GRPCStatus returns the status for remote callers, which omits the panic's value.
 func (e *Error) GRPCStatus() *status.Status {
 	return status.New(codes.Internal, e.In+": internal error")
 }
 
 // A Recoverer catches panics and logs them.
 type Recoverer struct {
-	// Log is the one that New was given, and survives panics of its handler.
+	// Log is the logger passed to New, wrapped to survive panics in its handler.
 	Log *slog.Logger
 
-	mu   sync.Mutex
-	told map[string]time.Time
+	mu     sync.Mutex
+	logged map[string]time.Time
 }
 
-// New makes one that logs to a log; nil for none.
+// New returns a Recoverer that logs to log, which may be nil.
 func New(log *slog.Logger) *Recoverer {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
 	}
-	r := &Recoverer{Log: log, told: map[string]time.Time{}}
+	r := &Recoverer{Log: log, logged: map[string]time.Time{}}
 	if _, safe := log.Handler().(handler); !safe {
 		r.Log = slog.New(handler{log.Handler(), r})
 	}
 	return r
 }
 
-// Catch makes an *Error of a panic. It must be deferred directly, as recover must. In names what was called.
+// Catch recovers from a panic and stores an *Error in *err. It must be deferred directly, because
+// it calls recover. in names what was called.
 func (r *Recoverer) Catch(in string, err *error) {
 	p := recover()
 	if p == nil {
@@ -62,21 +65,21 @@ func (r *Recoverer) Catch(in string, err *error) {
 	}
 	caught := &Error{In: in, Value: fmt.Sprint(p)}
 	*err = caught
-	if r.tells(in, time.Now()) {
+	if r.shouldLog(in, time.Now()) {
 		r.Log.Error("recovered from panic", "in", in, "panic", caught.Value, "stack", string(debug.Stack()))
 	}
 }
 
-// tells says whether a panic is logged now.
-func (r *Recoverer) tells(in string, now time.Time) bool {
+// shouldLog reports whether the rate limit allows logging a panic now.
+func (r *Recoverer) shouldLog(in string, now time.Time) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if _, known := r.told[in]; !known && len(r.told) >= maxNames {
+	if _, known := r.logged[in]; !known && len(r.logged) >= maxNames {
 		in = ""
 	}
-	if last, known := r.told[in]; known && now.Sub(last) < logEvery {
+	if last, known := r.logged[in]; known && now.Sub(last) < logEvery {
 		return false
 	}
-	r.told[in] = now
+	r.logged[in] = now
 	return true
 }

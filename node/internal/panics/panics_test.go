@@ -46,8 +46,8 @@ func TestPanicsAreLoggedNowAndThen(t *testing.T) {
 		for i := range 10 * maxNames {
 			_ = fail(r, fmt.Sprint("name ", i))
 		}
-		if got := strings.Count(log.String(), "in="); got > maxNames+3 || len(r.told) > maxNames+1 {
-			t.Errorf("%d records, %d names", got, len(r.told))
+		if got := strings.Count(log.String(), "in="); got > maxNames+3 || len(r.logged) > maxNames+1 {
+			t.Errorf("%d records, %d names", got, len(r.logged))
 		}
 	})
 }

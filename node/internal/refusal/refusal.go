@@ -1,5 +1,6 @@
 // Package refusal attaches a machine-readable reason to the gRPC status of a membership refusal, so
-// that callers do not depend on the wording of the message.
+// that callers do not depend on the wording of the message. It must not decide who is a member;
+// package pki does.
 package refusal
 
 import (
@@ -69,7 +70,7 @@ func Of(err error) (reason Reason, detail string) {
 	return ofLegacyMessage(s.Message())
 }
 
-// ofLegacyMessage recognises the refusals of released nodes, which send no status details. Those
+// ofLegacyMessage recognizes the refusals of released nodes, which send no status details. Those
 // nodes look for the same strings in the refusals they receive, so the strings are wire format.
 func ofLegacyMessage(message string) (Reason, string) {
 	_, detail, found := strings.Cut(message, "not a member of this network: ")

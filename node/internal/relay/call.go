@@ -49,11 +49,11 @@ type Caller struct {
 
 // A call is a connection to an edge, from its offer to its end.
 type call struct {
-	ticket   Ticket
-	edge     *edge
-	epoch    uint64 // of the edge's certificate
-	programs bool
-	stranger bool // the caller's address is not known
+	ticket      Ticket
+	edge        *edge
+	epoch       uint64 // of the edge's certificate
+	programs    bool
+	unknownHost bool // the caller's address is not known
 
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -124,7 +124,7 @@ func (h *Hub) Pickup(t Ticket, conn net.Conn) bool {
 	return true
 }
 
-// offer checks the limits and tells the edge about a new connection.
+// offer checks the limits and notifies the edge of a new connection.
 func (h *Hub) offer(ctx context.Context, from Caller) (*call, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -132,7 +132,7 @@ func (h *Hub) offer(ctx context.Context, from Caller) (*call, error) {
 	if !e.attached() {
 		return nil, ErrNoEdge
 	}
-	limiter := e.strangers
+	limiter := e.unknown
 	if from.Known {
 		limiter = e.known
 	}
@@ -141,7 +141,7 @@ func (h *Hub) offer(ctx context.Context, from Caller) (*call, error) {
 		return nil, errTooMany
 	}
 	c := &call{
-		edge: e, epoch: e.session.credentials.Epoch, programs: from.Opening.programs, stranger: !from.Known,
+		edge: e, epoch: e.session.credentials.Epoch, programs: from.Opening.programs, unknownHost: !from.Known,
 		pickup: make(chan net.Conn, 1), proven: make(chan struct{}),
 	}
 	c.ctx, c.cancel = context.WithCancel(ctx)
@@ -240,10 +240,11 @@ func (h *Hub) copyOnce(c *call, dst, src net.Conn, buffer []byte, large bool, li
 	return n, ok && err == nil
 }
 
-// send waits for the rate and writes. Gossip has priority, unless it comes from an unproven stranger.
+// send waits for the rate and writes. Gossip has priority, unless it comes from an unauthenticated
+// caller at an unknown address.
 func (h *Hub) send(c *call, dst net.Conn, b []byte) bool {
 	class := gossipClass
-	if c.programs || c.stranger && !c.isProven() {
+	if c.programs || c.unknownHost && !c.isProven() {
 		class = programClass
 	}
 	if waited := h.pacer.take(&c.edge.share, class, len(b), c.ctx.Done()); waited > 0 {

@@ -56,7 +56,7 @@ const (
 type Hub struct {
 	// Reached, if not nil, is called when a limit affects an edge. It must not block.
 	Reached func(Limit, pki.ID)
-	// Moved, if not nil, is told of the bytes that are relayed.
+	// Moved, if not nil, is called with the number of bytes relayed.
 	Moved func(now time.Time, bytes int)
 
 	pacer  pacer
@@ -73,11 +73,11 @@ type Hub struct {
 
 // An edge is a member that uses this relay, or whose connections have outlived its session.
 type edge struct {
-	id        pki.ID
-	share     share
-	offers    chan Offer
-	known     *rate.Limiter
-	strangers *rate.Limiter
+	id      pki.ID
+	share   share
+	offers  chan Offer
+	known   *rate.Limiter
+	unknown *rate.Limiter
 
 	// The hub guards the remaining fields.
 	session   *Session // the latest, even if it has ended
@@ -87,7 +87,7 @@ type edge struct {
 	throttled bool
 }
 
-// An Offer tells an edge about a connection that is waiting for it.
+// An Offer notifies an edge of a connection that is waiting for it.
 type Offer struct {
 	Ticket Ticket
 	Caller netip.Addr // not valid if the caller is the relay itself
@@ -164,7 +164,7 @@ func (h *Hub) Attach(c Credentials) (*Session, error) {
 	case e == nil:
 		e = &edge{
 			id: c.ID, offers: make(chan Offer, MaxEdgeConnections),
-			known: rate.NewLimiter(NewRate, NewBurst), strangers: rate.NewLimiter(NewRate, NewBurst),
+			known: rate.NewLimiter(NewRate, NewBurst), unknown: rate.NewLimiter(NewRate, NewBurst),
 		}
 	default:
 		e.session.end(ErrReplaced)

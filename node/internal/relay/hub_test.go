@@ -108,10 +108,10 @@ func TestOnlyItsEdgeProvesACaller(t *testing.T) {
 	withHub(t, func(f fixture) {
 		own, other := f.attach(1), f.attach(2)
 		member, _, proven := f.join(own)
-		stranger, _, unproven := f.join(own)
+		outsider, _, unproven := f.join(own)
 		own.Prove(proven)
 		other.Prove(unproven)
-		if !closedWithin(stranger, ProofTime+time.Second) || closedWithin(member, time.Hour) {
+		if !closedWithin(outsider, ProofTime+time.Second) || closedWithin(member, time.Hour) {
 			f.Error("the stranger's connection stayed open, or the member's was closed")
 		}
 	})
@@ -159,8 +159,8 @@ func TestLimitsOnConnections(t *testing.T) {
 			}
 		}
 		first := f.attach(1)
-		if strangers, known := offered(first, false), offered(first, true); strangers != NewBurst || known != NewBurst {
-			f.Errorf("%d strangers and then %d known callers were accepted at once", strangers, known)
+		if unknown, known := offered(first, false), offered(first, true); unknown != NewBurst || known != NewBurst {
+			f.Errorf("%d strangers and then %d known callers were accepted at once", unknown, known)
 		}
 		<-time.After(time.Minute)
 		for i, want := range []int{MaxEdgeConnections, MaxEdgeConnections, MaxEdgeConnections, MaxEdgeConnections, 0} {

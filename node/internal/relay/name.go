@@ -1,7 +1,8 @@
 // Package relay passes connections on to members that their callers cannot reach. Such a member is
 // called an edge. TLS runs from the caller to the edge, so a relay only copies bytes.
 //
-// See "Relays" in docs/protocol.md.
+// The package owns the relay's side: sessions, tickets, limits and pacing. It must not terminate
+// the relayed TLS or decide which relays a node uses. See "Relays" in docs/protocol.md.
 package relay
 
 import (

@@ -1,4 +1,6 @@
-// Package replay makes sure that a node acts on each signed query at most once, also across restarts.
+// Package replay makes sure that a node acts on each signed query at most once, also across
+// restarts. It must not verify signatures or write files: its caller does the first, and supplies a
+// function for the second.
 package replay
 
 import (

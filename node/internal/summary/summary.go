@@ -1,5 +1,5 @@
 // Package summary holds the data signature that a node most recently published and decides when to
-// send it to each peer.
+// send it to each peer. The state machine uses it, so it must not do I/O or read a clock.
 package summary
 
 import (
@@ -10,18 +10,19 @@ import (
 )
 
 const (
-	spacing    = 2 * time.Second // between two tellings to one peer
-	maxSpacing = time.Minute     // the same with a peer that does not take it, at most
+	spacing    = 2 * time.Second // between two sends to one peer
+	maxSpacing = time.Minute     // limit of the backoff for a peer that does not accept the summary
 )
 
-// An Own is the signature that a node published last, sealed. It is immutable; the zero Own is that of a node that published none.
+// An Own is the signed data signature that a node published last. It is immutable. The zero Own
+// means that the node has published none.
 type Own struct {
-	short *view.Summary // told to peers that are exchanged with
-	full  *view.Summary // told to a peer that asks
+	short *view.Summary // sent with gossip exchanges
+	full  *view.Summary // sent on request
 }
 
-// Next is what follows when a signature is published: o itself where it says the same.
-func (o Own) Next(s signature.Signature, incarnation uint64, seal func(signature.Statement) (*view.Summary, error)) (Own, error) {
+// Next returns the Own that results from publishing s, which is o itself if nothing has changed.
+func (o Own) Next(s signature.Signature, incarnation uint64, sign func(signature.Statement) (*view.Summary, error)) (Own, error) {
 	if s.Dimension > signature.MaxMean {
 		s = s.Short()
 	}
@@ -32,23 +33,25 @@ func (o Own) Next(s signature.Signature, incarnation uint64, seal func(signature
 		}
 		next.Version = o.full.Version + 1
 	}
-	full, err := seal(next)
+	full, err := sign(next)
 	if err != nil {
 		return o, err
 	}
 	short := full
 	if next.Signature = s.Short(); next.IsShort() {
-		if short, err = seal(next); err != nil {
+		if short, err = sign(next); err != nil {
 			return o, err
 		}
 	}
 	return Own{short, full}, nil
 }
 
-// Full is the whole signature, or nil. One of more than signature.MaxMean dimensions has its short form alone.
+// Full returns the whole data signature, or nil. One with more than signature.MaxMean dimensions
+// has only its short form.
 func (o Own) Full() *view.Summary { return o.full }
 
-// Distance is how far a peer's data are from this node's, as far as both have said.
+// Distance returns the divergence of a peer's data from this node's, if both have published
+// comparable data signatures.
 func (o Own) Distance(e *view.Entry) (d float64, comparable bool) {
 	if o.short == nil || e.Summary == nil {
 		return 0, false
@@ -56,26 +59,26 @@ func (o Own) Distance(e *view.Entry) (d float64, comparable bool) {
 	return signature.Distance(o.short.Signature, e.Summary.Signature)
 }
 
-// A Peer is what is remembered of telling one peer.
+// A Peer records what was sent to one peer.
 type Peer struct {
-	Holds uint64 // hash of the summary that it last said it holds
-	told  uint64 // the same of the last that it was told
+	Holds uint64 // hash of the summary that the peer last reported holding
+	sent  uint64 // hash of the summary that was last sent to it
 	at    time.Time
 	wait  time.Duration
 }
 
-// For is the summary to send to a peer along with a message, or nil where the peer holds it or was told a short while ago.
+// For returns the summary to send along to a peer, or nil if it holds it or was sent it recently.
 func (o Own) For(now time.Time, to *Peer) *view.Summary {
 	if o.short == nil || to.Holds == o.short.Hash {
 		return nil
 	}
 	wait := spacing
-	if to.told == o.short.Hash {
+	if to.sent == o.short.Hash {
 		wait = min(max(spacing, 2*to.wait), maxSpacing)
 	}
 	if !to.at.IsZero() && now.Sub(to.at) < wait {
 		return nil
 	}
-	to.told, to.at, to.wait = o.short.Hash, now, wait
+	to.sent, to.at, to.wait = o.short.Hash, now, wait
 	return o.short
 }

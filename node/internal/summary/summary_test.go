@@ -12,7 +12,7 @@ import (
 
 var start = time.Unix(1_800_000_000, 0)
 
-func seal(s signature.Statement) (*view.Summary, error) {
+func sign(s signature.Statement) (*view.Summary, error) {
 	return view.NewSummary(s, pki.Envelope{Payload: s.AppendBinary(nil)}), nil
 }
 
@@ -23,7 +23,7 @@ func next(t *testing.T, o Own, mean ...float64) Own {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if o, err = o.Next(s, 7, seal); err != nil {
+	if o, err = o.Next(s, 7, sign); err != nil {
 		t.Fatal(err)
 	}
 	return o
@@ -39,8 +39,8 @@ func TestOnlyOtherContentIsSealed(t *testing.T) {
 		t.Errorf("published %+v, then %+v", first.Full(), second.Full())
 	}
 	var none Peer
-	if told := second.For(start, &none); told == nil || !told.IsShort() || told.Version != 2 {
-		t.Errorf("told %+v", told)
+	if sent := second.For(start, &none); sent == nil || !sent.IsShort() || sent.Version != 2 {
+		t.Errorf("told %+v", sent)
 	}
 	fault := errors.New("too long")
 	after, err := second.Next(signature.Signature{}, 7, func(signature.Statement) (*view.Summary, error) { return nil, fault })
@@ -52,10 +52,10 @@ func TestOnlyOtherContentIsSealed(t *testing.T) {
 // tellings counts how often a peer is told something within a minute, with ten messages a second.
 func tellings(o func(i int) Own, to *Peer, takes bool) (n int) {
 	for i := range 600 {
-		if told := o(i).For(start.Add(time.Duration(i)*100*time.Millisecond), to); told != nil {
+		if sent := o(i).For(start.Add(time.Duration(i)*100*time.Millisecond), to); sent != nil {
 			n++
 			if takes {
-				to.Holds = told.Hash
+				to.Holds = sent.Hash
 			}
 		}
 	}

@@ -12,7 +12,7 @@ import (
 
 const (
 	numBuckets   = 256
-	itemOverhead = 4   // bytes of room that each item takes in addition to its length
+	itemOverhead = 4   // bytes that each item takes in a batch in addition to its length
 	maxPeers     = 256 // limit of Store.differing
 )
 
