@@ -79,7 +79,8 @@ func splitAddress(s string) (host string, port uint16, err error) {
 	return host, uint16(p), checkHostName(host)
 }
 
-// checkIP refuses what names nobody on another machine. A zone could also hold any characters.
+// checkIP rejects addresses that cannot identify another machine. It also rejects a zone, which
+// could hold any characters.
 func checkIP(a netip.Addr) error {
 	switch {
 	case a.Zone() != "":
@@ -105,7 +106,7 @@ func checkHostName(host string) error {
 			}
 		}
 	}
-	// A number in the last place would be read as an IPv4 address by some resolvers and as a name by others.
+	// Some resolvers treat a name whose last label is numeric as an IPv4 address.
 	last := labels[len(labels)-1]
 	if hex, ok := strings.CutPrefix(last, "0x"); strings.Trim(last, "0123456789") == "" || ok && strings.Trim(hex, "0123456789abcdef") == "" {
 		return fmt.Errorf("host %q is neither an IPv4 address nor a DNS name", host)
@@ -119,7 +120,7 @@ const (
 	hostName = 1
 )
 
-// address appends the short binary form: kind, host, port. The address has passed CheckAddress.
+// address appends an address in binary form: kind, host and port. s must have passed CheckAddress.
 func (w *writer) address(s string) {
 	host, port, _ := splitAddress(s)
 	a, err := netip.ParseAddr(host)
@@ -137,7 +138,8 @@ func (w *writer) address(s string) {
 	w.u16(port)
 }
 
-// address takes an address; only the bytes that the writer would write are canonical. Its errors do not quote it.
+// address reads an address, and accepts only the encoding that writer produces. Its errors do not
+// quote the input.
 func (r *reader) address() string {
 	before := r.b
 	var host string

@@ -24,9 +24,9 @@ type Admission struct {
 	// IssuedAt is the time of admission, in Unix seconds on the nominator's clock. It is normally
 	// informational only. If the subject is a standing token, IssuedAt instead holds the time at
 	// which the memberships granted by that token expire.
-	IssuedAt int64
-	Token    TokenID
-	seal     []byte
+	IssuedAt  int64
+	Token     TokenID
+	signature []byte
 }
 
 func (a Admission) payload() []byte {
@@ -43,12 +43,12 @@ func (a Admission) payload() []byte {
 	return w
 }
 
-func parseAdmission(payload, seal []byte) (Admission, error) {
+func parseAdmission(payload, signature []byte) (Admission, error) {
 	r := reader{b: payload}
 	r.version(admissionVersion)
 	a := Admission{Network: r.network(), Subject: r.key(), Nominator: r.key(), Mode: r.mode(), MayNominate: r.flag(), Depth: r.u8(), IssuedAt: r.time()}
 	copy(a.Token[:], r.raw(len(a.Token)))
-	a.seal = append([]byte(nil), seal...)
+	a.signature = append([]byte(nil), signature...)
 	return a, r.done()
 }
 
@@ -101,7 +101,7 @@ func (c Chain) Subject() Key { return c.last().Subject }
 // Mode returns the mode in which the member was admitted, or 0 for an empty chain.
 func (c Chain) Mode() (m Mode) {
 	if !c.IsZero() {
-		m = c.links[len(c.links)-1].Mode // without a copy of the link: it is asked for all the time
+		m = c.links[len(c.links)-1].Mode // avoids the copy in last, because this is a hot path
 	}
 	return m
 }
@@ -135,7 +135,7 @@ func (c Chain) Bytes() []byte {
 	w.u8(uint8(len(c.links))) //nolint:gosec // at most MaxDepth
 	for _, a := range c.links {
 		w.short(a.payload())
-		w.raw(a.seal)
+		w.raw(a.signature)
 	}
 	return w
 }
@@ -151,9 +151,9 @@ func VerifyChain(b []byte, genesis Genesis) (Chain, error) {
 // payloads and signatures. Use a separate cache for each network.
 type Links interface {
 	// Known reports whether the prefix with the given hash is in the cache.
-	Known(beginning [sha256.Size]byte) bool
+	Known(prefix [sha256.Size]byte) bool
 	// Verified adds the prefix with the given hash to the cache.
-	Verified(beginning [sha256.Size]byte)
+	Verified(prefix [sha256.Size]byte)
 }
 
 // VerifyChainKnowing is like [VerifyChain], but uses known as a cache. It skips signature
@@ -165,33 +165,34 @@ func VerifyChainKnowing(b []byte, genesis Genesis, known Links) (Chain, error) {
 		return Chain{}, fmt.Errorf("parse chain: %w", err)
 	}
 	network := genesis.Network()
-	var beginning [sha256.Size]byte
+	var prefix [sha256.Size]byte
 	for i, a := range links {
-		beginning = a.after(beginning)
-		err := checkPlace(a, links[:i], network, genesis.Founder)
-		if err == nil && (known == nil || !known.Known(beginning)) {
-			err = verifySeal(a.Nominator, DomainAdmission, network, a.payload(), a.seal)
+		prefix = a.prefixHash(prefix)
+		err := checkLink(a, links[:i], network, genesis.Founder)
+		if err == nil && (known == nil || !known.Known(prefix)) {
+			err = verifySignature(a.Nominator, DomainAdmission, network, a.payload(), a.signature)
 		}
 		if err != nil {
 			return Chain{}, fmt.Errorf("verify chain: link %d: %w", i+1, err)
 		}
 		if known != nil {
-			known.Verified(beginning)
+			known.Verified(prefix)
 		}
 	}
 	if links[len(links)-1].standing() {
 		return Chain{}, beyondToken("verify chain: the last link admits a standing token, not a node")
 	}
-	return Chain{links: links, hash: beginning}, nil
+	return Chain{links: links, hash: prefix}, nil
 }
 
-// after is the hash of the beginning that ends with this link, by that of the beginning above it. No two links have the same
-// bytes under it: a payload and a seal have one length each.
-func (a Admission) after(above [sha256.Size]byte) [sha256.Size]byte {
+// prefixHash returns the hash of the chain prefix that ends with this link, given the hash of the
+// prefix before it. The encoding is unambiguous, because payloads and signatures have fixed
+// lengths.
+func (a Admission) prefixHash(above [sha256.Size]byte) [sha256.Size]byte {
 	w := make(writer, 0, 256)
 	w.raw(above[:])
 	w.raw(a.payload())
-	w.raw(a.seal)
+	w.raw(a.signature)
 	return sha256.Sum256(w)
 }
 
@@ -218,8 +219,9 @@ func parseLinks(b []byte) ([]Admission, error) {
 	return links, nil
 }
 
-// checkPlace checks all of a link but its seal, which is the nominator's.
-func checkPlace(a Admission, above []Admission, network NetworkID, founder Key) error {
+// checkLink checks a link against the links above it. It checks everything but the signature,
+// including that the signer is the expected nominator.
+func checkLink(a Admission, above []Admission, network NetworkID, founder Key) error {
 	nominator := founder
 	if len(above) > 0 {
 		p := above[len(above)-1]
@@ -301,10 +303,10 @@ func (c Chain) NominateError() error {
 }
 
 func (c Chain) extend(signer *Identity, a Admission) (Chain, error) {
-	seal, err := sealWith(signer.signer, DomainAdmission, a.Network, a.payload())
+	signature, err := signWith(signer.signer, DomainAdmission, a.Network, a.payload())
 	if err != nil {
 		return Chain{}, err
 	}
-	a.seal = seal
-	return Chain{links: append(c.links[:len(c.links):len(c.links)], a), hash: a.after(c.hash)}, nil
+	a.signature = signature
+	return Chain{links: append(c.links[:len(c.links):len(c.links)], a), hash: a.prefixHash(c.hash)}, nil
 }

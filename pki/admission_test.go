@@ -13,7 +13,7 @@ func TestChainOfTheFoundersOwn(t *testing.T) {
 	must(t, err)
 	want := Admission{
 		Network: w.genesis.Network(), Subject: w.root.Key(), Nominator: w.founder.Key(), Mode: Server, MayNominate: true, Depth: 1, IssuedAt: noon.Unix(),
-		seal: w.chain.links[0].seal,
+		signature: w.chain.links[0].signature,
 	}
 	if fmt.Sprint(got.Links()) != fmt.Sprint([]Admission{want}) || got.IsZero() || got.Depth() != 1 || got.Subject() != w.root.Key() || got.Mode() != Server ||
 		!got.MayNominate() || got.NominateError() != nil || got.Nominator() != w.founder.ID() {
@@ -171,8 +171,8 @@ func TestChainInvariants(t *testing.T) {
 		{"2: the middle cut out", []Admission{root, link(t, a, with(third, func(a *Admission) { a.Depth = 2 }))},
 			"verify chain: link 2: signed by " + a.ID().Short() + ", not by the founder key or the previous link's subject"},
 		{"2: changed after the seal", []Admission{root, with(middle, func(a *Admission) { a.IssuedAt++ })}, "verify chain: link 2: invalid signature"},
-		{"2: no seal", []Admission{root, with(middle, func(a *Admission) { a.seal = make([]byte, SealSize) })}, "verify chain: link 2: invalid signature"},
-		{"2: S + L", []Admission{root, with(middle, func(a *Admission) { a.seal = malleated(a.seal) })}, "verify chain: link 2: invalid signature"},
+		{"2: no seal", []Admission{root, with(middle, func(a *Admission) { a.signature = make([]byte, SealSize) })}, "verify chain: link 2: invalid signature"},
+		{"2: S + L", []Admission{root, with(middle, func(a *Admission) { a.signature = malleated(a.signature) })}, "verify chain: link 2: invalid signature"},
 		{"3: a client nominates", []Admission{root, link(t, w.root, with(second, func(a *Admission) { a.Mode = Client })), end},
 			"verify chain: link 3: " + a.ID().Short() + " may not nominate"},
 		{"3: a server without leave nominates", []Admission{root, link(t, w.root, with(second, func(a *Admission) { a.MayNominate = false })), end},
@@ -200,7 +200,7 @@ func TestWeakKeyNominatesNobody(t *testing.T) {
 	chain, err := w.chain.Admit(w.root, nobody.Key(), Nomination{Mode: Server, MayNominate: true}, noon)
 	must(t, err)
 	a := Admission{Network: w.genesis.Network(), Subject: someone(t, "x").Key(), Nominator: nobody.Key(), Mode: Server, Depth: 2 + 1}
-	if a.seal = forge(nobody.Key(), sealed(DomainAdmission, a.Network, a.payload())); a.seal == nil {
+	if a.signature = forge(nobody.Key(), signedMessage(DomainAdmission, a.Network, a.payload())); a.signature == nil {
 		t.Fatal("the forgery failed, so nothing is shown")
 	}
 	got, err := VerifyChain(chained(append(chain.Links(), a)...), w.genesis)

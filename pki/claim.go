@@ -36,13 +36,14 @@ type Binding struct {
 	Contact  [sha256.Size]byte // hash of the exact payload bytes of the joiner's member record
 }
 
-// transcript is the payload under both seals: the hash of the fields.
+// transcript returns the payload that both signatures cover: the hash of the fields.
 func (b Binding) transcript() []byte {
 	sum := sha256.Sum256(b.fields())
 	return sum[:]
 }
 
-// fields begin with the role, so that nothing an acceptor says can be reflected.
+// fields encodes the binding. It starts with the role, so that an acceptor's messages cannot be
+// reflected back to it.
 func (b Binding) fields() []byte {
 	w := make(writer, 0, 256)
 	w.short([]byte("joiner"))
@@ -59,16 +60,16 @@ func (b Binding) fields() []byte {
 
 // Claim signs b with both the token key and the joining node's identity key. The two signatures
 // prove that the node holds the token and owns its identity.
-func (t Token) Claim(joiner *Identity, b Binding) (tokenSeal, identitySeal []byte, err error) {
-	tokenSeal, err = sealWith(t.identity().signer, DomainRegisterToken, b.Network, b.transcript())
+func (t Token) Claim(joiner *Identity, b Binding) (tokenSignature, identitySignature []byte, err error) {
+	tokenSignature, err = signWith(t.identity().signer, DomainRegisterToken, b.Network, b.transcript())
 	if err != nil {
 		return nil, nil, err
 	}
-	identitySeal, err = sealWith(joiner.signer, DomainRegisterIdentity, b.Network, b.transcript())
+	identitySignature, err = signWith(joiner.signer, DomainRegisterIdentity, b.Network, b.transcript())
 	if err != nil {
 		return nil, nil, err
 	}
-	return tokenSeal, identitySeal, nil
+	return tokenSignature, identitySignature, nil
 }
 
 // A Claim is a node's request to join with a token. The node that issued the token (the nominator)
@@ -103,10 +104,10 @@ const ErrUniform = "registration refused: the token is not accepted here"
 // failure, it returns a [*Refusal].
 func (c Claim) Verify() error {
 	b := c.Binding
-	if c.TokenKey.TokenID(c.Nominator) != b.Token || verifySeal(c.TokenKey, DomainRegisterToken, b.Network, b.transcript(), c.TokenSeal) != nil {
+	if c.TokenKey.TokenID(c.Nominator) != b.Token || verifySignature(c.TokenKey, DomainRegisterToken, b.Network, b.transcript(), c.TokenSeal) != nil {
 		return &Refusal{Reason: "the token's seal does not fit this connection"}
 	}
-	if c.JoinerKey.ID() != b.Joiner || verifySeal(c.JoinerKey, DomainRegisterIdentity, b.Network, b.transcript(), c.IdentitySeal) != nil {
+	if c.JoinerKey.ID() != b.Joiner || verifySignature(c.JoinerKey, DomainRegisterIdentity, b.Network, b.transcript(), c.IdentitySeal) != nil {
 		return &Refusal{Reason: "the identity's seal does not fit this connection", Proven: true}
 	}
 	return nil

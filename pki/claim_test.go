@@ -76,11 +76,11 @@ func TestClaimBindsEverything(t *testing.T) {
 			c.Binding = b
 			refusal(t, c.Verify(), noToken, false)
 			// With one of the two keys the thief can seal anew, and the other seal must still not fit.
-			tokenSeal, identitySeal, err := token.Claim(joiner, b)
+			tokenSignature, identitySignature, err := token.Claim(joiner, b)
 			must(t, err)
-			c.IdentitySeal = identitySeal
+			c.IdentitySeal = identitySignature
 			refusal(t, c.Verify(), noToken, false)
-			c.TokenSeal, c.IdentitySeal = tokenSeal, good.IdentitySeal
+			c.TokenSeal, c.IdentitySeal = tokenSignature, good.IdentitySeal
 			if b.Token == good.Binding.Token {
 				refusal(t, c.Verify(), noIdentity, true)
 			}
@@ -143,13 +143,13 @@ func TestClaimIsNotReflected(t *testing.T) {
 	} {
 		c := good
 		var err error
-		c.TokenSeal, err = sealWith(token.identity().signer, DomainRegisterToken, m.network, m.payload)
+		c.TokenSeal, err = signWith(token.identity().signer, DomainRegisterToken, m.network, m.payload)
 		must(t, err)
 		if err := c.Verify(); err == nil || err.Error() != noToken {
 			t.Errorf("%s, token: %v", what, err)
 		}
 		c = good
-		c.IdentitySeal, err = sealWith(joiner.signer, DomainRegisterIdentity, m.network, m.payload)
+		c.IdentitySeal, err = signWith(joiner.signer, DomainRegisterIdentity, m.network, m.payload)
 		must(t, err)
 		if err := c.Verify(); err == nil || err.Error() != noIdentity {
 			t.Errorf("%s, identity: %v", what, err)

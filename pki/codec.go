@@ -8,7 +8,8 @@ import (
 
 var errTrailing = errors.New("unexpected trailing bytes")
 
-// writer appends the fields of a statement. Integers are big-endian; variable fields carry their length in front.
+// A writer appends the fields of a record. Integers are big-endian, and variable-length fields have
+// a length prefix.
 type writer []byte
 
 func (w *writer) u8(v uint8)      { *w = append(*w, v) }
@@ -18,13 +19,14 @@ func (w *writer) u64(v uint64)    { *w = binary.BigEndian.AppendUint64(*w, v) }
 func (w *writer) raw(b []byte)    { *w = append(*w, b...) }
 func (w *writer) time(unix int64) { w.u64(uint64(unix)) } //nolint:gosec // two's complement on the wire
 
-// short appends a field of at most 255 bytes; its callers have checked the length.
+// short appends a field of at most 255 bytes. The caller must have checked the length.
 func (w *writer) short(b []byte) {
 	w.u8(uint8(len(b))) //nolint:gosec // bounded by every caller
 	w.raw(b)
 }
 
-// reader takes the fields of a statement. After the first error every further field is zero, and done reports it.
+// A reader reads the fields of a record. After the first error, all further fields are zero and
+// done returns that error.
 type reader struct {
 	b   []byte
 	err error
@@ -68,14 +70,14 @@ func (r *reader) network() (n NetworkID) {
 	return n
 }
 
-// version takes the first byte of every statement.
+// version reads and checks the version byte that starts every record.
 func (r *reader) version(want uint8) {
 	if v := r.u8(); r.err == nil && v != want {
 		r.fail(fmt.Errorf("unsupported version %d, expected %d", v, want))
 	}
 }
 
-// flag takes a boolean; only 0 and 1 are canonical.
+// flag reads a boolean, which must be 0 or 1.
 func (r *reader) flag() bool {
 	v := r.u8()
 	if v > 1 {
@@ -92,7 +94,7 @@ func (r *reader) mode() Mode {
 	return m
 }
 
-// done reports the first error, or that something stands behind the last field.
+// done returns the first error, or errTrailing if bytes remain after the last field.
 func (r *reader) done() error {
 	if r.err == nil && len(r.b) > 0 {
 		return errTrailing

@@ -7,10 +7,11 @@
 // verify its certificate with [VerifyLeaf], then check its membership with [Trust.Judge].
 //
 // In this package's identifiers, a "seal" is an Ed25519 signature, a "leaf" is a certificate, a
-// "ruling" is a revocation record and a "contact" is a member record. Every seal covers a [Domain],
+// "ruling" is a revocation record and a "contact" is a member record. Every signature covers a [Domain],
 // the network ID and the exact payload bytes, so it cannot be replayed for another kind of record
 // or in another network.
 //
-// The package does no I/O and keeps no state. Callers supply the current time and a source of
+// The package owns the formats of signed records and the rules for verifying them. It must not do
+// I/O, keep state or import any other g2g package. Callers supply the current time and a source of
 // randomness. See docs/protocol.md for the binary formats and test vectors.
 package pki

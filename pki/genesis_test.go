@@ -61,12 +61,12 @@ func TestParseGenesisRefuses(t *testing.T) {
 		w.short([]byte(name))
 		return w
 	}
-	seal := func(network NetworkID, d Domain, payload []byte) []byte {
+	sign := func(network NetworkID, d Domain, payload []byte) []byte {
 		e, err := founder.Seal(d, network, payload)
 		must(t, err)
 		return e.AppendBinary(nil)
 	}
-	whole := seal(NetworkID{}, DomainGenesis, payload(1, founder.Key(), "name"))
+	whole := sign(NetworkID{}, DomainGenesis, payload(1, founder.Key(), "name"))
 	if _, err := ParseGenesis(whole); err != nil {
 		t.Fatal(err)
 	}
@@ -77,15 +77,15 @@ func TestParseGenesisRefuses(t *testing.T) {
 		{nil, "parse genesis: parse envelope: truncated input: 0 bytes left, need 32"},
 		{append(whole[:len(whole):len(whole)], 0), "parse genesis: parse envelope: unexpected trailing bytes"},
 		{flipped(whole, 8*40), "parse genesis: invalid signature"},
-		{seal(NetworkID{1}, DomainGenesis, payload(1, founder.Key(), "name")), "parse genesis: invalid signature"},
-		{seal(NetworkID{}, DomainContact, payload(1, founder.Key(), "name")), "parse genesis: invalid signature"},
-		{seal(NetworkID{}, DomainGenesis, nil), "parse genesis: truncated input: 0 bytes left, need 1"},
-		{seal(NetworkID{}, DomainGenesis, payload(2, founder.Key(), "name")), "parse genesis: unsupported version 2, expected 1"},
-		{seal(NetworkID{}, DomainGenesis, payload(1, founder.Key(), "name")[:60]), "parse genesis: truncated input: 2 bytes left, need 4"},
-		{seal(NetworkID{}, DomainGenesis, append(payload(1, founder.Key(), "name"), 0)), "parse genesis: unexpected trailing bytes"},
-		{seal(NetworkID{}, DomainGenesis, good), "parse genesis: invalid signature: not signed by the founder key"},
-		{seal(NetworkID{}, DomainGenesis, payload(1, founder.Key(), "")), `parse genesis: name "": must be 1 to 63 characters long`},
-		{seal(NetworkID{}, DomainGenesis, payload(1, founder.Key(), "a\x1b[2J")), `parse genesis: name "a\x1b[2J": must contain only lowercase letters, digits, hyphens and dots`},
+		{sign(NetworkID{1}, DomainGenesis, payload(1, founder.Key(), "name")), "parse genesis: invalid signature"},
+		{sign(NetworkID{}, DomainContact, payload(1, founder.Key(), "name")), "parse genesis: invalid signature"},
+		{sign(NetworkID{}, DomainGenesis, nil), "parse genesis: truncated input: 0 bytes left, need 1"},
+		{sign(NetworkID{}, DomainGenesis, payload(2, founder.Key(), "name")), "parse genesis: unsupported version 2, expected 1"},
+		{sign(NetworkID{}, DomainGenesis, payload(1, founder.Key(), "name")[:60]), "parse genesis: truncated input: 2 bytes left, need 4"},
+		{sign(NetworkID{}, DomainGenesis, append(payload(1, founder.Key(), "name"), 0)), "parse genesis: unexpected trailing bytes"},
+		{sign(NetworkID{}, DomainGenesis, good), "parse genesis: invalid signature: not signed by the founder key"},
+		{sign(NetworkID{}, DomainGenesis, payload(1, founder.Key(), "")), `parse genesis: name "": must be 1 to 63 characters long`},
+		{sign(NetworkID{}, DomainGenesis, payload(1, founder.Key(), "a\x1b[2J")), `parse genesis: name "a\x1b[2J": must contain only lowercase letters, digits, hyphens and dots`},
 	} {
 		got, err := ParseGenesis(c.b)
 		refused(t, got, err, c.want)
@@ -101,11 +101,11 @@ func TestGenesisOfNobodyIsRefused(t *testing.T) {
 		payload.time(int64(n))
 		payload.raw(make([]byte, 16))
 		payload.short([]byte("name"))
-		seal := forge(Key{}, sealed(DomainGenesis, NetworkID{}, payload))
-		if seal == nil {
+		signature := forge(Key{}, signedMessage(DomainGenesis, NetworkID{}, payload))
+		if signature == nil {
 			continue
 		}
-		got, err := ParseGenesis(Envelope{Payload: payload, Seal: seal}.AppendBinary(nil))
+		got, err := ParseGenesis(Envelope{Payload: payload, Seal: signature}.AppendBinary(nil))
 		refused(t, got, err, "parse genesis: invalid signature")
 		return
 	}

@@ -83,7 +83,7 @@ func (w world) line(t testing.TB, depth int) (Chain, *Identity) {
 func link(t testing.TB, signer *Identity, a Admission) Admission {
 	t.Helper()
 	var err error
-	a.seal, err = sealWith(signer.signer, DomainAdmission, a.Network, a.payload())
+	a.signature, err = signWith(signer.signer, DomainAdmission, a.Network, a.payload())
 	must(t, err)
 	return a
 }

@@ -13,7 +13,7 @@ import (
 	"strings"
 )
 
-// Prefixes of what a person reads. The digit is the version of the format behind it.
+// Prefixes of the text forms of IDs. The digit is the format version.
 const (
 	idPrefix      = "g2gn1_"
 	networkPrefix = "g2gw1_"
@@ -24,7 +24,7 @@ const (
 // resistance, which matches the security level of Ed25519.
 const PinSize = 16
 
-// text is the alphabet of everything printed: lower-case base32 without padding (RFC 4648, section 6).
+// text is the encoding of all text forms: lowercase base32 without padding (RFC 4648, section 6).
 var text = base32.NewEncoding("abcdefghijklmnopqrstuvwxyz234567").WithPadding(base32.NoPadding)
 
 // Key is an Ed25519 public key.
@@ -53,8 +53,9 @@ func KeyFrom(b []byte) (Key, error) {
 // ID returns the node ID derived from the key.
 func (k Key) ID() ID { return sha256.Sum256(append([]byte("g2g/node-id/v1"), k[:]...)) }
 
-// smallOrder are the y coordinates of the points of small order, in hex without the sign bit, in all encodings that a
-// decoder accepts. For such a key anybody can make a signature, and one signature can fit many messages.
+// smallOrder lists the y coordinates of the points of small order, in hex without the sign bit, in
+// every encoding that a decoder accepts. Anyone can sign for such a key, and one signature can be
+// valid for many messages.
 var smallOrder = []string{
 	"0000000000000000000000000000000000000000000000000000000000000000",
 	"0100000000000000000000000000000000000000000000000000000000000000",
@@ -65,7 +66,7 @@ var smallOrder = []string{
 	"eeffffffffffffffffffffffffffffffffffffffffffffffffffffffffffff7f",
 }
 
-// weak tells a key that nobody can hold alone; no seal by it is good.
+// weak reports whether k has small order. All signatures by such a key are rejected.
 func (k Key) weak() bool {
 	k[len(k)-1] &= 0x7f
 	return slices.Contains(smallOrder, hex.EncodeToString(k[:]))
@@ -145,7 +146,8 @@ func parseHash(what, prefix, s string) (out [sha256.Size]byte, err error) {
 	return [sha256.Size]byte(b[:sha256.Size]), nil
 }
 
-// decodeText decodes canonical text of at most limit bytes: what decodes encodes back to the same characters.
+// decodeText decodes at most limit bytes. It accepts only canonical text, which encodes back to the
+// same characters.
 func decodeText(s string, limit int) ([]byte, error) {
 	if len(s) > text.EncodedLen(limit) {
 		return nil, fmt.Errorf("input is too long (%d characters)", len(s))

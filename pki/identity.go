@@ -90,11 +90,11 @@ func (i *Identity) Seal(d Domain, network NetworkID, payload []byte) (Envelope, 
 	if len(payload) > MaxPayload {
 		return Envelope{}, fmt.Errorf("sign %s: payload is too large: %d bytes (maximum %d)", d, len(payload), MaxPayload)
 	}
-	seal, err := sealWith(i.signer, d, network, payload)
+	signature, err := signWith(i.signer, d, network, payload)
 	if err != nil {
 		return Envelope{}, err
 	}
-	return Envelope{Key: i.key, Payload: payload, Seal: seal}, nil
+	return Envelope{Key: i.key, Payload: payload, Seal: signature}, nil
 }
 
 // String returns the text form of the identity's ID.

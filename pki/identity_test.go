@@ -95,9 +95,9 @@ func TestIdentityElsewhere(t *testing.T) {
 	refused(t, leaf, err, "create certificate: sign g2g/leaf/v1: no answer")
 	token, err := NewToken(chance("x"), Server, noon, w.genesis.Network(), i.ID(), nil)
 	must(t, err)
-	tokenSeal, identitySeal, err := token.Claim(broken(i), Binding{})
-	refused(t, tokenSeal, err, "sign g2g/register-identity/v1: no answer")
-	refused(t, identitySeal, err, "sign g2g/register-identity/v1: no answer")
+	tokenSignature, identitySignature, err := token.Claim(broken(i), Binding{})
+	refused(t, tokenSignature, err, "sign g2g/register-identity/v1: no answer")
+	refused(t, identitySignature, err, "sign g2g/register-identity/v1: no answer")
 }
 
 func TestIdentitySealsWithinItsBound(t *testing.T) {

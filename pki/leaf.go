@@ -25,7 +25,7 @@ const (
 	leafVersion = 1
 )
 
-// The two extensions of a leaf, under the arc 2.25 by a number that was drawn at random.
+// OIDs of a certificate's two extensions, under the arc 2.25 with a randomly chosen number.
 var (
 	oidIdentity = asn1.ObjectIdentifier{2, 25, 1793266418, 1}
 	oidChain    = asn1.ObjectIdentifier{2, 25, 1793266418, 2}
@@ -55,7 +55,8 @@ type LeafClaims struct {
 // Fingerprint returns the certificate's SHA-256 hash in hexadecimal.
 func (c LeafClaims) Fingerprint() string { return hex.EncodeToString(c.Hash[:]) }
 
-// leafPayload is what the identity seals of a leaf: everything that the verifier compares with the certificate's own fields.
+// leafPayload returns what the identity key signs for a certificate: every value that the verifier
+// compares with the certificate's own fields.
 func leafPayload(spki []byte, notBefore, notAfter time.Time, epoch uint64, chain []byte) []byte {
 	key, links := sha256.Sum256(spki), sha256.Sum256(chain)
 	w := make(writer, 0, 128)
@@ -84,30 +85,30 @@ func mintLeaf(identity *Identity, public ed25519.PublicKey, private ed25519.Priv
 	if err != nil {
 		return nil, fmt.Errorf("create certificate: %w", err)
 	}
-	seal, err := sealWith(identity.signer, DomainLeaf, network, leafPayload(spki, notBefore, notAfter, epoch, chain))
+	signature, err := signWith(identity.signer, DomainLeaf, network, leafPayload(spki, notBefore, notAfter, epoch, chain))
 	if err != nil {
 		return nil, fmt.Errorf("create certificate: %w", err)
 	}
-	var vouch writer
-	vouch.u8(leafVersion)
-	vouch.raw(identity.key[:])
-	vouch.raw(network[:])
-	vouch.u64(epoch)
-	vouch.raw(seal)
-	return signLeaf(public, private, notBefore, notAfter, epoch, vouch, chain)
+	var endorsement writer
+	endorsement.u8(leafVersion)
+	endorsement.raw(identity.key[:])
+	endorsement.raw(network[:])
+	endorsement.u64(epoch)
+	endorsement.raw(signature)
+	return signLeaf(public, private, notBefore, notAfter, epoch, endorsement, chain)
 }
 
-// signLeaf makes the certificate around an identity extension.
-func signLeaf(public ed25519.PublicKey, private ed25519.PrivateKey, notBefore, notAfter time.Time, epoch uint64, vouch, chain []byte) (*Leaf, error) {
+// signLeaf creates a self-signed certificate with the given identity and chain extensions.
+func signLeaf(public ed25519.PublicKey, private ed25519.PrivateKey, notBefore, notAfter time.Time, epoch uint64, endorsement, chain []byte) (*Leaf, error) {
 	template := &x509.Certificate{
-		SerialNumber:          new(big.Int).SetUint64(epoch | 1<<63), // positive and of one length
+		SerialNumber:          new(big.Int).SetUint64(epoch | 1<<63), // positive, with a fixed length
 		Subject:               pkix.Name{CommonName: "g2g"},
 		NotBefore:             notBefore,
 		NotAfter:              notAfter,
 		KeyUsage:              x509.KeyUsageDigitalSignature,
 		ExtKeyUsage:           []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 		BasicConstraintsValid: true,
-		ExtraExtensions:       []pkix.Extension{{Id: oidIdentity, Value: vouch}, {Id: oidChain, Value: chain}},
+		ExtraExtensions:       []pkix.Extension{{Id: oidIdentity, Value: endorsement}, {Id: oidChain, Value: chain}},
 	}
 	der, err := x509.CreateCertificate(nil, template, template, public, private)
 	if err != nil {
@@ -177,7 +178,7 @@ func openLeaf(cert *x509.Certificate) (LeafClaims, error) {
 	if err := cert.CheckSignature(cert.SignatureAlgorithm, cert.RawTBSCertificate, cert.Signature); err != nil {
 		return LeafClaims{}, errors.New("the certificate is not signed by its own key")
 	}
-	vouch, err := extension(cert, oidIdentity, "identity")
+	endorsement, err := extension(cert, oidIdentity, "identity")
 	if err != nil {
 		return LeafClaims{}, err
 	}
@@ -185,19 +186,19 @@ func openLeaf(cert *x509.Certificate) (LeafClaims, error) {
 	if err != nil {
 		return LeafClaims{}, err
 	}
-	r := reader{b: vouch}
+	r := reader{b: endorsement}
 	r.version(leafVersion)
 	c := LeafClaims{
 		Key: r.key(), Network: r.network(), Epoch: r.u64(), Chain: chain,
 		NotBefore: cert.NotBefore, NotAfter: cert.NotAfter, Hash: sha256.Sum256(cert.Raw),
 	}
 	c.ID = c.Key.ID()
-	seal := r.raw(SealSize)
+	signature := r.raw(SealSize)
 	if err := r.done(); err != nil {
 		return LeafClaims{}, fmt.Errorf("identity extension: %w", err)
 	}
 	payload := leafPayload(cert.RawSubjectPublicKeyInfo, cert.NotBefore, cert.NotAfter, c.Epoch, chain)
-	if verifySeal(c.Key, DomainLeaf, c.Network, payload, seal) != nil {
+	if verifySignature(c.Key, DomainLeaf, c.Network, payload, signature) != nil {
 		return LeafClaims{}, fmt.Errorf("identity extension: %w: key, validity period, "+
 			"epoch or chain differs from what was signed", ErrSeal)
 	}
@@ -219,7 +220,8 @@ func extension(cert *x509.Certificate, oid asn1.ObjectIdentifier, what string) (
 	return found, nil
 }
 
-// checkLife names both clocks, since a wrong clock is the usual cause and hard to find otherwise.
+// checkLife checks the validity period. Its errors include both times, because a wrong clock is the
+// usual cause and is otherwise hard to find.
 func (c LeafClaims) checkLife(now time.Time) error {
 	const clock = "2006-01-02 15:04:05 UTC"
 	switch {

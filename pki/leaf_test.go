@@ -193,8 +193,8 @@ func TestLeafOfAWeakKeyIsRefused(t *testing.T) {
 	key := Key{1}
 	spki, err := x509.MarshalPKIXPublicKey(d.public)
 	must(t, err)
-	seal := forge(key, sealed(DomainLeaf, w.genesis.Network(), leafPayload(spki, d.notBefore, d.notAfter, 7, d.extensions[1].Value)))
-	if seal == nil {
+	signature := forge(key, signedMessage(DomainLeaf, w.genesis.Network(), leafPayload(spki, d.notBefore, d.notAfter, 7, d.extensions[1].Value)))
+	if signature == nil {
 		t.Fatal("the forgery failed, so nothing is shown")
 	}
 	vouch := writer{leafVersion}
@@ -202,7 +202,7 @@ func TestLeafOfAWeakKeyIsRefused(t *testing.T) {
 	network := w.genesis.Network()
 	vouch.raw(network[:])
 	vouch.u64(7)
-	vouch.raw(seal)
+	vouch.raw(signature)
 	got, err := VerifyLeaf(noon, [][]byte{d.set(0, vouch).der(t)})
 	refused(t, got, err, "invalid certificate: identity extension: invalid signature: key, validity period, epoch or chain differs from what was signed")
 }

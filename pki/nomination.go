@@ -73,7 +73,7 @@ func (n Nomination) Check() error {
 	return nil
 }
 
-// printable tells text that a terminal shows as it is.
+// printable reports whether a terminal would display s unchanged.
 func printable(s string) bool {
 	return !strings.ContainsFunc(s, func(c rune) bool { return !unicode.IsPrint(c) || c == unicode.ReplacementChar })
 }

@@ -95,7 +95,7 @@ func TestNominationIsItsNominatorsOnly(t *testing.T) {
 	network := n.Network
 	e, err := n.Seal(other)
 	refused(t, e, err, "sign nomination: the signing key does not belong to the nominator")
-	seal := func(i *Identity, d Domain, network NetworkID, payload []byte) Envelope {
+	sign := func(i *Identity, d Domain, network NetworkID, payload []byte) Envelope {
 		e, err := i.Seal(d, network, payload)
 		must(t, err)
 		return e
@@ -114,20 +114,20 @@ func TestNominationIsItsNominatorsOnly(t *testing.T) {
 		e    Envelope
 		want string
 	}{
-		{seal(other, DomainNomination, network, payload), "invalid signature: the signing key or network does not match the record"},
-		{seal(w.root, DomainNomination, network, elsewhere.payload()), "invalid signature: the signing key or network does not match the record"},
-		{seal(w.root, DomainNomination, away.genesis.Network(), payload), "invalid signature"},
-		{seal(w.root, DomainContact, network, payload), "invalid signature"},
+		{sign(other, DomainNomination, network, payload), "invalid signature: the signing key or network does not match the record"},
+		{sign(w.root, DomainNomination, network, elsewhere.payload()), "invalid signature: the signing key or network does not match the record"},
+		{sign(w.root, DomainNomination, away.genesis.Network(), payload), "invalid signature"},
+		{sign(w.root, DomainContact, network, payload), "invalid signature"},
 		{Envelope{Key: w.root.Key(), Payload: make([]byte, MaxPayload+1)}, "payload is too large: 6145 bytes (maximum 6144)"},
-		{seal(w.root, DomainNomination, network, nil), "truncated input: 0 bytes left, need 1"},
-		{seal(w.root, DomainNomination, network, at(0, 2)), "unsupported version 2, expected 1"},
-		{seal(w.root, DomainNomination, network, at(97, 0)), "mode 0 is unknown"},
-		{seal(w.root, DomainNomination, network, at(98, 2)), "flag 2 is neither 0 nor 1"},
-		{seal(w.root, DomainNomination, network, at(names, 255)), "truncated input: 111 bytes left, need 255"},
-		{seal(w.root, DomainNomination, network, at(count, 17)), "too many recorded token uses: 17 (maximum 16)"},
-		{seal(w.root, DomainNomination, network, at(count, 3)), "truncated input: 0 bytes left, need 32"},
-		{seal(w.root, DomainNomination, network, at(count, 1)), "unexpected trailing bytes"},
-		{seal(w.root, DomainNomination, network, append(bytes.Clone(payload), 0)), "unexpected trailing bytes"},
+		{sign(w.root, DomainNomination, network, nil), "truncated input: 0 bytes left, need 1"},
+		{sign(w.root, DomainNomination, network, at(0, 2)), "unsupported version 2, expected 1"},
+		{sign(w.root, DomainNomination, network, at(97, 0)), "mode 0 is unknown"},
+		{sign(w.root, DomainNomination, network, at(98, 2)), "flag 2 is neither 0 nor 1"},
+		{sign(w.root, DomainNomination, network, at(names, 255)), "truncated input: 111 bytes left, need 255"},
+		{sign(w.root, DomainNomination, network, at(count, 17)), "too many recorded token uses: 17 (maximum 16)"},
+		{sign(w.root, DomainNomination, network, at(count, 3)), "truncated input: 0 bytes left, need 32"},
+		{sign(w.root, DomainNomination, network, at(count, 1)), "unexpected trailing bytes"},
+		{sign(w.root, DomainNomination, network, append(bytes.Clone(payload), 0)), "unexpected trailing bytes"},
 	} {
 		got, err := OpenNomination(c.e, network)
 		refused(t, got, err, "parse nomination: "+c.want)

@@ -42,7 +42,7 @@ func (q Query) Sign(sender *Identity, network NetworkID, chain Chain) (QueryProo
 
 // Verify returns [ErrSeal] unless the signature is that of sender over q.
 func (q Query) Verify(sender Key, network NetworkID, signature []byte) error {
-	return verifySeal(sender, DomainQuery, network, q.signed(), signature)
+	return verifySignature(sender, DomainQuery, network, q.signed(), signature)
 }
 
 // Bytes returns the encoding that [ParseQueryProof] reads.

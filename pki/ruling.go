@@ -113,11 +113,11 @@ func (r Ruling) Payload() []byte {
 }
 
 // Seal validates the record and returns it in an envelope signed by sealer.
-func (r Ruling) Seal(sealer *Identity, network NetworkID) (Envelope, error) {
+func (r Ruling) Seal(signer *Identity, network NetworkID) (Envelope, error) {
 	if err := r.Check(); err != nil {
 		return Envelope{}, fmt.Errorf("sign revocation record: %w", err)
 	}
-	return sealer.Seal(DomainRuling, network, r.Payload())
+	return signer.Seal(DomainRuling, network, r.Payload())
 }
 
 // OpenRuling verifies the envelope's signature, then parses and validates the revocation record in
@@ -178,7 +178,7 @@ func (c Chain) Pin() ChainPin { return ChainPin(c.hash[:len(ChainPin{})]) }
 func (c Chain) Until(i int) Chain {
 	out := Chain{links: c.links[: i+1 : i+1]}
 	for _, a := range out.links {
-		out.hash = a.after(out.hash)
+		out.hash = a.prefixHash(out.hash)
 	}
 	return out
 }
@@ -204,7 +204,7 @@ func (c Chain) Token(i int) (id TokenID, standing bool) {
 	return c.links[i].token(), c.links[i].standing()
 }
 
-// subject is what a ruling names.
+// A subject is the node or token that a revocation record names.
 type subject struct {
 	node  ID
 	token TokenID
@@ -213,7 +213,7 @@ type subject struct {
 // Rulings is an immutable set of the revocation records in effect in a network. A nil *Rulings is
 // an empty set.
 type Rulings struct {
-	about map[subject]map[Key]Ruling // those that say out, by sealer
+	about map[subject]map[Key]Ruling // only the records that evict, by signer
 }
 
 // NewRulings builds a set from list, which must contain only the latest record for each signer and
@@ -284,17 +284,17 @@ func (e *Eviction) Error() string {
 // was revoked by a record that exempts this member and does not set KeepsExpiry. Judge does not
 // compare ends with the current time; use [Over] for that.
 func (r *Rulings) Judge(c Chain) (ends int64, err error) {
-	var speakers []Key
-	kept := 0 // the first link that a ruling above it keeps: until then the subjects are out
+	var authorities []Key
+	kept := 0 // subjects before this link are evicted; a record exempts the chain from here on
 	for i, a := range c.links {
 		if i == 0 {
-			speakers = append(speakers, a.Nominator)
+			authorities = append(authorities, a.Nominator)
 		}
-		decisive := r.uppermost(speakers, a)
-		for _, ruling := range decisive {
-			k := c.firstKept(ruling, i)
+		decisive := r.decisive(authorities, a)
+		for _, record := range decisive {
+			k := c.firstKept(record, i)
 			if k < 0 {
-				return 0, c.eviction(ruling, i)
+				return 0, c.eviction(record, i)
 			}
 			kept = max(kept, k)
 		}
@@ -303,7 +303,7 @@ func (r *Rulings) Judge(c Chain) (ends int64, err error) {
 			ends = a.IssuedAt
 		}
 		if i >= kept && !a.standing() {
-			speakers = append(speakers, a.Subject)
+			authorities = append(authorities, a.Subject)
 		}
 	}
 	return ends, nil
@@ -325,28 +325,29 @@ func (r *Rulings) JudgeSender(own, sender Chain) error {
 		if i >= 0 {
 			signer = own.links[i].Subject
 		}
-		ruling, ok := records[signer]
+		record, ok := records[signer]
 		if _, err := r.Judge(own.Until(i)); !ok || err != nil {
 			continue
 		}
-		if _, ancestor := sender.Place(signer.ID()); ancestor || i < 0 || slices.Contains(ruling.Kept, sender.Pin()) {
+		if _, ancestor := sender.Place(signer.ID()); ancestor || i < 0 || slices.Contains(record.Kept, sender.Pin()) {
 			return nil // Judge has applied the record already
 		}
-		return &Eviction{Ruling: ruling}
+		return &Eviction{Ruling: record}
 	}
 	return nil
 }
 
-// uppermost are the rulings that decide on a link: those of the first speaker that ruled on its subject or its token.
-func (r *Rulings) uppermost(speakers []Key, a Admission) (out []Ruling) {
+// decisive returns the records that decide on a link: those of the first of the authorities that
+// has a record about its subject or its token.
+func (r *Rulings) decisive(authorities []Key, a Admission) (out []Ruling) {
 	if r == nil {
 		return nil
 	}
 	node, token := r.about[subject{node: a.Subject.ID()}], r.about[subject{token: a.token()}]
-	for _, s := range speakers {
+	for _, s := range authorities {
 		for _, by := range []map[Key]Ruling{node, token} {
-			if ruling, ok := by[s]; ok {
-				out = append(out, ruling)
+			if record, ok := by[s]; ok {
+				out = append(out, record)
 			}
 		}
 		if len(out) > 0 {
@@ -356,13 +357,13 @@ func (r *Rulings) uppermost(speakers []Key, a Admission) (out []Ruling) {
 	return out
 }
 
-// firstKept is the first link from i on down to which the ruling keeps the chain, -1 for none. The subjects above that link are out: nothing keeps
-// their own chains.
+// firstKept returns the index of the first link at or after i whose chain prefix r exempts, or -1.
+// The subjects between i and that link stay evicted, because their own chains are not exempt.
 func (c Chain) firstKept(r Ruling, i int) int {
-	var beginning [32]byte
+	var prefix [32]byte
 	for k, a := range c.links {
-		beginning = a.after(beginning)
-		if k >= i && slices.Contains(r.Kept, ChainPin(beginning[:len(ChainPin{})])) {
+		prefix = a.prefixHash(prefix)
+		if k >= i && slices.Contains(r.Kept, ChainPin(prefix[:len(ChainPin{})])) {
 			return k
 		}
 	}

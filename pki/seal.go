@@ -35,7 +35,7 @@ const (
 )
 
 // ErrSeal indicates that a signature is not valid for the given payload, key, domain and network.
-// The fault lies with the sender of the record, and the failed operation has changed no state.
+// The sender of the record is responsible, and the failed operation has changed no state.
 var ErrSeal = errors.New("invalid signature")
 
 // An Envelope holds a payload, its signature and the signer's public key. The signature covers the
@@ -46,8 +46,8 @@ type Envelope struct {
 	Seal    []byte
 }
 
-// sealed is the message under a seal.
-func sealed(d Domain, network NetworkID, payload []byte) []byte {
+// signedMessage returns the bytes that a signature covers.
+func signedMessage(d Domain, network NetworkID, payload []byte) []byte {
 	w := make(writer, 0, len(d)+len(network)+len(payload)+16)
 	w.raw([]byte("g2g/seal/v1"))
 	w.short([]byte(d))
@@ -57,9 +57,10 @@ func sealed(d Domain, network NetworkID, payload []byte) []byte {
 	return w
 }
 
-// verifySeal reports ErrSeal unless the holder of key, and nobody else, sealed exactly this.
-func verifySeal(key Key, d Domain, network NetworkID, payload, seal []byte) error {
-	if len(seal) != SealSize || key.weak() || !ed25519.Verify(key[:], sealed(d, network, payload), seal) {
+// verifySignature returns ErrSeal unless signature is valid for key and exactly this payload. It
+// rejects weak keys, for which anyone can sign.
+func verifySignature(key Key, d Domain, network NetworkID, payload, signature []byte) error {
+	if len(signature) != SealSize || key.weak() || !ed25519.Verify(key[:], signedMessage(d, network, payload), signature) {
 		return ErrSeal
 	}
 	return nil
@@ -71,7 +72,7 @@ func (e Envelope) Verify(d Domain, network NetworkID) error {
 	if len(e.Payload) > MaxPayload {
 		return fmt.Errorf("payload is too large: %d bytes (maximum %d)", len(e.Payload), MaxPayload)
 	}
-	return verifySeal(e.Key, d, network, e.Payload, e.Seal)
+	return verifySignature(e.Key, d, network, e.Payload, e.Seal)
 }
 
 // AppendBinary appends the envelope's binary encoding to b and returns the extended slice. The
@@ -102,11 +103,11 @@ func ParseEnvelope(b []byte) (Envelope, error) {
 	return e, nil
 }
 
-// sealWith makes a seal with any Ed25519 signer.
-func sealWith(s crypto.Signer, d Domain, network NetworkID, payload []byte) ([]byte, error) {
-	seal, err := s.Sign(nil, sealed(d, network, payload), crypto.Hash(0))
+// signWith signs a payload with any Ed25519 signer.
+func signWith(s crypto.Signer, d Domain, network NetworkID, payload []byte) ([]byte, error) {
+	signature, err := s.Sign(nil, signedMessage(d, network, payload), crypto.Hash(0))
 	if err != nil {
 		return nil, fmt.Errorf("sign %s: %w", d, err)
 	}
-	return seal, nil
+	return signature, nil
 }

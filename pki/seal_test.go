@@ -33,7 +33,7 @@ func TestSealFitsNothingElse(t *testing.T) {
 	must(t, err)
 	must(t, good.Verify(DomainContact, network))
 	key := i.Key()
-	with := func(seal []byte) Envelope { return Envelope{Key: key, Payload: payload, Seal: seal} }
+	with := func(signature []byte) Envelope { return Envelope{Key: key, Payload: payload, Seal: signature} }
 	for name, e := range map[string]Envelope{
 		"another key":     {Key: someone(t, "b").Key(), Payload: payload, Seal: good.Seal},
 		"no key":          {Payload: payload, Seal: good.Seal},
@@ -65,9 +65,9 @@ func TestSealFitsNothingElse(t *testing.T) {
 }
 
 // malleated adds the order of the group to the second half of a seal, which a lax verifier takes for the same.
-func malleated(seal []byte) []byte {
+func malleated(signature []byte) []byte {
 	order, _ := new(big.Int).SetString("1000000000000000000000000000000014def9dea2f79cd65812631a5cf5d3ed", 16)
-	half := append([]byte(nil), seal[32:]...)
+	half := append([]byte(nil), signature[32:]...)
 	reverse := func(b []byte) {
 		for i := range len(b) / 2 {
 			b[i], b[len(b)-1-i] = b[len(b)-1-i], b[i]
@@ -76,7 +76,7 @@ func malleated(seal []byte) []byte {
 	reverse(half)
 	sum := order.Add(order, new(big.Int).SetBytes(half)).FillBytes(make([]byte, 32))
 	reverse(sum)
-	return append(seal[:32:32], sum...)
+	return append(signature[:32:32], sum...)
 }
 
 // Lengths stand in front of the fields, so that no byte can pass from one to the next.
@@ -85,7 +85,7 @@ func TestSealedMessageIsUnambiguous(t *testing.T) {
 	for _, d := range []Domain{"", "a", "ab", "b", "a\x00"} {
 		for _, payload := range []string{"", "a", "b", "ab", "\x00", "\x00\x00"} {
 			for _, network := range []NetworkID{{}, {'a'}, {'b'}, {31: 'a'}} {
-				message, what := string(sealed(d, network, []byte(payload))), string(d)+"|"+payload+"|"+network.String()
+				message, what := string(signedMessage(d, network, []byte(payload))), string(d)+"|"+payload+"|"+network.String()
 				if other, ok := seen[message]; ok {
 					t.Errorf("%q and %q are one message", what, other)
 				}
@@ -97,7 +97,7 @@ func TestSealedMessageIsUnambiguous(t *testing.T) {
 
 // For a key of small order anybody can make a seal: that the standard library takes one is shown first.
 func TestSealOfAWeakKeyNeverFits(t *testing.T) {
-	message := sealed(DomainContact, NetworkID{1}, []byte("payload"))
+	message := signedMessage(DomainContact, NetworkID{1}, []byte("payload"))
 	forgeries := 0
 	for _, y := range smallOrder {
 		for _, sign := range []byte{0, 0x80} {
@@ -105,9 +105,9 @@ func TestSealOfAWeakKeyNeverFits(t *testing.T) {
 			must(t, err)
 			key := Key(b)
 			key[31] |= sign
-			if seal := forge(key, message); seal != nil {
+			if signature := forge(key, message); signature != nil {
 				forgeries++
-				refused(t, nil, Envelope{Key: key, Payload: []byte("payload"), Seal: seal}.Verify(DomainContact, NetworkID{1}), "invalid signature")
+				refused(t, nil, Envelope{Key: key, Payload: []byte("payload"), Seal: signature}.Verify(DomainContact, NetworkID{1}), "invalid signature")
 			}
 		}
 	}
@@ -123,11 +123,11 @@ func TestSealOfAWeakKeyNeverFits(t *testing.T) {
 func forge(key Key, message []byte) []byte {
 	for _, y := range smallOrder {
 		for _, sign := range []byte{0, 0x80} {
-			seal := make([]byte, SealSize)
-			_, _ = hex.Decode(seal, []byte(y))
-			seal[31] |= sign
-			if ed25519.Verify(key[:], message, seal) {
-				return seal
+			signature := make([]byte, SealSize)
+			_, _ = hex.Decode(signature, []byte(y))
+			signature[31] |= sign
+			if ed25519.Verify(key[:], message, signature) {
+				return signature
 			}
 		}
 	}

@@ -6,13 +6,14 @@ import (
 	"io"
 )
 
-// A secret keeps bytes out of print-outs. It is held by pointer and holds another: with any verb, however deep in a value,
-// in fields where fmt calls no method and in JSON, nothing but an address comes out.
+// A secret keeps bytes out of formatted output. It is held by pointer and contains another pointer,
+// so fmt prints only an address with any verb and at any depth, even in fields where it calls no
+// methods. JSON does not reveal the bytes either.
 type secret struct{ bytes *[]byte }
 
 func newSecret(b []byte) *secret { return &secret{bytes: &b} }
 
-// reveal gives the bytes; there are none in the secret that was never made.
+// reveal returns the bytes, or nil for a nil secret.
 func (s *secret) reveal() []byte {
 	if s == nil {
 		return nil
@@ -27,10 +28,10 @@ func newKeySigner(private ed25519.PrivateKey) keySigner { return keySigner{newSe
 
 func (k keySigner) key() ed25519.PrivateKey { return k.private.reveal() }
 
-// Public is the public half.
+// Public implements [crypto.Signer].
 func (k keySigner) Public() crypto.PublicKey { return k.key().Public() }
 
-// Sign signs as an Ed25519 key does.
+// Sign implements [crypto.Signer].
 func (k keySigner) Sign(random io.Reader, message []byte, opts crypto.SignerOpts) ([]byte, error) {
 	return k.key().Sign(random, message, opts)
 }

@@ -13,16 +13,17 @@ const (
 
 	standingServerPrefix = "g2gs2_"
 	standingClientPrefix = "g2gc2_"
-	standingMark         = "standin" // with the mode behind it, in place of the token ID of a standing token's own link
+	standingMark         = "standin" // followed by the mode, replaces the token ID in a standing token's own link
 )
 
-// A standing token admits without a nominator: its key is itself a link of the chain, and seals the link of whoever joins by it. The key is no
-// member and rules on nobody. Its link's time is the end of all memberships by it.
+// A standing token admits nodes without a nominator. Its key is itself a link in the chain, and
+// signs the link of each node that joins with it. The key is not a member and cannot evict anyone.
+// The time in its link is when all memberships that it grants expire.
 
-// standing tells the link of a standing token's key.
+// standing reports whether a is the link of a standing token's key.
 func (a Admission) standing() bool { return a.admits() != 0 }
 
-// admits is the mode that a standing token admits in, 0 for the link of a member.
+// admits returns the mode that a standing token's link grants, or 0 for a member's link.
 func (a Admission) admits() Mode {
 	if string(a.Token[:len(standingMark)]) != standingMark {
 		return 0
@@ -30,7 +31,7 @@ func (a Admission) admits() Mode {
 	return Mode(a.Token[len(standingMark)])
 }
 
-// token is the ID of the token behind a link, also behind that of a standing one.
+// token returns the ID of the link's token, also if the link is that of a standing token.
 func (a Admission) token() TokenID {
 	if a.standing() {
 		return a.Subject.TokenID(a.Nominator.ID().Pin())
@@ -42,13 +43,13 @@ func (a Admission) token() TokenID {
 // Older versions of g2g accept such chains and relay them to their peers.
 var ErrBeyondToken = errors.New("admission chain violates the restrictions of its standing token")
 
-// beyondToken is an ErrBeyondToken with a text of its own.
+// A beyondToken is an error that matches ErrBeyondToken but has its own text.
 type beyondToken string
 
 func (b beyondToken) Error() string { return string(b) }
 func (beyondToken) Unwrap() error   { return ErrBeyondToken }
 
-// checkStanding holds the link below a standing token's to the token's bounds.
+// checkStanding checks the link below a standing token against the token's restrictions.
 func (a Admission) checkStanding(token Admission) error {
 	switch {
 	case a.MayNominate:
@@ -122,7 +123,7 @@ func NewStanding(
 	return t, r, nil
 }
 
-// rulingTime is the version of a first ruling.
+// rulingTime returns the version of the first revocation record about a subject.
 func rulingTime(now time.Time) uint64 { return uint64(max(1, now.UnixMilli())) }
 
 // Next returns the version number for a record that supersedes r. The result is the greater of

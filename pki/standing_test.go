@@ -83,7 +83,7 @@ func released(links []Admission, g Genesis) bool {
 	var met []Key
 	for i, a := range links {
 		if !may || a.Network != g.Network() || int(a.Depth) != i+1 || a.Nominator != above || slices.Contains(met, a.Subject) ||
-			verifySeal(above, DomainAdmission, a.Network, a.payload(), a.seal) != nil {
+			verifySignature(above, DomainAdmission, a.Network, a.payload(), a.signature) != nil {
 			return false
 		}
 		above, may, met = a.Subject, a.Mode == Server && a.MayNominate, append(met, a.Subject)

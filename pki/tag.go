@@ -26,7 +26,8 @@ const (
 	MaxTagValue = 255
 )
 
-// A tag is a key=value that a node says of itself. It is a claim: nothing may be allowed because of it.
+// A tag is a key=value label that a node sets on itself. It is only a claim, so it must never be
+// used to grant access.
 
 // CheckTags validates the tag list of a member record. Each tag must pass [CheckTag], the keys must
 // be unique and sorted, and the list must not exceed [MaxTags] or [MaxTagBytes].
@@ -50,9 +51,10 @@ func CheckTags(tags []string) error {
 	return nil
 }
 
-// unseen are the controls, spaces and marks that a tag cannot have. They are listed, as unicode.IsPrint differs between versions of Go: nodes built by an
-// older one would refuse a contact, and the message that it came in, for a character that is newer.
-var unseen = &unicode.RangeTable{
+// invisible lists the control characters, spaces and marks that a tag cannot contain. The list is
+// explicit because unicode.IsPrint varies between Go versions: a node built with an older one would
+// reject a member record, and the whole message, for a newer character.
+var invisible = &unicode.RangeTable{
 	R16: []unicode.Range16{
 		{0x0000, 0x001f, 1}, {0x007f, 0x00a0, 1}, {0x00ad, 0x00ad, 1}, {0x2000, 0x200f, 1}, {0x2028, 0x202f, 1}, {0x205f, 0x206f, 1}, {0x3000, 0x3000, 1},
 		{0xfeff, 0xfeff, 1}, {0xfff0, 0xffff, 1},
@@ -85,7 +87,7 @@ func CheckTag(tag string) error {
 	if key == "pick" {
 		return errors.New("the tag key pick is reserved for peer selection, as in g2g:///pkg.Service?pick=order")
 	}
-	if len(value) > MaxTagValue || !utf8.ValidString(value) || strings.ContainsFunc(value, func(c rune) bool { return c == ',' || unicode.Is(unseen, c) }) {
+	if len(value) > MaxTagValue || !utf8.ValidString(value) || strings.ContainsFunc(value, func(c rune) bool { return c == ',' || unicode.Is(invisible, c) }) {
 		return fmt.Errorf("tag %.80q: value must be at most %d bytes of printable text without commas", tag, MaxTagValue)
 	}
 	return nil
@@ -141,7 +143,7 @@ func ParseTags(query string) (map[string]string, error) {
 		return nil, err
 	}
 	var tags map[string]string
-	for key, list := range values { // the order decides only which fault is told
+	for key, list := range values { // the order decides only which error is reported
 		if len(list) != 1 {
 			return nil, fmt.Errorf("duplicate tag %.80q", key)
 		}

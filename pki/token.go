@@ -63,7 +63,7 @@ type Token struct {
 	Nominator Pin
 	Addresses []string // registration addresses to try, in order
 	seed      *secret
-	chain     Chain // of a standing token's key; its seals are not verified
+	chain     Chain // of a standing token's key; its signatures are not verified
 }
 
 // NewToken generates a token whose secret is read from random. It returns an error if the mode or
@@ -173,7 +173,7 @@ func (t *Token) parseBody(b []byte, standing bool) error {
 	return nil
 }
 
-// cutPrefix reads what the first characters say.
+// cutPrefix parses a token's prefix, which encodes its mode and whether it is standing.
 func cutPrefix(s string) (t Token, rest string, standing bool, err error) {
 	for _, mode := range []Mode{Server, Client} {
 		for _, standing := range []bool{false, true} {
@@ -186,7 +186,8 @@ func cutPrefix(s string) (t Token, rest string, standing bool, err error) {
 		serverTokenPrefix, clientTokenPrefix)
 }
 
-// identity is the token key: Ed25519 from HKDF-SHA256 of the seed (RFC 5869), salted with the network's pin.
+// identity returns the token key: an Ed25519 key derived from the seed with HKDF-SHA256 (RFC 5869),
+// salted with the network's pin.
 func (t Token) identity() *Identity {
 	seed, err := hkdf.Key(sha256.New, t.seed.reveal(), t.Network[:], "g2g/token-key/v1", ed25519.SeedSize)
 	if err != nil {

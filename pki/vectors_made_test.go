@@ -87,7 +87,7 @@ func (w vectorWorld) seals(t testing.TB) []vector {
 		return vector{Kind: "envelope", Name: name, In: fields{"domain": string(d), "network": network, "envelope": hex.EncodeToString(b)}}
 	}
 	lax := Envelope{Key: e.Key, Payload: e.Payload, Seal: malleated(e.Seal)}
-	weak := Envelope{Key: Key{1}, Payload: e.Payload, Seal: forge(Key{1}, sealed(DomainContact, w.genesis.Network(), e.Payload))}
+	weak := Envelope{Key: Key{1}, Payload: e.Payload, Seal: forge(Key{1}, signedMessage(DomainContact, w.genesis.Network(), e.Payload))}
 	return []vector{
 		{Kind: "seal", Name: "one", In: fields{
 			"private": hex.EncodeToString(bytes.Repeat([]byte{2}, 32)), "domain": string(DomainContact), "network": w.network(), "payload": hex.EncodeToString([]byte("payload")),
@@ -106,7 +106,7 @@ func (w vectorWorld) seals(t testing.TB) []vector {
 
 func (w vectorWorld) founding(t testing.TB) []vector {
 	payload := w.genesis.envelope.Payload
-	seal := func(i *Identity, d Domain, network NetworkID, payload []byte) string {
+	sign := func(i *Identity, d Domain, network NetworkID, payload []byte) string {
 		e, err := i.Seal(d, network, payload)
 		must(t, err)
 		return hex.EncodeToString(e.AppendBinary(nil))
@@ -114,12 +114,12 @@ func (w vectorWorld) founding(t testing.TB) []vector {
 	named := slices.Concat(payload[:57], []byte("\x07Example"))
 	return []vector{
 		{Kind: "genesis", Name: "one", In: fields{"genesis": hex.EncodeToString(w.genesis.Bytes())}},
-		{Kind: "genesis", Name: "bad: sealed by a stranger", In: fields{"genesis": seal(w.stranger, DomainGenesis, NetworkID{}, payload)}},
-		{Kind: "genesis", Name: "bad: sealed in another domain", In: fields{"genesis": seal(w.founder, DomainContact, NetworkID{}, payload)}},
-		{Kind: "genesis", Name: "bad: sealed in a network", In: fields{"genesis": seal(w.founder, DomainGenesis, w.genesis.Network(), payload)}},
-		{Kind: "genesis", Name: "bad: name", In: fields{"genesis": seal(w.founder, DomainGenesis, NetworkID{}, named)}},
-		{Kind: "genesis", Name: "bad: version", In: fields{"genesis": seal(w.founder, DomainGenesis, NetworkID{}, flipped(payload, 1))}},
-		{Kind: "genesis", Name: "bad: a byte behind it", In: fields{"genesis": seal(w.founder, DomainGenesis, NetworkID{}, append(payload[:len(payload):len(payload)], 0))}},
+		{Kind: "genesis", Name: "bad: sealed by a stranger", In: fields{"genesis": sign(w.stranger, DomainGenesis, NetworkID{}, payload)}},
+		{Kind: "genesis", Name: "bad: sealed in another domain", In: fields{"genesis": sign(w.founder, DomainContact, NetworkID{}, payload)}},
+		{Kind: "genesis", Name: "bad: sealed in a network", In: fields{"genesis": sign(w.founder, DomainGenesis, w.genesis.Network(), payload)}},
+		{Kind: "genesis", Name: "bad: name", In: fields{"genesis": sign(w.founder, DomainGenesis, NetworkID{}, named)}},
+		{Kind: "genesis", Name: "bad: version", In: fields{"genesis": sign(w.founder, DomainGenesis, NetworkID{}, flipped(payload, 1))}},
+		{Kind: "genesis", Name: "bad: a byte behind it", In: fields{"genesis": sign(w.founder, DomainGenesis, NetworkID{}, append(payload[:len(payload):len(payload)], 0))}},
 	}
 }
 
@@ -218,10 +218,10 @@ func (w vectorWorld) claims(t testing.TB) []vector {
 		"exporter": pattern(0xc1), "nonce": pattern(0xc2), "network": w.network(), "acceptor": hex.EncodeToString(acceptor[:]), "joiner": hex.EncodeToString(joiner[:]),
 		"token_id": w.token.ID().String(), "mode": "1", "contact_hash": pattern(0xc3),
 	}
-	tokenSeal, identitySeal, err := w.token.Claim(w.member, in.binding())
+	tokenSignature, identitySignature, err := w.token.Claim(w.member, in.binding())
 	must(t, err)
 	claim := in.with("nominator_pin", hex.EncodeToString(w.token.Nominator[:])).with("token_key", hex.EncodeToString(tokenKey[:])).with("joiner_key", hex.EncodeToString(joinerKey[:])).
-		with("token_seal", hex.EncodeToString(tokenSeal)).with("identity_seal", hex.EncodeToString(identitySeal))
+		with("token_seal", hex.EncodeToString(tokenSignature)).with("identity_seal", hex.EncodeToString(identitySignature))
 	out := []vector{{Kind: "binding", Name: "one", In: in}, {Kind: "claim", Name: "one", In: claim}}
 	for _, name := range []string{"exporter", "nonce", "network", "acceptor", "joiner", "token_id", "contact_hash", "nominator_pin", "token_key", "joiner_key", "token_seal", "identity_seal"} {
 		changed := claim.with(name, hex.EncodeToString(flipped(claim.bytes(name), 0)))
@@ -300,7 +300,7 @@ func (w vectorWorld) standing(t testing.TB) []vector {
 
 func (w vectorWorld) rulings(t testing.TB) []vector {
 	root, pod, token := w.pod(t)
-	seal := func(i *Identity, r Ruling) string {
+	sign := func(i *Identity, r Ruling) string {
 		e, err := i.Seal(DomainRuling, w.genesis.Network(), r.Payload())
 		must(t, err)
 		return hex.EncodeToString(e.AppendBinary(nil))
@@ -313,7 +313,7 @@ func (w vectorWorld) rulings(t testing.TB) []vector {
 	bad := func(name string, change func(*Ruling)) vector {
 		r := revoked
 		change(&r)
-		return vector{Kind: "ruling", Name: "bad: " + name, In: fields{"network": w.network(), "envelope": seal(w.root, r)}}
+		return vector{Kind: "ruling", Name: "bad: " + name, In: fields{"network": w.network(), "envelope": sign(w.root, r)}}
 	}
 	judge := func(name string, c Chain, rulings ...string) vector {
 		return vector{Kind: "judge", Name: name, In: fields{
@@ -321,21 +321,21 @@ func (w vectorWorld) rulings(t testing.TB) []vector {
 		}}
 	}
 	return []vector{
-		{Kind: "ruling", Name: "a node", In: fields{"network": w.network(), "envelope": seal(w.root, node)}},
-		{Kind: "ruling", Name: "a token, one member stays", In: fields{"network": w.network(), "envelope": seal(w.root, revoked)}},
-		{Kind: "ruling", Name: "bad: another network", In: fields{"network": otherNetwork, "envelope": seal(w.root, node)}},
+		{Kind: "ruling", Name: "a node", In: fields{"network": w.network(), "envelope": sign(w.root, node)}},
+		{Kind: "ruling", Name: "a token, one member stays", In: fields{"network": w.network(), "envelope": sign(w.root, revoked)}},
+		{Kind: "ruling", Name: "bad: another network", In: fields{"network": otherNetwork, "envelope": sign(w.root, node)}},
 		bad("no subject", func(r *Ruling) { r.Token = TokenID{} }),
 		bad("version 0", func(r *Ruling) { r.Version = 0 }),
 		bad("reason", func(r *Ruling) { r.Reason = "\x1b[2J" }),
 		bad("forgotten although it keeps a chain", func(r *Ruling) { r.Until = 1 }),
 		judge("no rulings", root),
 		judge("by a standing token", pod),
-		judge("its token is out, it stays", pod, seal(w.root, revoked)),
-		judge("from below", root, seal(w.member, above)),
-		judge("the uppermost counts", pod, seal(w.root, node), seal(w.founder, Ruling{Node: node.Node, Out: true, Version: 1, Kept: []ChainPin{pod.Pin()}})),
-		judge("the member above is out and speaks no more", pod, seal(w.founder, keeps), seal(w.root, node)),
-		judge("bad: the member above is out", root, seal(w.founder, keeps)),
-		judge("bad: evicted", pod, seal(w.root, node)),
-		judge("bad: its token is out", pod, seal(w.founder, Ruling{Token: token.ID(), Out: true, Version: 1})),
+		judge("its token is out, it stays", pod, sign(w.root, revoked)),
+		judge("from below", root, sign(w.member, above)),
+		judge("the uppermost counts", pod, sign(w.root, node), sign(w.founder, Ruling{Node: node.Node, Out: true, Version: 1, Kept: []ChainPin{pod.Pin()}})),
+		judge("the member above is out and speaks no more", pod, sign(w.founder, keeps), sign(w.root, node)),
+		judge("bad: the member above is out", root, sign(w.founder, keeps)),
+		judge("bad: evicted", pod, sign(w.root, node)),
+		judge("bad: its token is out", pod, sign(w.founder, Ruling{Token: token.ID(), Out: true, Version: 1})),
 	}
 }

@@ -82,7 +82,7 @@ var kinds = map[string]func(fields) (fields, error){
 			return nil, err
 		}
 		e, err := i.Seal(Domain(in["domain"]), in.network(), in.bytes("payload"))
-		message := sealed(Domain(in["domain"]), in.network(), in.bytes("payload"))
+		message := signedMessage(Domain(in["domain"]), in.network(), in.bytes("payload"))
 		return fields{"message": hex.EncodeToString(message), "key": hex.EncodeToString(e.Key[:]), "envelope": hex.EncodeToString(e.AppendBinary(nil))}, err
 	},
 	"envelope": func(in fields) (fields, error) {
