@@ -1,8 +1,9 @@
 // Package health diagnoses a node from a snapshot of its state. It is the single source of the
 // findings in g2g doctor, g2g status, g2g top, the readiness check and the metrics.
 //
-// The package works on admin API messages so that commands can also diagnose recordings and nodes
-// that run an older version.
+// The package owns the rules and texts of findings. It works on admin API messages, so that
+// commands can also diagnose recordings and nodes that run an older version. It must not do I/O or
+// import package node.
 package health
 
 import (
@@ -55,8 +56,8 @@ type Class struct {
 
 // Classes lists every kind of finding, in the order in which findings are reported.
 //
-// A node is unready only if the fault is its own and it cannot serve calls. A node that has lost
-// its peers stays ready, because it cannot tell whether the fault is theirs.
+// A node is unready only if the problem is its own and it cannot serve calls. A node that has lost
+// its peers stays ready, because the problem may be theirs.
 var Classes = []Class{
 	{Stopping, Warning, true, "the node is shutting down"},
 	{Unjoined, Warning, true, "the node is not a member of a network yet"},
@@ -180,8 +181,8 @@ func (d *diagnosis) heartbeat() {
 	if limit == 0 {
 		return
 	}
-	if beat := d.self.GetSignature(); beat.GetSequence() > 0 {
-		if age := millis(beat.GetAgeMs()); age > limit {
+	if heartbeat := d.self.GetSignature(); heartbeat.GetSequence() > 0 {
+		if age := millis(heartbeat.GetAgeMs()); age > limit {
 			d.add(Stalled, fmt.Sprintf("no heartbeat for %s (limit %s)", span(age), span(limit)), advice)
 		}
 		return
