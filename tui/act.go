@@ -24,14 +24,14 @@ type Control struct {
 	Do               func(ctx context.Context, node string) error
 }
 
-// A call is one act on the node and the command that it equals.
+// A call is an action on the node, with the equivalent g2g command.
 type call struct {
 	command string
 	do      func(ctx context.Context, node adminpb.AdminClient) (string, error)
 	secret  bool // the result is a token, which must be shown in full
 }
 
-// doneMsg is how a call ended.
+// doneMsg is the result of a call.
 type doneMsg struct {
 	command, text string
 	err           error
@@ -39,17 +39,18 @@ type doneMsg struct {
 }
 
 const (
-	// actTime is how long an act may take.
-	actTime = 15 * time.Second
+	// actionTimeout limits an action.
+	actionTimeout = 15 * time.Second
 	// pings is how many round trips a ping measures.
 	pings = 3
 )
 
-// calling makes commands of calls: each on a connection of its own, with a deadline.
-func calling(ctx context.Context, dial Dial) func(call) tea.Cmd {
+// newCaller returns a function that turns a call into a command. Each command uses its own
+// connection and has a deadline.
+func newCaller(ctx context.Context, dial Dial) func(call) tea.Cmd {
 	return func(c call) tea.Cmd {
 		return func() tea.Msg {
-			ctx, cancel := context.WithTimeout(ctx, actTime)
+			ctx, cancel := context.WithTimeout(ctx, actionTimeout)
 			defer cancel()
 			conn, err := dial(ctx)
 			if err != nil {
@@ -95,7 +96,7 @@ func (m *model) done(d doneMsg) {
 	m.note(d.text + "   = " + d.command)
 }
 
-// at adds the watched node's folder to a command.
+// at adds the watched node's data directory to a command.
 func (m *model) at(command string) string {
 	if m.opt.Dir == "" {
 		return command
@@ -103,8 +104,8 @@ func (m *model) at(command string) string {
 	return command + " --dir " + m.opt.Dir
 }
 
-// pressDo is a key that writes a file or acts on a node.
-func (m *model) pressDo(k tea.KeyMsg) tea.Cmd {
+// pressAction handles the keys that write a file or act on a node.
+func (m *model) pressAction(k tea.KeyMsg) tea.Cmd {
 	keys := m.ui.keys
 	switch {
 	case key.Matches(k, keys.Export):
@@ -112,7 +113,7 @@ func (m *model) pressDo(k tea.KeyMsg) tea.Cmd {
 	case key.Matches(k, keys.Save):
 		m.save(".txt", func(w io.Writer) error {
 			s := m.scene
-			s.look = &look{ascii: m.look.ascii}
+			s.renderer = &renderer{ascii: m.renderer.ascii}
 			_, err := io.WriteString(w, view(&s)+"\n")
 			return err
 		})
@@ -157,13 +158,13 @@ func (m *model) pressDo(k tea.KeyMsg) tea.Cmd {
 	return nil
 }
 
-// save writes a file beside where g2g was started.
-func (m *model) save(ending string, write func(io.Writer) error) {
-	if m.pic == nil {
+// save writes a new file in the working directory.
+func (m *model) save(ext string, write func(io.Writer) error) {
+	if m.snap == nil {
 		m.fail("nothing to save yet")
 		return
 	}
-	path := "g2g-top-" + m.now.UTC().Format("20060102T150405") + ending
+	path := "g2g-top-" + m.now.UTC().Format("20060102T150405") + ext
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err == nil {
 		err = errors.Join(write(f), f.Close())
@@ -173,7 +174,7 @@ func (m *model) save(ending string, write func(io.Writer) error) {
 		return
 	}
 	text := "saved to " + path
-	if ending == ".jsonl" {
+	if ext == ".jsonl" {
 		text += "   to view: g2g top --replay " + path
 	}
 	m.note(text)
@@ -183,10 +184,10 @@ const noPeerSelected = "no peer is selected"
 
 // selected returns the peer that the screen shows as selected, or nil.
 func (m *model) selected() *adminpb.Peer {
-	if m.pic == nil || m.ui.page.isList() {
+	if m.snap == nil || m.ui.page.isList() {
 		return nil
 	}
-	p := m.pic.byID[m.ui.cursor]
+	p := m.snap.byID[m.ui.cursor]
 	if p == nil || m.ui.page == overviewPage && !m.ui.filter.matches(p) {
 		return nil
 	}
@@ -213,7 +214,7 @@ func (m *model) ping() tea.Cmd {
 		m.fail(noPeerSelected)
 		return nil
 	}
-	c := call{command: m.at(fmt.Sprintf("g2g ping %s -c %d", m.pic.argument(p), pings))}
+	c := call{command: m.at(fmt.Sprintf("g2g ping %s -c %d", m.snap.argument(p), pings))}
 	c.do = func(ctx context.Context, node adminpb.AdminClient) (string, error) { return ping(ctx, node, p) }
 	m.note("pinging " + name(p) + " …")
 	return m.call(c)
@@ -239,10 +240,10 @@ func ping(ctx context.Context, node adminpb.AdminClient, p *adminpb.Peer) (strin
 	}
 }
 
-// ask wants a y before it acts.
+// ask makes a call once the user has confirmed it with y.
 func (m *model) ask(question string, c call) {
 	p := newPrompt(question, "")
-	p.asks, p.command = true, c.command
+	p.yesNo, p.command = true, c.command
 	p.done = func(m *model, _ string) tea.Cmd {
 		m.note("waiting for the node …")
 		if c.secret { // no other dialog may open before the token arrives
@@ -279,7 +280,7 @@ func (m *model) control(c Control) tea.Cmd {
 	who := name(p)
 	m.note(c.Command(who) + " …")
 	return func() tea.Msg {
-		ctx, cancel := context.WithTimeout(context.Background(), actTime)
+		ctx, cancel := context.WithTimeout(context.Background(), actionTimeout)
 		defer cancel()
 		return doneMsg{command: c.Command(who), err: c.Do(ctx, who)}
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 // alertsOf returns the findings that the summary line does not already show.
-func alertsOf(p *picture) []*adminpb.Finding {
+func alertsOf(p *snapshot) []*adminpb.Finding {
 	summarized := map[health.Kind]bool{
 		health.Unjoined: true, health.Evicted: true, health.Partitioned: true,
 		health.Isolated: p.GetSelf().GetIsolated(), health.Outage: p.lost.Region(),
@@ -25,10 +25,10 @@ func alertsOf(p *picture) []*adminpb.Finding {
 
 // bannerHeight returns 1 if there is a banner above the summary line, otherwise 0.
 func (s *scene) bannerHeight() int {
-	if s.pic == nil {
+	if s.snap == nil {
 		return 0
 	}
-	return min(1, len(s.pic.alerts))
+	return min(1, len(s.snap.alerts))
 }
 
 // drawBanner shows the first alert and counts the others.
@@ -36,12 +36,12 @@ func drawBanner(a area, s *scene) {
 	if s.bannerHeight() == 0 {
 		return
 	}
-	first, more := s.pic.alerts[0], ""
+	first, more := s.snap.alerts[0], ""
 	label, color := " WARNING ", warn
 	if first.GetSeverity() == health.Error {
 		label, color = " ERROR ", bad
 	}
-	if n := len(s.pic.alerts) - 1; n > 0 {
+	if n := len(s.snap.alerts) - 1; n > 0 {
 		more = fmt.Sprintf(" (+%d in g2g status)", n)
 	}
 	x := a.put(1, 0, reverse|bold|color, label) + 1

@@ -16,11 +16,11 @@ type Size struct{ Width, Height int }
 // Batch writes n screens to opt.Out as text, waiting opt.Interval between them. When replaying a
 // recording, it writes the first n screens without waiting, or the last screen if n is 1.
 func Batch(ctx context.Context, opt Options, size Size, n int) error {
-	look, err := newLook(opt, onAny)
+	renderer, err := newRenderer(opt, onAny)
 	if err != nil {
 		return err
 	}
-	m := newModel(opt, look)
+	m := newModel(opt, renderer)
 	if err := m.check(); err != nil {
 		return err
 	}
@@ -45,7 +45,7 @@ func Batch(ctx context.Context, opt Options, size Size, n int) error {
 		if err != nil {
 			return err
 		}
-		recorded := recordTo(opt.Record, eventsMsg{fresh(m.behind, events)})
+		recorded := recordTo(opt.Record, eventsMsg{fresh(m.allEvents, events)})
 		tokens := fetchTokens(ctx, conn)
 		if tokens.err != nil && m.ui.page == tokensPage {
 			return fmt.Errorf("list tokens: %w", tokens.err)
@@ -54,12 +54,12 @@ func Batch(ctx context.Context, opt Options, size Size, n int) error {
 			recorded = errors.Join(recorded, recordTo(opt.Record, tokens))
 			m.Update(tokens)
 		}
-		if err := errors.Join(recorded, recordTo(opt.Record, pictureMsg{s})); err != nil {
+		if err := errors.Join(recorded, recordTo(opt.Record, snapshotMsg{s})); err != nil {
 			return fmt.Errorf("write recording: %w", err)
 		}
-		m.behind = nil // all of them have come again
+		m.allEvents = nil // fetch returned all events again
 		m.Update(eventsMsg{events})
-		m.Update(pictureMsg{s})
+		m.Update(snapshotMsg{s})
 		if err := m.print(i); err != nil {
 			return err
 		}
@@ -67,7 +67,7 @@ func Batch(ctx context.Context, opt Options, size Size, n int) error {
 	return nil
 }
 
-// fresh are the events after those that are known.
+// fresh returns the events that come after the known ones.
 func fresh(known, events []*adminpb.Event) []*adminpb.Event {
 	if len(known) == 0 {
 		return events
@@ -94,7 +94,7 @@ func (m *model) batchReplay(n int) error {
 		case *adminpb.TokensResponse:
 			m.Update(tokensMsg{list: one})
 		case *adminpb.Snapshot:
-			m.Update(pictureMsg{one})
+			m.Update(snapshotMsg{one})
 			if n > 1 {
 				failed = m.print(shown)
 				shown++
@@ -109,7 +109,7 @@ func (m *model) batchReplay(n int) error {
 	return m.print(0)
 }
 
-// print writes the screen as text, with an empty line after the one before.
+// print writes screen number i as text, separated from the previous one by an empty line.
 func (m *model) print(i int) error {
 	between := ""
 	if i > 0 {
@@ -119,9 +119,9 @@ func (m *model) print(i int) error {
 	return err
 }
 
-// fetch asks a node once for everything that a screen shows.
+// fetch requests a snapshot and the events from a node.
 func fetch(ctx context.Context, conn Conn) (*adminpb.Snapshot, []*adminpb.Event, error) {
-	ctx, cancel := context.WithTimeout(ctx, 3*answerTime)
+	ctx, cancel := context.WithTimeout(ctx, 3*requestTimeout)
 	defer cancel()
 	stream, err := conn.Watch(ctx, &adminpb.WatchRequest{HistoryMs: time.Minute.Milliseconds()})
 	if err != nil {
@@ -131,13 +131,13 @@ func fetch(ctx context.Context, conn Conn) (*adminpb.Snapshot, []*adminpb.Event,
 	if err != nil {
 		return nil, nil, err
 	}
-	happened, err := conn.Events(ctx, &adminpb.EventsRequest{})
+	eventStream, err := conn.Events(ctx, &adminpb.EventsRequest{})
 	if err != nil {
 		return nil, nil, err
 	}
 	var events []*adminpb.Event
 	for {
-		e, err := happened.Recv()
+		e, err := eventStream.Recv()
 		if errors.Is(err, io.EOF) {
 			return s, events, nil
 		}

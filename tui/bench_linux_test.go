@@ -10,7 +10,7 @@ import (
 // BenchmarkView1000 is a view of a thousand peers. It tells the processor's time, too: that is not of what else runs.
 func BenchmarkView1000(b *testing.B) {
 	m := replayed(b, thousand(), Size{120, 36})
-	m.look = coloured(b)
+	m.renderer = colored(b)
 	b.ReportAllocs()
 	before := processorTime(b)
 	for b.Loop() {

@@ -7,7 +7,8 @@ import (
 	"github.com/mattn/go-runewidth"
 )
 
-// A style is how a cell looks: one colour, with bold and reverse. A look turns it into what a terminal obeys.
+// A style is a cell's color, combined with the bold and reverse bits. A renderer converts it to
+// escape sequences.
 type style uint8
 
 const (
@@ -17,20 +18,20 @@ const (
 	good
 	warn
 	bad
-	colours       // how many there are
-	bold    style = 8
-	reverse style = 16
-	styles        = 32
-	colour  style = 7 // the bits that hold it
+	colors          // number of colors
+	bold      style = 8
+	reverse   style = 16
+	styles          = 32
+	colorMask style = 7 // selects the color bits
 )
 
-// A cell is one place of the screen. A rune of two cells is followed by a cell that has none.
+// A cell is one character position. A double-width rune is followed by a cell whose rune is 0.
 type cell struct {
 	r rune
 	s style
 }
 
-// A canvas is a screen of cells. It cuts what does not fit, so nothing can wrap.
+// A canvas is a screen of cells. It clips what does not fit, so lines never wrap.
 type canvas struct {
 	w, h  int
 	cells []cell
@@ -44,7 +45,7 @@ func newCanvas(w, h int) *canvas {
 	return c
 }
 
-// mute makes a part of the screen grey: what it shows is old.
+// mute dims an area to show that its contents are out of date.
 func (a area) mute() {
 	for y := range a.h {
 		row := a.c.cells[(a.y+y)*a.c.w+a.x:][:a.w]
@@ -54,7 +55,8 @@ func (a area) mute() {
 	}
 }
 
-// widths counts cells. Ambiguous runes are narrow; --ascii is for terminals where they are wide.
+// widths measures runes in cells. It treats ambiguous runes as narrow; --ascii is for terminals
+// where they are wide.
 var widths = runewidth.Condition{StrictEmojiNeutral: true}
 
 func width(text string) int {
@@ -67,34 +69,34 @@ func width(text string) int {
 
 func runeWidth(r rune) int {
 	switch {
-	case r < 0x7f: // what is below a blank is shown as a dot
+	case r < 0x7f: // control characters are shown as a dot
 		return 1
-	case drawn(r):
+	case isDrawing(r):
 		return 1
-	case !unicode.IsPrint(r) || half(r):
+	case !unicode.IsPrint(r) || isFlagHalf(r):
 		return 1 // shown as a dot
 	}
 	return widths.RuneWidth(r)
 }
 
-// drawn says whether a rune is a box, a block or braille, of which the screen is made.
-func drawn(r rune) bool { return r >= 0x2500 && r < 0x25A0 || r >= 0x2800 && r < 0x2900 }
+// isDrawing reports whether r is a box-drawing, block or braille character.
+func isDrawing(r rune) bool { return r >= 0x2500 && r < 0x25A0 || r >= 0x2800 && r < 0x2900 }
 
-// shown is a rune that a terminal shows and does not obey.
-func shown(r rune) rune {
+// printable returns r, or a dot if r could control the terminal or has no fixed width.
+func printable(r rune) rune {
 	switch {
-	case r >= ' ' && r < 0x7f || drawn(r):
+	case r >= ' ' && r < 0x7f || isDrawing(r):
 		return r
-	case !unicode.IsPrint(r) || half(r):
+	case !unicode.IsPrint(r) || isFlagHalf(r):
 		return '·'
 	}
 	return r
 }
 
-// half says whether a rune is half a flag: how wide it is depends on what stands beside it.
-func half(r rune) bool { return r >= 0x1F1E6 && r <= 0x1F1FF }
+// isFlagHalf reports whether r is a regional indicator, whose width depends on its neighbor.
+func isFlagHalf(r rune) bool { return r >= 0x1F1E6 && r <= 0x1F1FF }
 
-// An area is a rectangle of a canvas, that views draw on with its own coordinates.
+// An area is a rectangle of a canvas, with its own coordinates.
 type area struct {
 	c          *canvas
 	x, y, w, h int
@@ -102,13 +104,13 @@ type area struct {
 
 func (c *canvas) area() area { return area{c: c, w: c.w, h: c.h} }
 
-// at is the part of an area from a place on, cut to what there is.
+// at returns a rectangle within the area, clipped to its bounds.
 func (a area) at(x, y, w, h int) area {
 	x, y = min(max(x, 0), a.w), min(max(y, 0), a.h)
 	return area{c: a.c, x: a.x + x, y: a.y + y, w: min(max(w, 0), a.w-x), h: min(max(h, 0), a.h-y)}
 }
 
-// put writes text from a place on, as far as the area goes, and returns the column after it.
+// put writes text at x, y, clipped to the area, and returns the column after it.
 func (a area) put(x, y int, s style, text string) int {
 	for _, r := range text {
 		n := runeWidth(r)
@@ -116,7 +118,7 @@ func (a area) put(x, y int, s style, text string) int {
 			continue
 		}
 		if y >= 0 && y < a.h && x >= 0 && x+n <= a.w {
-			a.c.set(a.x+x, a.y+y, n, cell{shown(r), s})
+			a.c.set(a.x+x, a.y+y, n, cell{printable(r), s})
 		}
 		x += n
 	}
@@ -138,7 +140,7 @@ func (c *canvas) set(x, y, n int, with cell) {
 	}
 }
 
-// right writes text so that it ends before a column.
+// right writes text so that it ends just before column x.
 func (a area) right(x, y int, s style, text string) { a.put(x-width(text), y, s, text) }
 
 // fill writes one rune n times.
@@ -155,8 +157,8 @@ func (a area) clear() {
 	}
 }
 
-// text is the screen as lines, of which none is wider than it. Blanks at the end of a line are left out.
-func (c *canvas) text(l *look) string {
+// text renders the canvas as lines without trailing spaces.
+func (c *canvas) text(l *renderer) string {
 	var b strings.Builder
 	b.Grow(len(c.cells) * 2)
 	for y := range c.h {
@@ -168,8 +170,8 @@ func (c *canvas) text(l *look) string {
 	return b.String()
 }
 
-func (c *canvas) line(b *strings.Builder, row []cell, l *look) {
-	for len(row) > 0 && row[len(row)-1].r == ' ' && (row[len(row)-1].s&reverse == 0 || !l.coloured()) {
+func (c *canvas) line(b *strings.Builder, row []cell, l *renderer) {
+	for len(row) > 0 && row[len(row)-1].r == ' ' && (row[len(row)-1].s&reverse == 0 || !l.colored()) {
 		row = row[:len(row)-1]
 	}
 	open := plain
@@ -179,7 +181,7 @@ func (c *canvas) line(b *strings.Builder, row []cell, l *look) {
 		}
 		s := cell.s
 		if cell.r == ' ' && s&reverse == 0 {
-			s = open // a blank looks the same in every colour
+			s = open // a space is the same in every color
 			if open&reverse != 0 {
 				s = plain
 			}

@@ -89,9 +89,9 @@ func (m *model) confirm(msg planMsg) {
 	}
 	d.phase, d.text, d.command = confirming, plan.Preview, plan.Command
 	p := newPrompt(plan.Question, "")
-	p.asks, p.cancel = plan.Answer == "", (*model).cancelDialog
+	p.yesNo, p.cancel = plan.Answer == "", (*model).cancelDialog
 	p.done = func(m *model, typed string) tea.Cmd {
-		if !p.asks && strings.TrimSpace(typed) != plan.Answer {
+		if !p.yesNo && strings.TrimSpace(typed) != plan.Answer {
 			m.ui.dialog = nil
 			m.fail("nothing was changed: the confirmation does not match " + plan.Answer)
 			return nil
@@ -167,12 +167,12 @@ func (m *model) revokeToken() tea.Cmd {
 
 // editTags asks for changes to the tags of the local node. No node can change another node's tags.
 func (m *model) editTags() {
-	if m.pic == nil {
+	if m.snap == nil {
 		m.fail("not connected to the node")
 		return
 	}
-	title := "Edit the tags of this node, " + m.pic.GetSelf().GetName()
-	m.ui.dialog = &dialog{title: title, phase: confirming, text: tagsText(m.pic.GetSelf().GetTags())}
+	title := "Edit the tags of this node, " + m.snap.GetSelf().GetName()
+	m.ui.dialog = &dialog{title: title, phase: confirming, text: tagsText(m.snap.GetSelf().GetTags())}
 	p := newPrompt("Changes: ", "")
 	p.cancel = (*model).cancelDialog
 	p.done = func(m *model, typed string) tea.Cmd { return m.preview(title, typed, m.opt.Console.EditTags) }

@@ -112,9 +112,9 @@ func TestActionKeepsItsTargetWhenRowsChange(t *testing.T) {
 		typeAndFinish(m, c.open)
 		wantOnScreen(t, m, "the preview", "Sure?", "Equivalent command: g2g ")
 
-		next := proto.Clone(m.pic.Snapshot).(*adminpb.Snapshot)
+		next := proto.Clone(m.snap.Snapshot).(*adminpb.Snapshot)
 		next.Peers = slices.DeleteFunc(next.Peers, func(p *adminpb.Peer) bool { return p.GetId() == peer })
-		m.Update(pictureMsg{next})
+		m.Update(snapshotMsg{next})
 		m.Update(tokensMsg{list: &adminpb.TokensResponse{Nominations: []*adminpb.Nomination{{TokenId: "third", Uses: 1}}}})
 		typeAndFinish(m, "down up")
 		if len(console.applied) > 0 {
@@ -191,9 +191,9 @@ func TestHiddenPeerIsNotATarget(t *testing.T) {
 
 // changeSnapshot delivers a changed copy of the current snapshot.
 func changeSnapshot(m *model, change func(*adminpb.Snapshot)) {
-	next := proto.Clone(m.pic.Snapshot).(*adminpb.Snapshot)
+	next := proto.Clone(m.snap.Snapshot).(*adminpb.Snapshot)
 	change(next)
-	m.Update(pictureMsg{next})
+	m.Update(snapshotMsg{next})
 }
 
 func TestQuestionIsWithdrawnWhenTheNodeIsReplaced(t *testing.T) {

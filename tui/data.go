@@ -10,22 +10,23 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// Some hundred samples of equal data differ by less than alike. From apart on the data are of another kind.
+// Divergence thresholds. A few hundred samples of the same data diverge by less than
+// driftThreshold. From divergedThreshold on, the data are of a different kind.
 const (
-	alike = 0.05
-	apart = 0.2
+	driftThreshold    = 0.05
+	divergedThreshold = 0.2
 )
 
 // diverged reports whether a running peer holds data of another kind than this node.
 func diverged(p *adminpb.Peer) bool {
-	return distanceOf(p) >= apart && (p.GetState() == "alive" || p.GetState() == "late")
+	return distanceOf(p) >= divergedThreshold && (p.GetState() == "alive" || p.GetState() == "late")
 }
 
 // outliers returns the diverged peers, the farthest first, unless they are the majority.
-func (p *picture) outliers() (outliers []*adminpb.Peer) {
+func (p *snapshot) outliers() (outliers []*adminpb.Peer) {
 	compared := 0
 	for _, peer := range p.GetPeers() {
-		if peer.Distance != nil && worse(peer) > 0 && !gone(peer) {
+		if peer.Distance != nil && stateRank(peer) > 0 && !gone(peer) {
 			compared++
 		}
 		if diverged(peer) {
@@ -39,34 +40,34 @@ func (p *picture) outliers() (outliers []*adminpb.Peer) {
 	return outliers
 }
 
-// An agreement says whether data are alike, and where they go.
+// An agreement describes how similar the data are, and the trend.
 type agreement struct {
-	word, way, arrow string
-	s                style
+	word, direction, arrow string
+	s                      style
 }
 
 func (s *scene) agreement(mean float64) agreement {
-	a := agreement{word: "in sync", way: "steady", arrow: "→", s: good}
+	a := agreement{word: "in sync", direction: "steady", arrow: "→", s: good}
 	switch {
-	case mean >= apart:
+	case mean >= divergedThreshold:
 		a.word, a.s = "DIVERGED", bad
-	case mean >= alike:
+	case mean >= driftThreshold:
 		a.word, a.s = "drift", warn
 	}
 	switch s.trend() {
 	case falling:
-		a.way, a.arrow = "converging", "↓"
+		a.direction, a.arrow = "converging", "↓"
 	case rising:
-		a.way, a.arrow = "diverging", "↑"
+		a.direction, a.arrow = "diverging", "↑"
 	case steady:
 	}
-	if mean < alike && a.way != "diverging" {
+	if mean < driftThreshold && a.direction != "diverging" {
 		a.arrow = "="
 	}
 	return a
 }
 
-// trend says where the distances went in the last ten seconds. If they stood still, the last minute decides.
+// trend returns the trend of divergence over ten seconds or, if that is steady, over a minute.
 func (s *scene) trend() trend {
 	if now := s.trendOf(10); now != steady {
 		return now
@@ -74,11 +75,11 @@ func (s *scene) trend() trend {
 	return s.trendOf(minute)
 }
 
-// trendOf compares how far the living peers' data were in the first third of some slots and in the last. Peers that came or went since
-// move nothing.
+// trendOf compares the divergence of running peers in the first and last thirds of the given number
+// of slots. It ignores peers that lack samples in either third.
 func (s *scene) trendOf(slots int) trend {
 	before, after, n := 0.0, 0.0, 0
-	for _, p := range s.pic.GetPeers() {
+	for _, p := range s.snap.GetPeers() {
 		if p.Distance == nil || p.GetMode() == "client" || p.GetState() != "alive" && p.GetState() != "late" {
 			continue
 		}
@@ -98,17 +99,17 @@ func (s *scene) trendOf(slots int) trend {
 	return steady
 }
 
-// A circle is the peers whose data are about as far from this node's.
-type circle struct {
+// A band holds the peers whose data are in the same range of divergence.
+type band struct {
 	word  string
 	s     style
 	mean  float64
 	peers []*adminpb.Peer
 }
 
-// circles part the peers by the distance of their data, the farthest first.
-func (p *picture) circles() []circle {
-	out := []circle{{word: "diverged", s: bad}, {word: "drift", s: warn}, {word: "in sync", s: good}}
+// bands groups the peers by divergence, most divergent first.
+func (p *snapshot) bands() []band {
+	out := []band{{word: "diverged", s: bad}, {word: "drift", s: warn}, {word: "in sync", s: good}}
 	for _, peer := range p.GetPeers() {
 		d := distanceOf(peer)
 		if math.IsNaN(d) || gone(peer) {
@@ -116,9 +117,9 @@ func (p *picture) circles() []circle {
 		}
 		i := 2
 		switch {
-		case d >= apart:
+		case d >= divergedThreshold:
 			i = 0
-		case d >= alike:
+		case d >= driftThreshold:
 			i = 1
 		}
 		out[i].peers = append(out[i].peers, peer)
@@ -128,12 +129,12 @@ func (p *picture) circles() []circle {
 		out[i].mean /= float64(len(out[i].peers))
 		slices.SortStableFunc(out[i].peers, func(a, b *adminpb.Peer) int { return natural(name(a), name(b)) })
 	}
-	return slices.DeleteFunc(out, func(c circle) bool { return len(c.peers) == 0 })
+	return slices.DeleteFunc(out, func(c band) bool { return len(c.peers) == 0 })
 }
 
-// drawData says whose data differ from this node's, and how fast data are exchanged.
+// drawData shows which peers' data differ from this node's, and the replication rates.
 func drawData(a area, s *scene, framed bool) {
-	mean := meanDistance(s.pic.Snapshot)
+	mean := meanDistance(s.snap.Snapshot)
 	var right []word
 	if !math.IsNaN(mean) {
 		v := s.agreement(mean)
@@ -141,7 +142,7 @@ func drawData(a area, s *scene, framed bool) {
 	}
 	in := panel(a, framed, "Data divergence", right)
 	y := 0
-	for _, c := range s.pic.circles()[:min(len(s.pic.circles()), max(0, in.h-1))] {
+	for _, c := range s.snap.bands()[:min(len(s.snap.bands()), max(0, in.h-1))] {
 		x := in.put(0, y, c.s, pad(c.word, 9))
 		x = in.put(x, y, plain, distance(c.mean)+"  ")
 		in.put(x, y, plain, fitNames(c.peers, in.w-x))
@@ -151,11 +152,11 @@ func drawData(a area, s *scene, framed bool) {
 		in.put(0, 0, dim, "no data to compare")
 		y++
 	}
-	in.put(0, y, dim, fit(exchanged(s.pic.GetSelf()), in.w))
+	in.put(0, y, dim, fit(replicationText(s.snap.GetSelf()), in.w))
 }
 
-// exchanged says how much data come and go.
-func exchanged(self *adminpb.Self) string {
+// replicationText formats the replication rates and the number of samples from peers.
+func replicationText(self *adminpb.Self) string {
 	text := fmt.Sprintf("in %s, out %s", rate(self.GetTakeRate()), rate(self.GetGiveRate()))
 	if n := self.GetSignature().GetCount(); n > 0 {
 		text += fmt.Sprintf("; %s of %s samples from peers", thousands(self.GetDataReceived()), thousands(n))
@@ -163,7 +164,7 @@ func exchanged(self *adminpb.Self) string {
 	return text
 }
 
-// rate is bytes a second.
+// rate formats bytes per second.
 func rate(n uint64) string {
 	switch {
 	case n < 1000:
@@ -174,7 +175,7 @@ func rate(n uint64) string {
 	return fmt.Sprintf("%.1f MB/s", float64(min(n, 1e15))/1e6)
 }
 
-// thousands is a count in three digits.
+// thousands abbreviates a count with k or M.
 func thousands(n uint64) string {
 	switch {
 	case n < 1000:
@@ -185,7 +186,7 @@ func thousands(n uint64) string {
 	return fmt.Sprintf("%dM", n/1_000_000)
 }
 
-// fitNames names as many peers as there is room for, and counts the others.
+// fitNames lists as many peers as fit in width w, and counts the others.
 func fitNames(peers []*adminpb.Peer, w int) string {
 	var b strings.Builder
 	n := 0
@@ -194,11 +195,11 @@ func fitNames(peers []*adminpb.Peer, w int) string {
 		if i > 0 {
 			next = " " + next
 		}
-		room := w - n - width(next)
+		avail := w - n - width(next)
 		if more := len(peers) - i - 1; more > 0 {
-			room -= width(fmt.Sprintf(" +%d", more))
+			avail -= width(fmt.Sprintf(" +%d", more))
 		}
-		if room < 0 {
+		if avail < 0 {
 			return strings.TrimPrefix(b.String()+fmt.Sprintf(" +%d", len(peers)-i), " ")
 		}
 		b.WriteString(next)

@@ -6,10 +6,10 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// keptEvents is how many of the latest events a screen knows.
+// keptEvents is the number of recent events that the dashboard keeps.
 const keptEvents = 2000
 
-// eventMark is how an event is shown: like the state that it tells of, or by its severity.
+// eventMark returns the glyph and style for an event, based on its severity and kind.
 func eventMark(e *adminpb.Event) (glyph string, s style) {
 	switch e.GetSeverity() {
 	case "error":
@@ -23,11 +23,13 @@ func eventMark(e *adminpb.Event) (glyph string, s style) {
 	return "·", dim
 }
 
-// minor are the kinds of events that the overview leaves out: the map shows what they tell, or the operator did it.
+// minor lists the event kinds that the overview omits, because the map already shows their effect
+// or the operator caused them.
 var minor = map[string]bool{"order": true, "regrouped": true, "nominated": true}
 
-// chosen are the events of a scene that fit what was asked for, oldest first; with a peer only its own.
-func (s *scene) chosen(peer string) []*adminpb.Event {
+// visibleEvents returns the events that pass the filters, oldest first. If peer is set, it returns
+// that peer's events instead.
+func (s *scene) visibleEvents(peer string) []*adminpb.Event {
 	var out []*adminpb.Event
 	for _, e := range s.events {
 		switch {
@@ -43,7 +45,7 @@ func (s *scene) chosen(peer string) []*adminpb.Event {
 	return out
 }
 
-// kinds are those of the events, in the order of their first coming.
+// kinds returns the distinct kinds of events, in order of first appearance.
 func kinds(events []*adminpb.Event) []string {
 	var out []string
 	seen := map[string]bool{}
@@ -56,9 +58,9 @@ func kinds(events []*adminpb.Event) []string {
 	return out
 }
 
-// drawEvents lists the latest first.
+// drawEvents lists events, newest first.
 func drawEvents(a area, s *scene, framed bool, title, peer string) {
-	events := s.chosen(peer)
+	events := s.visibleEvents(peer)
 	var right []word
 	if peer == "" {
 		right = eventsRight(s, len(events))
@@ -84,7 +86,8 @@ func drawEvents(a area, s *scene, framed bool, title, peer string) {
 	}
 }
 
-// drawTallEvent is for narrow panels: the detail stands under the rest. It returns how many lines it took.
+// drawTallEvent draws an event for a narrow panel, with the detail on further lines. It returns the
+// number of lines used.
 func drawTallEvent(a area, s *scene, e *adminpb.Event, named bool) int {
 	drawEvent(a, 0, s, &adminpb.Event{TimeMs: e.GetTimeMs(), Kind: e.GetKind(), Severity: e.GetSeverity(), Name: e.GetName(), Peer: e.GetPeer()}, named)
 	const left, most = 9, 3
@@ -128,7 +131,7 @@ func drawEvent(a area, y int, s *scene, e *adminpb.Event, named bool) {
 	if named {
 		who := e.GetName()
 		if who == "" { // a node's name is not yet known when it is admitted
-			who = s.pic.named(e.GetPeer())
+			who = s.snap.named(e.GetPeer())
 		}
 		w := min(max(8, a.w/10), 14)
 		a.put(x, y, bold, fit(who, w))
@@ -137,7 +140,7 @@ func drawEvent(a area, y int, s *scene, e *adminpb.Event, named bool) {
 	a.put(x, y, plain, fit(e.GetDetail(), a.w-x))
 }
 
-// latest keeps the newest events, with room to grow.
+// latest trims events to the newest keptEvents once there are twice as many.
 func latest(events []*adminpb.Event) []*adminpb.Event {
 	if len(events) < 2*keptEvents {
 		return events

@@ -130,18 +130,18 @@ func FuzzScreen(f *testing.F) {
 	f.Fuzz(func(t *testing.T, seed uint64, w, h uint16) {
 		from := hostile{rand.New(rand.NewPCG(seed, 1))}
 		opt := Options{Interval: time.Second, AllowActions: from.IntN(2) == 0, Out: io.Discard, Console: &fakeConsole{preview: from.text()}}
-		m := newModel(opt, &look{ascii: from.IntN(4) == 0})
+		m := newModel(opt, &renderer{ascii: from.IntN(4) == 0})
 		now := start
 		m.clockOf, m.now, m.mouse = func() time.Time { return now }, now, true
 		if from.IntN(2) == 0 {
-			m.look = coloured(t)
+			m.renderer = colored(t)
 		}
 		m.w, m.h = int(w%240), int(h%80)
 		for range 30 {
 			switch from.IntN(6) {
 			case 0:
 				now = now.Add(time.Duration(from.IntN(8000)) * time.Millisecond)
-				m.Update(pictureMsg{from.snapshot(now.UnixMilli())})
+				m.Update(snapshotMsg{from.snapshot(now.UnixMilli())})
 			case 1:
 				m.Update(eventsMsg{[]*adminpb.Event{from.event(), from.event()}})
 				m.Update(from.tokens())

@@ -52,7 +52,7 @@ func opened(t testing.TB, name string) *Recording {
 // replayed is a model that has shown a recording to its end.
 func replayed(t testing.TB, r *Recording, size Size) *model {
 	t.Helper()
-	m := newModel(Options{Replay: r, Name: r.name, Interval: time.Second}, &look{})
+	m := newModel(Options{Replay: r, Name: r.name, Interval: time.Second}, &renderer{})
 	m.now = m.now.UTC()
 	m.w, m.h = size.Width, size.Height
 	r.play(func(msg any) { m.Update(msg) }, func(time.Duration) bool { return true })

@@ -6,13 +6,13 @@ import (
 	"github.com/charmbracelet/bubbles/key"
 )
 
-// helpWidth is what a column of keys with their words needs; it may have a third more.
+// helpWidth is the minimum width of a help column. A column can be a third wider.
 const helpWidth = 37
 
-// drawHelp lays a card with all keys over the body. It is made from the key map, in as many columns as it needs to fit.
+// drawHelp draws a card over the body that lists the key map in as many columns as it needs.
 func drawHelp(a area, s *scene) {
 	groups := s.ui.keys.groups()
-	columns, places, tallest := laid(groups, a)
+	columns, places, tallest := layoutHelp(groups, a)
 	if columns == 0 {
 		drawHelpPage(a, s)
 		return
@@ -33,9 +33,9 @@ func drawHelp(a area, s *scene) {
 // A helpPlace is where a group of keys begins.
 type helpPlace struct{ column, y int }
 
-// laid puts each group into the column that is the shortest, with a line between two groups. It tells the height of the tallest, and no
-// columns where there is no room for groups.
-func laid(groups []keyGroup, a area) (columns int, places []helpPlace, tallest int) {
+// layoutHelp puts each group into the shortest column, with a blank line between groups. It also
+// returns the height of the tallest column. columns is 0 if the groups do not fit.
+func layoutHelp(groups []keyGroup, a area) (columns int, places []helpPlace, tallest int) {
 	for columns := 2; columns*helpWidth+4 <= a.w; columns++ {
 		heights, places := make([]int, columns), []helpPlace(nil)
 		for _, g := range groups {
@@ -50,10 +50,11 @@ func laid(groups []keyGroup, a area) (columns int, places []helpPlace, tallest i
 	return 0, nil, 0
 }
 
-// helpPages are the keys of each page where there is no room for groups; those of a demo have the words of the foot.
+// helpPages returns the keys on each help page, or one empty page if the grouped layout fits. Demo
+// controls use their footer labels.
 func helpPages(s *scene) [][]key.Binding {
 	a := s.body()
-	if columns, _, _ := laid(s.ui.keys.groups(), a); columns > 0 {
+	if columns, _, _ := layoutHelp(s.ui.keys.groups(), a); columns > 0 {
 		return make([][]key.Binding, 1)
 	}
 	var keys []key.Binding
@@ -67,7 +68,7 @@ func helpPages(s *scene) [][]key.Binding {
 	return slices.Collect(slices.Chunk(keys, helpColumns(a)*max(1, a.h-2)))
 }
 
-// helpColumns is how many columns a page without groups has.
+// helpColumns returns the number of columns on an ungrouped help page.
 func helpColumns(a area) int { return max(1, (a.w-4)/24) }
 
 func drawHelpPage(a area, s *scene) {
@@ -92,7 +93,7 @@ func helpLine(a area, b key.Binding) {
 	a.put(7, 0, st, fit(b.Help().Desc, a.w-7))
 }
 
-// helpLegend says what the shapes mean.
+// helpLegend explains the glyphs.
 var helpLegend = [][]word{
 	{
 		{good, "●"}, {plain, " alive  "}, {warn, "◐"}, {plain, " alive, unreachable  "}, {warn, "▲"}, {plain, " late  "},
@@ -105,7 +106,7 @@ var helpLegend = [][]word{
 	},
 }
 
-// card clears a place in the middle and puts a frame round it.
+// card clears and frames a centered rectangle, and returns its inside.
 func card(a area, w, h int, title, right string) area {
 	w, h = min(w, a.w), min(h, a.h)
 	out := a.at((a.w-w)/2, (a.h-h)/2, w, h)
@@ -113,7 +114,7 @@ func card(a area, w, h int, title, right string) area {
 	return frame(out, title, []word{{dim, right}})
 }
 
-// drawChooser lists the columns, to be switched on and off.
+// drawChooser lists the table's columns so that the user can toggle them.
 func drawChooser(a area, s *scene) {
 	in := card(a, 66, min(a.h, int(columnKinds)+2), "Columns", "space to toggle, esc to close")
 	top := scroll(0, s.ui.choice, in.h, int(columnKinds))

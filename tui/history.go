@@ -11,11 +11,12 @@ import (
 const (
 	// step is the time between two samples of a history.
 	step = time.Second
-	// kept is how many samples a history holds of each peer.
-	kept = 600
-	// minute is how many of them the first picture of a node brings, and how many a strip of life shows.
+	// historySize is the number of samples kept per peer.
+	historySize = 600
+	// minute is the number of samples in a minute. The first snapshot of a node includes that many,
+	// and the heartbeat strip shows them.
 	minute = int(time.Minute / step)
-	// maxSeries bounds the peers that a history knows.
+	// maxSeries limits the peers in a history.
 	maxSeries = 4096
 )
 
@@ -29,15 +30,15 @@ const (
 	metrics
 )
 
-// A history is what pictures have shown, one sample a step.
+// A history holds one sample per step from past snapshots. Invariants:
 //
-//  1. A sample that is missing is NaN.
-//  2. What window gives for a time does not change when later samples come.
+//  1. A missing sample is NaN.
+//  2. Later samples do not change what window returns for an earlier time.
 type history struct {
 	peers map[string]*[metrics]series
 }
 
-// A series holds the samples of consecutive slots, of which the last is end-1. A slot is Unix time by step.
+// A series holds the samples of consecutive slots up to end-1. A slot is Unix time divided by step.
 type series struct {
 	end    int64
 	values []float32
@@ -49,7 +50,7 @@ var missing = float32(math.NaN())
 
 func slotOf(ms int64) int64 { return ms / step.Milliseconds() }
 
-// set keeps a sample. The last one of a slot counts, and slots before the newest are closed.
+// set stores a sample. It overwrites a sample in the newest slot, and ignores older slots.
 func (s *series) set(slot int64, v float64) {
 	switch {
 	case len(s.values) > 0 && slot < s.end-1:
@@ -57,7 +58,7 @@ func (s *series) set(slot int64, v float64) {
 	case len(s.values) > 0 && slot == s.end-1:
 		s.values[len(s.values)-1] = float32(v)
 		return
-	case len(s.values) > 0 && slot-s.end >= kept:
+	case len(s.values) > 0 && slot-s.end >= historySize:
 		s.values = s.values[:0]
 	}
 	for len(s.values) > 0 && s.end < slot {
@@ -68,15 +69,15 @@ func (s *series) set(slot int64, v float64) {
 	s.end = slot + 1
 }
 
-// push makes room by halves, so that it seldom copies.
+// push appends v. It drops old samples half of the buffer at a time, so that it rarely copies.
 func (s *series) push(v float32) {
-	if len(s.values) >= 2*kept {
-		s.values = append(s.values[:0], s.values[len(s.values)-kept:]...)
+	if len(s.values) >= 2*historySize {
+		s.values = append(s.values[:0], s.values[len(s.values)-historySize:]...)
 	}
 	s.values = append(s.values, v)
 }
 
-// window is the last n samples up to a slot, that one included.
+// window returns the last n samples up to and including slot.
 func (s *series) window(slot int64, n int) []float32 {
 	out := make([]float32, n)
 	first := s.end - int64(len(s.values))
@@ -90,7 +91,7 @@ func (s *series) window(slot int64, n int) []float32 {
 	return out
 }
 
-// add keeps what a picture shows, and what it says about the time before it.
+// add records a snapshot's values and any history that it carries.
 func (h *history) add(s *adminpb.Snapshot) {
 	slot := slotOf(s.GetTimeMs())
 	h.load(s.GetHistory(), slot)
@@ -100,7 +101,7 @@ func (h *history) add(s *adminpb.Snapshot) {
 			continue
 		}
 		trip := latencyOf(p)
-		if p.GetUnreachable() { // it is from before
+		if p.GetUnreachable() { // the RTT is out of date
 			trip = math.NaN()
 		}
 		of[latencies].set(slot, trip)
@@ -112,7 +113,7 @@ func (h *history) add(s *adminpb.Snapshot) {
 	}
 }
 
-// of is the series of a peer, or nil where there is no place for one more.
+// of returns the series of a peer, creating them if needed. It returns nil if the history is full.
 func (h *history) of(id string) *[metrics]series {
 	if of, ok := h.peers[id]; ok {
 		return of
@@ -125,23 +126,23 @@ func (h *history) of(id string) *[metrics]series {
 	return of
 }
 
-// forget drops the peers that have long not been in a picture.
+// forget drops the peers that have been in no snapshot for historySize slots.
 func (h *history) forget(slot int64) {
 	for id, of := range h.peers {
-		if slot-of[ages].end >= kept {
+		if slot-of[ages].end >= historySize {
 			delete(h.peers, id)
 		}
 	}
 }
 
-// load takes what the node kept from before the first picture.
+// load records the history that the node kept before the first snapshot.
 func (h *history) load(past *adminpb.History, slot int64) {
 	if past == nil || past.GetStepMs() <= 0 {
 		return
 	}
 	stretch := past.GetStepMs()
 	fill := func(s *series, values []float32) {
-		values = values[max(0, len(values)-kept):]
+		values = values[max(0, len(values)-historySize):]
 		for i, v := range values {
 			s.set(slot-int64(len(values)-1-i)*stretch/step.Milliseconds(), float64(v))
 		}
@@ -155,7 +156,7 @@ func (h *history) load(past *adminpb.History, slot int64) {
 	}
 }
 
-// window is the last n samples of a peer up to a slot.
+// window returns the last n samples of a peer up to and including slot.
 func (h *history) window(id string, m metric, slot int64, n int) []float32 {
 	of := h.peers[id]
 	if of == nil {
@@ -164,7 +165,7 @@ func (h *history) window(id string, m metric, slot int64, n int) []float32 {
 	return of[m].window(slot, n)
 }
 
-// A trend says where the distances go.
+// A trend is the direction in which divergence is moving.
 type trend int
 
 const (
@@ -173,7 +174,7 @@ const (
 	rising
 )
 
-// mean is that of n samples of a peer from a slot on, as far as they are there, or NaN.
+// mean returns the mean of a peer's samples in n slots starting at from, or NaN if there are none.
 func (h *history) mean(id string, m metric, from int64, n int) float64 {
 	of := h.peers[id]
 	if of == nil {
@@ -191,7 +192,7 @@ func (h *history) mean(id string, m metric, from int64, n int) float64 {
 	return sum / float64(count)
 }
 
-// bounds are the least and the greatest of the samples which are there; NaN for none.
+// bounds returns the minimum and maximum of the finite samples, or NaN if there are none.
 func bounds(w []float32) (lo, hi float64) {
 	lo, hi = math.NaN(), math.NaN()
 	for _, v := range w {

@@ -8,7 +8,7 @@ import (
 	tea "github.com/charmbracelet/bubbletea"
 )
 
-// A keyMap is every key that does something. The help page and the foot of the screen are made from it.
+// A keyMap holds all key bindings. The help page and the footer are generated from it.
 type keyMap struct {
 	Up, Down, PageUp, PageDown, First, Last key.Binding
 	Open, Back, Previous, Next              key.Binding
@@ -30,7 +30,7 @@ func bind(help, text string, keys ...string) key.Binding {
 	return key.NewBinding(key.WithKeys(keys...), key.WithHelp(help, text))
 }
 
-// newKeys is the key map; what acts on the node is off unless it is allowed.
+// newKeys returns the key map. Keys that act on the node are disabled unless actions is true.
 func newKeys(actions bool, controls []Control) keyMap {
 	k := keyMap{
 		Up: bind("↑ k", "up", "up", "k"), Down: bind("↓ j", "down", "down", "j"),
@@ -78,8 +78,8 @@ func (k keyMap) disabled(pressed tea.KeyMsg) bool {
 	})
 }
 
-// clash says which key of a control does something else already.
-func (k keyMap) clash() error {
+// checkConflicts returns an error if a key is bound twice, which a demo's controls can cause.
+func (k keyMap) checkConflicts() error {
 	taken := map[string]string{}
 	for _, g := range k.groups() {
 		for _, b := range g.keys {
@@ -123,8 +123,9 @@ func (k keyMap) groups() []keyGroup {
 	return groups
 }
 
-// inFoot is how many controls come before the other keys in the foot: more has no room on a small screen.
-const inFoot = 6
+// leadingControls is how many demo controls precede the other keys in the footer. More would not
+// fit on a small screen.
+const leadingControls = 6
 
 // shortHelp returns the keys for the footer, the most useful first.
 func (k keyMap) shortHelp(s *scene) []key.Binding {
@@ -150,7 +151,7 @@ func (k keyMap) shortHelp(s *scene) []key.Binding {
 	case len(s.ui.briefs) > 0:
 		out = append(out, move)
 		for i, b := range k.Controls {
-			if i == inFoot {
+			if i == leadingControls {
 				out = slices.Concat(out, views[1:], []key.Binding{detail, k.Filter})
 			}
 			out = append(out, brief(b, s.ui.briefs[i]))
@@ -166,18 +167,18 @@ func (k keyMap) shortHelp(s *scene) []key.Binding {
 	return append(slices.DeleteFunc(out, func(b key.Binding) bool { return !b.Enabled() }), k.Help, k.Quit)
 }
 
-// drawKeys writes as many keys as there is room for. The last two always have room: help, which shows all others, and quit.
+// drawKeys draws as many keys as fit, and always the last two: help, which lists all, and quit.
 func drawKeys(a area, keys []key.Binding) {
 	wide := func(b key.Binding) int { return width(b.Help().Key) + 1 + width(b.Help().Desc) }
 	const between = 2
 	x, last := 1, len(keys)-2
 	cut := false
 	for i, b := range keys {
-		room := a.w - 1
+		avail := a.w - 1
 		if i < last {
-			room -= 2*between + wide(keys[last]) + wide(keys[last+1]) + 2 // for what says that there are more
+			avail -= 2*between + wide(keys[last]) + wide(keys[last+1]) + 2 // 2 for the ellipsis
 		}
-		if i < last && (cut || x+wide(b) > room) {
+		if i < last && (cut || x+wide(b) > avail) {
 			if !cut {
 				x = a.put(x-1, 0, dim, "…") + 1
 			}

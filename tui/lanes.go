@@ -10,15 +10,16 @@ import (
 	"github.com/g2g-net/g2g/proto/health"
 )
 
-// A lane is the peers that are about as far away.
+// A lane holds peers with similar RTTs. It is one line of the map.
 type lane struct {
-	letter string // of their group; empty for peers that are in none
-	ms     float64
-	asked  int             // how many of them are in the query order
-	beside []*adminpb.Peer // the others
+	letter  string // of their latency group; empty for peers in no group
+	ms      float64
+	queried int             // number of peers in the query order
+	skipped []*adminpb.Peer // the peers that are not in it
 }
 
-// groupsOf are the groups of the node's peers. A new node has all peers in one, however far they are: that tells nothing.
+// groupsOf returns the node's latency groups. It returns nil for a single group whose RTTs differ
+// widely, because a new node starts with all peers in one group.
 func groupsOf(s *adminpb.Snapshot) []*adminpb.Group {
 	groups := s.GetSelf().GetGroups()
 	if len(groups) != 1 {
@@ -30,8 +31,8 @@ func groupsOf(s *adminpb.Snapshot) []*adminpb.Group {
 	return groups
 }
 
-// lanesOf gives a lane to each group, the farthest first, and tells the lane of each peer. Peers in no group join the lane at their
-// distance, or get a new one.
+// lanesOf returns a lane per group, farthest first, and the lane index of each peer. A peer in no
+// group joins the lane that matches its RTT, or gets a new one.
 func lanesOf(s *adminpb.Snapshot, groups []*adminpb.Group) (lanes []lane, of map[string]int) {
 	for _, g := range groups {
 		lanes = append(lanes, lane{letter: g.GetLetter(), ms: g.GetLabelMs()})
@@ -42,7 +43,7 @@ func lanesOf(s *adminpb.Snapshot, groups []*adminpb.Group) (lanes []lane, of map
 			peers = append(peers, p)
 		}
 	}
-	slices.SortStableFunc(peers, func(a, b *adminpb.Peer) int { return cmp.Compare(worse(a), worse(b)) })
+	slices.SortStableFunc(peers, func(a, b *adminpb.Peer) int { return cmp.Compare(stateRank(a), stateRank(b)) })
 	at := map[string]int{}
 	for _, p := range peers {
 		i := slices.IndexFunc(lanes, func(l lane) bool { return l.letter != "" && l.letter == p.GetGroup() })
@@ -54,9 +55,9 @@ func lanesOf(s *adminpb.Snapshot, groups []*adminpb.Group) (lanes []lane, of map
 			lanes = append(lanes, lane{ms: latencyOf(p)})
 		}
 		if at[p.GetId()] = i; p.GetPosition() > 0 {
-			lanes[i].asked++
+			lanes[i].queried++
 		} else {
-			lanes[i].beside = append(lanes[i].beside, p)
+			lanes[i].skipped = append(lanes[i].skipped, p)
 		}
 	}
 	return sorted(lanes, at)
@@ -79,7 +80,8 @@ func sorted(lanes []lane, at map[string]int) ([]lane, map[string]int) {
 	return out, at
 }
 
-// nearest is the lane that is about as far away as a latency, or -1; all that are not measured share one.
+// nearest returns the index of the lane whose RTT is close to ms, or -1. Unmeasured peers share
+// one.
 func nearest(lanes []lane, ms float64) int {
 	best, least := -1, math.Log(health.RegionFactor)
 	for i, l := range lanes {
@@ -96,7 +98,7 @@ func nearest(lanes []lane, ms float64) int {
 // down reports whether no peer of the lane is running.
 func (l lane) down() bool {
 	running := func(p *adminpb.Peer) bool { return p.GetState() == "alive" || p.GetState() == "late" }
-	return l.letter == "" && l.asked == 0 && !slices.ContainsFunc(l.beside, running)
+	return l.letter == "" && l.queried == 0 && !slices.ContainsFunc(l.skipped, running)
 }
 
 // laneWord labels the farthest and nearest lanes that are in use, and those that are not.
@@ -116,8 +118,8 @@ func laneWord(lanes []lane, i int) string {
 	return ""
 }
 
-// common is the beginning up to the last dash that more than half of the names share.
-func common(peers []*adminpb.Peer) string {
+// commonPrefix returns the prefix, up to the last separator, that most of the names share.
+func commonPrefix(peers []*adminpb.Peer) string {
 	times := map[string]int{}
 	for _, p := range peers {
 		begin := name(p)[:strings.LastIndexAny(name(p), "-._")+1]

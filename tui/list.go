@@ -73,16 +73,16 @@ func drawList(a area, header []string, rows []listRow, cursor int) {
 const listGap = 2 // spaces between the columns of a list
 
 // listWidths gives each column the width of its widest cell, then narrows the widest until all fit.
-func listWidths(header []string, rows []listRow, room int) []int {
+func listWidths(header []string, rows []listRow, avail int) []int {
 	widths, total := make([]int, len(header)), listGap*(len(header)-1)
 	for i, title := range header {
 		widths[i] = width(title)
 		for _, r := range rows {
-			widths[i] = max(widths[i], min(width(r.cells[i].text), room))
+			widths[i] = max(widths[i], min(width(r.cells[i].text), avail))
 		}
 		total += widths[i]
 	}
-	for ; total > max(room, listGap*len(header)); total-- {
+	for ; total > max(avail, listGap*len(header)); total-- {
 		widths[slices.Index(widths, slices.Max(widths))]--
 	}
 	return widths

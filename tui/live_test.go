@@ -143,18 +143,18 @@ func TestSourceComesBack(t *testing.T) {
 	lost := func(why string) func(any) bool {
 		return func(msg any) bool { m, ok := msg.(lostMsg); return ok && m.why == why }
 	}
-	picture := func(msg any) bool { _, ok := msg.(pictureMsg); return ok }
-	again := func() {
+	snapshot := func(msg any) bool { _, ok := msg.(snapshotMsg); return ok }
+	reconnect := func() {
 		select {
-		case l.again <- struct{}{}:
+		case l.reconnect <- struct{}{}:
 		default:
 		}
 	}
 
 	next("the node is not there", lost("no node runs"))
 	stop := n.serve(t, path)
-	again()
-	next("a picture", picture)
+	reconnect()
+	next("a picture", snapshot)
 	if n.asked.Load() != 10 {
 		t.Errorf("the interval asked for is %d ms, want 10", n.asked.Load())
 	}
@@ -162,9 +162,9 @@ func TestSourceComesBack(t *testing.T) {
 	stop()
 	next("the node goes away", func(msg any) bool { _, ok := msg.(lostMsg); return ok })
 	stop = n.serve(t, path)
-	again()
-	next("a picture again", picture)
-	next("one more", picture)
+	reconnect()
+	next("a picture again", snapshot)
+	next("one more", snapshot)
 	if events != 2 {
 		t.Errorf("%d events were told, want 2: those that are known come once", events)
 	}

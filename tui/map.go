@@ -8,28 +8,28 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// A chart is the map with the places that things have on it.
+// A chart is the layout of the map.
 type chart struct {
-	a      area
-	s      *scene
-	rows   []int // of each lane
-	left   int   // columns of what stands before the lanes
-	stops  []*adminpb.Place
-	at     []int  // columns of the stops, and of the end
-	prefix string // of names, that is left out
-	beside int    // column of the peers that are not asked
+	a       area
+	s       *scene
+	rows    []int // of each lane
+	left    int   // width of the lane labels
+	stops   []*adminpb.Place
+	at      []int  // columns of the stops, and of the end
+	prefix  string // common prefix that long names omit
+	skipped int    // column of the peers that are not queried
 }
 
-// drawMap shows the network as the node sees it: peers on lanes by distance, joined by the way that a query takes.
+// drawMap draws the peers on lanes by RTT, joined by a line in query order.
 func drawMap(a area, s *scene, framed bool) {
-	order, lanes := s.pic.GetSelf().GetOrder(), s.pic.lanes
+	order, lanes := s.snap.GetSelf().GetOrder(), s.snap.lanes
 	title := "Latency groups"
-	if s.pic.provisional {
+	if s.snap.provisional {
 		title += " (provisional)"
 	}
 	title += " / Query order"
 	if len(order) > 0 {
-		if first := ": " + s.pic.named(order[0].GetId()) + " first"; width(title+first) <= a.w-6 {
+		if first := ": " + s.snap.named(order[0].GetId()) + " first"; width(title+first) <= a.w-6 {
 			title += first
 		}
 	}
@@ -40,10 +40,10 @@ func drawMap(a area, s *scene, framed bool) {
 	}
 	c := newChart(in, s, lanes, order)
 	c.drawLabels(lanes)
-	c.drawWay()
+	c.drawPath()
 	c.drawRest(order[len(c.stops):])
-	c.drawBeside(lanes)
-	c.drawFoot(len(order))
+	c.drawSkipped(lanes)
+	c.drawFooter(len(order))
 }
 
 const (
@@ -55,43 +55,44 @@ const (
 
 // newChart places as many stops as fit.
 func newChart(in area, s *scene, lanes []lane, order []*adminpb.Place) *chart {
-	c := &chart{a: in, s: s, left: wideLabels, prefix: common(s.pic.GetPeers())}
+	c := &chart{a: in, s: s, left: wideLabels, prefix: commonPrefix(s.snap.GetPeers())}
 	if in.w < 70 {
 		c.left = narrowLabels
 	}
 	c.rows = rowsOf(len(lanes), max(1, in.h-1))
-	room := in.w - c.left - c.besideWidth(lanes)
-	c.place(order, room)
-	c.beside = c.at[len(c.stops)] + 1
+	avail := in.w - c.left - c.skippedWidth(lanes)
+	c.place(order, avail)
+	c.skipped = c.at[len(c.stops)] + 1
 	if len(c.stops) < len(order) {
-		c.place(order, room-restWidth)
-		c.beside = c.at[len(c.stops)] + 1 + restWidth
+		c.place(order, avail-restWidth)
+		c.skipped = c.at[len(c.stops)] + 1 + restWidth
 	}
 	return c
 }
 
-// place gives columns to as many stops as fit: the same width to all, or where that is too much, to each what its name needs.
-func (c *chart) place(order []*adminpb.Place, room int) {
+// place assigns columns to as many stops as fit. All get the same width if possible, and otherwise
+// the width of their names.
+func (c *chart) place(order []*adminpb.Place, avail int) {
 	var widths []int
 	sum, widest := 0, 0
 	for _, p := range order {
 		w := min(width(c.label(p.GetId())), longestLabel) + 2
-		if sum += w; sum > room {
+		if sum += w; sum > avail {
 			break
 		}
 		widths, widest = append(widths, w), max(widest, w)
 	}
 	n := len(widths)
-	if n > 0 && widest*n <= room {
+	if n > 0 && widest*n <= avail {
 		widths, sum = slices.Repeat([]int{widest}, n), widest*n
 	}
 	c.stops, c.at = order[:n], []int{c.left}
 	for i, w := range widths {
-		c.at = append(c.at, c.at[i]+w+min(max(room-sum, 0)/n, 3))
+		c.at = append(c.at, c.at[i]+w+min(max(avail-sum, 0)/n, 3))
 	}
 }
 
-// rowsOf parts lanes among n lines: where there are too few, those in the middle share one.
+// rowsOf assigns each lane to one of n lines. If there are too few, the middle lanes share one.
 func rowsOf(lanes, n int) []int {
 	rows := make([]int, lanes)
 	for i := range rows {
@@ -105,19 +106,19 @@ func rowsOf(lanes, n int) []int {
 
 // label returns a peer's name. A name that is too long loses the prefix that it shares with others.
 func (c *chart) label(id string) string {
-	full := c.s.pic.named(id)
+	full := c.s.snap.named(id)
 	if rest, ok := strings.CutPrefix(full, c.prefix); ok && c.prefix != "" && width(full) > longestLabel {
 		return "…" + rest
 	}
 	return full
 }
 
-// besideWidth is the room for the peers that are not asked, a third at most.
-func (c *chart) besideWidth(lanes []lane) int {
+// skippedWidth returns the width for the peers that are not queried, at most a third of a lane.
+func (c *chart) skippedWidth(lanes []lane) int {
 	most := 0
 	for _, l := range lanes {
 		n := 0
-		for _, p := range l.beside {
+		for _, p := range l.skipped {
 			n += width(c.label(p.GetId())) + 2
 		}
 		most = max(most, n)
@@ -153,15 +154,15 @@ func (c *chart) drawLabels(lanes []lane) {
 	}
 }
 
-// row is the line on which a place of the order stands.
+// row returns the line of an entry in the query order.
 func (c *chart) row(p *adminpb.Place) int {
-	return c.rows[c.s.pic.laneOf[p.GetId()]]
+	return c.rows[c.s.snap.laneOf[p.GetId()]]
 }
 
-func (c *chart) drawWay() {
+func (c *chart) drawPath() {
 	for i, stop := range c.stops {
 		x, y := c.at[i], c.row(stop)
-		end := c.drawPeer(x, y, c.s.pic.byID[stop.GetId()], c.label(stop.GetId()), c.at[i+1]-x-1)
+		end := c.drawPeer(x, y, c.s.snap.byID[stop.GetId()], c.label(stop.GetId()), c.at[i+1]-x-1)
 		if i+1 == len(c.stops) {
 			break
 		}
@@ -183,7 +184,7 @@ func (c *chart) drawWay() {
 	}
 }
 
-// drawRest counts the places that do not fit, at the end of their lanes.
+// drawRest shows at the end of each lane how many of its stops do not fit.
 func (c *chart) drawRest(rest []*adminpb.Place) {
 	counts := map[int]int{}
 	for _, p := range rest {
@@ -194,7 +195,8 @@ func (c *chart) drawRest(rest []*adminpb.Place) {
 	}
 }
 
-// drawPeer writes a shape and a name. The selected one is reversed. Without colours an arrow replaces its shape, unless that tells of trouble.
+// drawPeer draws a peer's glyph and name, in reverse video if it is selected. Without colors, an
+// arrow replaces the glyph of a selected peer that is healthy.
 func (c *chart) drawPeer(x, y int, p *adminpb.Peer, label string, w int) int {
 	m := mark{glyph: "●", s: dim}
 	if p != nil {
@@ -203,7 +205,7 @@ func (c *chart) drawPeer(x, y int, p *adminpb.Peer, label string, w int) int {
 	st, glyph := plain, m.glyph
 	if p != nil && p.GetId() == c.s.ui.cursor {
 		st = reverse
-		if !c.s.look.coloured() && m.s == good {
+		if !c.s.renderer.colored() && m.s == good {
 			glyph = "▸"
 		}
 	}
@@ -211,17 +213,17 @@ func (c *chart) drawPeer(x, y int, p *adminpb.Peer, label string, w int) int {
 	return c.a.put(x, y, st, fit(label, w-1))
 }
 
-// drawBeside puts the peers that are not asked at the end of their lanes.
-func (c *chart) drawBeside(lanes []lane) {
+// drawSkipped draws the peers that are not queried at the end of their lanes.
+func (c *chart) drawSkipped(lanes []lane) {
 	some := false
 	free := make([]int, c.a.h)
 	for i, l := range lanes {
 		y := c.rows[i]
-		x := max(c.beside, free[y])
-		for k, p := range l.beside {
+		x := max(c.skipped, free[y])
+		for k, p := range l.skipped {
 			some = true
 			label := c.label(p.GetId())
-			if rest := len(l.beside) - k; x+width(label)+1 > c.a.w-map[bool]int{true: 4}[rest > 1] {
+			if rest := len(l.skipped) - k; x+width(label)+1 > c.a.w-map[bool]int{true: 4}[rest > 1] {
 				c.a.put(x, y, dim, fmt.Sprintf("+%d", rest))
 				break
 			}
@@ -230,18 +232,18 @@ func (c *chart) drawBeside(lanes []lane) {
 		free[y] = x
 	}
 	if some {
-		c.a.put(c.beside, c.foot(), dim, fit("skipped", c.a.w-c.beside))
+		c.a.put(c.skipped, c.footerRow(), dim, fit("skipped", c.a.w-c.skipped))
 	}
 }
 
-// foot is the line under the lanes.
-func (c *chart) foot() int { return slices.Max(c.rows) + 1 }
+// footerRow returns the line below the lanes.
+func (c *chart) footerRow() int { return slices.Max(c.rows) + 1 }
 
-func (c *chart) drawFoot(all int) {
-	y, free := c.foot(), 0
+func (c *chart) drawFooter(all int) {
+	y, free := c.footerRow(), 0
 	for i := range c.stops {
 		text := ordinal(i + 1)
-		if x := c.at[i]; x >= free && x+width(text) < c.beside {
+		if x := c.at[i]; x >= free && x+width(text) < c.skipped {
 			free = c.a.put(x, y, dim, text) + 1
 		}
 	}

@@ -9,21 +9,21 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// A model is what the program holds: the data as it came, and what the person at the keys has chosen.
+// A model is the dashboard's state: the data received and the user's choices.
 type model struct {
 	scene
-	opt     Options
-	again   func()                // tries the node now
-	skip    func(time.Duration)   // goes on in a recording
-	reel    reel                  // the pictures of before
-	whole   *history              // of all that came; what is shown may have another
-	latest  *picture              // the newest, while paused
-	behind  []*adminpb.Event      // all events; those shown stop where the pause began
-	noteEnd time.Time             // when the note goes
-	call    func(call) tea.Cmd    // acts on the node
-	clockOf func() time.Time      // of the screen
-	draw    func(s *scene) string // view, but for tests
-	mouse   bool
+	opt         Options
+	reconnect   func()                // reconnects to the node now
+	skip        func(time.Duration)   // skips ahead in a recording
+	archive     archive               // earlier snapshots, for rewinding
+	fullHistory *history              // of all snapshots; a rewound screen may show another
+	latest      *snapshot             // the newest, while paused
+	allEvents   []*adminpb.Event      // including those that a paused screen does not show yet
+	noteEnd     time.Time             // when the note disappears
+	call        func(call) tea.Cmd    // acts on the node
+	clockOf     func() time.Time      // the time to display
+	draw        func(s *scene) string // view, except in tests
+	mouse       bool
 
 	ctx          context.Context // ends with the dashboard
 	latestTokens tokensMsg       // the newest, while paused
@@ -32,22 +32,22 @@ type model struct {
 	nodeID       string // of the latest snapshot
 }
 
-func newModel(opt Options, look *look) *model {
+func newModel(opt Options, renderer *renderer) *model {
 	m := &model{opt: opt, clockOf: time.Now, draw: view, mouse: opt.Mouse, ctx: context.Background()}
 	if opt.Zone != nil {
 		m.clockOf = func() time.Time { return time.Now().In(opt.Zone) }
 	}
-	m.look, m.whole = look, newHistory()
-	m.past = m.whole
-	m.ui.hidden = hiddenAtFirst
+	m.renderer, m.fullHistory = renderer, newHistory()
+	m.past = m.fullHistory
+	m.ui.hidden = hiddenByDefault
 	m.ui.every, m.ui.actions, m.ui.try = opt.Interval, opt.AllowActions, opt.Try
 	m.ui.keys = newKeys(opt.AllowActions, opt.Controls)
 	for _, c := range opt.Controls {
 		m.ui.briefs = append(m.ui.briefs, c.Brief)
 	}
 	m.link = link{name: opt.Name, replay: opt.Replay != nil, try: 1}
-	m.again, m.skip, m.call = func() {}, func(time.Duration) {}, func(call) tea.Cmd { return nil }
-	m.reel.all = m.link.replay
+	m.reconnect, m.skip, m.call = func() {}, func(time.Duration) {}, func(call) tea.Cmd { return nil }
+	m.archive.all = m.link.replay
 	m.now = m.clockOf()
 	m.ui.page = viewPages[opt.View]
 	m.setFilter(opt.Filter)
@@ -60,16 +60,16 @@ func tick() tea.Cmd { return tea.Tick(time.Second, func(time.Time) tea.Msg { ret
 
 // Init starts the clock.
 func (m *model) Init() tea.Cmd {
-	if m.look.asks {
-		return tea.Batch(tick(), m.askGround)
+	if m.renderer.query {
+		return tea.Batch(tick(), m.queryBackground)
 	}
 	return tick()
 }
 
-// View draws what is held.
+// View renders the current state.
 func (m *model) View() string { return m.draw(&m.scene) }
 
-// Update takes what came: data, a key, the time.
+// Update handles new data, input and clock ticks.
 func (m *model) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 	if !m.link.replay {
 		m.now = m.clockOf()
@@ -83,16 +83,16 @@ func (m *model) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 			m.ui.note = ""
 		}
 		return m, tea.Batch(tick(), m.refreshWhy())
-	case pictureMsg:
-		m.take(msg.s)
+	case snapshotMsg:
+		m.addSnapshot(msg.s)
 	case eventsMsg:
-		m.hear(msg.events)
+		m.addEvents(msg.events)
 	case tokensMsg:
 		if m.latestTokens = msg; m.ui.paused.IsZero() {
 			m.tokens = msg
 		}
 	case whyMsg:
-		m.takeWhy(msg)
+		m.setWhy(msg)
 		cmd := m.refreshWhy()
 		return m, cmd
 	case planMsg:
@@ -108,7 +108,7 @@ func (m *model) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 	case doneMsg:
 		m.done(msg)
 	case tea.KeyMsg:
-		if m.answered(msg) {
+		if m.handleBackgroundReply(msg) {
 			return m, nil
 		}
 		cmd := m.press(msg)
@@ -121,36 +121,36 @@ func (m *model) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 	return m, nil
 }
 
-// take holds a picture: on the screen, or behind a paused one.
-func (m *model) take(s *adminpb.Snapshot) {
-	m.whole.add(s)
+// addSnapshot stores a snapshot, and displays it unless the screen is paused.
+func (m *model) addSnapshot(s *adminpb.Snapshot) {
+	m.fullHistory.add(s)
 	s.History = nil
-	m.reel.add(s)
+	m.archive.add(s)
 	if m.link.replay {
 		m.now = time.UnixMilli(s.GetTimeMs()).In(m.now.Location())
 	}
 	m.link.at, m.link.down = m.now, ""
-	p := newPicture(s)
+	p := newSnapshot(s)
 	m.cancelIfReplaced(s.GetSelf().GetId())
 	if !m.ui.paused.IsZero() {
 		m.latest = p
 		m.ui.waiting++
 		return
 	}
-	if m.pic != nil {
-		p.previousStats, p.sincePrevious = m.pic.GetSelf().GetServiceStats(), millis(s.GetTimeMs()-m.pic.GetTimeMs())
+	if m.snap != nil {
+		p.previousStats, p.sincePrevious = m.snap.GetSelf().GetServiceStats(), millis(s.GetTimeMs()-m.snap.GetTimeMs())
 	}
-	m.pic = p
+	m.snap = p
 	m.keepCursorInTable()
 }
 
 // keepCursorInTable selects the first row if the selected peer is not in the table. The peer page
 // stays with its peer.
 func (m *model) keepCursorInTable() {
-	if m.pic == nil || m.ui.page == peerPage && m.ui.cursor != "" {
+	if m.snap == nil || m.ui.page == peerPage && m.ui.cursor != "" {
 		return
 	}
-	if p := m.pic.byID[m.ui.cursor]; p != nil && m.ui.filter.matches(p) {
+	if p := m.snap.byID[m.ui.cursor]; p != nil && m.ui.filter.matches(p) {
 		return
 	}
 	if rows := m.rows(); len(rows) > 0 {
@@ -158,23 +158,23 @@ func (m *model) keepCursorInTable() {
 	}
 }
 
-func (m *model) hear(events []*adminpb.Event) {
-	m.behind = latest(append(m.behind, events...))
+func (m *model) addEvents(events []*adminpb.Event) {
+	m.allEvents = latest(append(m.allEvents, events...))
 	if m.ui.paused.IsZero() {
-		m.events = m.behind
+		m.events = m.allEvents
 	}
 }
 
-// pause stops the screen, or lets it go on with what came while it stood still.
+// pause freezes the screen, or resumes it with the data that arrived in the meantime.
 func (m *model) pause() {
 	if m.ui.paused.IsZero() {
-		m.ui.paused, m.ui.waiting, m.latest = m.now, 0, m.pic
-		m.events = m.behind[:len(m.behind):len(m.behind)]
+		m.ui.paused, m.ui.waiting, m.latest = m.now, 0, m.snap
+		m.events = m.allEvents[:len(m.allEvents):len(m.allEvents)]
 		return
 	}
 	m.ui.paused, m.ui.ago = time.Time{}, 0
-	m.pic, m.latest, m.past = m.latest, nil, m.whole
-	m.events, m.tokens = m.behind, m.latestTokens
+	m.snap, m.latest, m.past = m.latest, nil, m.fullHistory
+	m.events, m.tokens = m.allEvents, m.latestTokens
 }
 
 const (
@@ -202,11 +202,12 @@ func (m *model) hold() {
 	m.ui.until = m.now.Add(holdTime)
 }
 
-// move selects another row. The selection is an ID: it stays with its peer wherever that goes.
+// move moves the selection by a number of rows. The selection is an ID, so it follows its peer when
+// the rows are reordered.
 func (m *model) move(by int) {
 	switch m.ui.page {
 	case eventsPage:
-		m.ui.eventTop = max(0, min(m.ui.eventTop+by, len(m.chosen(""))-1))
+		m.ui.eventTop = max(0, min(m.ui.eventTop+by, len(m.visibleEvents(""))-1))
 	case servicesPage:
 		m.ui.service = moveRow(m.serviceRows(), m.ui.service, by)
 	case tokensPage:
@@ -222,14 +223,14 @@ func (m *model) movePeer(by int) {
 	if len(rows) == 0 {
 		return
 	}
-	at := place(rows, m.ui.cursor) + by
+	at := peerIndex(rows, m.ui.cursor) + by
 	m.ui.cursor = rows[min(max(at, 0), len(rows)-1)].GetId()
 	m.follow()
 }
 
-// follow scrolls to where the cursor is.
+// follow scrolls the table to the cursor.
 func (m *model) follow() {
 	m.keepCursorInTable()
 	rows := m.rows()
-	m.ui.top = scroll(m.ui.top, place(rows, m.ui.cursor), tableHeight(&m.scene), len(rows))
+	m.ui.top = scroll(m.ui.top, peerIndex(rows, m.ui.cursor), tableHeight(&m.scene), len(rows))
 }

@@ -4,10 +4,10 @@ import (
 	"fmt"
 )
 
-// The least screen that is drawn; a smaller one shows only a summary.
+// The minimum size of the full dashboard. A smaller screen shows only a summary.
 const minWidth, minHeight = 60, 16
 
-// View draws a scene. It is never wider nor higher than the scene says, and its lines do not wrap.
+// view renders a scene. The result never exceeds the scene's size, and its lines do not wrap.
 func view(s *scene) string {
 	if s.w <= 0 || s.h <= 0 {
 		return ""
@@ -16,12 +16,12 @@ func view(s *scene) string {
 	a := c.area()
 	if s.w < minWidth || s.h < minHeight {
 		drawSmall(a, s)
-		return c.text(s.look)
+		return c.text(s.renderer)
 	}
 	drawTitle(a.at(0, 0, a.w, 1), s)
 	top := 1 + s.bannerHeight()
 	drawBanner(a.at(0, 1, a.w, 1), s)
-	verdict(a.at(0, top, a.w, 1), s)
+	drawSummary(a.at(0, top, a.w, 1), s)
 	body := s.body()
 	body.c = c
 	drawBody(body, s)
@@ -37,10 +37,10 @@ func view(s *scene) string {
 	case s.ui.choosing:
 		drawChooser(body, s)
 	}
-	return c.text(s.look)
+	return c.text(s.renderer)
 }
 
-// body is where the screen lies between the verdict and the keys.
+// body returns the area between the summary line and the footer.
 func (s *scene) body() area {
 	top := 2 + s.bannerHeight()
 	return area{y: top, w: s.w, h: max(0, s.h-top-1)}
@@ -49,10 +49,10 @@ func (s *scene) body() area {
 func drawBody(a area, s *scene) {
 	framed := s.framed()
 	switch {
-	case s.pic == nil:
+	case s.snap == nil:
 		drawWaiting(a, s)
-	case s.ui.page == peerPage && s.pic.byID[s.ui.cursor] != nil:
-		drawPeer(a, s, s.pic.byID[s.ui.cursor], framed)
+	case s.ui.page == peerPage && s.snap.byID[s.ui.cursor] != nil:
+		drawPeer(a, s, s.snap.byID[s.ui.cursor], framed)
 	case s.ui.page == peerPage:
 		in := panel(a, framed, "Peer "+short(s.ui.cursor), nil)
 		in.put(0, 0, warn, "the node no longer tracks this peer")
@@ -71,26 +71,27 @@ func drawBody(a area, s *scene) {
 	}
 }
 
-// framed says whether panels have borders all round, for which a small screen has no room.
+// framed reports whether the screen is large enough for panels to have full borders.
 func (s *scene) framed() bool { return s.w >= 100 && s.h >= 30 }
 
-// A placed panel has its part of the screen.
-type placed struct {
+// A placedPanel is a panel with its area.
+type placedPanel struct {
 	kind panelKind
 	area area
 }
 
-// overview parts the screen among the panels: the map and the peers first. What is left over goes to data, certificates and events.
-func overview(s *scene, a area) []placed {
+// overview divides the screen among the panels. The map and the peers have priority, and the rest
+// goes to data, certificates and events.
+func overview(s *scene, a area) []placedPanel {
 	border := tableBorder(s.framed())
-	lanes := max(1, len(s.pic.lanes))
+	lanes := max(1, len(s.snap.lanes))
 	mapHeight := min(lanes, max(2, a.h/3)) + 1 + border
-	out := []placed{{mapPanel, a.at(0, 0, a.w, mapHeight)}}
+	out := []placedPanel{{mapPanel, a.at(0, 0, a.w, mapHeight)}}
 	rest := a.at(0, mapHeight, a.w, a.h-mapHeight)
-	list := func(a area, peers int) []placed {
-		return append(out, placed{peersPanel, a.at(0, 0, a.w, peers)}, placed{eventsPanel, a.at(0, peers, a.w, a.h)})
+	list := func(a area, peers int) []placedPanel {
+		return append(out, placedPanel{peersPanel, a.at(0, 0, a.w, peers)}, placedPanel{eventsPanel, a.at(0, peers, a.w, a.h)})
 	}
-	peers := len(s.pic.GetPeers()) + border + tableHead
+	peers := len(s.snap.GetPeers()) + border + tableHead
 	const panels, events = 5, 4
 	switch {
 	case !s.framed() && rest.h-peers < 3:
@@ -100,15 +101,15 @@ func overview(s *scene, a area) []placed {
 	case a.w >= 150:
 		side := a.w * 2 / 5
 		right := rest.at(rest.w-side, 0, side, rest.h)
-		return append(list(rest.at(0, 0, rest.w-side, rest.h), min(peers, rest.h-8)), placed{dataPanel, right.at(0, 0, side, panels)},
-			placed{certsPanel, right.at(0, panels, side, panels)}, placed{peerPanel, right.at(1, 2*panels, side-2, rest.h)})
+		return append(list(rest.at(0, 0, rest.w-side, rest.h), min(peers, rest.h-8)), placedPanel{dataPanel, right.at(0, 0, side, panels)},
+			placedPanel{certsPanel, right.at(0, panels, side, panels)}, placedPanel{peerPanel, right.at(1, 2*panels, side-2, rest.h)})
 	case rest.h-peers < panels+events && rest.h < 24:
 		return list(rest, min(peers, rest.h-events))
 	}
 	peers = min(peers, rest.h-panels-events)
 	below, half := rest.at(0, peers, rest.w, panels), rest.w/2
-	return append(list(rest, peers)[:2], placed{dataPanel, below.at(0, 0, half, panels)}, placed{certsPanel, below.at(half, 0, rest.w, panels)},
-		placed{eventsPanel, rest.at(0, peers+panels, rest.w, rest.h)})
+	return append(list(rest, peers)[:2], placedPanel{dataPanel, below.at(0, 0, half, panels)}, placedPanel{certsPanel, below.at(half, 0, rest.w, panels)},
+		placedPanel{eventsPanel, rest.at(0, peers+panels, rest.w, rest.h)})
 }
 
 func drawPanel(a area, s *scene, kind panelKind, framed bool) {
@@ -124,16 +125,16 @@ func drawPanel(a area, s *scene, kind panelKind, framed bool) {
 	case eventsPanel:
 		drawEvents(a, s, framed, "Recent events", "")
 	case peerPanel:
-		if p := s.pic.byID[s.ui.cursor]; p != nil {
+		if p := s.snap.byID[s.ui.cursor]; p != nil {
 			drawPeer(a, s, p, framed)
 		}
 	case noPanel, panelKinds:
 	}
 }
 
-// tableHeight is how many rows of peers the scene shows.
+// tableHeight returns the number of visible rows in the peer table.
 func tableHeight(s *scene) int {
-	if s.pic == nil {
+	if s.snap == nil {
 		return 0
 	}
 	a := s.body()
@@ -148,7 +149,7 @@ func tableHeight(s *scene) int {
 	return 0
 }
 
-// drawWaiting is the body before there is anything to show.
+// drawWaiting draws the body until the first snapshot arrives.
 func drawWaiting(a area, s *scene) {
 	a.put(2, 1, plain, "waiting for the node in "+fit(s.link.name, a.w-30))
 	if s.link.down != "" {
@@ -157,11 +158,11 @@ func drawWaiting(a area, s *scene) {
 	a.put(2, 4, dim, "Retrying automatically. Press r to retry now, q to quit.")
 }
 
-// drawSmall is for screens that are too small for more: it shows only the summary.
+// drawSmall draws only the summary, for screens below the minimum size.
 func drawSmall(a area, s *scene) {
 	title := s.link.name
-	if s.pic != nil {
-		title = orDash(s.pic.GetSelf().GetNetworkName()) + "/" + s.pic.GetSelf().GetName()
+	if s.snap != nil {
+		title = orDash(s.snap.GetSelf().GetNetworkName()) + "/" + s.snap.GetSelf().GetName()
 	}
 	title = fmt.Sprintf("g2g top %s (size %dx%d, min %dx%d)", title, s.w, s.h, minWidth, minHeight)
 	if s.stale() {
@@ -169,15 +170,15 @@ func drawSmall(a area, s *scene) {
 	}
 	a.put(0, 0, plain, fit(title, a.w))
 	switch {
-	case s.pic == nil:
+	case s.snap == nil:
 		a.put(0, 1, plain, fit(orDash(s.link.down), a.w))
-	case s.outside() != "":
-		a.put(0, 1, plain, fit(s.outside(), a.w))
+	case s.nonMemberReason() != "":
+		a.put(0, 1, plain, fit(s.nonMemberReason(), a.w))
 	default:
-		answer(a.at(0, 1, a.w, 1), stateVerdict(s), serviceVerdict(s), tokenVerdict(s))
-		answer(a.at(0, 2, a.w, 1), farVerdict(s), orderVerdict(s))
-		answer(a.at(0, 3, a.w, 1), stalestVerdict(s), thresholdVerdict(s))
-		answer(a.at(0, 4, a.w, 1), dataVerdict(s), endVerdict(s))
+		drawPhrases(a.at(0, 1, a.w, 1), stateVerdict(s), serviceVerdict(s), tokenVerdict(s))
+		drawPhrases(a.at(0, 2, a.w, 1), farVerdict(s), orderVerdict(s))
+		drawPhrases(a.at(0, 3, a.w, 1), stalestVerdict(s), thresholdVerdict(s))
+		drawPhrases(a.at(0, 4, a.w, 1), dataVerdict(s), expiryVerdict(s))
 	}
 	drawBanner(a.at(0, 5, a.w, 1), s)
 	footer := "press q to quit"

@@ -11,11 +11,11 @@ const (
 	certsPanel
 	eventsPanel
 	panelKinds
-	peerPanel // beside the list, where there is room; it has a page of its own
+	peerPanel // beside the table on a wide screen; it also has its own page
 )
 
-// panel draws the border of a panel with its title, and gives what is inside. Where the screen is small the border is one
-// rule above.
+// panel draws a panel's border and title, and returns its inside. Unless framed, the border is a
+// single line at the top.
 func panel(a area, framed bool, title string, right []word) area {
 	if a.w < 4 || a.h < 1 {
 		return area{c: a.c}
@@ -24,7 +24,7 @@ func panel(a area, framed bool, title string, right []word) area {
 		return frame(a, title, right)
 	}
 	a.fill(0, 0, a.w, faint, '─')
-	edge(a, 2, a.w-2, title, right)
+	drawPanelTitle(a, 2, a.w-2, title, right)
 	return a.at(1, 1, a.w-1, a.h-1)
 }
 
@@ -39,12 +39,12 @@ func frame(a area, title string, right []word) area {
 	a.put(a.w-1, 0, faint, "╮")
 	a.put(0, a.h-1, faint, "╰")
 	a.put(a.w-1, a.h-1, faint, "╯")
-	edge(a, 2, a.w-2, title, right)
+	drawPanelTitle(a, 2, a.w-2, title, right)
 	return a.at(2, 1, a.w-4, a.h-2)
 }
 
-// edge writes a title into the upper border, and what belongs to it at the right end where there is room for all of it.
-func edge(a area, from, to int, title string, right []word) {
+// drawPanelTitle writes a title into the top border, and the words in right at its end if they fit.
+func drawPanelTitle(a area, from, to int, title string, right []word) {
 	x := a.put(from, 0, bold, fit(" "+title+" ", to-from))
 	n := wordsWidth(right)
 	if n == 0 || to-n-2 < x+1 {

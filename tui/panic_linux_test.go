@@ -20,7 +20,7 @@ import (
 func TestPanicOnATerminal(t *testing.T) {
 	term := ptytest.Open(t, 80, 24)
 	before := term.Mode()
-	m := newModel(Options{Replay: opened(t, "well"), In: term.Inner, Out: term.Inner}, &look{})
+	m := newModel(Options{Replay: opened(t, "well"), In: term.Inner, Out: term.Inner}, &renderer{})
 	var fails atomic.Bool
 	m.draw = func(s *scene) string {
 		if fails.Load() {

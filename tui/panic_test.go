@@ -15,7 +15,7 @@ func TestPanicRestoresTheTerminal(t *testing.T) {
 	var out bytes.Buffer
 	silent, typed := io.Pipe()
 	defer typed.Close()
-	m := newModel(Options{Replay: opened(t, "well"), In: silent, Out: &out}, &look{})
+	m := newModel(Options{Replay: opened(t, "well"), In: silent, Out: &out}, &renderer{})
 	m.draw = func(*scene) string { panic("a view failed") }
 	err := m.run(t.Context())
 	if !errors.Is(err, tea.ErrProgramPanic) || !strings.HasPrefix(err.Error(), "internal dashboard error: ") {

@@ -8,10 +8,10 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// spans are how much of the past the charts of a peer show, in samples.
-var spans = []int{minute, 3 * minute, kept}
+// spans lists the zoom levels of a peer's charts, in samples.
+var spans = []int{minute, 3 * minute, historySize}
 
-// drawPeer is the page of one peer.
+// drawPeer draws the page of one peer.
 func drawPeer(a area, s *scene, p *adminpb.Peer, framed bool) {
 	m := markOf(p)
 	title := "Peer " + name(p)
@@ -40,7 +40,7 @@ func drawPeer(a area, s *scene, p *adminpb.Peer, framed bool) {
 	}
 }
 
-// drawPeerStacked is for small screens: one above the other, as far as there is room.
+// drawPeerStacked draws the panels in one column, as many as fit, for small screens.
 func drawPeerStacked(a area, s *scene, p *adminpb.Peer, title string, right []word) {
 	const staleness = 2
 	fields, why := peerFields(s, p, a.w-1), s.whyLines(p.GetId(), a.w-1)
@@ -67,8 +67,8 @@ func drawPeerStacked(a area, s *scene, p *adminpb.Peer, title string, right []wo
 	}
 }
 
-// stalenessPanel draws the border of the staleness panel. It shortens the title if the full title
-// would leave no room for the statistics.
+// stalenessPanel draws the border of the staleness panel. It shortens the title if the statistics
+// would not fit otherwise.
 func stalenessPanel(a area, framed bool, stats []word) area {
 	const padding = 9 // border and spaces around the title and the statistics
 	title := "Signature staleness"
@@ -83,23 +83,24 @@ func spanWords(s *scene) []word {
 }
 
 func ageWords(s *scene, p *adminpb.Peer) []word {
-	self := s.pic.GetSelf()
-	text := fmt.Sprintf("n %d  mean %s  sd %s", self.GetLimitN(), span(number(self.GetMeanMs())), span(number(self.GetSdMs())))
+	self := s.snap.GetSelf()
+	text := fmt.Sprintf("n %d  mean %s  sd %s", self.GetLimitN(), span(floatMillis(self.GetMeanMs())), span(floatMillis(self.GetSdMs())))
 	if p.GetOwnMs() > 0 {
 		text = "interval " + span(millis(p.GetOwnMs())) + "  " + text
 	}
 	return []word{{dim, text}}
 }
 
-// number is milliseconds with a fraction as a duration.
-func number(ms float64) time.Duration {
+// floatMillis converts fractional milliseconds to a duration.
+func floatMillis(ms float64) time.Duration {
 	if math.IsNaN(ms) {
 		return 0
 	}
 	return time.Duration(min(max(ms, -1e12), 1e12) * float64(time.Millisecond))
 }
 
-// drawAge is the age against its limit now, and over time as far as there is room: each tooth is one update.
+// drawAge draws the current heartbeat age against its threshold and, if there is space, a sawtooth
+// plot of the age with one tooth per heartbeat.
 func drawAge(a area, s *scene, p *adminpb.Peer) {
 	if a.h == 0 {
 		return
@@ -110,7 +111,7 @@ func drawAge(a area, s *scene, p *adminpb.Peer) {
 		a.put(x, 0, dim, "no threshold yet")
 	} else {
 		text := " threshold"
-		switch direct := directLimit(p, s.pic.GetSelf().GetLimitMs()); {
+		switch direct := directLimit(p, s.snap.GetSelf().GetLimitMs()); {
 		case p.GetState() == "dead", gone(p):
 			text = ""
 		case direct == limit:
@@ -126,11 +127,11 @@ func drawAge(a area, s *scene, p *adminpb.Peer) {
 	}
 	if a.h >= 4 {
 		plot(a.at(0, 1, a.w, a.h-1), s.past.window(p.GetId(), ages, s.slot(), spans[s.ui.back]), float64(limit),
-			func(ms float64) string { return span(number(ms)) })
+			func(ms float64) string { return span(floatMillis(ms)) })
 	}
 }
 
-// drawChart is one metric of a peer over time.
+// drawChart plots one metric of a peer over time.
 func drawChart(a area, s *scene, p *adminpb.Peer, m metric) {
 	w := s.past.window(p.GetId(), m, s.slot(), spans[s.ui.back])
 	label, now := latency, latencyOf(p)

@@ -78,7 +78,7 @@ func offerList(p *adminpb.Peer) string {
 func positionOf(s *scene, p *adminpb.Peer) string {
 	position, group := "not queried", "no latency group"
 	if p.GetPosition() > 0 {
-		position = fmt.Sprintf("position %d of %d", p.GetPosition(), len(s.pic.GetSelf().GetOrder()))
+		position = fmt.Sprintf("position %d of %d", p.GetPosition(), len(s.snap.GetSelf().GetOrder()))
 	}
 	if p.GetGroup() != "" {
 		group = "group " + p.GetGroup()
@@ -88,7 +88,7 @@ func positionOf(s *scene, p *adminpb.Peer) string {
 
 // certificateWords shows the used part of a certificate's lifetime as a bar.
 func certificateWords(s *scene, l *adminpb.Leaf, w int) (words []word) {
-	end := endOf("", l, s.pic.GetTimeMs())
+	end := expiryOf("", l, s.snap.GetTimeMs())
 	if !end.ok {
 		return []word{{dim, fmt.Sprintf("epoch %d, expiry not known yet", l.GetEpoch())}}
 	}
@@ -100,7 +100,7 @@ func certificateWords(s *scene, l *adminpb.Leaf, w int) (words []word) {
 	if end.left > 0 {
 		remaining += " left"
 	}
-	until := s.clock(seconds64(l.GetNotAfter()), "01-02 15:04")
+	until := s.clock(secondsToMillis(l.GetNotAfter()), "01-02 15:04")
 	return append(words, word{end.s | bold, remaining}, word{dim, fmt.Sprintf("  until %s, epoch %d", until, l.GetEpoch())})
 }
 
@@ -112,26 +112,26 @@ func chainOf(s *scene, p *adminpb.Peer) string {
 	}
 	names := []string{name(p)}
 	for _, link := range chain[:len(chain)-1] {
-		names = append(names, s.pic.named(link.GetNominator()))
+		names = append(names, s.snap.named(link.GetNominator()))
 	}
 	return strings.Join(append(names, "founder key"), " ← ")
 }
 
-// admittedMs is when it became a member.
+// admittedMs returns when a peer became a member, in Unix milliseconds.
 func admittedMs(p *adminpb.Peer) int64 {
 	if len(p.GetChain()) == 0 {
 		return 0
 	}
-	return seconds64(p.GetChain()[0].GetIssuedAt())
+	return secondsToMillis(p.GetChain()[0].GetIssuedAt())
 }
 
-// seconds64 is Unix seconds as Unix milliseconds, as far as there are such.
-func seconds64(s int64) int64 { return min(max(s, 0), maxMillis/1000) * 1000 }
+// secondsToMillis converts Unix seconds to Unix milliseconds, clamped to the valid range.
+func secondsToMillis(s int64) int64 { return min(max(s, 0), maxMillis/1000) * 1000 }
 
-// ago is how long before the picture something was.
+// ago formats the time from ms to the snapshot.
 func (s *scene) ago(ms int64) string {
 	if ms == 0 {
 		return "never"
 	}
-	return seconds(millis(s.pic.GetTimeMs()-ms)) + " ago"
+	return seconds(millis(s.snap.GetTimeMs()-ms)) + " ago"
 }

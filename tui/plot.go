@@ -10,8 +10,8 @@ import (
 // dots are the bits of a braille cell, by row and column.
 var dots = [4][2]rune{{0x01, 0x08}, {0x02, 0x10}, {0x04, 0x20}, {0x40, 0x80}}
 
-// plot draws samples as dots, two to a cell across and four down, with the values at the left and the time below. A limit
-// above 0 is a line across. What is missing is not drawn.
+// plot draws samples as braille dots, 2 by 4 per cell, with values on the left axis and time on the
+// bottom one. A positive limit is drawn as a horizontal line. Missing samples are skipped.
 func plot(a area, w []float32, limit float64, label func(float64) string) {
 	const left = 8
 	cols, rows := a.w-left-1, a.h-1
@@ -67,11 +67,11 @@ func plot(a area, w []float32, limit float64, label func(float64) string) {
 	a.right(left+cols, rows, dim, " now")
 }
 
-// scale gives the values some air, and begins at 0 where there is a limit to compare with.
+// scale returns the range of the vertical axis, with padding. It starts at 0 if there is a limit.
 func scale(lo, hi, limit float64) (float64, float64) {
 	if limit > 0 {
 		return 0, max(hi, limit*1.1)
 	}
-	air := max((hi-lo)/10, math.Abs(hi)/50, 1e-6)
-	return max(lo-air, min(lo, 0)), hi + air
+	padding := max((hi-lo)/10, math.Abs(hi)/50, 1e-6)
+	return max(lo-padding, min(lo, 0)), hi + padding
 }

@@ -7,7 +7,7 @@ import (
 	tea "github.com/charmbracelet/bubbletea"
 )
 
-// press does what a key is bound to.
+// press handles a key.
 func (m *model) press(k tea.KeyMsg) tea.Cmd {
 	keys := m.ui.keys
 	switch {
@@ -27,10 +27,10 @@ func (m *model) press(k tea.KeyMsg) tea.Cmd {
 		return nil
 	}
 	m.ui.help, m.ui.note = 0, ""
-	if m.pressMove(k) || m.pressLook(k) {
+	if m.pressMove(k) || m.pressView(k) {
 		return nil
 	}
-	return m.pressDo(k)
+	return m.pressAction(k)
 }
 
 // back goes one step back. It never quits.
@@ -75,11 +75,11 @@ func (m *model) pressMove(k tea.KeyMsg) bool {
 	return false
 }
 
-func (m *model) pressLook(k tea.KeyMsg) bool {
+func (m *model) pressView(k tea.KeyMsg) bool {
 	keys, ui := m.ui.keys, &m.ui
 	switch {
 	case key.Matches(k, keys.Open):
-		if ui.page == overviewPage && m.pic != nil && m.pic.byID[ui.cursor] != nil {
+		if ui.page == overviewPage && m.snap != nil && m.snap.byID[ui.cursor] != nil {
 			ui.page = peerPage
 		}
 	case key.Matches(k, keys.Overview):
@@ -99,7 +99,7 @@ func (m *model) pressLook(k tea.KeyMsg) bool {
 	case key.Matches(k, keys.Later):
 		m.forward()
 	case key.Matches(k, keys.Now):
-		m.again()
+		m.reconnect()
 	case key.Matches(k, keys.Filter):
 		m.askFilter()
 	case key.Matches(k, keys.Sort):
@@ -128,7 +128,7 @@ func (m *model) pressLook(k tea.KeyMsg) bool {
 	return true
 }
 
-// nextKind goes through the kinds of events that there are, and then shows all again.
+// nextKind advances the event filter to the next kind, or to all kinds after the last.
 func (m *model) nextKind() {
 	all := append(kinds(m.events), "")
 	for i, kind := range all {
@@ -162,7 +162,8 @@ func (m *model) setFilter(text string) {
 	m.follow()
 }
 
-// choose is a key while the columns are chosen; others than these close nothing and do their own work.
+// choose handles a key while the column chooser is open. It returns false for other keys, which
+// keep their usual function and leave the chooser open.
 func (m *model) choose(k tea.KeyMsg) bool {
 	switch {
 	case key.Matches(k, m.ui.keys.Up):
@@ -181,7 +182,7 @@ func (m *model) choose(k tea.KeyMsg) bool {
 	return true
 }
 
-// click selects the row under the mouse, and the wheel moves the selection.
+// click handles the mouse: a click selects a row, and the wheel moves the selection.
 func (m *model) click(e tea.MouseMsg) {
 	switch e.Button {
 	case tea.MouseButtonWheelUp:
@@ -197,10 +198,10 @@ func (m *model) click(e tea.MouseMsg) {
 }
 
 func (m *model) clickRow(x, y int) {
-	if m.pic == nil || m.ui.page != overviewPage || m.w < minWidth || m.h < minHeight {
+	if m.snap == nil || m.ui.page != overviewPage || m.w < minWidth || m.h < minHeight {
 		return
 	}
-	panels := []placed{{m.ui.zoom, m.body()}}
+	panels := []placedPanel{{m.ui.zoom, m.body()}}
 	if m.ui.zoom == noPanel {
 		panels = overview(&m.scene, m.body())
 	}
@@ -220,7 +221,7 @@ func (m *model) clickRow(x, y int) {
 	}
 }
 
-// clickHeader sorts by the column under the mouse, and turns the sorting round where it is that already.
+// clickHeader sorts by the column under the mouse, or reverses the order if it already does.
 func (m *model) clickHeader(x int, a area) {
 	if m.framed() {
 		a = a.at(1, 0, a.w-3, a.h)

@@ -4,12 +4,12 @@ import (
 	tea "github.com/charmbracelet/bubbletea"
 )
 
-// A prompt asks for a word in the last line of the screen.
+// A prompt reads input on the last line of the screen.
 type prompt struct {
 	label   string
-	command string // the g2g command that it comes to; empty for none
+	command string // the equivalent g2g command, if any
 	text    []rune
-	asks    bool // for one key: only y is yes
+	yesNo   bool // reads one key; only y means yes
 	change  func(m *model, text string)
 	cancel  func(m *model)
 	done    func(m *model, text string) tea.Cmd
@@ -21,12 +21,12 @@ func newPrompt(label, text string) *prompt {
 
 func (p *prompt) draw(a area) {
 	const choices = " = yes, other keys = no"
-	room := a.w - 2 - min(width(string(p.text)), a.w/2)
-	if p.asks {
-		room = a.w - 3 - width(choices)
+	avail := a.w - 2 - min(width(string(p.text)), a.w/2)
+	if p.yesNo {
+		avail = a.w - 3 - width(choices)
 	}
-	x := a.put(1, 0, bold, fit(p.label, room))
-	if p.asks {
+	x := a.put(1, 0, bold, fit(p.label, avail))
+	if p.yesNo {
 		x = a.put(x+1, 0, bold|warn, "y")
 		x = a.put(x, 0, plain, choices)
 	} else {
@@ -42,12 +42,12 @@ func (p *prompt) draw(a area) {
 	}
 }
 
-// press takes a key. Escape leaves everything as it is; Enter ends a text and is never a yes.
+// press handles a key. Escape cancels. Enter submits text, and never answers yes.
 func (p *prompt) press(m *model, k tea.KeyMsg) tea.Cmd {
 	if k.String() == "ctrl+c" {
 		return tea.Quit
 	}
-	if p.asks {
+	if p.yesNo {
 		m.ui.prompt = nil
 		if k.String() == "y" {
 			return p.done(m, "y")
@@ -89,5 +89,5 @@ func (p *prompt) dismiss(m *model) {
 	}
 }
 
-// maxText bounds what is typed, in characters.
+// maxText limits the input, in characters.
 const maxText = 2048

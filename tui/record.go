@@ -17,11 +17,11 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// maxRecord bounds a line of a recording, in bytes: more than a message of the admin API comes to as JSON.
+// maxRecord limits a line of a recording, in bytes. Any admin API message fits as JSON.
 const maxRecord = 64 << 20
 
-// tailPictures are the last pictures of a recording that its last screen is drawn from: a minute and more.
-const tailPictures = 100
+// tailSnapshots is how many snapshots, a minute or more, a recording's last screen is drawn from.
+const tailSnapshots = 100
 
 // A record is one line of a recording: a snapshot, an event or the list of tokens.
 type record struct {
@@ -38,7 +38,7 @@ type Recording struct {
 	open func() (io.ReadCloser, error)
 	name string
 	last int // number of the last whole line
-	tail int // of the line where the last pictures begin
+	tail int // number of the line where the last tailSnapshots begin
 }
 
 // ReadRecording scans a recording and prepares it for replay. If it finds a malformed line, it
@@ -46,14 +46,14 @@ type Recording struct {
 // disk or a killed recorder can truncate it.
 func ReadRecording(name string, open func() (io.ReadCloser, error)) (*Recording, error) {
 	rec := &Recording{name: name, open: open}
-	var pictures []int
+	var snapshots []int
 	var bad error
 	err := rec.lines(func(n int, line []byte) error {
 		if bad != nil {
 			return bad
 		}
 		is := bytes.HasPrefix(line, []byte(`{"snapshot":{`))
-		if event := bytes.HasPrefix(line, []byte(`{"event":{`)); len(pictures) == 0 || !is && !event || !bytes.HasSuffix(line, []byte("}}")) {
+		if event := bytes.HasPrefix(line, []byte(`{"event":{`)); len(snapshots) == 0 || !is && !event || !bytes.HasSuffix(line, []byte("}}")) {
 			one, err := readRecord(line)
 			if err != nil {
 				bad = fmt.Errorf("%s: line %d: %w", name, n, err)
@@ -62,24 +62,24 @@ func ReadRecording(name string, open func() (io.ReadCloser, error)) (*Recording,
 			_, is = one.(*adminpb.Snapshot)
 		}
 		if rec.last = n; is {
-			pictures = append(pictures[max(0, len(pictures)+1-tailPictures):], n)
+			snapshots = append(snapshots[max(0, len(snapshots)+1-tailSnapshots):], n)
 		}
 		return nil
 	})
 	switch {
 	case err != nil:
 		return nil, err
-	case len(pictures) == 0 && bad != nil:
+	case len(snapshots) == 0 && bad != nil:
 		return nil, bad
-	case len(pictures) == 0:
+	case len(snapshots) == 0:
 		return nil, fmt.Errorf("%s: not a g2g top recording: no snapshots found", name)
 	}
-	rec.Cut, rec.tail = bad != nil, pictures[0]
+	rec.Cut, rec.tail = bad != nil, snapshots[0]
 	return rec, nil
 }
 
-// lines gives each line that is not empty, with its number from 1.
-func (r *Recording) lines(take func(n int, line []byte) error) error {
+// lines calls yield with each nonempty line and its number, starting at 1.
+func (r *Recording) lines(yield func(n int, line []byte) error) error {
 	file, err := r.open()
 	if err != nil {
 		return err
@@ -91,7 +91,7 @@ func (r *Recording) lines(take func(n int, line []byte) error) error {
 		if len(lines.Bytes()) == 0 {
 			continue
 		}
-		if err := take(n, lines.Bytes()); err != nil {
+		if err := yield(n, lines.Bytes()); err != nil {
 			return err
 		}
 	}
@@ -101,14 +101,14 @@ func (r *Recording) lines(take func(n int, line []byte) error) error {
 	return nil
 }
 
-// errEnough ends the reading of a recording before its end.
-var errEnough = errors.New("enough")
+// errStopReading ends the scan of a recording early.
+var errStopReading = errors.New("enough")
 
-// read gives all events, and the pictures from a line on, until take returns false.
-func (r *Recording) read(from int, take func(one any) bool) error {
+// read calls yield with each record until it returns false. It skips snapshots before line from.
+func (r *Recording) read(from int, yield func(one any) bool) error {
 	err := r.lines(func(n int, line []byte) error {
 		if n > r.last {
-			return errEnough
+			return errStopReading
 		}
 		if n < from && bytes.HasPrefix(line, []byte(`{"snapshot":{`)) {
 			return nil
@@ -117,12 +117,12 @@ func (r *Recording) read(from int, take func(one any) bool) error {
 		if err != nil {
 			return fmt.Errorf("%s: line %d: %w", r.name, n, err)
 		}
-		if !take(one) {
-			return errEnough
+		if !yield(one) {
+			return errStopReading
 		}
 		return nil
 	})
-	if errors.Is(err, errEnough) {
+	if errors.Is(err, errStopReading) {
 		return nil
 	}
 	return err
@@ -171,29 +171,29 @@ func writeRecord(w io.Writer, one any) error {
 	return err
 }
 
-// export writes the picture of a scene with its past and its events, so that it can be shown again.
+// export writes a scene's snapshot, history and events as a recording.
 func export(w io.Writer, s *scene) error {
 	if err := errors.Join(recordTo(w, eventsMsg{s.events}), recordTo(w, tokensMsg{list: s.shownTokens()})); err != nil {
 		return err
 	}
 	return writeRecord(w, &adminpb.Snapshot{
-		TimeMs: s.pic.GetTimeMs(), Self: s.pic.GetSelf(), Peers: s.pic.GetPeers(), History: s.past.upTo(s.slot(), s.pic.GetPeers()),
+		TimeMs: s.snap.GetTimeMs(), Self: s.snap.GetSelf(), Peers: s.snap.GetPeers(), History: s.past.upTo(s.slot(), s.snap.GetPeers()),
 	})
 }
 
-// upTo is the history as a node would send it with a picture.
+// upTo returns the history in the form that a node sends with a snapshot.
 func (h *history) upTo(slot int64, peers []*adminpb.Peer) *adminpb.History {
 	out := &adminpb.History{StepMs: step.Milliseconds()}
 	for _, p := range peers {
 		out.Peers = append(out.Peers, &adminpb.Series{
-			Id: p.GetId(), LatencyMs: trimmed(h.window(p.GetId(), latencies, slot, kept)),
-			AgeMs: trimmed(h.window(p.GetId(), ages, slot, kept)), Distance: trimmed(h.window(p.GetId(), distances, slot, kept)),
+			Id: p.GetId(), LatencyMs: trimmed(h.window(p.GetId(), latencies, slot, historySize)),
+			AgeMs: trimmed(h.window(p.GetId(), ages, slot, historySize)), Distance: trimmed(h.window(p.GetId(), distances, slot, historySize)),
 		})
 	}
 	return out
 }
 
-// trimmed leaves out what is missing at the start.
+// trimmed returns w without its leading missing samples.
 func trimmed(w []float32) []float32 {
 	first := slices.IndexFunc(w, func(v float32) bool { return !math.IsNaN(float64(v)) })
 	if first < 0 {
@@ -202,13 +202,13 @@ func trimmed(w []float32) []float32 {
 	return w[first:]
 }
 
-// longestPause is how long a replay waits between two pictures at most.
+// longestPause limits the wait between two snapshots in a replay.
 const longestPause = 5 * time.Second
 
-// run shows a recording at the pace in which it came, less the time that skip brings.
-func (r *Recording) run(ctx context.Context, skip <-chan time.Duration, tell func(any)) {
+// run replays a recording at its original pace, minus the durations received from skip.
+func (r *Recording) run(ctx context.Context, skip <-chan time.Duration, send func(any)) {
 	ahead := time.Duration(0)
-	r.play(tell, func(pause time.Duration) bool {
+	r.play(send, func(pause time.Duration) bool {
 		for pause > ahead {
 			timer := time.NewTimer(pause - ahead)
 			select {
@@ -226,25 +226,26 @@ func (r *Recording) run(ctx context.Context, skip <-chan time.Duration, tell fun
 	})
 }
 
-// play tells everything in a recording. It calls wait before each picture but the first, and ends when that returns false.
-func (r *Recording) play(tell func(any), wait func(time.Duration) bool) {
+// play sends every record as a message. It calls wait before each snapshot but the first, and stops
+// if that returns false.
+func (r *Recording) play(send func(any), wait func(time.Duration) bool) {
 	before := int64(0)
 	on := true
 	err := r.read(1, func(one any) bool {
 		switch one := one.(type) {
 		case *adminpb.Event:
-			tell(eventsMsg{[]*adminpb.Event{one}})
+			send(eventsMsg{[]*adminpb.Event{one}})
 		case *adminpb.TokensResponse:
-			tell(tokensMsg{list: one})
+			send(tokensMsg{list: one})
 		case *adminpb.Snapshot:
 			if on = before == 0 || wait(min(max(millis(one.GetTimeMs()-before), 0), longestPause)); on {
 				before = one.GetTimeMs()
-				tell(pictureMsg{one})
+				send(snapshotMsg{one})
 			}
 		}
 		return on
 	})
 	if on {
-		tell(endedMsg{err})
+		send(endedMsg{err})
 	}
 }

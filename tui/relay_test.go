@@ -12,19 +12,19 @@ import (
 
 func TestRelayedPeer(t *testing.T) {
 	m := watched(t, "late-and-dead", Size{120, 36})
-	s := proto.Clone(m.pic.Snapshot).(*adminpb.Snapshot)
+	s := proto.Clone(m.snap.Snapshot).(*adminpb.Snapshot)
 	s.TimeMs += 1000
 	for _, p := range s.Peers {
 		p.LatencyMs, p.Via = proto.Float64(0.25), &adminpb.Relay{Name: "vm", Throttled: true}
 	}
 	s.Self.Findings, s.Self.Diagnosed = health.Diagnose(s, health.Local{}), true
-	m.Update(pictureMsg{s})
+	m.Update(snapshotMsg{s})
 	for _, want := range []string{"~0.25ms", "raise relay.rate on vm"} {
 		if !strings.Contains(m.View(), want) {
 			t.Errorf("no %q in\n%s", want, m.View())
 		}
 	}
-	if got := rtt(small(s).GetPeers()[0]); got != "~0.25ms" {
+	if got := rtt(stripPeers(s).GetPeers()[0]); got != "~0.25ms" {
 		t.Errorf("a rewound snapshot shows %q", got)
 	}
 	if got := rtt(&adminpb.Peer{Via: &adminpb.Relay{}}); got != "-" {

@@ -19,47 +19,48 @@ const (
 	byPlace
 	byGroup
 	byDistance
-	byEnd
+	byExpiry
 	byName
 	sortKeys
 )
 
 var sortNames = [sortKeys]string{
 	byTrouble: "worst first", byAge: "age", byLatency: "rtt", byPlace: "order", byGroup: "group", byDistance: "divergence",
-	byEnd: "certificate", byName: "name",
+	byExpiry: "certificate", byName: "name",
 }
 
-// sortedColumns are the columns that the keys sort by, for the mark in the header.
+// sortedColumns maps each sort key to the column that the header highlights.
 var sortedColumns = map[sortKey]columnKind{
 	byTrouble: stateColumn, byAge: ageColumn, byLatency: latencyColumn, byPlace: placeColumn, byGroup: groupColumn,
-	byDistance: distanceColumn, byEnd: endColumn, byName: nameColumn,
+	byDistance: distanceColumn, byExpiry: expiryColumn, byName: nameColumn,
 }
 
-// A row is a peer with what it is sorted by, found once and not at each comparison.
+// A row is a peer with its sort values, which are computed once rather than in each comparison.
 type row struct {
 	peer *adminpb.Peer
-	rank int     // the lower the sooner
-	key  float64 // then the greater the sooner; NaN, which is unknown, comes last
-	text string  // then by this
+	rank int     // compared first, ascending
+	key  float64 // compared second, descending; NaN means unknown and comes last
+	text string  // compared last
 }
 
-// rankers put first what needs attention: the oldest, the farthest, the certificate that ends next.
+// rankers compute the row for each sort key. They put first what needs attention: the stalest peer,
+// the farthest one or the certificate that expires next.
 var rankers = [sortKeys]func(p *adminpb.Peer) row{
 	byTrouble: func(p *adminpb.Peer) row {
 		switch {
-		case worse(p) < 3: // the latest first, as in the verdict
-			return row{rank: worse(p), key: -float64(p.GetAgeMs())}
+		case stateRank(p) < 3: // most recent failure first, as in the summary line
+			return row{rank: stateRank(p), key: -float64(p.GetAgeMs())}
 		case diverged(p):
-			return row{rank: worse(p), key: letterOf(p.GetGroup())}
+			return row{rank: stateRank(p), key: letterOf(p.GetGroup())}
 		}
-		return row{rank: worse(p) + 1, key: letterOf(p.GetGroup())} // not by age: the ages of peers that are well change places every second
+		return row{rank: stateRank(p) + 1, key: letterOf(p.GetGroup())} // not by age, which would reorder healthy peers every second
 	},
 	byAge:      func(p *adminpb.Peer) row { return row{key: float64(p.GetAgeMs())} },
 	byLatency:  func(p *adminpb.Peer) row { return row{key: latencyOf(p)} },
 	byPlace:    func(p *adminpb.Peer) row { return row{key: -orMissing(int64(p.GetPosition()))} },
 	byGroup:    func(p *adminpb.Peer) row { return row{key: letterOf(p.GetGroup())} },
 	byDistance: func(p *adminpb.Peer) row { return row{key: distanceOf(p)} },
-	byEnd:      func(p *adminpb.Peer) row { return row{key: -orMissing(p.GetLeaf().GetNotAfter())} },
+	byExpiry:   func(p *adminpb.Peer) row { return row{key: -orMissing(p.GetLeaf().GetNotAfter())} },
 	byName:     func(*adminpb.Peer) row { return row{} },
 }
 
@@ -70,7 +71,7 @@ func orMissing(n int64) float64 {
 	return float64(n)
 }
 
-// letterOf orders groups by their letters: Z comes before AA.
+// letterOf converts a group's letters to a number, so that Z sorts before AA.
 func letterOf(group string) float64 {
 	n := math.NaN()
 	for i, r := range group {
@@ -82,7 +83,7 @@ func letterOf(group string) float64 {
 	return n
 }
 
-// natural is the order of names in which node-2 comes before node-10.
+// natural compares names so that node-2 sorts before node-10.
 func natural(a, b string) int {
 	digits := func(r rune) bool { return r >= '0' && r <= '9' }
 	headA, headB := strings.TrimRightFunc(a, digits), strings.TrimRightFunc(b, digits)
@@ -92,11 +93,11 @@ func natural(a, b string) int {
 	return strings.Compare(a, b)
 }
 
-// compare is the order of two rows. Turned round, what is not known still comes last.
+// compare orders two rows. Unknown values come last even if backward is set.
 func (r row) compare(other row, backward bool) int {
-	turn := 1
+	sign := 1
 	if backward {
-		turn = -1
+		sign = -1
 	}
 	unknown := func(r row) int {
 		if math.IsNaN(r.key) {
@@ -106,25 +107,24 @@ func (r row) compare(other row, backward bool) int {
 	}
 	switch {
 	case r.rank != other.rank:
-		return turn * cmp.Compare(r.rank, other.rank)
+		return sign * cmp.Compare(r.rank, other.rank)
 	case unknown(r) != unknown(other):
 		return cmp.Compare(unknown(r), unknown(other))
 	case r.key != other.key && unknown(r) == 0:
-		return turn * cmp.Compare(other.key, r.key)
+		return sign * cmp.Compare(other.key, r.key)
 	case r.key == 0 && other.key == 0: // by name only
-		return turn * natural(r.text, other.text)
+		return sign * natural(r.text, other.text)
 	}
 	return natural(r.text, other.text)
 }
 
-// rows are the peers of the table: those that the filter lets through, in the order that was asked for. While the cursor
-// moves they stay as they were.
+// rows returns the table's filtered and sorted peers. Their order is frozen while the cursor moves.
 func (s *scene) rows() []*adminpb.Peer {
-	if s.pic == nil {
+	if s.snap == nil {
 		return nil
 	}
-	sorted := make([]row, 0, len(s.pic.GetPeers()))
-	for _, p := range s.pic.GetPeers() {
+	sorted := make([]row, 0, len(s.snap.GetPeers()))
+	for _, p := range s.snap.GetPeers() {
 		if s.ui.filter.matches(p) {
 			r := rankers[s.ui.sort](p)
 			r.peer, r.text = p, name(p)
@@ -144,7 +144,7 @@ func (s *scene) rows() []*adminpb.Peer {
 	return rows
 }
 
-// held puts rows into an order from before; those that are new come last.
+// held sorts rows into the earlier order given by ids. New rows come last.
 func held(rows []*adminpb.Peer, ids []string) []*adminpb.Peer {
 	place := make(map[string]int, len(ids))
 	for i, id := range ids {
@@ -160,14 +160,14 @@ func held(rows []*adminpb.Peer, ids []string) []*adminpb.Peer {
 	return rows
 }
 
-// place is where the selected peer stands among the rows; the first where it does not.
-func place(rows []*adminpb.Peer, id string) int {
+// peerIndex returns the index of the peer with the given ID, or 0.
+func peerIndex(rows []*adminpb.Peer, id string) int {
 	return max(0, slices.IndexFunc(rows, func(p *adminpb.Peer) bool { return p.GetId() == id }))
 }
 
-// scroll is the first row to show, so that the selected one is among n.
+// scroll returns the first row to show so that the cursor is among the n visible rows.
 func scroll(top, cursor, n, total int) int {
-	if cursor < n { // the worst stand on top: they stay in sight as long as the cursor does
+	if cursor < n { // keep the top rows, which have the worst peers, visible as long as possible
 		return 0
 	}
 	if cursor < top {

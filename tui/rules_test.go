@@ -64,7 +64,7 @@ func (m *model) later(d time.Duration) {
 // Rule 2: when the node goes away the last data stays, greyed, with its age and the next try; it comes back by itself.
 func TestNodeGoesAway(t *testing.T) {
 	m := watched(t, "well", Size{120, 36})
-	m.look = coloured(t)
+	m.renderer = colored(t)
 	before := ansi.Strip(m.View())
 	m.Update(lostMsg{why: "the node has stopped", try: 3, next: start.Add(4 * time.Second)})
 	m.later(2 * time.Second)
@@ -75,10 +75,10 @@ func TestNodeGoesAway(t *testing.T) {
 	if a, b := strings.Split(before, "\n")[1:], strings.Split(ansi.Strip(got), "\n")[1:]; !reflect.DeepEqual(a, b) {
 		t.Error("the data did not stay")
 	}
-	if strings.Contains(strings.Join(strings.Split(got, "\n")[1:35], "\n"), m.look.open[good]) {
+	if strings.Contains(strings.Join(strings.Split(got, "\n")[1:35], "\n"), m.renderer.open[good]) {
 		t.Error("what is old is not grey")
 	}
-	m.Update(pictureMsg{proto.Clone(m.pic.Snapshot).(*adminpb.Snapshot)})
+	m.Update(snapshotMsg{proto.Clone(m.snap.Snapshot).(*adminpb.Snapshot)})
 	if title := ansi.Strip(line(m.View(), 0)); !strings.Contains(title, "● live 1s") {
 		t.Errorf("back again the title is %q", title)
 	}
@@ -89,7 +89,7 @@ func TestNodeGoesAway(t *testing.T) {
 }
 
 func TestNodeIsNotThereAtFirst(t *testing.T) {
-	m := newModel(Options{Name: "/var/lib/g2g", Interval: time.Second}, &look{})
+	m := newModel(Options{Name: "/var/lib/g2g", Interval: time.Second}, &renderer{})
 	m.w, m.h = 80, 24
 	for _, keys := range []string{"", "j", "enter", "3", "1", "space", "space", "E", "p", "z", "s", "/ x enter", "?"} {
 		type_(m, keys)
@@ -143,11 +143,11 @@ func TestPause(t *testing.T) {
 	m := watched(t, "late-and-dead", Size{120, 36})
 	t.Chdir(t.TempDir())
 	type_(m, "space")
-	next := proto.Clone(m.pic.Snapshot).(*adminpb.Snapshot)
+	next := proto.Clone(m.snap.Snapshot).(*adminpb.Snapshot)
 	next.TimeMs += 1000
 	next.Peers = next.Peers[:3]
 	m.later(42 * time.Second)
-	m.Update(pictureMsg{next})
+	m.Update(snapshotMsg{next})
 	m.Update(eventsMsg{[]*adminpb.Event{{Seq: 99, Kind: "alive", Name: "new-1", TimeMs: next.TimeMs}}})
 	got := m.View()
 	if !strings.Contains(line(got, 0), "▮▮ PAUSED 12:04:31 (+42s buffered)") {
@@ -186,12 +186,12 @@ func TestOrderIsHeldWhileTheCursorMoves(t *testing.T) {
 	type_(m, "s s down down") // by latency
 	selected := m.ui.cursor
 	before := idsOf(m.rows())
-	next := proto.Clone(m.pic.Snapshot).(*adminpb.Snapshot)
+	next := proto.Clone(m.snap.Snapshot).(*adminpb.Snapshot)
 	for i, p := range next.Peers {
 		v := float64(i)
 		p.LatencyMs = &v
 	}
-	m.Update(pictureMsg{next})
+	m.Update(snapshotMsg{next})
 	if got := idsOf(m.rows()); !reflect.DeepEqual(got, before) || m.ui.cursor != selected {
 		t.Error("the rows have moved under the cursor")
 	}
@@ -208,10 +208,10 @@ func idsOf(rows []*adminpb.Peer) (ids []string) {
 	return ids
 }
 
-// coloured is a look of all colours.
-func coloured(t testing.TB) *look {
+// colored returns a true-color renderer.
+func colored(t testing.TB) *renderer {
 	t.Helper()
-	return lookOf(termenv.TrueColor, onDark, false)
+	return rendererOf(termenv.TrueColor, onDark, false)
 }
 
 // Rule 5: without colours shapes and words say all: states, the selection, the way of a query.
@@ -228,7 +228,7 @@ func TestShapesSayAll(t *testing.T) {
 	if strings.Contains(got, "\x1b") {
 		t.Error("there are colours")
 	}
-	m.look = coloured(t)
+	m.renderer = colored(t)
 	if strip := ansi.Strip(m.View()); !strings.Contains(strip, "✗ stalled") || !strings.Contains(m.View(), "\x1b[") {
 		t.Error("no colours, or no shapes under them")
 	}
@@ -237,16 +237,16 @@ func TestShapesSayAll(t *testing.T) {
 func TestASCII(t *testing.T) {
 	for _, name := range []string{"late-and-dead", "diverging"} {
 		m := replayed(t, made(name), Size{120, 36})
-		m.look = &look{ascii: true}
+		m.renderer = &renderer{ascii: true}
 		for _, keys := range []string{"", "enter", "?", "esc 3", "4", "5", "1 c", "esc z"} {
 			type_(m, keys)
-			m.look = &look{}
+			m.renderer = &renderer{}
 			for _, r := range m.View() {
 				if _, known := asASCII[r]; r >= utf8.RuneSelf && !known && (r < 0x2800 || r > 0x28ff) {
 					t.Errorf("%s after %q: %c has nothing that stands for it", name, keys, r)
 				}
 			}
-			m.look = &look{ascii: true}
+			m.renderer = &renderer{ascii: true}
 			got := m.View()
 			if i := strings.IndexFunc(got, func(r rune) bool { return r >= utf8.RuneSelf || r < ' ' && r != '\n' }); i >= 0 {
 				t.Errorf("%s after %q: %q", name, keys, got[i:min(len(got), i+20)])
@@ -329,7 +329,7 @@ func TestKeysThatLead(t *testing.T) {
 		}
 	}
 	type_(m, "down enter")
-	if m.ui.page != peerPage || !strings.Contains(m.View(), "Peer "+name(m.pic.byID[m.ui.cursor])) {
+	if m.ui.page != peerPage || !strings.Contains(m.View(), "Peer "+name(m.snap.byID[m.ui.cursor])) {
 		t.Error("enter opens no peer")
 	}
 	before := m.ui.cursor
@@ -384,7 +384,7 @@ func TestClickOnAHeader(t *testing.T) {
 func TestRecordAndReplay(t *testing.T) {
 	var b bytes.Buffer
 	r := situations["diverging"]()
-	m := newModel(Options{Replay: r}, &look{})
+	m := newModel(Options{Replay: r}, &renderer{})
 	m.now = m.now.UTC()
 	m.w, m.h = 120, 36
 	r.play(func(msg any) {
@@ -433,12 +433,12 @@ func TestViewIsPure(t *testing.T) {
 		m := replayed(t, made("late-and-dead"), size)
 		for _, keys := range []string{"1", "2", "3", "4", "5", "?", "esc z", "z", "z", "z", "z"} {
 			type_(m, keys)
-			snap, ui := proto.Clone(m.pic.Snapshot), m.ui
+			snap, ui := proto.Clone(m.snap.Snapshot), m.ui
 			first := view(&m.scene)
 			if view(&m.scene) != first {
 				t.Errorf("%v after %q: twice is not the same", size, keys)
 			}
-			if !proto.Equal(snap, m.pic.Snapshot) || !reflect.DeepEqual(ui.held, m.ui.held) || ui.top != m.ui.top || ui.cursor != m.ui.cursor {
+			if !proto.Equal(snap, m.snap.Snapshot) || !reflect.DeepEqual(ui.held, m.ui.held) || ui.top != m.ui.top || ui.cursor != m.ui.cursor {
 				t.Errorf("%v after %q: drawing changed something", size, keys)
 			}
 		}
@@ -453,7 +453,7 @@ func thousand() *Recording {
 	for i := range 986 {
 		w.nodes = append(w.nodes, &member{
 			name: "node-" + string(rune('a'+i%26)) + short(idOf(string(rune(i))))[6:], mode: "server", ms: 0.2 + 300*chance.Float64(), state: "alive", factor: 1,
-			leafEnd: start.Add(9 * time.Hour),
+			certExpiry: start.Add(9 * time.Hour),
 		})
 	}
 	w.run(start.Add(-time.Second))
@@ -463,9 +463,9 @@ func thousand() *Recording {
 
 func BenchmarkUpdate1000(b *testing.B) {
 	m := replayed(b, thousand(), Size{120, 36})
-	s := proto.Clone(m.pic.Snapshot).(*adminpb.Snapshot)
+	s := proto.Clone(m.snap.Snapshot).(*adminpb.Snapshot)
 	for b.Loop() {
 		s.TimeMs += 1000
-		m.Update(pictureMsg{s})
+		m.Update(snapshotMsg{s})
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/g2g-net/g2g/proto/health"
 )
 
-// A page is what fills the screen between the verdict and the keys.
+// A page is the view between the summary line and the footer.
 type page int
 
 const (
@@ -23,35 +23,35 @@ const (
 // isList reports whether the page lists services or tokens.
 func (p page) isList() bool { return p == servicesPage || p == tokensPage }
 
-// A scene is everything that a screen is drawn from. Drawing changes nothing in it.
+// A scene holds everything that a screen is drawn from. Drawing does not modify it.
 type scene struct {
-	pic    *picture // nil before the first
-	past   *history
-	events []*adminpb.Event // oldest first
-	tokens tokensMsg
-	why    whyMsg // for the peer page
-	link   link
-	now    time.Time // of the clock on the screen, in its zone
-	look   *look
-	ui     ui
-	w, h   int
+	snap     *snapshot // nil until the first arrives
+	past     *history
+	events   []*adminpb.Event // oldest first
+	tokens   tokensMsg
+	why      whyMsg // for the peer page
+	link     link
+	now      time.Time // the displayed time, in the display's time zone
+	renderer *renderer
+	ui       ui
+	w, h     int
 }
 
-// A link is how the node is reached.
+// A link is the state of the connection to the node.
 type link struct {
-	name   string    // of what is watched: the node's folder, or a recording
-	replay bool      // the pictures come from a recording
-	ended  bool      // and it is over
-	at     time.Time // when the last picture came, by the screen's clock
+	name   string    // the node's data directory, or the name of a recording
+	replay bool      // snapshots come from a recording
+	ended  bool      // the recording has ended
+	at     time.Time // when the last snapshot arrived, by the dashboard's clock
 	down   string    // why there is no connection; empty while there is one
-	try    int       // which attempt is next
-	next   time.Time // and when
+	try    int       // number of the next attempt
+	next   time.Time // time of the next attempt
 }
 
-// ui is what the person at the keys has chosen.
+// ui holds the user's choices.
 type ui struct {
 	page     page
-	help     int    // which page of it, from 1; 0 for none
+	help     int    // the open help page, from 1; 0 for none
 	cursor   string // ID of the selected peer
 	top      int    // first row of the table that is shown
 	sort     sortKey
@@ -63,39 +63,39 @@ type ui struct {
 	dialog   *dialog
 	hidden   [columnKinds]bool
 	zoom     panelKind
-	back     int  // how much of the past the charts show: an index of spans
+	back     int  // zoom level of the charts, as an index into spans
 	serious  bool // only events that are warnings or errors
 	kind     string
 	eventTop int // how many events the list is scrolled back
 	held     []string
-	until    time.Time     // until when held is the order of the rows
-	paused   time.Time     // when; zero for not
-	waiting  int           // pictures that came since
-	ago      time.Duration // how much older what is shown is than the newest then; 0 for the newest
+	until    time.Time     // when held stops fixing the order of the rows
+	paused   time.Time     // when the screen was paused; zero if it is not
+	waiting  int           // snapshots received while paused
+	ago      time.Duration // how far the screen is rewound; 0 if it is not
 	note     string
 	noteBad  bool
 	prompt   *prompt
-	choosing bool // of columns
+	choosing bool // the column chooser is open
 	choice   int
 	keys     keyMap
-	briefs   []string // of the controls among them
+	briefs   []string // footer labels of the demo's controls
 	try      string
 	actions  bool
 	every    time.Duration
 }
 
-// A picture is a snapshot with what views look up in it.
-type picture struct {
+// A snapshot is an admin API snapshot with the indexes and summaries that views need.
+type snapshot struct {
 	*adminpb.Snapshot
 	byID   map[string]*adminpb.Peer
 	alive  int              // peers in server mode
-	groups []*adminpb.Group // none while the node has not parted its peers
+	groups []*adminpb.Group // empty until the node has grouped its peers
 	lanes  []lane
 	laneOf map[string]int // by the peer's ID
 	lost   health.Loss
 	alerts []*adminpb.Finding // shown in the banner
-	far    *adminpb.Peer      // the peer in reach with the greatest latency; nil for none
-	end    leafEnd            // the certificate that ends first
+	far    *adminpb.Peer      // the reachable peer with the highest RTT, or nil
+	end    certExpiry         // the certificate that expires first
 
 	services      []*service
 	provisional   bool                    // the latency groups are likely to change
@@ -103,8 +103,8 @@ type picture struct {
 	sincePrevious time.Duration           // 0 if there is no previous snapshot
 }
 
-func newPicture(s *adminpb.Snapshot) *picture {
-	p := &picture{Snapshot: s, byID: make(map[string]*adminpb.Peer, len(s.GetPeers()))}
+func newSnapshot(s *adminpb.Snapshot) *snapshot {
+	p := &snapshot{Snapshot: s, byID: make(map[string]*adminpb.Peer, len(s.GetPeers()))}
 	for _, peer := range s.GetPeers() {
 		p.byID[peer.GetId()] = peer
 		if peer.GetMode() != "client" && peer.GetState() == "alive" {
@@ -113,32 +113,32 @@ func newPicture(s *adminpb.Snapshot) *picture {
 	}
 	p.groups = groupsOf(s)
 	p.lanes, p.laneOf = lanesOf(s, p.groups)
-	p.lost, p.far, p.end = health.LossOf(s), p.farthest(), p.nextEnd()
+	p.lost, p.far, p.end = health.LossOf(s), p.farthest(), p.nextExpiry()
 	p.alerts, p.services = alertsOf(p), servicesOf(s)
 	p.provisional = health.ProvisionalGroups(s) || len(p.groups) < len(s.GetSelf().GetGroups())
 	return p
 }
 
-// slot is the time of the picture in the history.
+// slot returns the history slot of the snapshot.
 func (s *scene) slot() int64 {
-	if s.pic == nil {
+	if s.snap == nil {
 		return 0
 	}
-	return slotOf(s.pic.GetTimeMs())
+	return slotOf(s.snap.GetTimeMs())
 }
 
-// patience is how old a picture may be before the node counts as silent.
-func (s *scene) patience() time.Duration { return max(10*time.Second, 3*s.ui.every) }
+// staleAfter returns how old the snapshot may be before the node counts as silent.
+func (s *scene) staleAfter() time.Duration { return max(10*time.Second, 3*s.ui.every) }
 
-// stale says whether what is shown is no longer so.
+// stale reports whether the screen is out of date.
 func (s *scene) stale() bool {
-	if s.pic == nil || s.link.replay {
+	if s.snap == nil || s.link.replay {
 		return false
 	}
-	return s.link.down != "" || s.now.Sub(s.link.at) > s.patience()
+	return s.link.down != "" || s.now.Sub(s.link.at) > s.staleAfter()
 }
 
-// A mark is how a state is shown: a shape, a word and a colour that say the same.
+// A mark is the glyph, word and color that represent a peer's state.
 type mark struct {
 	glyph string
 	word  string
@@ -169,8 +169,8 @@ func markOf(p *adminpb.Peer) mark {
 	return mark{"?", p.GetState(), "?", dim}
 }
 
-// worse orders states by how much they ask for attention.
-func worse(p *adminpb.Peer) int {
+// stateRank ranks a peer by its state. Lower ranks need more attention.
+func stateRank(p *adminpb.Peer) int {
 	switch p.GetState() {
 	case "dead":
 		return 0
@@ -191,7 +191,7 @@ func worse(p *adminpb.Peer) int {
 func gone(p *adminpb.Peer) bool { return p.GetState() == "left" || p.GetState() == "evicted" }
 
 // argument returns what to call a peer in a command: its name, or its ID if that name is not unique.
-func (p *picture) argument(peer *adminpb.Peer) string {
+func (p *snapshot) argument(peer *adminpb.Peer) string {
 	namesake := func(other *adminpb.Peer) bool { return other != peer && other.GetName() == peer.GetName() }
 	if slices.ContainsFunc(p.GetPeers(), namesake) {
 		return peer.GetId()
@@ -199,7 +199,7 @@ func (p *picture) argument(peer *adminpb.Peer) string {
 	return name(peer)
 }
 
-// name is what a peer is called; its ID where it has not said.
+// name returns a peer's name, or its short ID if it has none.
 func name(p *adminpb.Peer) string {
 	if p.GetName() != "" {
 		return p.GetName()
@@ -207,8 +207,8 @@ func name(p *adminpb.Peer) string {
 	return short(p.GetId())
 }
 
-// named is what an ID is called, as far as this picture knows.
-func (p *picture) named(id string) string {
+// named returns the name for an ID, or the short ID if the snapshot has no such node.
+func (p *snapshot) named(id string) string {
 	if peer, ok := p.byID[id]; ok {
 		return name(peer)
 	}
@@ -218,8 +218,8 @@ func (p *picture) named(id string) string {
 	return short(id)
 }
 
-// farthest is the peer in reach with the greatest latency, or nil.
-func (p *picture) farthest() *adminpb.Peer {
+// farthest returns the reachable peer with the highest RTT, or nil.
+func (p *snapshot) farthest() *adminpb.Peer {
 	var far *adminpb.Peer
 	for _, peer := range p.GetPeers() {
 		if peer.GetState() != "alive" || peer.GetUnreachable() || peer.GetMode() == "client" || peer.LatencyMs == nil {
@@ -232,7 +232,7 @@ func (p *picture) farthest() *adminpb.Peer {
 	return far
 }
 
-// clock is a moment of the node, in the zone of the screen.
+// clock formats a time in Unix milliseconds in the display's time zone.
 func (s *scene) clock(ms int64, layout string) string {
 	if ms == 0 {
 		return strings.Repeat("-", min(len(layout), 1))

@@ -112,8 +112,8 @@ func (svc *service) status() word {
 // serviceVerdict names a service with an unhealthy backend or no usable provider. It returns nil if there is none.
 func serviceVerdict(s *scene) phrase {
 	var failing []*service
-	for _, svc := range s.pic.services {
-		if len(svc.unhealthy()) > 0 || (svc.available == 0 || svc.stranded) && !s.pic.GetSelf().GetPartialView() {
+	for _, svc := range s.snap.services {
+		if len(svc.unhealthy()) > 0 || (svc.available == 0 || svc.stranded) && !s.snap.GetSelf().GetPartialView() {
 			failing = append(failing, svc)
 		}
 	}
@@ -141,16 +141,16 @@ func serviceVerdict(s *scene) phrase {
 var serviceHeader = []string{"SERVICE", "TYPE", "STATUS", "PROVIDERS", "CALLS", "CALLS/S", "ERRORS"}
 
 func (s *scene) serviceRows() (rows []listRow) {
-	if s.pic == nil {
+	if s.snap == nil {
 		return nil
 	}
-	for _, svc := range s.pic.services {
+	for _, svc := range s.snap.services {
 		errors := word{plain, fmt.Sprint(svc.stats.errors)}
 		if svc.stats.errors > 0 {
 			errors.s = warn
 		}
-		traffic := []word{{plain, fmt.Sprint(svc.stats.calls)}, {plain, s.pic.callRate(svc)}, errors}
-		if !s.pic.GetSelf().GetHasRules() {
+		traffic := []word{{plain, fmt.Sprint(svc.stats.calls)}, {plain, s.snap.callRate(svc)}, errors}
+		if !s.snap.GetSelf().GetHasRules() {
 			traffic = slices.Repeat([]word{{dim, "-"}}, len(traffic))
 		}
 		rows = append(rows, listRow{svc.name, append([]word{
@@ -161,7 +161,7 @@ func (s *scene) serviceRows() (rows []listRow) {
 }
 
 // callRate formats the calls per second since the previous snapshot.
-func (p *picture) callRate(svc *service) string {
+func (p *snapshot) callRate(svc *service) string {
 	before := statsOf(p.previousStats, svc.name).calls
 	if p.sincePrevious <= 0 || before > svc.stats.calls {
 		return "-"
@@ -179,26 +179,26 @@ func drawServices(a area, s *scene) {
 		rest.put(1, rest.h-1, warn, fit(text, rest.w-1))
 		rest = rest.at(0, 0, rest.w, rest.h-1)
 	}
-	if s.pic.GetSelf().GetPartialView() {
+	if s.snap.GetSelf().GetPartialView() {
 		caveat("This node sees only part of the network; g2g catalog lists all providers.")
 	}
-	if !s.pic.GetSelf().GetHasRules() {
+	if !s.snap.GetSelf().GetHasRules() {
 		caveat("This node is too old to report its own services and calls.")
 	}
 	switch {
 	case len(rows) > 0:
-		i := slices.IndexFunc(s.pic.services, func(svc *service) bool { return svc.name == rows[cursor].id })
-		drawService(rest, s, s.pic.services[i])
+		i := slices.IndexFunc(s.snap.services, func(svc *service) bool { return svc.name == rows[cursor].id })
+		drawService(rest, s, s.snap.services[i])
 	case s.ui.search != "":
 		list.put(margin, 1, dim, "no services match the filter")
-	case s.pic.GetSelf().GetHasRules():
+	case s.snap.GetSelf().GetHasRules():
 		list.put(margin, 1, dim, "no services; add one with g2g route add")
 	}
 }
 
 func drawService(a area, s *scene, svc *service) {
 	in := panel(a, s.framed(), "Providers of "+svc.name, nil)
-	y := drawFields(in, localRules(s.pic.GetSelf(), svc))
+	y := drawFields(in, localRules(s.snap.GetSelf(), svc))
 	providers := slices.Clone(svc.providers)
 	slices.SortStableFunc(providers, func(a, b provider) int {
 		return cmp.Or(compareBool(health.Available(a.health), health.Available(b.health)), natural(a.name, b.name))

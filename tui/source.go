@@ -21,11 +21,11 @@ type Conn struct {
 // A Dial connects to a node's admin API.
 type Dial func(ctx context.Context) (Conn, error)
 
-// What a source tells.
+// Messages that a source sends to the model.
 type (
-	pictureMsg struct{ s *adminpb.Snapshot }
-	eventsMsg  struct{ events []*adminpb.Event }
-	// lostMsg: the node is not reached; it is tried again at next.
+	snapshotMsg struct{ s *adminpb.Snapshot }
+	eventsMsg   struct{ events []*adminpb.Event }
+	// lostMsg reports that the node is unreachable, and when it will be tried again.
 	lostMsg struct {
 		why  string
 		try  int
@@ -35,34 +35,34 @@ type (
 )
 
 const (
-	// answerTime is how long a node may take over a plain question before it counts as gone.
-	answerTime = 3 * time.Second
-	// quietTime is how long a node may send no picture before it is asked.
+	// requestTimeout limits a simple request. A slower node counts as unreachable.
+	requestTimeout = 3 * time.Second
+	// quietTime is how long a node may send no snapshot before it is polled.
 	quietTime = 5 * time.Second
 )
 
-// backoff is how long to wait before try number n, from 2 on.
+// backoff returns the wait before attempt n, which starts at 2.
 func backoff(n int) time.Duration {
 	waits := []time.Duration{time.Second, 2 * time.Second, 4 * time.Second, 8 * time.Second, 15 * time.Second}
 	return waits[min(max(n-2, 0), len(waits)-1)]
 }
 
-// A live source watches a node for as long as it is asked to, whether the node is there or not.
+// A live source watches a node, and reconnects whenever it loses the connection.
 type live struct {
-	dial  Dial
-	every time.Duration
-	again chan struct{} // try now
-	told  Told
+	dial      Dial
+	every     time.Duration
+	reconnect chan struct{} // signals to reconnect now
+	seen      Told
 }
 
 func newLive(dial Dial, every time.Duration) *live {
-	return &live{dial: dial, every: every, again: make(chan struct{}, 1)}
+	return &live{dial: dial, every: every, reconnect: make(chan struct{}, 1)}
 }
 
-// run tells of everything until ctx ends.
-func (l *live) run(ctx context.Context, tell func(any)) {
+// run sends snapshots, events and connection errors until ctx is done.
+func (l *live) run(ctx context.Context, send func(any)) {
 	for try := 2; ; try++ {
-		reached, err := l.session(ctx, tell)
+		reached, err := l.session(ctx, send)
 		if ctx.Err() != nil {
 			return
 		}
@@ -70,11 +70,11 @@ func (l *live) run(ctx context.Context, tell func(any)) {
 			try = 2
 		}
 		wait := backoff(try)
-		tell(lostMsg{why: reason(err), try: try, next: time.Now().Add(wait)})
+		send(lostMsg{why: reason(err), try: try, next: time.Now().Add(wait)})
 		timer := time.NewTimer(wait)
 		select {
 		case <-timer.C:
-		case <-l.again:
+		case <-l.reconnect:
 			timer.Stop()
 		case <-ctx.Done():
 			timer.Stop()
@@ -96,8 +96,8 @@ func reason(err error) string {
 	return err.Error()
 }
 
-// session watches over one connection until it breaks. It says whether the node was reached.
-func (l *live) session(ctx context.Context, tell func(any)) (reached bool, err error) {
+// session watches the node until the connection breaks, and reports whether it reached the node.
+func (l *live) session(ctx context.Context, send func(any)) (reached bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	conn, err := l.dial(ctx)
@@ -105,23 +105,23 @@ func (l *live) session(ctx context.Context, tell func(any)) (reached bool, err e
 		return false, err
 	}
 	defer conn.Close()
-	if _, err := ask(ctx, conn); err != nil {
+	if _, err := poll(ctx, conn); err != nil {
 		return false, err
 	}
 	stream, err := conn.Watch(ctx, &adminpb.WatchRequest{HistoryMs: time.Minute.Milliseconds(), IntervalMs: l.every.Milliseconds()})
 	if err != nil {
 		return false, err
 	}
-	pictures, failed := make(chan *adminpb.Snapshot), make(chan error, 2)
-	go receive(ctx, stream.Recv, pictures, failed)
-	happened := make(chan *adminpb.Event, 256)
+	snapshots, failed := make(chan *adminpb.Snapshot), make(chan error, 2)
+	go receive(ctx, stream.Recv, snapshots, failed)
+	incoming := make(chan *adminpb.Event, 256)
 	if follow, err := conn.Events(ctx, &adminpb.EventsRequest{Follow: true}); err == nil {
-		go receive(ctx, follow.Recv, happened, make(chan error, 1))
+		go receive(ctx, follow.Recv, incoming, make(chan error, 1))
 	}
-	return l.watch(ctx, conn, pictures, happened, failed, tell)
+	return l.watch(ctx, conn, snapshots, incoming, failed, send)
 }
 
-// receive hands over what comes from a stream until it ends.
+// receive copies a stream to a channel until the stream or ctx ends.
 func receive[T any](ctx context.Context, recv func() (T, error), to chan<- T, failed chan<- error) {
 	for {
 		one, err := recv()
@@ -137,8 +137,8 @@ func receive[T any](ctx context.Context, recv func() (T, error), to chan<- T, fa
 	}
 }
 
-func ask(ctx context.Context, conn Conn) (*adminpb.Snapshot, error) {
-	ctx, cancel := context.WithTimeout(ctx, answerTime)
+func poll(ctx context.Context, conn Conn) (*adminpb.Snapshot, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	s, err := conn.Show(ctx, &adminpb.ShowRequest{})
 	if err != nil && ctx.Err() != nil {
@@ -147,10 +147,10 @@ func ask(ctx context.Context, conn Conn) (*adminpb.Snapshot, error) {
 	return s, err
 }
 
-// watch tells of pictures, at most one an interval, and asks a node that sends none whether it is still there: one that
-// hangs keeps its streams open.
-func (l *live) watch(ctx context.Context, conn Conn, pictures <-chan *adminpb.Snapshot, happened <-chan *adminpb.Event,
-	failed <-chan error, tell func(any),
+// watch sends at most one snapshot per interval. It polls a node that sends none, because a hung
+// node keeps its streams open.
+func (l *live) watch(ctx context.Context, conn Conn, snapshots <-chan *adminpb.Snapshot, incoming <-chan *adminpb.Event,
+	failed <-chan error, send func(any),
 ) (reached bool, err error) {
 	quiet := time.NewTimer(quietTime)
 	defer quiet.Stop()
@@ -161,13 +161,13 @@ func (l *live) watch(ctx context.Context, conn Conn, pictures <-chan *adminpb.Sn
 	var waiting *adminpb.Snapshot
 	ready := false
 	show := func() {
-		tell(pictureMsg{waiting})
+		send(snapshotMsg{waiting})
 		waiting, ready, reached = nil, false, true
-		due.Reset(l.every * 9 / 10) // the node keeps the interval; this only holds an older one to it
+		due.Reset(l.every * 9 / 10) // limits only older nodes; newer ones keep to the interval themselves
 	}
 	for {
 		select {
-		case s := <-pictures:
+		case s := <-snapshots:
 			if waiting != nil && s.GetHistory() == nil {
 				s.History = waiting.GetHistory()
 			}
@@ -181,14 +181,14 @@ func (l *live) watch(ctx context.Context, conn Conn, pictures <-chan *adminpb.Sn
 			if waiting != nil {
 				show()
 			}
-		case e := <-happened:
-			if events := l.fresh(gather(e, happened)); len(events) > 0 {
-				tell(eventsMsg{events})
+		case e := <-incoming:
+			if events := l.fresh(gather(e, incoming)); len(events) > 0 {
+				send(eventsMsg{events})
 			}
 		case msg := <-tokens:
-			tell(msg)
+			send(msg)
 		case <-quiet.C:
-			s, err := ask(ctx, conn)
+			s, err := poll(ctx, conn)
 			if err != nil {
 				return reached, err
 			}
@@ -203,7 +203,7 @@ func (l *live) watch(ctx context.Context, conn Conn, pictures <-chan *adminpb.Sn
 	}
 }
 
-// gather takes what has come already, so that a thousand events cost one picture.
+// gather returns first and the events that are already queued, so that a burst causes one redraw.
 func gather(first *adminpb.Event, more <-chan *adminpb.Event) []*adminpb.Event {
 	events := []*adminpb.Event{first}
 	for len(events) < keptEvents {
@@ -217,9 +217,9 @@ func gather(first *adminpb.Event, more <-chan *adminpb.Event) []*adminpb.Event {
 	return events
 }
 
-// fresh leaves out what was told over an earlier connection.
+// fresh removes the events that were already received over an earlier connection.
 func (l *live) fresh(events []*adminpb.Event) []*adminpb.Event {
-	return slices.DeleteFunc(events, func(e *adminpb.Event) bool { return l.told.Again(e.GetSeq(), e.GetTimeMs()) })
+	return slices.DeleteFunc(events, func(e *adminpb.Event) bool { return l.seen.Again(e.GetSeq(), e.GetTimeMs()) })
 }
 
 // Told detects duplicate events after a reconnect. It remembers as many events as a node retains.
@@ -232,6 +232,6 @@ type Told [10_000]int64
 func (t *Told) Again(seq uint64, ms int64) bool {
 	at := &t[seq%uint64(len(t))]
 	before := *at
-	*at = ms + 1 // 0 is none
+	*at = ms + 1 // 0 means unused
 	return before == *at
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // stalest returns the server-mode member with the oldest heartbeat, or nil.
-func (p *picture) stalest() (stalest *adminpb.Peer) {
+func (p *snapshot) stalest() (stalest *adminpb.Peer) {
 	for _, peer := range p.GetPeers() {
 		if peer.GetMode() != "client" && !gone(peer) && (stalest == nil || peer.GetAgeMs() > stalest.GetAgeMs()) {
 			stalest = peer
@@ -20,14 +20,14 @@ func (p *picture) stalest() (stalest *adminpb.Peer) {
 // directLimit returns a peer's threshold for a heartbeat age that it reports itself, or 0. An older
 // node reports it only once it applies.
 func directLimit(p *adminpb.Peer, gossipLimit int64) int64 {
-	if p.GetDirectLimitMs() == 0 && worse(p) < 2 && p.GetMode() != "client" && p.GetLimitMs() < gossipLimit {
+	if p.GetDirectLimitMs() == 0 && stateRank(p) < 2 && p.GetMode() != "client" && p.GetLimitMs() < gossipLimit {
 		return p.GetLimitMs()
 	}
 	return p.GetDirectLimitMs()
 }
 
 // medianDirectLimit returns the median of the peers' direct thresholds, or 0.
-func (p *picture) medianDirectLimit() int64 {
+func (p *snapshot) medianDirectLimit() int64 {
 	var limits []int64
 	for _, peer := range p.GetPeers() {
 		if limit := directLimit(peer, p.GetSelf().GetLimitMs()); limit > 0 && !gone(peer) {
@@ -42,7 +42,7 @@ func (p *picture) medianDirectLimit() int64 {
 }
 
 func stalestVerdict(s *scene) phrase {
-	p := s.pic.stalest()
+	p := s.snap.stalest()
 	if p == nil {
 		return phrase{say(0, word{dim, "stalest -"})}
 	}
@@ -52,20 +52,20 @@ func stalestVerdict(s *scene) phrase {
 
 // thresholdVerdict states both failure thresholds. See docs/detection.md.
 func thresholdVerdict(s *scene) phrase {
-	self := s.pic.GetSelf()
+	self := s.snap.GetSelf()
 	if self.GetLimitMs() <= 0 {
 		return phrase{say(0, word{dim, "no threshold yet"})}
 	}
-	gossip, direct := span(millis(self.GetLimitMs())), s.pic.medianDirectLimit()
+	gossip, direct := span(millis(self.GetLimitMs())), s.snap.medianDirectLimit()
 	long := fmt.Sprintf("threshold %s via gossip (from %s)", gossip, count(int(self.GetLimitN()), "node"))
 	if direct == 0 || direct >= self.GetLimitMs() {
 		return phrase{say(4, word{dim, long}), say(0, word{dim, "threshold " + gossip})}
 	}
-	asked := span(millis(direct))
+	directText := span(millis(direct))
 	return phrase{
-		say(4, word{dim, long + ", " + asked + " when the peer is asked directly"}),
-		say(3, word{dim, "threshold " + gossip + " via gossip, " + asked + " if asked directly"}),
-		say(2, word{dim, "threshold " + gossip + " via gossip, " + asked + " direct"}),
-		say(0, word{dim, "threshold " + gossip + ", " + asked + " direct"}),
+		say(4, word{dim, long + ", " + directText + " when the peer is asked directly"}),
+		say(3, word{dim, "threshold " + gossip + " via gossip, " + directText + " if asked directly"}),
+		say(2, word{dim, "threshold " + gossip + " via gossip, " + directText + " direct"}),
+		say(0, word{dim, "threshold " + gossip + ", " + directText + " direct"}),
 	}
 }

@@ -16,13 +16,13 @@ const (
 	groupColumn
 	placeColumn
 	latencyColumn
-	lifeColumn
+	heartbeatColumn
 	medianColumn
 	p99Column
 	ageColumn
 	barColumn
 	distanceColumn
-	endColumn
+	expiryColumn
 	epochColumn
 	modeColumn
 	depthColumn
@@ -31,23 +31,24 @@ const (
 	columnKinds
 )
 
-// A column says how its cells are made. State, life and bar have none: they are drawn.
+// A column describes a table column. The state, heartbeat and bar columns have no cell function,
+// because drawRow draws them.
 type column struct {
 	title string
 	help  string
 	width int
-	left  bool // cells begin at its left end
+	left  bool // left-aligned
 	cell  func(s *scene, p *adminpb.Peer) word
 }
 
-// dropped is the order in which columns go when there is no room for all.
-var dropped = []columnKind{
+// dropOrder is the order in which columns are dropped when they do not all fit.
+var dropOrder = []columnKind{
 	addressColumn, depthColumn, epochColumn, modeColumn, witnessColumn, medianColumn, p99Column, placeColumn,
-	distanceColumn, groupColumn, endColumn, latencyColumn, lifeColumn, barColumn, ageColumn,
+	distanceColumn, groupColumn, expiryColumn, latencyColumn, heartbeatColumn, barColumn, ageColumn,
 }
 
-// hiddenAtFirst are the columns that `c` brings.
-var hiddenAtFirst = [columnKinds]bool{
+// hiddenByDefault marks the columns that the user must enable with c.
+var hiddenByDefault = [columnKinds]bool{
 	placeColumn: true, medianColumn: true, p99Column: true, epochColumn: true, modeColumn: true, depthColumn: true, witnessColumn: true, addressColumn: true,
 }
 
@@ -57,7 +58,7 @@ var columns = [columnKinds]column{
 		return word{plain, name(p)}
 	}},
 	groupColumn: {title: "GRP", help: "latency group; A is the nearest; ? if provisional", width: 3, left: true, cell: func(s *scene, p *adminpb.Peer) word {
-		if s.pic.provisional && p.GetGroup() != "" {
+		if s.snap.provisional && p.GetGroup() != "" {
 			return word{dim, " " + p.GetGroup() + "?"}
 		}
 		return word{plain, " " + orDash(p.GetGroup())}
@@ -71,7 +72,7 @@ var columns = [columnKinds]column{
 	latencyColumn: {title: "RTT", help: "20th percentile round-trip time; ~ if relayed", width: 7, cell: func(_ *scene, p *adminpb.Peer) word {
 		return word{plain, rtt(p)}
 	}},
-	lifeColumn: {title: "HEARTBEATS", help: "heartbeats in the last minute", width: strips[0], left: true},
+	heartbeatColumn: {title: "HEARTBEATS", help: "heartbeats in the last minute", width: strips[0], left: true},
 	medianColumn: {title: "MEDIAN", help: "median round-trip time", width: 7, cell: func(_ *scene, p *adminpb.Peer) word {
 		return word{plain, latency(orNaN(p.MedianMs))}
 	}},
@@ -86,14 +87,14 @@ var columns = [columnKinds]column{
 		switch d := distanceOf(p); {
 		case diverged(p):
 			return word{bold | bad, distance(d) + "!"}
-		case d >= alike:
+		case d >= driftThreshold:
 			return word{warn, distance(d)}
 		default:
 			return word{plain, distance(d)}
 		}
 	}},
-	endColumn: {title: "CERT", help: "time until the certificate expires", width: 6, cell: func(s *scene, p *adminpb.Peer) word {
-		end := endOf("", p.GetLeaf(), s.pic.GetTimeMs())
+	expiryColumn: {title: "CERT", help: "time until the certificate expires", width: 6, cell: func(s *scene, p *adminpb.Peer) word {
+		end := expiryOf("", p.GetLeaf(), s.snap.GetTimeMs())
 		st := end.s
 		if st != plain {
 			st |= bold
@@ -150,24 +151,24 @@ func ageStyle(p *adminpb.Peer) style {
 	return plain
 }
 
-// A slotted column has its place in the table.
-type slotted struct {
+// A placedColumn is a column with its position and width.
+type placedColumn struct {
 	kind columnKind
 	x, w int
 }
 
 const (
-	gap      = 1  // between columns
-	minBar   = 12 // columns of a bar that still tells something
-	roomyBar = 26 // and of one that says in words why a peer is out
-	margin   = 1  // for the cursor
+	gap     = 1  // between columns
+	minBar  = 12 // minimum useful width of a bar
+	wideBar = 26 // width at which the bar's column fits the full downReason
+	margin  = 1  // for the cursor
 )
 
-// strips are the widths that a strip of life may have, so that a minute has whole cells.
+// strips lists the widths of the heartbeat strip at which a minute fills whole cells.
 var strips = []int{12, 20, 30, 40}
 
-// leastWidths are those of the columns in a table that is w wide.
-func leastWidths(rows []*adminpb.Peer, w int) (widths [columnKinds]int) {
+// minWidths returns the minimum column widths for a table of width w.
+func minWidths(rows []*adminpb.Peer, w int) (widths [columnKinds]int) {
 	for k := range columns {
 		widths[k] = columns[k].width
 	}
@@ -183,9 +184,9 @@ func leastWidths(rows []*adminpb.Peer, w int) (widths [columnKinds]int) {
 	return widths
 }
 
-// layout gives each column its place. Those for which there is no room are left out; the bar takes what is left over.
-func layout(s *scene, rows []*adminpb.Peer, w int) []slotted {
-	widths := leastWidths(rows, w)
+// layout positions the columns. It drops those that do not fit, and gives spare width to the bar.
+func layout(s *scene, rows []*adminpb.Peer, w int) []placedColumn {
+	widths := minWidths(rows, w)
 	on := [columnKinds]bool{}
 	total := margin
 	for k := range on {
@@ -194,7 +195,7 @@ func layout(s *scene, rows []*adminpb.Peer, w int) []slotted {
 			total += widths[k] + gap
 		}
 	}
-	for _, k := range dropped {
+	for _, k := range dropOrder {
 		if total <= w {
 			break
 		}
@@ -204,29 +205,29 @@ func layout(s *scene, rows []*adminpb.Peer, w int) []slotted {
 		}
 	}
 	for _, wider := range strips {
-		if grow := wider - widths[lifeColumn]; on[lifeColumn] && grow > 0 && total+grow+roomyBar-minBar <= w {
-			widths[lifeColumn], total = wider, total+grow
+		if grow := wider - widths[heartbeatColumn]; on[heartbeatColumn] && grow > 0 && total+grow+wideBar-minBar <= w {
+			widths[heartbeatColumn], total = wider, total+grow
 		}
 	}
 	if on[barColumn] && total < w {
 		widths[barColumn] += min(w-total, 60)
 	}
-	var slots []slotted
+	var slots []placedColumn
 	x := margin
 	for k := range on {
 		if on[k] {
-			slots = append(slots, slotted{columnKind(k), x, widths[k]})
+			slots = append(slots, placedColumn{columnKind(k), x, widths[k]})
 			x += widths[k] + gap
 		}
 	}
 	return slots
 }
 
-// drawPeers is the table: a header, and the rows around the selected one.
+// drawPeers draws the peer table: a header, and the rows around the selected one.
 func drawPeers(a area, s *scene, framed bool) {
 	rows := s.rows()
 	n := max(0, a.h-tableBorder(framed)-tableHead)
-	cursor := place(rows, s.ui.cursor)
+	cursor := peerIndex(rows, s.ui.cursor)
 	top := scroll(s.ui.top, cursor, n, len(rows))
 	title, right := tableTitle(s), tableRight(s, top, min(top+n, len(rows)), len(rows))
 	if width(title)+wordsWidth(right)+titlePadding > a.w {
@@ -236,7 +237,7 @@ func drawPeers(a area, s *scene, framed bool) {
 	if in.w == 0 || in.h == 0 {
 		return
 	}
-	answer(in.at(0, 0, in.w, 1), stalestVerdict(s), thresholdVerdict(s))
+	drawPhrases(in.at(0, 0, in.w, 1), stalestVerdict(s), thresholdVerdict(s))
 	in = withCursorColumn(in.at(0, 1, in.w, in.h))
 	slots := layout(s, rows, in.w)
 	drawHeader(in, s, slots)
@@ -285,7 +286,7 @@ func tableRight(s *scene, from, to, total int) []word {
 		direction = "▴"
 	}
 	of := fmt.Sprintf("%d-%d of %d", from, to, total)
-	if all := len(s.pic.GetPeers()); all != total {
+	if all := len(s.snap.GetPeers()); all != total {
 		of += fmt.Sprintf(" (%d total)", all)
 	}
 	sorted := "  sorted by "
@@ -295,7 +296,7 @@ func tableRight(s *scene, from, to, total int) []word {
 	return []word{{plain, of}, {dim, sorted}, {plain, sortNames[s.ui.sort] + " " + direction}}
 }
 
-func drawHeader(a area, s *scene, slots []slotted) {
+func drawHeader(a area, s *scene, slots []placedColumn) {
 	for _, sl := range slots {
 		c := columns[sl.kind]
 		st := dim
@@ -310,7 +311,7 @@ func drawHeader(a area, s *scene, slots []slotted) {
 	}
 }
 
-func drawRow(a area, y int, s *scene, p *adminpb.Peer, slots []slotted, selected bool) {
+func drawRow(a area, y int, s *scene, p *adminpb.Peer, slots []placedColumn, selected bool) {
 	if selected {
 		a.put(0, y, bold, "▸")
 	}
@@ -328,8 +329,8 @@ func drawRow(a area, y int, s *scene, p *adminpb.Peer, slots []slotted, selected
 				text = m.brief
 			}
 			a.put(x+1, y, st, fit(text, sl.w-2))
-		case lifeColumn:
-			drawLife(a.at(sl.x, y, sl.w, 1), s, p)
+		case heartbeatColumn:
+			drawHeartbeats(a.at(sl.x, y, sl.w, 1), s, p)
 		case barColumn:
 			drawBar(a.at(sl.x, y, sl.w, 1), s, p)
 		default:
@@ -338,7 +339,7 @@ func drawRow(a area, y int, s *scene, p *adminpb.Peer, slots []slotted, selected
 	}
 }
 
-func drawCell(a area, y int, s *scene, p *adminpb.Peer, sl slotted, selected bool) {
+func drawCell(a area, y int, s *scene, p *adminpb.Peer, sl placedColumn, selected bool) {
 	c := columns[sl.kind]
 	w := c.cell(s, p)
 	text := fit(w.text, sl.w)

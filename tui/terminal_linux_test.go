@@ -43,7 +43,7 @@ func TestTerminalIsGone(t *testing.T) {
 	term, ended := onTerminal(t)
 	term.Until("alive", time.Minute)
 	term.Hang()
-	if err := <-ended; !errors.Is(err, errGone) {
+	if err := <-ended; !errors.Is(err, errTerminalClosed) {
 		t.Errorf("ended with %v", err)
 	}
 }
@@ -51,7 +51,7 @@ func TestTerminalIsGone(t *testing.T) {
 // A read that coincides with the hangup fails with EIO instead of reporting end of file.
 func TestReadDuringHangup(t *testing.T) {
 	in := iotest.ErrReader(&os.PathError{Op: "read", Path: "/dev/pts/0", Err: syscall.EIO})
-	if err := Run(t.Context(), Options{Replay: opened(t, "well"), In: in, Out: io.Discard}); !errors.Is(err, errGone) {
-		t.Errorf("Run returned %v, want %v", err, errGone)
+	if err := Run(t.Context(), Options{Replay: opened(t, "well"), In: in, Out: io.Discard}); !errors.Is(err, errTerminalClosed) {
+		t.Errorf("Run returned %v, want %v", err, errTerminalClosed)
 	}
 }

@@ -44,7 +44,7 @@ type field struct {
 	words []word
 }
 
-// labelWidth is the room for the label of a field.
+// labelWidth is the width of a field's label.
 const labelWidth = 11
 
 // wrapFields continues a field on further lines if its single word does not fit in width w.

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// drawTitle says what is looked at, and whether it is the present.
+// drawTitle draws the title bar, which shows what is being watched and whether the data is current.
 func drawTitle(a area, s *scene) {
 	x := a.put(1, 0, bold, "g2g top")
 	x = a.words(x+1, 0, titleWords(s, a.w))
@@ -19,10 +19,10 @@ func drawTitle(a area, s *scene) {
 }
 
 func titleWords(s *scene, w int) []word {
-	if s.pic == nil {
+	if s.snap == nil {
 		return []word{{plain, " " + fit(s.link.name, w/3)}}
 	}
-	self := s.pic.GetSelf()
+	self := s.snap.GetSelf()
 	network := orDash(self.GetNetworkName())
 	if w < 100 {
 		return []word{{plain, fit(network+"/"+self.GetName(), w/3)}}
@@ -33,18 +33,18 @@ func titleWords(s *scene, w int) []word {
 	}
 }
 
-// liveness is whether the picture is of now; loud where it is not.
-func (s *scene) liveness(roomy bool) []word {
+// liveness describes whether the snapshot is current, and is highlighted if it is not.
+func (s *scene) liveness(wide bool) []word {
 	switch {
 	case s.ui.ago > 0:
-		text := " ◀ " + s.clock(s.pic.GetTimeMs(), "15:04:05") + ", " + seconds(s.ui.ago) + " ago "
-		if roomy {
+		text := " ◀ " + s.clock(s.snap.GetTimeMs(), "15:04:05") + ", " + seconds(s.ui.ago) + " ago "
+		if wide {
 			text += "(< > step, space resume) "
 		}
 		return []word{{reverse | bold | warn, text}}
 	case !s.ui.paused.IsZero():
 		text := "▮▮ PAUSED " + s.ui.paused.In(s.now.Location()).Format("15:04:05")
-		if s.ui.waiting > 0 && roomy {
+		if s.ui.waiting > 0 && wide {
 			text += fmt.Sprintf(" (+%s buffered)", seconds(s.link.at.Sub(s.ui.paused)))
 		}
 		return []word{{reverse | bold | warn, " " + text + " "}}
@@ -53,25 +53,25 @@ func (s *scene) liveness(roomy bool) []word {
 	case s.link.replay:
 		return []word{{bold, "▶ replaying"}}
 	case s.link.down != "":
-		return []word{{bold | bad, s.downText(roomy)}}
-	case s.pic == nil:
+		return []word{{bold | bad, s.downText(wide)}}
+	case s.snap == nil:
 		return []word{{dim, "connecting"}}
 	case s.stale():
 		return []word{{bold | bad, "✗ NODE SILENT, last data " + seconds(s.now.Sub(s.link.at)) + " old"}}
 	}
-	return []word{{good, "● live "}, {dim, span2(s.ui.every)}}
+	return []word{{good, "● live "}, {dim, intervalText(s.ui.every)}}
 }
 
-// downText says how old what is shown is, and when the node is tried again.
-func (s *scene) downText(roomy bool) string {
+// downText reports the age of the data and the time of the next connection attempt.
+func (s *scene) downText(wide bool) string {
 	text := "✗ NODE UNREACHABLE"
-	if !roomy {
+	if !wide {
 		text = "✗ UNREACHABLE"
 	}
-	if s.pic != nil {
+	if s.snap != nil {
 		text += ", data " + seconds(s.now.Sub(s.link.at)) + " old"
 	}
-	if roomy {
+	if wide {
 		text += fmt.Sprintf(", attempt %d", s.link.try)
 	}
 	if wait := s.link.next.Sub(s.now); wait > 0 {
@@ -80,8 +80,8 @@ func (s *scene) downText(roomy bool) string {
 	return text + " now"
 }
 
-// span2 is an interval without needless digits.
-func span2(d time.Duration) string {
+// intervalText formats an interval without trailing zero units.
+func intervalText(d time.Duration) string {
 	return strings.TrimSuffix(strings.TrimSuffix(d.String(), "0s"), "m0")
 }
 
@@ -91,17 +91,17 @@ func (s *scene) titleRight(w int) []word {
 		mode = "actions enabled"
 	}
 	var words []word
-	if s.pic != nil && w >= 100 {
-		words = append(words, word{dim, "up " + uptime(millis(s.pic.GetSelf().GetUptimeMs())) + "  "})
+	if s.snap != nil && w >= 100 {
+		words = append(words, word{dim, "up " + uptime(millis(s.snap.GetSelf().GetUptimeMs())) + "  "})
 	}
-	if s.ui.try != "" && s.pic != nil {
-		try := s.pic.named(s.ui.cursor)
+	if s.ui.try != "" && s.snap != nil {
+		try := s.snap.named(s.ui.cursor)
 		return []word{{good, strings.ReplaceAll(s.ui.try, "%s", fit(try, 16))}}
 	}
 	return append(words, word{dim, mode + "  "}, word{plain, s.now.Format("15:04:05")})
 }
 
-// drawFooter is the keys that do something here, or what was just done, or a question.
+// drawFooter draws a prompt, the latest note or the keys for the current view.
 func drawFooter(a area, s *scene) {
 	if s.ui.prompt != nil {
 		s.ui.prompt.draw(a)

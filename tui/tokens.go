@@ -23,7 +23,7 @@ type tokensMsg struct {
 }
 
 func fetchTokens(ctx context.Context, node adminpb.AdminClient) tokensMsg {
-	ctx, cancel := context.WithTimeout(ctx, 3*answerTime)
+	ctx, cancel := context.WithTimeout(ctx, 3*requestTimeout)
 	defer cancel()
 	list, err := node.Tokens(ctx, &adminpb.TokensRequest{})
 	return tokensMsg{list, err}
@@ -57,11 +57,11 @@ func pollTokens(ctx context.Context, node adminpb.AdminClient, to chan<- tokensM
 }
 
 // nodeTime returns the time of the snapshot on the node's clock.
-func (s *scene) nodeTime() time.Time { return time.UnixMilli(s.pic.GetTimeMs()) }
+func (s *scene) nodeTime() time.Time { return time.UnixMilli(s.snap.GetTimeMs()) }
 
 // timeLeft returns the time from the snapshot to a moment in Unix seconds.
 func (s *scene) timeLeft(unix int64) time.Duration {
-	return millis(seconds64(unix) - s.pic.GetTimeMs())
+	return millis(secondsToMillis(unix) - s.snap.GetTimeMs())
 }
 
 // shownTokens returns the tokens, or nil while the screen is rewound, because they have no history.
@@ -99,7 +99,7 @@ var tokenHeader = []string{"TOKEN", "STATE", "MODE", "USED", "EXPIRES", "ISSUER"
 
 // tokenRows lists the expiring tokens first, then the usable ones, then the rest.
 func (s *scene) tokenRows() (rows []listRow) {
-	if s.pic == nil {
+	if s.snap == nil {
 		return nil
 	}
 	now, expiring := s.nodeTime(), s.expiringTokens()
@@ -173,7 +173,7 @@ func drawTokens(a area, s *scene) {
 
 func (s *scene) tokenFields(t *adminpb.Nomination) (fields []field) {
 	add := func(label string, st style, text string) { fields = append(fields, field{label, []word{{st, text}}}) }
-	at := func(unix int64) string { return s.clock(seconds64(unix), "2006-01-02 15:04") }
+	at := func(unix int64) string { return s.clock(secondsToMillis(unix), "2006-01-02 15:04") }
 	if slices.Contains(s.expiringTokens(), t) {
 		add("warning", bold|warn, "replace this token: run g2g nominate --standing with the same label, and give the new token to its members")
 	}
@@ -188,13 +188,13 @@ func (s *scene) tokenFields(t *adminpb.Nomination) (fields []field) {
 	if t.GetFor() != "" {
 		add("only for", plain, t.GetFor())
 	}
-	add("members", plain, s.pic.tokenMembers(t))
+	add("members", plain, s.snap.tokenMembers(t))
 	return fields
 }
 
 // tokenMembers names the nodes that joined with a token. A standing token has no list of them, so they
 // are found by their admission chains.
-func (p *picture) tokenMembers(t *adminpb.Nomination) string {
+func (p *snapshot) tokenMembers(t *adminpb.Nomination) string {
 	var names []string
 	for _, u := range t.GetUsers() {
 		names = append(names, cmp.Or(u.GetName(), short(u.GetId())))

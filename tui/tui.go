@@ -1,5 +1,9 @@
 // Package tui implements the terminal dashboard of g2g top and g2g demo. It displays snapshots and
 // events from a node's admin API or from a recording.
+//
+// The package owns drawing, key handling and the recording format. It must not import node or pki.
+// Changes that need a command's checks, such as an eviction, go through the [Console] that package
+// cmd provides.
 package tui
 
 import (
@@ -42,17 +46,17 @@ type Options struct {
 	Zone         *time.Location // time zone for displayed times; nil means local time
 }
 
-// framesPerSecond bounds how often the screen is written: more is not seen.
+// framesPerSecond limits redraws. A higher rate makes no visible difference.
 const framesPerSecond = 12
 
 // Run displays the dashboard and blocks until the user quits or ctx is done. If ctx is done, the
 // returned error wraps its cause.
 func Run(ctx context.Context, opt Options) error {
-	look, err := newLook(opt, likely(opt.Out))
+	renderer, err := newRenderer(opt, guessBackground(opt.Out))
 	if err != nil {
 		return err
 	}
-	m := newModel(opt, look)
+	m := newModel(opt, renderer)
 	if err := m.check(); err != nil {
 		return err
 	}
@@ -69,10 +73,10 @@ func (m *model) check() error {
 	if err := m.ui.filter.err; err != nil && m.ui.page == overviewPage {
 		return err
 	}
-	return m.ui.keys.clash()
+	return m.ui.keys.checkConflicts()
 }
 
-// run shows the model until its reader quits or ctx ends.
+// run displays the model until the user quits or ctx is done.
 func (m *model) run(ctx context.Context) error {
 	opt := m.opt
 	ctx, cancel := context.WithCancel(ctx)
@@ -87,10 +91,10 @@ func (m *model) run(ctx context.Context) error {
 	}
 	source := m.source(ctx)
 	p := tea.NewProgram(m, options...)
-	told := make(chan struct{})
+	sourceDone := make(chan struct{})
 	var recorded error
 	go func() {
-		defer close(told)
+		defer close(sourceDone)
 		source(ctx, func(msg any) {
 			if err := recordTo(opt.Record, msg); err != nil && recorded == nil {
 				recorded = fmt.Errorf("write recording: %w", err)
@@ -99,58 +103,60 @@ func (m *model) run(ctx context.Context) error {
 		})
 	}()
 	_, err := p.Run()
-	cancelled := ctx.Err() != nil
+	canceled := ctx.Err() != nil
 	cancel()
-	<-told
+	<-sourceDone
 	switch {
-	case err != nil && cancelled:
+	case err != nil && canceled:
 		return errors.Join(context.Cause(ctx), recorded)
-	case errors.Is(err, errGone), errors.Is(err, syscall.EIO): // Linux reports a hangup as either EOF or EIO
-		return errors.Join(errGone, recorded)
+	case errors.Is(err, errTerminalClosed), errors.Is(err, syscall.EIO): // Linux reports a hangup as either EOF or EIO
+		return errors.Join(errTerminalClosed, recorded)
 	case errors.Is(err, tea.ErrProgramPanic):
 		return fmt.Errorf("internal dashboard error: %w", err)
 	}
 	return errors.Join(err, recorded)
 }
 
-// source returns what tells the model of pictures and events, a recording or the node, and makes the keys work that are for one of them.
-func (m *model) source(ctx context.Context) func(ctx context.Context, tell func(any)) {
+// source returns the function that sends snapshots and events to the model, from a recording or
+// from the node. It also connects the keys that work only with that source.
+func (m *model) source(ctx context.Context) func(ctx context.Context, send func(any)) {
 	if m.opt.Replay != nil {
 		skip := make(chan time.Duration, 64)
 		m.skip = func(d time.Duration) {
 			select {
 			case skip <- d:
-			default: // it is far behind the keys
+			default: // the replay is far behind the key presses
 			}
 		}
-		return func(ctx context.Context, tell func(any)) { m.opt.Replay.run(ctx, skip, tell) }
+		return func(ctx context.Context, send func(any)) { m.opt.Replay.run(ctx, skip, send) }
 	}
 	l := newLive(m.opt.Dial, m.opt.Interval)
-	m.again = func() {
+	m.reconnect = func() {
 		select {
-		case l.again <- struct{}{}:
-		default: // it is being tried already
+		case l.reconnect <- struct{}{}:
+		default: // a reconnect is already pending
 		}
 	}
-	m.call = calling(ctx, m.opt.Dial)
+	m.call = newCaller(ctx, m.opt.Dial)
 	return l.run
 }
 
-// errGone ends a dashboard whose terminal is gone.
-var errGone = errors.New("the terminal was closed")
+// errTerminalClosed ends a dashboard whose terminal was closed.
+var errTerminalClosed = errors.New("the terminal was closed")
 
-// A keyboard is a terminal's input. One that is raw ends when the terminal is gone; bubbletea would go on without keys.
+// A keyboard is a terminal's input. It turns EOF, which in raw mode means that the terminal was
+// closed, into an error, because bubbletea would keep running without input.
 type keyboard struct{ *os.File }
 
 func (k keyboard) Read(b []byte) (int, error) {
 	n, err := k.File.Read(b)
 	if errors.Is(err, io.EOF) {
-		err = errGone
+		err = errTerminalClosed
 	}
 	return n, err
 }
 
-// input is what is read, whose end is noticed if it is a terminal.
+// input wraps in as a keyboard if it is a terminal.
 func input(in io.Reader) io.Reader {
 	if file, is := in.(*os.File); is && term.IsTerminal(int(file.Fd())) {
 		return keyboard{file}
@@ -158,13 +164,13 @@ func input(in io.Reader) io.Reader {
 	return in
 }
 
-// recordTo writes what came, if it is to be recorded.
+// recordTo writes msg to a recording, unless w is nil.
 func recordTo(w io.Writer, msg any) error {
 	if w == nil {
 		return nil
 	}
 	switch msg := msg.(type) {
-	case pictureMsg:
+	case snapshotMsg:
 		return writeRecord(w, msg.s)
 	case tokensMsg:
 		if msg.list != nil {

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// latency is a time on the wire, with two digits where they tell something.
+// latency formats an RTT with about two significant digits.
 func latency(ms float64) string {
 	switch {
 	case math.IsNaN(ms) || ms < 0:
@@ -24,7 +24,7 @@ func latency(ms float64) string {
 	return fmt.Sprintf("%.0fs", min(ms/1000, 1e6))
 }
 
-// span is how long something has been or will be, in one unit that is big enough.
+// span formats a duration in a single unit.
 func span(d time.Duration) string {
 	switch {
 	case d < 0:
@@ -43,7 +43,7 @@ func span(d time.Duration) string {
 
 const day = 24 * time.Hour
 
-// seconds is span without tenths: for clocks that tick once a second.
+// seconds is like span without tenths, for values that update once per second.
 func seconds(d time.Duration) string {
 	if d < 10*time.Second {
 		return fmt.Sprintf("%ds", max(0, d/time.Second))
@@ -51,7 +51,7 @@ func seconds(d time.Duration) string {
 	return span(d)
 }
 
-// uptime is a span in two units.
+// uptime formats a duration in two units.
 func uptime(d time.Duration) string {
 	switch {
 	case d < time.Minute:
@@ -70,7 +70,7 @@ func millis(ms int64) time.Duration {
 
 const maxMillis = int64(math.MaxInt64 / time.Millisecond)
 
-// distance is how far two signatures are apart.
+// distance formats the divergence of two data signatures.
 func distance(d float64) string {
 	if math.IsNaN(d) || d < 0 {
 		return "-"
@@ -81,7 +81,7 @@ func distance(d float64) string {
 	return fmt.Sprintf("%.2f", d)
 }
 
-// fit cuts text to a width, and shows that it did.
+// fit truncates text to width w, with an ellipsis.
 func fit(text string, w int) string {
 	if width(text) <= w {
 		return text
@@ -100,10 +100,10 @@ func fit(text string, w int) string {
 	return text[:end] + "…"
 }
 
-// pad fills text up to a width, to the left of what follows.
+// pad appends spaces to text up to width w.
 func pad(text string, w int) string { return text + strings.Repeat(" ", max(0, w-width(text))) }
 
-// count says how many of a thing there are.
+// count formats n followed by the singular or plural of thing.
 func count(n int, thing string) string {
 	if n == 1 {
 		return "1 " + thing
@@ -111,10 +111,10 @@ func count(n int, thing string) string {
 	return fmt.Sprintf("%d %ss", n, thing)
 }
 
-// short is enough of an ID to tell it from the others on a screen; it is what PEER takes as a prefix.
+// short returns enough of an ID to distinguish it on screen. Commands accept it as a PEER prefix.
 func short(id string) string { return id[:min(len(id), 14)] }
 
-// orNaN is a number that may be missing.
+// orNaN returns *v, or NaN if v is nil.
 func orNaN(v *float64) float64 {
 	if v == nil {
 		return math.NaN()

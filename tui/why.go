@@ -31,7 +31,7 @@ func (m *model) refreshWhy() tea.Cmd {
 	})
 }
 
-func (m *model) takeWhy(msg whyMsg) {
+func (m *model) setWhy(msg whyMsg) {
 	m.askingWhy = false
 	if m.ui.paused.IsZero() {
 		m.why, m.whyAt = msg, m.now
@@ -49,7 +49,7 @@ func (m *model) openWhy() tea.Cmd {
 		m.fail(noPeerSelected)
 		return nil
 	}
-	d := &dialog{title: "Why " + name(p), command: m.at("g2g why " + m.pic.argument(p)), phase: loading}
+	d := &dialog{title: "Why " + name(p), command: m.at("g2g why " + m.snap.argument(p)), phase: loading}
 	m.ui.dialog = d
 	return m.inBackground(func(ctx context.Context) tea.Msg {
 		e, err := console.Why(ctx, p.GetId())

@@ -35,7 +35,7 @@ type member struct {
 	since              time.Time // it stopped; zero while it runs
 	unreachable        bool
 	factor             float64 // of the mean distance
-	leafEnd            time.Time
+	certExpiry         time.Time
 	latencies, ages, d []float32
 }
 
@@ -56,7 +56,7 @@ func newWorld() *world {
 	} {
 		w.nodes = append(w.nodes, &member{
 			name: of.name, mode: "server", ms: of.ms, state: "alive", factor: 0.4 + 1.2*w.rand.Float64(),
-			leafEnd: start.Add(8*time.Hour + time.Duration(w.rand.IntN(15*3600))*time.Second),
+			certExpiry: start.Add(8*time.Hour + time.Duration(w.rand.IntN(15*3600))*time.Second),
 		})
 	}
 	return w
@@ -203,7 +203,7 @@ func (w *world) peer(m *member, groups []*adminpb.Group, order []*adminpb.Place)
 		LimitMs: limitMs, Sequence: 4800, Active: true, Trusted: m.stateOf() == "alive", OwnMs: 510, Depth: 2, Distance: &d,
 		Addresses: []string{"127.0.0.1:" + fmt.Sprint(20000+int(m.ms*17)%9000)}, NominatedBy: idOf("ams-2"),
 		FirstSeenMs: start.Add(-75 * time.Hour).UnixMilli(), LastExchangeMs: w.now.Add(-time.Second).UnixMilli(),
-		Leaf: &adminpb.Leaf{Epoch: uint64(m.leafEnd.Unix() - 86400), NotBefore: m.leafEnd.Add(-24 * time.Hour).Unix(), NotAfter: m.leafEnd.Unix()},
+		Leaf: &adminpb.Leaf{Epoch: uint64(m.certExpiry.Unix() - 86400), NotBefore: m.certExpiry.Add(-24 * time.Hour).Unix(), NotAfter: m.certExpiry.Unix()},
 		Chain: []*adminpb.ChainLink{
 			{Subject: id, Nominator: idOf("ams-2"), Mode: "server", Depth: 2, IssuedAt: start.Add(-75 * time.Hour).Unix()},
 			{Subject: idOf("ams-2"), Nominator: idOf("ams-1"), Mode: "server", Depth: 1, IssuedAt: start.Add(-76 * time.Hour).Unix()},
@@ -333,7 +333,7 @@ var situations = map[string]func() *Recording{
 	},
 	"certificate": func() *Recording {
 		w := newWorld()
-		w.node("fra-2").leafEnd = start.Add(47 * time.Minute)
+		w.node("fra-2").certExpiry = start.Add(47 * time.Minute)
 		w.event(7*time.Hour, "rotated", "info", "", "epoch 1780000000")
 		return w.record()
 	},

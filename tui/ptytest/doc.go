@@ -1,2 +1,3 @@
-// Package ptytest provides a pseudo-terminal for testing interactive programs.
+// Package ptytest provides a pseudo-terminal for testing interactive programs. Only tests may
+// import it.
 package ptytest

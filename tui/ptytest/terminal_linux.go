@@ -25,7 +25,7 @@ type Terminal struct {
 
 	mu   sync.Mutex
 	text []byte
-	more chan struct{} // closed and renewed with each text
+	more chan struct{} // closed and replaced whenever text grows
 }
 
 // Open creates a pseudo-terminal that is closed when the test finishes.
@@ -56,7 +56,7 @@ func Open(t testing.TB, columns, rows uint16) *Terminal {
 		term.read()
 	}()
 	t.Cleanup(func() {
-		_ = term.Inner.Close() // then there is nothing to read any more
+		_ = term.Inner.Close() // makes the reader return
 		<-ended
 		_ = outer.Close()
 	})

@@ -1,5 +1,5 @@
 // Package quiet prevents bubbletea from querying the terminal's background color at program
-// startup.
+// startup. It must import nothing but os.
 //
 // bubbletea v1 sends the query from an init function (tea_init.go). Every command in a program that
 // links bubbletea would therefore write to the terminal and wait up to five seconds for a reply,
@@ -20,7 +20,7 @@ var before, was = hide()
 func hide() (string, bool) {
 	value, set := os.LookupEnv(name)
 	if set {
-		_ = os.Setenv(name, "dumb") // cannot fail: the name is a good one
+		_ = os.Setenv(name, "dumb") // cannot fail: the name is valid
 	}
 	return value, set
 }

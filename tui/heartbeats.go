@@ -8,13 +8,13 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// life is the signs of life of a peer in the last minute, in n cells: full where it lived, a dot where nothing came for longer than
-// its limit, blank where nothing is known.
-func (s *scene) life(p *adminpb.Peer, n int) string {
+// heartbeatStrip renders a peer's heartbeats of the last minute in n cells: a block where they
+// arrived in time, a dot where the gap exceeded its threshold, and a space where nothing is known.
+func (s *scene) heartbeatStrip(p *adminpb.Peer, n int) string {
 	w := s.past.window(p.GetId(), ages, s.slot(), minute)
 	cells := []rune(strings.Repeat(" ", n))
 	length := float64(minute) * float64(step.Milliseconds())
-	limit := float64(max(p.GetLimitMs(), s.pic.GetSelf().GetLimitMs(), 2*step.Milliseconds()))
+	limit := float64(max(p.GetLimitMs(), s.snap.GetSelf().GetLimitMs(), 2*step.Milliseconds()))
 	fill := func(from, to float64, r rune) {
 		first, last := int(math.Floor(from/length*float64(n))), int(math.Ceil(to/length*float64(n)))
 		for i := max(0, first); i < min(last, n); i++ {
@@ -23,24 +23,24 @@ func (s *scene) life(p *adminpb.Peer, n int) string {
 			}
 		}
 	}
-	before := math.NaN() // when the last sign of life was, in ms since the strip's begin
+	before := math.NaN() // time of the previous heartbeat, in ms since the start of the strip
 	for i, age := range w {
 		if math.IsNaN(float64(age)) {
 			continue
 		}
-		sign := float64(i+1)*float64(step.Milliseconds()) - float64(age)
+		heartbeat := float64(i+1)*float64(step.Milliseconds()) - float64(age)
 		switch {
 		case math.IsNaN(before):
-			fill(sign, sign+1, '▮')
-		case sign <= before:
+			fill(heartbeat, heartbeat+1, '▮')
+		case heartbeat <= before:
 			continue
-		case sign-before <= limit:
-			fill(before, sign, '▮')
+		case heartbeat-before <= limit:
+			fill(before, heartbeat, '▮')
 		default:
-			fill(sign, sign+1, '▮')
-			fill(before, sign, '·')
+			fill(heartbeat, heartbeat+1, '▮')
+			fill(before, heartbeat, '·')
 		}
-		before = sign
+		before = heartbeat
 	}
 	switch {
 	case math.IsNaN(before):
@@ -52,9 +52,9 @@ func (s *scene) life(p *adminpb.Peer, n int) string {
 	return string(cells)
 }
 
-// drawLife writes the strip: what lived in one colour, what did not in that of the state.
-func drawLife(a area, s *scene, p *adminpb.Peer) {
-	for x, r := range []rune(s.life(p, a.w)) {
+// drawHeartbeats draws the heartbeat strip. Gaps have the color of the peer's state.
+func drawHeartbeats(a area, s *scene, p *adminpb.Peer) {
+	for x, r := range []rune(s.heartbeatStrip(p, a.w)) {
 		st := good
 		if r == '·' {
 			st = markOf(p).s
@@ -66,8 +66,9 @@ func drawLife(a area, s *scene, p *adminpb.Peer) {
 	}
 }
 
-// standing says in w columns why a peer is out. It is empty for a peer that its age decides about: that one has a bar.
-func standing(p *adminpb.Peer, w int) string {
+// downReason explains in about w columns why a peer is dead, left or evicted. It returns "" for
+// other peers, which get a bar.
+func downReason(p *adminpb.Peer, w int) string {
 	why := [2]string{}
 	switch {
 	case p.GetReason() == "stalled" && p.GetState() == "dead":
@@ -87,15 +88,15 @@ func standing(p *adminpb.Peer, w int) string {
 	return why[0]
 }
 
-// limitWidth is the room at the end of a bar for the threshold's mark and value.
+// limitWidth is the width reserved at the end of a bar for the threshold's mark and value.
 const limitWidth = 5
 
 // drawBar compares a peer's heartbeat age with the threshold that applies to it now. For a peer that
 // is dead or gone, it gives the reason instead.
 func drawBar(a area, s *scene, p *adminpb.Peer) {
-	limit := cmp.Or(p.GetLimitMs(), s.pic.GetSelf().GetLimitMs())
+	limit := cmp.Or(p.GetLimitMs(), s.snap.GetSelf().GetLimitMs())
 	at, st := a.w-limitWidth, markOf(p).s
-	if why := standing(p, a.w); why != "" || limit <= 0 || at < 1 {
+	if why := downReason(p, a.w); why != "" || limit <= 0 || at < 1 {
 		a.put(0, 0, st, fit(why, a.w))
 		return
 	}

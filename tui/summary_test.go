@@ -58,7 +58,7 @@ func TestLossIsOneFault(t *testing.T) {
 		"the other of a pair":       {[]*adminpb.Peer{peer("d", "dead", 20*time.Second, 90)}, "✗ d"},
 		"more, but long after each": {append(near[:1:1], peer("d", "dead", time.Hour, 90), peer("e", "dead", 2*time.Hour, 5)), "✗ d +1"},
 	} {
-		got := newPicture(&adminpb.Snapshot{Peers: c.peers}).troubles()
+		got := newSnapshot(&adminpb.Snapshot{Peers: c.peers}).problems()
 		if len(got) != 1 || got[0].texts[wordings-1] != c.want {
 			t.Errorf("%s: %+v, want %s", name, got, c.want)
 		}
@@ -68,23 +68,23 @@ func TestLossIsOneFault(t *testing.T) {
 // A new node has all peers in one group. Its letter would tell neither who is far nor who is asked first.
 func TestVerdictBeforeThereAreGroups(t *testing.T) {
 	m := watched(t, "well", Size{50, 12})
-	s := proto.Clone(m.pic.Snapshot).(*adminpb.Snapshot)
+	s := proto.Clone(m.snap.Snapshot).(*adminpb.Snapshot)
 	var all adminpb.Group
 	for _, g := range slices.Backward(s.Self.Groups) {
 		all.Members = append(all.Members, g.Members...)
 	}
 	all.Letter, s.Self.Groups = "A", []*adminpb.Group{&all}
 	s.TimeMs += 1000
-	m.Update(pictureMsg{s})
+	m.Update(snapshotMsg{s})
 	wantOnScreen(t, m, "farthest akl-1 305ms")
 }
 
 // One peer with very different data sorts first and is named, although the mean is low.
 func TestOutlierIsNamed(t *testing.T) {
 	m := watched(t, "well", Size{80, 24})
-	s := proto.Clone(m.pic.Snapshot).(*adminpb.Snapshot)
+	s := proto.Clone(m.snap.Snapshot).(*adminpb.Snapshot)
 	s.Peers[slices.IndexFunc(s.Peers, func(p *adminpb.Peer) bool { return p.GetName() == "ams-4" })].Distance = new(0.99)
-	m.Update(pictureMsg{s})
+	m.Update(snapshotMsg{s})
 	wantOnScreen(t, m, "data outlier", "ams-4", "0.99")
 	if first := name(m.rows()[0]); first != "ams-4" {
 		t.Errorf("the first row is %s", first)
@@ -94,7 +94,7 @@ func TestOutlierIsNamed(t *testing.T) {
 // A peer whose data were far away and that dies changes nothing about the data of the others.
 func TestTrendIsOfTheSamePeers(t *testing.T) {
 	m := watched(t, "diverging", Size{80, 24})
-	last := m.pic.Snapshot
+	last := m.snap.Snapshot
 	for i := range 30 {
 		s := proto.Clone(last).(*adminpb.Snapshot)
 		s.TimeMs += int64(i+1) * 1000
@@ -103,7 +103,7 @@ func TestTrendIsOfTheSamePeers(t *testing.T) {
 				p.State, p.Reason = "dead", "silent"
 			}
 		}
-		m.Update(pictureMsg{s})
+		m.Update(snapshotMsg{s})
 	}
 	if got := m.trendOf(10); got != steady {
 		t.Errorf("the data stand still, and the trend is %d", got)

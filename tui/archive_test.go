@@ -16,7 +16,7 @@ import (
 // Stepping back shows the screens of before, and forward to the end what came meanwhile.
 func TestBackInTime(t *testing.T) {
 	m := watched(t, "late-and-dead", Size{120, 36})
-	first := proto.Clone(m.pic.Snapshot).(*adminpb.Snapshot)
+	first := proto.Clone(m.snap.Snapshot).(*adminpb.Snapshot)
 	screens := map[int64][]string{}
 	below := func() []string { return strings.Split(m.View(), "\n")[1:35] }
 	for i := range 60 {
@@ -26,11 +26,11 @@ func TestBackInTime(t *testing.T) {
 			p.AgeMs = int64(100 * (i % 20))
 		}
 		m.later(time.Second)
-		m.Update(pictureMsg{s})
+		m.Update(snapshotMsg{s})
 		screens[s.TimeMs] = below()
 	}
 	type_(m, "< < <")
-	ms := m.pic.GetTimeMs()
+	ms := m.snap.GetTimeMs()
 	if want := first.TimeMs + 45_000; ms != want || !strings.Contains(line(m.View(), 0), "◀ 12:05:16, 15s ago") {
 		t.Errorf("three steps back show %d, want %d: %s", ms, want, line(m.View(), 0))
 	}
@@ -39,16 +39,16 @@ func TestBackInTime(t *testing.T) {
 	}
 	next := proto.Clone(first).(*adminpb.Snapshot)
 	next.TimeMs += 61_000
-	m.Update(pictureMsg{next})
-	if m.pic.GetTimeMs() != ms {
+	m.Update(snapshotMsg{next})
+	if m.snap.GetTimeMs() != ms {
 		t.Error("what comes moves the picture of before")
 	}
 	type_(m, "> > > >")
-	if m.pic.GetTimeMs() != next.TimeMs || !strings.Contains(line(m.View(), 0), "● live") {
+	if m.snap.GetTimeMs() != next.TimeMs || !strings.Contains(line(m.View(), 0), "● live") {
 		t.Errorf("at the end it does not go on: %s", line(m.View(), 0))
 	}
 	type_(m, "< esc")
-	if m.pic.GetTimeMs() != next.TimeMs {
+	if m.snap.GetTimeMs() != next.TimeMs {
 		t.Error("esc does not return to now")
 	}
 }
@@ -64,15 +64,15 @@ func TestReelIsBounded(t *testing.T) {
 		p.Id = idOf(string(rune('a' + i)))
 		s.Peers = append(s.Peers, p)
 	}
-	var r reel
+	var r archive
 	for range 1200 {
 		s.TimeMs += 1000
 		r.add(s)
-		if r.size > reelRoom+reelRoom/8 {
+		if r.size > maxArchiveBytes+maxArchiveBytes/8 {
 			t.Fatalf("%d bytes", r.size)
 		}
 	}
-	if span := millis(s.TimeMs - r.stills[0].ms); span > reelTime+time.Minute || span < reelTime*9/10 {
+	if span := millis(s.TimeMs - r.snapshots[0].ms); span > rewindTime+time.Minute || span < rewindTime*9/10 {
 		t.Errorf("it holds the last %s", span)
 	}
 }

@@ -12,16 +12,16 @@ type word struct {
 	text string
 }
 
-// A phrase is the answer to one question, in ever fewer words. The last ones always fit.
-type phrase []saying
+// A phrase lists the variants of one statement, from longest to shortest. The last must always fit.
+type phrase []variant
 
-// A saying is one way to say it. What has the lowest rank gets room first.
-type saying struct {
+// A variant is one wording of a phrase. Those with lower ranks get space first.
+type variant struct {
 	rank  int
 	words []word
 }
 
-func say(rank int, words ...word) saying { return saying{rank, words} }
+func say(rank int, words ...word) variant { return variant{rank, words} }
 
 func wordsWidth(words []word) int {
 	n := 0
@@ -38,31 +38,31 @@ func (a area) words(x, y int, words []word) int {
 	return x
 }
 
-// verdict draws the summary line: the health of peers, services, tokens, data and certificates.
-func verdict(a area, s *scene) {
+// drawSummary draws the summary line: the health of peers, services, tokens, data and certificates.
+func drawSummary(a area, s *scene) {
 	a = a.at(1, 0, a.w-1, 1)
 	switch {
-	case s.pic == nil:
-	case s.outside() != "":
-		a.put(0, 0, bold|bad, fit(s.outside(), a.w))
+	case s.snap == nil:
+	case s.nonMemberReason() != "":
+		a.put(0, 0, bold|bad, fit(s.nonMemberReason(), a.w))
 	default:
-		answer(a, stateVerdict(s), serviceVerdict(s), tokenVerdict(s), dataVerdict(s), endVerdict(s))
+		drawPhrases(a, stateVerdict(s), serviceVerdict(s), tokenVerdict(s), dataVerdict(s), expiryVerdict(s))
 	}
 }
 
-// outside says why the node is in no network; empty if it is in one.
-func (s *scene) outside() string {
-	if why := s.pic.GetSelf().GetEvicted(); why != "" {
+// nonMemberReason explains why the node is in no network, or returns "" if it is in one.
+func (s *scene) nonMemberReason() string {
+	if why := s.snap.GetSelf().GetEvicted(); why != "" {
 		return "⊘ this node was evicted: " + why
 	}
-	if s.pic.GetSelf().GetNetwork() == "" && len(s.pic.GetPeers()) == 0 {
+	if s.snap.GetSelf().GetNetwork() == "" && len(s.snap.GetPeers()) == 0 {
 		return "this node has not joined a network; run g2g join TOKEN"
 	}
 	return ""
 }
 
-// answer says in one line as much of some phrases as there is room for. It skips nil phrases.
-func answer(a area, phrases ...phrase) {
+// drawPhrases draws phrases on one line, in the longest variants that fit. It skips nil phrases.
+func drawPhrases(a area, phrases ...phrase) {
 	phrases = slices.DeleteFunc(phrases, func(p phrase) bool { return p == nil })
 	between := " │ "
 	chosen, fits := fitPhrases(phrases, a.w, width(between))
@@ -79,26 +79,26 @@ func answer(a area, phrases ...phrase) {
 	}
 }
 
-// fitPhrases begins with the shortest sayings and takes longer ones by rank, as long as all fit.
-func fitPhrases(phrases []phrase, room, between int) (chosen [][]word, fits bool) {
+// fitPhrases starts with the shortest variants, and picks longer ones by rank as long as all fit.
+func fitPhrases(phrases []phrase, avail, between int) (chosen [][]word, fits bool) {
 	at := make([]int, len(phrases))
-	room -= between * (len(phrases) - 1)
+	avail -= between * (len(phrases) - 1)
 	for i, p := range phrases {
 		at[i] = len(p) - 1
-		room -= wordsWidth(p[at[i]].words)
+		avail -= wordsWidth(p[at[i]].words)
 	}
-	fits = room >= 0
+	fits = avail >= 0
 	for {
 		next, rank := -1, math.MaxInt
 		for i, p := range phrases {
-			if at[i] > 0 && p[at[i]-1].rank < rank && wordsWidth(p[at[i]-1].words)-wordsWidth(p[at[i]].words) <= room {
+			if at[i] > 0 && p[at[i]-1].rank < rank && wordsWidth(p[at[i]-1].words)-wordsWidth(p[at[i]].words) <= avail {
 				next, rank = i, p[at[i]-1].rank
 			}
 		}
 		if next < 0 {
 			break
 		}
-		room -= wordsWidth(phrases[next][at[next]-1].words) - wordsWidth(phrases[next][at[next]].words)
+		avail -= wordsWidth(phrases[next][at[next]-1].words) - wordsWidth(phrases[next][at[next]].words)
 		at[next]--
 	}
 	for i, p := range phrases {
@@ -108,32 +108,32 @@ func fitPhrases(phrases []phrase, room, between int) (chosen [][]word, fits bool
 }
 
 func stateVerdict(s *scene) phrase {
-	alive := s.pic.alive
-	if s.pic.GetSelf().GetIsolated() {
+	alive := s.snap.alive
+	if s.snap.GetSelf().GetIsolated() {
 		return phrase{
 			say(9, word{bold | bad, "◐ isolated: no peers reachable, none marked dead"}), say(1, word{bold | bad, "◐ isolated: no peers reachable"}),
 			say(0, word{bold | bad, "◐ isolated"}),
 		}
 	}
-	troubles := s.pic.troubles()
-	if len(troubles) == 0 {
+	problems := s.snap.problems()
+	if len(problems) == 0 {
 		all := word{bold | good, "● " + count(alive, "peer") + " alive"}
 		return phrase{say(9, all, word{plain, ", none late or dead"}), say(5, all), say(0, word{all.s, fmt.Sprintf("● %d alive", alive)})}
 	}
 	var out phrase
 	ranks := [wordings]int{8, 2, 1, 0}
-	if explains(s.pic.lost) { // its shortest words say enough
+	if hasSingleCause(s.snap.lost) { // its shortest texts are clear enough
 		ranks = [wordings]int{8, 5, 4, 0}
 	}
 	for i, rank := range ranks {
 		var words []word
-		for k, t := range troubles[:min(len(troubles), 3)] {
+		for k, t := range problems[:min(len(problems), 3)] {
 			if k > 0 {
 				words = append(words, word{plain, " "})
 			}
 			words = append(words, word{bold | t.s, t.texts[i]})
 		}
-		if counted := [wordings]int{9, 6}[i]; counted > 0 && !s.pic.lost.Majority {
+		if counted := [wordings]int{9, 6}[i]; counted > 0 && !s.snap.lost.Majority {
 			out = append(out, say(counted, append(words[:len(words):len(words)], word{plain, fmt.Sprintf(", %d alive", alive)})...))
 		}
 		out = append(out, say(rank, words...))
@@ -142,12 +142,12 @@ func stateVerdict(s *scene) phrase {
 }
 
 func farVerdict(s *scene) phrase {
-	far := s.pic.far
+	far := s.snap.far
 	if far == nil {
 		return phrase{say(0, word{dim, "no RTT yet"})}
 	}
 	who := fit(name(far), 16)
-	if far.GetGroup() != "" && len(s.pic.groups) > 0 {
+	if far.GetGroup() != "" && len(s.snap.groups) > 0 {
 		who = "group " + far.GetGroup()
 	}
 	label := word{plain, "farthest "}
@@ -155,20 +155,20 @@ func farVerdict(s *scene) phrase {
 }
 
 func orderVerdict(s *scene) phrase {
-	order := s.pic.GetSelf().GetOrder()
+	order := s.snap.GetSelf().GetOrder()
 	if len(order) == 0 {
 		return phrase{say(0, word{dim, "no peers to query"})}
 	}
-	first := word{bold, fit(s.pic.named(order[0].GetId()), 16)}
+	first := word{bold, fit(s.snap.named(order[0].GetId()), 16)}
 	return phrase{say(3, first, word{plain, " queried first"}), say(0, first, word{plain, " first"})}
 }
 
 func dataVerdict(s *scene) phrase {
-	mean := meanDistance(s.pic.Snapshot)
+	mean := meanDistance(s.snap.Snapshot)
 	if math.IsNaN(mean) {
 		return phrase{say(8, word{dim, "no data to compare"}), say(0, word{dim, "data -"})}
 	}
-	if outliers := s.pic.outliers(); len(outliers) > 0 {
+	if outliers := s.snap.outliers(); len(outliers) > 0 {
 		who, value := listed(outliers, 1), distance(distanceOf(outliers[0]))
 		long := "▲ data outlier: " + who + " diverges by " + value
 		if len(outliers) > 1 {
@@ -187,22 +187,22 @@ func dataVerdict(s *scene) phrase {
 	}
 	value := distance(mean)
 	brief := phrase{say(0, word{st, v.word + " " + value + v.arrow}), say(0, word{st, "data " + value + v.arrow})}
-	if v.arrow == "=" && !s.pic.lost.Majority {
+	if v.arrow == "=" && !s.snap.lost.Majority {
 		return phrase{say(3, word{st, "data in sync"}), say(0, word{st, "in sync"})}
 	}
-	if lost := s.pic.lost; lost.Majority { // what the others have now is not known
+	if lost := s.snap.lost; lost.Majority { // the current data of the lost peers is unknown
 		with := lost.Known - len(lost.Peers)
 		value += fmt.Sprintf(" (%d of %d)", with, lost.Known)
 		brief = phrase{say(0, word{st, fmt.Sprintf("%s (%d/%d)", v.word, with, lost.Known)})}
 	}
 	return append(phrase{
-		say(12, word{plain, "data "}, word{st, v.word + " " + value + ", " + v.way}),
+		say(12, word{plain, "data "}, word{st, v.word + " " + value + ", " + v.direction}),
 		say(4, word{plain, "data "}, word{st, v.word + " " + value + " " + v.arrow}),
 	}, brief...)
 }
 
-func endVerdict(s *scene) phrase {
-	end := s.pic.end
+func expiryVerdict(s *scene) phrase {
+	end := s.snap.end
 	if !end.ok {
 		return phrase{say(8, word{dim, "cert expiry unknown"}), say(0, word{dim, "cert -"})}
 	}
