@@ -13,7 +13,7 @@ import (
 	"github.com/g2g-net/g2g/node/gossip"
 )
 
-// eventKinds are the values of the constants in a file that are called Kind... and have a type Kind.
+// eventKinds returns the values of a file's constants that are named Kind... and have type Kind.
 func eventKinds(s source) (kinds []string) {
 	if s.test() || s.generated() {
 		return nil
@@ -38,7 +38,7 @@ func eventKinds(s source) (kinds []string) {
 	return kinds
 }
 
-// A kind that g2g events shows can be looked up.
+// Every kind of event that g2g events shows must be documented.
 func TestEveryEventIsExplained(t *testing.T) {
 	page, err := os.ReadFile("monitoring.md")
 	if err != nil {

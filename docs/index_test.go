@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// index are the exported names and fields of the package that the project was asked for after.
+// index lists the exported names and fields of gossip-to-gossip, which the manual maps to g2g.
 var index = strings.Fields(`
 	Gossip NewGossip Gossip.Check Gossip.ExchangePeers Gossip.ExchangeServices Gossip.Join Gossip.Register
 	Gossip.RegisterToKnownServices Gossip.Run Gossip.StartRegistrationServer
@@ -15,7 +15,7 @@ var index = strings.Fields(`
 	GossipPort RegistrationPort PredefinedKey ClientTokens ServerTokens BroadcastAddresses Certs StaticServices Services Peers
 	Address PrivateKey PublicKey`)
 
-// unmapped says which names have not exactly one row of a table, with what does their job and a test that shows it.
+// unmapped reports the names that lack exactly one table row with an equivalent and a test.
 func unmapped(page string, names []string) (complaints []string) {
 	rows := map[string]int{}
 	_, table, _ := strings.Cut(page, "## Mapping from gossip-to-gossip")

@@ -11,10 +11,10 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// rooms is the top level of the repository (mission C3): these and nothing else, but dot files.
-var rooms = []string{"LICENSE", "README.md", "cmd", "docs", "go.mod", "go.sum", "main.go", "node", "pki", "proto", "tui"}
+// topLevel lists everything that the repository's root may hold, apart from dot files (mission C3).
+var topLevel = []string{"LICENSE", "README.md", "cmd", "docs", "go.mod", "go.sum", "main.go", "node", "pki", "proto", "tui"}
 
-// misplaced says what is wrong with the files of the repository, given by their paths.
+// misplaced reports the layout violations in a list of the repository's file paths.
 func misplaced(files []string) []string {
 	var complaints, names []string
 	for _, file := range files {
@@ -23,11 +23,11 @@ func misplaced(files []string) []string {
 			continue
 		}
 		names = append(names, name)
-		if !strings.HasPrefix(name, ".") && !slices.Contains(rooms, name) {
+		if !strings.HasPrefix(name, ".") && !slices.Contains(topLevel, name) {
 			complaints = append(complaints, name+" stands at the top level, which has no room for it")
 		}
 	}
-	for _, name := range rooms {
+	for _, name := range topLevel {
 		if !slices.Contains(names, name) {
 			complaints = append(complaints, name+" is missing at the top level")
 		}
@@ -35,7 +35,7 @@ func misplaced(files []string) []string {
 	return complaints
 }
 
-// What git does not track, such as a log or a binary, is no part of the repository.
+// Untracked files, such as logs and binaries, are not part of the repository.
 func TestTopLevelHasOnlyItsRooms(t *testing.T) {
 	if !exists(".git") {
 		testenv.Missing(t, "the source tree is not a git clone")
@@ -50,7 +50,7 @@ func TestTopLevelHasOnlyItsRooms(t *testing.T) {
 	}
 }
 
-// What a reader of the README is told to type to pass the tests is what CI ends with.
+// CI must end with the same test command that the README gives.
 func TestCIRunsTheTestsAsTheReadmeSays(t *testing.T) {
 	const command = "go test ./... -timeout 20m"
 	script, err := os.ReadFile(filepath.Join(root, ".ci", "run"))

@@ -19,7 +19,7 @@ var (
 	unslug   = regexp.MustCompile(`[^\p{L}\p{N}_ -]`)
 )
 
-// A manual has the text of each page by its path in the repository.
+// A manual maps the path of each page to its text.
 type manual map[string]string
 
 func readManual(t *testing.T) manual {
@@ -39,7 +39,7 @@ func readManual(t *testing.T) manual {
 	return m
 }
 
-// anchors are the names by which a link leads to the headings of a page, as GitHub makes them.
+// anchors returns the link anchors that GitHub generates for the headings of a page.
 func anchors(page string) []string {
 	var names []string
 	for _, m := range headings.FindAllStringSubmatch(fences.ReplaceAllString(page, ""), -1) {
@@ -54,7 +54,7 @@ func anchors(page string) []string {
 	return names
 }
 
-// targets are the files and anchors of the repository that a page links.
+// targets returns the files and anchors within the repository that a page links to.
 func (m manual) targets(name string) (found [][2]string) {
 	for _, l := range links.FindAllStringSubmatch(fences.ReplaceAllString(m[name], ""), -1) {
 		if strings.Contains(l[1], "://") {
@@ -69,7 +69,8 @@ func (m manual) targets(name string) (found [][2]string) {
 	return found
 }
 
-// broken says which links lead to no file or no heading, and which pages the README does not link.
+// broken reports the links to missing files or headings, and the pages that the README does not
+// link to.
 func (m manual) broken(exists func(string) bool) (complaints []string) {
 	for _, name := range slices.Sorted(maps.Keys(m)) {
 		for _, target := range m.targets(name) {
@@ -96,7 +97,7 @@ func TestLinksOfThePagesHold(t *testing.T) {
 	}
 }
 
-// The tests that pages cite can be run.
+// Every test that a page cites must exist.
 func TestPagesNameTestsThatExist(t *testing.T) {
 	known := tests(t)
 	for name, page := range readManual(t) {

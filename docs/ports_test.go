@@ -10,11 +10,12 @@ import (
 	"testing"
 )
 
-// fixed finds a port other than 0 at the end of an address.
+// fixed matches a port other than 0 at the end of an address.
 var fixed = regexp.MustCompile(`:0*[1-9][0-9]*$`)
 
-// ports forbids tests to listen on a port of their own choice: arguments of functions called Listen..., fields and
-// variables called Listen or Register, and what follows the flags of that name. The tests of the configuration only read such values.
+// ports forbids tests to listen on a fixed port. It checks the arguments of functions named
+// Listen..., fields and variables named Listen or Register, and the values of the flags with those
+// names. The tests of the configuration are exempt, because they only parse such values.
 func ports(s source) []string {
 	if !s.test() || s.room() == "node/config" || s.room() == "docs" {
 		return nil
@@ -55,7 +56,7 @@ func listens(name ast.Expr) bool {
 	return slices.Contains([]string{"Listen", "Register"}, lastName(name))
 }
 
-// lastName is the last name in a chain of selectors.
+// lastName returns the last name in a chain of selectors.
 func lastName(expr ast.Expr) string {
 	switch e := expr.(type) {
 	case *ast.Ident:
@@ -66,7 +67,7 @@ func lastName(expr ast.Expr) string {
 	return ""
 }
 
-// text is the value of a string literal.
+// text returns the value of a string literal.
 func text(expr ast.Expr) (string, *ast.BasicLit) {
 	lit, ok := expr.(*ast.BasicLit)
 	if !ok || lit.Kind != token.STRING {
@@ -110,7 +111,7 @@ func TestNoTestUsesAFixedPort(t *testing.T) { keep(t, ports) }
 
 func TestPortsRuleBites(t *testing.T) {
 	const why = ": listens on the fixed port of \"%\": use port 0 and ask which it became"
-	fault := func(address string) []string {
+	problem := func(address string) []string {
 		return []string{"cmd/a_test.go:2" + strings.Replace(why, "%", address, 1)}
 	}
 	var samples []sample
@@ -129,7 +130,7 @@ func TestPortsRuleBites(t *testing.T) {
 	} {
 		s := sample{"cmd/a_test.go", "package a\n" + line, nil}
 		if address != "" {
-			s.want = fault(address)
+			s.want = problem(address)
 		}
 		samples = append(samples, s)
 	}

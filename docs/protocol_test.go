@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-// literals are the texts that stand in the code, but for tests and generated code.
+// literals returns the string literals in the code, excluding tests and generated code.
 func literals(t *testing.T) []string {
 	t.Helper()
 	sources, err := tree()
@@ -45,8 +45,8 @@ func protocolPage(t *testing.T) string {
 	return string(page)
 }
 
-// quoted lists the texts of refusals on a page: what stands between backticks in the second column, or in the first where
-// there are two, of the tables between the markers.
+// quoted returns the refusal messages that a page documents: the code spans in the tables between
+// the markers. It reads the second column, or the first if there are only two.
 func quoted(page string) []string {
 	var texts []string
 	for _, section := range strings.Split(page, "<!-- refusals -->")[1:] {
@@ -64,9 +64,9 @@ func quoted(page string) []string {
 	return texts
 }
 
-// said tells whether the code has a text: each of its pieces between what is filled in stands in some literal. Spaces and
-// colons at their ends are where the code puts texts together.
-func said(text string, texts []string) bool {
+// inCode reports whether the code can produce a message: each piece between its placeholders must
+// occur in some literal. It trims spaces and colons, at which the code joins strings.
+func inCode(text string, texts []string) bool {
 	for _, piece := range strings.Split(text, "…") {
 		piece = strings.Trim(piece, " :")
 		if !slices.ContainsFunc(texts, func(s string) bool { return strings.Contains(s, piece) }) {
@@ -83,7 +83,7 @@ func TestProtocolPageQuotesTheRefusals(t *testing.T) {
 		t.Errorf("only %d refusals found on the page: the rule has gone blind", len(refusals))
 	}
 	for _, text := range refusals {
-		if !said(text, texts) {
+		if !inCode(text, texts) {
 			t.Errorf("docs/protocol.md quotes %q, which no code says", text)
 		}
 	}
@@ -94,12 +94,12 @@ func TestRefusalsRuleBites(t *testing.T) {
 	if !slices.Equal(got, []string{"no … here", "gone"}) {
 		t.Errorf("quoted: %q", got)
 	}
-	if texts := []string{"there is no %s here"}; !said("no … here", texts) || said("no … gone", texts) {
+	if texts := []string{"there is no %s here"}; !inCode("no … here", texts) || inCode("no … gone", texts) {
 		t.Error("said does not tell the one from the other")
 	}
 }
 
-// Every string that separates one kind of hash or seal from another is on the page.
+// The page must list every domain separation string for hashes and signatures.
 func TestProtocolPageNamesEveryDomain(t *testing.T) {
 	page := protocolPage(t)
 	domain := regexp.MustCompile(`^(g2g/[a-z-]+/v[0-9]+|EXPORTER-[a-z0-9-]+|g2g[a-z][0-9]_)$`)
@@ -117,7 +117,7 @@ func TestProtocolPageNamesEveryDomain(t *testing.T) {
 	}
 }
 
-// Every service, method, message and field of gossip.proto is on the page; of the page's own words only those.
+// The page must name every service, method, message and field of gossip.proto.
 func TestProtocolPageNamesEveryMessage(t *testing.T) {
 	page := protocolPage(t)
 	proto, err := os.ReadFile(filepath.Join(root, "proto", "gossippb", "gossip.proto"))

@@ -8,13 +8,15 @@ import (
 	"testing"
 )
 
-// pure names the rooms of the machine: no clock, socket, file, lock or goroutine, and no chance but what they are given.
+// pure lists the state machine's packages. They must not use a clock, socket, file, lock or
+// goroutine, or any randomness that they are not given.
 var pure = []string{"pki", "node/gossip", "node/view", "node/stale", "node/signature", "node/tokens", "node/rulings", "node/broadcasts", "node/transfers", "node/latency", "node/order", "node/distance", "node/liveness", "node/internal/summary", "node/internal/revocations", "node/internal/admissions", "node/internal/access", "node/internal/manifest", "cmd/internal/serve/roster"}
 
-// standing are the pure rooms that a node cannot do without. That one is empty means that the rule looks elsewhere.
-var standing = pure[:9]
+// required lists the pure packages that must exist. If one is empty, the rule is checking the wrong
+// paths.
+var required = pure[:9]
 
-// effects are the standard packages that reach out of the machine, each with all below it.
+// effects lists the standard packages that have side effects. Each includes its subpackages.
 var effects = []string{"context", "io/ioutil", "log", "net", "os", "plugin", "runtime", "sync", "syscall", "testing", "unsafe"}
 
 // clocks are the names of package time that read a clock or wait for one.
@@ -23,16 +25,17 @@ var clocks = []string{"After", "AfterFunc", "NewTicker", "NewTimer", "Now", "Sin
 // seeded are the names of math/rand and math/rand/v2 that do not draw from the global source.
 var seeded = []string{"ChaCha8", "New", "NewChaCha8", "NewPCG", "NewSource", "NewZipf", "PCG", "Rand", "Source", "Source64", "Zipf"}
 
-// limiter is the one foreign package of the machine: a number, and the time that it was right at. Those of its methods that take no time read a clock.
+// limiter is the only third-party package that the state machine may use. A limiter holds just a
+// count and a timestamp, but its methods that take no time argument read the clock.
 const limiter = "golang.org/x/time/rate"
 
 var clocked = []string{"Allow", "Reserve", "SetBurst", "SetLimit", "Tokens", "Wait", "WaitN"}
 
-func isPure(room string) bool {
-	return slices.ContainsFunc(pure, func(p string) bool { return inside(room, p) })
+func isPure(pkg string) bool {
+	return slices.ContainsFunc(pure, func(p string) bool { return inside(pkg, p) })
 }
 
-// purity holds the files of the machine, without their tests, to being a machine.
+// purity checks that the non-test files of the pure packages have no side effects.
 func purity(s source) []string {
 	if !isPure(s.room()) || s.test() {
 		return nil
@@ -52,7 +55,7 @@ func purity(s source) []string {
 func effectful(s source) []string {
 	var complaints []string
 	for _, spec := range s.file.Imports {
-		if why := reach(importPath(spec)); why != "" {
+		if why := importProblem(importPath(spec)); why != "" {
 			complaints = append(complaints, s.complain(spec, "imports %s: %s", importPath(spec), why))
 		}
 		if spec.Name != nil && spec.Name.Name == "." {
@@ -62,18 +65,18 @@ func effectful(s source) []string {
 	return complaints
 }
 
-// reach says why the machine may not import a package, or nothing.
-func reach(target string) string {
+// importProblem returns why a pure package may not import target, or "".
+func importProblem(target string) string {
 	first, _, _ := strings.Cut(target, "/")
-	room, ours := strings.CutPrefix(target, module+"/")
+	pkg, ours := strings.CutPrefix(target, module+"/")
 	switch {
-	case ours && !isPure(room):
+	case ours && !isPure(pkg):
 		return "the machine stands on pure rooms only"
 	case target == limiter:
 		return ""
 	case !ours && strings.Contains(first, "."):
 		return "the machine stands on the standard library only"
-	case target == "net/netip" || target == "net/url" || target == "log/slog": // of slog only the values, by which a secret prints redacted
+	case target == "net/netip" || target == "net/url" || target == "log/slog": // slog only for its values, through which secrets are redacted
 		return ""
 	case target == "crypto/rand":
 		return "chance is an argument"
@@ -83,7 +86,7 @@ func reach(target string) string {
 	return ""
 }
 
-// impure says what is not pure about one node of a syntax tree, or nothing.
+// impure returns why a node of a syntax tree is not pure, or "".
 func impure(n ast.Node, names map[string]string) string {
 	switch n := n.(type) {
 	case *ast.ChanType:
@@ -108,7 +111,7 @@ func impure(n ast.Node, names map[string]string) string {
 	return ""
 }
 
-// impureName says what is not pure about a name of another package.
+// impureName returns why a name from another package is not pure, or "".
 func impureName(n *ast.SelectorExpr, names map[string]string) string {
 	if names["rate"] == limiter && slices.Contains(clocked, n.Sel.Name) {
 		return n.Sel.Name + " of a limiter reads a clock: time is an argument"
@@ -145,9 +148,9 @@ func TestMachineIsPure(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, room := range standing {
-		if !slices.ContainsFunc(sources, func(s source) bool { return s.room() == room && !s.test() }) {
-			t.Errorf("%s: no source file: the rule has checked nothing there", room)
+	for _, pkg := range required {
+		if !slices.ContainsFunc(sources, func(s source) bool { return s.room() == pkg && !s.test() }) {
+			t.Errorf("%s: no source file: the rule has checked nothing there", pkg)
 		}
 	}
 }

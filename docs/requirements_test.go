@@ -11,8 +11,8 @@ import (
 	"testing"
 )
 
-// asked are the numbers that docs/requirements.md has one row for.
-func asked() (numbers []string) {
+// requirementNumbers returns the numbers that must each have one row in docs/requirements.md.
+func requirementNumbers() (numbers []string) {
 	for _, group := range []struct {
 		letter string
 		last   int
@@ -26,7 +26,7 @@ func asked() (numbers []string) {
 
 var testName = regexp.MustCompile("`((?:Test|Fuzz|Benchmark)[A-Z][A-Za-z0-9]*)`")
 
-// tests are the names of the tests, fuzz targets and benchmarks of the repository.
+// tests returns the names of the repository's tests, fuzz targets and benchmarks.
 func tests(t *testing.T) map[string]bool {
 	t.Helper()
 	sources, err := tree()
@@ -47,8 +47,9 @@ func tests(t *testing.T) map[string]bool {
 	return names
 }
 
-// unasked says which numbers do not have exactly one row, and which rows show no test and do not say that there is none.
-func unasked(page string, numbers []string) (complaints []string) {
+// uncovered reports the numbers that lack exactly one row, and the rows that neither cite a test
+// nor say that there is none.
+func uncovered(page string, numbers []string) (complaints []string) {
 	rows := map[string]int{}
 	for _, line := range strings.Split(page, "\n") {
 		cells := strings.Split(line, " | ")
@@ -70,7 +71,7 @@ func unasked(page string, numbers []string) (complaints []string) {
 	return complaints
 }
 
-// exists tells whether the repository has a file or folder.
+// exists reports whether the repository has a file or directory.
 func exists(name string) bool {
 	_, err := os.Stat(filepath.Join(root, filepath.FromSlash(name)))
 	return err == nil
@@ -81,14 +82,14 @@ func TestEveryRequirementHasItsRow(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, complaint := range unasked(string(page), asked()) {
+	for _, complaint := range uncovered(string(page), requirementNumbers()) {
 		t.Error(complaint)
 	}
 }
 
 func TestRequirementsRuleBites(t *testing.T) {
 	page := "| C1 | a | `cmd/a.go` | `TestA`, `TestB` |\n| C2 | b | `node.Node` | nothing |\n| C3 | c | [x](y.md) | not yet |\n| C3 | c | d | not yet |\n"
-	got := unasked(page, []string{"C1", "C2", "C3", "C4"})
+	got := uncovered(page, []string{"C1", "C2", "C3", "C4"})
 	want := []string{`C2 names no test, nor says "not yet"`, "C3 has 2 rows", "C4 has 0 rows"}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)

@@ -12,8 +12,8 @@ import (
 // listeningCommands are the commands that may open a node's ports.
 var listeningCommands = []string{"init", "serve", "join", "leave", "demo"}
 
-// scriptFault says what is wrong with one line of a test script.
-func scriptFault(line string) string {
+// scriptProblem returns what is wrong with one line of a test script, or "".
+func scriptProblem(line string) string {
 	words := strings.Fields(line)
 	if len(words) == 0 || strings.HasPrefix(words[0], "#") {
 		return ""
@@ -43,7 +43,7 @@ func TestScriptsNeitherSleepNorUseAFixedPort(t *testing.T) {
 			return err
 		}
 		for i, line := range strings.Split(string(data), "\n") {
-			if why := scriptFault(line); why != "" {
+			if why := scriptProblem(line); why != "" {
 				t.Errorf("%s:%d: %s", name, i+1, why)
 			}
 		}
@@ -68,7 +68,7 @@ func TestScriptRuleBites(t *testing.T) {
 		"! g2g join $TOKEN --at 127.0.0.1:1":       false,
 		"stderr 'g2g: error: listen on :7401: .*'": false,
 	} {
-		if got := scriptFault(line) != ""; got != bad {
+		if got := scriptProblem(line) != ""; got != bad {
 			t.Errorf("%q: fault %v, want %v", line, got, bad)
 		}
 	}

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// threats are the rows of the tables of docs/security.md whose last column is the test.
+// threats returns the rows of the tables in docs/security.md whose last column names a test.
 func threats(page string) (rows []string) {
 	inside := false
 	for line := range strings.Lines(page) {
@@ -24,7 +24,7 @@ func threats(page string) (rows []string) {
 	return rows
 }
 
-// untested says which rows do not end with the name of exactly one test that exists.
+// untested reports the rows that do not end with the name of exactly one existing test.
 func untested(rows []string, tests map[string]bool) (complaints []string) {
 	for _, row := range rows {
 		names := testName.FindAllStringSubmatch(row, -1)

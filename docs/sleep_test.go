@@ -5,16 +5,16 @@ import (
 	"testing"
 )
 
-// patience forbids tests to sleep on the wall clock, be it by a timer that nothing else can cut short. In a file that
-// uses testing/synctest the clock is virtual.
-func patience(s source) []string {
+// noSleep forbids tests to sleep on the wall clock, including on a timer that nothing can
+// interrupt. Files that use testing/synctest are exempt, because their clock is virtual.
+func noSleep(s source) []string {
 	names := s.names()
 	if !s.test() || names["synctest"] == "testing/synctest" {
 		return nil
 	}
 	var complaints []string
 	ast.Inspect(s.file, func(n ast.Node) bool {
-		for _, nap := range naps(n, names) {
+		for _, nap := range sleeps(n, names) {
 			complaints = append(complaints, s.complain(nap, "sleeps on the wall clock: wait for the thing itself, or use testing/synctest"))
 		}
 		return true
@@ -22,9 +22,9 @@ func patience(s source) []string {
 	return complaints
 }
 
-// naps finds time.Sleep, called or not, and statements of a block that are nothing but <-time.After(...). In a select
-// that is a bound, not a nap.
-func naps(n ast.Node, names map[string]string) []ast.Node {
+// sleeps finds uses of time.Sleep, and statements that consist only of <-time.After(...). In a
+// select, that is a timeout and is allowed.
+func sleeps(n ast.Node, names map[string]string) []ast.Node {
 	var found []ast.Node
 	switch n := n.(type) {
 	case *ast.SelectorExpr:
@@ -54,7 +54,7 @@ func awaitsTime(stmt ast.Stmt, names map[string]string) bool {
 	return ok && fromTime(call.Fun, "After", names)
 }
 
-// fromTime says whether an expression is the given name of package time.
+// fromTime reports whether an expression is the given name from package time.
 func fromTime(expr ast.Expr, name string, names map[string]string) bool {
 	sel, ok := expr.(*ast.SelectorExpr)
 	if !ok || sel.Sel.Name != name {
@@ -64,11 +64,11 @@ func fromTime(expr ast.Expr, name string, names map[string]string) bool {
 	return ok && names[pkg.Name] == "time"
 }
 
-func TestNoTestSleeps(t *testing.T) { keep(t, patience) }
+func TestNoTestSleeps(t *testing.T) { keep(t, noSleep) }
 
 func TestPatienceRuleBites(t *testing.T) {
 	const why = "sleeps on the wall clock: wait for the thing itself, or use testing/synctest"
-	bites(t, patience, []sample{
+	bites(t, noSleep, []sample{
 		{"cmd/a.go", "package a; import \"time\"\nfunc f() { time.Sleep(1) }", nil},
 		{"cmd/a_test.go", "package a; import \"time\"\nfunc f() { time.Sleep(1) }", []string{"cmd/a_test.go:2: " + why}},
 		{"cmd/a_test.go", "package a; import t \"time\"\nvar f = t.Sleep", []string{"cmd/a_test.go:2: " + why}},

@@ -1,7 +1,8 @@
 // Package docs_test checks the manual and the repository conventions that the compiler cannot.
 //
-// Each rule is a function from one source file to complaints, "file:line: what is wrong". It is run over the whole
-// repository, and over short samples that break it, so that a rule that has gone blind fails too.
+// Each rule is a function from one source file to complaints of the form "file:line: what is
+// wrong". It runs on the whole repository, and on short samples that violate it, so that a rule
+// that no longer detects anything fails too.
 package docs_test
 
 import (
@@ -21,7 +22,7 @@ import (
 )
 
 const (
-	root   = ".."                     // the repository, as seen from this package's folder
+	root   = ".."                     // the repository, relative to this package's directory
 	module = "github.com/g2g-net/g2g" // as in go.mod
 )
 
@@ -32,7 +33,7 @@ type source struct {
 	path string // from the repository's root, with slashes
 }
 
-// room is the folder of the file, which is its package's import path without the module; "" for main.
+// room returns the file's package: its import path without the module, or "" for main.
 func (s source) room() string {
 	if dir := path.Dir(s.path); dir != "." {
 		return dir
@@ -44,7 +45,7 @@ func (s source) test() bool { return strings.HasSuffix(s.path, "_test.go") }
 
 func (s source) generated() bool { return ast.IsGenerated(s.file) }
 
-// complain says what is wrong with a node of the file's syntax tree.
+// complain formats a complaint about a node of the file's syntax tree.
 func (s source) complain(n ast.Node, format string, args ...any) string {
 	return fmt.Sprintf("%s:%d: %s", s.path, s.fset.Position(n.Pos()).Line, fmt.Sprintf(format, args...))
 }
@@ -80,7 +81,7 @@ func parse(name, text string) (source, error) {
 	return source{fset: fset, file: file, path: name}, err
 }
 
-// tree parses every Go file of the repository once, whatever system its build tags name, in the order of their paths.
+// tree parses every Go file of the repository once, in path order, regardless of build tags.
 var tree = sync.OnceValues(func() ([]source, error) {
 	var sources []source
 	err := walk(func(name string) error {
@@ -98,7 +99,7 @@ var tree = sync.OnceValues(func() ([]source, error) {
 	return sources, err
 })
 
-// walk visits every file of the repository; hidden folders are no part of the house.
+// walk calls visit for every file of the repository, except those in hidden directories.
 func walk(visit func(name string) error) error {
 	return fs.WalkDir(os.DirFS(root), ".", func(name string, entry fs.DirEntry, err error) error {
 		switch {
@@ -133,13 +134,13 @@ func keep(t *testing.T, r rule) {
 	}
 }
 
-// A sample is a file that breaks a rule, or nearly does, and the complaints it must get.
+// A sample is a file that violates a rule, or nearly does, with the expected complaints.
 type sample struct {
 	path, text string
 	want       []string
 }
 
-// bites shows that a rule still complains.
+// bites checks that a rule produces the expected complaints for each sample.
 func bites(t *testing.T, r rule, samples []sample) {
 	t.Helper()
 	for _, c := range samples {

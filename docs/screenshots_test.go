@@ -17,8 +17,8 @@ import (
 	"github.com/g2g-net/g2g/tui"
 )
 
-// pictures are the screens on the pages, each of a recording.
-var pictures = []struct {
+// screenshots lists the dashboard images in the manual, each made from a recording.
+var screenshots = []struct {
 	file, recording, theme string
 	size                   tui.Size
 }{
@@ -30,9 +30,9 @@ var pictures = []struct {
 	{"top-cut-light.svg", "cut-off", "light", tui.Size{Width: 60, Height: 16}},
 }
 
-// The pictures on the pages are what `g2g top --replay` shows of the recordings in tui/testdata.
+// The screenshots must match what `g2g top --replay` shows for the recordings in tui/testdata.
 func TestPictures(t *testing.T) {
-	for _, p := range pictures {
+	for _, p := range screenshots {
 		got := drawing(screen(t, p.recording, p.theme, p.size), p.size, p.theme)
 		if *update {
 			if err := os.WriteFile(p.file, got, 0o644); err != nil {
@@ -46,7 +46,7 @@ func TestPictures(t *testing.T) {
 	}
 }
 
-// screen is a recording's last picture, with colours.
+// screen renders a recording's last snapshot in color.
 func screen(t *testing.T, recording, theme string, size tui.Size) string {
 	t.Helper()
 	t.Setenv("NO_COLOR", "")
@@ -63,7 +63,7 @@ func screen(t *testing.T, recording, theme string, size tui.Size) string {
 	return out.String()
 }
 
-// A cell of a picture, in its colours.
+// A pixel is one character cell of a screenshot, with its colors.
 type pixel struct {
 	r        rune
 	fg, bg   string
@@ -73,17 +73,18 @@ type pixel struct {
 
 const cellWidth, cellHeight = 8.4, 17.0
 
-// ink and paper are a theme's colours where no other is said.
-func ink(theme string) (fg, bg string) {
+// defaultColors returns a theme's default foreground and background.
+func defaultColors(theme string) (fg, bg string) {
 	if theme == "light" {
 		return "#24292f", "#ffffff"
 	}
 	return "#d8dee6", "#16181d"
 }
 
-// drawing makes a picture of text with colours. Boxes and blocks are drawn rather than written: they must join in any font.
+// drawing converts colored text to an image. It draws boxes and blocks as shapes, so that they join
+// in any font.
 func drawing(text string, size tui.Size, theme string) []byte {
-	fg, bg := ink(theme)
+	fg, bg := defaultColors(theme)
 	var b bytes.Buffer
 	w, h := float64(size.Width)*cellWidth+16, float64(size.Height)*cellHeight+16
 	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" width="%.0f" height="%.0f" viewBox="0 0 %.0f %.0f">`+"\n", w, h, w, h)
@@ -98,7 +99,7 @@ func drawing(text string, size tui.Size, theme string) []byte {
 
 var sgr = regexp.MustCompile("\x1b\\[([0-9;]*)m")
 
-// pixels reads a line of text with the sequences that colour it.
+// pixels parses a line of text with its color escape sequences.
 func pixels(line, fg, bg string) (row []pixel) {
 	now := pixel{fg: fg, bg: bg}
 	add := func(text string) {
@@ -117,14 +118,14 @@ func pixels(line, fg, bg string) (row []pixel) {
 			break
 		}
 		add(line[:at[0]])
-		now = coloured(now, strings.Split(line[at[2]:at[3]], ";"), fg, bg)
+		now = colored(now, strings.Split(line[at[2]:at[3]], ";"), fg, bg)
 		line = line[at[1]:]
 	}
 	add(line)
 	return row
 }
 
-func coloured(p pixel, codes []string, fg, bg string) pixel {
+func colored(p pixel, codes []string, fg, bg string) pixel {
 	for i := 0; i < len(codes); i++ {
 		switch codes[i] {
 		case "", "0":
@@ -148,7 +149,7 @@ func hex(decimal string) string {
 	return fmt.Sprintf("%02x", n)
 }
 
-// drawLine draws one line of cells: what lies under them, then runs of letters of one look, then shapes.
+// drawLine draws one line of cells: backgrounds, then runs of text in one style, then shapes.
 func drawLine(b *bytes.Buffer, y int, row []pixel) {
 	top := float64(y) * cellHeight
 	for x, p := range row {
@@ -168,7 +169,7 @@ func drawLine(b *bytes.Buffer, y int, row []pixel) {
 			continue
 		}
 		end := x + 1
-		for end < len(row) && row[end].fg == row[x].fg && row[end].bold == row[x].bold && written(row[end].r) {
+		for end < len(row) && row[end].fg == row[x].fg && row[end].bold == row[x].bold && isText(row[end].r) {
 			end++
 		}
 		text := make([]rune, 0, end-x)
@@ -186,7 +187,7 @@ func drawLine(b *bytes.Buffer, y int, row []pixel) {
 	}
 }
 
-// straight is how many cells from the first on are one horizontal line.
+// straight returns how many cells at the start of row form one horizontal line.
 func straight(row []pixel) int {
 	n := 0
 	for n < len(row) && (row[n].r == '─' || row[n].r == '━') && row[n].r == row[0].r && row[n].fg == row[0].fg {
@@ -195,16 +196,17 @@ func straight(row []pixel) int {
 	return n
 }
 
-// written says whether a rune is a letter and not a shape.
-func written(r rune) bool { return r < 0x2190 || r == '…' }
+// isText reports whether a rune is drawn as text rather than as a shape.
+func isText(r rune) bool { return r < 0x2190 || r == '…' }
 
-// strokes are the arms of box characters from the middle of their cell: up, down, left, right; 2 is thick.
+// strokes gives the arms of each box character from the center of its cell: up, down, left and
+// right. 2 is thick.
 var strokes = map[rune][4]int{
 	'─': {0, 0, 1, 1}, '│': {1, 1, 0, 0}, '━': {0, 0, 2, 2}, '┃': {2, 2, 0, 0}, '╭': {0, 1, 0, 1}, '╮': {0, 1, 1, 0}, '╰': {1, 0, 0, 1}, '╯': {1, 0, 1, 0},
 	'├': {1, 1, 0, 1}, '┤': {1, 1, 1, 0}, '└': {1, 0, 0, 1}, '┏': {0, 2, 0, 2}, '┓': {0, 2, 2, 0}, '┗': {2, 0, 0, 2}, '┛': {2, 0, 2, 0}, '╸': {0, 0, 2, 0},
 }
 
-// drawShape draws boxes, blocks and the dots of braille; other runes it leaves.
+// drawShape draws a box, block or braille character, and skips other runes.
 func drawShape(b *bytes.Buffer, x, y float64, p pixel) bool {
 	if arms, ok := strokes[p.r]; ok {
 		mx, my := x+cellWidth/2, y+cellHeight/2
@@ -221,7 +223,7 @@ func drawShape(b *bytes.Buffer, x, y float64, p pixel) bool {
 		fmt.Fprintf(b, `<rect x="%.1f" y="%.1f" width="%.1f" height="%.1f" fill="%s"/>`+"\n", x, y+cellHeight-height, cellWidth+0.4, height, p.fg)
 	case p.r == '▮':
 		fmt.Fprintf(b, `<rect x="%.1f" y="%.1f" width="%.1f" height="%.1f" fill="%s"/>`+"\n", x+1.5, y+3, cellWidth-3, cellHeight-6, p.fg)
-	case written(p.r):
+	case isText(p.r):
 		return false
 	default:
 		fmt.Fprintf(b, `<text x="%.1f" y="%.1f" text-anchor="middle" fill="%s">%s</text>`+"\n", x+cellWidth/2, y+13, p.fg, string(p.r))
