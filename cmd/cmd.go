@@ -1,5 +1,6 @@
-// Package cmd implements the g2g command line. It parses arguments, calls the local node and
-// formats the results.
+// Package cmd implements the g2g command line. It owns the command tree, the help topics and the
+// commands about the binary itself (version, completion and docs). Every other command belongs in a
+// package under cmd/internal; this package never calls a node.
 package cmd
 
 import (
@@ -57,7 +58,7 @@ func Main() int {
 	return cli.AwaitExit(done, signals)
 }
 
-// app adds this package's commands to cli.App.
+// app is one run of g2g, with the methods that build and execute the command tree.
 type app struct{ *cli.App }
 
 func newApp(in io.Reader, out, err io.Writer, environ []string) *app {
@@ -78,10 +79,10 @@ func (a *app) run(ctx context.Context, args []string) int {
 		if f.What == "" {
 			f.What = strings.TrimPrefix(strings.TrimPrefix(c.CommandPath(), root.Name()), " ")
 			if strings.HasPrefix(f.Error(), f.What+": "+f.What+": ") {
-				f.What = "" // the node has said what was being done
+				f.What = "" // the node's error already names the operation
 			}
 		}
-		if a.Log == nil && c.Name() == serve.Name && a.wantsLines(c, args) {
+		if a.Log == nil && c.Name() == serve.Name && a.wantsJSONLog(c, args) {
 			a.Log = cli.JSONLog(a.Err)
 		}
 		a.Failed(f, c.UseLine(), wantsJSON(c, args))
@@ -89,7 +90,7 @@ func (a *app) run(ctx context.Context, args []string) int {
 	return f.Code
 }
 
-// wantsJSON says whether -o asks for JSON, even if the command line broke off before it was parsed.
+// wantsJSON reports whether -o asks for JSON, even if parsing failed before that flag.
 func wantsJSON(c *cobra.Command, args []string) bool {
 	if f := c.Flags().Lookup("output"); f != nil && f.Changed {
 		return f.Value.String() == cli.AsJSON || f.Value.String() == cli.AsLines
@@ -98,8 +99,8 @@ func wantsJSON(c *cobra.Command, args []string) bool {
 	return value == cli.AsJSON || value == cli.AsLines || slices.Contains(args, "--json")
 }
 
-// wantsLines says whether the log of a node that did not come so far was to be lines of JSON.
-func (a *app) wantsLines(c *cobra.Command, args []string) bool {
+// wantsJSONLog reports whether a node that failed before opening its log was to log JSON lines.
+func (a *app) wantsJSONLog(c *cobra.Command, args []string) bool {
 	if f := c.Flags().Lookup("log-format"); f != nil && f.Changed {
 		return f.Value.String() == cli.AsJSON
 	}
@@ -114,7 +115,7 @@ func (a *app) wantsLines(c *cobra.Command, args []string) bool {
 	return err == nil && file.Config.Log.Format == cli.AsJSON
 }
 
-// typed is the value of a flag in a command line that may have broken off before it was parsed.
+// typed returns the value of a flag from the raw arguments, for when parsing failed before it.
 func typed(args []string, long, short string) string {
 	for i, arg := range args {
 		value, joined := strings.CutPrefix(arg, long+"=")
@@ -134,31 +135,32 @@ func typed(args []string, long, short string) string {
 
 // Groups of commands in the help text.
 const (
-	groupSetUp = "setup"
-	groupLook  = "look"
-	groupOther = "other"
+	groupSetUp   = "setup"
+	groupMonitor = "look"
+	groupOther   = "other"
 )
 
-// root is the tree of all commands.
+// root returns the tree of all commands.
 func (a *app) root() *cobra.Command {
-	root := a.bare()
+	root := a.bareRoot()
 	a.addCommands(root)
 	return root
 }
 
-// rootFor is the tree as far as a command line needs it. Of a network of processes that start at once each would make all commands, and use one.
+// rootFor returns the tree that a command line needs. For serve it builds only that command, which
+// saves time when many nodes start at once.
 func (a *app) rootFor(args []string) *cobra.Command {
 	if len(args) == 0 || args[0] != serve.Name {
 		return a.root()
 	}
-	root, c := a.bare(), serve.NewCommand(a.App)
+	root, c := a.bareRoot(), serve.NewCommand(a.App)
 	c.GroupID = groupSetUp
 	root.AddCommand(c)
 	return root
 }
 
-// bare is the tree without commands.
-func (a *app) bare() *cobra.Command {
+// bareRoot returns the root command without subcommands.
+func (a *app) bareRoot() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "g2g COMMAND",
 		Short: "A secure gossip network for gRPC programs",
@@ -186,7 +188,8 @@ upgrades, revocation and running g2g as a sidecar.`,
 	root.SetOut(a.Out)
 	root.SetErr(a.Err)
 	root.SetFlagErrorFunc(cli.FlagError)
-	// Commands that only hold others can be run too, to say so; the template would show them twice.
+	// Group commands are runnable so that they can report a missing subcommand. The default
+	// template would therefore print two usage lines for them.
 	root.SetUsageTemplate(strings.Replace(root.UsageTemplate(),
 		"{{if .Runnable}}\n  {{.UseLine}}{{end}}{{if .HasAvailableSubCommands}}\n  {{.CommandPath}} [command]{{end}}", "\n  {{.UseLine}}", 1))
 	root.CompletionOptions.DisableDefaultCmd = true
@@ -196,7 +199,7 @@ upgrades, revocation and running g2g as a sidecar.`,
 	cli.MustComplete(root, "dir", func(*cobra.Command, []string, string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		return nil, cobra.ShellCompDirectiveFilterDirs
 	})
-	root.AddGroup(&cobra.Group{ID: groupSetUp, Title: "Setup and administration:"}, &cobra.Group{ID: groupLook,
+	root.AddGroup(&cobra.Group{ID: groupSetUp, Title: "Setup and administration:"}, &cobra.Group{ID: groupMonitor,
 		Title: "Monitoring and messaging:"},
 		&cobra.Group{ID: groupOther, Title: "Other commands:"})
 	return root
@@ -227,7 +230,7 @@ func (a *app) addCommands(root *cobra.Command) {
 		settings.NewReloadCommand(a.App), settings.NewTagsCommand(a.App), data.NewDataCommand(a.App),
 		routes.NewRouteCommand(a.App), routes.NewForwardCommand(a.App),
 		backup.NewBackupCommand(a.App), backup.NewRestoreCommand(a.App))
-	add(groupLook, top.NewCommand(a.App, connectDashboard), doctor.NewCommand(a.App),
+	add(groupMonitor, top.NewCommand(a.App, connectDashboard), doctor.NewCommand(a.App),
 		inspect.NewStatusCommand(a.App), inspect.NewPeersCommand(a.App), inspect.NewGroupsCommand(a.App),
 		inspect.NewOrderCommand(a.App), inspect.NewWhyCommand(a.App), inspect.NewStalenessCommand(a.App),
 		inspect.NewEventsCommand(a.App), inspect.NewWaitCommand(a.App), inspect.NewPingCommand(a.App),

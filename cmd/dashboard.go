@@ -9,7 +9,7 @@ import (
 	"github.com/g2g-net/g2g/tui"
 )
 
-// console implements tui.Console with the code of the commands that the dashboard's actions stand for.
+// console implements tui.Console with the code of the corresponding commands.
 type console struct {
 	inspect.Explainer
 	members.Actions

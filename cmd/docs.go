@@ -43,11 +43,11 @@ For reproducible builds, set SOURCE_DATE_EPOCH to control the date printed on th
 			return err
 		}
 		for _, section := range []string{commandPages, topicPages} {
-			if err := os.MkdirAll(sectionIn(dir, section), 0o755); err != nil { //nolint:gosec // pages are for every user
+			if err := os.MkdirAll(sectionDir(dir, section), 0o755); err != nil { //nolint:gosec // pages are for every user
 				return fmt.Errorf("create directory: %w", err)
 			}
 		}
-		root := newApp(a.In, a.Out, a.Err, a.Environ).root() // a tree of its own, whose texts can be changed
+		root := newApp(a.In, a.Out, a.Err, a.Environ).root() // a separate tree, because its texts are changed
 		root.DisableAutoGenTag = true
 		n, err := writePages(root, dir)
 		if err != nil {
@@ -65,8 +65,8 @@ const (
 	topicPages   = "7"
 )
 
-// sectionIn is where the pages of a section go: man looks for each in the folder of its own.
-func sectionIn(dir, section string) string {
+// sectionDir returns the directory for a section's pages. man expects one directory per section.
+func sectionDir(dir, section string) string {
 	switch base := filepath.Base(dir); {
 	case base == "man":
 		return filepath.Join(dir, "man"+section)
@@ -76,7 +76,7 @@ func sectionIn(dir, section string) string {
 	return dir
 }
 
-// writePages writes the page of a command and those of the commands below it, and counts them.
+// writePages writes the pages of a command and its subcommands, and returns their number.
 func writePages(c *cobra.Command, dir string) (pages int, err error) {
 	if c.Hidden {
 		return 0, nil
@@ -94,7 +94,7 @@ func writePages(c *cobra.Command, dir string) (pages int, err error) {
 	}
 	asMarkdown(c)
 	name := strings.ReplaceAll(c.CommandPath(), " ", "-") + "." + section
-	if err := writePage(c, section, filepath.Join(sectionIn(dir, section), name)); err != nil {
+	if err := writePage(c, section, filepath.Join(sectionDir(dir, section), name)); err != nil {
 		return pages, fmt.Errorf("write %s: %w", name, err)
 	}
 	return pages + 1, nil
@@ -113,23 +113,23 @@ func writePage(c *cobra.Command, section, path string) error {
 	return err
 }
 
-// asMarkdown prepares a command's texts for a page: they are written for a terminal, a page is made from Markdown.
+// asMarkdown converts a command's help from terminal text to the Markdown that pages are made from.
 func asMarkdown(c *cobra.Command) {
 	c.Long = markdown(c.Long)
-	c.LocalFlags().VisitAll(func(f *pflag.Flag) { f.Usage = unmarked.Replace(f.Usage) })
+	c.LocalFlags().VisitAll(func(f *pflag.Flag) { f.Usage = markdownEscaper.Replace(f.Usage) })
 }
 
-// unmarked takes their meaning from the characters that Markdown has one for.
-var unmarked = strings.NewReplacer(`\`, `\\`, "`", "\\`", "*", `\*`, "_", `\_`, "<", `\<`, ">", `\>`, "[", `\[`, "]", `\]`, "#", `\#`)
+// markdownEscaper escapes the characters that are special in Markdown.
+var markdownEscaper = strings.NewReplacer(`\`, `\\`, "`", "\\`", "*", `\*`, "_", `\_`, "<", `\<`, ">", `\>`, "[", `\[`, "]", `\]`, "#", `\#`)
 
-// markdown keeps the lines of what stands in columns or is indented, and lets all other paragraphs flow.
+// markdown turns aligned or indented paragraphs into code blocks, and escapes the others.
 func markdown(text string) string {
 	paragraphs := strings.Split(text, "\n\n")
 	for i, p := range paragraphs {
 		if strings.Contains(p, "  ") {
 			paragraphs[i] = "```\n" + p + "\n```"
 		} else {
-			paragraphs[i] = unmarked.Replace(p)
+			paragraphs[i] = markdownEscaper.Replace(p)
 		}
 	}
 	return strings.Join(paragraphs, "\n\n")

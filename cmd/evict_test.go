@@ -59,7 +59,7 @@ func TestEvict(t *testing.T) {
 	}
 	f.Answer = &adminpb.EvictResponse{Name: "node-c", Below: below}
 	got := run(t, "", nil, "evict", "node-c", "--yes", "node-c", "--dir", f.Dir, "-q", "-o", "json")
-	var view api.RuledView
+	var view api.MembershipChangeView
 	if err := json.Unmarshal([]byte(got.out), &view); err != nil || got.err != "" || view.ID != clitest.FakeID(3) || !slices.Equal(view.Below, below) {
 		t.Errorf("%v, %+v", err, got)
 	}

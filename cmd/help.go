@@ -11,7 +11,7 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 )
 
-// helpTopics are the pages of help that belong to no command.
+// helpTopics returns the help pages that belong to no command.
 func helpTopics() []*cobra.Command {
 	return []*cobra.Command{
 		{Use: "exit-codes", Short: "Exit codes and their meanings", Long: exitCodesText()},
@@ -58,7 +58,7 @@ On a terminal, progress updates in place on a single line. Otherwise, each step 
 own line. Use -q to suppress progress and success messages. Color is used only on a terminal, and
 is disabled by NO_COLOR or TERM=dumb.`
 
-// helpCommand shows help, and refuses what it has no page for.
+// helpCommand returns the help command. Unlike cobra's, it fails for an unknown topic.
 func helpCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:     "help [COMMAND|TOPIC]",

@@ -98,7 +98,7 @@ func TestJSONFieldsAreTheContract(t *testing.T) {
 		{"status", api.StatusView{}, "id name network mode version uptime_s gossip_address register_address advertised observed peers clients limit_ms limit_n mean_ms sd_ms signature leaf isolated"},
 		{"status.peers", api.PeerCounts{}, "alive late dead left evicted unreachable"},
 		{"status.signature", api.SignatureView{}, "sequence age_ms"},
-		{"status.leaf", api.LeafView{}, "epoch not_before not_after"},
+		{"status.leaf", api.CertSummaryView{}, "epoch not_before not_after"},
 		{"peers", api.PeerView{}, "id name mode state reason unreachable addresses age_ms limit_ms sequence epoch leaf_not_after services depth nominated_by first_seen last_exchange tags"},
 		{"events", api.EventView{}, "seq time kind severity peer name detail broadcast payload base64"},
 		{"tags", api.TagView{}, "key value origin"},

@@ -50,7 +50,7 @@ func (p *referencePart) add(c *cobra.Command, title string) {
 	if c.Hidden {
 		return
 	}
-	heading, summary := "###", unmarked.Replace(c.Short)
+	heading, summary := "###", markdownEscaper.Replace(c.Short)
 	if c.Parent() == c.Root() {
 		heading = "##"
 		fmt.Fprintf(&p.index, "| [%s](#%s) | %s |\n", title, strings.ReplaceAll(title, " ", "-"), summary)

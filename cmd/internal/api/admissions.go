@@ -13,7 +13,7 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// stateExpired is the state of an AdmissionView whose standing token's time is over.
+// stateExpired is the state of an AdmissionView whose membership by a standing token has expired.
 const stateExpired = "expired"
 
 // AdmissionView describes a member that may be absent.
@@ -108,7 +108,7 @@ func ambiguousMember(named []PeerView, text string) error {
 	return &f
 }
 
-// noSuchMember adds to err why the member could exist all the same.
+// noSuchMember adds to err why the member may exist nevertheless.
 func noSuchMember(err error, text string, list AdmissionList) error {
 	why := list.Gap
 	if why == "" && len(list.Incomplete) > 0 {
@@ -130,7 +130,7 @@ func (c *Client) candidates(ctx context.Context, text string) (known []PeerView,
 	if err != nil {
 		return nil, list, err
 	}
-	rulings, err := c.Rulings(ctx)
+	records, err := c.Revocations(ctx)
 	if err != nil {
 		return nil, list, err
 	}
@@ -158,12 +158,12 @@ func (c *Client) candidates(ctx context.Context, text string) (known []PeerView,
 	for _, peer := range peers {
 		add(peer)
 	}
-	for _, r := range rulings {
+	for _, r := range records {
 		if r.Evicts() {
 			add(PeerView{ID: r.ID, Name: cmp.Or(r.Name, r.ID), State: StateEvicted})
 		}
 	}
-	for _, r := range rulings { // it was vouched for
+	for _, r := range records { // it was vouched for
 		add(PeerView{ID: r.ID, Name: cmp.Or(r.Name, r.ID), State: StateLeft})
 	}
 	return known, list, nil

@@ -10,7 +10,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 )
 
-// Call reaches the node in the folder for the time of one call.
+// Call dials the node that a selects, runs call and closes the connection.
 func Call(ctx context.Context, a *cli.App, call func(*Client) error) error {
 	dir, err := a.Dir()
 	if err != nil {
@@ -24,7 +24,7 @@ func Call(ctx context.Context, a *cli.App, call func(*Client) error) error {
 	return call(c)
 }
 
-// Fetch asks the node what it shows now.
+// Fetch returns a snapshot of the node that a selects.
 func Fetch(ctx context.Context, a *cli.App) (p Picture, err error) {
 	err = Call(ctx, a, func(c *Client) error {
 		p, err = c.Picture(ctx)
@@ -33,7 +33,7 @@ func Fetch(ctx context.Context, a *cli.App) (p Picture, err error) {
 	return p, err
 }
 
-// FetchWith is like picture, but first has the node look up a peer that may be outside its view.
+// FetchWith is like Fetch, but first has the node look up a peer that may be outside its view.
 func FetchWith(ctx context.Context, a *cli.App, peer string) (p Picture, err error) {
 	err = Call(ctx, a, func(c *Client) error {
 		p, err = c.PictureWith(ctx, peer)
@@ -42,7 +42,7 @@ func FetchWith(ctx context.Context, a *cli.App, peer string) (p Picture, err err
 	return p, err
 }
 
-// FetchServing is like picture, but first has the node look up a service that its view may lack.
+// FetchServing is like Fetch, but first has the node look up a service that its view may lack.
 func FetchServing(ctx context.Context, a *cli.App, service string) (p Picture, err error) {
 	err = Call(ctx, a, func(c *Client) error {
 		p, err = c.PictureServing(ctx, service)

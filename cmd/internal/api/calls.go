@@ -16,11 +16,11 @@ import (
 const (
 	// rotateTime is longer than a node takes to make new handshakes with all its active peers.
 	rotateTime = 30 * time.Second
-	// pingTime is longer than a node gives one round trip.
+	// pingTime is longer than a node waits for one round trip.
 	pingTime = 5 * time.Second
 )
 
-// Rotate renews the node's leaf; with revoke its older ones are refused everywhere.
+// Rotate renews the node's certificate. With revoke, all members reject the older ones.
 func (c *Client) Rotate(ctx context.Context, revoke bool) (RotatedView, error) {
 	ctx, cancel := context.WithTimeout(ctx, rotateTime)
 	defer cancel()
@@ -28,14 +28,14 @@ func (c *Client) Rotate(ctx context.Context, revoke bool) (RotatedView, error) {
 	if err != nil {
 		return RotatedView{}, err
 	}
-	leaf := leafOf(reply.GetLeaf())
+	cert := certSummaryOf(reply.GetLeaf())
 	return RotatedView{
-		Epoch: leaf.Epoch, NotBefore: leaf.NotBefore, NotAfter: leaf.NotAfter, Fingerprint: leaf.Fingerprint,
+		Epoch: cert.Epoch, NotBefore: cert.NotBefore, NotAfter: cert.NotAfter, Fingerprint: cert.Fingerprint,
 		Revoked: revoke, MinEpoch: reply.GetMinEpoch(), Shown: reply.GetRedialled(),
 	}, nil
 }
 
-// Ping hands over each of count round trips to a peer, given by its ID.
+// Ping pings the peer with the given ID count times, and calls see for each round trip.
 func (c *Client) Ping(ctx context.Context, id string, count uint32, see func(TripView) error) error {
 	ctx, cancel := context.WithTimeout(ctx, pingTime*time.Duration(count+1))
 	defer cancel()
@@ -57,7 +57,7 @@ func (c *Client) Ping(ctx context.Context, id string, count uint32, see func(Tri
 	}
 }
 
-// Counters tells how much of what the node did since it started.
+// Counters returns the node's counters.
 func (c *Client) Counters(ctx context.Context) ([]CounterView, error) {
 	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
 	defer cancel()
@@ -80,7 +80,7 @@ func tripOf(p *adminpb.PingResponse) TripView {
 	return t
 }
 
-// Broadcast tells a small named message to all members.
+// Broadcast sends a small named message to all members.
 func (c *Client) Broadcast(ctx context.Context, name string, payload []byte) error {
 	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
 	defer cancel()
@@ -91,16 +91,16 @@ func (c *Client) Broadcast(ctx context.Context, name string, payload []byte) err
 // TripView is one round trip to a peer.
 type TripView struct {
 	Seq   uint32   `json:"seq"`
-	RttMS *float64 `json:"rtt_ms"` // null where no answer came
+	RttMS *float64 `json:"rtt_ms"` // null if there was no answer
 	Error string   `json:"error"`
 
 	NotMember bool `json:"-"` // Error is that one node does not accept the other as a member
 }
 
-// CounterView is a number that only grows while the node runs.
+// CounterView is a counter that starts at zero when the node starts.
 type CounterView struct {
 	Name   string
-	Method string // of gRPC; empty where it is about none
+	Method string // the gRPC method; empty if none applies
 	Value  uint64
 }
 
@@ -110,7 +110,7 @@ type PingView struct {
 	Name       string     `json:"name"`
 	Sent       int        `json:"sent"`
 	Answered   int        `json:"answered"`
-	MinMS      *float64   `json:"min_ms"` // null where no answer came
+	MinMS      *float64   `json:"min_ms"` // null if there was no answer
 	MedianMS   *float64   `json:"median_ms"`
 	MaxMS      *float64   `json:"max_ms"`
 	RoundTrips []TripView `json:"round_trips"`

@@ -8,7 +8,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// CertView is the leaf of a node: its TLS certificate in use. Of a peer without a connection only the epoch is known.
+// CertView is a node's TLS certificate. For a peer without a connection, only the epoch is known.
 type CertView struct {
 	ID          string     `json:"id"`
 	Name        string     `json:"name"`
@@ -19,24 +19,24 @@ type CertView struct {
 	Fingerprint string     `json:"fingerprint"`
 }
 
-// ChainView is a leaf with the admissions behind its node, up to the founder.
+// ChainView is a certificate with its node's admission chain.
 type ChainView struct {
 	CertView
 	Chain []linkView `json:"chain"`
 }
 
-// RotatedView is what became of a rotation.
+// RotatedView is the result of a certificate rotation.
 type RotatedView struct {
 	Epoch       uint64     `json:"epoch"`
 	NotBefore   *time.Time `json:"not_before"`
 	NotAfter    *time.Time `json:"not_after"`
 	Fingerprint string     `json:"fingerprint"`
-	Revoked     bool       `json:"revoked"`     // the older leaves are refused
-	MinEpoch    uint64     `json:"min_epoch"`   // leaves of this node below it are refused
-	Shown       uint32     `json:"peers_shown"` // peers that met the new leaf before the older ones were revoked
+	Revoked     bool       `json:"revoked"`     // the older certificates are rejected
+	MinEpoch    uint64     `json:"min_epoch"`   // lower epochs are rejected
+	Shown       uint32     `json:"peers_shown"` // peers that saw the new certificate before the revocation
 }
 
-// CertsOf is the node itself, then its peers.
+// CertsOf returns the certificate of the node, followed by those of its peers.
 func CertsOf(p Picture) []ChainView {
 	certs := []ChainView{{certOf(p.Self.ID, p.Self.Name, p.Self.Leaf), p.Self.Chain}}
 	certs[0].Self = true
@@ -46,11 +46,11 @@ func CertsOf(p Picture) []ChainView {
 	return certs
 }
 
-func certOf(id, name string, l LeafView) CertView {
+func certOf(id, name string, l CertSummaryView) CertView {
 	return CertView{ID: id, Name: name, Epoch: l.Epoch, NotBefore: l.NotBefore, NotAfter: l.NotAfter, Fingerprint: l.Fingerprint}
 }
 
-// NameOf is the name of a node that the picture shows, else its ID.
+// NameOf returns the name of a node in the snapshot, or else its ID.
 func NameOf(p Picture, id string) string {
 	if id == p.Self.ID {
 		return p.Self.Name
@@ -63,21 +63,21 @@ func NameOf(p Picture, id string) string {
 	return id
 }
 
-// LeafText describes a certificate's epoch and expiry in one line.
-func LeafText(l LeafView, now time.Time) string {
+// CertText describes a certificate's epoch and expiry in one line.
+func CertText(l CertSummaryView, now time.Time) string {
 	if l.NotAfter == nil {
 		return ""
 	}
 	return fmt.Sprintf("epoch %d, valid until %s", l.Epoch, cli.Until(l.NotAfter, now))
 }
 
-// What cert check looks at.
+// Values of DueView.What.
 const (
-	dueLeaf       = "leaf"
+	dueCert       = "leaf"
 	DueMembership = "membership"
 )
 
-// DueView is a leaf that ends within the time asked about, or has ended; or the node's membership in its last third.
+// DueView is a certificate that has expired or expires soon, or a membership in its last third.
 type DueView struct {
 	What     string     `json:"what"` // leaf or membership
 	ID       string     `json:"id"`
@@ -85,10 +85,11 @@ type DueView struct {
 	Self     bool       `json:"self"`
 	Epoch    uint64     `json:"epoch"`
 	NotAfter *time.Time `json:"not_after"`
-	LeftS    int64      `json:"left_s"` // below zero when it has ended
+	LeftS    int64      `json:"left_s"` // negative once it has expired
 }
 
-// DueOf are the leaves that end soon. Those of peers without a connection are not known here.
+// DueOf returns the certificates that expire within the given time or, if that is 0, within a
+// quarter of their lifetime. It skips peers without a connection, whose expiry is unknown.
 func DueOf(certs []ChainView, now time.Time, within time.Duration) []DueView {
 	due := []DueView{}
 	for _, c := range certs {
@@ -100,13 +101,13 @@ func DueOf(certs []ChainView, now time.Time, within time.Duration) []DueView {
 			enough = quarterOf(c)
 		}
 		if left := c.NotAfter.Sub(now); left < enough {
-			due = append(due, DueView{What: dueLeaf, ID: c.ID, Name: c.Name, Self: c.Self, Epoch: c.Epoch, NotAfter: c.NotAfter, LeftS: int64(left / time.Second)})
+			due = append(due, DueView{What: dueCert, ID: c.ID, Name: c.Name, Self: c.Self, Epoch: c.Epoch, NotAfter: c.NotAfter, LeftS: int64(left / time.Second)})
 		}
 	}
 	return due
 }
 
-// DueMembership is a membership that ends, in its last third.
+// DueMembership returns the membership if it is in the last third of its lifetime.
 func (s StatusView) DueMembership(now time.Time) []DueView {
 	if s.MemberUntil == nil {
 		return nil
@@ -123,7 +124,7 @@ func (s StatusView) DueMembership(now time.Time) []DueView {
 	}}
 }
 
-// quarterOf is a quarter of a leaf's life, from its making to its end.
+// quarterOf returns a quarter of a certificate's lifetime, excluding the backdating.
 func quarterOf(c ChainView) time.Duration {
 	if c.NotBefore == nil {
 		return 0

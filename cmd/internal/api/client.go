@@ -1,5 +1,7 @@
 // Package api is the client that commands use to call a node's admin socket. It also defines the
-// commands' JSON output types, resolves peer names and evaluates the conditions of g2g wait.
+// JSON output types that commands share, resolves peer names and evaluates the conditions of g2g
+// wait. It defines no command, and neither starts a node nor opens its data directory; see package
+// local.
 package api
 
 import (
@@ -22,35 +24,36 @@ import (
 )
 
 const (
-	// CallTimeout is how long the node may take over a plain question.
+	// CallTimeout is the timeout of a simple call.
 	CallTimeout = 10 * time.Second
-	// reachTime is how long its socket may take to open. It opens at once but on a machine that is overloaded.
-	reachTime = 5 * time.Second
-	// joinTime is longer than a node gives a join by itself, with all addresses of the token: its reason is better than none.
+	// dialTimeout is the timeout for connecting to the socket. Only an overloaded machine needs it.
+	dialTimeout = 5 * time.Second
+	// joinTime is longer than a node takes to try all addresses of a token, so that the command
+	// reports the node's error instead of a timeout.
 	joinTime = 100 * time.Second
 )
 
 // ErrNoNode means that no process serves the admin socket.
 var ErrNoNode = errors.New("no node is running")
 
-// Client asks the node that runs in a folder.
+// Client calls the admin API of the node that is running in a data directory.
 type Client struct {
 	Conn *grpc.ClientConn
 	RPC  adminpb.AdminClient
 	Dir  string
 }
 
-// Dial reaches the node in a folder, or says that none runs there. The caller must Close.
+// Dial connects to the node in dir, or returns a wrapped ErrNoNode. The caller must call Close.
 func Dial(ctx context.Context, dir string) (*Client, error) {
 	path := admin.SocketPath(dir)
-	probe, err := (&net.Dialer{Timeout: reachTime}).DialContext(ctx, "unix", path)
+	probe, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "unix", path)
 	if err != nil {
 		return nil, noNode(ctx, dir, err)
 	}
 	_ = probe.Close()
 	conn, err := grpc.NewClient("passthrough:///admin",
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithUnaryInterceptor(inTime(dir)),
+		grpc.WithUnaryInterceptor(timeoutInterceptor(dir)),
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
 			return (&net.Dialer{}).DialContext(ctx, "unix", path)
 		}))
@@ -60,7 +63,7 @@ func Dial(ctx context.Context, dir string) (*Client, error) {
 	return &Client{Conn: conn, RPC: adminpb.NewAdminClient(conn), Dir: dir}, nil
 }
 
-// noNode explains why the socket of a folder does not answer.
+// noNode explains a failure to connect to the admin socket.
 func noNode(ctx context.Context, dir string, err error) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -80,8 +83,8 @@ func noNode(ctx context.Context, dir string, err error) error {
 	}
 }
 
-// inTime says of a node that lets a call run out of time that it is there. Either end may notice first that the time is over.
-func inTime(dir string) grpc.UnaryClientInterceptor {
+// timeoutInterceptor returns TimeoutError for an expired deadline, whichever side detects it.
+func timeoutInterceptor(dir string) grpc.UnaryClientInterceptor {
 	return func(ctx context.Context, method string, ask, answer any, conn *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 		err := call(ctx, method, ask, answer, conn, opts...)
 		if err != nil && (errors.Is(ctx.Err(), context.DeadlineExceeded) || status.Code(err) == codes.DeadlineExceeded) {
@@ -91,7 +94,7 @@ func inTime(dir string) grpc.UnaryClientInterceptor {
 	}
 }
 
-// TimeoutError is the error of a node that is there and does not answer in time.
+// TimeoutError returns the error for a running node that does not answer in time.
 func TimeoutError(dir string) error {
 	return &cli.Failure{
 		Why:  fmt.Errorf("timed out waiting for the node in %s", dir),
@@ -102,7 +105,7 @@ func TimeoutError(dir string) error {
 // Close closes the connection to the node.
 func (c *Client) Close() { _ = c.Conn.Close() }
 
-// Picture is what the node shows now.
+// Picture returns a snapshot of the node's state.
 func (c *Client) Picture(ctx context.Context) (Picture, error) {
 	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
 	defer cancel()
@@ -113,7 +116,7 @@ func (c *Client) Picture(ctx context.Context) (Picture, error) {
 	return PictureOf(s), nil
 }
 
-// Watch hands over the picture, and each new one, until see returns an error or the node goes away.
+// Watch calls see with the current snapshot and each new one, until see fails or the node stops.
 func (c *Client) Watch(ctx context.Context, see func(Picture) error) error {
 	ctx, cancel := withoutDeadline(ctx)
 	defer cancel()
@@ -132,15 +135,15 @@ func (c *Client) Watch(ctx context.Context, see func(Picture) error) error {
 	}
 }
 
-// withoutDeadline ends with ctx but has no deadline of its own: one would travel to the node, and the end of the stream
-// that the node then makes could be taken for the end of the node.
+// withoutDeadline returns a context that ends with ctx but has no deadline. gRPC would send a
+// deadline to the node, and the stream's end could then be mistaken for the node stopping.
 func withoutDeadline(ctx context.Context) (context.Context, context.CancelFunc) {
 	free, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, cancel)
 	return free, func() { stop(); cancel() }
 }
 
-// ended is the error of a stream that should have gone on.
+// ended explains the unexpected end of a stream.
 func (c *Client) ended(err error) error {
 	if errors.Is(err, io.EOF) || status.Code(err) == codes.Unavailable {
 		return &cli.Failure{Why: fmt.Errorf("the node in %s has stopped", c.Dir), Code: cli.ExitUnreachable}
@@ -148,7 +151,8 @@ func (c *Client) ended(err error) error {
 	return err
 }
 
-// Events hands over those kept since some time ago (0: all), and with follow those to come.
+// Events calls see for each stored event that is newer than since, or for all if since is 0. With
+// follow, it continues with new events.
 func (c *Client) Events(ctx context.Context, since time.Duration, follow bool, see func(EventView) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

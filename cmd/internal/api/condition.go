@@ -54,7 +54,7 @@ var operators = map[string]func(a, b int) bool{
 	"<":  func(a, b int) bool { return a < b },
 }
 
-// maxCount bounds the number in a condition: far above what a view can hold.
+// maxCount is the largest number in a condition, far more than a view can hold.
 const maxCount = 1_000_000
 
 // ParseCondition parses one of [Simple], SUBJECT OP N or peer:NAME=STATE.
@@ -90,7 +90,7 @@ func ParseCondition(text string) (Condition, error) {
 
 var signatures = regexp.MustCompile(`^signatures\s*<\s*([0-9]*\.?[0-9]+)$`)
 
-// parseSignatures reads signatures<D.
+// parseSignatures parses signatures<D.
 func parseSignatures(text string) (Condition, error) {
 	parts := signatures.FindStringSubmatch(text)
 	if parts == nil {
@@ -128,7 +128,7 @@ func parsePeerCondition(text string) (Condition, error) {
 	return Condition{text: text, subject: SubjectPeer, peer: name, state: state}, nil
 }
 
-// An outcome is what a condition came to against one picture.
+// An outcome is the result of evaluating a condition against one snapshot.
 type outcome struct {
 	Condition string   `json:"condition"`
 	Met       bool     `json:"met"`
@@ -136,8 +136,8 @@ type outcome struct {
 	Who       []string `json:"who"` // the nodes that the condition failed on
 }
 
-// judge holds a condition against what the node shows.
-func (c Condition) judge(p Picture) outcome {
+// evaluate evaluates the condition against a snapshot.
+func (c Condition) evaluate(p Picture) outcome {
 	o := outcome{Condition: c.text, Who: []string{}}
 	switch c.subject {
 	case SubjectJoined:
@@ -155,18 +155,18 @@ func (c Condition) judge(p Picture) outcome {
 			o.Seen, o.Who = "peers disagree about which nodes are alive", cli.NonNil(p.Self.Disagree)
 		}
 	case subjectReady, subjectHealthy:
-		c.judgeHealth(p, &o)
+		c.evaluateHealth(p, &o)
 	case SubjectPeer:
-		c.judgePeer(p, &o)
+		c.evaluatePeer(p, &o)
 	case SubjectSignatures:
-		c.judgeSignatures(p, &o)
+		c.evaluateSignatures(p, &o)
 	default:
-		c.judgeCount(p, &o)
+		c.evaluateCount(p, &o)
 	}
 	return o
 }
 
-func (c Condition) judgeHealth(p Picture, o *outcome) {
+func (c Condition) evaluateHealth(p Picture, o *outcome) {
 	var problems []string
 	for _, f := range p.Self.Status.Findings {
 		if f.Unready || c.subject == subjectHealthy {
@@ -179,7 +179,7 @@ func (c Condition) judgeHealth(p Picture, o *outcome) {
 	o.Met, o.Seen = len(problems) == 0, cmp.Or(strings.Join(problems, "; "), c.subject)
 }
 
-func (c Condition) judgePeer(p Picture, o *outcome) {
+func (c Condition) evaluatePeer(p Picture, o *outcome) {
 	peer, err := Resolve(p.Peers, c.peer)
 	if err != nil {
 		o.Seen = cli.Reason(err)
@@ -192,9 +192,9 @@ func (c Condition) judgePeer(p Picture, o *outcome) {
 	}
 }
 
-// judgeSignatures holds the largest distance to a peer that is alive against the bound. A peer that this node talks to must have
-// one: its signature has come, and can be compared. Of others only what is known counts.
-func (c Condition) judgeSignatures(p Picture, o *outcome) {
+// evaluateSignatures compares the divergence of each live peer with the bound. An active peer must
+// have a comparable signature; other peers count only if they have one.
+func (c Condition) evaluateSignatures(p Picture, o *outcome) {
 	largest, compared, incomparable := 0.0, 0, 0
 	for _, peer := range peersIn(p.Peers, StateAlive) {
 		switch {
@@ -220,7 +220,7 @@ func (c Condition) judgeSignatures(p Picture, o *outcome) {
 	}
 }
 
-func (c Condition) judgeCount(p Picture, o *outcome) {
+func (c Condition) evaluateCount(p Picture, o *outcome) {
 	in, out := c.split(p.Peers)
 	seen := len(in)
 	switch c.subject {
@@ -242,7 +242,7 @@ func (c Condition) judgeCount(p Picture, o *outcome) {
 	}
 }
 
-// split parts the peers into those that the condition counts and those that it might have.
+// split returns the peers that the condition counts, and those that it could have counted.
 func (c Condition) split(peers []PeerView) (in, out []PeerView) {
 	switch c.subject {
 	case subjectPeers:
@@ -260,7 +260,7 @@ func (c Condition) split(peers []PeerView) (in, out []PeerView) {
 	return in, out
 }
 
-// Describe is a peer's state in words.
+// Describe returns a peer's state as text.
 func Describe(p PeerView) string {
 	words := p.State
 	if p.Reason != "" {

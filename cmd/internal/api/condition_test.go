@@ -84,7 +84,7 @@ func TestConditionsAgainstAPicture(t *testing.T) {
 			t.Errorf("%s: %v", c.text, err)
 			continue
 		}
-		o := cond.judge(c.of)
+		o := cond.evaluate(c.of)
 		if o.Met != c.met || o.Seen != c.seen || !slices.Equal(o.Who, c.who) {
 			t.Errorf("%s: met %v, seen %q, who %q; want %v, %q, %q", c.text, o.Met, o.Seen, o.Who, c.met, c.seen, c.who)
 		}
@@ -104,6 +104,6 @@ func FuzzParseCondition(f *testing.F) {
 		if again, err := ParseCondition(c.text); err != nil || again != c {
 			t.Errorf("%q parses to %+v, its text to %+v, %v", text, c, again, err)
 		}
-		_ = c.judge(p)
+		_ = c.evaluate(p)
 	})
 }

@@ -28,7 +28,7 @@ func (c Console) Capture(ctx context.Context, f func(*cli.App, *Client) error) (
 	return text, nil
 }
 
-// TopDial reaches the node in a folder for a dashboard.
+// TopDial returns the function with which a dashboard connects to the node in dir.
 func TopDial(dir string) tui.Dial {
 	return func(ctx context.Context) (tui.Conn, error) {
 		c, err := Dial(ctx, dir)

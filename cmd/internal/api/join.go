@@ -20,16 +20,16 @@ type FoundedView struct {
 	NetworkName string   `json:"network_name"`
 	Dir         string   `json:"dir"`
 	Files       []string `json:"files"`
-	ServerToken string   `json:"server_token"` // empty where the node's addresses are not known yet
+	ServerToken string   `json:"server_token"` // empty if the node's addresses are not known yet
 	ClientToken string   `json:"client_token"`
 	TokenTTLS   int64    `json:"token_ttl_s"`
 	DryRun      bool     `json:"dry_run"`
 
-	Running bool   `json:"-"` // a node that goes on running has founded it
-	KeyOut  string `json:"-"` // where the founder key is, if not in the folder
+	Running bool   `json:"-"` // a running node created it
+	KeyOut  string `json:"-"` // where the founder key is, if not in the data directory
 }
 
-// Found has the node found a network.
+// Found has the node create a network.
 func (c *Client) Found(ctx context.Context, network string) (FoundedView, error) {
 	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
 	defer cancel()
@@ -51,15 +51,15 @@ type JoinedView struct {
 	Mode      string `json:"mode"`
 	Depth     int    `json:"depth"`
 	Observed  string `json:"observed"` // this node's host as the acceptor saw it
-	Warning   string `json:"warning"`  // why the acceptor could not call back; empty when it could
+	Warning   string `json:"warning"`  // why the acceptor could not connect back, if so
 
 	Advice string `json:"advice,omitempty"` // what else may keep the node from connecting
 
-	Running bool `json:"-"` // a node that goes on running has joined
-	Already bool `json:"-"` // before
+	Running bool `json:"-"` // a running node joined
+	Already bool `json:"-"` // it was a member already
 }
 
-// Join lets the node register.
+// Join has the node join a network with a token.
 func (c *Client) Join(ctx context.Context, token, at string) (JoinedView, error) {
 	ctx, cancel := context.WithTimeout(ctx, joinTime)
 	defer cancel()
@@ -79,7 +79,7 @@ func (c *Client) JoinRetry(ctx context.Context) string {
 	return reply.GetRetrying()
 }
 
-// Leave says goodbye and stops the node.
+// Leave has the node leave gracefully and stop.
 func (c *Client) Leave(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
 	defer cancel()
@@ -87,7 +87,7 @@ func (c *Client) Leave(ctx context.Context) error {
 	return err
 }
 
-// Nomination is what the operator asks of Nominate.
+// Nomination holds the parameters of Nominate.
 type Nomination struct {
 	Mode       string
 	TTL        time.Duration
@@ -99,16 +99,16 @@ type Nomination struct {
 	Standing   bool
 }
 
-// MintedView is a new token with its nomination.
-type MintedView struct {
+// IssuedTokenView is a new token with its nomination.
+type IssuedTokenView struct {
 	Token string `json:"token"`
 	NominationView
 
-	Old []string `json:"-"` // names of peers that do not hold the members by a standing token to their end
+	Old []string `json:"-"` // names of peers that do not enforce membership expiry
 }
 
-// Nominate mints a token, which is shown this once and kept nowhere.
-func (c *Client) Nominate(ctx context.Context, n Nomination) (MintedView, error) {
+// Nominate issues a token. The node does not store it, so it cannot be shown again.
+func (c *Client) Nominate(ctx context.Context, n Nomination) (IssuedTokenView, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*CallTimeout) // the node may first wait for a relay
 	defer cancel()
 	reply, err := c.RPC.Nominate(ctx, &adminpb.NominateRequest{
@@ -116,12 +116,12 @@ func (c *Client) Nominate(ctx context.Context, n Nomination) (MintedView, error)
 		NoNominate: n.NoNominate, At: n.At, Standing: n.Standing,
 	})
 	if err != nil {
-		return MintedView{}, err
+		return IssuedTokenView{}, err
 	}
-	return MintedView{Token: reply.GetToken(), NominationView: NominationOf(reply.GetNomination()), Old: reply.GetOld()}, nil
+	return IssuedTokenView{Token: reply.GetToken(), NominationView: NominationOf(reply.GetNomination()), Old: reply.GetOld()}, nil
 }
 
-// Nominations lists those known to the node.
+// Nominations lists the tokens that the node knows.
 func (c *Client) Nominations(ctx context.Context) ([]NominationView, error) {
 	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
 	defer cancel()
@@ -155,7 +155,7 @@ func (c *Client) Nomination(ctx context.Context, id string) (NominationView, err
 	return NominationView{TokenID: id, Users: []UseView{}}, err
 }
 
-// TokenID completes the ID of a token. Of one that the node does not know all of it is needed.
+// TokenID expands a prefix to a token ID. A token that the node does not know needs its full ID.
 func (c *Client) TokenID(ctx context.Context, text string) (string, error) {
 	all, err := c.Nominations(ctx)
 	if err != nil {

@@ -18,7 +18,7 @@ import (
 // findTime is longer than a node searches for one peer or service.
 const findTime = 20 * time.Second
 
-// find has the node look beyond its view. It returns why the search was incomplete, if it was.
+// find has the node search beyond its view. It returns why the search was incomplete, if it was.
 func (c *Client) find(ctx context.Context, req *adminpb.FindRequest) (incomplete string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, findTime)
 	defer cancel()
@@ -137,7 +137,7 @@ func (c *Client) Identify(ctx context.Context, text string) (PeerView, error) {
 	return found[0], nil
 }
 
-// Gap says why the list is not complete.
+// Gap returns why the list is not complete.
 func (v MembersView) Gap() string {
 	if v.MissedCount == 0 {
 		return "this node is isolated, some members run an older version of g2g, or the list exceeded a size limit"

@@ -27,7 +27,7 @@ type PlaceView struct {
 	ID           string   `json:"id"`
 	Name         string   `json:"name"`
 	Group        string   `json:"group"`
-	GroupLabelMS *float64 `json:"group_label_ms"` // missing where the peer was never measured
+	GroupLabelMS *float64 `json:"group_label_ms"` // null if the peer was never measured
 	LatencyMS    *float64 `json:"latency_ms"`
 	Address      string   `json:"address"`
 }
@@ -55,18 +55,18 @@ func orderOf(places []*adminpb.Place) []PlaceView {
 	return views
 }
 
-// Serving is the order as it would be if only the peers were there that serve or name a service.
+// Serving returns the query order of only the peers with the given service or seed address.
 func (p Picture) Serving(service string) []PlaceView {
 	want, err := pki.ParseSelector(service)
 	if err != nil {
-		want.Service = service // a shared address
+		want.Service = service // a seed address
 	}
 	return p.Only(func(peer PeerView) bool {
 		return (slices.Contains(peer.Serves, want.Service) || slices.Contains(peer.Services, want.Service)) && pki.HasTags(peer.Tags, want.Tags)
 	})
 }
 
-// Only is the order as it would be if only the peers were there that fit.
+// Only returns the query order of only the peers for which fits is true.
 func (p Picture) Only(fits func(PeerView) bool) []PlaceView {
 	chosen := map[string]bool{}
 	for _, peer := range p.Peers {
@@ -85,7 +85,7 @@ func (p Picture) Only(fits func(PeerView) bool) []PlaceView {
 	return out
 }
 
-// ranks gives the group of a place by its number, the farthest being 0.
+// ranks returns a function that gives the index of a place's group. The farthest group is 0.
 func (p Picture) ranks() func(PlaceView) int {
 	number := map[string]int{"": order.Unmeasured}
 	for i, g := range p.Groups {
@@ -94,7 +94,7 @@ func (p Picture) ranks() func(PlaceView) int {
 	return func(p PlaceView) int { return number[p.Group] }
 }
 
-// Nearest is in which order a call looks for a peer.
+// Nearest returns the places in the nearest-first order in which calls try peers.
 func (p Picture) Nearest(places []PlaceView) []PlaceView {
 	near := order.Nearest(places, p.ranks())
 	for i := range near {

@@ -10,16 +10,16 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// AnswerView is what one node answered.
+// AnswerView is one node's answer to a query.
 type AnswerView struct {
 	ID        string  `json:"id"`
 	Name      string  `json:"name"`
 	Hops      uint32  `json:"hops"`
 	ElapsedMS float64 `json:"elapsed_ms"`
-	Answer    *string `json:"answer"`        // null where it is no text
-	Base64    string  `json:"answer_base64"` // then it stands here
+	Answer    *string `json:"answer"`        // null unless it is valid UTF-8
+	Base64    string  `json:"answer_base64"` // set if it is not valid UTF-8
 	Error     string  `json:"error"`
-	Unknown   bool    `json:"unknown"`   // it has no handler of that name; listed with --map alone
+	Unknown   bool    `json:"unknown"`   // it has no such handler; listed only with --map
 	Component int     `json:"component"` // from 1; 0 without --map
 
 	Links []*adminpb.QueryLink `json:"-"`
@@ -30,7 +30,7 @@ type QueryView struct {
 	Answers    []AnswerView    `json:"answers"`
 	Links      []GraphLink     `json:"links"`
 	Components []ComponentView `json:"components"`
-	LeftOut    uint32          `json:"left_out"` // answers for which there was no room
+	LeftOut    uint32          `json:"left_out"` // answers omitted because of the size limit
 
 	Coverage     string       `json:"coverage"`
 	ReachedCount int          `json:"reached_count"`
@@ -78,13 +78,13 @@ func ListMissed(missed []MemberView) string {
 type GraphLink struct {
 	From      string   `json:"from"`
 	FromName  string   `json:"from_name"`
-	To        string   `json:"to"` // empty where that node did not answer
+	To        string   `json:"to"` // empty if that node did not answer
 	ToName    string   `json:"to_name"`
 	ToBegins  string   `json:"to_begins"`  // the first bytes of its ID's hash, in hex
-	LatencyMS *float64 `json:"latency_ms"` // null where it was not measured
+	LatencyMS *float64 `json:"latency_ms"` // null if it was not measured
 }
 
-// ComponentView is nodes that are connected with each other, over any number of links between nodes that answered.
+// ComponentView is a connected component of the graph of the nodes that answered.
 type ComponentView struct {
 	Component int      `json:"component"` // from 1, the largest first
 	Size      int      `json:"size"`
@@ -96,11 +96,11 @@ const (
 	MaxFanout = 16
 	// MaxQueryTime is the longest timeout that a node accepts.
 	MaxQueryTime = 30 * time.Second
-	// queryGrace is how much longer the node may take than the time that a query has.
+	// queryGrace is how long the client waits beyond the query's timeout.
 	queryGrace = 5 * time.Second
 )
 
-// Query asks the network.
+// Query runs a query across the network.
 func (c *Client) Query(ctx context.Context, q *adminpb.QueryRequest) (QueryView, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(q.GetTimeoutMs())*time.Millisecond+queryGrace)
 	defer cancel()
@@ -121,7 +121,7 @@ func (c *Client) Query(ctx context.Context, q *adminpb.QueryRequest) (QueryView,
 	return v, nil
 }
 
-// Answered is how many nodes had something to say.
+// Answered returns the number of nodes that had a handler for the query.
 func (v QueryView) Answered() (n int) {
 	for _, one := range v.Answers {
 		if !one.Unknown {

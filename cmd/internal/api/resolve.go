@@ -10,7 +10,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// Peer states, and the flag beside them.
+// Peer states, and the flag that can accompany them.
 const (
 	StateAlive   = "alive"
 	StateLate    = "late"
@@ -29,8 +29,8 @@ const (
 	ModeClient = "client"
 )
 
-// Resolve finds the one peer that a person means: by name, by ID, or by a prefix that only one ID has. A name goes
-// before a prefix, a whole ID before both. A replaced node comes back under its old name, so a name means the living peer that has it.
+// Resolve returns the one peer that text refers to. It tries a full ID, a name, then an ID prefix.
+// A replaced node returns under its old name, so a name refers to the live peer that has it.
 func Resolve(peers []PeerView, text string) (PeerView, error) {
 	if text == "" {
 		return PeerView{}, cli.WrongUsage("the peer name must not be empty", "")
@@ -51,7 +51,8 @@ func Resolve(peers []PeerView, text string) (PeerView, error) {
 	return PeerView{}, ambiguous(found, text)
 }
 
-// holders are those that a name means, of all that have it: the living, or where none is left the one that was heard of last.
+// holders narrows peers with the same name to the live ones or, if there are none, to the one that
+// was heard from last.
 func holders(named []PeerView) []PeerView {
 	if living := Matching(named, func(p PeerView) bool { return !p.gone() }); len(living) > 0 || len(named) == 0 {
 		return living
@@ -59,12 +60,12 @@ func holders(named []PeerView) []PeerView {
 	return []PeerView{slices.MinFunc(named, func(a, b PeerView) int { return cmp.Compare(a.AgeMS, b.AgeMS) })}
 }
 
-// gone tells whether the peer has died, left or was evicted.
+// gone reports whether the peer has died, left or been evicted.
 func (p PeerView) gone() bool {
 	return p.State == StateDead || p.State == StateLeft || p.State == StateEvicted
 }
 
-// beginsWith says whether a printed ID has a prefix that people may mean: one with more than all IDs share.
+// beginsWith reports whether text is a prefix of id that is longer than the prefix of all IDs.
 func beginsWith(id, text string) bool {
 	parsed, err := pki.ParseID(id)
 	return err == nil && parsed.HasPrefix(text)

@@ -51,7 +51,7 @@ func TestResolveMeansTheLivingPeer(t *testing.T) {
 			t.Errorf("%s: the dead one is named too: %v", c.what, err)
 		}
 		alive, _ := ParseCondition("peer:web-1=alive")
-		if met := alive.judge(Picture{Peers: c.peers}).Met; met != (c.what == "one lives") {
+		if met := alive.evaluate(Picture{Peers: c.peers}).Met; met != (c.what == "one lives") {
 			t.Errorf("%s: peer:web-1=alive is %t", c.what, met)
 		}
 	}

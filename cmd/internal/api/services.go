@@ -9,27 +9,27 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// ServiceView is a shared address and what answered there last.
+// ServiceView is a seed address and the result of its latest dial.
 type ServiceView struct {
-	Address   string     `json:"address"`
-	Origin    string     `json:"origin"` // config, added, peers
-	LastVisit *time.Time `json:"last_visit"`
-	LastID    string     `json:"last_id"` // this node's own where the visit came home
-	LastName  string     `json:"last_name"`
-	Self      bool       `json:"self"`
-	Error     string     `json:"error"` // of the last visit
-	Visits    uint32     `json:"visits"`
-	ToldBy    []string   `json:"told_by"`
+	Address     string     `json:"address"`
+	Origin      string     `json:"origin"` // config, added, peers
+	LastVisit   *time.Time `json:"last_visit"`
+	LastID      string     `json:"last_id"` // this node's own ID if the dial reached itself
+	LastName    string     `json:"last_name"`
+	Self        bool       `json:"self"`
+	Error       string     `json:"error"` // of the latest dial
+	Visits      uint32     `json:"visits"`
+	LearnedFrom []string   `json:"told_by"`
 }
 
-// Origins of a service that cmd tells apart.
+// Values of ServiceView.Origin.
 const (
 	OriginConfig = "config"
 	OriginAdded  = "added"
 	OriginPeers  = "peers"
 )
 
-// Services lists the shared addresses that the node knows.
+// Services lists the seed addresses that the node knows.
 func (c *Client) Services(ctx context.Context) ([]ServiceView, error) {
 	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
 	defer cancel()
@@ -37,7 +37,7 @@ func (c *Client) Services(ctx context.Context) ([]ServiceView, error) {
 	return ServicesOf(reply), err
 }
 
-// AddService makes an address one of the node's services, and lists them.
+// AddService adds a seed address and returns the new list.
 func (c *Client) AddService(ctx context.Context, address string) ([]ServiceView, error) {
 	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
 	defer cancel()
@@ -59,7 +59,7 @@ func ServicesOf(reply *adminpb.ServicesResponse) []ServiceView {
 	for i, s := range reply.GetServices() {
 		views[i] = ServiceView{
 			Address: s.GetAddress(), Origin: s.GetOrigin(), LastVisit: atMilli(s.GetLastVisitMs()), LastID: s.GetLastId(),
-			LastName: s.GetLastName(), Self: s.GetSelf(), Error: s.GetError(), Visits: s.GetVisits(), ToldBy: cli.NonNil(s.GetToldBy()),
+			LastName: s.GetLastName(), Self: s.GetSelf(), Error: s.GetError(), Visits: s.GetVisits(), LearnedFrom: cli.NonNil(s.GetToldBy()),
 		}
 	}
 	return views

@@ -8,7 +8,7 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// ShownSignature is a node's signature in full.
+// ShownSignature is a node's complete data signature.
 type ShownSignature struct {
 	ID        string    `json:"id"`
 	Name      string    `json:"name"`
@@ -18,12 +18,12 @@ type ShownSignature struct {
 	Dimension int       `json:"dimension"`
 	Mean      []float32 `json:"mean"`
 	Histogram []float32 `json:"histogram"`
-	Distance  *float64  `json:"distance"` // to this node's; null where they cannot be compared
+	Distance  *float64  `json:"distance"` // to this node's; null if they cannot be compared
 	Short     bool      `json:"short"`    // the mean is projected: the peer could not be asked
 	Published bool      `json:"published"`
 }
 
-// Signature shows a node's, the peer's of that ID or its own.
+// Signature returns the data signature of a peer, or the node's own if id is empty.
 func (c *Client) Signature(ctx context.Context, id string) (ShownSignature, error) {
 	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
 	defer cancel()
@@ -37,7 +37,7 @@ func (c *Client) Signature(ctx context.Context, id string) (ShownSignature, erro
 	}, nil
 }
 
-// DistanceText is a distance in a table.
+// DistanceText formats a divergence for a table.
 func DistanceText(d *float64) string {
 	if d == nil {
 		return "-"

@@ -7,7 +7,7 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// StalenessView is the limit with every age behind it.
+// StalenessView is the failure threshold and the heartbeat ages that it is computed from.
 type StalenessView struct {
 	LimitMS  int64     `json:"limit_ms"`
 	MeanMS   float64   `json:"mean_ms"`
@@ -19,7 +19,7 @@ type StalenessView struct {
 	Peers    []AgeView `json:"peers"`
 }
 
-// AgeView is one peer's age, and what is held against it.
+// AgeView is one peer's heartbeat age and the evidence against the peer.
 type AgeView struct {
 	ID        string `json:"id"`
 	Name      string `json:"name"`
@@ -35,7 +35,7 @@ type AgeView struct {
 	DirectLimitMS int64 `json:"direct_limit_ms"` // for an age that the peer reports itself; 0 for none
 }
 
-// stalenessOf draws the oldest first.
+// stalenessOf converts a snapshot. It sorts the peers by descending age.
 func stalenessOf(s *adminpb.Snapshot) StalenessView {
 	self := s.GetSelf()
 	view := StalenessView{

@@ -6,14 +6,14 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// TagView is what the node in the folder says of itself.
+// TagView is one of the node's tags.
 type TagView struct {
 	Key    string `json:"key"`
 	Value  string `json:"value"`
 	Origin string `json:"origin"` // config or set
 }
 
-// ChangeTags sets and removes tags in one change, and gives all that the node has then.
+// ChangeTags sets and removes tags atomically, and returns all tags of the node.
 func (c *Client) ChangeTags(ctx context.Context, set map[string]string, remove []string) ([]TagView, error) {
 	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
 	defer cancel()

@@ -10,9 +10,9 @@ import (
 	"github.com/g2g-net/g2g/proto/health"
 )
 
-// What g2g prints as JSON. Field names and units are a contract with scripts.
+// The JSON field names and units of the views are a contract with scripts.
 
-// Picture is what a node shows of itself and of others at one moment.
+// Picture is a snapshot of a node's state and of its peers.
 type Picture struct {
 	Taken time.Time
 	Self  selfView
@@ -31,7 +31,7 @@ type selfView struct {
 	Network     string
 	NetworkName string
 	Mode        string
-	Leaf        LeafView
+	Leaf        CertSummaryView
 	Chain       []linkView
 	Converged   bool
 	Disagree    []string
@@ -47,38 +47,38 @@ type selfView struct {
 
 // StatusView is what g2g status prints.
 type StatusView struct {
-	ID              string        `json:"id"`
-	Name            string        `json:"name"`
-	Network         string        `json:"network"`
-	NetworkName     string        `json:"network_name"`
-	Mode            string        `json:"mode"`
-	Version         string        `json:"version"`
-	UptimeS         int64         `json:"uptime_s"`
-	GossipAddress   string        `json:"gossip_address"`
-	RegisterAddress string        `json:"register_address"`
-	AdminAddress    string        `json:"admin_address"`
-	Advertised      []string      `json:"advertised"`
-	Observed        []string      `json:"observed"`
-	Peers           PeerCounts    `json:"peers"`
-	Clients         uint32        `json:"clients"`
-	Active          uint32        `json:"active"`
-	Depth           uint32        `json:"depth"`
-	LimitMS         int64         `json:"limit_ms"`
-	LimitN          uint32        `json:"limit_n"`
-	MeanMS          float64       `json:"mean_ms"`
-	SdMS            float64       `json:"sd_ms"`
-	Groups          int           `json:"groups"`
-	OrderLength     int           `json:"order_length"`
-	Signature       SignatureView `json:"signature"`
-	Data            TransferView  `json:"data"`
-	Leaf            LeafView      `json:"leaf"`
-	Isolated        bool          `json:"isolated"`
-	Converged       bool          `json:"converged"`
-	DiskError       string        `json:"disk_error"` // why the node cannot save; empty while it can
-	Evicted         string        `json:"evicted"`    // why the node is no member any more; empty while it is
-	MemberFrom      *time.Time    `json:"member_from"`
-	MemberUntil     *time.Time    `json:"member_until"`   // null where the membership does not end
-	StandingToken   string        `json:"standing_token"` // the ID of the token that the membership ends with; empty where it does not end
+	ID              string          `json:"id"`
+	Name            string          `json:"name"`
+	Network         string          `json:"network"`
+	NetworkName     string          `json:"network_name"`
+	Mode            string          `json:"mode"`
+	Version         string          `json:"version"`
+	UptimeS         int64           `json:"uptime_s"`
+	GossipAddress   string          `json:"gossip_address"`
+	RegisterAddress string          `json:"register_address"`
+	AdminAddress    string          `json:"admin_address"`
+	Advertised      []string        `json:"advertised"`
+	Observed        []string        `json:"observed"`
+	Peers           PeerCounts      `json:"peers"`
+	Clients         uint32          `json:"clients"`
+	Active          uint32          `json:"active"`
+	Depth           uint32          `json:"depth"`
+	LimitMS         int64           `json:"limit_ms"`
+	LimitN          uint32          `json:"limit_n"`
+	MeanMS          float64         `json:"mean_ms"`
+	SdMS            float64         `json:"sd_ms"`
+	Groups          int             `json:"groups"`
+	OrderLength     int             `json:"order_length"`
+	Signature       SignatureView   `json:"signature"`
+	Data            TransferView    `json:"data"`
+	Leaf            CertSummaryView `json:"leaf"`
+	Isolated        bool            `json:"isolated"`
+	Converged       bool            `json:"converged"`
+	DiskError       string          `json:"disk_error"` // why the node cannot save; empty while it can
+	Evicted         string          `json:"evicted"`    // why the node is no longer a member, if so
+	MemberFrom      *time.Time      `json:"member_from"`
+	MemberUntil     *time.Time      `json:"member_until"`   // null if the membership does not expire
+	StandingToken   string          `json:"standing_token"` // ID of the token that limits the membership, if any
 
 	PID      uint32        `json:"pid"` // 0 if the node's version does not report it
 	Ready    bool          `json:"ready"`
@@ -97,7 +97,7 @@ type FindingView struct {
 	Advice   string      `json:"advice"`
 }
 
-// PeerCounts counts the others that are in server mode.
+// PeerCounts counts the server-mode peers by state.
 type PeerCounts struct {
 	Alive       int `json:"alive"`
 	Late        int `json:"late"`
@@ -107,11 +107,11 @@ type PeerCounts struct {
 	Unreachable int `json:"unreachable"`
 }
 
-// TransferView is what a node has of the data that its signature counts, and what it exchanges.
+// TransferView holds a node's sample counts and replication rates.
 type TransferView struct {
 	Own      uint64 `json:"own"`
 	Received uint64 `json:"received"`  // from peers
-	TakeRate uint64 `json:"take_rate"` // bytes a second, lately
+	TakeRate uint64 `json:"take_rate"` // recent bytes per second
 	GiveRate uint64 `json:"give_rate"`
 }
 
@@ -120,11 +120,11 @@ type SignatureView struct {
 	Sequence     uint64   `json:"sequence"`
 	AgeMS        int64    `json:"age_ms"`
 	Count        uint64   `json:"count"`
-	MeanDistance *float64 `json:"mean_distance"` // to the peers whose signature can be compared; null without any
+	MeanDistance *float64 `json:"mean_distance"` // to the peers with comparable signatures; null if none
 }
 
-// LeafView describes a TLS certificate.
-type LeafView struct {
+// CertSummaryView describes a TLS certificate.
+type CertSummaryView struct {
 	Epoch       uint64     `json:"epoch"`
 	NotBefore   *time.Time `json:"not_before"`
 	NotAfter    *time.Time `json:"not_after"`
@@ -142,13 +142,13 @@ type PeerView struct {
 	Addresses    []string          `json:"addresses"`
 	AgeMS        int64             `json:"age_ms"`
 	LimitMS      int64             `json:"limit_ms"`
-	Distance     *float64          `json:"distance"` // between its signature and this node's; null where they cannot be compared
+	Distance     *float64          `json:"distance"` // divergence from this node; null if not comparable
 	Sequence     uint64            `json:"sequence"`
 	Epoch        uint64            `json:"epoch"`
 	LeafNotAfter *time.Time        `json:"leaf_not_after"`
 	Services     []string          `json:"services"`
 	Serves       []string          `json:"serves"`
-	Tags         map[string]string `json:"tags"` // its own claims
+	Tags         map[string]string `json:"tags"` // set by the peer itself
 	Depth        uint32            `json:"depth"`
 	NominatedBy  string            `json:"nominated_by"`
 	FirstSeen    *time.Time        `json:"first_seen"`
@@ -166,7 +166,7 @@ type PeerView struct {
 	Throttled    bool              `json:"-"` // the rate limit of Via is delaying the peer's connections
 	DialFailures []DialFailureView `json:"-"`
 
-	Leaf   LeafView `json:"-"`
+	Leaf   CertSummaryView `json:"-"`
 	chain  []linkView
 	offers []*adminpb.Offer
 }
@@ -191,9 +191,9 @@ type EventView struct {
 	Name     string     `json:"name"`
 	Detail   string     `json:"detail"`
 
-	Broadcast string  `json:"broadcast"` // its name, where the event is one; the peer sent it
-	Payload   *string `json:"payload"`   // null where it is no text
-	Base64    string  `json:"base64"`    // then it stands here
+	Broadcast string  `json:"broadcast"` // the name of a broadcast, which Peer sent
+	Payload   *string `json:"payload"`   // null unless it is valid UTF-8
+	Base64    string  `json:"base64"`    // set if it is not valid UTF-8
 }
 
 // NominationView is one row of g2g token list.
@@ -213,12 +213,12 @@ type NominationView struct {
 	MayNominate   bool       `json:"may_nominate"`
 	Users         []UseView  `json:"users"`
 	Standing      bool       `json:"standing"` // admits any number of nodes
-	Ends          *time.Time `json:"ends"`     // when the memberships by a standing token end
+	Ends          *time.Time `json:"ends"`     // when memberships by a standing token expire
 
 	record *adminpb.Nomination
 }
 
-// State says whether a node could join with the token at the given time.
+// State reports whether a node could join with the token at the given time.
 func (n NominationView) State(now time.Time) health.TokenState {
 	return health.StateOfToken(n.record, now)
 }
@@ -246,7 +246,7 @@ func PictureOf(s *adminpb.Snapshot) Picture {
 }
 
 func selfOf(s *adminpb.Self, peers []PeerView) selfView {
-	leaf := leafOf(s.GetLeaf())
+	cert := certSummaryOf(s.GetLeaf())
 	standing := ""
 	for _, link := range s.GetChain() {
 		if link.GetSubject() == s.GetId() && s.GetMemberUntil() != 0 {
@@ -255,7 +255,7 @@ func selfOf(s *adminpb.Self, peers []PeerView) selfView {
 	}
 	return selfView{
 		ID: s.GetId(), Name: s.GetName(), Network: s.GetNetwork(), NetworkName: s.GetNetworkName(), Mode: s.GetMode(),
-		Leaf: leaf, Chain: linksOf(s.GetChain()), Converged: s.GetConverged(), Disagree: s.GetDisagree(),
+		Leaf: cert, Chain: linksOf(s.GetChain()), Converged: s.GetConverged(), Disagree: s.GetDisagree(),
 		PartialView: s.GetPartialView(),
 		HasRules:    s.GetHasRules(), Routes: routesOf(s.GetRoutes()), Forwards: forwardsOf(s.GetForwards()), asPeer: selfAsPeer(s),
 		Status: StatusView{
@@ -271,7 +271,7 @@ func selfOf(s *adminpb.Self, peers []PeerView) selfView {
 				Own: s.GetSignature().GetCount() - min(s.GetDataReceived(), s.GetSignature().GetCount()), Received: s.GetDataReceived(),
 				TakeRate: s.GetTakeRate(), GiveRate: s.GetGiveRate(),
 			},
-			Leaf: leaf, Isolated: s.GetIsolated(), Converged: s.GetConverged(), DiskError: s.GetDiskError(), Evicted: s.GetEvicted(),
+			Leaf: cert, Isolated: s.GetIsolated(), Converged: s.GetConverged(), DiskError: s.GetDiskError(), Evicted: s.GetEvicted(),
 			MemberFrom: AtSecond(s.GetMemberFrom()), MemberUntil: AtSecond(s.GetMemberUntil()), StandingToken: standing,
 			PID: s.GetPid(), Relay: relayUseOf(s.GetRelay()), Relaying: relayingOf(s.GetRelay().GetRelaying()),
 		},
@@ -306,25 +306,25 @@ func countsOf(peers []PeerView) PeerCounts {
 
 // PeerOf converts a peer from the admin API.
 func PeerOf(p *adminpb.Peer) PeerView {
-	leaf, tags := leafOf(p.GetLeaf()), p.GetTags()
+	cert, tags := certSummaryOf(p.GetLeaf()), p.GetTags()
 	if tags == nil {
 		tags = map[string]string{}
 	}
 	return PeerView{
 		ID: p.GetId(), Name: p.GetName(), Mode: p.GetMode(), State: p.GetState(), Reason: p.GetReason(),
 		Unreachable: p.GetUnreachable(), Addresses: cli.NonNil(p.GetAddresses()), AgeMS: p.GetAgeMs(), LimitMS: p.GetLimitMs(), Distance: p.Distance,
-		Sequence: p.GetSequence(), Epoch: leaf.Epoch, LeafNotAfter: leaf.NotAfter, Services: cli.NonNil(p.GetServices()), Serves: cli.NonNil(p.GetServes()), Tags: tags,
+		Sequence: p.GetSequence(), Epoch: cert.Epoch, LeafNotAfter: cert.NotAfter, Services: cli.NonNil(p.GetServices()), Serves: cli.NonNil(p.GetServes()), Tags: tags,
 		Depth: p.GetDepth(), NominatedBy: p.GetNominatedBy(), Active: p.GetActive(),
 		Group: p.GetGroup(), Position: p.GetPosition(), LatencyMS: p.LatencyMs, MedianMS: p.MedianMs, P99MS: p.P99Ms,
 		FirstSeen: atMilli(p.GetFirstSeenMs()), LastExchange: atMilli(p.GetLastExchangeMs()),
-		Leaf: leaf, chain: linksOf(p.GetChain()), offers: health.Offers(p),
+		Leaf: cert, chain: linksOf(p.GetChain()), offers: health.Offers(p),
 		Via: health.RelayName(p.GetVia()), Throttled: p.GetVia().GetThrottled(), Relays: relaysOf(p.GetRelays()),
 		OffersRelay: p.GetOffersRelay(), DialFailures: dialFailuresOf(p.GetDialFailures()),
 	}
 }
 
-func leafOf(l *adminpb.Leaf) LeafView {
-	return LeafView{
+func certSummaryOf(l *adminpb.Leaf) CertSummaryView {
+	return CertSummaryView{
 		Epoch: l.GetEpoch(), NotBefore: AtSecond(l.GetNotBefore()), NotAfter: AtSecond(l.GetNotAfter()),
 		Fingerprint: l.GetFingerprint(),
 	}
@@ -366,7 +366,7 @@ func NominationOf(n *adminpb.Nomination) NominationView {
 	return view
 }
 
-// textOrBase64 is how bytes that are text for the most part stand in JSON: as text, or null and in base64.
+// textOrBase64 returns b as text if it is valid UTF-8, and otherwise in base64.
 func textOrBase64(b []byte) (text *string, encoded string) {
 	if utf8.Valid(b) {
 		all := string(b)
@@ -375,7 +375,7 @@ func textOrBase64(b []byte) (text *string, encoded string) {
 	return nil, base64.StdEncoding.EncodeToString(b)
 }
 
-// atMilli is a moment in Unix milliseconds; none for 0, which means never or unknown.
+// atMilli converts Unix milliseconds. It returns nil for 0, which means never or unknown.
 func atMilli(ms int64) *time.Time {
 	if ms == 0 {
 		return nil

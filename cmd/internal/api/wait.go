@@ -12,7 +12,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 )
 
-// Waiter holds the pictures of one node against conditions, and remembers what it saw last.
+// Waiter evaluates conditions against a node's snapshots, and remembers the latest outcomes.
 type Waiter struct {
 	App        *cli.App
 	Conditions []Condition
@@ -20,10 +20,10 @@ type Waiter struct {
 	outcomes   []outcome
 }
 
-// ErrMet ends the watch: nothing is left to wait for.
+// ErrMet is returned by a callback to end a stream whose condition is met.
 var ErrMet = errors.New("met")
 
-// Run waits, then reports.
+// Run waits, then prints the outcomes in format f.
 func (w *Waiter) Run(ctx context.Context, dir string, timeout time.Duration, f string) error {
 	started := time.Now()
 	err := w.Wait(ctx, dir, timeout)
@@ -46,9 +46,9 @@ func (w *Waiter) print(out io.Writer, f string) error {
 	return cli.WriteJSON(out, w.outcomes)
 }
 
-// Wait returns nil once the conditions are met, and a failure with ExitTimeout when time ran out.
+// Wait returns nil once the conditions are met, or a failure with ExitTimeout after the timeout.
 func (w *Waiter) Wait(ctx context.Context, dir string, timeout time.Duration) error {
-	w.away(errors.New("no response yet"))
+	w.markUnreachable(errors.New("no response yet"))
 	limited, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	p := w.App.Progress("waiting for " + w.texts(false))
@@ -61,21 +61,21 @@ func (w *Waiter) Wait(ctx context.Context, dir string, timeout time.Duration) er
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
 		case cli.CodeOf(err) == cli.ExitRefused:
-			return err // no time will mend it
+			return err // retrying cannot help
 		}
 		if limited.Err() == nil {
-			w.away(err)
+			w.markUnreachable(err)
 		}
 		p.Step("waiting for %s", w.texts(false))
 		cli.Pause(limited, cli.RetryInterval)
 		if limited.Err() != nil {
 			p.End()
-			return w.ranOut(timeout)
+			return w.timedOut(timeout)
 		}
 	}
 }
 
-// watch follows the node's pictures until the conditions are met or the node is gone.
+// watch follows the node's snapshots until the conditions are met or the node stops.
 func (w *Waiter) watch(ctx context.Context, dir string, p *cli.Progress) error {
 	node, err := Dial(ctx, dir)
 	if err != nil {
@@ -83,7 +83,7 @@ func (w *Waiter) watch(ctx context.Context, dir string, p *cli.Progress) error {
 	}
 	defer node.Close()
 	return node.Watch(ctx, func(seen Picture) error {
-		if w.judge(seen) {
+		if w.evaluate(seen) {
 			return ErrMet
 		}
 		p.Step("waiting for %s", w.texts(false))
@@ -91,11 +91,11 @@ func (w *Waiter) watch(ctx context.Context, dir string, p *cli.Progress) error {
 	})
 }
 
-// judge holds every condition against a picture; true when that is enough.
-func (w *Waiter) judge(p Picture) bool {
+// evaluate evaluates every condition against a snapshot, and reports whether the wait is over.
+func (w *Waiter) evaluate(p Picture) bool {
 	w.outcomes = w.outcomes[:0]
 	for _, c := range w.Conditions {
-		w.outcomes = append(w.outcomes, c.judge(p))
+		w.outcomes = append(w.outcomes, c.evaluate(p))
 	}
 	met := func(o outcome) bool { return o.Met }
 	if w.Any {
@@ -104,15 +104,15 @@ func (w *Waiter) judge(p Picture) bool {
 	return !slices.ContainsFunc(w.outcomes, func(o outcome) bool { return !o.Met })
 }
 
-// away notes for every condition that the node cannot be asked.
-func (w *Waiter) away(err error) {
+// markUnreachable records for every condition that the node is unreachable.
+func (w *Waiter) markUnreachable(err error) {
 	w.outcomes = w.outcomes[:0]
 	for _, c := range w.Conditions {
 		w.outcomes = append(w.outcomes, outcome{Condition: c.text, Seen: "node unreachable: " + cli.Reason(err), Who: []string{}})
 	}
 }
 
-// texts are the conditions that are met, or those that are not with what was seen.
+// texts lists either the conditions that are met, or the others with their observed values.
 func (w *Waiter) texts(met bool) string {
 	var texts []string
 	for _, o := range w.outcomes {
@@ -126,8 +126,8 @@ func (w *Waiter) texts(met bool) string {
 	return strings.Join(texts, ", ")
 }
 
-// ranOut is the failure with a line for each condition.
-func (w *Waiter) ranOut(timeout time.Duration) error {
+// timedOut returns the timeout error, which has a line for each condition.
+func (w *Waiter) timedOut(timeout time.Duration) error {
 	missed, widest := 0, 0
 	for _, o := range w.outcomes {
 		if !o.Met {

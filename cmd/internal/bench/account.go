@@ -12,7 +12,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 )
 
-// counterKey tells counters apart.
+// counterKey returns a key that is unique to a counter and its method.
 func counterKey(c api.CounterView) string {
 	if c.Method == "" {
 		return c.Name
@@ -20,13 +20,13 @@ func counterKey(c api.CounterView) string {
 	return c.Name + " " + path.Base(c.Method)
 }
 
-// A tally is what the nodes counted themselves, summed over all of them, by counter and method.
+// A tally holds the nodes' own counters, summed over all nodes, by counterKey.
 type tally struct {
 	at  time.Time
 	sum map[string]uint64
 }
 
-// tally asks every node for its counters, one after the other.
+// tally reads the counters of every node in turn.
 func (b *fleet) tally(ctx context.Context) (tally, error) {
 	t := tally{at: time.Now(), sum: map[string]uint64{}}
 	for _, v := range b.nodes {
@@ -46,12 +46,12 @@ func (b *fleet) tally(ctx context.Context) (tally, error) {
 	return t, nil
 }
 
-// each is the mean of one node, without what stayed zero.
+// each returns the mean per node of each nonzero counter.
 func (t tally) each(nodes int) map[string]float64 {
 	return t.since(tally{}, float64(nodes))
 }
 
-// since is what was added after an earlier one, divided.
+// since returns the increase of each counter after an earlier tally, divided by a number.
 func (t tally) since(before tally, by float64) map[string]float64 {
 	rates := map[string]float64{}
 	for key, n := range t.sum {
@@ -62,18 +62,18 @@ func (t tally) since(before tally, by float64) map[string]float64 {
 	return rates
 }
 
-// A shareView says what bytes and wake-ups went to, a second and a node. The parts of each add up to the whole.
+// A shareView splits the bytes and wake-ups per second and node into parts that sum to the totals.
 type shareView struct {
-	Messages  float64 `json:"messages_bytes_s"`  // of calls, before anything is added to them
+	Messages  float64 `json:"messages_bytes_s"`  // RPC payloads
 	Framing   float64 `json:"framing_bytes_s"`   // gRPC, HTTP/2 and TLS around them
 	Handshake float64 `json:"handshake_bytes_s"` // of new connections
 	Link      float64 `json:"link_bytes_s"`      // TCP, IP and Ethernet headers, acknowledgements
-	Reads     float64 `json:"reads_s"`           // a socket had something
-	Timers    float64 `json:"timers_s"`          // something was due in the node's loop
-	Handing   float64 `json:"handing_s"`         // the rest: threads of the Go runtime that hand work to each other, gRPC's timers
+	Reads     float64 `json:"reads_s"`           // a socket was readable
+	Timers    float64 `json:"timers_s"`          // a timer of the event loop fired
+	Handing   float64 `json:"handing_s"`         // the rest: Go scheduler handoffs and gRPC timers
 }
 
-// share splits what was measured from outside by what the nodes counted.
+// share breaks down the external measurements with the nodes' own counters.
 func (b View) share() shareView {
 	s := shareView{Handshake: b.Account["handshake_written_bytes"], Timers: b.Account["loop_timers"]}
 	for key, rate := range b.Account {
@@ -88,7 +88,7 @@ func (b View) share() shareView {
 	return s
 }
 
-// accountFields are the account as a table shows it.
+// accountFields returns the table rows for the breakdown and for each RPC.
 func accountFields(b View) []cli.Field {
 	s := b.Share
 	fields := []cli.Field{
@@ -113,7 +113,7 @@ func (b View) perCall(what, calls, method string) float64 {
 	return 0
 }
 
-// methodsOf are those that were called, in order.
+// methodsOf returns the sorted names of the RPCs that were called.
 func methodsOf(account map[string]float64) (methods []string) {
 	for key := range account {
 		name, method, ok := strings.Cut(key, " ")
@@ -125,7 +125,7 @@ func methodsOf(account map[string]float64) (methods []string) {
 	return methods
 }
 
-// startFields say what the start of a node took.
+// startFields returns the table row for the cost of starting a node.
 func startFields(b View) []cli.Field {
 	return []cli.Field{{Label: "startup",
 		Value: fmt.Sprintf("%.0f ms of CPU time, %.1f outbound handshakes, %.1f joins, %.1f exchanges, %.1f pushes, "+

@@ -1,5 +1,6 @@
 // Package bench implements g2g bench, which runs a local network of g2g processes to measure
-// resource usage and failure detection times.
+// resource usage and failure detection times. It creates its own nodes, and never touches the
+// user's.
 package bench
 
 import (
@@ -16,9 +17,9 @@ import (
 )
 
 const (
-	// maxBenchNodes stays below what the view of a node holds: each must be able to list all others.
+	// maxBenchNodes is less than the size of a view, because each node must list all others.
 	maxBenchNodes = 200
-	// maxBenchTime bounds the window, in seconds.
+	// maxBenchTime is the longest measurement, in seconds.
 	maxBenchTime = 3600
 )
 
@@ -91,12 +92,12 @@ func (o benchOptions) check() error {
 	return nil
 }
 
-// View is what was measured. Costs are those of one node, on average.
+// View is the result of g2g bench. Costs are means per node.
 type View struct {
 	Version      string  `json:"version"`
 	Nodes        int     `json:"nodes"`
-	CompleteMS   int64   `json:"complete_ms"`        // from the first serve until the last list was complete
-	HalfMS       int64   `json:"complete_median_ms"` // until half of the lists were
+	CompleteMS   int64   `json:"complete_ms"`        // from the first start until all nodes list all others
+	HalfMS       int64   `json:"complete_median_ms"` // until half of them do
 	SettleS      float64 `json:"settle_s"`
 	WindowS      float64 `json:"window_s"`
 	SentBytesS   float64 `json:"sent_bytes_s"`
@@ -105,7 +106,8 @@ type View struct {
 	WakeupsS     float64 `json:"wakeups_s"`
 	PSSKiB       int64   `json:"pss_kib"`
 	PSSMaxKiB    int64   `json:"pss_max_kib"` // of the largest node
-	// What the nodes counted themselves, by counter and method: a node's sum until the last list was complete, and a second's.
+	// The nodes' own counters, by counterKey. Start holds the totals per node until convergence,
+	// and Account the rates per second.
 	StartCPUMS float64            `json:"start_cpu_ms"`
 	Start      map[string]float64 `json:"start"`
 	Account    map[string]float64 `json:"account"`
@@ -129,7 +131,7 @@ func Fields(b View) []cli.Field {
 	return slices.Concat(fields, accountFields(b), startFields(b))
 }
 
-// run measures, and takes away all that it made.
+// run runs the benchmark, and then removes its processes and files.
 func run(ctx context.Context, a *cli.App, o benchOptions) (view View, err error) {
 	if err := benchable(); err != nil {
 		return View{}, err
@@ -168,8 +170,8 @@ func run(ctx context.Context, a *cli.App, o benchOptions) (view View, err error)
 	return b.measure(ctx, o, view)
 }
 
-// measure reads the counters before and after the window. Those of the nodes are asked for outside of it, since that costs them
-// something.
+// measure reads the system's counters before and after the window. It reads the nodes' own counters
+// outside the window, because that costs them resources.
 func (b *fleet) measure(ctx context.Context, o benchOptions, view View) (View, error) {
 	first, err := b.tally(ctx)
 	if err != nil {
@@ -203,7 +205,7 @@ func (b *fleet) measure(ctx context.Context, o benchOptions, view View) (View, e
 	return view, nil
 }
 
-// A reading is the counters of all nodes together at one moment.
+// A reading holds the system's counters for all nodes at one moment.
 type reading struct {
 	at             time.Time
 	bytes, packets uint64 // one way on loopback

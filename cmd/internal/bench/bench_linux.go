@@ -13,33 +13,34 @@ import (
 	"time"
 )
 
-// benchable: here it can be measured.
+// benchable returns nil, because Linux has the counters that benchmarks need.
 func benchable() error { return nil }
 
-// KillWithParent lets a child end with this process, however that ends, and keeps Ctrl-C from it: it is stopped in order.
+// KillWithParent makes the kernel kill c when this process exits. It also shields c from Ctrl-C, so
+// that it can be stopped gracefully.
 func KillWithParent(c *exec.Cmd) {
 	c.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
 }
 
-// pause stops the process where it is, and resume lets it go on.
-func (v *vessel) pause() error  { return v.process.Process.Signal(syscall.SIGSTOP) }
-func (v *vessel) resume() error { return v.process.Process.Signal(syscall.SIGCONT) }
+// pause suspends the process, and resume continues it.
+func (v *nodeProcess) pause() error  { return v.process.Process.Signal(syscall.SIGSTOP) }
+func (v *nodeProcess) resume() error { return v.process.Process.Signal(syscall.SIGCONT) }
 
-// LoadAverage is that of the last minute, 0 where it is not to be had.
+// LoadAverage returns the one-minute load average, or 0 if it is not available.
 func LoadAverage() float64 {
 	text, err := os.ReadFile("/proc/loadavg")
 	if err != nil {
 		return 0
 	}
 	first, _, _ := strings.Cut(string(text), " ")
-	load, _ := strconv.ParseFloat(first, 64) // 0 for what is no number
+	load, _ := strconv.ParseFloat(first, 64) // 0 if it is malformed
 	return load
 }
 
-// ticks is the unit of times in /proc/PID/stat: Linux shows hundredths of a second to programs, whatever it counts in.
+// ticks is the unit of times in /proc/PID/stat, whatever the kernel's own tick rate is.
 const ticks = 10 * time.Millisecond
 
-// counters reads those of all nodes.
+// counters reads the system's counters for all nodes.
 func (b *fleet) counters() (reading, error) {
 	r := reading{at: time.Now()}
 	var err error
@@ -62,7 +63,7 @@ func (b *fleet) counters() (reading, error) {
 	return r, nil
 }
 
-// loopbackCounters are of one direction: what is sent on loopback is received on it too.
+// loopbackCounters returns the traffic in one direction, because loopback counts everything twice.
 func loopbackCounters() (bytes, packets uint64, err error) {
 	text, err := os.ReadFile("/proc/self/net/dev")
 	if err != nil {
@@ -90,7 +91,7 @@ func parseLoopback(text string) (bytes, packets uint64, err error) {
 	return 0, 0, fmt.Errorf("interface lo not found")
 }
 
-// processorTime is the user and system time of a process with all its threads.
+// processorTime returns the user and system time of all threads of a process.
 func processorTime(pid int) (time.Duration, error) {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
@@ -100,7 +101,7 @@ func processorTime(pid int) (time.Duration, error) {
 }
 
 func parseProcessorTime(text string) (time.Duration, error) {
-	end := strings.LastIndexByte(text, ')') // the program's name may hold anything
+	end := strings.LastIndexByte(text, ')') // the program's name can contain any character
 	fields := strings.Fields(text[end+1:])
 	if end < 0 || len(fields) < 13 {
 		return 0, fmt.Errorf("unexpected format: only %d fields", len(fields))
@@ -112,7 +113,7 @@ func parseProcessorTime(text string) (time.Duration, error) {
 	return time.Duration(numbers[0]+numbers[1]) * ticks, nil //nolint:gosec // far from the bound
 }
 
-// wakeupsOf counts how often the threads of a process that there are now went to sleep by themselves.
+// wakeupsOf returns the voluntary context switches of the current threads of a process.
 func wakeupsOf(pid int) (uint64, error) {
 	files, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/status", pid))
 	if err != nil || len(files) == 0 {
@@ -133,7 +134,7 @@ func wakeupsOf(pid int) (uint64, error) {
 	return sum, nil
 }
 
-// memory is the proportional set size of a node on average, and that of the largest, in KiB.
+// memory returns the mean and the largest proportional set size of the nodes, in KiB.
 func (b *fleet) memory() (mean, largest int64, err error) {
 	var sum int64
 	for _, v := range b.nodes {

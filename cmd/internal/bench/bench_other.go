@@ -10,7 +10,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 )
 
-// benchable says why nothing can be measured here.
+// benchable returns the reason why benchmarks cannot run on this system.
 func benchable() error {
 	return &cli.Failure{
 		Why:  fmt.Errorf("not supported on %s: benchmarks require Linux process and interface counters", runtime.GOOS),
@@ -25,9 +25,9 @@ func (b *fleet) counters() (reading, error) { return reading{}, benchable() }
 
 func (b *fleet) memory() (mean, largest int64, err error) { return 0, 0, benchable() }
 
-func (v *vessel) pause() error { return benchable() }
+func (v *nodeProcess) pause() error { return benchable() }
 
-func (v *vessel) resume() error { return benchable() }
+func (v *nodeProcess) resume() error { return benchable() }
 
 // LoadAverage returns 0 outside Linux.
 func LoadAverage() float64 { return 0 }

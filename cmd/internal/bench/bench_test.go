@@ -12,7 +12,7 @@ func TestShownAlive(t *testing.T) {
 	from := time.Now()
 	at := func(s int) time.Time { return from.Add(time.Duration(s) * time.Second) }
 	tr := newTrial(&fleet{}, 3)
-	tr.heard = []news{
+	tr.heard = []stateChange{
 		{node: 0, peer: 2, state: api.StateDead, at: at(5)}, {node: 0, peer: 2, state: api.StateAlive, at: at(15)}, {node: 0, peer: 2, state: api.StateLate, at: at(17)},
 		{node: 1, peer: 0, state: api.StateDead, at: at(1)},
 	}

@@ -14,14 +14,14 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 )
 
-// Bounds of g2g bench detect.
+// Limits and timing of g2g bench detect.
 const (
 	maxBenchRounds = 100
-	foundWithin    = 60 * time.Second // later, what died counts as not found
-	beforeFault    = 5 * time.Second  // everybody is listed by everybody for so long
+	detectTimeout  = 60 * time.Second // a failure that takes longer counts as undetected
+	beforeFault    = 5 * time.Second  // how long the network must stay converged first
 	pulseStopped   = 3 * time.Second  // of pulsePeriod
 	pulsePeriod    = 4 * time.Second
-	pulseFound     = 12 * time.Second // from there on it is measured whether it is shown as well
+	pulseFound     = 12 * time.Second // when the measurement of ShownAlive starts
 )
 
 func benchDetectCommand(a *cli.App) *cobra.Command {
@@ -106,7 +106,7 @@ func (o detectOptions) check() error {
 	return nil
 }
 
-// A detectView is what became of one kind of harm. Times are from the harm on.
+// A detectView is the result for one kind of fault. Times are measured from its injection.
 type detectView struct {
 	Fault      string   `json:"fault"`
 	Nodes      int      `json:"nodes"`
@@ -116,7 +116,7 @@ type detectView struct {
 	AllMS      *int64   `json:"all_median_ms"`
 	AllWorstMS *int64   `json:"all_worst_ms"`
 	BackMS     *int64   `json:"back_worst_ms"`
-	Missed     int      `json:"missed"` // victims that somebody had not found within a minute, one for each
+	Missed     int      `json:"missed"` // observer-victim pairs undetected after a minute
 	ShownAlive *float64 `json:"shown_alive"`
 	FalseDead  int      `json:"false_dead"`
 	FalseLate  int      `json:"false_late"`
@@ -156,7 +156,7 @@ func secondsOf(ms *int64) string {
 	return fmt.Sprintf("%.2f s", float64(*ms)/1000)
 }
 
-// sum makes the figures of all rounds.
+// sum computes the statistics over all rounds.
 func (v *detectView) sum() {
 	v.FirstMS, v.AllMS = middle(v.firsts), middle(v.alls)
 	if len(v.alls) > 0 {
@@ -177,7 +177,7 @@ func middle(values []int64) *int64 {
 	return new(slices.Sorted(slices.Values(values))[(len(values)-1)/2])
 }
 
-// benchDetect measures, and takes away all that it made.
+// benchDetect runs the benchmark, and then removes its processes and files.
 func benchDetect(ctx context.Context, a *cli.App, o detectOptions) (rows []detectView, err error) {
 	if err := benchable(); err != nil {
 		return nil, err
@@ -208,7 +208,7 @@ func benchDetect(ctx context.Context, a *cli.App, o detectOptions) (rows []detec
 	}
 	for _, name := range o.faults {
 		row := detectView{Fault: name, Nodes: o.nodes}
-		if err := t.harm(ctx, o, p, &row); err != nil {
+		if err := t.inject(ctx, o, p, &row); err != nil {
 			return nil, cli.PreferCause(ctx, err)
 		}
 		row.sum()

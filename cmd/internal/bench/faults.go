@@ -13,7 +13,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 )
 
-// A fault is one kind of harm. It fills a row with what it saw in a round.
+// A fault is one kind of injected failure. Each round adds its measurements to a row.
 type fault struct {
 	name   string
 	rounds func(detectOptions) int
@@ -36,8 +36,8 @@ func faultNames() (names []string) {
 	return names
 }
 
-// harm does all rounds of one kind.
-func (t *trial) harm(ctx context.Context, o detectOptions, p *cli.Progress, row *detectView) error {
+// inject runs all rounds of one kind of fault.
+func (t *trial) inject(ctx context.Context, o detectOptions, p *cli.Progress, row *detectView) error {
 	all := faults()
 	f := all[slices.IndexFunc(all, func(f fault) bool { return f.name == row.Fault })]
 	row.Rounds = f.rounds(o)
@@ -53,7 +53,7 @@ func (t *trial) harm(ctx context.Context, o detectOptions, p *cli.Progress, row 
 	return nil
 }
 
-// victims are the next nodes in turn, so that nobody falls so often in a while that it is held back for it.
+// victims returns the next n nodes in rotation, so that none is damped for failing too often.
 func (t *trial) victims(n int) (nodes []int) {
 	for range n {
 		nodes = append(nodes, t.next)
@@ -70,14 +70,14 @@ func halfRound(ctx context.Context, t *trial, _ detectOptions, row *detectView) 
 	return t.kill(ctx, t.victims(len(t.shown)/2), row)
 }
 
-// kill ends nodes at once, waits until all others know, and starts them again.
+// kill kills nodes simultaneously, waits until all others have detected it, and restarts them.
 func (t *trial) kill(ctx context.Context, nodes []int, row *detectView) error {
 	t.mark(nodes, true)
 	at := time.Now()
 	for _, i := range nodes {
 		_ = t.fleet.nodes[i].process.Process.Kill()
 	}
-	if err := t.found(ctx, nodes, at, row); err != nil {
+	if err := t.awaitDetection(ctx, nodes, at, row); err != nil {
 		return err
 	}
 	for _, i := range nodes {
@@ -89,11 +89,11 @@ func (t *trial) kill(ctx context.Context, nodes []int, row *detectView) error {
 		return err
 	}
 	row.backs = append(row.backs, max(0, t.lastAlive(nodes, ready).Sub(ready)).Milliseconds())
-	t.accuse(nodes, at, row)
+	t.countFalseVerdicts(nodes, at, row)
 	return nil
 }
 
-// stopRound stops a node until it is found, and lets it go on.
+// stopRound suspends a node until all others have marked it dead, and then resumes it.
 func stopRound(ctx context.Context, t *trial, _ detectOptions, row *detectView) error {
 	nodes := t.victims(1)
 	v := t.fleet.nodes[nodes[0]]
@@ -102,7 +102,7 @@ func stopRound(ctx context.Context, t *trial, _ detectOptions, row *detectView) 
 	if err := v.pause(); err != nil {
 		return err
 	}
-	found := t.found(ctx, nodes, at, row)
+	found := t.awaitDetection(ctx, nodes, at, row)
 	again := time.Now()
 	if err := errors.Join(found, v.resume()); err != nil {
 		return err
@@ -115,13 +115,13 @@ func stopRound(ctx context.Context, t *trial, _ detectOptions, row *detectView) 
 		return err
 	}
 	row.backs = append(row.backs, t.lastAlive(nodes, again).Sub(again).Milliseconds())
-	t.accuse(nodes, at, row)
+	t.countFalseVerdicts(nodes, at, row)
 	return nil
 }
 
-// found waits until all that are up hold all victims dead, and notes how long that took.
-func (t *trial) found(ctx context.Context, nodes []int, at time.Time, row *detectView) error {
-	limit, cancel := context.WithTimeout(ctx, foundWithin)
+// awaitDetection waits until all running nodes have marked all victims dead, and records the times.
+func (t *trial) awaitDetection(ctx context.Context, nodes []int, at time.Time, row *detectView) error {
+	limit, cancel := context.WithTimeout(ctx, detectTimeout)
 	defer cancel()
 	err := t.until(limit, func() bool {
 		return !slices.ContainsFunc(nodes, func(peer int) bool { return !t.everywhere(peer, api.StateDead) })
@@ -156,7 +156,7 @@ func (t *trial) found(ctx context.Context, nodes []int, at time.Time, row *detec
 	return nil
 }
 
-// lastAlive is when the last node listed the last of some peers as alive, from a time on.
+// lastAlive returns the latest time after since at which any of the nodes was marked alive.
 func (t *trial) lastAlive(nodes []int, since time.Time) time.Time {
 	last := since
 	for _, n := range t.since(since) {
@@ -167,10 +167,10 @@ func (t *trial) lastAlive(nodes []int, since time.Time) time.Time {
 	return last
 }
 
-// accuse counts the verdicts on nodes that nobody harmed.
-func (t *trial) accuse(harmed []int, since time.Time, row *detectView) {
+// countFalseVerdicts counts the dead and late verdicts on healthy nodes.
+func (t *trial) countFalseVerdicts(victims []int, since time.Time, row *detectView) {
 	for _, n := range t.since(since) {
-		if slices.Contains(harmed, n.peer) {
+		if slices.Contains(victims, n.peer) {
 			continue
 		}
 		switch n.state {
@@ -182,7 +182,7 @@ func (t *trial) accuse(harmed []int, since time.Time, row *detectView) {
 	}
 }
 
-// pulseRound stops a node for most of the time, and sees how long it is shown as alive.
+// pulseRound suspends a node for most of each period, and measures how long it is listed as alive.
 func pulseRound(ctx context.Context, t *trial, o detectOptions, row *detectView) error {
 	nodes := t.victims(1)
 	v := t.fleet.nodes[nodes[0]]
@@ -202,11 +202,12 @@ func pulseRound(ctx context.Context, t *trial, o detectOptions, row *detectView)
 	row.Victims = 1
 	row.loads = append(row.loads, LoadAverage())
 	row.ShownAlive = new(t.shownAlive(nodes[0], at, at.Add(pulseFound), time.Now()))
-	t.accuse(nodes, at, row)
+	t.countFalseVerdicts(nodes, at, row)
 	return nil
 }
 
-// shownAlive is the part of the time between two moments in which a node shows a peer as alive, on average. Before the beginning all did.
+// shownAlive returns the mean fraction of the time between from and to for which nodes list peer as
+// alive. All of them did at beginning.
 func (t *trial) shownAlive(peer int, beginning, from, to time.Time) float64 {
 	var sum time.Duration
 	all := t.since(beginning)
@@ -231,14 +232,14 @@ func (t *trial) shownAlive(peer int, beginning, from, to time.Time) float64 {
 	return float64(sum) / float64(to.Sub(from)) / float64(len(t.shown)-1)
 }
 
-// hogRound takes the processors away.
+// hogRound saturates all CPUs.
 func hogRound(ctx context.Context, t *trial, o detectOptions, row *detectView) error {
 	at := time.Now()
 	var enough atomic.Bool
 	var hogs sync.WaitGroup
 	for range runtime.NumCPU() {
 		hogs.Go(func() {
-			for !enough.Load() { // it is meant to take all that it gets
+			for !enough.Load() { // a deliberate busy loop
 			}
 		})
 	}
@@ -246,6 +247,6 @@ func hogRound(ctx context.Context, t *trial, o detectOptions, row *detectView) e
 	enough.Store(true)
 	hogs.Wait()
 	row.loads = append(row.loads, LoadAverage())
-	t.accuse(nil, at, row)
+	t.countFalseVerdicts(nil, at, row)
 	return err
 }

@@ -20,27 +20,28 @@ import (
 
 const (
 	readyTime = 60 * time.Second  // for a process to be ready
-	listTime  = 120 * time.Second // for all lists to be complete
-	stopTime  = 10 * time.Second  // for goodbyes; who takes longer is killed
+	listTime  = 120 * time.Second // for the network to converge
+	stopTime  = 10 * time.Second  // for a graceful leave, after which the process is killed
 )
 
-// A fleet is nodes as processes of this program.
+// A fleet is a set of nodes that run as child processes.
 type fleet struct {
 	a     *cli.App
 	dir   string
-	nodes []*vessel
+	nodes []*nodeProcess
 }
 
-// A vessel is the process of one node.
-type vessel struct {
+// A nodeProcess is the process of one node.
+type nodeProcess struct {
 	name, dir string
 	process   *exec.Cmd
-	ready     chan struct{} // closed when it has said that it is
-	id        string        // from then on
+	ready     chan struct{} // closed when it has printed its ready line
+	id        string        // set once it is ready
 	gone      chan struct{} // closed when it has ended
 }
 
-// program is a call of this program. It is found under the name that it was called by, and without the settings of this call.
+// program returns a command that runs this executable under the same name, without the g2g and
+// systemd variables of this process.
 func (b *fleet) program(ctx context.Context, args ...string) (*exec.Cmd, error) {
 	path, err := os.Executable()
 	if err != nil {
@@ -57,30 +58,30 @@ func (b *fleet) program(ctx context.Context, args ...string) (*exec.Cmd, error) 
 	return c, nil
 }
 
-// call runs the program to its end.
+// call runs this executable and waits for it.
 func (b *fleet) call(ctx context.Context, in string, args ...string) error {
 	c, err := b.program(ctx, args...)
 	if err != nil {
 		return err
 	}
-	var said bytes.Buffer
-	c.Stdin, c.Stderr = strings.NewReader(in), &said
+	var stderr bytes.Buffer
+	c.Stdin, c.Stderr = strings.NewReader(in), &stderr
 	if err := c.Run(); err != nil {
-		return fmt.Errorf("g2g %s: %w: %s", args[0], err, strings.TrimSpace(said.String()))
+		return fmt.Errorf("g2g %s: %w: %s", args[0], err, strings.TrimSpace(stderr.String()))
 	}
 	return nil
 }
 
-func (b *fleet) folder(i int) (name, dir string) {
+func (b *fleet) nodeDir(i int) (name, dir string) {
 	name = fmt.Sprintf("node-%d", i+1)
 	return name, filepath.Join(b.dir, name)
 }
 
 var loopback = []string{"--listen", "127.0.0.1:0", "--register", "127.0.0.1:0"}
 
-// found makes the folders of n members of one network. Afterwards none runs.
+// found creates the data directories of a network of n members, and leaves no node running.
 func (b *fleet) found(ctx context.Context, n int, p *cli.Progress) error {
-	name, dir := b.folder(0)
+	name, dir := b.nodeDir(0)
 	if err := b.call(ctx, "", append([]string{"init", "-q", "--dir", dir, "--name", name}, loopback...)...); err != nil {
 		return err
 	}
@@ -97,13 +98,13 @@ func (b *fleet) found(ctx context.Context, n int, p *cli.Progress) error {
 		return err
 	}
 	defer node.Close()
-	minted, err := node.Nominate(ctx, api.Nomination{Mode: api.ModeServer, TTL: time.Hour, Uses: uint32(n)}) //nolint:gosec // n is small
+	issued, err := node.Nominate(ctx, api.Nomination{Mode: api.ModeServer, TTL: time.Hour, Uses: uint32(n)}) //nolint:gosec // n is small
 	if err != nil {
 		return err
 	}
 	for i := 1; i < n; i++ {
 		p.Step("adding node %d of %d", i+1, n)
-		if err := b.join(ctx, i, minted.Token); err != nil {
+		if err := b.join(ctx, i, issued.Token); err != nil {
 			return err
 		}
 	}
@@ -112,14 +113,14 @@ func (b *fleet) found(ctx context.Context, n int, p *cli.Progress) error {
 
 // join adds one member. g2g join itself retries when it hits the founder's rate limit.
 func (b *fleet) join(ctx context.Context, i int, token string) error {
-	name, dir := b.folder(i)
+	name, dir := b.nodeDir(i)
 	return b.call(ctx, token, append([]string{"join", "-", "-q", "--dir", dir, "--name", name}, loopback...)...)
 }
 
-// launch starts the process of a node, with some settings in its environment.
-func (b *fleet) launch(ctx context.Context, i int, settings ...string) (*vessel, error) {
-	name, dir := b.folder(i)
-	c, err := b.program(context.WithoutCancel(ctx), "serve", "--dir", dir) // it ends by stop, with a goodbye
+// launch starts the process of a node, with settings added to its environment.
+func (b *fleet) launch(ctx context.Context, i int, settings ...string) (*nodeProcess, error) {
+	name, dir := b.nodeDir(i)
+	c, err := b.program(context.WithoutCancel(ctx), "serve", "--dir", dir) // stop ends it gracefully
 	if err != nil {
 		return nil, err
 	}
@@ -137,7 +138,7 @@ func (b *fleet) launch(ctx context.Context, i int, settings ...string) (*vessel,
 	if err := c.Start(); err != nil {
 		return nil, fmt.Errorf("start %s: %w", name, err)
 	}
-	v := &vessel{name: name, dir: dir, process: c, ready: make(chan struct{}), gone: make(chan struct{})}
+	v := &nodeProcess{name: name, dir: dir, process: c, ready: make(chan struct{}), gone: make(chan struct{})}
 	go func() {
 		defer close(v.gone)
 		lines := bufio.NewScanner(out)
@@ -145,14 +146,14 @@ func (b *fleet) launch(ctx context.Context, i int, settings ...string) (*vessel,
 			v.id = idIn(lines.Text())
 			close(v.ready)
 		}
-		for lines.Scan() { // nothing more is said; the end of it is the process's
+		for lines.Scan() { // drain the output until the process exits
 		}
 		_ = c.Wait()
 	}()
 	return v, nil
 }
 
-// idIn finds the ID in the line that says ready.
+// idIn returns the ID in a ready line.
 func idIn(line string) string {
 	for _, word := range strings.Fields(line) {
 		if id, ok := strings.CutPrefix(word, "id="); ok {
@@ -162,8 +163,8 @@ func idIn(line string) string {
 	return ""
 }
 
-// await returns when the process has said that it is ready.
-func (v *vessel) await(ctx context.Context) error {
+// await waits for the process to print its ready line.
+func (v *nodeProcess) await(ctx context.Context) error {
 	limit := time.NewTimer(readyTime)
 	defer limit.Stop()
 	select {
@@ -178,20 +179,20 @@ func (v *vessel) await(ctx context.Context) error {
 	}
 }
 
-// lost says what a process that ended by itself had logged last.
-func (v *vessel) lost() error {
-	log, _ := os.ReadFile(filepath.Join(v.dir, "serve.log")) // without it the exit code is what is left
+// lost returns the error for a process that exited unexpectedly, with its last log line.
+func (v *nodeProcess) lost() error {
+	log, _ := os.ReadFile(filepath.Join(v.dir, "serve.log")) // the exit code is reported regardless
 	lines := strings.Split(strings.TrimSpace(string(log)), "\n")
 	return fmt.Errorf("%s exited unexpectedly (%s): %s", v.name, v.process.ProcessState, lines[len(lines)-1])
 }
 
 // stop asks the process to end, and waits for that.
-func (v *vessel) stop() {
+func (v *nodeProcess) stop() {
 	_ = v.process.Process.Signal(syscall.SIGTERM) // it may be gone already
-	v.bury()
+	v.awaitExit()
 }
 
-func (v *vessel) bury() {
+func (v *nodeProcess) awaitExit() {
 	limit := time.NewTimer(stopTime)
 	defer limit.Stop()
 	select {
@@ -211,12 +212,13 @@ func (b *fleet) stop() {
 	}
 	for _, v := range b.nodes {
 		if v != nil {
-			v.bury()
+			v.awaitExit()
 		}
 	}
 }
 
-// complete serves all nodes, and returns after how many milliseconds half of them, and all of them, listed all others.
+// complete starts all nodes, and returns the milliseconds until half of them, and all of them,
+// listed all others.
 func (b *fleet) complete(ctx context.Context) (half, all int64, err error) {
 	entries, err := os.ReadDir(b.dir)
 	if err != nil {
@@ -244,9 +246,10 @@ func (b *fleet) complete(ctx context.Context) (half, all int64, err error) {
 	return after[(len(after)-1)/2], after[len(after)-1], nil
 }
 
-// lists returns when the node listed so many others as alive, by its own clock: its events tell that afterwards as well. One node
-// at a time is asked, and seldom: to follow all of them would take a good part of the time that is measured.
-func (v *vessel) lists(ctx context.Context, others int) (at time.Time, err error) {
+// lists waits until the node lists the given number of peers as alive, and returns the time of that
+// event from the node's log. It polls slowly, one node at a time, because watching all nodes would
+// distort the measurement.
+func (v *nodeProcess) lists(ctx context.Context, others int) (at time.Time, err error) {
 	if err := v.await(ctx); err != nil {
 		return at, err
 	}
@@ -258,7 +261,7 @@ func (v *vessel) lists(ctx context.Context, others int) (at time.Time, err error
 	for {
 		p, err := node.Picture(ctx)
 		switch {
-		case err != nil && (v.ended() || ctx.Err() != nil || cli.CodeOf(err) != cli.ExitUnreachable): // where many start at once one may not answer in time
+		case err != nil && (v.ended() || ctx.Err() != nil || cli.CodeOf(err) != cli.ExitUnreachable): // a node may time out while many are starting
 			return at, fmt.Errorf("%s: %w", v.name, err)
 		case err == nil && api.InState(p.Peers, api.StateAlive) >= others:
 			return v.listed(ctx, node, others)
@@ -267,8 +270,8 @@ func (v *vessel) lists(ctx context.Context, others int) (at time.Time, err error
 	}
 }
 
-// ended tells whether the node's process has.
-func (v *vessel) ended() bool {
+// ended reports whether the process has exited.
+func (v *nodeProcess) ended() bool {
 	select {
 	case <-v.gone:
 		return true
@@ -277,8 +280,8 @@ func (v *vessel) ended() bool {
 	}
 }
 
-// listed looks up when that was.
-func (v *vessel) listed(ctx context.Context, node *api.Client, others int) (at time.Time, err error) {
+// listed returns the time at which the event log first shows the given number of peers alive.
+func (v *nodeProcess) listed(ctx context.Context, node *api.Client, others int) (at time.Time, err error) {
 	alive := map[string]bool{}
 	err = node.Events(ctx, 0, false, func(e api.EventView) error {
 		switch e.Kind {
@@ -304,7 +307,7 @@ func (v *vessel) listed(ctx context.Context, node *api.Client, others int) (at t
 	return at, fmt.Errorf("%s: cannot determine from the event log when all %d peers were alive: %w", v.name, others, err)
 }
 
-// rest lets time pass, unless a process ends.
+// rest waits for d. It fails if a process exits.
 func (b *fleet) rest(ctx context.Context, d time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, d)
 	defer cancel()

@@ -12,27 +12,28 @@ import (
 )
 
 const (
-	appPeriod = 900 * time.Millisecond // between two signatures of an application, a little less than signature.period
-	appLook   = 100 * time.Millisecond // for the next one to be due
-	appWait   = 4 * time.Second        // for its node to take one
-	maxApps   = 8
+	appPeriod       = 900 * time.Millisecond // between signatures; a little less than signature.period
+	appPollInterval = 100 * time.Millisecond // between checks for a due signature
+	appWait         = 4 * time.Second        // for the node to accept one
+	maxApps         = 8
 )
 
-// A publisher is the application of one node. What it publishes is that node's only sign of life.
+// A publisher is the application of one node. Its signatures are that node's only heartbeats.
 type publisher struct {
 	node    int
 	stalled atomic.Bool
 	next    time.Time
 }
 
-// stallRound has an application stop publishing, while its node goes on to answer, until all others hold the node stalled.
+// stallRound stops an application from publishing until all other nodes mark its node as stalled.
+// The node itself keeps responding.
 func stallRound(ctx context.Context, t *trial, _ detectOptions, row *detectView) error {
 	app := t.apps[t.stalls%len(t.apps)]
 	t.stalls++
 	nodes := []int{app.node}
 	at := time.Now()
 	app.stalled.Store(true)
-	err := t.found(ctx, nodes, at, row)
+	err := t.awaitDetection(ctx, nodes, at, row)
 	again := time.Now()
 	app.stalled.Store(false)
 	if err != nil {
@@ -45,11 +46,12 @@ func stallRound(ctx context.Context, t *trial, _ detectOptions, row *detectView)
 		return err
 	}
 	row.backs = append(row.backs, t.lastAlive(nodes, again).Sub(again).Milliseconds())
-	t.accuse(nodes, at, row)
+	t.countFalseVerdicts(nodes, at, row)
 	return nil
 }
 
-// needApps gives the last nodes an application each, where stalls are to be measured: enough that none falls too often.
+// needApps gives each of the last few nodes an application if stalls are measured. It uses several,
+// so that none fails too often.
 func (t *trial) needApps(o detectOptions) {
 	if !slices.Contains(o.faults, "stall") {
 		return
@@ -59,7 +61,7 @@ func (t *trial) needApps(o detectOptions) {
 	}
 }
 
-// settings are what a node's process has in its environment.
+// settings returns the additional environment variables of a node.
 func (t *trial) settings(i int) []string {
 	if slices.ContainsFunc(t.apps, func(a *publisher) bool { return a.node == i }) {
 		return []string{"G2G_SIGNATURE_SOURCE=application"}
@@ -69,7 +71,7 @@ func (t *trial) settings(i int) []string {
 
 // runApps publishes for all applications until the context ends.
 func (t *trial) runApps(ctx context.Context) {
-	tick := time.NewTicker(appLook)
+	tick := time.NewTicker(appPollInterval)
 	defer tick.Stop()
 	for n := uint64(1); ; n++ {
 		for _, a := range t.apps {
@@ -85,9 +87,10 @@ func (t *trial) runApps(ctx context.Context) {
 	}
 }
 
-// publish is tried again at the next look: a node may not be up yet, or be one that was just killed.
+// publish publishes one signature. It fails if the node has not started or was killed, and the
+// caller then retries at the next tick.
 func (t *trial) publish(ctx context.Context, i int, n uint64) error {
-	_, dir := t.fleet.folder(i)
+	_, dir := t.fleet.nodeDir(i)
 	ctx, cancel := context.WithTimeout(ctx, appWait)
 	defer cancel()
 	node, err := api.Dial(ctx, dir)

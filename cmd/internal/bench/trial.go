@@ -13,30 +13,31 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 )
 
-// A trial follows what the nodes of a fleet say of each other. Nodes are known by their places in the fleet.
+// A trial tracks the states that the nodes of a fleet report for each other. It identifies nodes by
+// their index in the fleet.
 type trial struct {
 	fleet *fleet
-	next  int // whose turn it is to be harmed
+	next  int // the next victim
 	began time.Time
 
 	apps   []*publisher
-	stalls int // how many there were
+	stalls int // number of stalls so far
 
 	mu      sync.Mutex
-	changed chan struct{}  // closed at each piece of news
+	changed chan struct{}  // closed and replaced at each change
 	place   map[string]int // by ID
-	shown   [][]string     // the state of a peer (second place) at a node (first)
-	heard   []news         // in the order they came
+	shown   [][]string     // shown[node][peer] is the state that node reports
+	heard   []stateChange  // in order of arrival
 	down    []bool         // killed, or stopped
 	follow  sync.WaitGroup
 	cancel  []context.CancelFunc
 }
 
-// news is that a node shows another state of a peer.
-type news struct {
+// A stateChange is a change in the state that a node reports for a peer.
+type stateChange struct {
 	node, peer int
 	state      string
-	at         time.Time // by the node's clock, which is the machine's
+	at         time.Time // by the node's clock, which is the local one
 	detail     string
 }
 
@@ -45,11 +46,11 @@ func newTrial(b *fleet, n int) *trial {
 		fleet: b, began: time.Now(), changed: make(chan struct{}), place: map[string]int{},
 		shown: make([][]string, n), down: make([]bool, n), cancel: make([]context.CancelFunc, n),
 	}
-	b.nodes = make([]*vessel, n)
+	b.nodes = make([]*nodeProcess, n)
 	return t
 }
 
-// start serves all nodes and waits until each lists all others.
+// start starts all nodes and waits until each lists all others.
 func (t *trial) start(ctx context.Context) error {
 	all := make([]int, len(t.shown))
 	for i := range all {
@@ -59,7 +60,7 @@ func (t *trial) start(ctx context.Context) error {
 	return err
 }
 
-// launch serves some of the nodes, and returns when the last was ready once everybody lists everybody.
+// launch starts some nodes and waits for convergence. It returns when the last of them was ready.
 func (t *trial) launch(ctx context.Context, nodes []int) (ready time.Time, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, listTime, fmt.Errorf("the network did not converge within %s", listTime))
 	defer cancel()
@@ -78,7 +79,7 @@ func (t *trial) launch(ctx context.Context, nodes []int) (ready time.Time, err e
 		t.mu.Unlock()
 	}
 	ready = time.Now()
-	for _, i := range nodes { // news of a peer needs its place
+	for _, i := range nodes { // only now are all IDs in t.place
 		if err := t.watch(ctx, i); err != nil {
 			return ready, err
 		}
@@ -86,7 +87,7 @@ func (t *trial) launch(ctx context.Context, nodes []int) (ready time.Time, err e
 	return ready, t.until(ctx, t.whole)
 }
 
-// watch follows a node's events, from its first on.
+// watch follows a node's events, starting with the first.
 func (t *trial) watch(ctx context.Context, i int) error {
 	t.mu.Lock()
 	t.shown[i], t.down[i] = make([]string, len(t.shown)), false
@@ -99,7 +100,7 @@ func (t *trial) watch(ctx context.Context, i int) error {
 	t.cancel[i] = cancel
 	t.follow.Go(func() {
 		defer node.Close()
-		_ = node.Events(ctx, 0, true, func(e api.EventView) error { // it ends with the process, whose end shows otherwise
+		_ = node.Events(ctx, 0, true, func(e api.EventView) error { // the exit of the process is detected elsewhere
 			t.hear(i, e)
 			return nil
 		})
@@ -119,13 +120,13 @@ func (t *trial) hear(i int, e api.EventView) {
 	if !ok || e.Time == nil {
 		return
 	}
-	t.heard = append(t.heard, news{node: i, peer: peer, state: e.Kind, at: *e.Time, detail: e.Detail})
+	t.heard = append(t.heard, stateChange{node: i, peer: peer, state: e.Kind, at: *e.Time, detail: e.Detail})
 	t.shown[i][peer] = e.Kind
 	close(t.changed)
 	t.changed = make(chan struct{})
 }
 
-// until waits for a condition over what is shown, which the lock is held for.
+// until waits until met returns true. It calls met with t.mu held.
 func (t *trial) until(ctx context.Context, met func() bool) error {
 	for {
 		t.mu.Lock()
@@ -142,7 +143,7 @@ func (t *trial) until(ctx context.Context, met func() bool) error {
 	}
 }
 
-// whole tells whether every node lists all others as alive.
+// whole reports whether every node lists all others as alive.
 func (t *trial) whole() bool {
 	for i := range t.shown {
 		if !t.everywhere(i, api.StateAlive) {
@@ -152,7 +153,7 @@ func (t *trial) whole() bool {
 	return true
 }
 
-// everywhere tells whether all nodes that are up show a peer in a state.
+// everywhere reports whether all running nodes list a peer in the given state.
 func (t *trial) everywhere(peer int, state string) bool {
 	for i := range t.shown {
 		if i != peer && !t.down[i] && t.shown[i][peer] != state {
@@ -162,7 +163,7 @@ func (t *trial) everywhere(peer int, state string) bool {
 	return true
 }
 
-// settle lets the network be whole for a while.
+// settle waits until the network has stayed converged for beforeFault.
 func (t *trial) settle(ctx context.Context) error {
 	limit, cancel := context.WithTimeoutCause(ctx, listTime,
 		fmt.Errorf("the network did not stay converged for %s; timed out after %s", beforeFault, listTime))
@@ -175,13 +176,13 @@ func (t *trial) settle(ctx context.Context) error {
 		err := t.until(quiet, func() bool { return !t.whole() })
 		cancel()
 		if err != nil {
-			return context.Cause(limit) // nothing changed meanwhile, unless all ends
+			return context.Cause(limit) // nil if only the quiet period ended
 		}
 	}
 }
 
-// since gives the news that nodes had from a time on.
-func (t *trial) since(at time.Time) (out []news) {
+// since returns the changes at or after the given time.
+func (t *trial) since(at time.Time) (out []stateChange) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, n := range t.heard {
@@ -200,7 +201,7 @@ func (t *trial) mark(nodes []int, down bool) {
 	}
 }
 
-// end gives up following.
+// end stops following the nodes' events.
 func (t *trial) end() {
 	for _, cancel := range t.cancel {
 		if cancel != nil {
@@ -210,7 +211,7 @@ func (t *trial) end() {
 	t.follow.Wait()
 }
 
-// write puts all news into a file, a line each.
+// write writes all changes to a file as JSON lines.
 func (t *trial) write(path string) error {
 	type line struct {
 		AtMS   int64  `json:"at_ms"` // from the beginning of the measurement

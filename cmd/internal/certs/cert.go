@@ -93,7 +93,7 @@ PEER is a node name, an ID or a unique ID prefix. Exits with status 5 if the pee
 	return c
 }
 
-// pickCert finds the leaf that is asked for: the node's own one without a PEER, or with its own name.
+// pickCert returns the certificate of the node that args names, or else this node's own.
 func pickCert(p api.Picture, args []string) (api.ChainView, error) {
 	certs := api.CertsOf(p)
 	if len(args) == 0 {

@@ -56,12 +56,12 @@ third of the membership period. To renew the membership, give the node a newer t
 		if !*peers {
 			certs = certs[:1]
 		}
-		return tellDue(a, append(api.DueOf(certs, p.Taken, within), p.Self.Status.DueMembership(p.Taken)...), f.Value, certs, p.Taken)
+		return reportDue(a, append(api.DueOf(certs, p.Taken, within), p.Self.Status.DueMembership(p.Taken)...), f.Value, certs, p.Taken)
 	}
 	return c
 }
 
-func tellDue(a *cli.App, due []api.DueView, f string, certs []api.ChainView, now time.Time) error {
+func reportDue(a *cli.App, due []api.DueView, f string, certs []api.ChainView, now time.Time) error {
 	if f != cli.AsTable || len(due) > 0 {
 		if err := DueListing(now).Write(a.Out, f, due); err != nil {
 			return err
@@ -74,7 +74,7 @@ func tellDue(a *cli.App, due []api.DueView, f string, certs []api.ChainView, now
 		}
 	}
 	if len(due) == 0 {
-		a.Note("checked %s, none expiring soon%s", leaves(len(certs)-unknown), unseen(unknown))
+		a.Note("checked %s, none expiring soon%s", countCerts(len(certs)-unknown), unseen(unknown))
 		return nil
 	}
 	n := len(due)
@@ -94,7 +94,7 @@ func tellDue(a *cli.App, due []api.DueView, f string, certs []api.ChainView, now
 	return &cli.Failure{Why: errors.New(strings.Join(why, "; ")), Hint: strings.Join(hints, "; "), Code: cli.ExitUnhealthy}
 }
 
-func leaves(n int) string {
+func countCerts(n int) string {
 	if n == 1 {
 		return "1 certificate"
 	}

@@ -36,21 +36,21 @@ node from the network with "g2g evict".`,
 	f := cli.Output(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		var made api.RotatedView
-		var unheard bool
+		var noPeerReached bool
 		err := api.Call(c.Context(), a, func(node *api.Client) (err error) {
 			progress := a.Progress("rotating the certificate")
 			defer progress.End()
 			if made, err = node.Rotate(c.Context(), *revoke); err == nil && made.Revoked && made.Shown == 0 {
-				unheard, err = hasPeers(c.Context(), node)
+				noPeerReached, err = hasPeers(c.Context(), node)
 			}
 			return err
 		})
 		if err != nil {
 			return err
 		}
-		a.Note("rotated to epoch %d, valid until %s; %s", made.Epoch, cli.Moment(made.NotAfter), shownTo(made))
+		a.Note("rotated to epoch %d, valid until %s; %s", made.Epoch, cli.Moment(made.NotAfter), rotationSummary(made))
 		err = cli.WriteObject(a.Out, f.Value, made, fmt.Sprint(made.Epoch), RotatedFields(made, time.Now()))
-		if err != nil || !unheard {
+		if err != nil || !noPeerReached {
 			return err
 		}
 		return &cli.Failure{
@@ -68,8 +68,8 @@ func hasPeers(ctx context.Context, node *api.Client) (bool, error) {
 	return live > 0 || p.Self.Status.Isolated || p.Self.Status.Evicted != "", err
 }
 
-// shownTo says who has met the new leaf.
-func shownTo(r api.RotatedView) string {
+// rotationSummary describes which peers have seen the new certificate.
+func rotationSummary(r api.RotatedView) string {
 	if !r.Revoked {
 		return "peers will see the new certificate as connections are replaced"
 	}

@@ -1,5 +1,6 @@
 // Package cli provides the terminal I/O, error reporting, exit codes, output formats and flags that
-// all commands share.
+// all commands share. It defines no command and never calls a node; it imports package node only
+// for its error values.
 package cli
 
 import (
@@ -9,7 +10,7 @@ import (
 	"strings"
 )
 
-// App is one call of g2g.
+// App holds the streams, environment and global flags of one run of g2g.
 type App struct {
 	*Terminal
 	Environ []string
@@ -23,7 +24,7 @@ func NewApp(in io.Reader, out, err io.Writer, environ []string) *App {
 	return a
 }
 
-// Getenv finds a variable in what the process was given; the last one of a name counts.
+// Getenv returns the value of an environment variable. If a name repeats, the last one wins.
 func (a *App) Getenv(name string) string {
 	for _, entry := range slices.Backward(a.Environ) {
 		if key, value, _ := strings.Cut(entry, "="); key == name {
@@ -33,10 +34,10 @@ func (a *App) Getenv(name string) string {
 	return ""
 }
 
-// Interactive says whether a person sits at both ends.
+// Interactive reports whether standard input and output are terminals.
 func (a *App) Interactive() bool { return a.Screen && IsTerminal(a.In) }
 
-// ASCII says whether the locale has no other characters. Without one, as in containers, terminals show them all.
+// ASCII reports whether the locale lacks UTF-8. If none is set, as in containers, it assumes UTF-8.
 func (a *App) ASCII() bool {
 	locale := strings.ToLower(cmp.Or(a.Getenv("LC_ALL"), a.Getenv("LC_CTYPE"), a.Getenv("LANG")))
 	return locale != "" && !strings.Contains(locale, "utf-8") && !strings.Contains(locale, "utf8")

@@ -9,20 +9,20 @@ import (
 )
 
 const (
-	outletLines = 1024        // that wait for a reader
-	flushTime   = time.Second // for the last ones, when the process ends
+	maxQueuedLines = 1024        // lines that can be queued
+	flushTime      = time.Second // how long Flush waits
 )
 
-// AsyncWriter passes lines on to a reader that may be slow, stand still or be gone. Write never waits; lines that find no place are
-// counted.
+// AsyncWriter passes lines to a writer that may be slow, blocked or closed. Write never blocks: if
+// the queue is full, it drops the line and counts it.
 type AsyncWriter struct {
 	To    io.Writer
 	lines chan asyncLine
 	lost  atomic.Uint64
-	Log   atomic.Pointer[slog.Logger] // on to itself: is told how many were lost, once the reader goes on; nil for not at all
+	Log   atomic.Pointer[slog.Logger] // if set, reports dropped lines once To accepts writes again
 }
 
-// asyncLine is text to write, or a wish to know that all before it was written.
+// asyncLine is either text to write, or a marker that Flush waits for.
 type asyncLine struct {
 	text    []byte
 	written chan struct{}
@@ -30,7 +30,7 @@ type asyncLine struct {
 
 // NewAsyncWriter returns an AsyncWriter that runs until the process exits.
 func NewAsyncWriter(to io.Writer) *AsyncWriter {
-	o := &AsyncWriter{To: to, lines: make(chan asyncLine, outletLines)}
+	o := &AsyncWriter{To: to, lines: make(chan asyncLine, maxQueuedLines)}
 	go o.run()
 	return o
 }
@@ -50,14 +50,14 @@ func (o *AsyncWriter) run() {
 			close(line.written)
 			continue
 		}
-		_, _ = o.To.Write(line.text) // a reader that is gone misses it
+		_, _ = o.To.Write(line.text) // nobody is left to report an error to
 		if log := o.Log.Load(); log != nil && o.lost.Load() > 0 {
 			log.Warn("dropped log lines because the log output was blocked", "lines", o.lost.Swap(0))
 		}
 	}
 }
 
-// Flush waits for what was written so far, a moment at most.
+// Flush waits until the queued lines are written, for at most flushTime.
 func (o *AsyncWriter) Flush() {
 	if o == nil {
 		return

@@ -17,12 +17,12 @@ func TestOutletNeverWaits(t *testing.T) {
 		t.Fatal(err)
 	}
 	o.Log.Store(log.To(w))
-	for range outletLines + 10 {
+	for range maxQueuedLines + 10 {
 		log.Info("a line")
 	}
 	go func() { o.Flush(); _ = w.Close() }()
 	all, err := io.ReadAll(r)
-	if err != nil || strings.Count(string(all), "a line") < outletLines || !strings.Contains(string(all), "dropped log lines") {
+	if err != nil || strings.Count(string(all), "a line") < maxQueuedLines || !strings.Contains(string(all), "dropped log lines") {
 		t.Errorf("%d lines, %v, the last: %q", strings.Count(string(all), "\n"), err, all[max(0, len(all)-200):])
 	}
 }

@@ -10,7 +10,8 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 )
 
-// Dir is the node's folder, as an absolute path: how long it is decides where the socket stands.
+// Dir returns the node's data directory. The path is absolute, because its length determines the
+// location of the admin socket.
 func (a *App) Dir() (string, error) {
 	given, from := a.DirFlag, "--dir"
 	if given == "" {
@@ -28,12 +29,13 @@ func (a *App) Dir() (string, error) {
 	return ResolveDir(given, from)
 }
 
-// ResolveDir is the absolute path of a folder that a person has named. A name that is there is taken as it is. Else ~ is the home, and
-// a name that a shell or a file with settings was to change is refused: it would be a new folder, with a new identity.
+// ResolveDir returns the absolute form of a path that the user gave. An existing path is used as
+// is. Otherwise it expands ~, and rejects a path that a shell or an environment file should have
+// expanded or unquoted, because that would create a new data directory with a new identity.
 func ResolveDir(given, from string) (string, error) {
 	path := given
 	if _, err := os.Lstat(given); err != nil {
-		if why := unfinished(given); why != "" {
+		if why := suspiciousPath(given); why != "" {
 			return "", &Failure{
 				Why:  fmt.Errorf("%s %q: %s", from, given, why),
 				Hint: "use a literal path; if the name is intentional, create the directory first", Code: ExitUsage,
@@ -50,7 +52,7 @@ func ResolveDir(given, from string) (string, error) {
 	return path, nil
 }
 
-// ExpandHome puts the home of the user for a ~ at the beginning.
+// ExpandHome replaces a leading ~ with the user's home directory.
 func ExpandHome(path string) (string, error) {
 	rest, ok := strings.CutPrefix(path, "~")
 	if !ok || rest != "" && !os.IsPathSeparator(rest[0]) {
@@ -66,8 +68,8 @@ func ExpandHome(path string) (string, error) {
 	return filepath.Join(home, rest), nil
 }
 
-// unfinished says why a path was not meant to be taken as it stands; empty when it may be.
-func unfinished(path string) string {
+// suspiciousPath returns why a path was probably not meant literally, or "".
+func suspiciousPath(path string) string {
 	if path == "" {
 		return "the path is empty"
 	}
@@ -88,7 +90,7 @@ func unfinished(path string) string {
 	return ""
 }
 
-// AtDir is the words that point another command at this node's folder; none when it is the default one.
+// AtDir returns the --dir argument for a suggested command, or "" if --dir was not given.
 func (a *App) AtDir(dir string) string {
 	if a.DirFlag == "" {
 		return ""

@@ -12,10 +12,11 @@ import (
 // Day is the unit d in duration flags.
 const Day = 24 * time.Hour
 
-// A duration is the value of a flag. Beside what Go reads it takes days of 24 hours, in front: 90d, 1d12h.
+// A duration is a flag value. It extends Go's syntax with a leading number of 24-hour days, as in
+// 90d or 1d12h.
 type duration time.Duration
 
-// DurationFlag gives a command a flag that takes a duration.
+// DurationFlag adds a flag that takes a duration.
 func DurationFlag(c *cobra.Command, to *time.Duration, name string, value time.Duration, usage string) {
 	*to = value
 	c.Flags().Var((*duration)(to), name, usage)
@@ -30,7 +31,7 @@ func (d *duration) Set(text string) error {
 	} else if rest == "" {
 		rest = "0"
 	}
-	n, errDays := strconv.ParseUint(days, 10, 16) // more would run over
+	n, errDays := strconv.ParseUint(days, 10, 16) // a larger number could overflow
 	more, err := time.ParseDuration(rest)
 	if errDays != nil || err != nil || found && (strings.ContainsAny(rest, "+-") || more > 1000*Day) {
 		return errors.New(`expected a duration such as "500ms", "1h30m" or "90d"`)
@@ -39,7 +40,7 @@ func (d *duration) Set(text string) error {
 	return nil
 }
 
-// String is what Set takes. Help shows no default for "0".
+// String returns a value that Set accepts. For "0", the help shows no default.
 func (d *duration) String() string {
 	if *d == 0 {
 		return "0"
@@ -47,7 +48,7 @@ func (d *duration) String() string {
 	return InDays(time.Duration(*d))
 }
 
-// InDays writes a duration as a flag takes it, without the parts that are zero: 90d, 1d12h, 30m.
+// InDays formats a duration in flag syntax, omitting zero units: 90d, 1d12h, 30m.
 func InDays(d time.Duration) string {
 	if d < time.Minute {
 		return d.String()

@@ -48,14 +48,14 @@ var ExitMeanings = []struct {
 // ErrInterrupted is the cause that Main cancels with when a signal asks to stop.
 var ErrInterrupted = errors.New("interrupted")
 
-// Failure is an error with what a person should read about it.
+// Failure is an error with a hint and an exit code.
 type Failure struct {
-	What  string // what was being done; empty for the command's own name
+	What  string // the operation; empty for the command's own name
 	Why   error
 	Hint  string // the next thing to try; may be empty
-	Code  int    // 0: as CodeOf judges why
+	Code  int    // if 0, CodeOf(Why) applies
 	Usage bool   // the usage line is shown too
-	Mute  bool   // only the exit code speaks
+	Mute  bool   // nothing is printed
 }
 
 func (f *Failure) Error() string {
@@ -67,27 +67,28 @@ func (f *Failure) Error() string {
 
 func (f *Failure) Unwrap() error { return f.Why }
 
-// WrongUsage is an error in how g2g was called.
+// WrongUsage returns a usage error.
 func WrongUsage(why string, hint string) error {
 	return &Failure{Why: errors.New(why), Hint: hint, Code: ExitUsage, Usage: true}
 }
 
-// Explain makes a failure of any error. What is wrapped round a failure stays in the text, and the failure's hint holds.
+// Explain converts any error to a Failure. If err wraps one, the result has the text of err and the
+// hint of the wrapped failure.
 func Explain(err error) Failure {
-	told := Failure{Why: err}
+	failure := Failure{Why: err}
 	if f, ok := errors.AsType[*Failure](err); ok {
-		told = *f
+		failure = *f
 		if err.Error() != f.Error() {
-			told.What, told.Why = "", err
+			failure.What, failure.Why = "", err
 		}
 	}
-	if told.Code == 0 {
-		told.Code = CodeOf(told.Why)
+	if failure.Code == 0 {
+		failure.Code = CodeOf(failure.Why)
 	}
-	return told
+	return failure
 }
 
-// CodeOf is the one place where errors become exit codes.
+// CodeOf returns the exit code for an error. No other function maps errors to exit codes.
 func CodeOf(err error) int {
 	if f, ok := errors.AsType[*Failure](err); ok && f.Code != 0 {
 		return f.Code
@@ -112,7 +113,7 @@ func CodeOf(err error) int {
 	return ExitFailed
 }
 
-// statusCode is the exit code for what the node answered over the admin socket.
+// statusCode returns the exit code for a gRPC status from the admin socket.
 func statusCode(code codes.Code) int {
 	switch code {
 	case codes.OK:
@@ -131,7 +132,7 @@ func statusCode(code codes.Code) int {
 	return ExitFailed
 }
 
-// Reason is an error's text without the wrapping that gRPC puts round it.
+// Reason returns an error's text without gRPC's status prefix.
 func Reason(err error) string {
 	text := err.Error()
 	reply, ok := errors.AsType[interface {
@@ -147,7 +148,7 @@ func Reason(err error) string {
 	return text
 }
 
-// nodeCode is the exit code for what a node in this process answered.
+// nodeCode returns the exit code for an error from a node in this process.
 func nodeCode(err error) (int, bool) {
 	switch {
 	case errors.Is(err, node.ErrRefused):
@@ -162,12 +163,12 @@ func nodeCode(err error) (int, bool) {
 	return 0, false
 }
 
-// HasNetwork says whether something failed because the folder belongs to a network.
+// HasNetwork reports whether err means that the data directory already belongs to a network.
 func HasNetwork(err error) bool {
 	return errors.Is(err, node.ErrHasNetwork) || errors.Is(err, store.ErrHasNetwork)
 }
 
-// WrongChoice is the usage error for a word that is not among those allowed.
+// WrongChoice returns the usage error for a value that is not among those allowed.
 func WrongChoice(what, typed string, allowed []string) error {
 	hint := "valid values: " + strings.Join(allowed, ", ")
 	if near := Nearest(typed, allowed); len(near) > 0 {
@@ -193,7 +194,7 @@ func PreferCause(ctx context.Context, err error) error {
 	return err
 }
 
-// MuteInterrupt lets a stream that a person ended go without words.
+// MuteInterrupt turns the error of a stream that the user interrupted into a silent exit.
 func MuteInterrupt(c *cobra.Command, err error) error {
 	if err != nil && c.Context().Err() != nil {
 		return &Failure{Why: ErrInterrupted, Code: ExitInterrupted, Mute: true}

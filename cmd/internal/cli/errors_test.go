@@ -56,7 +56,7 @@ func TestFailedShapesItsWords(t *testing.T) {
 	if plainErr.String() != want || out.Len() > 0 {
 		t.Errorf("stderr %q, want %q; stdout %q", plainErr.String(), want, out.String())
 	}
-	term = &Terminal{Out: &out, Err: &colourErr, colour: true}
+	term = &Terminal{Out: &out, Err: &colourErr, color: true}
 	term.Failed(f, "", false)
 	if want := "g2g: \x1b[31merror:\x1b[0m join: "; !strings.HasPrefix(colourErr.String(), want) {
 		t.Errorf("in colour %q, want %q first", colourErr.String(), want)

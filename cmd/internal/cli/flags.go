@@ -12,13 +12,13 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// NodeFlags are the flags of a command that stand for keys of the configuration.
+// NodeFlags are the flags of a command that set configuration keys.
 type NodeFlags struct {
 	set  *pflag.FlagSet
 	Keys []config.Key
 }
 
-// WithNodeFlags gives a command the flags that the table of keys has for it, except some.
+// WithNodeFlags adds the flags of all configuration keys to c, apart from those in except.
 func WithNodeFlags(c *cobra.Command, except ...string) NodeFlags {
 	flags := NodeFlags{set: c.Flags()}
 	for _, key := range config.Keys() {
@@ -40,7 +40,7 @@ func WithNodeFlags(c *cobra.Command, except ...string) NodeFlags {
 	return flags
 }
 
-// flagUsage is a line for each flag; the long text is in `g2g help config`.
+// flagUsage holds the short help of each flag. The long text is in `g2g help config`.
 var flagUsage = map[string]string{
 	"name":       "node name",
 	"listen":     "listen address of the gossip port, used by other members",
@@ -54,7 +54,7 @@ var flagUsage = map[string]string{
 
 var flagChoices = map[string][]string{"log-format": {"text", "json"}}
 
-// Values are the flags that were given.
+// Values returns the flags that were set.
 func (f NodeFlags) Values() config.Values {
 	values := config.Values{}
 	for _, key := range f.Keys {
@@ -71,7 +71,7 @@ func (f NodeFlags) Values() config.Values {
 	return values
 }
 
-// Load settles the configuration of the node in a folder.
+// Load returns the configuration of the node in dir, from its file, the environment and flags.
 func (a *App) Load(dir string, flags config.Values) (config.Loaded, error) {
 	if err := config.CheckEnvironment(a.Environ); err != nil {
 		return config.Loaded{}, &Failure{
@@ -85,12 +85,12 @@ func (a *App) Load(dir string, flags config.Values) (config.Loaded, error) {
 	}
 	f := &Failure{What: "configuration", Why: err, Hint: "run g2g help config to see the available settings", Code: ExitFailed}
 	if _, without := config.Load(dir, a.Getenv, nil); without == nil {
-		f.Code = ExitUsage // the flags are to blame
+		f.Code = ExitUsage // the flags caused the error
 	}
 	return config.Loaded{}, f
 }
 
-// CheckID refuses what is no node ID.
+// CheckID returns an error unless text is a node ID.
 func CheckID(text string) error {
 	_, err := pki.ParseID(text)
 	return err
@@ -99,11 +99,11 @@ func CheckID(text string) error {
 // MustComplete sets the completion of a flag that exists.
 func MustComplete(c *cobra.Command, flag string, f cobra.CompletionFunc) {
 	if err := c.RegisterFlagCompletionFunc(flag, f); err != nil {
-		panic(err) // no such flag, or done twice: our own mistake
+		panic(err) // a bug: the flag is missing or already has one
 	}
 }
 
-// CompletionTimeout bounds what a completion may wait for: longer and the shell feels stuck.
+// CompletionTimeout limits a shell completion, so that the shell stays responsive.
 const CompletionTimeout = 300 * time.Millisecond
 
 // KeysOf returns the keys of m in sorted order.

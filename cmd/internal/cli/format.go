@@ -7,10 +7,10 @@ import (
 	"time"
 )
 
-// List joins words for a table's cell.
+// List joins words for a table cell.
 func List(words []string) string { return strings.Join(words, ",") }
 
-// YesNo is a flag in a table.
+// YesNo formats a boolean for a table.
 func YesNo(b bool) string {
 	if b {
 		return "yes"
@@ -18,7 +18,7 @@ func YesNo(b bool) string {
 	return "no"
 }
 
-// Span is a duration for people, with at most two units.
+// Span formats a duration with at most two units.
 func Span(d time.Duration) string {
 	switch {
 	case d < 0:
@@ -37,10 +37,10 @@ func Span(d time.Duration) string {
 	return fmt.Sprintf("%dd%02dh", int(d.Hours())/24, int(d.Hours())%24)
 }
 
-// Milliseconds is span for a count of them.
+// Milliseconds is Span for a number of milliseconds.
 func Milliseconds(ms int64) string { return Span(time.Duration(ms) * time.Millisecond) }
 
-// Count says how many of a thing there are.
+// Count formats a number with a noun, which it pluralizes.
 func Count(n int, thing string) string {
 	if n == 1 {
 		return "1 " + thing
@@ -48,7 +48,7 @@ func Count(n int, thing string) string {
 	return fmt.Sprintf("%d %ss", n, thing)
 }
 
-// Until is a moment for people, with how far away it is.
+// Until formats a time and its distance from now.
 func Until(t *time.Time, now time.Time) string {
 	if t == nil {
 		return ""
@@ -59,7 +59,7 @@ func Until(t *time.Time, now time.Time) string {
 	return fmt.Sprintf("%s (%s ago)", Moment(t), Span(now.Sub(*t)))
 }
 
-// Moment is a time in a table.
+// Moment formats a time for a table.
 func Moment(t *time.Time) string {
 	if t == nil {
 		return ""
@@ -67,13 +67,14 @@ func Moment(t *time.Time) string {
 	return t.Format(time.RFC3339)
 }
 
-// shortIDLength is enough of an ID to be unambiguous in any network that fits on a screen; PEER takes it as a prefix.
+// shortIDLength is long enough to be unambiguous in any network that fits on a screen. Commands
+// accept a short ID as a prefix.
 const shortIDLength = 14
 
 // ShortID abbreviates an ID for display.
 func ShortID(id string) string { return id[:min(len(id), shortIDLength)] }
 
-// Named is an ID with the name that people gave it.
+// Named formats an ID with its display name.
 func Named(id, name string) string {
 	if name == "" {
 		return id
@@ -81,10 +82,10 @@ func Named(id, name string) string {
 	return fmt.Sprintf("%s (%s)", id, name)
 }
 
-// MaxNamed bounds how many peers an error names.
+// MaxNamed is the most peers that a message names.
 const MaxNamed = 8
 
-// ListFirst joins names for a sentence, not more than fit there.
+// ListFirst joins the first MaxNamed names, and counts the rest.
 func ListFirst(names []string) string {
 	text := strings.Join(names[:min(len(names), MaxNamed)], ", ")
 	if more := len(names) - MaxNamed; more > 0 {
@@ -104,7 +105,7 @@ func ShellWord(word string) string {
 	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 }
 
-// Fractional is milliseconds for people, with three digits that count.
+// Fractional formats milliseconds with three significant digits.
 func Fractional(ms float64) string {
 	text := strconv.FormatFloat(ms, 'g', 3, 64)
 	if strings.Contains(text, "e") {

@@ -13,7 +13,7 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 )
 
-// NodeLog is the log of a node, whose level and format can change while it is written.
+// NodeLog is a node's log. Its level and format can change while it is in use.
 type NodeLog struct {
 	*slog.Logger
 	level *slog.LevelVar
@@ -27,21 +27,21 @@ func NewNodeLog(w io.Writer, c config.Log) (NodeLog, error) {
 	return l, l.Set(c)
 }
 
-// JSONLog is the log of a node that did not get as far as its configuration.
+// JSONLog returns a JSON log for a node that failed before it loaded its configuration.
 func JSONLog(w io.Writer) *NodeLog {
 	l, err := NewNodeLog(w, config.Log{Format: AsJSON, Level: "info"})
 	if err != nil {
-		panic(err) // it is a level
+		panic(err) // the level is a valid constant
 	}
 	return &l
 }
 
-// TakeAll has what else writes to stderr, the log packages of Go and of gRPC, write to this log.
+// TakeAll redirects the default loggers of Go and gRPC to this log.
 func (l NodeLog) TakeAll(getenv func(string) string) {
 	slog.SetDefault(l.Logger)
 	verbosity, _ := strconv.Atoi(getenv("GRPC_GO_LOG_VERBOSITY_LEVEL"))
 	to := map[string]io.Writer{"info": io.Discard, "warning": io.Discard, "error": io.Discard}
-	level := strings.ToLower(getenv("GRPC_GO_LOG_SEVERITY_LEVEL")) // each writer gets what is worse, too
+	level := strings.ToLower(getenv("GRPC_GO_LOG_SEVERITY_LEVEL")) // a writer also gets the more severe levels
 	if to[level] == nil {
 		level = "error"
 	}
@@ -49,7 +49,7 @@ func (l NodeLog) TakeAll(getenv func(string) string) {
 	grpclog.SetLoggerV2(grpclog.NewLoggerV2WithVerbosity(to["info"], to["warning"], to["error"], verbosity))
 }
 
-// grpcLines makes records of gRPC's lines, each a time and a severity, then ": " and the text.
+// grpcLines converts gRPC's log lines, of the form "TIME SEVERITY: TEXT", to log records.
 type grpcLines struct{ log *slog.Logger }
 
 func (g grpcLines) Write(line []byte) (int, error) {
@@ -62,13 +62,13 @@ func (g grpcLines) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// To is the same log on another writer.
+// To returns a logger that shares this log's level and format, but writes to w.
 func (l NodeLog) To(w io.Writer) *slog.Logger {
 	options := &slog.HandlerOptions{Level: l.level}
 	return slog.New(eitherHandler{json: l.json, lines: slog.NewJSONHandler(w, options), text: slog.NewTextHandler(w, options)})
 }
 
-// Set makes another level and format count from the next line on. It changes nothing where it fails.
+// Set changes the level and format. If it fails, it changes nothing.
 func (l NodeLog) Set(c config.Log) error {
 	if err := l.level.UnmarshalText([]byte(c.Level)); err != nil {
 		return err
@@ -77,7 +77,7 @@ func (l NodeLog) Set(c config.Log) error {
 	return nil
 }
 
-// An eitherHandler writes each record in the format of the moment.
+// An eitherHandler writes each record in the currently selected format.
 type eitherHandler struct {
 	json        *atomic.Bool
 	lines, text slog.Handler
@@ -90,7 +90,7 @@ func (h eitherHandler) current() slog.Handler {
 	return h.text
 }
 
-// Enabled is the same for both: they share the level.
+// Enabled can ask either handler, because they share the level.
 func (h eitherHandler) Enabled(ctx context.Context, level slog.Level) bool {
 	return h.current().Enabled(ctx, level)
 }

@@ -20,7 +20,7 @@ const (
 	AsName  = "name"
 )
 
-// Format is the value of -o: it refuses what its command does not print.
+// Format is the value of -o. It rejects the formats that its command does not support.
 type Format struct {
 	Value   string
 	allowed []string
@@ -40,7 +40,7 @@ func (f *Format) Set(value string) error {
 	return nil
 }
 
-// Output gives a command its -o, with table as the default, and the shorthand --json.
+// Output adds -o to a command, with table as the default, and the shorthand --json.
 func Output(c *cobra.Command, allowed ...string) *Format {
 	if len(allowed) == 0 {
 		allowed = []string{AsTable, AsJSON, AsLines, AsName}
@@ -61,7 +61,7 @@ func Output(c *cobra.Command, allowed ...string) *Format {
 	return f
 }
 
-// Listing knows how rows of one kind are printed.
+// Listing describes how rows of one type are printed.
 type Listing[T any] struct {
 	Columns []Column[T]
 	Name    func(T) string // for -o name
@@ -73,7 +73,7 @@ type Column[T any] struct {
 	Cell  func(T) string
 }
 
-// Write prints rows: an array for json, an object a line for jsonl, a name a line for name.
+// Write prints rows in format f: a table, a JSON array, or one object or name per line.
 func (l Listing[T]) Write(w io.Writer, f string, rows []T) error {
 	switch f {
 	case AsJSON:
@@ -108,7 +108,7 @@ func (l Listing[T]) Cells(rows []T) [][]string {
 // Field is one line of an object's table.
 type Field struct{ Label, Value string }
 
-// WriteObject prints one thing: its fields, one a line, or the whole of it as JSON.
+// WriteObject prints one object in format f: its fields, its name or its JSON encoding.
 func WriteObject(w io.Writer, f string, object any, name string, fields []Field) error {
 	switch f {
 	case AsJSON:

@@ -6,42 +6,43 @@ import (
 	"time"
 )
 
-// patience is how long work may last before it has to show that it lives.
-const patience = 2 * time.Second
+// progressDelay is how long an operation runs before its progress is shown.
+const progressDelay = 2 * time.Second
 
-// Progress shows work that lasts: on a terminal one line, rewritten every second; elsewhere one line a step.
+// Progress shows the progress of a long operation. On a terminal, it rewrites one line every
+// second; otherwise it prints one line per step.
 type Progress struct {
 	t       *Terminal
 	started time.Time
 
-	mu    sync.Mutex
-	step  string
-	told  string // the last step written
-	shown bool   // a line stands on the terminal
-	ended bool
+	mu      sync.Mutex
+	step    string
+	written string // the last step written
+	shown   bool   // a progress line is on the terminal
+	ended   bool
 
 	stop chan struct{}
 	gone chan struct{}
 }
 
-// Progress starts to watch over work; End must be called.
+// Progress starts showing progress. The caller must call End.
 func (t *Terminal) Progress(step string) *Progress {
 	p := &Progress{t: t, started: time.Now(), step: step, stop: make(chan struct{}), gone: make(chan struct{})}
 	go p.run()
 	return p
 }
 
-// Step says what is being done now.
+// Step sets the description of the current step.
 func (p *Progress) Step(format string, args ...any) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.step = fmt.Sprintf(format, args...)
-	if time.Since(p.started) >= patience {
+	if time.Since(p.started) >= progressDelay {
 		p.show()
 	}
 }
 
-// End wipes the line and waits for the watcher.
+// End clears the progress line and waits for the goroutine that updates it. It can be called again.
 func (p *Progress) End() {
 	p.mu.Lock()
 	ended := p.ended
@@ -58,7 +59,7 @@ func (p *Progress) End() {
 
 func (p *Progress) run() {
 	defer close(p.gone)
-	next := time.NewTimer(patience)
+	next := time.NewTimer(progressDelay)
 	defer next.Stop()
 	for {
 		select {
@@ -80,8 +81,8 @@ func (p *Progress) show() {
 	case p.t.Live:
 		p.shown = true
 		fmt.Fprintf(p.t.Err, "%sg2g: %s (%s)", clearLine, Printable(p.step), Span(time.Since(p.started)))
-	case p.step != p.told:
-		p.told = p.step
+	case p.step != p.written:
+		p.written = p.step
 		fmt.Fprintf(p.t.Err, "g2g: %s (%s)\n", Printable(p.step), Span(time.Since(p.started)))
 	}
 }

@@ -47,7 +47,7 @@ func TestProgressIsSilent(t *testing.T) {
 		var err strings.Builder
 		term := Terminal{Err: &err, Live: true}
 		p := term.Progress("short")
-		time.Sleep(patience - time.Millisecond)
+		time.Sleep(progressDelay - time.Millisecond)
 		p.End()
 		if err.Len() > 0 {
 			t.Errorf("short work showed %q", err.String())

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// CanPrompt reports whether a person can be asked.
+// CanPrompt reports whether standard input and standard error are terminals.
 func (a *App) CanPrompt() bool { return IsTerminal(a.In) && IsTerminal(a.Err) }
 
 // Prompt prints a question and returns the line that is typed.

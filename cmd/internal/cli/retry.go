@@ -8,7 +8,7 @@ import (
 // RetryInterval is the delay between attempts to reach a node that is not running.
 const RetryInterval = 200 * time.Millisecond
 
-// Pause lets time pass unless ctx ends first.
+// Pause sleeps for d, or until ctx is done.
 func Pause(ctx context.Context, d time.Duration) {
 	timer := time.NewTimer(d)
 	defer timer.Stop()

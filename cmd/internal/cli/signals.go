@@ -7,10 +7,12 @@ import (
 	"time"
 )
 
-// sameWish is how soon after the first signal another one is the same wish: a service manager, a shell and `timeout` each pass one on.
-const sameWish = 500 * time.Millisecond
+// duplicateSignalWindow is the time after the first signal in which further signals count as
+// duplicates. A service manager, a shell and timeout(1) may each forward the same one.
+const duplicateSignalWindow = 500 * time.Millisecond
 
-// AwaitExit waits, after a first signal, for the command to end. A signal that comes later than sameWish does not wait for that.
+// AwaitExit waits for the command to end after a first signal, and returns its exit code. It stops
+// waiting if another signal arrives later than duplicateSignalWindow.
 func AwaitExit(done <-chan int, signals <-chan os.Signal) int {
 	first := time.Now()
 	for {
@@ -18,15 +20,15 @@ func AwaitExit(done <-chan int, signals <-chan os.Signal) int {
 		case code := <-done:
 			return code
 		case <-signals:
-			if time.Since(first) > sameWish {
+			if time.Since(first) > duplicateSignalWindow {
 				return ExitInterrupted
 			}
 		}
 	}
 }
 
-// IgnoreSIGPIPE lets a process that serves others go on when nothing reads its output any more. Other commands end there, as
-// in `g2g peers | head -1`.
+// IgnoreSIGPIPE keeps a long-running process alive when its output is closed. Other commands should
+// exit then, as in `g2g peers | head -1`.
 func IgnoreSIGPIPE() {
-	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // a write then fails, which kills the process by default
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // writes then fail instead of killing the process
 }

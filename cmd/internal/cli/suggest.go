@@ -12,8 +12,8 @@ import (
 	"github.com/g2g-net/g2g/node/spelling"
 )
 
-// Nearest are the words that somebody may have meant: at most two edits away (one for short words), or longer ones
-// with the same beginning.
+// Nearest returns up to three words that the user may have meant: those within two edits of typed
+// (one if it is short), and those that start with it.
 func Nearest(typed string, words []string) []string {
 	type near struct {
 		word  string
@@ -43,7 +43,8 @@ func DidYouMean(words []string) string {
 	return "did you mean " + strings.Join(words, " or ") + "?"
 }
 
-// UnknownCommand is the error for a word that is no subcommand of c; before is what stands in front of it in a call.
+// UnknownCommand returns the error for a word that is not a subcommand of c. Suggestions are
+// prefixed with before.
 func UnknownCommand(c *cobra.Command, before, typed string) error {
 	names := make([]string, 0, len(c.Commands()))
 	var near []string
@@ -67,7 +68,7 @@ func UnknownCommand(c *cobra.Command, before, typed string) error {
 	return WrongUsage(fmt.Sprintf("unknown command %q", typed), hint)
 }
 
-// FlagError makes what pflag complains of a usage error, with a guess at the flag that was meant.
+// FlagError turns a pflag error into a usage error, and suggests a similar flag.
 func FlagError(c *cobra.Command, err error) error {
 	hint := "see " + c.CommandPath() + " --help"
 	unknown, ok := errors.AsType[*pflag.NotExistError](err)
@@ -94,7 +95,7 @@ func WithPrefix(prefix string, words []string) []string {
 	return all
 }
 
-// Group makes a command that only holds others: without one of their names it is a usage error.
+// Group makes c a command that only holds subcommands. Running it without one is a usage error.
 func Group(c *cobra.Command, subs ...*cobra.Command) *cobra.Command {
 	c.AddCommand(subs...)
 	c.Use += " COMMAND"
@@ -113,7 +114,7 @@ func Group(c *cobra.Command, subs ...*cobra.Command) *cobra.Command {
 	return c
 }
 
-// ExactArgs takes as many arguments as have names, the optional ones last.
+// ExactArgs accepts at most one argument for each name, and requires the given number of them.
 func ExactArgs(required int, names ...string) cobra.PositionalArgs {
 	return func(c *cobra.Command, args []string) error {
 		if len(args) < required {

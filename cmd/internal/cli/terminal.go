@@ -14,20 +14,19 @@ import (
 	"golang.org/x/term"
 )
 
-// Terminal shapes the words that g2g speaks to people. Data goes to out and nothing else does; errors, hints, notes
-// and progress go to err.
+// Terminal writes g2g's output. Only data goes to Out; errors, hints, notes and progress go to Err.
 type Terminal struct {
 	In       io.Reader
 	Out, Err io.Writer
 	Quiet    bool         // no notes and no progress
-	Live     bool         // err is a terminal: lines can be rewritten
-	Screen   bool         // out is a terminal
-	colour   bool         // err may be coloured
-	Async    *AsyncWriter // err, in a process that serves others; else nil
-	Log      *NodeLog     // of a node that this process runs for others; else nil
+	Live     bool         // Err is a terminal, so lines can be rewritten
+	Screen   bool         // Out is a terminal
+	color    bool         // Err may use color
+	Async    *AsyncWriter // wraps Err in a long-running process; otherwise nil
+	Log      *NodeLog     // of the node that g2g serve runs; otherwise nil
 }
 
-// lines is the log where all that goes to err is to be a line of JSON, or nil.
+// lines returns the logger if messages must be JSON lines, and otherwise nil.
 func (t *Terminal) lines() *slog.Logger {
 	if t.Log == nil || !t.Log.json.Load() {
 		return nil
@@ -38,7 +37,7 @@ func (t *Terminal) lines() *slog.Logger {
 func newTerminal(in io.Reader, out, err io.Writer, getenv func(string) string) *Terminal {
 	dumb := getenv("TERM") == "dumb"
 	t := &Terminal{In: in, Out: out, Err: err, Screen: IsTerminal(out) && !dumb, Live: IsTerminal(err) && !dumb}
-	t.colour = t.Live && getenv("NO_COLOR") == ""
+	t.color = t.Live && getenv("NO_COLOR") == ""
 	return t
 }
 
@@ -48,16 +47,16 @@ func IsTerminal(stream any) bool {
 	return ok && term.IsTerminal(int(file.Fd()))
 }
 
-// Failed writes an error: the line, what belongs to it, the hint, and with asJSON one object more.
+// Failed prints an error with its hint and usage line. With asJSON, it also prints an ErrorView.
 func (t *Terminal) Failed(f Failure, usage string, asJSON bool) {
 	what := f.Error()
 	if log := t.lines(); log != nil {
 		log.Error(what, "hint", f.Hint, "code", f.Code)
 		return
 	}
-	line := "g2g: " + t.paint(red, "error:") + " " + tidy(what)
+	line := "g2g: " + t.paint(red, "error:") + " " + sanitize(what)
 	if f.Hint != "" {
-		line += "\ng2g: " + t.paint(bold, "hint:") + " " + tidy(f.Hint)
+		line += "\ng2g: " + t.paint(bold, "hint:") + " " + sanitize(f.Hint)
 	}
 	if f.Usage && usage != "" {
 		line += "\nusage: " + usage
@@ -75,16 +74,16 @@ type ErrorView struct {
 	Code  int    `json:"code"`
 }
 
-// Note writes a line on what has changed, or what comes next.
+// Note reports what has changed or what to do next.
 func (t *Terminal) Note(format string, args ...any) {
 	if log := t.lines(); log != nil {
 		log.Info(fmt.Sprintf(format, args...))
 	} else if !t.Quiet {
-		fmt.Fprintln(t.Err, "g2g: "+tidy(fmt.Sprintf(format, args...)))
+		fmt.Fprintln(t.Err, "g2g: "+sanitize(fmt.Sprintf(format, args...)))
 	}
 }
 
-// Hint writes advice that no error came with.
+// Hint prints advice that does not belong to an error.
 func (t *Terminal) Hint(format string, args ...any) { t.flag("hint:", format, args...) }
 
 // Warn reports a limitation of a result. Unlike a note, it is also written with --quiet.
@@ -95,7 +94,7 @@ func (t *Terminal) flag(label, format string, args ...any) {
 		log.Warn(fmt.Sprintf(format, args...))
 		return
 	}
-	fmt.Fprintln(t.Err, "g2g: "+t.paint(bold, label)+" "+tidy(fmt.Sprintf(format, args...)))
+	fmt.Fprintln(t.Err, "g2g: "+t.paint(bold, label)+" "+sanitize(fmt.Sprintf(format, args...)))
 }
 
 const (
@@ -107,16 +106,16 @@ const (
 	ClearScreen = "\x1b[H\x1b[2J"
 )
 
-func (t *Terminal) paint(colour, text string) string {
-	if !t.colour {
+func (t *Terminal) paint(color, text string) string {
+	if !t.color {
 		return text
 	}
-	return "\x1b[" + colour + "m" + text + "\x1b[0m"
+	return "\x1b[" + color + "m" + text + "\x1b[0m"
 }
 
-// tidy shows what a terminal would obey instead of showing: other nodes' words reach the screen through here. Line
-// breaks stay, indented, for errors of several lines.
-func tidy(text string) string {
+// sanitize escapes control characters, because the text can come from other nodes. It keeps line
+// breaks, and indents the lines after the first.
+func sanitize(text string) string {
 	lines := strings.Split(text, "\n")
 	for i, line := range lines {
 		lines[i] = Printable(line)
@@ -124,7 +123,7 @@ func tidy(text string) string {
 	return strings.Join(lines, "\n  ")
 }
 
-// Printable makes one line of printable text of any text.
+// Printable escapes the characters that are not printable, including line breaks.
 func Printable(text string) string {
 	if strings.IndexFunc(text, unprintable) < 0 {
 		return text
@@ -171,7 +170,7 @@ func Table(w io.Writer, header []string, rows [][]string) error {
 	return err
 }
 
-// Cell is a cell as it stands in a table: never empty, so that columns can be cut by a script.
+// Cell returns the text of a table cell. It is never empty, so that scripts can split the columns.
 func Cell(cell string) string {
 	if cell == "" {
 		return "-"

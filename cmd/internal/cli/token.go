@@ -13,24 +13,25 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// tokenBegin is what every token begins with, and every ID.
-const tokenBegin = "g2g"
+// tokenPrefix is the prefix of every token and ID.
+const tokenPrefix = "g2g"
 
-// IsToken tells a token from its ID, also a damaged one.
+// IsToken reports whether text is a token, possibly a damaged one, rather than a token ID.
 func IsToken(text string) bool {
 	return strings.HasPrefix(text, "g2gs") || strings.HasPrefix(text, "g2gc")
 }
 
-// maxTokenText bounds what is read as a token, in bytes, white space round it included.
+// maxTokenText is the size limit of a token in bytes, including surrounding whitespace.
 const maxTokenText = pki.MaxToken
 
-// TokenText finds the token that a command was given: as "-" on stdin, as @FILE, as itself, or in G2G_TOKEN, which may be @FILE too.
+// TokenText returns the token that given specifies: "-" for standard input, @FILE, or the token
+// itself. If given is empty, it uses G2G_TOKEN, which can also be @FILE.
 func (a *App) TokenText(ctx context.Context, given string) (string, error) {
 	text, from, err := a.readToken(ctx, given)
 	if err != nil {
 		return "", err
 	}
-	text = pasted(text)
+	text = cleanPasted(text)
 	switch {
 	case text == "":
 		return "", WrongUsage("no token found in "+from, "run g2g nominate on an existing member to issue a token")
@@ -44,9 +45,9 @@ func (a *App) TokenText(ctx context.Context, given string) (string, error) {
 	return text, nil
 }
 
-// pasted undoes what mail, documents and shells do to a token: a byte order mark, line breaks within, quotes round it, a full stop behind
-// it, capitals.
-func pasted(given string) string {
+// cleanPasted undoes what email, documents and shells do to a token: a byte order mark, line
+// breaks, quotation marks, a trailing period and capital letters.
+func cleanPasted(given string) string {
 	given = string(text.Plain([]byte(given)))
 	if !utf8.ValidString(given) {
 		return given
@@ -54,7 +55,7 @@ func pasted(given string) string {
 	var words []string
 	for _, line := range strings.Split(given, "\n") {
 		line = strings.ToLower(strings.Trim(line, " \t\u00a0\"'`“”„‘’«»<>.,;"))
-		if n := len(words); n == 0 || strings.HasPrefix(line, tokenBegin) || !strings.HasPrefix(words[n-1], tokenBegin) {
+		if n := len(words); n == 0 || strings.HasPrefix(line, tokenPrefix) || !strings.HasPrefix(words[n-1], tokenPrefix) {
 			words = append(words, line)
 			continue
 		}
@@ -68,7 +69,7 @@ func BadToken(why error) error {
 	return &Failure{Why: why, Hint: "run g2g nominate on an existing member to issue a new token", Code: ExitRefused}
 }
 
-// readToken returns the text and where it is from.
+// readToken returns the text and a description of its source.
 func (a *App) readToken(ctx context.Context, given string) (text, from string, err error) {
 	variable := a.Getenv("G2G_TOKEN")
 	if given == "" && strings.HasPrefix(variable, "@") {
@@ -79,7 +80,7 @@ func (a *App) readToken(ctx context.Context, given string) (text, from string, e
 		text, err = ReadAll(ctx, a.In, "token", maxTokenText)
 		return text, "standard input", err
 	case strings.HasPrefix(given, "@"):
-		path, err := ExpandHome(given[1:]) // no shell does that behind an @
+		path, err := ExpandHome(given[1:]) // shells do not expand ~ after @
 		if err != nil {
 			return "", "", err
 		}
@@ -101,7 +102,8 @@ func (a *App) readToken(ctx context.Context, given string) (text, from string, e
 		"run g2g nominate on a member, then pass the token with - (standard input), @FILE or G2G_TOKEN")
 }
 
-// ReadAll reads one byte more than what is read may have, so that the caller sees that it is too long. A person may interrupt it.
+// ReadAll reads up to most+1 bytes, so that the caller can detect input that is too long. It
+// returns early if ctx is done.
 func ReadAll(ctx context.Context, r io.Reader, what string, most int64) (string, error) {
 	type result struct {
 		data []byte
@@ -109,7 +111,7 @@ func ReadAll(ctx context.Context, r io.Reader, what string, most int64) (string,
 	}
 	done := make(chan result, 1)
 	go func() {
-		// Where nobody writes this stays behind until the process ends.
+		// If the read blocks forever, this goroutine remains until the process exits.
 		data, err := io.ReadAll(io.LimitReader(r, most+1))
 		done <- result{data, err}
 	}()

@@ -7,7 +7,8 @@ import (
 	"github.com/g2g-net/g2g/node/wire"
 )
 
-// version is set at link time, -ldflags "-X github.com/g2g-net/g2g/cmd/internal/cli.version=v1.2.3"; otherwise the module's counts.
+// version overrides the module's version. Set it at link time with
+// -ldflags "-X github.com/g2g-net/g2g/cmd/internal/cli.version=v1.2.3".
 var version string
 
 // VersionView is what g2g version prints.
@@ -19,7 +20,7 @@ type VersionView struct {
 	ProtocolMax int    `json:"protocol_max"`
 }
 
-// BuildVersion is what the linker and the module say about this binary.
+// BuildVersion returns the version of this binary, from the linker or the build information.
 func BuildVersion() VersionView {
 	view := VersionView{Version: version, Go: runtime.Version(), ProtocolMin: wire.ProtocolVersion, ProtocolMax: wire.ProtocolVersion}
 	info, ok := debug.ReadBuildInfo()

@@ -1,4 +1,5 @@
-// Package clitest provides a fake admin server and fixtures for testing g2g commands.
+// Package clitest provides a fake admin server and fixtures for testing g2g commands. Only tests
+// may import it.
 package clitest
 
 import (

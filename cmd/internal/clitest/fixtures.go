@@ -15,7 +15,8 @@ import (
 // FakeID returns the ID of the nth node in the fixtures.
 func FakeID(n byte) string { return pki.ID{n}.String() }
 
-// FakePicture is a network of four as node-a sees it: node-b alive, node-c dead, node-d late and unreachable.
+// FakePicture returns node-a's snapshot of a network of four: node-b is alive, node-c is dead, and
+// node-d is late and unreachable.
 func FakePicture() *adminpb.Snapshot {
 	peer := func(n byte, name, state, reason string, age int64) *adminpb.Peer {
 		return &adminpb.Peer{
@@ -56,7 +57,7 @@ func FakeNomination() *adminpb.Nomination {
 	}
 }
 
-// FakeServices are one of each origin, and one that came home.
+// FakeServices returns a seed address of each origin, and one that leads to the node itself.
 func FakeServices() []*adminpb.Service {
 	return []*adminpb.Service{
 		{Address: "a.example:1", Origin: "config", LastVisitMs: 1_700_000_000_000, LastId: FakeID(2), LastName: "node-b", Visits: 3, ToldBy: []string{"node-b", "node-c"}},
@@ -66,7 +67,7 @@ func FakeServices() []*adminpb.Service {
 	}
 }
 
-// LastSnapshot is the last picture of a recording of the dashboard.
+// LastSnapshot returns the last snapshot in a dashboard recording.
 func LastSnapshot(t testing.TB, path string) *adminpb.Snapshot {
 	t.Helper()
 	data, err := os.ReadFile(path)

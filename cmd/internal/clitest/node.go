@@ -18,9 +18,9 @@ import (
 type FakeNode struct {
 	adminpb.UnimplementedAdminServer
 	Dir        string
-	Shows      []*adminpb.Snapshot // Show gives the first, Watch all of them, then it stays open
+	Shows      []*adminpb.Snapshot // Show returns the first; Watch sends all and stays open
 	EventLog   []*adminpb.Event
-	Ended      func() // at the end of each stream that would go on; nil where it does
+	Ended      func() // if set, streams call it and end instead of staying open
 	Refuse     error
 	Hangs      bool
 	Asked      *adminpb.NominateRequest
@@ -31,17 +31,17 @@ type FakeNode struct {
 	Shared     []*adminpb.Service
 	LastQuery  *adminpb.QueryRequest
 	Answers    *adminpb.QueryResponse
-	Full       bool // takes no more services
+	Full       bool // AddService adds nothing
 }
 
-// ServeFake puts the fake behind a socket until the test ends.
+// ServeFake serves f on an admin socket until the test ends.
 func ServeFake(t *testing.T, f *FakeNode) *FakeNode {
 	t.Helper()
 	ServeAdmin(t, f, f)
 	return f
 }
 
-// ServeAdmin puts what answers behind the socket of a fake's folder.
+// ServeAdmin creates f.Dir and serves answers on its admin socket until the test ends.
 func ServeAdmin(t testing.TB, f *FakeNode, answers adminpb.AdminServer) {
 	t.Helper()
 	f.Dir = ShortTempDir(t)
@@ -85,7 +85,7 @@ func (f *FakeNode) Watch(_ *adminpb.WatchRequest, stream grpc.ServerStreamingSer
 	return nil
 }
 
-// endStream goes on while a real node would.
+// endStream blocks like a real node, unless Ended is set.
 func (f *FakeNode) endStream(ctx context.Context) {
 	if f.Ended == nil {
 		<-ctx.Done()

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// ListenNotify is a service manager's socket.
+// ListenNotify opens a notification socket like that of systemd.
 func ListenNotify(t *testing.T) (socket *net.UnixConn, path string) {
 	t.Helper()
 	if runtime.GOOS == "windows" {

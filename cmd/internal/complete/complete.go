@@ -16,7 +16,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// Snapshot is the picture, or an empty one when the node does not show it in time.
+// Snapshot returns the node's state, or an empty one if the node does not answer in time.
 func Snapshot(ctx context.Context, a *cli.App) api.Picture {
 	ctx, cancel := context.WithTimeout(ctx, cli.CompletionTimeout)
 	defer cancel()
@@ -27,14 +27,15 @@ func Snapshot(ctx context.Context, a *cli.App) api.Picture {
 	return p
 }
 
-// Peers offers the names of the peers that the node shows, silently nothing when there is none in time.
+// Peers completes the names of peers.
 func Peers(a *cli.App) cobra.CompletionFunc {
 	return func(c *cobra.Command, _ []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		return PeerNames(c.Context(), a, ""), cobra.ShellCompDirectiveNoFileComp
 	}
 }
 
-// PeerNames are completions made of the peers' names, or of their IDs where the name means another one or several.
+// PeerNames returns a completion for each peer, prefixed with before. It uses the ID of a peer
+// whose name is ambiguous or resolves to another peer.
 func PeerNames(ctx context.Context, a *cli.App, before string) []cobra.Completion {
 	var names []cobra.Completion
 	peers := Snapshot(ctx, a).Peers
@@ -48,7 +49,7 @@ func PeerNames(ctx context.Context, a *cli.App, before string) []cobra.Completio
 	return names
 }
 
-// Filter offers keys, then the values of a key.
+// Filter completes filter keys, then the values of a key.
 func Filter(a *cli.App) cobra.CompletionFunc {
 	return func(c *cobra.Command, _ []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		key, _, ok := strings.Cut(typed, ":")
@@ -74,7 +75,7 @@ func TagFilter(a *cli.App) cobra.CompletionFunc {
 	}
 }
 
-// ServicesOfPeers is what the peers name, each once, ordered.
+// ServicesOfPeers returns the sorted, distinct services that of returns for the peers.
 func ServicesOfPeers(ctx context.Context, a *cli.App, of func(api.PeerView) []string) (services []string) {
 	for _, p := range Snapshot(ctx, a).Peers {
 		services = append(services, of(p)...)
@@ -83,7 +84,7 @@ func ServicesOfPeers(ctx context.Context, a *cli.App, of func(api.PeerView) []st
 	return slices.Compact(services)
 }
 
-// tagsOfPeers are the tags that peers have, each once, ordered.
+// tagsOfPeers returns the sorted, distinct tags of the peers.
 func tagsOfPeers(ctx context.Context, a *cli.App) []string {
 	tags := map[string]bool{}
 	for _, p := range Snapshot(ctx, a).Peers {

@@ -25,7 +25,7 @@ Loaded data replicates to all members of the network, with two exceptions: clien
 nodes that set signature.source = "application". To turn off replication on a node, set
 data.rate = "0" in its g2g.toml.`
 
-// A dataView is how much data there is.
+// A dataView is the JSON output of g2g data stat.
 type dataView struct {
 	Count     int   `json:"count"`
 	Dimension int   `json:"dimension"`
@@ -33,19 +33,19 @@ type dataView struct {
 	Received  int   `json:"received"` // samples that came from peers
 }
 
-// A loadedView is what became of a load.
+// A loadedView is the result of a load.
 type loadedView struct {
 	Added      int      `json:"added"`
 	Duplicates int      `json:"duplicates"`
-	Removed    int      `json:"removed"` // samples that were there and are not in the file
-	Count      int      `json:"count"`   // of all samples now
+	Removed    int      `json:"removed"` // stored samples that are not in the file
+	Count      int      `json:"count"`   // samples stored after the load
 	Dimension  int      `json:"dimension"`
 	Bytes      int64    `json:"bytes"`
-	Header     bool     `json:"header"`   // the first line was taken for one
+	Header     bool     `json:"header"`   // the first line was treated as a header
 	Labels     bool     `json:"labels"`   // a column of text was left out
 	LeftOut    []string `json:"left_out"` // lines and columns that are part of no sample
-	Bad        int      `json:"bad"`      // lines; then nothing was added
-	Faults     []string `json:"faults"`   // the first of them
+	Bad        int      `json:"bad"`      // invalid lines; if there are any, nothing was added
+	Faults     []string `json:"faults"`   // the first few invalid lines
 }
 
 // NewDataCommand returns the data command.
@@ -59,15 +59,15 @@ func NewDataCommand(a *cli.App) *cobra.Command {
 		dataOriginsCommand(a), dataPurgeCommand(a))
 }
 
-// A dataFolder is a folder's data, through the node that runs there or without one.
-type dataFolder interface {
+// A sampleStore is a node's samples, accessed through the running node or directly on disk.
+type sampleStore interface {
 	Stat(ctx context.Context) (dataView, error)
 	Draw(ctx context.Context, n int) ([][]float32, error)
-	// Begin begins a load. Its Add may keep the sample; Commit or Abort ends it.
+	// Begin starts a load, which must end with Commit or Abort. Its Add may retain the sample.
 	Begin(ctx context.Context, replace bool) (dataLoad, error)
 	// Preview is like Begin, but its Commit only returns the counts and changes nothing.
 	Preview(ctx context.Context, replace bool) (dataLoad, error)
-	// Clear removes what was loaded here, or with received what peers gave.
+	// Clear deletes the samples loaded on this node or, with received, those from peers.
 	Clear(ctx context.Context, received bool) (removed int, err error)
 }
 
@@ -77,8 +77,8 @@ type dataLoad interface {
 	Abort() error
 }
 
-// withData uses the data of the folder: the running node's, else the folder's itself.
-func withData(ctx context.Context, a *cli.App, use func(dataFolder) error) error {
+// withData calls use with the samples of the running node, or else of the data directory.
+func withData(ctx context.Context, a *cli.App, use func(sampleStore) error) error {
 	dir, err := a.Dir()
 	if err != nil {
 		return err
@@ -108,7 +108,7 @@ partly filled and free pages.`,
 	}
 	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		return withData(c.Context(), a, func(d dataFolder) error {
+		return withData(c.Context(), a, func(d sampleStore) error {
 			stat, err := d.Stat(c.Context())
 			if err != nil {
 				return err
@@ -145,7 +145,7 @@ Peers are not affected, and the node fetches the samples again unless data.rate 
 		if !*received {
 			local, stopped = whyDataStaysLocal(c.Context(), a)
 		}
-		return withData(c.Context(), a, func(d dataFolder) error {
+		return withData(c.Context(), a, func(d sampleStore) error {
 			removed, err := d.Clear(c.Context(), *received)
 			if err != nil {
 				return err
@@ -169,7 +169,7 @@ Peers are not affected, and the node fetches the samples again unless data.rate 
 	return c
 }
 
-// maxDrawn bounds what one call draws, as the node does.
+// maxDrawn is the most samples that a node returns from one call.
 const maxDrawn = 1000
 
 func dataSampleCommand(a *cli.App) *cobra.Command {
@@ -187,7 +187,7 @@ func dataSampleCommand(a *cli.App) *cobra.Command {
 		if *n < 1 || *n > maxDrawn {
 			return cli.WrongUsage(fmt.Sprintf("invalid -n %d: must be between 1 and %d", *n, maxDrawn), "")
 		}
-		return withData(c.Context(), a, func(d dataFolder) error {
+		return withData(c.Context(), a, func(d sampleStore) error {
 			samples, err := d.Draw(c.Context(), *n)
 			if err != nil {
 				return err

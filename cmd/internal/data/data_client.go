@@ -12,13 +12,13 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// chunkBytes is how much of a load travels in one message: well below what the node takes.
+// chunkBytes is the size of one message of a load, well below the node's limit.
 const chunkBytes = 1 << 20
 
 // statTimeout is long because the node answers only after a large deletion has finished.
 const statTimeout = 2 * time.Minute
 
-// nodeData is the data of a node that runs.
+// nodeData is the sampleStore of a running node.
 type nodeData struct{ *api.Client }
 
 func (c nodeData) Stat(ctx context.Context) (dataView, error) {
@@ -96,7 +96,7 @@ func (l *nodeLoad) Add(sample []float32) error {
 	return l.send(false)
 }
 
-// send sends what has gathered. Where the node has ended the stream, its reason is the error.
+// send sends the buffered samples. If the node has ended the stream, send returns its reason.
 func (l *nodeLoad) send(commit bool) error {
 	err := l.stream.Send(&adminpb.LoadDataRequest{Samples: l.chunk, Commit: commit, Replace: l.replace})
 	l.chunk, l.bytes = nil, 0
@@ -122,7 +122,7 @@ func (l *nodeLoad) Commit() (loadedView, error) {
 	}, nil
 }
 
-// Abort ends the stream without a commit, upon which the node drops what it got.
+// Abort ends the stream without a commit, so the node discards what it received.
 func (l *nodeLoad) Abort() error {
 	l.cancel()
 	return nil

@@ -114,7 +114,7 @@ func loadFile(ctx context.Context, a *cli.App, o loadOptions) error {
 		input = file
 	}
 	o.local, _ = whyDataStaysLocal(ctx, a) // before withData locks the directory
-	return withData(ctx, a, func(d dataFolder) error { return loadData(ctx, a, d, input, o) })
+	return withData(ctx, a, func(d sampleStore) error { return loadData(ctx, a, d, input, o) })
 }
 
 // whyDataStaysLocal returns the reasons why the node does not replicate its samples, and whether it
@@ -159,13 +159,13 @@ func dataSettings(ctx context.Context, a *cli.App, dir string) (source string, r
 	return loaded.Config.Signature.Source, uint64(max(0, loaded.Config.Data.Rate))
 }
 
-func loadData(ctx context.Context, a *cli.App, d dataFolder, input io.Reader, o loadOptions) error {
+func loadData(ctx context.Context, a *cli.App, d sampleStore, input io.Reader, o loadOptions) error {
 	before, err := d.Stat(ctx)
 	if err != nil {
 		return err
 	}
 	if !o.replace && before.Received < before.Count {
-		o.Dimension = before.Dimension // otherwise the stored samples give way to the new ones
+		o.Dimension = before.Dimension // otherwise the load replaces the stored samples
 	}
 	begin := d.Begin
 	if o.dryRun {
@@ -331,8 +331,8 @@ func readFailure(err error, r dataset.Report, dimension int) error {
 		unit = "row"
 	}
 	var lines strings.Builder
-	for _, fault := range r.Faults {
-		lines.WriteString("\n  " + fault.String())
+	for _, invalid := range r.Faults {
+		lines.WriteString("\n  " + invalid.String())
 	}
 	if more := r.Bad - len(r.Faults); more > 0 {
 		fmt.Fprintf(&lines, "\n  and %d more", more)

@@ -13,9 +13,9 @@ import (
 	"github.com/g2g-net/g2g/node/store"
 )
 
-// withStoppedData uses the data of a folder in which no node runs. A folder that is none of a node's is left alone: then it is
-// said that no node runs.
-func withStoppedData(dir string, noNode error, use func(dataFolder) error) error {
+// withStoppedData calls use with the samples in the data directory of a stopped node. If dir holds
+// no node, it returns noNode and does not change dir.
+func withStoppedData(dir string, noNode error, use func(sampleStore) error) error {
 	if _, err := os.Lstat(filepath.Join(dir, store.StateFile)); errors.Is(err, fs.ErrNotExist) {
 		return noNode
 	}

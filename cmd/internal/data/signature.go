@@ -21,7 +21,7 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// maxSignatureFile bounds what is read of a file, in bytes.
+// maxSignatureFile is the size limit of a signature file, in bytes.
 const maxSignatureFile = 1 << 20
 
 // NewSignatureCommand returns the signature command.
@@ -86,9 +86,9 @@ func signatureFields(s api.ShownSignature) []cli.Field {
 	if !s.Published {
 		return append(fields, cli.Field{Label: "signature", Value: "unknown"})
 	}
-	mean := fmt.Sprintf("%d coordinates: %s", s.Dimension, someOf(s.Mean))
+	mean := fmt.Sprintf("%d coordinates: %s", s.Dimension, firstNumbers(s.Mean))
 	if s.Short {
-		mean = fmt.Sprintf("%d coordinates, projected onto %d: %s", s.Dimension, len(s.Mean), someOf(s.Mean))
+		mean = fmt.Sprintf("%d coordinates, projected onto %d: %s", s.Dimension, len(s.Mean), firstNumbers(s.Mean))
 	}
 	return append(fields,
 		cli.Field{Label: "sequence", Value: strconv.FormatUint(s.Sequence, 10)},
@@ -99,8 +99,8 @@ func signatureFields(s api.ShownSignature) []cli.Field {
 		cli.Field{Label: "divergence", Value: api.DistanceText(s.Distance)})
 }
 
-// someOf are the first of many numbers.
-func someOf(numbers []float32) string {
+// firstNumbers formats the first few numbers.
+func firstNumbers(numbers []float32) string {
 	text := ""
 	for i, x := range numbers[:min(len(numbers), 4)] {
 		if i > 0 {
@@ -207,7 +207,7 @@ func readPublication(from io.Reader) (p publication, err error) {
 	return p, nil
 }
 
-// strictJSON takes one object with known fields only, whose arrays hold numbers and no null.
+// strictJSON decodes exactly one object. It rejects unknown fields, and nulls in arrays.
 func strictJSON(b []byte, p *publication) error {
 	var q struct {
 		Mean      []*float64 `json:"mean"`

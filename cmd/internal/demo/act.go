@@ -18,7 +18,7 @@ const (
 	demoRegion = "region-" // and a number from 1: the nodes of one region
 )
 
-// act does one thing to a node, to those of a region, or to all.
+// act applies an action to a node, a region or all nodes.
 func (d *demo) act(ctx context.Context, act demoAct, target string) error {
 	d.acting.Lock()
 	defer d.acting.Unlock()
@@ -51,7 +51,7 @@ func (d *demo) act(ctx context.Context, act demoAct, target string) error {
 	return errors.Join(errs...)
 }
 
-// targets are the nodes that a word names, and the regions if it names those.
+// targets returns the nodes that word names, and the regions if it names any.
 func (d *demo) targets(word string) (nodes []*demoNode, regions []int, err error) {
 	if number, is := strings.CutPrefix(word, demoRegion); is {
 		n, err := strconv.Atoi(number)
@@ -77,7 +77,7 @@ func (d *demo) targets(word string) (nodes []*demoNode, regions []int, err error
 	return nodes, regions, nil
 }
 
-// halt stops a node: the others are told.
+// halt stops a node gracefully.
 func (d *demo) halt(_ context.Context, node *demoNode) error {
 	if node.Ended() {
 		return errors.New("the node is already stopped")
@@ -85,7 +85,7 @@ func (d *demo) halt(_ context.Context, node *demoNode) error {
 	return node.Stop()
 }
 
-// restart brings a node back that was stopped.
+// restart starts a stopped node.
 func (d *demo) restart(ctx context.Context, node *demoNode) error {
 	if !node.Ended() {
 		return errors.New("the node is already running")
@@ -108,7 +108,7 @@ func (d *demo) rotate(ctx context.Context, node *demoNode) error {
 	return err
 }
 
-// stall lets a node answer and make no progress.
+// stall stops a node's heartbeats. The node keeps responding.
 func (d *demo) stall(_ context.Context, node *demoNode) error {
 	if node.Ended() {
 		return errors.New("the node is not running")
@@ -117,7 +117,7 @@ func (d *demo) stall(_ context.Context, node *demoNode) error {
 	return nil
 }
 
-// cut holds all traffic of a node.
+// cut blocks all traffic of a node.
 func (d *demo) cut(_ context.Context, node *demoNode) error {
 	d.net.setCut(node.index, true)
 	return nil
@@ -133,7 +133,7 @@ func (d *demo) heal(_ context.Context, node *demoNode) error {
 	return nil
 }
 
-// again starts a node anew, whether it runs or not.
+// again restarts a node, whether or not it is running.
 func (d *demo) again(ctx context.Context, node *demoNode) error {
 	if !node.Ended() {
 		if err := d.halt(ctx, node); err != nil {

@@ -17,16 +17,16 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 )
 
-// demoSocket is the name of the socket in a demo's folder over which other processes act on its nodes: a line VERB NODE there,
-// a line ok or error TEXT back.
+// demoSocket is the name of the control socket in a demo's directory. A request is the line "VERB
+// NODE", and the response is the line "ok" or "error TEXT".
 const demoSocket = "demo.sock"
 
 const (
 	demoLine    = 256              // bytes of a request
-	demoActTime = 30 * time.Second // for one act, such as a start
+	demoActTime = 30 * time.Second // for one action, such as a start
 )
 
-// A demoAct is something that can be done to nodes of a demo, by a command and by a key of its dashboard.
+// A demoAct is an action on a demo's nodes. Each has a subcommand and a dashboard key.
 type demoAct struct {
 	verb, short string
 	key, brief  string // of the dashboard, where it acts on the selected node
@@ -89,7 +89,7 @@ nodes.`,
 	}
 }
 
-// controlSocket finds the socket of a demo that runs.
+// controlSocket returns the path of a running demo's control socket.
 func controlSocket(a *cli.App) (string, error) {
 	var candidates []string
 	if a.DirFlag != "" {
@@ -99,7 +99,7 @@ func controlSocket(a *cli.App) (string, error) {
 		}
 		candidates = []string{filepath.Join(dir, demoSocket), filepath.Join(filepath.Dir(dir), demoSocket)}
 	} else {
-		candidates, _ = filepath.Glob(filepath.Join(os.TempDir(), "g2g-demo-*", demoSocket)) // the pattern is a good one
+		candidates, _ = filepath.Glob(filepath.Join(os.TempDir(), "g2g-demo-*", demoSocket)) // the pattern is valid
 	}
 	var found []string
 	for _, path := range candidates {
@@ -130,7 +130,7 @@ const (
 	legacyNoTarget = "no node"
 )
 
-// actOn has a demo do something to one of its nodes.
+// actOn asks a demo to apply an action to the named nodes.
 func actOn(ctx context.Context, path, verb, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, demoActTime)
 	defer cancel()
@@ -162,10 +162,10 @@ func actOn(ctx context.Context, path, verb, name string) error {
 	return fmt.Errorf("cannot reach the demo: %w", err)
 }
 
-// listen opens the demo's socket; what is returned closes it.
+// listen serves the control socket until stop is called.
 func (d *demo) listen(ctx context.Context) (stop func(), err error) {
 	path := filepath.Join(d.dir, demoSocket)
-	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) { // of a demo that was killed: the nodes' folders are locked
+	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) { // stale: this demo holds the nodes' locks
 		return nil, fmt.Errorf("open demo control socket: %w", err)
 	}
 	l, err := net.Listen("unix", path)
@@ -187,7 +187,7 @@ func (d *demo) listen(ctx context.Context) (stop func(), err error) {
 	return func() { _ = l.Close() }, nil
 }
 
-// answer does what one connection asks.
+// answer handles the request on one connection.
 func (d *demo) answer(ctx context.Context, c net.Conn) {
 	defer c.Close()
 	_ = c.SetDeadline(time.Now().Add(demoActTime))

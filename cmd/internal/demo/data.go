@@ -9,11 +9,11 @@ import (
 const (
 	demoSamples   = 400 // of each node
 	demoDimension = 4
-	// demoApart is how far the means of regions are from each other, in standard deviations of what lies in one.
+	// demoApart is the spread of the regions' means, in standard deviations of the samples.
 	demoApart = 0.6
 )
 
-// fill gives a node samples, unless its folder has some: those of a region are alike, those of regions are not.
+// fill loads samples into a node that has none. Nodes in the same region get similar samples.
 func (d *demo) fill(ctx context.Context, node *demoNode) error {
 	stat, err := node.Node.DataStat(ctx)
 	if err != nil || stat.Count > 0 {
@@ -31,7 +31,7 @@ func (d *demo) fill(ctx context.Context, node *demoNode) error {
 	return nil
 }
 
-// samples are those of a node, the same for the same seed.
+// samples returns the samples for a node. They depend only on the seed and the node's index.
 func (n *demoNet) samples(place, count int) [][]float32 {
 	region := rand.New(rand.NewPCG(n.seed, uint64(n.region(place))))                //nolint:gosec // a place is small
 	itself := rand.New(rand.NewPCG(n.seed, uint64(maxRegions)+1+uint64(place)<<32)) //nolint:gosec // a place is small

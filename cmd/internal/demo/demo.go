@@ -1,5 +1,6 @@
 // Package demo implements g2g demo, which runs a network in a single process and lets the user
-// inject faults.
+// inject faults. Its nodes listen only on the loopback interface, and it does not measure them; see
+// packages bench and sim.
 package demo
 
 import (
@@ -23,7 +24,7 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 )
 
-// maxDemoNodes keeps a demo within what one process and the view of one node hold.
+// maxDemoNodes fits in one process and in one node's view.
 const maxDemoNodes = 64
 
 // NewCommand returns the demo command.
@@ -82,7 +83,7 @@ node-1 makes five calls a second to the service demo.Greeter, which node-2 to no
 	return c
 }
 
-// A demo is the nodes of one process, the founder first.
+// A demo is a network of nodes in this process. The first node is the founder.
 type demo struct {
 	a        *cli.App
 	net      *demoNet
@@ -91,8 +92,8 @@ type demo struct {
 	dir      string
 	nodes    []*demoNode
 	backends []*backend
-	acting   sync.Mutex // one act at a time; it guards what runs of each node
-	over     bool       // nothing is done any more
+	acting   sync.Mutex // serializes actions, and guards each node's Running
+	over     bool       // the demo has shut down
 }
 
 type demoNode struct {
@@ -105,7 +106,7 @@ type demoNode struct {
 
 // run runs a network until ctx ends.
 func (d *demo) run(ctx context.Context, headless bool) (err error) {
-	ctx, stop := signal.NotifyContext(ctx, syscall.SIGHUP) // a terminal that is closed leaves nothing behind either
+	ctx, stop := signal.NotifyContext(ctx, syscall.SIGHUP) // also clean up if the terminal is closed
 	defer stop()
 	a, n := d.a, d.size
 	if a.DirFlag != "" {
@@ -133,13 +134,13 @@ func (d *demo) run(ctx context.Context, headless bool) (err error) {
 	}
 	cli.IgnoreSIGPIPE()
 	for _, node := range d.nodes {
-		_, _ = fmt.Fprintf(a.Out, "node %s --dir %s\n", node.name, cli.ShellWord(node.dir)) // its reader may have what it wanted
+		_, _ = fmt.Fprintf(a.Out, "node %s --dir %s\n", node.name, cli.ShellWord(node.dir)) // the reader may have closed the pipe
 	}
 	a.Note("%s running; press Ctrl-C to stop", cli.Count(n, "node"))
 	return d.watch(ctx)
 }
 
-// start brings all nodes up and waits until they know each other.
+// start starts all nodes and waits until each lists all others.
 func (d *demo) start(ctx context.Context, n int, headless bool) error {
 	p := d.a.Progress("starting")
 	defer p.End()
@@ -162,10 +163,10 @@ func (d *demo) start(ctx context.Context, n int, headless bool) error {
 	return d.measured(ctx)
 }
 
-// measureTime is how long a demo waits for that. The dashboard shows what there is in any case.
+// measureTime is how long measured waits. The dashboard opens afterward regardless.
 const measureTime = 15 * time.Second
 
-// measured waits until the first node knows how far the others are, so that its map has something to show.
+// measured waits until the first node has a latency group for the dashboard's map to show.
 func (d *demo) measured(ctx context.Context) error {
 	if len(d.nodes) == 1 {
 		return nil
@@ -174,7 +175,7 @@ func (d *demo) measured(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// add brings one more node up; unless its folder is a member from before, it founds or joins.
+// add starts one more node. Unless it is already a member, it creates or joins the network.
 func (d *demo) add(ctx context.Context, name string) error {
 	node := &demoNode{name: name, dir: filepath.Join(d.dir, name), index: len(d.nodes)}
 	if len(d.nodes) == 0 {
@@ -199,7 +200,7 @@ func (d *demo) add(ctx context.Context, name string) error {
 	if node.Info().Member {
 		return nil
 	}
-	for try := 1; ; try++ { // a machine with much else to do may be too slow for one
+	for try := 1; ; try++ { // an attempt can time out on a busy machine
 		err := d.join(ctx, node)
 		if err == nil || try == demoTries || ctx.Err() != nil {
 			return err
@@ -207,7 +208,7 @@ func (d *demo) add(ctx context.Context, name string) error {
 	}
 }
 
-// demoTries is how often a node of a demo tries to join.
+// demoTries is the number of join attempts for each node.
 const demoTries = 3
 
 func (d *demo) join(ctx context.Context, node *demoNode) error {
@@ -219,25 +220,25 @@ func (d *demo) join(ctx context.Context, node *demoNode) error {
 	return err
 }
 
-// demoConfig is that of one of the nodes.
+// demoConfig returns the basic settings of a node.
 func demoConfig(name string) config.Config {
 	c := config.Default()
 	c.Name, c.Gossip.Listen, c.Register.Listen = name, "127.0.0.1:0", "127.0.0.1:0"
 	return c
 }
 
-// nominate mints a token on the founder, as a person would.
+// nominate issues a token through the founder's admin socket.
 func (d *demo) nominate(ctx context.Context) (string, error) {
 	founder, err := api.Dial(ctx, d.nodes[0].dir)
 	if err != nil {
 		return "", err
 	}
 	defer founder.Close()
-	minted, err := founder.Nominate(ctx, api.Nomination{Mode: api.ModeServer, TTL: 5 * time.Minute, Uses: 1})
-	return minted.Token, err
+	issued, err := founder.Nominate(ctx, api.Nomination{Mode: api.ModeServer, TTL: 5 * time.Minute, Uses: 1})
+	return issued.Token, err
 }
 
-// completeTime is how long the nodes of a demo may take to know each other.
+// completeTime is how long the nodes may take to discover each other.
 const completeTime = 60 * time.Second
 
 // complete waits until a node lists all others as alive.
@@ -259,12 +260,12 @@ func (d *demo) wait(ctx context.Context, node *demoNode, text string, most time.
 	return nil
 }
 
-// watch returns when ctx ends, or a node by itself.
+// watch blocks until ctx is done, a node fails or all nodes have stopped.
 func (d *demo) watch(ctx context.Context) error {
 	d.acting.Lock()
 	ended := make(chan error, len(d.nodes))
 	for _, node := range d.nodes {
-		r := node.Running // what runs now: a restart puts another in its place
+		r := node.Running // a restart replaces node.Running
 		go func() {
 			<-r.Node.Done() // at the latest when stop has been called
 			ended <- node.failure(r.Stop())
@@ -282,7 +283,7 @@ func (d *demo) watch(ctx context.Context) error {
 		}
 	}
 	if d.anyRuns() {
-		<-ctx.Done() // they were stopped and brought back
+		<-ctx.Done() // nodes were stopped and restarted
 	}
 	return nil
 }
@@ -293,7 +294,7 @@ func (d *demo) anyRuns() bool {
 	return slices.ContainsFunc(d.nodes, func(n *demoNode) bool { return !n.Ended() })
 }
 
-// stop ends all nodes at once: who is told goodbye by everybody need not be told by each in turn.
+// stop stops all nodes concurrently, which is faster than having them leave one by one.
 func (d *demo) stop() error {
 	d.acting.Lock()
 	defer d.acting.Unlock()
@@ -310,7 +311,7 @@ func (d *demo) stop() error {
 	return errors.Join(errs...)
 }
 
-// failure says which node an error is of.
+// failure prefixes err with the node's name.
 func (n *demoNode) failure(err error) error {
 	if err == nil {
 		return nil

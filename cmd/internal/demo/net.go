@@ -17,37 +17,35 @@ import (
 
 const (
 	maxRegions = 8
-	// withinRegion is a round trip to another node of the region: as long as in a data centre, and so that what the machine adds
-	// parts no region in two.
+	// withinRegion is the RTT within a region. It is typical of a data center, and large enough
+	// that local delays do not split a region into two latency groups.
 	withinRegion = time.Millisecond
 	// Round trips between regions, in milliseconds.
 	nearestRegion  = 8.0
 	farthestRegion = 240.0
-	// demoJitter is the mean of what a way takes longer than it must, as a part of it.
+	// demoJitter is the mean extra delay, as a fraction of the one-way latency.
 	demoJitter = 0.03
 	// demoConnect is how long a demo's node waits for a connection.
 	demoConnect = time.Second
 )
 
-// A demoNet is what lies between the nodes of a demo. All connections are dialled through it, so that it delays both directions
-// of each, and can hold what nodes send.
-//
-//  1. at has the address of every port that a node has opened.
+// A demoNet is the simulated network of a demo. Nodes dial all connections through it, so that it
+// can delay or block both directions. Every port that a node has opened is in at.
 type demoNet struct {
 	seed uint64
 	rtt  [][]time.Duration // between regions
 
 	mu     sync.Mutex
 	random *rand.Rand
-	at     map[string]int // address to the place of its node
-	cut    map[int]bool   // places whose traffic is held
-	apart  map[int]bool   // regions whose traffic with the others is held
-	healed chan struct{}  // closed and renewed when a cut ends
+	at     map[string]int // node index by listen address
+	cut    map[int]bool   // nodes whose traffic is blocked
+	apart  map[int]bool   // regions that are cut off from the others
+	healed chan struct{}  // closed and replaced when a cut ends
 }
 
-// newDemoNet draws how far the regions are from each other. Regions a and b are one of a few distances apart, by a xor b: so
-// from each region every other one is at another distance, and groups can be told from each other from everywhere. No map has
-// room for that, but round trips keep to no map.
+// newDemoNet picks random RTTs between the regions. The RTT of regions a and b depends only on a
+// xor b, so every region sees each other one at a different distance and can distinguish the
+// latency groups. No geometry has such distances, but RTTs need not follow one.
 func newDemoNet(regions int, seed uint64) *demoNet {
 	n := &demoNet{
 		seed: seed, random: rand.New(rand.NewPCG(seed, 0)), at: map[string]int{}, cut: map[int]bool{}, apart: map[int]bool{}, healed: make(chan struct{}),
@@ -71,10 +69,10 @@ func newDemoNet(regions int, seed uint64) *demoNet {
 	return n
 }
 
-// region of the node at a place.
+// region returns the region of the node with the given index.
 func (n *demoNet) region(place int) int { return place % len(n.rtt) }
 
-// latency is what one way between two nodes takes now.
+// latency returns a one-way delay between two nodes, including jitter.
 func (n *demoNet) latency(from, to int) time.Duration {
 	half := float64(n.rtt[n.region(from)][n.region(to)]) / 2
 	n.mu.Lock()
@@ -82,7 +80,7 @@ func (n *demoNet) latency(from, to int) time.Duration {
 	return time.Duration(half * (1 + demoJitter*n.random.ExpFloat64()))
 }
 
-// options are those of one of the nodes.
+// options returns the options that attach a node to the simulated network.
 func (d *demo) options(of *demoNode) node.Options {
 	return node.Options{
 		Log: local.QuietLog(), Stalled: of.stalled.Load,
@@ -99,7 +97,7 @@ func (d *demo) options(of *demoNode) node.Options {
 	}
 }
 
-// dial connects a node with an address, which takes a round trip, and never happens while either is cut off.
+// dial connects a node to an address after one round trip. It blocks while either end is cut off.
 func (n *demoNet) dial(ctx context.Context, from int, address string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, demoConnect)
 	defer cancel()
@@ -123,7 +121,7 @@ func (n *demoNet) dial(ctx context.Context, from int, address string) (net.Conn,
 	return memnet.Slow(held, there, back), nil
 }
 
-// held says whether what two nodes send each other is held. The caller has locked mu.
+// held reports whether traffic between two nodes is blocked. The caller holds mu.
 func (n *demoNet) held(a, b int) bool {
 	r, s := n.region(a), n.region(b)
 	return n.cut[a] || n.cut[b] || r != s && (n.apart[r] || n.apart[s])
@@ -146,10 +144,10 @@ func (n *demoNet) open(done <-chan struct{}, a, b int) error {
 	}
 }
 
-// setCut holds all traffic of a node, or lets it go on.
+// setCut blocks or unblocks all traffic of a node.
 func (n *demoNet) setCut(place int, cut bool) { n.set(n.cut, place, cut) }
 
-// cutRegion holds the traffic of a region with the others, or lets it go on.
+// cutRegion blocks or unblocks the traffic between a region and the others.
 func (n *demoNet) cutRegion(region int, cut bool) { n.set(n.apart, region, cut) }
 
 func (n *demoNet) set(what map[int]bool, i int, cut bool) {
@@ -161,7 +159,7 @@ func (n *demoNet) set(what map[int]bool, i int, cut bool) {
 	}
 }
 
-// A heldConn holds what goes over it while one of its ends is cut off, as a network would lose packets that are sent again later.
+// A heldConn delays its data while one end is cut off, like TCP retransmitting lost packets.
 type heldConn struct {
 	net.Conn
 	net      *demoNet
@@ -170,7 +168,7 @@ type heldConn struct {
 	closed   chan struct{}
 }
 
-// Read gives what came, unless that is held.
+// Read blocks after reading while the connection is cut.
 func (c *heldConn) Read(b []byte) (int, error) {
 	k, err := c.Conn.Read(b)
 	if held := c.net.open(c.closed, c.from, c.to); held != nil {
@@ -179,7 +177,7 @@ func (c *heldConn) Read(b []byte) (int, error) {
 	return k, err
 }
 
-// Write waits while what is sent is held.
+// Write blocks while the connection is cut.
 func (c *heldConn) Write(b []byte) (int, error) {
 	if err := c.net.open(c.closed, c.from, c.to); err != nil {
 		return 0, net.ErrClosed
@@ -187,7 +185,7 @@ func (c *heldConn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// Close ends both waits.
+// Close also unblocks Read and Write.
 func (c *heldConn) Close() error {
 	c.once.Do(func() { close(c.closed) })
 	return c.Conn.Close()

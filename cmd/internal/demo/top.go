@@ -11,7 +11,7 @@ import (
 	"github.com/g2g-net/g2g/tui"
 )
 
-// dashboard shows the network as its first node sees it, until the reader quits or ctx ends.
+// dashboard shows the first node's dashboard until the user quits or ctx is done.
 func (d *demo) dashboard(ctx context.Context) error {
 	dir := d.nodes[0].dir
 	opt := tui.Options{
@@ -22,7 +22,7 @@ func (d *demo) dashboard(ctx context.Context) error {
 	return tui.Run(ctx, opt)
 }
 
-// controls are the keys of the dashboard that act on the selected node, its region, or all nodes.
+// controls returns the dashboard keys that act on the selected node, its region or all nodes.
 func (d *demo) controls() []tui.Control {
 	var keys []tui.Control
 	add := func(key, brief, help, verb string, target func(name string) string) {
@@ -40,14 +40,14 @@ func (d *demo) controls() []tui.Control {
 		add(act.key, act.brief, strings.ToLower(act.short[:1])+act.short[1:], act.verb, itself)
 	}
 	add("K", "cut region", "disconnect a node's region", "cut", d.regionOf)
-	add("L", "heal all", "undo all faults", "heal", everybody)
-	add("A", "rotate all", "rotate all certificates", "rotate", everybody)
+	add("L", "heal all", "undo all faults", "heal", allNodes)
+	add("A", "rotate all", "rotate all certificates", "rotate", allNodes)
 	return keys
 }
 
-func everybody(string) string { return demoAll }
+func allNodes(string) string { return demoAll }
 
-// regionOf is the word for the region of a node.
+// regionOf returns the target name of a node's region.
 func (d *demo) regionOf(name string) string {
 	i := slices.IndexFunc(d.nodes, func(n *demoNode) bool { return n.name == name })
 	return demoRegion + strconv.Itoa(d.net.region(max(i, 0))+1)

@@ -17,8 +17,8 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// folder looks at the folder itself, and says whether there is one to look into.
-func (d *doctor) folder() bool {
+// dataDir checks the data directory itself, and reports whether it can be read.
+func (d *doctor) dataDir() bool {
 	info, err := os.Stat(d.dir)
 	if err == nil && info.IsDir() {
 		_, err = os.ReadDir(d.dir)
@@ -44,7 +44,7 @@ func (d *doctor) folder() bool {
 	return true
 }
 
-// disk tells whether a node could save in the folder now, by what came of a write.
+// disk reports whether a node could save its state, given the result of tryWrite.
 func (d *doctor) disk(err error) {
 	switch {
 	case err == nil:
@@ -59,7 +59,8 @@ func (d *doctor) disk(err error) {
 	}
 }
 
-// tryWrite writes more than a node's usual save, and removes it. Should that fail the next start of a node does: it knows such names.
+// tryWrite writes a file that is larger than a node's usual save, and removes it. If the removal
+// fails, the node recognizes the name and removes the file when it next starts.
 func tryWrite(dir string) error {
 	path := filepath.Join(dir, "doctor."+rand.Text()+".new")
 	err := os.WriteFile(path, make([]byte, 64<<10), 0o600)
@@ -69,7 +70,8 @@ func tryWrite(dir string) error {
 	return err
 }
 
-// exposed tells of a file or folder that others than its owner can use: a warning where that is its group alone, which may be meant.
+// exposed reports a file or directory that users other than its owner can access. Access by only
+// its group is a warning, because it may be intended.
 func (d *doctor) exposed(check, hint, name string, mode, others fs.FileMode, use string) {
 	if others != 0 {
 		d.problem(check, hint, "%s has mode %04o: other users can %s", name, mode, use)
@@ -78,10 +80,10 @@ func (d *doctor) exposed(check, hint, name string, mode, others fs.FileMode, use
 	d.warn(check, hint, "%s has mode %04o: users in its group can %s", name, mode, use)
 }
 
-// modes: Windows has no modes that would say who may read.
+// modes is false on Windows, where file modes do not control access.
 const modes = runtime.GOOS != "windows"
 
-// files looks at what a node keeps.
+// files checks the node's keys and state file.
 func (d *doctor) files() {
 	state, _ := d.private(store.StateFile)
 	switch there := d.key(store.IdentityFile); {
@@ -98,7 +100,7 @@ func (d *doctor) files() {
 	}
 }
 
-// key looks at a key file, and says whether there is one.
+// key checks a key file, and reports whether it exists.
 func (d *doctor) key(name string) bool {
 	check := map[string]string{store.IdentityFile: "identity", store.FounderFile: "founder"}[name]
 	there, fine := d.private(name)
@@ -117,7 +119,8 @@ func (d *doctor) key(name string) bool {
 	return true
 }
 
-// private says whether a file is there, and whether nobody else can get at it, as its reader wants it.
+// private checks a file's owner and mode. It reports whether the file exists, and whether a node
+// would accept it.
 func (d *doctor) private(name string) (there, fine bool) {
 	path := filepath.Join(d.dir, name)
 	info, err := os.Lstat(path)
@@ -128,7 +131,7 @@ func (d *doctor) private(name string) (there, fine bool) {
 		d.problem("files", "run this command as the same user as the node", "%v", err)
 		return true, false
 	}
-	if owner, user, ok := d.stranger(info); ok {
+	if owner, user, ok := d.foreignOwner(info); ok {
 		d.problem("files", fmt.Sprintf("chown %d %s", owner, cli.ShellWord(path)),
 			"%s is owned by user %d, so the node cannot use it when running as the directory's owner, user %d",
 			name, user, owner)
@@ -141,19 +144,19 @@ func (d *doctor) private(name string) (there, fine bool) {
 	return true, true
 }
 
-// stranger tells of a file that belongs to another user than the folder, where only the folder's owner can get at both: a command that was run
-// as root leaves such files.
-func (d *doctor) stranger(file fs.FileInfo) (owner, user uint32, ok bool) {
-	folder, err := os.Stat(d.dir)
-	if err != nil || folder.Mode().Perm()&0o077 != 0 {
+// foreignOwner reports whether a file in a private data directory has a different owner than the
+// directory. Running a command as root leaves such files.
+func (d *doctor) foreignOwner(file fs.FileInfo) (owner, user uint32, ok bool) {
+	dirInfo, err := os.Stat(d.dir)
+	if err != nil || dirInfo.Mode().Perm()&0o077 != 0 {
 		return 0, 0, false
 	}
-	owner, known := ownerOf(folder)
+	owner, known := ownerOf(dirInfo)
 	user, _ = ownerOf(file)
 	return owner, user, known && owner != user && owner != 0
 }
 
-// config settles the configuration as a start would, and says whether that worked.
+// config loads the configuration as a starting node would, and reports whether it is valid.
 func (d *doctor) config() (config.Loaded, bool) {
 	path := filepath.Join(d.dir, config.FileName)
 	info, err := os.Stat(path)
@@ -180,12 +183,12 @@ func fileMode(info fs.FileInfo, err error) fs.FileMode {
 	return info.Mode().Perm()
 }
 
-// firstDay is before the first g2g was built: no right clock shows an earlier one.
+// firstDay precedes the first build of g2g, so a clock that shows an earlier date is wrong.
 var firstDay = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
 const clockHint = "synchronize the system clock with an NTP client such as chrony or systemd-timesyncd"
 
-// clock looks whether this machine's clock can be right: nothing here has been written after now.
+// clock checks that the system time is plausible and that no file is dated in the future.
 func (d *doctor) clock() {
 	if d.now.Before(firstDay) {
 		d.problem("clock", clockHint, "the system clock is set to a date in the past: %s", d.now.UTC().Format(time.RFC3339))

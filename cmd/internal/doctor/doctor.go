@@ -1,5 +1,6 @@
 // Package doctor implements g2g doctor, which checks a node and its data directory for problems and
-// suggests fixes.
+// suggests fixes. It never repairs anything. Findings that the running node can detect itself
+// belong in proto/health.
 package doctor
 
 import (
@@ -23,10 +24,10 @@ const (
 	LevelProblem = "problem"
 )
 
-// Finding is one thing that doctor looked at.
+// Finding is the result of one check.
 type Finding struct {
 	Level string `json:"level"`
-	Check string `json:"check"` // what it is about, one word
+	Check string `json:"check"` // the name of the check
 	What  string `json:"what"`
 	Hint  string `json:"hint"` // how to fix it; empty if there is nothing to fix
 
@@ -77,14 +78,14 @@ The command exits with status 7 if it finds a problem. Warnings do not affect th
 	return c
 }
 
-// A doctor looks at one folder and the node in it, and keeps what it finds.
+// A doctor checks one data directory and its node, and collects the findings.
 type doctor struct {
 	a     *cli.App
 	dir   string
 	now   time.Time
 	found []Finding
 
-	locked bool // the identity cannot be read, so that nothing that rests on it can be judged
+	locked bool // the identity key is unusable, so checks that need it are skipped
 }
 
 func (d *doctor) ok(check, format string, args ...any) {
@@ -99,9 +100,9 @@ func (d *doctor) problem(check, hint, format string, args ...any) {
 	d.found = append(d.found, Finding{Level: LevelProblem, Check: check, What: fmt.Sprintf(format, args...), Hint: hint})
 }
 
-// examine goes from the folder outward; without a folder there is nothing more to see.
+// examine runs all checks. It stops early if the data directory cannot be read.
 func (d *doctor) examine(ctx context.Context) {
-	if !d.folder() {
+	if !d.dataDir() {
 		return
 	}
 	d.disk(tryWrite(d.dir))
@@ -125,13 +126,13 @@ func (d *doctor) count(level string) (n int) {
 
 func (d *doctor) verdict() error {
 	problems := d.count(LevelProblem)
-	said := fmt.Sprintf("%s, %s", cli.Count(problems, "problem"), cli.Count(d.count(LevelWarning), "warning"))
+	summary := fmt.Sprintf("%s, %s", cli.Count(problems, "problem"), cli.Count(d.count(LevelWarning), "warning"))
 	if problems == 0 {
-		d.a.Note("%s", said)
+		d.a.Note("%s", summary)
 		return nil
 	}
 	return &cli.Failure{
-		Why:  fmt.Errorf("%s", said),
+		Why:  fmt.Errorf("%s", summary),
 		Hint: "start with the first problem listed, which may be causing the others", Code: cli.ExitUnhealthy,
 	}
 }

@@ -66,7 +66,7 @@ func TestDoctorJudgesLeafAndClock(t *testing.T) {
 		s := clitest.FakePicture()
 		change(s)
 		d := &doctor{a: &cli.App{}}
-		d.leaf(api.PictureOf(s))
+		d.certificate(api.PictureOf(s))
 		var found strings.Builder
 		for _, f := range d.found {
 			fmt.Fprintf(&found, "%s %s %s\n", f.Level, f.Check, f.What)
@@ -131,9 +131,9 @@ func TestKindsOfAddresses(t *testing.T) {
 	if _, err := kindOf(t.Context(), "does-not-exist.invalid:1"); err == nil {
 		t.Error("a name that nobody has was resolved")
 	}
-	told := []string{"192.0.2.1:7401", "[2001:db8::1]:7401"}
+	advertised := []string{"192.0.2.1:7401", "[2001:db8::1]:7401"}
 	for host, want := range map[string]bool{"192.0.2.1": false, "2001:db8::1": false, "192.0.2.2": true, "127.0.0.1": false, "": false} {
-		if got := seenElsewhere(host, told); got != want {
+		if got := seenElsewhere(host, advertised); got != want {
 			t.Errorf("%q: %v", host, got)
 		}
 	}

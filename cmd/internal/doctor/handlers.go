@@ -10,7 +10,7 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 )
 
-// programs looks at what [[on]] runs. A user who can change it can do all that the node's user can.
+// programs checks the [[on]] programs, because whoever can modify one can act as the node's user.
 func (d *doctor) programs(c config.Config) {
 	for _, warning := range c.Warnings() {
 		d.warn("on", "list the node IDs that may trigger the handler, or remove from", "%s", warning)
@@ -37,17 +37,17 @@ func (d *doctor) programs(c config.Config) {
 	}
 }
 
-// changeable finds what lets other users change a program: the file, or a folder above it in which they could put another in its place.
+// changeable reports if other users can modify a program, or replace it through a parent directory.
 func (d *doctor) changeable(program string) {
 	path, err := filepath.EvalSymlinks(program)
 	if err != nil || !modes {
 		return
 	}
-	folder, err := os.Stat(d.dir)
+	dirInfo, err := os.Stat(d.dir)
 	if err != nil {
 		return
 	}
-	user, _ := ownerOf(folder)
+	user, _ := ownerOf(dirInfo)
 	for last := ""; path != last; path, last = filepath.Dir(path), path {
 		info, err := os.Stat(path)
 		if err != nil {
@@ -56,7 +56,7 @@ func (d *doctor) changeable(program string) {
 		owner, _ := ownerOf(info)
 		others := info.Mode().Perm() & 0o022
 		if info.IsDir() {
-			others &= 0o002 // groups of the system have folders
+			others &= 0o002 // system directories are often group-writable
 		}
 		switch {
 		case owner != 0 && owner != user:

@@ -19,10 +19,10 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 )
 
-// answerTime is longer than a node that is well takes to show its picture, however busy.
+// answerTime is longer than a healthy node takes to return a snapshot, even when it is busy.
 const answerTime = 3 * time.Second
 
-// node looks at the node in the folder: the one that runs, or the one that could.
+// node checks the running node or, if there is none, whether one could start.
 func (d *doctor) node(ctx context.Context, c config.Loaded, known bool) {
 	node, err := api.Dial(ctx, d.dir)
 	switch {
@@ -50,9 +50,9 @@ func (d *doctor) node(ctx context.Context, c config.Loaded, known bool) {
 	if p.Self.Network == "" {
 		return
 	}
-	d.leaf(p)
+	d.certificate(p)
 	d.membership(p)
-	d.rulings(ctx, node)
+	d.revocations(ctx, node)
 	d.bound(ctx, p.Self.Status)
 	d.addresses(ctx, p.Self.Status)
 	member := p.Self.Status.Evicted == ""
@@ -113,7 +113,7 @@ func (d *doctor) unread() bool {
 	return err == nil && file.ModTime().After(socket.ModTime())
 }
 
-// settings looks for what the file says and the node does not do. For an older or embedded node, it
+// settings warns of settings in g2g.toml that are not in effect. For an older or embedded node, it
 // infers a few settings from the node's state.
 func (d *doctor) settings(ctx context.Context, node *api.Client, c config.Loaded, s api.StatusView) {
 	if running, err := node.Config(ctx); err == nil && running.Reloadable {
@@ -141,8 +141,8 @@ func (d *doctor) settings(ctx context.Context, node *api.Client, c config.Loaded
 			"is set to %s, but the node is listening on %s", l.wanted, l.bound)
 	}
 	for _, address := range want.Gossip.Advertise {
-		told := s.Mode != api.ModeServer || slices.Contains(s.Advertised, address)
-		check("gossip.advertise", reload, !told, "includes %s, but the node is not advertising that address", address)
+		advertised := s.Mode != api.ModeServer || slices.Contains(s.Advertised, address)
+		check("gossip.advertise", reload, !advertised, "includes %s, but the node is not advertising that address", address)
 	}
 	services, err := node.Services(ctx)
 	for _, address := range want.Services {
@@ -152,7 +152,7 @@ func (d *doctor) settings(ctx context.Context, node *api.Client, c config.Loaded
 	}
 }
 
-// boundAs says whether an address as bound is one that was to be listened on.
+// boundAs reports whether listening on wanted can result in the bound address.
 func boundAs(wanted, bound string) bool {
 	host, port, err := net.SplitHostPort(wanted)
 	at, atPort, err2 := net.SplitHostPort(bound)
@@ -169,8 +169,8 @@ func boundAs(wanted, bound string) bool {
 	return ip.Equal(is) || ip.IsUnspecified() && is.IsUnspecified()
 }
 
-// leaf looks at the node's own leaf, and at what the others' say of the clocks.
-func (d *doctor) leaf(p api.Picture) {
+// certificate checks the node's certificate, and checks its peers' certificates for clock skew.
+func (d *doctor) certificate(p api.Picture) {
 	l := p.Self.Leaf
 	switch {
 	case l.NotAfter == nil || l.NotBefore == nil:
@@ -187,7 +187,7 @@ func (d *doctor) leaf(p api.Picture) {
 		d.warn("leaf", "run g2g cert rotate"+d.a.AtDir(d.dir)+", then check the log to see why automatic rotation failed",
 			"the certificate is overdue for rotation and expires in %s", cli.Span(l.NotAfter.Sub(p.Taken)))
 	default:
-		d.ok("leaf", "%s", api.LeafText(l, p.Taken))
+		d.ok("leaf", "%s", api.CertText(l, p.Taken))
 	}
 	d.clocks(p)
 }
@@ -199,19 +199,19 @@ func (d *doctor) membership(p api.Picture) {
 	}
 }
 
-// manyRulings are three quarters of those that a node takes.
-const manyRulings = 1536
+// manyRevocations is three quarters of the limit on revocation records.
+const manyRevocations = 1536
 
-// rulings looks at how many evictions the network keeps.
-func (d *doctor) rulings(ctx context.Context, node *api.Client) {
-	all, err := node.Rulings(ctx)
+// revocations warns if the number of revocation records nears the limit.
+func (d *doctor) revocations(ctx context.Context, node *api.Client) {
+	all, err := node.Revocations(ctx)
 	switch {
-	case status.Code(err) == codes.Unimplemented: // an older version, of which running tells
+	case status.Code(err) == codes.Unimplemented: // an older node, which d.running reports
 	case err != nil:
 		d.warn("rulings", "", "%s", cli.Reason(err))
-	case len(all) >= manyRulings:
+	case len(all) >= manyRevocations:
 		d.warn("rulings", "retire trusted machines with g2g leave instead of evicting them (their credentials stay valid)",
-			"the network stores %d revocation records; the limit is %d", len(all), manyRulings/3*4)
+			"the network stores %d revocation records; the limit is %d", len(all), manyRevocations/3*4)
 	}
 }
 

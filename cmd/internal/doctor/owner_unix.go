@@ -7,7 +7,7 @@ import (
 	"syscall"
 )
 
-// ownerOf is the ID of the user that a file belongs to; ok is false where there are none.
+// ownerOf returns the user ID of a file's owner, if the system has one.
 func ownerOf(info fs.FileInfo) (user uint32, ok bool) {
 	if s, is := info.Sys().(*syscall.Stat_t); is {
 		return s.Uid, true

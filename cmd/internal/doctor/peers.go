@@ -17,14 +17,14 @@ import (
 )
 
 const (
-	maxPinged   = 16               // peers that doctor calls, all at once
-	doctorPing  = 3 * time.Second  // for one of them to answer
-	resolveTime = 3 * time.Second  // for a name
-	eventsSince = time.Hour        // how far back warnings are told
-	tooEarly    = pki.LeafBackdate // a leaf begins so long before its making
+	maxPinged   = 16               // peers that doctor pings concurrently
+	doctorPing  = 3 * time.Second  // for a ping
+	resolveTime = 3 * time.Second  // for a DNS lookup
+	eventsSince = time.Hour        // how far back events are reported
+	backdate    = pki.LeafBackdate // how far a certificate is backdated
 )
 
-// addresses looks at what the node tells others of where it is.
+// addresses checks the addresses that the node advertises.
 func (d *doctor) addresses(ctx context.Context, s api.StatusView) {
 	const hint = "set gossip.advertise to an address that peers can reach with g2g config set"
 	if s.Mode == api.ModeClient {
@@ -66,7 +66,7 @@ func (d *doctor) addresses(ctx context.Context, s api.StatusView) {
 	}
 }
 
-// kindOf tells loopback and private addresses from others; a name must resolve.
+// kindOf classifies an address as loopback, private, public or a name, which must resolve.
 func kindOf(ctx context.Context, address string) (string, error) {
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {
@@ -88,20 +88,21 @@ func kindOf(ctx context.Context, address string) (string, error) {
 	return "public", nil
 }
 
-// seenElsewhere says whether a host is none of those that are told. Names may stand for it.
-func seenElsewhere(host string, told []string) bool {
+// seenElsewhere reports whether host differs from all advertised addresses. It assumes that a DNS
+// name matches.
+func seenElsewhere(host string, advertised []string) bool {
 	ip, err := netip.ParseAddr(host)
 	if err != nil || ip.IsLoopback() {
 		return false
 	}
-	return !slices.ContainsFunc(told, func(address string) bool {
+	return !slices.ContainsFunc(advertised, func(address string) bool {
 		h, _, _ := net.SplitHostPort(address)
 		other, err := netip.ParseAddr(h)
 		return err != nil || other.Unmap() == ip.Unmap()
 	})
 }
 
-// peers looks whether the others can be reached from here.
+// peers checks whether this node can reach its peers.
 func (d *doctor) peers(ctx context.Context, node *api.Client, p api.Picture) {
 	servers := api.Matching(p.Peers, func(q api.PeerView) bool {
 		return q.Mode != api.ModeClient && q.State != api.StateLeft && q.State != api.StateEvicted
@@ -157,7 +158,7 @@ func (d *doctor) dimensions(ctx context.Context, node *api.Client, alive []api.P
 	}
 }
 
-// names tells of living peers that have one name, which no command takes then.
+// names warns of live peers that share a name, because commands reject it as ambiguous.
 func (d *doctor) names(p api.Picture) {
 	called := map[string]int{}
 	for _, q := range p.Peers {
@@ -173,7 +174,7 @@ func (d *doctor) names(p api.Picture) {
 	}
 }
 
-// call pings some peers at once.
+// call pings peers concurrently.
 func (d *doctor) call(ctx context.Context, node *api.Client, peers []api.PeerView) {
 	ctx, cancel := context.WithTimeout(ctx, doctorPing)
 	defer cancel()
@@ -209,13 +210,13 @@ func (d *doctor) call(ctx context.Context, node *api.Client, peers []api.PeerVie
 	}
 }
 
-// clocks holds the making of the peers' leaves against this clock.
+// clocks compares the issue times of the peers' certificates with the local clock.
 func (d *doctor) clocks(p api.Picture) {
 	for _, q := range p.Peers {
 		if q.Leaf.NotBefore == nil {
 			continue
 		}
-		if ahead := q.Leaf.NotBefore.Add(tooEarly).Sub(p.Taken); ahead > pki.Tolerance {
+		if ahead := q.Leaf.NotBefore.Add(backdate).Sub(p.Taken); ahead > pki.Tolerance {
 			d.warn("clock", clockHint,
 				"the certificate of %s is dated %s in the future: either that peer's clock or the local clock is wrong",
 				q.Name, cli.Span(ahead))
@@ -223,7 +224,7 @@ func (d *doctor) clocks(p api.Picture) {
 	}
 }
 
-// services looks at what became of the visits to shared addresses.
+// services warns of seed addresses whose latest dial failed.
 func (d *doctor) services(ctx context.Context, node *api.Client) {
 	services, err := node.Services(ctx)
 	if err != nil {
@@ -238,7 +239,7 @@ func (d *doctor) services(ctx context.Context, node *api.Client) {
 	}
 }
 
-// ordinary are the kinds of events that the other checks have the present state of.
+// ordinary lists the event kinds whose current state other checks report.
 var ordinary = []string{
 	api.StateAlive, api.StateLate, api.StateDead, api.StateLeft, "reachable", api.Unreachable, "gap", "disk", "isolated", "dimension",
 }

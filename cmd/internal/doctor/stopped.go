@@ -17,7 +17,7 @@ import (
 	"github.com/g2g-net/g2g/node/store"
 )
 
-// stopped looks whether a node could run in a folder where none does.
+// stopped checks whether a node could start in the data directory.
 func (d *doctor) stopped(ctx context.Context, c config.Loaded, known bool) {
 	d.startable(ctx, c, known)
 	hint := "start the node with g2g serve" + d.a.AtDir(d.dir)
@@ -46,7 +46,7 @@ func (d *doctor) startable(ctx context.Context, c config.Loaded, known bool) {
 	d.free(ctx, "register.listen", c.Config.Register.Listen)
 }
 
-// state reads the state file, if there is one, and says whether a node could use it.
+// state reads the state file, if there is one, and reports whether a node could use it.
 func (d *doctor) state() (local.Membership, bool) {
 	if _, err := os.Lstat(filepath.Join(d.dir, store.StateFile)); errors.Is(err, fs.ErrNotExist) {
 		d.ok("state", "%s does not exist yet", store.StateFile)
@@ -57,7 +57,7 @@ func (d *doctor) state() (local.Membership, bool) {
 	case errors.Is(err, store.ErrBusy):
 		d.problem("node", "stop the process that has "+store.StateFile+" open",
 			"the data directory is locked by a process that is not responding on the admin socket")
-	case errors.Is(err, fs.ErrPermission) && d.count(LevelProblem) > 0: // of the files, which is said
+	case errors.Is(err, fs.ErrPermission) && d.count(LevelProblem) > 0: // already reported by the file checks
 	case err != nil:
 		d.problem("state", "restore the data directory from a backup; see g2g help restore", "%v", err)
 	case m.ID == "":
@@ -71,7 +71,7 @@ func (d *doctor) state() (local.Membership, bool) {
 	return m, err == nil
 }
 
-// free tries to listen as a node would.
+// free checks that a node could listen on an address.
 func (d *doctor) free(ctx context.Context, key, address string) {
 	l, err := (&net.ListenConfig{}).Listen(ctx, "tcp", address)
 	if err == nil {

@@ -22,7 +22,7 @@ type generator struct {
 	templates fs.FS
 }
 
-// NewCommand returns the generate command. It reads its files from the directory "generate" in templates.
+// NewCommand returns the generate command. It reads the directory "generate" in templates.
 func NewCommand(a *cli.App, templates fs.FS) *cobra.Command {
 	g := generator{a, templates}
 	plain := func(use, file, short, long, example string) *cobra.Command {
@@ -52,11 +52,11 @@ assume that the scrape job is named g2g.`,
 	)
 }
 
-// template is an embedded file as it is.
+// template returns the contents of a template file.
 func (g generator) template(file string) string {
 	text, err := fs.ReadFile(g.templates, path.Join("generate", file))
 	if err != nil {
-		panic(err) // our own mistake
+		panic(err) // the files are embedded, so this is a bug
 	}
 	return string(text)
 }

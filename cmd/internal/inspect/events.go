@@ -57,13 +57,13 @@ it prints one object per line.`,
 	return c
 }
 
-// followEvents prints each event as it comes: columns cannot be measured beforehand, so they are fixed.
+// followEvents prints each event as it arrives, so the columns cannot be aligned.
 func followEvents(a *cli.App, c *cobra.Command, f string, since time.Duration) error {
 	started := time.Now()
-	var told tui.Told
+	var seen tui.Told
 	see := func(e api.EventView) error {
-		if e.Time != nil && told.Again(e.Seq, e.Time.UnixMilli()) {
-			return nil // from before the connection broke
+		if e.Time != nil && seen.Again(e.Seq, e.Time.UnixMilli()) {
+			return nil // already printed before the connection broke
 		}
 		if f == cli.AsTable {
 			return cli.Table(a.Out, nil, EventListing.Cells([]api.EventView{e}))

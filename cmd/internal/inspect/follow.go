@@ -8,11 +8,11 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 )
 
-// awayTime is how long a node may be away while its stream is followed: an upgrade or a crash is over by then.
-const awayTime = time.Minute
+// reconnectTimeout is how long follow waits for a node to return. It covers an upgrade or a crash.
+const reconnectTimeout = time.Minute
 
-// follow calls again when the node went away and is back: a stream outlives a restart. A node that is not there at first, or stays away,
-// is an error.
+// follow runs call, and runs it again each time the node restarts. It fails if no node is running
+// at first, or if the node does not return within reconnectTimeout.
 func follow(ctx context.Context, a *cli.App, call func(*api.Client) error) error {
 	dir, err := a.Dir()
 	if err != nil {
@@ -26,15 +26,15 @@ func follow(ctx context.Context, a *cli.App, call func(*api.Client) error) error
 			return err
 		}
 		a.Note("%s; waiting to reconnect", cli.Reason(err))
-		if node, err = awaited(ctx, dir, awayTime); err == nil {
+		if node, err = redial(ctx, dir, reconnectTimeout); err == nil {
 			a.Note("reconnected to the node in %s", dir)
 		}
 	}
 	return err
 }
 
-// awaited reaches the node in a folder once one runs there, and for some time tries again.
-func awaited(ctx context.Context, dir string, within time.Duration) (*api.Client, error) {
+// redial dials the node in dir, and retries for the given time while it is unreachable.
+func redial(ctx context.Context, dir string, within time.Duration) (*api.Client, error) {
 	for end := time.Now().Add(within); ; {
 		cli.Pause(ctx, cli.RetryInterval)
 		node, err := api.Dial(ctx, dir)

@@ -61,7 +61,7 @@ var groupListing = cli.Listing[api.GroupView]{
 	},
 }
 
-// maxLimit bounds --limit: more than any view holds.
+// maxLimit is the largest --limit. No view holds that many peers.
 const maxLimit = 1_000_000
 
 const orderLong = `Shows the order in which this node queries its peers. The order alternates between latency groups:

@@ -126,7 +126,7 @@ func NewPeersCommand(a *cli.App) *cobra.Command {
 	return c
 }
 
-// A peerChoice says which peers are printed, and in which order.
+// A peerChoice selects and orders the peers to print.
 type peerChoice struct {
 	filters   []peerfilter.Filter
 	compare   func(a, b api.PeerView) int
@@ -178,7 +178,7 @@ func printPeers(a *cli.App, p api.Picture, f string, choice peerChoice) error {
 	return nil
 }
 
-// watchPeers prints every picture: on a terminal over the last one, elsewhere one after another.
+// watchPeers prints the list for every snapshot. On a terminal, each list replaces the last.
 func watchPeers(a *cli.App, c *cobra.Command, f string, choice peerChoice) error {
 	first := true
 	err := follow(c.Context(), a, func(node *api.Client) error {

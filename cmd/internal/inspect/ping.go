@@ -15,7 +15,7 @@ import (
 	"github.com/g2g-net/g2g/node/admin"
 )
 
-// maxPings bounds one ping, as the node does.
+// maxPings is the largest count that a node accepts.
 const maxPings = 1000
 
 // NewPingCommand returns the ping command.
@@ -56,17 +56,17 @@ or 5 if it is not found.`,
 	return c
 }
 
-// ping prints each round trip as it comes, and what they come to.
+// ping prints each round trip as it completes, and then the summary.
 func ping(a *cli.App, c *cobra.Command, peer api.PeerView, times int, f string) error {
 	done := api.PingView{ID: peer.ID, Name: peer.Name, RoundTrips: []api.TripView{}}
 	err := api.Call(c.Context(), a, func(node *api.Client) error {
 		return node.Ping(c.Context(), peer.ID, uint32(times), func(t api.TripView) error { //nolint:gosec // at most maxPings
 			done.RoundTrips = append(done.RoundTrips, t)
-			return tellTrip(a, peer, t, f)
+			return printTrip(a, peer, t, f)
 		})
 	})
 	if err != nil && len(done.RoundTrips) == 0 {
-		return unreached(peer, err, admin.NotMember(err))
+		return withPingHint(peer, err, admin.NotMember(err))
 	}
 	summarize(&done)
 	if done.Answered > 0 {
@@ -74,12 +74,12 @@ func ping(a *cli.App, c *cobra.Command, peer api.PeerView, times int, f string) 
 		done.Via = peer.Via
 		defer warnThrottled(a, peer)
 	}
-	if telling := tellPing(a, done, f); telling != nil {
-		return telling
+	if printErr := printPingSummary(a, done, f); printErr != nil {
+		return printErr
 	}
 	if err == nil && done.Answered == 0 {
 		trip := done.RoundTrips[0]
-		err = unreached(peer, &cli.Failure{Why: errors.New(trip.Error), Code: cli.ExitUnreachable}, trip.NotMember)
+		err = withPingHint(peer, &cli.Failure{Why: errors.New(trip.Error), Code: cli.ExitUnreachable}, trip.NotMember)
 	}
 	return cli.MuteInterrupt(c, err)
 }
@@ -93,8 +93,8 @@ func refreshPeer(ctx context.Context, a *cli.App, peer api.PeerView) api.PeerVie
 	return peer
 }
 
-// unreached adds what a person can do about a peer that does not answer.
-func unreached(peer api.PeerView, err error, notMember bool) error {
+// withPingHint adds a hint to the error for a peer that does not answer.
+func withPingHint(peer api.PeerView, err error, notMember bool) error {
 	f := cli.Explain(err)
 	if f.Code == cli.ExitUnreachable && peer.Mode != api.ModeServer {
 		f.Why, f.Hint = fmt.Errorf("%s is a %s-mode node and does not accept connections", cmp.Or(peer.Name, peer.ID),
@@ -109,12 +109,12 @@ func unreached(peer api.PeerView, err error, notMember bool) error {
 	return &f
 }
 
-func tellTrip(a *cli.App, peer api.PeerView, t api.TripView, f string) error {
+func printTrip(a *cli.App, peer api.PeerView, t api.TripView, f string) error {
 	var err error
 	switch {
 	case f == cli.AsLines:
 		return cli.WriteLines(a.Out, []api.TripView{t})
-	case f == cli.AsJSON: // at the end
+	case f == cli.AsJSON: // printed at the end
 	case t.RttMS == nil:
 		_, err = fmt.Fprintf(a.Out, "%s seq=%d %s\n", cli.Printable(peer.Name), t.Seq, cli.Printable(t.Error))
 	default:
@@ -140,7 +140,7 @@ func summarize(p *api.PingView) {
 	p.MinMS, p.MedianMS, p.MaxMS = &answered[0], &middle, &answered[len(answered)-1]
 }
 
-// median is that of numbers in order; there is at least one.
+// median returns the median of a sorted, nonempty slice.
 func median(sorted []float64) float64 {
 	half := len(sorted) / 2
 	if len(sorted)%2 == 1 {
@@ -149,7 +149,7 @@ func median(sorted []float64) float64 {
 	return (sorted[half-1] + sorted[half]) / 2
 }
 
-func tellPing(a *cli.App, p api.PingView, f string) error {
+func printPingSummary(a *cli.App, p api.PingView, f string) error {
 	switch {
 	case f == cli.AsJSON:
 		return cli.WriteJSON(a.Out, p)

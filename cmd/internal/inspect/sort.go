@@ -10,7 +10,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 )
 
-// comparers are what peers can be sorted by.
+// comparers holds the comparison function for each sort key.
 var comparers = map[string]func(a, b api.PeerView) int{
 	"name": func(a, b api.PeerView) int { return cmp.Compare(a.Name, b.Name) },
 	"id":   func(a, b api.PeerView) int { return cmp.Compare(a.ID, b.ID) },
@@ -23,7 +23,7 @@ var comparers = map[string]func(a, b api.PeerView) int{
 	"distance":      func(a, b api.PeerView) int { return compareKnown(a.Distance, b.Distance) },
 	"epoch":         func(a, b api.PeerView) int { return cmp.Compare(a.Epoch, b.Epoch) },
 	"group":         func(a, b api.PeerView) int { return cmp.Compare(a.Group, b.Group) },
-	"position":      func(a, b api.PeerView) int { return cmp.Compare(a.Position-1, b.Position-1) }, // 0, out of the order, comes last
+	"position":      func(a, b api.PeerView) int { return cmp.Compare(a.Position-1, b.Position-1) }, // 0 (not in the order) wraps around and sorts last
 	"latency":       func(a, b api.PeerView) int { return compareKnown(a.LatencyMS, b.LatencyMS) },
 	"median":        func(a, b api.PeerView) int { return compareKnown(a.MedianMS, b.MedianMS) },
 	"p99":           func(a, b api.PeerView) int { return compareKnown(a.P99MS, b.P99MS) },
@@ -32,7 +32,7 @@ var comparers = map[string]func(a, b api.PeerView) int{
 	"last_exchange": func(a, b api.PeerView) int { return compareTimes(a.LastExchange, b.LastExchange) },
 }
 
-// compareKnown puts what is not known last.
+// compareKnown sorts nil last.
 func compareKnown(a, b *float64) int {
 	switch {
 	case a == nil && b == nil:
@@ -57,8 +57,8 @@ func compareTimes(a, b *time.Time) int {
 	return a.Compare(*b)
 }
 
-// parseSort reads keys apart by commas, each with a minus before it to turn it round; what they leave equal is ordered
-// by name, then ID.
+// parseSort parses comma-separated sort keys. A leading minus reverses a key. Ties are broken by
+// name, then by ID.
 func parseSort(text string) (func(a, b api.PeerView) int, error) {
 	order := make([]func(a, b api.PeerView) int, 0, 4)
 	for word := range strings.SplitSeq(text, ",") {

@@ -85,7 +85,7 @@ func StatusFields(p api.Picture) []cli.Field {
 			cli.Count(int(s.LimitN), "heartbeat age"))},
 		{Label: "signature", Value: signatureText(s.Signature)},
 		{Label: "data", Value: dataText(s.Data)},
-		{Label: "certificate", Value: api.LeafText(s.Leaf, now)},
+		{Label: "certificate", Value: api.CertText(s.Leaf, now)},
 		{Label: "converged", Value: cli.YesNo(s.Converged)},
 		{Label: "isolated", Value: cli.YesNo(s.Isolated)},
 	})

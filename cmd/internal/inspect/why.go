@@ -18,7 +18,7 @@ import (
 	"github.com/g2g-net/g2g/tui"
 )
 
-// A whyView is every number behind a peer's place.
+// A whyView is the JSON output of g2g why.
 type whyView struct {
 	ID       string       `json:"id"`
 	Name     string       `json:"name"`
@@ -32,7 +32,7 @@ type whyView struct {
 	Connection connectionView `json:"connection"`
 }
 
-// A whyAgeView is what stands behind the peer's state.
+// A whyAgeView holds the heartbeat data that determines the peer's state.
 type whyAgeView struct {
 	api.AgeView
 	LimitMS     int64   `json:"limit_ms"`
@@ -63,10 +63,10 @@ var causeText = map[liveness.Cause]string{
 	liveness.CauseNoCalls:    "the client-mode peer stopped calling this node",
 }
 
-// A distanceView is what was measured, and what it comes to.
+// A distanceView holds the RTT samples and their statistics.
 type distanceView struct {
 	Samples   []sampleView `json:"samples"` // oldest first
-	CountS    int64        `json:"count_s"` // for how long a sample counts
+	CountS    int64        `json:"count_s"` // how long a sample is used
 	LatencyMS *float64     `json:"latency_ms"`
 	MedianMS  *float64     `json:"median_ms"`
 	P99MS     *float64     `json:"p99_ms"`
@@ -77,7 +77,7 @@ type sampleView struct {
 	RTTMS float64 `json:"rtt_ms"`
 }
 
-// A whyGroupView is the peer's group, and where it ends.
+// A whyGroupView describes the peer's latency group and its boundaries.
 type whyGroupView struct {
 	Letter  string   `json:"letter"`
 	LabelMS *float64 `json:"label_ms"`
@@ -233,7 +233,8 @@ func whyAge(p api.Picture, peer api.PeerView) whyAgeView {
 	return view
 }
 
-// enoughSamples is how many an estimate needs to found or move groups (docs/latency.md).
+// enoughSamples is the number of RTT samples that a peer needs before it can create or change a
+// group (docs/latency.md).
 const enoughSamples = 3
 
 func whyGroup(p api.Picture, peer api.PeerView, floor float64) whyGroupView {
@@ -276,7 +277,7 @@ func whyGroup(p api.Picture, peer api.PeerView, floor float64) whyGroupView {
 	return view
 }
 
-// whyPlace says why a peer has its place in the order, or none.
+// whyPlace explains the peer's position in the query order, or why it has none.
 func whyPlace(p api.Picture, peer api.PeerView) string {
 	switch {
 	case peer.Mode == api.ModeClient:
@@ -371,7 +372,7 @@ func whyFields(v whyView, now time.Time) []cli.Field {
 	return fields
 }
 
-// samplesText are the samples sorted, since the distance is one of them.
+// samplesText formats the RTTs in ascending order, because the estimate is a percentile of them.
 func samplesText(samples []sampleView) string {
 	var rtts []float64
 	for _, s := range samples {

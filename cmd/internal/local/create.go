@@ -15,14 +15,14 @@ import (
 	"github.com/g2g-net/g2g/node/store"
 )
 
-// FoundOptions is what a person asked of init beside the node's settings.
+// FoundOptions holds the flags of g2g init, other than the node's settings.
 type FoundOptions struct {
 	Network       string
-	KeyOut        string // where the founder key goes; empty for the folder
+	KeyOut        string // destination of the founder key; empty for the data directory
 	Force, DryRun bool
 }
 
-// Found makes a network's first folder, or says what it would make.
+// Found creates a network in dir. For a dry run, it returns what it would create.
 func Found(dir string, c config.Config, o FoundOptions) (api.FoundedView, error) {
 	if o.DryRun {
 		return foundDry(dir, c, o)
@@ -45,7 +45,7 @@ func Found(dir string, c config.Config, o FoundOptions) (api.FoundedView, error)
 	}, nil
 }
 
-// foundDry refuses as found would, and makes nothing.
+// foundDry makes the checks of Found without creating anything.
 func foundDry(dir string, c config.Config, o FoundOptions) (api.FoundedView, error) {
 	v := api.FoundedView{Name: c.Name, NetworkName: cmp.Or(o.Network, c.Name), TokenTTLS: int64(node.FirstTokenLife / time.Second)}
 	for _, name := range []string{store.IdentityFile, store.FounderFile, store.ConfigFile, store.StateFile} {
@@ -65,7 +65,7 @@ func foundDry(dir string, c config.Config, o FoundOptions) (api.FoundedView, err
 	return v, errors.Join(err, d.Close())
 }
 
-// dropConfig makes room for the settings of a new node, keeping the old ones under another name.
+// dropConfig renames g2g.toml to g2g.toml.old, so that a new one can be written.
 func dropConfig(dir string) error {
 	file := filepath.Join(dir, config.FileName)
 	if err := os.Rename(file, file+".old"); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -74,7 +74,7 @@ func dropConfig(dir string) error {
 	return nil
 }
 
-// GiveUpNetwork archives the membership of a node that does not run. A folder without one is as it should be.
+// GiveUpNetwork archives the membership of a stopped node. It succeeds if there is none.
 func GiveUpNetwork(dir string) error {
 	_, err := node.LeaveNetwork(dir)
 	if err == nil || errors.Is(err, node.ErrNoNetwork) || errors.Is(err, store.ErrNoNetwork) || errors.Is(err, fs.ErrNotExist) {

@@ -16,15 +16,15 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// Membership is what the folder of a node says of its network; empty without one.
+// Membership describes a node's membership. It is the zero value if the node has no network.
 type Membership struct {
 	ID, name, Mode, nominator string
 	depth                     int
 	token                     string // ID of the token that it joined with
-	evicted                   string // why the node is no longer a member; a stopped node judges by its own records
+	evicted                   string // why it is no longer a member; from its own records if it is stopped
 }
 
-// Network is how people know the network; empty without one.
+// Network returns the network's ID and name for display, or "" if there is none.
 func (m Membership) Network() string {
 	if m.ID == "" {
 		return ""
@@ -35,10 +35,10 @@ func (m Membership) Network() string {
 // Evicted reports whether the node is no longer a member.
 func (m Membership) Evicted() bool { return m.evicted != "" }
 
-// MembershipIn reads what the state of a stopped node says.
+// MembershipIn reads the membership from the data directory of a stopped node.
 func MembershipIn(dir string) (Membership, error) {
 	if _, err := os.Lstat(filepath.Join(dir, store.StateFile)); errors.Is(err, fs.ErrNotExist) {
-		return Membership{}, nil // to open it would make one
+		return Membership{}, nil // opening it would create it
 	}
 	d, err := store.Open(dir)
 	if err != nil {
@@ -73,7 +73,7 @@ func storedEviction(d *store.Dir, genesis pki.Genesis, chain pki.Chain) string {
 	return err.Error()
 }
 
-// membershipOf is that of a node that runs.
+// membershipOf returns the membership of a running node.
 func membershipOf(p api.Picture) Membership {
 	m := Membership{ID: p.Self.Network, name: p.Self.NetworkName, Mode: p.Self.Mode, depth: int(p.Self.Status.Depth)}
 	m.evicted = p.Self.Status.Evicted
@@ -85,7 +85,7 @@ func membershipOf(p api.Picture) Membership {
 	return m
 }
 
-// Holds says whether a join with the token would bring no more than there is.
+// Holds reports whether the node already has the membership that the token would grant.
 func (m Membership) Holds(t TokenView) bool { return t.Fits(m.ID) && t.Mode == m.Mode }
 
 // Ignores reports whether t is a standing token other than the one that the node joined with.
@@ -102,12 +102,12 @@ func (m Membership) CheckValid() error {
 	}
 }
 
-// Joined is what a join that is done already tells.
+// Joined returns the result to report for a node that is already a member.
 func (m Membership) Joined() api.JoinedView {
 	return api.JoinedView{Network: m.ID, Nominator: m.nominator, Mode: m.Mode, Depth: m.depth, Already: true}
 }
 
-// CurrentMembership is the membership of the node in a folder, which may run or not.
+// CurrentMembership returns the membership of the node in dir, whether or not it is running.
 func CurrentMembership(ctx context.Context, dir string) (m Membership, running bool, err error) {
 	node, err := api.Dial(ctx, dir)
 	if errors.Is(err, api.ErrNoNode) {
@@ -122,7 +122,7 @@ func CurrentMembership(ctx context.Context, dir string) (m Membership, running b
 	return membershipOf(p), true, err
 }
 
-// OtherNetwork is the refusal of a token that is not for the node's network.
+// OtherNetwork returns the error for a token that is not for the node's network.
 func OtherNetwork(m Membership) error {
 	return &cli.Failure{
 		Why:  fmt.Errorf("the token is for a different network: this node is already a member of %s", m.Network()),

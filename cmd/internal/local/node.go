@@ -1,5 +1,6 @@
-// Package local lets commands run a node in the current process or access a stopped node's data
-// directory directly.
+// Package local lets commands run a node in the current process, read a stopped node's data
+// directory, edit g2g.toml and decode tokens. It defines no command. Calls to a running node belong
+// in package api.
 package local
 
 import (
@@ -36,16 +37,16 @@ func StartWith(ctx context.Context, dir string, c config.Config, o node.Options)
 	return &Running{n}, nil
 }
 
-// Stop says goodbye and waits for the node's end.
+// Stop leaves the network gracefully and waits for the node to stop.
 func (r *Running) Stop() error { return r.Node.Close() }
 
-// Info says where the node can be reached.
+// Info returns the node's identity and addresses.
 func (r *Running) Info() NodeInfo {
 	i := r.Node.Info()
 	return NodeInfo{Name: i.Name, ID: i.ID, Gossip: i.Gossip, Register: i.Register, Admin: i.Admin, Member: i.Member}
 }
 
-// Join registers with the network of a token, at the address if one is given.
+// Join joins the token's network. If at is not empty, it replaces the token's addresses.
 func (r *Running) Join(ctx context.Context, text, at string) (api.JoinedView, error) {
 	token, err := pki.ParseToken(text)
 	if err != nil {
@@ -64,7 +65,7 @@ func (r *Running) Join(ctx context.Context, text, at string) (api.JoinedView, er
 	}, nil
 }
 
-// JoinUntil joins, and tries again while no member can be reached.
+// JoinUntil is like Join, but retries while no member can be reached.
 func (r *Running) JoinUntil(ctx context.Context, text, at string) error {
 	token, err := pki.ParseToken(text)
 	if err != nil {
@@ -73,7 +74,7 @@ func (r *Running) JoinUntil(ctx context.Context, text, at string) error {
 	return r.Node.JoinUntil(ctx, token, at)
 }
 
-// Entered tells whether the node is a member.
+// Entered reports whether the node is a member.
 func (r *Running) Entered() bool {
 	select {
 	case <-r.Node.Entered():
@@ -83,7 +84,7 @@ func (r *Running) Entered() bool {
 	}
 }
 
-// BusyHint explains a folder that another process has.
+// BusyHint adds a hint if err means that another process has locked the data directory.
 func BusyHint(err error) error {
 	if errors.Is(err, node.ErrFolderBusy) {
 		return &cli.Failure{
@@ -94,7 +95,7 @@ func BusyHint(err error) error {
 	return err
 }
 
-// Alive asks the node's loop for a sign of life.
+// Alive checks that the node's event loop responds.
 func (r *Running) Alive(ctx context.Context) error {
 	_, err := r.Node.Picture(ctx)
 	return err
@@ -103,7 +104,7 @@ func (r *Running) Alive(ctx context.Context) error {
 // QuietLog returns a logger that discards everything.
 func QuietLog() *slog.Logger { return slog.New(slog.DiscardHandler) }
 
-// KeyID is the ID of a key file that a node would accept.
+// KeyID validates a key file as a node would, and returns its ID.
 func KeyID(path string) (string, error) {
 	key, err := store.ReadKey(path)
 	if err != nil {
@@ -112,13 +113,13 @@ func KeyID(path string) (string, error) {
 	return key.ID().String(), nil
 }
 
-// NodeInfo is where a node in this process can be reached; empty what it has not.
+// NodeInfo holds a node's identity and addresses. The addresses that it lacks are empty.
 type NodeInfo struct {
 	Name, ID, Gossip, Register, Admin string
 	Member                            bool
 }
 
-// Ended says whether a node has stopped.
+// Ended reports whether the node has stopped.
 func (r *Running) Ended() bool {
 	select {
 	case <-r.Node.Done():

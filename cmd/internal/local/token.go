@@ -14,22 +14,22 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// TokenView is what a token says without its secret.
+// TokenView holds the contents of a token, without its secret.
 type TokenView struct {
 	TokenID         string     `json:"token_id"`
 	Mode            string     `json:"mode"`
-	NetworkPrefix   string     `json:"network_prefix"`   // what the network's ID begins with
-	NominatorPrefix string     `json:"nominator_prefix"` // what the nominator's ID begins with
+	NetworkPrefix   string     `json:"network_prefix"`   // prefix of the network's ID
+	NominatorPrefix string     `json:"nominator_prefix"` // prefix of the issuer's ID
 	NotAfter        *time.Time `json:"not_after"`
-	Expired         bool       `json:"expired"` // by this machine's clock; the nominator's decides
+	Expired         bool       `json:"expired"` // by the local clock; the issuer's clock decides
 	Addresses       []string   `json:"addresses"`
 	Standing        bool       `json:"standing"` // admits any number of nodes
-	Ends            *time.Time `json:"ends"`     // when the memberships by a standing token end
+	Ends            *time.Time `json:"ends"`     // when memberships by a standing token expire
 
 	network pki.Pin
 }
 
-// ParseToken decodes a token; a text that is none is refused as a member would.
+// ParseToken decodes a token. A malformed one has the same exit code as one that a member rejects.
 func ParseToken(text string) (TokenView, error) {
 	t, err := pki.ParseToken(text)
 	if err != nil {
@@ -47,7 +47,8 @@ func ParseToken(text string) (TokenView, error) {
 	return view, nil
 }
 
-// pinCharacters are those of a printed ID that its pin decides: six of prefix, then five bits each.
+// pinCharacters is how much of a printed ID its pin determines: a prefix of six characters, then
+// five bits per character.
 const pinCharacters = 6 + pki.PinSize*8/5
 
 func networkPrefix(pin pki.Pin) string {
@@ -62,13 +63,13 @@ func nodePrefix(pin pki.Pin) string {
 	return id.String()[:pinCharacters]
 }
 
-// Fits says whether the token is for a network.
+// Fits reports whether the token is for the network with the given ID.
 func (t TokenView) Fits(network string) bool {
 	id, err := pki.ParseNetworkID(network)
 	return err == nil && id.Pin() == t.network
 }
 
-// CheckAt gives a Registration address its one spelling, and refuses one that nobody could dial; none is fine.
+// CheckAt normalizes and validates a registration address. It accepts the empty string.
 func CheckAt(address *string) error {
 	if *address == "" {
 		return nil
@@ -80,7 +81,7 @@ func CheckAt(address *string) error {
 	return nil
 }
 
-// JoinToken finds a token and refuses what is none, before anybody is asked.
+// JoinToken reads a token and validates it locally.
 func JoinToken(ctx context.Context, a *cli.App, given string) (string, error) {
 	text, err := a.TokenText(ctx, given)
 	if err != nil {
@@ -97,7 +98,7 @@ func JoinToken(ctx context.Context, a *cli.App, given string) (string, error) {
 	return text, nil
 }
 
-// StartFailure is JoinFailure for a node that was to join when it started.
+// StartFailure is like JoinFailure, for a node that joins as it starts.
 func StartFailure(err error) error {
 	if errors.Is(err, node.ErrRefused) {
 		return JoinFailure(err)
@@ -105,7 +106,7 @@ func StartFailure(err error) error {
 	return err
 }
 
-// JoinFailure adds what a person can do about it.
+// JoinFailure adds a hint to the error of a failed join.
 func JoinFailure(err error) error {
 	f := cli.Explain(err)
 	if f.Hint != "" {
@@ -117,7 +118,7 @@ func JoinFailure(err error) error {
 			"or try another member with --at HOST:PORT"
 	case f.Code == cli.ExitRefused:
 		f.Hint = "run g2g nominate on an existing member to issue a new token"
-		if strings.Contains(err.Error(), pki.ErrUniform) { // an acceptor does not tell a stranger why
+		if strings.Contains(err.Error(), pki.ErrUniform) { // an unauthenticated client is not given the reason
 			f.Hint = "check that the token's issuer is running, or " + f.Hint
 		}
 	case cli.HasNetwork(err):

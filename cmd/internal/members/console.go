@@ -22,18 +22,18 @@ type membershipChange func(context.Context, *cli.App, *api.Client, changeOptions
 var errPreviewOutdated = errors.New("the affected members changed after the preview, so nothing was changed; try again")
 
 // plan previews a change with a dry run. The plan refuses to affect a member that the preview did not list.
-func (c Actions) plan(ctx context.Context, run membershipChange) (plan tui.Plan, preview api.RuledView, err error) {
+func (c Actions) plan(ctx context.Context, run membershipChange) (plan tui.Plan, preview api.MembershipChangeView, err error) {
 	table := &cli.Format{Value: cli.AsTable}
 	plan.Preview, err = c.Capture(ctx, func(a *cli.App, node *api.Client) error {
 		a.Quiet = true
-		return run(ctx, a, node, changeOptions{dryRun: true, format: table, review: func(r api.RuledView) error {
+		return run(ctx, a, node, changeOptions{dryRun: true, format: table, review: func(r api.MembershipChangeView) error {
 			preview = r
 			return writeAffected(a, r)
 		}})
 	})
 	plan.Apply = func(ctx context.Context) (string, error) {
 		return c.Capture(ctx, func(a *cli.App, node *api.Client) error {
-			return run(ctx, a, node, changeOptions{format: table, review: func(now api.RuledView) error {
+			return run(ctx, a, node, changeOptions{format: table, review: func(now api.MembershipChangeView) error {
 				if len(unlistedEffects(preview, now)) > 0 || now.MemberCount > preview.MemberCount {
 					return errPreviewOutdated
 				}
@@ -45,7 +45,7 @@ func (c Actions) plan(ctx context.Context, run membershipChange) (plan tui.Plan,
 }
 
 // writeAffected lists the members that a change affects, in a table that fits 80 columns.
-func writeAffected(a *cli.App, r api.RuledView) error {
+func writeAffected(a *cli.App, r api.MembershipChangeView) error {
 	if len(r.Members) == 0 {
 		return nil
 	}
@@ -62,11 +62,11 @@ func (c Actions) Evict(ctx context.Context, id string) (tui.Plan, error) {
 	var name string
 	plan, _, err := c.plan(ctx, func(ctx context.Context, a *cli.App, node *api.Client, o changeOptions) error {
 		e := eviction{changeOptions: o, peer: id, yes: id}
-		ruled, err := evict(ctx, a, node, e, nil)
+		result, err := evict(ctx, a, node, e, nil)
 		if o.dryRun {
-			name = ruled.Name
+			name = result.Name
 		} else if err == nil {
-			tellEvicted(a, ruled, e)
+			reportEvicted(a, result, e)
 		}
 		return err
 	})
@@ -80,11 +80,11 @@ func (c Actions) Evict(ctx context.Context, id string) (tui.Plan, error) {
 func (c Actions) Vouch(ctx context.Context, peer string) (tui.Plan, error) {
 	var name string
 	plan, preview, err := c.plan(ctx, func(ctx context.Context, a *cli.App, node *api.Client, o changeOptions) error {
-		ruled, err := vouch(ctx, a, node, peer, &o, nil, false)
+		result, err := vouch(ctx, a, node, peer, &o, nil, false)
 		if o.dryRun {
-			peer, name = ruled.ID, ruled.Name
+			peer, name = result.ID, result.Name
 		} else if err == nil {
-			tellVouched(a, ruled)
+			reportVouched(a, result)
 		}
 		return err
 	})

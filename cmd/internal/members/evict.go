@@ -39,10 +39,10 @@ use "g2g leave".
 Exits with status 3 if the search is incomplete, 4 if the eviction is not permitted or this node
 cannot prove its authority, or 5 if the peer or token is not found.`
 
-// An eviction is what the operator asks of evict.
+// An eviction holds the arguments and flags of g2g evict.
 type eviction struct {
 	changeOptions
-	peer, token           string // one of them
+	peer, token           string // exactly one is set
 	reason                string
 	yes                   string
 	keepOthers, reinstate bool
@@ -81,25 +81,25 @@ func NewEvictCommand(a *cli.App) *cobra.Command {
 		if err := e.check(a.CanPrompt()); err != nil {
 			return err
 		}
-		var ruled api.RuledView
-		err := askAs(c.Context(), a, *key, func(node *api.Client, founder *pki.Identity) (err error) {
-			ruled, err = evict(c.Context(), a, node, e, founder)
+		var result api.MembershipChangeView
+		err := callWithKey(c.Context(), a, *key, func(node *api.Client, founder *pki.Identity) (err error) {
+			result, err = evict(c.Context(), a, node, e, founder)
 			return err
 		})
 		if err != nil {
 			return err
 		}
-		tellEvicted(a, ruled, e)
+		reportEvicted(a, result, e)
 		if e.format.Value == cli.AsTable {
 			return nil
 		}
-		return cli.WriteObject(a.Out, e.format.Value, ruled, "", nil)
+		return cli.WriteObject(a.Out, e.format.Value, result, "", nil)
 	}
 	return c
 }
 
-// check refuses what cannot be meant. Only a person can be asked for the name.
-func (e eviction) check(person bool) error {
+// check validates the flags. Unless the user can be prompted, it requires --yes.
+func (e eviction) check(canPrompt bool) error {
 	switch {
 	case (e.peer == "") == (e.token == ""):
 		return cli.WrongUsage("specify either PEER or --token", "list peers with g2g peers, or tokens with g2g token list")
@@ -109,18 +109,18 @@ func (e eviction) check(person bool) error {
 		return cli.WrongUsage(fmt.Sprintf("--reason is %d bytes long; the maximum is %d", len(e.reason), pki.MaxReason), "")
 	case !e.keepOthers && (e.reinstate || e.seenWithin != nil):
 		return cli.WrongUsage("--reinstate and --seen-within require --keep-others", "")
-	case e.yes == "" && !person && !e.dryRun:
+	case e.yes == "" && !canPrompt && !e.dryRun:
 		return cli.WrongUsage("--yes is required when not running in a terminal",
 			"to confirm the eviction, add --yes "+cli.ShellWord(e.peer+e.token))
 	}
 	return nil
 }
 
-func evict(ctx context.Context, a *cli.App, node *api.Client, e eviction, founder *pki.Identity) (ruled api.RuledView, err error) {
+func evict(ctx context.Context, a *cli.App, node *api.Client, e eviction, founder *pki.Identity) (result api.MembershipChangeView, err error) {
 	req := e.request(e.keepOthers)
 	req.Reason, req.Reinstate, req.Founder = e.reason, e.reinstate, founder != nil
 	var peer api.PeerView
-	var names []string // that confirm the eviction
+	var names []string // the answers that confirm the eviction
 	if e.token != "" {
 		req.Token, err = node.TokenID(ctx, e.token)
 		names = []string{req.GetToken()}
@@ -132,18 +132,18 @@ func evict(ctx context.Context, a *cli.App, node *api.Client, e eviction, founde
 		err = checkConfirmation(e.yes, names)
 	}
 	if err != nil {
-		return ruled, err
+		return result, err
 	}
-	ruled, err = carryOut(ctx, a, node, change{
+	result, err = applyChange(ctx, a, node, change{
 		changeOptions: &e.changeOptions, asks: e.yes == "",
 		preview: &adminpb.PreviewRequest{Request: &adminpb.PreviewRequest_Evict{Evict: req}},
-		confirm: func(api.RuledView) error { return confirmEviction(ctx, a, e.yes, names) },
-		apply:   func() (api.RuledView, error) { return node.Evict(ctx, req, founder) },
+		confirm: func(api.MembershipChangeView) error { return confirmEviction(ctx, a, e.yes, names) },
+		apply:   func() (api.MembershipChangeView, error) { return node.Evict(ctx, req, founder) },
 	})
 	if e.token == "" {
-		ruled.ID, ruled.Name = peer.ID, peer.Name
+		result.ID, result.Name = peer.ID, peer.Name
 	}
-	return ruled, err
+	return result, err
 }
 
 // confirmEviction asks for one of the names, unless --yes has given it.
@@ -167,9 +167,9 @@ func checkConfirmation(typed string, names []string) error {
 	return cli.WrongUsage(fmt.Sprintf("confirmation %q does not match %q; nothing was evicted", typed, names[0]), "")
 }
 
-func tellEvicted(a *cli.App, r api.RuledView, e eviction) {
+func reportEvicted(a *cli.App, r api.MembershipChangeView, e eviction) {
 	if r.DryRun {
-		tellDryRun(a, r)
+		reportDryRun(a, r)
 		return
 	}
 	what, below, names := r.Name, "that joined through it", ": "+cli.ListFirst(r.Below)
@@ -187,7 +187,7 @@ func tellEvicted(a *cli.App, r api.RuledView, e eviction) {
 		a.Note("evicted %s and %s %s%s", what, cli.Count(n, "member"), below, names)
 	}
 	if e.keepOthers {
-		tellNotKept(a, r)
+		reportNotKept(a, r)
 	}
 	if r.ID != "" && r.TokenID != "" {
 		a.Hint("the evicted node still has standing token %s; stop the node so that it cannot read a new token, "+
@@ -196,8 +196,8 @@ func tellEvicted(a *cli.App, r api.RuledView, e eviction) {
 	api.WarnOldPeers(a, r.Old)
 }
 
-// tellNotKept names the members that lost access although others were kept.
-func tellNotKept(a *cli.App, r api.RuledView) {
+// reportNotKept names the members that lost access although others were kept.
+func reportNotKept(a *cli.App, r api.MembershipChangeView) {
 	if names := withAction(r, "evict"); len(names) > 0 {
 		a.Note("did not keep %s: %s", cli.Count(len(names), "member"), cli.ListFirst(names))
 	}

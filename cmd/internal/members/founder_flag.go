@@ -12,14 +12,15 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// founderFlag gives a command --founder-key.
+// founderFlag adds --founder-key to a command.
 func founderFlag(c *cobra.Command) *string {
 	return c.Flags().String("founder-key", "",
 		"sign with the founder key in this file (- for stdin); the key is not sent to the node")
 }
 
-// askAs is ask for a command with --founder-key. Without that the call gets no key, and the node rules itself.
-func askAs(ctx context.Context, a *cli.App, keyFile string, call func(*api.Client, *pki.Identity) error) error {
+// callWithKey is like api.Call, but also reads and checks the founder key in keyFile. If keyFile is
+// empty, call receives a nil key, and the node signs with its own.
+func callWithKey(ctx context.Context, a *cli.App, keyFile string, call func(*api.Client, *pki.Identity) error) error {
 	if keyFile == "" {
 		return api.Call(ctx, a, func(node *api.Client) error { return call(node, nil) })
 	}
@@ -46,7 +47,7 @@ func askAs(ctx context.Context, a *cli.App, keyFile string, call func(*api.Clien
 		if err := call(node, key); err != nil {
 			return err
 		}
-		if p.Self.Status.Evicted != "" { // no reason to refuse: where all are out, the repair has to begin at one of them
+		if p.Self.Status.Evicted != "" { // not an error: if all are evicted, recovery must start on one of them
 			a.Hint("this node was evicted, so members that still reject it will not receive this change; " +
 				"run the command on one of those members")
 		}
@@ -73,5 +74,5 @@ func founderKey(ctx context.Context, a *cli.App, file string) (*pki.Identity, er
 	return store.ReadKey(path)
 }
 
-// maxKeyText bounds a key that is read from standard input, in bytes.
+// maxKeyText is the size limit of a key on standard input, in bytes.
 const maxKeyText = 4 << 10

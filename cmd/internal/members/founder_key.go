@@ -114,10 +114,10 @@ func removeFounderKey(ctx context.Context, a *cli.App, copyFile string) error {
 
 // verifyFounderKey checks that a file contains the founder key of the running node's network.
 func verifyFounderKey(ctx context.Context, a *cli.App, file string) error {
-	if file == "" { // askAs would skip the check
+	if file == "" { // callWithKey would skip the check
 		return cli.WrongUsage("COPY must not be empty", "")
 	}
-	return askAs(ctx, a, file, func(node *api.Client, _ *pki.Identity) error {
+	return callWithKey(ctx, a, file, func(node *api.Client, _ *pki.Identity) error {
 		p, err := node.Picture(ctx)
 		if err != nil {
 			return err

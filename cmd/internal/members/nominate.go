@@ -58,57 +58,57 @@ func NewNominateCommand(a *cli.App) *cobra.Command {
 	f := cli.Output(c)
 	cli.MustComplete(c, "mode", cobra.FixedCompletions([]string{api.ModeServer, api.ModeClient}, cobra.ShellCompDirectiveNoFileComp))
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		if err := settleStanding(&n, c.Flags().Changed, *key); err != nil {
+		if err := checkStandingFlags(&n, c.Flags().Changed, *key); err != nil {
 			return err
 		}
 		if err := checkNomination(n); err != nil {
 			return err
 		}
-		var minted api.MintedView
-		err := askAs(c.Context(), a, *key, func(node *api.Client, founder *pki.Identity) (err error) {
+		var issued api.IssuedTokenView
+		err := callWithKey(c.Context(), a, *key, func(node *api.Client, founder *pki.Identity) (err error) {
 			if founder != nil {
-				minted, err = nominateAs(c.Context(), node, n, founder)
+				issued, err = nominateAs(c.Context(), node, n, founder)
 				return err
 			}
-			minted, err = node.Nominate(c.Context(), n)
+			issued, err = node.Nominate(c.Context(), n)
 			return err
 		})
 		if err != nil {
 			return err
 		}
-		if err := printToken(a, f.Value, minted); err != nil {
+		if err := printToken(a, f.Value, issued); err != nil {
 			return err
 		}
 		checkTokenRelays(c.Context(), a, n)
 		if !n.Standing {
-			a.Note("issued a %s-mode token: %s, expires in %s", minted.Mode, cli.Count(int(minted.Uses), "use"),
+			a.Note("issued a %s-mode token: %s, expires in %s", issued.Mode, cli.Count(int(issued.Uses), "use"),
 				cli.InDays(n.TTL))
 			return nil
 		}
 		members := n.TTL
-		if minted.Ends != nil && minted.NotAfter != nil {
-			members += minted.Ends.Sub(*minted.NotAfter)
+		if issued.Ends != nil && issued.NotAfter != nil {
+			members += issued.Ends.Sub(*issued.NotAfter)
 		}
-		a.Note("issued standing token %s: the token expires in %s, and memberships expire in %s", minted.TokenID,
+		a.Note("issued standing token %s: the token expires in %s, and memberships expire in %s", issued.TokenID,
 			cli.InDays(n.TTL), cli.InDays(members))
-		if len(minted.Old) > 0 {
+		if len(issued.Old) > 0 {
 			a.Hint("these peers run an older version of g2g that does not enforce membership expiry: %s",
-				cli.ListFirst(minted.Old))
+				cli.ListFirst(issued.Old))
 		}
 		return nil
 	}
 	return c
 }
 
-// printToken prints the token alone, unless the whole story is asked for.
-func printToken(a *cli.App, f string, m api.MintedView) error {
+// printToken prints only the token, unless the format is JSON.
+func printToken(a *cli.App, f string, m api.IssuedTokenView) error {
 	if f == cli.AsTable {
 		f = cli.AsName
 	}
 	return cli.WriteObject(a.Out, f, m, m.Token, nil)
 }
 
-// checkNomination refuses what the node would refuse too, before it is asked.
+// checkNomination applies the node's own checks before the node is called.
 func checkNomination(n api.Nomination) error {
 	switch {
 	case n.Mode != api.ModeServer && n.Mode != api.ModeClient:

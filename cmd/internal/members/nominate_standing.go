@@ -15,11 +15,12 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// standingLife is how long a standing token admits where nothing else is said.
-const standingLife = 90 * cli.Day
+// defaultStandingTTL is the default lifetime of a standing token.
+const defaultStandingTTL = 90 * cli.Day
 
-// settleStanding refuses what does not go with --standing, or only with it, and gives what is left to it its own defaults.
-func settleStanding(n *api.Nomination, given func(flag string) bool, founderKey string) error {
+// checkStandingFlags rejects the flags that conflict with --standing or require it, and applies the
+// defaults of a standing token.
+func checkStandingFlags(n *api.Nomination, given func(flag string) bool, founderKey string) error {
 	if !n.Standing {
 		if founderKey != "" {
 			return cli.WrongUsage("--founder-key requires --standing: the founder key can issue only standing tokens",
@@ -34,15 +35,15 @@ func settleStanding(n *api.Nomination, given func(flag string) bool, founderKey 
 		}
 	}
 	if !given("ttl") {
-		n.TTL = standingLife
+		n.TTL = defaultStandingTTL
 	}
 	n.Uses = 0
 	return nil
 }
 
-// nominateAs makes a standing token in the name of the founder key, here, and has the node make it known.
-func nominateAs(ctx context.Context, c *api.Client, n api.Nomination, founder *pki.Identity) (api.MintedView, error) {
-	fail := func(err error) (api.MintedView, error) { return api.MintedView{}, err }
+// nominateAs signs a standing token with the founder key, and has the node publish its record.
+func nominateAs(ctx context.Context, c *api.Client, n api.Nomination, founder *pki.Identity) (api.IssuedTokenView, error) {
+	fail := func(err error) (api.IssuedTokenView, error) { return api.IssuedTokenView{}, err }
 	p, err := c.Picture(ctx)
 	if err != nil {
 		return fail(err)
@@ -66,21 +67,21 @@ func nominateAs(ctx context.Context, c *api.Client, n api.Nomination, founder *p
 		return fail(cli.WrongUsage("this node has no registration address to include in the token",
 			"specify an address with --at HOST:PORT"))
 	}
-	token, ruling, err := pki.NewStanding(rand.Reader, founder, pki.Chain{}, network, mode, time.Now(), n.TTL, n.Label, n.At)
+	token, record, err := pki.NewStanding(rand.Reader, founder, pki.Chain{}, network, mode, time.Now(), n.TTL, n.Label, n.At)
 	if err != nil {
 		return fail(err)
 	}
-	sealed, err := ruling.Seal(founder, network)
+	signed, err := record.Seal(founder, network)
 	if err != nil {
 		return fail(err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, api.CallTimeout)
 	defer cancel()
-	reply, err := c.RPC.Evict(ctx, &adminpb.EvictRequest{Sealed: sealed.AppendBinary(nil)})
+	reply, err := c.RPC.Evict(ctx, &adminpb.EvictRequest{Sealed: signed.AppendBinary(nil)})
 	if err != nil {
 		return fail(err)
 	}
-	return api.MintedView{Token: token.Reveal(), Old: reply.GetOld(), NominationView: api.NominationView{
+	return api.IssuedTokenView{Token: token.Reveal(), Old: reply.GetOld(), NominationView: api.NominationView{
 		TokenID: token.ID().String(), Nominator: founder.ID().String(), Mode: n.Mode, Label: n.Label, Users: []api.UseView{}, Standing: true,
 		NotBefore: api.AtSecond(time.Now().Unix()), NotAfter: api.AtSecond(token.NotAfter), Ends: api.AtSecond(token.Ends()),
 	}}, nil

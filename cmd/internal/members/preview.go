@@ -21,7 +21,7 @@ type changeOptions struct {
 	format        *cli.Format
 
 	// review, if set, receives the preview in place of the table of members. An error cancels the change.
-	review func(api.RuledView) error
+	review func(api.MembershipChangeView) error
 }
 
 func (o *changeOptions) addFlags(c *cobra.Command, formats ...string) {
@@ -58,13 +58,13 @@ func (o *changeOptions) request(keepOthers bool) *adminpb.EvictRequest {
 type change struct {
 	*changeOptions
 	preview *adminpb.PreviewRequest
-	asks    bool                      // whether confirm prompts, so that the list must be shown
-	confirm func(api.RuledView) error // receives the preview
-	apply   func() (api.RuledView, error)
+	asks    bool                                 // whether confirm prompts, so that the list must be shown
+	confirm func(api.MembershipChangeView) error // receives the preview
+	apply   func() (api.MembershipChangeView, error)
 }
 
-// carryOut lists the members that a change affects, has it confirmed and applies it.
-func carryOut(ctx context.Context, a *cli.App, node *api.Client, c change) (api.RuledView, error) {
+// applyChange lists the members that a change affects, asks for confirmation and applies it.
+func applyChange(ctx context.Context, a *cli.App, node *api.Client, c change) (api.MembershipChangeView, error) {
 	preview, err := node.Preview(ctx, c.preview)
 	needed := c.dryRun || c.seenWithin != nil || c.preview.GetEvict().GetReinstate()
 	switch {
@@ -80,7 +80,7 @@ func carryOut(ctx context.Context, a *cli.App, node *api.Client, c change) (api.
 		return preview, err
 	}
 	if err := c.confirm(preview); err != nil {
-		return api.RuledView{}, err
+		return api.MembershipChangeView{}, err
 	}
 	done, err := c.apply()
 	if err == nil {
@@ -90,7 +90,7 @@ func carryOut(ctx context.Context, a *cli.App, node *api.Client, c change) (api.
 }
 
 // relayWarnings warns about the members that stay in the network but lose all their relays.
-func relayWarnings(ctx context.Context, node *api.Client, preview api.RuledView) []string {
+func relayWarnings(ctx context.Context, node *api.Client, preview api.MembershipChangeView) []string {
 	evicted := map[string]bool{}
 	for _, m := range preview.Members {
 		if m.Action == "evict" {
@@ -113,7 +113,7 @@ func relayWarnings(ctx context.Context, node *api.Client, preview api.RuledView)
 }
 
 // showPreview prints the affected members. They are the result of a dry run, and otherwise a message.
-func showPreview(a *cli.App, preview api.RuledView, c change) error {
+func showPreview(a *cli.App, preview api.MembershipChangeView, c change) error {
 	to := a.Err
 	if c.dryRun {
 		to = a.Out
@@ -140,7 +140,7 @@ func showPreview(a *cli.App, preview api.RuledView, c change) error {
 }
 
 // unlistedEffects returns the members that a later result treats in a way that the preview did not list.
-func unlistedEffects(preview, later api.RuledView) []api.AdmissionView {
+func unlistedEffects(preview, later api.MembershipChangeView) []api.AdmissionView {
 	type effect struct{ id, action string }
 	listed := map[effect]bool{}
 	for _, m := range preview.Members {
@@ -150,7 +150,7 @@ func unlistedEffects(preview, later api.RuledView) []api.AdmissionView {
 }
 
 // reportDifferences reports what a change did beyond its preview.
-func reportDifferences(a *cli.App, preview, done api.RuledView) {
+func reportDifferences(a *cli.App, preview, done api.MembershipChangeView) {
 	for _, m := range unlistedEffects(preview, done) {
 		a.Warn("the network changed after the preview; also applied: %s %s (%s)", m.Action, m.Label(), m.ID)
 	}
@@ -161,13 +161,13 @@ func reportDifferences(a *cli.App, preview, done api.RuledView) {
 	}
 }
 
-func tellDryRun(a *cli.App, r api.RuledView) {
+func reportDryRun(a *cli.App, r api.MembershipChangeView) {
 	a.Note("dry run, so nothing was changed; known members affected: %d", r.MemberCount)
 }
 
 // askToProceed returns a confirmation that prompts if asks is set and any member is affected.
-func askToProceed(ctx context.Context, a *cli.App, asks bool, question string) func(api.RuledView) error {
-	return func(preview api.RuledView) error {
+func askToProceed(ctx context.Context, a *cli.App, asks bool, question string) func(api.MembershipChangeView) error {
+	return func(preview api.MembershipChangeView) error {
 		if !asks || len(preview.Members) == 0 {
 			return nil
 		}
@@ -176,7 +176,7 @@ func askToProceed(ctx context.Context, a *cli.App, asks bool, question string) f
 }
 
 // withAction returns the names of the members that a change treats in the given way.
-func withAction(r api.RuledView, action string) (names []string) {
+func withAction(r api.MembershipChangeView, action string) (names []string) {
 	for _, m := range r.Members {
 		if m.Action == action && m.ID != r.ID {
 			names = append(names, m.Label())

@@ -97,7 +97,7 @@ func nominationUsers(n api.NominationView) string {
 	return cli.List(names)
 }
 
-// completeTokens offers the IDs of the nominations known here.
+// completeTokens completes the IDs of the tokens that the node knows.
 func completeTokens(a *cli.App) cobra.CompletionFunc {
 	return func(c *cobra.Command, args []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		if len(args) > 0 {

@@ -59,7 +59,7 @@ func tokenRevokeCommand(a *cli.App) *cobra.Command {
 			return err
 		}
 		var revoked revokedView
-		err := askAs(c.Context(), a, *key, func(node *api.Client, founder *pki.Identity) (err error) {
+		err := callWithKey(c.Context(), a, *key, func(node *api.Client, founder *pki.Identity) (err error) {
 			revoked, err = revoke(c.Context(), a, node, args[0], &o, founder, a.CanPrompt() && !*yes)
 			return err
 		})
@@ -88,14 +88,14 @@ func revoke(
 	if err != nil {
 		return revokedView{}, err
 	}
-	ruled := api.RuledView{EffectView: api.EffectView{Members: []api.AdmissionView{}, Warnings: []string{}, DryRun: o.dryRun}}
+	result := api.MembershipChangeView{EffectView: api.EffectView{Members: []api.AdmissionView{}, Warnings: []string{}, DryRun: o.dryRun}}
 	if token.Standing || founder != nil { // a revocation record that keeps the members
 		req := o.request(true)
 		req.Token, req.Founder = id, founder != nil
-		ruled, err = carryOut(ctx, a, node, change{
+		result, err = applyChange(ctx, a, node, change{
 			changeOptions: o, asks: asks, confirm: askToProceed(ctx, a, asks, "Revoke token "+id+"?"),
 			preview: &adminpb.PreviewRequest{Request: &adminpb.PreviewRequest_Evict{Evict: req}},
-			apply:   func() (api.RuledView, error) { return node.Evict(ctx, req, founder) },
+			apply:   func() (api.MembershipChangeView, error) { return node.Evict(ctx, req, founder) },
 		})
 	} else {
 		err = revokeAtIssuer(ctx, node, token, o)
@@ -106,8 +106,8 @@ func revoke(
 	if err != nil {
 		return revokedView{}, err
 	}
-	tellRevoked(a, token, ruled)
-	return revokedView{token, ruled.EffectView}, nil
+	reportRevoked(a, token, result)
+	return revokedView{token, result.EffectView}, nil
 }
 
 // revokeAtIssuer revokes a token that only its issuer can redeem. That affects no member.
@@ -125,21 +125,21 @@ func revokeAtIssuer(ctx context.Context, node *api.Client, token api.NominationV
 	return err
 }
 
-func tellRevoked(a *cli.App, token api.NominationView, r api.RuledView) {
+func reportRevoked(a *cli.App, token api.NominationView, r api.MembershipChangeView) {
 	switch {
 	case r.DryRun:
-		tellDryRun(a, r)
+		reportDryRun(a, r)
 		return
 	case token.Standing:
 		a.Note("revoked %s; kept %s that joined with it", token.TokenID, cli.Count(len(r.Below), "member"))
 	default:
 		a.Note("revoked %s (uses: %d of %d)", token.TokenID, token.Used, token.Uses)
 	}
-	tellNotKept(a, r)
+	reportNotKept(a, r)
 	api.WarnOldPeers(a, r.Old)
 }
 
-// withIssuerHint says where to revoke a token that this node did not issue.
+// withIssuerHint adds a hint on where to revoke a token that this node did not issue.
 func withIssuerHint(err error) error {
 	f := cli.Explain(err)
 	if f.Code != cli.ExitNobody || f.Hint != "" {

@@ -41,47 +41,47 @@ Exits with status 4 if this node lacks the authority, or 5 if the peer is not fo
 	var o changeOptions
 	o.addFlags(c, cli.AsTable, cli.AsJSON, cli.AsLines)
 	c.RunE = func(c *cobra.Command, args []string) error {
-		var ruled api.RuledView
+		var result api.MembershipChangeView
 		ctx, asks := c.Context(), a.CanPrompt() && !*yes
-		err := askAs(ctx, a, *key, func(node *api.Client, founder *pki.Identity) (err error) {
-			ruled, err = vouch(ctx, a, node, args[0], &o, founder, asks)
+		err := callWithKey(ctx, a, *key, func(node *api.Client, founder *pki.Identity) (err error) {
+			result, err = vouch(ctx, a, node, args[0], &o, founder, asks)
 			return err
 		})
 		if err != nil {
 			return err
 		}
-		tellVouched(a, ruled)
+		reportVouched(a, result)
 		if o.format.Value == cli.AsTable {
 			return nil
 		}
-		return cli.WriteObject(a.Out, o.format.Value, ruled, "", nil)
+		return cli.WriteObject(a.Out, o.format.Value, result, "", nil)
 	}
 	return c
 }
 
 func vouch(
 	ctx context.Context, a *cli.App, node *api.Client, text string, o *changeOptions, founder *pki.Identity, asks bool,
-) (api.RuledView, error) {
+) (api.MembershipChangeView, error) {
 	peer, err := node.Member(ctx, text, true)
 	if err != nil {
-		return api.RuledView{}, err
+		return api.MembershipChangeView{}, err
 	}
 	req := &adminpb.VouchRequest{Peer: peer.ID, Founder: founder != nil}
-	ruled, err := carryOut(ctx, a, node, change{
+	result, err := applyChange(ctx, a, node, change{
 		changeOptions: o, asks: asks, confirm: askToProceed(ctx, a, asks, "Reinstate "+peer.Name+"?"),
 		preview: &adminpb.PreviewRequest{Request: &adminpb.PreviewRequest_Vouch{Vouch: req}},
-		apply:   func() (api.RuledView, error) { return node.Vouch(ctx, peer.ID, founder) },
+		apply:   func() (api.MembershipChangeView, error) { return node.Vouch(ctx, peer.ID, founder) },
 	})
-	ruled.ID, ruled.Name = peer.ID, peer.Name
-	return ruled, err
+	result.ID, result.Name = peer.ID, peer.Name
+	return result, err
 }
 
-func tellVouched(a *cli.App, r api.RuledView) {
+func reportVouched(a *cli.App, r api.MembershipChangeView) {
 	switch others := withAction(r, "reinstate"); {
 	case r.Unchanged:
 		a.Note("%s is not evicted; nothing was changed", r.Name)
 	case r.DryRun:
-		tellDryRun(a, r)
+		reportDryRun(a, r)
 	case len(others) > 0:
 		a.Note("%s is reinstated, with %s: %s", r.Name, cli.Count(len(others), "other member"), cli.ListFirst(others))
 	default:
@@ -92,7 +92,7 @@ func tellVouched(a *cli.App, r api.RuledView) {
 	}
 }
 
-// completeEvicted offers the names of the peers that are out.
+// completeEvicted completes the names of evicted peers.
 func completeEvicted(a *cli.App) cobra.CompletionFunc {
 	return func(c *cobra.Command, args []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		if len(args) > 0 {
@@ -102,8 +102,8 @@ func completeEvicted(a *cli.App) cobra.CompletionFunc {
 		defer cancel()
 		var names []cobra.Completion
 		_ = api.Call(ctx, a, func(node *api.Client) error {
-			rulings, err := node.Rulings(ctx)
-			for _, r := range rulings {
+			records, err := node.Revocations(ctx)
+			for _, r := range records {
 				if r.Evicts() && r.ID != "" {
 					names = append(names, cobra.CompletionWithDesc(r.Label(), r.Reason))
 				}

@@ -15,10 +15,10 @@ import (
 	"github.com/g2g-net/g2g/tui"
 )
 
-// A Filter keeps the peers whose value under a key fits.
+// A Filter selects the peers that have a value for a key.
 type Filter struct{ Key, Value string }
 
-// Keys are what peers can be filtered by, with the values that are possible (none: free text, * stands for any).
+// Keys maps each filter key to its valid values, or to nil if it takes free text or a pattern.
 var Keys = map[string][]string{
 	"state":         api.States,
 	"mode":          {api.ModeServer, api.ModeClient},
@@ -31,7 +31,7 @@ var Keys = map[string][]string{
 	api.Unreachable: {"true", "false"},
 }
 
-// Parse reads KEY:VALUE.
+// Parse parses KEY:VALUE.
 func Parse(text string) (Filter, error) {
 	key, value, ok := strings.Cut(text, ":")
 	if !ok || value == "" {
@@ -54,7 +54,7 @@ func Parse(text string) (Filter, error) {
 	return Filter{key, value}, nil
 }
 
-// TagKey is the filter by tags: tag:zone=eu, or tag:zone for any value.
+// TagKey is the key that filters by tag: tag:zone=eu, or tag:zone for any value.
 const TagKey = "tag"
 
 func checkTagFilter(text string) error {
@@ -67,7 +67,7 @@ func checkTagFilter(text string) error {
 	return nil
 }
 
-// ParseTags reads the filters of a command that chooses by tags alone.
+// ParseTags parses the filters of a command that selects only by tag.
 func ParseTags(texts []string) ([]Filter, error) {
 	var filters []Filter
 	for _, text := range texts {
@@ -109,13 +109,13 @@ func (f Filter) fits(p api.PeerView) bool {
 	return f.matches(p.Name)
 }
 
-// matches holds a text against the pattern.
+// matches reports whether text matches the filter's pattern.
 func (f Filter) matches(text string) bool {
 	fits, err := path.Match(f.Value, text)
 	return fits && err == nil
 }
 
-// Select keeps the peers that fit every filter.
+// Select returns the peers that match every filter.
 func Select(peers []api.PeerView, filters []Filter) []api.PeerView {
 	return api.Matching(peers, func(p api.PeerView) bool {
 		return !slices.ContainsFunc(filters, func(f Filter) bool { return !f.fits(p) })

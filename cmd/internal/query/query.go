@@ -51,7 +51,7 @@ With --map, each node also reports which peers it is connected to. The table the
 connected component that each responding node belongs to, and -o json prints the same object as
 with --summary, with the "links" and "components" keys filled in.`
 
-// queryOptions are the flags that control how a result is printed and judged.
+// queryOptions are the flags that control the output and the exit code.
 type queryOptions struct {
 	format                     string
 	links, summary, requireAll bool
@@ -116,7 +116,7 @@ func NewQueryCommand(a *cli.App) *cobra.Command {
 	return c
 }
 
-// exactTags are the tags that filters name, for nodes to compare with their own.
+// exactTags returns the tags that a node must have to match the filters.
 func exactTags(filters []peerfilter.Filter) (map[string]string, error) {
 	tags := map[string]string{}
 	for _, f := range filters {
@@ -144,7 +144,7 @@ func query(ctx context.Context, a *cli.App, q *adminpb.QueryRequest, o queryOpti
 		return err
 	}
 	if o.links {
-		chartQuery(&v)
+		buildGraph(&v)
 	}
 	if v.Answered() > 0 || o.summary {
 		if err := printQuery(a, v, o); err != nil {

@@ -10,9 +10,9 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// chartQuery makes links and components of what the nodes said.
-func chartQuery(v *api.QueryView) {
-	at := map[string]int{} // by the beginning of an ID, which stands for the whole
+// buildGraph fills in the links and connected components from the answers.
+func buildGraph(v *api.QueryView) {
+	at := map[string]int{} // by ID prefix, which is all that a link carries
 	for i, a := range v.Answers {
 		if id, err := pki.ParseID(a.ID); err == nil {
 			at[string(id[:8])] = i
@@ -36,7 +36,7 @@ func chartQuery(v *api.QueryView) {
 	findComponents(v, parts)
 }
 
-// findComponents numbers the parts, the largest first, among equals by the name that comes first.
+// findComponents numbers the components by descending size, then by their first name.
 func findComponents(v *api.QueryView, p parts) {
 	members := map[int][]int{}
 	for i := range v.Answers {
@@ -61,7 +61,7 @@ func findComponents(v *api.QueryView, p parts) {
 	}
 }
 
-// parts are disjoint sets: each number leads to another of its set, or to itself.
+// parts is a union-find structure: each element holds its parent, and a root holds itself.
 type parts []int
 
 func newParts(n int) parts {

@@ -136,5 +136,5 @@ func answerText(v api.AnswerView) string {
 	case v.Answer == nil:
 		return "base64 " + v.Base64
 	}
-	return strings.TrimSuffix(*v.Answer, "\n") // as programs end what they print
+	return strings.TrimSuffix(*v.Answer, "\n") // programs end their output with a newline
 }

@@ -51,7 +51,7 @@ members could not be queried.`,
 }
 
 func printCatalog(ctx context.Context, a *cli.App, node *api.Client, want pki.Selector, format string) error {
-	p, err := proxyPicture(ctx, node, "g2g catalog")
+	p, err := snapshotWithRules(ctx, node, "g2g catalog")
 	if err != nil {
 		return err
 	}
@@ -117,8 +117,8 @@ func writeCatalog(a *cli.App, format string, entries []api.ServiceEntry) error {
 	return cli.Table(a.Out, []string{"SERVICE", "PROTOCOL", "PROVIDER", "ID", "HEALTH", "LATENCY"}, rows)
 }
 
-// proxyPicture returns the state of a node that is recent enough for the given command.
-func proxyPicture(ctx context.Context, node *api.Client, command string) (api.Picture, error) {
+// snapshotWithRules returns the state of a node that is recent enough for the given command.
+func snapshotWithRules(ctx context.Context, node *api.Client, command string) (api.Picture, error) {
 	p, err := node.Picture(ctx)
 	if err == nil && !p.Self.HasRules {
 		err = api.TooOld(command)

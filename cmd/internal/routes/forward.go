@@ -79,7 +79,7 @@ forward can use, and ACTIVE counts its calls or connections in flight.`,
 	f := cli.Output(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		return api.Call(c.Context(), a, func(node *api.Client) error {
-			p, err := proxyPicture(c.Context(), node, "g2g forward")
+			p, err := snapshotWithRules(c.Context(), node, "g2g forward")
 			if err != nil {
 				return err
 			}

@@ -125,7 +125,7 @@ ACTIVE counts the calls or connections in flight.`,
 	f := cli.Output(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		return api.Call(c.Context(), a, func(node *api.Client) error {
-			p, err := proxyPicture(c.Context(), node, "g2g route")
+			p, err := snapshotWithRules(c.Context(), node, "g2g route")
 			if err != nil {
 				return err
 			}

@@ -44,7 +44,7 @@ func ruleAddCommand(a *cli.App, c *cobra.Command, kind config.RuleKind, rule *co
 			return cli.WrongUsage("missing --"+map[config.RuleKind]string{config.Route: "backend", config.Forward: "listen"}[kind], "")
 		}
 		if c.Flags().Changed("allow") {
-			rule.Allow = config.Allow() // a stand-in, so that usage errors come before any lookup
+			rule.Allow = config.Allow() // a placeholder, so that usage errors come before any lookup
 		}
 		added, err := rulesFor(kind, *rule, services)
 		if err == nil && rule.Allow.IsSet() {
@@ -257,7 +257,7 @@ func editRules(ctx context.Context, a *cli.App, kind config.RuleKind, plan func(
 
 // checkEditable returns an error unless the running node takes its rules from the file.
 func checkEditable(ctx context.Context, node *api.Client, kind config.RuleKind) error {
-	if _, err := proxyPicture(ctx, node, "g2g "+string(kind)); err != nil {
+	if _, err := snapshotWithRules(ctx, node, "g2g "+string(kind)); err != nil {
 		return err
 	}
 	running, err := node.Config(ctx)

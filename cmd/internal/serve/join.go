@@ -16,8 +16,8 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 )
 
-// startToken is the token that a node joins with when it starts, or empty. A member needs none, so that its token may be gone by now; it
-// remembers the addresses of one that is there.
+// startToken returns the token to join with at startup, or "". A member needs none, so it ignores a
+// missing token. If there is one, the member remembers its addresses.
 func startToken(ctx context.Context, a *cli.App, o serveOptions, log *slog.Logger) (string, error) {
 	if !o.join && a.Getenv("G2G_TOKEN") == "" {
 		return "", nil
@@ -47,20 +47,20 @@ func startToken(ctx context.Context, a *cli.App, o serveOptions, log *slog.Logge
 	return text, nil
 }
 
-// errNoTokenYet is a token whose file does not exist.
+// errNoTokenYet means that the token file does not exist.
 var errNoTokenYet = errors.New("the token file does not exist yet")
 
-// tokenEvery is the time between two looks for a token's file.
-const tokenEvery = time.Second
+// tokenPollInterval is the interval at which joinLater polls for the token file.
+const tokenPollInterval = time.Second
 
-// joinLater joins once the token's file is there: Kubernetes brings it to a running pod. The node serves its folder before, so that g2g init
-// or g2g join may be sooner.
+// joinLater joins in the background once the token file exists, since Kubernetes can add it to a
+// running pod. The node already serves its admin socket, so g2g init or g2g join may come first.
 func joinLater(ctx context.Context, a *cli.App, r *local.Running, o serveOptions, cfg config.Config) <-chan error {
 	joined := make(chan error, 1)
 	go func() {
 		text, err := local.JoinToken(ctx, a, o.given)
 		for errors.Is(err, fs.ErrNotExist) && !r.Entered() {
-			cli.Pause(ctx, tokenEvery)
+			cli.Pause(ctx, tokenPollInterval)
 			if ctx.Err() != nil {
 				return
 			}
@@ -76,7 +76,8 @@ func joinLater(ctx context.Context, a *cli.App, r *local.Running, o serveOptions
 	return joined
 }
 
-// newestToken reads the token's file again, so that a node can switch to a new standing token. It is nil where the token came from no file.
+// newestToken returns a function that rereads the token file, so that a node can switch to a new
+// standing token. It returns nil if the token does not come from a file.
 func newestToken(a *cli.App, given string) func() (string, error) {
 	if !strings.HasPrefix(given, "@") && (given != "" || !strings.HasPrefix(a.Getenv("G2G_TOKEN"), "@")) {
 		return nil
@@ -88,7 +89,7 @@ func newestToken(a *cli.App, given string) func() (string, error) {
 	}
 }
 
-// readTime is how long a token's file may take.
+// readTime is the timeout for reading the token file.
 const readTime = 10 * time.Second
 
 // standBy supervises a node that is still trying to join with its token, until end is called. The

@@ -15,16 +15,16 @@ import (
 	"github.com/g2g-net/g2g/node/monitor"
 )
 
-// Bounds of the port for monitoring systems, which anybody may reach who reaches its network.
+// Limits of the monitoring port, which is not authenticated.
 const (
 	monitorConns   = 64
 	monitorHeaders = 8 << 10
-	monitorRead    = 5 * time.Second // for the head of a request
+	monitorRead    = 5 * time.Second // for the request headers
 	monitorIdle    = 2 * time.Minute
 )
 
-// A monitored is the node that monitoring systems see. Before there is one, the process is well and not ready: it may wait for its folder's
-// token, and must not be killed for that.
+// A monitored is the node that monitoring systems see. Until the node exists, the process is
+// healthy but not ready, so that it is not killed while it waits for its token.
 type monitored struct{ node atomic.Pointer[node.Node] }
 
 // set is for node.Options.Setup.
@@ -49,7 +49,7 @@ func (m *monitored) Counters() []admin.Counter {
 	return nil
 }
 
-// open answers monitoring systems at an address, or none where that is empty.
+// open serves metrics and health checks at address, unless that is empty, until end is called.
 func (m *monitored) open(address string, log *slog.Logger) (end func(), err error) {
 	if address == "" {
 		return func() {}, nil
@@ -67,20 +67,21 @@ func (m *monitored) open(address string, log *slog.Logger) (end func(), err erro
 func (m *monitored) server(log *slog.Logger) *http.Server {
 	server := &http.Server{
 		Handler: monitor.Handler(m), Protocols: new(http.Protocols), MaxHeaderBytes: monitorHeaders, ReadHeaderTimeout: monitorRead, IdleTimeout: monitorIdle,
-		ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug), ConnState: (&visitors{conns: map[net.Conn]bool{}}).changed,
+		ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug), ConnState: (&connLimiter{conns: map[net.Conn]bool{}}).changed,
 	}
 	server.Protocols.SetHTTP1(true)
 	server.Protocols.SetUnencryptedHTTP2(true)
 	return server
 }
 
-// visitors are who is connected. Where they are too many a random one makes way, so that nobody keeps health checks out: a node that they miss is restarted.
-type visitors struct {
+// connLimiter tracks the open connections. At the limit, it closes a random one, so that no client
+// can lock out the health checks and get the node restarted.
+type connLimiter struct {
 	mu    sync.Mutex
 	conns map[net.Conn]bool
 }
 
-func (v *visitors) changed(conn net.Conn, state http.ConnState) {
+func (v *connLimiter) changed(conn net.Conn, state http.ConnState) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	switch state {

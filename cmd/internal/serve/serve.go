@@ -1,5 +1,6 @@
 // Package serve implements g2g serve, which runs a node as a daemon. It adds configuration
-// reloading, monitoring endpoints, systemd notifications and event handlers.
+// reloading, monitoring endpoints, systemd notifications and event handlers. What a program that
+// embeds a node also needs belongs in package node instead.
 package serve
 
 import (
@@ -76,20 +77,20 @@ run "g2g wait --for joined".`,
 	return c
 }
 
-// A serveOptions is what a person asked of serve.
+// serveOptions holds the flags of g2g serve.
 type serveOptions struct {
 	dir       string
-	join      bool   // the flag was there
-	given, at string // with it
+	join      bool   // whether --join was set
+	given, at string // the values of --join and --at
 	flags     config.Values
 }
 
-// serve runs the node until ctx ends, which is how it is meant to end.
+// serve runs the node until ctx is done, which is not an error.
 func serve(ctx context.Context, a *cli.App, o serveOptions) error {
 	cli.IgnoreSIGPIPE()
 	defer startReaper()()
 	hangups := make(chan os.Signal, 1)
-	signal.Notify(hangups, syscall.SIGHUP) // from here on it is a wish, not the end
+	signal.Notify(hangups, syscall.SIGHUP) // SIGHUP now requests a reload instead of killing the process
 	defer signal.Stop(hangups)
 	loaded, err := a.Load(o.dir, o.flags)
 	if err != nil {
@@ -165,7 +166,7 @@ func attend(ctx context.Context, a *cli.App, r *local.Running, reload *reloader,
 		select {
 		case <-entered:
 			entered = nil
-			tellReady(a, r, reload.log)
+			announceReady(a, r, reload.log)
 		case err := <-joined:
 			if joined = nil; err != nil {
 				return errors.Join(err, r.Stop())
@@ -182,15 +183,15 @@ func attend(ctx context.Context, a *cli.App, r *local.Running, reload *reloader,
 	}
 }
 
-// tellReady tells scripts and the service manager that the node is up.
-func tellReady(a *cli.App, r *local.Running, log cli.NodeLog) {
+// announceReady notifies scripts and the service manager that the node is up.
+func announceReady(a *cli.App, r *local.Running, log cli.NodeLog) {
 	if _, err := fmt.Fprintln(a.Out, readyLine(r.Info())); err != nil {
-		log.Warn("failed to write the ready line", "error", err) // its reader is gone; the node's peers are not
+		log.Warn("failed to write the ready line", "error", err) // the node keeps serving its peers
 	}
 	notifyReady(a, "running as a network member")
 }
 
-// readyLine is a contract with scripts: they take the addresses from it.
+// readyLine returns the line from which scripts read the addresses. Its format must not change.
 func readyLine(i local.NodeInfo) string {
 	return fmt.Sprintf("ready name=%s id=%s gossip=%s register=%s admin=%s",
 		cli.Cell(i.Name), cli.Cell(i.ID), cli.Cell(i.Gossip), cli.Cell(i.Register), cli.Cell(i.Admin))

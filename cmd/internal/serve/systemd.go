@@ -11,7 +11,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 )
 
-// notifySystemd tells the service manager how far the node is (sd_notify); nothing happens where there is none.
+// notifySystemd sends a state to the service manager, if there is one. See sd_notify(3).
 func notifySystemd(a *cli.App, state string) {
 	socket := a.Getenv("NOTIFY_SOCKET")
 	if socket == "" {
@@ -22,7 +22,7 @@ func notifySystemd(a *cli.App, state string) {
 	}
 	conn, err := net.DialUnix("unixgram", nil, &net.UnixAddr{Name: socket, Net: "unixgram"})
 	if err != nil {
-		return // a manager that does not listen is no reason not to run
+		return // the node runs even if the manager does not listen
 	}
 	defer conn.Close()
 	_, _ = conn.Write([]byte(state))
@@ -34,7 +34,7 @@ func notifyReady(a *cli.App, status string) {
 	notifySystemd(a, "READY=1")
 }
 
-// watchdogPeriod is how often the service manager wants a sign of life, 0 for never.
+// watchdogPeriod returns how often the service manager expects a keep-alive, or 0 for never.
 func watchdogPeriod(a *cli.App) time.Duration {
 	if pid := a.Getenv("WATCHDOG_PID"); pid != "" && pid != strconv.Itoa(os.Getpid()) {
 		return 0 // it is meant for another process
@@ -46,12 +46,12 @@ func watchdogPeriod(a *cli.App) time.Duration {
 	return time.Duration(micros) * time.Microsecond
 }
 
-// A living is asked whether it still is.
-type living interface{ Alive(context.Context) error }
+// A livenessChecker is a node with a liveness check.
+type livenessChecker interface{ Alive(context.Context) error }
 
-// watchdog tells the service manager twice a period that the node lives, as long as its loop answers: a node that hangs is
-// started again. The function that it returns ends it.
-func watchdog(a *cli.App, node living) (stop func()) {
+// watchdog sends the service manager two keep-alives per period while the node's event loop
+// responds, so that a hung node is restarted. It runs until stop is called.
+func watchdog(a *cli.App, node livenessChecker) (stop func()) {
 	period := watchdogPeriod(a) / 2
 	if period == 0 {
 		return func() {}

@@ -6,7 +6,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// monotonicLine is the moment of a reload, which systemd wants to know so as to tell its READY=1 from an older one.
+// monotonicLine returns the time of a reload, which systemd needs to distinguish the following
+// READY=1 from an earlier one.
 func monotonicLine() string {
 	var now unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_MONOTONIC, &now); err != nil {

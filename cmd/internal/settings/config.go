@@ -130,7 +130,7 @@ func settingListing(settings []api.SettingView, origin bool) cli.Listing[api.Set
 	return l
 }
 
-// settingNote says how a running node's setting differs from g2g.toml.
+// settingNote describes how a running node's setting differs from g2g.toml.
 func settingNote(s api.SettingView) string {
 	switch {
 	case s.Pending != nil && s.Reloadable:

@@ -100,7 +100,7 @@ have up to 64 seed addresses.`,
 				}
 			}
 			a.Note("using seed address %s (origin: %s)", s.Address, s.Origin)
-			return tellService(a, s, f.Value)
+			return printService(a, s, f.Value)
 		})
 	}
 	return c
@@ -136,7 +136,7 @@ Exits with status 5 if the address is not found.`,
 				return err
 			}
 			a.Note("removed seed address %s", gone.Address)
-			return tellService(a, gone, f.Value)
+			return printService(a, gone, f.Value)
 		})
 	}
 	return c
@@ -149,15 +149,15 @@ func checkService(address string) error {
 	return nil
 }
 
-// tellService prints the service that a command changed; to people its note has said enough.
-func tellService(a *cli.App, s api.ServiceView, f string) error {
+// printService prints the seed address that a command changed. In table format, the note suffices.
+func printService(a *cli.App, s api.ServiceView, f string) error {
 	if f == cli.AsTable {
 		return nil
 	}
 	return cli.WriteObject(a.Out, f, s, s.Address, nil)
 }
 
-// removable finds the service to remove, or says why it cannot be removed here, before the node is asked.
+// removable returns the seed address to remove, or an error that explains why it cannot be removed.
 func removable(services []api.ServiceView, address string) (api.ServiceView, error) {
 	s, ok := api.ServiceAt(services, address)
 	switch {
@@ -175,7 +175,7 @@ func removable(services []api.ServiceView, address string) (api.ServiceView, err
 		}
 	case s.Origin == api.OriginPeers:
 		return s, &cli.Failure{
-			Why:  fmt.Errorf("seed address %q was learned from peers: %s", address, cli.List(s.ToldBy)),
+			Why:  fmt.Errorf("seed address %q was learned from peers: %s", address, cli.List(s.LearnedFrom)),
 			Hint: "remove the address on those peers", Code: cli.ExitFailed,
 		}
 	}
@@ -192,12 +192,12 @@ func ServiceListing(now time.Time) cli.Listing[api.ServiceView] {
 			{Title: "DIALS", Cell: func(s api.ServiceView) string { return fmt.Sprint(s.Visits) }},
 			{Title: "LAST", Cell: func(s api.ServiceView) string { return ago(s.LastVisit, now) }},
 			{Title: "ANSWERED", Cell: answered},
-			{Title: "LEARNED FROM", Cell: func(s api.ServiceView) string { return cli.List(s.ToldBy) }},
+			{Title: "LEARNED FROM", Cell: func(s api.ServiceView) string { return cli.List(s.LearnedFrom) }},
 		},
 	}
 }
 
-// answered is who answered at a service, or why nobody did.
+// answered returns the member that answered at a seed address, or the error.
 func answered(s api.ServiceView) string {
 	switch {
 	case s.Error != "":
@@ -210,7 +210,7 @@ func answered(s api.ServiceView) string {
 	return cli.ShortID(s.LastID)
 }
 
-// ago is how long something is past, in a table.
+// ago formats the time since t for a table.
 func ago(t *time.Time, now time.Time) string {
 	if t == nil {
 		return "never"
@@ -218,7 +218,7 @@ func ago(t *time.Time, now time.Time) string {
 	return cli.Span(max(0, now.Sub(*t))) + " ago"
 }
 
-// completeAdded offers the addresses that can be removed, silently nothing when the node does not tell them in time.
+// completeAdded completes the seed addresses that can be removed. It ignores errors and timeouts.
 func completeAdded(a *cli.App) cobra.CompletionFunc {
 	return func(c *cobra.Command, args []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		if len(args) > 0 {

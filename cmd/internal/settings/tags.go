@@ -84,7 +84,7 @@ and are lost on restart. A node can have up to 64 tags, with a total size of up 
 		if err != nil {
 			return err
 		}
-		return tellTags(c.Context(), a, f.Value, set, nil)
+		return editTags(c.Context(), a, f.Value, set, nil)
 	}
 	return c
 }
@@ -121,7 +121,7 @@ Exits with status 5 if a tag is not found.`,
 		if err := checkTagKeys(args); err != nil {
 			return err
 		}
-		return tellTags(c.Context(), a, f.Value, nil, args)
+		return editTags(c.Context(), a, f.Value, nil, args)
 	}
 	return c
 }
@@ -135,15 +135,15 @@ func checkTagKeys(keys []string) error {
 	return nil
 }
 
-// oneOrMore takes one argument or more.
+// oneOrMore requires at least one argument.
 func oneOrMore(name string) cobra.PositionalArgs {
 	return func(c *cobra.Command, args []string) error {
 		return cli.ExactArgs(1, slices.Repeat([]string{name}, max(1, len(args)))...)(c, args)
 	}
 }
 
-// tellTags changes tags and, but for people, prints all that the node has then.
-func tellTags(ctx context.Context, a *cli.App, f string, set map[string]string, remove []string) error {
+// editTags changes tags and reports the changes. Except in table format, it then prints all tags.
+func editTags(ctx context.Context, a *cli.App, f string, set map[string]string, remove []string) error {
 	tags, err := changeTags(ctx, a, set, remove)
 	if err != nil {
 		return err
@@ -152,7 +152,7 @@ func tellTags(ctx context.Context, a *cli.App, f string, set map[string]string, 
 		a.Note("set %s", tag)
 	}
 	for _, key := range remove {
-		a.Note("removed %s%s", key, stillThere(tags, key))
+		a.Note("removed %s%s", key, revertedText(tags, key))
 	}
 	if f == cli.AsTable {
 		return nil
@@ -160,8 +160,8 @@ func tellTags(ctx context.Context, a *cli.App, f string, set map[string]string, 
 	return tagListing.Write(a.Out, f, tags)
 }
 
-// stillThere says of a key that was removed what the configuration has for it.
-func stillThere(tags []api.TagView, key string) string {
+// revertedText describes the configured value that a removed tag has reverted to, if any.
+func revertedText(tags []api.TagView, key string) string {
 	for _, t := range tags {
 		if t.Key == key {
 			return fmt.Sprintf("; reverted to %s=%s from the configuration", t.Key, t.Value)
@@ -176,7 +176,7 @@ func changeTags(ctx context.Context, a *cli.App, set map[string]string, remove [
 		return err
 	})
 	switch status.Code(err) {
-	case codes.InvalidArgument: // each of them is right
+	case codes.InvalidArgument: // each tag is valid, so together they exceed a limit
 		return nil, &cli.Failure{Why: err, Hint: "remove a tag first with g2g tags remove KEY", Code: cli.ExitFailed}
 	case codes.NotFound:
 		return nil, &cli.Failure{Why: err, Hint: "run g2g tags to list this node's tags", Code: cli.ExitNobody}
@@ -258,7 +258,7 @@ func (c TagEditor) EditTags(_ context.Context, edits string) (tui.Plan, error) {
 		Command: strings.Join(commands, " && "), Question: "Change the tags?",
 		Preview: strings.Join(preview, "\n") + "\n\nThese changes are lost when the node restarts.",
 		Apply: func(ctx context.Context) (string, error) {
-			return c.Capture(ctx, func(a *cli.App, _ *api.Client) error { return tellTags(ctx, a, cli.AsTable, set, remove) })
+			return c.Capture(ctx, func(a *cli.App, _ *api.Client) error { return editTags(ctx, a, cli.AsTable, set, remove) })
 		},
 	}, nil
 }

@@ -71,7 +71,7 @@ The node keeps its identity. Tokens that the node issued stop working, except fo
 			return err
 		}
 		_, before := os.Lstat(filepath.Join(dir, config.FileName))
-		keep, err := keyKeeper(a, o)
+		keep, err := prepareKeyOut(a, o)
 		if err != nil {
 			return err
 		}
@@ -84,12 +84,12 @@ The node keeps its identity. Tokens that the node issued stop working, except fo
 			a.Hint("%s already exists and was not changed; add the settings from your flags to it, "+
 				"or the node will not use them", config.FileName)
 		}
-		return tellFounded(a, made, f.Value, loaded.Config)
+		return reportFounded(a, made, f.Value, loaded.Config)
 	}
 	return c
 }
 
-// foundAt founds a network in a folder. A node that waits there for one founds it itself.
+// foundAt creates a network in dir. If a node is running there, that node creates it.
 func foundAt(ctx context.Context, a *cli.App, dir string, loaded config.Loaded, o local.FoundOptions, flags config.Values) (api.FoundedView, error) {
 	if o.Force || o.DryRun {
 		return local.Found(dir, loaded.Config, o)
@@ -103,17 +103,17 @@ func foundAt(ctx context.Context, a *cli.App, dir string, loaded config.Loaded, 
 	}
 	defer node.Close()
 	if len(flags) > 0 {
-		return api.FoundedView{}, settledBefore(dir)
+		return api.FoundedView{}, flagsWhileRunning(dir)
 	}
 	return node.Found(ctx, o.Network)
 }
 
-// foundFailure says what stands in the way.
+// foundFailure adds the existing files and a hint to the error for a node that has a network.
 func foundFailure(err error, dir string) error {
 	if !cli.HasNetwork(err) {
 		return err
 	}
-	there := folderContents(dir)
+	there := existingFiles(dir)
 	if there == "" {
 		return err
 	}
@@ -124,8 +124,8 @@ func foundFailure(err error, dir string) error {
 	}
 }
 
-// folderContents names the files that a node keeps and that are in a folder.
-func folderContents(dir string) string {
+// existingFiles lists the node's files that exist in dir.
+func existingFiles(dir string) string {
 	var there []string
 	for _, name := range []string{store.IdentityFile, store.FounderFile, config.FileName, store.StateFile} {
 		if _, err := os.Lstat(filepath.Join(dir, name)); err == nil {
@@ -135,7 +135,7 @@ func folderContents(dir string) string {
 	return cli.List(there)
 }
 
-func tellFounded(a *cli.App, m api.FoundedView, f string, c config.Config) error {
+func reportFounded(a *cli.App, m api.FoundedView, f string, c config.Config) error {
 	fields := []cli.Field{{Label: "name", Value: m.Name}, {Label: "id", Value: m.ID}, {Label: "network", Value: cli.Named(m.Network, m.NetworkName)}}
 	for _, file := range m.Files {
 		fields = append(fields, cli.Field{Label: "file", Value: file})
@@ -144,7 +144,7 @@ func tellFounded(a *cli.App, m api.FoundedView, f string, c config.Config) error
 		fields = append(fields, cli.Field{Label: "server token", Value: m.ServerToken}, cli.Field{Label: "client token", Value: m.ClientToken})
 	}
 	if m.DryRun {
-		fields = fields[3:] // keys are made by chance: there are none yet
+		fields = fields[3:] // keys are random, so a dry run has no IDs
 	}
 	out := a.Out
 	if m.KeyOut == "-" {

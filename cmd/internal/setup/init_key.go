@@ -14,9 +14,10 @@ import (
 	"github.com/g2g-net/g2g/node/store"
 )
 
-// keyKeeper makes room for the founder key where a person wants it, before there is one. The function that it returns takes the key out of
-// the folder of a network that was founded, or tidies up if none was.
-func keyKeeper(a *cli.App, o local.FoundOptions) (keep func(made *api.FoundedView, err error) error, err error) {
+// prepareKeyOut creates the file for --founder-key-out before the key exists. Call keep with the
+// result of creating the network: it moves the key out of the data directory, or on error removes
+// the file.
+func prepareKeyOut(a *cli.App, o local.FoundOptions) (keep func(made *api.FoundedView, err error) error, err error) {
 	if o.KeyOut == "" || o.DryRun {
 		return func(_ *api.FoundedView, err error) error { return err }, nil
 	}
@@ -44,7 +45,7 @@ func keyKeeper(a *cli.App, o local.FoundOptions) (keep func(made *api.FoundedVie
 	}, nil
 }
 
-// moveKey takes the founder key out of the folder once it is safe elsewhere.
+// moveKey writes the founder key to its destination, then removes it from the data directory.
 func moveKey(m *api.FoundedView, to io.Writer, end func() error) error {
 	i := slices.IndexFunc(m.Files, func(file string) bool { return filepath.Base(file) == store.FounderFile })
 	if i < 0 {

@@ -67,7 +67,7 @@ evicted.`,
 		}
 		if o.token, err = local.JoinToken(c.Context(), a, cli.FirstArg(args)); err != nil {
 			if done, ok := tokenGone(c.Context(), a, o, args, err); ok {
-				return tellJoined(a, done, o, f.Value)
+				return reportJoined(a, done, o, f.Value)
 			}
 			return err
 		}
@@ -80,19 +80,19 @@ evicted.`,
 			return local.JoinFailure(err)
 		}
 		hintDialBack(c.Context(), a, joined, o)
-		return tellJoined(a, joined, o, f.Value)
+		return reportJoined(a, joined, o, f.Value)
 	}
 	return c
 }
 
-// A joinOptions is what a person asked of join.
+// joinOptions holds the arguments and flags of g2g join.
 type joinOptions struct {
 	dir, token, at string
 	leaveNetwork   bool
 	flags          config.Values
 }
 
-// join lets the node that runs in the folder join; without one it runs a node for as long as that takes.
+// join has the running node join the network. If none is running, it starts one for the duration.
 func join(ctx context.Context, a *cli.App, o joinOptions) (api.JoinedView, error) {
 	progress := a.Progress("joining")
 	defer progress.End()
@@ -113,10 +113,11 @@ func join(ctx context.Context, a *cli.App, o joinOptions) (api.JoinedView, error
 			return api.JoinedView{}, err
 		}
 	}
-	return joinAlone(ctx, a, o, progress)
+	return joinWithTempNode(ctx, a, o, progress)
 }
 
-// joinedBefore tells of a join that is done already: a second one with the same token, or one after it was killed late.
+// joinedBefore returns the result of an earlier join that makes this one unnecessary, as when the
+// command is repeated or was killed just before it finished.
 func joinedBefore(ctx context.Context, a *cli.App, o joinOptions) (api.JoinedView, error) {
 	token, err := local.ParseToken(o.token)
 	if err != nil {
@@ -134,9 +135,10 @@ func joinedBefore(ctx context.Context, a *cli.App, o joinOptions) (api.JoinedVie
 	return joined, held.CheckValid()
 }
 
-// tokenGone tells of a join that is done already, and whose token was taken away since: scripts join before each start.
-func tokenGone(ctx context.Context, a *cli.App, o joinOptions, args []string, fault error) (api.JoinedView, bool) {
-	gone := (len(args) > 0 || a.Getenv("G2G_TOKEN") != "") && (errors.Is(fault, fs.ErrNotExist) || cli.CodeOf(fault) == cli.ExitUsage)
+// tokenGone returns the result of an earlier join if the token has been removed since. Scripts
+// often run g2g join before every start.
+func tokenGone(ctx context.Context, a *cli.App, o joinOptions, args []string, tokenErr error) (api.JoinedView, bool) {
+	gone := (len(args) > 0 || a.Getenv("G2G_TOKEN") != "") && (errors.Is(tokenErr, fs.ErrNotExist) || cli.CodeOf(tokenErr) == cli.ExitUsage)
 	if !gone || o.leaveNetwork {
 		return api.JoinedView{}, false
 	}
@@ -156,7 +158,7 @@ func joinRunning(
 		}
 	}
 	if len(o.flags) > 0 {
-		return api.JoinedView{}, settledBefore(o.dir)
+		return api.JoinedView{}, flagsWhileRunning(o.dir)
 	}
 	joined, err := watchJoin(ctx, a, progress, func() (api.JoinedView, error) { return running.Join(ctx, o.token, o.at) })
 	joined.Running = true
@@ -197,14 +199,14 @@ func watchJoin(
 	return joined, nil
 }
 
-// settledBefore is the refusal of flags for a node that runs.
-func settledBefore(dir string) error {
+// flagsWhileRunning returns the error for configuration flags given while the node is running.
+func flagsWhileRunning(dir string) error {
 	return cli.WrongUsage("cannot apply configuration flags: the node in "+dir+" is already running",
 		"omit the configuration flags, or stop the node first")
 }
 
-// joinAlone brings a node up, joins, and takes it down again.
-func joinAlone(ctx context.Context, a *cli.App, o joinOptions, progress *cli.Progress) (api.JoinedView, error) {
+// joinWithTempNode starts a node, joins and stops the node.
+func joinWithTempNode(ctx context.Context, a *cli.App, o joinOptions, progress *cli.Progress) (api.JoinedView, error) {
 	loaded, err := a.Load(o.dir, o.flags)
 	if err != nil {
 		return api.JoinedView{}, err
@@ -217,7 +219,7 @@ func joinAlone(ctx context.Context, a *cli.App, o joinOptions, progress *cli.Pro
 	wasMember := r.Info().Member
 	progress.Step("joining")
 	joined, err := watchJoin(ctx, a, progress, func() (api.JoinedView, error) {
-		return joinKept(ctx, a, r, o, loaded.Config)
+		return saveAndJoin(ctx, a, r, o, loaded.Config)
 	})
 	err = local.PortHint(err, o.dir, loaded.Config)
 	if stopErr := r.Stop(); err == nil {
@@ -230,9 +232,10 @@ func joinAlone(ctx context.Context, a *cli.App, o joinOptions, progress *cli.Pro
 	return joined, err
 }
 
-// joinKept joins with the settings kept in the folder, so that the next serve is the same node. They are there before the
-// join: a node that is killed in the middle comes back as it was. A join that is refused leaves none behind.
-func joinKept(ctx context.Context, a *cli.App, r *local.Running, o joinOptions, c config.Config) (api.JoinedView, error) {
+// saveAndJoin saves the settings in the data directory and joins, so that g2g serve starts the same
+// node. It saves them first, so that they survive if the process is killed. If the join fails, it
+// removes the file that it created.
+func saveAndJoin(ctx context.Context, a *cli.App, r *local.Running, o joinOptions, c config.Config) (api.JoinedView, error) {
 	made, err := keepConfig(o.dir, c)
 	if err != nil {
 		return api.JoinedView{}, err
@@ -248,7 +251,7 @@ func joinKept(ctx context.Context, a *cli.App, r *local.Running, o joinOptions, 
 	return joined, err
 }
 
-// keepConfig writes the settings of a new folder, whole or not at all. A file that is there stays.
+// keepConfig writes g2g.toml atomically, unless it exists.
 func keepConfig(dir string, c config.Config) (made bool, err error) {
 	path := filepath.Join(dir, config.FileName)
 	if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
@@ -294,7 +297,7 @@ func usesRelays(ctx context.Context, a *cli.App, j api.JoinedView, o joinOptions
 	return err == nil && len(use) > 0 && use[0] != config.RelayNone
 }
 
-func tellJoined(a *cli.App, j api.JoinedView, o joinOptions, f string) error {
+func reportJoined(a *cli.App, j api.JoinedView, o joinOptions, f string) error {
 	next := "next: g2g serve" + a.AtDir(o.dir)
 	if j.Running {
 		next = "next: g2g peers" + a.AtDir(o.dir)

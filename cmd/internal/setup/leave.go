@@ -13,13 +13,13 @@ import (
 	"github.com/g2g-net/g2g/node/store"
 )
 
-// goneTime is longer than a node takes to say goodbye and to end, beside what stop.timeout gives its calls.
-const goneTime = 15 * time.Second
+// exitTimeout is longer than a node takes to leave and exit, not counting stop.timeout.
+const exitTimeout = 15 * time.Second
 
-// gone waits until the node that was told to leave has ended and its folder is free. It asks no new one: whoever looks after the node may have started
-// it again.
-func gone(ctx context.Context, a *cli.App, node *api.Client) error {
-	limit := goneTime
+// awaitExit waits until the leaving node has exited and released its data directory. It does not
+// dial again, because a service manager may already have restarted the node.
+func awaitExit(ctx context.Context, a *cli.App, node *api.Client) error {
+	limit := exitTimeout
 	if loaded, err := a.Load(node.Dir, nil); err == nil {
 		limit += loaded.Config.Stop.Timeout
 	}
@@ -30,7 +30,7 @@ func gone(ctx context.Context, a *cli.App, node *api.Client) error {
 			return fmt.Errorf("the node in %s began shutting down but did not stop within %s", node.Dir, limit)
 		}
 	}
-	if free, err := store.Open(node.Dir); err == nil { // it waits for a process that is just ending
+	if free, err := store.Open(node.Dir); err == nil { // Open waits for an exiting process
 		return free.Close()
 	}
 	return nil
@@ -60,7 +60,7 @@ new token. To revoke the credentials, for example when you decommission the mach
 			if err := node.Leave(c.Context()); err != nil {
 				return err
 			}
-			return gone(c.Context(), a, node)
+			return awaitExit(c.Context(), a, node)
 		})
 		if err != nil {
 			return err

@@ -2,7 +2,7 @@ package sim
 
 import "golang.org/x/sys/unix"
 
-// memory is how many bytes the machine has; 0 where it does not say.
+// memory returns the machine's total memory in bytes, or 0 if it is unknown.
 func memory() int64 {
 	var info unix.Sysinfo_t
 	if err := unix.Sysinfo(&info); err != nil {

@@ -2,5 +2,5 @@
 
 package sim
 
-// memory is for Linux only.
+// memory returns 0 outside Linux.
 func memory() int64 { return 0 }

@@ -1,4 +1,5 @@
-// Package sim implements g2g sim, the command-line interface to the network simulator.
+// Package sim implements g2g sim, the command-line interface to the network simulator. It parses
+// flags and prints reports; the model and the scenarios belong in node/sim.
 package sim
 
 import (
@@ -58,7 +59,7 @@ func builtinNames() (names []cobra.Completion) {
 	return names
 }
 
-// builtinHelp is a table of the scenarios, each with its first sentence.
+// builtinHelp lists the built-in scenarios, each with the first sentence of its description.
 func builtinHelp() string {
 	var b strings.Builder
 	for _, s := range sim.Builtin() {
@@ -76,7 +77,7 @@ type simOptions struct {
 	seed     uint64
 }
 
-// plans reads the scenario and gives it the size and the length that were asked for.
+// plans parses the scenario and applies --nodes and --minutes.
 func (o simOptions) plans() ([]sim.Plan, error) {
 	longest := sim.MaxLength.Minutes()
 	switch {
@@ -125,24 +126,25 @@ func (o simOptions) read() (file, scenario string, err error) {
 	return o.scenario, string(text.Plain(data)), err
 }
 
-// simView is all that is printed. Nothing in it depends on the machine that it runs on.
+// simView is the JSON output of g2g sim. It is the same on every machine.
 type simView struct {
 	Scenario string        `json:"scenario"`
 	Seed     uint64        `json:"seed"`
 	Runs     []*sim.Report `json:"runs"`
 }
 
-// A simulation's heap is large and lives long. It makes little garbage for its size, and memory that was never touched costs more than the
-// collector does: to let the heap grow to twice what lives in it, or three times, took more of the processor's time than one and a half. While the
-// network joins nearly all of it lives, so that there is nothing to collect before it has its size.
+// A simulation's heap is large and long-lived, and makes little garbage for its size. Touching new
+// memory costs more than collecting does: letting the heap grow to two or three times its live size
+// took more CPU time than 1.5 times. While the network joins, nearly all of the heap is live, so
+// there is nothing to collect until it has reached its full size.
 const (
-	garbage      = 50      // percent
-	leastHeap    = 6 << 30 // that it may grow to, or to three quarters of the machine's memory: near its limit the collector never rests
-	usualOfANode = 5 << 17 // what it takes where it is not in trouble
+	garbage        = 50      // percent
+	minMemoryLimit = 6 << 30 // the memory limit, unless 3/4 of RAM is more; the GC thrashes near it
+	heapPerNode    = 5 << 17 // the usual heap size per node
 )
 
-// collectFrom has the collector wait until the heap has a size, and from then on until it has grown by the usual part of what lives. It is
-// called again and again: how much lives is known since the last collection.
+// collectFrom delays garbage collection until the heap reaches size, and uses the usual percentage
+// after that. Call it repeatedly, because the live size is updated only by a collection.
 func collectFrom(size int64) {
 	of := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/globals:bytes"}, {Name: "/gc/scan/stack:bytes"}}
 	metrics.Read(of)
@@ -150,7 +152,7 @@ func collectFrom(size int64) {
 	lives := read(0)
 	scanned := lives + read(1) + read(2)
 	part := garbage
-	if lives < size { // the part is one of all that is scanned, or of 4 MiB where that is more
+	if lives < size { // GOGC applies to all scanned memory, or to 4 MiB if that is more
 		part = max(garbage, int(min((size-lives)*100/max(4<<20, scanned), math.MaxInt32)))
 	}
 	debug.SetGCPercent(part)
@@ -161,10 +163,10 @@ func simulate(ctx context.Context, a *cli.App, o simOptions, plans []sim.Plan, f
 	for _, plan := range plans {
 		nodes = max(nodes, plan.Nodes)
 	}
-	size := min(int64(nodes)*usualOfANode, memory()/3)
+	size := min(int64(nodes)*heapPerNode, memory()/3)
 	defer debug.SetGCPercent(debug.SetGCPercent(garbage))
 	collectFrom(size)
-	defer debug.SetMemoryLimit(debug.SetMemoryLimit(max(leastHeap, memory()/4*3)))
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(max(minMemoryLimit, memory()/4*3)))
 	view := simView{Scenario: o.scenario, Seed: o.seed}
 	p := a.Progress("simulating")
 	defer p.End()
@@ -172,7 +174,7 @@ func simulate(ctx context.Context, a *cli.App, o simOptions, plans []sim.Plan, f
 	for i, plan := range plans {
 		report, err := sim.Run(ctx, plan, o.seed, func(at time.Duration, running int) {
 			collectFrom(size)
-			if a.Live || at%max(time.Second, (plan.Length/10).Round(time.Second)) == 0 { // elsewhere each step is a line
+			if a.Live || at%max(time.Second, (plan.Length/10).Round(time.Second)) == 0 { // without a terminal, each step is a line
 				p.Step("simulating%s: %s of %s, %s", runOf(i, plans), at, plan.Length, cli.Count(running, "node"))
 			}
 		})
@@ -192,7 +194,7 @@ func simulate(ctx context.Context, a *cli.App, o simOptions, plans []sim.Plan, f
 	return nil
 }
 
-// runOf names a run where there are several.
+// runOf returns the label of a run, or "" if there is only one.
 func runOf(i int, plans []sim.Plan) string {
 	if len(plans) == 1 {
 		return ""
@@ -220,7 +222,7 @@ func writeSim(a *cli.App, format string, view simView) error {
 	return nil
 }
 
-// labelled tells whether the runs have names.
-func (v simView) labelled() bool {
+// labeled reports whether the runs have names.
+func (v simView) labeled() bool {
 	return slices.ContainsFunc(v.Runs, func(r *sim.Report) bool { return r.Label != "" })
 }

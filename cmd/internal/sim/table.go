@@ -8,13 +8,13 @@ import (
 	"github.com/g2g-net/g2g/node/sim"
 )
 
-// A section is one table of what a simulation prints.
+// A section is one table of the report.
 type section struct {
 	header []string
 	rows   [][]string
 }
 
-// simSections are the tables, each over all runs: where there are several the first column says of which.
+// simSections returns the tables of the report. Named runs add a first column with the name.
 func simSections(v simView) []section {
 	sections := []section{
 		{header: []string{"SETTLED AFTER", "AT", "TOOK", "UNRESOLVED"}},
@@ -29,14 +29,14 @@ func simSections(v simView) []section {
 	for _, r := range v.Runs {
 		for i, rows := range [][][]string{settledRows(r), detectionRows(r), falseRows(r), costRows(r), overlayRows(r), checkRows(r)} {
 			for _, row := range rows {
-				if v.labelled() {
+				if v.labeled() {
 					row = append([]string{r.Label}, row...)
 				}
 				sections[i].rows = append(sections[i].rows, row)
 			}
 		}
 	}
-	if v.labelled() {
+	if v.labeled() {
 		for i := range sections {
 			sections[i].header = append([]string{"RUN"}, sections[i].header...)
 		}
@@ -44,7 +44,7 @@ func simSections(v simView) []section {
 	return sections
 }
 
-// simTime is a moment or a duration of a simulation.
+// simTime formats a simulated time or duration.
 func simTime(seconds float64) string {
 	return time.Duration(seconds * float64(time.Second)).Round(10 * time.Millisecond).String()
 }
@@ -60,7 +60,8 @@ func settledRows(r *sim.Report) (rows [][]string) {
 	return rows
 }
 
-// spreadCell is median, 99 % and all, in seconds; - for what has not come.
+// spreadCell formats the median, 99th percentile and maximum in seconds, with - for one that was
+// not reached.
 func spreadCell(s sim.Spread) string {
 	if s.Cases == 0 {
 		return ""

@@ -26,7 +26,7 @@ import (
 	"github.com/g2g-net/g2g/tui"
 )
 
-// topFlags are how a dashboard is shown.
+// topFlags holds the flags of g2g top.
 type topFlags struct {
 	once           bool
 	batch          bool
@@ -88,7 +88,7 @@ Without a terminal, the command exits with status 2 unless you pass --once or --
 	return c
 }
 
-// check says what does not go together.
+// check rejects invalid values and combinations.
 func (f *topFlags) check() error {
 	switch {
 	case f.n < 1:
@@ -130,7 +130,7 @@ func top(ctx context.Context, a *cli.App, f *topFlags, connect api.Connect) erro
 		if err != nil {
 			return fmt.Errorf("record: %w", err)
 		}
-		defer file.Close() // each write was looked at
+		defer file.Close() // each write was checked
 		opt.Record = file
 	}
 	if !text {
@@ -150,7 +150,7 @@ func top(ctx context.Context, a *cli.App, f *topFlags, connect api.Connect) erro
 	return err
 }
 
-// topSource is what the dashboard shows: the node in the folder, or a recording.
+// topSource sets the dashboard's source: the running node or a recording.
 func topSource(a *cli.App, opt *tui.Options, f *topFlags, connect api.Connect) error {
 	if f.replay != "" {
 		opt.Name = f.replay
@@ -171,7 +171,7 @@ func topSource(a *cli.App, opt *tui.Options, f *topFlags, connect api.Connect) e
 	return nil
 }
 
-// openText opens a text file as people and their programs save them.
+// openText returns a function that opens a text file and decodes it with text.NewReader.
 func openText(path string) func() (io.ReadCloser, error) {
 	return func() (io.ReadCloser, error) {
 		file, err := os.Open(path)
@@ -185,12 +185,12 @@ func openText(path string) func() (io.ReadCloser, error) {
 	}
 }
 
-// textSize is that of a screen which is printed.
+// textSize returns the screen size for text output.
 func textSize(a *cli.App, asked string) (tui.Size, error) {
 	const usual, most = "120x36", 1000
 	if asked == "" {
 		if w, h, ok := screenSize(a.Out); ok && a.Screen {
-			return tui.Size{Width: w, Height: h - 1}, nil // the prompt has a line
+			return tui.Size{Width: w, Height: h - 1}, nil // leave a line for the prompt
 		}
 		asked = usual
 	}

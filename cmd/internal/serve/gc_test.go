@@ -22,15 +22,15 @@ func TestStartLeavesGarbage(t *testing.T) {
 	usual := percent()
 	synctest.Test(t, func(t *testing.T) {
 		gc := tuneGC(config.Config{})
-		if p := percent(); p != startGarbage {
+		if p := percent(); p != startGCPercent {
 			t.Errorf("%d %% at the start", p)
 		}
-		time.Sleep(spareTime + time.Second) // virtual
+		time.Sleep(startupTime + time.Second) // virtual
 		if p := percent(); p != usual {
 			t.Errorf("%d %% afterwards, %d before", p, usual)
 		}
 		gc.configure(config.Config{Routes: make([]config.Passage, 1)})
-		if p := percent(); p != proxyGarbage {
+		if p := percent(); p != proxyGCPercent {
 			t.Errorf("%d %% with a route", p)
 		}
 		gc.stop()

@@ -12,8 +12,8 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// RuledView is the effect of an eviction, a token revocation or a reinstatement.
-type RuledView struct {
+// MembershipChangeView is the effect of an eviction, a token revocation or a reinstatement.
+type MembershipChangeView struct {
 	ID      string   `json:"id"`   // of the peer; empty for a token
 	Name    string   `json:"name"` // empty for a token
 	TokenID string   `json:"token_id"`
@@ -31,14 +31,14 @@ type EffectView struct {
 	DryRun      bool            `json:"dry_run"`
 }
 
-// Values of RulingView.Status.
+// Values of RevocationView.Status.
 const (
 	Void       = "void"
 	superseded = "superseded"
 )
 
-// RulingView is a revocation record.
-type RulingView struct {
+// RevocationView is a revocation record.
+type RevocationView struct {
 	ID          string     `json:"id"` // of the peer; empty for a token
 	TokenID     string     `json:"token_id"`
 	Name        string     `json:"name"`
@@ -56,13 +56,13 @@ type RulingView struct {
 }
 
 // Label returns the name of the record's target, or else its node ID or token ID.
-func (r RulingView) Label() string { return cmp.Or(r.Name, r.ID, r.TokenID) }
+func (r RevocationView) Label() string { return cmp.Or(r.Name, r.ID, r.TokenID) }
 
 // Evicts reports whether the record is an eviction that is not known to have no effect.
-func (r RulingView) Evicts() bool { return r.Out && r.Status != Void && r.Status != superseded }
+func (r RevocationView) Evicts() bool { return r.Out && r.Status != Void && r.Status != superseded }
 
-func ruledOf(reply *adminpb.EvictResponse) RuledView {
-	return RuledView{
+func membershipChangeOf(reply *adminpb.EvictResponse) MembershipChangeView {
+	return MembershipChangeView{
 		Name: reply.GetName(), TokenID: reply.GetTokenId(), Below: cli.NonNil(reply.GetBelow()), Old: cli.NonNil(reply.GetOld()),
 		EffectView: EffectView{
 			Members: admissionsOf(reply.GetMembers()), MemberCount: int(reply.GetMemberCount()),
@@ -72,67 +72,67 @@ func ruledOf(reply *adminpb.EvictResponse) RuledView {
 }
 
 // Preview returns what a request would do.
-func (c *Client) Preview(ctx context.Context, req *adminpb.PreviewRequest) (RuledView, error) {
+func (c *Client) Preview(ctx context.Context, req *adminpb.PreviewRequest) (MembershipChangeView, error) {
 	ctx, cancel := context.WithTimeout(ctx, findTime)
 	defer cancel()
 	reply, err := c.RPC.Preview(ctx, req)
-	ruled := ruledOf(reply)
-	ruled.DryRun = true
-	return ruled, err
+	result := membershipChangeOf(reply)
+	result.DryRun = true
+	return result, err
 }
 
 // Evict revokes a peer or a token. If founder is not nil, that key signs the records.
-func (c *Client) Evict(ctx context.Context, req *adminpb.EvictRequest, founder *pki.Identity) (RuledView, error) {
+func (c *Client) Evict(ctx context.Context, req *adminpb.EvictRequest, founder *pki.Identity) (MembershipChangeView, error) {
 	ctx, cancel := context.WithTimeout(ctx, findTime)
 	defer cancel()
 	req.Founder = founder != nil
 	reply, err := c.RPC.Evict(ctx, req)
 	if err != nil || founder == nil {
-		return ruledOf(reply), err
+		return membershipChangeOf(reply), err
 	}
 	wanted := func(r pki.Ruling) bool {
 		target := req.GetToken() == "" && r.Node.String() == req.GetPeer() || r.Token.String() == req.GetToken()
 		return target && r.Out && (len(r.Kept) == 0 || req.GetKeepOthers())
 	}
-	carried := func(r pki.Ruling, earlier RulingView) bool {
+	carried := func(r pki.Ruling, earlier RevocationView) bool {
 		return r.Out && req.GetKeepOthers() && earlier.By == req.GetPeer()
 	}
 	signed := &adminpb.EvictRequest{Reinstate: req.GetReinstate()}
 	if signed.Sealed, signed.MoreSealed, err = c.sign(ctx, founder, reply, wanted, carried); err == nil {
 		_, err = c.RPC.Evict(ctx, signed)
 	}
-	return ruledOf(reply), err
+	return membershipChangeOf(reply), err
 }
 
 // Vouch reinstates a peer. If founder is not nil, that key signs the records.
-func (c *Client) Vouch(ctx context.Context, peer string, founder *pki.Identity) (RuledView, error) {
+func (c *Client) Vouch(ctx context.Context, peer string, founder *pki.Identity) (MembershipChangeView, error) {
 	ctx, cancel := context.WithTimeout(ctx, findTime)
 	defer cancel()
 	wanted := func(r pki.Ruling) bool { return !r.Out && r.Node.String() == peer || r.Out && len(r.Kept) > 0 }
-	carried := func(r pki.Ruling, _ RulingView) bool { return r.Out || r.Node.String() == peer }
+	carried := func(r pki.Ruling, _ RevocationView) bool { return r.Out || r.Node.String() == peer }
 	reply, err := c.RPC.Vouch(ctx, &adminpb.VouchRequest{Peer: peer, Founder: founder != nil})
 	if err != nil || founder == nil || len(reply.GetPayload()) == 0 {
-		return ruledOf(reply), err
+		return membershipChangeOf(reply), err
 	}
 	signed := &adminpb.VouchRequest{}
 	if signed.Sealed, signed.MoreSealed, err = c.sign(ctx, founder, reply, wanted, carried); err == nil {
 		_, err = c.RPC.Vouch(ctx, signed)
 	}
 	if err != nil {
-		return RuledView{}, err
+		return MembershipChangeView{}, err
 	}
 	p, err := c.Picture(ctx) // an older node overrides only one record at a time
 	if slices.ContainsFunc(p.Peers, func(p PeerView) bool { return p.ID == peer && p.State == StateEvicted }) {
 		err = errors.New("the peer is still evicted by other revocation records; run the command again")
 	}
-	return ruledOf(reply), err
+	return membershipChangeOf(reply), err
 }
 
 // sign signs the payloads in a response with the founder key, after checking that the node asks for
 // no more than the operator did. Each additional payload must replace an eviction that is listed.
 func (c *Client) sign(
 	ctx context.Context, founder *pki.Identity, asked *adminpb.EvictResponse,
-	wanted func(pki.Ruling) bool, carried func(r pki.Ruling, earlier RulingView) bool,
+	wanted func(pki.Ruling) bool, carried func(r pki.Ruling, earlier RevocationView) bool,
 ) (target []byte, more [][]byte, err error) {
 	network, err := pki.ParseNetworkID(asked.GetNetwork())
 	if err != nil {
@@ -149,13 +149,13 @@ func (c *Client) sign(
 		e, err := founder.Seal(pki.DomainRuling, network, payload)
 		return e.AppendBinary(nil), err
 	}
-	listed, err := c.Rulings(ctx)
+	listed, err := c.Revocations(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
 	for _, payload := range asked.GetMorePayloads() {
 		signed, err := signIf(payload, func(r pki.Ruling) bool {
-			return slices.ContainsFunc(listed, func(v RulingView) bool {
+			return slices.ContainsFunc(listed, func(v RevocationView) bool {
 				return v.Out && (v.ID == r.Node.String() || v.TokenID == r.Token.String()) && carried(r, v)
 			})
 		})
@@ -168,41 +168,41 @@ func (c *Client) sign(
 	return target, more, err
 }
 
-// Rulings lists the revocation records, newest first.
-func (c *Client) Rulings(ctx context.Context) ([]RulingView, error) {
-	list, err := c.rulings(ctx, false)
-	return list.Rulings, err
+// Revocations lists the revocation records, newest first.
+func (c *Client) Revocations(ctx context.Context) ([]RevocationView, error) {
+	list, err := c.revocations(ctx, false)
+	return list.Records, err
 }
 
-// RulingList holds the revocation records and the limits of their statuses.
-type RulingList struct {
-	Rulings []RulingView
+// RevocationList holds the revocation records and the limits of their statuses.
+type RevocationList struct {
+	Records []RevocationView
 	Old     []string // the peers that ignore evictions
 	Gap     string   // why not every record could be checked with all members
 }
 
-// VerifiedRulings is like Rulings, but has the node ask the other members for the admission chains
-// that determine each status.
-func (c *Client) VerifiedRulings(ctx context.Context) (RulingList, error) {
-	return c.rulings(ctx, true)
+// VerifiedRevocations is like Revocations, but has the node ask the other members for the admission
+// chains that determine each status.
+func (c *Client) VerifiedRevocations(ctx context.Context) (RevocationList, error) {
+	return c.revocations(ctx, true)
 }
 
-func (c *Client) rulings(ctx context.Context, verify bool) (RulingList, error) {
+func (c *Client) revocations(ctx context.Context, verify bool) (RevocationList, error) {
 	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
 	defer cancel()
 	reply, err := c.RPC.Rulings(ctx, &adminpb.RulingsRequest{Verify: verify})
-	views := make([]RulingView, 0, len(reply.GetRulings()))
+	views := make([]RevocationView, 0, len(reply.GetRulings()))
 	for _, r := range reply.GetRulings() {
-		views = append(views, RulingView{
+		views = append(views, RevocationView{
 			ID: r.GetPeer(), TokenID: r.GetTokenId(), Name: r.GetName(), By: r.GetBy(), ByName: r.GetByName(), Reason: r.GetReason(),
 			Time: atMilli(r.GetTimeMs()), Kept: r.GetKept(), Out: r.GetOut(), Status: r.GetStatus(), WhyVoid: r.GetWhyVoid(),
 			Members: cli.NonNil(r.GetMembers()), MemberCount: int(r.GetMemberCount()),
 		})
 	}
-	return RulingList{views, reply.GetOld(), reply.GetGap()}, err
+	return RevocationList{views, reply.GetOld(), reply.GetGap()}, err
 }
 
-// WarnOldPeers names the peers that ignore evictions.
+// WarnOldPeers warns about the peers that ignore evictions.
 func WarnOldPeers(a *cli.App, old []string) {
 	if len(old) > 0 {
 		a.Warn("these peers run an older version of g2g and will ignore the eviction: %s", cli.ListFirst(old))

@@ -11,14 +11,14 @@ import (
 
 // Values for GOGC.
 const (
-	startGarbage = 200 // with Go's default, the first collection would slow down the start
-	proxyGarbage = 400 // a node's heap is so small that proxying would collect many times a second
+	startGCPercent = 200 // with Go's default, the first collection would slow down the start
+	proxyGCPercent = 400 // a node's heap is so small that proxying would collect many times a second
 
-	spareTime = 20 * time.Second // a node has settled by then
+	startupTime = 20 * time.Second // a node has settled by then
 )
 
-// A gcTuner trades memory for CPU time while a node starts and while it has routes or forwards. A nil
-// gcTuner does nothing.
+// A gcTuner spends memory to save CPU time while a node starts and while it has routes or forwards.
+// A nil gcTuner does nothing.
 type gcTuner struct {
 	usual int
 	timer *time.Timer
@@ -32,9 +32,9 @@ func tuneGC(c config.Config) *gcTuner {
 	if os.Getenv("GOGC") != "" {
 		return nil
 	}
-	t := &gcTuner{usual: debug.SetGCPercent(startGarbage), starting: true}
+	t := &gcTuner{usual: debug.SetGCPercent(startGCPercent), starting: true}
 	t.configure(c)
-	t.timer = time.AfterFunc(spareTime, func() { t.change(func() { t.starting = false }) })
+	t.timer = time.AfterFunc(startupTime, func() { t.change(func() { t.starting = false }) })
 	return t
 }
 
@@ -58,9 +58,9 @@ func (t *gcTuner) change(f func()) {
 	defer t.mu.Unlock()
 	switch f(); {
 	case t.proxying:
-		debug.SetGCPercent(proxyGarbage)
+		debug.SetGCPercent(proxyGCPercent)
 	case t.starting:
-		debug.SetGCPercent(startGarbage)
+		debug.SetGCPercent(startGCPercent)
 	default:
 		debug.SetGCPercent(t.usual)
 	}
