@@ -51,25 +51,44 @@ var floors = map[string]int{
 	"node/admin":                edge,
 	"node/store":                edge,
 	"node/sim":                  edge,
-	"node":                      edge + 1,
-	"node/monitor":              edge + 1,
-	"node/nodetest":             edge + 2,
-	"node/example":              edge + 2,
-	"tui":                       edge + 1,
-	"cmd/internal/clitest":      edge + 2,
-	"cmd/internal/cli":          edge + 2,
-	"cmd/internal/api":          edge + 3,
-	"cmd/internal/local":        edge + 4,
-	"cmd/internal/peerfilter":   edge + 4,
-	"cmd/internal/complete":     edge + 5,
-	"cmd/internal":              edge + 6, // the command packages, which therefore cannot import each other
-	"cmd":                       edge + 7,
-	"":                          edge + 8, // main
+	"node/internal/meter":       0,
+	"node/internal/nodeerr":     edge + 1,
+	"node/internal/eventlog":    edge + 1,
+	"node/internal/lifecycle":   edge + 2,
+	"node/internal/driver":      edge + 3,
+	"node/internal/membership":  edge + 4,
+	"node/internal/certs":       subsystem,
+	"node/internal/dialer":      subsystem,
+	"node/internal/enroll":      subsystem,
+	"node/internal/eviction":    subsystem,
+	"node/internal/heartbeat":   subsystem,
+	"node/internal/ports":       subsystem,
+	"node/internal/queries":     subsystem,
+	"node/internal/relaying":    subsystem,
+	"node/internal/replication": subsystem,
+	"node/internal/services":    subsystem,
+	"node/internal/tags":        subsystem,
+	"node":                      api,
+	"node/monitor":              api,
+	"node/nodetest":             api + 1,
+	"node/example":              api + 1,
+	"tui":                       api,
+	"cmd/internal/clitest":      api + 1,
+	"cmd/internal/cli":          api + 1,
+	"cmd/internal/api":          api + 2,
+	"cmd/internal/local":        api + 3,
+	"cmd/internal/peerfilter":   api + 3,
+	"cmd/internal/complete":     api + 4,
+	"cmd/internal":              api + 5, // the command packages, which therefore cannot import each other
+	"cmd":                       api + 6,
+	"":                          api + 7, // main
 }
 
 const (
-	edge     = 7
-	protobuf = "google.golang.org/protobuf"
+	edge      = 7
+	subsystem = edge + 5 // one layer, so that subsystems cannot import each other
+	api       = subsystem + 1
+	protobuf  = "google.golang.org/protobuf"
 )
 
 // readers names the only rooms that may import a package, for packages that not every higher room may. A name ending
@@ -201,6 +220,9 @@ func TestImportsRuleBites(t *testing.T) {
 		{"node/admin/a.go", file("admin", ours+"node"), []string{"node/admin/a.go:2: node/admin imports " + ours + "node: " + nodeReaders}},
 		{"node/node.go", file("node", ours+"node/transport", ours+"node/admin", ours+"node/store"), nil},
 		{"node/node.go", file("node", ours+"node/sim"), []string{"node/node.go:2: node imports " + ours + "node/sim: only these may: cmd/internal/sim"}},
+		{"node/internal/certs/a.go", file("certs", ours+"node/internal/driver", ours+"node/internal/dialer"), []string{"node/internal/certs/a.go:3: node/internal/certs imports " + ours + "node/internal/dialer: imports point from cmd down to pki"}},
+		{"node/internal/driver/a.go", file("driver", ours+"node/internal/certs"), []string{"node/internal/driver/a.go:2: node/internal/driver imports " + ours + "node/internal/certs: imports point from cmd down to pki"}},
+		{"node/internal/certs/a.go", file("certs", ours+"node"), []string{"node/internal/certs/a.go:2: node/internal/certs imports " + ours + "node: " + nodeReaders}},
 		{"node/node_test.go", file("node", ours+"node/sim"), nil},
 		{"node/node.go", file("node", ours+"node/monitor"), []string{"node/node.go:2: node imports " + ours + "node/monitor: only these may: cmd/internal/serve"}},
 		{"node/a.go", file("node", "github.com/prometheus/client_golang/prometheus"), []string{"node/a.go:2: node imports github.com/prometheus/client_golang/prometheus: only these may: node/monitor"}},

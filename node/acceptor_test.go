@@ -97,7 +97,7 @@ func TestFakeAcceptor(t *testing.T) {
 		n1 := w.joiner(1, f)
 		token := f.token(gossip.NominateRequest{})
 		w.settle()
-		theirs := wire.Envelope(n1.contact.Load().Sealed) // anybody can get it at a Registration port
+		theirs := wire.Envelope(n1.self.Contact().Sealed) // anybody can get it at a Registration port
 		other := w.other(f)
 		stranger, client, server := w.stranger("10.0.9.2", f), w.member("10.0.9.3", f, pki.Client), w.member("10.0.9.4", f, pki.Server)
 		joiner := w.outsider(2)
@@ -119,7 +119,7 @@ func TestFakeAcceptor(t *testing.T) {
 			{"without a chain", stranger, nil, (*attacker).welcomes, 1, "missing admission chain"},
 			{"without a chain, with a member's contact", stranger, nil, showing(theirs), 1,
 				"register: refused: cannot verify the remote node's membership: not a member of this network: parse chain: truncated input: 0 bytes left, need 1"},
-			{"with a member's chain", stranger, wearing(*n1.member.Load().chain.Load()), showing(theirs), 1,
+			{"with a member's chain", stranger, wearing(n1.self.Member().Chain()), showing(theirs), 1,
 				"register: refused: cannot verify the remote node's membership: not a member of this network: the chain is " + n1.ID().Short() + "'s"},
 			{"in client mode", client, nil, (*attacker).welcomes, 1, "register: refused: read welcome: the remote node is in client mode and cannot admit nodes"},
 			{"in client mode, with a member's contact", client, nil, showing(theirs), 1, "register: refused: the remote node is in client mode and cannot admit nodes"},

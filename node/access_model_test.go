@@ -80,7 +80,7 @@ func (m *accessModel) note(format string, args ...any) {
 
 func (m *accessModel) enroll(a *actor) {
 	m.members = append(m.members, &modelMember{
-		actor: a, id: a.ID(), chain: *a.member.Load().chain.Load(), stolen: a.leaf.Load(), running: true,
+		actor: a, id: a.ID(), chain: a.self.Member().Chain(), stolen: a.self.Leaf(), running: true,
 	})
 }
 
@@ -98,7 +98,7 @@ func (m *accessModel) pick(ok func(*modelMember) bool) *modelMember {
 }
 
 func (m *accessModel) judge(c pki.Chain) (ends int64, ok bool) {
-	ends, err := m.members[0].trust.Load().Rulings.Judge(c)
+	ends, err := m.members[0].self.Trust().Rulings.Judge(c)
 	return ends, err == nil
 }
 
@@ -135,7 +135,7 @@ func (m *accessModel) admit() {
 	}
 	token := issuer.token(req)
 	if text := token.Reveal(); req.Standing {
-		chain := testutil.Must(token.Admit(issuer.member.Load().genesis, testutil.Identity("newcomer").Key(), time.Now()))
+		chain := testutil.Must(token.Admit(issuer.self.Member().Genesis, testutil.Identity("newcomer").Key(), time.Now()))
 		m.tokens, m.newcomers = append(m.tokens, text), append(m.newcomers, chain)
 	} else if i := m.random.IntN(2*len(m.tokens) + 1); i < len(m.tokens) {
 		if _, ok := m.judge(m.newcomers[i]); ok {
@@ -212,8 +212,8 @@ func (m *accessModel) change(target *modelMember) {
 	for _, x := range m.members {
 		chains = append(chains, x.chain)
 	}
-	before := m.members[0].trust.Load().Rulings
-	rule := doors{operator.Node}.Rule
+	before := m.members[0].self.Trust().Rulings
+	rule := adminBackend{operator.Node}.Rule
 	preview, err := rule(context.Background(), admin.RuleRequest{RuleRequest: req, DryRun: true})
 	if err == nil {
 		_, err = rule(context.Background(), admin.RuleRequest{RuleRequest: req})
@@ -243,7 +243,7 @@ func (m *accessModel) change(target *modelMember) {
 
 // checkListing calls every running server with the credentials of each node that is listed as evicted.
 func (m *accessModel) checkListing() {
-	audit := testutil.Must(doors{m.pick(m.isActive).Node}.Audit(context.Background(), true))
+	audit := testutil.Must(adminBackend{m.pick(m.isActive).Node}.Audit(context.Background(), true))
 	for _, x := range m.members {
 		if !slices.ContainsFunc(audit.Verdicts, func(v access.Verdict) bool {
 			listed := v.Status == access.Enforced || v.Status == access.Unverified
@@ -251,7 +251,7 @@ func (m *accessModel) checkListing() {
 		}) {
 			continue
 		}
-		caller := thief{doors{m.members[0].Node}, x.stolen}
+		caller := thief{m.members[0].self, x.stolen}
 		pool := transport.NewPool(transport.PoolConfig{Source: caller, Registry: transport.NewRegistry(), Dial: x.host.Dial})
 		for _, server := range m.choices(func(s *modelMember) bool { return m.isActive(s) && s.chain.Mode() == pki.Server }) {
 			if _, refused := transport.Shunned(caller.call(server.actor, pool)); !refused {

@@ -1,20 +1,22 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
+	"io"
 	"time"
 
 	"google.golang.org/grpc"
 
 	"github.com/g2g-net/g2g/node/admin"
-	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/access"
+	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/node/wire"
 	"github.com/g2g-net/g2g/pki"
 )
 
-// serveAdmin opens the admin socket, if there shall be one.
+// serveAdmin opens the admin socket, unless it is disabled.
 func (n *Node) serveAdmin() (*grpc.Server, error) {
 	if n.opt.NoAdmin {
 		return nil, nil
@@ -24,130 +26,109 @@ func (n *Node) serveAdmin() (*grpc.Server, error) {
 		return nil, err
 	}
 	n.adminPath.Store(&path)
-	s := admin.NewServer(doors{n}, n.events.ring, n.past, n.log)
-	n.tasks.Go(func() { n.served("admin", s.Serve(listener)) })
+	s := admin.NewServer(adminBackend{n}, n.events.Ring, n.history, n.log)
+	n.ports.Serve("admin", s, listener)
 	return s, nil
 }
 
-// Turn grows with every turn of the loop.
-func (n doors) Turn() uint64 { return n.work.turns.Load() }
+// adminBackend implements [admin.Node]. It adds the operations that commands need to the public API.
+type adminBackend struct{ *Node }
 
-// Picture returns a snapshot of the node's state.
-func (n *Node) Picture(ctx context.Context) (admin.Picture, error) {
-	p := admin.Picture{
-		ID: n.ID(), Name: n.cfg.Load().Name, Version: n.opt.Version, Started: n.started, Now: time.Now(), AdminAddress: n.Info().Admin,
-		Leaving: n.life.asked(),
-	}
-	p.TakeRate, p.GiveRate = n.trade.taken.Rate(p.Now), n.trade.given.Rate(p.Now)
-	p.Tags = n.listTags()
-	n.services.describe(&p)
-	p.DataReceived = n.dir.Samples().Received()
-	p.DiskDelay = n.disk.latency.worst(p.Now)
-	if err := n.disk.err(); err != nil {
-		p.DiskError = err.Error()
-	}
-	m, err := n.membership()
-	if errors.Is(err, ErrNoNetwork) {
-		return p, nil
-	}
-	if err != nil {
-		return admin.Picture{}, fmt.Errorf("read node state: %w", err)
-	}
-	p.Genesis, p.Chain, p.GossipAddress, p.RegisterAddress = m.genesis, *m.chain.Load(), m.gossipAt, m.registerAt
-	s, err := n.snapshot(ctx)
-	if err != nil {
-		return admin.Picture{}, fmt.Errorf("read node state: %w", err)
-	}
-	p.Gossip, p.Leaf, p.Leaves = &s, n.leaf.Load().Claims, map[pki.ID]pki.LeafClaims{}
-	n.describeRelays(m, &p)
-	for _, peer := range s.Peers {
-		if leaf, ok := m.registry.Leaf(peer.ID); ok {
-			p.Leaves[peer.ID] = leaf
+func (n adminBackend) Turn() uint64 { return n.loop.Counts().Turns }
+
+func (n adminBackend) JoinRetry() error { return n.enroller.JoinRetry() }
+
+func (n adminBackend) Found(ctx context.Context, network string) (admin.Founded, error) {
+	return n.enroller.Found(ctx, network)
+}
+
+func (n adminBackend) Rule(ctx context.Context, req admin.RuleRequest) (admin.Ruled, error) {
+	return n.evictor.Rule(ctx, req)
+}
+
+func (n adminBackend) Admissions(ctx context.Context, peer string) (admin.Admissions, error) {
+	return n.evictor.Admissions(ctx, peer)
+}
+
+func (n adminBackend) Audit(ctx context.Context, verify bool) (access.Audit, error) {
+	return n.evictor.Audit(ctx, verify)
+}
+
+func (n adminBackend) Find(ctx context.Context, peer string, service pki.Selector) error {
+	return n.queries.Find(ctx, peer, service)
+}
+
+// Members lists the members of the whole network that match a name or ID, if one is given, and the
+// tags. Matches for a name or ID are signed, so that no relay can direct an eviction at another node.
+func (n adminBackend) Members(ctx context.Context, peer string, tags map[string]string) (admin.Members, error) {
+	listing, err := n.queries.List(ctx, wire.Lookup{Peer: peer, Tags: pki.TagList(tags), Signed: peer != ""})
+	return admin.Members(listing), err
+}
+
+func (n adminBackend) Forget(ctx context.Context, peers []pki.ID) (admin.Forgotten, error) {
+	return n.queries.Forget(ctx, peers)
+}
+
+func (n adminBackend) PublishWithHash(ctx context.Context, mean, histogram []float64, count, hash uint64) (uint64, error) {
+	return n.heartbeat.Publish(ctx, mean, histogram, count, hash)
+}
+
+func (n adminBackend) Attach(items admin.Items) (detach func(), err error) {
+	return n.replicator.Attach(items)
+}
+
+// PreviewData returns what LoadData, or with replace ReplaceData, would do, and changes nothing.
+func (n adminBackend) PreviewData(ctx context.Context, replace bool, next func() ([][]float32, bool, error)) (admin.Loaded, error) {
+	return n.replicator.Load(ctx, store.LoadOptions{Replace: replace, DryRun: true}, next)
+}
+
+// DataSettings returns signature.source and data.rate.
+func (n adminBackend) DataSettings() (source string, bytesPerSecond uint64) {
+	cfg := n.cfg.Load()
+	return cfg.Signature.Source, uint64(max(0, cfg.Data.Rate))
+}
+
+// ChangeTags removes and sets tags in one change, and returns the resulting tags.
+func (n adminBackend) ChangeTags(ctx context.Context, set map[string]string, remove []string) ([]admin.Tag, error) {
+	if len(set)+len(remove) > 0 {
+		if err := n.tags.Change(ctx, set, remove); err != nil {
+			return nil, err
 		}
 	}
-	return p, nil
+	return n.tags.List(), nil
 }
 
-// snapshot is what the machine knows now. An order that waits is published with it: who sees a peer here finds it there.
-func (n *Node) snapshot(ctx context.Context) (s gossip.Snapshot, err error) {
-	err = n.do(ctx, func(now time.Time, m *gossip.Machine) { s, n.order.at = m.Snapshot(now), time.Time{} })
-	return s, err
+// Config returns the settings in effect.
+func (n adminBackend) Config() admin.Config {
+	if n.opt.Reloader != nil {
+		settings, err := n.opt.Reloader.Settings()
+		return admin.Config{Settings: settings, Reloadable: true, LoadError: err}
+	}
+	var c admin.Config
+	keys := config.Keys()
+	for i, e := range (config.Loaded{Config: *n.cfg.Load()}).Entries() {
+		c.Settings = append(c.Settings, admin.Setting{Key: e.Key, Value: e.Value, Origin: "program", Live: keys[i].Live})
+	}
+	return c
 }
 
-// Nominate issues a token with which other nodes can join the network. It returns the secret token
-// and its public record. The defaults match "g2g nominate": the token admits one node in server
-// mode and expires after 30 minutes.
-//
-// A standing (reusable) token cannot be limited to one node or to a number of uses. If req.Standing
-// is set, req.For and req.Uses must keep their default values, or Nominate returns [ErrInvalid].
-func (n *Node) Nominate(ctx context.Context, req gossip.NominateRequest) (token pki.Token, nomination pki.Nomination, err error) {
-	if req.Standing && (req.Uses > 1 || !req.For.IsZero()) {
-		return token, nomination, fmt.Errorf(
-			"nominate: %w: a standing token cannot be limited to one node or to a number of uses", ErrInvalid)
+// ReloadConfig reloads the configuration through Options.Reloader.
+func (n adminBackend) ReloadConfig(ctx context.Context) ([]admin.Setting, error) {
+	if n.opt.Reloader == nil {
+		return nil, errors.New("the node is embedded in a program that does not support reloading; " +
+			"change the program's own configuration instead")
 	}
-	m, err := n.membership()
-	if err != nil {
-		return token, nomination, fmt.Errorf("nominate: %w", err)
-	}
-	if len(req.Addresses) == 0 {
-		req.Addresses = n.tokenAddresses(ctx, m)
-	}
-	req.Mode = cmp.Or(req.Mode, pki.Server)
-	req.Life = cmp.Or(req.Life, FirstTokenLife)
-	req.Uses = cmp.Or(req.Uses, 1)
-	var verdict error
-	err = n.durably(ctx, n.do, func(now time.Time, m *gossip.Machine) error {
-		token, nomination, verdict = m.Nominate(now, req)
-		return verdict
-	})
+	return n.opt.Reloader.Reload(ctx)
+}
+
+// Backup writes an archive of the data directory to w. It does not involve the event loop.
+func (n adminBackend) Backup(ctx context.Context, w io.Writer, skipSamples bool) error {
+	err := n.dir.Backup(ctx, w, time.Now(), store.BackupOptions{SkipSamples: skipSamples})
 	switch {
-	case verdict != nil || errors.Is(err, ErrNoRoom):
-		return pki.Token{}, pki.Nomination{}, also{err, ErrRefused}
-	case err != nil:
-		return pki.Token{}, pki.Nomination{}, fmt.Errorf("nominate: %w", err)
-	}
-	return token, nomination, nil
-}
-
-// ErrNoService is returned by [Node.RemoveService] if the seed address is not one that was added
-// with [Node.AddService].
-var ErrNoService = errors.New("not a seed address that was added to this node at run time")
-
-// Services returns seed addresses, which nodes dial to discover each other. The list includes both
-// the seed addresses of this node and those that its peers advertise. To find the peers that serve
-// a gRPC service, use [Node.Serving].
-func (n *Node) Services(ctx context.Context) (list []gossip.Service, err error) {
-	if _, err := n.membership(); err != nil {
-		return nil, fmt.Errorf("list seed addresses: %w", err)
-	}
-	err = n.do(ctx, func(_ time.Time, m *gossip.Machine) { list = m.Services() })
-	return list, err
-}
-
-// AddService adds a seed address (host:port), which persists across restarts. Adding an address
-// that is already present has no effect.
-func (n *Node) AddService(ctx context.Context, address string) error {
-	_, err := n.changeServices(ctx, func(now time.Time, m *gossip.Machine) (bool, error) { return m.AddService(now, address) })
-	return err
-}
-
-// RemoveService removes a seed address that was added with [Node.AddService]. It returns
-// [ErrNoService] for any other address, including one from the configuration.
-func (n *Node) RemoveService(ctx context.Context, address string) error {
-	changed, err := n.changeServices(ctx, func(now time.Time, m *gossip.Machine) (bool, error) { return m.RemoveService(now, address) })
-	if err == nil && !changed {
-		return fmt.Errorf("remove seed address %q: %w: %w", address, admin.ErrInvalid, ErrNoService)
+	case err != nil && n.life.Stopped.Reached():
+		return ErrStopped
+	case errors.Is(err, store.ErrNoNetwork):
+		return ErrNoNetwork
 	}
 	return err
-}
-
-func (n *Node) changeServices(ctx context.Context, change func(time.Time, *gossip.Machine) (bool, error)) (changed bool, err error) {
-	if _, err := n.membership(); err != nil {
-		return false, fmt.Errorf("update seed addresses: %w", err)
-	}
-	err = n.durably(ctx, n.do, func(now time.Time, m *gossip.Machine) (err error) {
-		changed, err = change(now, m)
-		return err
-	})
-	return changed, err
 }

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/enroll"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/node/wire"
 	"github.com/g2g-net/g2g/pki"
@@ -50,7 +51,7 @@ func TestAcceptorAnswersWithAFalseAdmission(t *testing.T) {
 			}
 			return chain.Bytes()
 		}
-		theirs := joiner.identity.Key()
+		theirs := joiner.self.Identity.Key()
 		flipped := admit(root, rootChain, theirs, server)
 		flipped[len(flipped)-1] ^= 1
 		for _, c := range []struct {
@@ -59,7 +60,7 @@ func TestAcceptorAnswersWithAFalseAdmission(t *testing.T) {
 		}{
 			{"of its own sealing", "the admission was signed by " + mallory.ID().Short() + ", which did not issue the token", admit(mallory.identity, mallory.chain, theirs, server)},
 			{"its own", "the admission chain belongs to another node (" + mallory.ID().Short() + ")", mallory.chain.Bytes()},
-			{"another member's", "the admission chain belongs to another node (" + n1.ID().Short() + ")", n1.member.Load().chain.Load().Bytes()},
+			{"another member's", "the admission chain belongs to another node (" + n1.ID().Short() + ")", n1.self.Member().Chain().Bytes()},
 			{"in another mode", "the admission chain grants client mode, but server mode was requested", admit(root, rootChain, theirs, pki.Nomination{Mode: pki.Client})},
 			{"with a bent seal", "verify chain: link 2: invalid signature", flipped},
 			{"of another network", "verify chain: link 1: belongs to network " + other.genesis.Network().String() + ", expected " + f.genesis().Network().String(),
@@ -97,7 +98,7 @@ func TestAcceptorKeepsTheAdmission(t *testing.T) {
 				return &gossippb.RegisterAdmitted{Chain: kept.GetChain(), ObservedAddress: "not an address"}, nil
 			},
 			func() (*gossippb.RegisterAdmitted, error) {
-				contact := forged(wire.Envelope(n1.contact.Load().Sealed))
+				contact := forged(wire.Envelope(n1.self.Contact().Sealed))
 				return &gossippb.RegisterAdmitted{Chain: kept.GetChain(), Contacts: []*gossippb.Envelope{contact}}, nil
 			},
 		} {
@@ -185,7 +186,7 @@ func TestJoinsWhereTooManyDo(t *testing.T) {
 		if _, err := joiner.Join(context.Background(), token, ""); err != nil {
 			t.Fatal(err)
 		}
-		if time.Since(before) < crowdedPause/2 {
+		if time.Since(before) < enroll.CrowdedPause/2 {
 			t.Error("it was not refused at first")
 		}
 		haltAll([]*actor{f, joiner})

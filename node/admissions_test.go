@@ -23,7 +23,7 @@ import (
 )
 
 func (a *actor) admissions(peer string) admin.Admissions {
-	return testutil.Must(doors{a.Node}.Admissions(context.Background(), peer))
+	return testutil.Must(adminBackend{a.Node}.Admissions(context.Background(), peer))
 }
 
 // A laptop is switched off and forgotten, and its servers crash. It can still be listed by name,
@@ -106,14 +106,14 @@ func TestAdmissionsAfterAnUpgrade(t *testing.T) {
 			if logged := testutil.Must(os.ReadFile(log.Name())); !strings.Contains(string(logged), "may be missing") {
 				t.Errorf("Evict did not log its warnings: %s", logged)
 			}
-			if _, err := (doors{root.Node}).Rule(ctx, revoke); !errors.Is(err, ErrUnreachable) {
+			if _, err := (adminBackend{root.Node}).Rule(ctx, revoke); !errors.Is(err, ErrUnreachable) {
 				t.Errorf("revoking on an isolated node: %v", err)
 			}
 			revoke.Force = true
-			if ruled := testutil.Must(doors{root.Node}.Rule(ctx, revoke)); len(ruled.Warnings) != 3 {
+			if ruled := testutil.Must(adminBackend{root.Node}.Rule(ctx, revoke)); len(ruled.Warnings) != 3 {
 				t.Errorf("warnings: %q", ruled.Warnings)
 			}
-			if testutil.Must(doors{root.Node}.Audit(ctx, true)).Gap == "" {
+			if testutil.Must(adminBackend{root.Node}.Audit(ctx, true)).Gap == "" {
 				t.Error("an isolated node claims to have verified its records")
 			}
 			pod.start()
@@ -139,7 +139,7 @@ func TestEvictedIssuerAdmitsNobody(t *testing.T) {
 		}
 		founder := admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: nodes[0].ID(), Founder: true}}
 		for _, founder.Vouch = range []bool{false, true} {
-			if _, err := (doors{nodes[1].Node}).Rule(context.Background(), founder); !errors.Is(err, gossip.ErrNotAbove) {
+			if _, err := (adminBackend{nodes[1].Node}).Rule(context.Background(), founder); !errors.Is(err, gossip.ErrNotAbove) {
 				t.Errorf("with the founder key, vouch %t: %v", founder.Vouch, err)
 			}
 		}
@@ -158,7 +158,7 @@ func TestFounderKeyMustSignAllRecords(t *testing.T) {
 		nodes := []*actor{root, b, c, stolen}
 		w.allAlive(time.Minute, nodes, 3)
 		b.evicts(stolen, root)
-		rule := doors{root.Node}.Rule
+		rule := adminBackend{root.Node}.Rule
 		plan := testutil.Must(rule(ctx, admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: b.ID(), KeepOthers: true, Founder: true}}))
 		var signed [][]byte
 		for _, r := range plan.Rulings {
@@ -186,7 +186,7 @@ func TestRestoredNodeKeepsNoEvictedMember(t *testing.T) {
 		haltAll([]*actor{pod, stale, root})
 		backup := copyFolder(t, root.dir)
 		root.start()
-		testutil.Must(doors{root.Node}.Rule(ctx, admin.RuleRequest{RuleRequest: gossip.RuleRequest{Token: id}}))
+		testutil.Must(adminBackend{root.Node}.Rule(ctx, admin.RuleRequest{RuleRequest: gossip.RuleRequest{Token: id}}))
 		w.pass(time.Minute)
 		root.halt()
 		root.dir = backup
@@ -209,13 +209,13 @@ func TestRejoinedCallerIsNoticed(t *testing.T) {
 		root := w.founder()
 		b := w.joiner(1, root)
 		pod := w.joiner(2, b)
-		identity := pod.identity
+		identity := pod.self.Identity
 		w.allAlive(time.Minute, []*actor{root, b, pod}, 2)
 		b.evicts(pod, root, b)
 		pod.halt()
 		chain := testutil.Must(parsed(t, root.standing(time.Hour)).Admit(root.genesis(), identity.Key(), time.Now()))
 		leaf := testutil.Must(pki.MintLeaf(rand.Reader, identity, root.genesis().Network(), chain, 1<<40, time.Now(), time.Hour))
-		caller := thief{doors{root.Node}, leaf}
+		caller := thief{root.self, leaf}
 		pool := transport.NewPool(transport.PoolConfig{Source: caller, Registry: transport.NewRegistry(), Dial: pod.host.Dial})
 		defer pool.Close()
 		testutil.NoError(t, caller.call(root, pool))

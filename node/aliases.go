@@ -1,12 +1,11 @@
 package node
 
 import (
-	"strings"
-
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/enroll"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -357,4 +356,4 @@ func DefaultConfig() Config { return config.Default() }
 
 // ParseToken parses a token in the text form produced by "g2g nominate" and Token.Reveal, ignoring
 // surrounding white space. Its errors never include the token, so they are safe to log.
-func ParseToken(text string) (Token, error) { return pki.ParseToken(strings.TrimSpace(text)) }
+func ParseToken(text string) (Token, error) { return enroll.ParseToken(text) }

@@ -28,7 +28,7 @@ func (s *slowArchive) Write(p []byte) (int, error) {
 func (a *actor) onlineBackup() []byte {
 	a.w.t.Helper()
 	archive := &slowArchive{w: a.w}
-	testutil.NoError(a.w.t, doors{a.Node}.Backup(context.Background(), archive, false))
+	testutil.NoError(a.w.t, adminBackend{a.Node}.Backup(context.Background(), archive, false))
 	return archive.Bytes()
 }
 

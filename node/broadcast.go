@@ -9,6 +9,7 @@ import (
 	"github.com/g2g-net/g2g/node/broadcasts"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/access"
+	"github.com/g2g-net/g2g/node/internal/nodeerr"
 )
 
 // Broadcast sends a named message to every member, including this node. Each member receives it
@@ -22,23 +23,23 @@ import (
 // The payload is limited to 1,024 bytes. A node can send 32 broadcasts in ten minutes; beyond that,
 // Broadcast returns [ErrBusy]. It returns [ErrRefused] if this node is no longer a member.
 func (n *Node) Broadcast(ctx context.Context, name string, payload []byte) error {
-	if _, err := n.membership(); err != nil {
+	if _, err := n.self.Require(); err != nil {
 		return fmt.Errorf("broadcast: %w", err)
 	}
-	var verdict error
+	var refusal error
 	queued := false
-	err := n.durably(ctx, n.do, func(now time.Time, m *gossip.Machine) error {
-		verdict = m.Broadcast(now, name, payload)
-		queued = verdict == nil
-		return verdict
+	err := n.loop.Durably(ctx, n.loop.Do, func(now time.Time, m *gossip.Machine) error {
+		refusal = m.Broadcast(now, name, payload)
+		queued = refusal == nil
+		return refusal
 	})
 	switch {
-	case errors.Is(verdict, broadcasts.ErrFull):
-		return also{verdict, ErrBusy}
-	case errors.As(verdict, new(access.Refusal)):
-		return also{verdict, ErrRefused}
-	case verdict != nil:
-		return also{verdict, ErrInvalid}
+	case errors.Is(refusal, broadcasts.ErrFull):
+		return nodeerr.Also(refusal, ErrBusy)
+	case errors.As(refusal, new(access.Refusal)):
+		return nodeerr.Also(refusal, ErrRefused)
+	case refusal != nil:
+		return nodeerr.Also(refusal, ErrInvalid)
 	case err == nil || queued && errors.Is(err, ErrNoRoom): // it is sent even if it filled the disk
 		return nil
 	}

@@ -243,7 +243,7 @@ func TestStartWaitsForTheNominator(t *testing.T) {
 			t.Error(err)
 		}
 		unknown := testutil.Must(pki.NewToken(rand.Reader, pki.Server, time.Now().Add(time.Hour),
-			nodes[0].member.Load().genesis.Network(), nodes[0].ID(), token.Addresses))
+			nodes[0].self.Member().Genesis.Network(), nodes[0].ID(), token.Addresses))
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
 		if err := w.actor(3).begin(ctx, Options{Token: unknown.Reveal()}); !errors.Is(err, ErrRefused) || ctx.Err() != nil {
@@ -292,7 +292,7 @@ func TestEvictionsWithoutAList(t *testing.T) {
 		founder.dial = func(ctx context.Context, _ string) (net.Conn, error) { <-ctx.Done(); return nil, ctx.Err() }
 		founder.start()
 		_, err := founder.Revoke(context.Background(), token.ID().String())
-		_, keepErr := doors{founder.Node}.Rule(context.Background(), admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: id, KeepOthers: true}})
+		_, keepErr := adminBackend{founder.Node}.Rule(context.Background(), admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: id, KeepOthers: true}})
 		if !errors.Is(err, ErrUnreachable) || !errors.Is(keepErr, ErrUnreachable) {
 			t.Errorf("on an isolated node: revoke: %v; evict and keep others: %v", err, keepErr)
 		}

@@ -39,7 +39,7 @@ func TestMemberForgesContacts(t *testing.T) {
 		n1 := w.joiner(1, f)
 		w.settle()
 		mallory, other := w.member("10.0.9.1", f, pki.Server), w.other(f)
-		real := n1.contact.Load()
+		real := n1.self.Contact()
 		theirs := wire.Envelope(real.Sealed)
 		// The same payload, sealed by mallory.
 		envelope, err := mallory.identity.Seal(pki.DomainContact, mallory.genesis.Network(), real.Sealed.Payload)
@@ -107,7 +107,7 @@ func TestReplayedContactsBringNobodyBack(t *testing.T) {
 		nodes := []*actor{f, n1, n2}
 		w.allAlive(10*time.Second, nodes, 2)
 		mallory := w.member("10.0.9.1", f, pki.Server)
-		old := wire.Envelope(n2.contact.Load().Sealed)
+		old := wire.Envelope(n2.self.Contact().Sealed)
 		id := n2.ID()
 		n2.halt()
 		n2.start() // a new contact
@@ -119,7 +119,7 @@ func TestReplayedContactsBringNobodyBack(t *testing.T) {
 		if p := f.peer(id); p.Sequence != sequence || p.State != view.Alive {
 			t.Errorf("sequence %d, %s", p.Sequence, p.State)
 		}
-		last, beat := wire.Envelope(n2.contact.Load().Sealed), mallory.lastBeat(f, n2)
+		last, beat := wire.Envelope(n2.self.Contact().Sealed), mallory.lastBeat(f, n2)
 		n2.kill()
 		w.until(time.Minute, "n2 is dead", func() bool { return f.peer(id) != nil && f.peer(id).State == view.Dead })
 		if err := mallory.push(f, beat, last); err != nil {
@@ -148,7 +148,7 @@ func TestReplayedContactsBringNobodyBack(t *testing.T) {
 // lastBeat asks the victim, as an exchange does, for the newest beat of a peer, and turns it into one for a push.
 func (a *attacker) lastBeat(victim, of *actor) []byte {
 	a.w.t.Helper()
-	c := of.contact.Load()
+	c := of.self.Contact()
 	asked := wire.Encode(gossip.ExchangeRequest{Salt: 1, Digest: []view.Version{{Hash: view.SaltedHash(1, of.ID()), Contact: uint32(c.Sequence)}}})
 	resp, err := a.gossip(victim).Exchange(context.Background(), asked.(*gossippb.ExchangeRequest))
 	if err != nil {
@@ -175,7 +175,7 @@ func TestMemberMakesUpBeats(t *testing.T) {
 		id := n1.ID()
 		before := f.peer(id).BeatSequence
 		sequence := binary.BigEndian.Uint16(beat[4:])
-		contact := wire.Envelope(n1.contact.Load().Sealed)
+		contact := wire.Envelope(n1.self.Contact().Sealed)
 		for _, ahead := range []uint16{1, 100, view.LadderLength - sequence} {
 			binary.BigEndian.PutUint16(beat[4:], sequence+ahead)
 			if err := mallory.push(f, beat, contact); err != nil {

@@ -2,17 +2,58 @@ package node
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"math/rand/v2"
-	"slices"
-	"time"
 
 	"github.com/g2g-net/g2g/node/admin"
-	"github.com/g2g-net/g2g/node/gossip"
-	"github.com/g2g-net/g2g/node/signature"
 	"github.com/g2g-net/g2g/node/store"
 )
+
+// ErrNoRoom is returned when an operation needs to write to disk, but the data directory is full or
+// read-only. It is also returned if a database cannot grow because the process has reached its
+// virtual memory limit.
+var ErrNoRoom = store.ErrNoRoom
+
+// Items is the interface that an application implements to replicate its own data. An item is an
+// opaque byte string. The node decides when to transfer items, with which peer, and how many bytes
+// to allow. The application decides which items to send. Items is an alias for [admin.Items] and
+// has these methods:
+//
+//	Have(ctx context.Context, from ID) ([]byte, error)
+//	Offer(ctx context.Context, to ID, have []byte, room int) ([][]byte, error)
+//	Accept(ctx context.Context, from ID, items [][]byte) (fresh int, err error)
+//	Accepted(to ID, items [][]byte)
+//
+// A node pulls items from a peer in four steps:
+//
+//   - Have runs on the receiver. It returns a description of the data that the receiver already
+//     has, so that the sender can skip that data. The application defines the format. The result
+//     may be empty and must not exceed 4 KiB.
+//   - Offer runs on the sender with the result of Have, and returns the items to send. The node
+//     sends the leading items that fit in room, counting 4 extra bytes for each but the first.
+//     Room is between 2 and 56 KiB and depends on the speed of the link. It grows if little or
+//     nothing fits. An item over 56 KiB is skipped with a warning. Do not modify the items afterward.
+//   - Accept runs on the receiver. It stores the items and returns how many were new. If it returns
+//     an error, the whole batch is rejected and the node stops requesting data from that peer for
+//     an hour. Return [ErrBusy] to decline a batch without this penalty.
+//   - Accepted runs on the sender once the receiver has accepted the items. It can be a no-op. It is
+//     not called if the acknowledgment is lost, and it omits items that came back to this node in
+//     the meantime.
+//
+// To move items rather than copy them, delete them in Accepted. No item is lost, although one may
+// be duplicated, provided that Accept returns nil only once all items are stored durably, that
+// Accepted finishes deleting before it returns, and that an item has the same bytes on every node.
+//
+// The methods are called concurrently and must return when ctx is done, which is after 2 seconds.
+//
+// To enable replication, set Options.Items and select the "application" source:
+//
+//	cfg := node.DefaultConfig()
+//	cfg.Signature.Source = "application"
+//	n, err := node.Start(ctx, dir, cfg, node.Options{Token: token, Items: myStore})
+//
+// Then call [Node.PublishSummary] regularly. Nodes pull from a peer as soon as its data signature or
+// content hash differs from their own. Without a content hash, a change that leaves the data
+// signature the same is found by polling, which takes up to a minute per hop.
+type Items = admin.Items
 
 // LoadData adds samples to the node's data. The samples then replicate to other members. They do
 // not replicate if data.rate is 0, if the node is in client mode, or if signature.source is
@@ -22,18 +63,13 @@ import (
 // which next returns more == false. The load is atomic: nothing changes if next returns an error,
 // if next panics, or if a sample is invalid.
 func (n *Node) LoadData(ctx context.Context, next func() (samples [][]float32, more bool, err error)) (admin.Loaded, error) {
-	return n.load(ctx, store.LoadOptions{}, next)
+	return n.replicator.Load(ctx, store.LoadOptions{}, next)
 }
 
 // ReplaceData is like [Node.LoadData] but also deletes old samples. A sample is deleted if it was
 // loaded on this node earlier and is not part of the new data.
 func (n *Node) ReplaceData(ctx context.Context, next func() (samples [][]float32, more bool, err error)) (admin.Loaded, error) {
-	return n.load(ctx, store.LoadOptions{Replace: true}, next)
-}
-
-// PreviewData returns what LoadData, or with replace ReplaceData, would do, and changes nothing.
-func (n doors) PreviewData(ctx context.Context, replace bool, next func() ([][]float32, bool, error)) (admin.Loaded, error) {
-	return n.load(ctx, store.LoadOptions{Replace: replace, DryRun: true}, next)
+	return n.replicator.Load(ctx, store.LoadOptions{Replace: true}, next)
 }
 
 // ClearData deletes samples and returns how many it deleted. If received is false, it deletes the
@@ -41,25 +77,11 @@ func (n doors) PreviewData(ctx context.Context, replace bool, next func() ([][]f
 // it deletes the local copies of samples received from peers. The node fetches those samples again
 // if peers still offer them.
 func (n *Node) ClearData(_ context.Context, received bool) (removed int, err error) {
-	if n.life.over() {
-		return 0, ErrStopped
-	}
-	removed, err = n.dir.Samples().Clear(time.Now(), received)
-	return removed, orBusy(err)
+	return n.replicator.Clear(received)
 }
 
 // DataOrigins lists the nodes that loaded the stored samples, those with the most samples first.
-func (n *Node) DataOrigins(context.Context) ([]DataOrigin, error) {
-	if n.life.over() {
-		return nil, ErrStopped
-	}
-	stored, err := n.dir.Samples().Origins(time.Now())
-	origins := make([]DataOrigin, len(stored))
-	for i, o := range stored {
-		origins[i] = DataOrigin(o)
-	}
-	return origins, err
-}
+func (n *Node) DataOrigins(context.Context) ([]DataOrigin, error) { return n.replicator.Origins() }
 
 // PurgeData deletes the samples that a retired or evicted node loaded. It returns how many it
 // deleted here; the deletion then replicates to all members. If the origin was not evicted and
@@ -70,111 +92,13 @@ func (n *Node) DataOrigins(context.Context) ([]DataOrigin, error) {
 // PurgeData fails with [ErrInvalid] if the origin is this node or a peer that is running, or if this
 // node does not replicate samples. It fails with [ErrRefused] if this node is no longer a member.
 func (n *Node) PurgeData(ctx context.Context, origin ID) (removed int, err error) {
-	m, err := n.membership()
-	if err != nil {
-		return 0, fmt.Errorf("purge data: %w", err)
-	}
-	s, err := n.snapshot(ctx)
-	if err != nil {
-		return 0, fmt.Errorf("purge data: %w", err)
-	}
-	if s.Evicted != "" {
-		return 0, fmt.Errorf("purge data: %w", notMember(s.Evicted))
-	}
-	running := slices.ContainsFunc(s.Peers, func(p gossip.Peer) bool { return p.ID == origin && !p.State.Fallen() })
-	_, replicates := n.trade.now().(sampleSource)
-	switch {
-	case origin == n.ID() || running:
-		return 0, fmt.Errorf("purge data: %w: %s is running; clear its data there, or evict it first", ErrInvalid, origin.Short())
-	case !replicates || m.gossipAt == "":
-		return 0, fmt.Errorf("purge data: %w: this node does not replicate samples, so no peer would learn of the purge; "+
-			`use a server-mode node with signature.source = "data" and a data.rate above 0`, ErrInvalid)
-	}
-	removed, err = n.dir.Samples().Purge(time.Now(), origin)
-	return removed, orBusy(err)
-}
-
-// orBusy tells callers of the API that a load is under way.
-func orBusy(err error) error {
-	if errors.Is(err, store.ErrLoading) {
-		return fmt.Errorf("%w: %w", admin.ErrBusy, err)
-	}
-	return err
-}
-
-func (n *Node) load(
-	ctx context.Context, opt store.LoadOptions, next func() (samples [][]float32, more bool, err error),
-) (loaded admin.Loaded, err error) {
-	if n.life.over() {
-		return loaded, ErrStopped
-	}
-	load, err := n.dir.Samples().Begin(time.Now(), opt)
-	if err != nil {
-		return loaded, orBusy(err)
-	}
-	whole := false
-	defer func() { // also where next ends the goroutine
-		if whole {
-			return
-		}
-		if fault := load.Abort(); fault != nil {
-			n.log.Error("failed to roll back data load", "error", fault)
-		}
-	}()
-	for more := true; more; {
-		if more, err = n.loadSome(ctx, load, next); err != nil {
-			return loaded, err
-		}
-	}
-	whole = true // Commit ends the load, whatever comes of it
-	stat, err := load.Commit()
-	return admin.Loaded{Added: load.Added, Duplicates: load.Duplicate, Removed: load.Removed, Stat: statOf(stat)}, err
-}
-
-// loadSome takes what next gives once.
-func (n *Node) loadSome(ctx context.Context, load *store.Load, next func() ([][]float32, bool, error)) (more bool, err error) {
-	defer n.panics.Catch("load data: next", &err)
-	samples, more, err := next()
-	if err == nil {
-		err = ctx.Err()
-	}
-	for i := 0; err == nil && i < len(samples); i++ {
-		err = add(load, samples[i])
-	}
-	return more, err
-}
-
-// add tells the caller's faults from the folder's.
-func add(load *store.Load, sample []float32) error {
-	if err := signature.CheckSample(sample, load.Dimension()); err != nil {
-		return fmt.Errorf("load data: %w: %w", admin.ErrInvalid, err)
-	}
-	return load.Add(sample)
+	return n.replicator.Purge(ctx, origin)
 }
 
 // DataStat returns the number and size of the samples that the node stores.
-func (n *Node) DataStat(context.Context) (admin.DataStat, error) {
-	if n.life.over() {
-		return admin.DataStat{}, ErrStopped
-	}
-	stat, err := n.dir.Samples().Stat()
-	return statOf(stat), err
-}
-
-// DataSettings returns signature.source and data.rate.
-func (n doors) DataSettings() (source string, bytesPerSecond uint64) {
-	cfg := n.cfg.Load()
-	return cfg.Signature.Source, uint64(max(0, cfg.Data.Rate))
-}
-
-func statOf(s store.Stat) admin.DataStat {
-	return admin.DataStat{Count: s.Count, Dimension: s.Dimension, Bytes: s.Bytes, Received: s.Received}
-}
+func (n *Node) DataStat(context.Context) (admin.DataStat, error) { return n.replicator.Stat() }
 
 // DrawData returns up to count distinct samples, chosen at random from the node's data.
 func (n *Node) DrawData(_ context.Context, count int) ([][]float32, error) {
-	if n.life.over() {
-		return nil, ErrStopped
-	}
-	return n.dir.Samples().Draw(rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())), count)
+	return n.replicator.Draw(count)
 }

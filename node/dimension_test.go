@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/replication"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 )
 
@@ -46,6 +47,6 @@ func TestPeerOfAnotherDimensionIsReported(t *testing.T) {
 		wantAfter(time.Minute, "info")
 		replace(b, 3)
 		wantAfter(time.Minute, "") // rate limited
-		wantAfter(dimensionSpacing, "warning")
+		wantAfter(replication.DimensionSpacing, "warning")
 	})
 }

@@ -125,7 +125,7 @@ func (a *actor) heardNothingUnsaved(id pki.ID, peers ...*actor) {
 				a.w.t.Errorf("%s holds sequence %d, incarnation %d, epochs %d and %d; on its disk is %+v", p.name, c.Sequence, c.Incarnation, c.Epoch, c.MinEpoch, own)
 			}
 		}
-		if leaf, ok := p.member.Load().registry.Leaf(id); ok && leaf.Epoch > own.Epoch {
+		if leaf, ok := p.self.Member().Registry.Leaf(id); ok && leaf.Epoch > own.Epoch {
 			a.w.t.Errorf("%s was shown a leaf of epoch %d; on its disk is %+v", p.name, leaf.Epoch, own)
 		}
 	}
@@ -368,7 +368,7 @@ func (p *promises) kept(d *disk, a *actor) {
 			a.w.t.Errorf("%s: a token that was taken back counts again", d)
 		}
 	}
-	if c := a.contact.Load(); c.Epoch <= p.epoch || c.MinEpoch < p.minEpoch {
+	if c := a.self.Contact(); c.Epoch <= p.epoch || c.MinEpoch < p.minEpoch {
 		a.w.t.Errorf("%s: epochs %d and %d, promised were %d and %d", d, c.Epoch, c.MinEpoch, p.epoch, p.minEpoch)
 	}
 	list, err := a.Services(context.Background())

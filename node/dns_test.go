@@ -2,11 +2,8 @@ package node
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"net"
 	"net/netip"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -109,67 +106,5 @@ func TestSharedNameLeadsToOthers(t *testing.T) {
 			return err == nil && list[0].Self && !list[1].Self && list[1].Error != ""
 		})
 		n.halt()
-	})
-}
-
-// While name servers fail the last answer stands; one that says that there is no such host ends it.
-func TestNamesOutliveTheirServers(t *testing.T) {
-	inWorld(t, 0, func(w *world) {
-		var fault error
-		n := newNames(func(ctx context.Context, host string) ([]netip.Addr, error) {
-			if fault != nil {
-				return nil, fault
-			}
-			return resolver(0, "10.0.0.1")(ctx, host)
-		})
-		defer n.end()
-		check := func(host string, want bool) {
-			t.Helper()
-			w.pass(lookUpAgain)
-			found, err := n.find(context.Background(), host)
-			if want != (len(found) == 1) || want != (err == nil) {
-				t.Errorf("%s leads to %v, %v", host, found, err)
-			}
-		}
-		check("mesh.example", true)
-		check("other.example", false)
-		fault = errors.New("server misbehaving")
-		check("mesh.example", true)
-		fault = &net.DNSError{Err: "no such host", IsNotFound: true}
-		check("mesh.example", false)
-		for i := range 2 * maxNames {
-			_, _ = n.find(context.Background(), string(rune('a'+i)))
-		}
-		if len(n.known) > maxNames {
-			t.Errorf("%d names are remembered", len(n.known))
-		}
-	})
-}
-
-// Joiners name more hosts than a node remembers. It still knows where its peers are while name servers fail.
-func TestJoinersPushOutNoNames(t *testing.T) {
-	inWorld(t, time.Millisecond, func(w *world) {
-		var fails atomic.Bool
-		f := w.founder(func(a *actor) {
-			a.resolve = func(ctx context.Context, host string) ([]netip.Addr, error) {
-				if fails.Load() {
-					return nil, errors.New("server misbehaving")
-				}
-				return resolver(0, "10.0.0.1")(ctx, host)
-			}
-		})
-		lookUp := func() {
-			t.Helper()
-			if found, err := f.names.behind(context.Background(), "mesh.example:7401"); len(found) != 1 {
-				t.Errorf("it leads to %v, %v", found, err)
-			}
-		}
-		lookUp()
-		for i := range 2 * maxNames {
-			_, _ = f.dialFor("10.0.0.9")(context.Background(), fmt.Sprintf("h%d.example:7402", i))
-		}
-		fails.Store(true)
-		lookUp()
-		f.halt()
 	})
 }

@@ -5,12 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"log/slog"
-	"sync/atomic"
 	"time"
 
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/nodeerr"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -79,71 +78,34 @@ const (
 	EventHandler = string(gossip.KindHandler)
 )
 
-// An eventLog is where the operator finds what happens: in the log, and as g2g events. It is safe for concurrent use.
-type eventLog struct {
-	ring      *admin.Ring
-	log       *slog.Logger
-	refusals  *logLimiter // of holders of tokens
-	unproven  *logLimiter // refusals of anybody
-	handlers  *logLimiter // failures of programs
-	denials   *logLimiter
-	overloads *logLimiter
-	counts    map[gossip.Kind]*atomic.Uint64 // of every kind, also of what is not listed; fixed when it is made
-}
-
-func newEventLog(log *slog.Logger) *eventLog {
-	l := &eventLog{
-		ring: admin.NewRing(), log: log, refusals: newRefusals(), unproven: newRefusals(), handlers: newRefusals(),
-		denials: newRefusals(), overloads: newRefusals(), counts: map[gossip.Kind]*atomic.Uint64{},
-	}
-	for _, kind := range gossip.Kinds() {
-		l.counts[kind] = new(atomic.Uint64)
-	}
-	return l
-}
-
-// tell lists a notice, and logs it with more about it.
-func (l *eventLog) tell(notice gossip.Notice, more ...any) {
-	if n := l.counts[notice.Kind]; n != nil {
-		n.Add(1)
-	}
-	if !l.worthTelling(&notice) {
-		return
-	}
-	l.ring.Add(time.Now(), notice)
-	level := slog.LevelInfo
-	switch notice.Severity {
-	case gossip.Warning:
-		level = slog.LevelWarn
-	case gossip.Error:
-		level = slog.LevelError
-	case gossip.Info:
-	}
-	args := []any{"detail", notice.Detail}
-	if !notice.Peer.IsZero() {
-		args = append(args, "peer", notice.Peer.Short(), "name", notice.Name)
-	}
-	l.log.Log(context.Background(), level, string(notice.Kind), append(args, more...)...)
-}
-
 // Events returns an iterator over the events that occur after the call. The iterator blocks while
 // it waits for events, and finishes when ctx is done or the node stops. Call Events before
 // [Node.Peers] to avoid missing a change.
 func (n *Node) Events(ctx context.Context) iter.Seq[Event] {
-	return n.EventsAfter(ctx, n.events.ring.Latest())
+	return n.EventsAfter(ctx, n.events.Ring.Latest())
 }
 
 // EventsAfter is like [Node.Events] but starts after the event with the given sequence number. The
 // node retains the last 10,000 events. Pass 0 to include the events that occurred during startup.
 func (n *Node) EventsAfter(ctx context.Context, sequence uint64) iter.Seq[Event] {
 	return func(yield func(Event) bool) {
-		for e := range n.events.ring.Follow(ctx, sequence) {
+		for e := range n.events.Ring.Follow(ctx, sequence) {
 			if !yield(eventOf(e)) {
 				return
 			}
 		}
 	}
 }
+
+// ErrEvictedID means that a sender is a member, but that this node or one of its ancestors has
+// evicted the sender's ID. The identity has joined again through another member. A program that
+// authorizes senders by their ID should refuse it.
+var ErrEvictedID = nodeerr.ErrEvictedID
+
+// CheckSender returns an error if the sender of a broadcast has lost its membership since the event
+// occurred, or [ErrEvictedID]. Call it immediately before acting on an event that has been queued.
+// It returns nil for other kinds of events.
+func (n *Node) CheckSender(e Event) error { return n.self.CheckSender(e.sender) }
 
 // RestoreEvent returns a broadcast event that was stored together with its [Event.SenderChain], in
 // a form that [Node.CheckSender] can check. It blocks until the node has joined a network and
@@ -157,28 +119,19 @@ func (n *Node) RestoreEvent(ctx context.Context, e Event, senderChain []byte) (E
 	case <-ctx.Done():
 		return Event{}, fmt.Errorf("restore event: %w", ctx.Err())
 	}
-	chain, err := pki.VerifyChain(senderChain, n.member.Load().genesis)
+	chain, err := pki.VerifyChain(senderChain, n.self.Member().Genesis)
 	if err == nil && chain.Subject().ID() != e.Peer {
 		err = errors.New("the admission chain does not belong to the sender")
 	}
 	if err != nil {
-		return Event{}, fmt.Errorf("restore event: %w", also{err, ErrInvalid})
+		return Event{}, fmt.Errorf("restore event: %w", nodeerr.Also(err, ErrInvalid))
 	}
-	for caughtUp := false; ; {
-		err := n.doWhenFree(ctx, func(now time.Time, m *gossip.Machine) { caughtUp = m.CaughtUp(now) })
-		if err != nil {
-			return Event{}, fmt.Errorf("restore event: %w", err)
-		}
-		if caughtUp {
-			e.sender = &chain
-			return e, nil
-		}
-		select {
-		case <-time.After(catchUpPoll):
-		case <-ctx.Done():
-			return Event{}, fmt.Errorf("restore event: %w", ctx.Err())
-		}
+	err = n.self.Await(ctx, catchUpPoll, func(now time.Time, m *gossip.Machine) bool { return m.CaughtUp(now) })
+	if err != nil {
+		return Event{}, fmt.Errorf("restore event: %w", err)
 	}
+	e.sender = &chain
+	return e, nil
 }
 
 // catchUpPoll is how often RestoreEvent checks on a node that may stay isolated for a long time.
@@ -190,7 +143,7 @@ const catchUpPoll = 100 * time.Millisecond
 //
 // Reports are rate limited. If some are suppressed, the next report says how many.
 func (n *Node) HandlerFailed(detail string, more ...any) {
-	n.events.tell(gossip.Notice{Kind: gossip.KindHandler, Severity: gossip.Warning, Detail: detail}, more...)
+	n.events.Emit(gossip.Notice{Kind: gossip.KindHandler, Severity: gossip.Warning, Detail: detail}, more...)
 }
 
 func eventOf(e admin.Event) Event {

@@ -47,7 +47,7 @@ func all(states []view.State, want view.State) bool {
 }
 
 // keyOf is who has the key and the leaf of a node, and calls with them from another machine.
-func keyOf(of *actor) thief { return thief{doors{of.Node}, of.leaf.Load()} }
+func keyOf(of *actor) thief { return thief{of.self, of.self.Leaf()} }
 
 // refusedBy has the holder of a node's key call others anew, and wants each to say why it does not answer.
 func (a *actor) refusedBy(why string, others ...*actor) {
@@ -126,7 +126,7 @@ func TestEvictedIsShutOut(t *testing.T) {
 		n1.refusedBy(why, f, n3)
 		n2.refusedBy("its ancestor n1 was "+why, f, n3)
 		for _, a := range []*actor{f, n3, guest} {
-			if _, err := a.pingOnce(context.Background(), a.member.Load(), n1.ID()); err == nil || !strings.Contains(err.Error(), why) {
+			if _, err := a.self.Ping(context.Background(), n1.ID()); err == nil || !strings.Contains(err.Error(), why) {
 				t.Errorf("%s calls the evicted: %v", a.name, err)
 			}
 		}
@@ -189,7 +189,7 @@ func TestEvictedTokenTakesAllAlong(t *testing.T) {
 		}
 		n4 := w.joiner(4, n1)
 		w.allAlive(time.Minute, []*actor{f, n1, n2, n3, n4}, 4)
-		if _, err := (doors{f.Node}).Rule(context.Background(), admin.RuleRequest{RuleRequest: gossip.RuleRequest{Token: token.ID().String()[:6]}}); err != nil {
+		if _, err := (adminBackend{f.Node}).Rule(context.Background(), admin.RuleRequest{RuleRequest: gossip.RuleRequest{Token: token.ID().String()[:6]}}); err != nil {
 			t.Fatal(err)
 		}
 		for _, out := range []*actor{n1, n2, n4} {
@@ -211,7 +211,7 @@ func TestFounderKeyEvictsTheFirstMember(t *testing.T) {
 		n3 := w.joiner(3, n2)
 		w.allAlive(time.Minute, []*actor{f, n1, n2, n3}, 3)
 		req := admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: f.ID(), KeepOthers: true, Founder: true}}
-		planned, err := doors{n1.Node}.Rule(context.Background(), req)
+		planned, err := adminBackend{n1.Node}.Rule(context.Background(), req)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -219,7 +219,7 @@ func TestFounderKeyEvictsTheFirstMember(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := (doors{n1.Node}).Rule(context.Background(), admin.RuleRequest{Sealed: [][]byte{sealed.AppendBinary(nil)}}); err != nil {
+		if _, err := (adminBackend{n1.Node}).Rule(context.Background(), admin.RuleRequest{Sealed: [][]byte{sealed.AppendBinary(nil)}}); err != nil {
 			t.Fatal(err)
 		}
 		honest := []*actor{n1, n2, n3}
@@ -291,7 +291,7 @@ func TestEvictedKeyAdmitsNobody(t *testing.T) {
 			}
 			token := n1.token(gossip.NominateRequest{})
 			w.settle()
-			if _, err := (doors{f.Node}).Rule(context.Background(), admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: n1.ID(), KeepOthers: keep}}); err != nil {
+			if _, err := (adminBackend{f.Node}).Rule(context.Background(), admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: n1.ID(), KeepOthers: keep}}); err != nil {
 				t.Fatal(err)
 			}
 			w.until(2*time.Second, "the evicted is out everywhere", func() bool { return all(states([]*actor{f, n3}, n1), view.Evicted) })
@@ -379,7 +379,7 @@ func (a *actor) kept(id pki.ID, genesis pki.Genesis) bool {
 
 // force evicts an ID that nobody knows.
 func (a *actor) force(id pki.ID) error {
-	_, err := doors{a.Node}.Rule(context.Background(), admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: id, Force: true}})
+	_, err := adminBackend{a.Node}.Rule(context.Background(), admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: id, Force: true}})
 	return err
 }
 

@@ -58,7 +58,7 @@ func (a *actor) peer(id pki.ID) *gossip.Peer {
 
 // notices are the details of what the node told its operator of one kind.
 func (a *actor) notices(kind gossip.Kind) (details []string) {
-	for _, e := range a.events.ring.Since(24*time.Hour, time.Now()) {
+	for _, e := range a.events.Ring.Since(24*time.Hour, time.Now()) {
 		if e.Kind == kind {
 			details = append(details, e.Detail)
 		}

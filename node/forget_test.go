@@ -1,7 +1,6 @@
 package node
 
 import (
-	"strings"
 	"testing"
 	"time"
 
@@ -16,7 +15,7 @@ import (
 func (a *actor) forget(id pki.ID) admin.Forgotten {
 	t := a.w.t
 	t.Helper()
-	f, err := doors{a.Node}.Forget(t.Context(), []pki.ID{id})
+	f, err := adminBackend{a.Node}.Forget(t.Context(), []pki.ID{id})
 	testutil.NoError(t, err)
 	return f
 }
@@ -111,12 +110,4 @@ func TestShortDeadKeep(t *testing.T) {
 		}
 		haltAll([]*actor{f, brief})
 	})
-}
-
-func TestForgetRejectsMalformedPayloads(t *testing.T) {
-	for _, size := range []int{0, 31, 33, 32 * (admin.MaxForget + 1)} {
-		if _, err := new(Node).answerForget(t.Context(), make([]byte, size)); err == nil || !strings.Contains(err.Error(), "node IDs") {
-			t.Errorf("%d bytes: %v", size, err)
-		}
-	}
 }

@@ -30,7 +30,7 @@ func (a *actor) fills(why error) (full *atomic.Bool, undo func()) {
 
 // severities are those of an actor's events of a kind.
 func (a *actor) severities(kind gossip.Kind) (all string) {
-	for _, e := range a.events.ring.Since(0, time.Now()) {
+	for _, e := range a.events.Ring.Since(0, time.Now()) {
 		if e.Kind == kind {
 			all += string(e.Severity) + " "
 		}

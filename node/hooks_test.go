@@ -165,7 +165,7 @@ func TestOptionsThatPanic(t *testing.T) {
 		f.start()
 		n1 := w.joiner(1, f)
 		w.allAlive(10*time.Second, []*actor{f, n1}, 1)
-		if _, err := f.Node.dial(context.Background(), "mesh.example:7401"); err == nil || !strings.Contains(err.Error(), "Options.Resolve panicked") {
+		if _, err := f.dialer.Dial(context.Background(), "mesh.example:7401"); err == nil || !strings.Contains(err.Error(), "Options.Resolve panicked") {
 			t.Errorf("a resolver that panics: %v", err)
 		}
 		haltAll([]*actor{f, n1})

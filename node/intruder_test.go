@@ -52,7 +52,7 @@ func TestStrangersAtTheGossipPort(t *testing.T) {
 		w.settle()
 		other := w.other(f)
 		other.genesis = f.genesis() // so that his own connection does not refuse the victim
-		theirs := *n1.member.Load().chain.Load()
+		theirs := n1.self.Member().Chain()
 		check := unchanged(f, n1)
 		for _, c := range []struct {
 			what   string
@@ -124,7 +124,7 @@ func TestRevokedEpochIsRefused(t *testing.T) {
 		n1 := w.joiner(1, f)
 		w.settle()
 		thief := w.stranger("10.0.9.1", f)
-		thief.leaf.Store(n1.leaf.Load()) // certificate and key, as from its memory
+		thief.leaf.Store(n1.self.Leaf()) // certificate and key, as from its memory
 		if _, err := thief.gossip(f).Exchange(context.Background(), &gossippb.ExchangeRequest{}); err != nil {
 			t.Fatalf("before the revocation: %v", err)
 		}
@@ -192,11 +192,11 @@ func TestForgedLeaves(t *testing.T) {
 		w.settle()
 		joiner := w.outsider(2)
 		thief := w.stranger("10.0.9.1", f)
-		expired, err := pki.MintLeaf(rand.Reader, n1.identity, f.genesis().Network(), *n1.member.Load().chain.Load(), 1, time.Now().Add(-48*time.Hour), 24*time.Hour)
+		expired, err := pki.MintLeaf(rand.Reader, n1.self.Identity, f.genesis().Network(), n1.self.Member().Chain(), 1, time.Now().Add(-48*time.Hour), 24*time.Hour)
 		if err != nil {
 			t.Fatal(err)
 		}
-		now, live := time.Now(), n1.leaf.Load()
+		now, live := time.Now(), n1.self.Leaf()
 		seal := func(b []byte) { b[len(b)-1] ^= 1 }
 		epoch := func(b []byte) { b[1+32+32+7]++ }
 		check := unchanged(f, n1, joiner)

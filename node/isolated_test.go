@@ -4,17 +4,12 @@ import (
 	"context"
 	"errors"
 	"net"
-	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"github.com/g2g-net/g2g/node/gossip"
-	"github.com/g2g-net/g2g/node/internal/refusal"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -35,7 +30,7 @@ func TestIsolatedNodeSaysWhy(t *testing.T) {
 		})
 		w.allAlive(10*time.Second, []*actor{f, n}, 1)
 		down.Store(true)
-		n.member.Load().registry.CloseAll()
+		n.self.Member().Registry.CloseAll()
 		f.kill()
 		w.pass(5 * time.Minute)
 		down.Store(false)
@@ -49,26 +44,6 @@ func TestIsolatedNodeSaysWhy(t *testing.T) {
 		contains(t, errors.New(told[2]), "reconnected to a peer")
 		haltAll([]*actor{f, n})
 	})
-}
-
-func TestRemedies(t *testing.T) {
-	for err, want := range map[error]remedy{
-		refusal.Status(codes.PermissionDenied, "reworded", &pki.Eviction{}):                                 remedyEvicted,
-		refusal.Status(codes.PermissionDenied, "reworded", &pki.Eviction{Ended: 1}):                         remedyExpired,
-		pki.LeafClaims{}.VerifyLife(time.Now()):                                                             remedyValidity,
-		status.Error(codes.Unavailable, "error reading server preface: remote error: tls: bad certificate"): remedyTLSAlert,
-		status.Errorf(codes.Unavailable, "read: %v", syscall.EHOSTUNREACH):                                  remedyNetwork,
-		status.Errorf(codes.Unavailable, "write: %v", syscall.EPIPE):                                        remedyFirewall,
-	} {
-		if got := remedyFor(err); got != want {
-			t.Errorf("%v: got %q, want %q", err, advice[got], advice[want])
-		}
-	}
-	for r, text := range advice {
-		if text == "" || strings.Contains(text, ";") {
-			t.Errorf("g2g doctor cannot extract the advice for remedy %d: %q", r, text)
-		}
-	}
 }
 
 // A narrowConn loses every write that does not fit in a packet of 1300 bytes, and all that follow.
@@ -107,7 +82,7 @@ func TestMTUBlackHoleIsNamed(t *testing.T) {
 		narrow.Store(true)
 		n.start()
 
-		_, _, err := n.dialRegistration(w.t.Context(), f.token(gossip.NominateRequest{Mode: pki.Server}).Addresses[0], pki.Pin{})
+		_, _, err := n.dialer.DialRegistration(w.t.Context(), f.token(gossip.NominateRequest{Mode: pki.Server}).Addresses[0], pki.Pin{})
 		if !errors.Is(err, transport.ErrUnreachable) || errors.Is(err, transport.ErrCrowded) {
 			t.Errorf("a join would be retried or reported as refused: %v", err)
 		}
@@ -116,7 +91,8 @@ func TestMTUBlackHoleIsNamed(t *testing.T) {
 
 		w.until(20*time.Second, "it reports its isolation", func() bool { return len(n.notices(gossip.KindIsolated)) > 0 })
 		contains(t, errors.New(n.notices(gossip.KindIsolated)[0]),
-			"cannot reach any peer: "+transport.ErrHandshakeTimeout.Error()+"; "+advice[remedyHandshake])
+			"cannot reach any peer: "+transport.ErrHandshakeTimeout.Error()+"; if the peers are running, check the path MTU "+
+				"with ping -M do -s 1472 HOST, and lower this machine's MTU if only smaller packets get through")
 		narrow.Store(false)
 		w.allAlive(returnLimit, []*actor{f, n}, 1)
 		haltAll([]*actor{f, n})

@@ -170,7 +170,7 @@ func TestGroupsAreTheRegions(t *testing.T) {
 
 // regroupings counts events beyond those seen.
 func (a *actor) regroupings(seen uint64) (n uint64) {
-	for _, e := range a.events.ring.Since(0, time.Now()) {
+	for _, e := range a.events.Ring.Since(0, time.Now()) {
 		if e.Kind == gossip.KindRegrouped {
 			n++
 		}

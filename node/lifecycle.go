@@ -1,130 +1,28 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"sync"
+
+	"google.golang.org/grpc"
+
+	"github.com/g2g-net/g2g/node/internal/driver"
+	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/ports"
 )
 
 var (
 	// ErrStopped is returned by methods that are called after the node has stopped. The call has no
 	// effect.
-	ErrStopped = errors.New("the node is stopped")
+	ErrStopped = nodeerr.ErrStopped
 
 	// ErrRunning is returned by [Node.Run] if the node is already running. The node keeps running.
 	ErrRunning = errors.New("the node is already running")
 )
-
-// errNotRunning is the [ErrNoNetwork] of a node that has not loaded its membership yet.
-var errNotRunning = also{errors.New("the node is not running yet; wait until Start returns or Node.Entered is closed"), ErrNoNetwork}
-
-// life is how far a node has come, from Open to its end.
-//
-//  1. begun is set once, by Run or by the Close of a node that never ran: only that one ends the life.
-//  2. The channels from stop on are closed in the order in which they stand here.
-type life struct {
-	mu    sync.Mutex
-	begun bool
-	holds sync.WaitGroup // calls of HoldDir; added to under mu, and only until stopped is closed
-
-	ready   chan struct{} // Run serves
-	entered chan struct{} // the node is a member whose ports are up
-	settled chan struct{} // settleTime after that
-
-	wish    func()        // closes stop
-	stop    chan struct{} // Close, Leave or the end of Run's context asks for the end
-	said    chan struct{} // the peers know that it goes
-	stopped chan struct{} // the loop has ended: nothing is asked of the node any more
-	done    chan struct{} // the last goroutine has ended, and the folder is free
-	err     error         // why it ended by itself; set before done is closed
-}
-
-func newLife() *life {
-	l := &life{
-		ready: make(chan struct{}), entered: make(chan struct{}), settled: make(chan struct{}),
-		stop: make(chan struct{}), said: make(chan struct{}), stopped: make(chan struct{}), done: make(chan struct{}),
-	}
-	l.wish = sync.OnceFunc(func() { close(l.stop) })
-	return l
-}
-
-// begin says whether the caller is the first, who has to end the life.
-func (l *life) begin() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	first := !l.begun
-	l.begun = true
-	return first
-}
-
-// before does something if the life has not begun, and tells whether it did.
-func (l *life) before(do func()) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if !l.begun {
-		do()
-	}
-	return !l.begun
-}
-
-// asked tells whether the end was asked for.
-func (l *life) asked() bool {
-	select {
-	case <-l.stop:
-		return true
-	default:
-		return false
-	}
-}
-
-// isReady reports whether the node has finished starting.
-func (l *life) isReady() bool {
-	select {
-	case <-l.ready:
-		return true
-	default:
-		return false
-	}
-}
-
-// isSettled reports whether the node has been a member for settleTime since it started.
-func (l *life) isSettled() bool {
-	select {
-	case <-l.settled:
-		return true
-	default:
-		return false
-	}
-}
-
-// whenStopped calls f if the end is asked for before the returned function is called.
-func (l *life) whenStopped(f func()) (undo func()) {
-	over := make(chan struct{})
-	go func() {
-		select {
-		case <-l.stop:
-			f()
-		case <-over:
-		}
-	}()
-	return func() { close(over) }
-}
-
-func (l *life) end(err error) {
-	l.err = err
-	close(l.done)
-}
-
-// over tells whether the loop has ended.
-func (l *life) over() bool {
-	select {
-	case <-l.stopped:
-		return true
-	default:
-		return false
-	}
-}
 
 // Run runs the node and blocks until it stops. The node stops when ctx is done, when [Node.Close]
 // or [Node.Leave] is called, or when a fatal error occurs. On a graceful shutdown, the node
@@ -136,11 +34,11 @@ func (l *life) over() bool {
 //
 // A node can run only once. Further calls return [ErrRunning] or [ErrStopped].
 func (n *Node) Run(ctx context.Context) error {
-	if !n.life.begin() {
+	if !n.life.Begin() {
 		select {
-		case <-n.life.stop:
+		case <-n.life.StopRequested:
 			return fmt.Errorf("run node: %w", ErrStopped)
-		case <-n.life.done:
+		case <-n.life.Done:
 			return fmt.Errorf("run node: %w", ErrStopped)
 		default:
 			return fmt.Errorf("run node: %w", ErrRunning)
@@ -151,15 +49,15 @@ func (n *Node) Run(ctx context.Context) error {
 		err = fmt.Errorf("run node: %w", err)
 	}
 	closeDir := func() error {
-		n.tasks.Wait()
+		n.loop.Wait()
 		return n.dir.Close()
 	}
-	if errors.Is(err, errFlushTimeout) {
+	if errors.Is(err, driver.ErrFlushTimeout) {
 		go func() { _ = closeDir() }() // blocks as long as the disk does
 	} else {
 		err = errors.Join(err, closeDir())
 	}
-	n.life.end(err)
+	n.life.Finish(err)
 	return err
 }
 
@@ -167,49 +65,71 @@ func (n *Node) Run(ctx context.Context) error {
 func (n *Node) serveUntil(ctx context.Context) error {
 	adminServer, err := n.serveAdmin()
 	if err == nil {
-		err = n.openForwards()
+		err = n.services.OpenForwards()
 	}
 	if err == nil {
 		err = n.startIfMember()
 	}
 	if err == nil {
-		close(n.life.ready)
-		n.loop(ctx)
+		n.life.MarkReady()
+		n.loop.Run(ctx)
 	}
-	close(n.life.said)
-	n.drain()
-	flushed := n.finalFlush()
-	n.life.mu.Lock() // HoldDir adds no hold after this
-	close(n.life.stopped)
-	n.life.mu.Unlock()
+	n.life.MarkStopping()
+	n.loop.RunJobsDuring(n.drain) // the handlers of the remaining calls may need the loop
+	flushed := n.loop.FinalFlush()
+	n.life.MarkStopped()
 	n.shutdown(adminServer)
-	return errors.Join(firstOf(err, n.fatal), flushed)
+	return errors.Join(cmp.Or(err, n.loop.Err()), flushed)
+}
+
+// drain waits up to stop.timeout for the calls of programs to end. It stops the forwards last,
+// because the handler of a member's call may use them.
+func (n *Node) drain() {
+	ctx, cancel := context.WithTimeout(context.Background(), n.cfg.Load().Stop.Timeout)
+	defer cancel()
+	if m := n.self.Member(); m != nil && m.Listening() {
+		var hub sync.WaitGroup
+		hub.Go(func() { n.relays.Drain(ctx) })
+		n.ports.Drain(ctx, func() int { return n.services.Calls.Running(inflight.Server) })
+		hub.Wait()
+	}
+	n.replicator.Close(ctx)
+	ports.Drain(ctx, n.services.Forwards, func() int { return n.services.Calls.Running(inflight.Client) })
+}
+
+// shutdown closes what is left open.
+func (n *Node) shutdown(adminServer *grpc.Server) {
+	n.services.Close()
+	n.relays.Close()
+	if m := n.self.Member(); m != nil {
+		m.Close()
+	}
+	n.dialer.Close()
+	n.events.Ring.Close() // ends the event streams
+	n.life.AwaitHolds()   // before the admin socket closes, which is what g2g leave waits for
+	if adminServer != nil {
+		ports.Drain(context.Background(), adminServer, func() int { return 0 })
+	}
 }
 
 // Stopping returns a channel that is closed when the node begins to shut down and stops accepting
 // calls. Handlers of long-lived streams should return at that point. Streams that are still open
 // after stop.timeout are terminated.
-func (n *Node) Stopping() <-chan struct{} { return n.life.said }
+func (n *Node) Stopping() <-chan struct{} { return n.life.Stopping }
 
 // Done returns a channel that is closed once the node has stopped for any reason. Call [Node.Close]
 // to get the error that stopped it, if any.
-func (n *Node) Done() <-chan struct{} { return n.life.done }
+func (n *Node) Done() <-chan struct{} { return n.life.Done }
 
 // HoldDir keeps the data directory locked until release is called, so that a program can finish
 // writing its own files there before another process takes over. A node that shuts down ends its
 // event streams and then waits for release, so do not wait for [Node.Close] or [Node.Done] first.
 // HoldDir returns [ErrStopped] if the node has stopped, and [ErrNoNetwork] if it is not running yet.
 func (n *Node) HoldDir() (release func(), err error) {
-	n.life.mu.Lock()
-	defer n.life.mu.Unlock()
-	switch {
-	case n.life.over():
-		return nil, fmt.Errorf("hold data directory: %w", ErrStopped)
-	case !n.life.isReady():
-		return nil, fmt.Errorf("hold data directory: %w", errNotRunning)
+	if release, err = n.life.Hold(); err != nil {
+		return nil, fmt.Errorf("hold data directory: %w", err)
 	}
-	n.life.holds.Add(1)
-	return sync.OnceFunc(n.life.holds.Done), nil
+	return release, nil
 }
 
 // Close shuts the node down gracefully, waits for it to stop and closes the data directory. It is
@@ -217,8 +137,7 @@ func (n *Node) HoldDir() (release func(), err error) {
 // returns that error.
 func (n *Node) Close() error {
 	n.quit()
-	<-n.life.done
-	return n.life.err
+	return n.life.Wait()
 }
 
 // Leave starts a graceful shutdown and returns once the node has notified its peers. Unlike
@@ -227,35 +146,21 @@ func (n *Node) Close() error {
 func (n *Node) Leave(ctx context.Context) error {
 	n.quit()
 	select {
-	case <-n.life.said:
+	case <-n.life.Stopping:
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 }
 
-// quit asks for the end. A node that never ran is ended here.
+// quit asks the node to stop. If the node never ran, quit also closes it.
 func (n *Node) quit() {
-	n.life.wish()
-	if !n.life.begin() {
+	n.life.RequestStop()
+	if !n.life.Begin() {
 		return
 	}
-	close(n.life.said)
-	close(n.life.stopped)
-	n.events.ring.Close()
-	n.life.end(n.dir.Close())
-}
-
-// membership is the node's membership, or why it has none.
-func (n *Node) membership() (*member, error) {
-	if n.life.over() {
-		return nil, ErrStopped
-	}
-	if m := n.member.Load(); m != nil {
-		return m, nil
-	}
-	if n.life.before(func() {}) {
-		return nil, errNotRunning
-	}
-	return nil, ErrNoNetwork
+	n.life.MarkStopping()
+	n.life.MarkStopped()
+	n.events.Ring.Close()
+	n.life.Finish(n.dir.Close())
 }

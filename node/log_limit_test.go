@@ -2,12 +2,12 @@ package node
 
 import (
 	"crypto/rand"
-	"log/slog"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/eventlog"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -23,29 +23,17 @@ func TestRefusalsDoNotFloodTheEvents(t *testing.T) {
 			t.Fatal(err)
 		}
 		const more = 20
-		for range refusalsAtOnce + more {
+		for range eventlog.Burst + more {
 			contains(t, mallory.claimAt(f.Info().Register, guess, mallory.contact()), pki.ErrUniform)
 			w.pass(time.Second / 4)
 		}
 		contains(t, mallory.claimAt(f.Info().Register, f.token(gossip.NominateRequest{For: pki.ID{1}}), mallory.contact()), "the token is for node")
-		w.pass(refusalSpacing)
+		w.pass(eventlog.Spacing)
 		contains(t, mallory.claimAt(f.Info().Register, guess, mallory.contact()), pki.ErrUniform)
 		told := f.notices(gossip.KindRefused)
-		if n := len(told); n != refusalsAtOnce+2 || !strings.Contains(told[n-2], "the token is for node") || !strings.HasSuffix(told[n-1], " (20 similar events suppressed)") {
+		if n := len(told); n != eventlog.Burst+2 || !strings.Contains(told[n-2], "the token is for node") || !strings.HasSuffix(told[n-1], " (20 similar events suppressed)") {
 			t.Errorf("%d refusals are listed, the last of them %q", n, told[max(0, n-2):])
 		}
 		haltAll([]*actor{f})
 	})
-}
-
-// The attack: a member sends what makes a program of another fail, as often as it can. All other events stay listed.
-func TestFailuresOfProgramsDoNotFloodTheEvents(t *testing.T) {
-	log := newEventLog(slog.New(slog.DiscardHandler))
-	for range refusalsAtOnce + 20 {
-		log.tell(gossip.Notice{Kind: gossip.KindHandler, Severity: gossip.Warning, Detail: "it failed"})
-	}
-	log.tell(gossip.Notice{Kind: gossip.KindRefused, Severity: gossip.Warning})
-	if told := log.ring.Latest(); told != refusalsAtOnce+1 {
-		t.Errorf("%d events are listed", told)
-	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/internal/lookup"
+	"github.com/g2g-net/g2g/node/internal/queries"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/node/wire"
@@ -18,7 +19,7 @@ import (
 
 // staleCarrier answers every search with the same member record.
 type staleCarrier struct {
-	asker
+	*queries.Queries
 	record *view.Contact
 }
 
@@ -36,15 +37,15 @@ func TestLookupIgnoresOutdatedRecords(t *testing.T) {
 		defer cancel()
 		nodes := w.network(2)
 		testutil.NoError(t, nodes[1].SetTags(ctx, map[string]string{"role": "primary"}))
-		outdated := nodes[1].contact.Load()
+		outdated := nodes[1].self.Contact()
 		testutil.NoError(t, nodes[1].SetTags(ctx, map[string]string{"role": "replica"}))
 		w.pass(5 * time.Second)
 		n := nodes[0].Node
-		directory := lookup.NewDirectory(n.peers, func(pki.Envelope) (*view.Contact, error) { return outdated, nil }, nil)
+		directory := lookup.NewDirectory(n.queries.Cache, func(pki.Envelope) (*view.Contact, error) { return outdated, nil }, nil)
 		engine := fanout.New(fanout.Config{
-			ID: n.ID(), Carrier: staleCarrier{asker{n}, outdated}, Random: rand.New(rand.NewPCG(1, 2)), IDs: crand.Reader, Directory: directory,
+			ID: n.ID(), Carrier: staleCarrier{n.queries, outdated}, Random: rand.New(rand.NewPCG(1, 2)), IDs: crand.Reader, Directory: directory,
 		})
-		found, err := lookup.NewFinder(directory, engine, n.doWhenFree).Find(ctx, wire.Lookup{Tags: outdated.Tags})
+		found, err := lookup.NewFinder(directory, engine, n.self.DoWithOrder).Find(ctx, wire.Lookup{Tags: outdated.Tags})
 		if len(outdated.Tags) != 1 || !errors.Is(err, lookup.ErrNotFound) {
 			t.Errorf("found %d members with %v: %v", len(found), outdated.Tags, err)
 		}

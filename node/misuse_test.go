@@ -64,7 +64,7 @@ func TestReadyIsWhoWasAdmitted(t *testing.T) {
 		if err := r.say(r.claim(mallory, token, mallory.contact())); err != nil {
 			t.Fatalf("an honest claim: %v", err)
 		}
-		other := n1.contact.Load()
+		other := n1.self.Contact()
 		_, err := r.ask(&gossippb.RegisterRequest{Step: &gossippb.RegisterRequest_Ready{
 			Ready: &gossippb.RegisterReady{Contact: wire.Envelope(other.Sealed)},
 		}})

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/g2g-net/g2g/node/internal/membership"
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
@@ -56,7 +57,7 @@ func TestOrderIsPublishedNowAndThen(t *testing.T) {
 		seen, waiting := nodes[0], nodes[1:]
 		seen.start()
 		var at []time.Time
-		replaced, next, done := seen.OrderReplaced(), time.NewTicker(orderSpacing/4), time.After(5*time.Second)
+		replaced, next, done := seen.OrderReplaced(), time.NewTicker(membership.OrderSpacing/4), time.After(5*time.Second)
 		defer next.Stop()
 		for more := true; more; {
 			select {
@@ -72,7 +73,7 @@ func TestOrderIsPublishedNowAndThen(t *testing.T) {
 			}
 		}
 		for i := 1; i < len(at); i++ {
-			if apart := at[i].Sub(at[i-1]); apart < orderSpacing {
+			if apart := at[i].Sub(at[i-1]); apart < membership.OrderSpacing {
 				t.Errorf("two orders are %s apart", apart)
 			}
 		}

@@ -6,24 +6,26 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"google.golang.org/grpc"
 
+	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/nodeerr"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/node/wire"
 	"github.com/g2g-net/g2g/pki"
 )
 
 // Errors returned by [Node.Dial].
 var (
 	// ErrNoPeer means that no peer matches the name or ID.
-	ErrNoPeer = errors.New("no such peer")
+	ErrNoPeer = nodeerr.ErrNoPeer
 
 	// ErrAmbiguous means that the name or ID prefix matches more than one peer.
-	ErrAmbiguous = errors.New("more than one peer matches")
+	ErrAmbiguous = nodeerr.ErrAmbiguous
 
 	// ErrNoPort means that the target cannot be called because it is a client-mode member or this
 	// node itself.
@@ -68,18 +70,14 @@ type Peer struct {
 	Tags map[string]string
 }
 
-func (p Peer) gone() bool {
-	return p.State == StateDead || p.State == StateLeft || p.State == StateEvicted
-}
-
 // Peers returns the other members that this node knows, sorted by ID. A client-mode member is
 // listed only by the nodes that it is connected to. To list a whole network that is larger than the
 // view, use [Node.AllPeers].
 func (n *Node) Peers(ctx context.Context) ([]Peer, error) {
-	if _, err := n.membership(); err != nil {
+	if _, err := n.self.Require(); err != nil {
 		return nil, fmt.Errorf("peers: %w", err)
 	}
-	s, err := n.snapshot(ctx)
+	s, err := n.self.Snapshot(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("peers: %w", err)
 	}
@@ -91,6 +89,35 @@ func (n *Node) Peers(ctx context.Context) ([]Peer, error) {
 		}
 	}
 	return peers, nil
+}
+
+// A PeerList is the result of [Node.AllPeers].
+type PeerList struct {
+	Peers    []Peer          // sorted by name, then by ID
+	Coverage fanout.Coverage // whether every server-mode member answered
+	Missed   []fanout.Member // the members that did not
+}
+
+// AllPeers lists the other members of the whole network that have all of the given tags. Unlike
+// [Node.Peers], it is not limited to this node's view: it queries every member, so it is expensive
+// in a large network. The list includes client-mode members, and members that recently died or
+// left. The entries are not signed, and have no Latency or Distance.
+//
+// If some members do not answer, the list may be incomplete although the error is nil; check its
+// Coverage. AllPeers returns the same errors as [Node.Query].
+func (n *Node) AllPeers(ctx context.Context, tags map[string]string) (PeerList, error) {
+	listing, err := n.queries.List(ctx, wire.Lookup{Tags: pki.TagList(tags)})
+	if err := cmp.Or(err, ctx.Err()); err != nil {
+		return PeerList{}, err
+	}
+	list := PeerList{Coverage: listing.Coverage, Missed: listing.Missed}
+	for _, r := range listing.Records {
+		list.Peers = append(list.Peers, Peer{
+			ID: r.ID, Name: r.Name, Mode: r.Mode, State: r.State.String(), Addresses: slices.Clone(r.Addresses),
+			Age: r.Age, Tags: pki.TagMap(r.Tags),
+		})
+	}
+	return list, nil
 }
 
 // A Client holds the connection state and call statistics of one peer in the node's connection
@@ -114,11 +141,11 @@ type Client = transport.Client
 // A peer is removed from the pool after a minute without calls, unless gossip keeps its connection
 // open.
 func (n *Node) Clients() []Client {
-	m := n.member.Load()
+	m := n.self.Member()
 	if m == nil {
 		return nil
 	}
-	return m.pool.Clients()
+	return m.Pool.Clients()
 }
 
 // Dial returns an mTLS connection to one peer, for use with a generated gRPC client. The peer
@@ -137,7 +164,7 @@ func (n *Node) Clients() []Client {
 // The node manages one connection per peer and shares it among all callers of Dial. For that reason
 // the result is not a [grpc.ClientConn], and does not need to be closed.
 func (n *Node) Dial(ctx context.Context, peer string) (grpc.ClientConnInterface, error) {
-	p, err := n.resolve(ctx, peer)
+	p, err := n.queries.Resolve(ctx, peer)
 	if err != nil {
 		return nil, fmt.Errorf("dial %q: %w", peer, err)
 	}
@@ -147,85 +174,39 @@ func (n *Node) Dial(ctx context.Context, peer string) (grpc.ClientConnInterface,
 	if p.Mode != pki.Server {
 		return nil, fmt.Errorf("dial %q: %w: %s-mode members do not accept connections", peer, ErrNoPort, p.Mode)
 	}
-	newest := func(ctx context.Context) []string { return n.addressesOf(ctx, p.ID) }
+	newest := func(ctx context.Context) []string { return n.queries.AddressesOf(ctx, p.ID) }
 	paths := p.Addresses
-	_ = n.do(ctx, func(_ time.Time, m *gossip.Machine) { paths = view.Paths(paths, m.Relays(p.ID)) })
-	return n.member.Load().pool.Channel(p.ID, paths, newest), nil
+	_ = n.loop.Do(ctx, func(_ time.Time, m *gossip.Machine) { paths = view.Paths(paths, m.Relays(p.ID)) })
+	return n.self.Member().Pool.Channel(p.ID, paths, newest), nil
 }
 
-// addressesOf returns the latest known addresses of a dialed peer to which there is no connection.
-// In a network larger than the view, it also starts a lookup unless the peer is known to respond.
-func (n *Node) addressesOf(ctx context.Context, id pki.ID) (addresses []string) {
-	current := true
-	_ = n.do(ctx, func(now time.Time, m *gossip.Machine) {
-		addresses, current = m.Addresses(id), m.Whole(now) || m.Responsive(now, id)
-	})
-	if !current {
-		n.relocate(id.String())
+// Ping measures the round-trip time (RTT) to a peer, making count attempts. After each attempt, it
+// passes the RTT or the error to the callback report. If report returns an error, Ping stops and
+// returns that error.
+//
+// Ping first makes one extra call to establish the connection. That call is not reported to report.
+// If it fails, Ping returns [ErrUnreachable]. Like [Node.Dial], Ping finds peers beyond the view.
+func (n *Node) Ping(ctx context.Context, id pki.ID, count int, report func(time.Duration, error) error) error {
+	if _, err := n.self.Require(); err != nil {
+		return fmt.Errorf("ping: %w", err)
 	}
-	return addresses
-}
-
-// find returns the peer in the view, or the node itself, that has the given name, ID or ID prefix.
-func (n *Node) find(ctx context.Context, text string) (Peer, error) {
-	peers, err := n.Peers(ctx)
-	if err != nil {
-		return Peer{}, err
+	if _, err := n.queries.Resolve(ctx, id.String()); errors.Is(err, ErrUnreachable) {
+		return fmt.Errorf("ping: %w", err)
 	}
-	p, err := pick(peers, text)
-	if self, is := pick([]Peer{{ID: n.ID(), Name: n.cfg.Load().Name}}, text); errors.Is(err, ErrNoPeer) && is == nil {
-		return self, nil
+	if _, err := n.self.Ping(ctx, id); err != nil {
+		return nodeerr.Also(fmt.Errorf("ping: %w: %s", ErrUnreachable, nodeerr.Plain(err)), err)
 	}
-	return p, err
-}
-
-// pick finds the one peer that a text names. Names are the peers' own choice, so one that two living ones have names neither.
-func pick(peers []Peer, text string) (Peer, error) {
-	for _, found := range [][]Peer{
-		matching(peers, func(p Peer) bool { return p.ID.String() == text }),
-		holders(matching(peers, func(p Peer) bool { return p.Name == text })),
-		matching(peers, func(p Peer) bool { return p.ID.HasPrefix(text) }),
-	} {
-		switch len(found) {
-		case 0:
-		case 1:
-			return found[0], nil
-		default:
-			return Peer{}, fmt.Errorf("%w: %s", ErrAmbiguous, list(found))
+	guarded := func(rtt time.Duration, pingErr error) (err error) {
+		defer n.panics.Catch("Ping callback", &err)
+		return report(rtt, pingErr)
+	}
+	for range count {
+		call, cancel := context.WithTimeout(ctx, gossip.CallTimeout)
+		rtt, err := n.self.Ping(call, id)
+		cancel()
+		if err := guarded(rtt, err); err != nil {
+			return err
 		}
 	}
-	return Peer{}, ErrNoPeer
-}
-
-func matching(peers []Peer, fits func(Peer) bool) (found []Peer) {
-	for _, p := range peers {
-		if fits(p) {
-			found = append(found, p)
-		}
-	}
-	return found
-}
-
-// holders are those that a name means, of all that have it: the living, or where none is left the one that made progress last. A replaced
-// node comes back under its old name.
-func holders(named []Peer) []Peer {
-	if living := matching(named, func(p Peer) bool { return !p.gone() }); len(living) > 0 || len(named) == 0 {
-		return living
-	}
-	return []Peer{slices.MinFunc(named, func(a, b Peer) int { return cmp.Compare(a.Age, b.Age) })}
-}
-
-// maxNamed bounds how many peers an error names.
-const maxNamed = 8
-
-func list(peers []Peer) string {
-	var texts []string
-	for _, p := range peers[:min(len(peers), maxNamed)] {
-		texts = append(texts, fmt.Sprintf("%s (%s)", p.ID, p.Name))
-	}
-	slices.Sort(texts)
-	if more := len(peers) - maxNamed; more > 0 {
-		texts = append(texts, fmt.Sprintf("%d more", more))
-	}
-	return strings.Join(texts, ", ")
+	return nil
 }

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/membership"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -199,17 +200,6 @@ func TestDialMeansTheLivingPeer(t *testing.T) {
 	})
 }
 
-func TestManyPeersFitAnAmbiguousName(t *testing.T) {
-	var peers []Peer
-	for i := range 20 {
-		peers = append(peers, Peer{ID: pki.ID{byte(i)}, Name: "n"})
-	}
-	_, err := pick(peers, "n")
-	if err == nil || strings.Count(err.Error(), "(n)") != maxNamed || !strings.HasSuffix(err.Error(), ", 12 more") {
-		t.Errorf("got %v", err)
-	}
-}
-
 func TestServicesOfTheNodeAreItsOwn(t *testing.T) {
 	inWorld(t, 5*time.Millisecond, func(w *world) {
 		a := w.actor(1)
@@ -247,7 +237,7 @@ func TestDialledConnectionFollowsThePeer(t *testing.T) {
 		took := w.until(10*time.Second, "the peer is called at its new port", func() bool { return shout(conn, 0) == nil })
 		t.Logf("called at %s instead of %s after %s", f.Info().Gossip, at, took)
 		_ = taken.Close()
-		w.pass(2 * idleConnection)
+		w.pass(2 * membership.IdleConnection)
 		if err := shout(conn, 0); err != nil {
 			t.Errorf("after a rest: %v", err)
 		}

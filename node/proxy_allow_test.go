@@ -17,6 +17,7 @@ import (
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/eventlog"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/store"
 )
@@ -72,7 +73,7 @@ func TestRouteAllowsOnlyItsList(t *testing.T) {
 		if stats := p.far.serviceStats(); stats.Denied != 102 || stats.Errors["PermissionDenied"] != 102 || len(p.backend.all()) != heard {
 			t.Errorf("%+v, and the backend got %d more calls", stats, len(p.backend.all())-heard)
 		}
-		if events := len(p.far.notices(gossip.KindDenied)); events != refusalsAtOnce {
+		if events := len(p.far.notices(gossip.KindDenied)); events != eventlog.Burst {
 			t.Errorf("%d events", events)
 		}
 	})

@@ -16,6 +16,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/membership"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -91,11 +92,11 @@ func TestLongErrorFailsOnlyItsCall(t *testing.T) {
 
 func TestCompressedCalls(t *testing.T) {
 	inPassage(t, func(p *passage) {
-		before := p.own.member.Load().registry.Traffic().Socket
+		before := p.own.self.Member().Registry.Traffic().Socket
 		if got, err := ask(context.Background(), p.conn, say, strings.Repeat("x", 1<<20), grpc.UseCompressor(gzip.Name)); err != nil || len(got) < 1<<20 {
 			t.Fatalf("%d bytes, %v", len(got), err)
 		}
-		if after := p.own.member.Load().registry.Traffic().Socket; after.Written-before.Written+after.Read-before.Read > 100<<10 {
+		if after := p.own.self.Member().Registry.Traffic().Socket; after.Written-before.Written+after.Read-before.Read > 100<<10 {
 			t.Errorf("the call was not compressed between the nodes: %+v, then %+v", before, after)
 		}
 		_, err := ask(context.Background(), p.conn, say, strings.Repeat("x", 5<<20), grpc.UseCompressor(gzip.Name))
@@ -184,10 +185,10 @@ func TestStreamOfAVanishedCallerEnds(t *testing.T) {
 		})
 		stream := w.chat(own.program("n0"))
 		w.expectCode("at first", stream.ping(), codes.OK)
-		w.pass(2 * silentCaller)
+		w.pass(2 * membership.SilentCaller)
 		w.expectCode("an idle stream", stream.ping(), codes.OK)
 		hushed.Store(true)
-		w.until(2*silentCaller, "the provider ends the stream", func() bool { return far.Node.services.calls.Running(inflight.Server) == 0 })
+		w.until(2*membership.SilentCaller, "the provider ends the stream", func() bool { return far.Node.services.Calls.Running(inflight.Server) == 0 })
 		haltAll([]*actor{far, own})
 		b.close()
 	})

@@ -183,8 +183,8 @@ func TestContentHashReachesPeers(t *testing.T) {
 		ctx, one := context.Background(), []float64{1}
 		wantHash := func(want uint64) {
 			t.Helper()
-			to := gossip.Send{To: b.ID(), Addresses: b.contact.Load().Addresses, Request: gossip.ExchangeRequest{}}
-			answer, err := a.member.Load().askIn(ctx, to)
+			to := gossip.Send{To: b.ID(), Addresses: b.self.Contact().Addresses, Request: gossip.ExchangeRequest{}}
+			answer, err := a.self.Member().Ask(ctx, to)
 			if resp, ok := answer.(gossip.ExchangeResponse); !ok || resp.DataHash != want {
 				t.Errorf("got hash %d, error %v; want %d", resp.DataHash, err, want)
 			}

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync"
@@ -42,7 +43,7 @@ func BenchmarkQuery(b *testing.B) {
 		}
 		var err error
 		for range conns {
-			err = firstOf(<-errs, err)
+			err = cmp.Or(<-errs, err)
 		}
 		return err
 	}
@@ -90,7 +91,7 @@ func queryNodes(b *testing.B, size int) []*Node {
 		_, err = nodes[i].Join(ctx, token, "")
 	}
 	for _, n := range nodes {
-		err = firstOf(err, n.HandleQuery("echo", func(_ context.Context, payload []byte) ([]byte, error) { return payload, nil }))
+		err = cmp.Or(err, n.HandleQuery("echo", func(_ context.Context, payload []byte) ([]byte, error) { return payload, nil }))
 	}
 	if err != nil {
 		b.Fatal(err)

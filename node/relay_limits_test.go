@@ -80,7 +80,7 @@ func TestWhoMayUseARelay(t *testing.T) {
 		n.expectCode("a client as an edge", err, codes.PermissionDenied)
 		_, err = stranger.attach(pub, stranger.contact())
 		n.expectCode("a stranger as an edge", err, codes.PermissionDenied)
-		_, err = member.attach(pub, n.edges[0].contact.Load())
+		_, err = member.attach(pub, n.edges[0].self.Contact())
 		n.expectCode("a member with another's record", err, codes.InvalidArgument)
 
 		_, err = transport.Ping(n.t.Context(), stranger.through(pub.Info().Gossip, n.edges[0].ID()))
@@ -130,8 +130,8 @@ func (n *natWorld) lyingRelay(edge *actor, host netip.Addr) string {
 		}
 	}()
 	link := &transport.RelayLink{
-		Config: transport.PoolConfig{Source: doors{edge.Node}, Registry: edge.member.Load().registry, Dial: edge.dial},
-		Port:   edge.member.Load().gossip.port, Contact: edge.contact.Load, Up: func(gossip.RelayState) {},
+		Config: transport.PoolConfig{Source: edge.self, Registry: edge.self.Member().Registry, Dial: edge.dial},
+		Port:   edge.Node.relays.Port, Contact: edge.self.Contact, Up: func(gossip.RelayState) {},
 	}
 	link.Relay.Store(liar.contact(func(c *view.Contact) { c.Addresses = []string{port.Addr().String()} }))
 	go func() { _ = link.Run(n.t.Context()) }()
@@ -215,7 +215,7 @@ func TestRelayClosesConnectionsOfAnEdgeThatIsOut(t *testing.T) {
 				pub := n.public[0]
 				pod, edge := n.pods(1, 1, pub.standing(2*time.Minute), pub)[0], n.stranger("10.9.0.1", pub)
 				edge.identity, edge.chain = n.root(pod)
-				epoch := pod.contact.Load().Epoch
+				epoch := pod.self.Contact().Epoch
 				pod.halt()
 				edge.mint(epoch, time.Hour)
 				n.pass(time.Second)

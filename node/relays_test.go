@@ -13,6 +13,8 @@ import (
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/driver"
+	"github.com/g2g-net/g2g/node/internal/relaying"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -155,7 +157,7 @@ func (n *natWorld) relayBetween(from, to *actor) *actor {
 func (n *natWorld) expectNoAlarm(kinds ...gossip.Kind) {
 	n.t.Helper()
 	for _, a := range n.all() {
-		for _, e := range a.events.ring.Since(24*time.Hour, time.Now()) {
+		for _, e := range a.events.Ring.Since(24*time.Hour, time.Now()) {
 			if slices.Contains(kinds, e.Kind) && slices.ContainsFunc(n.edges, func(edge *actor) bool { return edge.name == e.Name }) {
 				n.t.Errorf("%s reported %s as %s: %s", a.name, e.Name, e.Kind, e.Detail)
 			}
@@ -227,19 +229,19 @@ func TestTokenOfARelayedMember(t *testing.T) {
 
 func TestReachableNetworkUsesNoRelay(t *testing.T) {
 	inNAT(t, natWorld{}, 5, 0, func(n *natWorld) {
-		before := n.public[0].contact.Load()
+		before := n.public[0].self.Contact()
 		n.pass(90 * time.Second)
 		for _, a := range n.all() {
 			if s := a.snapshot(); s.Relay.Needed || s.Relay.Pending || len(a.notices(gossip.KindRelay)) > 0 || !s.Contact.OffersRelay {
 				t.Errorf("%s: %+v, events %q", a.name, s.Relay, a.notices(gossip.KindRelay))
 			}
-			for _, m := range a.member.Load().registry.Traffic().Methods {
+			for _, m := range a.self.Member().Registry.Traffic().Methods {
 				if strings.HasSuffix(m.Method, "/Reach") && m.Asked.Count != 2 {
 					t.Errorf("%s asked %d times to be dialed, want 2", a.name, m.Asked.Count)
 				}
 			}
 		}
-		if n.public[0].contact.Load() != before {
+		if n.public[0].self.Contact() != before {
 			t.Error("the member record changed")
 		}
 	})
@@ -341,7 +343,7 @@ func TestReturnToADirectPath(t *testing.T) {
 		}
 		go closePort()
 		n.pass(time.Second)
-		b.member.Load().registry.CloseAll()
+		b.self.Member().Registry.CloseAll()
 		n.until(20*time.Second, "the edge has its relay again", func() bool { return len(b.relayNames()) == 1 })
 		n.pass(5 * time.Second)
 		if err := shout(a.program(b.name), 0); err != nil {
@@ -362,14 +364,14 @@ func TestNamedRelays(t *testing.T) {
 		}
 		stream := caller.talk(edge)
 		closePort := balance(n.t, n.world, edge.cfg.Gossip.Advertise[0], []string{edge.Info().Gossip})
-		n.until(directEvery+time.Minute, "the caller connects directly", func() bool {
+		n.until(relaying.DirectEvery+time.Minute, "the caller connects directly", func() bool {
 			return shout(caller.program(edge.name), 5*time.Second) == nil && n.relayBetween(caller, edge) == nil
 		})
 		if n.pass(time.Minute); len(stream) > 0 || len(edge.relayNames()) != 1 {
 			t.Errorf("the stream has ended, or the relays are %v", edge.relayNames())
 		}
 		edge.changeRelay(func(c *config.Relay) { c.Use = []string{config.RelayNone} })
-		if n.pass(time.Second); len(edge.contact.Load().Relays) > 0 || len(n.public[2].fullPicture().Relaying.Edges) > 0 {
+		if n.pass(time.Second); len(edge.self.Contact().Relays) > 0 || len(n.public[2].fullPicture().Relaying.Edges) > 0 {
 			t.Error("the relay is still in use")
 		}
 		go closePort()
@@ -457,8 +459,8 @@ func TestRelayThatDoesNotWorkIsNotAdvertised(t *testing.T) {
 		})
 		edge.awaitRelayEvent(time.Minute, "this node has no relay: n0: a test connection through it failed")
 		n.pass(time.Minute)
-		if _, ready := edge.diagnosis(); ready || len(edge.contact.Load().Relays) > 0 {
-			t.Errorf("the node is ready, or advertises %v", edge.contact.Load().Relays)
+		if _, ready := edge.diagnosis(); ready || len(edge.self.Contact().Relays) > 0 {
+			t.Errorf("the node is ready, or advertises %v", edge.self.Contact().Relays)
 		}
 	})
 }
@@ -470,7 +472,7 @@ func TestIdleCostOfRelaySupport(t *testing.T) {
 		inNAT(t, natWorld{changes: []func(*actor){change}}, 3, 0, func(n *natWorld) {
 			written := func() (sum float64) {
 				for _, a := range n.all() {
-					traffic := a.member.Load().registry.Traffic()
+					traffic := a.self.Member().Registry.Traffic()
 					sum += float64(traffic.Handshake.Written + traffic.Socket.Written)
 				}
 				return sum
@@ -550,7 +552,7 @@ func TestOptingOutClosesConnections(t *testing.T) {
 		if n.pass(pub.cfg.Stop.Timeout - 2*time.Second); len(open) > 0 {
 			t.Error("the relay did not wait for the stream")
 		}
-		if n.pass(3 * hostsEvery); len(open) == 0 {
+		if n.pass(3 * driver.Period); len(open) == 0 {
 			t.Error("the relay still carries the stream")
 		}
 	})
@@ -562,25 +564,8 @@ func TestRestartedEdgeIsHealthyOnceItCanBeCalled(t *testing.T) {
 		edge.halt()
 		edge.start()
 		n.until(10*time.Second, "the edge is healthy", func() bool { return len(edge.findings()) == 0 })
-		if len(edge.contact.Load().Relays) == 0 {
+		if len(edge.self.Contact().Relays) == 0 {
 			t.Error("it has no relay yet")
 		}
 	})
-}
-
-func TestJoinerNoticesAnAcceptorWithoutItsPublicAddress(t *testing.T) {
-	for _, c := range []struct {
-		advertised, dialed, observed string
-		warns                        bool
-	}{
-		{"10.0.0.2:7401", "198.51.100.1:7402", "", true},
-		{"10.0.0.2:7401", "vm.example:7402", "203.0.113.1", true},
-		{"10.0.0.2:7401", "vm.internal:7402", "10.0.0.3", false},
-		{"vm.example:7401", "198.51.100.1:7402", "203.0.113.1", false},
-	} {
-		advice := acceptorAdvice(&view.Contact{Name: "vm", Addresses: []string{c.advertised}}, c.dialed, c.observed)
-		if strings.Contains(advice, "set gossip.advertise on vm") != c.warns {
-			t.Errorf("%+v: %q", c, advice)
-		}
-	}
 }

@@ -39,9 +39,9 @@ var reloads = map[string]struct {
 	"gossip.interval": {
 		func(c *config.Config) { c.Gossip.Interval = 200 * time.Millisecond },
 		func(f, n *actor) bool { // five exchanges are begun where one was
-			began := n.work.turns.Load()
+			began := n.loop.Counts().Turns
 			n.w.pass(10 * time.Second)
-			return n.work.turns.Load()-began > 10*8
+			return n.loop.Counts().Turns-began > 10*8
 		},
 	},
 	"tags":         {func(c *config.Config) { c.Tags = []string{"zone=eu"} }, func(f, n *actor) bool { return slices.Equal(f.peer(n.ID()).Tags, []string{"zone=eu"}) }},
@@ -74,7 +74,7 @@ func TestReloadedSettingsCount(t *testing.T) {
 				f := w.founder()
 				n := w.joiner(1, f)
 				w.allAlive(10*time.Second, []*actor{f, n}, 1)
-				before := *n.contact.Load()
+				before := *n.self.Contact()
 				cfg := n.cfg
 				reload.change(&cfg)
 				n.reload(cfg)
@@ -106,7 +106,7 @@ func (a *actor) reload(cfg config.Config) {
 func TestReloadRefusals(t *testing.T) {
 	inWorld(t, 5*time.Millisecond, func(w *world) {
 		f := w.founder()
-		before := *f.contact.Load()
+		before := *f.self.Contact()
 		wrong := f.cfg
 		wrong.Name = "Not a name"
 		contains(t, f.Reload(context.Background(), wrong), `reload: name = "Not a name"`)
@@ -117,7 +117,7 @@ func TestReloadRefusals(t *testing.T) {
 		}
 		contains(t, f.Reload(context.Background(), large), "64 seed addresses use")
 		w.pass(2 * time.Second)
-		if now := f.contact.Load(); f.Info().Name != "n0" || now.Name != before.Name || len(now.Services) > 0 {
+		if now := f.self.Contact(); f.Info().Name != "n0" || now.Name != before.Name || len(now.Services) > 0 {
 			t.Errorf("a refused configuration counts: %+v", now)
 		}
 		if err := f.AddService(context.Background(), "added.example:7401"); err != nil {
@@ -126,13 +126,13 @@ func TestReloadRefusals(t *testing.T) {
 		waits := f.cfg
 		waits.Register.Listen, waits.Leaf.Life, waits.Services = "10.0.0.1:0", time.Hour, []string{"mesh.example:7401"}
 		f.reload(waits)
-		if got := f.contact.Load().Services; !slices.Equal(got, []string{"added.example:7401", "mesh.example:7401"}) {
+		if got := f.self.Contact().Services; !slices.Equal(got, []string{"added.example:7401", "mesh.example:7401"}) {
 			t.Errorf("services %v", got)
 		}
 		if _, err := f.Rotate(context.Background(), false); err != nil {
 			t.Error(err)
 		}
-		if leaf := f.leaf.Load().Claims; leaf.NotAfter.Sub(leaf.NotBefore) < 24*time.Hour {
+		if leaf := f.self.Leaf().Claims; leaf.NotAfter.Sub(leaf.NotBefore) < 24*time.Hour {
 			t.Errorf("leaf.life counts before the restart: %s", leaf.NotAfter.Sub(leaf.NotBefore))
 		}
 		n := w.outsider(1)
@@ -155,9 +155,9 @@ func TestEmbeddedNodeReportsSettingsButRefusesReload(t *testing.T) {
 		cfg := f.cfg
 		cfg.Name = "renamed"
 		f.reload(cfg)
-		_, err := doors{f.Node}.ReloadConfig(context.Background())
+		_, err := adminBackend{f.Node}.ReloadConfig(context.Background())
 		contains(t, err, "does not support reloading")
-		got := doors{f.Node}.Config()
+		got := adminBackend{f.Node}.Config()
 		want := admin.Setting{Key: "name", Value: "renamed", Origin: "program", Live: true}
 		if got.Reloadable || !slices.Contains(got.Settings, want) {
 			t.Errorf("Config() = %+v, want it not reloadable and with %+v", got, want)

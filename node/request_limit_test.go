@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/driver"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -18,7 +19,7 @@ func TestFloodOfRequestsLeavesPlacesToOthers(t *testing.T) {
 	inWorld(t, time.Millisecond, func(w *world) {
 		f := w.founder()
 		hold := make(chan struct{})
-		f.post(func(time.Time, *gossip.Machine) { <-hold })
+		f.loop.Post(func(time.Time, *gossip.Machine) { <-hold })
 		synctest.Wait()
 		var busy, answered atomic.Int64
 		ask := func(from pki.ID, call func(ctx context.Context, from pki.ID) error) {
@@ -32,22 +33,22 @@ func TestFloodOfRequestsLeavesPlacesToOthers(t *testing.T) {
 			}()
 		}
 		receive := func(ctx context.Context, from pki.ID) error {
-			_, err := doors{f.Node}.Receive(ctx, from, gossip.ProbeRequest{})
+			_, err := f.loop.Receive(ctx, from, gossip.ProbeRequest{})
 			return err
 		}
 		decide := func(ctx context.Context, from pki.ID) error {
-			_, err := doors{f.Node}.Decide(ctx, pki.Claim{Binding: pki.Binding{Acceptor: from}})
+			_, err := f.enroller.Decide(ctx, pki.Claim{Binding: pki.Binding{Acceptor: from}})
 			if _, ok := errors.AsType[*pki.Refusal](err); ok {
 				return nil
 			}
 			return err
 		}
-		for range inboxSize {
+		for range driver.InboxSize {
 			ask(pki.ID{1}, receive)
 			ask(pki.ID{2}, decide)
 		}
 		synctest.Wait()
-		if n := busy.Load(); n != 2*(inboxSize-maxWaiting) {
+		if n := busy.Load(); n != 2*(driver.InboxSize-driver.MaxWaiting) {
 			t.Errorf("%d requests of the flood are refused", n)
 		}
 		for i := range 20 {
@@ -55,11 +56,8 @@ func TestFloodOfRequestsLeavesPlacesToOthers(t *testing.T) {
 		}
 		close(hold)
 		synctest.Wait()
-		if n := answered.Load(); n != 2*maxWaiting+20 {
+		if n := answered.Load(); n != 2*driver.MaxWaiting+20 {
 			t.Errorf("%d requests are answered", n)
-		}
-		if n := len(f.waiting.of); n > 0 {
-			t.Errorf("%d members are still counted", n)
 		}
 		haltAll([]*actor{f})
 	})

@@ -245,17 +245,17 @@ func TestRestoredWithinTheSecond(t *testing.T) {
 			}
 		}
 		w.pass(100 * time.Millisecond)
-		revoked := b.contact.Load().MinEpoch
+		revoked := b.self.Contact().MinEpoch
 		b.halt()
 		b.dir = backup
 		b.start()
-		if epoch := b.leaf.Load().Claims.Epoch; epoch >= revoked {
+		if epoch := b.self.Leaf().Claims.Epoch; epoch >= revoked {
 			t.Fatalf("the backup begins with epoch %d, the lowest accepted is %d: nothing is tried", epoch, revoked)
 		}
 		t.Logf("alive again after %s", w.allAlive(20*time.Second, nodes, 2))
-		began := b.contact.Load().Epoch
+		began := b.self.Contact().Epoch
 		w.pass(time.Minute)
-		if got := b.contact.Load().Epoch; got < revoked || got != began {
+		if got := b.self.Contact().Epoch; got < revoked || got != began {
 			t.Errorf("epoch %d, then %d; it had revoked up to %d", began, got, revoked)
 		}
 		haltAll(nodes)
@@ -276,7 +276,7 @@ func TestChainsAreVerifiedOnce(t *testing.T) {
 		}
 		w.allAlive(20*time.Second, nodes, 2)
 		for _, n := range nodes {
-			if counts := n.member.Load().gate.Counts(); counts.Chains != 0 || counts.Contacts < 2 {
+			if counts := n.self.Member().Gate.Counts(); counts.Chains != 0 || counts.Contacts < 2 {
 				t.Errorf("%s verified %d chains and %d contacts", n.name, counts.Chains, counts.Contacts)
 			}
 		}

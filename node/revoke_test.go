@@ -14,7 +14,7 @@ import (
 
 // thief is somebody who stole the leaf of a node, with its key, out of its memory.
 type thief struct {
-	doors
+	transport.Source
 	stolen *pki.Leaf
 }
 
@@ -24,7 +24,7 @@ func (t thief) Leaf() *pki.Leaf { return t.stolen }
 func (t thief) call(victim *actor, pool *transport.Pool) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
-	c := victim.contact.Load()
+	c := victim.self.Contact()
 	conn, err := pool.Conn(c.ID, c.Addresses)
 	if err == nil {
 		_, err = transport.Ping(ctx, conn)
@@ -44,7 +44,7 @@ func TestRevokedLeafIsRefused(t *testing.T) {
 		w.allAlive(30*time.Second, nodes, 7)
 		owner := nodes[3]
 		w.pass(2 * time.Second) // past the second that the first epoch was named after
-		th := thief{doors: doors{owner.Node}, stolen: owner.leaf.Load()}
+		th := thief{owner.self, owner.self.Leaf()}
 		pool := transport.NewPool(transport.PoolConfig{Source: th, Registry: transport.NewRegistry(), Dial: w.net.Host("10.9.9.9").Dial})
 		defer pool.Close()
 		others := append(append([]*actor{}, nodes[:3]...), nodes[4:]...)
@@ -101,7 +101,7 @@ func TestRotationIsTold(t *testing.T) {
 		a := w.founder()
 		b := w.joiner(1, a)
 		w.allAlive(10*time.Second, []*actor{a, b}, 1)
-		before := b.leaf.Load().Claims
+		before := b.self.Leaf().Claims
 		w.pass(2 * time.Second)
 		out, err := b.Rotate(context.Background(), false)
 		if err != nil {
@@ -162,7 +162,7 @@ func TestServices(t *testing.T) {
 		w.allAlive(30*time.Second, nodes, 5)
 		var backends []string
 		for _, a := range nodes {
-			backends = append(backends, a.contact.Load().Addresses[0])
+			backends = append(backends, a.self.Contact().Addresses[0])
 		}
 		haltAll(nodes)
 		stop := balance(t, w, shared, backends)
@@ -261,9 +261,9 @@ func TestObservedAddress(t *testing.T) {
 			nodes := []*actor{a, b, inner}
 			w.allAlive(30*time.Second, nodes, 2)
 			w.pass(10 * time.Second)
-			port := inner.contact.Load().Addresses[0]
+			port := inner.self.Contact().Addresses[0]
 			want := outside + port[strings.LastIndexByte(port, ':'):]
-			got := strings.Join(inner.contact.Load().Addresses, " ")
+			got := strings.Join(inner.self.Contact().Addresses, " ")
 			if strings.Contains(got, want) != forwarded {
 				t.Errorf("forwarded %t: it advertises %s", forwarded, got)
 			}
@@ -316,7 +316,7 @@ func TestRevocationReachesAnOfflineNode(t *testing.T) {
 		w.pass(2 * time.Second) // past the second that the first epoch was named after
 		var thieves []thief
 		for _, owner := range owners {
-			thieves = append(thieves, thief{doors: doors{owner.Node}, stolen: owner.leaf.Load()})
+			thieves = append(thieves, thief{owner.self, owner.self.Leaf()})
 			if _, err := owner.Rotate(context.Background(), true); err != nil {
 				t.Fatal(err)
 			}

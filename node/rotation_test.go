@@ -119,7 +119,7 @@ func TestRotationCostsNoCall(t *testing.T) {
 			if _, err := a.Rotate(context.Background(), false); err != nil {
 				t.Error(err)
 			}
-			if leaf, ok := nodes[(i+1)%len(nodes)].member.Load().registry.Leaf(a.ID()); ok {
+			if leaf, ok := nodes[(i+1)%len(nodes)].self.Member().Registry.Leaf(a.ID()); ok {
 				epochs[leaf.Epoch] = true
 				if age := time.Now().Unix() - int64(leaf.Epoch); age > 30 {
 					t.Errorf("%s still shows a leaf that is %d s old", a.name, age)

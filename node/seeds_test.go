@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/driver"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/testenv"
 )
@@ -43,7 +44,7 @@ func TestAllMoveAtOnce(t *testing.T) {
 			nodes = append(nodes, w.joiner(i, nodes[0]))
 		}
 		w.allAlive(30*time.Second, nodes, len(nodes)-1)
-		w.pass(2 * hostsEvery) // it is on disk
+		w.pass(2 * driver.Period) // it is on disk
 		haltAll(nodes)
 		w.pass(72 * time.Hour)
 		others := nodes[1:] // the one that was told of the service stays away
@@ -68,7 +69,7 @@ func TestAddressesOfTheTokenLeadBack(t *testing.T) {
 		n := w.joiner(1, f)
 		nodes := []*actor{f, n}
 		w.allAlive(10*time.Second, nodes, 1)
-		w.pass(2 * hostsEvery)
+		w.pass(2 * driver.Period)
 		haltAll(nodes)
 		for _, a := range nodes {
 			forgetAddresses(t, a)

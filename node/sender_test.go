@@ -33,16 +33,16 @@ func whoAsks(ctx context.Context, _ []byte) ([]byte, error) {
 func (a *actor) signed(name string, at time.Time) fanout.Request {
 	r := fanout.Request{Query: fanout.Query{Name: name, Question: []byte("now"), Fanout: 1, Budget: 4 * time.Second}, Hops: fanout.MaxHops}
 	_, _ = rand.Read(r.ID[:])
-	m := a.member.Load()
+	m := a.self.Member()
 	q := pki.Query{ID: r.ID, Time: at.UnixMilli(), Name: r.Name, Payload: r.Question}
-	r.Proof = testutil.Must(q.Sign(a.identity, m.genesis.Network(), *m.chain.Load())).Bytes()
+	r.Proof = testutil.Must(q.Sign(a.self.Identity, m.Genesis.Network(), m.Chain())).Bytes()
 	return r
 }
 
 // relays sends a request to a peer, and returns that peer's answer or error.
 func (a *actor) relays(r fanout.Request, to *actor) string {
 	a.w.t.Helper()
-	response, err := asker{a.Node}.Ask(context.Background(), to.ID(), r, func(bool) {})
+	response, err := a.queries.Ask(context.Background(), to.ID(), r, func(bool) {})
 	testutil.NoError(a.w.t, err)
 	for _, answer := range response.Answers {
 		if answer.ID == to.ID() {
@@ -157,7 +157,7 @@ func TestUnsignedQueryThroughAnOldNode(t *testing.T) {
 		nodes := w.network(4)
 		root, stolen, old, web := nodes[0], nodes[1], nodes[2], nodes[3]
 		testutil.NoError(t, web.HandleQuery("open", whoAsks))
-		testutil.NoError(t, web.do(context.Background(), func(_ time.Time, m *gossip.Machine) {
+		testutil.NoError(t, web.loop.Do(context.Background(), func(_ time.Time, m *gossip.Machine) {
 			released := *m.Held(old.ID()).Contact
 			released.Features &^= view.FeatureRulings
 			m.Held(old.ID()).Contact = &released
@@ -170,7 +170,7 @@ func TestUnsignedQueryThroughAnOldNode(t *testing.T) {
 		wantText(t, "before any eviction", old.relays(unsigned(2), web), "unknown")
 		root.evicts(stolen, web)
 		testutil.NoError(t, root.HandleQuery("open", whoAsks))
-		response := testutil.Must(asker{old.Node}.Ask(context.Background(), web.ID(), unsigned(2), func(bool) {}))
+		response := testutil.Must(old.queries.Ask(context.Background(), web.ID(), unsigned(2), func(bool) {}))
 		if len(response.Answers) != 1 || !strings.Contains(response.Answers[0].Error, "does not enforce evictions") {
 			t.Errorf("the query was answered or relayed: %+v", response.Answers)
 		}

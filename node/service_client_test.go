@@ -108,7 +108,7 @@ func TestCallsFollowTheOrder(t *testing.T) {
 }
 
 // lent counts the places of the client set that connections to services take.
-func (a *actor) lent() int { return a.member.Load().pool.Lent() }
+func (a *actor) lent() int { return a.self.Member().Pool.Lent() }
 
 // A program is told which peer a call goes to, whatever the node watches of that call itself.
 func TestProgramIsToldWhoIsCalled(t *testing.T) {

@@ -2,10 +2,8 @@ package node
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
-	"reflect"
 	"slices"
 	"sync"
 	"testing"
@@ -100,7 +98,7 @@ func (m *diskModel) step(i int) {
 		id := pki.ID{1, byte(i)}
 		s.evictions = append(s.evictions, id)
 		m.run(s, fmt.Sprint("eviction ", i), func(ctx context.Context, n *Node) (func(onDisk) bool, error) {
-			_, err := n.rule(ctx, gossip.RuleRequest{Peer: id, Force: true})
+			_, err := n.evictor.RuleAndLog(ctx, gossip.RuleRequest{Peer: id, Force: true})
 			return func(d onDisk) bool { return d.evicts(id) }, err
 		})
 	case 7:
@@ -172,7 +170,7 @@ func (m *diskModel) crash(s *diskSubject) {
 
 // checkSuspicions fails if the observer has doubted a peer although neither had just crashed.
 func (m *diskModel) checkSuspicions(observer *diskSubject) {
-	for _, e := range observer.events.ring.Since(0, time.Now()) {
+	for _, e := range observer.events.Ring.Since(0, time.Now()) {
 		if e.Kind != gossip.KindLate && e.Kind != gossip.KindDead {
 			continue
 		}
@@ -239,40 +237,5 @@ func TestRandomDiskDelaysAndCrashes(t *testing.T) {
 				m.finish()
 			})
 		})
-	}
-}
-
-// Merged changes leave the same state on disk as separate writes.
-func TestMergedBatchEqualsSeparateWrites(t *testing.T) {
-	first := t.TempDir()
-	testutil.Must(Found(first, DefaultConfig(), "test"))
-	second := copyFolder(t, first)
-	separate, merged := testutil.Must(store.Open(first)), testutil.Must(store.Open(second))
-	defer func() { testutil.NoError(t, errors.Join(separate.Close(), merged.Close())) }()
-	n := testutil.Must(separate.Load()).Nominations
-	drop := gossip.Save{DropNominations: []pki.TokenID{n[0].TokenID()}}
-	b := newBatch()
-	for _, s := range []gossip.Save{
-		{Own: &gossip.Own{Sequence: 1}, Services: []string{"a:1"}, ServicesChanged: true},
-		{Nominations: n, Claims: []tokens.ClaimRecord{{Token: n[0].TokenID(), Chain: []byte{1}}}},
-		{Own: &gossip.Own{Sequence: 2}, Claims: []tokens.ClaimRecord{{Token: n[1].TokenID(), Chain: []byte{2}}}},
-		drop,
-	} {
-		testutil.NoError(t, separate.Save(s))
-		b.merge(s)
-	}
-	testutil.NoError(t, merged.Save(b.save))
-	if got, want := testutil.Must(merged.Load()), testutil.Must(separate.Load()); b.whole || !reflect.DeepEqual(got, want) {
-		t.Errorf("got %+v, want %+v", got, want)
-	}
-	if b.merge(gossip.Save{Nominations: n}); !b.whole {
-		t.Error("a put after a drop was merged, so the drop would undo it")
-	}
-	b = newBatch()
-	for range maxTokenChanges {
-		b.merge(gossip.Save{Nominations: n})
-	}
-	if !b.whole || len(b.save.Nominations) > 0 {
-		t.Errorf("a batch holds %d nominations", len(b.save.Nominations))
 	}
 }

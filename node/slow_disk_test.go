@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/driver"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/pki"
@@ -96,7 +97,7 @@ func (a *actor) crash() (delivered []string) {
 	delivered, left := a.deliveries(), copyFolder(a.w.t, a.dir)
 	d := a.slowDisk(hung)
 	d.change(func() { d.dead = true })
-	a.member.Load().registry.CloseAll()
+	a.self.Member().Registry.CloseAll()
 	a.stop()
 	<-a.done
 	a.Node, a.dir = nil, left
@@ -110,7 +111,7 @@ func (a *actor) diskDelay() time.Duration {
 
 // deliveries returns the names of the broadcasts that the node has delivered since it started.
 func (a *actor) deliveries() (names []string) {
-	for _, e := range a.events.ring.Since(0, time.Now()) {
+	for _, e := range a.events.Ring.Since(0, time.Now()) {
 		if e.Kind == gossip.KindBroadcast {
 			names = append(names, e.Broadcast)
 		}
@@ -169,11 +170,11 @@ func TestSlowDiskDelaysOnlyDeliveries(t *testing.T) {
 			t.Errorf("suspicions: %q", got)
 		}
 		b.slowDisk(0)
-		w.pass(latencyWindow / 2)
+		w.pass(driver.LatencyWindow / 2)
 		if d := b.diskDelay(); d != 3*delay {
 			t.Errorf("disk delay %s, want %s", d, 3*delay)
 		}
-		w.pass(latencyWindow / 2)
+		w.pass(driver.LatencyWindow / 2)
 		if d := b.diskDelay(); d != 0 {
 			t.Errorf("disk delay %s after the disk has recovered", d)
 		}
@@ -231,11 +232,11 @@ func TestHungDisk(t *testing.T) {
 		w.allAlive(time.Minute, []*actor{f, a}, 1)
 		a.slowDisk(hung)
 		testutil.NoError(t, f.Broadcast(context.Background(), "old", nil))
-		for i := range maxUnsaved + 1 {
+		for i := range driver.MaxUnsaved + 1 {
 			ctx, cancel := context.WithTimeout(context.Background(), time.Millisecond)
 			_, _, err := a.Nominate(ctx, gossip.NominateRequest{})
 			cancel()
-			if want := map[bool]error{true: context.DeadlineExceeded, false: ErrBusy}[i < maxUnsaved]; !errors.Is(err, want) {
+			if want := map[bool]error{true: context.DeadlineExceeded, false: ErrBusy}[i < driver.MaxUnsaved]; !errors.Is(err, want) {
 				t.Fatalf("operation %d: got %v, want %v", i, err, want)
 			}
 		}
@@ -250,8 +251,8 @@ func TestHungDisk(t *testing.T) {
 		if got := suspicions(f, a); len(got) > 0 {
 			t.Errorf("suspicions: %q", got)
 		}
-		if err := a.Close(); !errors.Is(err, errFlushTimeout) {
-			t.Errorf("Close: got %v, want %v", err, errFlushTimeout)
+		if err := a.Close(); !errors.Is(err, driver.ErrFlushTimeout) {
+			t.Errorf("Close: got %v, want %v", err, driver.ErrFlushTimeout)
 		}
 		if len(f.notices(gossip.KindLeft)) == 0 {
 			t.Error("the peer was not told of the graceful leave")

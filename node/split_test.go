@@ -60,7 +60,7 @@ func (f *fence) raise(nodes []*actor) {
 	defer f.mu.Unlock()
 	f.up.Store(true)
 	for _, a := range nodes {
-		a.member.Load().registry.CloseAll()
+		a.self.Member().Registry.CloseAll()
 	}
 	for _, c := range f.crosses {
 		_ = c.Close()

@@ -82,7 +82,7 @@ func TestStandingTokenNeedsNoNominator(t *testing.T) {
 			}
 			alive = append([]*actor{last}, w.pods(3+2*generation, 2, text, last)...)
 			for _, a := range alive {
-				if depth := a.member.Load().chain.Load().Depth(); depth > 3 {
+				if depth := a.self.Member().Chain().Depth(); depth > 3 {
 					t.Fatalf("generation %d: %s stands at depth %d", generation, a.name, depth)
 				}
 			}
@@ -121,7 +121,7 @@ func TestRevokedTokenKeepsItsMembers(t *testing.T) {
 		pods[0].halt()
 		pods[0].start()
 		w.allAlive(20*time.Second, nodes, 3)
-		if _, err := (doors{f.Node}).Rule(context.Background(), admin.RuleRequest{RuleRequest: gossip.RuleRequest{Token: id.String()}}); err != nil {
+		if _, err := (adminBackend{f.Node}).Rule(context.Background(), admin.RuleRequest{RuleRequest: gossip.RuleRequest{Token: id.String()}}); err != nil {
 			t.Fatal(err)
 		}
 		w.until(2*time.Second, "the token's members are out", func() bool {
@@ -173,7 +173,7 @@ func TestTokenIsReplaced(t *testing.T) {
 		mounted.Store(new(f.standing(90 * 24 * time.Hour)))
 		pod := w.pods(1, 1, *mounted.Load(), f, func(a *actor) { a.options = options })[0]
 		uses := func(text string) bool {
-			id, _ := pod.member.Load().chain.Load().StandingToken()
+			id, _ := pod.self.Member().Chain().StandingToken()
 			return id == parsed(t, text).ID()
 		}
 		revoked, shorter := f.standing(time.Hour), f.standing(24*time.Hour)
@@ -197,7 +197,7 @@ func TestTokenIsReplaced(t *testing.T) {
 			}
 		}
 		evict := gossip.RuleRequest{Token: parsed(t, shorter).ID().String()}
-		testutil.Must(doors{f.Node}.Rule(ctx, admin.RuleRequest{RuleRequest: evict}))
+		testutil.Must(adminBackend{f.Node}.Rule(ctx, admin.RuleRequest{RuleRequest: evict}))
 		w.until(time.Minute, "the pod is told", func() bool { return pod.snapshot().Evicted != "" })
 		mounted.Store(new(f.standing(2 * time.Hour)))
 		w.until(time.Minute, "the pod of an evicted token recovers", func() bool {

@@ -167,7 +167,7 @@ func TestEndOfAStartThatWaits(t *testing.T) {
 		synctest.Wait() // its first try is under way
 		given, cancel := context.WithCancel(context.Background())
 		cancel()
-		if _, err := (doors{n}).Found(given, "late"); !errors.Is(err, context.Canceled) || n.Info().Member {
+		if _, err := (adminBackend{n}).Found(given, "late"); !errors.Is(err, context.Canceled) || n.Info().Member {
 			t.Errorf("Found for an asker that has gone: %v", err)
 		}
 		if _, err := n.Join(given, Token{}, ""); !errors.Is(err, context.Canceled) {

@@ -33,7 +33,7 @@ func TestDataComeSoonAfterALongLoad(t *testing.T) {
 		w.pass(time.Second)
 		f.load(2, 100, 0)
 		w.pass(20 * time.Minute)
-		before := n.trade.taken.Rate(time.Now())
+		before, _ := n.dataRates()
 		close(more)
 		if err := <-done; err != nil {
 			t.Error(err)

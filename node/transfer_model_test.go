@@ -263,7 +263,7 @@ func TestFailedOffersAreReported(t *testing.T) {
 			if w.pass(10 * time.Second); sender.count("data to a peer") != 1 || receiver.count(want) != 1 {
 				t.Errorf("%s: each node should warn once", want)
 			}
-			if left := n.trade.take.Tokens(); left > transport.MaxMessage-(4<<10) {
+			if left := n.replicator.InboundBudget(); left > transport.MaxMessage-(4<<10) {
 				t.Errorf("%s: %.0f bytes of the budget are left", want, left)
 			}
 			haltAll([]*actor{f, n})

@@ -17,10 +17,11 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/replication"
 	"github.com/g2g-net/g2g/node/testenv"
-	"github.com/g2g-net/g2g/node/transfers"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
@@ -70,7 +71,7 @@ func TestDataGrowAlike(t *testing.T) {
 		}))
 		w.pass(time.Minute)
 		for _, n := range nodes {
-			if taken, given := n.trade.taken.Rate(time.Now()), n.trade.given.Rate(time.Now()); taken+given > 2000 {
+			if taken, given := n.dataRates(); taken+given > 2000 {
 				t.Errorf("%s still takes %d B/s and gives %d B/s", n.name, taken, given)
 			}
 		}
@@ -157,7 +158,7 @@ func TestDataRate(t *testing.T) {
 // givers are the peers that a node would ask.
 func (a *actor) givers() (ids []pki.ID) {
 	a.w.t.Helper()
-	err := a.do(context.Background(), func(_ time.Time, m *gossip.Machine) {
+	err := a.loop.Do(context.Background(), func(_ time.Time, m *gossip.Machine) {
 		for _, g := range m.Givers() {
 			ids = append(ids, g.ID)
 		}
@@ -331,7 +332,7 @@ func TestHostileAsker(t *testing.T) {
 				return nil, 0, err
 			}
 			resp, err := stream.Recv()
-			return stream, bytesOf(resp.GetItems()), err
+			return stream, len(slices.Concat(resp.GetItems()...)), err
 		}
 		var members []*attacker
 		for _, ip := range []string{"10.0.9.1", "10.0.9.2", "10.0.9.3", "10.0.9.4", "10.0.9.5"} {
@@ -345,7 +346,7 @@ func TestHostileAsker(t *testing.T) {
 		}
 		w.pass(time.Second)
 		for i, m := range members { // each holds a call open
-			if _, _, err := asks(m, 0, 100); i < maxGiving && err != nil || i >= maxGiving && status.Code(err) != codes.ResourceExhausted {
+			if _, _, err := asks(m, 0, 100); i < replication.MaxSending && err != nil || i >= replication.MaxSending && status.Code(err) != codes.ResourceExhausted {
 				t.Errorf("call %d: %v", i+1, err)
 			}
 			if _, _, err := asks(a, 0, 100); status.Code(err) != codes.ResourceExhausted {
@@ -475,24 +476,6 @@ func TestFullDiskBlamesNobody(t *testing.T) {
 	})
 }
 
-// Peers come and go, and what a node remembers of how far it has asked each does not grow.
-func TestQuestionsAreForgotten(t *testing.T) {
-	testenv.Long(t)
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
-		taker := &taker{node: f.Node, pullers: map[pki.ID]*puller{}}
-		active := transfers.Candidate{ID: pki.ID{0, 1}}
-		kept := taker.pullerOf(active, nil)
-		for i := range 200 {
-			taker.pullerOf(transfers.Candidate{ID: pki.ID{byte(i)}}, []transfers.Candidate{active})
-		}
-		if n := len(taker.pullers); n > 3*gossip.MaxActive || taker.pullers[active.ID] != kept {
-			t.Errorf("it remembers %d peers, or forgot an active one", n)
-		}
-		haltAll([]*actor{f})
-	})
-}
-
 // A program whose Have says more than fits is told so in the log, and asks nobody in vain.
 func TestProgramSaysTooMuch(t *testing.T) {
 	inWorld(t, 5*time.Millisecond, func(w *world) {
@@ -570,4 +553,11 @@ func TestReplaceWithAnotherDimensionSpreads(t *testing.T) {
 		}
 		haltAll(nodes)
 	})
+}
+
+// dataRates returns how many bytes per second the node has recently fetched and sent.
+func (a *actor) dataRates() (in, out uint64) {
+	p := admin.Picture{Now: time.Now()}
+	a.replicator.Describe(&p)
+	return p.TakeRate, p.GiveRate
 }

@@ -56,7 +56,7 @@ func TestEvictBelowAKeepingRuling(t *testing.T) {
 			t.Fatal(err)
 		}
 		w.until(time.Minute, "it is back", func() bool { return states([]*actor{n1}, n2)[0] == view.Alive })
-		if _, err := (doors{n1.Node}).Rule(ctx, admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: n2.ID()}}); !errors.Is(err, gossip.ErrNotAbove) {
+		if _, err := (adminBackend{n1.Node}).Rule(ctx, admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: n2.ID()}}); !errors.Is(err, gossip.ErrNotAbove) {
 			t.Errorf("evicted again below a ruling that keeps it: %v", err)
 		}
 		haltAll([]*actor{f, n1, n2})

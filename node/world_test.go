@@ -183,8 +183,8 @@ func (a *actor) halt() {
 func (a *actor) kill() {
 	a.w.t.Helper()
 	a.cut.Store(true)
-	if m := a.member.Load(); m != nil {
-		m.registry.CloseAll()
+	if m := a.self.Member(); m != nil {
+		m.Registry.CloseAll()
 	}
 	a.halt()
 	a.cut.Store(false)

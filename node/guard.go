@@ -1,0 +1,163 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"net/netip"
+
+	"github.com/g2g-net/g2g/node/internal/panics"
+	"github.com/g2g-net/g2g/node/transport"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// guarded wraps the program's functions in o, so that a panic in one becomes the error of that call.
+// The log gets the stack.
+func (o Options) guarded() (Options, *panics.Recoverer) {
+	caught := panics.New(o.Log)
+	o.Log = caught.Log
+	if listen := o.Listen; listen != nil {
+		o.Listen = func(network, address string) (l net.Listener, err error) {
+			defer caught.Catch("Options.Listen", &err)
+			switch l, err = listen(network, address); {
+			case err != nil:
+				return nil, err
+			case l == nil:
+				return nil, errors.New("Options.Listen returned a nil listener")
+			}
+			return listener{l, caught}, nil
+		}
+	}
+	if dial := o.Dial; dial != nil {
+		o.Dial = func(ctx context.Context, address string) (c net.Conn, err error) {
+			defer caught.Catch("Options.Dial", &err)
+			c, err = dial(ctx, address)
+			return guardConn(c, err, caught)
+		}
+	}
+	if resolve := o.Resolve; resolve != nil {
+		o.Resolve = func(ctx context.Context, host string) (found []netip.Addr, err error) {
+			defer caught.Catch("Options.Resolve", &err)
+			return resolve(ctx, host)
+		}
+	}
+	if o.Random != nil {
+		o.Random = random{o.Random, caught}
+	}
+	if stalled := o.Stalled; stalled != nil {
+		o.Stalled = func() (yes bool) {
+			var err error // a panic does not stall the node
+			defer caught.Catch("Options.Stalled", &err)
+			return stalled()
+		}
+	}
+	if renew := o.Renew; renew != nil {
+		o.Renew = func() (text string, err error) {
+			defer caught.Catch("Options.Renew", &err)
+			return renew()
+		}
+	}
+	if o.Items != nil {
+		o.Items = items{o.Items, caught}
+	}
+	return o, caught
+}
+
+// collect returns the services that the program registers.
+func (o Options) collect(caught *panics.Recoverer) (s transport.Services, err error) {
+	defer caught.Catch("Options.Services", &err)
+	if s, err = transport.CollectServices(o.Services); err != nil {
+		return transport.Services{}, err
+	}
+	return s.Intercept(o.UnaryInterceptors, o.StreamInterceptors)
+}
+
+// items recovers from panics in a program's Items.
+type items struct {
+	Items
+	caught *panics.Recoverer
+}
+
+func (i items) Have(ctx context.Context, from pki.ID) (have []byte, err error) {
+	defer i.caught.Catch("Items.Have", &err)
+	return i.Items.Have(ctx, from)
+}
+
+func (i items) Offer(ctx context.Context, to pki.ID, have []byte, room int) (offered [][]byte, err error) {
+	defer i.caught.Catch("Items.Offer", &err)
+	return i.Items.Offer(ctx, to, have, room)
+}
+
+func (i items) Accept(ctx context.Context, from pki.ID, given [][]byte) (fresh int, err error) {
+	defer i.caught.Catch("Items.Accept", &err)
+	return i.Items.Accept(ctx, from, given)
+}
+
+func (i items) Accepted(to pki.ID, given [][]byte) {
+	var err error // the peer has stored the items anyway
+	defer i.caught.Catch("Items.Accepted", &err)
+	i.Items.Accepted(to, given)
+}
+
+// random recovers from panics in a program's source of randomness.
+type random struct {
+	io.Reader
+	caught *panics.Recoverer
+}
+
+func (r random) Read(b []byte) (n int, err error) {
+	defer r.caught.Catch("Options.Random", &err)
+	return r.Reader.Read(b)
+}
+
+// listener recovers from panics in a program's listener.
+type listener struct {
+	net.Listener
+	caught *panics.Recoverer
+}
+
+func (l listener) Accept() (c net.Conn, err error) {
+	defer l.caught.Catch("listener from Options.Listen", &err)
+	c, err = l.Listener.Accept()
+	return guardConn(c, err, l.caught)
+}
+
+func (l listener) Close() (err error) {
+	defer l.caught.Catch("listener from Options.Listen", &err)
+	return l.Listener.Close()
+}
+
+// conn recovers from panics in a program's connection, which gRPC uses in its own goroutines.
+type conn struct {
+	net.Conn
+	caught *panics.Recoverer
+}
+
+func guardConn(c net.Conn, err error, caught *panics.Recoverer) (net.Conn, error) {
+	if err != nil {
+		return nil, err
+	}
+	if c == nil {
+		return nil, errors.New("custom dialer or listener returned a nil connection")
+	}
+	return conn{c, caught}, nil
+}
+
+// Unwrap gives tunnels access to SetLinger and CloseWrite.
+func (c conn) Unwrap() net.Conn { return c.Conn }
+
+func (c conn) Read(b []byte) (n int, err error) {
+	defer c.caught.Catch("connection from Options.Dial or Options.Listen", &err)
+	return c.Conn.Read(b)
+}
+
+func (c conn) Write(b []byte) (n int, err error) {
+	defer c.caught.Catch("connection from Options.Dial or Options.Listen", &err)
+	return c.Conn.Write(b)
+}
+
+func (c conn) Close() (err error) {
+	defer c.caught.Catch("connection from Options.Dial or Options.Listen", &err)
+	return c.Conn.Close()
+}

@@ -1,0 +1,150 @@
+package dialer
+
+import (
+	"net"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/membership"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// Intervals at which this host's addresses are listed. Losing an address makes calls fail, so only
+// a new address has to wait for the longer one.
+const (
+	interfacesEvery        = 3 * time.Second
+	interfacesAfterFailure = time.Second
+)
+
+// ownAddresses tracks the gossip addresses in the node's member record.
+type ownAddresses struct {
+	advertised []string
+	checkAt    time.Time // when to list the host's addresses next
+	listed     time.Time // when they were last listed
+}
+
+// callFailed brings the next check forward, because the call may have used an address that is gone.
+func (a *ownAddresses) callFailed() {
+	if soon := a.listed.Add(interfacesAfterFailure); soon.Before(a.checkAt) {
+		a.checkAt = soon
+	}
+}
+
+// GossipAddresses returns the addresses to advertise for a gossip port that is bound to an address.
+func (d *Dialer) GossipAddresses(cfg *config.Config, bound string) []string {
+	return advertisedAddresses(cfg.Gossip.Advertise, bound, d.Hosts)
+}
+
+// RegisterAddresses returns the addresses that a token should carry for listeners that are not
+// advertised yet.
+func (d *Dialer) RegisterAddresses(p membership.Listeners) []string {
+	return registerAddresses(d.GossipAddresses(d.Settings(), p.Gossip.Addr().String()), p.Register.Addr().String())
+}
+
+// SetAdvertised records the gossip addresses in the member record. It runs in the event loop.
+func (d *Dialer) SetAdvertised(m *membership.Member, addresses []string) {
+	d.addresses.advertised = addresses
+	if m.Listening() {
+		registration := registerAddresses(addresses, m.RegisterAddress)
+		d.registration.Store(&registration)
+	}
+}
+
+// TokenAddresses returns the addresses of a member's own registration port.
+func (d *Dialer) TokenAddresses() []string {
+	if addresses := d.registration.Load(); addresses != nil {
+		return *addresses
+	}
+	return nil
+}
+
+// checkAddresses advertises the host's addresses if they have changed. A host that has lost all of
+// its addresses keeps the old ones.
+func (d *Dialer) checkAddresses(now time.Time, machine *gossip.Machine) {
+	own := &d.addresses
+	if now.Before(own.checkAt) {
+		return
+	}
+	own.checkAt, own.listed = now.Add(interfacesEvery), now
+	m, cfg := d.Self.Member(), d.Settings()
+	if !m.Listening() || len(cfg.Gossip.Advertise) > 0 || len(d.Hosts()) == 0 {
+		return
+	}
+	addresses := d.GossipAddresses(cfg, m.GossipAddress)
+	if slices.Equal(addresses, own.advertised) {
+		return
+	}
+	if slices.ContainsFunc(own.advertised, func(a string) bool { return !slices.Contains(addresses, a) }) {
+		for _, c := range m.Pool.Clients() { // TCP would take long to notice that their source is gone
+			m.Pool.Redial(c.ID)
+		}
+	}
+	own.advertised = addresses
+	if err := d.Advertise(now, machine); err != nil {
+		d.Log.Error("failed to advertise new addresses", "error", err)
+		return
+	}
+	d.Events.Emit(gossip.Notice{Kind: gossip.KindAddress, Severity: gossip.Info,
+		Detail: "advertised addresses changed to " + strings.Join(own.advertised, ", ")})
+}
+
+// PlannedAddresses returns the registration addresses of a node that is not running, or nil if a
+// port is chosen only at startup.
+func PlannedAddresses(cfg config.Config) []string {
+	_, gossipPort, err := net.SplitHostPort(cfg.Gossip.Listen)
+	_, registerPort, err2 := net.SplitHostPort(cfg.Register.Listen)
+	if err != nil || err2 != nil || gossipPort == "0" || registerPort == "0" {
+		return nil
+	}
+	bound := cfg.Gossip.Listen
+	if bound[0] == ':' {
+		bound = "0.0.0.0" + bound
+	}
+	return registerAddresses(advertisedAddresses(cfg.Gossip.Advertise, bound, SystemHosts()), cfg.Register.Listen)
+}
+
+// advertisedAddresses returns the first of these that exists: the configured addresses, the bound
+// address if it is specific, the host's addresses, or loopback.
+func advertisedAddresses(configured []string, bound string, hosts func() []netip.Addr) []string {
+	if len(configured) > 0 {
+		return configured
+	}
+	a, err := netip.ParseAddrPort(bound)
+	if err != nil {
+		return nil
+	}
+	if ip := a.Addr().Unmap(); !ip.IsUnspecified() {
+		return []string{netip.AddrPortFrom(ip.WithZone(""), a.Port()).String()}
+	}
+	if all := hosts(); len(all) > 0 {
+		return withPort(all, a.Port())
+	}
+	return withPort([]netip.Addr{netip.AddrFrom4([4]byte{127, 0, 0, 1})}, a.Port())
+}
+
+func withPort(hosts []netip.Addr, port uint16) (out []string) {
+	for _, h := range hosts {
+		out = append(out, netip.AddrPortFrom(h, port).String())
+	}
+	return out
+}
+
+// registerAddresses returns the advertised hosts with the port of the address bound.
+func registerAddresses(advertised []string, bound string) (out []string) {
+	_, port, err := net.SplitHostPort(bound)
+	if err != nil {
+		return nil
+	}
+	for _, a := range advertised {
+		host, _, err := net.SplitHostPort(a)
+		at := net.JoinHostPort(host, port)
+		if err == nil && !slices.Contains(out, at) && len(out) < pki.MaxTokenAddresses {
+			out = append(out, at)
+		}
+	}
+	return out
+}

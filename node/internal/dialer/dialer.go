@@ -1,0 +1,183 @@
+// Package dialer finds and reaches other hosts. It owns the DNS cache, the addresses that the node
+// advertises, the dials of seed addresses, the rules for addresses that others ask the node to dial,
+// and the advice for a node that reaches no peer.
+//
+// It must not keep connections, which the pool in package transport does, must not decide when a
+// seed is dialed, which the state machine does, and must not import another subsystem.
+package dialer
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/netip"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/driver"
+	"github.com/g2g-net/g2g/node/internal/eventlog"
+	"github.com/g2g-net/g2g/node/internal/membership"
+	"github.com/g2g-net/g2g/node/transport"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// Timeout limits a connection attempt to one address.
+const Timeout = time.Second
+
+// maxReachTests limits the concurrent dials that test whether a member is reachable.
+const maxReachTests = 16
+
+// Config lists what a Dialer needs.
+type Config struct {
+	Loop     *driver.Loop
+	Self     *membership.Self
+	Events   *eventlog.Log
+	Log      *slog.Logger
+	Settings func() *config.Config
+
+	// Connect opens a connection. If Resolve is nil, it receives host names unresolved.
+	Connect transport.Dialer
+	Resolve func(ctx context.Context, host string) ([]netip.Addr, error)
+
+	// Hosts returns the IP addresses at which others can reach this host.
+	Hosts func() []netip.Addr
+
+	// Advertise updates the node's member record.
+	Advertise driver.Operation
+}
+
+// A Dialer opens a node's outgoing connections. It is safe for concurrent use.
+type Dialer struct {
+	Config
+	names          *dnsCache
+	untrustedNames *dnsCache     // names from joining nodes, so that they cannot displace the others
+	reachTests     chan struct{} // one value per test in flight
+	registration   atomic.Pointer[[]string]
+
+	// Owned by the event loop.
+	addresses ownAddresses
+	isolated  isolation
+}
+
+// New returns a Dialer. It starts no goroutines.
+func New(cfg Config) *Dialer {
+	return &Dialer{
+		Config: cfg, names: newDNSCache(cfg.Resolve), untrustedNames: newDNSCache(cfg.Resolve),
+		reachTests: make(chan struct{}, maxReachTests),
+	}
+}
+
+// Hooks watches the host's addresses and the results of calls.
+func (d *Dialer) Hooks() driver.Hooks {
+	return driver.Hooks{Before: d.checkAddresses, Called: d.recordCall}
+}
+
+// Close cancels the DNS lookups in progress.
+func (d *Dialer) Close() {
+	d.names.cancel()
+	d.untrustedNames.cancel()
+}
+
+// Dial connects to host:port.
+func (d *Dialer) Dial(ctx context.Context, address string) (net.Conn, error) {
+	return d.dialIf(ctx, d.names, address, func(string) error { return nil })
+}
+
+// dialIf is like Dial, but skips the addresses for which refuse returns an error. Each address of a
+// host name has its own timeout.
+func (d *Dialer) dialIf(ctx context.Context, names *dnsCache, address string, refuse func(address string) error) (net.Conn, error) {
+	addresses, err := names.expand(ctx, address)
+	if err != nil {
+		return nil, err
+	}
+	try := func(ctx context.Context, address string) (net.Conn, error) {
+		if err := refuse(address); err != nil {
+			return nil, err
+		}
+		return d.Connect(ctx, address)
+	}
+	if len(addresses) == 1 {
+		return try(ctx, addresses[0])
+	}
+	return transport.First(ctx, addresses, func(ctx context.Context, address string) (net.Conn, error) {
+		ctx, cancel := context.WithTimeout(ctx, Timeout)
+		defer cancel()
+		return try(ctx, address)
+	}, func(c net.Conn) { _ = c.Close() })
+}
+
+// DialFor returns a dialer for addresses chosen by a node that connected from the host observed. It
+// applies [Dialer.CheckAddress] to the addresses of a host name too, before it sends anything.
+func (d *Dialer) DialFor(observed string) transport.Dialer {
+	return func(ctx context.Context, address string) (net.Conn, error) {
+		conn, err := d.dialIf(ctx, d.untrustedNames, address, func(a string) error { return d.CheckAddress(a, observed) })
+		if err != nil {
+			return nil, err
+		}
+		if err := d.CheckAddress(conn.RemoteAddr().String(), observed); err != nil { // Connect may have resolved the name
+			_ = conn.Close()
+			return nil, err
+		}
+		return conn, nil
+	}
+}
+
+// CheckAddress returns an error unless a node that connected from the host observed may have this
+// node dial address. Only a node on this host or link may name a loopback or link-local address.
+func (*Dialer) CheckAddress(address, observed string) error {
+	a, err := netip.ParseAddrPort(address)
+	if err != nil {
+		return nil //nolint:nilerr // DialFor checks the addresses of a host name
+	}
+	to := a.Addr().Unmap()
+	from, err := netip.ParseAddr(observed)
+	switch {
+	case to.IsUnspecified() || to.IsMulticast():
+		return fmt.Errorf("address %s is not a unicast address", address)
+	case to.IsLoopback() && (err != nil || !from.IsLoopback()):
+		return fmt.Errorf("refusing to dial loopback address %s for a node that connected from %s", address, observed)
+	case to.IsLinkLocalUnicast() && (err != nil || !from.IsLinkLocalUnicast()):
+		return fmt.Errorf("refusing to dial link-local address %s for a node that connected from %s", address, observed)
+	}
+	return nil
+}
+
+// Reach dials an address at a member's request, and returns nil if that member answers there.
+func (d *Dialer) Reach(ctx context.Context, from pki.ID, req gossip.ReachRequest) error {
+	if req.Observed == "" && d.CheckAddress(req.Address, "") != nil {
+		return transport.ErrBusy // a relayed caller may be on this host, so a refusal would mislead it
+	}
+	select {
+	case d.reachTests <- struct{}{}:
+		defer func() { <-d.reachTests }()
+	default:
+		return transport.ErrBusy
+	}
+	ctx, cancel := context.WithTimeout(ctx, Timeout)
+	defer cancel()
+	m := d.Self.Member()
+	return transport.Found(ctx, transport.PoolConfig{Source: d.Self, Registry: m.Registry, Dial: d.DialFor(req.Observed)}, req.Address, from)
+}
+
+// DialRegistration connects to the registration port at an address. The DNS lookup has its own
+// timeout.
+func (d *Dialer) DialRegistration(ctx context.Context, address string, network pki.Pin) (*grpc.ClientConn, pki.LeafClaims, error) {
+	addresses, err := d.names.expand(ctx, address)
+	if err != nil {
+		return nil, pki.LeafClaims{}, fmt.Errorf("%w: %w", transport.ErrUnreachable, err)
+	}
+	type acceptor struct {
+		conn *grpc.ClientConn
+		leaf pki.LeafClaims
+	}
+	found, err := transport.First(ctx, addresses, func(ctx context.Context, address string) (acceptor, error) {
+		conn, leaf, err := transport.DialRegistration(ctx, d.Connect, address, network)
+		return acceptor{conn, leaf}, err
+	}, func(a acceptor) { _ = a.conn.Close() })
+	return found.conn, found.leaf, err
+}

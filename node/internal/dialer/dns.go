@@ -1,0 +1,159 @@
+package dialer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	// lookUpTimeout allows for a dead first name server, for which a resolver waits five seconds.
+	lookUpTimeout = 15 * time.Second
+	lookUpAgain   = time.Second            // minimum time between the starts of two lookups of a name
+	freshAnswer   = 500 * time.Millisecond // how long to wait for a new answer if an old one is cached
+
+	// maxNames limits the entries in a DNS cache, because peers can advertise any name.
+	maxNames = 512
+)
+
+// A dnsCache resolves host names for dials. A lookup can outlast the dial that started it, and the
+// next dial then finds its answer. While name servers fail, the last answer stays in use.
+type dnsCache struct {
+	resolve func(ctx context.Context, host string) ([]netip.Addr, error) // nil if the dialer resolves names
+	ctx     context.Context                                              // parent of all lookups
+	cancel  context.CancelFunc
+
+	mu    sync.Mutex
+	known map[string]*dnsEntry
+}
+
+// A dnsEntry is the state of the latest lookup of a host name.
+type dnsEntry struct {
+	began     time.Time
+	done      chan struct{} // closed when the lookup ends
+	addresses []netip.Addr  // the latest answer, which may be from an earlier lookup
+	err       error
+}
+
+func newDNSCache(resolve func(context.Context, string) ([]netip.Addr, error)) *dnsCache {
+	c := &dnsCache{resolve: resolve, known: map[string]*dnsEntry{}}
+	c.ctx, c.cancel = context.WithCancel(context.Background())
+	return c
+}
+
+// SystemResolver resolves a host name with the system's resolver.
+func SystemResolver(ctx context.Context, host string) ([]netip.Addr, error) {
+	return net.DefaultResolver.LookupNetIP(ctx, "ip", host)
+}
+
+// expand returns the IP addresses and port that host:port stands for, in random order. The system
+// would sort the nearest first, which is this node itself if many nodes share the name.
+func (c *dnsCache) expand(ctx context.Context, address string) ([]string, error) {
+	host, port, err := net.SplitHostPort(address)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := netip.ParseAddr(host); err == nil || c.resolve == nil {
+		return []string{address}, nil
+	}
+	found, err := c.find(ctx, host)
+	if err != nil {
+		return nil, err
+	}
+	addresses := make([]string, len(found))
+	for i, a := range found {
+		addresses[i] = net.JoinHostPort(a.String(), port)
+	}
+	rand.Shuffle(len(addresses), func(i, j int) { addresses[i], addresses[j] = addresses[j], addresses[i] })
+	return addresses, nil
+}
+
+// find returns the addresses of a host.
+func (c *dnsCache) find(ctx context.Context, host string) ([]netip.Addr, error) {
+	done, old := c.start(host)
+	var enough <-chan time.Time
+	if old {
+		enough = time.After(freshAnswer)
+	}
+	select {
+	case <-done:
+	case <-enough:
+	case <-ctx.Done():
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	known := c.known[host]
+	switch {
+	case known != nil && len(known.addresses) > 0:
+		return slices.Clone(known.addresses), nil
+	case known != nil && known.err != nil:
+		return nil, known.err
+	}
+	return nil, fmt.Errorf("look up %s: timed out waiting for DNS", host)
+}
+
+// start begins a lookup unless one is running or has just begun. It returns a channel that is closed
+// when the lookup ends, and whether an earlier answer is cached.
+func (c *dnsCache) start(host string) (done <-chan struct{}, old bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	known := c.known[host]
+	if known == nil {
+		c.evictOldest()
+		known = &dnsEntry{}
+		c.known[host] = known
+	}
+	if known.done == nil || ended(known.done) && time.Since(known.began) >= lookUpAgain {
+		known.began, known.done = time.Now(), make(chan struct{})
+		go c.lookUp(host, known)
+	}
+	return known.done, len(known.addresses) > 0
+}
+
+func ended(done <-chan struct{}) bool {
+	select {
+	case <-done:
+		return true
+	default:
+		return false
+	}
+}
+
+// evictOldest removes the name that was looked up longest ago, if the cache is full.
+func (c *dnsCache) evictOldest() {
+	if len(c.known) < maxNames {
+		return
+	}
+	var oldest string
+	for host, known := range c.known {
+		if oldest == "" || known.began.Before(c.known[oldest].began) {
+			oldest = host
+		}
+	}
+	delete(c.known, oldest)
+}
+
+func (c *dnsCache) lookUp(host string, known *dnsEntry) {
+	ctx, cancel := context.WithTimeout(c.ctx, lookUpTimeout)
+	defer cancel()
+	found, err := c.resolve(ctx, host)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	defer close(known.done)
+	known.err = err
+	gone, isDNS := errors.AsType[*net.DNSError](err)
+	if err == nil || isDNS && gone.IsNotFound {
+		known.addresses = nil
+	}
+	for _, a := range found {
+		if a = a.Unmap(); !slices.Contains(known.addresses, a) {
+			known.addresses = append(known.addresses, a)
+		}
+	}
+}

@@ -1,0 +1,75 @@
+package dialer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// resolveMesh knows one host, unless *failure is set.
+func resolveMesh(failure *error) func(context.Context, string) ([]netip.Addr, error) {
+	return func(_ context.Context, host string) ([]netip.Addr, error) {
+		switch {
+		case *failure != nil:
+			return nil, *failure
+		case host != "mesh.example":
+			return nil, &net.DNSError{Err: "no such host", Name: host, IsNotFound: true}
+		}
+		return ips("10.0.0.1"), nil
+	}
+}
+
+// While name servers fail the last answer stands; one that says that there is no such host ends it.
+func TestNamesOutliveTheirServers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var fault error
+		n := newDNSCache(resolveMesh(&fault))
+		defer n.cancel()
+		check := func(host string, want bool) {
+			t.Helper()
+			time.Sleep(lookUpAgain)
+			found, err := n.find(context.Background(), host)
+			if want != (len(found) == 1) || want != (err == nil) {
+				t.Errorf("%s leads to %v, %v", host, found, err)
+			}
+		}
+		check("mesh.example", true)
+		check("other.example", false)
+		fault = errors.New("server misbehaving")
+		check("mesh.example", true)
+		fault = &net.DNSError{Err: "no such host", IsNotFound: true}
+		check("mesh.example", false)
+		for i := range 2 * maxNames {
+			_, _ = n.find(context.Background(), string(rune('a'+i)))
+		}
+		if len(n.known) > maxNames {
+			t.Errorf("%d names are remembered", len(n.known))
+		}
+	})
+}
+
+// Joiners name more hosts than a node remembers. It still knows where its peers are while name servers fail.
+func TestJoinersPushOutNoNames(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var failure error
+		d := New(Config{Resolve: resolveMesh(&failure)})
+		defer d.Close()
+		lookUp := func() {
+			t.Helper()
+			if found, err := d.names.expand(context.Background(), "mesh.example:7401"); len(found) != 1 {
+				t.Errorf("it leads to %v, %v", found, err)
+			}
+		}
+		lookUp()
+		for i := range 2 * maxNames {
+			_, _ = d.DialFor("10.0.0.9")(context.Background(), fmt.Sprintf("h%d.example:7402", i))
+		}
+		failure = errors.New("server misbehaving")
+		lookUp()
+	})
+}

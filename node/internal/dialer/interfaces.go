@@ -1,0 +1,96 @@
+package dialer
+
+import (
+	"net"
+	"net/netip"
+	"regexp"
+	"slices"
+	"sync"
+
+	"github.com/g2g-net/g2g/node/view"
+)
+
+// internalInterface matches the interfaces to a host's own containers and virtual machines. Many
+// hosts have the same addresses there, so a peer that dialed one would reach itself.
+var internalInterface = regexp.MustCompile(`^(docker|podman|cni|cbr|lxcbr|lxdbr|incusbr|virbr|vboxnet|vmnet|veth|cali|kube-ipvs|vEthernet \()|^br-[0-9a-f]{12}$`)
+
+// A link is a network interface with its addresses.
+type link struct {
+	name  string
+	works bool
+	ips   []netip.Addr
+}
+
+// hostsOf returns the global unicast addresses of the working external links, IPv4 first. If there
+// are none, it returns those of all links, and external is false.
+func hostsOf(links []link) (hosts []netip.Addr, external bool) {
+	var reachable, all []netip.Addr
+	for _, l := range links {
+		for _, ip := range l.ips {
+			if !ip.IsGlobalUnicast() {
+				continue
+			}
+			all = append(all, ip)
+			if l.works && !internalInterface.MatchString(l.name) {
+				reachable = append(reachable, ip)
+			}
+		}
+	}
+	external = len(reachable) > 0
+	if !external {
+		reachable = all
+	}
+	slices.SortStableFunc(reachable, func(a, b netip.Addr) int { return a.BitLen() - b.BitLen() })
+	return reachable[:min(len(reachable), view.MaxAddresses)], external
+}
+
+// systemLinks returns this host's interfaces.
+func systemLinks() (links []link) {
+	interfaces, _ := net.Interfaces() // on failure, the node advertises loopback
+	for _, i := range interfaces {
+		addresses, _ := i.Addrs()
+		links = append(links, link{i.Name, i.Flags&(net.FlagUp|net.FlagRunning) == net.FlagUp|net.FlagRunning, ipsOf(addresses)})
+	}
+	return links
+}
+
+func ipsOf(addresses []net.Addr) (ips []netip.Addr) {
+	for _, a := range addresses {
+		if p, err := netip.ParsePrefix(a.String()); err == nil {
+			ips = append(ips, p.Addr().Unmap())
+		}
+	}
+	return ips
+}
+
+// lastHosts is the latest usable result of hostsOf.
+type lastHosts struct {
+	ips      []netip.Addr
+	external bool
+}
+
+// update keeps external addresses until others replace them. A host that loses its network is more
+// likely to return at its old address than to be reachable at its container bridge.
+func (h *lastHosts) update(links []link) {
+	if ips, external := hostsOf(links); external || !h.external {
+		h.ips, h.external = ips, external
+	}
+}
+
+// SystemHosts returns a function that lists the addresses at which others can reach this host. It
+// inspects the interfaces only when the set of addresses changes, because a host can have hundreds.
+func SystemHosts() func() []netip.Addr {
+	var mu sync.Mutex
+	var seen []netip.Addr
+	var hosts lastHosts
+	return func() []netip.Addr {
+		mu.Lock()
+		defer mu.Unlock()
+		addresses, _ := net.InterfaceAddrs()
+		if now := ipsOf(addresses); !slices.Equal(now, seen) {
+			seen = now
+			hosts.update(systemLinks())
+		}
+		return hosts.ips
+	}
+}

@@ -1,0 +1,109 @@
+package dialer
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/refusal"
+	"github.com/g2g-net/g2g/node/transport"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// isolatedFor is how long a node reaches no peer before it warns. Restarting all peers takes less.
+const isolatedFor = 15 * time.Second
+
+// A remedy is advice for a node that reaches no peer. Lower values rest on stronger evidence.
+type remedy int
+
+const (
+	remedyEvicted remedy = iota
+	remedyExpired
+	remedyValidity
+	remedyTLSAlert
+	remedyHandshake
+	remedyNetwork
+	remedyFirewall
+	remedyCount
+)
+
+const clockAdvice = "check this machine's clock and keep it synchronized with NTP"
+
+// advice is the text of each remedy. g2g doctor splits the event's detail as "summary: cause;
+// advice", so the text must not contain a semicolon.
+var advice = [remedyCount]string{
+	remedyEvicted:  "if the eviction was a mistake, run g2g vouch on the node that evicted this one",
+	remedyExpired:  "restart this node with a newer standing token: g2g serve --join @FILE",
+	remedyValidity: clockAdvice,
+	remedyTLSAlert: clockAdvice, // peers check this node's certificate against their own clocks
+	remedyHandshake: "if the peers are running, check the path MTU with ping -M do -s 1472 HOST, " +
+		"and lower this machine's MTU if only smaller packets get through",
+	remedyNetwork: "check this machine's network connection",
+	remedyFirewall: "check that no firewall blocks the gossip port. " +
+		"If the peers have moved, add a peer's new gossip address with g2g services add HOST:PORT",
+}
+
+// An isolation is a period in which the node reaches no peer. It is zero at other times.
+type isolation struct {
+	warnAt   time.Time
+	remedy   remedy // for the most conclusive error since the last warning was due
+	why      string // that error
+	reported string // the advice in the last warning
+}
+
+// recordCall warns if no peer has been reached for a while, and again if the remedy changes.
+func (d *Dialer) recordCall(now time.Time, machine *gossip.Machine, err error) {
+	if err != nil {
+		d.addresses.callFailed()
+	}
+	i := &d.isolated
+	if !machine.Isolated() {
+		if i.reported != "" {
+			d.Events.Emit(gossip.Notice{Kind: gossip.KindIsolated, Severity: gossip.Info, Detail: "reconnected to a peer"})
+		}
+		*i = isolation{}
+		return
+	}
+	if err == nil {
+		return
+	}
+	if i.why == "" {
+		i.warnAt, i.remedy = now.Add(isolatedFor), remedyCount
+	}
+	if r := remedyFor(err); r < i.remedy {
+		i.remedy, i.why = r, nodeerr.Plain(err)
+	}
+	if now.Before(i.warnAt) {
+		return
+	}
+	if what := advice[i.remedy]; what != i.reported {
+		i.reported = what
+		d.Events.Emit(gossip.Notice{Kind: gossip.KindIsolated, Severity: gossip.Warning,
+			Detail: fmt.Sprintf("cannot reach any peer: %s; %s", i.why, what)})
+	}
+	i.why = ""
+}
+
+func remedyFor(err error) remedy {
+	// gRPC keeps only the text of errors from the socket and from crypto/tls.
+	mentions := func(errno syscall.Errno) bool { return strings.Contains(err.Error(), errno.Error()) }
+	switch reason, _ := refusal.Of(err); {
+	case reason == refusal.Evicted:
+		return remedyEvicted
+	case reason == refusal.Expired:
+		return remedyExpired
+	case errors.Is(err, pki.ErrValidity):
+		return remedyValidity
+	case strings.Contains(err.Error(), "remote error: tls:"):
+		return remedyTLSAlert
+	case errors.Is(err, transport.ErrHandshakeTimeout):
+		return remedyHandshake
+	case mentions(syscall.ENETUNREACH), mentions(syscall.EHOSTUNREACH), mentions(syscall.ENETDOWN):
+		return remedyNetwork
+	}
+	return remedyFirewall
+}

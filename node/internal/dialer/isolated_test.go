@@ -1,0 +1,34 @@
+package dialer
+
+import (
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/node/internal/refusal"
+	"github.com/g2g-net/g2g/pki"
+)
+
+func TestRemedies(t *testing.T) {
+	for err, want := range map[error]remedy{
+		refusal.Status(codes.PermissionDenied, "reworded", &pki.Eviction{}):                                 remedyEvicted,
+		refusal.Status(codes.PermissionDenied, "reworded", &pki.Eviction{Ended: 1}):                         remedyExpired,
+		pki.LeafClaims{}.VerifyLife(time.Now()):                                                             remedyValidity,
+		status.Error(codes.Unavailable, "error reading server preface: remote error: tls: bad certificate"): remedyTLSAlert,
+		status.Errorf(codes.Unavailable, "read: %v", syscall.EHOSTUNREACH):                                  remedyNetwork,
+		status.Errorf(codes.Unavailable, "write: %v", syscall.EPIPE):                                        remedyFirewall,
+	} {
+		if got := remedyFor(err); got != want {
+			t.Errorf("%v: got %q, want %q", err, advice[got], advice[want])
+		}
+	}
+	for r, text := range advice {
+		if text == "" || strings.Contains(text, ";") {
+			t.Errorf("g2g doctor cannot extract the advice for remedy %d: %q", r, text)
+		}
+	}
+}

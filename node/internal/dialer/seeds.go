@@ -1,0 +1,157 @@
+package dialer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/driver"
+	"github.com/g2g-net/g2g/node/internal/membership"
+	"github.com/g2g-net/g2g/node/internal/nodeerr"
+	"github.com/g2g-net/g2g/node/transport"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// Seeds returns the seed addresses of this node and its peers.
+func (d *Dialer) Seeds(ctx context.Context) (list []gossip.Service, err error) {
+	if _, err := d.Self.Require(); err != nil {
+		return nil, fmt.Errorf("list seed addresses: %w", err)
+	}
+	err = d.Loop.Do(ctx, func(_ time.Time, m *gossip.Machine) { list = m.Services() })
+	return list, err
+}
+
+// AddSeed adds a seed address and saves it.
+func (d *Dialer) AddSeed(ctx context.Context, address string) error {
+	_, err := d.changeSeeds(ctx, func(now time.Time, m *gossip.Machine) (bool, error) { return m.AddService(now, address) })
+	return err
+}
+
+// RemoveSeed removes a seed address that AddSeed added.
+func (d *Dialer) RemoveSeed(ctx context.Context, address string) error {
+	changed, err := d.changeSeeds(ctx, func(now time.Time, m *gossip.Machine) (bool, error) { return m.RemoveService(now, address) })
+	if err == nil && !changed {
+		return fmt.Errorf("remove seed address %q: %w: %w", address, admin.ErrInvalid, nodeerr.ErrNoService)
+	}
+	return err
+}
+
+func (d *Dialer) changeSeeds(ctx context.Context, change func(time.Time, *gossip.Machine) (bool, error)) (changed bool, err error) {
+	if _, err := d.Self.Require(); err != nil {
+		return false, fmt.Errorf("update seed addresses: %w", err)
+	}
+	err = d.Loop.Durably(ctx, d.Loop.Do, func(now time.Time, m *gossip.Machine) (err error) {
+		changed, err = change(now, m)
+		return err
+	})
+	return changed, err
+}
+
+// DialSeed dials a seed address, and returns the function that records the result in the machine;
+// see [driver.Network].
+func (d *Dialer) DialSeed(v gossip.Visit) driver.Func {
+	m := d.Self.Member()
+	if v.Register {
+		return d.findAcceptor(m, v)
+	}
+	who, resp, err := d.greetSeed(m, v)
+	return func(now time.Time, machine *gossip.Machine) {
+		if err == nil {
+			machine.Visited(now, v.Address, who, resp)
+			return
+		}
+		machine.VisitFailed(now, v.Address, err.Error())
+		if transport.LeafRefused(err) {
+			machine.LeafRefused(now)
+		}
+	}
+}
+
+// findAcceptor asks a registration port which member it belongs to. It returns the function that
+// introduces that member to the machine, or nil.
+func (d *Dialer) findAcceptor(m *membership.Member, v gossip.Visit) driver.Func {
+	contact, err := d.acceptorAt(v.Address, v.Timeout, m.Genesis.Network().Pin())
+	if err != nil {
+		d.Log.Debug("failed to reach a registration address from the join token", "address", v.Address, "error", err)
+		return nil
+	}
+	return func(now time.Time, machine *gossip.Machine) {
+		machine.Introduce(now, contact.ID, []*view.Contact{contact})
+	}
+}
+
+func (d *Dialer) acceptorAt(address string, limit time.Duration, network pki.Pin) (*view.Contact, error) {
+	conn, leaf, err := d.DialRegistration(context.Background(), address, network)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = conn.Close() }()
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
+	defer cancel()
+	welcome, err := transport.Peek(ctx, conn, leaf, network)
+	return welcome.Contact, err
+}
+
+// greetSeed introduces this node to the member at a seed address, unless that is the node itself.
+func (d *Dialer) greetSeed(m *membership.Member, v gossip.Visit) (who pki.ID, resp gossip.JoinResponse, err error) {
+	addresses, err := d.names.expand(context.Background(), v.Address) // Close cancels the lookup
+	if err != nil {
+		return pki.ID{}, resp, err
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), v.Timeout)
+	defer cancel()
+	conn, who, err := d.firstPeer(ctx, m, addresses)
+	if onlySelf(err) {
+		return d.Self.ID(), resp, nil
+	}
+	if err != nil {
+		return pki.ID{}, resp, err
+	}
+	defer func() { _ = conn.Close() }()
+	answer, err := transport.Ask(ctx, conn, m.Gate, v.Request)
+	if err != nil {
+		return pki.ID{}, resp, err
+	}
+	resp, ok := answer.(gossip.JoinResponse)
+	if !ok {
+		return pki.ID{}, resp, fmt.Errorf("unexpected response %T to a join request", answer)
+	}
+	return who, resp, nil
+}
+
+// errSelf means that a seed address leads to this node itself.
+var errSelf = errors.New("the address points to this node itself")
+
+// onlySelf reports whether every address that was tried led to this node.
+func onlySelf(err error) bool {
+	all, ok := errors.AsType[interface {
+		error
+		Unwrap() []error
+	}](err)
+	return ok && !slices.ContainsFunc(all.Unwrap(), func(err error) bool { return !errors.Is(err, errSelf) })
+}
+
+// firstPeer connects to the first of the addresses at which another member answers.
+func (d *Dialer) firstPeer(ctx context.Context, m *membership.Member, addresses []string) (*grpc.ClientConn, pki.ID, error) {
+	type host struct {
+		conn *grpc.ClientConn
+		id   pki.ID
+	}
+	pool := transport.PoolConfig{Source: d.Self, Registry: m.Registry, Dial: d.Connect}
+	found, err := transport.First(ctx, addresses, func(ctx context.Context, address string) (host, error) {
+		conn, who, err := transport.Visit(ctx, pool, address)
+		if err == nil && who == d.Self.ID() {
+			_ = conn.Close()
+			err = errSelf
+		}
+		return host{conn, who}, err
+	}, func(h host) { _ = h.conn.Close() })
+	return found.conn, found.id, err
+}

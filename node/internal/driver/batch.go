@@ -1,0 +1,115 @@
+package driver
+
+import (
+	"context"
+	"slices"
+
+	"github.com/g2g-net/g2g/node/gossip"
+)
+
+// maxTokenChanges limits the changes to nominations and claims in one batch. A batch with more
+// saves the whole state instead. All other changes replace their predecessors, or are limited by
+// the state machine.
+const maxTokenChanges = 1024
+
+// A batch is one write of the node's state, together with everything that waits for it.
+type batch struct {
+	// What to write. These fields do not change once the write has started.
+	save  gossip.Save
+	whole bool          // write the machine's whole state instead of save
+	seeds []gossip.Seed // nil if unchanged
+
+	// Set by the writer before it closes written.
+	err      error
+	seedsErr error
+	written  chan struct{}
+
+	// What waits for the write. Owned by the event loop.
+	operations int
+	statements statements
+	sends      []gossip.Send
+	events     []gossip.Notice
+
+	// Set by the event loop before it closes done.
+	result error
+	done   chan struct{}
+}
+
+func newBatch() *batch { return &batch{written: make(chan struct{}), done: make(chan struct{})} }
+
+func (b *batch) completed() bool {
+	select {
+	case <-b.done:
+		return true
+	default:
+		return false
+	}
+}
+
+// wait blocks until the batch is complete, and returns the result of its write. A nil batch is
+// complete. The event loop must not call wait.
+func (b *batch) wait(ctx context.Context) error {
+	if b == nil {
+		return nil
+	}
+	select {
+	case <-b.done:
+		return b.result
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// merge adds later changes, so that writing the batch has the same result as writing each in turn.
+func (b *batch) merge(s gossip.Save) {
+	to := &b.save
+	// The store applies a batch's drops last, so they would undo a later put of the same token.
+	b.whole = b.whole || len(to.DropNominations) > 0 && len(s.Nominations)+len(s.Claims) > 0
+	to.Nominations = append(to.Nominations, s.Nominations...)
+	to.DropNominations = append(to.DropNominations, s.DropNominations...)
+	to.Claims = append(to.Claims, s.Claims...)
+	if b.whole || len(to.Nominations)+len(to.DropNominations)+len(to.Claims) > maxTokenChanges {
+		b.whole, b.save = true, gossip.Save{}
+		return
+	}
+	if s.Own != nil {
+		to.Own = s.Own
+	}
+	if s.ReserveChanged {
+		to.Reserve, to.ReserveChanged = slices.Clone(s.Reserve), true // the machine reuses its slice
+	}
+	if s.ServicesChanged {
+		to.Services, to.ServicesChanged = s.Services, true
+	}
+	if s.RulingsChanged {
+		to.Rulings, to.RulingsChanged = s.Rulings, true
+	}
+	if s.HeardChanged {
+		to.Heard, to.HeardChanged = s.Heard, true
+	}
+	if s.RevocationsChanged {
+		to.Revocations, to.RevocationsChanged = s.Revocations, true
+	}
+	if s.Admissions.Rewrite || to.Admissions.IsZero() {
+		to.Admissions = s.Admissions
+	} else {
+		to.Admissions.Records = append(to.Admissions.Records, s.Admissions.Records...)
+	}
+}
+
+// cloneState copies the parts of a machine's state that the machine changes in place.
+func cloneState(s gossip.Saved) gossip.Saved {
+	s.Reserve = slices.Clone(s.Reserve)
+	return s
+}
+
+// moveIf moves the elements that match from one slice to the end of another, keeping their order.
+func moveIf[T any](to, from *[]T, match func(T) bool) {
+	*from = slices.DeleteFunc(*from, func(v T) bool {
+		if !match(v) {
+			return false
+		}
+		*to = append(*to, v)
+		return true
+	})
+}

@@ -1,0 +1,57 @@
+package driver_test
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"reflect"
+	"testing"
+
+	"github.com/g2g-net/g2g/node"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/driver"
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/node/tokens"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// Merged changes leave the same state on disk as separate writes.
+func TestMergedBatchEqualsSeparateWrites(t *testing.T) {
+	first := t.TempDir()
+	testutil.Must(node.Found(first, node.DefaultConfig(), "test"))
+	second := t.TempDir()
+	for _, e := range testutil.Must(os.ReadDir(first)) {
+		content := testutil.Must(os.ReadFile(filepath.Join(first, e.Name())))
+		testutil.NoError(t, os.WriteFile(filepath.Join(second, e.Name()), content, 0o600))
+	}
+	testutil.NoError(t, os.Chmod(second, 0o700))
+	separate, merged := testutil.Must(store.Open(first)), testutil.Must(store.Open(second))
+	defer func() { testutil.NoError(t, errors.Join(separate.Close(), merged.Close())) }()
+	n := testutil.Must(separate.Load()).Nominations
+	drop := gossip.Save{DropNominations: []pki.TokenID{n[0].TokenID()}}
+	b := driver.NewBatch()
+	for _, s := range []gossip.Save{
+		{Own: &gossip.Own{Sequence: 1}, Services: []string{"a:1"}, ServicesChanged: true},
+		{Nominations: n, Claims: []tokens.ClaimRecord{{Token: n[0].TokenID(), Chain: []byte{1}}}},
+		{Own: &gossip.Own{Sequence: 2}, Claims: []tokens.ClaimRecord{{Token: n[1].TokenID(), Chain: []byte{2}}}},
+		drop,
+	} {
+		testutil.NoError(t, separate.Save(s))
+		b.Merge(s)
+	}
+	testutil.NoError(t, merged.Save(b.Save()))
+	if got, want := testutil.Must(merged.Load()), testutil.Must(separate.Load()); b.Whole() || !reflect.DeepEqual(got, want) {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+	if b.Merge(gossip.Save{Nominations: n}); !b.Whole() {
+		t.Error("a put after a drop was merged, so the drop would undo it")
+	}
+	b = driver.NewBatch()
+	for range driver.MaxTokenChanges {
+		b.Merge(gossip.Save{Nominations: n})
+	}
+	if !b.Whole() || len(b.Save().Nominations) > 0 {
+		t.Errorf("a batch holds %d nominations", len(b.Save().Nominations))
+	}
+}

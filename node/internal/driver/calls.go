@@ -1,0 +1,143 @@
+package driver
+
+import (
+	"time"
+
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/transport"
+	"github.com/g2g-net/g2g/pki"
+)
+
+const (
+	maxCalls = 128 // calls and seed dials in flight
+	maxIdle  = 2   // workers that wait for another call
+)
+
+// A Network is how the loop reaches peers. Call and DialSeed block, and run outside the loop.
+type Network struct {
+	// Call makes one of the machine's calls.
+	Call func(gossip.Send) (gossip.Message, error)
+
+	// Classify says how a call that began at the given time failed.
+	Classify func(to pki.ID, begun time.Time, err error) gossip.Failure
+
+	// DialSeed dials a seed address. It returns the function that records the result, or nil.
+	DialSeed func(gossip.Visit) Func
+
+	// CheckSender returns an error if the sender of a broadcast is no longer a member.
+	CheckSender func(*pki.Chain) error
+}
+
+// send hands a call to a worker, or fails it if too many are in flight.
+func (l *Loop) send(s gossip.Send) {
+	if !l.workers.begin() {
+		l.machine.Fail(time.Now(), s.Call, gossip.Declined) // this node's own failure, not the peer's
+		return
+	}
+	if !l.workers.give(s) {
+		l.Go(func() { l.work(s) })
+	}
+}
+
+// work makes a call, and then those that the worker is given.
+func (l *Loop) work(s gossip.Send) {
+	for more := true; more; s, more = l.workers.next(l.Life.Stopped) {
+		l.call(s)
+	}
+}
+
+func (l *Loop) call(s gossip.Send) {
+	begun := time.Now()
+	resp, err := l.network.Call(s)
+	l.workers.end()
+	l.Post(func(now time.Time, m *gossip.Machine) {
+		if err == nil {
+			m.Reply(now, s.Call, resp)
+			l.called(now, nil)
+			return
+		}
+		m.Fail(now, s.Call, l.network.Classify(s.To, begun, err))
+		l.called(now, err)
+		if transport.LeafRefused(err) {
+			m.LeafRefused(now)
+		}
+		if why, rejected := transport.Shunned(err); rejected {
+			m.Shunned(now, s.To, why)
+		}
+		l.Log.Debug("call failed", "peer", s.To.Short(), "error", err)
+	})
+}
+
+func (l *Loop) called(now time.Time, err error) {
+	for i := range l.hooks {
+		if f := l.hooks[i].Called; f != nil {
+			f(now, l.machine, err)
+		}
+	}
+}
+
+// dialSeed dials a seed address in the background. The dial counts as a call in flight.
+func (l *Loop) dialSeed(v gossip.Visit) {
+	if !l.workers.begin() {
+		l.machine.VisitFailed(time.Now(), v.Address, "too many calls in flight")
+		return
+	}
+	l.Go(func() {
+		record := l.network.DialSeed(v)
+		l.workers.end()
+		if record != nil {
+			l.Post(record)
+		}
+	})
+}
+
+// workers limits the calls in flight, and reuses their goroutines, whose stacks have already grown.
+type workers struct {
+	slots chan struct{} // one value per call in flight
+	idle  chan struct{} // one value per idle worker
+	calls chan gossip.Send
+}
+
+func newWorkers() workers {
+	return workers{slots: make(chan struct{}, maxCalls), idle: make(chan struct{}, maxIdle), calls: make(chan gossip.Send)}
+}
+
+// begin takes a slot for a call, and reports whether there was one.
+func (w workers) begin() bool {
+	select {
+	case w.slots <- struct{}{}:
+		return true
+	default:
+		return false
+	}
+}
+
+func (w workers) end() { <-w.slots }
+
+func (w workers) inFlight() int { return len(w.slots) }
+
+// give hands a call to an idle worker, and reports whether there was one.
+func (w workers) give(s gossip.Send) bool {
+	select {
+	case w.calls <- s:
+		return true
+	default:
+		return false
+	}
+}
+
+// next waits for another call. It reports false if enough workers are idle or the node has stopped.
+func (w workers) next(stopped <-chan struct{}) (s gossip.Send, ok bool) {
+	select {
+	case w.idle <- struct{}{}:
+	default:
+		return s, false
+	}
+	defer func() { <-w.idle }()
+	select {
+	case s = <-w.calls:
+		return s, true
+	case <-stopped:
+		return s, false
+	}
+}

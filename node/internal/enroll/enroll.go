@@ -1,0 +1,119 @@
+// Package enroll is how a node becomes a member and admits others. It creates networks, issues
+// tokens, joins with a token, accepts joins on the registration port, and renews a membership that a
+// standing token granted.
+//
+// It must not decide whether a token admits a node, which package tokens does, or remove members,
+// which package eviction does. It must not import another subsystem.
+package enroll
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/driver"
+	"github.com/g2g-net/g2g/node/internal/eventlog"
+	"github.com/g2g-net/g2g/node/internal/lifecycle"
+	"github.com/g2g-net/g2g/node/internal/membership"
+	"github.com/g2g-net/g2g/node/internal/nodeerr"
+	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/node/transport"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// TokenLife is the default lifetime of a token.
+const TokenLife = 30 * time.Minute
+
+// A Dialer opens connections and knows the node's own addresses. Package dialer documents it.
+type Dialer interface {
+	Dial(ctx context.Context, address string) (net.Conn, error)
+	DialFor(observed string) transport.Dialer
+	DialRegistration(ctx context.Context, address string, network pki.Pin) (*grpc.ClientConn, pki.LeafClaims, error)
+	CheckAddress(address, observed string) error
+	GossipAddresses(cfg *config.Config, bound string) []string
+	RegisterAddresses(membership.Listeners) []string
+}
+
+// Config lists what an Enroller needs.
+type Config struct {
+	Dir      *store.Dir
+	Loop     *driver.Loop
+	Life     *lifecycle.Life
+	Self     *membership.Self
+	Events   *eventlog.Log
+	Log      *slog.Logger
+	Settings func() *config.Config
+	Random   io.Reader
+	Dialer   Dialer
+
+	// Renew, if set, returns the latest standing token.
+	Renew func() (string, error)
+
+	// Listen binds the ports of a node in the given mode.
+	Listen func(pki.Mode) (membership.Listeners, error)
+
+	// BecomeMember starts the membership that the data directory now holds, even if ctx ends. On
+	// success, it calls started in the same turn of the event loop.
+	BecomeMember func(ctx context.Context, g pki.Genesis, c pki.Chain, p membership.Listeners, started driver.Func) error
+
+	// Rotate replaces the node's certificate.
+	Rotate driver.Operation
+
+	// TokenAddresses returns the registration addresses that a new token should carry.
+	TokenAddresses func(context.Context) []string
+}
+
+// An Enroller joins networks and admits nodes. It implements [transport.Acceptor], and is safe for
+// concurrent use.
+type Enroller struct {
+	Config
+	joining   chan struct{}         // holds a value while the node joins or creates a network
+	joinRetry atomic.Pointer[error] // why the join in progress is being retried
+	standing  standingToken
+}
+
+// New returns an Enroller. It starts no goroutines.
+func New(cfg Config) *Enroller { return &Enroller{Config: cfg, joining: make(chan struct{}, 1)} }
+
+// Hooks watches for a newer standing token.
+func (e *Enroller) Hooks() driver.Hooks { return driver.Hooks{Periodic: e.watchMembership} }
+
+// Nominate issues a token, and returns it together with its public record.
+func (e *Enroller) Nominate(ctx context.Context, req gossip.NominateRequest) (token pki.Token, nomination pki.Nomination, err error) {
+	if req.Standing && (req.Uses > 1 || !req.For.IsZero()) {
+		return token, nomination, fmt.Errorf(
+			"nominate: %w: a standing token cannot be limited to one node or to a number of uses", admin.ErrInvalid)
+	}
+	if _, err := e.Self.Require(); err != nil {
+		return token, nomination, fmt.Errorf("nominate: %w", err)
+	}
+	if len(req.Addresses) == 0 {
+		req.Addresses = e.TokenAddresses(ctx)
+	}
+	req.Mode = cmp.Or(req.Mode, pki.Server)
+	req.Life = cmp.Or(req.Life, TokenLife)
+	req.Uses = cmp.Or(req.Uses, 1)
+	var refusal error
+	err = e.Loop.Durably(ctx, e.Loop.Do, func(now time.Time, m *gossip.Machine) error {
+		token, nomination, refusal = m.Nominate(now, req)
+		return refusal
+	})
+	switch {
+	case refusal != nil || errors.Is(err, store.ErrNoRoom):
+		return pki.Token{}, pki.Nomination{}, nodeerr.Also(err, admin.ErrRefused)
+	case err != nil:
+		return pki.Token{}, pki.Nomination{}, fmt.Errorf("nominate: %w", err)
+	}
+	return token, nomination, nil
+}

@@ -1,0 +1,102 @@
+package enroll
+
+import (
+	"cmp"
+	"context"
+	crand "crypto/rand"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"time"
+
+	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/membership"
+	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/node/tokens"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// Found creates a network in an open data directory. Its first tokens carry the given addresses.
+func Found(d *store.Dir, cfg config.Config, network string, addresses []string) (admin.Founded, error) {
+	out := admin.Founded{Name: cfg.Name, TokenLife: TokenLife}
+	err := d.Init(crand.Reader, config.Template(cfg), func(identity, founder *pki.Identity) (store.Founding, error) {
+		return founding(&out, cmp.Or(network, cfg.Name), addresses, identity, founder)
+	})
+	if errors.Is(err, store.ErrHasNetwork) {
+		err = admin.ErrHasNetwork
+	}
+	if err != nil {
+		return admin.Founded{}, err
+	}
+	for _, name := range []string{store.IdentityFile, store.FounderFile, store.ConfigFile, store.StateFile} {
+		out.Files = append(out.Files, filepath.Join(d.Path(), name))
+	}
+	return out, nil
+}
+
+// Found creates a network on a running node that has none.
+func (e *Enroller) Found(ctx context.Context, network string) (admin.Founded, error) {
+	if err := e.beginJoin(ctx); err != nil {
+		return admin.Founded{}, fmt.Errorf("create network: %w", err)
+	}
+	defer e.endJoin()
+	if e.Self.Member() != nil {
+		return admin.Founded{}, fmt.Errorf("create network: %w", admin.ErrHasNetwork)
+	}
+	p, err := e.Listen(pki.Server)
+	if err != nil {
+		return admin.Founded{}, fmt.Errorf("create network: %w", err)
+	}
+	out, err := Found(e.Dir, *e.Settings(), network, e.Dialer.RegisterAddresses(p))
+	if err == nil {
+		err = e.enterFounded(ctx, p)
+	}
+	if err != nil {
+		p.Close()
+		return admin.Founded{}, fmt.Errorf("create network: %w", err)
+	}
+	return out, nil
+}
+
+// enterFounded starts the membership that Found has saved, even if the caller stops waiting.
+func (e *Enroller) enterFounded(ctx context.Context, p membership.Listeners) error {
+	genesis, chain, _, err := e.Dir.Membership()
+	if err != nil {
+		return err
+	}
+	return e.BecomeMember(ctx, genesis, chain, p, func(time.Time, *gossip.Machine) {})
+}
+
+// founding signs the genesis record, the first admission and the first tokens, and fills in out.
+func founding(out *admin.Founded, network string, addresses []string, identity, founder *pki.Identity) (store.Founding, error) {
+	now := time.Now()
+	genesis, err := pki.Found(crand.Reader, founder, network, now)
+	if err != nil {
+		return store.Founding{}, err
+	}
+	chain, err := pki.AdmitRoot(founder, genesis, identity.Key(), now)
+	if err != nil {
+		return store.Founding{}, err
+	}
+	out.ID, out.Network = identity.ID().String(), genesis.Network().String()
+	f := store.Founding{Genesis: genesis, Chain: chain}
+	if len(addresses) == 0 {
+		return f, nil
+	}
+	for mode, text := range map[pki.Mode]*string{pki.Server: &out.ServerToken, pki.Client: &out.ClientToken} { // either order will do
+		token, n, err := tokens.NewNomination(crand.Reader, identity, genesis.Network(), now,
+			gossip.NominateRequest{Mode: mode, Life: TokenLife, Uses: 1, Label: "init", Addresses: addresses})
+		if err != nil {
+			return store.Founding{}, err
+		}
+		sealed, err := n.Seal(identity)
+		if err != nil {
+			return store.Founding{}, err
+		}
+		f.Save.Nominations = append(f.Save.Nominations, tokens.Sealed{Nomination: n, Sealed: sealed})
+		*text = token.Reveal()
+	}
+	return f, nil
+}

@@ -1,0 +1,291 @@
+package enroll
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/membership"
+	"github.com/g2g-net/g2g/node/internal/nodeerr"
+	"github.com/g2g-net/g2g/node/transport"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/node/wire"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// JoinTimeout limits one call to Join, across all of the token's addresses.
+const JoinTimeout = 90 * time.Second
+
+// CrowdedPause is the average wait before another attempt if too many nodes join at once.
+const CrowdedPause = time.Second
+
+// A join that reached no member is retried after joinAgain, doubling up to joinAgainMax.
+const (
+	joinAgain    = time.Second
+	joinAgainMax = 30 * time.Second
+)
+
+// errNotSaved means that the node was admitted, but could not save its membership.
+var errNotSaved = errors.New("save membership")
+
+// Join joins the token's network through the address at, or else through the token's addresses.
+func (e *Enroller) Join(ctx context.Context, token pki.Token, at string) (admin.Joined, error) {
+	if err := e.beginJoin(ctx); err != nil {
+		return admin.Joined{}, fmt.Errorf("join: %w", err)
+	}
+	defer e.endJoin()
+	switch _, err := e.Self.Require(); {
+	case err == nil:
+		return admin.Joined{}, fmt.Errorf("join: %w", admin.ErrHasNetwork)
+	case errors.Is(err, nodeerr.ErrStopped):
+		return admin.Joined{}, fmt.Errorf("join: %w", err)
+	case !e.Life.Begun():
+		return admin.Joined{}, fmt.Errorf("join: %w: the node is not running yet", admin.ErrInvalid)
+	}
+	addresses := token.Addresses
+	if at != "" {
+		if err := pki.CheckAddress(at); err != nil {
+			return admin.Joined{}, fmt.Errorf("join: %w: %w", admin.ErrInvalid, err)
+		}
+		addresses = []string{at}
+	}
+	if len(addresses) == 0 {
+		return admin.Joined{}, fmt.Errorf("join: %w: the token contains no address; specify a member's registration address",
+			admin.ErrInvalid)
+	}
+	ctx, cancel := context.WithTimeout(ctx, JoinTimeout)
+	defer cancel()
+	ctx, unbind := e.Life.Bind(ctx)
+	defer unbind()
+	p, err := e.Listen(token.Mode)
+	if err != nil {
+		return admin.Joined{}, fmt.Errorf("join: %w", err)
+	}
+	joined, err := e.joinAt(ctx, token, addresses, p)
+	if err != nil && e.Self.Member() == nil {
+		p.Close()
+	}
+	if err == nil {
+		_ = e.remember(context.WithoutCancel(ctx), addresses) // the node has joined, even if it stops now
+	}
+	return joined, err
+}
+
+// JoinUntil is like Join, but retries while no member is reachable, until ctx is done.
+func (e *Enroller) JoinUntil(ctx context.Context, token pki.Token, at string) error {
+	for pause := joinAgain; ; pause = min(2*pause, joinAgainMax) {
+		joined, err := e.Join(ctx, token, at)
+		if err != nil && e.Life.StopRequested.Reached() {
+			return nodeerr.ErrStopped
+		}
+		if joined.Advice != "" {
+			e.Log.Warn("joined, but the network may be unreachable", "detail", joined.Advice)
+		}
+		switch {
+		case err == nil && joined.Warning != "":
+			e.Log.Warn("joined, but the acceptor could not connect back; this node needs an open gossip port or a relay",
+				"error", joined.Warning)
+			return nil
+		case errors.Is(err, admin.ErrHasNetwork) || err == nil: // by g2g join, while this was waiting
+			return nil
+		case errors.Is(err, transport.ErrUndecided):
+		case !errors.Is(err, admin.ErrUnreachable) || errors.Is(err, admin.ErrRefused):
+			return err
+		}
+		wait := (pause/2 + rand.N(pause/2)).Round(time.Millisecond) // so that a fleet does not retry in step
+		e.Log.Warn("cannot reach any member to join, retrying", "error", err, "after", wait.String())
+		select {
+		case <-time.After(wait):
+		case <-e.Life.StopRequested:
+			return nodeerr.ErrStopped
+		case <-ctx.Done():
+			return fmt.Errorf("%w: %w", context.Cause(ctx), err)
+		}
+	}
+}
+
+// beginJoin waits until no other call joins or creates a network. It fails once ctx has ended,
+// because the caller then assumes that nothing was done.
+func (e *Enroller) beginJoin(ctx context.Context) error {
+	select {
+	case e.joining <- struct{}{}:
+		if ctx.Err() == nil {
+			return nil
+		}
+		e.endJoin()
+	case <-ctx.Done():
+	}
+	return ctx.Err()
+}
+
+func (e *Enroller) endJoin() { <-e.joining }
+
+// remember saves a token's registration addresses, which may lead back to the network later. It
+// waits for the disk, because "g2g join" exits right afterward.
+func (e *Enroller) remember(ctx context.Context, addresses []string) error {
+	err := e.Loop.Do(ctx, func(_ time.Time, m *gossip.Machine) {
+		m.Remember(addresses)
+		e.Loop.SaveSeeds()
+	})
+	if err != nil {
+		return err
+	}
+	return e.Loop.Flush(ctx)
+}
+
+// joinAt tries the addresses until ctx ends, as long as the only obstacle is a crowded acceptor.
+func (e *Enroller) joinAt(ctx context.Context, token pki.Token, addresses []string, p membership.Listeners) (admin.Joined, error) {
+	defer e.joinRetry.Store(nil)
+	for {
+		joined, err := e.joinOnce(ctx, token, addresses, p)
+		if !errors.Is(err, transport.ErrCrowded) || errors.Is(err, admin.ErrRefused) {
+			return joined, err
+		}
+		e.noteJoinRetry(err)
+		select {
+		case <-time.After(CrowdedPause/2 + rand.N(CrowdedPause)):
+		case <-ctx.Done():
+			return joined, err
+		}
+	}
+}
+
+// noteJoinRetry records why a join is being retried, and logs the reason when it changes.
+func (e *Enroller) noteJoinRetry(err error) {
+	if last := e.joinRetry.Swap(&err); last == nil || (*last).Error() != err.Error() {
+		e.Log.Warn("registration failed, retrying", "error", err)
+	}
+}
+
+// JoinRetry returns why the join in progress is being retried, or nil.
+func (e *Enroller) JoinRetry() error {
+	if err := e.joinRetry.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+// joinOnce tries each address in turn, until one answers.
+func (e *Enroller) joinOnce(ctx context.Context, token pki.Token, addresses []string, p membership.Listeners) (admin.Joined, error) {
+	var errs []error
+	for _, address := range addresses {
+		out, err := e.register(ctx, token, address, p)
+		if err == nil {
+			return joinedBy(out, address), nil
+		}
+		if errors.Is(err, errNotSaved) {
+			return admin.Joined{}, fmt.Errorf("join: %w", err) // another address would not help
+		}
+		errs = append(errs, fmt.Errorf("at %s: %w", address, err))
+		if errors.Is(err, transport.ErrRefused) {
+			return admin.Joined{}, fmt.Errorf("join: %w", nodeerr.Also(errs[len(errs)-1], admin.ErrRefused))
+		}
+		if e.Self.Member() != nil {
+			return admin.Joined{}, fmt.Errorf("join: %w: %w", admin.ErrRefused, errs[len(errs)-1])
+		}
+	}
+	err := errors.Join(errs...)
+	if errors.Is(err, transport.ErrOtherNetwork) {
+		return admin.Joined{}, fmt.Errorf("join: %w: %w", admin.ErrRefused, err)
+	}
+	if errors.Is(err, transport.ErrUnreachable) {
+		return admin.Joined{}, fmt.Errorf("join: %w", nodeerr.Also(err, admin.ErrUnreachable))
+	}
+	return admin.Joined{}, fmt.Errorf("join: %w: %w", admin.ErrRefused, err)
+}
+
+func joinedBy(out transport.Outcome, address string) admin.Joined {
+	return admin.Joined{
+		Network: out.Genesis.Network(), Acceptor: out.Acceptor.ID, Nominator: out.Chain.Nominator(),
+		Mode: out.Chain.Mode(), Depth: out.Chain.Depth(), Warning: out.Warning, Observed: out.Observed,
+		Advice: acceptorAdvice(out.Acceptor, address, out.Observed),
+	}
+}
+
+// acceptorAdvice detects an acceptor that was reached over the internet at address, but does not know
+// its public address. That is the default on a cloud VM.
+func acceptorAdvice(acceptor *view.Contact, address, observed string) string {
+	host, _, _ := net.SplitHostPort(address)
+	public := func(host string) bool {
+		ip, err := netip.ParseAddr(host)
+		return err == nil && view.IsPublic(netip.AddrPortFrom(ip, 0).String())
+	}
+	if !public(host) && !public(observed) || len(acceptor.Relays) > 0 || slices.ContainsFunc(acceptor.Addresses, view.IsPublic) {
+		return ""
+	}
+	return fmt.Sprintf("%s accepted this node at %s, but advertises only %s, which this node probably cannot reach; "+
+		"set gossip.advertise on %[1]s to its public address", acceptor.Name, address, strings.Join(acceptor.Addresses, ", "))
+}
+
+func (e *Enroller) register(ctx context.Context, token pki.Token, address string, p membership.Listeners) (transport.Outcome, error) {
+	if token.Standing() {
+		return e.joinStanding(ctx, token, address, p)
+	}
+	conn, leaf, err := e.Dialer.DialRegistration(ctx, address, token.Network)
+	if err != nil {
+		return transport.Outcome{}, err
+	}
+	defer func() { _ = conn.Close() }()
+	return transport.Register(ctx, conn, leaf, transport.Joining{
+		Identity: e.Self.Identity, Token: token,
+		Contact: func(genesis pki.Genesis) (*view.Contact, error) { return e.joinerContact(genesis, token.Mode, p) },
+		Admitted: func(ctx context.Context, in transport.Admission) (*view.Contact, error) {
+			return e.admitted(ctx, in, p)
+		},
+	})
+}
+
+// joinerContact returns the member record of a node that is not a member yet.
+func (e *Enroller) joinerContact(genesis pki.Genesis, mode pki.Mode, p membership.Listeners) (*view.Contact, error) {
+	now, cfg := time.Now(), e.Settings()
+	c := view.Contact{
+		Name: cfg.Name, Mode: mode, Sequence: uint64(max(1, now.UnixMilli())), NotAfter: now.Add(JoinTimeout).Unix(),
+		Epoch: 1, Incarnation: 1, Anchor: view.Link{1}, Period: cfg.Signature.Period, Services: cfg.Services,
+		Features: view.Features,
+	}
+	if p.Gossip != nil {
+		c.Addresses = e.Dialer.GossipAddresses(cfg, p.Gossip.Addr().String())
+	}
+	return wire.SealContact(e.Self.Identity, genesis.Network(), c)
+}
+
+// admitted saves an admission and then starts the membership, even if the caller stops waiting.
+func (e *Enroller) admitted(ctx context.Context, in transport.Admission, p membership.Listeners) (contact *view.Contact, err error) {
+	defer func() {
+		if err != nil {
+			err = fmt.Errorf("%w: %w", errNotSaved, err)
+		}
+	}()
+	// Addresses first: after a crash, a member without any could not find its network.
+	if err := e.Dir.Save(gossip.Save{Reserve: addressesOf(time.Now(), in), ReserveChanged: true}); err != nil {
+		return nil, err
+	}
+	if err := e.Dir.SaveMembership(in.Genesis, in.Chain); err != nil {
+		return nil, err
+	}
+	err = e.BecomeMember(ctx, in.Genesis, in.Chain, p, func(now time.Time, machine *gossip.Machine) {
+		machine.Introduce(now, in.Acceptor.ID, append(in.Contacts, in.Acceptor))
+		contact = machine.Contact()
+	})
+	return contact, err
+}
+
+// addressesOf returns a new member's first address cache: its acceptor and the members that the
+// acceptor introduced.
+func addressesOf(now time.Time, in transport.Admission) (reserve []gossip.Address) {
+	for _, c := range append(in.Contacts, in.Acceptor) {
+		known := slices.ContainsFunc(reserve, func(a gossip.Address) bool { return a.ID == c.ID })
+		if len(c.Addresses) > 0 && !known {
+			reserve = append(reserve, gossip.Address{Located: c.Located(), Heard: now.Unix()})
+		}
+	}
+	return reserve
+}

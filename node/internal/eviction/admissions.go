@@ -1,0 +1,90 @@
+package eviction
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/access"
+	"github.com/g2g-net/g2g/node/internal/admissions"
+	"github.com/g2g-net/g2g/node/internal/lookup"
+	"github.com/g2g-net/g2g/node/internal/nodeerr"
+	"github.com/g2g-net/g2g/node/wire"
+)
+
+// network indexes what this node knows about membership, together with reported admissions.
+func (e *Evictor) network(ctx context.Context, reported []admissions.Record) (*access.Network, error) {
+	if _, err := e.Self.Require(); err != nil {
+		return nil, err
+	}
+	var facts access.Facts
+	if err := e.Self.DoWithOrder(ctx, func(now time.Time, m *gossip.Machine) { facts = m.Facts(now, reported) }); err != nil {
+		return nil, err
+	}
+	return access.New(facts), nil
+}
+
+// Admissions lists the members that were ever admitted, or those that match a name or ID prefix.
+func (e *Evictor) Admissions(ctx context.Context, peer string) (admin.Admissions, error) {
+	found := e.AskAdmissions(ctx, peer, nil)
+	network, err := e.network(ctx, found.Records)
+	if err != nil {
+		return admin.Admissions{}, fmt.Errorf("list admissions: %w", err)
+	}
+	members := slices.DeleteFunc(network.List(), func(m access.Member) bool {
+		return peer != "" && m.Name != peer && !m.ID.HasPrefix(peer)
+	})
+	return admin.Admissions{Members: members, Gap: found.Gap, Incomplete: found.Incomplete}, nil
+}
+
+// Audit checks the revocation records. If verify is true, it asks the network about their subjects.
+func (e *Evictor) Audit(ctx context.Context, verify bool) (access.Audit, error) {
+	var found lookup.Admissions
+	network, err := e.network(ctx, nil)
+	if err == nil && verify && len(network.Revoked()) > 0 {
+		subjects := network.Revoked()
+		if found = e.AskAdmissions(ctx, "", subjects); len(subjects) > wire.MaxSubjects {
+			found.Gap = cmp.Or(found.Gap, fmt.Sprintf("only the latest %d were looked up", wire.MaxSubjects))
+		}
+		network, err = e.network(ctx, found.Records)
+	}
+	if err != nil {
+		return access.Audit{}, fmt.Errorf("check revocation records: %w", err)
+	}
+	audit := network.Audit()
+	audit.Gap = found.Gap
+	return audit, nil
+}
+
+// gather collects the admissions that a request can affect.
+func (e *Evictor) gather(ctx context.Context, req gossip.RuleRequest) (found lookup.Admissions, err error) {
+	if req.KeepOthers { // an eviction that this node has missed decides who may be kept
+		e.AwaitEvictions(ctx)
+	}
+	const rounds = 3 // the target, the records that apply to it, and the records of their subjects
+	var asked []uint64
+	for range rounds {
+		network, err := e.network(ctx, found.Records)
+		if err != nil {
+			return found, err
+		}
+		scope := network.Scope(req)
+		if !slices.ContainsFunc(scope, func(s uint64) bool { return !slices.Contains(asked, s) }) {
+			break
+		}
+		earlier := found.Records
+		found, asked = e.AskAdmissions(ctx, "", scope), scope
+		found.Records = append(found.Records, earlier...)
+	}
+	return found, nil
+}
+
+// errCannotKeep is the error for a request that would drop members because they did not answer.
+func errCannotKeep(gap string) error {
+	return nodeerr.Also(fmt.Errorf("cannot list the members to keep: %s; try again later, "+
+		"or pass --force to keep only the known ones", gap), admin.ErrUnreachable)
+}

@@ -1,0 +1,185 @@
+// Package eviction carries out evictions, reinstatements and token revocations. It collects the
+// admissions that a request affects, has a plan made, and signs and applies the revocation records.
+//
+// It must not decide what an eviction affects, which package access does, or spread the records,
+// which the state machine does. It must not import another subsystem.
+package eviction
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/access"
+	"github.com/g2g-net/g2g/node/internal/admissions"
+	"github.com/g2g-net/g2g/node/internal/driver"
+	"github.com/g2g-net/g2g/node/internal/lookup"
+	"github.com/g2g-net/g2g/node/internal/membership"
+	"github.com/g2g-net/g2g/node/internal/nodeerr"
+	"github.com/g2g-net/g2g/node/tokens"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// Config lists what an Evictor needs.
+type Config struct {
+	Loop *driver.Loop
+	Self *membership.Self
+	Log  *slog.Logger
+
+	// AskAdmissions collects admission records from the whole network.
+	AskAdmissions func(ctx context.Context, peer string, subjects []uint64) lookup.Admissions
+
+	// AwaitEvictions waits for the evictions that the node missed while it was away.
+	AwaitEvictions func(context.Context)
+}
+
+// An Evictor changes who is a member. It is safe for concurrent use.
+type Evictor struct{ Config }
+
+// New returns an Evictor.
+func New(cfg Config) *Evictor { return &Evictor{cfg} }
+
+// RuleAndLog is like Rule for a caller that has no way to receive warnings. It logs them.
+func (e *Evictor) RuleAndLog(ctx context.Context, req gossip.RuleRequest) (admin.Ruled, error) {
+	out, err := e.Rule(ctx, admin.RuleRequest{RuleRequest: req})
+	if errors.Is(err, gossip.ErrNotAbove) {
+		return out, nodeerr.Also(err, admin.ErrRefused)
+	}
+	if err != nil {
+		return out, err
+	}
+	for _, warning := range out.Warnings {
+		e.Log.Warn("membership change has a limitation", "target", out.Name, "detail", warning)
+	}
+	if len(out.Old) > 0 && !req.Vouch {
+		e.Log.Warn("older peers will ignore the eviction", "target", out.Name, "peers", out.Old)
+	}
+	return out, nil
+}
+
+// Rule plans an eviction or reinstatement and, unless req is a dry run, carries it out. The
+// revocation records are on disk before any peer hears of them.
+func (e *Evictor) Rule(ctx context.Context, req admin.RuleRequest) (out admin.Ruled, err error) {
+	m, err := e.Self.Require()
+	if err != nil {
+		return out, fmt.Errorf("change membership: %w", err)
+	}
+	out.Network = m.Genesis.Network()
+	var found lookup.Admissions
+	if len(req.Sealed) == 0 {
+		if found, err = e.gather(ctx, req.RuleRequest); err != nil {
+			return out, err
+		}
+	}
+	rule := func(now time.Time, machine *gossip.Machine) (err error) {
+		out.Old = machine.PeersWithout(view.FeatureRulings)
+		if len(req.Sealed) > 0 {
+			return applySigned(now, machine, req)
+		}
+		out.Plan, err = machine.Plan(now, req.RuleRequest, found.Records)
+		switch {
+		case err != nil:
+			return err
+		case req.KeepOthers && !req.Force && found.Gap != "":
+			return errCannotKeep(found.Gap)
+		case req.DryRun:
+			return nil
+		}
+		return e.carryOut(now, machine, req, out.Plan, found)
+	}
+	if req.DryRun && len(req.Sealed) == 0 {
+		err = driver.Try(ctx, e.Self.DoWithOrder, rule)
+	} else {
+		err = e.Loop.Durably(ctx, e.Self.DoWithOrder, rule)
+	}
+	if found.Gap != "" {
+		out.Warnings = append(out.Warnings, "the list of affected members may be incomplete: "+found.Gap)
+	}
+	out.Warnings = append(out.Warnings, found.Incomplete...)
+	return out, err
+}
+
+// carryOut records the admissions behind a plan, so that it can be undone while their members are
+// absent. Unless the founder key is to sign, it then signs and applies the plan.
+func (e *Evictor) carryOut(
+	now time.Time, machine *gossip.Machine, req admin.RuleRequest, plan access.Plan, found lookup.Admissions,
+) error {
+	machine.RecordAdmissions(now, found.Records[:min(len(found.Records), admissions.Max/4)])
+	if req.Founder {
+		return nil
+	}
+	var signed []pki.Envelope
+	for _, r := range plan.Rulings {
+		record, err := r.Seal(e.Self.Identity, e.Self.Member().Genesis.Network())
+		if err != nil {
+			return err
+		}
+		signed = append(signed, record)
+	}
+	return machine.Rule(now, signed...)
+}
+
+// applySigned applies the records that the founder key has signed. It refuses an eviction that
+// would give access, as it can if the client signed only some of the records that it needs.
+func applySigned(now time.Time, machine *gossip.Machine, req admin.RuleRequest) (err error) {
+	signed, records := make([]pki.Envelope, len(req.Sealed)), make([]pki.Ruling, len(req.Sealed))
+	for i, b := range req.Sealed {
+		if signed[i], err = pki.ParseEnvelope(b); err == nil {
+			records[i], err = pki.ParseRuling(signed[i].Payload)
+		}
+		if err != nil {
+			return fmt.Errorf("apply revocation record: %w: %w", admin.ErrInvalid, err)
+		}
+		records[i].Sealer = signed[i].Key
+	}
+	if !req.Vouch && !req.Reinstate && records[len(records)-1].Out {
+		if err := access.New(machine.Facts(now, nil)).CheckNoGain(records); err != nil {
+			return err
+		}
+	}
+	if err := machine.Rule(now, signed...); err != nil {
+		return fmt.Errorf("apply revocation record: %w: %w", admin.ErrInvalid, err)
+	}
+	return nil
+}
+
+// Revoke revokes a token that this node issued, given its ID or a unique prefix.
+func (e *Evictor) Revoke(ctx context.Context, id string) (pki.Nomination, error) {
+	if _, err := e.Self.Require(); err != nil {
+		return pki.Nomination{}, fmt.Errorf("revoke: %w", err)
+	}
+	nomination, err := e.revoke(ctx, id)
+	if errors.Is(err, tokens.ErrNoToken) {
+		if standing, err := e.revokeStanding(ctx, id); !errors.Is(err, tokens.ErrNoToken) {
+			return standing, err
+		}
+	}
+	if err != nil {
+		return pki.Nomination{}, err
+	}
+	return nomination, nil
+}
+
+// revoke revokes a token that has a nomination, which a standing token does not.
+func (e *Evictor) revoke(ctx context.Context, id string) (nomination pki.Nomination, err error) {
+	err = e.Loop.Durably(ctx, e.Loop.Do, func(now time.Time, m *gossip.Machine) (err error) {
+		nomination, err = m.Revoke(now, id)
+		return err
+	})
+	return nomination, err
+}
+
+// revokeStanding stops a standing token from admitting nodes, and keeps its members.
+func (e *Evictor) revokeStanding(ctx context.Context, id string) (pki.Nomination, error) {
+	out, err := e.RuleAndLog(ctx, gossip.RuleRequest{Token: id, KeepOthers: true, Standing: true})
+	if err != nil {
+		return pki.Nomination{}, err
+	}
+	r := out.Rulings[len(out.Rulings)-1]
+	return pki.Nomination{Nominator: r.Sealer, Mode: r.Mode, NotAfter: r.Joins, Label: r.Name, RevokedAt: time.Now().Unix()}, nil
+}

@@ -1,0 +1,185 @@
+// Package heartbeat publishes a node's data signature, which is what produces its heartbeats, and
+// fetches the signatures of peers for display. It must not produce a heartbeat without evidence of
+// progress, must not judge peers, which package liveness does, and must not import another subsystem.
+package heartbeat
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/driver"
+	"github.com/g2g-net/g2g/node/internal/lifecycle"
+	"github.com/g2g-net/g2g/node/internal/membership"
+	"github.com/g2g-net/g2g/node/internal/nodeerr"
+	"github.com/g2g-net/g2g/node/signature"
+	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// Config lists what a Publisher needs.
+type Config struct {
+	Dir      *store.Dir
+	Loop     *driver.Loop
+	Life     *lifecycle.Life
+	Self     *membership.Self
+	Log      *slog.Logger
+	Settings func() *config.Config
+
+	// Stalled, if set, reports whether to skip an automatic heartbeat.
+	Stalled func() bool
+}
+
+// A Publisher publishes data signatures. It is safe for concurrent use.
+type Publisher struct {
+	Config
+	scanned atomic.Pointer[signature.Signature] // from the last scan of the samples; nil during one
+}
+
+// New returns a Publisher. It starts no goroutines.
+func New(cfg Config) *Publisher { return &Publisher{Config: cfg} }
+
+// Hooks produces a heartbeat as soon as a paused process resumes.
+func (p *Publisher) Hooks() driver.Hooks { return driver.Hooks{Before: p.catchUp} }
+
+// Publish sets an application's data signature and content hash. It returns the sequence number of
+// the heartbeat.
+func (p *Publisher) Publish(ctx context.Context, mean, histogram []float64, count, hash uint64) (sequence uint64, err error) {
+	if p.Life.Stopped.Reached() {
+		return 0, fmt.Errorf("publish signature: %w", nodeerr.ErrStopped)
+	}
+	if p.Settings().Signature.Source != config.SourceApplication {
+		return 0, fmt.Errorf("publish signature: %w: %w", admin.ErrInvalid, nodeerr.ErrSource)
+	}
+	s, err := signature.Of(mean, histogram, count)
+	if err != nil {
+		return 0, fmt.Errorf("publish signature: %w: %w", admin.ErrInvalid, err)
+	}
+	return p.publish(ctx, s, hash)
+}
+
+// publish blocks while the inbox is full, so that a flood of requests cannot stop the heartbeat.
+func (p *Publisher) publish(ctx context.Context, s signature.Signature, hash uint64) (sequence uint64, err error) {
+	if _, err := p.Self.Require(); err != nil {
+		return 0, fmt.Errorf("publish signature: %w", err)
+	}
+	err = driver.Try(ctx, p.Loop.DoWhenFree, func(now time.Time, m *gossip.Machine) (err error) {
+		if sequence, err = m.Publish(now, s); err == nil {
+			m.Hold(hash)
+		}
+		return err
+	})
+	if errors.Is(err, gossip.ErrHasty) {
+		err = fmt.Errorf("%w: %w", admin.ErrBusy, err)
+	}
+	return sequence, err
+}
+
+// ScanSamples reads some of the stored samples once per signature.period, and then publishes the
+// signature of all of them. It returns when the node stops. It runs outside the event loop, and the
+// heartbeats depend on it, so peers notice if the samples cannot be read or if reading hangs.
+func (p *Publisher) ScanSamples() {
+	timer := time.NewTimer(0)
+	defer timer.Stop()
+	last := ""
+	for {
+		select {
+		case <-timer.C:
+		case <-p.Life.Stopping:
+			return
+		}
+		timer.Reset(p.Settings().Signature.Period)
+		if p.Stalled != nil && p.Stalled() {
+			continue
+		}
+		p.scanned.Store(nil)
+		sum, err := p.Dir.Samples().Pass()
+		if err == nil {
+			s := sum.Signature()
+			p.scanned.Store(&s)
+			_, err = p.publish(context.Background(), s, p.Dir.Samples().Hash())
+		}
+		if errors.Is(err, gossip.ErrHasty) {
+			err = nil // catchUp has just published
+		}
+		if err != nil && err.Error() != last {
+			p.Log.Error("failed to publish heartbeat", "error", err)
+		}
+		last = ""
+		if err != nil {
+			last = err.Error()
+		}
+	}
+}
+
+// catchUp produces a heartbeat in the event loop as soon as the process resumes after a pause. It
+// does not read from disk, but repeats the result of the last scan, if that succeeded.
+func (p *Publisher) catchUp(now time.Time, machine *gossip.Machine) {
+	s := p.scanned.Load()
+	if s == nil || !machine.Overslept(now) {
+		return
+	}
+	if _, err := machine.Publish(now, *s); err != nil && !errors.Is(err, gossip.ErrHasty) {
+		p.Log.Error("failed to publish heartbeat", "error", err)
+	}
+}
+
+// Show returns the data signature of a peer, or of this node if id is zero.
+func (p *Publisher) Show(ctx context.Context, id pki.ID) (admin.Signature, error) {
+	m, err := p.Self.Require()
+	if err != nil {
+		return admin.Signature{}, fmt.Errorf("show signature: %w", err)
+	}
+	s, err := p.Self.Snapshot(ctx)
+	if err != nil {
+		return admin.Signature{}, fmt.Errorf("show signature: %w", err)
+	}
+	own := admin.Signature{ID: p.Self.ID(), Name: p.Settings().Name, Sequence: s.Sequence, Age: s.Age, Signature: s.Signature, Published: s.Published}
+	if id.IsZero() || id == p.Self.ID() {
+		return own, nil
+	}
+	for _, peer := range s.Peers {
+		if peer.ID == id {
+			return signatureOf(ctx, m, peer, s.Signature), nil
+		}
+	}
+	return admin.Signature{}, fmt.Errorf("show signature: %w: unknown peer %s", admin.ErrInvalid, id.Short())
+}
+
+// signatureOf asks a peer for its signature, and falls back on the one from gossip. It does not
+// store the response.
+func signatureOf(ctx context.Context, m *membership.Member, p gossip.Peer, own signature.Signature) admin.Signature {
+	shown := admin.Signature{ID: p.ID, Name: p.Name, Sequence: p.BeatSequence, Age: p.Age, Distance: p.Distance, Comparable: p.Comparable}
+	if p.Summary != nil {
+		shown.Signature, shown.Published = p.Summary.Signature, true
+	}
+	full, err := fetch(ctx, m, &p.Entry)
+	if err != nil || full == nil {
+		return shown
+	}
+	shown.Signature, shown.Published = full.Signature, true
+	shown.Distance, shown.Comparable = signature.Distance(own, full.Signature)
+	return shown
+}
+
+// fetch returns a peer's full signature, or nil if the peer has not published one.
+func fetch(ctx context.Context, m *membership.Member, e *view.Entry) (*view.Summary, error) {
+	ctx, cancel := context.WithTimeout(ctx, gossip.CallTimeout)
+	defer cancel()
+	answer, err := m.Ask(ctx, gossip.Send{To: e.ID, Addresses: e.Paths(), Request: gossip.SignatureRequest{}})
+	if err != nil {
+		return nil, err
+	}
+	resp, ok := answer.(gossip.SignatureResponse)
+	if !ok || resp.Full != nil && resp.Full.ID != e.ID {
+		return nil, errors.New("peer returned the data signature of a different node")
+	}
+	return resp.Full, nil
+}

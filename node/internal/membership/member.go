@@ -1,0 +1,137 @@
+package membership
+
+import (
+	"context"
+	"net"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/transport"
+	"github.com/g2g-net/g2g/node/wire"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// Listeners are a node's two ports, which are bound before they are advertised. Both are nil in
+// client mode.
+type Listeners struct{ Gossip, Register net.Listener }
+
+// Close closes the listeners.
+func (p Listeners) Close() {
+	if p.Gossip != nil {
+		_ = p.Gossip.Close()
+	}
+	if p.Register != nil {
+		_ = p.Register.Close()
+	}
+}
+
+// A Member is what a node has once it belongs to a network. Its fields do not change after it is
+// passed to [Self.SetMember].
+type Member struct {
+	Genesis  pki.Genesis
+	Gate     *wire.Gate
+	Registry *transport.Registry
+	Pool     *transport.Pool
+
+	// The bound addresses of the ports; empty in client mode.
+	GossipAddress, RegisterAddress string
+
+	chain atomic.Pointer[pki.Chain]
+}
+
+// NewMember returns a membership that lacks only its Pool. Known is the saved address cache.
+func NewMember(genesis pki.Genesis, chain pki.Chain, known []gossip.Address, p Listeners) *Member {
+	m := &Member{Genesis: genesis, Gate: wire.NewGate(genesis), Registry: transport.NewRegistry()}
+	m.SetChain(chain)
+	m.Registry.VerifyChain = m.Gate.VerifyChain
+	m.Gate.Recall(chain.Hash())
+	for _, a := range known {
+		m.Gate.Recall(a.Chain)
+	}
+	if p.Gossip != nil {
+		m.GossipAddress, m.RegisterAddress = p.Gossip.Addr().String(), p.Register.Addr().String()
+	}
+	return m
+}
+
+// Chain returns the node's admission chain.
+func (m *Member) Chain() pki.Chain { return *m.chain.Load() }
+
+// SetChain replaces the admission chain with the one that a newer standing token grants.
+func (m *Member) SetChain(chain pki.Chain) { m.chain.Store(&chain) }
+
+// Listening reports whether the node has ports, which it does in server mode.
+func (m *Member) Listening() bool { return m.GossipAddress != "" }
+
+// Close closes all connections.
+func (m *Member) Close() {
+	m.Pool.Close()
+	m.Registry.CloseAll()
+}
+
+// Ask sends a gossip request to a peer and returns the response. It ignores s.Timeout.
+func (m *Member) Ask(ctx context.Context, s gossip.Send) (gossip.Message, error) {
+	if s.Fresh {
+		m.Pool.Freshen(s.To)
+	}
+	conn, err := m.Pool.Conn(s.To, s.Addresses)
+	if err != nil {
+		return nil, err
+	}
+	if ping, ok := s.Request.(gossip.PingRequest); ok {
+		rtts, err := m.Pool.Measure(ctx, s.To, s.Addresses, ping.Count)
+		if len(rtts) > 0 {
+			err = nil // a partial measurement is enough
+		}
+		return gossip.PingResponse{RTTs: rtts}, err
+	}
+	begun := time.Now()
+	resp, err := transport.Ask(ctx, conn, m.Gate, s.Request)
+	if !transport.Unreached(err) {
+		return resp, err
+	}
+	again, end, ok := m.Pool.Anew(ctx, s.To, begun, s.Fresh)
+	if !ok {
+		return nil, err
+	}
+	defer end()
+	return transport.Ask(again, conn, m.Gate, s.Request, grpc.WaitForReady(true))
+}
+
+// Call makes one of the machine's calls; see [driver.Network].
+func (s *Self) Call(send gossip.Send) (gossip.Message, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), send.Timeout)
+	defer cancel()
+	m := s.Member()
+	resp, err := m.Ask(ctx, send)
+	return resp, m.Pool.WithHandshakeError(send.To, err)
+}
+
+// Classify says how a call that began at the given time failed.
+func (s *Self) Classify(to pki.ID, begun time.Time, err error) gossip.Failure {
+	switch {
+	case transport.Refused(err):
+		return gossip.Declined
+	case s.Member().Pool.Absent(to, begun):
+		return gossip.Absent
+	}
+	return gossip.Unanswered
+}
+
+// Ping times one call to a peer in the view.
+func (s *Self) Ping(ctx context.Context, id pki.ID) (time.Duration, error) {
+	var addresses []string
+	if err := s.Loop.Do(ctx, func(_ time.Time, machine *gossip.Machine) { addresses = machine.Addresses(id) }); err != nil {
+		return 0, err
+	}
+	m := s.Member()
+	conn, err := m.Pool.Conn(id, addresses)
+	if err != nil {
+		return 0, err
+	}
+	rtt, err := transport.Ping(ctx, conn)
+	return rtt, m.Pool.WithHandshakeError(id, err)
+}

@@ -1,0 +1,150 @@
+package membership
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/driver"
+	"github.com/g2g-net/g2g/node/order"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// OrderSpacing is the minimum time between two published orders. Without it, every turn would build
+// one while many peers join.
+const OrderSpacing = 200 * time.Millisecond
+
+// maxCachedServices limits the services whose providers are cached for one order.
+const maxCachedServices = 64
+
+// A queryOrder is one published order. It is immutable except for its cache.
+type queryOrder struct {
+	places     []gossip.Place
+	evictedIDs []pki.ID      // peers in places to which nodeerr.ErrEvictedID applies
+	replaced   chan struct{} // closed when a newer order is published
+
+	mu      sync.Mutex
+	serving map[string][]gossip.Place // cached results of providers
+}
+
+func newQueryOrder(places []gossip.Place) *queryOrder {
+	return &queryOrder{places: places, replaced: make(chan struct{}), serving: map[string][]gossip.Place{}}
+}
+
+// providers returns the peers in the order that serve a service.
+func (q *queryOrder) providers(service string) []gossip.Place {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if part, ok := q.serving[service]; ok {
+		return part
+	}
+	part := onlyServing(q.places, service)
+	if len(q.serving) < maxCachedServices {
+		q.serving[service] = part
+	}
+	return part
+}
+
+func onlyServing(places []gossip.Place, service string) (out []gossip.Place) {
+	want, err := pki.ParseSelector(service)
+	if err != nil {
+		return nil
+	}
+	all := make([]order.Place[gossip.Place], len(places))
+	for i, p := range places {
+		all[i] = order.Place[gossip.Place]{Peer: p, Group: p.Rank}
+	}
+	serves := func(p gossip.Place) bool {
+		_, ok := slices.BinarySearch(p.Serves, want.Service)
+		return ok && pki.HasTags(p.Tags, want.Tags)
+	}
+	for _, p := range order.Only(all, serves) {
+		out = append(out, p.Peer)
+	}
+	return out
+}
+
+// A publishedOrder holds the current order. Any goroutine may load it, but the event loop owns the
+// other fields.
+type publishedOrder struct {
+	now     atomic.Pointer[queryOrder] // never nil
+	at      time.Time                  // when it was published
+	changed bool                       // the machine has a newer order
+}
+
+// next returns when another order may be published.
+func (o *publishedOrder) next() time.Time { return o.at.Add(OrderSpacing) }
+
+func (o *publishedOrder) deadline() time.Time {
+	if !o.changed {
+		return time.Time{}
+	}
+	return o.next()
+}
+
+// Order returns the virtual query order. Callers must not modify it.
+func (s *Self) Order() []gossip.Place { return s.order.now.Load().places }
+
+// Serving returns the peers that match a service selector, in query order.
+func (s *Self) Serving(service string) []gossip.Place { return s.order.now.Load().providers(service) }
+
+// OrderReplaced returns a channel that is closed when the query order next changes.
+func (s *Self) OrderReplaced() <-chan struct{} { return s.order.now.Load().replaced }
+
+// publishOrder replaces the order, and passes the peers' RTTs to the connection pool.
+func (s *Self) publishOrder(now time.Time, machine *gossip.Machine) {
+	places := machine.Order(now)
+	next := newQueryOrder(places)
+	for _, p := range places {
+		if e := machine.Held(p.ID); e != nil && !e.Chain.IsZero() && s.EvictedID(p.ID, e.Chain) {
+			next.evictedIDs = append(next.evictedIDs, p.ID)
+		}
+	}
+	s.order.at, s.order.changed = now, false
+	close(s.order.now.Swap(next).replaced)
+	if len(next.evictedIDs) > 0 {
+		s.RecheckAccess()
+	}
+	m := s.Member()
+	if m == nil {
+		return // the machine's first turn precedes the pool
+	}
+	for _, p := range places {
+		m.Pool.Note(p.ID, p.Estimate)
+	}
+}
+
+// Snapshot returns the machine's state. It also publishes a pending order, so that a peer in the
+// snapshot is in the order too.
+func (s *Self) Snapshot(ctx context.Context) (snapshot gossip.Snapshot, err error) {
+	err = s.Loop.Do(ctx, func(now time.Time, m *gossip.Machine) { snapshot, s.order.at = m.Snapshot(now), time.Time{} })
+	return snapshot, err
+}
+
+// DoWithOrder is like [driver.Loop.DoWhenFree], but first publishes a pending order, so that a peer
+// that f sees is in the order too.
+func (s *Self) DoWithOrder(ctx context.Context, f driver.Func) error {
+	return s.Loop.DoWhenFree(ctx, func(now time.Time, m *gossip.Machine) {
+		if s.order.changed {
+			s.publishOrder(now, m)
+		}
+		f(now, m)
+	})
+}
+
+// Await runs done through DoWithOrder at the given interval, until it reports true or ctx ends.
+func (s *Self) Await(ctx context.Context, every time.Duration, done func(time.Time, *gossip.Machine) bool) error {
+	for ok := false; ; {
+		if err := s.DoWithOrder(ctx, func(now time.Time, m *gossip.Machine) { ok = done(now, m) }); err != nil || ok {
+			return err
+		}
+		select {
+		case <-time.After(every):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}

@@ -1,0 +1,186 @@
+// Package membership holds what every subsystem needs to know about its own node: the identity, the
+// certificate, the trust data, the member record, the connections to peers and the query order. It
+// publishes them as snapshots, so that handshakes and calls never wait for the event loop, and it
+// closes the connections that the trust data no longer allows.
+//
+// It must not decide who is a member, which is for the state machine, and must not import a
+// subsystem.
+package membership
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/driver"
+	"github.com/g2g-net/g2g/node/internal/lifecycle"
+	"github.com/g2g-net/g2g/node/internal/nodeerr"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+const (
+	// SilentCaller is how long a peer with calls in flight may send nothing, not even a ping.
+	SilentCaller = 2 * time.Minute
+
+	// IdleConnection is how long an unused connection to a peer that is not active stays open. It is
+	// longer than any call.
+	IdleConnection = time.Minute
+
+	// PeerPoll is how often a caller checks for something that peers are about to provide.
+	PeerPoll = 10 * time.Millisecond
+)
+
+// Config lists what a Self needs.
+type Config struct {
+	Identity *pki.Identity
+	Loop     *driver.Loop
+	Life     *lifecycle.Life
+
+	// RecheckAccess ends the service calls that an eviction forbids. It runs in the event loop.
+	RecheckAccess func()
+}
+
+// Self is a node's own identity and membership. It implements [transport.Source], and its methods
+// are safe for concurrent use.
+type Self struct {
+	Config
+	leaf    atomic.Pointer[pki.Leaf]
+	trust   atomic.Pointer[pki.Trust]
+	member  atomic.Pointer[Member]
+	contact atomic.Pointer[view.Contact]
+	hosts   atomic.Pointer[map[netip.Addr]struct{}] // of the members, refreshed periodically
+	order   publishedOrder
+}
+
+// New returns the state of a node that is not a member yet.
+func New(cfg Config) *Self {
+	s := &Self{Config: cfg}
+	s.order.now.Store(newQueryOrder(nil))
+	return s
+}
+
+// Hooks keeps the snapshots up to date. Other subsystems read them, so these hooks must come first.
+func (s *Self) Hooks() driver.Hooks {
+	return driver.Hooks{Deadline: s.order.deadline, Effects: s.publish, Periodic: s.sweep}
+}
+
+// ID returns the node's ID.
+func (s *Self) ID() pki.ID { return s.Identity.ID() }
+
+// Leaf returns the certificate in use.
+func (s *Self) Leaf() *pki.Leaf { return s.leaf.Load() }
+
+// SetLeaf replaces the certificate for future handshakes.
+func (s *Self) SetLeaf(leaf *pki.Leaf) { s.leaf.Store(leaf) }
+
+// Trust returns the data against which the certificates of peers are verified.
+func (s *Self) Trust() *pki.Trust { return s.trust.Load() }
+
+// Contact returns the node's own member record.
+func (s *Self) Contact() *view.Contact { return s.contact.Load() }
+
+// Member returns the node's membership, or nil if it has none.
+func (s *Self) Member() *Member { return s.member.Load() }
+
+// SetMember makes the node a member. It is called once.
+func (s *Self) SetMember(m *Member) { s.member.Store(m) }
+
+// Require returns the node's membership, or an error if it has none or has stopped.
+func (s *Self) Require() (*Member, error) {
+	if s.Life.Stopped.Reached() {
+		return nil, nodeerr.ErrStopped
+	}
+	if m := s.Member(); m != nil {
+		return m, nil
+	}
+	if !s.Life.Begun() {
+		return nil, nodeerr.ErrNotRunning
+	}
+	return nil, admin.ErrNoNetwork
+}
+
+// KnowsHost reports whether a member has recently had this IP address.
+func (s *Self) KnowsHost(a netip.Addr) bool {
+	hosts := s.hosts.Load()
+	if hosts == nil || !a.IsValid() {
+		return false
+	}
+	_, ok := (*hosts)[a]
+	return ok
+}
+
+// CheckSender returns an error if the owner of chain has lost its membership, or
+// [nodeerr.ErrEvictedID]. It returns nil for a nil chain.
+func (s *Self) CheckSender(chain *pki.Chain) error {
+	if chain == nil {
+		return nil
+	}
+	evictions := s.Trust().Rulings
+	ends, err := evictions.Judge(*chain)
+	if err == nil {
+		err = pki.Over(ends, time.Now())
+	}
+	if err != nil {
+		return fmt.Errorf("the sender is no longer a member: %w", err)
+	}
+	if err := evictions.JudgeSender(s.Member().Chain(), *chain); err != nil {
+		return fmt.Errorf("%w (%w)", nodeerr.ErrEvictedID, err)
+	}
+	return nil
+}
+
+// EvictedID reports whether [nodeerr.ErrEvictedID] applies to a member. If chain is zero, the member
+// must be in the query order.
+func (s *Self) EvictedID(id pki.ID, chain pki.Chain) bool {
+	if chain.IsZero() {
+		return slices.Contains(s.order.now.Load().evictedIDs, id)
+	}
+	m := s.Member()
+	return m != nil && s.Trust().Rulings.JudgeSender(m.Chain(), chain) != nil
+}
+
+// publish updates the snapshots after a turn.
+func (s *Self) publish(machine *gossip.Machine, effects gossip.Effects) {
+	if effects.Trust {
+		s.trust.Store(machine.Trust())
+		s.enforce(machine.Trust())
+	}
+	s.order.changed = s.order.changed || effects.Order || effects.Trust
+	if now := time.Now(); s.order.changed && !now.Before(s.order.next()) {
+		s.publishOrder(now, machine)
+	}
+	for _, event := range effects.Notices {
+		if event.Kind == gossip.KindDead { // if the peer hangs, nothing else would end these calls
+			s.Member().Registry.CloseCalls(event.Peer)
+		}
+	}
+	s.contact.Store(machine.Contact())
+}
+
+// enforce closes the connections and calls that new trust data no longer allows.
+func (s *Self) enforce(t *pki.Trust) {
+	if m := s.Member(); m != nil {
+		for id, epoch := range t.MinEpoch {
+			m.Registry.CloseBelow(id, epoch)
+		}
+		m.Registry.CloseOut(t, time.Now())
+		if !t.Rulings.IsEmpty() {
+			s.RecheckAccess()
+		}
+	}
+}
+
+// sweep closes idle and silent connections, and those whose memberships have expired.
+func (s *Self) sweep(now time.Time, machine *gossip.Machine) {
+	m := s.Member()
+	m.Registry.CloseOut(s.Trust(), now)
+	m.Registry.CloseSilent(int32(SilentCaller / driver.Period))
+	hosts := machine.Hosts()
+	s.hosts.Store(&hosts)
+	m.Pool.Sweep(IdleConnection, machine.Warm)
+}

@@ -1,0 +1,176 @@
+// Package ports binds a node's gossip and registration ports, runs their gRPC servers, and stops
+// servers gracefully. It must not handle a request or authorize a caller, which package transport
+// and the handlers that package node supplies do. It must not import another subsystem.
+package ports
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/netip"
+	"sync"
+
+	"google.golang.org/grpc"
+
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/driver"
+	"github.com/g2g-net/g2g/node/internal/handoff"
+	"github.com/g2g-net/g2g/node/internal/membership"
+	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/node/transport"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// Config lists what Ports needs.
+type Config struct {
+	Dir      *store.Dir
+	Loop     *driver.Loop
+	Log      *slog.Logger
+	Settings func() *config.Config
+	Listen   func(network, address string) (net.Listener, error)
+}
+
+// Ports holds a node's servers. Its methods run in the event loop, or while the loop is not running,
+// except for Bind, which is safe for concurrent use.
+type Ports struct {
+	Config
+	gossip   *gossipPort // nil until the node serves
+	register *grpc.Server
+}
+
+// New returns the ports of a node that is not listening yet.
+func New(cfg Config) *Ports { return &Ports{Config: cfg} }
+
+// Bind opens the listeners of a node in the given mode. If the settings leave a port number to the
+// system, it tries the previous one first.
+func (s *Ports) Bind(mode pki.Mode) (membership.Listeners, error) {
+	if mode == pki.Client {
+		return membership.Listeners{}, nil
+	}
+	lastGossip, lastRegister, err := s.Dir.Ports()
+	if err != nil {
+		return membership.Listeners{}, err
+	}
+	var p membership.Listeners
+	cfg := s.Settings()
+	if p.Gossip, err = s.bind("gossip", cfg.Gossip.Listen, lastGossip); err != nil {
+		return membership.Listeners{}, err
+	}
+	if p.Register, err = s.bind("register", cfg.Register.Listen, lastRegister); err != nil {
+		p.Close()
+		return membership.Listeners{}, err
+	}
+	g, r := PortOf(p.Gossip), PortOf(p.Register)
+	if g != lastGossip || r != lastRegister {
+		if err := s.Dir.SavePorts(g, r); err != nil && !errors.Is(err, store.ErrNoRoom) { // at worst, the next start picks other membership.Listeners
+			p.Close()
+			return membership.Listeners{}, err
+		}
+	}
+	return p, nil
+}
+
+func (s *Ports) bind(what, address string, last uint16) (net.Listener, error) {
+	host, port, err := net.SplitHostPort(address)
+	if err == nil && port == "0" && last != 0 {
+		l, err := s.Listen("tcp", net.JoinHostPort(host, fmt.Sprint(last)))
+		if err == nil {
+			return l, nil
+		}
+		s.Log.Warn("previous port in use, advertising a new one", "port", what, "last", last)
+	}
+	l, err := s.Listen("tcp", address)
+	if err != nil {
+		return nil, fmt.Errorf("bind %s.listen: %w", what, err)
+	}
+	return l, nil
+}
+
+// PortOf returns a listener's port number, or 0 if it has none.
+func PortOf(l net.Listener) uint16 {
+	a, err := netip.ParseAddrPort(l.Addr().String())
+	if err != nil {
+		return 0
+	}
+	return a.Port()
+}
+
+// A gossipPort serves the gossip port. gRPC fixes a server's codec and limits when it is created, so
+// a second server takes over when the first route is added. A node without routes or services thus
+// keeps the small limits that gossip needs.
+type gossipPort struct {
+	socket  *handoff.Socket
+	config  transport.ServerConfig
+	service transport.GossipService
+	servers []*grpc.Server // at most two; the last one accepts connections
+}
+
+// ServeGossip serves the gossip service on l, together with the services and routes in sc.
+func (s *Ports) ServeGossip(l net.Listener, sc transport.ServerConfig, service transport.GossipService) {
+	s.gossip = &gossipPort{socket: handoff.New(l), config: sc, service: service}
+	s.startGossipServer()
+}
+
+// EnableRoutes makes the gossip port carry routes. It replaces the server the first time.
+func (s *Ports) EnableRoutes(routes transport.Routes) {
+	if s.gossip.config.Routes == nil {
+		s.gossip.config.Routes = routes
+		s.startGossipServer()
+	}
+}
+
+func (s *Ports) startGossipServer() {
+	p := s.gossip
+	server, service := transport.NewGossipServer(p.config), p.service
+	service.AddTo(server)
+	s.Serve("gossip", server, p.socket.Next())
+	for _, old := range p.servers {
+		go old.GracefulStop() // as in Drain, the node does not wait for handlers that never return
+	}
+	p.servers = append(p.servers, server)
+}
+
+// ServeRegistration serves the registration service on l.
+func (s *Ports) ServeRegistration(l net.Listener, sc transport.ServerConfig, service *transport.RegistrationService) {
+	s.register = transport.NewRegistrationServer(sc)
+	service.AddTo(s.register)
+	s.Serve("register", s.register, l)
+}
+
+// Serve runs a server in the background, and logs it if the listener fails.
+func (s *Ports) Serve(name string, server *grpc.Server, l net.Listener) {
+	s.Loop.Go(func() {
+		err := server.Serve(l)
+		if err != nil && !errors.Is(err, grpc.ErrServerStopped) && !errors.Is(err, net.ErrClosed) {
+			s.Log.Error("listener failed", "port", name, "error", err)
+		}
+	})
+}
+
+// Drain stops both servers as the function [Drain] does. Running counts the calls of programs.
+func (s *Ports) Drain(ctx context.Context, running func() int) {
+	var all sync.WaitGroup
+	all.Go(func() { Drain(ctx, s.register, func() int { return 0 }) })
+	all.Go(func() { Drain(ctx, s.gossip, running) })
+	all.Wait()
+}
+
+// GracefulStop closes the port and waits for its calls to end.
+func (p *gossipPort) GracefulStop() {
+	_ = p.socket.Close()
+	var all sync.WaitGroup
+	for _, s := range p.servers {
+		all.Go(s.GracefulStop)
+	}
+	all.Wait()
+}
+
+// Stop closes the port and ends its calls.
+func (p *gossipPort) Stop() {
+	_ = p.socket.Close()
+	for _, s := range p.servers {
+		s.Stop()
+	}
+}

@@ -1,0 +1,74 @@
+package queries
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/nodeerr"
+	"github.com/g2g-net/g2g/node/transport"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// Peers returns the current query order.
+func (q *Queries) Peers() []fanout.Peer {
+	places := q.Self.Order()
+	peers := make([]fanout.Peer, len(places))
+	for i, p := range places {
+		peers[i] = fanout.Peer{
+			ID: p.ID, Name: p.Name, Rank: p.Rank, Distance: p.Distance, P99: p.P99,
+			Long: p.Features&view.FeatureLongQueries != 0, Signed: p.Features&view.FeatureSignedQueries != 0,
+		}
+	}
+	return peers
+}
+
+// Neighborhood returns the node's live peers.
+func (q *Queries) Neighborhood(ctx context.Context) (*fanout.Neighborhood, error) {
+	return q.Cache.Neighborhood(ctx)
+}
+
+// Warm reports whether a connection for queries to the peer is open.
+func (q *Queries) Warm(id pki.ID) bool {
+	m := q.Self.Member()
+	return m != nil && m.Pool.Warm(id)
+}
+
+// Ask sends a query to a peer.
+func (q *Queries) Ask(ctx context.Context, to pki.ID, r fanout.Request, accepted func(seen bool)) (fanout.Response, error) {
+	m, err := q.Self.Require()
+	if err != nil {
+		return fanout.Response{}, err
+	}
+	s, err := q.Cache.Get(ctx)
+	if err != nil {
+		return fanout.Response{}, err
+	}
+	peer, ok := s.Get(to)
+	if !ok {
+		return fanout.Response{}, nodeerr.ErrNoPeer // it has left the view since the query began
+	}
+	response, err := m.Pool.Query(ctx, to, peer.Paths(), r, accepted)
+	if why, rejected := transport.Shunned(err); rejected {
+		q.Loop.Offer(func(now time.Time, machine *gossip.Machine) { machine.Shunned(now, to, why) })
+		if rejection, ok := ctx.Value(rejectionKey{}).(*atomic.Pointer[string]); ok {
+			rejection.Store(&why)
+		}
+	}
+	return response, err
+}
+
+// Links returns the node's gossip connections.
+func (q *Queries) Links() []fanout.Link {
+	m := q.Self.Member()
+	if m == nil {
+		return nil
+	}
+	return m.Pool.Links()
+}
+
+// Name returns the node's name.
+func (q *Queries) Name() string { return q.Settings().Name }

@@ -1,0 +1,91 @@
+package queries
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// forgetBudget is how long the members have to answer a forget query.
+const forgetBudget = 5 * time.Second
+
+// The payload of a forget query is a sequence of binary node IDs. The answer is one byte of flags.
+const (
+	forgotFlag  = 1 << iota // the node listed one of the peers and removed it
+	clientsFlag             // the node has live client-mode members, which the query cannot reach
+)
+
+// Forget asks every server-mode member to stop listing those of the peers that are dead or left.
+func (q *Queries) Forget(ctx context.Context, peers []pki.ID) (admin.Forgotten, error) {
+	query := fanout.Query{Name: fanout.Forget, Budget: forgetBudget, Signed: true}
+	for _, id := range peers {
+		query.Question = append(query.Question, id[:]...)
+	}
+	r, err := q.Query(ctx, query)
+	if err != nil && len(r.Answers) == 0 { // otherwise, the result says what is missing
+		return admin.Forgotten{}, err
+	}
+	f := admin.Forgotten{Coverage: r.Coverage}
+	answered := map[pki.ID]bool{}
+	for _, a := range r.Answers {
+		answered[a.ID] = true
+		switch {
+		case a.Error != "":
+			f.Failed = append(f.Failed, admin.Holdout{ID: a.ID, Name: a.Name, Reason: a.Error})
+			continue
+		case len(a.Body) == 0:
+			f.Failed = append(f.Failed, admin.Holdout{ID: a.ID, Name: a.Name, Reason: "invalid answer"})
+			continue
+		case a.Body[0]&forgotFlag != 0:
+			f.Forgot++
+		default:
+			f.Unlisted++
+		}
+		f.Clients = f.Clients || a.Body[0]&clientsFlag != 0
+	}
+	for _, m := range r.Reached {
+		if !answered[m.ID] {
+			f.Failed = append(f.Failed, admin.Holdout{ID: m.ID, Name: m.Name, Reason: "older version of g2g"})
+		}
+	}
+	for _, m := range r.Missed {
+		f.Failed = append(f.Failed, admin.Holdout{ID: m.ID, Name: m.Name, Reason: m.Reason.String()})
+	}
+	return f, nil
+}
+
+// answerForget handles a forget query.
+func (q *Queries) answerForget(ctx context.Context, payload []byte) ([]byte, error) {
+	const size = len(pki.ID{})
+	if len(payload) == 0 || len(payload)%size != 0 || len(payload) > admin.MaxForget*size {
+		return nil, fmt.Errorf("the payload must consist of 1 to %d binary node IDs", admin.MaxForget)
+	}
+	var sender pki.ID // zero if unknown
+	var mode pki.Mode
+	if chain := SenderFrom(ctx); chain != nil {
+		sender, mode = chain.Subject().ID(), chain.Mode()
+	}
+	var flags byte
+	var refusal error
+	err := q.Self.DoWithOrder(ctx, func(now time.Time, m *gossip.Machine) {
+		for id := range slices.Chunk(payload, size) {
+			forgot, err := m.Forget(now, pki.ID(id), sender, mode)
+			if refusal = cmp.Or(refusal, err); forgot {
+				flags |= forgotFlag
+			}
+		}
+		if slices.ContainsFunc(m.Entries(), func(e *view.Entry) bool { return !e.Server() && !e.State.Fallen() }) {
+			flags |= clientsFlag
+		}
+	})
+	return []byte{flags}, errors.Join(err, refusal)
+}

@@ -1,0 +1,130 @@
+package queries
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/lifecycle"
+	"github.com/g2g-net/g2g/node/internal/lookup"
+	"github.com/g2g-net/g2g/node/internal/nodeerr"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/node/wire"
+	"github.com/g2g-net/g2g/pki"
+)
+
+const (
+	// lookupPatience is how long a lookup on a node that has just started waits for a first peer.
+	lookupPatience = 2 * time.Second
+
+	// relocateTime limits the lookup of a dialed peer that is no longer at its last known address.
+	relocateTime = 10 * time.Second
+
+	// maxRelocating limits how many of those lookups run at once.
+	maxRelocating = 4
+)
+
+// lookUp returns members that match l and respond, and pins them in the view. It returns nothing if
+// the view already holds the whole network. Listed says whether the view has a match.
+func (q *Queries) lookUp(ctx context.Context, l wire.Lookup, listed bool) ([]*view.Contact, error) {
+	patience := lookupPatience
+	if listed {
+		patience = 0
+	}
+	s, err := q.awaitPeer(ctx, patience)
+	if err != nil || s.Whole && (listed || q.Life.Settled.Reached()) || s.Evicted != "" {
+		return nil, err
+	}
+	found, err := q.finder.Find(ctx, l)
+	switch {
+	case errors.Is(err, lookup.ErrNotFound), errors.Is(err, lookup.ErrInconclusive) && s.Whole:
+		return nil, nil
+	case errors.Is(err, lookup.ErrInconclusive):
+		return nil, fmt.Errorf("%w found, but %w", nodeerr.ErrNoPeer, err)
+	case errors.Is(err, lookup.ErrUnresponsive):
+		return nil, nodeerr.Also(err, admin.ErrUnreachable)
+	case errors.Is(err, lookup.ErrBusy):
+		return nil, nodeerr.Also(err, admin.ErrBusy)
+	}
+	return found, err
+}
+
+// Relocate looks up a dialed peer in the background, in case it has moved.
+func (q *Queries) Relocate(peer string) {
+	select {
+	case q.relocating <- struct{}{}:
+	default:
+		return // the caller asks again while it has no connection
+	}
+	go func() {
+		defer func() { <-q.relocating }()
+		ctx, cancel := context.WithTimeout(q.Life.Context(), relocateTime)
+		defer cancel()
+		_, _ = q.lookUp(ctx, wire.Lookup{Peer: peer}, true)
+	}()
+}
+
+// AddressesOf returns the latest known addresses of a dialed peer to which there is no connection.
+// In a network larger than the view, it also starts a lookup unless the peer is known to respond.
+func (q *Queries) AddressesOf(ctx context.Context, id pki.ID) (addresses []string) {
+	current := true
+	_ = q.Loop.Do(ctx, func(now time.Time, m *gossip.Machine) {
+		addresses, current = m.Addresses(id), m.Whole(now) || m.Responsive(now, id)
+	})
+	if !current {
+		q.Relocate(id.String())
+	}
+	return addresses
+}
+
+// Find looks up a peer or a service and adds what it finds to the view. It is not an error if there
+// is no match, but it is one if a match cannot be ruled out.
+func (q *Queries) Find(ctx context.Context, peer string, service pki.Selector) error {
+	if peer == "" {
+		l := wire.Lookup{Service: service.Service, Tags: pki.TagList(service.Tags)}
+		_, err := q.lookUp(ctx, l, len(q.Self.Serving(service.String())) > 0)
+		return err
+	}
+	_, err := q.Resolve(ctx, peer)
+	if errors.Is(err, nodeerr.ErrAmbiguous) || errors.Is(err, nodeerr.ErrNoPeer) && !errors.Is(err, lookup.ErrInconclusive) {
+		return nil
+	}
+	return err
+}
+
+// Maintain keeps members that match l in the view until ctx is done. It calls ready once it has
+// found one or given up for now.
+func (q *Queries) Maintain(ctx context.Context, l wire.Lookup, ready func()) {
+	q.finder.Maintain(ctx, l, q.Self.OrderReplaced, ready)
+}
+
+// List asks every member for the members that match l.
+func (q *Queries) List(ctx context.Context, l wire.Lookup) (listing lookup.Listing, err error) {
+	err = q.asMember(ctx, lookupPatience, func(ctx context.Context) (int, []fanout.Member, error) {
+		listing, err = q.finder.List(ctx, l)
+		return listing.Reached, listing.Missed, err
+	})
+	if err != nil {
+		return lookup.Listing{}, fmt.Errorf("list members: %w", err)
+	}
+	return listing, nil
+}
+
+// Admissions collects admission records from the whole network, within half of the context's time.
+// A failure is reported in the result's Gap, because the local records may be enough.
+func (q *Queries) Admissions(ctx context.Context, peer string, subjects []uint64) (found lookup.Admissions) {
+	ctx, cancel := lifecycle.WithinHalf(ctx)
+	defer cancel()
+	err := q.asMember(ctx, lookupPatience, func(ctx context.Context) (_ int, _ []fanout.Member, err error) {
+		found, err = q.finder.Admissions(ctx, peer, subjects)
+		return found.Reached, found.Missed, err
+	})
+	if err != nil {
+		found.Gap = err.Error()
+	}
+	return found
+}

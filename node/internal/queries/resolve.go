@@ -1,0 +1,116 @@
+package queries
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/nodeerr"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/node/wire"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// maxNamed limits how many peers an error names.
+const maxNamed = 8
+
+// A Peer is a member that a name or ID can resolve to.
+type Peer struct {
+	ID        pki.ID
+	Name      string
+	Mode      pki.Mode
+	State     view.State
+	Addresses []string
+	Age       time.Duration // of its latest heartbeat
+}
+
+// Resolve returns the member with the given name, ID or ID prefix. In a network larger than the
+// view, it checks that the member responds and otherwise looks for another match.
+func (q *Queries) Resolve(ctx context.Context, text string) (Peer, error) {
+	p, err := q.find(ctx, text)
+	listed := err == nil || errors.Is(err, nodeerr.ErrAmbiguous)
+	if text == "" || !listed && !errors.Is(err, nodeerr.ErrNoPeer) || p.ID == q.Self.ID() || p.Mode == pki.Client && !p.State.Fallen() {
+		return p, err
+	}
+	found, lookupErr := q.lookUp(ctx, wire.Lookup{Peer: text}, listed)
+	switch {
+	case len(found) == 0 && !listed && lookupErr != nil:
+		return Peer{}, lookupErr
+	case len(found) == 0 && listed:
+		return p, err
+	}
+	return q.find(ctx, text)
+}
+
+// find returns the peer in the view, or the node itself, that has the given name, ID or ID prefix.
+func (q *Queries) find(ctx context.Context, text string) (Peer, error) {
+	if _, err := q.Self.Require(); err != nil {
+		return Peer{}, fmt.Errorf("peers: %w", err)
+	}
+	s, err := q.Self.Snapshot(ctx)
+	if err != nil {
+		return Peer{}, fmt.Errorf("peers: %w", err)
+	}
+	peers := make([]Peer, len(s.Peers))
+	for i, p := range s.Peers {
+		peers[i] = Peer{ID: p.ID, Name: p.Name, Mode: p.Mode, State: p.State, Addresses: slices.Clone(p.Addresses), Age: p.Age}
+	}
+	p, err := pick(peers, text)
+	if self, is := pick([]Peer{{ID: q.Self.ID(), Name: q.Settings().Name}}, text); errors.Is(err, nodeerr.ErrNoPeer) && is == nil {
+		return self, nil
+	}
+	return p, err
+}
+
+// pick returns the one peer that text names. Peers choose their own names, so a name that two live
+// peers share is ambiguous.
+func pick(peers []Peer, text string) (Peer, error) {
+	for _, found := range [][]Peer{
+		matching(peers, func(p Peer) bool { return p.ID.String() == text }),
+		holders(matching(peers, func(p Peer) bool { return p.Name == text })),
+		matching(peers, func(p Peer) bool { return p.ID.HasPrefix(text) }),
+	} {
+		switch len(found) {
+		case 0:
+		case 1:
+			return found[0], nil
+		default:
+			return Peer{}, fmt.Errorf("%w: %s", nodeerr.ErrAmbiguous, list(found))
+		}
+	}
+	return Peer{}, nodeerr.ErrNoPeer
+}
+
+func matching(peers []Peer, fits func(Peer) bool) (found []Peer) {
+	for _, p := range peers {
+		if fits(p) {
+			found = append(found, p)
+		}
+	}
+	return found
+}
+
+// holders narrows the peers that share a name to the live ones, or else to the one that made
+// progress last, because a replacement node often has the name of its predecessor.
+func holders(named []Peer) []Peer {
+	if living := matching(named, func(p Peer) bool { return !p.State.Fallen() }); len(living) > 0 || len(named) == 0 {
+		return living
+	}
+	return []Peer{slices.MinFunc(named, func(a, b Peer) int { return cmp.Compare(a.Age, b.Age) })}
+}
+
+func list(peers []Peer) string {
+	var texts []string
+	for _, p := range peers[:min(len(peers), maxNamed)] {
+		texts = append(texts, fmt.Sprintf("%s (%s)", p.ID, p.Name))
+	}
+	slices.Sort(texts)
+	if more := len(peers) - maxNamed; more > 0 {
+		texts = append(texts, fmt.Sprintf("%d more", more))
+	}
+	return strings.Join(texts, ", ")
+}

@@ -1,0 +1,190 @@
+package queries
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/lifecycle"
+	"github.com/g2g-net/g2g/node/internal/membership"
+	"github.com/g2g-net/g2g/node/internal/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/replay"
+	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/node/transport"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// senderKey is the context key of a querySender.
+type senderKey struct{}
+
+// A querySender is what a node knows about the origin of a query.
+type querySender struct {
+	chain  *pki.Chain // nil if the sender is not known
+	local  bool
+	signed *pki.Query // nil unless the signature is valid
+}
+
+// SenderFrom returns the admission chain of a query's sender, given the context of its handler. It
+// returns nil if the sender is not known.
+func SenderFrom(ctx context.Context) *pki.Chain {
+	s, _ := ctx.Value(senderKey{}).(querySender)
+	return s.chain
+}
+
+// CheckSender returns an error if the sender of a query has lost its membership.
+func (q *Queries) CheckSender(ctx context.Context) error { return q.Self.CheckSender(SenderFrom(ctx)) }
+
+// HandleSigned is like Handle, but runs h only for proven senders, and only once per query. If from
+// is not empty, the sender must be in it.
+func (q *Queries) HandleSigned(name string, h fanout.Handler, from []pki.ID) error {
+	if h == nil {
+		return q.Handle(name, h) // for its error
+	}
+	from = slices.Clone(from)
+	err := q.Handle(name, func(ctx context.Context, question []byte) ([]byte, error) {
+		if err := q.authorize(ctx, from); err != nil {
+			return nil, fanout.Refusal(err)
+		}
+		return h(ctx, question)
+	})
+	if err == nil {
+		q.restricted.Store(name, true)
+	}
+	return err
+}
+
+// loadGuard restores the replay protection. If its record is lost, every query from before the
+// node's start counts as a replay.
+func (q *Queries) loadGuard() *replay.Guard {
+	marks, err := q.Dir.QueryMarks()
+	if err != nil {
+		q.Log.Warn("failed to load the record of signed queries", "error", err)
+		marks[pki.ID{}] = q.Started.UnixMilli()
+	}
+	return replay.New(marks, q.Dir.SaveQueryMarks)
+}
+
+// Sign implements [fanout.Authenticator].
+func (q *Queries) Sign(query pki.Query) ([]byte, error) {
+	m := q.Self.Member()
+	query.Time = time.Now().UnixMilli()
+	proof, err := query.Sign(q.Self.Identity, m.Genesis.Network(), m.Chain())
+	return proof.Bytes(), err
+}
+
+// Admit implements [fanout.Authenticator].
+func (q *Queries) Admit(ctx context.Context, d fanout.Delivery) (context.Context, error) {
+	identify := q.verify
+	if len(d.Proof) == 0 {
+		identify = q.unsigned
+	}
+	sender, err := identify(ctx, d)
+	return context.WithValue(ctx, senderKey{}, sender), err
+}
+
+// verify identifies the sender of a signed query, which must be a member.
+func (q *Queries) verify(ctx context.Context, d fanout.Delivery) (querySender, error) {
+	proof, err := pki.ParseQueryProof(d.Proof)
+	d.Query.Time = proof.Time
+	if peer, ok := transport.MemberFrom(ctx); ok && err == nil && bytes.Equal(proof.Chain, peer.Leaf.Chain) {
+		return querySender{chain: &peer.Chain, signed: &d.Query}, nil // mTLS has authenticated the sender
+	}
+	m, local := q.Self.Member(), d.From == q.Self.ID()
+	var chain pki.Chain
+	if err == nil {
+		chain, err = m.Gate.VerifyChain(proof.Chain, m.Genesis)
+	}
+	if err == nil && !local {
+		err = d.Query.Verify(chain.Subject(), m.Genesis.Network(), proof.Signature)
+	}
+	if err != nil {
+		return querySender{}, fmt.Errorf("the query has been altered: %w", err)
+	}
+	if err := q.Self.CheckSender(&chain); err != nil && !errors.Is(err, nodeerr.ErrEvictedID) {
+		return querySender{}, err
+	}
+	sender := querySender{chain: &chain, local: local, signed: &d.Query}
+	if replay.CheckTime(time.Now(), proof.Time) != nil {
+		sender.chain = nil // anyone could be repeating it
+	}
+	return sender, nil
+}
+
+// unsigned identifies the sender of an unsigned query, if it delivered the query itself.
+func (q *Queries) unsigned(ctx context.Context, d fanout.Delivery) (querySender, error) {
+	if d.Hops > 1 && d.Handler != fanout.Who && q.acceptsEvicted(ctx, d.From) {
+		return querySender{}, errors.New("the query is not signed, and was relayed by a node that does not " +
+			"enforce evictions; upgrade that node, or use --signed")
+	}
+	if _, restricted := q.restricted.Load(d.Handler); restricted {
+		return querySender{}, fanout.ErrUnsigned
+	}
+	if peer, ok := transport.MemberFrom(ctx); ok && d.Hops == 1 {
+		return querySender{chain: &peer.Chain}, nil
+	}
+	return querySender{}, nil
+}
+
+// acceptsEvicted reports whether there are evictions, and the peer is known to ignore them.
+func (q *Queries) acceptsEvicted(ctx context.Context, peer pki.ID) bool {
+	if q.Self.Trust().Rulings.IsEmpty() {
+		return false
+	}
+	peers, err := q.Cache.Get(ctx)
+	if err != nil {
+		return true
+	}
+	e, listed := peers.Get(peer)
+	return listed && e.Features&view.FeatureRulings == 0
+}
+
+// authorize checks a query immediately before a restricted handler runs.
+func (q *Queries) authorize(ctx context.Context, allowed []pki.ID) error {
+	sender, _ := ctx.Value(senderKey{}).(querySender)
+	switch {
+	case sender.signed == nil:
+		return fanout.ErrUnsigned
+	case sender.chain == nil:
+		return replay.ErrExpired
+	}
+	id := sender.chain.Subject().ID()
+	if len(allowed) > 0 && !slices.Contains(allowed, id) {
+		return fmt.Errorf("this handler does not accept queries from %s", id.Short())
+	}
+	if !sender.local && !q.awaitCatchUp(ctx, true) {
+		return errors.New("this node has just reconnected and is still fetching evictions; try again")
+	}
+	err := q.guard().Accept(time.Now(), id, sender.signed.ID, sender.signed.Time)
+	if errors.Is(err, store.ErrNoRoom) {
+		return errors.New("cannot record the query, because this node's disk is full or read-only")
+	}
+	return cmp.Or(err, q.CheckSender(ctx))
+}
+
+// awaitCatchUp waits until the node has the evictions that it missed while it was away. It gives up
+// after half of the context's time, which leaves time to report that. Contacted says whether the
+// caller is handling a request from a peer.
+func (q *Queries) awaitCatchUp(ctx context.Context, contacted bool) (caughtUp bool) {
+	ctx, cancel := lifecycle.WithinHalf(ctx)
+	defer cancel()
+	return q.Self.Await(ctx, membership.PeerPoll, func(now time.Time, m *gossip.Machine) bool {
+		if contacted {
+			m.NoteContact(now)
+		}
+		return m.CaughtUp(now)
+	}) == nil
+}
+
+// AwaitEvictions waits for the evictions that the node has missed, if it has a peer to ask.
+func (q *Queries) AwaitEvictions(ctx context.Context) {
+	if s, err := q.awaitPeer(ctx, lookupPatience); err == nil && len(s.Peers) > 0 && !s.Isolated && s.Evicted == "" {
+		q.awaitCatchUp(ctx, false)
+	}
+}

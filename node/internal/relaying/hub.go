@@ -1,0 +1,92 @@
+package relaying
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/relay"
+	"github.com/g2g-net/g2g/node/transport"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// drainPoll is how often a stopping relay checks whether its connections have closed.
+const drainPoll = 100 * time.Millisecond
+
+// limitWarningEvery is the least time between two events about the same limit of a relay.
+const limitWarningEvery = time.Minute
+
+// limitWarnings records when each limit was last reported.
+type limitWarnings struct {
+	mu sync.Mutex
+	at map[relay.Limit]time.Time
+}
+
+func (w *limitWarnings) due(limit relay.Limit) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if time.Since(w.at[limit]) < limitWarningEvery {
+		return false
+	}
+	w.at[limit] = time.Now()
+	return true
+}
+
+// configureHub makes the hub follow the settings, and the offer in the node's member record.
+func (r *Relays) configureHub() {
+	if c := r.Self.Contact(); c != nil {
+		r.Hub.Configure(c.OffersRelay, int64(r.Settings().Relay.Rate))
+	}
+}
+
+// Service returns what the gossip service needs in order to relay. It runs in the event loop.
+func (r *Relays) Service() transport.Relaying {
+	return transport.Relaying{
+		Hub: &r.Hub, Source: r.Self, RegisterPort: r.RegisterPort,
+		Attached: func(c *view.Contact) {
+			r.Loop.Post(func(now time.Time, m *gossip.Machine) { m.EdgeAttached(now, c) })
+		},
+		Detached: func(id pki.ID) {
+			r.Loop.Post(func(now time.Time, m *gossip.Machine) { m.EdgeDetached(now, id) })
+		},
+	}
+}
+
+func (r *Relays) reportLimit(limit relay.Limit, edge pki.ID) {
+	if !r.warned.due(limit) {
+		return
+	}
+	event := gossip.Notice{Kind: gossip.KindRelay, Severity: gossip.Warning, Peer: edge}
+	switch limit {
+	case relay.LimitEdges:
+		event.Detail = fmt.Sprintf("cannot relay for this peer: this node is full with %d members; add another relay", relay.MaxEdges)
+	case relay.LimitConnections:
+		event.Detail = "refused to relay a connection to this peer: too many are open or new"
+	case relay.LimitRate:
+		event.Detail = gossip.ThrottledAdvice("connections to this peer", "this node")
+	}
+	r.Loop.Offer(func(_ time.Time, m *gossip.Machine) {
+		if e := m.Held(edge); e != nil {
+			event.Name = e.Name
+		}
+		r.Events.Emit(event)
+	})
+}
+
+// Drain sends the node's edges elsewhere, and waits until their callers have closed the connections
+// of programs, which they do once their calls have ended.
+func (r *Relays) Drain(ctx context.Context) {
+	r.Hub.Stop()
+	poll := time.NewTicker(drainPoll)
+	defer poll.Stop()
+	for r.Hub.Stats().Programs > 0 {
+		select {
+		case <-poll.C:
+		case <-ctx.Done():
+			return
+		}
+	}
+}

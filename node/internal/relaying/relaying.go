@@ -1,0 +1,291 @@
+// Package relaying connects a node to its relays, runs the node's own relay for other members, and
+// moves relayed connections to a direct path when one appears.
+//
+// It must not choose relays or judge reachability, which the state machine in package gossip does.
+// The limits on relayed connections are in package relay. It must not import another subsystem.
+package relaying
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/driver"
+	"github.com/g2g-net/g2g/node/internal/eventlog"
+	"github.com/g2g-net/g2g/node/internal/lifecycle"
+	"github.com/g2g-net/g2g/node/internal/membership"
+	"github.com/g2g-net/g2g/node/internal/meter"
+	"github.com/g2g-net/g2g/node/internal/relay"
+	"github.com/g2g-net/g2g/node/transport"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+const (
+	// DirectEvery is how often a node that reaches a peer through a relay tries to connect directly.
+	// It is also the least time between two warnings that those connections are slowed.
+	DirectEvery = 10 * time.Minute
+
+	// relayLookupEvery is how often a node searches for a relay in relay.use that is not in its view.
+	relayLookupEvery = 30 * time.Second
+
+	// tokenWait is how long a new token waits for the node's relays.
+	tokenWait = 8 * time.Second
+
+	// directTimeout limits an attempt to replace a relayed connection with a direct one.
+	directTimeout = 3 * time.Second
+)
+
+// Config lists what Relays needs.
+type Config struct {
+	Loop     *driver.Loop
+	Life     *lifecycle.Life
+	Self     *membership.Self
+	Events   *eventlog.Log
+	Settings func() *config.Config
+	Dial     transport.Dialer
+
+	// Relocate searches the network for a peer in the background.
+	Relocate func(peer string)
+}
+
+// Relays is a node's state as a relay, as a member that uses relays, and as a caller of such members.
+type Relays struct {
+	Config
+	Hub    relay.Hub
+	moved  meter.Meter
+	warned limitWarnings
+
+	// Where the node accepts relayed connections. Set them before it serves.
+	Port         *transport.Port
+	RegisterPort uint16
+
+	// Owned by the event loop.
+	record   *view.Contact // the member record that the hub follows
+	links    map[pki.ID]*relayLink
+	peers    map[pki.ID]*relayedPeer
+	lookupAt time.Time
+	offerAt  time.Time // when relay.offer was last seen to be on
+}
+
+// A relayLink is a running stream to one of the node's relays.
+type relayLink struct {
+	transport.RelayLink
+	stop context.CancelFunc
+}
+
+// A relayedPeer is a peer that the node is connected to through a relay.
+type relayedPeer struct {
+	paths    []string
+	directAt time.Time // when to try a direct connection next
+	warnedAt time.Time
+}
+
+// New returns the state of a node without relays. It starts no goroutines.
+func New(cfg Config) *Relays {
+	r := &Relays{Config: cfg, links: map[pki.ID]*relayLink{}}
+	r.warned.at = map[relay.Limit]time.Time{}
+	r.Hub.Moved, r.Hub.Reached = r.moved.Add, r.reportLimit
+	return r
+}
+
+// Hooks keeps the links and the hub in step with the machine.
+func (r *Relays) Hooks() driver.Hooks { return driver.Hooks{Effects: r.apply, Periodic: r.maintain} }
+
+// Reload applies changed settings. It runs in the event loop, or before the node runs.
+func (r *Relays) Reload(now time.Time) {
+	r.configureHub()
+	if m := r.Self.Member(); m != nil && m.Listening() {
+		r.enforceOptOut(now)
+	}
+}
+
+// Settings converts the relay settings for the machine.
+func Settings(c config.Relay) gossip.RelaySettings {
+	if slices.Contains(c.Use, config.RelayNone) {
+		c.Use = nil
+	}
+	return gossip.RelaySettings{Offer: c.Offer, Use: c.Use}
+}
+
+// apply carries out the effects that concern relays.
+func (r *Relays) apply(machine *gossip.Machine, effects gossip.Effects) {
+	if c := machine.Contact(); c != r.record {
+		r.record = c
+		r.configureHub()
+	}
+	m := r.Self.Member()
+	if m == nil {
+		return
+	}
+	if effects.Trust {
+		r.Hub.Enforce(machine.Trust().MinEpoch)
+	}
+	for _, id := range effects.Rerouted {
+		m.Pool.Move(id, machine.Addresses(id))
+	}
+	for _, event := range effects.Notices {
+		// Calls through a relay that hangs would otherwise wait for their keepalive.
+		if evicted := event.Kind == gossip.KindEvicted; evicted || event.Kind == gossip.KindDead {
+			if e := machine.Held(event.Peer); e != nil && e.State.Fallen() {
+				m.Registry.CloseVia(e.Addresses, evicted)
+			}
+		}
+	}
+	if !effects.Relays {
+		return
+	}
+	wanted := machine.WantedRelays()
+	for id, l := range r.links {
+		if !slices.ContainsFunc(wanted, func(c *view.Contact) bool { return c.ID == id }) {
+			l.stop()
+			delete(r.links, id)
+		}
+	}
+	for _, c := range wanted {
+		if l := r.links[c.ID]; l != nil {
+			l.Relay.Store(c)
+		} else {
+			r.startLink(m, c)
+		}
+	}
+}
+
+// startLink connects to a relay in the background, and reports the outcome to the machine.
+func (r *Relays) startLink(m *membership.Member, to *view.Contact) {
+	ctx, stop := context.WithCancel(context.Background())
+	l := &relayLink{stop: stop}
+	report := func(f func(time.Time, *gossip.Machine)) {
+		r.Loop.Post(func(now time.Time, machine *gossip.Machine) {
+			if r.links[to.ID] == l {
+				f(now, machine)
+			}
+		})
+	}
+	l.Config = transport.PoolConfig{Source: r.Self, Registry: m.Registry, Dial: r.Dial}
+	l.Port, l.Contact = r.Port, r.Self.Contact
+	l.Up = func(s gossip.RelayState) {
+		report(func(now time.Time, machine *gossip.Machine) { machine.RelayUp(now, to.ID, s) })
+	}
+	l.Relay.Store(to)
+	r.links[to.ID] = l
+	r.Loop.Go(func() {
+		defer stop()
+		err := l.Run(ctx)
+		report(func(now time.Time, machine *gossip.Machine) {
+			delete(r.links, to.ID)
+			machine.RelayDown(now, to.ID, err.Reason, err.Full)
+		})
+	})
+}
+
+// Close ends all links and relayed connections. The event loop must have ended.
+func (r *Relays) Close() {
+	for _, l := range r.links {
+		l.stop()
+	}
+	r.Hub.Close()
+}
+
+// maintain enforces the settings, searches for missing relays and tries direct paths.
+func (r *Relays) maintain(now time.Time, machine *gossip.Machine) {
+	m := r.Self.Member()
+	r.Hub.Enforce(r.Self.Trust().MinEpoch) // memberships expire
+	r.enforceOptOut(now)
+	if !now.Before(r.lookupAt) {
+		for _, name := range machine.MissingRelays(now) {
+			r.lookupAt = now.Add(relayLookupEvery)
+			r.Relocate(name)
+		}
+	}
+	before := r.peers
+	r.peers = map[pki.ID]*relayedPeer{}
+	for id, carriers := range m.Registry.Relayed() {
+		p, paths := before[id], machine.Addresses(id)
+		if p == nil {
+			p = &relayedPeer{paths: paths, directAt: now.Add(DirectEvery)}
+		}
+		r.peers[id] = p
+		if !now.Before(p.directAt) || !slices.Equal(p.paths, paths) {
+			p.paths, p.directAt = paths, now.Add(DirectEvery)
+			r.Loop.Go(func() {
+				ctx, cancel := context.WithTimeout(r.Life.Context(), directTimeout)
+				defer cancel()
+				m.Pool.PreferDirect(ctx, id, paths)
+			})
+		}
+		r.warnThrottled(now, machine, id, p, carriers)
+	}
+}
+
+// enforceOptOut closes the connections that the settings no longer allow. Turning off relay.use keeps
+// members out, so it applies at once. After relay.offer is turned off, calls have stop.timeout to end.
+func (r *Relays) enforceOptOut(now time.Time) {
+	cfg := r.Settings()
+	if len(Settings(cfg.Relay).Use) == 0 {
+		r.Self.Member().Registry.CloseRelayedInbound()
+	}
+	if cfg.Relay.Offer {
+		r.offerAt = now
+	} else if now.Sub(r.offerAt) >= cfg.Stop.Timeout+driver.Period {
+		r.Hub.CloseConnections()
+	}
+}
+
+// warnThrottled emits a warning if a relay slows the calls of programs to a peer.
+func (r *Relays) warnThrottled(now time.Time, machine *gossip.Machine, id pki.ID, p *relayedPeer, carriers []string) {
+	for _, via := range machine.Relays(id) {
+		if via.Throttled && slices.Contains(carriers, via.Address) && now.Sub(p.warnedAt) >= DirectEvery {
+			p.warnedAt = now
+			r.Events.Emit(gossip.Notice{
+				Kind: gossip.KindRelay, Severity: gossip.Warning, Peer: id, Name: machine.Held(id).Name,
+				Detail: gossip.ThrottledAdvice("calls to this peer", machine.RelayName(via.Address)),
+			})
+		}
+	}
+}
+
+// TokenAddresses returns the node's own registration addresses together with those of its relays. If
+// the node may be about to take relays, it waits for them, because its own addresses would not work.
+func (r *Relays) TokenAddresses(ctx context.Context, own []string) []string {
+	ctx, halfOver := lifecycle.WithinHalf(ctx)
+	defer halfOver()
+	ctx, cancel := context.WithTimeout(ctx, tokenWait)
+	defer cancel()
+	addresses := own
+	_ = r.Self.Await(ctx, membership.PeerPoll, func(now time.Time, m *gossip.Machine) bool { // or use what is known
+		addresses = m.TokenAddresses(own)
+		return !m.RelaysPending(now)
+	})
+	return addresses
+}
+
+// Describe adds the node's work as a relay and its latest connection attempts to a snapshot.
+func (r *Relays) Describe(m *membership.Member, p *admin.Picture) {
+	s := r.Hub.Stats()
+	p.Relaying = admin.Relaying{
+		Edges: s.Edges, Connections: s.Connections, Bytes: s.Bytes, Rate: r.moved.Rate(p.Now),
+		Limit: uint64(r.Settings().Relay.Rate), Waited: s.Waited, Throttled: s.Throttled, Full: len(s.Edges) == relay.MaxEdges, //nolint:gosec // validated
+	}
+	p.Dials = map[pki.ID]admin.Dials{}
+	for _, peer := range p.Gossip.Peers {
+		log, ok := m.Registry.Dials(peer.ID)
+		if !ok {
+			continue
+		}
+		var d admin.Dials
+		for _, path := range peer.Paths() {
+			address, relayed := view.SplitPath(path)
+			if relayed && address == log.Via && !peer.Unreachable && !peer.State.Fallen() {
+				d.Via = address
+			}
+			if f, failed := log.Failures[path]; failed {
+				d.Failures = append(d.Failures, admin.DialFailure{Address: address, Relayed: relayed, Error: f.Error, At: f.At})
+			}
+		}
+		p.Dials[peer.ID] = d
+	}
+}

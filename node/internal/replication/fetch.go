@@ -1,0 +1,249 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/node/transfers"
+	"github.com/g2g-net/g2g/node/transport"
+	"github.com/g2g-net/g2g/pki"
+)
+
+const (
+	busyPause   = 250 * time.Millisecond // after peers were busy
+	pollEvery   = time.Second            // between two checks for peers whose data differs
+	quietPeriod = 10 * time.Second       // without new data, after which a sync counts as finished
+)
+
+// A peerState holds what the node remembers about fetching from one peer.
+type peerState struct {
+	id      pki.ID
+	link    transfers.Link
+	samples store.Pull
+	blind   bool // the last request did not describe any data
+}
+
+// A fetcher pulls data from one peer at a time. It belongs to the goroutine that runs Fetch.
+type fetcher struct {
+	*Replicator
+	chooser  *transfers.Chooser
+	peers    map[pki.ID]*peerState
+	reported map[gossip.Kind]time.Time
+
+	// The current sync, which lasts while new data keeps arriving.
+	began     time.Time // zero if there is none
+	latest    time.Time
+	items     int
+	announced bool // its start was reported, so its end is too
+}
+
+// Fetch pulls missing data from peers until the node stops.
+func (r *Replicator) Fetch() {
+	random, err := r.NewRand()
+	if err != nil {
+		r.Log.Error("failed to start data replication", "error", err)
+		return
+	}
+	f := &fetcher{
+		Replicator: r, chooser: transfers.NewChooser(random), peers: map[pki.ID]*peerState{},
+		reported: map[gossip.Kind]time.Time{},
+	}
+	ctx := r.Life.Context()
+	timer := time.NewTimer(pollEvery)
+	defer timer.Stop()
+	for {
+		select {
+		case <-timer.C:
+		case <-ctx.Done():
+			return
+		}
+		timer.Reset(f.step(ctx))
+	}
+}
+
+// step performs one transfer, if one is due, and returns how long to wait for the next.
+func (f *fetcher) step(ctx context.Context) time.Duration {
+	f.checkQuiet(time.Now())
+	source := f.currentSource()
+	if source == nil {
+		return pollEvery
+	}
+	if wait := debt(f.inLimit); wait > 0 {
+		return wait
+	}
+	var candidates []transfers.Candidate
+	if f.Loop.Do(ctx, func(_ time.Time, m *gossip.Machine) { candidates = m.Givers() }) != nil {
+		return pollEvery
+	}
+	for range 2 { // try a second peer if the first is busy
+		next, ok := f.chooser.Next(time.Now(), candidates)
+		if !ok {
+			return pollEvery
+		}
+		switch fresh, pause, err := f.transfer(ctx, source, next, f.stateOf(next, candidates)); {
+		case err == nil:
+			f.recordProgress(time.Now(), fresh, candidates)
+			return pause
+		case errors.Is(err, admin.ErrBusy): // this node itself is busy
+			return pollEvery
+		case !errors.Is(err, transport.ErrBusy):
+			return pause
+		}
+	}
+	return busyPause
+}
+
+// stateOf returns the state for a peer. If there are too many, it forgets the former candidates.
+func (f *fetcher) stateOf(peer transfers.Candidate, candidates []transfers.Candidate) *peerState {
+	if len(f.peers) > 2*gossip.MaxActive {
+		maps.DeleteFunc(f.peers, func(id pki.ID, _ *peerState) bool {
+			return !slices.ContainsFunc(candidates, func(c transfers.Candidate) bool { return c.ID == id })
+		})
+	}
+	p := f.peers[peer.ID]
+	if p == nil {
+		p = &peerState{id: peer.ID, samples: store.Pull{Peer: peer.ID}}
+		f.peers[peer.ID] = p
+	}
+	p.samples.Legacy = !peer.Manifests
+	return p
+}
+
+// transfer fetches one batch from a peer. It returns how many items were new, and how long to leave
+// the link idle.
+func (f *fetcher) transfer(
+	ctx context.Context, source dataSource, from transfers.Candidate, p *peerState,
+) (fresh int, pause time.Duration, err error) {
+	step, cancel := context.WithTimeout(ctx, transport.TransferTime)
+	defer cancel()
+	have, err := source.request(step, p)
+	if err != nil {
+		if !errors.Is(err, admin.ErrBusy) && ctx.Err() == nil {
+			f.warn("cannot request data from peers", "error", err)
+			f.chooser.Failed(time.Now(), from)
+		}
+		return 0, 0, err
+	}
+	newest := func(ctx context.Context) []string { return f.AddressesOf(ctx, from.ID) }
+	conn := f.Self.Member().Pool.Channel(from.ID, newest(ctx), newest)
+	var (
+		result      batchResult
+		size, count int
+		answered    bool
+	)
+	capacity, start := p.link.Batch(), time.Now()
+	err = transport.AskTransfer(ctx, conn, have, capacity, func(items [][]byte) (err error) {
+		elapsed := time.Since(start)
+		step, cancel := context.WithTimeout(ctx, transport.TransferTime)
+		defer cancel()
+		answered, size, count = true, bytesOf(items), len(items)
+		result, err = source.accept(step, p, items)
+		pause = p.link.Received(size, sizeForLargest(items), elapsed)
+		return err
+	})
+	f.in.Add(time.Now(), size)
+	if !answered && !errors.Is(err, transport.ErrBusy) {
+		size = capacity // any part of it may have crossed the link
+	}
+	spend(f.inLimit, len(have)+size)
+	if err != nil {
+		if ctx.Err() == nil {
+			pause = max(pause, f.failed(from, p, err, answered))
+		}
+		return 0, pause, err
+	}
+	freshBytes := size * min(result.fresh, count) / max(1, count)
+	identical := from.Same && from.Hash != 0
+	if enlarged := result.larger && !identical && p.link.Enlarge(capacity); result.more || enlarged {
+		f.chooser.Part(time.Now(), from, len(have)+size, freshBytes)
+	} else {
+		f.chooser.Ended(time.Now(), from, len(have)+size, freshBytes)
+	}
+	return result.fresh, pause, nil
+}
+
+// sizeForLargest returns a batch size that holds the largest of the items and a cursor.
+func sizeForLargest(items [][]byte) (capacity int) {
+	for _, item := range items {
+		capacity = max(capacity, len(item)+64)
+	}
+	return capacity
+}
+
+// failed reports a failed transfer and backs off from the peer. It returns how long to leave the
+// link idle.
+func (f *fetcher) failed(from transfers.Candidate, p *peerState, err error, answered bool) (pause time.Duration) {
+	now := time.Now()
+	if _, bad := errors.AsType[badItems](err); bad {
+		f.chooser.Misbehaved(now, from)
+		f.report(now, gossip.Notice{Kind: gossip.KindMisbehaved, Severity: gossip.Warning, Peer: from.ID,
+			Detail: fmt.Sprintf("rejected data from this peer: %v", err)})
+		return 0
+	}
+	if errors.Is(err, transport.ErrBusy) || errors.Is(err, admin.ErrBusy) {
+		f.chooser.Busy(now, from)
+		return 0
+	}
+	f.chooser.Failed(now, from)
+	switch {
+	case answered:
+		f.warn("failed to store data from a peer", "peer", from.ID.Short(), "error", err)
+	case errors.Is(err, context.DeadlineExceeded):
+		p.link.TimedOut()
+		f.warn("timed out fetching data from a peer", "peer", from.ID.Short())
+		return pollEvery // the rest of the response may still be in transit
+	case errors.Is(err, transport.ErrOffer):
+		f.warn("failed to fetch data from a peer", "peer", from.ID.Short(), "error", err)
+	default: // failure detection reports a peer that cannot be reached
+		f.Log.Debug("failed to reach a peer for data", "peer", from.ID.Short(), "error", err)
+	}
+	return 0
+}
+
+// recordProgress counts new items, and emits an event if they start a sync.
+func (f *fetcher) recordProgress(now time.Time, fresh int, candidates []transfers.Candidate) {
+	if fresh == 0 {
+		return
+	}
+	if f.began.IsZero() {
+		f.began, f.items = now, 0
+		sum := 0.0
+		for _, g := range candidates {
+			sum += g.Distance
+		}
+		f.announced = f.report(now, gossip.Notice{Kind: gossip.KindDiffering, Severity: gossip.Info, Detail: fmt.Sprintf(
+			"fetching missing data from peers (mean divergence %.3f)", sum/float64(len(candidates)))})
+	}
+	f.items, f.latest = f.items+fresh, now
+}
+
+// checkQuiet ends the current sync if nothing new has arrived for a while.
+func (f *fetcher) checkQuiet(now time.Time) {
+	f.chooser.Forget(now)
+	if f.began.IsZero() || now.Sub(f.latest) < quietPeriod {
+		return
+	}
+	if f.announced {
+		f.Events.Emit(gossip.Notice{Kind: gossip.KindAlike, Severity: gossip.Info, Detail: fmt.Sprintf(
+			"fetched %d items in %s; peers have no new data",
+			f.items, max(f.latest.Sub(f.began), time.Second).Round(time.Second))})
+	}
+	f.began = time.Time{}
+}
+
+// report emits an event, unless one of its kind was emitted recently. It reports whether it did.
+func (f *fetcher) report(now time.Time, event gossip.Notice) bool {
+	if now.Sub(f.reported[event.Kind]) < reportEvery {
+		return false
+	}
+	f.reported[event.Kind] = now
+	f.Events.Emit(event)
+	return true
+}

@@ -1,0 +1,95 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/node/transport"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// begin takes a slot for a transfer to a peer, if one is free and the budget allows it.
+func (r *Replicator) begin(to pki.ID) (dataSource, bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.rate == 0 || r.source == nil || r.sending[to] || len(r.sending) >= MaxSending || r.outLimit.Tokens() <= 0 {
+		return nil, false
+	}
+	r.sending[to] = true
+	return r.source, true
+}
+
+func (r *Replicator) end(to pki.ID) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	delete(r.sending, to)
+}
+
+// Give offers this node's data to a member.
+func (r *Replicator) Give(ctx context.Context, to pki.ID, have []byte, capacity int) ([][]byte, func(bool), error) {
+	source, ok := r.begin(to)
+	if !ok {
+		return nil, nil, transport.ErrBusy
+	}
+	ctx, cancel := context.WithTimeout(ctx, transport.TransferTime)
+	defer cancel()
+	warnLate := sync.OnceFunc(func() {
+		r.warn("timed out offering data to a peer", "peer", to.Short(), "limit", transport.TransferTime.String())
+	})
+	late := time.AfterFunc(transport.TransferTime, warnLate) // the program may never return
+	offered, done, err := source.offer(ctx, to, have, capacity)
+	if !late.Stop() || errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		warnLate()
+	}
+	offered = r.fit(offered, capacity)
+	size := bytesOf(offered)
+	spend(r.outLimit, max(size, transport.MaxHave)) // a search that finds nothing has a cost too
+	if err != nil {
+		r.end(to)
+		if errors.Is(err, admin.ErrBusy) {
+			return nil, nil, transport.ErrBusy
+		}
+		if ctx.Err() == nil {
+			r.warn("failed to offer data to a peer", "peer", to.Short(), "error", err)
+		}
+		return nil, nil, err
+	}
+	r.out.Add(time.Now(), size)
+	return offered, func(acked bool) {
+		defer r.end(to)
+		if acked = acked && r.beginAccepted(); acked {
+			defer r.accepted.Done()
+		}
+		done(offered, acked)
+	}, nil
+}
+
+// beginAccepted reports whether the program may still be notified of an acknowledgment.
+func (r *Replicator) beginAccepted() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.closed {
+		r.accepted.Add(1)
+	}
+	return !r.closed
+}
+
+// fit returns the leading items that fit in capacity, except for those that no batch can hold.
+func (r *Replicator) fit(items [][]byte, capacity int) (fitting [][]byte) {
+	capacity += store.ItemFrame // a message has space for the first item's overhead
+	for _, item := range items {
+		if len(item) > transport.MaxRoom {
+			r.warn("skipped an item that is too large to replicate", "bytes", len(item), "limit", transport.MaxRoom)
+			continue
+		}
+		if capacity -= len(item) + store.ItemFrame; capacity < 0 {
+			break
+		}
+		fitting = append(fitting, item)
+	}
+	return fitting
+}

@@ -1,0 +1,215 @@
+// Package replication owns a node's data: it loads and purges samples, fetches samples or a
+// program's items from peers, and offers them to peers, within data.rate.
+//
+// It must not choose the peer or the batch size, which package transfers does, or know how samples
+// are stored, which package store does. It must not import another subsystem.
+package replication
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/driver"
+	"github.com/g2g-net/g2g/node/internal/eventlog"
+	"github.com/g2g-net/g2g/node/internal/lifecycle"
+	"github.com/g2g-net/g2g/node/internal/membership"
+	"github.com/g2g-net/g2g/node/internal/meter"
+	"github.com/g2g-net/g2g/node/internal/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/panics"
+	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/node/transport"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// MaxSending limits the concurrent transfers to peers. Each peer can have one.
+const MaxSending = 4
+
+// reportEvery is the minimum time between two events or warnings of the same kind.
+const reportEvery = time.Minute
+
+// Config lists what a Replicator needs.
+type Config struct {
+	Dir      *store.Dir
+	Loop     *driver.Loop
+	Life     *lifecycle.Life
+	Self     *membership.Self
+	Events   *eventlog.Log
+	Log      *slog.Logger
+	Panics   *panics.Recoverer
+	Settings func() *config.Config
+	NewRand  func() (*rand.Rand, error)
+
+	// Items is the embedding program's data, if it has any.
+	Items admin.Items
+
+	// AddressesOf returns a peer's latest known addresses.
+	AddressesOf func(context.Context, pki.ID) []string
+}
+
+// A Replicator exchanges data with peers. It implements [transport.Giver], and is safe for
+// concurrent use.
+type Replicator struct {
+	Config
+	inLimit, outLimit *rate.Limiter // bytes per second
+	in, out           meter.Meter
+	accepted          sync.WaitGroup // the running calls to Items.Accepted
+	dimensions        dimensionWatch
+
+	mu      sync.Mutex
+	source  dataSource // nil for none
+	rate    config.Bytes
+	closed  bool
+	sending map[pki.ID]bool
+	warned  map[string]time.Time // when each warning was last logged
+}
+
+// New returns a Replicator that offers data. Call [Replicator.Fetch] to fetch data as well.
+func New(cfg Config) *Replicator {
+	r := &Replicator{
+		Config: cfg, inLimit: rate.NewLimiter(0, 0), outLimit: rate.NewLimiter(0, 0),
+		sending: map[pki.ID]bool{}, warned: map[string]time.Time{},
+	}
+	settings := cfg.Settings()
+	if settings.Signature.Source == config.SourceData {
+		r.source = sampleSource{r}
+	} else if cfg.Items != nil {
+		r.source = newProgramSource(cfg.Items)
+	}
+	r.SetRate(settings.Data.Rate)
+	return r
+}
+
+// Hooks watches for peers whose data is incompatible.
+func (r *Replicator) Hooks() driver.Hooks { return driver.Hooks{Periodic: r.checkDimensions} }
+
+// Describe adds the transfer rates and the number of received samples to a snapshot.
+func (r *Replicator) Describe(p *admin.Picture) {
+	p.TakeRate, p.GiveRate = r.in.Rate(p.Now), r.out.Rate(p.Now)
+	p.DataReceived = r.Dir.Samples().Received()
+}
+
+// InboundBudget returns how many bytes the node may fetch now. It is negative after an overdraft.
+func (r *Replicator) InboundBudget() float64 { return r.inLimit.Tokens() }
+
+// SetRate sets the limit in bytes per second for each direction.
+func (r *Replicator) SetRate(limit config.Bytes) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.rate = limit
+	for _, l := range []*rate.Limiter{r.inLimit, r.outLimit} {
+		l.SetLimit(rate.Limit(limit))
+		l.SetBurst(int(max(limit, transport.MaxMessage)))
+	}
+}
+
+// warn logs a warning unless it logged the same message within the last minute.
+func (r *Replicator) warn(message string, attrs ...any) {
+	r.mu.Lock()
+	due := time.Since(r.warned[message]) >= reportEvery
+	if due {
+		r.warned[message] = time.Now()
+	}
+	r.mu.Unlock()
+	if due {
+		r.Log.Warn(message, attrs...)
+	}
+}
+
+// Offers reports whether a node with the given settings offers data to its peers.
+func (r *Replicator) Offers(cfg config.Config) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return cfg.Data.Rate > 0 && r.source != nil
+}
+
+// currentSource returns the data to exchange, or nil if replication is off.
+func (r *Replicator) currentSource() dataSource {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.rate == 0 {
+		return nil
+	}
+	return r.source
+}
+
+// setSource makes a program's items the data to exchange, unless there is data already.
+func (r *Replicator) setSource(items admin.Items) (detach func(), err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.source != nil {
+		return nil, admin.ErrBusy
+	}
+	r.source = newProgramSource(items)
+	return func() {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.source = nil
+	}, nil
+}
+
+// Attach exchanges the items of a program in another process, until detach is called.
+func (r *Replicator) Attach(items admin.Items) (detach func(), err error) {
+	if r.Settings().Signature.Source != config.SourceApplication {
+		return nil, fmt.Errorf("exchange items: %w: %w", admin.ErrInvalid, nodeerr.ErrSource)
+	}
+	end, err := r.setSource(items)
+	if err != nil {
+		return nil, fmt.Errorf("exchange items: another application is already attached: %w", err)
+	}
+	advertise := func(_ time.Time, m *gossip.Machine) {
+		if m != nil {
+			m.Give(r.Offers(*r.Settings()))
+		}
+	}
+	_ = r.Loop.Do(context.Background(), advertise) // if the node has stopped, the attachment ends too
+	return func() {
+		end()
+		_ = r.Loop.Do(context.Background(), advertise)
+	}, nil
+}
+
+// Close prevents further calls to Items.Accepted and waits for the running ones until ctx is done.
+// A late call could delete an item that the program has received again after restarting the node.
+func (r *Replicator) Close(ctx context.Context) {
+	r.mu.Lock()
+	r.closed = true
+	r.mu.Unlock()
+	idle := make(chan struct{})
+	go func() {
+		r.accepted.Wait()
+		close(idle)
+	}()
+	select {
+	case <-idle:
+	case <-ctx.Done():
+	}
+}
+
+// spend takes bytes from a budget. It may overdraw it, because the size of a response is not known
+// in advance.
+func spend(l *rate.Limiter, bytes int) { l.ReserveN(time.Now(), min(bytes, l.Burst())) }
+
+// debt returns how long an overdrawn budget needs to recover. It returns at most a second, because
+// the rate can change.
+func debt(l *rate.Limiter) time.Duration {
+	if owed := -l.Tokens(); owed > 0 {
+		return time.Duration(float64(time.Second) * min(1, owed/float64(l.Limit())))
+	}
+	return 0
+}
+
+func bytesOf(items [][]byte) (n int) {
+	for _, i := range items {
+		n += len(i)
+	}
+	return n
+}

@@ -1,0 +1,145 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/nodeerr"
+	"github.com/g2g-net/g2g/node/signature"
+	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// Load adds the batches of samples that next returns, atomically.
+func (r *Replicator) Load(
+	ctx context.Context, opt store.LoadOptions, next func() (samples [][]float32, more bool, err error),
+) (loaded admin.Loaded, err error) {
+	if r.Life.Stopped.Reached() {
+		return loaded, nodeerr.ErrStopped
+	}
+	load, err := r.Dir.Samples().Begin(time.Now(), opt)
+	if err != nil {
+		return loaded, orBusy(err)
+	}
+	whole := false
+	defer func() { // next may call runtime.Goexit
+		if whole {
+			return
+		}
+		if err := load.Abort(); err != nil {
+			r.Log.Error("failed to roll back data load", "error", err)
+		}
+	}()
+	for more := true; more; {
+		if more, err = r.loadSome(ctx, load, next); err != nil {
+			return loaded, err
+		}
+	}
+	whole = true // Commit ends the load, even if it fails
+	stat, err := load.Commit()
+	return admin.Loaded{Added: load.Added, Duplicates: load.Duplicate, Removed: load.Removed, Stat: statOf(stat)}, err
+}
+
+// loadSome adds one batch.
+func (r *Replicator) loadSome(ctx context.Context, load *store.Load, next func() ([][]float32, bool, error)) (more bool, err error) {
+	defer r.Panics.Catch("load data: next", &err)
+	samples, more, err := next()
+	if err == nil {
+		err = ctx.Err()
+	}
+	for i := 0; err == nil && i < len(samples); i++ {
+		err = add(load, samples[i])
+	}
+	return more, err
+}
+
+// add validates a sample first, so that invalid input is not reported as a storage error.
+func add(load *store.Load, sample []float32) error {
+	if err := signature.CheckSample(sample, load.Dimension()); err != nil {
+		return fmt.Errorf("load data: %w: %w", admin.ErrInvalid, err)
+	}
+	return load.Add(sample)
+}
+
+// Clear deletes the samples that this node loaded, or else those that it received.
+func (r *Replicator) Clear(received bool) (removed int, err error) {
+	if r.Life.Stopped.Reached() {
+		return 0, nodeerr.ErrStopped
+	}
+	removed, err = r.Dir.Samples().Clear(time.Now(), received)
+	return removed, orBusy(err)
+}
+
+// Purge deletes the samples of an origin that is not running, here and on all members.
+func (r *Replicator) Purge(ctx context.Context, origin pki.ID) (removed int, err error) {
+	m, err := r.Self.Require()
+	if err != nil {
+		return 0, fmt.Errorf("purge data: %w", err)
+	}
+	s, err := r.Self.Snapshot(ctx)
+	if err != nil {
+		return 0, fmt.Errorf("purge data: %w", err)
+	}
+	if s.Evicted != "" {
+		return 0, fmt.Errorf("purge data: %w", nodeerr.NotMember(s.Evicted))
+	}
+	running := slices.ContainsFunc(s.Peers, func(p gossip.Peer) bool { return p.ID == origin && !p.State.Fallen() })
+	_, replicates := r.currentSource().(sampleSource)
+	switch {
+	case origin == r.Self.ID() || running:
+		return 0, fmt.Errorf("purge data: %w: %s is running; clear its data there, or evict it first", admin.ErrInvalid, origin.Short())
+	case !replicates || !m.Listening():
+		return 0, fmt.Errorf("purge data: %w: this node does not replicate samples, so no peer would learn of the purge; "+
+			`use a server-mode node with signature.source = "data" and a data.rate above 0`, admin.ErrInvalid)
+	}
+	removed, err = r.Dir.Samples().Purge(time.Now(), origin)
+	return removed, orBusy(err)
+}
+
+// Origins lists the nodes that loaded the stored samples.
+func (r *Replicator) Origins() ([]admin.DataOrigin, error) {
+	if r.Life.Stopped.Reached() {
+		return nil, nodeerr.ErrStopped
+	}
+	stored, err := r.Dir.Samples().Origins(time.Now())
+	origins := make([]admin.DataOrigin, len(stored))
+	for i, o := range stored {
+		origins[i] = admin.DataOrigin(o)
+	}
+	return origins, err
+}
+
+// Stat returns the number and size of the stored samples.
+func (r *Replicator) Stat() (admin.DataStat, error) {
+	if r.Life.Stopped.Reached() {
+		return admin.DataStat{}, nodeerr.ErrStopped
+	}
+	stat, err := r.Dir.Samples().Stat()
+	return statOf(stat), err
+}
+
+func statOf(s store.Stat) admin.DataStat {
+	return admin.DataStat{Count: s.Count, Dimension: s.Dimension, Bytes: s.Bytes, Received: s.Received}
+}
+
+// Draw returns up to count distinct samples, chosen at random.
+func (r *Replicator) Draw(count int) ([][]float32, error) {
+	if r.Life.Stopped.Reached() {
+		return nil, nodeerr.ErrStopped
+	}
+	return r.Dir.Samples().Draw(rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())), count)
+}
+
+// orBusy marks the error of a concurrent load as [admin.ErrBusy].
+func orBusy(err error) error {
+	if errors.Is(err, store.ErrLoading) {
+		return fmt.Errorf("%w: %w", admin.ErrBusy, err)
+	}
+	return err
+}

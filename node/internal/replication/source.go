@@ -1,0 +1,114 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/internal/panics"
+	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/node/transport"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// A dataSource is the data that a node exchanges: the built-in samples or a program's items.
+type dataSource interface {
+	// request returns the description of local data to send to a peer.
+	request(ctx context.Context, p *peerState) ([]byte, error)
+	// accept stores the peer's response. An error that wraps badItems is the peer's fault.
+	accept(ctx context.Context, p *peerState, items [][]byte) (batchResult, error)
+	// offer returns items for a peer. Unless it fails, call done once with the items that the peer
+	// acknowledged, if it did.
+	offer(ctx context.Context, to pki.ID, have []byte, capacity int) (items [][]byte, done func(acked [][]byte, ok bool), err error)
+}
+
+// A batchResult is what one response achieved.
+type batchResult struct {
+	fresh  int  // the number of items that were new or deleted
+	more   bool // the peer has more to send in this round
+	larger bool // an item may not have fit in the batch
+}
+
+// badItems is the reason that a peer's items were rejected.
+type badItems struct{ error }
+
+func (e badItems) Unwrap() error { return e.error }
+
+// A programSource exchanges a program's items.
+type programSource struct {
+	items     admin.Items
+	handovers *handovers
+}
+
+func newProgramSource(items admin.Items) programSource { return programSource{items, newHandovers()} }
+
+func (s programSource) request(ctx context.Context, p *peerState) ([]byte, error) {
+	have, err := s.items.Have(ctx, p.id)
+	if err == nil && len(have) > transport.MaxHave {
+		err = fmt.Errorf("Items.Have returned %d bytes (limit %d)", len(have), transport.MaxHave)
+	}
+	p.blind = len(have) == 0
+	return have, err
+}
+
+func (s programSource) accept(ctx context.Context, p *peerState, items [][]byte) (r batchResult, err error) {
+	if len(items) > 0 {
+		err = s.handovers.accept(ctx, items, func() (err error) {
+			r.fresh, err = s.items.Accept(ctx, p.id, items)
+			return err
+		})
+	}
+	if _, panicked := errors.AsType[*panics.Error](err); err != nil && !panicked && !errors.Is(err, admin.ErrBusy) && ctx.Err() == nil {
+		err = badItems{err}
+	}
+	r.fresh = min(max(0, r.fresh), len(items))
+	// A sender that knows nothing about the receiver may fill every small batch with the same items.
+	r.larger = r.fresh == 0 && (p.blind || 2*bytesOf(items) < p.link.Batch())
+	return r, err
+}
+
+func (s programSource) offer(ctx context.Context, to pki.ID, have []byte, capacity int) ([][]byte, func([][]byte, bool), error) {
+	h := s.handovers.begin()
+	items, err := s.items.Offer(ctx, to, have, capacity)
+	if err != nil {
+		s.handovers.end(h)
+		return nil, nil, err
+	}
+	return items, func(acked [][]byte, ok bool) {
+		defer s.handovers.end(h)
+		if ok {
+			s.items.Accepted(to, s.handovers.release(h, acked))
+		}
+	}, nil
+}
+
+// A sampleSource exchanges the samples in the data directory.
+type sampleSource struct{ *Replicator }
+
+func (s sampleSource) request(_ context.Context, p *peerState) ([]byte, error) {
+	have, err := s.Dir.Samples().Request(time.Now(), &p.samples, p.link.Batch())
+	return have, orBusy(err)
+}
+
+func (s sampleSource) accept(_ context.Context, p *peerState, items [][]byte) (batchResult, error) {
+	took, err := s.Dir.Samples().Accept(time.Now(), &p.samples, items)
+	if errors.Is(err, store.ErrItems) {
+		return batchResult{}, badItems{err}
+	}
+	if took.Overrode {
+		s.warn("this node's samples were purged while it was away or unreachable, and are replicating again",
+			"hint", "run g2g data clear here to delete them")
+	}
+	if took.NoRoom {
+		s.warn("too many nodes have loaded data; ignoring the samples and deletions of further nodes",
+			"limit_bytes", store.MaxManifestBytes)
+	}
+	return batchResult{fresh: took.Fresh, more: took.More, larger: took.Stuck}, orBusy(err)
+}
+
+func (s sampleSource) offer(_ context.Context, _ pki.ID, have []byte, capacity int) ([][]byte, func([][]byte, bool), error) {
+	items, err := s.Dir.Samples().Answer(time.Now(), have, capacity)
+	return items, func([][]byte, bool) {}, err
+}

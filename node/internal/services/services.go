@@ -1,0 +1,252 @@
+// Package services ties a node's gRPC and TCP services together: the program's own services, routes
+// to local backends, forwards to other members, and their allow lists. It decides what the member
+// record advertises, including the health of backends, and gives clients their providers.
+//
+// It must not carry calls, which packages proxy and client do, or check an allow list for a call,
+// which package inflight does. It must not import another subsystem.
+package services
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc/encoding"
+
+	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/driver"
+	"github.com/g2g-net/g2g/node/internal/eventlog"
+	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/lifecycle"
+	"github.com/g2g-net/g2g/node/internal/membership"
+	"github.com/g2g-net/g2g/node/internal/nodeerr"
+	"github.com/g2g-net/g2g/node/proxy"
+	"github.com/g2g-net/g2g/node/transport"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/node/wire"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// Every change of a backend's health costs the whole network a member record, so changes are spaced
+// out. A recovery waits less, because callers cannot reach the backend until they learn of it.
+const (
+	withdrawEvery = 10 * time.Second
+	restoreEvery  = time.Second
+)
+
+// Config lists what Services needs.
+type Config struct {
+	Loop     *driver.Loop
+	Life     *lifecycle.Life
+	Self     *membership.Self
+	Events   *eventlog.Log
+	Log      *slog.Logger
+	Settings func() *config.Config
+
+	// These come from the node's Options.
+	Registered transport.Services
+	Allow      map[string]config.AllowList
+	Standalone bool
+	Listen     func(network, address string) (net.Listener, error)
+	Dial       transport.Dialer
+
+	// Advertise updates the node's member record.
+	Advertise driver.Operation
+
+	// Maintain keeps members that match l in the view until ctx is done. It calls ready once it has
+	// found one or given up for now.
+	Maintain func(ctx context.Context, l wire.Lookup, ready func())
+}
+
+// Services holds what a node provides to members and calls on behalf of local programs.
+type Services struct {
+	Config
+	Calls    *inflight.Tracker
+	Limits   transport.Limits
+	Rules    map[string]*inflight.Rule // of the registered services; the keys never change
+	Routes   *proxy.Routes
+	Forwards *proxy.Forwards
+
+	// Owned by the event loop.
+	withdrawn map[string]bool // routes that the member record lists as unhealthy
+	changedAt time.Time       // of withdrawn
+	recheck   *time.Timer
+}
+
+// New prepares the services of a node. It starts no goroutines.
+func New(cfg Config) *Services {
+	s, limits := &Services{Config: cfg, Rules: map[string]*inflight.Rule{}}, cfg.Settings().Proxy.WithDefaults()
+	s.Limits = transport.Limits{MaxMessage: int32(limits.MaxMessage), Window: int32(limits.Window)} //nolint:gosec // validated
+	s.Calls = inflight.NewTracker(inflight.Config{
+		Window: int64(limits.Window), MaxMessage: int64(limits.MaxMessage), OwnsHeap: s.Standalone,
+		EvictedID: s.Self.EvictedID, Denied: s.reportDenial, Shed: s.reportOverload,
+	})
+	s.Calls.SetMemory(int64(limits.Memory))
+	for _, name := range s.Registered.Names() {
+		s.Rules[name] = s.Calls.NewRule(inflight.Server, name, s.Allow[name].Matcher())
+	}
+	s.Routes = proxy.NewRoutes(proxy.RoutesConfig{
+		Dial: proxy.Dialer(s.Dial), Calls: s.Calls, MaxMessage: int(limits.MaxMessage), Log: s.Log, Changed: s.reportBackend,
+	})
+	s.Forwards = proxy.NewForwards(proxy.ForwardsConfig{
+		Listen: s.Listen, Network: providers{services: s}, Calls: s.Calls, MaxMessage: int(limits.MaxMessage), Log: s.Log,
+	})
+	return s
+}
+
+// CheckRoutes reports routes that conflict with the program's own services.
+func CheckRoutes(routes []config.Passage, registered transport.Services) error {
+	var errs []error
+	names := registered.Names()
+	for _, r := range routes {
+		if slices.Contains(names, r.Service) {
+			errs = append(errs, fmt.Errorf("route %q: the service is already registered in Options.Services", r.Service))
+		}
+	}
+	if all := len(names) + len(routes); all > view.MaxServes {
+		errs = append(errs, fmt.Errorf("too many gRPC services, including routes: %d (limit %d)", all, view.MaxServes))
+	}
+	return errors.Join(errs...)
+}
+
+// CheckAllow rejects a list for a service that does not exist, since a typo would leave the intended
+// service open.
+func CheckAllow(lists map[string]config.AllowList, registered transport.Services) error {
+	for _, name := range slices.Sorted(maps.Keys(lists)) {
+		err := lists[name].Validate()
+		if !slices.Contains(registered.Names(), name) {
+			err = errors.New("the service is not registered in Options.Services")
+		}
+		if err != nil {
+			return fmt.Errorf("allow list of %q: %w", name, nodeerr.Also(err, admin.ErrInvalid))
+		}
+	}
+	return nil
+}
+
+// SetAllow replaces the allow list of a registered service.
+func (s *Services) SetAllow(service string, allow config.AllowList) error {
+	if err := CheckAllow(map[string]config.AllowList{service: allow}, s.Registered); err != nil {
+		return err
+	}
+	s.Rules[service].SetAllow(allow.Matcher())
+	return nil
+}
+
+// Offers returns the services that the node advertises with the given routes, sorted by name.
+func (s *Services) Offers(routes []config.Passage) (offers []view.Offer) {
+	var gzip view.OfferFlags
+	if encoding.GetCompressor("gzip") != nil {
+		gzip = view.OfferGzip
+	}
+	for _, name := range s.Registered.Names() {
+		offers = append(offers, view.Offer{Name: name, Flags: gzip})
+	}
+	for _, r := range routes {
+		o := view.Offer{Name: r.Service, Flags: gzip | view.OfferChecked}
+		switch {
+		case r.TCP():
+			o.Flags = view.OfferTCP
+		case r.NoHealthCheck:
+			o.Flags = gzip
+		}
+		if s.withdrawn[r.Service] {
+			o.Flags |= view.OfferUnhealthy
+		}
+		offers = append(offers, o)
+	}
+	slices.SortFunc(offers, func(a, b view.Offer) int { return strings.Compare(a.Name, b.Name) })
+	return offers
+}
+
+// AdvertiseHealth updates the member record with the health of the backends, now or as soon as the
+// last update is old enough. It runs in the event loop.
+func (s *Services) AdvertiseHealth(now time.Time, machine *gossip.Machine) {
+	unhealthy := map[string]bool{}
+	for _, r := range s.Routes.Status() {
+		if r.Health == proxy.Unhealthy {
+			unhealthy[r.Service] = true
+		}
+	}
+	if machine == nil || s.Life.StopRequested.Reached() || maps.Equal(unhealthy, s.withdrawn) {
+		return
+	}
+	due := s.changedAt.Add(withdrawEvery)
+	for service := range s.withdrawn {
+		if !unhealthy[service] {
+			due = s.changedAt.Add(restoreEvery)
+		}
+	}
+	if !now.Before(due) {
+		before := s.withdrawn
+		s.withdrawn, s.changedAt = unhealthy, now
+		err := s.Advertise(now, machine)
+		if err == nil {
+			return
+		}
+		s.Log.Warn("failed to advertise the health of backends", "error", err)
+		s.withdrawn, due = before, now.Add(withdrawEvery)
+	}
+	if s.recheck != nil {
+		s.recheck.Stop()
+	}
+	s.recheck = time.AfterFunc(due.Sub(now), func() { s.Loop.Post(s.AdvertiseHealth) })
+}
+
+func (s *Services) reportBackend(r proxy.RouteStatus) {
+	event := gossip.Notice{Kind: gossip.KindBackend, Severity: gossip.Info, Detail: "the backend of " + r.Service + " has recovered"}
+	if r.Health == proxy.Unhealthy {
+		event.Severity, event.Detail = gossip.Warning, fmt.Sprintf("the backend of %s is unhealthy: %s", r.Service, r.Error)
+	}
+	s.Events.Emit(event, "service", r.Service, "backend", r.Address)
+	s.Loop.Post(s.AdvertiseHealth)
+}
+
+func (s *Services) reportDenial(side inflight.Side, service string, peer pki.ID) {
+	event := gossip.Notice{Kind: gossip.KindDenied, Severity: gossip.Warning, Peer: peer}
+	switch {
+	case side == inflight.Server:
+		event.Detail = fmt.Sprintf("%s is not allowed to call %s", peer, service)
+	case peer.IsZero():
+		event.Detail = "the forward for " + service + " allows no provider"
+	default:
+		event.Detail = fmt.Sprintf("%s is not allowed to provide %s", peer, service)
+	}
+	for _, p := range s.Self.Order() {
+		if p.ID == peer {
+			event.Name = p.Name
+		}
+	}
+	s.Events.Emit(event, "service", service)
+}
+
+func (s *Services) reportOverload(calls, conns int) {
+	s.Events.Emit(gossip.Notice{Kind: gossip.KindOverloaded, Severity: gossip.Warning, Detail: fmt.Sprintf(
+		"ended %d calls and %d connections to stay within proxy.memory (%s)", calls, conns, s.Settings().Proxy.WithDefaults().Memory)})
+}
+
+// OpenForwards opens the ports of all forwards, or none.
+func (s *Services) OpenForwards() error {
+	change, err := s.Forwards.Prepare(s.Settings().Forwards)
+	if err == nil {
+		change.Commit(0)
+	}
+	return err
+}
+
+// Close ends the routes and forwards after the event loop has stopped.
+func (s *Services) Close() {
+	if s.recheck != nil {
+		s.recheck.Stop()
+	}
+	s.Forwards.Close()
+	s.Routes.Close()
+}

@@ -1,0 +1,39 @@
+package services
+
+import (
+	"google.golang.org/grpc/codes"
+
+	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/internal/inflight"
+)
+
+// Describe adds the routes, the forwards and their statistics to a snapshot.
+func (s *Services) Describe(p *admin.Picture) {
+	for _, r := range s.Routes.Status() {
+		p.Routes = append(p.Routes, admin.Rule{Passage: r.Passage, Running: r.Running, Health: string(r.Health), Error: r.Error})
+	}
+	for _, f := range s.Forwards.Status() {
+		p.Forwards = append(p.Forwards, admin.Rule{Passage: f.Passage, Running: f.Running, Bound: f.Bound, Providers: f.Providers})
+	}
+	for _, stats := range s.Calls.Stats() {
+		p.ServiceStats = append(p.ServiceStats, serviceStats(stats))
+	}
+}
+
+func serviceStats(s inflight.Stats) admin.ServiceStats {
+	out := admin.ServiceStats{
+		Service: s.Service, Side: s.Side.String(), Calls: s.Calls, Running: s.Running, Denied: s.Denied,
+		Errors: map[string]uint64{}, Latency: map[float64]uint64{}, LatencySum: s.LatencySum,
+	}
+	for code := codes.Canceled; code <= codes.Unauthenticated; code++ {
+		if n := s.Errors[code]; n > 0 {
+			out.Errors[code.String()] = n
+		}
+	}
+	for i, n := range s.Latency {
+		if out.Timed += n; i < len(inflight.Buckets) {
+			out.Latency[inflight.Buckets[i]] = out.Timed
+		}
+	}
+	return out
+}

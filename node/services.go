@@ -1,0 +1,58 @@
+package node
+
+import (
+	"fmt"
+
+	"google.golang.org/grpc"
+
+	"github.com/g2g-net/g2g/node/client"
+	"github.com/g2g-net/g2g/node/config"
+)
+
+// An AllowList names the members that may use a service. Create one with [Allow]; the zero value
+// allows every member. It is an alias for [config.AllowList].
+type AllowList = config.AllowList
+
+// Allow returns a list of node IDs, or of "*" for every member. With no entries, it allows no one.
+func Allow(entries ...string) AllowList { return config.Allow(entries...) }
+
+// SetAllow replaces the allow list of a service in Options.Services, and ends the calls in flight
+// that the new list does not allow. It returns [ErrInvalid] if the service or the list is invalid.
+// To change the allow list of a route or forward, use [Node.Reload].
+func (n *Node) SetAllow(service string, allow AllowList) error {
+	return n.services.SetAllow(service, allow)
+}
+
+// NewClient returns a load-balanced connection to the peers that serve a gRPC service. The target
+// has the form "g2g:///pkg.Service". The caller must close the connection.
+//
+// Calls are spread over a few nearby peers and fail over to more distant ones. With
+// "g2g:///pkg.Service?pick=order", each call goes to the first available peer in the query order
+// instead. Calls never go to this node itself. See package [client] for details.
+//
+// Connections to peers are opened on demand and belong to the node's connection pool. A connection
+// that is no longer needed is closed after a minute without calls. If no reachable peer serves the
+// service, calls fail immediately with code Unavailable unless they use [grpc.WaitForReady].
+//
+// In a network larger than the view, the connection also looks up providers that this node does not
+// list. Its first calls wait for that search.
+//
+// The node applies its own dial options after the caller's, so the node's take precedence. A custom
+// service config, for example one with a retry policy, should select [client.Policy] as its load
+// balancer.
+func (n *Node) NewClient(target string, options ...grpc.DialOption) (*grpc.ClientConn, error) {
+	if _, err := client.ServiceOf(target); err != nil {
+		return nil, fmt.Errorf("new client: %w", err)
+	}
+	own, err := n.DialOptions()
+	if err != nil {
+		return nil, fmt.Errorf("new client %q: %w", target, err)
+	}
+	first := grpc.WithDefaultServiceConfig(client.ServiceConfig)
+	return grpc.NewClient(target, append(append([]grpc.DialOption{first}, options...), own...)...)
+}
+
+// DialOptions returns the options that a program needs in order to call [grpc.NewClient] directly
+// instead of using [Node.NewClient]. Use them with a target of the form "g2g:///pkg.Service" and a
+// service config that selects [client.Policy], such as [client.ServiceConfig].
+func (n *Node) DialOptions() ([]grpc.DialOption, error) { return n.services.DialOptions() }

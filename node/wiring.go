@@ -1,0 +1,109 @@
+package node
+
+import (
+	"context"
+	"time"
+
+	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/certs"
+	"github.com/g2g-net/g2g/node/internal/dialer"
+	"github.com/g2g-net/g2g/node/internal/driver"
+	"github.com/g2g-net/g2g/node/internal/enroll"
+	"github.com/g2g-net/g2g/node/internal/eviction"
+	"github.com/g2g-net/g2g/node/internal/heartbeat"
+	"github.com/g2g-net/g2g/node/internal/membership"
+	"github.com/g2g-net/g2g/node/internal/ports"
+	"github.com/g2g-net/g2g/node/internal/queries"
+	"github.com/g2g-net/g2g/node/internal/relaying"
+	"github.com/g2g-net/g2g/node/internal/replication"
+	"github.com/g2g-net/g2g/node/internal/services"
+	"github.com/g2g-net/g2g/node/internal/tags"
+	"github.com/g2g-net/g2g/node/transport"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// wire builds the subsystems and connects them to each other and to the event loop. A subsystem gets
+// what it needs from another as a function. A closure stands in for one that is built later.
+func (n *Node) wire(identity *pki.Identity, registered transport.Services) (err error) {
+	settings, opt := n.cfg.Load, n.opt
+	n.loop = driver.New(driver.Config{
+		ID: identity.ID(), Started: n.started, Dir: n.dir, Life: n.life, Events: n.events, Log: n.log,
+	})
+	n.self = membership.New(membership.Config{
+		Identity: identity, Loop: n.loop, Life: n.life, RecheckAccess: func() { n.services.Calls.Recheck() },
+	})
+	n.ports = ports.New(ports.Config{Dir: n.dir, Loop: n.loop, Log: n.log, Settings: settings, Listen: opt.Listen})
+	n.tags = tags.New(tags.Config{Loop: n.loop, Life: n.life, Settings: settings, Advertise: n.advertise})
+	n.certs = certs.New(certs.Config{
+		Loop: n.loop, Self: n.self, Events: n.events, Log: n.log, Settings: settings, Random: opt.Random,
+	})
+	n.dialer = dialer.New(dialer.Config{
+		Loop: n.loop, Self: n.self, Events: n.events, Log: n.log, Settings: settings,
+		Connect: opt.Dial, Resolve: opt.Resolve, Hosts: opt.hosts, Advertise: n.advertise,
+	})
+	n.heartbeat = heartbeat.New(heartbeat.Config{
+		Dir: n.dir, Loop: n.loop, Life: n.life, Self: n.self, Log: n.log, Settings: settings, Stalled: opt.Stalled,
+	})
+	n.queries, err = queries.New(queries.Config{
+		Dir: n.dir, Started: n.started, Loop: n.loop, Life: n.life, Self: n.self, Log: n.log, Settings: settings,
+		Tags: n.tags, Random: opt.Random, NewRand: opt.newRand,
+	})
+	if err != nil {
+		return err
+	}
+	n.relays = relaying.New(relaying.Config{
+		Loop: n.loop, Life: n.life, Self: n.self, Events: n.events, Settings: settings,
+		Dial: n.dialer.Dial, Relocate: n.queries.Relocate,
+	})
+	n.services = services.New(services.Config{
+		Loop: n.loop, Life: n.life, Self: n.self, Events: n.events, Log: n.log, Settings: settings,
+		Registered: registered, Allow: opt.Allow, Standalone: opt.Standalone, Listen: opt.Listen, Dial: opt.Dial,
+		Advertise: n.advertise, Maintain: n.queries.Maintain,
+	})
+	n.replicator = replication.New(replication.Config{
+		Dir: n.dir, Loop: n.loop, Life: n.life, Self: n.self, Events: n.events, Log: n.log, Panics: n.panics,
+		Settings: settings, NewRand: opt.newRand, Items: opt.Items, AddressesOf: n.queries.AddressesOf,
+	})
+	n.evictor = eviction.New(eviction.Config{
+		Loop: n.loop, Self: n.self, Log: n.log,
+		AskAdmissions: n.queries.Admissions, AwaitEvictions: n.queries.AwaitEvictions,
+	})
+	n.enroller = enroll.New(enroll.Config{
+		Dir: n.dir, Loop: n.loop, Life: n.life, Self: n.self, Events: n.events, Log: n.log, Settings: settings,
+		Random: opt.Random, Dialer: n.dialer, Renew: opt.Renew, Listen: n.ports.Bind, BecomeMember: n.becomeMember,
+		Rotate: n.certs.NextEpoch, TokenAddresses: func(ctx context.Context) []string {
+			return n.relays.TokenAddresses(ctx, n.dialer.TokenAddresses())
+		},
+	})
+	n.loop.Wire(driver.Network{
+		Call: n.self.Call, Classify: n.self.Classify, DialSeed: n.dialer.DialSeed, CheckSender: n.self.CheckSender,
+	}, n.hooks()...)
+	return nil
+}
+
+// hooks lists the subsystems' hooks in the order in which they run.
+func (n *Node) hooks() []driver.Hooks {
+	return []driver.Hooks{
+		n.self.Hooks(),      // first, because the others read the trust data and the query order
+		n.heartbeat.Hooks(), // a process that was paused shows progress before it does anything else
+		n.dialer.Hooks(),
+		n.queries.Hooks(),
+		n.relays.Hooks(),
+		n.certs.Hooks(),
+		n.enroller.Hooks(),
+		n.replicator.Hooks(),
+		recordHistory(n.history),
+	}
+}
+
+// recordHistory returns the hook that samples the peers' figures for the dashboard.
+func recordHistory(history *admin.History) driver.Hooks {
+	var readings []gossip.Reading // reused
+	return driver.Hooks{After: func(_ time.Time, m *gossip.Machine) {
+		if now := time.Now(); history.Due(now) {
+			readings = m.Readings(now, readings)
+			history.Add(now, readings)
+		}
+	}}
+}
