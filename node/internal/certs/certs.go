@@ -128,7 +128,7 @@ func (r *Rotator) Rotate(ctx context.Context, revoke bool) (admin.Rotated, error
 	}
 	err = driver.Try(ctx, r.Loop.Do, r.NextEpoch)
 	if err == nil {
-		err = r.Loop.Flush(ctx)
+		err = r.Loop.Flush(ctx, r.Self.DoWithOrder)
 	}
 	if err != nil {
 		return admin.Rotated{}, fmt.Errorf("rotate: %w", err)

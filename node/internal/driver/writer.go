@@ -243,9 +243,9 @@ func (l *Loop) blockOn(b *batch, timeout <-chan time.Time) bool {
 
 // Flush waits until the writes that are pending now have ended. A full or read-only disk is not an
 // error here; DiskErr reports it.
-func (l *Loop) Flush(ctx context.Context) error {
+func (l *Loop) Flush(ctx context.Context, submit Submit) error {
 	var b *batch
-	err := l.DoWhenFree(ctx, func(time.Time, *gossip.Machine) { b = l.disk.last() })
+	err := submit(ctx, func(time.Time, *gossip.Machine) { b = l.disk.last() })
 	if err == nil {
 		err = b.wait(ctx)
 	}

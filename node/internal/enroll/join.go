@@ -138,7 +138,7 @@ func (e *Enroller) remember(ctx context.Context, addresses []string) error {
 	if err != nil {
 		return err
 	}
-	return e.Loop.Flush(ctx)
+	return e.Loop.Flush(ctx, e.Self.DoWithOrder)
 }
 
 // joinAt tries the addresses until ctx ends, as long as the only obstacle is a crowded acceptor.

@@ -64,7 +64,7 @@ func (s *Ports) Bind(mode pki.Mode) (membership.Listeners, error) {
 	}
 	g, r := PortOf(p.Gossip), PortOf(p.Register)
 	if g != lastGossip || r != lastRegister {
-		if err := s.Dir.SavePorts(g, r); err != nil && !errors.Is(err, store.ErrNoRoom) { // at worst, the next start picks other membership.Listeners
+		if err := s.Dir.SavePorts(g, r); err != nil && !errors.Is(err, store.ErrNoRoom) { // at worst, the next start picks other ports
 			p.Close()
 			return membership.Listeners{}, err
 		}
