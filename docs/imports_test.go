@@ -7,9 +7,9 @@ import (
 	"testing"
 )
 
-// floors gives each room its height: a package may import only packages that stand lower, or its own sub-packages. So
-// the imports point one way. A room under node that is not named here is an edge room, beside transport.
-var floors = map[string]int{
+// layers assigns each package to a layer. A package may import only its own subpackages and those in
+// lower layers. A package under node that is not listed is in the same layer as transport.
+var layers = map[string]int{
 	"pki":                       0,
 	"proto/gossippb":            0,
 	"proto/adminpb":             0,
@@ -46,17 +46,17 @@ var floors = map[string]int{
 	"node/wire":                 5,
 	"node/client":               5,
 	"node/fanout":               3,
-	"node/internal/lookup":      edge - 1,
-	"node/transport":            edge,
-	"node/admin":                edge,
-	"node/store":                edge,
-	"node/sim":                  edge,
+	"node/internal/lookup":      transport - 1,
+	"node/transport":            transport,
+	"node/admin":                transport,
+	"node/store":                transport,
+	"node/sim":                  transport,
 	"node/internal/meter":       0,
-	"node/internal/nodeerr":     edge + 1,
-	"node/internal/eventlog":    edge + 1,
-	"node/internal/lifecycle":   edge + 2,
-	"node/internal/driver":      edge + 3,
-	"node/internal/membership":  edge + 4,
+	"node/internal/nodeerr":     transport + 1,
+	"node/internal/eventlog":    transport + 1,
+	"node/internal/lifecycle":   transport + 2,
+	"node/internal/driver":      transport + 3,
+	"node/internal/membership":  transport + 4,
 	"node/internal/certs":       subsystem,
 	"node/internal/dialer":      subsystem,
 	"node/internal/enroll":      subsystem,
@@ -85,16 +85,16 @@ var floors = map[string]int{
 }
 
 const (
-	edge      = 7
-	subsystem = edge + 5 // one layer, so that subsystems cannot import each other
+	transport = 7
+	subsystem = transport + 5 // one layer, so that subsystems cannot import each other
 	api       = subsystem + 1
 	protobuf  = "google.golang.org/protobuf"
 )
 
-// readers names the only rooms that may import a package, for packages that not every higher room may. A name ending
-// in a slash stands for all rooms below it.
-var readers = map[string][]string{
-	// Protobuf types stop at the gate and at the admin socket, whose clients are tui and cmd.
+// importers lists the only packages that may import a restricted package. A name that ends in a slash
+// stands for all packages below it.
+var importers = map[string][]string{
+	// Protobuf types stop at input validation and at the admin socket, whose clients are tui and cmd.
 	protobuf:         {"proto/", "node/wire", "node/transport", "node/admin", "node/example/admin", "node/example/hello", "tui", "tui/", "cmd", "cmd/"},
 	"proto/gossippb": {"node/wire", "node/transport"},
 	"proto/adminpb":  {"node/admin", "proto/health", "node/example/admin", "tui", "tui/", "cmd", "cmd/"},
@@ -109,8 +109,9 @@ var readers = map[string][]string{
 	"node/monitor": {"cmd/internal/serve"},
 }
 
-// guests are modules of others that only these rooms may import: they would come into every program that embeds a node.
-var guests = map[string][]string{
+// restrictedModules lists the only packages that may import certain third-party modules, which would
+// otherwise become dependencies of every program that embeds a node.
+var restrictedModules = map[string][]string{
 	"github.com/prometheus":    {"node/monitor"},
 	"github.com/charmbracelet": {"tui", "tui/", "cmd"},
 	"github.com/spf13":         {"cmd", "cmd/"},
@@ -124,76 +125,76 @@ var stable = []string{"node", "node/client", "node/config", "node/fanout", "node
 
 const neighbors = "node/example/neighbors"
 
-// floor is the height of a room; a sub-package stands where its nearest named parent does.
-func floor(room string) int {
-	for r := room; r != "."; r = path.Dir(r) {
-		if height, named := floors[r]; named && (r != "node" || room == "node") {
-			return height
+// layer returns a package's layer, or that of its nearest listed parent.
+func layer(pkg string) int {
+	for r := pkg; r != "."; r = path.Dir(r) {
+		if n, named := layers[r]; named && (r != "node" || pkg == "node") {
+			return n
 		}
 	}
-	return edge
+	return transport
 }
 
-func mayRead(readers []string, room string) bool {
-	return slices.ContainsFunc(readers, func(r string) bool {
-		return r == room || strings.HasSuffix(r, "/") && strings.HasPrefix(room, r)
+func mayImport(importers []string, pkg string) bool {
+	return slices.ContainsFunc(importers, func(r string) bool {
+		return r == pkg || strings.HasSuffix(r, "/") && strings.HasPrefix(pkg, r)
 	})
 }
 
-// inside says whether a room is another one or lies below it.
-func inside(room, other string) bool {
-	return room == other || other != "" && strings.HasPrefix(room, other+"/")
+// inside reports whether pkg is other or one of its subpackages.
+func inside(pkg, other string) bool {
+	return pkg == other || other != "" && strings.HasPrefix(pkg, other+"/")
 }
 
-// imports holds a file to the import graph. Tests may look anywhere that the compiler lets them, except out of pki.
+// imports checks a file's imports. Tests may import anything, except that pki's stay within pki.
 func imports(s source) []string {
 	var complaints []string
 	for _, spec := range s.file.Imports {
 		if why := refuse(s, importPath(spec)); why != "" {
-			complaints = append(complaints, s.complain(spec, "%s imports %s: %s", place(s.room()), importPath(spec), why))
+			complaints = append(complaints, s.complain(spec, "%s imports %s: %s", place(s.pkg()), importPath(spec), why))
 		}
 	}
 	return complaints
 }
 
-func place(room string) string {
-	if room == "" {
+func place(pkg string) string {
+	if pkg == "" {
 		return "main"
 	}
-	return room
+	return pkg
 }
 
-// refuse says why a file may not import a package, or nothing.
+// refuse returns why a file may not import a package, or "".
 func refuse(s source, target string) string {
-	room := s.room()
+	pkg := s.pkg()
 	ours, isOurs := strings.CutPrefix(target, module+"/")
 	switch {
-	case isOurs && inside(room, "pki") && !inside(ours, "pki"):
+	case isOurs && inside(pkg, "pki") && !inside(ours, "pki"):
 		return "pki imports nothing of ours"
-	case s.test(), ours == "node/testenv" && slices.Contains(testOnly, room):
+	case s.test(), ours == "node/testenv" && slices.Contains(testOnly, pkg):
 		return ""
-	case inside(target, protobuf) && !mayRead(readers[protobuf], room):
+	case inside(target, protobuf) && !mayImport(importers[protobuf], pkg):
 		return "protobuf types stop at wire, transport, admin and tui"
 	case !isOurs:
-		for guest, rooms := range guests {
-			if inside(target, guest) && !mayRead(rooms, room) {
-				return "only these may: " + strings.Join(rooms, ", ")
+		for restricted, allowed := range restrictedModules {
+			if inside(target, restricted) && !mayImport(allowed, pkg) {
+				return "only these may: " + strings.Join(allowed, ", ")
 			}
 		}
 		return ""
-	case inside(room, "tui") && (inside(ours, "node") || inside(ours, "pki")):
+	case inside(pkg, "tui") && (inside(ours, "node") || inside(ours, "pki")):
 		return "tui imports neither node nor pki"
-	case inside(room, neighbors) && !inside(ours, neighbors) && !slices.Contains(stable, ours):
+	case inside(pkg, neighbors) && !inside(ours, neighbors) && !slices.Contains(stable, ours):
 		return "the example uses only the public API"
-	case readers[ours] != nil && !mayRead(readers[ours], room):
-		return "only these may: " + strings.Join(readers[ours], ", ")
+	case importers[ours] != nil && !mayImport(importers[ours], pkg):
+		return "only these may: " + strings.Join(importers[ours], ", ")
 	case slices.Contains(testOnly, ours):
 		return "only tests may"
-	case ours == "cmd" && room != "":
+	case ours == "cmd" && pkg != "":
 		return "only main may"
-	case inside(ours, room) || inside(room, ours):
+	case inside(ours, pkg) || inside(pkg, ours):
 		return ""
-	case floor(ours) >= floor(room):
+	case layer(ours) >= layer(pkg):
 		return "imports point from cmd down to pki"
 	}
 	return ""
@@ -206,7 +207,7 @@ func TestImportsRuleBites(t *testing.T) {
 		return "package " + pkg + "\nimport \"" + strings.Join(imports, "\"\nimport \"") + "\"\n"
 	}
 	ours := module + "/"
-	nodeReaders := "only these may: " + strings.Join(readers["node"], ", ")
+	nodeImporters := "only these may: " + strings.Join(importers["node"], ", ")
 	bites(t, imports, []sample{
 		{"pki/id.go", file("pki", "crypto/sha256"), nil},
 		{"pki/id.go", file("pki", ours+"proto/gossippb"), []string{"pki/id.go:2: pki imports " + ours + "proto/gossippb: pki imports nothing of ours"}},
@@ -217,20 +218,20 @@ func TestImportsRuleBites(t *testing.T) {
 		{"node/transport/t.go", file("transport", ours+"node/wire", ours+"proto/gossippb"), nil},
 		{"node/transport/t.go", file("transport", ours+"node/store"), []string{"node/transport/t.go:2: node/transport imports " + ours + "node/store: imports point from cmd down to pki"}},
 		{"node/metrics/m.go", file("metrics", ours+"node/transport"), []string{"node/metrics/m.go:2: node/metrics imports " + ours + "node/transport: imports point from cmd down to pki"}},
-		{"node/admin/a.go", file("admin", ours+"node"), []string{"node/admin/a.go:2: node/admin imports " + ours + "node: " + nodeReaders}},
+		{"node/admin/a.go", file("admin", ours+"node"), []string{"node/admin/a.go:2: node/admin imports " + ours + "node: " + nodeImporters}},
 		{"node/node.go", file("node", ours+"node/transport", ours+"node/admin", ours+"node/store"), nil},
 		{"node/node.go", file("node", ours+"node/sim"), []string{"node/node.go:2: node imports " + ours + "node/sim: only these may: cmd/internal/sim"}},
 		{"node/internal/certs/a.go", file("certs", ours+"node/internal/driver", ours+"node/internal/dialer"), []string{"node/internal/certs/a.go:3: node/internal/certs imports " + ours + "node/internal/dialer: imports point from cmd down to pki"}},
 		{"node/internal/driver/a.go", file("driver", ours+"node/internal/certs"), []string{"node/internal/driver/a.go:2: node/internal/driver imports " + ours + "node/internal/certs: imports point from cmd down to pki"}},
-		{"node/internal/certs/a.go", file("certs", ours+"node"), []string{"node/internal/certs/a.go:2: node/internal/certs imports " + ours + "node: " + nodeReaders}},
+		{"node/internal/certs/a.go", file("certs", ours+"node"), []string{"node/internal/certs/a.go:2: node/internal/certs imports " + ours + "node: " + nodeImporters}},
 		{"node/node_test.go", file("node", ours+"node/sim"), nil},
 		{"node/node.go", file("node", ours+"node/monitor"), []string{"node/node.go:2: node imports " + ours + "node/monitor: only these may: cmd/internal/serve"}},
 		{"node/a.go", file("node", "github.com/prometheus/client_golang/prometheus"), []string{"node/a.go:2: node imports github.com/prometheus/client_golang/prometheus: only these may: node/monitor"}},
 		{"tui/peers.go", file("tui", ours+"proto/adminpb"), nil},
 		{"tui/peers.go", file("tui", ours+"node/admin"), []string{"tui/peers.go:2: tui imports " + ours + "node/admin: tui imports neither node nor pki"}},
 		{"cmd/internal/serve/a.go", file("serve", ours+"node", ours+"cmd/internal/local"), nil},
-		{"cmd/peers.go", file("cmd", ours+"node", ours+"tui"), []string{"cmd/peers.go:2: cmd imports " + ours + "node: " + nodeReaders}},
-		{"cmd/internal/api/a.go", file("api", ours+"node"), []string{"cmd/internal/api/a.go:2: cmd/internal/api imports " + ours + "node: " + nodeReaders}},
+		{"cmd/peers.go", file("cmd", ours+"node", ours+"tui"), []string{"cmd/peers.go:2: cmd imports " + ours + "node: " + nodeImporters}},
+		{"cmd/internal/api/a.go", file("api", ours+"node"), []string{"cmd/internal/api/a.go:2: cmd/internal/api imports " + ours + "node: " + nodeImporters}},
 		{"cmd/internal/cli/a.go", file("cli", ours+"cmd/internal/api"), []string{"cmd/internal/cli/a.go:2: cmd/internal/cli imports " + ours + "cmd/internal/api: imports point from cmd down to pki"}},
 		{"cmd/internal/demo/a.go", file("demo", ours+"cmd/internal/serve"), []string{"cmd/internal/demo/a.go:2: cmd/internal/demo imports " + ours + "cmd/internal/serve: imports point from cmd down to pki"}},
 		{"cmd/internal/top/a.go", file("top", ours+"cmd/internal/complete", ours+"cmd/internal/members"), []string{"cmd/internal/top/a.go:3: cmd/internal/top imports " + ours + "cmd/internal/members: imports point from cmd down to pki"}},
@@ -238,7 +239,7 @@ func TestImportsRuleBites(t *testing.T) {
 		{"cmd/a.go", file("cmd", ours+"cmd/internal/clitest"), []string{"cmd/a.go:2: cmd imports " + ours + "cmd/internal/clitest: only tests may"}},
 		{neighbors + "/a.go", file("main", ours+"node", ours+"node/signature"), []string{neighbors + "/a.go:3: " + neighbors + " imports " + ours + "node/signature: the example uses only the public API"}},
 		{"main.go", file("main", ours+"cmd"), nil},
-		{"main.go", file("main", ours+"node"), []string{"main.go:2: main imports " + ours + "node: " + nodeReaders}},
+		{"main.go", file("main", ours+"node"), []string{"main.go:2: main imports " + ours + "node: " + nodeImporters}},
 		{"node/order/o.go", file("order", ours+"node/latency", ours+"node/order/internal/ring"), nil},
 	})
 }

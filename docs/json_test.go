@@ -11,7 +11,7 @@ import (
 // exporting a field cannot add a key by accident. A struct counts as printed if it has a JSON tag
 // or embeds a view.
 func jsonTags(s source) []string {
-	if s.test() || !inside(s.room(), "cmd") {
+	if s.test() || !inside(s.pkg(), "cmd") {
 		return nil
 	}
 	tagged := func(f *ast.Field) bool { return f.Tag != nil && strings.Contains(f.Tag.Value, `json:"`) }

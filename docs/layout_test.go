@@ -24,7 +24,7 @@ func misplaced(files []string) []string {
 		}
 		names = append(names, name)
 		if !strings.HasPrefix(name, ".") && !slices.Contains(topLevel, name) {
-			complaints = append(complaints, name+" stands at the top level, which has no room for it")
+			complaints = append(complaints, name+" is not allowed at the top level")
 		}
 	}
 	for _, name := range topLevel {
@@ -75,8 +75,8 @@ func TestLayoutRuleBites(t *testing.T) {
 		"proto/a.proto", "tui/a.go",
 	})
 	want := []string{
-		"Makefile stands at the top level, which has no room for it",
-		"internal stands at the top level, which has no room for it",
+		"Makefile is not allowed at the top level",
+		"internal is not allowed at the top level",
 		"README.md is missing at the top level",
 	}
 	if !slices.Equal(got, want) {

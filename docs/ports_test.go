@@ -17,7 +17,7 @@ var fixed = regexp.MustCompile(`:0*[1-9][0-9]*$`)
 // Listen..., fields and variables named Listen or Register, and the values of the flags with those
 // names. The tests of the configuration are exempt, because they only parse such values.
 func ports(s source) []string {
-	if !s.test() || s.room() == "node/config" || s.room() == "docs" {
+	if !s.test() || s.pkg() == "node/config" || s.pkg() == "docs" {
 		return nil
 	}
 	var complaints []string

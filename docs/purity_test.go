@@ -37,7 +37,7 @@ func isPure(pkg string) bool {
 
 // purity checks that the non-test files of the pure packages have no side effects.
 func purity(s source) []string {
-	if !isPure(s.room()) || s.test() {
+	if !isPure(s.pkg()) || s.test() {
 		return nil
 	}
 	complaints := effectful(s)
@@ -71,7 +71,7 @@ func importProblem(target string) string {
 	pkg, ours := strings.CutPrefix(target, module+"/")
 	switch {
 	case ours && !isPure(pkg):
-		return "the machine stands on pure rooms only"
+		return "the state machine may import only pure packages"
 	case target == limiter:
 		return ""
 	case !ours && strings.Contains(first, "."):
@@ -149,7 +149,7 @@ func TestMachineIsPure(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, pkg := range required {
-		if !slices.ContainsFunc(sources, func(s source) bool { return s.room() == pkg && !s.test() }) {
+		if !slices.ContainsFunc(sources, func(s source) bool { return s.pkg() == pkg && !s.test() }) {
 			t.Errorf("%s: no source file: the rule has checked nothing there", pkg)
 		}
 	}
@@ -163,7 +163,7 @@ func TestPurityRuleBites(t *testing.T) {
 		{"pki/a_test.go", of(`import "os"`), nil},
 		{file, of(`import ("crypto/tls"; "io"; "net/netip"; "` + module + `/pki/vector")`), nil},
 		{"node/view/a.go", of(`import "` + module + `/node/stale"`), nil},
-		{"node/view/a.go", of(`import "` + module + `/node/wire"`), []string{"node/view/a.go:1: imports " + module + "/node/wire: the machine stands on pure rooms only"}},
+		{"node/view/a.go", of(`import "` + module + `/node/wire"`), []string{"node/view/a.go:1: imports " + module + "/node/wire: the state machine may import only pure packages"}},
 		{file, of(`import "golang.org/x/net/trace"`), []string{"pki/a.go:1: imports golang.org/x/net/trace: the machine stands on the standard library only"}},
 		{file, of(`import "golang.org/x/time/rate"`, `func f(l *rate.Limiter, t time.Time) { l.AllowN(t, 1)`, `l.Allow() }`), []string{"pki/a.go:3: Allow of a limiter reads a clock: time is an argument"}},
 		{file, of(`import "crypto/rand"`), []string{"pki/a.go:1: imports crypto/rand: chance is an argument"}},

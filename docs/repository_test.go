@@ -33,8 +33,8 @@ type source struct {
 	path string // from the repository's root, with slashes
 }
 
-// room returns the file's package: its import path without the module, or "" for main.
-func (s source) room() string {
+// pkg returns the file's package: its import path without the module, or "" for main.
+func (s source) pkg() string {
 	if dir := path.Dir(s.path); dir != "." {
 		return dir
 	}

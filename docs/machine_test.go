@@ -1,0 +1,47 @@
+package docs_test
+
+import (
+	"go/ast"
+	"testing"
+)
+
+// holdsMachine complains about a struct field in a running node that holds the state machine. Only
+// the event loop may use the machine, and that is certain only if no one else keeps it.
+func holdsMachine(s source) []string {
+	if s.test() || s.pkg() == "node/internal/driver" || s.pkg() != "node" && !inside(s.pkg(), "node/internal") {
+		return nil
+	}
+	var complaints []string
+	names := s.names()
+	ast.Inspect(s.file, func(n ast.Node) bool {
+		fields, ok := n.(*ast.StructType)
+		if !ok {
+			return true
+		}
+		ast.Inspect(fields, func(n ast.Node) bool {
+			if name, ok := n.(*ast.SelectorExpr); ok && name.Sel.Name == "Machine" {
+				if pkg, ok := name.X.(*ast.Ident); ok && names[pkg.Name] == module+"/node/gossip" {
+					complaints = append(complaints, s.complain(n, "only driver.Loop may hold the state machine"))
+				}
+			}
+			_, isFunc := n.(*ast.FuncType) // receiving it as an argument is the right way
+			return !isFunc
+		})
+		return false
+	})
+	return complaints
+}
+
+func TestOnlyTheDriverHoldsTheMachine(t *testing.T) {
+	keep(t, holdsMachine)
+	with := func(field string) string {
+		return `package a; import "` + module + `/node/gossip"; type a struct { f ` + field + ` }`
+	}
+	const complaint = ":1: only driver.Loop may hold the state machine"
+	bites(t, holdsMachine, []sample{
+		{"node/a.go", with("*gossip.Machine"), []string{"node/a.go" + complaint}},
+		{"node/internal/certs/a.go", with("[]*gossip.Machine"), []string{"node/internal/certs/a.go" + complaint}},
+		{"node/internal/certs/a.go", with("func(*gossip.Machine)"), nil},
+		{"node/internal/driver/a.go", with("*gossip.Machine"), nil},
+	})
+}
