@@ -34,6 +34,7 @@ var layers = map[string]int{
 	"node/liveness":             3,
 	"node/internal/summary":     3,
 	"node/internal/revocations": 3,
+	"node/internal/records":     0,
 	"node/internal/admissions":  1,
 	"node/internal/inflight":    1,
 	"node/internal/handoff":     0,

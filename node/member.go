@@ -65,13 +65,8 @@ func (n *Node) loadState(genesis pki.Genesis) (gossip.Saved, error) {
 		return saved, err
 	}
 	saved.Seeds = n.dir.Seeds(genesis.Network())
-	saved.Heard, saved.Restored = n.dir.Heard(), !n.dir.RestoredAt().IsZero()
-	if saved.Rulings, err = n.dir.Rulings(genesis); err != nil {
-		n.log.Warn("failed to load revocation records", "error", err)
-	}
-	if saved.Revocations, err = n.dir.Revocations(genesis); err != nil {
-		n.log.Warn("failed to load certificate revocations", "error", err)
-	}
+	saved.Restored = !n.dir.RestoredAt().IsZero()
+	saved.Tables = n.dir.Tables(genesis, func(what string, err error) { n.log.Warn("failed to load "+what, "error", err) })
 	if saved.Admissions, err = n.dir.Admissions(genesis); err != nil {
 		n.log.Warn("failed to load the record of admissions", "error", err)
 	}

@@ -13,15 +13,16 @@ import (
 	"slices"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/pki"
 )
 
 // Bounds of a table, and of what one message carries of it.
 const (
-	Life          = 10 * time.Minute // for which members that join or come back get a broadcast
-	Max           = 1024             // that live
-	MaxOfOne      = 32               // of one sender
-	MaxBatchBytes = 48 << 10         // that one message brings
+	Life          = 10 * time.Minute      // for which members that join or come back get a broadcast
+	Max           = 1024                  // that live
+	MaxOfOne      = 32                    // of one sender
+	MaxBatchBytes = records.MaxBatchBytes // that one message brings
 
 	remembered = Life + 2*pki.Tolerance // for which an ID is: as long as any clock takes the broadcast for living
 	maxHeard   = 4 * MaxOfOne           // IDs of one sender that are: more than come of one that keeps to MaxOfOne, whatever its clock
@@ -52,8 +53,9 @@ func (s Sealed) ID() ID { return ID{s.Sender, s.Number} }
 // Size bounds what the broadcast takes in a message, in bytes.
 func (s Sealed) Size() int { return len(s.Statement.Payload) + pki.SealSize + 192*s.Chain.Depth() + 64 }
 
-func (i ID) hash() uint64 {
-	sum := sha256.Sum256(binary.BigEndian.AppendUint64(i.Sender[:], i.Number))
+// Hash returns the hash of the broadcast's ID.
+func (s Sealed) Hash() uint64 {
+	sum := sha256.Sum256(binary.BigEndian.AppendUint64(s.Sender[:], s.Number))
 	return binary.BigEndian.Uint64(sum[:])
 }
 
@@ -99,7 +101,7 @@ func (t *Table) Take(now time.Time, list []Sealed) (news []Sealed, changed bool)
 		if _, held := t.live[id]; held || !lives(id, now) || len(t.live) >= Max || t.of[s.Sender] >= MaxOfOne || !t.heard[id] && heard[s.Sender] >= maxHeard {
 			continue
 		}
-		s.hash = id.hash()
+		s.hash = s.Hash()
 		t.live[id] = s
 		t.of[s.Sender]++
 		changed = true
@@ -110,7 +112,7 @@ func (t *Table) Take(now time.Time, list []Sealed) (news []Sealed, changed bool)
 		}
 	}
 	if changed {
-		t.rehash()
+		t.hash = records.Hash(t.Held())
 	}
 	slices.SortStableFunc(news, func(a, b Sealed) int { return cmp.Compare(a.Number, b.Number) })
 	return news, changed
@@ -157,7 +159,7 @@ func (t *Table) Forget(now time.Time) bool {
 	if len(t.live)+len(t.heard) == before {
 		return false
 	}
-	t.rehash()
+	t.hash = records.Hash(t.Held())
 	return true
 }
 
@@ -166,15 +168,6 @@ func (t *Table) Withhold(out func(pki.Chain) bool) {
 	for id, s := range t.live { // the order decides nothing: each is judged alone
 		s.withheld = out(s.Chain)
 		t.live[id] = s
-	}
-}
-
-func (t *Table) rehash() {
-	t.hash = 0
-	if held := t.Held(); len(held) > 0 {
-		h := sha256.New()
-		_ = binary.Write(h, binary.BigEndian, held)
-		t.hash = binary.BigEndian.Uint64(h.Sum(nil))
 	}
 }
 
@@ -200,10 +193,7 @@ func (t *Table) Heard() []ID {
 
 // Missing gathers what is not among the hashes, as much as one message carries, beginning anywhere.
 func (t *Table) Missing(held []uint64, random *rand.Rand) []Sealed {
-	known := make(map[uint64]bool, len(held))
-	for _, h := range held {
-		known[h] = true
-	}
+	known := records.Set(held)
 	return t.batch(random, func(s Sealed) bool { return !known[s.hash] })
 }
 
@@ -212,18 +202,7 @@ func (t *Table) Of(sender pki.Key, random *rand.Rand) []Sealed {
 	return t.batch(random, func(s Sealed) bool { return s.Sender == sender })
 }
 
-func (t *Table) batch(random *rand.Rand, wanted func(Sealed) bool) (out []Sealed) {
+func (t *Table) batch(random *rand.Rand, wanted func(Sealed) bool) []Sealed {
 	all := slices.SortedFunc(maps.Values(t.live), func(a, b Sealed) int { return cmp.Compare(a.hash, b.hash) })
-	start, size := random.IntN(1+len(all)), 0
-	for k := range all {
-		s := all[(k+start)%len(all)]
-		if s.withheld || !wanted(s) {
-			continue
-		}
-		if size += s.Size(); size > MaxBatchBytes {
-			break
-		}
-		out = append(out, s)
-	}
-	return out
+	return records.Pick(all, random, func(s Sealed) bool { return s.withheld || !wanted(s) })
 }

@@ -152,7 +152,7 @@ func TestWhoOnlyAsksIsAsked(t *testing.T) {
 	waited, longest := 0, 0
 	for range 400 {
 		w.now = w.now.Add(time.Second)
-		a.told(w.now, c, 0, 0)
+		a.told(w.now, c, 0, Hashes{})
 		to, ok := a.partner(w.now)
 		if !ok {
 			t.Fatal("nobody is to be asked")
@@ -162,7 +162,7 @@ func TestWhoOnlyAsksIsAsked(t *testing.T) {
 		if waited++; to == c {
 			waited = 0
 		} else {
-			a.told(w.now, b, 0, 0)
+			a.told(w.now, b, 0, Hashes{})
 		}
 		longest = max(longest, waited)
 	}

@@ -10,30 +10,25 @@ import (
 
 // attempt is what is remembered of reaching a peer.
 type attempt struct {
-	next        time.Time // no dial before
-	tried       time.Time // last join
-	joining     bool
-	exchanging  bool
-	exchanged   time.Time // when this node last began an exchange with it
-	warm        bool      // the last call was answered
-	known       bool      // it has answered at an address of its own
-	mutual      bool      // nothing speaks against it that an active peer has this node active, too: they have exchanged since
-	delay       time.Duration
-	failures    int
-	recalled    time.Time // when it was last asked because it spoke, though it could not be reached
-	lastSync    time.Time
-	lastHash    uint64    // of its nominations, when they were pulled last
-	vain        [2]uint64 // its hash and this node's after a pull that brought nothing
-	rulings     synced
-	broadcasts  synced
-	revocations synced
-	doubted     time.Time // when it was last probed because it missed a query
-	lastSoon    time.Time
-	soonWait    time.Duration // doubles with each exchange that brings no contact
-	twins       twins
-	lastLie     time.Time     // alarm
-	lastPulled  time.Time     // when an exchange with it last ended well
-	slow        time.Duration // the slowest round trip of late on a warm connection; 0 before the first
+	next       time.Time // no dial before
+	tried      time.Time // last join
+	joining    bool
+	exchanging bool
+	exchanged  time.Time // when this node last began an exchange with it
+	warm       bool      // the last call was answered
+	known      bool      // it has answered at an address of its own
+	mutual     bool      // nothing speaks against it that an active peer has this node active, too: they have exchanged since
+	delay      time.Duration
+	failures   int
+	recalled   time.Time // when it was last asked because it spoke, though it could not be reached
+	pulls      [NumRecordKinds]pullState
+	doubted    time.Time // when it was last probed because it missed a query
+	lastSoon   time.Time
+	soonWait   time.Duration // doubles with each exchange that brings no contact
+	twins      twins
+	lastLie    time.Time     // alarm
+	lastPulled time.Time     // when an exchange with it last ended well
+	slow       time.Duration // the slowest round trip of late on a warm connection; 0 before the first
 
 	closed time.Time // when its host last closed a connection
 	broken time.Time // when it was last probed because of that

@@ -7,9 +7,38 @@ import (
 
 	"github.com/g2g-net/g2g/node/broadcasts"
 	"github.com/g2g-net/g2g/node/internal/access"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
+
+func (m *Machine) broadcastTable() recordTable {
+	return recordTable{
+		hash:    m.broadcasts.Hash,
+		request: func() PullRequest { return PullRequest{Held: m.broadcasts.Held()} },
+		missing: func(req PullRequest) Records {
+			return Records{Broadcasts: m.broadcasts.Missing(req.Held, m.cfg.Random)}
+		},
+		take:   func(now time.Time, from pki.ID, in Records) bool { return m.takeBroadcasts(now, from, in.Broadcasts) },
+		prune:  m.forgetBroadcasts,
+		export: func(t *Tables) { t.Heard = m.delivered() },
+
+		shouldPull: m.shouldPullBroadcasts,
+		feature:    view.FeatureBroadcasts, fanOut: fanOut, clientsOffer: true,
+	}
+}
+
+// shouldPullBroadcasts has a client-mode member offer its own broadcasts, even to a peer that has
+// none, because no peer can pull from a client.
+func (m *Machine) shouldPullBroadcasts(_ time.Time, peer *view.Entry, hash uint64) (own Records, ok bool) {
+	if peer.Features&view.FeatureBroadcasts == 0 {
+		return own, false
+	}
+	if m.mode() == pki.Client {
+		own.Broadcasts = m.broadcasts.Of(m.cfg.Identity.Key(), m.cfg.Random)
+	}
+	return own, hash != 0 || !own.IsZero()
+}
 
 // Broadcast sends a small named message to every member, including this node. The driver must save
 // the message's ID before it sends or delivers the message.
@@ -34,7 +63,7 @@ func (m *Machine) Broadcast(now time.Time, name string, payload []byte) error {
 // forgetBroadcasts drops what lives no more.
 func (m *Machine) forgetBroadcasts(now time.Time) {
 	if m.broadcasts.Forget(now) {
-		m.effects.Save.HeardChanged = true
+		m.effects.Save.Changed[Broadcasts] = true
 	}
 }
 
@@ -53,14 +82,16 @@ func (m *Machine) takeBroadcasts(now time.Time, from pki.ID, list []broadcasts.S
 	if len(news) == 0 {
 		return changed
 	}
-	m.effects.Save.HeardChanged = true
+	m.effects.Save.Changed[Broadcasts] = true
+	if from == m.id {
+		m.effects.signed.add(Broadcasts, keys(news, broadcasts.Sealed.Hash))
+	}
 	if from == m.ID() || m.CaughtUp(now) {
 		m.deliver(now, news)
 	} else {
 		m.catchUp.held = append(m.catchUp.held, news...)
 	}
-	m.spreadBroadcasts(now, from, news)
-	m.stir(now)
+	m.spreadRecords(now, Broadcasts, from, Records{Broadcasts: records.Batch(news)})
 	return true
 }
 
@@ -87,58 +118,4 @@ func (m *Machine) delivered() []broadcasts.ID {
 	return slices.DeleteFunc(m.broadcasts.Heard(), func(id broadcasts.ID) bool {
 		return slices.ContainsFunc(m.catchUp.held, func(b broadcasts.Sealed) bool { return b.ID() == id })
 	})
-}
-
-// spreadBroadcasts passes news on to fanOut active peers. A client-mode member tells its own alone.
-func (m *Machine) spreadBroadcasts(now time.Time, from pki.ID, news []broadcasts.Sealed) {
-	if m.mode() == pki.Client && from != m.ID() {
-		return
-	}
-	var batch []broadcasts.Sealed
-	bytes := 0
-	for _, b := range news {
-		if bytes += b.Size(); bytes <= broadcasts.MaxBatchBytes {
-			batch = append(batch, b)
-		}
-	}
-	told := 0
-	for _, k := range m.cfg.Random.Perm(len(m.active.ids)) {
-		id := m.active.ids[k]
-		e := m.view.Get(id)
-		if told == fanOut || id == from || e == nil || e.Features&view.FeatureBroadcasts == 0 {
-			continue
-		}
-		told++
-		if m.mode() == pki.Client {
-			m.send(now, id, BroadcastsRequest{Held: m.broadcasts.Held(), Told: batch})
-		} else {
-			m.send(now, id, PushRequest{Broadcasts: batch})
-		}
-	}
-}
-
-// toldBroadcasts asks a partner for its broadcasts where they are others than those held here. It also tells a client-mode member's own, which nobody can
-// ask for.
-func (m *Machine) toldBroadcasts(now time.Time, from pki.ID, hash uint64) {
-	e := m.view.Get(from)
-	if hash == m.broadcasts.Hash() || e == nil || e.Mode != pki.Server || e.Features&view.FeatureBroadcasts == 0 {
-		return
-	}
-	var own []broadcasts.Sealed
-	if m.mode() == pki.Client {
-		own = m.broadcasts.Of(m.cfg.Identity.Key(), m.cfg.Random)
-	}
-	if hash == 0 && len(own) == 0 {
-		return
-	}
-	if m.attempt(from).broadcasts.due(now, hash, m.broadcasts.Hash()) {
-		m.send(now, from, BroadcastsRequest{Held: m.broadcasts.Held(), Told: own})
-	}
-}
-
-// broughtBroadcasts takes an answer.
-func (m *Machine) broughtBroadcasts(now time.Time, from pki.ID, list []broadcasts.Sealed) {
-	if s := &m.attempt(from).broadcasts; !m.takeBroadcasts(now, from, list) {
-		s.vain = [2]uint64{s.hash, m.broadcasts.Hash()}
-	}
 }

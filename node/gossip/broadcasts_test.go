@@ -77,7 +77,7 @@ func TestBroadcastsDatedBack(t *testing.T) {
 			at := w.now.Add(time.Second - broadcasts.Life).UnixMilli()
 			list = append(list, broadcasts.Sealed{Broadcast: pki.Broadcast{Sender: rogue.identity.Key(), Number: uint64(at) + uint64(i), Name: "flood"}, Chain: rogue.chain})
 		}
-		b.do(func() { b.Receive(w.now, rogue.ID(), PushRequest{Broadcasts: list}) })
+		b.do(func() { b.Receive(w.now, rogue.ID(), PushRequest{Records: Records{Broadcasts: list}}) })
 		w.run(time.Minute)
 	}
 	if n := len(b.broadcasted()); n > 24*broadcasts.MaxOfOne {
@@ -113,7 +113,7 @@ func TestBroadcastOfTheEvictedIsNotPassedOn(t *testing.T) {
 	})
 	w.run(time.Second)
 	handed := func() int {
-		return len(a.Receive(w.now, late.ID(), BroadcastsRequest{}).(BroadcastsResponse).Broadcasts)
+		return len(a.Receive(w.now, late.ID(), PullRequest{Kind: Broadcasts}).(PullResponse).Broadcasts)
 	}
 	a.rules(RuleRequest{Peer: thief.ID()})
 	if handed() != 0 {
@@ -133,7 +133,7 @@ func TestRelayedBroadcastOfTheEvicted(t *testing.T) {
 		t.Fatal(err)
 	}
 	a.rules(RuleRequest{Peer: thief.ID()})
-	push := PushRequest{Broadcasts: thief.broadcasts.Missing(nil, thief.cfg.Random)}
+	push := PushRequest{Records: Records{Broadcasts: thief.broadcasts.Missing(nil, thief.cfg.Random)}}
 	a.do(func() { a.Receive(w.now, relay.ID(), push) })
 	if got := a.broadcasted(); len(got) > 0 {
 		t.Errorf("it hears %q", got)
@@ -145,7 +145,9 @@ func TestBroadcastAfterGoodbye(t *testing.T) {
 	w, a, b := pair(t)
 	b.do(func() { b.Leave(w.now) })
 	deploy := broadcasts.Sealed{Broadcast: pki.Broadcast{Sender: a.identity.Key(), Number: uint64(w.now.UnixMilli()), Name: "deploy"}, Chain: a.chain}
-	b.do(func() { b.Receive(w.now, a.ID(), PushRequest{Broadcasts: []broadcasts.Sealed{deploy}}) })
+	b.do(func() {
+		b.Receive(w.now, a.ID(), PushRequest{Records: Records{Broadcasts: []broadcasts.Sealed{deploy}}})
+	})
 	if got := b.broadcasts.Heard(); len(got) > 0 {
 		t.Errorf("%d count as heard", len(got))
 	}

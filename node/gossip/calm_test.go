@@ -58,8 +58,8 @@ func TestExchangesOfACalmView(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			a.send(w.now, a.active.ids[0], NominationsRequest{})
-			a.Reply(w.now, a.calls.last, NominationsResponse{[]tokens.Sealed{{Nomination: n, Sealed: testutil.Must(n.Seal(a.identity))}}})
+			a.send(w.now, a.active.ids[0], PullRequest{Kind: Nominations})
+			a.Reply(w.now, a.calls.last, PullResponse{Kind: Nominations, Records: Records{Nominations: []tokens.Sealed{{Nomination: n, Sealed: testutil.Must(n.Seal(a.identity))}}}})
 		},
 	} {
 		w, a := calm(true)

@@ -26,10 +26,10 @@ func TestCatchUpAfterAPartition(t *testing.T) {
 	}
 	for _, x := range side {
 		away.do(func() { away.Receive(w.now, x.ID(), x.Greeting(w.now)) })
-		away.do(func() { away.toldRulings(w.now, x.ID(), 0) })
+		away.do(func() { away.compareRecords(w.now, away.view.Get(x.ID()), Hashes{}) })
 	}
 	away.do(func() {
-		away.Receive(w.now, rogue.ID(), PushRequest{Broadcasts: rogue.broadcasts.Missing(nil, w.r)})
+		away.Receive(w.now, rogue.ID(), PushRequest{Records: Records{Broadcasts: rogue.broadcasts.Missing(nil, w.r)}})
 	})
 	for _, want := range []int{0, 1} {
 		w.run(catchUpLimit * 3 / 4)

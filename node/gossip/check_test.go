@@ -15,9 +15,9 @@ func size(m Message) (n int) {
 	switch m := m.(type) {
 	case ExchangeRequest:
 		n += len(m.Digest)
-	case NominationsRequest:
+	case PullRequest:
 		n += len(m.Versions)
-	case NominationsResponse:
+	case PullResponse:
 		n += len(m.Nominations)
 	}
 	return n
@@ -105,11 +105,11 @@ func (a *actor) checkMessage(m Message) {
 		}
 	case HintResponse:
 		bound, places = MaxContacts, MaxHints+len(m.Contacts)
-	case NominationsRequest:
+	case PullRequest:
 		if len(m.Versions) > tokens.MaxNominations {
 			t.Fatalf("%s sends %d versions", a.name, len(m.Versions))
 		}
-	case NominationsResponse:
+	case PullResponse:
 		if len(m.Nominations) > tokens.MaxBatch {
 			t.Fatalf("%s sends %d nominations", a.name, len(m.Nominations))
 		}

@@ -4,9 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/g2g-net/g2g/node/broadcasts"
 	"github.com/g2g-net/g2g/node/internal/admissions"
-	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -25,6 +23,8 @@ type Effects struct {
 
 	Relays   bool     // Machine.WantedRelays has changed
 	Rerouted []pki.ID // peers whose relays have changed
+
+	signed Withheld // the records that this node signed in this turn
 }
 
 // A Send is a request to a peer. Its outcome comes back through Machine.Reply or Machine.Fail, once.
@@ -50,21 +50,16 @@ type Save struct {
 	ReserveChanged  bool
 	Services        []string // replaces the services that an operator added, if ServicesChanged
 	ServicesChanged bool
-	Rulings         []rulings.Sealed // replaces all, if RulingsChanged
-	RulingsChanged  bool
-	Heard           []broadcasts.ID // replaces all, if HeardChanged
-	HeardChanged    bool
+	Admissions      admissions.Log
 
-	Revocations        []*view.Contact // replaces all, if RevocationsChanged
-	RevocationsChanged bool
-
-	Admissions admissions.Log
+	Tables  // each replaces the saved table, if Changed is set for its kind
+	Changed [NumRecordKinds]bool
 }
 
 // IsZero tells whether there is nothing to save.
 func (s Save) IsZero() bool {
-	return s.Own == nil && len(s.Nominations) == 0 && len(s.DropNominations) == 0 && len(s.Claims) == 0 && !s.ReserveChanged && !s.ServicesChanged &&
-		!s.RulingsChanged && !s.HeardChanged && !s.RevocationsChanged && s.Admissions.IsZero()
+	return s.Own == nil && len(s.Nominations) == 0 && len(s.DropNominations) == 0 && len(s.Claims) == 0 &&
+		!s.ReserveChanged && !s.ServicesChanged && s.Changed == [NumRecordKinds]bool{} && s.Admissions.IsZero()
 }
 
 // Own is this node's own numbers. None of them ever goes back.
@@ -96,20 +91,23 @@ type Saved struct {
 	Reserve     []Address
 	Services    []string // that an operator added
 	Seeds       []Seed
-	Rulings     []rulings.Sealed
-	Heard       []broadcasts.ID
-	Revocations []*view.Contact
 	Admissions  admissions.Log
 	Restored    bool // the data directory was restored from a backup; set only at startup
+	Tables
 }
 
 // Saved is all that this machine keeps on disk, for a driver that could not save what Effects named. It may be read until the next turn.
 func (m *Machine) Saved() Saved {
-	return Saved{
+	s := Saved{
 		Own: m.own, Nominations: m.tokens.Nominations(), Claims: m.tokens.Claims(),
-		Reserve: m.reserve.list(), Services: m.services.added(), Rulings: m.rulings.All(), Heard: m.delivered(),
-		Revocations: m.revoked.All(), Admissions: m.admissions.All(),
+		Reserve: m.reserve.list(), Services: m.services.added(), Admissions: m.admissions.All(),
 	}
+	for kind := range NumRecordKinds {
+		if export := m.records[kind].export; export != nil {
+			export(&s.Tables)
+		}
+	}
+	return s
 }
 
 // A Notice is an event to report to the operator.
@@ -195,14 +193,10 @@ func (m *Machine) Effects() Effects {
 	if m.effects.Save.ReserveChanged {
 		m.effects.Save.Reserve = m.reserve.list()
 	}
-	if m.effects.Save.RulingsChanged {
-		m.effects.Save.Rulings = m.rulings.All()
-	}
-	if m.effects.Save.HeardChanged {
-		m.effects.Save.Heard = m.delivered()
-	}
-	if m.effects.Save.RevocationsChanged {
-		m.effects.Save.Revocations = m.revoked.All()
+	for kind, changed := range m.effects.Save.Changed {
+		if changed {
+			m.records[kind].export(&m.effects.Save.Tables)
+		}
 	}
 	if m.admissions.due {
 		m.effects.Save.Admissions, m.admissions.due = m.admissions.Changes(m.left), false

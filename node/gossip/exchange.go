@@ -105,10 +105,9 @@ func (m *Machine) exchange(now time.Time, to pki.ID) {
 	digest, held, whole := m.view.Digest(salt, m.contact, m.beat.Sequence, most, m.cfg.Spare.digest(), m.cfg.Spare.entries())
 	c := m.send(now, to, ExchangeRequest{
 		Salt: salt, Digest: digest, Beats: m.freshBeats(now, held, a.lastPulled),
-		AliveHash: m.alive(), NominationsHash: m.tokens.Hash(), Hints: m.judge.Named(now), Full: m.view.Full() || !whole,
+		AliveHash: m.alive(), Hashes: m.recordHashes(), Hints: m.judge.Named(now), Full: m.view.Full() || !whole,
 		Active: m.mode() == pki.Server && m.Active(to), Summary: m.summaryFor(now, to), SummaryHeld: m.heldSummary(to),
-		RulingsHash: m.rulings.Hash(), Gives: m.cfg.Gives, BroadcastsHash: m.broadcasts.Hash(), DataHash: m.held,
-		RevocationsHash: m.revoked.Hash(),
+		Gives: m.cfg.Gives, DataHash: m.held,
 	})
 	c.held = held
 	if a.warm { // else a connection is to be made first, and a dial that is given up on a busy machine is made anew
@@ -144,10 +143,7 @@ func (m *Machine) freshBeats(now time.Time, held []*view.Entry, since time.Time)
 }
 
 func (m *Machine) receiveExchange(now time.Time, from pki.ID, req ExchangeRequest) Message {
-	m.told(now, from, req.AliveHash, req.NominationsHash)
-	m.toldRulings(now, from, req.RulingsHash)
-	m.toldRevocations(now, from, req.RevocationsHash)
-	m.toldBroadcasts(now, from, req.BroadcastsHash)
+	m.told(now, from, req.AliveHash, req.Hashes)
 	a := m.attempt(from)
 	a.gives, a.held = req.Gives, req.DataHash
 	if len(req.Hints) > 0 && m.mode() == pki.Server {
@@ -183,8 +179,7 @@ func (m *Machine) answer(now time.Time, reader *view.Reader) ExchangeResponse {
 	}
 	d := reader.Delta(now, m.ownEntry(), MaxBeats, MaxContacts, MaxContactBytes, start)
 	resp := ExchangeResponse{
-		Contacts: d.Contacts, AliveHash: m.alive(), NominationsHash: m.tokens.Hash(), RulingsHash: m.rulings.Hash(),
-		Gives: m.cfg.Gives, BroadcastsHash: m.broadcasts.Hash(), DataHash: m.held, RevocationsHash: m.revoked.Hash(),
+		Contacts: d.Contacts, AliveHash: m.alive(), Hashes: m.recordHashes(), Gives: m.cfg.Gives, DataHash: m.held,
 	}
 	resp.Beats = m.cfg.Spare.room(len(d.Beats))
 	for i, b := range d.Beats {
@@ -201,10 +196,7 @@ func (m *Machine) exchanged(now time.Time, c *call, resp ExchangeResponse) {
 	a := m.attempt(c.to)
 	a.lastPulled = now
 	m.confirmed(now, c.to, resp)
-	m.told(now, c.to, resp.AliveHash, resp.NominationsHash)
-	m.toldRulings(now, c.to, resp.RulingsHash)
-	m.toldRevocations(now, c.to, resp.RevocationsHash)
-	m.toldBroadcasts(now, c.to, resp.BroadcastsHash)
+	m.told(now, c.to, resp.AliveHash, resp.Hashes)
 	a.gives, a.held = resp.Gives, resp.DataHash
 	m.summaryTold(c.to, resp.Summary, resp.SummaryHeld)
 	pending := len(m.outbox.pending)
@@ -235,23 +227,10 @@ func full(contacts []*view.Contact) bool {
 }
 
 // told takes what a partner says of its whole state.
-func (m *Machine) told(now time.Time, from pki.ID, alive, nominations uint64) {
-	e := m.view.Get(from)
-	if e == nil {
-		return
-	}
-	e.LastExchange, e.AliveHash, e.HashAt = now, alive, now
-	a := m.attempt(from)
-	spacing := syncSpacing
-	if a.vain == [2]uint64{nominations, m.tokens.Hash()} {
-		spacing = vainSyncSpacing
-	}
-	if m.gathering(now) || m.judge.Busy(now) && !a.warm {
-		return // they can wait, and another may have them
-	}
-	if nominations != m.tokens.Hash() && m.mode() == pki.Server && e.Mode == pki.Server && now.Sub(a.lastSync) >= spacing {
-		a.lastSync, a.lastHash = now, nominations
-		m.send(now, from, NominationsRequest{Versions: m.tokens.Versions()})
+func (m *Machine) told(now time.Time, from pki.ID, alive uint64, hashes Hashes) {
+	if e := m.view.Get(from); e != nil {
+		e.LastExchange, e.AliveHash, e.HashAt = now, alive, now
+		m.compareRecords(now, e, hashes)
 	}
 }
 

@@ -154,6 +154,8 @@ type Machine struct {
 	nextDefence time.Time // when this node next shows that it lives because others suspect it
 	stirred     time.Time // when something happened last that others should hear of soon
 
+	records     [NumRecordKinds]recordTable
+	saves       [NumRecordKinds]saveState
 	tokens      *tokens.Table
 	rulings     ruled
 	revoked     revoked
@@ -224,6 +226,7 @@ func New(cfg Config, now time.Time, saved Saved) (*Machine, error) {
 	m.openAdmissions(now, saved)
 	m.beginCatchUp()
 	m.broadcasts = broadcasts.New(saved.Heard)
+	m.records = m.newRecordTables()
 	m.view.Keep(cfg.DeadKeep)
 	m.view.Size(cfg.ViewSize)
 	m.distances = distance.New(distance.Config{View: m.view, Random: cfg.Random, Rebuild: cfg.Rebuild, Stacks: cfg.Stacks, Room: &shared.distances}, now)

@@ -164,7 +164,7 @@ func TestFloodOfCallers(t *testing.T) {
 	for i := range 20_000 {
 		from := pki.ID(sha256.Sum256(fmt.Appendf(nil, "caller %d", i)))
 		a.do(func() {
-			a.Receive(w.now, from, ExchangeRequest{Salt: 1, Digest: []view.Version{{Hash: uint32(i)}, {Hash: uint32(i) + 1}}, NominationsHash: 9})
+			a.Receive(w.now, from, ExchangeRequest{Salt: 1, Digest: []view.Version{{Hash: uint32(i)}, {Hash: uint32(i) + 1}}, Hashes: Hashes{Nominations: 9}})
 		})
 		if i%1000 == 0 {
 			w.run(time.Second)

@@ -52,17 +52,15 @@ func (m *Machine) goRound(now time.Time) {
 	if !now.Before(m.nextPrune) {
 		m.nextPrune = now.Add(time.Minute)
 		m.reserve.refresh(now, m.view)
-		m.tokens.Forget(now)
 		m.judge.Prune()
-		m.pruneRulings(now)
-		m.pruneRevocations(now)
-		m.forgetBroadcasts(now)
+		for kind := range NumRecordKinds {
+			m.records[kind].prune(now)
+		}
 		m.refreshAdmissions(now)
 	}
 	m.checkCatchUp(now)
 	m.saveAdmissions(now, false)
-	m.saveRulings(now, false)
-	m.saveRevocations(now, false)
+	m.saveTables(now, false)
 	if m.reserve.dirty && !now.Before(m.reserve.nextSave) {
 		m.saveReserve(now)
 	}

@@ -3,9 +3,7 @@ package gossip
 import (
 	"time"
 
-	"github.com/g2g-net/g2g/node/broadcasts"
 	"github.com/g2g-net/g2g/node/liveness"
-	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/node/view"
 )
@@ -51,38 +49,32 @@ type JoinResponse struct {
 
 // ExchangeRequest says what the caller holds, and what advanced there.
 type ExchangeRequest struct {
-	Salt            uint64
-	Digest          []view.Version
-	Beats           []IndexedBeat
-	AliveHash       uint64
-	NominationsHash uint64
-	Hints           []Hint        // peers that the caller found dead lately, or that fail
-	Summary         *view.Summary // the caller's; nil where the answerer holds it
-	SummaryHeld     uint64        // hash of the answerer's that is held; 0 for none
-	Full            bool          // has hardly a place for contacts that the digest lacks
-	Active          bool          // has the answerer active
-	RulingsHash     uint64
-	Gives           bool // data to who asks
-	BroadcastsHash  uint64
-	DataHash        uint64 // 0 where it is not known
-	RevocationsHash uint64
+	Salt        uint64
+	Digest      []view.Version
+	Beats       []IndexedBeat
+	AliveHash   uint64
+	Hashes      Hashes        // of the tables of signed records
+	Hints       []Hint        // peers that the caller found dead lately, or that fail
+	Summary     *view.Summary // the caller's; nil where the answerer holds it
+	SummaryHeld uint64        // hash of the answerer's that is held; 0 for none
+	Full        bool          // has hardly a place for contacts that the digest lacks
+	Active      bool          // has the answerer active
+	Gives       bool          // data to who asks
+	DataHash    uint64        // 0 where it is not known
 }
 
 // ExchangeResponse is what the digest lacks.
 type ExchangeResponse struct {
-	Beats           []IndexedBeat
-	Contacts        []*view.Contact
-	AliveHash       uint64
-	NominationsHash uint64
-	Hints           []Hint        // as in a request
-	Summary         *view.Summary // the answerer's; nil where the caller holds it
-	SummaryHeld     uint64        // hash of the caller's that is held; 0 for none
-	Passive         bool          // has no place for the caller, which has the answerer active
-	RulingsHash     uint64
-	Gives           bool // data to who asks
-	BroadcastsHash  uint64
-	DataHash        uint64 // 0 where it is not known
-	RevocationsHash uint64
+	Beats       []IndexedBeat
+	Contacts    []*view.Contact
+	AliveHash   uint64
+	Hashes      Hashes        // of the tables of signed records
+	Hints       []Hint        // as in a request
+	Summary     *view.Summary // the answerer's; nil where the caller holds it
+	SummaryHeld uint64        // hash of the caller's that is held; 0 for none
+	Passive     bool          // has no place for the caller, which has the answerer active
+	Gives       bool          // data to who asks
+	DataHash    uint64        // 0 where it is not known
 }
 
 // ProbeRequest asks the peer itself for its newest beat. It tells the caller's, so that one question does for both.
@@ -115,54 +107,24 @@ type PushRequest struct {
 	Beats    []IndexedBeat
 	Reached  bool // their owners answered the caller just now, whom the answerer had hinted that they failed
 	Parted   bool // the caller has the answerer active no more
-	Rulings  []rulings.Sealed
-
-	Broadcasts  []broadcasts.Sealed
-	Revocations []*view.Contact // member records that revoke certificates
+	Records
 }
 
 // PushResponse acknowledges.
 type PushResponse struct{}
 
-// NominationsRequest asks for nominations that are newer than these, or missing from them.
-type NominationsRequest struct {
-	Versions []tokens.Version
+// PullRequest asks for the records of one kind that the caller lacks. Each kind has its own RPC.
+type PullRequest struct {
+	Kind     RecordKind
+	Held     []uint64         // the hashes of the caller's records
+	Versions []tokens.Version // replaces Held for Nominations
+	Offered  Records          // a client-mode member's own records, which no peer can pull
 }
 
-// NominationsResponse brings them.
-type NominationsResponse struct {
-	Nominations []tokens.Sealed
-}
-
-// RulingsRequest asks for the rulings that are not among these hashes.
-type RulingsRequest struct {
-	Held []uint64
-}
-
-// RulingsResponse brings them.
-type RulingsResponse struct {
-	Rulings []rulings.Sealed
-}
-
-// RevocationsRequest asks for the certificate revocations whose hashes are not in Held.
-type RevocationsRequest struct {
-	Held []uint64
-}
-
-// RevocationsResponse carries member records that revoke certificates.
-type RevocationsResponse struct {
-	Revocations []*view.Contact
-}
-
-// BroadcastsRequest asks for the broadcasts that are not among these hashes. A client-mode member tells its own with it.
-type BroadcastsRequest struct {
-	Held []uint64
-	Told []broadcasts.Sealed
-}
-
-// BroadcastsResponse brings them.
-type BroadcastsResponse struct {
-	Broadcasts []broadcasts.Sealed
+// PullResponse carries one batch of the requested records.
+type PullResponse struct {
+	Kind RecordKind
+	Records
 }
 
 // SignatureRequest asks the answerer for its signature in full.
@@ -196,27 +158,21 @@ type PingResponse struct {
 	RTTs []time.Duration
 }
 
-func (PingRequest) message()         {}
-func (PingResponse) message()        {}
-func (ProbeRequest) message()        {}
-func (ProbeResponse) message()       {}
-func (HintRequest) message()         {}
-func (HintResponse) message()        {}
-func (SignatureRequest) message()    {}
-func (SignatureResponse) message()   {}
-func (ReachRequest) message()        {}
-func (ReachResponse) message()       {}
-func (JoinRequest) message()         {}
-func (JoinResponse) message()        {}
-func (ExchangeRequest) message()     {}
-func (ExchangeResponse) message()    {}
-func (PushRequest) message()         {}
-func (PushResponse) message()        {}
-func (BroadcastsRequest) message()   {}
-func (BroadcastsResponse) message()  {}
-func (RulingsRequest) message()      {}
-func (RulingsResponse) message()     {}
-func (NominationsRequest) message()  {}
-func (NominationsResponse) message() {}
-func (RevocationsRequest) message()  {}
-func (RevocationsResponse) message() {}
+func (PingRequest) message()       {}
+func (PingResponse) message()      {}
+func (ProbeRequest) message()      {}
+func (ProbeResponse) message()     {}
+func (HintRequest) message()       {}
+func (HintResponse) message()      {}
+func (SignatureRequest) message()  {}
+func (SignatureResponse) message() {}
+func (ReachRequest) message()      {}
+func (ReachResponse) message()     {}
+func (JoinRequest) message()       {}
+func (JoinResponse) message()      {}
+func (ExchangeRequest) message()   {}
+func (ExchangeResponse) message()  {}
+func (PushRequest) message()       {}
+func (PushResponse) message()      {}
+func (PullRequest) message()       {}
+func (PullResponse) message()      {}

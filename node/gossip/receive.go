@@ -23,9 +23,7 @@ func (m *Machine) Receive(now time.Time, from pki.ID, req Message) Message {
 	case ExchangeRequest:
 		return m.receiveExchange(now, from, req)
 	case PushRequest:
-		m.takeRulings(now, from, req.Rulings)
-		m.takeRevocations(now, from, req.Revocations...)
-		m.takeBroadcasts(now, from, req.Broadcasts)
+		m.takeRecords(now, from, req.Records)
 		m.learnAll(now, from, req.Contacts)
 		m.hearAll(now, from, false, req.Beats, nil, req.Contacts)
 		if req.Reached { // after the beats, which may bring a peer within its limit
@@ -47,15 +45,8 @@ func (m *Machine) Receive(now time.Time, from pki.ID, req Message) Message {
 		return PingResponse{} // transport answers for this node, so that a round trip waits for no turn
 	case ReachRequest:
 		return ReachResponse{} // a real node's driver dials the address; only simulations get here
-	case NominationsRequest:
-		return NominationsResponse{Nominations: m.tokens.Newer(req.Versions)}
-	case BroadcastsRequest:
-		m.takeBroadcasts(now, from, req.Told)
-		return BroadcastsResponse{Broadcasts: m.broadcasts.Missing(req.Held, m.cfg.Random)}
-	case RulingsRequest:
-		return RulingsResponse{Rulings: m.rulings.Missing(req.Held, m.cfg.Random)}
-	case RevocationsRequest:
-		return RevocationsResponse{Revocations: m.revoked.Missing(req.Held, m.cfg.Random)}
+	case PullRequest:
+		return m.receivePull(now, from, req)
 	case SignatureRequest:
 		if !m.reads(from) {
 			return SignatureResponse{}
@@ -92,18 +83,8 @@ func (m *Machine) Reply(now time.Time, id uint64, resp Message) {
 		a.exchanging = false
 		m.exchanged(now, c, resp)
 		m.cfg.Spare.taken(c.held)
-	case NominationsResponse:
-		if m.tokens.Take(now, resp.Nominations) == 0 {
-			a.vain = [2]uint64{a.lastHash, m.tokens.Hash()}
-		} else {
-			m.stir(now)
-		}
-	case BroadcastsResponse:
-		m.broughtBroadcasts(now, c.to, resp.Broadcasts)
-	case RulingsResponse:
-		m.broughtRulings(now, c.to, resp.Rulings)
-	case RevocationsResponse:
-		m.broughtRevocations(now, c.to, resp.Revocations)
+	case PullResponse:
+		m.pulled(now, c.to, resp)
 	case ProbeResponse:
 		m.probed(now, c, resp)
 	case HintResponse:

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/admissions"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -22,29 +23,20 @@ type ruled struct {
 	told string // the same in the words of a peer that refused a call
 	by   pki.ID // that peer
 	at   time.Time
-
-	unsaved  bool      // some that peers told are
-	nextSave time.Time // of those
 }
 
-// synced is how what a peer holds was asked for last.
-type synced struct {
-	at   time.Time
-	vain [2]uint64 // its hash and this node's when the answer brought nothing
-	hash uint64    // of what it holds
-}
+func (m *Machine) rulingTable() recordTable {
+	return recordTable{
+		hash:    m.rulings.Hash,
+		request: func() PullRequest { return PullRequest{Held: m.rulings.Hashes()} },
+		missing: func(req PullRequest) Records { return Records{Rulings: m.rulings.Missing(req.Held, m.cfg.Random)} },
+		take:    func(now time.Time, from pki.ID, in Records) bool { return m.takeRulings(now, from, in.Rulings) > 0 },
+		prune:   m.pruneRulings,
+		export:  func(t *Tables) { t.Rulings = m.rulings.All() },
 
-// due tells whether to ask a peer that has another hash than this node, and notes that it is asked.
-func (s *synced) due(now time.Time, theirs, ours uint64) bool {
-	spacing := syncSpacing
-	if s.vain == [2]uint64{theirs, ours} {
-		spacing = vainSyncSpacing
+		pullAll: true, synced: m.caughtUpWith,
+		feature: view.FeatureRulings, membersOnly: true,
 	}
-	if now.Sub(s.at) < spacing {
-		return false
-	}
-	s.at, s.hash = now, theirs
-	return true
 }
 
 // cut reports why a chain makes nobody a member now.
@@ -64,40 +56,20 @@ func (m *Machine) takeRulings(now time.Time, from pki.ID, list []rulings.Sealed)
 	if len(taken) == 0 {
 		return 0
 	}
-	m.effects.Trust, m.rulings.unsaved = true, true
-	m.saveRulings(now, from == m.ID())
-	m.spreadRulings(now, from, taken)
+	m.effects.Trust = true
+	m.tableChanged(now, Rulings, from)
+	if from == m.id {
+		m.effects.signed.add(Rulings, keys(taken, rulings.Sealed.Hash))
+	}
+	var batch Records
+	for _, r := range records.Batch(taken) {
+		if m.rulings.Spreads(now, r.Sealer) {
+			batch.Rulings = append(batch.Rulings, r)
+		}
+	}
+	m.spreadRecords(now, Rulings, from, batch)
 	m.enforceRulings(now)
-	m.stir(now)
 	return len(taken)
-}
-
-// saveRulings brings what is new to the disk. That of peers waits a little after the last time: each save writes all, and a member that seals thousands
-// must not keep the disk busy.
-func (m *Machine) saveRulings(now time.Time, own bool) {
-	if m.rulings.unsaved && (own || !now.Before(m.rulings.nextSave)) {
-		m.rulings.unsaved, m.rulings.nextSave = false, now.Add(saveReserve)
-		m.effects.Save.RulingsChanged = true
-	}
-}
-
-// spreadRulings tells rulings to the active peers at once: an eviction must not wait for exchanges.
-func (m *Machine) spreadRulings(now time.Time, from pki.ID, taken []rulings.Sealed) {
-	var batch []rulings.Sealed
-	bytes := 0
-	for _, r := range taken {
-		if bytes += r.Size(); bytes <= rulings.MaxBatchBytes && m.rulings.Spreads(now, r.Sealer) {
-			batch = append(batch, r)
-		}
-	}
-	if len(batch) == 0 || m.mode() == pki.Client {
-		return
-	}
-	for _, id := range m.active.ids {
-		if e := m.view.Get(id); id != from && e != nil && e.Features&view.FeatureRulings != 0 && m.cut(now, e.Chain) == nil {
-			m.send(now, id, PushRequest{Rulings: batch})
-		}
-	}
 }
 
 // enforceRulings shuts out whose chain is cut now, and forgets that of whom no ruling speaks any more: its next call brings it back.
@@ -231,7 +203,7 @@ func (m *Machine) Prolong(now time.Time, c pki.Chain) {
 // pruneRulings forgets those that ended, and shuts out whose membership did. It is called about once a minute.
 func (m *Machine) pruneRulings(now time.Time) {
 	if m.rulings.Forget(now) {
-		m.effects.Save.RulingsChanged, m.effects.Trust = true, true
+		m.effects.Save.Changed[Rulings], m.effects.Trust = true, true
 	}
 	m.enforceRulings(now)
 }
@@ -244,35 +216,4 @@ func (m *Machine) Refused(now time.Time, c pki.Chain) {
 	if e := m.view.Get(id); e != nil && e.State == view.Evicted {
 		m.view.Evict(now, id)
 	}
-}
-
-// toldRulings asks a partner for its rulings where they are others than those held here.
-func (m *Machine) toldRulings(now time.Time, from pki.ID, hash uint64) {
-	e := m.view.Get(from)
-	if e == nil || e.Mode != pki.Server {
-		return
-	}
-	if hash == 0 || hash == m.rulings.Hash() {
-		m.caughtUpWith(now, from, e.Features&view.FeatureRulings != 0)
-		return
-	}
-	if m.attempt(from).rulings.due(now, hash, m.rulings.Hash()) {
-		m.askRulings(now, from)
-	}
-}
-
-func (m *Machine) askRulings(now time.Time, from pki.ID) {
-	m.send(now, from, RulingsRequest{Held: m.rulings.Hashes()})
-}
-
-// broughtRulings takes an answer. As long as one brings something there may be more.
-func (m *Machine) broughtRulings(now time.Time, from pki.ID, list []rulings.Sealed) {
-	s := &m.attempt(from).rulings
-	if m.takeRulings(now, from, list) == 0 {
-		s.vain = [2]uint64{s.hash, m.rulings.Hash()}
-	} else if s.hash != m.rulings.Hash() {
-		m.askRulings(now, from)
-		return
-	}
-	m.caughtUpWith(now, from, true)
 }

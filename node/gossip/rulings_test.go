@@ -55,7 +55,7 @@ func (a *actor) seals(r pki.Ruling) rulings.Sealed {
 
 // hears has a node take rulings that a member pushes.
 func (a *actor) hears(from *actor, list ...rulings.Sealed) {
-	a.do(func() { a.Receive(a.w.now, from.ID(), PushRequest{Rulings: list}) })
+	a.do(func() { a.Receive(a.w.now, from.ID(), PushRequest{Records: Records{Rulings: list}}) })
 }
 
 // stateOf is what a node lists a peer as; unheard also for one that it does not list.

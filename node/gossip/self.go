@@ -87,8 +87,7 @@ func (m *Machine) Leave(now time.Time) {
 	}
 	m.judge.Rest()
 	m.saveReserve(now)
-	m.saveRulings(now, true)
-	m.saveRevocations(now, true)
+	m.saveTables(now, true)
 	m.refreshAdmissions(now)
 	m.saveAdmissions(now, true)
 	m.outbox.pending = nil

@@ -158,7 +158,7 @@ func (a *actor) seal(c view.Contact) (*view.Contact, error) {
 }
 
 func clone(s Saved) Saved {
-	return Saved{Own: s.Own, Nominations: slices.Clone(s.Nominations), Claims: slices.Clone(s.Claims), Reserve: slices.Clone(s.Reserve), Rulings: slices.Clone(s.Rulings)}
+	return Saved{Own: s.Own, Nominations: slices.Clone(s.Nominations), Claims: slices.Clone(s.Claims), Reserve: slices.Clone(s.Reserve), Tables: s.Tables}
 }
 
 func (a *actor) kill() {
@@ -212,9 +212,9 @@ func (a *actor) flush() {
 		w.beats[beatKey{a.ID(), a.own.Incarnation, b}] = a.published
 	}
 	for _, s := range e.Sends {
-		a.sent[fmt.Sprintf("%T", s.Request)[len("gossip."):]]++
+		a.sent[messageName(s.Request)]++
 		a.checkMessage(s.Request)
-		w.note("%s sends %d to %s: %T %d", a.name, s.Call, s.To, s.Request, size(s.Request))
+		w.note("%s sends %d to %s: gossip.%s %d", a.name, s.Call, s.To, messageName(s.Request), size(s.Request))
 		w.carry(a, s)
 	}
 	for _, n := range e.Notices {
@@ -236,6 +236,17 @@ func (a *actor) flush() {
 			}
 		}
 	})
+}
+
+// messageName returns the name of a message in the protocol.
+func messageName(m Message) string {
+	switch m := m.(type) {
+	case PullRequest:
+		return kindNames[m.Kind] + "Request"
+	case PullResponse:
+		return kindNames[m.Kind] + "Response"
+	}
+	return fmt.Sprintf("%T", m)[len("gossip."):]
 }
 
 func (a *actor) save(s Save) {
@@ -262,11 +273,8 @@ func (a *actor) save(s Save) {
 	if s.ReserveChanged {
 		a.disk.Reserve = slices.Clone(s.Reserve)
 	}
-	if s.RevocationsChanged {
-		a.disk.Revocations = s.Revocations
-	}
-	if s.RulingsChanged {
-		a.disk.Rulings = slices.Clone(s.Rulings)
+	a.disk.Update(s)
+	if s.Changed[Rulings] {
 		a.sent["saved rulings"]++
 	}
 }
@@ -322,7 +330,7 @@ func (w *world) carry(a *actor, s Send) {
 				if r, ok := resp.(PingResponse); ok && len(r.RTTs) >= latency.Enough && b.Machine != nil { // who measures is measured
 					b.do(func() { b.Timed(w.now, a.ID(), r.RTTs[:latency.Enough]) })
 				}
-				w.note("%s has answer %d: %T %d", a.name, s.Call, resp, size(resp))
+				w.note("%s has answer %d: gossip.%s %d", a.name, s.Call, messageName(resp), size(resp))
 				a.do(func() { a.Reply(w.now, s.Call, resp) })
 			}
 		})

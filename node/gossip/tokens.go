@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"time"
@@ -36,6 +37,34 @@ func (m *Machine) newTokens(now time.Time, saved Saved) *tokens.Table {
 			return err
 		},
 	}, now, saved.Nominations, saved.Claims)
+}
+
+// nominationTable has no pushes and no export: nominations are only pulled, and saved one by one.
+func (m *Machine) nominationTable() recordTable {
+	return recordTable{
+		hash:    m.tokens.Hash,
+		request: func() PullRequest { return PullRequest{Versions: m.tokens.Versions()} },
+		missing: func(req PullRequest) Records { return Records{Nominations: m.tokens.Newer(req.Versions)} },
+		take: func(now time.Time, _ pki.ID, in Records) bool {
+			changed := m.tokens.Take(now, in.Nominations) > 0
+			if changed {
+				m.stir(now)
+			}
+			return changed
+		},
+		prune: m.tokens.Forget,
+
+		// Nominations can wait while the node is busy, and another peer may have them.
+		shouldPull: func(now time.Time, peer *view.Entry, _ uint64) (Records, bool) {
+			busy := m.gathering(now) || m.judge.Busy(now) && !m.attempt(peer.ID).warm
+			return Records{}, m.mode() == pki.Server && !busy
+		},
+	}
+}
+
+func nominationKey(n tokens.Sealed) uint64 {
+	id := n.TokenID()
+	return binary.BigEndian.Uint64(id[:])
 }
 
 // Nominate makes a token of this node. Only its caller has the token afterwards; Effects save its public half.

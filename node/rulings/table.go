@@ -13,16 +13,17 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/pki"
 )
 
 // Bounds of a table, and of what one message carries of it.
 const (
 	Max           = 2048
-	MaxBytes      = 4 << 20             // of all together
-	MaxBatchBytes = 48 << 10            // that one message brings
-	spreadAtOnce  = 64                  // rulings of one sealer that are passed on at once; then one a second
-	keptFor       = 30 * 24 * time.Hour // after a ruling's end: longer than clocks are wrong for
+	MaxBytes      = 4 << 20               // of all together
+	MaxBatchBytes = records.MaxBatchBytes // that one message brings
+	spreadAtOnce  = 64                    // rulings of one sealer that are passed on at once; then one a second
+	keptFor       = 30 * 24 * time.Hour   // after a ruling's end: longer than clocks are wrong for
 )
 
 // Sealed is a ruling with the envelope that it came in, and the chain of its sealer.
@@ -198,12 +199,7 @@ func (t *Table) changed() {
 		list = append(list, s.Ruling)
 	}
 	slices.Sort(t.hashes)
-	t.set, t.hash = pki.NewRulings(list), 0
-	if len(t.hashes) > 0 {
-		h := sha256.New()
-		_ = binary.Write(h, binary.BigEndian, t.hashes)
-		t.hash = binary.BigEndian.Uint64(h.Sum(nil))
-	}
+	t.set, t.hash = pki.NewRulings(list), records.Hash(t.hashes)
 }
 
 // Set is what chains are judged by. It is immutable.
@@ -215,24 +211,11 @@ func (t *Table) Hash() uint64 { return t.hash }
 // Hashes are of all that is held, for a member whose hash differs.
 func (t *Table) Hashes() []uint64 { return slices.Clone(t.hashes) }
 
-// Missing gathers what is not among the hashes, as much as one message carries. It begins at a place drawn at random: what the other member has no use
-// for must not stand before the rest for ever.
+// Missing returns one batch of the records whose hashes are not in held.
 func (t *Table) Missing(held []uint64, random *rand.Rand) (out []Sealed) {
-	known := make(map[uint64]bool, len(held))
-	for _, h := range held {
-		known[h] = true
-	}
-	all := t.sorted()
-	start, size := random.IntN(1+len(all)), 0
-	for k := range all {
-		s := all[(k+start)%len(all)]
-		if known[s.hash] {
-			continue
-		}
-		if size += s.Size(); size > MaxBatchBytes {
-			break
-		}
-		out = append(out, s.Sealed)
+	known := records.Set(held)
+	for _, e := range records.Pick(t.sorted(), random, func(e entry) bool { return known[e.hash] }) {
+		out = append(out, e.Sealed)
 	}
 	return out
 }

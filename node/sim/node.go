@@ -361,12 +361,7 @@ func (n *node) save(s gossip.Save) {
 		n.w.checks.own(n, n.disk.Own, *s.Own)
 		n.disk.Own = *s.Own
 	}
-	if s.RevocationsChanged {
-		n.disk.Revocations = s.Revocations
-	}
-	if s.HeardChanged {
-		n.disk.Heard = s.Heard
-	}
+	n.disk.Update(s)
 	if s.ReserveChanged && n.w.keeps {
 		n.disk.Reserve = append(n.disk.Reserve[:0], s.Reserve...)
 	}

@@ -29,19 +29,17 @@ const (
 )
 
 // backupLimits lists the files that a backup may contain, with their maximum sizes in bytes.
-var backupLimits = map[string]int64{
-	IdentityFile:    maxKeyFile,
-	FounderFile:     maxKeyFile,
-	ConfigFile:      1 << 20,
-	StateFile:       1 << 30,
-	SamplesFile:     8 * MaxSampleBytes,
-	SeedsFile:       maxSeedsFile,
-	HeardFile:       32 << 20,
-	QueriesFile:     queriesFormat.maxBytes,
-	RulingsFile:     rulingsFormat.maxBytes,
-	RevocationsFile: revocationsFormat.maxBytes,
-	AdmissionsFile:  admissionsFormat.maxBytes,
-}
+var backupLimits = withTableLimits(map[string]int64{
+	IdentityFile:   maxKeyFile,
+	FounderFile:    maxKeyFile,
+	ConfigFile:     1 << 20,
+	StateFile:      1 << 30,
+	SamplesFile:    8 * MaxSampleBytes,
+	SeedsFile:      maxSeedsFile,
+	HeardFile:      32 << 20,
+	QueriesFile:    queriesFormat.maxBytes,
+	AdmissionsFile: admissionsFormat.maxBytes,
+})
 
 var (
 	// ErrBadBackup means that an archive is truncated, corrupt or not a backup.

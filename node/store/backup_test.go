@@ -18,7 +18,6 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 )
 
@@ -26,7 +25,7 @@ import (
 func backupSource(t testing.TB, samples int) *Dir {
 	t.Helper()
 	d := filled(t)
-	testutil.NoError(t, d.Save(gossip.Save{Rulings: ruled(d, 2), RulingsChanged: true}))
+	testutil.NoError(t, d.Save(savingRulings(ruled(d, 2))))
 	_, _, err := fill(d.Samples(), samplesOf(1, samples))
 	testutil.NoError(t, err)
 	return d

@@ -68,7 +68,7 @@ var operations = map[string]func(*Dir) error{
 	"finish": func(*Dir) error { return nil },
 	"save":   func(d *Dir) error { return d.Save(more(d)) },
 	"ports":  func(d *Dir) error { return d.SavePorts(1, 2) },
-	"rule":   func(d *Dir) error { return d.Save(gossip.Save{Rulings: ruled(d, 3), RulingsChanged: true}) },
+	"rule":   func(d *Dir) error { return d.Save(savingRulings(ruled(d, 3))) },
 	"config": func(d *Dir) error { return d.WriteFile(ConfigFile, []byte("# another"), 0o600) },
 	"chain": func(d *Dir) error {
 		founder, err := d.Founder()

@@ -36,10 +36,9 @@ const (
 )
 
 // networkFiles are the files other than the state that belong to one network.
-var networkFiles = []string{
-	SeedsFile, RulingsFile, RevocationsFile, AdmissionsFile, HeardFile, QueriesFile, HandlerMembersFile, HandlerQueueFile,
-	restoredFile,
-}
+var networkFiles = slices.Concat([]string{SeedsFile}, tableFileNames(), []string{
+	AdmissionsFile, HeardFile, QueriesFile, HandlerMembersFile, HandlerQueueFile, restoredFile,
+})
 
 var (
 	// ErrBusy is a folder that another process, or another Dir of this one, holds open. Nothing was changed.

@@ -15,8 +15,6 @@ import (
 
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/admissions"
-	"github.com/g2g-net/g2g/node/internal/revocations"
-	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/node/wire"
 	"github.com/g2g-net/g2g/pki"
@@ -226,7 +224,7 @@ func (r *restore) stage(ctx context.Context, archive io.Reader) (err error) {
 	if err := r.revokeTokens(saved.Nominations, newer.Nominations); err != nil {
 		return err
 	}
-	if err := errors.Join(r.mergeRulings(), r.mergeRevocations(), r.mergeAdmissions(), r.markRestored()); err != nil {
+	if err := errors.Join(r.mergeTables(), r.mergeAdmissions(), r.markRestored()); err != nil {
 		return err
 	}
 	r.compareConfig()
@@ -286,40 +284,6 @@ func (r *restore) revokeTokens(saved, newer []tokens.Sealed) error {
 	}
 	put, drop, _ := table.Changes()
 	return r.staging.Save(gossip.Save{Nominations: put, DropNominations: drop})
-}
-
-// mergeRulings adds the target's revocation records to those of the backup. Both files may be
-// damaged, or the target's may be from another network; only the valid records count.
-func (r *restore) mergeRulings() error {
-	saved, _ := r.staging.Rulings(r.genesis)
-	newer, _ := r.target.Rulings(r.genesis)
-	table := rulings.New(r.identity.Key(), saved)
-	changed := len(table.Take(r.now, newer)) > 0
-	for _, s := range table.All() {
-		if s.Sealer == r.identity.Key() && !s.Out && r.now.Unix() < s.Joins {
-			r.StandingTokens = append(r.StandingTokens, s.Token.String())
-		}
-	}
-	if !changed {
-		return nil
-	}
-	r.addStaged(RulingsFile)
-	return r.staging.saveRulings(table.All())
-}
-
-// mergeRevocations is like mergeRulings for revoked certificates.
-func (r *restore) mergeRevocations() error {
-	saved, _ := r.staging.Revocations(r.genesis)
-	newer, _ := r.target.Revocations(r.genesis)
-	if len(newer) == 0 {
-		return nil
-	}
-	table := revocations.New()
-	for _, c := range slices.Concat(newer, saved) {
-		table.Add(r.now, c)
-	}
-	r.addStaged(RevocationsFile)
-	return r.staging.saveRevocations(table.All())
 }
 
 // mergeAdmissions adds the members that the same node has seen since the backup.

@@ -107,7 +107,7 @@ func TestRestoreKeepsNewerRecordsOfTheSameNode(t *testing.T) {
 
 		genesis, _, _, _ := d.Membership()
 		later := testutil.Must(nominate(testutil.Must(d.Identity()), genesis, 3))
-		testutil.NoError(t, d.Save(gossip.Save{Nominations: []tokens.Sealed{later}, Rulings: ruled(d, 5), RulingsChanged: true}))
+		testutil.NoError(t, d.Save(gossip.Save{Nominations: []tokens.Sealed{later}, Tables: gossip.Tables{Rulings: ruled(d, 5)}, Changed: savingRulings(nil).Changed}))
 		testutil.NoError(t, errors.Join(d.root.WriteFile(FounderFile, founder, 0o600), d.root.WriteFile(HeardFile, nil, 0o600)))
 		wantRevoked := 3
 		if damaged {

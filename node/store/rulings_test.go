@@ -13,6 +13,25 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
+func savingRulings(list []rulings.Sealed) gossip.Save {
+	s := gossip.Save{Tables: gossip.Tables{Rulings: list}}
+	s.Changed[gossip.Rulings] = true
+	return s
+}
+
+// A kind of record without a file would silently be lost in a restart.
+func TestEveryRecordKindIsStored(t *testing.T) {
+	files := map[gossip.RecordKind]string{gossip.Nominations: StateFile, gossip.Broadcasts: HeardFile}
+	for _, f := range tableFiles {
+		files[f.kind] = f.name
+	}
+	for kind := range gossip.NumRecordKinds {
+		if backupLimits[files[kind]] == 0 {
+			t.Errorf("kind %d has no file in a backup", kind)
+		}
+	}
+}
+
 // The fault: the file of rulings is cut at any place. What stands before that is read, and no more; an empty one is damaged, too.
 func TestCutRulings(t *testing.T) {
 	testenv.Long(t)
@@ -20,7 +39,7 @@ func TestCutRulings(t *testing.T) {
 	genesis, _, _, err := d.Membership()
 	testutil.NoError(t, err)
 	want := ruled(d, 3)
-	testutil.NoError(t, d.Save(gossip.Save{Rulings: want, RulingsChanged: true}))
+	testutil.NoError(t, d.Save(savingRulings(want)))
 	file := filepath.Join(d.Path(), RulingsFile)
 	whole := testutil.Must(os.ReadFile(file))
 	for n := range len(whole) + 1 {
@@ -29,7 +48,7 @@ func TestCutRulings(t *testing.T) {
 		if len(got) > 0 && !reflect.DeepEqual(got, want[:len(got)]) || n == len(whole) && len(got) != len(want) {
 			t.Fatalf("of %d bytes it reads %+v", n, got)
 		}
-		atEnd := n >= len(rulingsFormat.header) && (n-len(rulingsFormat.header))%((len(whole)-len(rulingsFormat.header))/len(want)) == 0
+		atEnd := n >= len(rulingsFile.header) && (n-len(rulingsFile.header))%((len(whole)-len(rulingsFile.header))/len(want)) == 0
 		if atEnd != (err == nil) || err != nil && !strings.HasPrefix(err.Error(), "rulings.db is damaged after ") {
 			t.Fatalf("of %d bytes it says %v", n, err)
 		}
@@ -41,7 +60,7 @@ func TestFullTableOfRulings(t *testing.T) {
 	d := founded(t)
 	genesis, _, _, err := d.Membership()
 	testutil.NoError(t, err)
-	testutil.NoError(t, d.Save(gossip.Save{Rulings: ruled(d, rulings.Max), RulingsChanged: true}))
+	testutil.NoError(t, d.Save(savingRulings(ruled(d, rulings.Max))))
 	if got, err := d.Rulings(genesis); err != nil || len(got) != rulings.Max {
 		t.Errorf("%d rulings, %v", len(got), err)
 	}

@@ -26,13 +26,11 @@ func (d *Dir) Save(s gossip.Save) error {
 	if s.IsZero() {
 		return nil
 	}
-	if s.RulingsChanged {
-		if err := d.saveRulings(s.Rulings); err != nil {
-			return err
+	for _, f := range tableFiles {
+		if !s.Changed[f.kind] {
+			continue
 		}
-	}
-	if s.RevocationsChanged {
-		if err := d.saveRevocations(s.Revocations); err != nil {
+		if err := d.saveTable(f, s.Tables); err != nil {
 			return err
 		}
 	}
@@ -44,7 +42,7 @@ func (d *Dir) Save(s gossip.Save) error {
 			return fmt.Errorf("save state: %w", err)
 		}
 	}
-	if s.HeardChanged { // last, because a crash between this write and the delivery loses a broadcast
+	if s.Changed[gossip.Broadcasts] { // last, because a crash between this write and the delivery loses a broadcast
 		return d.saveHeard(s.Heard)
 	}
 	return nil
@@ -57,8 +55,11 @@ func changesStateFile(s gossip.Save) bool {
 
 // SaveAll makes the disk hold all of s and nothing else.
 func (d *Dir) SaveAll(s gossip.Saved) error {
-	err := errors.Join(d.saveRulings(s.Rulings), d.saveRevocations(s.Revocations), d.saveAdmissions(s.Admissions))
-	if err != nil {
+	var err error
+	for _, f := range tableFiles {
+		err = errors.Join(err, d.saveTable(f, s.Tables))
+	}
+	if err = errors.Join(err, d.saveAdmissions(s.Admissions)); err != nil {
 		return err
 	}
 	err = d.update("save all", func(tx *bbolt.Tx) error {

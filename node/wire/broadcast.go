@@ -4,7 +4,6 @@ import (
 	"fmt"
 
 	"github.com/g2g-net/g2g/node/broadcasts"
-	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
@@ -14,18 +13,7 @@ const maxBroadcasts = broadcasts.MaxBatchBytes / 200
 
 // broadcasts accepts those of members.
 func (g *Gate) broadcasts(list []*gossippb.Broadcast) ([]broadcasts.Sealed, error) {
-	if len(list) > maxBroadcasts {
-		return nil, fmt.Errorf("too many broadcasts: %d (maximum %d)", len(list), maxBroadcasts)
-	}
-	var out []broadcasts.Sealed
-	for _, pb := range list {
-		s, err := g.broadcast(pb)
-		if err != nil {
-			return nil, err
-		}
-		out = append(out, s)
-	}
-	return out, nil
+	return parseAll(list, maxBroadcasts, "broadcasts", g.broadcast)
 }
 
 func (g *Gate) broadcast(pb *gossippb.Broadcast) (s broadcasts.Sealed, err error) {
@@ -43,18 +31,6 @@ func (g *Gate) broadcast(pb *gossippb.Broadcast) (s broadcasts.Sealed, err error
 	return s, err
 }
 
-func broadcastList(list []broadcasts.Sealed) []*gossippb.Broadcast {
-	var out []*gossippb.Broadcast
-	for _, s := range list {
-		out = append(out, &gossippb.Broadcast{Statement: Envelope(s.Statement), Chain: s.Chain.Bytes()})
-	}
-	return out
-}
-
-func (g *Gate) broadcastsRequest(pb *gossippb.BroadcastsRequest) (m gossip.BroadcastsRequest, err error) {
-	if m.Held, err = hashes(pb.GetHeld(), broadcasts.Max); err != nil {
-		return m, err
-	}
-	m.Told, err = g.broadcasts(pb.GetTold())
-	return m, err
+func broadcastMessage(s broadcasts.Sealed) *gossippb.Broadcast {
+	return &gossippb.Broadcast{Statement: Envelope(s.Statement), Chain: s.Chain.Bytes()}
 }

@@ -49,10 +49,10 @@ func TestForgedBroadcasts(t *testing.T) {
 		"a name that no node gives":  {named, `open broadcast: broadcast: name "$(ls) ": must contain only lowercase letters, digits, hyphens and dots`},
 	} {
 		t.Log(what)
-		_, err := w.gate.Request(now, travel(t, Encode(gossip.PushRequest{Broadcasts: []broadcasts.Sealed{good, c.sent}})))
+		_, err := w.gate.Request(now, travel(t, Encode(gossip.PushRequest{Records: gossip.Records{Broadcasts: []broadcasts.Sealed{good, c.sent}}})))
 		equal(t, err, "read push: "+c.why)
 	}
-	if _, err := w.gate.Request(now, Encode(gossip.PushRequest{Broadcasts: slices.Repeat([]broadcasts.Sealed{good}, maxBroadcasts+1)})); err == nil {
+	if _, err := w.gate.Request(now, Encode(gossip.PushRequest{Records: gossip.Records{Broadcasts: slices.Repeat([]broadcasts.Sealed{good}, maxBroadcasts+1)}})); err == nil {
 		t.Error("too many in one message")
 	}
 }

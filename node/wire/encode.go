@@ -6,7 +6,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/g2g-net/g2g/node/gossip"
-	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
@@ -25,42 +24,27 @@ func Encode(m gossip.Message) proto.Message {
 			ObservedAddress: m.Observed, Contacts: envelopes(m.Contacts),
 		}
 	case gossip.ExchangeRequest:
-		return &gossippb.ExchangeRequest{
-			Salt: m.Salt, Digest: digestBytes(m.Digest), Beats: beatBytes(m.Beats),
-			AliveHash: m.AliveHash, NominationsHash: m.NominationsHash, Hints: hintBytes(m.Hints), Full: m.Full, Active: m.Active,
-			Signature: summaryEnvelope(m.Summary), SignatureHeld: m.SummaryHeld, RulingsHash: m.RulingsHash, Gives: m.Gives, BroadcastsHash: m.BroadcastsHash, DataHash: m.DataHash,
-			RevocationsHash: m.RevocationsHash, Exited: exitedBits(m.Hints),
-		}
+		pb := exchangeRequestWith(m.Hashes)
+		pb.Salt, pb.Digest, pb.Beats, pb.AliveHash = m.Salt, digestBytes(m.Digest), beatBytes(m.Beats), m.AliveHash
+		pb.Hints, pb.Exited, pb.Full, pb.Active = hintBytes(m.Hints), exitedBits(m.Hints), m.Full, m.Active
+		pb.Signature, pb.SignatureHeld, pb.Gives, pb.DataHash = summaryEnvelope(m.Summary), m.SummaryHeld, m.Gives, m.DataHash
+		return pb
 	case gossip.ExchangeResponse:
-		return &gossippb.ExchangeResponse{
-			Beats: beatBytes(m.Beats), Contacts: envelopes(m.Contacts),
-			AliveHash: m.AliveHash, NominationsHash: m.NominationsHash, Signature: summaryEnvelope(m.Summary), SignatureHeld: m.SummaryHeld,
-			Passive: m.Passive, Hints: hintBytes(m.Hints), RulingsHash: m.RulingsHash, Gives: m.Gives, BroadcastsHash: m.BroadcastsHash, DataHash: m.DataHash,
-			RevocationsHash: m.RevocationsHash, Exited: exitedBits(m.Hints),
-		}
+		pb := exchangeResponseWith(m.Hashes)
+		pb.Beats, pb.Contacts, pb.AliveHash = beatBytes(m.Beats), envelopes(m.Contacts), m.AliveHash
+		pb.Hints, pb.Exited, pb.Passive = hintBytes(m.Hints), exitedBits(m.Hints), m.Passive
+		pb.Signature, pb.SignatureHeld, pb.Gives, pb.DataHash = summaryEnvelope(m.Summary), m.SummaryHeld, m.Gives, m.DataHash
+		return pb
 	case gossip.PushRequest:
-		return &gossippb.PushRequest{
-			Contacts: envelopes(m.Contacts), Beats: beatBytes(m.Beats), Reached: m.Reached, Parted: m.Parted,
-			Rulings: rulingList(m.Rulings), Broadcasts: broadcastList(m.Broadcasts), Revocations: envelopes(m.Revocations),
-		}
+		pb := pushRequestWith(m.Records)
+		pb.Contacts, pb.Beats, pb.Reached, pb.Parted = envelopes(m.Contacts), beatBytes(m.Beats), m.Reached, m.Parted
+		return pb
 	case gossip.PushResponse:
 		return &gossippb.PushResponse{}
-	case gossip.NominationsRequest:
-		return &gossippb.NominationsRequest{Versions: nominationVersions(m.Versions)}
-	case gossip.NominationsResponse:
-		return &gossippb.NominationsResponse{Nominations: sealedNominations(m.Nominations)}
-	case gossip.BroadcastsRequest:
-		return &gossippb.BroadcastsRequest{Held: hashBytes(m.Held), Told: broadcastList(m.Told)}
-	case gossip.BroadcastsResponse:
-		return &gossippb.BroadcastsResponse{Broadcasts: broadcastList(m.Broadcasts)}
-	case gossip.RulingsRequest:
-		return &gossippb.RulingsRequest{Held: hashBytes(m.Held)}
-	case gossip.RulingsResponse:
-		return &gossippb.RulingsResponse{Rulings: rulingList(m.Rulings)}
-	case gossip.RevocationsRequest:
-		return &gossippb.RevocationsRequest{Held: hashBytes(m.Held)}
-	case gossip.RevocationsResponse:
-		return &gossippb.RevocationsResponse{Revocations: envelopes(m.Revocations)}
+	case gossip.PullRequest:
+		return encodePullRequest(m)
+	case gossip.PullResponse:
+		return encodePullResponse(m)
 	case gossip.ProbeRequest:
 		return &gossippb.ProbeRequest{Contact: uint32(m.Contact), Beat: wordBytes(m.Beat)}
 	case gossip.ProbeResponse:
@@ -89,25 +73,5 @@ func Encode(m gossip.Message) proto.Message {
 }
 
 func envelopes(contacts []*view.Contact) []*gossippb.Envelope {
-	list := make([]*gossippb.Envelope, 0, len(contacts))
-	for _, c := range contacts {
-		list = append(list, Envelope(c.Sealed))
-	}
-	return list
-}
-
-func nominationVersions(versions []tokens.Version) []*gossippb.NominationVersion {
-	list := make([]*gossippb.NominationVersion, 0, len(versions))
-	for _, v := range versions {
-		list = append(list, &gossippb.NominationVersion{TokenId: v.Token[:], Version: v.Version})
-	}
-	return list
-}
-
-func sealedNominations(nominations []tokens.Sealed) []*gossippb.Envelope {
-	list := make([]*gossippb.Envelope, 0, len(nominations))
-	for _, n := range nominations {
-		list = append(list, Envelope(n.Sealed))
-	}
-	return list
+	return encodeAll(contacts, func(c *view.Contact) *gossippb.Envelope { return Envelope(c.Sealed) })
 }

@@ -11,7 +11,6 @@ import (
 
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/signature"
-	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
@@ -26,24 +25,19 @@ func (g *Gate) Request(now time.Time, m proto.Message) (gossip.Message, error) {
 		return accept("exchange", func() (gossip.Message, error) { return g.exchangeRequest(m) })
 	case *gossippb.PushRequest:
 		return accept("push", func() (gossip.Message, error) { return g.pushRequest(now, m) })
-	case *gossippb.NominationsRequest:
-		return accept("nominations", func() (gossip.Message, error) { return nominationsRequest(m) })
 	case *gossippb.ProbeRequest:
 		return accept("probe", func() (gossip.Message, error) { return probeRequest(m) })
 	case *gossippb.HintRequest:
 		return accept("hint", func() (gossip.Message, error) { return hintRequest(m) })
-	case *gossippb.BroadcastsRequest:
-		return accept("broadcasts", func() (gossip.Message, error) { return g.broadcastsRequest(m) })
-	case *gossippb.RulingsRequest:
-		return accept("rulings", func() (gossip.Message, error) { return rulingsRequest(m) })
-	case *gossippb.RevocationsRequest:
-		return accept("certificate revocations", func() (gossip.Message, error) { return revocationsRequest(m) })
 	case *gossippb.SignatureRequest:
 		return gossip.SignatureRequest{}, nil
 	case *gossippb.ReachRequest:
 		return accept("reach", func() (gossip.Message, error) {
 			return gossip.ReachRequest{Address: m.GetAddress()}, pki.CheckAddress(m.GetAddress())
 		})
+	}
+	if pull, name, err := g.pullRequest(m); name != "" {
+		return accept(name, func() (gossip.Message, error) { return pull, err })
 	}
 	return nil, fmt.Errorf("read request: unsupported request type %T", m)
 }
@@ -64,10 +58,6 @@ func (g *Gate) Response(now time.Time, m proto.Message, sent gossip.Message) (go
 		if _, ok := sent.(gossip.PushRequest); ok {
 			return gossip.PushResponse{}, nil
 		}
-	case *gossippb.NominationsResponse:
-		if _, ok := sent.(gossip.NominationsRequest); ok {
-			return accept("nominations response", func() (gossip.Message, error) { return g.nominationsResponse(m) })
-		}
 	case *gossippb.ProbeResponse:
 		if _, ok := sent.(gossip.ProbeRequest); ok {
 			return accept("probe response", func() (gossip.Message, error) { return g.probeResponse(now, m) })
@@ -81,30 +71,14 @@ func (g *Gate) Response(now time.Time, m proto.Message, sent gossip.Message) (go
 		if _, ok := sent.(gossip.SignatureRequest); ok {
 			return accept("data signature response", func() (gossip.Message, error) { return g.signatureResponse(m) })
 		}
-	case *gossippb.BroadcastsResponse:
-		if _, ok := sent.(gossip.BroadcastsRequest); ok {
-			return accept("broadcasts response", func() (gossip.Message, error) {
-				list, err := g.broadcasts(m.GetBroadcasts())
-				return gossip.BroadcastsResponse{Broadcasts: list}, err
-			})
-		}
-	case *gossippb.RulingsResponse:
-		if _, ok := sent.(gossip.RulingsRequest); ok {
-			return accept("revocation records response", func() (gossip.Message, error) {
-				list, err := g.rulings(m.GetRulings())
-				return gossip.RulingsResponse{Rulings: list}, err
-			})
-		}
-	case *gossippb.RevocationsResponse:
-		if _, ok := sent.(gossip.RevocationsRequest); ok {
-			return accept("certificate revocations response", func() (gossip.Message, error) {
-				list, err := g.revocations(now, m.GetRevocations())
-				return gossip.RevocationsResponse{Revocations: list}, err
-			})
-		}
 	case *gossippb.ReachResponse:
 		if _, ok := sent.(gossip.ReachRequest); ok {
 			return accept("reachability response", func() (gossip.Message, error) { return reachResponse(m) })
+		}
+	default:
+		pull, name, err := g.pullResponse(now, m)
+		if sent, ok := sent.(gossip.PullRequest); ok && name != "" && sent.Kind == pull.Kind {
+			return accept(name, func() (gossip.Message, error) { return pull, err })
 		}
 	}
 	return nil, fmt.Errorf("read response: %T is not a valid response to %T", m, sent)
@@ -216,9 +190,8 @@ func timely(beats []gossip.IndexedBeat, first int, contacts []*view.Contact) ([]
 }
 
 func (g *Gate) exchangeRequest(pb *gossippb.ExchangeRequest) (m gossip.ExchangeRequest, err error) {
-	m.Salt, m.AliveHash, m.NominationsHash, m.SummaryHeld, m.Full = pb.GetSalt(), pb.GetAliveHash(), pb.GetNominationsHash(), pb.GetSignatureHeld(), pb.GetFull()
-	m.Active, m.RulingsHash, m.Gives = pb.GetActive(), pb.GetRulingsHash(), pb.GetGives()
-	m.BroadcastsHash, m.DataHash, m.RevocationsHash = pb.GetBroadcastsHash(), pb.GetDataHash(), pb.GetRevocationsHash()
+	m.Salt, m.AliveHash, m.Hashes, m.DataHash = pb.GetSalt(), pb.GetAliveHash(), recordHashes(pb), pb.GetDataHash()
+	m.SummaryHeld, m.Full, m.Active, m.Gives = pb.GetSignatureHeld(), pb.GetFull(), pb.GetActive(), pb.GetGives()
 	if m.Digest, err = parseDigest(pb.GetDigest()); err != nil {
 		return m, err
 	}
@@ -233,9 +206,8 @@ func (g *Gate) exchangeRequest(pb *gossippb.ExchangeRequest) (m gossip.ExchangeR
 }
 
 func (g *Gate) exchangeResponse(now time.Time, pb *gossippb.ExchangeResponse, digest int) (m gossip.ExchangeResponse, err error) {
-	m.AliveHash, m.NominationsHash, m.SummaryHeld, m.Passive = pb.GetAliveHash(), pb.GetNominationsHash(), pb.GetSignatureHeld(), pb.GetPassive()
-	m.RulingsHash, m.Gives, m.BroadcastsHash, m.DataHash = pb.GetRulingsHash(), pb.GetGives(), pb.GetBroadcastsHash(), pb.GetDataHash()
-	m.RevocationsHash = pb.GetRevocationsHash()
+	m.AliveHash, m.Hashes, m.DataHash = pb.GetAliveHash(), recordHashes(pb), pb.GetDataHash()
+	m.SummaryHeld, m.Passive, m.Gives = pb.GetSignatureHeld(), pb.GetPassive(), pb.GetGives()
 	if m.Beats, err = parseBeats(pb.GetBeats(), digest+len(pb.GetContacts())); err != nil {
 		return m, err
 	}
@@ -251,13 +223,7 @@ func (g *Gate) exchangeResponse(now time.Time, pb *gossippb.ExchangeResponse, di
 
 func (g *Gate) pushRequest(now time.Time, pb *gossippb.PushRequest) (m gossip.PushRequest, err error) {
 	m.Reached, m.Parted = pb.GetReached(), pb.GetParted()
-	if m.Rulings, err = g.rulings(pb.GetRulings()); err != nil {
-		return m, err
-	}
-	if m.Revocations, err = g.revocations(now, pb.GetRevocations()); err != nil {
-		return m, err
-	}
-	if m.Broadcasts, err = g.broadcasts(pb.GetBroadcasts()); err != nil {
+	if m.Records, err = g.pushedRecords(now, pb); err != nil {
 		return m, err
 	}
 	if m.Beats, err = parseBeats(pb.GetBeats(), len(pb.GetContacts())); err != nil {
@@ -265,39 +231,6 @@ func (g *Gate) pushRequest(now time.Time, pb *gossippb.PushRequest) (m gossip.Pu
 	}
 	m.Beats, m.Contacts, err = g.told(now, m.Beats, 0, pb.GetContacts(), gossip.MaxPushed)
 	return m, err
-}
-
-func nominationsRequest(pb *gossippb.NominationsRequest) (m gossip.NominationsRequest, err error) {
-	if n := len(pb.GetVersions()); n > tokens.MaxNominations {
-		return m, fmt.Errorf("too many nomination versions: %d (maximum %d)", n, tokens.MaxNominations)
-	}
-	m.Versions = make([]tokens.Version, 0, len(pb.GetVersions()))
-	for _, v := range pb.GetVersions() {
-		if n := len(v.GetTokenId()); n != len(pki.TokenID{}) {
-			return m, fmt.Errorf("token ID is %d bytes long, expected %d", n, len(pki.TokenID{}))
-		}
-		m.Versions = append(m.Versions, tokens.Version{Token: pki.TokenID(v.GetTokenId()), Version: v.GetVersion()})
-	}
-	return m, nil
-}
-
-func (g *Gate) nominationsResponse(pb *gossippb.NominationsResponse) (m gossip.NominationsResponse, err error) {
-	if n := len(pb.GetNominations()); n > tokens.MaxBatch {
-		return m, fmt.Errorf("too many nominations: %d (maximum %d)", n, tokens.MaxBatch)
-	}
-	m.Nominations = make([]tokens.Sealed, 0, len(pb.GetNominations()))
-	for _, pb := range pb.GetNominations() {
-		e, err := ParseEnvelope(pb)
-		if err != nil {
-			return m, err
-		}
-		n, err := pki.OpenNomination(e, g.network)
-		if err != nil {
-			return m, err
-		}
-		m.Nominations = append(m.Nominations, tokens.Sealed{Nomination: n, Sealed: e})
-	}
-	return m, nil
 }
 
 func reachResponse(m *gossippb.ReachResponse) (gossip.Message, error) {

@@ -31,17 +31,18 @@ func (w *world) requests() []gossip.Message {
 		gossip.JoinRequest{Contact: oak, Beat: beat(0, 2).Beat, Active: true, Urgent: true},
 		gossip.ExchangeRequest{
 			Salt: 1<<64 - 1, Digest: []view.Version{{Hash: 1, Contact: 1<<31 - 1, Beat: 3}, {Hash: 1<<32 - 1, Contact: 1<<32 - 1, Beat: 4096}},
-			Beats: []gossip.IndexedBeat{beat(1, 9), beat(0, 8)}, AliveHash: 5, NominationsHash: 6, Hints: hints(1),
-			Summary: w.summary(200), SummaryHeld: 7, Full: true, Active: true, RulingsHash: 9, Gives: true, BroadcastsHash: 11, DataHash: 12,
+			Beats: []gossip.IndexedBeat{beat(1, 9), beat(0, 8)}, AliveHash: 5, Hashes: gossip.Hashes{6, 9, 15, 11}, Hints: hints(1),
+			Summary: w.summary(200), SummaryHeld: 7, Full: true, Active: true, Gives: true, DataHash: 12,
 		},
-		gossip.PushRequest{Contacts: []*view.Contact{oak, w.seal(w.client, w.clientContact)}, Beats: []gossip.IndexedBeat{beat(1, 2)}, Reached: true, Parted: true, Rulings: w.rulings(), Broadcasts: w.broadcasts()},
-		gossip.NominationsRequest{Versions: []tokens.Version{{Token: pki.TokenID{1}, Version: 2}, {Token: pki.TokenID{3}, Version: 1<<64 - 1}}},
+		gossip.PushRequest{Contacts: []*view.Contact{oak, w.seal(w.client, w.clientContact)}, Beats: []gossip.IndexedBeat{beat(1, 2)}, Reached: true, Parted: true, Records: gossip.Records{Rulings: w.rulings(), Revocations: []*view.Contact{oak}, Broadcasts: w.broadcasts()}},
+		gossip.PullRequest{Kind: gossip.Nominations, Versions: []tokens.Version{{Token: pki.TokenID{1}, Version: 2}, {Token: pki.TokenID{3}, Version: 1<<64 - 1}}},
 		gossip.ReachRequest{Address: "10.0.0.1:7401"},
 		gossip.ProbeRequest{Contact: 1<<16 - 1, Beat: beat(0, 3)},
 		gossip.HintRequest{Hints: hints(2)},
 		gossip.SignatureRequest{},
-		gossip.RulingsRequest{Held: []uint64{1, 1<<64 - 1}},
-		gossip.BroadcastsRequest{Held: []uint64{1, 1<<64 - 1}, Told: w.broadcasts()},
+		gossip.PullRequest{Kind: gossip.Rulings, Held: []uint64{1, 1<<64 - 1}},
+		gossip.PullRequest{Kind: gossip.Broadcasts, Held: []uint64{1, 1<<64 - 1}, Offered: gossip.Records{Broadcasts: w.broadcasts()}},
+		gossip.PullRequest{Kind: gossip.Revocations, Held: []uint64{1, 1<<64 - 1}},
 	}
 }
 
@@ -61,15 +62,16 @@ func (w *world) responses() []gossip.Message {
 	oak := w.oak()
 	return []gossip.Message{
 		gossip.JoinResponse{Contact: oak, Beat: beat(0, 2).Beat, Observed: "10.0.0.9", Active: true, Contacts: []*view.Contact{w.seal(w.client, w.clientContact)}},
-		gossip.ExchangeResponse{Beats: []gossip.IndexedBeat{beat(2, 2), beat(1, 77)}, Contacts: []*view.Contact{oak}, AliveHash: 1, NominationsHash: 2, Summary: w.summary(3), SummaryHeld: 8, Passive: true, Hints: hints(2), RulingsHash: 10, Gives: true, BroadcastsHash: 13, DataHash: 14},
+		gossip.ExchangeResponse{Beats: []gossip.IndexedBeat{beat(2, 2), beat(1, 77)}, Contacts: []*view.Contact{oak}, AliveHash: 1, Hashes: gossip.Hashes{2, 10, 16, 13}, Summary: w.summary(3), SummaryHeld: 8, Passive: true, Hints: hints(2), Gives: true, DataHash: 14},
 		gossip.PushResponse{},
-		gossip.NominationsResponse{Nominations: []tokens.Sealed{{Nomination: w.nomination, Sealed: testutil.Must(w.nomination.Seal(w.server))}}},
+		gossip.PullResponse{Kind: gossip.Nominations, Records: gossip.Records{Nominations: []tokens.Sealed{{Nomination: w.nomination, Sealed: testutil.Must(w.nomination.Seal(w.server))}}}},
 		gossip.ReachResponse{Error: "dial 10.0.0.1:7401: refused"},
 		gossip.ProbeResponse{Beat: beat(0, 2), Contact: oak},
 		gossip.HintResponse{Beats: []gossip.IndexedBeat{beat(2, 2), beat(1, 77)}, Contacts: []*view.Contact{oak}, Hints: hints(2)},
 		gossip.SignatureResponse{Full: w.full(1024)},
-		gossip.RulingsResponse{Rulings: w.rulings()},
-		gossip.BroadcastsResponse{Broadcasts: w.broadcasts()},
+		gossip.PullResponse{Kind: gossip.Rulings, Records: gossip.Records{Rulings: w.rulings()}},
+		gossip.PullResponse{Kind: gossip.Broadcasts, Records: gossip.Records{Broadcasts: w.broadcasts()}},
+		gossip.PullResponse{Kind: gossip.Revocations, Records: gossip.Records{Revocations: []*view.Contact{oak}}},
 	}
 }
 
@@ -99,6 +101,33 @@ func TestMessagesRoundTrip(t *testing.T) {
 		got, err = w.gate.Response(now, travel(t, Encode(answer)), want)
 		if err != nil || !reflect.DeepEqual(got, answer) {
 			t.Errorf("%T: %v\ngot  %+v\nwant %+v", answer, err, got, answer)
+		}
+	}
+}
+
+// The samples that the other tests encode, measure and parse include every kind of record.
+func TestSamplesCoverEveryRecordKind(t *testing.T) {
+	w := newWorld()
+	requests, responses := w.requests(), w.responses()
+	for kind := range gossip.NumRecordKinds {
+		if requests[1].(gossip.ExchangeRequest).Hashes[kind] == 0 || responses[1].(gossip.ExchangeResponse).Hashes[kind] == 0 {
+			t.Errorf("kind %d has no hash in the exchange", kind)
+		}
+		for i, req := range requests {
+			pull, ok := req.(gossip.PullRequest)
+			if !ok || pull.Kind != kind {
+				continue
+			}
+			other := gossip.PullRequest{Kind: (kind + 1) % gossip.NumRecordKinds}
+			if _, err := w.gate.Response(now, Encode(responses[i]), other); err == nil {
+				t.Errorf("kind %d is accepted as the response to a pull of another kind", kind)
+			}
+		}
+		if !slices.ContainsFunc(responses, func(m gossip.Message) bool {
+			pull, ok := m.(gossip.PullResponse)
+			return ok && pull.Kind == kind && !pull.IsZero()
+		}) {
+			t.Errorf("kind %d has no pull", kind)
 		}
 	}
 }
@@ -313,14 +342,14 @@ func TestLargestMessagesFit(t *testing.T) {
 	for name, pb := range map[string]proto.Message{
 		"join":                 Encode(gossip.JoinRequest{Contact: contacts[0], Beat: beats[0].Beat, Active: true, Urgent: true}),
 		"join response":        Encode(gossip.JoinResponse{Contact: contacts[0], Beat: beats[0].Beat, Observed: observed, Active: true, Contacts: contacts[1:]}),
-		"exchange":             Encode(gossip.ExchangeRequest{Salt: 1, Digest: farApart(gossip.MaxDigest), Beats: beats, AliveHash: 1, NominationsHash: 1, Hints: hints(gossip.MaxHints)}),
+		"exchange":             Encode(gossip.ExchangeRequest{Salt: 1, Digest: farApart(gossip.MaxDigest), Beats: beats, AliveHash: 1, Hashes: gossip.Hashes{gossip.Nominations: 1}, Hints: hints(gossip.MaxHints)}),
 		"hint":                 Encode(gossip.HintRequest{Hints: hints(gossip.MaxHints)}),
 		"hint response":        Encode(gossip.HintResponse{Beats: beats, Contacts: fitting, Hints: hints(gossip.MaxHints)}),
 		"probe response":       Encode(gossip.ProbeResponse{Beat: beats[0], Contact: contacts[0]}),
-		"exchange response":    Encode(gossip.ExchangeResponse{Beats: beats, Contacts: fitting, AliveHash: 1, NominationsHash: 1, Hints: hints(gossip.MaxHints)}),
+		"exchange response":    Encode(gossip.ExchangeResponse{Beats: beats, Contacts: fitting, AliveHash: 1, Hashes: gossip.Hashes{gossip.Nominations: 1}, Hints: hints(gossip.MaxHints)}),
 		"push":                 Encode(gossip.PushRequest{Contacts: fitting, Beats: beats}),
-		"nominations":          Encode(gossip.NominationsRequest{Versions: versions}),
-		"nominations response": Encode(gossip.NominationsResponse{Nominations: nominations}),
+		"nominations":          Encode(gossip.PullRequest{Kind: gossip.Nominations, Versions: versions}),
+		"nominations response": Encode(gossip.PullResponse{Kind: gossip.Nominations, Records: gossip.Records{Nominations: nominations}}),
 		"claim":                EncodeClaim(claim, contacts[0]),
 		"register claim":       EncodeRegisterClaim(claim, contacts[0], token),
 		"admitted":             &gossippb.RegisterAdmitted{Chain: contacts[0].Chain.Bytes(), ObservedAddress: observed, Contacts: envelopes(contacts[1:])},

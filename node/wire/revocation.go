@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/revocations"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -52,9 +51,4 @@ func (g *Gate) revocations(now time.Time, list []*gossippb.Envelope) (records []
 		}
 	}
 	return records, nil
-}
-
-func revocationsRequest(pb *gossippb.RevocationsRequest) (m gossip.RevocationsRequest, err error) {
-	m.Held, err = hashes(pb.GetHeld(), revocations.Max)
-	return m, err
 }

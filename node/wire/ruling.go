@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
@@ -16,18 +15,12 @@ const maxRulings = rulings.MaxBatchBytes / 160
 
 // rulings accepts those of the founder key and of members that may nominate: so strangers to a chain cannot fill a table.
 func (g *Gate) rulings(list []*gossippb.Ruling) ([]rulings.Sealed, error) {
-	if len(list) > maxRulings {
-		return nil, fmt.Errorf("too many revocation records: %d (maximum %d)", len(list), maxRulings)
-	}
-	var out []rulings.Sealed
-	for _, pb := range list {
-		s, err := g.ruling(pb)
-		if err != nil {
-			return nil, fmt.Errorf("revocation record: %w", err)
+	return parseAll(list, maxRulings, "revocation records", func(pb *gossippb.Ruling) (s rulings.Sealed, err error) {
+		if s, err = g.ruling(pb); err != nil {
+			err = fmt.Errorf("revocation record: %w", err)
 		}
-		out = append(out, s)
-	}
-	return out, nil
+		return s, err
+	})
 }
 
 func (g *Gate) ruling(pb *gossippb.Ruling) (s rulings.Sealed, err error) {
@@ -58,35 +51,8 @@ func (g *Gate) sealer(b []byte, key pki.Key) (pki.Chain, error) {
 	return chain, nil
 }
 
-func rulingList(list []rulings.Sealed) []*gossippb.Ruling {
-	var out []*gossippb.Ruling
-	for _, s := range list {
-		out = append(out, &gossippb.Ruling{Statement: Envelope(s.Statement), Chain: s.Chain.Bytes()})
-	}
-	return out
-}
-
-func hashBytes(hashes []uint64) []byte {
-	b := make([]byte, 0, 8*len(hashes))
-	for _, h := range hashes {
-		b = binary.BigEndian.AppendUint64(b, h)
-	}
-	return b
-}
-
-func rulingsRequest(pb *gossippb.RulingsRequest) (m gossip.RulingsRequest, err error) {
-	m.Held, err = hashes(pb.GetHeld(), rulings.Max)
-	return m, err
-}
-
-func hashes(b []byte, most int) (held []uint64, err error) {
-	if len(b)%8 != 0 || len(b) > 8*most {
-		return nil, fmt.Errorf("hash list is %d bytes long, expected a multiple of 8 up to %d", len(b), 8*most)
-	}
-	for ; len(b) > 0; b = b[8:] {
-		held = append(held, binary.BigEndian.Uint64(b))
-	}
-	return held, nil
+func rulingMessage(s rulings.Sealed) *gossippb.Ruling {
+	return &gossippb.Ruling{Statement: Envelope(s.Statement), Chain: s.Chain.Bytes()}
 }
 
 // ParseRuling reads what EncodeRuling gives, of a file, as from a peer.

@@ -58,9 +58,9 @@ func TestRulingOfAStranger(t *testing.T) {
 	} {
 		t.Log(what)
 		list := []rulings.Sealed{good, c.ruling}
-		_, err := w.gate.Request(now, travel(t, Encode(gossip.PushRequest{Rulings: list})))
+		_, err := w.gate.Request(now, travel(t, Encode(gossip.PushRequest{Records: gossip.Records{Rulings: list}})))
 		equal(t, err, "read push: revocation record: "+c.why)
-		_, err = w.gate.Response(now, travel(t, Encode(gossip.RulingsResponse{Rulings: list})), gossip.RulingsRequest{})
+		_, err = w.gate.Response(now, travel(t, Encode(gossip.PullResponse{Kind: gossip.Rulings, Records: gossip.Records{Rulings: list}})), gossip.PullRequest{Kind: gossip.Rulings})
 		equal(t, err, "read revocation records response: revocation record: "+c.why)
 	}
 }
@@ -69,7 +69,7 @@ func TestRulingOfAStranger(t *testing.T) {
 func TestTooManyRulings(t *testing.T) {
 	w := newWorld()
 	many := slices.Repeat(w.rulings(), rulings.MaxBatchBytes/200)
-	if _, err := w.gate.Request(now, Encode(gossip.PushRequest{Rulings: many})); err == nil {
+	if _, err := w.gate.Request(now, Encode(gossip.PushRequest{Records: gossip.Records{Rulings: many}})); err == nil {
 		t.Errorf("%d rulings in one message", len(many))
 	}
 	for _, n := range []int{7, 8*rulings.Max + 8} {
@@ -86,8 +86,8 @@ func TestShortestRulingsTravel(t *testing.T) {
 	for i := range 400 {
 		table.Take(now, []rulings.Sealed{w.ruled(w.founder, pki.Chain{}, pki.Ruling{Token: pki.TokenID{byte(i), byte(i >> 8), 1}, Out: true, Version: 1})})
 	}
-	answer := gossip.RulingsResponse{Rulings: table.Missing(nil, rand.New(rand.NewPCG(1, 1)))}
-	if _, err := w.gate.Response(now, travel(t, Encode(answer)), gossip.RulingsRequest{}); err != nil || len(answer.Rulings) == 0 {
+	answer := gossip.PullResponse{Kind: gossip.Rulings, Records: gossip.Records{Rulings: table.Missing(nil, rand.New(rand.NewPCG(1, 1)))}}
+	if _, err := w.gate.Response(now, travel(t, Encode(answer)), gossip.PullRequest{Kind: gossip.Rulings}); err != nil || len(answer.Rulings) == 0 {
 		t.Errorf("%d rulings: %v", len(answer.Rulings), err)
 	}
 }

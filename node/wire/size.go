@@ -15,13 +15,15 @@ import (
 func Size(m gossip.Message) int {
 	switch m := m.(type) {
 	case gossip.ExchangeRequest: // a simulator asks for nothing as often as for these
-		return fixedSize(m.Salt, m.AliveHash, m.NominationsHash, m.SummaryHeld, m.RulingsHash) + longTagged(m.BroadcastsHash, m.DataHash, m.RevocationsHash, exitedBits(m.Hints)) + bytesSize(digestSize(m.Digest)) +
+		return fixedSize(m.Salt, m.AliveHash, m.SummaryHeld) + hashesSize(m.Hashes) +
+			longTagged(m.DataHash, exitedBits(m.Hints)) + bytesSize(digestSize(m.Digest)) +
 			bytesSize(len(m.Beats)*beatSize) + bytesSize(len(m.Hints)*hintSize) + summarySize(m.Summary) + flagSize(m.Full) + flagSize(m.Active) + flagSize(m.Gives)
 	case gossip.ExchangeResponse:
-		return fixedSize(m.AliveHash, m.NominationsHash, m.SummaryHeld, m.RulingsHash) + longTagged(m.BroadcastsHash, m.DataHash, m.RevocationsHash, exitedBits(m.Hints)) + bytesSize(len(m.Beats)*beatSize) + envelopesSize(m.Contacts) +
+		return fixedSize(m.AliveHash, m.SummaryHeld) + hashesSize(m.Hashes) +
+			longTagged(m.DataHash, exitedBits(m.Hints)) + bytesSize(len(m.Beats)*beatSize) + envelopesSize(m.Contacts) +
 			bytesSize(len(m.Hints)*hintSize) + summarySize(m.Summary) + flagSize(m.Passive) + flagSize(m.Gives)
 	case gossip.PushRequest:
-		if len(m.Rulings)+len(m.Broadcasts)+len(m.Revocations) > 0 {
+		if !m.Records.IsZero() {
 			break
 		}
 		return bytesSize(len(m.Beats)*beatSize) + envelopesSize(m.Contacts) + flagSize(m.Reached) + flagSize(m.Parted)
@@ -82,6 +84,9 @@ func longTagged(values ...uint64) (n int) {
 	}
 	return n
 }
+
+// hashesSize returns the size of the table hashes. Only the first two have field numbers below 16.
+func hashesSize(h gossip.Hashes) int { return fixedSize(h[:2]...) + longTagged(h[2:]...) }
 
 // flagSize is the size of a flag, which is left out where it is not set.
 func flagSize(set bool) int {

@@ -26,11 +26,11 @@ func anyMessage(r *rand.Rand, contacts []*view.Contact) gossip.Message {
 	switch r.IntN(6) {
 	case 0:
 		return gossip.ExchangeRequest{
-			Salt: zero(r.Uint64()), AliveHash: zero(r.Uint64()), NominationsHash: zero(r.Uint64()), Beats: beats,
+			Salt: zero(r.Uint64()), AliveHash: zero(r.Uint64()), Hashes: gossip.Hashes{gossip.Nominations: zero(r.Uint64())}, Beats: beats,
 			Digest: make([]view.Version, r.IntN(gossip.MaxDigest+1)), Full: r.IntN(2) > 0, Active: r.IntN(2) > 0, Hints: hints,
 		}
 	case 1:
-		return gossip.ExchangeResponse{AliveHash: zero(1), NominationsHash: zero(2), Beats: beats, Contacts: some, Passive: r.IntN(2) > 0, Hints: hints}
+		return gossip.ExchangeResponse{AliveHash: zero(1), Hashes: gossip.Hashes{gossip.Nominations: zero(2)}, Beats: beats, Contacts: some, Passive: r.IntN(2) > 0, Hints: hints}
 	case 2:
 		return gossip.HintRequest{Hints: hints}
 	case 3:

@@ -7,11 +7,6 @@ import (
 	"github.com/g2g-net/g2g/node/gossip"
 )
 
-// maxTokenChanges limits the changes to nominations and claims in one batch. A batch with more
-// saves the whole state instead. All other changes replace their predecessors, or are limited by
-// the state machine.
-const maxTokenChanges = 1024
-
 // A batch is one write of the node's state, together with everything that waits for it.
 type batch struct {
 	// What to write. These fields do not change once the write has started.
@@ -26,7 +21,7 @@ type batch struct {
 
 	// What waits for the write. Owned by the event loop.
 	operations int
-	statements statements
+	withheld   gossip.Withheld
 	sends      []gossip.Send
 	events     []gossip.Notice
 
@@ -62,38 +57,8 @@ func (b *batch) wait(ctx context.Context) error {
 
 // merge adds later changes, so that writing the batch has the same result as writing each in turn.
 func (b *batch) merge(s gossip.Save) {
-	to := &b.save
-	// The store applies a batch's drops last, so they would undo a later put of the same token.
-	b.whole = b.whole || len(to.DropNominations) > 0 && len(s.Nominations)+len(s.Claims) > 0
-	to.Nominations = append(to.Nominations, s.Nominations...)
-	to.DropNominations = append(to.DropNominations, s.DropNominations...)
-	to.Claims = append(to.Claims, s.Claims...)
-	if b.whole || len(to.Nominations)+len(to.DropNominations)+len(to.Claims) > maxTokenChanges {
+	if b.whole || !b.save.Merge(s) {
 		b.whole, b.save = true, gossip.Save{}
-		return
-	}
-	if s.Own != nil {
-		to.Own = s.Own
-	}
-	if s.ReserveChanged {
-		to.Reserve, to.ReserveChanged = slices.Clone(s.Reserve), true // the machine reuses its slice
-	}
-	if s.ServicesChanged {
-		to.Services, to.ServicesChanged = s.Services, true
-	}
-	if s.RulingsChanged {
-		to.Rulings, to.RulingsChanged = s.Rulings, true
-	}
-	if s.HeardChanged {
-		to.Heard, to.HeardChanged = s.Heard, true
-	}
-	if s.RevocationsChanged {
-		to.Revocations, to.RevocationsChanged = s.Revocations, true
-	}
-	if s.Admissions.Rewrite || to.Admissions.IsZero() {
-		to.Admissions = s.Admissions
-	} else {
-		to.Admissions.Records = append(to.Admissions.Records, s.Admissions.Records...)
 	}
 }
 

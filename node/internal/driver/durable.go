@@ -69,15 +69,14 @@ func (l *Loop) runOperation(now time.Time, m *gossip.Machine, op Operation) (*ba
 	case w.operations() >= MaxUnsaved:
 		return nil, errBacklog
 	}
-	rulings := m.RulingHashes()
 	err := op(now, m) // it may have made changes even if it fails
 	e := m.Effects()
 	b := w.lastOperation() // an op that changes nothing may be a retry of one that is not saved yet
 	if !e.Save.IsZero() {
 		b = w.next()
 		b.operations++
-		b.statements.add(l.ID, e, rulings)
-		moveIf(&b.sends, &e.Sends, carriesStatement)
+		b.withheld.Add(e)
+		moveIf(&b.sends, &e.Sends, gossip.Send.CarriesRecords)
 		moveIf(&b.events, &e.Notices, isTokenEvent)
 	}
 	l.apply(e, nil)
@@ -99,6 +98,16 @@ func (w *writer) lastOperation() *batch {
 		}
 	}
 	return nil
+}
+
+// withoutUnsaved returns a request or response without the records that are not saved yet.
+func (w *writer) withoutUnsaved(msg gossip.Message) gossip.Message {
+	for _, b := range w.pending() {
+		if b.operations > 0 {
+			msg = b.withheld.Filter(msg)
+		}
+	}
+	return msg
 }
 
 func isTokenEvent(e gossip.Notice) bool {

@@ -2,7 +2,7 @@ package driver
 
 import "github.com/g2g-net/g2g/node/gossip"
 
-const MaxTokenChanges = maxTokenChanges
+const MaxTokenChanges = gossip.MaxTokenChanges
 
 var NewBatch = newBatch
 

@@ -13,16 +13,16 @@ import (
 	"slices"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
 
 // Limits of a [Table] and of the messages that carry its records.
 const (
-	Max           = 4096     // members with a revocation
-	MaxPerIssuer  = 2048     // of those, admitted with the tokens of one member
-	MaxBatch      = 64       // records in one message
-	MaxBatchBytes = 48 << 10 // their total size
+	Max          = 4096 // members with a revocation
+	MaxPerIssuer = 2048 // of those, admitted with the tokens of one member
+	MaxBatch     = 64   // records in one message
 
 	// Life is how long a revocation is kept: the longest leaf.life, plus the clock tolerance at
 	// both ends of the certificate's validity.
@@ -106,13 +106,8 @@ func (t *Table) Prune(now time.Time, evicted func(pki.Chain) bool) bool {
 
 // Hash identifies the table's content. It is 0 for an empty table.
 func (t *Table) Hash() uint64 {
-	if len(t.records) == 0 {
-		return 0
-	}
 	if t.stale {
-		h := sha256.New()
-		_ = binary.Write(h, binary.BigEndian, t.Held()) // a hash accepts every write
-		t.hash, t.stale = binary.BigEndian.Uint64(h.Sum(nil)), false
+		t.hash, t.stale = records.Hash(t.Held()), false
 	}
 	return t.hash
 }
@@ -139,24 +134,15 @@ func (t *Table) All() []*view.Contact {
 // Missing returns one batch of the records whose hashes are not in held. It picks them at random,
 // so that records that the peer rejects cannot hide the others.
 func (t *Table) Missing(held []uint64, random *rand.Rand) []*view.Contact {
-	held = slices.Sorted(slices.Values(held))
-	missing := slices.DeleteFunc(t.All(), func(c *view.Contact) bool {
-		_, known := slices.BinarySearch(held, t.records[c.ID].hash)
-		return known
-	})
+	known := records.Set(held)
+	missing := slices.DeleteFunc(t.All(), func(c *view.Contact) bool { return known[t.records[c.ID].hash] })
 	random.Shuffle(len(missing), func(i, j int) { missing[i], missing[j] = missing[j], missing[i] })
 	return Batch(missing)
 }
 
 // Batch returns as many of the first records as fit into one message.
-func Batch(records []*view.Contact) []*view.Contact {
-	size := 0
-	for i, c := range records {
-		if size += c.Size(); size > MaxBatchBytes || i == MaxBatch {
-			return records[:i]
-		}
-	}
-	return records
+func Batch(list []*view.Contact) []*view.Contact {
+	return records.Batch(list[:min(len(list), MaxBatch)])
 }
 
 // Raise raises each member's entry in minEpochs to the epoch of its revocation.

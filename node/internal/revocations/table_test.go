@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -83,7 +84,7 @@ func TestTablesConverge(t *testing.T) {
 			a.Add(now, c)
 			size += c.Size()
 		}
-		if size > MaxBatchBytes {
+		if size > records.MaxBatchBytes {
 			t.Fatalf("a batch has %d bytes", size)
 		}
 		a, b = b, a

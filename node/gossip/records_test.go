@@ -1,0 +1,199 @@
+package gossip
+
+import (
+	"maps"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// kindNames holds the name of each kind's RPC.
+var kindNames = [NumRecordKinds]string{"Nominations", "Rulings", "Revocations", "Broadcasts"}
+
+// A recordCase is what TestRecordKinds needs to know about one kind of record.
+type recordCase struct {
+	sign func(a *actor) error // signs one new record, and leaves the effects to the caller
+	held func(a *actor) int   // counts the records that the node remembers
+
+	pullOnly bool // it is never pushed, and every version has it
+	revealed bool // the member record carries it too, so it cannot be withheld
+}
+
+var recordCases = [NumRecordKinds]recordCase{
+	Nominations: {
+		sign: func(a *actor) error {
+			_, _, err := a.Nominate(a.w.now, NominateRequest{Mode: pki.Server, Life: time.Hour, Uses: 1, Addresses: []string{"a:1"}})
+			return err
+		},
+		held:     func(a *actor) int { return len(a.tokens.Nominations()) },
+		pullOnly: true,
+	},
+	Rulings: {
+		sign: func(a *actor) error {
+			return a.Rule(a.w.now, a.seals(pki.Ruling{Node: nobody(len(a.rulings.All())), Out: true, Version: 1}).Statement)
+		},
+		held: func(a *actor) int { return len(a.rulings.All()) },
+	},
+	Revocations: {
+		sign: func(a *actor) error { // for a member outside the view, whose record does not spread by itself
+			c := a.invented(len(a.revoked.All()))
+			c.MinEpoch = uint64(a.w.now.Unix())
+			a.takeRevocations(a.w.now, a.ID(), c)
+			return nil
+		},
+		held:     func(a *actor) int { return len(a.revoked.All()) },
+		revealed: true,
+	},
+	Broadcasts: {
+		sign: func(a *actor) error { return a.Broadcast(a.w.now, "hello", nil) },
+		held: func(a *actor) int { return len(a.broadcasts.Heard()) },
+	},
+}
+
+// A recordTest is two peers, of which a signs records of one kind.
+type recordTest struct {
+	*testing.T
+	recordCase
+	kind RecordKind
+	w    *world
+	a, b *actor
+}
+
+// signed has a sign a record, and returns the effects without carrying them out.
+func (r recordTest) signed() Effects {
+	testutil.NoError(r, r.sign(r.a))
+	return r.a.Effects()
+}
+
+func (r recordTest) pulls(a *actor) int { return a.sent[kindNames[r.kind]+"Request"] }
+
+func (r recordTest) expect(a *actor, want int, when string) {
+	r.Helper()
+	if got := r.held(a); got != want {
+		r.Errorf("%s: %s holds %d records, want %d", when, a.name, got, want)
+	}
+}
+
+// Every kind of record has the same guarantees.
+func TestRecordKinds(t *testing.T) {
+	invariants := map[string]func(recordTest){
+		"pushed at once":         recordTest.pushedAtOnce,
+		"lost push is repaired":  recordTest.lostPushIsRepaired,
+		"survives a restart":     recordTest.survivesRestart,
+		"older peer is left out": recordTest.olderPeerIsLeftOut,
+		"empty pulls slow down":  recordTest.emptyPullsSlowDown,
+		"withheld until saved":   recordTest.withheldUntilSaved,
+	}
+	for kind := range NumRecordKinds {
+		if recordCases[kind].sign == nil || kindNames[kind] == "" {
+			t.Fatalf("kind %d is missing from recordCases or kindNames", kind)
+		}
+		for _, name := range slices.Sorted(maps.Keys(invariants)) {
+			t.Run(kindNames[kind]+"/"+name, func(t *testing.T) {
+				w, a, b := pair(t)
+				invariants[name](recordTest{t, recordCases[kind], kind, w, a, b})
+			})
+		}
+	}
+}
+
+func (r recordTest) pushedAtOnce() {
+	sends := r.signed().Sends
+	if pushed := len(sends) == 1 && sends[0].CarriesRecords(); pushed == r.pullOnly {
+		r.Fatalf("sends %+v", sends)
+	}
+	if !r.pullOnly {
+		r.b.Receive(r.w.now, r.a.ID(), sends[0].Request)
+		r.expect(r.b, 1, "after the push")
+		if slices.ContainsFunc(r.b.Effects().Sends, Send.CarriesRecords) {
+			r.Error("the record is pushed back to its source")
+		}
+	}
+}
+
+func (r recordTest) lostPushIsRepaired() {
+	r.a.save(r.signed().Save)
+	r.b.requests(5 * time.Second)
+	r.expect(r.b, 1, "after a few exchanges")
+	if r.pulls(r.b) != 1 || r.a.recordHashes() != r.b.recordHashes() {
+		r.Errorf("%d pulls, and the hashes are %x and %x", r.pulls(r.b), r.a.recordHashes(), r.b.recordHashes())
+	}
+	if r.b.requests(2 * vainSyncSpacing); r.pulls(r.b) > 0 {
+		r.Errorf("%d pulls of an equal table", r.pulls(r.b))
+	}
+}
+
+func (r recordTest) survivesRestart() {
+	restart := func(a *actor, when string) {
+		r.Helper()
+		a.kill()
+		a.start()
+		r.expect(a, 2, when)
+	}
+	var merged Save
+	for _, s := range []Save{r.signed().Save, r.signed().Save, {}} {
+		if !merged.Merge(s) {
+			r.Fatal("cannot merge the saves")
+		}
+	}
+	r.a.save(merged)
+	r.w.run(5*time.Second + saveReserve)
+	restart(r.b, "records from a peer")
+	whole := r.a.Saved()
+	restart(r.a, "merged saves")
+	r.a.disk = whole
+	restart(r.a, "a save of the whole state")
+}
+
+// A peer without the feature receives no push, and is not pulled from. Its hash is always 0.
+func (r recordTest) olderPeerIsLeftOut() {
+	if r.pullOnly {
+		return
+	}
+	feature, peer := r.a.records[r.kind].feature, r.a.view.Get(r.b.ID())
+	if feature&view.Features == 0 {
+		r.Fatal("the kind has no feature flag that this version advertises")
+	}
+	older := *peer.Contact
+	older.Features &^= feature
+	peer.Contact = &older
+	sends := r.signed().Sends
+	hashes := r.a.recordHashes()
+	hashes[r.kind] = 0
+	r.a.compareRecords(r.w.now, peer, hashes)
+	if sends = append(sends, r.a.Effects().Sends...); len(sends) > 0 {
+		r.Errorf("sends %+v", sends)
+	}
+}
+
+func (r recordTest) emptyPullsSlowDown() {
+	r.a.save(r.signed().Save)
+	r.a.records[r.kind].missing = func(PullRequest) Records { return Records{} }
+	if r.b.requests(vainSyncSpacing + 10*time.Second); r.pulls(r.b) != 2 {
+		r.Errorf("%d pulls in a little over a minute, want 2", r.pulls(r.b))
+	}
+}
+
+func (r recordTest) withheldUntilSaved() {
+	if r.revealed {
+		return
+	}
+	r.signed() // an earlier record, which is not withheld
+	var unsaved Withheld
+	unsaved.Add(r.signed())
+	resp := r.a.Receive(r.w.now, r.b.ID(), PullRequest{Kind: r.kind}).(PullResponse)
+	filtered := unsaved.Filter(resp).(PullResponse)
+	offer := unsaved.Filter(PullRequest{Kind: r.kind, Offered: resp.Records}).(PullRequest)
+	if got := [...]int{resp.counts()[r.kind], filtered.counts()[r.kind], offer.Offered.counts()[r.kind]}; got != [...]int{2, 1, 1} {
+		r.Errorf("the response, the filtered response and a filtered offer hold %d records", got)
+	}
+	hashes := r.a.recordHashes()
+	req, answer := unsaved.Filter(ExchangeRequest{Hashes: hashes}), unsaved.Filter(ExchangeResponse{Hashes: hashes})
+	if req.(ExchangeRequest).Hashes[r.kind] == hashes[r.kind] || answer.(ExchangeResponse).Hashes[r.kind] == hashes[r.kind] {
+		r.Error("the hash will not change when the record is saved")
+	}
+}

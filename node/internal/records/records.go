@@ -1,0 +1,54 @@
+// Package records holds the steps that all tables of signed records share: hashing a table and
+// choosing the records for one message. It knows no particular kind of record and does no I/O.
+package records
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"math/rand/v2"
+	"slices"
+)
+
+// MaxBatchBytes limits the total size of the records in one message.
+const MaxBatchBytes = 48 << 10
+
+// A Record reports an upper bound for its size in a message, in bytes.
+type Record interface{ Size() int }
+
+// Hash returns the hash of a table, given the sorted hashes of its records. It is 0 for an empty
+// table.
+func Hash(sorted []uint64) uint64 {
+	if len(sorted) == 0 {
+		return 0
+	}
+	h := sha256.New()
+	_ = binary.Write(h, binary.BigEndian, sorted) // a hash accepts every write
+	return binary.BigEndian.Uint64(h.Sum(nil))
+}
+
+// Set returns a set of the given hashes.
+func Set(hashes []uint64) map[uint64]bool {
+	set := make(map[uint64]bool, len(hashes))
+	for _, h := range hashes {
+		set[h] = true
+	}
+	return set
+}
+
+// Batch returns the longest prefix of list that fits into one message.
+func Batch[R Record](list []R) []R {
+	size := 0
+	for i, r := range list {
+		if size += r.Size(); size > MaxBatchBytes {
+			return list[:i]
+		}
+	}
+	return list
+}
+
+// Pick returns one batch of the records that skip does not match. It starts at a random position,
+// so that records that the peer rejects cannot hide the others forever.
+func Pick[R Record](all []R, random *rand.Rand, skip func(R) bool) []R {
+	start := random.IntN(1 + len(all))
+	return Batch(slices.DeleteFunc(slices.Concat(all[start:], all[:start]), skip))
+}

@@ -1,0 +1,174 @@
+package wire
+
+import (
+	"encoding/binary"
+	"fmt"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/g2g-net/g2g/node/broadcasts"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/revocations"
+	"github.com/g2g-net/g2g/node/rulings"
+	"github.com/g2g-net/g2g/proto/gossippb"
+)
+
+// This file maps the kinds of signed records to the protocol, in which each has its own RPC and fields.
+
+// An exchange is an ExchangeRequest or ExchangeResponse.
+type exchange interface {
+	GetNominationsHash() uint64
+	GetRulingsHash() uint64
+	GetRevocationsHash() uint64
+	GetBroadcastsHash() uint64
+}
+
+func recordHashes(pb exchange) gossip.Hashes {
+	return gossip.Hashes{
+		gossip.Nominations: pb.GetNominationsHash(), gossip.Rulings: pb.GetRulingsHash(),
+		gossip.Revocations: pb.GetRevocationsHash(), gossip.Broadcasts: pb.GetBroadcastsHash(),
+	}
+}
+
+func exchangeRequestWith(h gossip.Hashes) *gossippb.ExchangeRequest {
+	return &gossippb.ExchangeRequest{
+		NominationsHash: h[gossip.Nominations], RulingsHash: h[gossip.Rulings],
+		RevocationsHash: h[gossip.Revocations], BroadcastsHash: h[gossip.Broadcasts],
+	}
+}
+
+func exchangeResponseWith(h gossip.Hashes) *gossippb.ExchangeResponse {
+	return &gossippb.ExchangeResponse{
+		NominationsHash: h[gossip.Nominations], RulingsHash: h[gossip.Rulings],
+		RevocationsHash: h[gossip.Revocations], BroadcastsHash: h[gossip.Broadcasts],
+	}
+}
+
+func pushRequestWith(r gossip.Records) *gossippb.PushRequest {
+	return &gossippb.PushRequest{
+		Rulings: encodeAll(r.Rulings, rulingMessage), Revocations: envelopes(r.Revocations),
+		Broadcasts: encodeAll(r.Broadcasts, broadcastMessage),
+	}
+}
+
+func (g *Gate) pushedRecords(now time.Time, pb *gossippb.PushRequest) (r gossip.Records, err error) {
+	if r.Rulings, err = g.rulings(pb.GetRulings()); err != nil {
+		return r, err
+	}
+	if r.Revocations, err = g.revocations(now, pb.GetRevocations()); err != nil {
+		return r, err
+	}
+	r.Broadcasts, err = g.broadcasts(pb.GetBroadcasts())
+	return r, err
+}
+
+func encodePullRequest(m gossip.PullRequest) proto.Message {
+	held := hashBytes(m.Held)
+	switch m.Kind {
+	case gossip.Nominations:
+		return &gossippb.NominationsRequest{Versions: encodeAll(m.Versions, versionMessage)}
+	case gossip.Rulings:
+		return &gossippb.RulingsRequest{Held: held}
+	case gossip.Revocations:
+		return &gossippb.RevocationsRequest{Held: held}
+	case gossip.Broadcasts:
+		return &gossippb.BroadcastsRequest{Held: held, Told: encodeAll(m.Offered.Broadcasts, broadcastMessage)}
+	}
+	panic(fmt.Sprintf("wire: cannot encode record kind %d", m.Kind))
+}
+
+func encodePullResponse(m gossip.PullResponse) proto.Message {
+	switch m.Kind {
+	case gossip.Nominations:
+		return &gossippb.NominationsResponse{Nominations: encodeAll(m.Nominations, nominationMessage)}
+	case gossip.Rulings:
+		return &gossippb.RulingsResponse{Rulings: encodeAll(m.Rulings, rulingMessage)}
+	case gossip.Revocations:
+		return &gossippb.RevocationsResponse{Revocations: envelopes(m.Revocations)}
+	case gossip.Broadcasts:
+		return &gossippb.BroadcastsResponse{Broadcasts: encodeAll(m.Broadcasts, broadcastMessage)}
+	}
+	panic(fmt.Sprintf("wire: cannot encode record kind %d", m.Kind))
+}
+
+// pullRequest validates a pull and returns its name for errors, or "" if pb is another message.
+func (g *Gate) pullRequest(pb proto.Message) (m gossip.PullRequest, name string, err error) {
+	switch pb := pb.(type) {
+	case *gossippb.NominationsRequest:
+		m.Kind, name = gossip.Nominations, "nominations"
+		m.Versions, err = nominationVersions(pb.GetVersions())
+	case *gossippb.RulingsRequest:
+		m.Kind, name = gossip.Rulings, "rulings"
+		m.Held, err = hashes(pb.GetHeld(), rulings.Max)
+	case *gossippb.RevocationsRequest:
+		m.Kind, name = gossip.Revocations, "certificate revocations"
+		m.Held, err = hashes(pb.GetHeld(), revocations.Max)
+	case *gossippb.BroadcastsRequest:
+		m.Kind, name = gossip.Broadcasts, "broadcasts"
+		if m.Held, err = hashes(pb.GetHeld(), broadcasts.Max); err == nil {
+			m.Offered.Broadcasts, err = g.broadcasts(pb.GetTold())
+		}
+	}
+	return m, name, err
+}
+
+// pullResponse is like pullRequest for the response.
+func (g *Gate) pullResponse(now time.Time, pb proto.Message) (m gossip.PullResponse, name string, err error) {
+	switch pb := pb.(type) {
+	case *gossippb.NominationsResponse:
+		m.Kind, name = gossip.Nominations, "nominations response"
+		m.Nominations, err = g.nominations(pb.GetNominations())
+	case *gossippb.RulingsResponse:
+		m.Kind, name = gossip.Rulings, "revocation records response"
+		m.Rulings, err = g.rulings(pb.GetRulings())
+	case *gossippb.RevocationsResponse:
+		m.Kind, name = gossip.Revocations, "certificate revocations response"
+		m.Revocations, err = g.revocations(now, pb.GetRevocations())
+	case *gossippb.BroadcastsResponse:
+		m.Kind, name = gossip.Broadcasts, "broadcasts response"
+		m.Broadcasts, err = g.broadcasts(pb.GetBroadcasts())
+	}
+	return m, name, err
+}
+
+// parseAll checks the length of a list before it parses the elements. It stops at the first error.
+func parseAll[P proto.Message, V any](list []P, limit int, what string, parse func(P) (V, error)) (out []V, err error) {
+	if len(list) > limit {
+		return nil, fmt.Errorf("too many %s: %d (maximum %d)", what, len(list), limit)
+	}
+	for _, pb := range list {
+		v, err := parse(pb)
+		if err != nil {
+			return nil, err
+		}
+		out = append(out, v)
+	}
+	return out, nil
+}
+
+func encodeAll[V any, P proto.Message](list []V, encode func(V) P) []P {
+	out := make([]P, len(list))
+	for i, v := range list {
+		out[i] = encode(v)
+	}
+	return out
+}
+
+func hashBytes(hashes []uint64) []byte {
+	b := make([]byte, 0, 8*len(hashes))
+	for _, h := range hashes {
+		b = binary.BigEndian.AppendUint64(b, h)
+	}
+	return b
+}
+
+func hashes(b []byte, most int) (held []uint64, err error) {
+	if len(b)%8 != 0 || len(b) > 8*most {
+		return nil, fmt.Errorf("hash list is %d bytes long, expected a multiple of 8 up to %d", len(b), 8*most)
+	}
+	for ; len(b) > 0; b = b[8:] {
+		held = append(held, binary.BigEndian.Uint64(b))
+	}
+	return held, nil
+}
