@@ -47,17 +47,17 @@ var layers = map[string]int{
 	"node/wire":                 5,
 	"node/client":               5,
 	"node/fanout":               3,
-	"node/internal/lookup":      transport - 1,
-	"node/transport":            transport,
-	"node/admin":                transport,
-	"node/store":                transport,
-	"node/sim":                  transport,
+	"node/internal/lookup":      ioLayer - 1,
+	"node/transport":            ioLayer,
+	"node/admin":                ioLayer,
+	"node/store":                ioLayer,
+	"node/sim":                  ioLayer,
 	"node/internal/meter":       0,
-	"node/internal/nodeerr":     transport + 1,
-	"node/internal/eventlog":    transport + 1,
-	"node/internal/lifecycle":   transport + 2,
-	"node/internal/driver":      transport + 3,
-	"node/internal/membership":  transport + 4,
+	"node/internal/nodeerr":     ioLayer + 1,
+	"node/internal/eventlog":    ioLayer + 1,
+	"node/internal/lifecycle":   ioLayer + 2,
+	"node/internal/driver":      ioLayer + 3,
+	"node/internal/membership":  ioLayer + 4,
 	"node/internal/certs":       subsystem,
 	"node/internal/dialer":      subsystem,
 	"node/internal/enroll":      subsystem,
@@ -86,8 +86,8 @@ var layers = map[string]int{
 }
 
 const (
-	transport = 7
-	subsystem = transport + 5 // one layer, so that subsystems cannot import each other
+	ioLayer   = 7
+	subsystem = ioLayer + 5 // one layer, so that subsystems cannot import each other
 	api       = subsystem + 1
 	protobuf  = "google.golang.org/protobuf"
 )
@@ -133,7 +133,7 @@ func layer(pkg string) int {
 			return n
 		}
 	}
-	return transport
+	return ioLayer
 }
 
 func mayImport(importers []string, pkg string) bool {
