@@ -16,44 +16,48 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-// registerTimeout bounds a whole registration. Until the token is proven the gate allows far less.
+// registerTimeout bounds a whole registration. Until the token is verified, the gate allows far
+// less.
 const registerTimeout = 60 * time.Second
 
-// An Acceptor is the node as the Registration port sees it.
+// An Acceptor is the node's side of the registration port.
 type Acceptor interface {
-	// Network is what the acceptor shows to a joiner.
+	// Network returns the genesis record and the member record to present to a joining node.
 	Network() (pki.Genesis, *view.Contact)
-	// Accept finds the nominator and brings its decision. Proven tells, also beside an error, that the token is proven. A refusal is a *pki.Refusal.
+	// Accept finds the nominator and returns its decision. proven reports whether the token was
+	// verified, even if err is not nil. A refusal is a *pki.Refusal.
 	Accept(ctx context.Context, reg wire.Registration, observed string) (chain pki.Chain, proven bool, err error)
-	// Peers are whom a joiner is introduced to.
+	// Peers returns the member records to introduce to a joining node.
 	Peers(ctx context.Context, joiner pki.ID) []*view.Contact
-	// DialBack takes the contact of a joiner whose ports are up: in server mode it dials it back, exchanges, then gossips it.
-	DialBack(ctx context.Context, contact *view.Contact, observed string) error
+	// DialBack receives the member record of a joining node whose ports are open. If that node is
+	// in server mode, DialBack dials it, runs an exchange and then gossips the record.
+	DialBack(ctx context.Context, record *view.Contact, observed string) error
 }
 
-// RegistrationService is the Registration port's service.
+// RegistrationService implements the gRPC service on the registration port.
 type RegistrationService struct {
 	gossippb.UnimplementedRegistrationServer
 	Gate     *wire.Gate
 	Acceptor Acceptor
 }
 
-// AddTo registers the service with a server that NewRegistrationServer made.
+// AddTo registers the service with a server from NewRegistrationServer.
 func (s *RegistrationService) AddTo(server *grpc.Server) {
 	gossippb.RegisterRegistrationServer(server, s)
 }
 
-// registering is one joiner at the acceptor.
+// registering is the acceptor's state for one registration.
 type registering struct {
 	*RegistrationService
 	stream   grpc.BidiStreamingServer[gossippb.RegisterRequest, gossippb.RegisterResponse]
-	contact  *view.Contact // the acceptor's own
+	record   *view.Contact // the acceptor's own
 	nonce    [pki.NonceSize]byte
 	exporter [pki.ExporterSize]byte
 	observed string
 }
 
-// Register takes a joiner through hello, claim and ready. Until the token is proven, every refusal is the same.
+// Register serves the hello, claim and ready steps of a registration. Until the token is verified,
+// all refusals are identical.
 func (s *RegistrationService) Register(stream grpc.BidiStreamingServer[gossippb.RegisterRequest, gossippb.RegisterResponse]) error {
 	ctx, cancel := context.WithTimeout(stream.Context(), registerTimeout)
 	defer cancel()
@@ -87,9 +91,9 @@ func (r *registering) welcome() error {
 	}
 	_, _ = rand.Read(r.nonce[:]) // never fails
 	var genesis pki.Genesis
-	genesis, r.contact = r.Acceptor.Network()
+	genesis, r.record = r.Acceptor.Network()
 	return r.stream.Send(&gossippb.RegisterResponse{Step: &gossippb.RegisterResponse_Welcome{Welcome: &gossippb.RegisterWelcome{
-		Protocol: wire.ProtocolVersion, Genesis: genesis.Bytes(), Contact: wire.Envelope(r.contact.Sealed),
+		Protocol: wire.ProtocolVersion, Genesis: genesis.Bytes(), Contact: wire.Envelope(r.record.Sealed),
 		Nonce: r.nonce[:], TimeMs: time.Now().UnixMilli(),
 	}}})
 }
@@ -102,7 +106,7 @@ func (r *registering) claim() (wire.Registration, error) {
 	if req.GetClaim() == nil {
 		return wire.Registration{}, status.Error(codes.InvalidArgument, "register: the claim follows the hello")
 	}
-	reg, err := r.Gate.RegisterClaim(time.Now(), req.GetClaim(), r.exporter, r.nonce, r.contact.ID)
+	reg, err := r.Gate.RegisterClaim(time.Now(), req.GetClaim(), r.exporter, r.nonce, r.record.ID)
 	if err != nil {
 		return wire.Registration{}, status.Error(codes.InvalidArgument, err.Error())
 	}
@@ -124,9 +128,9 @@ func (r *registering) decide(ctx context.Context, reg wire.Registration) error {
 	return r.stream.Send(&gossippb.RegisterResponse{Step: &gossippb.RegisterResponse_Admitted{Admitted: admitted}})
 }
 
-// registrationRefusal is what the joiner is told.
+// registrationRefusal converts err to the status that the joining node receives.
 func registrationRefusal(err error, proven bool) error {
-	if errors.Is(err, ErrBusy) || status.Code(err) == codes.ResourceExhausted { // says nothing about the token
+	if errors.Is(err, ErrBusy) || status.Code(err) == codes.ResourceExhausted { // reveals nothing about the token
 		return status.Error(codes.ResourceExhausted, ErrBusy.Error())
 	}
 	if refusal, ok := errors.AsType[*pki.Refusal](err); ok {
@@ -149,21 +153,21 @@ func (r *registering) ready(ctx context.Context, reg wire.Registration) error {
 	if req.GetReady() == nil {
 		return status.Error(codes.InvalidArgument, "register: ready follows the admission")
 	}
-	contact, err := r.Gate.Contact(time.Now(), req.GetReady().GetContact())
+	record, err := r.Gate.Contact(time.Now(), req.GetReady().GetContact())
 	if err != nil {
 		return status.Error(codes.InvalidArgument, err.Error())
 	}
-	if contact.ID != reg.Contact.ID {
+	if record.ID != reg.Contact.ID {
 		return status.Error(codes.InvalidArgument, "register: another node is ready than was admitted")
 	}
 	done := &gossippb.RegisterDone{}
-	if err := r.Acceptor.DialBack(ctx, contact, r.observed); err != nil {
+	if err := r.Acceptor.DialBack(ctx, record, r.observed); err != nil {
 		done.DialBackError = printable(err.Error())
 	}
 	return r.stream.Send(&gossippb.RegisterResponse{Step: &gossippb.RegisterResponse_Done{Done: done}})
 }
 
-// printable cuts a text to what the joiner's gate accepts.
+// printable sanitizes and truncates s so that the receiver's validation accepts it.
 func printable(s string) string {
 	out := make([]rune, 0, len(s))
 	for _, c := range s {

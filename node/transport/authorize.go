@@ -14,16 +14,17 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-// A Rule says who may call a method. What no rule allows is refused.
+// A Rule says who may call a method. Anything that no rule allows is refused.
 type Rule struct {
 	Method   string // full name
-	Stranger bool   // anybody; only behind the Registration door
-	Client   bool   // a client-mode member, behind the Gossip door
-	Server   bool   // a server-mode member, behind the Gossip door
+	Stranger bool   // an unauthenticated client, on the registration port only
+	Client   bool   // a client-mode member, on the gossip port
+	Server   bool   // a server-mode member, on the gossip port
 }
 
-// Table is the one list of what may be called in the node's own packages, g2g and g2g.*, in the order of docs/security.md.
-// What is outside of them is a program's, and every member may call it on the Gossip port.
+// Table returns the rules for all methods in the reserved packages g2g and g2g.*, in the order of
+// docs/security.md. Other methods belong to applications, and every member may call them on the
+// gossip port.
 func Table() []Rule {
 	return []Rule{
 		{Method: gossippb.Registration_Register_FullMethodName, Stranger: true},
@@ -50,7 +51,7 @@ func (r Rule) allows(m pki.Mode) bool {
 	return r.Client && m == pki.Client || r.Server && m == pki.Server
 }
 
-// authorizer stands before the handlers of one door.
+// authorizer checks every call on one port before its handler runs.
 type authorizer struct {
 	source   Source
 	registry *Registry
@@ -69,7 +70,7 @@ func newAuthorizer(c ServerConfig) *authorizer {
 	return a
 }
 
-// unary refuses the call, or lets the handler know its caller.
+// unary refuses the call, or passes it to the handler with the caller in its context.
 func (a *authorizer) unary(ctx context.Context, request any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	ctx, err := a.authorize(ctx, info.FullMethod)
 	if err != nil {
@@ -86,7 +87,7 @@ func (a *authorizer) stream(server any, s grpc.ServerStream, info *grpc.StreamSe
 	return handler(server, streamWith{ServerStream: s, ctx: ctx})
 }
 
-// streamWith is a stream whose context knows the caller.
+// streamWith is a stream with a replaced context, which identifies the caller.
 type streamWith struct {
 	grpc.ServerStream
 	ctx context.Context
@@ -94,11 +95,12 @@ type streamWith struct {
 
 func (s streamWith) Context() context.Context { return s.ctx }
 
-// authorize judges a call by the Trust of now. A refused caller learns the reason, then its connection is closed.
+// authorize checks a call against the current trust data. A refused caller receives the reason, and
+// then its connection is closed.
 func (a *authorizer) authorize(ctx context.Context, method string) (context.Context, error) {
 	open, err := a.registry.find(ctx)
 	if err != nil {
-		if errors.Is(err, errClosed) { // nobody is refused, and the call was not carried out
+		if errors.Is(err, errClosed) { // not a refusal: the call was never processed
 			return nil, status.Error(codes.Unavailable, err.Error())
 		}
 		a.registry.refused()
@@ -114,8 +116,8 @@ func (a *authorizer) authorize(ctx context.Context, method string) (context.Cont
 	return ctx, nil
 }
 
-// rule is who may call a method: every member, if it is in none of the node's own packages; nobody, if it is in one and the
-// table does not have it.
+// rule returns the rule for a method. Every member may call an application's method. Nobody may
+// call a reserved method that is not in the table.
 func (a *authorizer) rule(method string) Rule {
 	rule, listed := a.rules[method]
 	rule.Method = method
@@ -125,16 +127,16 @@ func (a *authorizer) rule(method string) Rule {
 	return rule
 }
 
-// admitMember is the Gossip door.
+// admitMember authorizes a call on the gossip port.
 func (a *authorizer) admitMember(ctx context.Context, rule Rule, open *connection) (context.Context, error) {
 	now := time.Now()
 	open.lastCall.Store(now.UnixNano())
-	member, err := open.judge(a.source.Trust(), now)
+	member, err := open.verifyMember(a.source.Trust(), now)
 	if _, revoked := errors.AsType[*pki.RevokedLeaf](err); revoked {
-		return nil, refusal.Status(codes.Unauthenticated, "refused "+rule.Method+": "+err.Error(), err) // another leaf would do
+		return nil, refusal.Status(codes.Unauthenticated, "refused "+rule.Method+": "+err.Error(), err) // a newer certificate would be accepted
 	}
 	if err != nil {
-		if out(err) && a.evicted != nil {
+		if lostMembership(err) && a.evicted != nil {
 			a.evicted(open.claims.Chain)
 		}
 		return nil, refusal.Status(codes.PermissionDenied, "refused "+rule.Method+": "+err.Error(), err)
@@ -154,7 +156,7 @@ func refuse(method, why string) error {
 
 type memberKey struct{}
 
-// MemberFrom is the caller of a Gossip call, as judged for this very call.
+// MemberFrom returns the caller of a method on the gossip port, as verified for this call.
 func MemberFrom(ctx context.Context) (pki.Member, bool) {
 	member, ok := ctx.Value(memberKey{}).(pki.Member)
 	return member, ok

@@ -17,22 +17,22 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// A Client is one peer of a pool as an operator sees it: its connections, and what became of the calls on them since it was
-// taken into the pool. The node's own calls are counted with the program's.
+// A Client describes one peer in a pool for operators: its connections, and the calls on them since
+// it was added. The counts include both g2g's own calls and those of applications.
 type Client struct {
 	ID        pki.ID
 	Addresses []string           // in the order to try
-	State     connectivity.State // the best of its connections'
-	Gossip    connectivity.State // of gossip's connection; Shutdown where there is none
-	Running   int                // calls and streams under way
-	Calls     uint64             // begun
-	Failures  uint64             // ended in another way than well or by their caller
-	LastError string             // of the last failure; empty for none
+	State     connectivity.State // the best state of its connections
+	Gossip    connectivity.State // state of the gossip connection; Shutdown if there is none
+	Running   int                // calls and streams in flight
+	Calls     uint64             // calls started
+	Failures  uint64             // calls that failed, other than by cancellation
+	LastError string             // the latest failure; empty if none
 	LastUsed  time.Time
-	Latency   latency.Estimate // of its path and load; zero where it was not measured yet
+	Latency   latency.Estimate // zero if not measured yet
 }
 
-// Clients are the peers of the pool, ordered by ID.
+// Clients returns the peers in the pool, sorted by ID.
 func (p *Pool) Clients() []Client {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -44,22 +44,22 @@ func (p *Pool) Clients() []Client {
 	return clients
 }
 
-// preference orders states by what a call can do with them.
+// preference lists connection states from least to most usable.
 var preference = []connectivity.State{
 	connectivity.Shutdown, connectivity.TransientFailure, connectivity.Idle, connectivity.Connecting, connectivity.Ready,
 }
 
 func (p *pooled) client(id pki.ID) Client {
 	c := Client{ID: id, Addresses: ownAddresses(p.addresses), State: connectivity.Shutdown, Gossip: connectivity.Shutdown, Latency: p.latency}
-	if l := &p.lines[forGossip]; l.conn != nil {
+	if l := &p.conns[forGossip]; l.conn != nil {
 		c.Gossip = l.conn.GetState()
 	}
-	for l := range p.loans { // the order decides nothing: the best state is the same
+	for l := range p.leases { // iteration order does not matter
 		c.State = better(c.State, connectivity.State(l.state.Load()))
 	}
 	var failed time.Time
-	for i := range p.lines {
-		l := &p.lines[i]
+	for i := range p.conns {
+		l := &p.conns[i]
 		if l.conn != nil {
 			c.State = better(c.State, l.conn.GetState())
 		}
@@ -83,8 +83,8 @@ func better(a, b connectivity.State) connectivity.State {
 	return a
 }
 
-// addTo adds a line's calls to its peer's; failed is when the error that stands there came.
-func (t *tally) addTo(c *Client, failed time.Time) time.Time {
+// addTo adds the counts to c. failed is the time of c.LastError, and addTo returns its new value.
+func (t *callStats) addTo(c *Client, failed time.Time) time.Time {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	c.Running += t.running
@@ -100,12 +100,13 @@ func (t *tally) addTo(c *Client, failed time.Time) time.Time {
 	return t.failed
 }
 
-// lookupEvery is how often a Channel without a connection asks for the peer's addresses: calls of a peer that is away can be
-// many, and each question takes a turn of the node's loop, which gossip needs.
+// lookupEvery limits how often a disconnected Channel looks up the peer's addresses. An absent peer
+// may get many calls, and each lookup takes a turn of the event loop, which gossip needs.
 const lookupEvery = 200 * time.Millisecond
 
-// A Channel is a program's way to one peer. Each call takes the pool's connection of that moment: it is made when it is needed,
-// closed when it rests, moves with the peer's addresses, and is nobody's to close. So a Channel never wears out.
+// A Channel lets an application call one peer. Each call uses the pool's current connection, which
+// is opened on demand, closed when idle and follows the peer's addresses. A Channel therefore stays
+// valid indefinitely and need not be closed.
 type Channel struct {
 	pool   *Pool
 	id     pki.ID
@@ -113,11 +114,12 @@ type Channel struct {
 
 	mu     sync.Mutex
 	known  []string
-	lookup time.Time // the last
+	lookup time.Time // time of the last lookup
 }
 
-// Channel makes one. Known are the peer's addresses of now. Newest gives those of its newest contact, or none where that is
-// not known; it is asked only while there is no connection.
+// Channel returns a Channel to a peer whose current addresses are known. newest returns the
+// addresses in the peer's latest member record, if any. It is called only while there is no
+// connection.
 func (p *Pool) Channel(id pki.ID, known []string, newest func(context.Context) []string) *Channel {
 	return &Channel{pool: p, id: id, newest: newest, known: slices.Clone(known), lookup: time.Now()}
 }
@@ -131,7 +133,7 @@ func (c *Channel) Invoke(ctx context.Context, method string, args, reply any, op
 	return conn.Invoke(ctx, method, args, reply, opts...)
 }
 
-// NewStream begins a stream.
+// NewStream starts a streaming call.
 func (c *Channel) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 	conn, err := c.conn(ctx)
 	if err != nil {
@@ -154,7 +156,7 @@ func (c *Channel) conn(ctx context.Context) (*grpc.ClientConn, error) {
 	return conn, nil
 }
 
-// lookUp gives the newest addresses; none where they are not known, or where somebody asked a moment ago.
+// lookUp returns the latest addresses, or nil if they are unknown or a lookup has just run.
 func (c *Channel) lookUp(ctx context.Context) []string {
 	c.mu.Lock()
 	due := time.Since(c.lookup) >= lookupEvery

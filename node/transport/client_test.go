@@ -211,7 +211,7 @@ func TestFullPoolKeepsWhatIsInUse(t *testing.T) {
 			if _, err := n.pool.Conn(pki.ID{1, byte(i >> 8), byte(i)}, []string{"10.0.0.9:1"}); err != nil {
 				t.Fatal(err)
 			}
-			time.Sleep(poolRest / (MaxPool / 2))
+			time.Sleep(minIdleToEvict / (MaxPool / 2))
 		}
 		goesOn(t, s)
 		cancel()

@@ -5,8 +5,8 @@ import (
 	"sync"
 )
 
-// hooked is a raw connection that tells of its close. gRPC closes the raw one, and not what the handshake made of it, where a
-// connection breaks between the TLS handshake and the first HTTP/2 frames.
+// hooked is a raw connection with a close callback. If a connection breaks between the TLS
+// handshake and the first HTTP/2 frames, gRPC closes the raw connection and not the TLS one.
 type hooked struct {
 	net.Conn
 
@@ -21,7 +21,7 @@ type raw interface {
 	whenClosed(then func())
 }
 
-// hook makes a connection tell of its close, if it does not yet.
+// hook wraps c so that it supports a close callback, unless it already does.
 func hook(c net.Conn) raw {
 	if r, ok := c.(raw); ok {
 		return r
@@ -29,7 +29,8 @@ func hook(c net.Conn) raw {
 	return &hooked{Conn: c}
 }
 
-// whenClosed sets what the close calls, once; on a closed connection it is called at once.
+// whenClosed sets the function to call once on Close. If h is already closed, it calls it
+// immediately.
 func (h *hooked) whenClosed(then func()) {
 	h.mu.Lock()
 	closed := h.closed

@@ -11,73 +11,85 @@ import (
 	"time"
 )
 
-// Bounds on connections that were accepted. An unproven one is by somebody who has not yet shown to be a member (Gossip) or
-// to hold a token (Registration).
+// Limits on inbound connections. A connection is unproven, or unauthenticated, until the client has
+// shown that it is a member (on the gossip port) or holds a token (on the registration port).
 const (
-	// MaxUnproven bounds the unproven connections from addresses of strangers, and apart from these the unproven ones from
-	// addresses of known members, so that strangers cannot keep members out.
+	// MaxUnproven limits the unauthenticated connections from unknown addresses. Those from
+	// members' addresses have a separate limit of the same size, so outsiders cannot lock members
+	// out.
 	MaxUnproven = 64
-	// MaxUnprovenPerAddress bounds the unproven connections of one stranger's address: of one IPv4 address or IPv6 /64.
+	// MaxUnprovenPerAddress limits the unauthenticated connections from one unknown IPv4 address or
+	// IPv6 /64.
 	MaxUnprovenPerAddress = 4
-	// UnprovenLife is how long a connection may stay unproven.
+	// UnprovenLife is how long a connection may stay unauthenticated.
 	UnprovenLife = 10 * time.Second
-	// MaxUnprovenBytes bounds what is read from an unproven connection: a handshake takes 2 to 10 KiB, a registration up to its
-	// proof as much again. gRPC needs up to seven times these bytes in memory where a message comes in frames of one byte.
+	// MaxUnprovenBytes limits the bytes read from an unauthenticated connection. A handshake takes
+	// 2 to 10 KiB, and a registration as much again before its token is verified. gRPC needs up to
+	// seven times as much memory if a message arrives in one-byte frames.
 	MaxUnprovenBytes = 32 << 10
-	// MaxProven bounds the connections that left the gate.
+	// MaxProven limits the authenticated connections.
 	MaxProven = 4096
-	// MaxJoiners bounds those of them that are registrations: whoever holds a token, be it one that has ended, can prove as many as
-	// the limits on registrations let him begin, and must not take the places of members.
+	// MaxJoiners limits how many of those are registrations. Anyone with a token, even an expired
+	// one, can authenticate connections as fast as the rate limits allow, and must not crowd out
+	// members.
 	MaxJoiners = 256
 
-	// maxShown bounds the addresses that are remembered because a connection from there proved itself.
-	maxShown = 1024
+	// maxRecent limits the addresses that are remembered because a client there authenticated.
+	maxRecent = 1024
 )
 
 var (
 	errDropped = errors.New("the connection was dropped before authentication completed")
-	errProven  = errors.New("the node has too many open connections")
+	errTooMany = errors.New("the node has too many open connections")
 	errBudget  = errors.New("the client sent too much data before authenticating")
 )
 
-// GateConfig is what a Gate needs of its node.
+// GateConfig holds the dependencies of a [Gate].
 type GateConfig struct {
-	// Known tells the addresses of known members. It is asked once a connection and must be quick; nil knows none.
+	// Known reports whether an address belongs to a known member. It is called once per connection
+	// and must be fast. If it is nil, no address is known.
 	Known func(netip.Addr) bool
-	// Rand decides who is dropped when the gate is full; the gate guards it with its lock. Nil takes a seeded one.
+	// Rand chooses the connection to drop when the gate is full. It is used under the gate's lock.
+	// If it is nil, a randomly seeded generator is used.
 	Rand *rand.Rand
 }
 
-// A Gate bounds what strangers can open. It stands between listeners and their servers.
+// A Gate limits the connections that unauthenticated clients can open. It sits between listeners
+// and their servers, and maintains these invariants:
 //
-//  1. Every open connection that it let in is in exactly one of strangers, known and proven.
-//  2. strangers and known hold at most MaxUnproven each, strangers at most MaxUnprovenPerAddress of one address.
-//  3. The connection that a full gate drops is drawn at random, so that nobody can hold the places of others; of known addresses among
-//     those of the one that has most.
-//  4. shown has the at most maxShown addresses from which a connection proved itself last: of members in client mode, behind an
-//     address translation, or too new for Known. Several that share one may well come at once.
+//   - Every open connection that it admitted is counted in exactly one of unknown, known and
+//     proven.
+//   - unknown and known each hold at most MaxUnproven connections, and unknown holds at most
+//     MaxUnprovenPerAddress from one address.
+//   - A full gate drops a random connection, so that nobody can monopolize the slots. Among known
+//     addresses, it drops from the one with the most connections.
+//   - recent holds the last maxRecent addresses from which a client authenticated. They count as
+//     known, which covers members in client mode, behind NAT or too new for GateConfig.Known.
+//     Several members at one address may connect at once.
 type Gate struct {
 	isKnown func(netip.Addr) bool
-	room    int // MaxUnproven, except for connections that arrive through a relay
+	limit   int // MaxUnproven, except for connections that arrive through a relay
 
-	mu        sync.Mutex
-	rand      *rand.Rand
-	strangers []*gated
-	known     []*gated
-	shown     map[netip.Addr]uint64 // the turn at which it was shown last
-	turn      uint64
-	proven    int
-	joiners   int // of the proven ones
-	dropped   uint64
+	mu      sync.Mutex
+	rand    *rand.Rand
+	unknown []*gated
+	known   []*gated
+	recent  map[netip.Addr]uint64 // value of turn at the address's last authentication
+	turn    uint64
+	proven  int
+	joiners int // how many of the proven connections are registrations
+	dropped uint64
 }
 
-// GateCounts says how many connections are where, and how many unproven ones had to make way or ran out of time.
+// GateCounts holds the number of connections in each state: unauthenticated from unknown addresses
+// (Strangers) or from members' addresses (Known), and authenticated (Proven). Dropped counts the
+// unauthenticated connections that the gate has closed.
 type GateCounts struct {
 	Strangers, Known, Proven int
 	Dropped                  uint64
 }
 
-// NewGate makes an open gate.
+// NewGate returns an empty Gate.
 func NewGate(c GateConfig) *Gate {
 	if c.Known == nil {
 		c.Known = func(netip.Addr) bool { return false }
@@ -85,17 +97,18 @@ func NewGate(c GateConfig) *Gate {
 	if c.Rand == nil {
 		c.Rand = rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))
 	}
-	return &Gate{isKnown: c.Known, room: MaxUnproven, rand: c.Rand, shown: make(map[netip.Addr]uint64)}
+	return &Gate{isKnown: c.Known, limit: MaxUnproven, rand: c.Rand, recent: make(map[netip.Addr]uint64)}
 }
 
-// Listen puts the gate before a listener. One gate may stand before several.
+// Listen returns a listener whose connections pass through the gate. One gate can guard several
+// listeners.
 func (g *Gate) Listen(l net.Listener) net.Listener { return gateListener{Listener: l, gate: g} }
 
-// Counts is the state of now.
+// Counts returns the current counts.
 func (g *Gate) Counts() GateCounts {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return GateCounts{Strangers: len(g.strangers), Known: len(g.known), Proven: g.proven, Dropped: g.dropped}
+	return GateCounts{Strangers: len(g.unknown), Known: len(g.known), Proven: g.proven, Dropped: g.dropped}
 }
 
 type gateListener struct {
@@ -103,7 +116,8 @@ type gateListener struct {
 	gate *Gate
 }
 
-// Accept never waits for a place: the server's loop must go on while the gate is full.
+// Accept never waits for a free slot, because the server must keep accepting while the gate is
+// full.
 func (l gateListener) Accept() (net.Conn, error) {
 	c, err := l.gate.accept(l.Listener)
 	if err != nil {
@@ -121,36 +135,36 @@ func (g *Gate) accept(l net.Listener) (*gated, error) {
 	return g.enterFrom(c, hostOf(c.RemoteAddr())), nil
 }
 
-// place is where a connection stands.
-type place uint8
+// gateState is the state of a connection in a gate.
+type gateState uint8
 
 const (
-	outside place = iota // closed, dropped or relayed
-	amongStrangers
-	amongKnown
-	inside // proven
+	stateGone gateState = iota // closed, dropped or relayed
+	stateUnknown
+	stateKnown
+	stateProven
 )
 
-// gated is a connection that came through the gate. Its place is guarded by the gate's lock.
+// gated is a connection that came through a gate. The gate's lock guards its state.
 type gated struct {
 	*hooked
 	gate   *Gate
 	host   netip.Addr
 	source netip.Prefix
-	place  place
+	state  gateState
 	timer  *time.Timer
-	joiner bool         // proven as a registration
-	budget atomic.Int64 // bytes that may still be read while unproven
-	free   atomic.Bool  // proven: the budget no longer counts
-	known  bool         // it entered among the known ones
-	unread []byte       // bytes that were read ahead, and are read again first
+	joiner bool         // authenticated by a token
+	budget atomic.Int64 // bytes that may still be read before authentication
+	free   atomic.Bool  // the budget no longer applies
+	known  bool         // it came from a known address
+	unread []byte       // bytes that were read ahead, which Read returns first
 
 	// Set if it arrived through a relay.
 	via    string // the relay's address
-	proved func() // called when it is proven
+	proved func() // called when it authenticates
 }
 
-// Read ends an unproven connection that sends more than its budget.
+// Read closes an unauthenticated connection that exceeds its budget.
 func (c *gated) Read(b []byte) (int, error) {
 	if len(c.unread) > 0 {
 		n := copy(b, c.unread)
@@ -167,17 +181,17 @@ func (c *gated) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// enterFrom takes in a connection from host, at the cost of another where there is no room.
+// enterFrom admits a connection from host, and drops another if the gate is full.
 func (g *Gate) enterFrom(c net.Conn, host netip.Addr) *gated {
-	conn := &gated{hooked: &hooked{Conn: c}, gate: g, host: host, source: sourceOf(host), place: amongStrangers}
+	conn := &gated{hooked: &hooked{Conn: c}, gate: g, host: host, source: sourceOf(host), state: stateUnknown}
 	known := g.isKnown(host)
 	conn.budget.Store(MaxUnprovenBytes)
 	g.mu.Lock()
-	if g.shown[host] > 0 || known {
-		conn.place, conn.known = amongKnown, true
+	if g.recent[host] > 0 || known {
+		conn.state, conn.known = stateKnown, true
 	}
-	victim := g.makeRoom(conn)
-	list := g.list(conn.place)
+	victim := g.evictFor(conn)
+	list := g.list(conn.state)
 	*list = append(*list, conn)
 	conn.timer = time.AfterFunc(UnprovenLife, func() { g.drop(conn) })
 	g.mu.Unlock()
@@ -187,10 +201,11 @@ func (g *Gate) enterFrom(c net.Conn, host netip.Addr) *gated {
 	return conn
 }
 
-// makeRoom takes out the connection that must go for a new one, if any.
-func (g *Gate) makeRoom(conn *gated) *gated {
-	candidates := *g.list(conn.place)
-	if conn.place == amongStrangers {
+// evictFor removes and returns the connection that must be dropped to admit conn, if any. g.mu must
+// be held.
+func (g *Gate) evictFor(conn *gated) *gated {
+	candidates := *g.list(conn.state)
+	if conn.state == stateUnknown {
 		var same []*gated
 		for _, c := range candidates {
 			if c.source == conn.source {
@@ -201,27 +216,27 @@ func (g *Gate) makeRoom(conn *gated) *gated {
 			return g.dropOne(same)
 		}
 	}
-	if len(candidates) >= g.room {
-		return g.dropOne(crowd(candidates))
+	if len(candidates) >= g.limit {
+		return g.dropOne(dropCandidates(candidates))
 	}
 	return nil
 }
 
-// crowd is who may have to go of those that fill the gate: the connections of the address that has most, where that is over the bound
-// on one address, else all. Behind one address may be many members; so the many there make room for each other, and one that comes
-// alone is not pushed out.
-func crowd(all []*gated) []*gated {
+// dropCandidates returns the connections that a full gate may drop: those of the busiest address if
+// it exceeds MaxUnprovenPerAddress, and otherwise all. Many members behind one address thus
+// displace each other rather than a member elsewhere.
+func dropCandidates(all []*gated) []*gated {
 	count := map[netip.Prefix]int{}
-	most := all[0].source
+	busiest := all[0].source
 	for _, c := range all {
-		if count[c.source]++; count[c.source] > count[most] {
-			most = c.source
+		if count[c.source]++; count[c.source] > count[busiest] {
+			busiest = c.source
 		}
 	}
-	if count[most] <= MaxUnprovenPerAddress {
+	if count[busiest] <= MaxUnprovenPerAddress {
 		return all
 	}
-	return slices.DeleteFunc(slices.Clone(all), func(c *gated) bool { return c.source != most })
+	return slices.DeleteFunc(slices.Clone(all), func(c *gated) bool { return c.source != busiest })
 }
 
 func (g *Gate) dropOne(among []*gated) *gated {
@@ -231,10 +246,10 @@ func (g *Gate) dropOne(among []*gated) *gated {
 	return victim
 }
 
-// drop closes a connection that is still unproven.
+// drop closes conn if it is still unauthenticated.
 func (g *Gate) drop(conn *gated) {
 	g.mu.Lock()
-	unproven := conn.place == amongStrangers || conn.place == amongKnown
+	unproven := conn.state == stateUnknown || conn.state == stateKnown
 	if unproven {
 		g.leave(conn)
 		g.dropped++
@@ -245,14 +260,14 @@ func (g *Gate) drop(conn *gated) {
 	}
 }
 
-// leave takes a connection out of its place. The lock is held.
+// leave frees the connection's slot. g.mu must be held.
 func (g *Gate) leave(conn *gated) {
-	if conn.place == inside {
+	if conn.state == stateProven {
 		g.proven--
 		if conn.joiner {
 			g.joiners--
 		}
-	} else if list := g.list(conn.place); list != nil {
+	} else if list := g.list(conn.state); list != nil {
 		for i, c := range *list {
 			if c == conn {
 				last := len(*list) - 1
@@ -262,78 +277,78 @@ func (g *Gate) leave(conn *gated) {
 			}
 		}
 	}
-	conn.place = outside
+	conn.state = stateGone
 	conn.timer.Stop()
 }
 
-func (g *Gate) list(p place) *[]*gated {
+func (g *Gate) list(p gateState) *[]*gated {
 	switch p {
-	case amongStrangers:
-		return &g.strangers
-	case amongKnown:
+	case stateUnknown:
+		return &g.unknown
+	case stateKnown:
 		return &g.known
 	}
 	return nil
 }
 
-// prove lets the connection leave the gate for good. It fails where the connection was dropped meanwhile, or where the
-// bound on proven ones is reached; then it stays unproven.
+// prove marks the connection as authenticated. It fails if the connection has been dropped, or if
+// there are too many authenticated connections, in which case it stays unauthenticated.
 func (c *gated) prove(joiner bool) error {
 	g := c.gate
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	switch {
-	case c.place == inside:
+	case c.state == stateProven:
 		return nil
-	case c.place == outside:
+	case c.state == stateGone:
 		return errDropped
 	case g.proven >= MaxProven || joiner && g.joiners >= MaxJoiners:
-		return errProven
+		return errTooMany
 	}
 	g.leave(c)
-	c.place = inside
+	c.state = stateProven
 	c.free.Store(true)
 	g.proven++
 	if c.joiner = joiner; joiner {
 		g.joiners++
 	}
-	g.show(c.host)
+	g.remember(c.host)
 	if c.proved != nil {
 		c.proved()
 	}
 	return nil
 }
 
-// release takes a connection that the node relays out of the gate, without counting it as proven.
-// Member says whether its address is known to be a member's.
+// release removes a relayed connection from the gate without counting it as authenticated. member
+// says whether its address is known to belong to a member.
 func (c *gated) release(member bool) {
 	c.gate.mu.Lock()
 	defer c.gate.mu.Unlock()
 	if c.gate.leave(c); member {
-		c.gate.show(c.host)
+		c.gate.remember(c.host)
 	}
 }
 
-// show remembers an address instead of the one that was shown longest ago. The lock is held.
-func (g *Gate) show(host netip.Addr) {
+// remember adds host to g.recent, evicting the least recently used address. g.mu must be held.
+func (g *Gate) remember(host netip.Addr) {
 	if !host.IsValid() {
 		return
 	}
 	g.turn++
-	g.shown[host] = g.turn
-	if len(g.shown) <= maxShown {
+	g.recent[host] = g.turn
+	if len(g.recent) <= maxRecent {
 		return
 	}
 	oldest := host
-	for h, turn := range g.shown { // the order decides nothing: no two turns are equal
-		if turn < g.shown[oldest] {
+	for h, turn := range g.recent { // turns are distinct, so iteration order does not matter
+		if turn < g.recent[oldest] {
 			oldest = h
 		}
 	}
-	delete(g.shown, oldest)
+	delete(g.recent, oldest)
 }
 
-// Close gives the connection's place back.
+// Close frees the connection's slot and closes it.
 func (c *gated) Close() error {
 	c.gate.mu.Lock()
 	c.gate.leave(c)
@@ -341,7 +356,7 @@ func (c *gated) Close() error {
 	return c.hooked.Close()
 }
 
-// prove takes a raw connection out of its gate, if it came through one.
+// prove marks c as authenticated if it came through a gate.
 func prove(c raw, joiner bool) error {
 	if g, ok := c.(*gated); ok {
 		return g.prove(joiner)
@@ -349,7 +364,8 @@ func prove(c raw, joiner bool) error {
 	return nil
 }
 
-// sourceOf is what the bounds an address count by: the holder of one IPv6 address has at least a /64 of them (RFC 6177).
+// sourceOf returns the prefix to which per-address limits apply. Whoever has one IPv6 address has
+// at least a /64 (RFC 6177).
 func sourceOf(host netip.Addr) netip.Prefix {
 	bits := 32
 	if host.Is6() {
@@ -357,7 +373,7 @@ func sourceOf(host netip.Addr) netip.Prefix {
 	}
 	p, err := host.Prefix(bits)
 	if err != nil {
-		return netip.Prefix{} // no IP address: all such count as one
+		return netip.Prefix{} // connections without an IP address share one prefix
 	}
 	return p
 }

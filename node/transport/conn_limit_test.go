@@ -168,18 +168,18 @@ func TestAddressThatProvedItselfIsKnown(t *testing.T) {
 			t.Errorf("%+v, %d and %d closed", got, closed(shams), closed(others))
 		}
 		_ = gates[0].Close()
-		for i, from := range many(maxShown) {
+		for i, from := range many(maxRecent) {
 			_, gates := come(g, from)
 			_ = gates[0].prove(false)
 			_ = gates[0].Close()
-			if i == maxShown-2 {
+			if i == maxRecent-2 {
 				come(g, "192.0.2.7:1") // still known: it costs one of its own
 			}
 		}
 		before := g.Counts()
 		come(g, "192.0.2.7:1")
-		if got := g.Counts(); len(g.shown) != maxShown || before.Known != MaxUnproven || got.Strangers != before.Strangers+1 {
-			t.Errorf("%d remembered, %+v, then %+v", len(g.shown), before, got)
+		if got := g.Counts(); len(g.recent) != maxRecent || before.Known != MaxUnproven || got.Strangers != before.Strangers+1 {
+			t.Errorf("%d remembered, %+v, then %+v", len(g.recent), before, got)
 		}
 	})
 }
@@ -219,7 +219,7 @@ func TestProvenConnectionsAreBounded(t *testing.T) {
 			gates = append(gates, one...)
 		}
 		_, one := come(g, "192.0.2.1:1")
-		if err := one[0].prove(false); !errors.Is(err, errProven) || err.Error() != "the node has too many open connections" {
+		if err := one[0].prove(false); !errors.Is(err, errTooMany) || err.Error() != "the node has too many open connections" {
 			t.Errorf("one more: %v", err)
 		}
 		_ = gates[5].Close()
@@ -247,7 +247,7 @@ func TestJoinersTakeNoPlacesOfMembers(t *testing.T) {
 			t.Errorf("%d joiners; a member: %v", len(joiners), err)
 		}
 		_ = one[0].Close()
-		if err := one[1].prove(true); !errors.Is(err, errProven) {
+		if err := one[1].prove(true); !errors.Is(err, errTooMany) {
 			t.Errorf("another joiner: %v", err)
 		}
 		_ = joiners[0].Close()

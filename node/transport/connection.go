@@ -11,19 +11,19 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// refusalFlush is how long a refused connection stays open, so that the refusal's status gets through.
+// refusalFlush is how long a refused connection stays open so that the status can be delivered.
 const refusalFlush = 250 * time.Millisecond
 
-// connection is what is kept of an open connection beside gRPC's transport of it.
+// connection is this package's state for an open connection, kept alongside gRPC's transport.
 type connection struct {
 	raw     raw
 	inbound bool
-	// programs says that it was dialled for their calls.
+	// programs is set if it was dialed for the calls of applications.
 	programs bool
 	via      string                                       // the address of the relay that it goes through, if any
-	verify   func([]byte, pki.Genesis) (pki.Chain, error) // of chains; nil for pki's
-	key      any                                          // of an inbound one, in the registry
-	claims   pki.LeafClaims                               // of the other end's verified leaf; zero where it showed none
+	verify   func([]byte, pki.Genesis) (pki.Chain, error) // verifies chains; nil means pki.VerifyChain
+	key      any                                          // registry key, if inbound
+	claims   pki.LeafClaims                               // the peer's verified certificate; zero if it sent none
 	verdict  atomic.Pointer[verdict]
 	ending   sync.Once
 	pings    pings
@@ -36,15 +36,15 @@ type connection struct {
 	announced sync.Once // to ServerConfig.Accepted
 }
 
-// verdict is what a Trust says of the connection. It holds as long as the Trust is the current one.
+// verdict caches the result of checking a connection. It is valid while trust is current.
 type verdict struct {
 	trust  *pki.Trust
 	member pki.Member
 	err    error
 }
 
-// judge tells whose connection it is, by the Trust and the time of now.
-func (c *connection) judge(trust *pki.Trust, now time.Time) (pki.Member, error) {
+// verifyMember returns the member at the other end, checked against trust and the current time.
+func (c *connection) verifyMember(trust *pki.Trust, now time.Time) (pki.Member, error) {
 	v := c.verdict.Load()
 	if v == nil || v.trust != trust {
 		v = &verdict{trust: trust}
@@ -67,7 +67,7 @@ func (c *connection) judge(trust *pki.Trust, now time.Time) (pki.Member, error) 
 	return v.member, nil
 }
 
-// end closes the connection under gRPC's feet: all its streams end.
+// end closes the raw connection, which ends all of its gRPC streams.
 func (c *connection) end() { _ = c.raw.Close() }
 
 // untrack removes a closed connection from the tracker of calls.
@@ -80,14 +80,14 @@ func (c *connection) untrack() {
 // busy reports whether calls are known to be in flight.
 func (c *connection) busy() bool { return c.load != nil && c.load.Busy() }
 
-// endSoon closes the connection once the answer to the running call has gone out.
+// endSoon closes the connection after giving the current call's response time to be sent.
 func (c *connection) endSoon() {
 	c.ending.Do(func() { time.AfterFunc(refusalFlush, c.end) })
 }
 
 type openKey struct{}
 
-// withConnection lets a handler's context name its connection.
+// withConnection returns a context that carries c.
 func withConnection(ctx context.Context, c *connection) context.Context {
 	return context.WithValue(ctx, openKey{}, c)
 }
@@ -98,8 +98,9 @@ func connectionFrom(ctx context.Context) *connection {
 	return c
 }
 
-// Proven says that the caller of a registration holds a token: its connection leaves the gate. It fails where the
-// connection was dropped meanwhile or where too many are open; the registration must then be refused.
+// Proven marks the connection of a registration as authenticated, once its token is verified. It
+// fails if the connection has been dropped or too many are open. The registration must then be
+// refused.
 func Proven(ctx context.Context) error {
 	c, ok := ctx.Value(openKey{}).(*connection)
 	if !ok {

@@ -16,21 +16,22 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// http2 is the protocol that every connection agrees on (RFC 7301, RFC 9113).
+// http2 is the ALPN protocol of every connection (RFC 7301, RFC 9113).
 const http2 = "h2"
 
-var errNoLeaf = errors.New("this node has no certificate")
+var errNoCert = errors.New("this node has no certificate")
 
-// door is one of the two services that stand on ports of their own.
-type door uint8
+// portKind distinguishes the gossip port from the registration port.
+type portKind uint8
 
 const (
-	gossipDoor door = iota
-	registrationDoor
+	portGossip portKind = iota
+	portRegistration
 )
 
-// tlsConfig is what every connection has: TLS 1.3, no tickets, and checks of our own in VerifyConnection, which runs on
-// every kind of handshake. Nobody's certificate is signed by an authority, so the stack's own checks would refuse all.
+// tlsConfig returns the base configuration of every connection: TLS 1.3 without session tickets.
+// The standard verification would reject every certificate, because no CA signs them. Callers must
+// set VerifyConnection instead, which runs on every kind of handshake.
 func tlsConfig() *tls.Config {
 	return &tls.Config{
 		MinVersion:             tls.VersionTLS13,
@@ -40,7 +41,7 @@ func tlsConfig() *tls.Config {
 	}
 }
 
-// checkState refuses a handshake that is not of the one kind used here.
+// checkState rejects anything but a full TLS 1.3 handshake that negotiated HTTP/2.
 func checkState(s tls.ConnectionState) error {
 	switch {
 	case s.DidResume:
@@ -53,8 +54,8 @@ func checkState(s tls.ConnectionState) error {
 	return nil
 }
 
-// verifyLeaf checks the handshake and the leaf shown in it. It does not judge membership.
-func verifyLeaf(s tls.ConnectionState) (pki.LeafClaims, error) {
+// verifyCert checks the handshake and the peer's certificate. It does not check membership.
+func verifyCert(s tls.ConnectionState) (pki.LeafClaims, error) {
 	if err := checkState(s); err != nil {
 		return pki.LeafClaims{}, err
 	}
@@ -65,9 +66,10 @@ func verifyLeaf(s tls.ConnectionState) (pki.LeafClaims, error) {
 	return pki.VerifyLeaf(time.Now(), certificates)
 }
 
-// verifyLeaf is the same, but for a leaf that was verified and judged a member's before: then the clock alone can have changed
-// the verdict. A peer shows the same leaf on each of its connections, and on those to it.
-func (r *Registry) verifyLeaf(s tls.ConnectionState) (pki.LeafClaims, error) {
+// verifyCert is like the function of the same name, but for a member's certificate that it has
+// already verified, it checks only the validity period. A peer presents the same certificate on all
+// of its connections, in both directions.
+func (r *Registry) verifyCert(s tls.ConnectionState) (pki.LeafClaims, error) {
 	if err := checkState(s); err != nil {
 		return pki.LeafClaims{}, err
 	}
@@ -76,19 +78,20 @@ func (r *Registry) verifyLeaf(s tls.ConnectionState) (pki.LeafClaims, error) {
 			return claims, nil
 		}
 	}
-	return verifyLeaf(s)
+	return verifyCert(s)
 }
 
-// showLeaf is the leaf of now, asked for at every handshake.
-func showLeaf(source Source) (*tls.Certificate, error) {
-	leaf := source.Leaf()
-	if leaf == nil {
-		return nil, errNoLeaf
+// currentCert returns the node's current certificate. It is called at every handshake.
+func currentCert(source Source) (*tls.Certificate, error) {
+	cert := source.Leaf()
+	if cert == nil {
+		return nil, errNoCert
 	}
-	return &leaf.Certificate, nil
+	return &cert.Certificate, nil
 }
 
-// tlsInfo is exactly what gRPC's own credentials would give: third-party services may look for it.
+// tlsInfo returns the same AuthInfo as gRPC's own credentials, because third-party services may
+// expect it.
 func tlsInfo(conn *tls.Conn) credentials.TLSInfo {
 	info := credentials.TLSInfo{State: conn.ConnectionState()}
 	info.State.PeerCertificates = ownCertificate(info.State.PeerCertificates)
@@ -96,37 +99,39 @@ func tlsInfo(conn *tls.Conn) credentials.TLSInfo {
 	return info
 }
 
-// neither is the half of TransportCredentials that does not depend on the direction.
-type neither struct{}
+// baseCredentials implements the methods of TransportCredentials that clients and servers share,
+// and rejects handshakes in both directions.
+type baseCredentials struct{}
 
-func (neither) Info() credentials.ProtocolInfo {
+func (baseCredentials) Info() credentials.ProtocolInfo {
 	return credentials.ProtocolInfo{SecurityProtocol: "tls"}
 }
 
-// OverrideServerName does nothing: no name is ever believed.
-func (neither) OverrideServerName(string) error { return nil }
+// OverrideServerName does nothing, because server names are never trusted.
+func (baseCredentials) OverrideServerName(string) error { return nil }
 
-func (neither) ServerHandshake(net.Conn) (net.Conn, credentials.AuthInfo, error) {
+func (baseCredentials) ServerHandshake(net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	return nil, nil, errors.New("client credentials cannot be used for a server handshake")
 }
 
-func (neither) ClientHandshake(context.Context, string, net.Conn) (net.Conn, credentials.AuthInfo, error) {
+func (baseCredentials) ClientHandshake(context.Context, string, net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	return nil, nil, errors.New("server credentials cannot be used for a client handshake")
 }
 
-// serverCredentials are those of one door.
+// serverCredentials are the credentials of one port.
 type serverCredentials struct {
-	neither
+	baseCredentials
 	source   Source
 	registry *Registry
-	door     door
+	port     portKind
 	calls    *inflight.Tracker // nil unless the server has services or routes
 }
 
 func (c serverCredentials) Clone() credentials.TransportCredentials { return c }
 
-// ServerHandshake proves both ends to each other (Gossip) or this one (Registration). Who is no member passes, to be told
-// so at its first call; its connection stays in the gate.
+// ServerHandshake authenticates both ends on the gossip port, and only this end on the registration
+// port. A non-member completes the handshake and is refused at its first call. Its connection stays
+// unauthenticated in the gate.
 func (c serverCredentials) ServerHandshake(accepted net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	open := &connection{raw: hook(accepted), inbound: true, verify: c.registry.VerifyChain}
 	if g, ok := accepted.(*gated); ok {
@@ -138,21 +143,21 @@ func (c serverCredentials) ServerHandshake(accepted net.Conn) (net.Conn, credent
 		counted.serving = open
 	}
 	conn := tls.Server(counted, c.config(open))
-	info, err := c.shake(conn, open)
+	info, err := c.runHandshake(conn, open)
 	if err != nil {
 		c.registry.traffic.failed.Add(1)
 		open.end()
 		open.untrack()
 		return nil, nil, err
 	}
-	counted.over()
+	counted.endHandshake()
 	if open.via != "" {
 		return acknowledge(conn, false), info, nil
 	}
 	return conn, info, nil
 }
 
-func (c serverCredentials) shake(conn *tls.Conn, open *connection) (credentials.AuthInfo, error) {
+func (c serverCredentials) runHandshake(conn *tls.Conn, open *connection) (credentials.AuthInfo, error) {
 	if err := conn.Handshake(); err != nil { // gRPC has set its ConnectionTimeout as the deadline
 		return nil, err
 	}
@@ -163,44 +168,44 @@ func (c serverCredentials) shake(conn *tls.Conn, open *connection) (credentials.
 	}
 	open.key = key
 	c.registry.add(open)
-	return info, c.welcome(open)
+	return info, c.admitIfMember(open)
 }
 
 func (c serverCredentials) config(open *connection) *tls.Config {
 	config := tlsConfig()
-	config.GetCertificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return showLeaf(c.source) }
-	if c.door == registrationDoor {
+	config.GetCertificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return currentCert(c.source) }
+	if c.port == portRegistration {
 		config.ClientAuth = tls.NoClientCert
 		config.VerifyConnection = checkState
 		return config
 	}
 	config.ClientAuth = tls.RequireAnyClientCert
 	config.VerifyConnection = func(s tls.ConnectionState) (err error) {
-		open.claims, err = c.registry.verifyLeaf(s)
+		open.claims, err = c.registry.verifyCert(s)
 		return err
 	}
 	return config
 }
 
-// welcome lets a member out of the gate.
-func (c serverCredentials) welcome(open *connection) error {
-	if c.door == registrationDoor {
+// admitIfMember marks a member's connection as authenticated in the gate.
+func (c serverCredentials) admitIfMember(open *connection) error {
+	if c.port == portRegistration {
 		return nil
 	}
-	if _, err := open.judge(c.source.Trust(), time.Now()); err != nil {
-		return nil //nolint:nilerr // it is told at its first call
+	if _, err := open.verifyMember(c.source.Trust(), time.Now()); err != nil {
+		return nil //nolint:nilerr // it is refused at its first call
 	}
 	c.registry.remember(open.claims)
 	return prove(open.raw, false)
 }
 
-// peerCredentials are those of the connections to one peer.
+// peerCredentials are the credentials for connections to one peer.
 type peerCredentials struct {
-	neither
+	baseCredentials
 	source   Source
 	registry *Registry
-	expected pki.ID // zero for any member: a service is visited, whoever answers
-	programs bool   // the connection is for their calls
+	expected pki.ID // zero accepts any member, as when dialing a seed address
+	programs bool   // the connection is for the calls of applications
 	via      string // the address of the relay that was dialed, if any
 
 	result *handshakeResult // receives the outcome of each handshake; may be nil
@@ -208,14 +213,15 @@ type peerCredentials struct {
 
 func (c peerCredentials) Clone() credentials.TransportCredentials { return c }
 
-// ClientHandshake refuses everybody but the expected node, before this node has shown its own leaf.
+// ClientHandshake rejects any node but the expected one, before this node sends its own
+// certificate.
 func (c peerCredentials) ClientHandshake(ctx context.Context, _ string, dialled net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	route, _ := dialled.(routed)
 	if address, relayed := view.SplitPath(route.path); relayed {
 		c.via = address
 	}
 	began := time.Now()
-	conn, _, err := c.greet(ctx, dialled)
+	conn, _, err := c.connectTLS(ctx, dialled)
 	if err != nil && c.via != "" {
 		err = fmt.Errorf("through relay %s: %w", c.via, err)
 	}
@@ -235,16 +241,16 @@ func (c peerCredentials) ClientHandshake(ctx context.Context, _ string, dialled 
 	return conn, tlsInfo(conn), nil
 }
 
-func (c peerCredentials) greet(ctx context.Context, dialled net.Conn) (*tls.Conn, pki.LeafClaims, error) {
+func (c peerCredentials) connectTLS(ctx context.Context, dialled net.Conn) (*tls.Conn, pki.LeafClaims, error) {
 	open := &connection{raw: hook(dialled), programs: c.programs, via: c.via, verify: c.registry.VerifyChain}
 	counted := c.registry.traffic.count(open.raw, &c.registry.traffic.dialled)
 	conn := tls.Client(counted, c.config(open))
-	if err := c.shake(ctx, conn, open); err != nil {
+	if err := c.runHandshake(ctx, conn, open); err != nil {
 		c.registry.traffic.failed.Add(1)
 		open.end()
 		return nil, pki.LeafClaims{}, err
 	}
-	counted.over()
+	counted.endHandshake()
 	return conn, open.claims, nil
 }
 
@@ -253,31 +259,32 @@ func (c peerCredentials) config(open *connection) *tls.Config {
 	if c.via != "" {
 		config.ServerName = relay.ServerName(c.expected, c.programs)
 	}
-	config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return showLeaf(c.source) }
+	config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return currentCert(c.source) }
 	config.VerifyConnection = func(s tls.ConnectionState) (err error) {
-		if open.claims, err = c.registry.verifyLeaf(s); err != nil {
+		if open.claims, err = c.registry.verifyCert(s); err != nil {
 			return err
 		}
-		return c.judge(open)
+		return c.verifyMember(open)
 	}
 	return config
 }
 
-func (c peerCredentials) shake(ctx context.Context, conn *tls.Conn, open *connection) error {
+func (c peerCredentials) runHandshake(ctx context.Context, conn *tls.Conn, open *connection) error {
 	if err := handshake(ctx, conn); err != nil {
 		return err
 	}
 	c.registry.add(open)
-	// Once more, for a Trust that came between the judgement and the registry.
-	if err := c.judge(open); err != nil {
+	// Check again, in case the trust data changed before the connection was registered.
+	if err := c.verifyMember(open); err != nil {
 		return err
 	}
 	c.registry.remember(open.claims)
 	return nil
 }
 
-// judge wants the expected node, if one is, and it to be a server-mode member.
-func (c peerCredentials) judge(open *connection) error {
+// verifyMember checks that the peer is a server-mode member, and is the expected node if one is
+// set.
+func (c peerCredentials) verifyMember(open *connection) error {
 	found := open.claims.ID
 	if !c.expected.IsZero() && found != c.expected {
 		if c.via != "" { // a relay serves the connections that are not for one of its edges
@@ -285,7 +292,7 @@ func (c peerCredentials) judge(open *connection) error {
 		}
 		return fmt.Errorf("expected node %s, found %s", c.expected, found)
 	}
-	member, err := open.judge(c.source.Trust(), time.Now())
+	member, err := open.verifyMember(c.source.Trust(), time.Now())
 	if err != nil {
 		return fmt.Errorf("node %s: %w", found, err)
 	}

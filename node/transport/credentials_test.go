@@ -62,7 +62,7 @@ func faulty(t *testing.T, n *node) map[string]*tls.Config {
 }
 
 // refuses runs a handshake and gives both ends' errors.
-func (w *world) shake(server, client func(conn *tlsEnd) error) (serverErr, clientErr error) {
+func (w *world) runHandshake(server, client func(conn *tlsEnd) error) (serverErr, clientErr error) {
 	c, s := w.pipe()
 	done := make(chan error, 1)
 	go func() { done <- server(&tlsEnd{s}) }()
@@ -80,13 +80,13 @@ func TestServerRefusesWhatNoMemberShows(t *testing.T) {
 		configs := faulty(t, n)
 		configs["client didn't provide a certificate"] = careless()
 		for want, config := range configs {
-			err, _ := w.shake(w.root.server(gossipDoor), plainClient(config))
+			err, _ := w.runHandshake(w.root.server(portGossip), plainClient(config))
 			if err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("error %v, want %q", err, want)
 			}
 		}
 		for _, want := range []string{`negotiated application protocol "", expected "h2"`, "version"} {
-			if err, _ := w.shake(w.root.server(registrationDoor), plainClient(configs[want])); err == nil || !strings.Contains(err.Error(), want) {
+			if err, _ := w.runHandshake(w.root.server(portRegistration), plainClient(configs[want])); err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("registration: error %v, want %q", err, want)
 			}
 		}
@@ -105,7 +105,7 @@ func TestClientRefusesWhatNoMemberShows(t *testing.T) {
 				"gossip":       w.root.client(n.ID()),
 				"registration": joiner(w.genesis.Network().Pin()),
 			} {
-				_, err := w.shake(plainServer(config), client)
+				_, err := w.runHandshake(plainServer(config), client)
 				if err == nil || !strings.Contains(err.Error(), want) {
 					t.Errorf("%s: error %v, want %q", name, err, want)
 				}
@@ -140,7 +140,7 @@ func TestClientRefusesAnybodyElse(t *testing.T) {
 				shown = len(s.PeerCertificates) > 0
 				return nil
 			}
-			_, err := w.shake(plainServer(config), w.root.client(c.expected))
+			_, err := w.runHandshake(plainServer(config), w.root.client(c.expected))
 			if (err == nil) != (c.want == "") || err != nil && err.Error() != c.want {
 				t.Errorf("error %v, want %q", err, c.want)
 			}
@@ -170,7 +170,7 @@ func TestClientJudgesOnceMoreAfterTheHandshake(t *testing.T) {
 			w.root.registry.CloseBelow(n.ID(), 2)
 			return err
 		}
-		err := creds.shake(context.Background(), tls.Client(open.raw, verify), open)
+		err := creds.runHandshake(context.Background(), tls.Client(open.raw, verify), open)
 		if err == nil || !strings.Contains(err.Error(), "leaf epoch 1 is revoked") {
 			t.Errorf("error %v", err)
 		}
@@ -181,12 +181,12 @@ func TestSessionsAreNotResumed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		n := w.member("10.0.0.2", pki.Server)
-		for _, d := range []door{gossipDoor, registrationDoor} {
+		for _, d := range []portKind{portGossip, portRegistration} {
 			cache := new(ticketCounter)
 			config := careless(n.Leaf().Certificate)
 			config.ClientSessionCache = cache
 			config.ServerName = "g2g"
-			serverErr, clientErr := w.shake(w.root.server(d), func(end *tlsEnd) error {
+			serverErr, clientErr := w.runHandshake(w.root.server(d), func(end *tlsEnd) error {
 				conn := tls.Client(end.Conn, config)
 				if err := conn.Handshake(); err != nil {
 					return err
@@ -219,10 +219,10 @@ func TestNoLeafNoHandshake(t *testing.T) {
 		w := newWorld(t)
 		n := w.member("10.0.0.2", pki.Server)
 		w.root.leaf.Store(nil)
-		if err, _ := w.shake(w.root.server(gossipDoor), plainClient(careless(n.Leaf().Certificate))); err == nil || err.Error() != "this node has no certificate" {
+		if err, _ := w.runHandshake(w.root.server(portGossip), plainClient(careless(n.Leaf().Certificate))); err == nil || err.Error() != "this node has no certificate" {
 			t.Errorf("server: %v", err)
 		}
-		if _, err := w.shake(plainServer(careless(n.Leaf().Certificate)), w.root.client(n.ID())); err == nil || err.Error() != "this node has no certificate" {
+		if _, err := w.runHandshake(plainServer(careless(n.Leaf().Certificate)), w.root.client(n.ID())); err == nil || err.Error() != "this node has no certificate" {
 			t.Errorf("client: %v", err)
 		}
 	})
@@ -238,7 +238,7 @@ func TestRegistrationDoorAsksForNoCertificate(t *testing.T) {
 			asked = true
 			return &n.Leaf().Certificate, nil
 		}
-		serverErr, clientErr := w.shake(w.root.server(registrationDoor), plainClient(config))
+		serverErr, clientErr := w.runHandshake(w.root.server(portRegistration), plainClient(config))
 		if serverErr != nil || clientErr != nil || asked {
 			t.Errorf("asked %t, %v, %v", asked, serverErr, clientErr)
 		}

@@ -10,7 +10,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// Found tells whether the node is at the address: it makes a handshake there, expecting exactly that node, and goes away.
+// Found checks that the given node is at address by completing a handshake and disconnecting.
 func Found(ctx context.Context, c PoolConfig, address string, node pki.ID) error {
 	return peerCredentials{source: c.Source, registry: c.Registry, expected: node}.find(ctx, c.Dial, address)
 }
@@ -21,7 +21,7 @@ func (c peerCredentials) find(ctx context.Context, dial Dialer, address string) 
 		return err
 	}
 	defer func() { _ = raw.Close() }()
-	conn, _, err := c.greet(ctx, raw)
+	conn, _, err := c.connectTLS(ctx, raw)
 	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, ErrHandshakeTimeout) {
 		return slowHandshake{err}
 	}
@@ -36,19 +36,20 @@ type slowHandshake struct{ error }
 
 func (e slowHandshake) Unwrap() error { return e.error }
 
-// Visit connects to an address that many members may share, and tells who answered: any server-mode member, this very node
-// among them. The connection is new and never reconnects, so that what was said of it stays true.
+// Visit dials a seed address, which many members may share, and returns the ID of the node that
+// answered. That can be any server-mode member, including this node. The connection is new and
+// never reconnects, so the ID stays accurate.
 func Visit(ctx context.Context, c PoolConfig, address string) (*grpc.ClientConn, pki.ID, error) {
 	if c.Dial == nil {
 		c.Dial = dialTCP
 	}
-	ctx, cancel := context.WithTimeout(ctx, greetTimeout)
+	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
 	defer cancel()
 	raw, err := c.Dial(ctx, address)
 	if err != nil {
 		return nil, pki.ID{}, fmt.Errorf("connect to %s: %w: %w", address, ErrUnreachable, err)
 	}
-	conn, claims, err := peerCredentials{source: c.Source, registry: c.Registry}.greet(ctx, raw)
+	conn, claims, err := peerCredentials{source: c.Source, registry: c.Registry}.connectTLS(ctx, raw)
 	if err != nil {
 		_ = raw.Close()
 		if !errors.Is(err, pki.ErrStranger) {
@@ -56,7 +57,7 @@ func Visit(ctx context.Context, c PoolConfig, address string) (*grpc.ClientConn,
 		}
 		return nil, pki.ID{}, fmt.Errorf("connect to %s: %w", address, err)
 	}
-	client, err := overOne(ctx, conn)
+	client, err := singleConnClient(ctx, conn)
 	if err != nil {
 		_ = conn.Close()
 		return nil, pki.ID{}, fmt.Errorf("connect to %s: %w", address, err)

@@ -1,4 +1,6 @@
-// Package transport connects nodes using gRPC over mutual TLS (mTLS).
+// Package transport connects nodes using gRPC over mutual TLS (mTLS). It owns the servers, the
+// connection pool, per-method authorization and the limits on unauthenticated clients. It must not
+// make gossip decisions, hold the state machine or access the data directory.
 //
 // Membership decisions are delegated to package pki, and request processing to a [Handler]. A
 // server's TLS handshake rejects only certificates that are malformed, expired, tampered with or
@@ -14,9 +16,9 @@ package transport
 
 import "github.com/g2g-net/g2g/pki"
 
-// A Source gives what a node shows and what it believes, as of now. Both are asked at every handshake and the trust at every
-// call, so a rotation or a new Trust needs no restart; both must be cheap, safe for concurrent use, and never nil once a
-// connection is possible.
+// A Source provides a node's current certificate and trust data. Both are read at every handshake,
+// and the trust data at every call, so changes need no restart. The methods must be cheap and safe
+// for concurrent use, and must not return nil once connections are possible.
 type Source interface {
 	Leaf() *pki.Leaf
 	Trust() *pki.Trust

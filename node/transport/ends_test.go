@@ -26,9 +26,9 @@ func (end *tlsEnd) handshake(conn *tls.Conn) error {
 }
 
 // server makes the handshake of one of the node's doors.
-func (n *node) server(d door) func(*tlsEnd) error {
+func (n *node) server(d portKind) func(*tlsEnd) error {
 	return func(end *tlsEnd) error {
-		_, _, err := serverCredentials{source: n, registry: n.registry, door: d}.ServerHandshake(end.Conn)
+		_, _, err := serverCredentials{source: n, registry: n.registry, port: d}.ServerHandshake(end.Conn)
 		return err
 	}
 }
@@ -48,7 +48,7 @@ func (n *node) client(expected pki.ID) func(*tlsEnd) error {
 // joiner makes the handshake of a registration.
 func joiner(network pki.Pin) func(*tlsEnd) error {
 	return func(end *tlsEnd) error {
-		_, _, err := shakeRegistration(context.Background(), end.Conn, tlsConfig(), network)
+		_, _, err := registrationHandshake(context.Background(), end.Conn, tlsConfig(), network)
 		return err
 	}
 }

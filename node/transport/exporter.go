@@ -10,8 +10,9 @@ import (
 	"google.golang.org/grpc/peer"
 )
 
-// Exporter is the keying material that binds a registration to its connection, the same on both ends and on no other
-// connection. The context is the stream's on either side; a client's is filled before its first message.
+// Exporter returns the keying material that binds a registration to its TLS connection. Both ends
+// get the same value, and no other connection does. ctx is the stream's context on either side. A
+// client can use it before sending its first message.
 func Exporter(ctx context.Context) (out [pki.ExporterSize]byte, err error) {
 	p, ok := peer.FromContext(ctx)
 	if !ok {

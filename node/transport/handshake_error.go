@@ -54,7 +54,7 @@ func (p *Pool) WithHandshakeError(id pki.ID, err error) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if peer := p.peers[id]; peer != nil {
-		if cause := peer.lines[forGossip].handshake.get(); cause != nil {
+		if cause := peer.conns[forGossip].handshake.get(); cause != nil {
 			if errors.Is(cause, ErrHandshakeTimeout) {
 				err = status.Error(status.Code(err), cause.Error())
 			}

@@ -12,9 +12,10 @@ import (
 	"github.com/g2g-net/g2g/node/internal/inflight"
 )
 
-// checks are what stands before a program's service: the same as before the node's own. gRPC hands the interceptors of a server to the
-// method's descriptor, which is the program's and may ignore them, and has none for a stream that is said to carry one message each way.
-// So the checks stand around the descriptor. It is given the program's own interceptors.
+// checks applies the node's own checks to an application's service. Server interceptors are not
+// enough: gRPC passes them to the method's descriptor, which belongs to the application and may
+// ignore them, and it runs none for a stream that declares one message each way. The checks
+// therefore wrap the descriptor, which receives only the application's interceptors.
 type checks struct {
 	authorizer *authorizer
 	recoverer  recoverer
@@ -24,8 +25,8 @@ type checks struct {
 	ownStream  grpc.StreamServerInterceptor
 }
 
-// before gives a description of the service whose methods begin once their caller was judged.
-func (c checks) before(desc grpc.ServiceDesc) *grpc.ServiceDesc {
+// wrap returns a copy of desc whose methods run only after the caller is authorized.
+func (c checks) wrap(desc grpc.ServiceDesc) *grpc.ServiceDesc {
 	methods, prefix := desc.Methods, "/"+desc.ServiceName+"/"
 	desc.Methods, desc.Streams = nil, slices.Clone(desc.Streams)
 	for i, m := range desc.Streams {
@@ -37,7 +38,8 @@ func (c checks) before(desc grpc.ServiceDesc) *grpc.ServiceDesc {
 	return &desc
 }
 
-// unary serves a method as the stream of one message each way that it is. So its answer is encoded where a panic is caught, too.
+// unary serves a unary method as a stream with one message each way, so that a panic while encoding
+// the response is also recovered.
 func (c checks) unary(name string, m grpc.MethodDesc) grpc.StreamHandler {
 	calls := &c.traffic.method(name).answered
 	return func(impl any, stream grpc.ServerStream) (err error) {
@@ -71,7 +73,7 @@ func (c checks) stream(name string, m grpc.StreamDesc) grpc.StreamHandler {
 		return c.track(stream, func(stream grpc.ServerStream) error { return c.ownStream(impl, stream, info, m.Handler) })
 	}
 	return func(impl any, stream grpc.ServerStream) error {
-		if _, judged := MemberFrom(stream.Context()); judged {
+		if _, authorized := MemberFrom(stream.Context()); authorized {
 			return handle(impl, stream)
 		}
 		return c.recoverer.stream(impl, stream, info, func(impl any, stream grpc.ServerStream) error {
@@ -95,7 +97,7 @@ func (c checks) track(stream grpc.ServerStream, handle func(grpc.ServerStream) e
 	}
 	err = errPanicked
 	defer func() { _ = call.End(err) }() // an aborted call has its status already
-	err = settled(handle(trackedStream{stream, call}))
+	err = toStatus(handle(trackedStream{stream, call}))
 	return err
 }
 
@@ -109,7 +111,8 @@ func (s trackedStream) SendMsg(m any) error {
 	return s.call.Respond(s.ServerStream, m, int(sizeOf(m))) //nolint:gosec // a size
 }
 
-// chainUnary makes one interceptor of many, the first outermost. Of none it is one that does nothing: descriptors may call it unseen.
+// chainUnary combines interceptors, with the first outermost. It never returns nil, because a
+// descriptor may call the result without checking.
 func chainUnary(list []grpc.UnaryServerInterceptor) grpc.UnaryServerInterceptor {
 	if len(list) == 0 {
 		return func(ctx context.Context, request any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {

@@ -16,65 +16,68 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// A Loan is a peer's place in a pool, for a connection that package client makes with the pool's ServiceOptions. While there is one the
-// peer stays in the pool.
+// A Loan is a lease on a peer's slot in a pool, for a connection that package client opens with the
+// pool's ServiceOptions. The peer stays in the pool while it has a lease.
 type Loan struct {
-	pool  *Pool
-	id    pki.ID
-	peer  *pooled
-	anew  func()
-	state atomic.Uint32 // of connectivity.State
+	pool   *Pool
+	id     pki.ID
+	peer   *pooled
+	redial func()
+	state  atomic.Uint32 // of connectivity.State
 }
 
-// Lend gives a place for a connection to a peer. Anew must not wait.
-func (p *Pool) Lend(id pki.ID, addresses []string, anew func()) (*Loan, error) {
-	l, rested, err := p.lend(id, addresses, anew)
-	closeAll(rested)
+// Lend leases a slot for a connection to a peer. redial is called when the connection should be
+// replaced, and must not block.
+func (p *Pool) Lend(id pki.ID, addresses []string, redial func()) (*Loan, error) {
+	l, evicted, err := p.lease(id, addresses, redial)
+	closeAll(evicted)
 	if err != nil {
 		return nil, fmt.Errorf("connect to node %s: %w", id, err)
 	}
 	return l, nil
 }
 
-func (p *Pool) lend(id pki.ID, addresses []string, anew func()) (*Loan, []*grpc.ClientConn, error) {
+func (p *Pool) lease(id pki.ID, addresses []string, redial func()) (*Loan, []*grpc.ClientConn, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	peer, rested, err := p.place(id, addresses)
+	peer, evicted, err := p.slot(id, addresses)
 	if err != nil {
 		return nil, nil, err
 	}
-	l := &Loan{pool: p, id: id, peer: peer, anew: anew}
-	if peer.loans == nil {
-		peer.loans = map[*Loan]struct{}{}
+	l := &Loan{pool: p, id: id, peer: peer, redial: redial}
+	if peer.leases == nil {
+		peer.leases = map[*Loan]struct{}{}
 	}
-	peer.loans[l] = struct{}{}
+	peer.leases[l] = struct{}{}
 	p.peers[id] = peer
-	peer.lines[forServices].ask()
-	return l, rested, nil
+	peer.conns[forServices].ask()
+	return l, evicted, nil
 }
 
-// Return gives the place back. Calls that still run are counted to their end.
+// Return releases the lease. Calls in flight are still counted until they end.
 func (l *Loan) Return() {
 	p := l.pool
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	delete(l.peer.loans, l)
-	if _, none := l.peer.take(func(use, *line) bool { return true }); none && p.peers[l.id] == l.peer {
+	delete(l.peer.leases, l)
+	if _, none := l.peer.take(func(use, *peerConn) bool { return true }); none && p.peers[l.id] == l.peer {
 		delete(p.peers, l.id)
 	}
 }
 
-// Note says how the connection is.
+// Note records the state of the connection.
 func (l *Loan) Note(s connectivity.State) { l.state.Store(uint32(s)) } //nolint:gosec // 0 to 4
 
-// Begin counts a call.
-func (l *Loan) Begin() { l.peer.lines[forServices].begin() }
+// Begin counts the start of a call.
+func (l *Loan) Begin() { l.peer.conns[forServices].begin() }
 
-// End counts its end. One that was not sent, and found another connection, was none here.
-func (l *Loan) End(err error, sent bool) { l.peer.lines[forServices].over(err, sent) }
+// End counts the end of a call. A call that was not sent, and moved to another connection, is not
+// counted.
+func (l *Loan) End(err error, sent bool) { l.peer.conns[forServices].endIfSent(err, sent) }
 
-// ServiceOptions are what a connection needs that stands in places which Lend gave: the node's credentials, of whom the addresses say
-// must be found at each, its dialer, and the bounds of all connections of programs.
+// ServiceOptions returns the dial options for connections in leased slots: the node's credentials,
+// its dialer and the limits for application calls. Each address must carry the ID of the node that
+// is expected there.
 func (p *Pool) ServiceOptions() []grpc.DialOption {
 	options := append(dialOptions(), programOptions(p.config.Limits)...)
 	if p.config.Watch != nil {
@@ -83,16 +86,16 @@ func (p *Pool) ServiceOptions() []grpc.DialOption {
 	return append(options,
 		grpc.WithIdleTimeout(programIdle),
 		grpc.WithTransportCredentials(expectedCredentials{source: p.config.Source, registry: p.config.Registry}),
-		grpc.WithContextDialer(p.dialLent),
+		grpc.WithContextDialer(p.dialLeased),
 		grpc.WithChainUnaryInterceptor(p.config.Registry.traffic.asked),
 		grpc.WithConnectParams(connectParams()),
 	)
 }
 
-// programIdle is for how long a program's connection rests before it is closed.
+// programIdle is how long an application's connection may be idle before it is closed.
 const programIdle = time.Minute
 
-func (p *Pool) dialLent(ctx context.Context, address string) (net.Conn, error) {
+func (p *Pool) dialLeased(ctx context.Context, address string) (net.Conn, error) {
 	p.mu.Lock()
 	closed := p.closed
 	p.mu.Unlock()
@@ -107,16 +110,18 @@ func (p *Pool) dialLent(ctx context.Context, address string) (net.Conn, error) {
 	return conn, err // unwrapped, so that gRPC can set its TCP options
 }
 
-// expectedCredentials are those of connections to many peers: whom to find is said beside each address.
+// expectedCredentials are the credentials for connections to many peers. The attributes of each
+// address identify the expected node.
 type expectedCredentials struct {
-	neither
+	baseCredentials
 	source   Source
 	registry *Registry
 }
 
 func (c expectedCredentials) Clone() credentials.TransportCredentials { return c }
 
-// ClientHandshake refuses everybody but the node that is expected at the address, and to dial where nobody is.
+// ClientHandshake rejects any node but the one expected at the address, and fails if none is
+// expected.
 func (c expectedCredentials) ClientHandshake(ctx context.Context, name string, dialled net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	id, ok := client.Expected(credentials.ClientHandshakeInfoFromContext(ctx).Attributes)
 	if !ok || id.IsZero() {

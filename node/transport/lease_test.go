@@ -20,15 +20,15 @@ func TestLentPlaces(t *testing.T) {
 		lend := func(i int) (*Loan, error) {
 			return n.pool.Lend(pki.ID{1, byte(i >> 8), byte(i)}, []string{"10.0.0.9:1"}, func() { told++ })
 		}
-		var loans []*Loan
+		var leases []*Loan
 		for i := range MaxPool {
 			l, err := lend(i)
 			if err != nil {
 				t.Fatal(err)
 			}
-			loans = append(loans, l)
+			leases = append(leases, l)
 		}
-		time.Sleep(2 * poolRest)
+		time.Sleep(2 * minIdleToEvict)
 		if _, err := lend(MaxPool); !errors.Is(err, ErrPoolFull) {
 			t.Errorf("a full pool lends: %v", err)
 		}
@@ -36,7 +36,7 @@ func TestLentPlaces(t *testing.T) {
 		if n.pool.Len() != MaxPool || n.pool.Lent() != MaxPool {
 			t.Errorf("%d peers, %d places lent after a sweep", n.pool.Len(), n.pool.Lent())
 		}
-		first := loans[0]
+		first := leases[0]
 		first.Note(connectivity.Ready)
 		first.Begin()
 		first.Begin()
@@ -51,7 +51,7 @@ func TestLentPlaces(t *testing.T) {
 		if told != 1 {
 			t.Errorf("%d were told to connect anew", told)
 		}
-		for _, l := range loans {
+		for _, l := range leases {
 			l.Return()
 		}
 		first.End(nil, true)

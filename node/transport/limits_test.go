@@ -126,7 +126,7 @@ func TestExporterIsTheDocumented(t *testing.T) {
 		raw, accepted := w.pipe()
 		shown := make(chan credentials.AuthInfo, 1)
 		go func() {
-			_, info, err := serverCredentials{source: w.root, registry: w.root.registry, door: registrationDoor}.ServerHandshake(accepted)
+			_, info, err := serverCredentials{source: w.root, registry: w.root.registry, port: portRegistration}.ServerHandshake(accepted)
 			if err != nil {
 				t.Error(err)
 			}

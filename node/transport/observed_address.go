@@ -8,8 +8,8 @@ import (
 	"google.golang.org/grpc/peer"
 )
 
-// ObservedHost is the host that the other end of the call's connection has as seen from here: an IP address without zone,
-// IPv4 in its own form. It is empty where the connection has none.
+// ObservedHost returns the caller's IP address as this node sees it, without a zone or IPv4
+// mapping. It returns "" if the connection has no IP address.
 func ObservedHost(ctx context.Context) string {
 	p, ok := peer.FromContext(ctx)
 	if !ok {
@@ -22,7 +22,7 @@ func ObservedHost(ctx context.Context) string {
 	return host.String()
 }
 
-// hostOf takes the IP address out of a connection's address; it is not valid where there is none.
+// hostOf returns the IP address in a, or the zero Addr if there is none.
 func hostOf(a net.Addr) netip.Addr {
 	if a == nil {
 		return netip.Addr{}

@@ -8,7 +8,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 )
 
-// dialOptions are what every connection from here has, but for those of programs.
+// dialOptions returns the base options for outbound connections.
 func dialOptions() []grpc.DialOption {
 	return []grpc.DialOption{
 		grpc.WithAuthority(authority),
@@ -24,8 +24,8 @@ func dialOptions() []grpc.DialOption {
 	}
 }
 
-// programOptions stand in for some of dialOptions on the connections of programs. Their calls need have no deadline, as gossip's have, so
-// a connection that has fallen silent under one must be found out.
+// programOptions returns the overrides of dialOptions for application calls. Unlike gossip, those
+// calls may have no deadline, so keepalive pings must detect a dead connection.
 func programOptions(l Limits) []grpc.DialOption {
 	return []grpc.DialOption{
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: programPing, Timeout: keepaliveTimeout}),

@@ -14,14 +14,17 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-// bounded is a service of the node's own whose messages are held to MaxMessage, but for the questions of Query, also on a port whose services
-// of programs need larger ones. gRPC has one bound for all methods of a server, checks it before it takes a message in, and gives no handler the
-// message's size; an interceptor sees a message only when it is decoded, which can take twenty times its bytes. So the message
-// is taken as one of unknown fields, which decodes to nothing but its bytes, and then decoded if it is short enough. What a member
-// can make the node hold beyond that is the larger bound, once a call, as it can by the services that need it.
+// bounded wraps one of g2g's own services to limit its messages to MaxMessage (maxQuery for Query
+// requests), even on a server whose application services need larger ones.
 //
-// The codec is the caller's to choose, among those that the program knows. One that is not protobuf leaves no unknown fields: the
-// handler gets an empty message, which it refuses.
+// gRPC has one limit per server and does not expose a message's size to handlers. An interceptor
+// sees a message only after decoding, which can take twenty times its size in memory. So each
+// message is first decoded as unknown fields, which only copies its bytes, and is fully decoded
+// only if it is small enough. A member can still make the node buffer the server's limit once per
+// call, as it can through the application's services.
+//
+// The caller chooses the codec from those that the program has registered. A codec other than
+// protobuf leaves no unknown fields, so the handler gets an empty message and rejects it.
 func bounded(desc grpc.ServiceDesc, r *Registry) *grpc.ServiceDesc {
 	desc.Methods = slices.Clone(desc.Methods)
 	for i, m := range desc.Methods {
@@ -44,9 +47,9 @@ func bounded(desc grpc.ServiceDesc, r *Registry) *grpc.ServiceDesc {
 	}
 	desc.Streams = slices.Clone(desc.Streams)
 	for i, m := range desc.Streams {
-		takes := MaxMessage
+		recvLimit := MaxMessage
 		if "/"+desc.ServiceName+"/"+m.StreamName == gossippb.Gossip_Query_FullMethodName {
-			takes = maxQuery
+			recvLimit = maxQuery
 		}
 		desc.Streams[i].Handler = func(impl any, s grpc.ServerStream) error {
 			leave, err := r.enterOwn(s.Context())
@@ -54,13 +57,13 @@ func bounded(desc grpc.ServiceDesc, r *Registry) *grpc.ServiceDesc {
 				return err
 			}
 			defer leave()
-			return m.Handler(impl, boundedStream{s, takes})
+			return m.Handler(impl, boundedStream{s, recvLimit})
 		}
 	}
 	return &desc
 }
 
-func decodeBounded(decode func(any) error, v any, most int) error {
+func decodeBounded(decode func(any) error, v any, limit int) error {
 	var taken emptypb.Empty
 	if err := decode(&taken); err != nil {
 		return err
@@ -70,8 +73,8 @@ func decodeBounded(decode func(any) error, v any, most int) error {
 		return status.Errorf(codes.Internal, "%T is not a protobuf message", v)
 	}
 	b := taken.ProtoReflect().GetUnknown()
-	if len(b) > most {
-		return status.Errorf(codes.ResourceExhausted, "grpc: received message larger than max (%d vs. %d)", len(b), most)
+	if len(b) > limit {
+		return status.Errorf(codes.ResourceExhausted, "grpc: received message larger than max (%d vs. %d)", len(b), limit)
 	}
 	if err := proto.Unmarshal(b, m); err != nil {
 		return status.Errorf(codes.Internal, "grpc: failed to unmarshal the received message: %v", err)

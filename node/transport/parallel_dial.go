@@ -6,10 +6,10 @@ import (
 	"time"
 )
 
-// dialApart is between the beginnings of two dials with one purpose (RFC 8305, section 5).
-const dialApart = 250 * time.Millisecond
+// dialStagger is the delay between starting parallel connection attempts (RFC 8305, section 5).
+const dialStagger = 250 * time.Millisecond
 
-// failures are the errors of several addresses that were tried for one purpose.
+// failures holds the errors of parallel connection attempts.
 type failures []error
 
 func (f failures) Error() string {
@@ -22,8 +22,9 @@ func (f failures) Error() string {
 
 func (f failures) Unwrap() []error { return f }
 
-// First tries one address after the other, the next as soon as one has failed or dialApart after it began, and returns what the first
-// good one brought. The others are ended, and what they bring all the same is dropped. Where none is good it returns all errors.
+// First tries the addresses in order and returns the first success. It starts the next attempt as
+// soon as one fails, or after dialStagger. It cancels the other attempts, and passes any late
+// successes to drop. If all fail, it returns all of their errors.
 func First[T any](ctx context.Context, addresses []string, try func(context.Context, string) (T, error), drop func(T)) (T, error) {
 	type outcome struct {
 		made T
@@ -49,7 +50,7 @@ func First[T any](ctx context.Context, addresses []string, try func(context.Cont
 		if next < len(addresses) {
 			go begin(addresses[next])
 			next++
-			later = time.After(dialApart)
+			later = time.After(dialStagger)
 		}
 		select {
 		case o := <-outcomes:

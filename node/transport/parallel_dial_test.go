@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// Silent addresses cost dialApart each, those that refuse nothing; and what a slower one brings after the first is dropped.
+// Silent addresses cost dialStagger each, those that refuse nothing; and what a slower one brings after the first is dropped.
 func TestFirst(t *testing.T) {
 	refused := errors.New("refused")
 	for _, c := range []struct {
@@ -19,8 +19,8 @@ func TestFirst(t *testing.T) {
 		dropped   []string
 	}{
 		{[]string{"good"}, 10 * time.Millisecond, "good", nil},
-		{[]string{"silent", "refuses", "good"}, dialApart + 10*time.Millisecond, "good", nil},
-		{[]string{"slow", "good"}, dialApart + 10*time.Millisecond, "good", []string{"slow"}},
+		{[]string{"silent", "refuses", "good"}, dialStagger + 10*time.Millisecond, "good", nil},
+		{[]string{"slow", "good"}, dialStagger + 10*time.Millisecond, "good", []string{"slow"}},
 		{[]string{"refuses", "refuses"}, 0, "", nil},
 		{[]string{"silent", "silent"}, 2 * time.Second, "", nil},
 		{nil, 0, "", nil},

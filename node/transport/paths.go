@@ -15,7 +15,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// A routed connection is one that was dialed by one of view.Paths, and is about to shake hands.
+// A routed connection was dialed by one of view.Paths and has not completed its handshake yet.
 type routed struct {
 	raw
 	path string
@@ -87,7 +87,7 @@ type dialLog struct {
 // of returns the entry for a peer. The lock must be held.
 func (l *dialLog) of(id pki.ID) *Dials {
 	if l.peers[id] == nil {
-		for other := range l.peers { // any one makes room
+		for other := range l.peers { // evict an arbitrary peer
 			if len(l.peers) < MaxLeaves {
 				break
 			}
@@ -110,7 +110,7 @@ func (l *dialLog) connected(id pki.ID, path, via string) {
 func (l *dialLog) failed(ctx context.Context, id pki.ID, path string, began time.Time, err error) {
 	failure := DialFailure{Error: printable(err.Error()), At: time.Now()}
 	if errors.Is(ctx.Err(), context.Canceled) {
-		if time.Since(began) < dialApart-dialApart/5 {
+		if time.Since(began) < dialStagger-dialStagger/5 {
 			return // another path was merely faster
 		}
 		failure.Error = "no response"

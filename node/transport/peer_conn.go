@@ -14,107 +14,110 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// use is what a connection is for. Programs have connections of their own: a connection has one bound on the calls at once, and
-// one window for the bytes of all of them, so theirs would make gossip wait, and a peer that gossip waits for counts as lost.
+// use is the purpose of a connection. Applications get their own connections, because the calls on
+// one connection share a stream limit and a flow control window. Application calls could otherwise
+// delay gossip and make a peer appear to have failed.
 type use uint8
 
 const (
 	forGossip use = iota
 	forPrograms
-	forServices // connections that package client makes, in a place that is lent to it
+	forServices // connections that package client opens in a leased slot
 	uses
 )
 
-// line is the connection to one peer for one use, and what became of the calls on it. It stays when the connection is closed,
-// as long as the peer is in the pool.
-type line struct {
+// A peerConn holds the connection to one peer for one use, and its call statistics. It outlives the
+// connection for as long as the peer is in the pool.
+type peerConn struct {
 	// Guarded by the pool's lock.
-	conn     *grpc.ClientConn // nil where there is none
-	resolver *manual.Resolver
-	turn     int    // grows with every new start
-	warm     string // the connection that the last measurement was over
+	conn       *grpc.ClientConn // nil if there is no connection
+	resolver   *manual.Resolver
+	generation int    // incremented to force a reconnect
+	warm       string // identifies the connection of the last RTT measurement
 
 	freshened time.Time
 
 	handshake handshakeResult
-	tally
+	callStats
 }
 
-// maxRefusals bounds the addresses of one peer that refusals are remembered of.
+// maxRefusals limits the addresses per peer for which refusals are remembered.
 const maxRefusals = 64
 
-type turnKey struct{}
+type generationKey struct{}
 
-// state is one endpoint an address. The turn stands beside the address: another one makes gRPC connect anew, use the new
-// connection, and let the calls on the old one end.
-func (l *line) state(addresses []string) resolver.State {
+// state returns a resolver state with one endpoint per address. Each address carries the
+// generation. Changing it makes gRPC open a new connection, while calls on the old one finish.
+func (l *peerConn) state(addresses []string) resolver.State {
 	var s resolver.State
 	for _, a := range addresses {
-		address := resolver.Address{Addr: a, Attributes: attributes.New(turnKey{}, l.turn)}
+		address := resolver.Address{Addr: a, Attributes: attributes.New(generationKey{}, l.generation)}
 		s.Endpoints = append(s.Endpoints, resolver.Endpoint{Addresses: []resolver.Address{address}})
 	}
 	return s
 }
 
-// update gives gRPC the addresses of now. A new start also forgets what failed before: ClientConn.ResetConnectBackoff would be
-// the plain way, but it reads a map without its lock and can end the process (grpc-go #9155).
-func (l *line) update(addresses []string, anew bool) {
+// update passes the current addresses to gRPC. If redial is set, it also forces a reconnect, which
+// resets the backoff. ClientConn.ResetConnectBackoff would be simpler, but it reads a map without
+// locking and can crash the process (grpc-go #9155).
+func (l *peerConn) update(addresses []string, redial bool) {
 	if l.conn == nil {
 		return
 	}
-	if anew {
-		l.turn++
+	if redial {
+		l.generation++
 	}
 	l.resolver.UpdateState(l.state(addresses))
 }
 
-// moved tells the line other addresses. Where it is connected it stays so, if the address is still among them.
-func (l *line) moved(addresses []string) {
+// moved updates the addresses. An established connection stays if its address is still among them.
+func (l *peerConn) moved(addresses []string) {
 	l.update(addresses, l.conn != nil && l.conn.GetState() != connectivity.Ready)
 }
 
-// take empties the line; the caller closes what it held.
-func (l *line) take() *grpc.ClientConn {
+// take detaches and returns the connection, which the caller must close.
+func (l *peerConn) take() *grpc.ClientConn {
 	conn := l.conn
-	l.conn, l.resolver, l.turn, l.warm = nil, nil, 0, ""
+	l.conn, l.resolver, l.generation, l.warm = nil, nil, 0, ""
 	return conn
 }
 
-// tally counts the calls of a line. It has a lock of its own, since the pool's is held while gRPC is told addresses.
-type tally struct {
+// callStats tracks the calls and dials of a peerConn. It has its own lock, because the pool's lock
+// is held while gRPC receives new addresses.
+type callStats struct {
 	mu       sync.Mutex
-	asked    time.Time // when the line was asked for last, or a call on it ended
+	asked    time.Time // when the connection was last requested, or a call on it ended
 	running  int
 	calls    uint64
 	failures uint64
 	failed   time.Time
 	failure  error
-	refusals map[string]time.Time // when an address last refused to connect; none that connected since
-	dialAt   time.Time            // when the dial began that is under way; zero where none is
-	dialEnd  time.Time            // when the last dial ended, in whatever way
-	dialNews chan struct{}        // closed at the next end of one; nil where nobody waits
+	refusals map[string]time.Time // last refusal per address; cleared by any other result
+	dialAt   time.Time            // start of the dial in progress; zero if none
+	dialEnd  time.Time            // when the last dial ended, successfully or not
+	dialNews chan struct{}        // closed when the next dial ends; nil if nobody waits
 }
 
-// dials notes that a dial begins, of the connection alone: the handshake is none of it.
-func (t *tally) dials() (began time.Time) {
+// dialStarted records the start of a dial. A dial does not include the TLS handshake.
+func (t *callStats) dialStarted() (began time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.dialAt = time.Now()
 	return t.dialAt
 }
 
-// hangs tells whether a dial has been under way for some time.
-func (t *tally) hangs(now time.Time, d time.Duration) bool {
+// hangs reports whether a dial has been in progress for at least d.
+func (t *callStats) hangs(now time.Time, d time.Duration) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return !t.dialAt.IsZero() && now.Sub(t.dialAt) >= d
 }
 
-// dialled notes what became of a dial that began at a time.
-func (t *tally) dialled(began time.Time, address string, refused bool) {
+// dialEnded records the result of the dial that started at began.
+func (t *callStats) dialEnded(began time.Time, address string, refused bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.dialAt.Equal(began) { // else another has begun
+	if t.dialAt.Equal(began) { // otherwise a newer dial has started
 		t.dialAt = time.Time{}
 	}
 	t.dialEnd = time.Now()
@@ -132,15 +135,15 @@ func (t *tally) dialled(began time.Time, address string, refused bool) {
 	t.refusals[address] = t.dialEnd
 }
 
-// undialled tells whether no dial has ended since a time.
-func (t *tally) undialled(since time.Time) bool {
+// noDialSince reports whether no dial has ended since the given time.
+func (t *callStats) noDialSince(since time.Time) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.dialEnd.Before(since)
 }
 
-// nextDial is closed at the end of the next dial.
-func (t *tally) nextDial() <-chan struct{} {
+// nextDial returns a channel that is closed when the next dial ends.
+func (t *callStats) nextDial() <-chan struct{} {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.dialNews == nil {
@@ -149,8 +152,8 @@ func (t *tally) nextDial() <-chan struct{} {
 	return t.dialNews
 }
 
-// refusedAll tells whether each address has refused since a time.
-func (t *tally) refusedAll(addresses []string, since time.Time) bool {
+// refusedAll reports whether every address has refused a connection since the given time.
+func (t *callStats) refusedAll(addresses []string, since time.Time) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, a := range addresses {
@@ -161,21 +164,21 @@ func (t *tally) refusedAll(addresses []string, since time.Time) bool {
 	return len(addresses) > 0
 }
 
-func (t *tally) ask() {
+func (t *callStats) ask() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.asked = time.Now()
 }
 
-func (t *tally) begin() {
+func (t *callStats) begin() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.calls++
 	t.running++
 }
 
-// end counts a call as failed unless it ended well or its caller gave it up.
-func (t *tally) end(err error) {
+// end records the end of a call. Any error but cancellation counts as a failure.
+func (t *callStats) end(err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.running--
@@ -186,8 +189,8 @@ func (t *tally) end(err error) {
 	}
 }
 
-// over is end, for a call that may not have been sent. Then it was none.
-func (t *tally) over(err error, sent bool) {
+// endIfSent is like end, but does not count a call that was never sent.
+func (t *callStats) endIfSent(err error, sent bool) {
 	if sent {
 		t.end(err)
 		return
@@ -198,8 +201,8 @@ func (t *tally) over(err error, sent bool) {
 	t.calls--
 }
 
-// idle is the time since somebody asked for the line or had a call under way on it.
-func (t *tally) idle(now time.Time) time.Duration {
+// idle returns the time since the connection was last requested or had a call in flight.
+func (t *callStats) idle(now time.Time) time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.running > 0 {
@@ -208,15 +211,15 @@ func (t *tally) idle(now time.Time) time.Duration {
 	return now.Sub(t.asked)
 }
 
-func (t *tally) unary(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+func (t *callStats) unary(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 	t.begin()
 	err := invoke(ctx, method, req, reply, cc, opts...)
 	t.end(err)
 	return err
 }
 
-// stream counts a stream until its end: its caller has read that, or ended its context.
-func (t *tally) stream(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+// stream counts a stream as running until the caller reads its end or cancels its context.
+func (t *callStats) stream(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 	t.begin()
 	return open(ctx, desc, cc, method, append(opts[:len(opts):len(opts)], grpc.OnFinish(t.end))...)
 }

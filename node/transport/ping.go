@@ -15,7 +15,8 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-// Ping answers one, and times the caller where it measures this node.
+// Ping handles a ping. If the caller is measuring this node, it also measures the RTT to the
+// caller.
 func (s *GossipService) Ping(ctx context.Context, pb *gossippb.PingRequest) (*gossippb.PingResponse, error) {
 	now := time.Now()
 	member, ok := MemberFrom(ctx)
@@ -32,19 +33,20 @@ func (s *GossipService) Ping(ctx context.Context, pb *gossippb.PingRequest) (*go
 	return &gossippb.PingResponse{Number: number}, nil
 }
 
-// Ping times one round trip over the connection, which makes it first if there is none.
+// Ping times one call on conn. The time includes connecting, if that is necessary.
 func Ping(ctx context.Context, conn grpc.ClientConnInterface) (time.Duration, error) {
 	began := time.Now()
 	_, err := gossippb.NewGossipClient(conn).Ping(ctx, &gossippb.PingRequest{})
 	return time.Since(began), err
 }
 
-// pings are what came of them, one after the other, over one connection. A caller that measures this node is measured too: what lies
-// between an answer and the request that brings its number back is a round trip. Who asks sooner than that cannot know the number, so
-// a peer can seem farther than it is, by waiting, as it can to its callers, but no nearer.
+// pings measures the RTT to a caller from its consecutive pings on one connection. Each response
+// carries a random number that the next request echoes, and the time in between is one round trip.
+// The caller cannot know the number earlier, so it can appear farther away by waiting, as it can to
+// its own callers, but never nearer.
 //
-//  1. number is that of the last answer, made at sent; 0 before the first.
-//  2. rtts are those of one measurement so far, fewer than latency.Enough.
+//   - number is from the last response, which was produced at sent. It is 0 before the first.
+//   - rtts holds the samples of the current measurement, always fewer than latency.Enough.
 type pings struct {
 	mu     sync.Mutex
 	number uint64
@@ -52,12 +54,12 @@ type pings struct {
 	rtts   []time.Duration
 }
 
-// next takes a ping that came at a time with the number that it brings back, and the number of its answer. It tells latency.Enough round
-// trips at a time.
+// next records a ping that echoes echo and will be answered with number. It returns the samples
+// whenever it has collected latency.Enough of them.
 func (p *pings) next(now time.Time, echo, number uint64) (rtts []time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if echo == 0 || echo != p.number { // the first of a measurement
+	if echo == 0 || echo != p.number { // the first ping of a measurement
 		p.rtts = nil
 	} else if p.rtts = append(p.rtts, now.Sub(p.sent)); len(p.rtts) == latency.Enough {
 		rtts, p.rtts = p.rtts, nil

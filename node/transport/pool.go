@@ -21,46 +21,48 @@ import (
 )
 
 const (
-	// MaxPool bounds the peers that a pool connects to.
+	// MaxPool is the maximum number of peers in a pool.
 	MaxPool = 512
 
-	// poolRest is for how long a peer must not have been asked for to make place in a full pool for another.
-	poolRest = 10 * time.Second
+	// minIdleToEvict is how long a peer must be unused before a full pool replaces it.
+	minIdleToEvict = 10 * time.Second
 
-	// failedRest is for how long gossip's connection that failed is kept unused. gRPC goes on dialling for it, and each costs four goroutines.
-	failedRest = 5 * time.Second
+	// failedIdle is how long an unused gossip connection is kept after it fails. gRPC keeps
+	// redialing it, at a cost of four goroutines.
+	failedIdle = 5 * time.Second
 
-	connectTimeout = time.Second            // of the connection alone
-	hangTimeout    = 300 * time.Millisecond // of a connection that another call asks for anew
-	shakeTimeout   = 5 * time.Second        // with its handshake: on a busy machine that takes long, and one given up must be made again
-	backoffFirst   = 200 * time.Millisecond
-	backoffMax     = 5 * time.Second
+	connectTimeout   = time.Second            // for the TCP connection alone
+	hangTimeout      = 300 * time.Millisecond // after this, Freshen replaces a dial in progress
+	handshakeTimeout = 5 * time.Second        // including TLS, which is slow on a busy machine and costly to repeat
+	backoffFirst     = 200 * time.Millisecond
+	backoffMax       = 5 * time.Second
 
 	scheme    = "g2g-peer"
-	authority = "g2g" // what stands for a host name in every call: nobody is known by one
+	authority = "g2g" // placeholder host name, since nodes are identified by ID
 )
 
 var (
-	// ErrPoolFull says that the pool holds MaxPool peers, all of which were asked for lately. Nothing was changed.
+	// ErrPoolFull means that the pool holds MaxPool peers, all recently used. The pool is
+	// unchanged.
 	ErrPoolFull = errors.New("the connection pool is full")
-	// ErrPoolClosed says that the pool was closed.
+	// ErrPoolClosed means that the pool was closed.
 	ErrPoolClosed = errors.New("the connection pool is closed")
-	// ErrNoAddress says that the peer has no address to dial. Nothing was changed.
+	// ErrNoAddress means that the peer has no address to dial. The pool is unchanged.
 	ErrNoAddress = errors.New("the peer has no known address")
 )
 
 // A Dialer opens a raw connection to host:port.
 type Dialer func(ctx context.Context, address string) (net.Conn, error)
 
-// PoolConfig is what a Pool needs of its node. Source and Registry must be set.
+// PoolConfig holds the dependencies of a [Pool]. Source and Registry are required.
 type PoolConfig struct {
 	Source   Source
 	Registry *Registry
-	Dial     Dialer // nil takes TCP; a host name is its to look up, for as long as it takes
+	Dial     Dialer // nil means TCP; it must resolve host names itself, which may take long
 	// Broken, if set, is called when the remote host closes a gossip connection that the pool still
 	// uses, as happens when the peer's process exits. It must not block.
 	Broken func(pki.ID)
-	// Watch is told of the calls of programs; nil for nobody.
+	// Watch, if set, observes the calls of applications.
 	Watch  stats.Handler
 	Limits Limits
 	// Hub, if set, reaches the node's own edges. IsOwn reports whether a relay's address is the node's.
@@ -68,8 +70,9 @@ type PoolConfig struct {
 	IsOwn func(address string) bool
 }
 
-// A Pool holds the connections from here to peers: one for gossip, and one for the calls of programs once there are any. Whoever
-// answers must be that very peer, a member, in server mode. Calls fail fast while a peer cannot be reached.
+// A Pool holds the outbound connections to peers: for each peer, one for gossip and, on demand, one
+// for application calls. The remote node must be the expected peer and a server-mode member. Calls
+// fail fast while a peer is unreachable. A Pool is safe for concurrent use.
 type Pool struct {
 	config PoolConfig
 
@@ -78,15 +81,15 @@ type Pool struct {
 	closed bool
 }
 
-// pooled is one peer. At least one of its lines has a connection, or its place is lent.
+// pooled is one peer in a pool. It has at least one connection or lease.
 type pooled struct {
 	addresses []string
-	lines     [uses]line
-	latency   latency.Estimate // as the node last told it
-	loans     map[*Loan]struct{}
+	conns     [uses]peerConn
+	latency   latency.Estimate // as last passed to Pool.Note
+	leases    map[*Loan]struct{}
 }
 
-// NewPool makes an empty pool.
+// NewPool returns an empty pool.
 func NewPool(c PoolConfig) *Pool {
 	if c.Dial == nil {
 		c.Dial = dialTCP
@@ -99,42 +102,43 @@ func dialTCP(ctx context.Context, address string) (net.Conn, error) {
 	return new(net.Dialer).DialContext(ctx, "tcp", address)
 }
 
-// Conn gives gossip's connection to a peer and makes it where there is none. The addresses are the view.Paths of the
-// peer's newest contact; other ones than before are tried at once, however long the old ones had failed. Without any
-// the ones before stand.
+// Conn returns the gossip connection to a peer, creating it if necessary. addresses are the
+// view.Paths of the peer's latest member record. Changed addresses are tried at once, regardless of
+// backoff. If addresses is empty, the previous ones are kept.
 func (p *Pool) Conn(id pki.ID, addresses []string) (*grpc.ClientConn, error) {
 	return p.get(id, forGossip, addresses)
 }
 
 func (p *Pool) get(id pki.ID, u use, addresses []string) (*grpc.ClientConn, error) {
-	conn, rested, err := p.conn(id, u, addresses)
-	closeAll(rested)
+	conn, evicted, err := p.conn(id, u, addresses)
+	closeAll(evicted)
 	if err != nil {
 		return nil, fmt.Errorf("connect to node %s: %w", id, err)
 	}
 	return conn, nil
 }
 
-func (p *Pool) conn(id pki.ID, u use, addresses []string) (_ *grpc.ClientConn, rested []*grpc.ClientConn, err error) {
+func (p *Pool) conn(id pki.ID, u use, addresses []string) (_ *grpc.ClientConn, evicted []*grpc.ClientConn, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	peer, rested, err := p.place(id, addresses)
+	peer, evicted, err := p.slot(id, addresses)
 	if err != nil {
 		return nil, nil, err
 	}
-	l := &peer.lines[u]
+	l := &peer.conns[u]
 	if l.conn == nil {
 		if err := p.open(id, u, peer); err != nil {
-			return nil, rested, err
+			return nil, evicted, err
 		}
 		p.peers[id] = peer
 	}
 	l.ask()
-	return l.conn, rested, nil
+	return l.conn, evicted, nil
 }
 
-// place is that of a peer, which is not in the pool yet if it is new. Who was taken out for it is to be closed. The lock is held.
-func (p *Pool) place(id pki.ID, addresses []string) (peer *pooled, rested []*grpc.ClientConn, err error) {
+// slot returns the peer's entry, or a new one that the caller must add to the pool. The caller must
+// also close the evicted connections. p.mu must be held.
+func (p *Pool) slot(id pki.ID, addresses []string) (peer *pooled, evicted []*grpc.ClientConn, err error) {
 	peer = p.peers[id]
 	switch {
 	case p.closed:
@@ -145,14 +149,14 @@ func (p *Pool) place(id pki.ID, addresses []string) (peer *pooled, rested []*grp
 	case len(addresses) == 0:
 		return nil, nil, ErrNoAddress
 	case len(p.peers) >= MaxPool:
-		if rested = p.makeRoom(); rested == nil {
+		if evicted = p.evictIdle(); evicted == nil {
 			return nil, nil, ErrPoolFull
 		}
 	}
-	return &pooled{addresses: slices.Clone(addresses)}, rested, nil
+	return &pooled{addresses: slices.Clone(addresses)}, evicted, nil
 }
 
-// ready gives a program's connection to a peer if it is connected.
+// ready returns the application connection to a peer if it is established, or nil.
 func (p *Pool) ready(id pki.ID) *grpc.ClientConn {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -160,7 +164,7 @@ func (p *Pool) ready(id pki.ID) *grpc.ClientConn {
 	if peer == nil {
 		return nil
 	}
-	l := &peer.lines[forPrograms]
+	l := &peer.conns[forPrograms]
 	if l.conn == nil || l.conn.GetState() != connectivity.Ready {
 		return nil
 	}
@@ -168,27 +172,28 @@ func (p *Pool) ready(id pki.ID) *grpc.ClientConn {
 	return l.conn
 }
 
-// move takes the addresses of a newer contact.
+// move applies the addresses of a newer member record.
 func (p *pooled) move(addresses []string) {
 	if len(addresses) == 0 || slices.Equal(p.addresses, addresses) {
 		return
 	}
 	p.addresses = slices.Clone(addresses)
-	for i := range p.lines {
-		p.lines[i].moved(p.addresses)
+	for i := range p.conns {
+		p.conns[i].moved(p.addresses)
 	}
 }
 
-// idle is the time since somebody used one of the peer's lines.
+// idle returns the time since any of the peer's connections was last used.
 func (p *pooled) idle(now time.Time) time.Duration {
-	return min(p.lines[forGossip].idle(now), p.lines[forPrograms].idle(now))
+	return min(p.conns[forGossip].idle(now), p.conns[forPrograms].idle(now))
 }
 
-// take empties the lines that are not wanted, and tells whether none is left.
-func (p *pooled) take(wanted func(use, *line) bool) (taken []*grpc.ClientConn, none bool) {
-	none = len(p.loans) == 0
-	for i := range p.lines {
-		l := &p.lines[i]
+// take detaches and returns the connections that are not wanted. none reports whether the peer has
+// no connection or lease left.
+func (p *pooled) take(wanted func(use, *peerConn) bool) (taken []*grpc.ClientConn, none bool) {
+	none = len(p.leases) == 0
+	for i := range p.conns {
+		l := &p.conns[i]
 		switch {
 		case l.conn == nil:
 		case wanted(use(i), l):
@@ -200,15 +205,16 @@ func (p *pooled) take(wanted func(use, *line) bool) (taken []*grpc.ClientConn, n
 	return taken, none
 }
 
-func nothing(use, *line) bool { return false }
+func nothing(use, *peerConn) bool { return false }
 
-// makeRoom takes out the peer that was not used for longest, if that is long enough. The lock is held.
-func (p *Pool) makeRoom() []*grpc.ClientConn {
+// evictIdle removes the least recently used peer if it has been idle for minIdleToEvict, and
+// returns its connections. p.mu must be held.
+func (p *Pool) evictIdle() []*grpc.ClientConn {
 	now := time.Now()
 	var longest pki.ID
 	var rest time.Duration
-	for id, peer := range p.peers { // the order decides nothing but between equals
-		if idle := peer.idle(now); idle >= max(rest, poolRest) && len(peer.loans) == 0 {
+	for id, peer := range p.peers { // iteration order only breaks ties
+		if idle := peer.idle(now); idle >= max(rest, minIdleToEvict) && len(peer.leases) == 0 {
 			longest, rest = id, idle
 		}
 	}
@@ -221,7 +227,7 @@ func (p *Pool) makeRoom() []*grpc.ClientConn {
 }
 
 func (p *Pool) open(id pki.ID, u use, peer *pooled) (err error) {
-	l := &peer.lines[u]
+	l := &peer.conns[u]
 	l.resolver = manual.NewBuilderWithScheme(scheme)
 	l.resolver.InitialState(l.state(peer.addresses))
 	creds := peerCredentials{source: p.config.Source, registry: p.config.Registry, expected: id, programs: u != forGossip}
@@ -247,14 +253,14 @@ func (p *Pool) open(id pki.ID, u use, peer *pooled) (err error) {
 func connectParams() grpc.ConnectParams {
 	return grpc.ConnectParams{
 		Backoff:           backoff.Config{BaseDelay: backoffFirst, Multiplier: 1.6, Jitter: 0.2, MaxDelay: backoffMax},
-		MinConnectTimeout: shakeTimeout,
+		MinConnectTimeout: handshakeTimeout,
 	}
 }
 
-func (p *Pool) dial(ctx context.Context, id pki.ID, u use, l *line, address string) (net.Conn, error) {
-	began := l.dials()
+func (p *Pool) dial(ctx context.Context, id pki.ID, u use, l *peerConn, address string) (net.Conn, error) {
+	began := l.dialStarted()
 	conn, err := p.connect(ctx, id, address)
-	l.dialled(began, address, isRefused(err))
+	l.dialEnded(began, address, isRefused(err))
 	if err != nil {
 		l.handshake.set(nil)
 		return nil, err
@@ -262,34 +268,36 @@ func (p *Pool) dial(ctx context.Context, id pki.ID, u use, l *line, address stri
 	relaxKeepalive(conn)
 	c := hook(conn)
 	if u == forGossip && p.config.Broken != nil {
-		// Closing a connection waits for its reader, and the pool closes some while it is locked: the reader must not wait for the pool.
+		// Closing a connection waits for its reader, and the pool closes some with its lock held,
+		// so the reader must not wait for that lock.
 		c = &watched{raw: c, broken: func() { go p.broken(id) }}
 	}
 	return routed{c, address}, nil
 }
 
-// broken tells of a connection that ended, unless the pool gave it up itself.
+// broken reports that the remote host closed a connection, unless the pool no longer uses it.
 func (p *Pool) broken(id pki.ID) {
 	p.mu.Lock()
 	peer := p.peers[id]
-	wanted := !p.closed && peer != nil && peer.lines[forGossip].conn != nil
+	wanted := !p.closed && peer != nil && peer.conns[forGossip].conn != nil
 	p.mu.Unlock()
 	if wanted {
 		p.config.Broken(id)
 	}
 }
 
-// Absent tells whether every address of a peer refused a connection since a time: nobody listens there.
+// Absent reports whether every address of a peer has refused a connection since the given time.
 func (p *Pool) Absent(id pki.ID, since time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	peer := p.peers[id]
-	return peer != nil && peer.lines[forGossip].refusedAll(peer.addresses, since)
+	return peer != nil && peer.conns[forGossip].refusedAll(peer.addresses, since)
 }
 
-// Anew tells whether a call on gossip's connection that failed since a time told only of the past: of a connection that broke under
-// it, or of a dial that had failed before. Then a dial is under way, and the same call can be made again: with
-// grpc.WaitForReady, and the context that is returned, which also ends once all addresses have refused.
+// Anew reports whether a failed gossip call that started at since is worth retrying, because it hit
+// a broken connection or the cached error of an earlier dial. If so, a new dial is in progress.
+// Retry with grpc.WaitForReady and the returned context, which also ends once every address has
+// refused.
 func (p *Pool) Anew(ctx context.Context, id pki.ID, since time.Time, redialled bool) (context.Context, context.CancelFunc, bool) {
 	return p.awaitRedial(ctx, id, forGossip, since, redialled)
 }
@@ -300,10 +308,10 @@ func (p *Pool) awaitRedial(ctx context.Context, id pki.ID, u use, since time.Tim
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	peer := p.peers[id]
-	if p.closed || peer == nil || peer.lines[u].conn == nil || !peer.lines[u].undialled(since) {
+	if p.closed || peer == nil || peer.conns[u].conn == nil || !peer.conns[u].noDialSince(since) {
 		return nil, nil, false
 	}
-	l, addresses := &peer.lines[u], slices.Clone(peer.addresses)
+	l, addresses := &peer.conns[u], slices.Clone(peer.addresses)
 	if !redialled && l.conn.GetState() == connectivity.TransientFailure {
 		l.update(addresses, true)
 	}
@@ -325,7 +333,8 @@ func (p *Pool) awaitRedial(ctx context.Context, id pki.ID, u use, since time.Tim
 	return ctx, cancel, true
 }
 
-// Redial makes new handshakes with a peer, with the leaves of now. Calls under way end on the old connections.
+// Redial replaces the connections to a peer, so that they use the current certificates. Calls in
+// flight finish on the old connections.
 func (p *Pool) Redial(id pki.ID) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -333,18 +342,22 @@ func (p *Pool) Redial(id pki.ID) {
 	if !ok || p.closed {
 		return
 	}
-	for l := range peer.loans { // the order decides nothing: each is told, and none waits
-		l.anew()
+	for l := range peer.leases { // iteration order does not matter, because redial does not block
+		l.redial()
 	}
-	for i := range peer.lines {
-		peer.lines[i].update(peer.addresses, true)
+	for i := range peer.conns {
+		peer.conns[i].update(peer.addresses, true)
 	}
 }
 
-// Freshen has gossip's next call to a peer make a connection, after one that failed. A connection that stands may be dead without
-// either end's knowing, as after a cut, so there is a new handshake, at most every connectTimeout; calls under way end on the old
-// one. Where the last try failed, gRPC would go on failing calls by that until another try has ended: what failed is forgotten. A dial
-// that hangs, as into a cut that may have healed, gives way to a new one; a handshake that does goes on, since a busy machine makes it slow.
+// Freshen makes the next gossip call to a peer use a new connection. Call it after a call has
+// failed.
+//   - An established connection may be dead without either end knowing, as after a partition. It is
+//     replaced at most once per connectTimeout, and calls in flight finish on the old one.
+//   - After a failed attempt, gRPC would fail all calls until its next attempt ends, so that
+//     failure is discarded.
+//   - A hanging dial is restarted, because a partition may have healed. A slow handshake continues,
+//     because a busy machine can cause that.
 func (p *Pool) Freshen(id pki.ID) {
 	closeAll(p.freshen(id))
 }
@@ -356,17 +369,17 @@ func (p *Pool) freshen(id pki.ID) (failed []*grpc.ClientConn) {
 	if !ok || p.closed {
 		return nil
 	}
-	if l := &peer.lines[forPrograms]; l.conn != nil && l.conn.GetState() == connectivity.TransientFailure {
+	if l := &peer.conns[forPrograms]; l.conn != nil && l.conn.GetState() == connectivity.TransientFailure {
 		l.update(peer.addresses, true)
 	}
-	l := &peer.lines[forGossip]
+	l := &peer.conns[forGossip]
 	if l.conn == nil {
 		return nil
 	}
 	switch l.conn.GetState() {
 	case connectivity.TransientFailure:
 		failed = append(failed, l.take())
-		_ = p.open(id, forGossip, peer) // if it fails the next call tells
+		_ = p.open(id, forGossip, peer) // the next call reports any failure
 	case connectivity.Ready:
 		if now := time.Now(); now.Sub(l.freshened) >= connectTimeout {
 			l.freshened = now
@@ -376,36 +389,37 @@ func (p *Pool) freshen(id pki.ID) (failed []*grpc.ClientConn) {
 		if l.hangs(time.Now(), hangTimeout) {
 			l.update(peer.addresses, true)
 		}
-	case connectivity.Idle, connectivity.Shutdown: // the call makes one
+	case connectivity.Idle, connectivity.Shutdown: // the call will connect
 	}
 	return failed
 }
 
-// Drop closes the connections to a peer; its calls fail.
+// Drop closes the connections to a peer, which fails its calls.
 func (p *Pool) Drop(id pki.ID) { p.Keep(func(other pki.ID) bool { return other != id }) }
 
 // Keep drops every peer that is not wanted.
 func (p *Pool) Keep(wanted func(pki.ID) bool) {
-	p.keep(func(id pki.ID, _ use, _ *line) bool { return wanted(id) })
+	p.keep(func(id pki.ID, _ use, _ *peerConn) bool { return wanted(id) })
 }
 
-// Sweep closes the connections that no caller used since idle ago. Gossip's stay to peers that are wanted, unless they failed.
+// Sweep closes the connections that have been unused for idle. It keeps the gossip connections of
+// wanted peers, unless they have failed.
 func (p *Pool) Sweep(idle time.Duration, wanted func(pki.ID) bool) {
 	now := time.Now()
-	p.keep(func(id pki.ID, u use, l *line) bool {
+	p.keep(func(id pki.ID, u use, l *peerConn) bool {
 		rest := l.idle(now)
 		if u == forGossip && l.conn.GetState() == connectivity.TransientFailure {
-			return rest < failedRest
+			return rest < failedIdle
 		}
 		return rest < idle || u == forGossip && wanted(id)
 	})
 }
 
-func (p *Pool) keep(wanted func(pki.ID, use, *line) bool) {
+func (p *Pool) keep(wanted func(pki.ID, use, *peerConn) bool) {
 	var dropped []*grpc.ClientConn
 	p.mu.Lock()
 	for id, peer := range p.peers {
-		taken, none := peer.take(func(u use, l *line) bool { return wanted(id, u, l) })
+		taken, none := peer.take(func(u use, l *peerConn) bool { return wanted(id, u, l) })
 		dropped = append(dropped, taken...)
 		if none {
 			delete(p.peers, id)
@@ -415,31 +429,31 @@ func (p *Pool) keep(wanted func(pki.ID, use, *line) bool) {
 	closeAll(dropped)
 }
 
-// closeAll is called without the lock: closing waits for callbacks.
+// closeAll closes conns. The pool's lock must not be held, because closing waits for callbacks.
 func closeAll(conns []*grpc.ClientConn) {
 	for _, c := range conns {
 		_ = c.Close()
 	}
 }
 
-// Len is how many peers the pool holds.
+// Len returns the number of peers in the pool.
 func (p *Pool) Len() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return len(p.peers)
 }
 
-// Lent is how many places are.
+// Lent returns the number of outstanding leases.
 func (p *Pool) Lent() (n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, peer := range p.peers { // into a sum
-		n += len(peer.loans)
+	for _, peer := range p.peers {
+		n += len(peer.leases)
 	}
 	return n
 }
 
-// Close drops all peers and takes no more.
+// Close drops all peers and rejects new ones.
 func (p *Pool) Close() {
 	p.mu.Lock()
 	p.closed = true

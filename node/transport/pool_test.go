@@ -96,7 +96,7 @@ func TestFullPoolMakesRoom(t *testing.T) {
 			}
 			time.Sleep(time.Millisecond)
 		}
-		time.Sleep(poolRest - MaxPool*time.Millisecond)
+		time.Sleep(minIdleToEvict - MaxPool*time.Millisecond)
 		if err := open(pki.ID{2}); err != nil {
 			t.Error(err)
 		}
@@ -146,7 +146,7 @@ func TestConnectionsThatFailedAreDroppedSoon(t *testing.T) {
 		if left() != 1 {
 			t.Error("it went at once")
 		}
-		time.Sleep(failedRest)
+		time.Sleep(failedIdle)
 		if left() != 0 {
 			t.Error("it is still there")
 		}

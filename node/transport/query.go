@@ -19,21 +19,24 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-// Queries are the node as the Gossip port's queries see it.
+// Queries handles the queries that arrive on the gossip port.
 type Queries interface {
 	Serve(ctx context.Context, from pki.ID, r fanout.Request, accepted func(seen bool) error) (fanout.Response, error)
 }
 
 const (
-	// maxQuery bounds a request of the method Query, the only one of the node's own that may be over MaxMessage.
+	// maxQuery limits a Query request, the only message of g2g's own methods that may exceed
+	// MaxMessage.
 	maxQuery = fanout.MaxQuestion + fanout.MaxProof + 4<<10
-	// maxParts bounds the messages that bring the answers to one. MaxRoom and MaxMembers take some 150.
+	// maxParts limits the response messages for one query. The largest valid result takes about
+	// 150.
 	maxParts = 192
-	// queryGrace is how much longer than its time a query may take: whoever asked is gone then, and what was not sent is held for nobody.
+	// queryGrace is how long a query may overrun its budget. After that, the sender has given up
+	// and unsent answers are discarded.
 	queryGrace = time.Second
 )
 
-// Query answers one: at once whether it is taken, then what came of it.
+// Query handles a query. It acknowledges the query immediately, and then streams the answers.
 func (s *GossipService) Query(pb *gossippb.QueryRequest, stream grpc.ServerStreamingServer[gossippb.QueryResponse]) error {
 	member, ok := MemberFrom(stream.Context())
 	if !ok {
@@ -106,7 +109,7 @@ func (p *Pool) Query(ctx context.Context, to pki.ID, addresses []string, r fanou
 var queryStream = &grpc.StreamDesc{StreamName: "Query", ServerStreams: true}
 
 func askQuery(ctx context.Context, conn *grpc.ClientConn, r fanout.Request, accepted func(seen bool), options ...grpc.CallOption) (fanout.Response, error) {
-	ctx, cancel := context.WithCancel(ctx) // whatever is left of the stream when this returns
+	ctx, cancel := context.WithCancel(ctx) // ends the stream on return
 	defer cancel()
 	raw, err := conn.NewStream(ctx, queryStream, gossippb.Gossip_Query_FullMethodName,
 		append(options, grpc.StaticMethod(), grpc.MaxCallRecvMsgSize(MaxMessage), grpc.MaxCallSendMsgSize(maxQuery))...)
@@ -148,15 +151,16 @@ func askQuery(ctx context.Context, conn *grpc.ClientConn, r fanout.Request, acce
 	return fanout.Response{}, fmt.Errorf("send query: the peer sent too many response messages (limit %d)", maxParts)
 }
 
-// Warm tells whether there is a connection for a program's calls to a peer.
+// Warm reports whether the application connection to a peer is established.
 func (p *Pool) Warm(id pki.ID) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	peer := p.peers[id]
-	return peer != nil && peer.lines[forPrograms].conn != nil && peer.lines[forPrograms].conn.GetState() == connectivity.Ready
+	return peer != nil && peer.conns[forPrograms].conn != nil && peer.conns[forPrograms].conn.GetState() == connectivity.Ready
 }
 
-// Links are the peers that gossip is connected to, with the last known distance, ordered by ID.
+// Links returns the peers with an established gossip connection and their latest RTTs, sorted by
+// ID.
 func (p *Pool) Links() (links []fanout.Link) {
 	for _, c := range p.Clients() {
 		if c.Gossip == connectivity.Ready {
@@ -166,16 +170,19 @@ func (p *Pool) Links() (links []fanout.Link) {
 	return links
 }
 
-// boundedStream is a stream of the node's own whose messages are held to MaxMessage, as those of unary methods are, but for what it takes.
+// boundedStream limits the messages of one of g2g's own streams: sent ones to MaxMessage, and
+// received ones to recvLimit.
 type boundedStream struct {
 	grpc.ServerStream
-	takes int
+	recvLimit int
 }
 
-// RecvMsg takes a message that is short enough.
-func (s boundedStream) RecvMsg(v any) error { return decodeBounded(s.ServerStream.RecvMsg, v, s.takes) }
+// RecvMsg receives a message, and fails if it is too large.
+func (s boundedStream) RecvMsg(v any) error {
+	return decodeBounded(s.ServerStream.RecvMsg, v, s.recvLimit)
+}
 
-// SendMsg sends one.
+// SendMsg sends a message, and fails if it is too large.
 func (s boundedStream) SendMsg(v any) error {
 	if m, ok := v.(proto.Message); ok && proto.Size(m) > MaxMessage {
 		return status.Errorf(codes.ResourceExhausted, "trying to send message larger than max (%d vs. %d)", proto.Size(m), MaxMessage)

@@ -14,23 +14,22 @@ import (
 
 // Limits on registrations. An address is one IPv4 address or IPv6 /64, as at the gate.
 const (
-	// RegistrationRate and RegistrationBurst are how many an address may begin: a second on average, and at once.
+	// RegistrationRate (per second) and RegistrationBurst limit the registrations from one address.
 	RegistrationRate  = 5
 	RegistrationBurst = 20
-	// RegistrationRateInAll is how many may begin in a second, and at once, from all addresses together.
+	// RegistrationRateInAll is the rate per second, and the burst, for all addresses together.
 	RegistrationRateInAll = 50
-	// MaxRegistrations is how many may run at once.
+	// MaxRegistrations limits concurrent registrations.
 	MaxRegistrations = 64
 
-	// maxBuckets bounds each generation of addresses that are remembered.
+	// maxBuckets limits the addresses in each generation of a limiter.
 	maxBuckets = 512
 )
 
-// A limiter decides who may begin a registration now. It remembers at least the last maxBuckets addresses; one that is
-// forgotten has its burst again, and is still held by the limit on all.
+// A limiter rate limits registrations. It remembers at least the last maxBuckets addresses. A
+// forgotten address regains its burst, but the global limit still applies.
 //
-//  1. young holds at most maxBuckets addresses. When it is full it becomes old, and what was old is forgotten.
-//  2. An address stands in one of the two.
+// Each address is in either young or old. When young reaches maxBuckets, it replaces old.
 type limiter struct {
 	mu    sync.Mutex
 	all   *rate.Limiter
@@ -45,7 +44,7 @@ func newLimiter() *limiter {
 	}
 }
 
-// allow takes from the address's own bucket first, so that one address alone cannot empty that of all.
+// allow checks the address's own bucket first, so that one address cannot drain the global one.
 func (l *limiter) allow(source netip.Prefix) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -68,8 +67,9 @@ func (l *limiter) bucket(source netip.Prefix) *rate.Limiter {
 	return b
 }
 
-// admitStranger is the Registration door: rate limits come before every other check.
-func (l *limiter) admitStranger(ctx context.Context, rule Rule, open *connection) (context.Context, error) {
+// admitAnonymous authorizes a call on the registration port. The rate limits apply before the
+// request is read.
+func (l *limiter) admitAnonymous(ctx context.Context, rule Rule, open *connection) (context.Context, error) {
 	if !rule.Stranger {
 		return nil, refuse(rule.Method, "not allowed on this port")
 	}
@@ -83,16 +83,16 @@ func (l *limiter) admitStranger(ctx context.Context, rule Rule, open *connection
 	return withConnection(ctx, open), nil
 }
 
-// atMost bounds how many streams run at once; one more is refused, it does not wait.
+// atMost limits concurrent streams to n. It rejects further ones instead of queuing them.
 func atMost(n int) grpc.StreamServerInterceptor {
-	places := make(chan struct{}, n)
+	slots := make(chan struct{}, n)
 	return func(server any, s grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
 		select {
-		case places <- struct{}{}:
+		case slots <- struct{}{}:
 		default:
 			return status.Error(codes.ResourceExhausted, "refused "+info.FullMethod+": too many run at once, try again in a second")
 		}
-		defer func() { <-places }()
+		defer func() { <-slots }()
 		return handler(server, s)
 	}
 }

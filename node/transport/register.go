@@ -17,11 +17,12 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-// greetTimeout bounds the dial with its handshake, and then the wait for a welcome: so a tarpit at one address of a token does
-// not keep a joiner from the next.
-const greetTimeout = 5 * time.Second
+// helloTimeout bounds the dial with its handshake, and separately the wait for the welcome, so that
+// a tarpit at one of a token's addresses does not keep a joining node from trying the next.
+const helloTimeout = 5 * time.Second
 
-// ErrRefused is an acceptor's refusal, or an acceptor that is not what the token names. Nothing was changed here.
+// ErrRefused means that the acceptor refused the registration, or is not in the network that the
+// token names. The local node is unchanged.
 var ErrRefused = errors.New("refused")
 
 // ErrUndecided is an ErrRefused for a valid token whose nominator could not be asked. A later
@@ -32,59 +33,63 @@ var ErrUndecided = fmt.Errorf("%w", ErrRefused)
 // protocol.
 const undecidedPrefix = "registration refused: "
 
-// Joining is what a joiner brings to a registration.
+// Joining holds the joining node's inputs to a registration.
 type Joining struct {
 	Identity *pki.Identity
 	Token    pki.Token
-	// Contact makes the joiner's contact, still without chain, once the network is proven.
+	// Contact returns the node's member record, still without a chain. It is called once the
+	// network is verified.
 	Contact func(genesis pki.Genesis) (*view.Contact, error)
-	// Admitted keeps the admission for good, brings the Gossip port up and gives the contact with the chain.
+	// Admitted persists the admission, opens the gossip port and returns the member record with its
+	// chain.
 	Admitted func(ctx context.Context, in Admission) (*view.Contact, error)
 }
 
-// Admission is what a joiner got.
+// Admission is what a joining node receives from the acceptor.
 type Admission struct {
 	Genesis  pki.Genesis
 	Acceptor *view.Contact
 	wire.Admitted
 }
 
-// Outcome is how a registration ended well.
+// Outcome is the result of a successful registration.
 type Outcome struct {
 	Admission
-	Warning string // why the acceptor could not dial back; the join stands
+	Warning string // why the acceptor could not dial back; the join is still valid
 }
 
-// Peek asks an acceptor for its network and contact, and goes away: it is how an acceptor finds a nominator that it does not know.
-func Peek(ctx context.Context, conn *grpc.ClientConn, leaf pki.LeafClaims, network pki.Pin) (wire.Welcome, error) {
+// Peek fetches an acceptor's genesis and member records without registering. An acceptor uses it to
+// find a nominator that it does not know.
+func Peek(ctx context.Context, conn *grpc.ClientConn, cert pki.LeafClaims, network pki.Pin) (wire.Welcome, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	_, welcome, err := greet(ctx, conn, leaf, network)
+	_, welcome, err := sendHello(ctx, conn, cert, network)
 	return welcome, err
 }
 
 type registerStream = grpc.BidiStreamingClient[gossippb.RegisterRequest, gossippb.RegisterResponse]
 
-// greet says hello, which holds nothing of use, and proves the acceptor: its genesis by the pin, its chain by the genesis, its
-// leaf by the chain, its contact by its leaf.
-func greet(ctx context.Context, conn *grpc.ClientConn, leaf pki.LeafClaims, network pki.Pin) (registerStream, wire.Welcome, error) {
+// sendHello sends the hello, which reveals nothing sensitive, and verifies the acceptor. It checks
+// the genesis record against the pin, the chain against the genesis record, the certificate against
+// the chain, and the member record against the certificate.
+func sendHello(ctx context.Context, conn *grpc.ClientConn, cert pki.LeafClaims, network pki.Pin) (registerStream, wire.Welcome, error) {
 	stream, err := gossippb.NewRegistrationClient(conn).Register(ctx)
 	if err != nil {
-		return nil, wire.Welcome{}, crowded(remote("register", err))
+		return nil, wire.Welcome{}, markCrowded(remote("register", err))
 	}
 	hello := &gossippb.RegisterHello{ProtocolMin: wire.ProtocolVersion, ProtocolMax: wire.ProtocolVersion}
-	// An error of Send is only io.EOF: Recv tells the reason.
+	// Send can fail only with io.EOF. Recv returns the reason.
 	_ = stream.Send(&gossippb.RegisterRequest{Step: &gossippb.RegisterRequest_Hello{Hello: hello}})
 	resp, err := stream.Recv()
 	if err != nil {
-		return nil, wire.Welcome{}, crowded(remote("register", err))
+		return nil, wire.Welcome{}, markCrowded(remote("register", err))
 	}
 	welcome, err := wire.ParseWelcome(time.Now(), resp.GetWelcome(), network)
 	if err != nil {
 		return nil, wire.Welcome{}, fmt.Errorf("register: %w: %w", ErrRefused, err)
 	}
 	trust := &pki.Trust{Genesis: welcome.Genesis}
-	acceptor, err := trust.Judge(leaf)
+	acceptor, err := trust.Judge(cert)
 	switch {
 	case err != nil:
 		err = fmt.Errorf("register: %w: cannot verify the remote node's membership: %w", ErrRefused, err)
@@ -97,15 +102,15 @@ func greet(ctx context.Context, conn *grpc.ClientConn, leaf pki.LeafClaims, netw
 	return stream, welcome, err
 }
 
-// Register takes a joiner through a registration over a connection whose leaf was verified. Nothing of use is sent before
-// the acceptor is proved.
-func Register(ctx context.Context, conn *grpc.ClientConn, leaf pki.LeafClaims, j Joining) (Outcome, error) {
+// Register runs the joining node's side of a registration, on a connection whose certificate has
+// been verified. It sends nothing sensitive until it has verified the acceptor's membership.
+func Register(ctx context.Context, conn *grpc.ClientConn, cert pki.LeafClaims, j Joining) (Outcome, error) {
 	ctx, cancel := context.WithTimeout(ctx, registerTimeout)
 	defer cancel()
-	slow := time.AfterFunc(greetTimeout, cancel)
-	stream, welcome, err := greet(ctx, conn, leaf, j.Token.Network)
+	slow := time.AfterFunc(helloTimeout, cancel)
+	stream, welcome, err := sendHello(ctx, conn, cert, j.Token.Network)
 	if !slow.Stop() {
-		err = crowded(fmt.Errorf("register: %w: no response within %s", ErrUnreachable, greetTimeout))
+		err = markCrowded(fmt.Errorf("register: %w: no response within %s", ErrUnreachable, helloTimeout))
 	}
 	if err != nil {
 		return Outcome{}, err
@@ -114,11 +119,11 @@ func Register(ctx context.Context, conn *grpc.ClientConn, leaf pki.LeafClaims, j
 	if err != nil {
 		return Outcome{}, explainClock(err, welcome.Time)
 	}
-	contact, err := j.Admitted(ctx, admission)
+	record, err := j.Admitted(ctx, admission)
 	if err != nil {
 		return Outcome{}, fmt.Errorf("register: %w", err)
 	}
-	ready := &gossippb.RegisterReady{Contact: wire.Envelope(contact.Sealed)}
+	ready := &gossippb.RegisterReady{Contact: wire.Envelope(record.Sealed)}
 	_ = stream.Send(&gossippb.RegisterRequest{Step: &gossippb.RegisterRequest_Ready{Ready: ready}})
 	out := Outcome{Admission: admission}
 	resp, err := stream.Recv()
@@ -131,9 +136,10 @@ func Register(ctx context.Context, conn *grpc.ClientConn, leaf pki.LeafClaims, j
 	return out, nil
 }
 
-// claim makes the two seals over the transcript, sends them and takes the decision.
+// claim signs the transcript with the token and the identity key, sends it and returns the
+// decision.
 func claim(stream registerStream, welcome wire.Welcome, j Joining) (Admission, error) {
-	contact, err := j.Contact(welcome.Genesis)
+	record, err := j.Contact(welcome.Genesis)
 	if err != nil {
 		return Admission{}, fmt.Errorf("register: %w", err)
 	}
@@ -141,16 +147,16 @@ func claim(stream registerStream, welcome wire.Welcome, j Joining) (Admission, e
 	if err != nil {
 		return Admission{}, fmt.Errorf("register: %w", err)
 	}
-	binding := wire.Bind(welcome.Genesis.Network(), welcome.Contact.ID, exporter, welcome.Nonce, j.Token.ID(), contact)
+	binding := wire.Bind(welcome.Genesis.Network(), welcome.Contact.ID, exporter, welcome.Nonce, j.Token.ID(), record)
 	tokenSeal, identitySeal, err := j.Token.Claim(j.Identity, binding)
 	if err != nil {
 		return Admission{}, fmt.Errorf("register: %w", err)
 	}
 	c := pki.Claim{Binding: binding, Nominator: j.Token.Nominator, TokenKey: j.Token.Key(), JoinerKey: j.Identity.Key(), TokenSeal: tokenSeal, IdentitySeal: identitySeal}
-	_ = stream.Send(&gossippb.RegisterRequest{Step: &gossippb.RegisterRequest_Claim{Claim: wire.EncodeRegisterClaim(c, contact, j.Token)}})
+	_ = stream.Send(&gossippb.RegisterRequest{Step: &gossippb.RegisterRequest_Claim{Claim: wire.EncodeRegisterClaim(c, record, j.Token)}})
 	resp, err := stream.Recv()
 	if err != nil {
-		return Admission{}, crowded(remote("register", err))
+		return Admission{}, markCrowded(remote("register", err))
 	}
 	gate := wire.NewGate(welcome.Genesis)
 	admitted, err := gate.Admitted(time.Now(), resp.GetAdmitted(), j.Identity.Key(), j.Token.Mode, j.Token.Nominator)
@@ -160,7 +166,7 @@ func claim(stream registerStream, welcome wire.Welcome, j Joining) (Admission, e
 	return Admission{Genesis: welcome.Genesis, Acceptor: welcome.Contact, Admitted: admitted}, nil
 }
 
-// remote turns the status of a call into an error that callers branch on.
+// remote converts a call's status to an error that callers can match.
 func remote(what string, err error) error {
 	s := status.Convert(err)
 	switch s.Code() {
@@ -176,15 +182,16 @@ func remote(what string, err error) error {
 	return fmt.Errorf("%s: %w", what, err)
 }
 
-// crowded is the error of a connection that the other end took, and then did not go on with.
-func crowded(err error) error {
+// markCrowded adds ErrCrowded to an ErrUnreachable. It is for connections that the remote node
+// accepted and then abandoned.
+func markCrowded(err error) error {
 	if errors.Is(err, ErrUnreachable) {
 		return fmt.Errorf("%w (%w)", err, ErrCrowded)
 	}
 	return err
 }
 
-// explainClock adds both clocks where they are further apart than any limit allows for.
+// explainClock adds both nodes' times to err if their clocks differ by more than pki.Tolerance.
 func explainClock(err error, theirs time.Time) error {
 	off := time.Since(theirs).Round(time.Second)
 	if off.Abs() <= pki.Tolerance {

@@ -18,28 +18,29 @@ import (
 )
 
 var (
-	// ErrUnreachable says that nobody answered at the address, or that the connection broke. Nothing was changed; trying
-	// again, or another address, may help.
+	// ErrUnreachable means that nothing answered at the address, or that the connection broke.
+	// Nothing was changed. Retrying, or another address, may help.
 	ErrUnreachable = errors.New("unreachable")
-	// ErrCrowded says that the node at the address takes no registration for the moment: it refuses more of them, dropped this one
-	// for others, or is slow to greet after it has shown itself. Such an error is an ErrUnreachable, too. Nothing was changed; trying again in a second
-	// helps.
+	// ErrCrowded means that the remote node is not accepting registrations at the moment: it
+	// refused or dropped this one, or was slow to respond after the handshake. Such an error also
+	// matches ErrUnreachable. Nothing was changed, so retry in a second.
 	ErrCrowded = errors.New("the remote node may be overloaded")
-	// ErrOtherNetwork says that the node at the address is of another network than the token. Nothing was changed.
+	// ErrOtherNetwork means that the remote node is not in the token's network. Nothing was
+	// changed.
 	ErrOtherNetwork = errors.New("is a member of another network")
 
 	errOnce = errors.New("the registration connection is closed")
 )
 
-// DialRegistration connects to a Registration port for one registration and tells who answered. This end shows nothing of
-// itself. The other one's leaf is verified and is of the network; whether its chain makes it a member is the caller's to judge.
-// The connection never reconnects, so that what was said of it stays true. A nil dialer takes TCP; the context, and
-// greetTimeout, bound the handshake only.
+// DialRegistration connects anonymously to a registration port, and returns the remote node's
+// certificate. It verifies that certificate and its network, but the caller must check membership.
+// The connection never reconnects, so the result stays accurate. A nil dial means TCP. ctx and
+// helloTimeout bound only the dial and handshake.
 func DialRegistration(ctx context.Context, dial Dialer, address string, network pki.Pin) (*grpc.ClientConn, pki.LeafClaims, error) {
 	if dial == nil {
 		dial = dialTCP
 	}
-	ctx, cancel := context.WithTimeout(ctx, greetTimeout)
+	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
 	defer cancel()
 	raw, err := dial(ctx, address)
 	if err != nil {
@@ -50,12 +51,12 @@ func DialRegistration(ctx context.Context, dial Dialer, address string, network 
 		gossipPort = true // the registration port does not ask for a certificate
 		return &tls.Certificate{}, nil
 	}
-	conn, claims, err := shakeRegistration(ctx, raw, config, network)
+	conn, claims, err := registrationHandshake(ctx, raw, config, network)
 	if err != nil {
 		_ = raw.Close()
 		return nil, pki.LeafClaims{}, fmt.Errorf("register: %w", err)
 	}
-	client, err := overOne(ctx, conn)
+	client, err := singleConnClient(ctx, conn)
 	if err != nil {
 		_ = raw.Close()
 		if gossipPort {
@@ -73,10 +74,11 @@ type http2HandshakeError struct{}
 func (http2HandshakeError) Error() string   { return "handshake failed" }
 func (http2HandshakeError) Unwrap() []error { return []error{ErrCrowded, ErrUnreachable} }
 
-// overOne makes a client of one connection, once the other end has answered in HTTP/2 over it.
-func overOne(ctx context.Context, conn net.Conn, options ...grpc.DialOption) (*grpc.ClientConn, error) {
+// singleConnClient returns a gRPC client that uses only conn. It waits for the remote node to start
+// HTTP/2.
+func singleConnClient(ctx context.Context, conn net.Conn, options ...grpc.DialOption) (*grpc.ClientConn, error) {
 	client, err := grpc.NewClient("passthrough:///"+authority, append(append(dialOptions(), options...),
-		grpc.WithTransportCredentials(shaken{}),
+		grpc.WithTransportCredentials(handshakeDone{}),
 		grpc.WithContextDialer(once(conn)),
 	)...)
 	if err != nil {
@@ -92,13 +94,13 @@ func overOne(ctx context.Context, conn net.Conn, options ...grpc.DialOption) (*g
 	return client, nil
 }
 
-func shakeRegistration(
+func registrationHandshake(
 	ctx context.Context, raw net.Conn, config *tls.Config, network pki.Pin,
 ) (*tls.Conn, pki.LeafClaims, error) {
 	var claims pki.LeafClaims
 	var refused error
 	config.VerifyConnection = func(s tls.ConnectionState) error {
-		claims, refused = verifyLeaf(s)
+		claims, refused = verifyCert(s)
 		if refused == nil && claims.Network.Pin() != network {
 			refused = fmt.Errorf("node %s %w", claims.ID, ErrOtherNetwork)
 		}
@@ -121,13 +123,13 @@ func handshakeFailure(err error) error {
 	err = fmt.Errorf("%w: %w", ErrUnreachable, err)
 	for _, closed := range []error{io.EOF, io.ErrUnexpectedEOF, io.ErrClosedPipe, syscall.ECONNRESET, syscall.EPIPE} {
 		if errors.Is(err, closed) {
-			return crowded(err)
+			return markCrowded(err)
 		}
 	}
 	return err
 }
 
-// once dials by giving a connection away.
+// once returns a Dialer that yields conn the first time and fails afterward.
 func once(conn net.Conn) Dialer {
 	var given atomic.Bool
 	return func(context.Context, string) (net.Conn, error) {
@@ -138,12 +140,12 @@ func once(conn net.Conn) Dialer {
 	}
 }
 
-// shaken are the credentials of a connection whose handshake is over.
-type shaken struct{ neither }
+// handshakeDone is the credentials of a connection that has already completed its TLS handshake.
+type handshakeDone struct{ baseCredentials }
 
-func (s shaken) Clone() credentials.TransportCredentials { return s }
+func (s handshakeDone) Clone() credentials.TransportCredentials { return s }
 
-func (shaken) ClientHandshake(_ context.Context, _ string, conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
+func (handshakeDone) ClientHandshake(_ context.Context, _ string, conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	t, ok := conn.(*tls.Conn)
 	if !ok {
 		return nil, nil, errors.New("the connection has not completed a TLS handshake")

@@ -16,49 +16,55 @@ import (
 )
 
 const (
-	// MaxLeaves bounds the leaves that a registry remembers.
+	// MaxLeaves limits the peer certificates that a registry remembers.
 	MaxLeaves = 1024
-	// MaxInboundPerPeer bounds the connections that one peer opens here. The oldest makes way: after a crash of the peer it is
-	// the one that is dead. A peer needs one, and another while it turns over.
+	// MaxInboundPerPeer limits the inbound connections from one peer. The oldest is closed first,
+	// because after the peer crashes that is the dead one. A peer needs one connection, and a
+	// second while it replaces the first.
 	MaxInboundPerPeer = 8
-	// MaxServingPerPeer replaces it on a node with services or routes. A peer opens a connection for each of its forwards, and
-	// replaced connections stay open until their last stream ends. The one that has been idle longest makes way.
+	// MaxServingPerPeer replaces that limit on a node with services or routes. A peer opens a
+	// connection for each of its forwards, and replaced connections stay open until their last
+	// stream ends. The one that has been idle longest is closed first.
 	MaxServingPerPeer = 256
 )
 
-// A Registry knows every open connection of a node, both ways, since gRPC cannot close a single one.
+// A Registry tracks all open connections of a node, in both directions, because gRPC cannot close
+// an individual connection. It is safe for concurrent use, and maintains these invariants:
 //
-//  1. A connection is in peers (under the ID of its verified leaf) from before it was judged until it was closed.
-//  2. An inbound connection is in calls under a key that only it has, for as long.
-//  3. order has exactly the keys of leaves, the one shown last at its end; owners has exactly the hashes of the values.
+//   - A connection is in peers, under the ID in its verified certificate, from before its
+//     membership is checked until it closes.
+//   - An inbound connection is in calls, under a unique key, for the same time.
+//   - order holds exactly the keys of certs, most recently seen last. owners holds exactly the
+//     hashes of its values.
 type Registry struct {
-	// VerifyChain is pki's, or one that remembers. It is set before the first connection.
+	// VerifyChain is pki.VerifyChain or a caching equivalent. Set it before the first connection.
 	VerifyChain func([]byte, pki.Genesis) (pki.Chain, error)
 
 	mu     sync.Mutex
 	peers  map[pki.ID][]*connection // in order of arrival
 	calls  map[any]*connection
-	leaves map[pki.ID]pki.LeafClaims
+	certs  map[pki.ID]pki.LeafClaims
 	order  []pki.ID
-	owners map[[sha256.Size]byte]pki.ID // by the leaf's hash
+	owners map[[sha256.Size]byte]pki.ID // by certificate hash
 	counts Counts
 
 	traffic *traffic
 	dials   dialLog
 }
 
-// Counts says how many connections are open, to how many different nodes, and how many calls were refused so far.
+// Counts holds the numbers of open connections, of distinct nodes that they lead to, and of calls
+// refused so far.
 type Counts struct {
 	Inbound, Outbound, Peers int
 	Refused                  uint64
 }
 
-// NewRegistry makes an empty registry.
+// NewRegistry returns an empty registry.
 func NewRegistry() *Registry {
 	return &Registry{
 		peers:  make(map[pki.ID][]*connection),
 		calls:  make(map[any]*connection),
-		leaves: make(map[pki.ID]pki.LeafClaims),
+		certs:  make(map[pki.ID]pki.LeafClaims),
 		owners: make(map[[sha256.Size]byte]pki.ID),
 
 		VerifyChain: pki.VerifyChain,
@@ -68,31 +74,32 @@ func NewRegistry() *Registry {
 	}
 }
 
-// Close ends all connections of a node, open streams included, and tells how many these were.
+// Close closes all connections of a node, including their streams, and returns their number.
 func (r *Registry) Close(id pki.ID) int {
 	return r.end(func(c *connection) bool { return c.claims.ID == id })
 }
 
-// CloseCalls ends the connections to a node that carry calls of programs: these fail at once. Gossip's stays.
+// CloseCalls closes the connections that carry application calls to a node, which fails those calls
+// immediately. The gossip connection stays open.
 func (r *Registry) CloseCalls(id pki.ID) int {
 	return r.end(func(c *connection) bool { return c.claims.ID == id && c.programs })
 }
 
-// CloseBelow ends the connections of a node whose leaf is of an older epoch. The Trust that says so must have been
-// published before: then no handshake can slip through in between.
+// CloseBelow closes a node's connections whose certificate epoch is below minEpoch. Publish the
+// corresponding Trust first, so that no handshake can slip through in between.
 func (r *Registry) CloseBelow(id pki.ID, minEpoch uint64) int {
 	return r.end(func(c *connection) bool { return c.claims.ID == id && c.claims.Epoch < minEpoch })
 }
 
-// CloseOut ends the connections, both ways, of those who are out by the Trust, or whose membership has ended. It must have been published before, as
-// for CloseBelow.
+// CloseOut closes the connections, in both directions, of nodes that are evicted according to trust
+// or whose membership has expired. As with CloseBelow, publish trust first.
 func (r *Registry) CloseOut(trust *pki.Trust, now time.Time) int {
 	return r.end(func(c *connection) bool {
 		if c.claims.ID.IsZero() {
-			return false // a registration's
+			return false // a registration
 		}
-		_, err := c.judge(trust, now)
-		return out(err)
+		_, err := c.verifyMember(trust, now)
+		return lostMembership(err)
 	})
 }
 
@@ -103,26 +110,26 @@ func (r *Registry) CloseSilent(count int32) int {
 	return r.end(func(c *connection) bool { return c.busy() && c.silent.Add(1) > count })
 }
 
-// out tells that a member is one no more.
-func out(err error) bool {
+// lostMembership reports whether err means that a node was evicted or its membership expired.
+func lostMembership(err error) bool {
 	_, is := errors.AsType[*pki.Eviction](err)
 	return is
 }
 
-// CloseAll ends every connection, those of registrations included.
+// CloseAll closes every connection, including those of registrations.
 func (r *Registry) CloseAll() int {
 	return r.end(func(*connection) bool { return true })
 }
 
-// Leaf is what the node's leaf said when it was last seen as a member's on a connection.
+// Leaf returns the certificate that a member most recently presented.
 func (r *Registry) Leaf(id pki.ID) (pki.LeafClaims, bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	claims, ok := r.leaves[id]
+	claims, ok := r.certs[id]
 	return claims, ok
 }
 
-// Counts is the state of now.
+// Counts returns the current counts.
 func (r *Registry) Counts() Counts {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -134,7 +141,7 @@ func (r *Registry) Counts() Counts {
 	return counts
 }
 
-// add takes a connection in until it closes. One that is over its peer's bound makes the peer's oldest end.
+// add registers a connection until it closes. If its peer has too many, add closes an older one.
 func (r *Registry) add(c *connection) {
 	c.lastCall.Store(time.Now().UnixNano())
 	oldest := r.enter(c)
@@ -188,35 +195,36 @@ func (r *Registry) overBound(added *connection) *connection {
 	return slices.MinFunc(others, func(a, b *connection) int { return cmp.Compare(a.lastCall.Load(), b.lastCall.Load()) })
 }
 
-// remember keeps a member's leaf and forgets the one that was not seen for longest.
+// remember caches a member's certificate, evicting the least recently seen one if the cache is
+// full.
 func (r *Registry) remember(claims pki.LeafClaims) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	id := claims.ID
-	if old, ok := r.leaves[id]; ok {
+	if old, ok := r.certs[id]; ok {
 		i := slices.Index(r.order, id)
 		r.order = slices.Delete(r.order, i, i+1)
 		delete(r.owners, old.Hash)
 	} else if len(r.order) >= MaxLeaves {
-		delete(r.owners, r.leaves[r.order[0]].Hash)
-		delete(r.leaves, r.order[0])
+		delete(r.owners, r.certs[r.order[0]].Hash)
+		delete(r.certs, r.order[0])
 		r.order = slices.Delete(r.order, 0, 1)
 	}
-	r.leaves[id] = claims
+	r.certs[id] = claims
 	r.owners[claims.Hash] = id
 	r.order = append(r.order, id)
 }
 
-// verified gives what is remembered of a leaf by all of its bytes.
-func (r *Registry) verified(leaf []byte) (pki.LeafClaims, bool) {
-	hash := sha256.Sum256(leaf)
+// verified looks up a cached certificate by the hash of its full encoding.
+func (r *Registry) verified(cert []byte) (pki.LeafClaims, bool) {
+	hash := sha256.Sum256(cert)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	id, ok := r.owners[hash]
-	return r.leaves[id], ok
+	return r.certs[id], ok
 }
 
-// end takes connections out and closes them.
+// end removes and closes the matching connections, and returns their number.
 func (r *Registry) end(which func(*connection) bool) int {
 	var ended []*connection
 	r.mu.Lock()
@@ -237,7 +245,7 @@ func (r *Registry) end(which func(*connection) bool) int {
 	return len(ended)
 }
 
-// forget takes out a connection that was closed.
+// forget removes a connection that has closed.
 func (r *Registry) forget(c *connection) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -268,10 +276,10 @@ func (r *Registry) refused() {
 	r.counts.Refused++
 }
 
-// errClosed tells that a call outlived its connection here.
+// errClosed means that a call outlived its connection.
 var errClosed = errors.New("the connection was closed")
 
-// find gives the connection that a call came in on.
+// find returns the connection on which a call arrived.
 func (r *Registry) find(ctx context.Context) (*connection, error) {
 	p, ok := peer.FromContext(ctx)
 	if !ok {
@@ -289,8 +297,8 @@ func (r *Registry) find(ctx context.Context) (*connection, error) {
 	return nil, errClosed
 }
 
-// keyOf is what no other connection has: the pointer to its certificate, which every handshake here makes anew, or where the
-// other end showed none the exported keying material.
+// keyOf returns a key that is unique to the connection: the pointer to its own copy of the peer's
+// certificate or, if the peer sent none, the exported keying material.
 func keyOf(info credentials.AuthInfo) (any, error) {
 	if t, ok := info.(credentials.TLSInfo); ok && len(t.State.PeerCertificates) > 0 {
 		return t.State.PeerCertificates[0], nil
@@ -298,7 +306,8 @@ func keyOf(info credentials.AuthInfo) (any, error) {
 	return export(info)
 }
 
-// ownCertificate makes the certificate's pointer the connection's own. The TLS stack shares equal certificates.
+// ownCertificate copies the peer's certificate so that its pointer is unique to the connection. The
+// TLS stack shares equal certificates.
 func ownCertificate(certificates []*x509.Certificate) []*x509.Certificate {
 	if len(certificates) == 0 {
 		return nil

@@ -128,8 +128,8 @@ func TestLeavesAreBounded(t *testing.T) {
 			t.Errorf("leaf %d: %t", i, ok)
 		}
 	}
-	if len(r.leaves) != MaxLeaves || len(r.order) != MaxLeaves {
-		t.Errorf("%d leaves, %d in order", len(r.leaves), len(r.order))
+	if len(r.certs) != MaxLeaves || len(r.order) != MaxLeaves {
+		t.Errorf("%d leaves, %d in order", len(r.certs), len(r.order))
 	}
 }
 

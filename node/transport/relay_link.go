@@ -29,17 +29,17 @@ const (
 	relayPing        = 15 * time.Second
 	relayPingTimeout = 5 * time.Second
 
-	relayOpenTimeout = 2 * greetTimeout
+	relayOpenTimeout = 2 * helloTimeout
 
-	// relayLook is how often a link checks whether the node has a new certificate. It is also how
+	// relayCheck is how often a link checks whether the node has a new certificate. It is also how
 	// long a stream must have lasted for the link to reopen it without reporting a failure.
-	relayLook = 5 * time.Second
+	relayCheck = 5 * time.Second
 
 	// maxPickups limits the connections that a link is opening at once, so that they fit into the
 	// relay's gate.
 	maxPickups = MaxUnproven / 2
 
-	// maxRelayedUnproven limits the unproven connections that arrive through one relay.
+	// maxRelayedUnproven limits the unauthenticated connections that arrive through one relay.
 	maxRelayedUnproven = relay.NewBurst + MaxUnproven
 )
 
@@ -48,10 +48,10 @@ type RelayLink struct {
 	Config  PoolConfig
 	Port    *Port
 	Relay   atomic.Pointer[view.Contact] // the relay's latest member record
-	Contact func() *view.Contact         // returns this node's
+	Contact func() *view.Contact         // returns this node's member record
 	Up      func(gossip.RelayState)      // is called when the relay accepts the node, and with each change
 
-	// The relay's word on callers' addresses counts only in this gate.
+	// Caller addresses that the relay reports are trusted only within this gate.
 	gate    *Gate
 	proofs  proofs
 	pickups chan pickup
@@ -63,14 +63,14 @@ type relayClientStream = grpc.BidiStreamingClient[gossippb.RelayRequest, gossipp
 // A RelayError is why a [RelayLink] ended.
 type RelayError struct {
 	Reason string
-	Full   bool // the relay has no room for another member
+	Full   bool // the relay cannot take another member
 }
 
 func (e *RelayError) Error() string { return e.Reason }
 
 // A relayStream is one call of the Relay method, on a connection of its own.
 type relayStream struct {
-	leaf   *pki.Leaf
+	cert   *pki.Leaf
 	opened time.Time
 	ended  chan error
 }
@@ -89,21 +89,22 @@ func (l *RelayLink) Run(ctx context.Context) *RelayError {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	l.gate = NewGate(GateConfig{Known: func(netip.Addr) bool { return true }})
-	l.gate.room = maxRelayedUnproven
+	l.gate.limit = maxRelayedUnproven
 	l.pickups = make(chan pickup, relay.MaxEdgeConnections)
 	go l.pickUpAll(ctx)
-	look := time.NewTicker(relayLook)
-	defer look.Stop()
+	ticker := time.NewTicker(relayCheck)
+	defer ticker.Stop()
 	current, err := l.open(ctx)
 	for err == nil {
 		select {
 		case err = <-current.ended: // as it does when either node revokes its certificates
-			if Unreached(err) && time.Since(current.opened) >= relayLook {
+			if Unreached(err) && time.Since(current.opened) >= relayCheck {
 				current, err = l.open(ctx)
 			}
-		case <-look.C:
-			// The relay judges this node's membership by the stream's certificate. It ends the old stream.
-			if l.Config.Source.Leaf() != current.leaf {
+		case <-ticker.C:
+			// The relay checks this node's membership by the stream's certificate. It ends the old
+			// stream.
+			if l.Config.Source.Leaf() != current.cert {
 				current, err = l.open(ctx)
 			}
 		}
@@ -113,7 +114,7 @@ func (l *RelayLink) Run(ctx context.Context) *RelayError {
 
 // open starts a stream and waits until the relay has accepted it.
 func (l *RelayLink) open(ctx context.Context) (*relayStream, error) {
-	s := &relayStream{leaf: l.Config.Source.Leaf(), opened: time.Now(), ended: make(chan error, 1)}
+	s := &relayStream{cert: l.Config.Source.Leaf(), opened: time.Now(), ended: make(chan error, 1)}
 	ctx, cancel := context.WithCancel(ctx)
 	timeout := time.AfterFunc(relayOpenTimeout, cancel)
 	defer timeout.Stop()
@@ -195,7 +196,7 @@ func (l *RelayLink) test(ctx context.Context, address string) error {
 	if l.tested.Load() {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, greetTimeout)
+	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
 	defer cancel()
 	self := peerCredentials{source: l.Config.Source, registry: l.Config.Registry, expected: l.Contact().ID, via: address}
 	if err := self.find(ctx, l.Config.Dial, address); err != nil {
@@ -220,11 +221,11 @@ func (l *RelayLink) connect(ctx context.Context) (relayConn, error) {
 			return relayConn{}, err
 		}
 		relaxKeepalive(raw)
-		conn, _, err := peerCredentials{source: l.Config.Source, registry: l.Config.Registry, expected: to.ID}.greet(ctx, raw)
+		conn, _, err := peerCredentials{source: l.Config.Source, registry: l.Config.Registry, expected: to.ID}.connectTLS(ctx, raw)
 		if err != nil {
 			return relayConn{}, err
 		}
-		client, err := overOne(ctx, conn, grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: relayPing, Timeout: relayPingTimeout}))
+		client, err := singleConnClient(ctx, conn, grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: relayPing, Timeout: relayPingTimeout}))
 		if err != nil {
 			_ = conn.Close()
 			return relayConn{}, err

@@ -11,10 +11,10 @@ import (
 // A Port is the listener of the gossip server. It hands the connections that are for the node's edges
 // to the hub, and adds those that arrive through the node's own relays.
 type Port struct {
-	listener  net.Listener
-	gate      *Gate
-	hub       *relay.Hub
-	strangers *limiter // relayed connections from unknown addresses have the limits of registrations
+	listener    net.Listener
+	gate        *Gate
+	hub         *relay.Hub
+	unknownRate *limiter // rate limits relayed connections from unknown addresses, like registrations
 
 	accepted chan accepted
 	closed   chan struct{}
@@ -28,7 +28,7 @@ type accepted struct {
 
 // NewPort starts accepting connections on l, behind the gate.
 func NewPort(l net.Listener, gate *Gate, hub *relay.Hub) *Port {
-	p := &Port{listener: l, gate: gate, hub: hub, strangers: newLimiter(), accepted: make(chan accepted), closed: make(chan struct{})}
+	p := &Port{listener: l, gate: gate, hub: hub, unknownRate: newLimiter(), accepted: make(chan accepted), closed: make(chan struct{})}
 	p.close = sync.OnceValue(func() error {
 		close(p.closed)
 		return l.Close()
@@ -73,12 +73,12 @@ func (p *Port) route(conn *gated) {
 	}
 }
 
-// pass relays a connection. The hub limits its time and bytes from here on. A stranger also keeps
-// its place in the gate until the edge has authenticated it.
+// pass relays a connection. The hub limits its time and bytes from here on. A connection from an
+// unknown address also keeps its slot in the gate until the edge has authenticated it.
 func (p *Port) pass(conn *gated, opening relay.Opening) {
 	if conn.free.Store(true); conn.known {
 		conn.release(false)
-	} else if !p.strangers.allow(conn.source) {
+	} else if !p.unknownRate.allow(conn.source) {
 		_ = conn.Close()
 		return
 	}

@@ -20,7 +20,7 @@ type Relaying struct {
 	Source       Source
 	RegisterPort uint16
 
-	// Attached and Detached are told when a member takes this node as its relay, and when that ends.
+	// Attached and Detached are called when a member starts and stops using this node as its relay.
 	Attached func(*view.Contact)
 	Detached func(pki.ID)
 }
@@ -37,22 +37,22 @@ func (s *GossipService) Relay(stream relayServerStream) error {
 	if err != nil {
 		return err
 	}
-	contact, err := s.Gate.Contact(time.Now(), first.GetContact())
+	record, err := s.Gate.Contact(time.Now(), first.GetContact())
 	if err != nil {
 		return status.Error(codes.InvalidArgument, err.Error())
 	}
-	if contact.ID != member.ID {
+	if record.ID != member.ID {
 		return status.Error(codes.InvalidArgument, "read relay request: the member record is not the caller's")
 	}
 	open := connectionFrom(stream.Context())
 	session, err := s.Relaying.Hub.Attach(relay.Credentials{ID: member.ID, Epoch: open.claims.Epoch, Member: func() bool {
-		_, err := open.judge(s.Relaying.Source.Trust(), time.Now())
-		return !out(err)
+		_, err := open.verifyMember(s.Relaying.Source.Trust(), time.Now())
+		return !lostMembership(err)
 	}})
 	if err != nil {
 		return relayError(err)
 	}
-	s.Relaying.Attached(contact)
+	s.Relaying.Attached(record)
 	defer func() {
 		if session.Close() {
 			s.Relaying.Detached(member.ID)

@@ -19,7 +19,7 @@ type watched struct {
 	closed bool
 }
 
-// Read tells of the end of the connection, once.
+// Read calls w.broken once when it reaches EOF.
 func (w *watched) Read(b []byte) (int, error) {
 	n, err := w.raw.Read(b)
 	if errors.Is(err, io.EOF) && w.end() {
@@ -28,13 +28,13 @@ func (w *watched) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// Close ends the connection from this side.
+// Close closes the connection without calling w.broken.
 func (w *watched) Close() error {
 	w.end()
 	return w.raw.Close()
 }
 
-// end tells whether the connection was open until now.
+// end marks the connection closed and reports whether it was open.
 func (w *watched) end() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -43,10 +43,11 @@ func (w *watched) end() bool {
 	return open
 }
 
-// refusedOnWindows is what Windows says where nobody listens (WSAECONNREFUSED); package syscall has no name for it elsewhere.
+// refusedOnWindows is WSAECONNREFUSED, for which package syscall has no portable name.
 const refusedOnWindows = syscall.Errno(10061)
 
-// isRefused tells whether a host answered that nobody listens at the port.
+// isRefused reports whether err is a refused connection. For parallel dials, all must have been
+// refused.
 func isRefused(err error) bool {
 	if all, ok := errors.AsType[failures](err); ok {
 		return !slices.ContainsFunc(all, func(err error) bool { return !isRefused(err) })

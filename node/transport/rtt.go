@@ -14,9 +14,10 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-// Measure times round trips to a peer over gossip's connection, one after the other, and makes that first where there is none. A
-// call counts only if the call before was over the very same connection: so no round trip includes a handshake, also where
-// a connection gives way to another in between. Some round trips and an error may come together.
+// Measure times up to count consecutive round trips to a peer on the gossip connection, connecting
+// first if necessary. A call counts only if the previous one used the same connection, so no sample
+// includes a handshake, even if the connection is replaced. Measure may return both samples and an
+// error.
 func (p *Pool) Measure(ctx context.Context, id pki.ID, addresses []string, count int) (rtts []time.Duration, err error) {
 	conn, err := p.Conn(id, addresses)
 	if err != nil {
@@ -38,8 +39,8 @@ func (p *Pool) Measure(ctx context.Context, id pki.ID, addresses []string, count
 	return rtts, nil
 }
 
-// timed times one call, and tells over which connection it was: by the own end's address, since no two have the same at a time. It
-// brings back the number of the answer before, by which the peer times the caller.
+// timed times one ping. over identifies the connection by its addresses, which are unique while it
+// is open. echo is the number from the previous response, which lets the peer time this node.
 func timed(ctx context.Context, conn *grpc.ClientConn, echo uint64) (rtt time.Duration, over string, number uint64, err error) {
 	var at peer.Peer
 	client := gossippb.NewGossipClient(conn)
@@ -52,26 +53,27 @@ func timed(ctx context.Context, conn *grpc.ClientConn, echo uint64) (rtt time.Du
 	return rtt, over, resp.GetNumber(), err
 }
 
-// warm is the connection that the last call of a measurement was over; none that could be reused if it is not up any more.
+// warm returns the identifier of the connection that the last measurement used, or "" if it is
+// down.
 func (p *Pool) warm(id pki.ID, conn *grpc.ClientConn) string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	peer := p.peers[id]
-	if peer == nil || peer.lines[forGossip].conn != conn || conn.GetState() != connectivity.Ready {
+	if peer == nil || peer.conns[forGossip].conn != conn || conn.GetState() != connectivity.Ready {
 		return ""
 	}
-	return peer.lines[forGossip].warm
+	return peer.conns[forGossip].warm
 }
 
 func (p *Pool) warmed(id pki.ID, conn *grpc.ClientConn, over string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if peer := p.peers[id]; peer != nil && peer.lines[forGossip].conn == conn {
-		peer.lines[forGossip].warm = over
+	if peer := p.peers[id]; peer != nil && peer.conns[forGossip].conn == conn {
+		peer.conns[forGossip].warm = over
 	}
 }
 
-// Note keeps what is known of how far away a peer is beside its connections.
+// Note stores a peer's RTT estimate, for reporting with its connections.
 func (p *Pool) Note(id pki.ID, e latency.Estimate) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

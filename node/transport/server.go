@@ -16,26 +16,27 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// What every connection has, both ways. Nobody should change these.
+// Connection settings for both directions. They are deliberately not configurable.
 const (
-	// MaxMessage bounds a message of the node's own services, in bytes, but for the questions of queries.
+	// MaxMessage limits a message of g2g's own services, in bytes. Query requests may be larger.
 	MaxMessage = 64 << 10
-	// MaxStreams bounds the calls that run at once on one Gossip connection of a node whose program serves nothing there.
+	// MaxStreams limits concurrent calls on one gossip connection if the node has no services or
+	// routes.
 	MaxStreams = 64
 
-	maxHeaders        = 8 << 10  // bytes of a call's headers
-	bufferSize        = 4 << 10  // bytes for reading and for writing; gRPC's own 32 KiB are what an idle connection costs most
-	window            = 64 << 10 // bytes of a stream, and of a connection, that may be under way; a static one saves 48 bytes a message
-	streamWorkers     = 2        // calls served at a time on goroutines that keep their stacks, which grow anew on each new one; more begin others
+	maxHeaders        = 8 << 10  // bytes of headers per call
+	bufferSize        = 4 << 10  // read and write buffers; gRPC's 32 KiB would dominate an idle connection's cost
+	window            = 64 << 10 // flow control window per stream and connection; static saves 48 bytes a message
+	streamWorkers     = 2        // reused goroutines, whose stacks need not regrow; further calls start new ones
 	connectionTimeout = 10 * time.Second
-	keepaliveTime     = time.Minute      // a silent connection is asked after this,
-	keepaliveTimeout  = 10 * time.Second // and closed without an answer in this
-	keepaliveMinTime  = 10 * time.Second // a client may ask no more often
+	keepaliveTime     = time.Minute      // idle time before a keepalive ping
+	keepaliveTimeout  = 10 * time.Second // time to answer that ping
+	keepaliveMinTime  = 10 * time.Second // minimum interval between a client's pings
 
 	defaultAge = 4 * time.Hour
 
-	// What a Gossip port has more of where programs serve there, and what their connections have.
-	programHeaders = 32 << 10 // bytes of a call's headers
+	// Larger settings for a gossip port that serves applications, and for application connections.
+	programHeaders = 32 << 10 // bytes of headers per call
 	programBuffer  = 32 << 10
 	programWorkers = 64
 
@@ -44,30 +45,31 @@ const (
 	programStreams = inflight.MaxPerMember + 2*maxOwnCalls
 	maxOwnCalls    = 256 // concurrent calls of g2g's own methods on such a connection
 
-	programPing = 2 * keepaliveMinTime // a connection that is silent under a call is asked after this
+	programPing = 2 * keepaliveMinTime // idle time before a keepalive ping during a call
 
-	// A registration takes seconds; what stays longer was left behind.
+	// A registration takes seconds, so a connection that lasts longer has been abandoned.
 	registrationStreams  = 4
 	registrationIdle     = 10 * time.Second
 	registrationAge      = 2 * time.Minute
 	registrationAgeGrace = 30 * time.Second
 )
 
-// ServerConfig is what a server needs of its node. Source and Registry must be set.
+// ServerConfig holds the settings and dependencies of a server. Source and Registry are required.
 type ServerConfig struct {
 	Source   Source
 	Registry *Registry
-	// Log gets what an operator must see: panics of handlers. Nil discards it.
+	// Log receives the panics of handlers. If it is nil, they are not logged.
 	Log *slog.Logger
-	// MaxConnectionAge is how long a Gossip connection accepts new calls; later ones use a new connection with the
-	// current certificates. Calls in flight continue for as long as they like.
-	// Zero takes 4 h. Less costs handshakes; more than what is left of a leaf's life at its rotation makes connections expire.
+	// MaxConnectionAge is how long a gossip connection accepts new calls. Later calls use a new
+	// connection with the current certificates, and calls in flight continue. Zero means 4 h. A
+	// shorter age costs handshakes. If it exceeds a certificate's remaining life at rotation,
+	// connections expire.
 	MaxConnectionAge time.Duration
 	// Limits apply if there are Services or Routes.
 	Limits Limits
-	// Services are a program's, for members on the Gossip port.
+	// Services are the application's services, which members call on the gossip port.
 	Services Services
-	// Routes are services of other programs, for members too; nil for none.
+	// Routes, if set, passes members' calls on to other programs.
 	Routes Routes
 	// Calls tracks the calls of Services and Routes. Rules holds the rule of each of the Services; one
 	// without a rule allows every member.
@@ -93,11 +95,12 @@ func (l Limits) withDefaults() Limits {
 // arrival, so a stream that nobody reads does not block the others.
 func (l Limits) connWindow() int32 { return 4 * l.Window }
 
-// Routes carry the calls of services that are known by their names alone.
+// Routes handles calls to services that the node knows only by name.
 type Routes interface {
 	// Handle serves a call of a method that the server does not know, which arrived on conn.
 	Handle(stream grpc.ServerStream, conn *inflight.Conn, caller pki.Member) error
-	// Codec is for all services of the port: it leaves the messages of routes as they are.
+	// Codec returns the codec for all services on the port. It passes the messages of routes
+	// through unchanged.
 	Codec() encoding.CodecV2
 }
 
@@ -112,12 +115,12 @@ func (c ServerConfig) withDefaults() ServerConfig {
 
 func (c ServerConfig) servesPrograms() bool { return !c.Services.None() || c.Routes != nil }
 
-// NewGossipServer makes the server of the Gossip port: mutual TLS, members only. It serves listeners that stand behind
-// the node's Gate.
+// NewGossipServer returns the server for the gossip port, which requires mTLS and admits only
+// members. Its listeners must be behind the node's Gate.
 func NewGossipServer(c ServerConfig) *grpc.Server {
 	c = c.withDefaults()
 	authorizer, recoverer := newAuthorizer(c), recoverer{panics.New(c.Log)}
-	creds := serverCredentials{source: c.Source, registry: c.Registry, door: gossipDoor}
+	creds := serverCredentials{source: c.Source, registry: c.Registry, port: portGossip}
 	if c.servesPrograms() {
 		creds.calls = c.Calls
 	}
@@ -134,14 +137,15 @@ func NewGossipServer(c ServerConfig) *grpc.Server {
 	return server
 }
 
-// NewRegistrationServer makes the server of the Registration port: this end alone shows a leaf, and strangers are
-// answered. It serves listeners that stand behind the node's Gate; the handler calls Proven.
+// NewRegistrationServer returns the server for the registration port, which accepts unauthenticated
+// clients. Only the server presents a certificate. Its listeners must be behind the node's Gate,
+// and its handler must call Proven.
 func NewRegistrationServer(c ServerConfig) *grpc.Server {
 	c = c.withDefaults()
 	authorizer, recoverer := newAuthorizer(c), recoverer{panics.New(c.Log)}
-	authorizer.admit = newLimiter().admitStranger
+	authorizer.admit = newLimiter().admitAnonymous
 	return grpc.NewServer(append(commonOptions(),
-		grpc.Creds(serverCredentials{source: c.Source, registry: c.Registry, door: registrationDoor}),
+		grpc.Creds(serverCredentials{source: c.Source, registry: c.Registry, port: portRegistration}),
 		grpc.MaxConcurrentStreams(registrationStreams),
 		grpc.KeepaliveParams(keepalive.ServerParameters{
 			MaxConnectionIdle: registrationIdle, MaxConnectionAge: registrationAge, MaxConnectionAgeGrace: registrationAgeGrace,
@@ -152,8 +156,8 @@ func NewRegistrationServer(c ServerConfig) *grpc.Server {
 	)...)
 }
 
-// unknown answers calls of services that the server does not know: those of routes, and those that are not here. It stands behind
-// the authorizer, as every handler does, so that only members learn what is.
+// unknown handles calls to unregistered services, which are either routes or do not exist. Like
+// every handler, it runs after the authorizer, so only members can discover what exists.
 func (c ServerConfig) unknown(_ any, s grpc.ServerStream) error {
 	method, _ := grpc.Method(s.Context())
 	if caller, ok := MemberFrom(s.Context()); ok && c.Routes != nil && !reserved(method) {
@@ -162,9 +166,9 @@ func (c ServerConfig) unknown(_ any, s grpc.ServerStream) error {
 	return status.Errorf(codes.Unimplemented, "no method %s here", method)
 }
 
-// gossipOptions are those that depend on who serves. A node whose program serves nothing keeps to what gossip needs; a later
-// option stands in for an earlier one. A read buffer is held by every idle connection, a write buffer is not, and large reads
-// pass by it: so it stays small.
+// gossipOptions returns the server options that depend on whether the node serves applications.
+// Later options override earlier ones. The read buffer stays small, because every idle connection
+// holds one and large reads bypass it. Idle connections hold no write buffer.
 func gossipOptions(c ServerConfig) []grpc.ServerOption {
 	if !c.servesPrograms() {
 		return append(commonOptions(), grpc.MaxConcurrentStreams(MaxStreams), grpc.MaxRecvMsgSize(maxQuery))

@@ -176,7 +176,7 @@ func TestServerWithoutNetworkRefuses(t *testing.T) {
 }
 
 func TestCredentialsHaveOneDirection(t *testing.T) {
-	for _, c := range []credentials.TransportCredentials{serverCredentials{}, peerCredentials{}, shaken{}} {
+	for _, c := range []credentials.TransportCredentials{serverCredentials{}, peerCredentials{}, handshakeDone{}} {
 		if c.Clone() != c || c.Info().SecurityProtocol != "tls" {
 			t.Errorf("%T", c)
 		}
@@ -187,7 +187,7 @@ func TestCredentialsHaveOneDirection(t *testing.T) {
 	if _, _, err := (peerCredentials{}).ServerHandshake(nil); err == nil || err.Error() != "client credentials cannot be used for a server handshake" {
 		t.Error(err)
 	}
-	if _, _, err := (shaken{}).ClientHandshake(t.Context(), "", new(sham)); err == nil || err.Error() != "the connection has not completed a TLS handshake" {
+	if _, _, err := (handshakeDone{}).ClientHandshake(t.Context(), "", new(sham)); err == nil || err.Error() != "the connection has not completed a TLS handshake" {
 		t.Error(err)
 	}
 }

@@ -14,10 +14,10 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// Services are what a program serves on the Gossip port, beside the node's own.
+// Services is the set of services that an application serves on the gossip port.
 //
-//  1. No two have one name, and none has one of the node's own packages.
-//  2. Each has an implementation of the type that its description asks for.
+// Their names are distinct and outside the reserved packages. Each implementation has the type that
+// its descriptor requires.
 type Services struct {
 	list    []service
 	unary   []grpc.UnaryServerInterceptor
@@ -25,12 +25,12 @@ type Services struct {
 }
 
 type service struct {
-	desc grpc.ServiceDesc // as it was when it was checked
+	desc grpc.ServiceDesc // a copy from when it was validated
 	impl any
 }
 
-// CollectServices has a program register its services, and reports everything that is wrong with them. gRPC's own server would
-// end the process. A nil register is a program without services.
+// CollectServices calls register to collect an application's services, and returns all errors in
+// them. gRPC's own server would exit the process instead. register may be nil.
 func CollectServices(register func(grpc.ServiceRegistrar)) (Services, error) {
 	if register == nil {
 		return Services{}, nil
@@ -38,10 +38,11 @@ func CollectServices(register func(grpc.ServiceRegistrar)) (Services, error) {
 	var c collector
 	register(&c)
 	c.ended = true
-	return Services{list: c.list}, errors.Join(c.faults...)
+	return Services{list: c.list}, errors.Join(c.errs...)
 }
 
-// Intercept has a program's own interceptors run before the methods of its services, in order, each once the caller was judged.
+// Intercept returns a copy of s whose methods run the application's interceptors, in order, after
+// the caller is authorized.
 func (s Services) Intercept(unary []grpc.UnaryServerInterceptor, streams []grpc.StreamServerInterceptor) (Services, error) {
 	for i, f := range unary {
 		if f == nil {
@@ -57,10 +58,10 @@ func (s Services) Intercept(unary []grpc.UnaryServerInterceptor, streams []grpc.
 	return s, nil
 }
 
-// None tells whether there is no service.
+// None reports whether s is empty.
 func (s Services) None() bool { return len(s.list) == 0 }
 
-// Names are the full names of the services, ordered.
+// Names returns the full names of the services, sorted.
 func (s Services) Names() []string {
 	var names []string
 	for _, service := range s.list {
@@ -77,25 +78,25 @@ func (s Services) addTo(server *grpc.Server, c checks, config ServerConfig) {
 		if c.rule = config.Rules[service.desc.ServiceName]; c.rule == nil {
 			c.rule = config.Calls.NewRule(inflight.Server, service.desc.ServiceName, func(pki.ID) bool { return true })
 		}
-		server.RegisterService(c.before(service.desc), service.impl)
+		server.RegisterService(c.wrap(service.desc), service.impl)
 	}
 }
 
-// collector is the registrar that a program sees.
+// collector is the grpc.ServiceRegistrar that an application's register function receives.
 type collector struct {
-	list   []service
-	faults []error
-	ended  bool
+	list  []service
+	errs  []error
+	ended bool
 }
 
-// RegisterService takes a service. The port opens with the services that were registered before: one that comes later would never
-// be served, so that is a panic, as it is the end of the process with gRPC's own server.
+// RegisterService adds a service. It panics after CollectServices has returned, because the service
+// would never be served. gRPC's own server also treats that as fatal.
 func (c *collector) RegisterService(desc *grpc.ServiceDesc, impl any) {
 	if c.ended {
 		panic(fmt.Sprintf("service %q: registered after the node was opened", desc.ServiceName))
 	}
 	if err := c.check(desc, impl); err != nil {
-		c.faults = append(c.faults, fmt.Errorf("service %q: %w", desc.ServiceName, err))
+		c.errs = append(c.errs, fmt.Errorf("service %q: %w", desc.ServiceName, err))
 		return
 	}
 	held := *desc
@@ -113,7 +114,7 @@ func (c *collector) check(desc *grpc.ServiceDesc, impl any) error {
 		return fmt.Errorf("too many services (maximum %d per node)", view.MaxServes)
 	case slices.ContainsFunc(c.list, func(s service) bool { return s.desc.ServiceName == desc.ServiceName }):
 		return errors.New("registered twice")
-	case pki.CheckServiceName(desc.ServiceName) != nil: // peers could not be told of it
+	case pki.CheckServiceName(desc.ServiceName) != nil: // it could not be advertised to peers
 		return pki.CheckServiceName(desc.ServiceName)
 	case impl == nil || desc.HandlerType == nil:
 		return nil
@@ -125,7 +126,7 @@ func (c *collector) check(desc *grpc.ServiceDesc, impl any) error {
 	return nil
 }
 
-// reserved tells the methods in the node's own packages, of which there are those in the Table and no others.
+// reserved reports whether a method is in g2g's own packages, where only those in Table exist.
 func reserved(method string) bool {
 	name := strings.TrimLeft(method, "/")
 	return strings.HasPrefix(name, "g2g.") || strings.HasPrefix(name, "g2g/")

@@ -8,34 +8,35 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Programs stands for every method that is not the node's own, in Traffic.
+// Programs is the method name under which Traffic counts all application methods.
 const Programs = "programs"
 
-// Traffic is what the connections of a node carried since it started. Nothing in it ever goes back.
+// Traffic holds cumulative counts of a node's traffic since it started. They never decrease.
 type Traffic struct {
-	Methods   []MethodTraffic // in the order of Table; unary calls of programs last
-	Dialled   uint64          // handshakes that were begun from here
-	Accepted  uint64          // and from there
-	Failed    uint64          // those of either that came to nothing
-	Handshake Flow            // what the socket carried in them
-	Socket    Flow            // and afterwards
+	Methods   []MethodTraffic // in the order of Table, followed by applications' unary calls
+	Dialled   uint64          // outbound handshakes started
+	Accepted  uint64          // inbound handshakes started
+	Failed    uint64          // handshakes that failed, in either direction
+	Handshake Flow            // socket traffic during handshakes
+	Socket    Flow            // socket traffic after handshakes
 }
 
-// MethodTraffic is what became of one method of gRPC.
+// MethodTraffic holds the outbound (Asked) and inbound (Answered) calls of one gRPC method.
 type MethodTraffic struct {
 	Method          string // full name, or Programs
 	Asked, Answered Calls
 }
 
-// Calls counts calls, and the bytes of their messages before gRPC, HTTP/2 and TLS add theirs.
+// Calls counts calls and their message bytes, excluding gRPC, HTTP/2 and TLS overhead.
 type Calls struct{ Count, Sent, Received uint64 }
 
-// Flow counts what was read from sockets and written to them, in bytes and in system calls that moved some.
+// Flow counts socket reads and writes, in bytes and in system calls that transferred data.
 type Flow struct{ Read, Written, Reads, Writes uint64 }
 
-// traffic is where the counting happens: atomic additions, on paths that cost a thousand times as much.
+// traffic holds the live counters. The atomic additions are negligible next to the calls that they
+// count.
 type traffic struct {
-	methods   map[string]*methodTraffic // fixed when it is made
+	methods   map[string]*methodTraffic // never modified after creation
 	dialled   atomic.Uint64
 	accepted  atomic.Uint64
 	failed    atomic.Uint64
@@ -64,7 +65,7 @@ func (t *traffic) method(name string) *methodTraffic {
 	return t.methods[Programs]
 }
 
-// Traffic is the state of now.
+// Traffic returns the current counts.
 func (r *Registry) Traffic() Traffic {
 	t := r.traffic
 	out := Traffic{
@@ -93,7 +94,7 @@ func (f *flow) load() Flow {
 	return Flow{Read: f.read.Load(), Written: f.written.Load(), Reads: f.reads.Load(), Writes: f.writes.Load()}
 }
 
-// asked counts the calls from here.
+// asked is a client interceptor that counts outbound calls.
 func (t *traffic) asked(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 	c := &t.method(method).asked
 	c.count.Add(1)
@@ -105,7 +106,7 @@ func (t *traffic) asked(ctx context.Context, method string, req, reply any, cc *
 	return err
 }
 
-// answered counts the calls that came here, refused ones among them.
+// answered is a server interceptor that counts inbound calls, including refused ones.
 func (t *traffic) answered(ctx context.Context, req any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 	c := &t.method(info.FullMethod).answered
 	c.count.Add(1)
@@ -124,11 +125,11 @@ func sizeOf(message any) uint64 {
 	return 0
 }
 
-// counted is a raw connection under TLS whose bytes are counted.
+// counted is a raw connection, below TLS, that counts its bytes.
 type counted struct {
 	raw
 	traffic *traffic
-	flow    *flow       // another once the handshake is over, before anybody else reads or writes
+	flow    *flow       // switched after the handshake, before any concurrent use
 	serving *connection // set if its load is tracked
 }
 
@@ -137,8 +138,8 @@ func (t *traffic) count(c raw, direction *atomic.Uint64) *counted {
 	return &counted{raw: c, traffic: t, flow: &t.handshake}
 }
 
-// over says that the handshake is.
-func (c *counted) over() { c.flow = &c.traffic.socket }
+// endHandshake counts all further bytes as socket traffic.
+func (c *counted) endHandshake() { c.flow = &c.traffic.socket }
 
 func (c *counted) Read(b []byte) (int, error) {
 	n, err := c.raw.Read(b)

@@ -79,28 +79,28 @@ func TestVerifiedLeavesAreRemembered(t *testing.T) {
 			return tls.ConnectionState{Version: tls.VersionTLS13, NegotiatedProtocol: http2, PeerCertificates: []*x509.Certificate{{Raw: raw}}}
 		}
 		raw := n.Leaf().Certificate.Certificate[0]
-		if claims, err := r.verifyLeaf(shown(raw)); err != nil || claims.ID != n.ID() {
+		if claims, err := r.verifyCert(shown(raw)); err != nil || claims.ID != n.ID() {
 			t.Errorf("%v, %v", claims.ID, err)
 		}
 		changed := append([]byte(nil), raw...)
 		changed[len(changed)-1]++
-		if claims, err := r.verifyLeaf(shown(changed)); err == nil {
+		if claims, err := r.verifyCert(shown(changed)); err == nil {
 			t.Errorf("a changed invalid certificate: %v", claims.ID)
 		}
 		resumed := shown(raw)
 		resumed.DidResume = true
-		if _, err := r.verifyLeaf(resumed); err == nil {
+		if _, err := r.verifyCert(resumed); err == nil {
 			t.Error("a resumed session")
 		}
 		time.Sleep(time.Until(n.Leaf().Claims.NotAfter.Add(2 * pki.Tolerance)))
-		if claims, err := r.verifyLeaf(shown(raw)); err == nil || claims.ID == n.ID() {
+		if claims, err := r.verifyCert(shown(raw)); err == nil || claims.ID == n.ID() {
 			t.Errorf("past its life: %v, %v", claims.ID, err)
 		}
 		old := n.Leaf().Claims
 		n.mint(9, time.Hour)
 		r.remember(n.Leaf().Claims)
-		if _, ok := r.owners[old.Hash]; ok || len(r.owners) != len(r.leaves) {
-			t.Errorf("%d hashes of %d leaves", len(r.owners), len(r.leaves))
+		if _, ok := r.owners[old.Hash]; ok || len(r.owners) != len(r.certs) {
+			t.Errorf("%d hashes of %d leaves", len(r.owners), len(r.certs))
 		}
 	})
 }

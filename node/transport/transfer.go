@@ -15,9 +15,9 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-// Bounds of a transfer.
+// Limits on a transfer.
 const (
-	MaxHave = 4 << 10            // bytes of what the asker has
+	MaxHave = 4 << 10            // bytes in the requester's summary of its data
 	MaxRoom = transfers.MaxBatch // bytes of items
 	// TransferTime limits each step of a transfer: building the request, offering and accepting.
 	TransferTime = 2 * time.Second
@@ -40,14 +40,15 @@ func itemBytes(items [][]byte) (size int) {
 	return size
 }
 
-// A Giver gives a node's data to members that ask for it.
+// A Giver serves a node's data to the members that pull it.
 type Giver interface {
-	// Give returns items, at most room bytes of them. It calls done, in any case, once: with true where the asker has taken them. ErrBusy is a node that
-	// gives enough already.
-	Give(ctx context.Context, from pki.ID, have []byte, room int) (items [][]byte, done func(taken bool), err error)
+	// Give returns items that total at most limit bytes. If it succeeds, done must be called
+	// exactly once, with true if the requester accepted the items. ErrBusy means that the node is
+	// already serving too many transfers.
+	Give(ctx context.Context, from pki.ID, have []byte, limit int) (items [][]byte, done func(taken bool), err error)
 }
 
-// Transfer answers one.
+// Transfer handles the Transfer RPC.
 func (s *GossipService) Transfer(stream grpc.BidiStreamingServer[gossippb.TransferRequest, gossippb.TransferResponse]) error {
 	member, ok := MemberFrom(stream.Context())
 	if !ok {
@@ -70,7 +71,7 @@ func (s *GossipService) Transfer(stream grpc.BidiStreamingServer[gossippb.Transf
 			}
 		}
 	}()
-	next := func(limit time.Duration) (*gossippb.TransferRequest, error) {
+	next := func(timeout time.Duration) (*gossippb.TransferRequest, error) {
 		select {
 		case req, open := <-requests:
 			if !open {
@@ -79,7 +80,7 @@ func (s *GossipService) Transfer(stream grpc.BidiStreamingServer[gossippb.Transf
 			return req, nil
 		case <-ctx.Done():
 			return nil, status.FromContextError(ctx.Err()).Err()
-		case <-time.After(limit):
+		case <-time.After(timeout):
 			return nil, status.FromContextError(context.DeadlineExceeded).Err()
 		}
 	}
@@ -87,8 +88,8 @@ func (s *GossipService) Transfer(stream grpc.BidiStreamingServer[gossippb.Transf
 	if err != nil {
 		return err
 	}
-	if n, room := len(req.GetHave()), int(req.GetRoom()); n > MaxHave || room > MaxRoom {
-		return status.Errorf(codes.InvalidArgument, "read transfer: %d bytes and room for %d are over the bounds of %d and %d", n, room, MaxHave, MaxRoom)
+	if n, limit := len(req.GetHave()), int(req.GetRoom()); n > MaxHave || limit > MaxRoom {
+		return status.Errorf(codes.InvalidArgument, "read transfer: %d bytes and room for %d are over the bounds of %d and %d", n, limit, MaxHave, MaxRoom)
 	}
 	items, done, err := s.Giver.Give(ctx, member.ID, req.GetHave(), int(req.GetRoom()))
 	if errors.Is(err, ErrBusy) {
@@ -109,24 +110,25 @@ func (s *GossipService) Transfer(stream grpc.BidiStreamingServer[gossippb.Transf
 	return nil
 }
 
-// AskTransfer asks the peer behind the connection for data. Take gets the items: where it returns no error, the peer is told that they are in good hands.
-func AskTransfer(ctx context.Context, conn grpc.ClientConnInterface, have []byte, room int, take func(items [][]byte) error) error {
+// AskTransfer pulls up to limit bytes of items from the peer on conn, and passes them to take. If
+// take succeeds, it acknowledges the items to the peer.
+func AskTransfer(ctx context.Context, conn grpc.ClientConnInterface, have []byte, limit int, take func(items [][]byte) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	deadline := time.AfterFunc(responseTime(len(have)+room), cancel)
+	deadline := time.AfterFunc(responseTime(len(have)+limit), cancel)
 	defer deadline.Stop()
 	stream, err := gossippb.NewGossipClient(conn).Transfer(ctx, grpc.MaxCallRecvMsgSize(MaxMessage))
 	if err != nil {
 		return transferError(err, deadline)
 	}
-	_ = stream.Send(&gossippb.TransferRequest{Have: have, Room: uint32(room)}) //nolint:gosec // at most MaxRoom; Recv tells an error
+	_ = stream.Send(&gossippb.TransferRequest{Have: have, Room: uint32(limit)}) //nolint:gosec // at most MaxRoom; Recv reports any error
 	resp, err := stream.Recv()
 	if err != nil {
 		return transferError(err, deadline)
 	}
 	deadline.Stop()
-	if size := itemBytes(resp.GetItems()); size > room {
-		return fmt.Errorf("request data: the peer sent %d bytes, more than the requested maximum of %d", size, room)
+	if size := itemBytes(resp.GetItems()); size > limit {
+		return fmt.Errorf("request data: the peer sent %d bytes, more than the requested maximum of %d", size, limit)
 	}
 	if err := take(resp.GetItems()); err != nil {
 		return err
@@ -134,11 +136,11 @@ func AskTransfer(ctx context.Context, conn grpc.ClientConnInterface, have []byte
 	deadline.Reset(TransferTime)
 	_ = stream.Send(&gossippb.TransferRequest{Accepted: true})
 	_ = stream.CloseSend()
-	_, _ = stream.Recv() // the peer has read it then
+	_, _ = stream.Recv() // wait until the peer has read the acknowledgment
 	return nil
 }
 
-// busy tells a peer that gives enough already from one that failed.
+// busy adds ErrBusy to err if the peer is busy rather than failing.
 func busy(err error) error {
 	if status.Code(err) == codes.ResourceExhausted {
 		return errors.Join(ErrBusy, err)
