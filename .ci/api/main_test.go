@@ -42,6 +42,21 @@ func (s *Set[K]) Has(key K) bool { return false }
 func Open(dir string) (*Options, error) { return nil, nil }
 
 func Merge[T any](list []T) (value T) { return value }
+
+// The compiler names the results of a function that returns from a range over a function.
+func First(all func(func(int) bool)) (int, bool) {
+	for n := range all {
+		return n, true
+	}
+	return 0, false
+}
+
+func (Word) First(all func(func(int) bool)) (int, bool) {
+	for n := range all {
+		return n, true
+	}
+	return 0, false
+}
 `
 
 const beforeInner = `package inner

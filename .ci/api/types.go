@@ -123,12 +123,7 @@ func (w *writer) methods(t *types.Named) (statements []string) {
 		if ofValue.Lookup(m.Pkg(), m.Name()) == nil {
 			receiver = types.NewPointer(t)
 		}
-		call := s.Type().(*types.Signature)
-		arguments := []*types.Var{types.NewParam(0, nil, "", receiver)}
-		for p := range call.Params().Variables() {
-			arguments = append(arguments, types.NewParam(0, nil, "", p.Type()))
-		}
-		whole := types.NewSignatureType(nil, nil, nil, types.NewTuple(arguments...), call.Results(), call.Variadic())
+		whole := funcType(s.Type().(*types.Signature), receiver)
 		statements = append(statements, w.as(fmt.Sprintf("(%s).%s", w.text(receiver), m.Name()), whole))
 	}
 	return statements

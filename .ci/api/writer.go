@@ -81,10 +81,26 @@ func (w *writer) object(o types.Object) {
 	case *types.Func:
 		s := o.Signature()
 		names, constraints := w.parameters(s.TypeParams())
-		w.function(constraints+"()", w.as(w.name(o)+names, types.NewSignatureType(nil, nil, nil, s.Params(), s.Results(), s.Variadic())))
+		w.function(constraints+"()", w.as(w.name(o)+names, funcType(s)))
 	case *types.TypeName:
 		w.typeName(o)
 	}
+}
+
+// funcType returns the type of a function, with the given types before its parameters. It drops the
+// names of parameters and results, because the compiler invents some that are not valid Go.
+func funcType(s *types.Signature, leading ...types.Type) *types.Signature {
+	unnamed := func(vars *types.Tuple, leading ...types.Type) *types.Tuple {
+		var list []*types.Var
+		for _, t := range leading {
+			list = append(list, types.NewParam(0, nil, "", t))
+		}
+		for v := range vars.Variables() {
+			list = append(list, types.NewParam(0, nil, "", v.Type()))
+		}
+		return types.NewTuple(list...)
+	}
+	return types.NewSignatureType(nil, nil, nil, unnamed(s.Params(), leading...), unnamed(s.Results()), s.Variadic())
 }
 
 // function writes one without a name.
