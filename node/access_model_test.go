@@ -45,6 +45,7 @@ type accessModel struct {
 // random order. Whenever the network has settled, every node refuses the members listed as evicted,
 // no member outside a preview has lost access, and no eviction has given or extended access.
 func TestAccessModel(t *testing.T) {
+	parallel(t)
 	testenv.Long(t)
 	seeds := *modelSeeds
 	if testenv.Race {

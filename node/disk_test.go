@@ -41,10 +41,9 @@ type disk struct {
 }
 
 // breaks begins to count the steps of an actor's folder.
-// The fault hook is global, so a test that calls this must not run in parallel.
 func (a *actor) breaks(at int, dies bool) *disk {
 	d := &disk{t: a.w.t, actor: a, folder: a.dir, dies: dies, at: at}
-	d.undo = store.InjectFaults(d.ask)
+	d.undo = store.InjectFaults(d.folder, d.ask)
 	return d
 }
 
@@ -133,6 +132,7 @@ func (a *actor) heardNothingUnsaved(id pki.ID, peers ...*actor) {
 
 // everyStep tells a story once for each step at which the disk can break, in both ways, until none is left.
 func everyStep(t *testing.T, tell func(w *world, step int, dies bool) (broke bool)) {
+	parallel(t)
 	for _, dies := range []bool{false, true} {
 		t.Run(fmt.Sprintf("dies %t", dies), func(t *testing.T) {
 			inWorld(t, 5*time.Millisecond, func(w *world) {

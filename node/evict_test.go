@@ -239,7 +239,7 @@ func TestFounderKeyEvictsTheFirstMember(t *testing.T) {
 // An evicted node that calls on is listed for as long, so that it can be vouched for by its name. One that is gone is listed no more.
 func TestEvictedIsListedWhileItCalls(t *testing.T) {
 	testenv.Long(t)
-	t.Parallel()
+	parallel(t)
 	inWorld(t, 5*time.Millisecond, func(w *world) {
 		f := w.founder()
 		n1, n2 := w.joiner(1, f), w.joiner(2, f)

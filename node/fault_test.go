@@ -77,6 +77,7 @@ func (s *scissors) wrap(dial transport.Dialer, host string) transport.Dialer {
 // The fault: the joiner, the acceptor or the nominator loses its connection after every single read and write of a registration, or
 // the joiner is killed there and starts again. Joining again with the same token works, and the token of one use is used once.
 func TestRegistrationIsCutAnywhere(t *testing.T) {
+	parallel(t)
 	testenv.Long(t)
 	for _, c := range []struct {
 		what    string
@@ -153,6 +154,7 @@ func TestRegistrationIsCutAnywhere(t *testing.T) {
 // The fault: at every moment of a registration its operator gives up, or the acceptor is killed. Joining again with the same token
 // works, at the acceptor or at another one, and the use is counted once.
 func TestRegistrationIsGivenUpAnywhere(t *testing.T) {
+	parallel(t)
 	testenv.Long(t)
 	for _, killed := range []bool{false, true} {
 		t.Run(fmt.Sprintf("acceptor killed %t", killed), func(t *testing.T) {

@@ -89,6 +89,7 @@ func (a *attacker) invented(n int) (contacts []*gossippb.Envelope) {
 // chains and addresses. The node keeps as many as its bounds allow, no honest one makes place, and members still connect, both
 // ways.
 func TestMemberPushesInventedRecords(t *testing.T) {
+	serial(t)
 	testenv.Long(t)
 	const rounds, workers, each = 10, 4, 16 // records of one member
 	records := 100_000
@@ -153,6 +154,7 @@ func (w *world) founded(ip string, of *actor) *attacker {
 
 // The attack: a member sends one message of 1 GB, to each method of the Gossip port. The node reads the length and no more.
 func TestMemberSendsAHugeMessage(t *testing.T) {
+	serial(t)
 	inWorld(t, 0, func(w *world) {
 		f := w.founder()
 		n1 := w.joiner(1, f)
@@ -191,6 +193,7 @@ func (hugeCodec) Unmarshal(mem.BufferSlice, any) error { return nil }
 // The attack: a stranger opens 5,000 connections to both ports from a thousand addresses: some never begin the handshake, some stop
 // in its middle, some finish it and stay. The node drops them, stays small, and new members join all the same.
 func TestStrangerOpensConnections(t *testing.T) {
+	serial(t)
 	testenv.Long(t)
 	inWorld(t, 5*time.Millisecond, func(w *world) {
 		f := w.founder()
@@ -231,6 +234,7 @@ func TestStrangerOpensConnections(t *testing.T) {
 
 // The attack: a stranger leaves 200 connections half-open at each port and renews them for a minute. Members connect all the while.
 func TestStrangerLeavesConnectionsHalfOpen(t *testing.T) {
+	serial(t)
 	testenv.Long(t)
 	inWorld(t, 5*time.Millisecond, func(w *world) {
 		f := w.founder()

@@ -20,7 +20,7 @@ import (
 // fills has the disk of an actor take no writes while full is set.
 func (a *actor) fills(why error) (full *atomic.Bool, undo func()) {
 	full, folder := new(atomic.Bool), a.dir
-	return full, store.InjectFaults(func(at, _ string) error {
+	return full, store.InjectFaults(folder, func(at, _ string) error {
 		if at == folder && full.Load() {
 			return errors.New("file resize error: " + why.Error()) // as bbolt says it, without the system's error in it
 		}
@@ -45,6 +45,7 @@ func (a *actor) knows(token pki.Token) bool {
 // The fault: logs fill the disk of a member, then others nominate, join and leave. It stays a member. What it would have to keep before it is
 // said it refuses, and says why. When there is room it saves what it learned, and the tokens of before are good again.
 func TestMemberLivesOnAFullDisk(t *testing.T) {
+	parallel(t)
 	testenv.Long(t)
 	for _, why := range []error{syscall.ENOSPC, syscall.EDQUOT, syscall.EROFS, syscall.EIO} {
 		t.Run(why.Error(), func(t *testing.T) {

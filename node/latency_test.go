@@ -54,6 +54,7 @@ func inRegions(t *testing.T, n int, jitter float64, of func(int) int, f func(w *
 	if testenv.Race {
 		n = max(8, n/2)
 	}
+	parallel(t)
 	synctest.Test(t, func(t *testing.T) {
 		m := &regions{of: map[netip.Addr]int{}, jitter: jitter, random: rand.New(rand.NewPCG(1, 1))}
 		w := &world{t: t, net: memnet.New(m.latency), hosts: map[string]*memnet.Host{}}
@@ -147,7 +148,7 @@ func minutes(few int) time.Duration {
 // TestGroupsAreTheRegions: 24 nodes in four regions, round trips that scatter by 10 %.
 func TestGroupsAreTheRegions(t *testing.T) {
 	testenv.Long(t)
-	t.Parallel()
+	parallel(t)
 	inRegions(t, 24, .10, func(i int) int { return i % 4 }, func(w *world, m *regions, nodes []*actor) {
 		t.Logf("every node has the true groups %s after the last join", m.allRight(w, time.Minute, nodes))
 		seen := make([]uint64, len(nodes))
@@ -191,7 +192,7 @@ func TestOneSiteIsOneGroup(t *testing.T) {
 // rotated and closed in between, and none is of the node itself.
 func TestNoSampleHasAHandshake(t *testing.T) {
 	testenv.Long(t)
-	t.Parallel()
+	parallel(t)
 	inRegions(t, 20, 0, func(i int) int { return i % 2 }, func(w *world, m *regions, nodes []*actor) {
 		w.pass(time.Minute)
 		for _, a := range nodes[:2] {

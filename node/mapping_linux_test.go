@@ -19,7 +19,7 @@ func TestNodeStopsIfSamplesCannotBeReopened(t *testing.T) {
 		defer a.stop()
 		_, err := a.loads([]float32{1}, []float32{2})
 		testutil.NoError(t, err)
-		defer store.InjectFaults(func(path, step string) error {
+		defer store.InjectFaults(a.dir, func(path, step string) error {
 			if path == a.dir && step == "reopen "+store.SamplesFile {
 				return errors.New("injected")
 			}

@@ -29,7 +29,7 @@ func (a *actor) move() (free func()) {
 // goodbye; where it moved as well, through a service.
 func TestAllOthersMoved(t *testing.T) {
 	testenv.Long(t)
-	t.Parallel()
+	parallel(t)
 	for _, c := range []struct {
 		name           string
 		goodbye, moves bool

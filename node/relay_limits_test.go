@@ -196,6 +196,7 @@ func TestRelayCannotMakeAnAddressKnown(t *testing.T) {
 
 // The edge is driven by hand, so it does not close its connections itself.
 func TestRelayClosesConnectionsOfAnEdgeThatIsOut(t *testing.T) {
+	parallel(t)
 	for name, oust := range map[string]func(n *natWorld, edge *attacker){
 		"evicted": func(n *natWorld, edge *attacker) {
 			if err := n.public[0].Evict(n.t.Context(), edge.ID(), ""); err != nil {

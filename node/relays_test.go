@@ -249,6 +249,7 @@ func TestReachableNetworkUsesNoRelay(t *testing.T) {
 
 // The edges' own addresses refuse connections, which for any other peer is a sign of its death.
 func TestRelayFailureKillsNoEdge(t *testing.T) {
+	parallel(t)
 	for _, c := range []struct {
 		name   string
 		fail   func(n *natWorld, relay *actor)

@@ -61,6 +61,7 @@ var reloads = map[string]struct {
 
 // Every setting that is said to count after a reload does, and is undone by the next one.
 func TestReloadedSettingsCount(t *testing.T) {
+	parallel(t)
 	for _, key := range config.Keys() {
 		reload, ok := reloads[key.Path]
 		if ok != key.Live {

@@ -23,6 +23,7 @@ import (
 // withReplicas runs a far peer (40 ms there and back) and some near ones that serve an echo, and a caller that has measured them.
 func withReplicas(t *testing.T, near int, f func(w *world, servers []*actor, caller *actor, h *heard)) {
 	t.Helper()
+	parallel(t)
 	synctest.Test(t, func(t *testing.T) {
 		far := netip.MustParseAddr("10.0.0.1") // the founder's
 		w := &world{t: t, hosts: map[string]*memnet.Host{}, net: memnet.New(func(a, b netip.Addr) time.Duration {

@@ -81,7 +81,7 @@ func (l *load) converse(conn grpc.ClientConnInterface) error {
 // seconds, by schedule and by hand, and connections are renewed all the time. No call fails.
 func TestRotationCostsNoCall(t *testing.T) {
 	testenv.Long(t)
-	t.Parallel()
+	parallel(t)
 	long := minutes(5) // .ci/run rotation runs 30
 	if testenv.Race {
 		long = 2 * time.Minute

@@ -133,6 +133,7 @@ func TestProgramIsToldWhoIsCalled(t *testing.T) {
 
 // A node that is killed in the middle of calls loses none that had not been sent to it, and no call is carried out twice.
 func TestNoCallIsLost(t *testing.T) {
+	parallel(t)
 	for seed := range uint64(2) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			inWorld(t, time.Millisecond, func(w *world) { callsWhileNodesDie(w, rand.New(rand.NewPCG(seed, 1)), false) })

@@ -33,13 +33,13 @@ type slowDisk struct {
 }
 
 // slowDisk makes each of the actor's fsyncs take delay. Call it again to change the delay, which
-// also affects an fsync in progress. The fault hook is global, so the test must not be parallel.
+// also affects an fsync in progress.
 func (a *actor) slowDisk(delay time.Duration) *slowDisk {
 	dir := a.dir
 	v, known := slowDisks.LoadOrStore(dir, &slowDisk{changed: make(chan struct{})})
 	if !known {
 		a.w.t.Cleanup(func() { slowDisks.Delete(dir) })
-		a.w.t.Cleanup(store.InjectFaults(func(dir, step string) error {
+		a.w.t.Cleanup(store.InjectFaults(dir, func(dir, step string) error {
 			if d, ok := slowDisks.Load(dir); ok {
 				return d.(*slowDisk).step(step)
 			}

@@ -11,6 +11,7 @@ import (
 // TestMemoryWhilePeersComeAndGo kills one of eight nodes every 1.5 s and starts it again, or a new member in its place. The first node is never
 // touched, and the others are young whenever it is looked: what grows is what the first one keeps of them.
 func TestMemoryWhilePeersComeAndGo(t *testing.T) {
+	serial(t)
 	testenv.Long(t)
 	inWorld(t, time.Millisecond, func(w *world) {
 		nodes := []*actor{w.founder()}

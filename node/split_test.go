@@ -87,7 +87,7 @@ func fenced(w *world, n, behind int) (*fence, []*actor) {
 // holds the other for dead and has forgotten it: within three seconds of healing all list all again.
 func TestCutOffNodeComesBack(t *testing.T) {
 	testenv.Long(t)
-	t.Parallel()
+	parallel(t)
 	splitAndHeal(t, 1, shorter(10*time.Minute))
 }
 
@@ -101,7 +101,7 @@ func shorter(d time.Duration) time.Duration {
 
 func TestHalvesBecomeWhole(t *testing.T) {
 	testenv.Long(t)
-	t.Parallel()
+	parallel(t)
 	for _, cut := range []time.Duration{5 * time.Second, time.Minute, shorter(15 * time.Minute)} {
 		t.Run(cut.String(), func(t *testing.T) { splitAndHeal(t, 8, cut) })
 	}

@@ -252,6 +252,7 @@ func item(version uint16, sample ...float32) []byte {
 // The attack: a peer that seems to be far away gives garbage, NaN, samples of another length, more than there is room for, nothing without end, or
 // no answer. Nothing of it is taken, what other peers have comes all the same, and the peer is hardly asked again.
 func TestHostileGiver(t *testing.T) {
+	parallel(t)
 	testenv.Long(t)
 	nan := make([]float32, 50)
 	nan[7] = float32(math.NaN())

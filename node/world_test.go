@@ -56,6 +56,7 @@ type actor struct {
 
 func inWorld(t *testing.T, oneWay time.Duration, f func(w *world)) {
 	t.Helper()
+	parallel(t)
 	synctest.Test(t, func(t *testing.T) {
 		delay := func(netip.Addr, netip.Addr) time.Duration { return oneWay }
 		f(&world{t: t, net: memnet.New(delay), hosts: map[string]*memnet.Host{}})

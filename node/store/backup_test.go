@@ -147,7 +147,7 @@ func TestStalledBackupBlocksNoWriter(t *testing.T) {
 
 func TestFullDiskFailsTheBackupButNotTheWrite(t *testing.T) {
 	d := backupSource(t, 4000)
-	defer InjectFaults(func(folder, step string) error {
+	defer InjectFaults(d.Path(), func(folder, step string) error {
 		if folder == d.Path() && step == "copy "+SamplesFile {
 			return syscall.ENOSPC
 		}

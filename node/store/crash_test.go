@@ -42,7 +42,7 @@ func child(order string) {
 	}
 	last := testutil.Must(strconv.Atoi(words[1]))
 	n := 0
-	InjectFaults(func(string, string) error {
+	InjectFaults(words[2], func(string, string) error {
 		if n++; n == last {
 			os.Exit(exitKilled) // no deferred function runs
 		}
@@ -135,7 +135,7 @@ func prepare(t *testing.T, operation, folder string) {
 	if operation != "finish" {
 		return
 	}
-	undo := InjectFaults(func(_, step string) error {
+	undo := InjectFaults(folder, func(_, step string) error {
 		if step == "remove "+FounderFile {
 			return errFault
 		}
@@ -204,7 +204,7 @@ func TestFaultAtEveryStep(t *testing.T) {
 	for operation := range operations {
 		t.Run(operation, func(t *testing.T) {
 			everyStep(t, operation, func(n int, folder string) (done bool) {
-				steps, undo := failing(n)
+				steps, undo := failing(folder, n)
 				err := operate(operation, folder)
 				undo()
 				if err != nil && !errors.Is(err, errFault) {
@@ -259,7 +259,7 @@ func everyStep(t *testing.T, operation string, attempt func(n int, folder string
 func TestInitKilledAtEveryStep(t *testing.T) {
 	for n := 1; ; n++ {
 		path := t.TempDir()
-		steps, undo := failing(n)
+		steps, undo := failing(path, n)
 		d, err := Open(path)
 		if err == nil {
 			err = d.Init(rand.Reader, []byte("# config"), found)

@@ -2,24 +2,43 @@ package store
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
+	"sync"
 	"sync/atomic"
 )
 
-// beforeWrite is asked before each step that changes a folder.
-var beforeWrite atomic.Pointer[func(folder, step string) error]
+// These hooks are for tests only.
+var (
+	faultHooks sync.Map // absolute path of a directory -> *func(dir, step string) error
+	noSync     atomic.Bool
+)
 
-// InjectFaults has every step that changes a folder, named by its absolute path, ask first: an error stops there. Tests, and
-// nothing else, use it to end a process or to make a disk fail at every step in turn. What it returns takes it back.
-func InjectFaults(ask func(folder, step string) error) (undo func()) {
-	beforeWrite.Store(&ask)
-	return func() { beforeWrite.CompareAndSwap(&ask, nil) }
+// InjectFaults calls hook before each step that changes the directory at the absolute path root, or
+// one below it. If hook returns an error, the step fails with it. Of several hooks, only the latest
+// one for the nearest directory is called. Tests use this to fail or crash at every step in turn.
+func InjectFaults(root string, hook func(dir, step string) error) (undo func()) {
+	faultHooks.Store(root, &hook)
+	return func() { faultHooks.CompareAndDelete(root, &hook) }
 }
 
-// step tells that the folder is about to change, or that it just has.
+// SkipSync turns off fsync for this process, but keeps the steps that [InjectFaults] sees. Call it
+// only from TestMain: without fsync, data survives a crash of the process but not of the machine.
+func SkipSync() { noSync.Store(true) }
+
+// step calls the directory's fault hook, if there is one, just before or after a change.
 func (d *Dir) step(format string, args ...any) error {
-	ask := beforeWrite.Load()
-	if ask == nil {
+	for dir, last := d.path, ""; dir != last; dir, last = filepath.Dir(dir), dir {
+		if hook, ok := faultHooks.Load(dir); ok {
+			return (*hook.(*func(dir, step string) error))(d.path, fmt.Sprintf(format, args...))
+		}
+	}
+	return nil
+}
+
+func syncFile(f *os.File) error {
+	if noSync.Load() {
 		return nil
 	}
-	return (*ask)(d.path, fmt.Sprintf(format, args...))
+	return f.Sync()
 }

@@ -78,7 +78,7 @@ func (d *Dir) writeTemporary(temporary string, perm fs.FileMode, write func(*os.
 		err = d.step("sync %s", stem(temporary))
 	}
 	if err == nil {
-		err = f.Sync()
+		err = syncFile(f)
 	}
 	return errors.Join(err, f.Close())
 }
@@ -117,7 +117,7 @@ func (d *Dir) syncFolder(name string) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(f.Sync(), f.Close())
+	return errors.Join(syncFile(f), f.Close())
 }
 
 // sweep removes what processes that were killed left under temporary names: keys among it, that nobody ever used. The

@@ -68,7 +68,7 @@ func TestFailureToReopenIsReported(t *testing.T) {
 			d := founded(t)
 			_, _, err := fill(d.Samples(), series(0, 10, 2))
 			testutil.NoError(t, err)
-			defer InjectFaults(func(path, step string) error {
+			defer InjectFaults(d.Path(), func(path, step string) error {
 				if path == d.Path() && step == "reopen "+name {
 					return errors.New("injected")
 				}

@@ -153,7 +153,7 @@ var errCrash = errors.New("crashed")
 func (m *sampleModel) change(n *modelNode, after map[int]bool, op func() error) {
 	m.t.Helper()
 	steps, path := m.random.IntN(120), n.dir.Path()
-	undo := InjectFaults(func(folder, _ string) error {
+	undo := InjectFaults(path, func(folder, _ string) error {
 		if folder == path {
 			if steps--; steps < 0 {
 				return errCrash

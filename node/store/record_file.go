@@ -56,7 +56,7 @@ func (d *Dir) appendRecords(format recordFormat, records [][]byte) error {
 	}
 	if err == nil {
 		_, err = f.Write(encodeRecords(nil, records))
-		err = errors.Join(err, f.Sync(), f.Close())
+		err = errors.Join(err, syncFile(f), f.Close())
 	}
 	if err != nil {
 		return fmt.Errorf("save %s: %w", format.name, asNoRoom(err))

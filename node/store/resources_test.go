@@ -16,8 +16,8 @@ import (
 var resourceSamples = flag.Int("samples", 20_000, "number of samples of dimension 768 in TestResources")
 
 // peakHeap returns the largest live heap just before any transaction of f commits.
-func peakHeap(f func()) (peak uint64) {
-	defer InjectFaults(func(_, step string) error {
+func peakHeap(dir string, f func()) (peak uint64) {
+	defer InjectFaults(dir, func(_, step string) error {
 		if strings.HasPrefix(step, "commit") {
 			var stats runtime.MemStats
 			runtime.GC()
@@ -60,7 +60,7 @@ func TestResources(t *testing.T) {
 		{"replace all", func() { load(2*n, LoadOptions{Replace: true}) }, n},
 		{"clear", func() { testutil.Must(s.Clear(today0, false)) }, 0},
 	} {
-		heap := peakHeap(step.run)
+		heap := peakHeap(path, step.run)
 		holdCount(t, step.count, s)
 		t.Logf("%-12s  heap %3d MB  file %4d MB", step.name, heap/1e6, testutil.Must(os.Stat(filepath.Join(path, SamplesFile))).Size()/1e6)
 		if first == 0 {

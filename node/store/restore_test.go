@@ -78,7 +78,7 @@ func TestRestoreProtectsAnExistingNode(t *testing.T) {
 		t.Errorf("a stopped node: %v", err)
 	}
 
-	undo := InjectFaults(func(_, step string) error { // some file systems have no hard links
+	undo := InjectFaults(path, func(_, step string) error { // some file systems have no hard links
 		if step == "link "+IdentityFile {
 			return errors.ErrUnsupported
 		}
@@ -142,7 +142,7 @@ func TestInterruptedRestoreCanBeRepeated(t *testing.T) {
 		oldFiles := treeOf(t, path)
 		oldState := testutil.Must(stateAt(copyTree(t, path)))
 		var crashes []string
-		undo := InjectFaults(func(folder, step string) error {
+		undo := InjectFaults(path, func(folder, step string) error {
 			if folder == path || step == "name "+IdentityFile {
 				crashes = append(crashes, copyTree(t, path))
 			}
@@ -194,7 +194,7 @@ func TestNothingStartsDuringARestore(t *testing.T) {
 	archive := backupOf(t, backupSource(t, 5), BackupOptions{})
 	_, path := occupied(t)
 	var errs []error
-	defer InjectFaults(func(_, step string) error {
+	defer InjectFaults(path, func(_, step string) error {
 		if step == "name "+IdentityFile { // once in the staging directory, and once in the target
 			_, err := stateAt(path)
 			errs = append(errs, err)

@@ -230,7 +230,7 @@ func TestLoadFailsAtEveryStep(t *testing.T) {
 		before, err := d.Samples().Stat()
 		testutil.NoError(t, err)
 		count, name := 0, ""
-		undo := InjectFaults(func(_, step string) error {
+		undo := InjectFaults(path, func(_, step string) error {
 			if count++; count >= (n+1)/2 {
 				if name == "" {
 					name = step

@@ -93,6 +93,7 @@ func (d *Dir) options(name string, flags int, opened **os.File) *bbolt.Options {
 		Timeout:         lockWait,
 		FreelistType:    bbolt.FreelistMapType,
 		NoStatistics:    true,
+		NoSync:          noSync.Load(),
 		InitialMmapSize: firstMapping,
 		OpenFile: func(_ string, flag int, mode fs.FileMode) (*os.File, error) {
 			if flags&os.O_EXCL == 0 {

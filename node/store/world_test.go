@@ -189,9 +189,9 @@ func copyFolder(t testing.TB, from string) string {
 }
 
 // failing makes the n-th step fail, that one alone, until undo, and lists all.
-func failing(n int) (steps *[]string, undo func()) {
+func failing(dir string, n int) (steps *[]string, undo func()) {
 	steps = new([]string)
-	return steps, InjectFaults(func(_, step string) error {
+	return steps, InjectFaults(dir, func(_, step string) error {
 		*steps = append(*steps, step)
 		if len(*steps) == n {
 			return errFault
