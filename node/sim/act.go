@@ -5,9 +5,9 @@ import (
 	"slices"
 )
 
-// act does what a plan says at a moment.
+// act applies one action of the plan.
 func (w *world) act(a Action) {
-	if a.Verb != "measure" && a.Verb != "broadcast" && a.Verb != "skew" { // a skew is nothing that anybody may notice
+	if a.Verb != "measure" && a.Verb != "broadcast" && a.Verb != "skew" { // a skew must have no visible effect
 		w.disturbed(a)
 	}
 	switch a.Verb {
@@ -58,7 +58,7 @@ func (w *world) each(nodes []*node, f func(*node)) {
 	}
 }
 
-// choose draws those of a selection from all nodes that qualify, and gives them in the order of their starts.
+// choose applies a selection to the nodes that qualify, and returns the result in start order.
 func (w *world) choose(s Selection, qualifies func(*node) bool) []*node {
 	var all []*node
 	for _, n := range w.nodes {
@@ -73,7 +73,7 @@ func (w *world) choose(s Selection, qualifies func(*node) bool) []*node {
 	case s.Count > 0:
 		count = s.Count
 	case s.Region < 0 && !s.All:
-		count = 0 // a share of nothing
+		count = 0 // a share of 0%
 	}
 	if count >= len(all) {
 		return all
@@ -84,7 +84,7 @@ func (w *world) choose(s Selection, qualifies func(*node) bool) []*node {
 	return all
 }
 
-// lose takes nodes away, and watches how that becomes known.
+// lose applies a failure to the nodes, and starts measuring its detection.
 func (w *world) lose(a Action, nodes []*node, how func(*node)) {
 	w.episode(a, nodes)
 	for _, n := range nodes {
@@ -93,7 +93,7 @@ func (w *world) lose(a Action, nodes []*node, how func(*node)) {
 	}
 }
 
-// halt stops or blocks nodes, for a while or again and again if the action says so.
+// halt stops or blocks nodes, temporarily or repeatedly if the action says so.
 func (w *world) halt(a Action, how func(*node)) {
 	nodes := w.choose(a.Who, (*node).up)
 	w.lose(a, nodes, how)
@@ -105,7 +105,7 @@ func (w *world) halt(a Action, how func(*node)) {
 	}
 }
 
-// on lets a node go on that was stopped for a while, and stops it again if it flaps.
+// on resumes a temporarily stopped node, and schedules its next stop if it is flapping.
 func (w *world) on(n *node, a Action, how func(*node)) {
 	switch {
 	case !n.stopped && !n.blocked:
@@ -125,7 +125,8 @@ func (w *world) off(n *node, a Action, how func(*node)) {
 	}
 }
 
-// close cuts the node's port, for a while or again and again if the action says so. It is well: no verdict on it is right.
+// close cuts the node's port, temporarily or repeatedly if the action says so. The node stays
+// healthy, so any verdict against it is a false positive.
 func (n *node) close(a Action) {
 	if !n.closes {
 		return
@@ -142,7 +143,7 @@ func (n *node) close(a Action) {
 	})
 }
 
-// resume ends what stop began.
+// resume ends a stop, block or stall.
 func (n *node) resume() {
 	n.flapping, n.stalled, n.healthy = false, false, n.w.now
 	n.w.returned(n)
@@ -155,7 +156,7 @@ func (w *world) restart(n *node) {
 	w.start(n)
 }
 
-// grow has new members start.
+// grow admits and starts new members.
 func (w *world) grow(count int) {
 	for range count {
 		n, err := w.admit()
@@ -167,7 +168,7 @@ func (w *world) grow(count int) {
 	}
 }
 
-// heal ends what parts nodes and what loses messages. It restarts and continues nobody.
+// heal ends all partitions, port cuts and added loss. It does not restart or resume any node.
 func (w *world) heal() {
 	w.loss, w.healed = w.plan.Loss, w.now
 	for _, n := range w.nodes {

@@ -7,14 +7,14 @@ import (
 	"github.com/g2g-net/g2g/node/broadcasts"
 )
 
-// news is a broadcast, and who heard it.
-type news struct {
+// A delivery is a broadcast and the nodes that have received it.
+type delivery struct {
 	broadcasts.ID
 	at    int64
 	nodes map[*node]bool
 }
 
-// broadcast has the node tell all members something. One that told much lately has no room.
+// broadcast sends a broadcast from the node, unless it has reached its limit of recent ones.
 func (n *node) broadcast() {
 	n.do(func(now time.Time) {
 		if err := n.machine.Broadcast(now, "news", nil); err != nil && !errors.Is(err, broadcasts.ErrFull) {
@@ -23,9 +23,10 @@ func (n *node) broadcast() {
 	})
 }
 
-// hears notes that a node was told a broadcast. None is told twice, whatever became of the node between.
-func (w *world) hears(n *node, id broadcasts.ID) {
-	for _, b := range w.news {
+// delivered records that a node received a broadcast. No node may receive one twice, even across a
+// restart.
+func (w *world) delivered(n *node, id broadcasts.ID) {
+	for _, b := range w.deliveries {
 		if b.ID == id {
 			if !w.checks.ok(!b.nodes[n]) {
 				w.checks.fail(n, "received a duplicate of a broadcast sent %s ago", time.Duration(w.now-b.at))
@@ -34,14 +35,14 @@ func (w *world) hears(n *node, id broadcasts.ID) {
 			return
 		}
 	}
-	w.news = append(w.news, &news{id, w.now, map[*node]bool{n: true}})
+	w.deliveries = append(w.deliveries, &delivery{id, w.now, map[*node]bool{n: true}})
 }
 
-// unheard looks, in the end, for broadcasts that did not reach every node that could hear them: it works, and nothing was done to it of late. What its
-// sender alone knew went with it.
-func (w *world) unheard() {
+// checkDeliveries verifies at the end of a run that each broadcast reached every working node
+// without a recent fault. It skips a broadcast that never left its sender.
+func (w *world) checkDeliveries() {
 	since := w.now - int64(grace)
-	for _, b := range w.news {
+	for _, b := range w.deliveries {
 		if b.at > since || w.healed > since || w.now-b.at >= int64(broadcasts.Life) || len(b.nodes) == 1 {
 			continue
 		}

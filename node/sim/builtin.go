@@ -31,7 +31,7 @@ func Builtin() []Scenario {
 	return list
 }
 
-// about is the comment that a scenario begins with, as one line.
+// about returns the leading comment of a scenario as one line.
 func about(text string) string {
 	var words []string
 	for _, line := range strings.Split(text, "\n") {

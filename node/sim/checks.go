@@ -9,23 +9,24 @@ import (
 )
 
 const (
-	// watchedNodes are those whose whole view is checked at every look: all of a small network, a sample of a large one.
+	// watchedNodes is how many nodes have their whole view verified at every check.
 	watchedNodes = 100
-	// maxFailures bounds how many failed checks are kept in words. All are counted.
+	// maxFailures limits how many failed checks are described. All are counted.
 	maxFailures = 10
-	// youth is how much younger a peer may seem than it is: what its beats lost on the way, at most a call's time at a hop.
-	youth = 20 * time.Second
+	// ageTolerance is how far a node may underestimate the age of a heartbeat. Transit time is not
+	// counted in the age, and can be up to one call timeout per hop.
+	ageTolerance = 20 * time.Second
 )
 
-// checks is what must be so at any time, whatever breaks.
+// checks verifies the invariants that must hold under every fault.
 type checks struct {
 	done     int
 	failed   int
 	failures []string
-	also     func(gossip.Message) // sees every message, for tests
+	also     func(gossip.Message) // called with every message, for tests
 }
 
-// A version is what must never go back.
+// A version holds the counters of a peer that must never decrease.
 type version struct{ contact, incarnation, beat uint64 }
 
 func (c *checks) fail(n *node, format string, args ...any) {
@@ -35,20 +36,22 @@ func (c *checks) fail(n *node, format string, args ...any) {
 	}
 }
 
-// ok counts a check. What is said of one that failed is made only then: there are millions.
+// ok counts a check and returns its result. There are millions of checks, so the caller formats a
+// message only on failure.
 func (c *checks) ok(is bool) bool {
 	c.done++
 	return is
 }
 
-// own holds what is saved to never going back.
+// own checks that saved counters never decrease.
 func (c *checks) own(n *node, was, is gossip.Own) {
 	if !c.ok(is.Sequence >= was.Sequence && is.Incarnation >= was.Incarnation && is.Epoch >= was.Epoch && is.MinEpoch >= was.MinEpoch) {
 		c.fail(n, "saved counters %+v, a rollback from %+v", is, was)
 	}
 }
 
-// message holds what leaves a machine to what every gate lets in, and to what is on the disk.
+// message checks that an outgoing message is within the limits that receivers enforce, and that it
+// announces no unsaved sequence number.
 func (c *checks) message(n *node, m gossip.Message) {
 	if c.also != nil {
 		c.also(m)
@@ -77,10 +80,10 @@ func (c *checks) contacts(n *node, contacts []*view.Contact, bound int) {
 	if !c.ok(len(contacts) <= bound) {
 		c.fail(n, "sent %d member records; the limit is %d", len(contacts), bound)
 	}
-	for _, told := range contacts {
-		if !c.ok(told.ID != n.id || told.Sequence <= n.disk.Own.Sequence) {
+	for _, record := range contacts {
+		if !c.ok(record.ID != n.id || record.Sequence <= n.disk.Own.Sequence) {
 			c.fail(n, "announced sequence number %d before saving it; the saved value is %d",
-				told.Sequence, n.disk.Own.Sequence)
+				record.Sequence, n.disk.Own.Sequence)
 		}
 	}
 }
@@ -96,8 +99,8 @@ func (c *checks) beats(n *node, beats []gossip.IndexedBeat, places int) {
 	}
 }
 
-// look holds the views of the watched nodes to the truth.
-func (c *checks) look(w *world) {
+// inspect compares the views of the watched nodes with the actual state of their peers.
+func (c *checks) inspect(w *world) {
 	for _, n := range w.nodes[:min(watchedNodes, len(w.nodes))] {
 		if !n.up() {
 			continue
@@ -115,29 +118,29 @@ func (c *checks) look(w *world) {
 	}
 }
 
-// A sight is one entry of a view as it was when it was looked at last. What has not changed since is as right or wrong as it was then: the
-// age that is held and the truth grow alike.
-type sight struct {
+// A checkedEntry is a view entry as of its last check. An unchanged entry need not be checked
+// again, because its reported and actual ages grow at the same rate.
+type checkedEntry struct {
 	entry   *view.Entry
-	contact *view.Contact // which never changes
+	contact *view.Contact // immutable
 	subject *node
 	beat    uint64
-	born    time.Duration // when the beat seems to have been made
+	born    time.Duration // apparent creation time of the heartbeat
 	madeOf  uint64        // of the subject
 	state   view.State
 	drifts  bool // of the world
-	checks  int  // how many it was held to; none where one failed
+	checks  int  // number of checks that it passed; 0 if one failed
 }
 
-// view holds a node's view to the truth. Its entries are ordered, and so is what was seen of them.
+// view checks each entry of a node's view. The view and the previous results are both sorted by ID.
 func (c *checks) view(n *node) {
-	before, k := n.sights, 0
-	now := n.sightsRoom[:0]
+	before, k := n.checked, 0
+	now := n.checkedSpare[:0]
 	for _, e := range n.machine.Entries() {
 		for k < len(before) && before[k].entry != e && before[k].contact.ID.Compare(e.ID) < 0 {
 			k++
 		}
-		s := sight{entry: e}
+		s := checkedEntry{entry: e}
 		if k < len(before) && before[k].entry == e {
 			s = before[k]
 			k++
@@ -145,13 +148,13 @@ func (c *checks) view(n *node) {
 		c.entry(n, &s)
 		now = append(now, s)
 	}
-	n.sights, n.sightsRoom = now, before
+	n.checked, n.checkedSpare = now, before
 }
 
-// entry holds one entry to the truth, where anything has changed.
-func (c *checks) entry(n *node, was *sight) {
+// entry checks one entry, unless it is unchanged since it last passed.
+func (c *checks) entry(n *node, was *checkedEntry) {
 	e := was.entry
-	is := sight{e, e.Contact, was.subject, e.BeatSequence, e.Born().Sub(epoch), 0, e.State, n.w.drifts, was.checks}
+	is := checkedEntry{e, e.Contact, was.subject, e.BeatSequence, e.Born().Sub(epoch), 0, e.State, n.w.drifts, was.checks}
 	if is.contact != was.contact {
 		is.subject = n.w.byID[e.ID]
 	}
@@ -177,8 +180,8 @@ func (c *checks) version(n, subject *node, e *view.Entry) {
 	n.seen[subject.index] = is
 }
 
-// age: nobody seems younger than it is by more than its beats lost on the way, and nobody older. Clocks that run too fast or
-// too slow measure something else.
+// age checks that a heartbeat's reported age is at most its actual age, and no more than
+// ageTolerance below it. It checks nothing if any clock drifts.
 func (c *checks) age(n, subject *node, e *view.Entry) {
 	w := n.w
 	if e.BeatSequence == 0 || e.State == view.Unheard || e.Incarnation != subject.madeOf || w.drifts {
@@ -192,7 +195,7 @@ func (c *checks) age(n, subject *node, e *view.Entry) {
 		return
 	}
 	age, truth := e.Age(n.clock()), time.Duration(w.now-subject.made[e.BeatSequence-1])
-	if !c.ok(age <= truth && age >= truth-youth) {
+	if !c.ok(age <= truth && age >= truth-ageTolerance) {
 		c.fail(n, "reports the heartbeat age of %s as %s, but the actual age is %s", subject.name, age, truth)
 	}
 }

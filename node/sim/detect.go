@@ -9,24 +9,24 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// grace is how long after a fault has ended it may still be the reason of a verdict.
+// grace is how long after its end a fault can still justify a verdict.
 const grace = 30 * time.Second
 
-// unseen is the time of what has not been seen.
+// unseen is the time of something that has not happened yet.
 const unseen = -1
 
-// faults are what was done, and how it became known.
+// faults records the injected failures and their detection.
 type faults struct {
 	episodes []*episode
-	open     map[pair]*holding // those whose subject is still away
+	open     map[pair]*holding // those whose subject is still down
 	falseDead, falseDeadHealthy, falseLate,
 	falseLateHealthy int
 }
 
-// A pair is somebody and whom it holds, by the order of their starts.
+// A pair holds the indexes of a node and of a peer in its view.
 type pair struct{ holder, subject int }
 
-// An episode is nodes that went at one moment.
+// An episode is a group of nodes that failed at the same moment.
 type episode struct {
 	at       int64
 	text     string
@@ -34,19 +34,19 @@ type episode struct {
 	holdings []*holding
 }
 
-// A holding is one node that held one of them when it went.
+// A holding tracks how one node detects the failure of a peer in its view.
 type holding struct {
 	pair
 	life    int  // of the holder
-	active  bool // it had it active
-	void    bool // the holder went, too
-	closed  bool // the subject is back
+	active  bool // the subject was an active peer
+	void    bool // the holder failed too
+	closed  bool // the subject has recovered
 	dropped int64
 	late    int64
 	dead    int64
 }
 
-// episode begins to watch those who hold some nodes.
+// episode starts tracking every node that has one of the failing nodes in its view.
 func (w *world) episode(a Action, nodes []*node) {
 	e := &episode{at: w.now, text: a.Text, subjects: len(nodes)}
 	w.episodes = append(w.episodes, e)
@@ -80,7 +80,7 @@ func (e *episode) hold(w *world, holder, subject *node) {
 	w.open[h.pair] = h
 }
 
-// voided forgets what a node was to find out: it goes itself.
+// voided cancels the pending detections of a node that is itself failing.
 func (w *world) voided(n *node) {
 	for _, e := range w.episodes {
 		for _, h := range e.holdings {
@@ -91,7 +91,7 @@ func (w *world) voided(n *node) {
 	}
 }
 
-// returned ends the watch over who went: it is back.
+// returned stops tracking the detection of a node that has recovered.
 func (w *world) returned(n *node) {
 	for _, e := range w.episodes {
 		for _, h := range e.holdings {
@@ -103,27 +103,27 @@ func (w *world) returned(n *node) {
 	}
 }
 
-// told takes what a machine tells, at the moment that it does.
-func (w *world) told(n *node, notice gossip.Notice) {
-	subject := w.byID[notice.Peer]
+// onEvent handles an event at the moment that a machine emits it.
+func (w *world) onEvent(n *node, ev gossip.Notice) {
+	subject := w.byID[ev.Peer]
 	if subject == nil {
 		return
 	}
-	switch notice.Kind {
+	switch ev.Kind {
 	case gossip.KindDead, gossip.KindLate, gossip.KindUnreached, gossip.KindLeft:
 		if h := w.open[pair{n.index, subject.index}]; h != nil {
-			h.tell(w.now, notice.Kind)
+			h.record(w.now, ev.Kind)
 		} else {
-			w.judge(n, subject, notice.Kind)
+			w.countFalsePositive(n, subject, ev.Kind)
 		}
 	case gossip.KindBroadcast:
-		w.hears(n, broadcasts.ID{Sender: subject.identity.Key(), Number: notice.Number})
+		w.delivered(n, broadcasts.ID{Sender: subject.identity.Key(), Number: ev.Number})
 	case gossip.KindMisbehaved, gossip.KindClone:
-		w.checks.fail(n, "wrongly reported %s for misbehavior: %s", subject.name, notice.Detail)
+		w.checks.fail(n, "wrongly reported %s for misbehavior: %s", subject.name, ev.Detail)
 	}
 }
 
-func (h *holding) tell(now int64, k gossip.Kind) {
+func (h *holding) record(now int64, k gossip.Kind) {
 	first := func(at *int64) {
 		if *at == unseen {
 			*at = now
@@ -138,9 +138,9 @@ func (h *holding) tell(now int64, k gossip.Kind) {
 	}
 }
 
-// judge counts a verdict on somebody to whom nothing was done.
-func (w *world) judge(observer, subject *node, k gossip.Kind) {
-	if !subject.working() || !w.well(subject) || w.wereParted(observer, subject) {
+// countFalsePositive counts a verdict if its subject is healthy and reachable.
+func (w *world) countFalsePositive(observer, subject *node, k gossip.Kind) {
+	if !subject.working() || !w.well(subject) || w.wasPartitioned(observer, subject) {
 		return
 	}
 	healthy := w.well(observer)
@@ -160,35 +160,35 @@ func (w *world) judge(observer, subject *node, k gossip.Kind) {
 	}
 }
 
-// well tells whether nothing was done to a node for a while.
+// well reports whether a node has been free of faults for the grace period.
 func (w *world) well(n *node) bool { return n.healthy != never && w.now-n.healthy >= int64(grace) }
 
-// wereParted tells whether nothing passed between two nodes at some time not long ago.
-func (w *world) wereParted(a, b *node) bool {
-	return w.parted(a, b) || w.now-w.healed < int64(grace) && (a.old.side != b.old.side || a.old.cut || b.old.cut)
+// wasPartitioned reports whether two nodes were partitioned within the grace period.
+func (w *world) wasPartitioned(a, b *node) bool {
+	return w.partitioned(a, b) || w.now-w.healed < int64(grace) && (a.old.side != b.old.side || a.old.cut || b.old.cut)
 }
 
-// lookAtHoldings finds what was forgotten without a word, for example because somebody else took the place.
-func (w *world) lookAtHoldings() {
+// pollHoldings finds the detections that emitted no event, such as an entry that another replaced.
+func (w *world) pollHoldings() {
 	for _, e := range w.episodes {
 		for _, h := range e.holdings {
 			holder := w.nodes[h.holder]
 			if h.closed || h.void || h.dead != unseen || !holder.up() || holder.life != h.life {
 				continue
 			}
-			h.look(w.now, holder.machine, w.nodes[h.subject].id)
+			h.poll(w.now, holder.machine, w.nodes[h.subject].id)
 		}
 	}
 }
 
-func (h *holding) look(now int64, m *gossip.Machine, subject pki.ID) {
+func (h *holding) poll(now int64, m *gossip.Machine, subject pki.ID) {
 	held := m.Held(subject)
 	switch {
 	case held == nil || held.State.Fallen():
-		h.tell(now, gossip.KindDead)
+		h.record(now, gossip.KindDead)
 	case held.State == view.Late:
-		h.tell(now, gossip.KindLate)
+		h.record(now, gossip.KindLate)
 	case h.dropped == unseen && !m.Active(subject):
-		h.tell(now, gossip.KindUnreached)
+		h.record(now, gossip.KindUnreached)
 	}
 }

@@ -154,7 +154,7 @@ func (m *member) Ask(ctx context.Context, to pki.ID, r fanout.Request, accepted 
 	m.f.locked(func() {
 		w := m.f.w
 		peer = m.f.members[to]
-		delay, silent, down = time.Duration(w.travel(m.node, peer.node)), peer.stopped || w.parted(m.node, peer.node), peer.machine == nil
+		delay, silent, down = time.Duration(w.travel(m.node, peer.node)), peer.stopped || w.partitioned(m.node, peer.node), peer.machine == nil
 		if !r.IsFind() {
 			cold, m.used[to] = time.Since(m.used[to]) > time.Minute, time.Now()
 		}

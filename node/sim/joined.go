@@ -7,17 +7,18 @@ import (
 	"github.com/g2g-net/g2g/node/view"
 )
 
-// What a network begins with that has come together before: with each node a few places of the view are free for those that take it
-// for their peer.
+// The initial state of a plan with Joined set. Each view keeps a few free slots for the nodes that
+// choose its owner as an active peer.
 const (
 	heldAtFirst  = view.MaxServers - 16
-	linksAtFirst = 6 // that each node asks for, so that it has about twice as many
-	// linksAfter is how long after the views the links come: meanwhile nobody has anybody to tell of all the newcomers.
+	linksAtFirst = 6 // requested by each node, which ends up with about twice as many
+	// linksAfter delays the links until the views are filled, so that no node has an active peer to
+	// which it would announce every newcomer.
 	linksAfter = 300 * time.Millisecond
 )
 
-// acquaint has all nodes that run know a random view each, and become active with some of it: by messages, as a member would, but
-// without the network between them.
+// acquaint gives each running node a random view and some active peers. It uses the real messages,
+// but bypasses the network model.
 func (w *world) acquaint() {
 	others := make([]*node, 0, len(w.nodes))
 	for _, n := range w.nodes {
@@ -35,7 +36,7 @@ func (w *world) acquaint() {
 	})
 }
 
-// some draws so many nodes, which come to stand first.
+// some moves count random nodes to the front of the slice and returns them.
 func (w *world) some(nodes []*node, count int) []*node {
 	count = min(count, len(nodes))
 	for i := range count {
@@ -45,7 +46,7 @@ func (w *world) some(nodes []*node, count int) []*node {
 	return nodes[:count]
 }
 
-// learns has the node told of others, with their newest beats.
+// learns pushes the member records and latest heartbeats of others to the node.
 func (n *node) learns(others []*node) {
 	var push gossip.PushRequest
 	for _, o := range others {
@@ -62,7 +63,7 @@ func (n *node) learns(others []*node) {
 	}
 }
 
-// link has the node become active with some that it knows.
+// link connects the node to some random peers from its view.
 func (n *node) link() {
 	if !n.up() {
 		return

@@ -5,7 +5,7 @@ import (
 	"github.com/g2g-net/g2g/node/wire"
 )
 
-// kindNames are what messages are about, requests and their answers together.
+// kindNames lists the message types. A request and its response have the same type.
 var kindNames = [...]string{"exchange", "push", "probe", "hint", "ping", "join", "other"}
 
 const pings = 4
@@ -38,8 +38,8 @@ func kindOf(m gossip.Message) int {
 	return len(kindNames) - 1
 }
 
-// sent counts a message. What measures a peer is so many calls, one after the other, each made once the one before is answered: the first
-// counts as it leaves, the others with the answers.
+// sent counts a message. An RTT probe is a series of calls: the first request is counted when it is
+// sent, and the other messages with the response.
 func (p *phase) sent(m gossip.Message) {
 	count, size := 1, 0
 	switch m := m.(type) {
@@ -56,7 +56,7 @@ func (p *phase) sent(m gossip.Message) {
 	k.bytes += size
 }
 
-// costs are what each kind costs, those that came.
+// costs returns the traffic of each message type that was sent.
 func (t *tally) costs(nodeSeconds int) []Kind {
 	kinds := []Kind{}
 	for i, k := range t {

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// aftermath is for how long an Experiment still counts false verdicts when the trouble is over.
+// aftermath is how long an Experiment keeps counting false positives after the fault ends.
 const aftermath = 15 * time.Second
 
 // An Experiment is one configuration of the experiment in the Lifeguard paper (Dadgar, Phillips and
@@ -62,7 +62,7 @@ func (o *Outcome) Found(dead map[Verdict]time.Duration, observers int, before ti
 	slices.Sort(o.Full)
 }
 
-// scenario is the experiment in the simulator's language.
+// scenario returns the experiment in the scenario language.
 func (e Experiment) scenario() string {
 	end := e.Quiet + e.Lasts
 	what := fmt.Sprintf("at %s block %d for %s", e.Quiet, e.Anomalous, e.Blocked)
@@ -91,8 +91,8 @@ func (e Experiment) Play(seed uint64) (Outcome, error) {
 	}
 	w.at(int64(e.Quiet)/2, func() { w.phase("quiet") })
 	end := e.Quiet + e.Lasts
-	w.watch(look, end-1)
-	w.run(end - 1) // what was blocked has not gone on yet
+	w.watch(checkInterval, end-1)
+	w.run(end - 1) // just before the blocked nodes resume
 	o := Outcome{Subjects: e.Anomalous}
 	o.spent(e, &w.counts[len(w.counts)-2], w.count())
 	w.watch(end, w.plan.Length)
@@ -105,15 +105,15 @@ func (e Experiment) Play(seed uint64) (Outcome, error) {
 	return o, nil
 }
 
-// watch plays from one time to another and looks at the world once a second.
+// watch runs the world from one time to another, and inspects it once a second.
 func (w *world) watch(from, to time.Duration) {
-	for at := from; at <= to; at += look {
+	for at := from; at <= to; at += checkInterval {
 		w.run(at)
-		w.look()
+		w.inspect()
 	}
 }
 
-// verdicts tells when those that held a lost node held it dead.
+// verdicts returns how long each observer took to mark each failed node dead.
 func (e *episode) verdicts() map[Verdict]time.Duration {
 	dead := map[Verdict]time.Duration{}
 	for _, h := range e.holdings {
@@ -124,7 +124,7 @@ func (e *episode) verdicts() map[Verdict]time.Duration {
 	return dead
 }
 
-// spent takes what g2g sent before the trouble and during it.
+// spent fills in the traffic before and during the fault.
 func (o *Outcome) spent(e Experiment, calm, trouble *phase) {
 	before, during := float64(e.Nodes)*(e.Quiet/2).Seconds(), float64(e.Nodes)*e.Lasts.Seconds()
 	o.Calm, o.CalmKinds = float64(calm.messages)/before, calm.kinds.rates(before)
@@ -132,7 +132,7 @@ func (o *Outcome) spent(e Experiment, calm, trouble *phase) {
 	o.Bytes = float64(trouble.bytes) / during
 }
 
-// rates are how many messages of each kind there were in a node's second, of so many.
+// rates returns the messages of each type per node and second.
 func (t *tally) rates(nodeSeconds float64) map[string]float64 {
 	rates := make(map[string]float64, len(t))
 	for i, k := range t {

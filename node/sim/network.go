@@ -7,35 +7,36 @@ import (
 	"github.com/g2g-net/g2g/node/latency"
 )
 
-// A flight is one call on its way there and back.
+// A flight is a call in progress.
 type flight struct {
 	from, to *node
-	life     int // of from, when it called
+	life     int // from.life at the time of the call
 	send     gossip.Send
 	answer   gossip.Message
 	deadline int64
 	ended    bool
 }
 
-// jitter is exponential: most messages are a little late, few are very late.
+// travel returns a random one-way delay. Jitter is exponential: most messages are slightly late,
+// and a few are very late.
 func (w *world) travel(from, to *node) int64 {
 	half := float64(w.plan.RTT[from.region][to.region]) / 2
 	return int64(half * (1 + w.plan.Jitter*w.r.ExpFloat64()))
 }
 
-// parted tells whether nothing gets from one node to the other now.
-func (w *world) parted(a, b *node) bool { return a.side != b.side || a.cut || b.cut }
+// partitioned reports whether the network drops everything between two nodes.
+func (w *world) partitioned(a, b *node) bool { return a.side != b.side || a.cut || b.cut }
 
-// lost draws whether a message gets lost.
+// lost decides at random whether a message is dropped.
 func (w *world) lost(a, b *node) bool {
-	if w.parted(a, b) {
+	if w.partitioned(a, b) {
 		return true
 	}
 	through := (1 - w.loss) * (1 - a.loss) * (1 - b.loss)
 	return through < 1 && w.r.Float64() >= through
 }
 
-// send takes a request to its peer. Without a warm connection the handshakes of TCP and TLS come first, two round trips.
+// send starts a call. A blocked node holds the request until it is unblocked.
 func (n *node) send(s gossip.Send) {
 	w := n.w
 	w.checks.message(n, s.Request)
@@ -45,11 +46,12 @@ func (n *node) send(s gossip.Send) {
 		f.outcome(f.deadline, timeout)
 		return
 	}
-	f.leave()
+	f.transmit()
 }
 
-// leave takes a request on its way.
-func (f *flight) leave() {
+// transmit puts the request on the network. Without an open connection, the TCP and TLS handshakes
+// add two round trips.
+func (f *flight) transmit() {
 	n, s, w := f.from, f.send, f.from.w
 	w.count().sent(s.Request)
 	switch {
@@ -68,8 +70,8 @@ func (f *flight) leave() {
 	}
 }
 
-// outcome comes to the caller, but not after its deadline. Nothing happens in the past: a request that waited at a stopped node may be
-// looked at later than that.
+// outcome schedules the result of the call, or a timeout if it would miss the deadline. It never
+// schedules in the past, although a stopped node may process a request after its deadline.
 func (f *flight) outcome(at int64, k kind) {
 	if at > f.deadline {
 		at, k = max(f.deadline, f.from.w.now), timeout
@@ -77,7 +79,8 @@ func (f *flight) outcome(at int64, k kind) {
 	f.from.w.queue.put(event{at: at, kind: k, call: f})
 }
 
-// arrive has the peer answer. A stopped one does when it goes on, unless the caller has given up by then.
+// arrive delivers the request. A stopped peer answers when it resumes, unless the call has timed
+// out.
 func (f *flight) arrive() {
 	w, to := f.from.w, f.to
 	switch {
@@ -113,7 +116,8 @@ func (f *flight) arrive() {
 	f.outcome(w.now+w.travel(to, f.from), answer)
 }
 
-// timed answers a measurement as a driver would, which tells the peer, too, and returns how long it takes from the first call's arrival on.
+// timed answers an RTT probe as a driver would, and also reports the samples to the peer. It
+// returns the time from the arrival of the first call to the last response.
 func (w *world) timed(f *flight, count int) (took int64) {
 	var resp gossip.PingResponse
 	for range count {
@@ -129,7 +133,8 @@ func (w *world) timed(f *flight, count int) (took int64) {
 	return took
 }
 
-// end tells the caller the outcome, once. What comes to a stopped one waits; an answer that waited past the deadline is none.
+// end reports the outcome to the caller, once. A stopped caller gets it when it resumes, and an
+// answer that has waited past the deadline counts as a timeout.
 func (f *flight) end(k kind) {
 	n := f.from
 	switch {

@@ -19,11 +19,11 @@ import (
 const (
 	never    = math.MaxInt64
 	leafLife = 24 * time.Hour
-	// inboxSize is how much a stopped node's sockets hold, as much as the inbox of a real one.
+	// inboxSize is how many messages a stopped node buffers. It matches the inbox of a real node.
 	inboxSize = 256
 )
 
-// A node is one member, whether it runs or not.
+// A node is one member, running or not.
 type node struct {
 	w        *world
 	index    int
@@ -33,54 +33,54 @@ type node struct {
 	identity *pki.Identity
 	id       pki.ID
 	chain    pki.Chain
-	parent   *node // who admitted it
+	parent   *node // the node that admitted it
 	disk     gossip.Saved
 	serves   []string // the gRPC services that it advertises
 
-	machine  *gossip.Machine // nil while it does not run
-	life     int             // counts starts: what belongs to an earlier one is void
-	armed    int64           // when its timer goes off
+	machine  *gossip.Machine // nil while it is not running
+	life     int             // incremented by each start and kill, to invalidate older events
+	armed    int64           // when its timer fires
 	stalled  bool            // its signature loop has ended
 	stopped  bool            // as by SIGSTOP
-	flapping bool            // to be stopped or blocked again and again
-	blocked  bool            // nothing leaves it, and nothing that comes is looked at
-	closed   bool            // its port is cut: what calls it gets lost
-	closes   bool            // its port is to be cut, maybe again and again, until the network heals
+	flapping bool            // is stopped or blocked repeatedly
+	blocked  bool            // sends nothing and processes no incoming message
+	closed   bool            // its port is cut, so incoming calls are lost
+	closes   bool            // its port is cut once or repeatedly, until the network heals
 	rejects  bool            // while its port is cut, calls are refused instead of dropped
-	held     []*flight       // what it would have sent meanwhile
-	inbox    []event         // what came in while it was stopped or blocked
-	inUse    skew            // of its clock since it started
-	skew     skew            // of its clock from its next start on: what runs measures time on a clock that never jumps
-	loss     float64         // of what it sends and gets, beside the world's
-	sides                    // where it stands
-	old      sides           // where it stood before the last heal
+	held     []*flight       // requests held back while it is blocked
+	inbox    []event         // events that arrived while it was stopped or blocked
+	inUse    skew            // clock skew since it started
+	skew     skew            // clock skew from its next start: a running node's clock never jumps
+	loss     float64         // its own loss rate, in addition to the world's
+	sides                    // its current partition
+	old      sides           // its partition before the last heal
 
-	healthy    int64 // since when nothing was done to it; never while something is
-	made       []int64
-	madeOf     uint64    // the incarnation that made counts for
-	seen       []version // of those in its view at the last look, since it started, by the order of their starts
-	sights     []sight   // the same in the order of its view, and room for the next
-	sightsRoom []sight
+	healthy      int64 // when its last fault ended; never during a fault
+	made         []int64
+	madeOf       uint64         // the incarnation that made belongs to
+	seen         []version      // latest version of each peer seen since it started, by node index
+	checked      []checkedEntry // its view at the last check, in view order
+	checkedSpare []checkedEntry // buffer for the next check
 }
 
-// sides is where the network is broken for a node.
+// sides describes how a node is partitioned from the others.
 type sides struct {
 	side int  // of a split
-	cut  bool // from everybody
+	cut  bool // isolated from all nodes
 }
 
-// A skew is how wrong a clock is.
+// A skew is the error of a clock.
 type skew struct {
 	offset int64   // nanoseconds
-	drift  float64 // seconds a second
+	drift  float64 // seconds per second
 }
 
-// clock is what the node's own clock shows.
+// clock returns the time on the node's own clock.
 func (n *node) clock() time.Time {
 	return epoch.Add(time.Duration(n.w.now + n.inUse.offset + int64(float64(n.w.now)*n.inUse.drift)))
 }
 
-// due is when the world's clock stands where the node's stands at t, not before.
+// due returns the earliest world time at which the node's clock has reached t.
 func (n *node) due(t time.Time) int64 {
 	own := int64(t.Sub(epoch)) - n.inUse.offset
 	if n.inUse.drift == 0 {
@@ -106,7 +106,8 @@ func identity(name string) (*pki.Identity, error) {
 	return pki.IdentityFrom(ed25519.NewKeyFromSeed(seed[:]))
 }
 
-// admit makes one more member: the first is the founder's, each other of a random one before it, as deep as chains go.
+// admit creates a member. The founder admits the first, and a random earlier member that may
+// nominate admits each of the others.
 func (w *world) admit() (n *node, err error) {
 	i := len(w.nodes)
 	n = &node{w: w, index: i, name: fmt.Sprintf("n%d", i), host: fmt.Sprintf("10.%d.%d.%d", i>>16, i>>8&255, i&255), armed: never, healthy: never}
@@ -165,7 +166,7 @@ func (n *node) admitByToken() (err error) {
 	return err
 }
 
-// secrets is chance as an io.Reader: a simulated node has nothing to hide.
+// secrets adapts a seeded generator to io.Reader. Simulated nodes need no real secrets.
 type secrets struct{ r *rand.Rand }
 
 func (s secrets) Read(b []byte) (int, error) {
@@ -175,7 +176,7 @@ func (s secrets) Read(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// start runs a node from what is on its disk.
+// start starts a node from its saved state.
 func (w *world) start(n *node) {
 	if n.machine != nil {
 		return
@@ -185,7 +186,7 @@ func (w *world) start(n *node) {
 	m, err := gossip.New(gossip.Config{
 		Identity: n.identity, Genesis: w.genesis, Chain: n.chain, Name: n.name, Serves: n.serves, Addresses: []string{n.host + ":7401"},
 		Interval: w.plan.Interval, Period: w.plan.Period, LeafLife: leafLife, Strict: w.plan.Strict, ViewSize: w.plan.View,
-		Random: random, Secrets: secrets{random}, Seal: n.seal, SealSummary: n.sealSummary, OnlyPublish: true, Terse: true, NoAdmissions: true, Spare: w.spare,
+		Random: random, Secrets: secrets{random}, Seal: n.signRecord, SealSummary: n.signSummary, OnlyPublish: true, Terse: true, NoAdmissions: true, Spare: w.spare,
 	}, n.clock(), n.disk)
 	if err != nil {
 		w.checks.fail(n, "failed to start: %v", err)
@@ -195,9 +196,9 @@ func (w *world) start(n *node) {
 	n.inbox, n.blocked, n.held = nil, false, nil
 	n.life++
 	if n.healthy = w.now; n.life == 1 {
-		n.healthy -= int64(grace) // nothing is the reason of a verdict on somebody new
+		n.healthy -= int64(grace) // a new node has no earlier fault that could excuse a verdict
 	}
-	n.seen, n.sights = nil, nil
+	n.seen, n.checked = nil, nil
 	w.running++
 	n.flush()
 	n.work(n.life)
@@ -206,8 +207,8 @@ func (w *world) start(n *node) {
 	}
 }
 
-// work publishes the node's signature, and does so again after each period for as long as this life lasts. The data never
-// change, so that the signature is told to each peer once.
+// work publishes the node's data signature once per period until the node is killed. The data never
+// changes, so each peer receives the signature only once.
 func (n *node) work(life int) {
 	if n.life != life || n.machine == nil {
 		return
@@ -226,10 +227,10 @@ func (n *node) publish() {
 	})
 }
 
-// broken tells those with warm connections to the node that they ended.
+// broken notifies the peers that are connected to the node that their connections closed.
 func (n *node) broken() {
 	for _, peer := range n.w.nodes {
-		if peer == n || peer.machine == nil || n.w.parted(n, peer) || !peer.machine.Connected(n.id) {
+		if peer == n || peer.machine == nil || n.w.partitioned(n, peer) || !peer.machine.Connected(n.id) {
 			continue
 		}
 		life := peer.life
@@ -241,7 +242,7 @@ func (n *node) broken() {
 	}
 }
 
-// register stands for the registration of a new member: the acceptor introduces it to some peers, and dials back.
+// register models a join: the acceptor introduces the new member to some peers and dials back.
 func (n *node) register() {
 	by := n.acceptor()
 	if by == nil {
@@ -264,7 +265,7 @@ func (n *node) register() {
 	})
 }
 
-// acceptor is the nominator if it runs, else the first that does.
+// acceptor returns the nominator if it is up, or else the first node that is.
 func (n *node) acceptor() *node {
 	if n.parent != nil && n.parent.up() {
 		return n.parent
@@ -277,19 +278,20 @@ func (n *node) acceptor() *node {
 	return nil
 }
 
-// up tells whether the node runs, working whether it answers and makes progress, too.
+// up reports whether the node is running and not suspended. A working node also answers calls and
+// makes progress.
 func (n *node) up() bool      { return n.machine != nil && !n.stopped }
 func (n *node) working() bool { return n.up() && !n.stalled && !n.blocked }
 
-func (n *node) sealSummary(s signature.Statement) (*view.Summary, error) {
+func (n *node) signSummary(s signature.Statement) (*view.Summary, error) {
 	return wire.SealSummary(n.identity, n.w.network, s)
 }
 
-func (n *node) seal(c view.Contact) (*view.Contact, error) {
+func (n *node) signRecord(c view.Contact) (*view.Contact, error) {
 	return wire.UnsealedContact(n.identity, n.w.network, c)
 }
 
-// kill ends the process: what it did not save is gone.
+// kill ends the process. Unsaved state is lost.
 func (n *node) kill() {
 	if n.machine == nil {
 		return
@@ -300,13 +302,13 @@ func (n *node) kill() {
 	n.w.running--
 }
 
-// do has the machine take an input, then performs the effects.
+// do calls f with the node's time, then applies the machine's effects.
 func (n *node) do(f func(now time.Time)) {
 	f(n.clock())
 	n.flush()
 }
 
-// timer goes off. A timer that was set before another that is due earlier is void.
+// timer handles a timer event. It ignores one that an earlier deadline has superseded.
 func (n *node) timer() {
 	if n.machine == nil || n.armed != n.w.now {
 		return
@@ -327,20 +329,21 @@ func (n *node) timer() {
 	n.flush()
 }
 
-// flush performs effects as a driver does: save, then send, then tell. Then it sets the timer.
+// flush applies the machine's effects in a driver's order: save, send, then emit events. It then
+// sets the timer.
 func (n *node) flush() {
 	e := n.machine.Effects()
 	if n.w.observe != nil {
 		n.w.observe(n, e)
 	}
 	n.save(e.Save)
-	n.beaten()
+	n.recordHeartbeats()
 	for _, s := range e.Sends {
 		n.send(s)
 	}
 	n.w.spare.Done(e.Sends)
-	for _, notice := range e.Notices {
-		n.w.told(n, notice)
+	for _, ev := range e.Notices {
+		n.w.onEvent(n, ev)
 	}
 	n.arm()
 }
@@ -367,8 +370,8 @@ func (n *node) save(s gossip.Save) {
 	}
 }
 
-// beaten notes when the node's newest beat was made.
-func (n *node) beaten() {
+// recordHeartbeats records when the node made each heartbeat that is not recorded yet.
+func (n *node) recordHeartbeats() {
 	b := n.machine.Beat(n.clock())
 	if incarnation := n.machine.Contact().Incarnation; incarnation != n.madeOf {
 		n.made, n.madeOf = nil, incarnation
@@ -378,7 +381,8 @@ func (n *node) beaten() {
 	}
 }
 
-// stop halts the process as SIGSTOP does; proceed is SIGCONT. The timer goes first: it has been due for long.
+// stop suspends the process like SIGSTOP, and proceed resumes it like SIGCONT. On resuming, the
+// overdue timer fires before the inbox is processed.
 func (n *node) stop() { n.stopped = true }
 
 func (n *node) proceed() {
@@ -388,14 +392,14 @@ func (n *node) proceed() {
 	n.stopped = false
 	n.armed = never
 	if !n.stalled && n.machine.Overslept(n.clock()) {
-		n.publish() // as a driver does, before anybody who asks is answered
+		n.publish() // as a driver does, before it answers any call
 	}
 	n.arm()
-	n.open()
+	n.drainInbox()
 }
 
-// open has what came in meanwhile looked at.
-func (n *node) open() {
+// drainInbox schedules the events that arrived while the node was stopped or blocked.
+func (n *node) drainInbox() {
 	for _, e := range n.inbox {
 		e.at = n.w.now
 		n.w.queue.put(e)
@@ -403,7 +407,8 @@ func (n *node) open() {
 	n.inbox = nil
 }
 
-// block halts a node before each send and after each receipt. Its clocks go on: it works, it thinks, and its calls run out of time.
+// block holds back all of the node's messages in both directions. Its timers keep running, so it
+// still works and its calls time out.
 func (n *node) block() { n.blocked = true }
 
 func (n *node) unblock() {
@@ -415,20 +420,20 @@ func (n *node) unblock() {
 	n.held = nil
 	for _, f := range held {
 		if !f.ended && n.w.now < f.deadline {
-			f.leave()
+			f.transmit()
 		}
 	}
-	n.open()
+	n.drainInbox()
 }
 
-// keep holds what comes to a stopped node until it goes on.
+// keep buffers an event until the node resumes. It drops the event if the inbox is full.
 func (n *node) keep(e event) {
 	if len(n.inbox) < inboxSize {
 		n.inbox = append(n.inbox, e)
 	}
 }
 
-// leave says goodbye, then ends.
+// leave announces that the node is leaving, then ends it.
 func (n *node) leave() {
 	n.do(n.machine.Leave)
 	n.kill()

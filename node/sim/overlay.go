@@ -7,7 +7,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// floods is from how many nodes reach is measured.
+// floods is the number of origins from which reach is measured.
 const floods = 50
 
 // An Overlay is a snapshot of the gossip graph. It includes only nodes that are running and not
@@ -31,7 +31,7 @@ type Overlay struct {
 	InMax            int     `json:"in_degree_max"`
 }
 
-// A graph is who points to whom among the nodes that run, by places in up.
+// A graph is an adjacency list of the running nodes, which are identified by their index in up.
 type graph [][]int32
 
 func (w *world) overlay() Overlay {
@@ -57,12 +57,13 @@ func (w *world) overlay() Overlay {
 	return o
 }
 
-// graphs are those of active links, of who is held alive or late, and that with the reserves. Links across a split are none.
+// graphs returns the graphs of active links, of alive and late view entries, and of those entries
+// plus the address caches. Links across a partition are left out.
 func (w *world) graphs(up []*node, place map[pki.ID]int32) (active, held, known graph) {
 	active, held, known = make(graph, len(up)), make(graph, len(up)), make(graph, len(up))
 	for i, n := range up {
 		link := func(g graph, id pki.ID) {
-			if j, ok := place[id]; ok && !w.parted(n, up[j]) {
+			if j, ok := place[id]; ok && !w.partitioned(n, up[j]) {
 				g[i] = append(g[i], j)
 			}
 		}
@@ -82,7 +83,8 @@ func (w *world) graphs(up []*node, place map[pki.ID]int32) (active, held, known 
 	return active, held, known
 }
 
-// components counts those of the graph without directions, and gives the share of the largest.
+// components returns the number of weakly connected components, and the fraction of nodes in the
+// largest.
 func (g graph) components() (count int, largest float64) {
 	parent := make([]int32, len(g))
 	for i := range parent {
@@ -112,7 +114,7 @@ func (g graph) components() (count int, largest float64) {
 	return count, float64(most) / float64(len(g))
 }
 
-// oneSided counts the links that do not go back.
+// oneSided counts the links that have no reverse link.
 func (g graph) oneSided() (count int) {
 	for i, links := range g {
 		for _, j := range links {
@@ -144,7 +146,7 @@ func (o *Overlay) degrees(active, held graph) {
 	o.InMean, o.InP99, o.InMax = float64(sum)/float64(len(in)), in[(len(in)-1)*99/100], in[len(in)-1]
 }
 
-// reach floods from some nodes, evenly spread: each tells its active peers once.
+// reach floods the active links from evenly spaced origins, and records coverage and path lengths.
 func (o *Overlay) reach(active graph) {
 	origins := min(floods, len(active))
 	reached, hops := 0, 0
@@ -156,7 +158,8 @@ func (o *Overlay) reach(active graph) {
 	o.Hops = float64(hops) / float64(max(1, reached-origins))
 }
 
-// flood gives how many are reached from an origin, it among them, over how many hops together and at most.
+// flood returns how many nodes are reachable from origin, including itself, and the sum and maximum
+// of their distances.
 func (g graph) flood(origin int) (reached, hops, deepest int) {
 	depth := make([]int16, len(g)) // one more than the hops; 0 for not reached
 	depth[origin] = 1

@@ -94,13 +94,13 @@ func Parse(file, text string) ([]Plan, error) {
 	return plans, nil
 }
 
-// A word stands at a place, both counted from one.
+// A word is a token with its line and column, both counted from 1.
 type word struct {
 	text         string
 	line, column int
 }
 
-// split takes a text apart into lines of words, without comments and empty lines.
+// split splits a text into lines of words, dropping comments and empty lines.
 func split(text string) (lines [][]word) {
 	for i, line := range strings.Split(text, "\n") {
 		line, _, _ = strings.Cut(line, "#")
@@ -124,7 +124,7 @@ func split(text string) (lines [][]word) {
 	return lines
 }
 
-// variants finds the line that says each. Without one there is one value, of no name.
+// variants parses the "each" line. Without one, it returns a single unnamed value.
 func variants(file string, lines [][]word) (name string, values []string, err error) {
 	for _, words := range lines {
 		if words[0].text != "each" {
@@ -132,9 +132,9 @@ func variants(file string, lines [][]word) (name string, values []string, err er
 		}
 		switch {
 		case name != "":
-			return "", nil, fault(file, words[0], "only one \"each\" line is allowed")
+			return "", nil, syntaxError(file, words[0], "only one \"each\" line is allowed")
 		case len(words) < 3 || len(words) > 2+maxRuns:
-			return "", nil, fault(file, words[0], "\"each\" requires a name and 1 to %d values", maxRuns)
+			return "", nil, syntaxError(file, words[0], "\"each\" requires a name and 1 to %d values", maxRuns)
 		}
 		name = words[1].text
 		for _, w := range words[2:] {
@@ -147,22 +147,22 @@ func variants(file string, lines [][]word) (name string, values []string, err er
 	return name, values, nil
 }
 
-func fault(file string, at word, format string, args ...any) error {
+func syntaxError(file string, at word, format string, args ...any) error {
 	return fmt.Errorf("%s:%d:%d: %s", file, at.line, at.column, fmt.Sprintf(format, args...))
 }
 
-// A parser reads one plan. The line being read loses its words from the front.
+// A parser reads one plan. It consumes the current line from the front.
 type parser struct {
 	file        string
 	plan        Plan
-	name, value string // of each
+	name, value string // the variable of the "each" line
 	seen        map[string]bool
 	line        []word
-	last        word // the one taken last
-	regions     bool // the file has its own
+	last        word // the word most recently consumed
+	regions     bool // the file defines its own regions
 }
 
-// broken is how reading a line ends at a fault.
+// broken is the panic value that aborts a line with a syntax error.
 type broken struct{ err error }
 
 func (p *parser) read(lines [][]word) error {
@@ -198,10 +198,10 @@ func (p *parser) readLine(line []word) (err error) {
 }
 
 func (p *parser) fail(at word, format string, args ...any) {
-	panic(broken{fault(p.file, at, format, args...)})
+	panic(broken{syntaxError(p.file, at, format, args...)})
 }
 
-// take is the next word, which must be there.
+// take consumes the next word, which is required.
 func (p *parser) take(what string) word {
 	if len(p.line) == 0 {
 		end := p.last
@@ -213,7 +213,7 @@ func (p *parser) take(what string) word {
 	return p.last
 }
 
-// has takes the next word if it is this one.
+// has consumes the next word if it matches.
 func (p *parser) has(text string) bool {
 	if len(p.line) == 0 || p.line[0].text != text {
 		return false
@@ -237,7 +237,7 @@ func (p *parser) statement() {
 	}
 	switch w.text {
 	case "each":
-		p.line = nil // read before
+		p.line = nil // already parsed
 	case "region":
 		p.region()
 	case "rtt":
@@ -249,7 +249,7 @@ func (p *parser) statement() {
 	}
 }
 
-// settings are those that stand at most once, with what takes their value.
+// settings maps each setting that may appear at most once to its parser.
 func (p *parser) settings() map[string]func() {
 	s := &p.plan
 	return map[string]func(){
@@ -292,7 +292,7 @@ func (p *parser) span(least, most time.Duration) time.Duration {
 	return d
 }
 
-// percent reads a word as a share, if it is one.
+// percent parses a word as a percentage, if it is one.
 func percent(text string) (float64, bool) {
 	digits, ok := strings.CutSuffix(text, "%")
 	f, err := strconv.ParseFloat(digits, 64)
@@ -348,7 +348,7 @@ func (p *parser) rtt() {
 	p.plan.RTT[a][b], p.plan.RTT[b][a] = d, d
 }
 
-// check finds what no line is to blame for alone.
+// check reports the errors that involve more than one line.
 func (p *parser) check() (errs []error) {
 	for i, row := range p.plan.RTT {
 		for j, d := range row {

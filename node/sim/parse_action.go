@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// action reads what stands after at.
+// action parses the rest of an "at" line.
 func (p *parser) action() {
 	when := p.line[:min(1, len(p.line))]
 	a := Action{At: p.span(0, MaxLength)}
@@ -32,17 +32,17 @@ func joined(words []word) string {
 	return strings.Join(texts, " ")
 }
 
-// verbs are what can happen, with what reads the rest of the line.
+// verbs maps each action to the parser of its arguments.
 func (p *parser) verbs(a *Action) map[string]func() {
 	who := func() { a.Who = p.who() }
 	return map[string]func(){
 		"broadcast": who, "kill": who, "stall": who, "continue": who, "restart": who, "leave": who, "split": who, "cut": who,
 		"heal": func() {}, "measure": func() {},
 		"join":   func() { a.Count = p.number(1, MaxNodes) },
-		"stop":   func() { who(); p.whilst(a) },
-		"block":  func() { who(); p.whilst(a) },
-		"close":  func() { who(); p.whilst(a) },
-		"reject": func() { who(); p.whilst(a) },
+		"stop":   func() { who(); p.timing(a) },
+		"block":  func() { who(); p.timing(a) },
+		"close":  func() { who(); p.timing(a) },
+		"reject": func() { who(); p.timing(a) },
 		"loss": func() {
 			a.Amount = p.share()
 			if len(p.line) > 0 {
@@ -61,8 +61,8 @@ func (p *parser) verbs(a *Action) map[string]func() {
 	}
 }
 
-// whilst reads for how long something lasts, and how often it comes.
-func (p *parser) whilst(a *Action) {
+// timing parses an action's duration and repeat interval.
+func (p *parser) timing(a *Action) {
 	if p.has("for") {
 		a.For = p.span(time.Millisecond, time.Hour)
 	}
@@ -73,7 +73,7 @@ func (p *parser) whilst(a *Action) {
 	}
 }
 
-// who reads a selection.
+// who parses a selection.
 func (p *parser) who() Selection {
 	w := p.take("a node selector")
 	s := Selection{Region: -1}

@@ -63,7 +63,7 @@ type Selection struct {
 	Region int // index into Plan.Regions, or -1 for any region
 }
 
-// quietPlan is what a scenario changes: three regions and nothing that happens.
+// quietPlan returns the defaults that a scenario modifies: three regions and no actions.
 func quietPlan() Plan {
 	c := config.Default()
 	p := Plan{

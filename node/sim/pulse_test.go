@@ -14,8 +14,8 @@ import (
 func shownAlive(t *testing.T, p Plan, seed uint64, from time.Duration) float64 {
 	t.Helper()
 	w := testutil.Must(newWorld(p, seed))
-	alive, looks := 0, 0
-	for at := look; at <= p.Length; at += look * 3 / 10 {
+	alive, polls := 0, 0
+	for at := checkInterval; at <= p.Length; at += checkInterval * 3 / 10 {
 		w.run(at)
 		if at < from {
 			continue
@@ -25,7 +25,7 @@ func shownAlive(t *testing.T, p Plan, seed uint64, from time.Duration) float64 {
 				if n.flapping || !harmed.flapping {
 					continue
 				}
-				looks++
+				polls++
 				if e := n.machine.Held(harmed.id); e != nil && e.State == view.Alive {
 					alive++
 				}
@@ -36,7 +36,7 @@ func shownAlive(t *testing.T, p Plan, seed uint64, from time.Duration) float64 {
 	if r.Checks.Failed > 0 || r.False.Dead+r.False.Late > 0 {
 		t.Errorf("checks: %+v, false verdicts: %+v", r.Checks, r.False)
 	}
-	return float64(alive) / float64(looks)
+	return float64(alive) / float64(polls)
 }
 
 // Who is stopped for three seconds of every four falls for too short a time to be found dead by everybody. It is not shown as well for that.

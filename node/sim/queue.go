@@ -1,6 +1,6 @@
 package sim
 
-// An event is one thing that happens at one moment. Of two at the same moment the one that was put first comes first.
+// An event is something scheduled for one moment. Simultaneous events run in insertion order.
 type event struct {
 	at    int64 // nanoseconds since the world began
 	order uint64
@@ -10,7 +10,7 @@ type event struct {
 	do    func()
 }
 
-// kind tells the events apart that there are millions of from those that are a function.
+// kind identifies the frequent events, which would be too costly to allocate as closures.
 type kind uint8
 
 const (
@@ -22,8 +22,8 @@ const (
 	refused
 )
 
-// A queue is a heap of events, four children a node: half as deep as one with two, and one cache line a step. A heap of this
-// package's own, because container/heap boxes every event.
+// A queue is a 4-ary heap of events, which is half as deep as a binary one. It does not use
+// container/heap, which would allocate for every event.
 type queue struct {
 	events []event
 	count  uint64
@@ -49,7 +49,7 @@ func (q *queue) put(e event) {
 	q.events[i] = e
 }
 
-// next is the event to come, or nil.
+// next returns the earliest event without removing it, or nil.
 func (q *queue) next() *event {
 	if len(q.events) == 0 {
 		return nil
@@ -69,7 +69,7 @@ func (q *queue) take() event {
 	return first
 }
 
-// sink puts an event where the first was, and moves it down to its place.
+// sink replaces the root with e and sifts it down.
 func (q *queue) sink(e event) {
 	n := len(q.events)
 	i := 0

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// A phase is a part of a run, with what the nodes did in it.
+// A phase is a part of a run, with its traffic counters.
 type phase struct {
 	name        string
 	from        int64
@@ -20,7 +20,7 @@ func (w *world) count() *phase { return &w.counts[len(w.counts)-1] }
 
 func (w *world) phase(name string) { w.counts = append(w.counts, phase{name: name, from: w.now}) }
 
-// quiet ends the first phase, unless something has been done already.
+// quiet ends the first phase, unless an action has already ended it.
 func (w *world) quiet() {
 	if w.count().name == "joining" {
 		w.phase("quiet")
@@ -149,7 +149,7 @@ func (e *episode) detection() Detection {
 	return d
 }
 
-// spread sorts moments; those unseen come last.
+// spread summarizes detection times. Undetected cases sort last.
 func (e *episode) spread(at []int64) Spread {
 	s := Spread{Cases: len(at)}
 	for i := range at {
@@ -159,7 +159,7 @@ func (e *episode) spread(at []int64) Spread {
 		}
 	}
 	slices.Sort(at)
-	part := func(of, all int) *float64 { // the moment by which so many parts of all had come
+	part := func(of, all int) *float64 { // the time by which this fraction was detected
 		if len(at) == 0 {
 			return nil
 		}

@@ -9,13 +9,13 @@ import (
 )
 
 const (
-	// calm is how long after the last start the cost of a quiet network begins to be measured.
+	// calm is the delay between the last start and the measurement of idle traffic.
 	calm = 30 * time.Second
-	// enough is how many alive peers every node must list in a network that is larger than a view.
+	// enough is how many alive peers every node must list in a network larger than the view.
 	enough = view.MaxServers * 3 / 4
 )
 
-// settling is since what the network has not been seen whole, and what was seen before.
+// settling tracks how long the network takes to converge after each action.
 type settling struct {
 	since   int64
 	waiting bool
@@ -30,15 +30,16 @@ type Settled struct {
 	Still string   `json:"still"`  // why the network had not converged, if TookS is nil
 }
 
-// begins notes that something was done.
+// begins starts timing the convergence after an action.
 func (s *settling) begins(now int64, what string) {
 	s.since, s.waiting = now, true
 	s.rows = append(s.rows, Settled{After: what, AtS: time.Duration(now).Seconds(), Still: "not checked yet"})
 }
 
-// whole tells what is missing until every node that runs lists those that run, as far as its view goes, and nobody else, and a
-// message gets from each to each over active links.
-func (w *world) whole() string {
+// unconverged returns why the network has not converged, or "" if it has. In a converged network,
+// each working node lists exactly the working nodes, as far as its view allows, and the active
+// links connect all nodes.
+func (w *world) unconverged() string {
 	up := 0
 	for _, n := range w.nodes {
 		if n.working() {
@@ -47,7 +48,7 @@ func (w *world) whole() string {
 	}
 	for _, n := range w.nodes {
 		if n.working() {
-			if what := n.lists(up); what != "" {
+			if what := n.viewProblem(up); what != "" {
 				return what
 			}
 		}
@@ -58,8 +59,8 @@ func (w *world) whole() string {
 	return ""
 }
 
-// lists tells what is wrong with the node's list.
-func (n *node) lists(up int) string {
+// viewProblem describes what is wrong with the node's view, or returns "".
+func (n *node) viewProblem(up int) string {
 	alive := 0
 	for _, e := range n.machine.Entries() {
 		subject := n.w.byID[e.ID]
@@ -67,7 +68,7 @@ func (n *node) lists(up int) string {
 		switch {
 		case lists && !subject.working():
 			return n.name + " still lists " + subject.name + " as alive"
-		case !lists && subject.working() && !n.w.parted(n, subject) && e.State != view.Unheard:
+		case !lists && subject.working() && !n.w.partitioned(n, subject) && e.State != view.Unheard:
 			return n.name + " wrongly lists " + subject.name + " as " + e.State.String()
 		case lists:
 			alive++
@@ -104,23 +105,23 @@ func (w *world) activeComponents() int {
 	return count
 }
 
-// look is the round over the whole world, once a simulated second.
-func (w *world) look() {
+// inspect runs the periodic checks and measurements, once per simulated second.
+func (w *world) inspect() {
 	w.count().nodeSeconds += w.running
-	w.lookAtHoldings()
-	w.checks.look(w)
+	w.pollHoldings()
+	w.checks.inspect(w)
 	s := &w.settled
 	if !s.waiting || w.now < w.joined {
 		return
 	}
 	row := &s.rows[len(s.rows)-1]
-	if row.Still = w.whole(); row.Still == "" {
+	if row.Still = w.unconverged(); row.Still == "" {
 		took := time.Duration(w.now - s.since).Seconds()
 		row.TookS, s.waiting = &took, false
 	}
 }
 
-// disturbed notes that something is done to the network now.
+// disturbed records that a fault or repair is being applied now.
 func (w *world) disturbed(a Action) {
 	w.settled.begins(w.now, a.Text)
 	if w.count().name != "faults" {

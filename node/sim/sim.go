@@ -5,7 +5,9 @@
 // the network. It does not encode or sign messages and starts no goroutines. A given plan and seed
 // always produce an identical report.
 //
-// Use [Parse] to convert a scenario into plans, and [Run] to simulate each plan.
+// Use [Parse] to convert a scenario into plans, and [Run] to simulate each plan. The package owns
+// the scenario language, the network model and the invariant checks. It must not read a real clock,
+// do I/O or make protocol decisions, which belong to package gossip.
 package sim
 
 import (
@@ -19,8 +21,8 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// look is how often a world is looked at as a whole.
-const look = time.Second
+// checkInterval is how often the whole world is inspected.
+const checkInterval = time.Second
 
 // Run simulates p and returns a report when the simulation finishes. If progress is not nil, Run
 // calls it once per simulated second. If ctx is canceled, Run returns the context's error and no
@@ -30,9 +32,9 @@ func Run(ctx context.Context, p Plan, seed uint64, progress func(at time.Duratio
 	if err != nil {
 		return nil, fmt.Errorf("simulate: %w", err)
 	}
-	for at := look; ; at = min(at+look, p.Length) {
+	for at := checkInterval; ; at = min(at+checkInterval, p.Length) {
 		w.run(at)
-		w.look()
+		w.inspect()
 		if err := ctx.Err(); err != nil {
 			return nil, err
 		}
@@ -40,13 +42,14 @@ func Run(ctx context.Context, p Plan, seed uint64, progress func(at time.Duratio
 			progress(at, w.running)
 		}
 		if at == p.Length {
-			w.unheard()
+			w.checkDeliveries()
 			return w.report(seed), nil
 		}
 	}
 }
 
-// A world is a network in virtual time. One generator draws everything in it, but for what each machine draws from its own.
+// A world is a network in virtual time. All randomness comes from one generator, which also seeds
+// the generator of each machine.
 //
 //  1. Time is nanoseconds since the world began, and never goes back.
 //  2. Whatever happens, happens in an event, in the order of the queue.
@@ -61,23 +64,23 @@ type world struct {
 	genesis pki.Genesis
 	network pki.NetworkID
 	token   pki.Token                   // of a plan with Token set
-	observe func(*node, gossip.Effects) // sees every turn, for tests
+	observe func(*node, gossip.Effects) // called with the effects of every step, for tests
 	loss    float64
 	healed  int64         // when the last split or cut ended
-	joined  int64         // when the last start of the plan is
-	drifts  bool          // a clock is too fast or too slow
-	keeps   bool          // somebody starts again, so that what is on the disks is read
-	spare   *gossip.Spare // memory of exchanges that are over
+	joined  int64         // when the plan starts its last node
+	drifts  bool          // some clock runs too fast or too slow
+	keeps   bool          // some node restarts, so address caches must be saved
+	spare   *gossip.Spare // reusable buffers of finished exchanges
 
 	faults
-	counts   []phase
-	checks   checks
-	overlays []Overlay
-	settled  settling
-	news     []*news
+	counts     []phase
+	checks     checks
+	overlays   []Overlay
+	settled    settling
+	deliveries []*delivery
 }
 
-// epoch is when worlds begin, as a machine's clock without skew shows it.
+// epoch is the time at which every world begins, on a clock without skew.
 var epoch = time.Unix(1_800_000_000, 0).UTC()
 
 func newWorld(p Plan, seed uint64) (*world, error) {
@@ -87,7 +90,7 @@ func newWorld(p Plan, seed uint64) (*world, error) {
 		return nil, err
 	}
 	w.phase("joining")
-	for _, a := range p.Actions { // before the starts of the same moment: clocks are wrong from the beginning
+	for _, a := range p.Actions { // queued before the starts, so that a skew at 0s applies to them
 		w.at(int64(a.At), func() { w.act(a) })
 	}
 	for i := range p.Nodes {
@@ -106,12 +109,12 @@ func newWorld(p Plan, seed uint64) (*world, error) {
 	return w, nil
 }
 
-// at has a function called at a time that has not passed.
+// at schedules f for the given time, or for now if that time has passed.
 func (w *world) at(when int64, f func()) {
 	w.queue.put(event{at: max(when, w.now), kind: function, do: f})
 }
 
-// run plays all that happens until a time, that moment included.
+// run processes all events up to and including the given time.
 func (w *world) run(until time.Duration) {
 	for e := w.queue.next(); e != nil && e.at <= int64(until); e = w.queue.next() {
 		w.now = e.at
