@@ -9,12 +9,12 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// Active tells whether a connection to the peer is kept warm.
+// Active reports whether id is an active peer.
 func (m *Machine) Active(id pki.ID) bool {
 	return m.link(id) != nil
 }
 
-// ascending is an ordered list that is asked for IDs in their order: it goes along with the view in one walk.
+// ascending is a sorted list that is searched in ascending order, in one pass along with the view.
 type ascending []pki.ID
 
 func (a *ascending) has(id pki.ID) bool {
@@ -28,24 +28,24 @@ func (a *ascending) has(id pki.ID) bool {
 	return false
 }
 
-// A link is what is looked up of an active peer, so that nobody has to again and again.
+// A link caches the lookups for an active peer.
 type link struct {
-	attempt *attempt    // which stands as long as the peer is active
-	entry   *view.Entry // as it was looked up last
+	state *peerState  // valid while the peer is active
+	entry *view.Entry // from the latest lookup
 }
 
-// activePeers are those that this node keeps connections to, and when it seeks others.
+// activePeers holds the active peers and the state of seeking more.
 type activePeers struct {
-	ids    []pki.ID // ordered
-	links  []link   // with them, in the same places
-	inTurn bool     // whom the last regular exchange was with: the one whose turn it was, or one drawn
+	ids    []pki.ID // sorted
+	links  []link   // parallel to ids
+	inTurn bool     // the last regular exchange went to the longest-waiting peer
 
-	sought      []pki.ID  // peers to join next
-	soughtAt    time.Time // when they were drawn
-	nextTopUp   time.Time // when more than enoughActive are next sought
-	nextMix     time.Time // when a full set next parts with one, in a full view
-	nextUrgent  time.Time // when an urgent join may next push out one
-	nextSqueeze time.Time // when a member that asks to be one may next find a place in a full view
+	candidates   []pki.ID  // peers to join next
+	drawnAt      time.Time // when they were drawn
+	nextTopUp    time.Time // when more than enoughActive are next sought
+	nextShuffle  time.Time // when shuffleActive next drops a peer
+	nextUrgent   time.Time // when an urgent join may next displace one
+	nextDisplace time.Time // when a member may next displace a peer from a full view
 }
 
 func (p *activePeers) find(id pki.ID) (int, bool) {
@@ -60,7 +60,7 @@ func (p *activePeers) remove(i int) {
 	p.ids, p.links = slices.Delete(p.ids, i, i+1), slices.Delete(p.links, i, i+1)
 }
 
-// link is that with an active peer, or nil. It is good until the next peer comes or goes.
+// link returns an active peer's link, or nil. It is valid until the active peers change.
 func (m *Machine) link(id pki.ID) *link {
 	if i, ok := m.active.find(id); ok {
 		return &m.active.links[i]
@@ -68,7 +68,7 @@ func (m *Machine) link(id pki.ID) *link {
 	return nil
 }
 
-// linked is what the view holds of the active peer at a place, or nil.
+// linked returns the view's entry for the active peer at index i, or nil.
 func (m *Machine) linked(i int) *view.Entry {
 	l := &m.active.links[i]
 	if l.entry = m.view.Still(l.entry); l.entry == nil {
@@ -82,9 +82,9 @@ func (m *Machine) activate(id pki.ID) {
 	if ok {
 		return
 	}
-	a := m.attempt(id)
+	a := m.peerState(id)
 	a.mutual, a.linked = false, time.Time{}
-	m.active.insert(i, id, link{attempt: a})
+	m.active.insert(i, id, link{state: a})
 	m.effects.Links = true
 	if e := m.view.Get(id); e != nil {
 		e.Active = true
@@ -103,8 +103,8 @@ func (m *Machine) deactivate(id pki.ID) {
 	}
 }
 
-// unlink makes those active no more that the view does not hold, such as one that never beat.
-func (m *Machine) unlink() {
+// pruneLinks deactivates peers that are not in the view, such as one that never sent a heartbeat.
+func (m *Machine) pruneLinks() {
 	for i := len(m.active.ids) - 1; i >= 0; i-- {
 		if m.linked(i) == nil {
 			m.deactivate(m.active.ids[i])
@@ -112,18 +112,19 @@ func (m *Machine) unlink() {
 	}
 }
 
-// lose makes a peer active no more that cannot be told so, since it does not answer: it may have this node active all the while.
-func (m *Machine) lose(e *view.Entry) {
+// suspendLink deactivates a peer that does not respond. That peer may still consider the link
+// active.
+func (m *Machine) suspendLink(e *view.Entry) {
 	if m.Active(e.ID) {
-		m.attempt(e.ID).lost = e.Incarnation
+		m.peerState(e.ID).lost = e.Incarnation
 	}
 	m.deactivate(e.ID)
 }
 
-// regain makes a peer that was lost active again once it is there: it may not know that it was. Where there is no place for it any more
-// it is told so. One that started anew knows nothing of the link.
-func (m *Machine) regain(now time.Time, e *view.Entry) {
-	a := m.attempts[e.ID]
+// resumeLink reactivates a suspended peer that responds again, or notifies it if no slot is free. A
+// peer that has restarted knows nothing of the link.
+func (m *Machine) resumeLink(now time.Time, e *view.Entry) {
+	a := m.peerStates[e.ID]
 	if a == nil || a.lost == 0 {
 		return
 	}
@@ -133,34 +134,35 @@ func (m *Machine) regain(now time.Time, e *view.Entry) {
 	case had != e.Incarnation || e.Mode != pki.Server || m.mode() != pki.Server || e.State.Fallen() || m.Active(e.ID):
 	case len(m.active.ids) < MaxActive:
 		m.activate(e.ID)
-		m.exchangeAtOnce(now, e.ID)
+		m.scheduleExchange(now, e.ID)
 	default:
-		m.part(now, e.ID)
+		m.dropLink(now, e.ID)
 	}
 }
 
-// part makes a peer active no more, and tells it: it would go on with what goes one way only.
-func (m *Machine) part(now time.Time, id pki.ID) {
+// dropLink deactivates a peer and notifies it, so that it does not keep a one-way link.
+func (m *Machine) dropLink(now time.Time, id pki.ID) {
 	m.deactivate(id)
 	m.send(now, id, PushRequest{Parted: true})
 }
 
-// parted takes the word of a peer that it has this node active no more. It is not asked again for a while.
-func (m *Machine) parted(now time.Time, from pki.ID) {
+// linkDropped handles a peer's notification that it dropped the link, and backs off from that peer.
+func (m *Machine) linkDropped(now time.Time, from pki.ID) {
 	if !m.Active(from) || m.mode() != pki.Server {
 		return
 	}
 	m.deactivate(from)
-	m.attempt(from).next = now.Add(m.spread(lastRetry))
+	m.peerState(from).next = now.Add(m.jittered(lastRetry))
 	if len(m.active.ids) < soonActive {
-		m.seek(now)
+		m.seekActive(now)
 	}
 }
 
-// claimed takes the word of a peer that it has this node active, and tells whether to refuse: links go both ways. One that is not known
-// here is to join anew. One that cannot be reached from here, or is not believed to be back yet, keeps its link until that changes: it
-// may have no other. The former is asked at once, since whatever lay between may be gone.
-func (m *Machine) claimed(now time.Time, from pki.ID) (refused bool) {
+// linkClaimed handles a peer's claim that this node is its active peer, and reports whether to
+// refuse it. An unknown peer must join again. A peer that is unreachable, or not yet considered
+// recovered, keeps its link because it may have no other. An unreachable one is probed at once, as
+// the path may work again.
+func (m *Machine) linkClaimed(now time.Time, from pki.ID) (refused bool) {
 	e := m.view.Get(from)
 	switch {
 	case m.mode() != pki.Server:
@@ -170,25 +172,25 @@ func (m *Machine) claimed(now time.Time, from pki.ID) (refused bool) {
 	case e.Mode != pki.Server || e.State.Fallen():
 		return false
 	case e.Unreachable:
-		m.recall(now, e)
+		m.probeCaller(now, e)
 		return false
 	}
 	refused = !m.admitActive(now, from, false)
-	m.attempt(from).mutual = !refused
+	m.peerState(from).mutual = !refused
 	return refused
 }
 
-// confirmed takes from the answer to an exchange whether the link that this node claimed goes both ways.
-func (m *Machine) confirmed(now time.Time, id pki.ID, resp ExchangeResponse) {
-	if m.attempt(id).mutual = !resp.Passive; resp.Passive {
-		m.parted(now, id)
+// linkConfirmed records from an exchange response whether the link is mutual.
+func (m *Machine) linkConfirmed(now time.Time, id pki.ID, resp ExchangeResponse) {
+	if m.peerState(id).mutual = !resp.Passive; resp.Passive {
+		m.linkDropped(now, id)
 	}
 }
 
-// recall asks a peer that speaks to this node, and could not be reached from here.
-func (m *Machine) recall(now time.Time, e *view.Entry) {
-	if a := m.attempt(e.ID); liveness.Judgeable(e) && !a.joining && now.Sub(a.recalled) >= askSpacing {
-		a.recalled = now
+// probeCaller probes an unreachable peer that has called this node.
+func (m *Machine) probeCaller(now time.Time, e *view.Entry) {
+	if a := m.peerState(e.ID); liveness.Judgeable(e) && !a.joining && now.Sub(a.callerProbed) >= probeSpacing {
+		a.callerProbed = now
 		m.sendProbe(now, e)
 	}
 }

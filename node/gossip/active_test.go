@@ -38,7 +38,7 @@ func TestWhoGoesIsTold(t *testing.T) {
 	w := crowd(t, 3)
 	a := w.nodes[4]
 	b := w.byID[a.active.ids[0]]
-	a.do(func() { a.part(w.now, b.ID()) })
+	a.do(func() { a.dropLink(w.now, b.ID()) })
 	w.becomes(time.Second, w.oneSided)
 	if a.Active(b.ID()) || b.Active(a.ID()) {
 		t.Error("the link is still there")
@@ -86,7 +86,7 @@ func TestOneSidedLinksAreRepaired(t *testing.T) {
 	for _, a := range w.nodes {
 		b := w.byID[a.active.ids[w.r.IntN(len(a.active.ids))]]
 		b.deactivate(a.ID())
-		a.attempt(b.ID()).mutual = true // as far as a knows
+		a.peerState(b.ID()).mutual = true // as far as a knows
 	}
 	if w.oneSided() == "" {
 		t.Fatal("nothing to repair")
@@ -105,7 +105,7 @@ func TestNewLinksAreTriedFirst(t *testing.T) {
 	for _, a := range w.nodes[:3] {
 		b := w.byID[a.active.ids[0]]
 		b.deactivate(a.ID())
-		a.attempt(b.ID()).mutual = false // it admitted a join whose answer was lost
+		a.peerState(b.ID()).mutual = false // it admitted a join whose answer was lost
 	}
 	w.becomes(6*time.Second, w.oneSided)
 }
@@ -147,22 +147,22 @@ func TestWhoOnlyAsksIsAsked(t *testing.T) {
 	b, c := w.nodes[1].ID(), w.nodes[2].ID()
 	for _, id := range []pki.ID{b, c} {
 		a.activate(id)
-		a.attempt(id).mutual, a.attempt(id).exchanging = true, false
+		a.peerState(id).mutual, a.peerState(id).exchanging = true, false
 	}
 	waited, longest := 0, 0
 	for range 400 {
 		w.now = w.now.Add(time.Second)
-		a.told(w.now, c, 0, Hashes{})
+		a.compareState(w.now, c, 0, Hashes{})
 		to, ok := a.partner(w.now)
 		if !ok {
 			t.Fatal("nobody is to be asked")
 		}
 		a.exchange(w.now, to)
-		a.attempt(to).exchanging = false
+		a.peerState(to).exchanging = false
 		if waited++; to == c {
 			waited = 0
 		} else {
-			a.told(w.now, b, 0, Hashes{})
+			a.compareState(w.now, b, 0, Hashes{})
 		}
 		longest = max(longest, waited)
 	}

@@ -49,7 +49,7 @@ func admissionOf(c *view.Contact, seen time.Time) admissions.Record {
 	return admissions.Record{Chain: c.Chain, Name: c.Name, Signed: c.Sealed, Seen: seen.UnixMilli()}
 }
 
-func (m *Machine) recordContact(now time.Time, c *view.Contact, witnessed bool) {
+func (m *Machine) recordMember(now time.Time, c *view.Contact, witnessed bool) {
 	r := admissionOf(c, now)
 	r.Witnessed = witnessed
 	m.recordAdmission(r)
@@ -93,7 +93,7 @@ func (m *Machine) saveAdmissions(now time.Time, urgent bool) {
 // Admissions returns the members that this node knows of, present or absent. The first record is
 // the node's own.
 func (m *Machine) Admissions(now time.Time) admissions.Log {
-	own := admissionOf(m.contact, now)
+	own := admissionOf(m.ownRecord, now)
 	own.Running = !m.left
 	l := m.admissions.All()
 	l.Records = slices.Insert(l.Records, 0, own)

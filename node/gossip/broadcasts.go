@@ -52,29 +52,30 @@ func (m *Machine) Broadcast(now time.Time, name string, payload []byte) error {
 		return fmt.Errorf("broadcast: %w", err)
 	}
 	b := pki.Broadcast{Sender: m.cfg.Identity.Key(), Number: number, Name: pki.DecodeMessageName(name), Payload: payload}
-	sealed, err := b.Seal(m.cfg.Identity, m.cfg.Genesis.Network())
+	signed, err := b.Seal(m.cfg.Identity, m.cfg.Genesis.Network())
 	if err != nil {
 		return err
 	}
-	m.takeBroadcasts(now, m.ID(), []broadcasts.Sealed{{Broadcast: b, Statement: sealed, Chain: m.cfg.Chain}})
+	m.takeBroadcasts(now, m.ID(), []broadcasts.Sealed{{Broadcast: b, Statement: signed, Chain: m.cfg.Chain}})
 	return nil
 }
 
-// forgetBroadcasts drops what lives no more.
+// forgetBroadcasts drops expired broadcasts.
 func (m *Machine) forgetBroadcasts(now time.Time) {
 	if m.broadcasts.Forget(now) {
 		m.effects.Save.Changed[Broadcasts] = true
 	}
 }
 
-// takeBroadcasts tells what is new of broadcasts that a member passed on, here and to others.
+// takeBroadcasts stores, delivers and forwards new broadcasts. It reports whether the table
+// changed.
 func (m *Machine) takeBroadcasts(now time.Time, from pki.ID, list []broadcasts.Sealed) (changed bool) {
 	if m.left && from != m.ID() {
-		return false // handlers have ended: they get these after a restart
+		return false // handlers have stopped, and get these after a restart
 	}
 	var good []broadcasts.Sealed
 	for _, b := range list {
-		if m.cut(now, b.Chain) == nil {
+		if m.checkChain(now, b.Chain) == nil {
 			good = append(good, b)
 		}
 	}
@@ -98,7 +99,7 @@ func (m *Machine) takeBroadcasts(now time.Time, from pki.ID, list []broadcasts.S
 // deliver emits an event for each broadcast whose sender is still a member.
 func (m *Machine) deliver(now time.Time, list []broadcasts.Sealed) {
 	for _, b := range list {
-		if m.cut(now, b.Chain) != nil {
+		if m.checkChain(now, b.Chain) != nil {
 			continue
 		}
 		sender := b.Chain
@@ -109,7 +110,7 @@ func (m *Machine) deliver(now time.Time, list []broadcasts.Sealed) {
 		if n.Peer == m.ID() {
 			n.Name = m.cfg.Name
 		}
-		m.report(n)
+		m.emitEvent(n)
 	}
 }
 

@@ -24,15 +24,15 @@ func TestExchangesOfACalmView(t *testing.T) {
 	w, a := calm(true)
 	client := w.add("client", a, pki.Client)
 	client.fill()
-	if got := client.apart(w.now.Add(time.Hour)); got != client.cfg.Interval {
+	if got := client.exchangeInterval(w.now.Add(time.Hour)); got != client.cfg.Interval {
 		t.Errorf("%s apart in client mode, where peers know of it by its exchanges alone", got)
 	}
 	a.cfg.Interval = calmAtMost / 2
-	if got := a.apart(w.now); got != calmAtMost {
+	if got := a.exchangeInterval(w.now); got != calmAtMost {
 		t.Errorf("%s apart where the interval is %s", got, a.cfg.Interval)
 	}
 	w, a = calm(false)
-	if got := a.apart(w.now); got != a.cfg.Interval {
+	if got := a.exchangeInterval(w.now); got != a.cfg.Interval {
 		t.Errorf("%s apart where the view has room", got)
 	}
 	if _, a = calm(true); !a.calm(start) {
@@ -63,7 +63,7 @@ func TestExchangesOfACalmView(t *testing.T) {
 		},
 	} {
 		w, a := calm(true)
-		if got := a.apart(w.now); got != calmIntervals*a.cfg.Interval {
+		if got := a.exchangeInterval(w.now); got != calmIntervals*a.cfg.Interval {
 			t.Fatalf("%s apart in a full view", got)
 		}
 		a.nextExchange = w.now.Add(calmIntervals * a.cfg.Interval)
@@ -72,10 +72,10 @@ func TestExchangesOfACalmView(t *testing.T) {
 		if name == "nothing" {
 			want, next = calmIntervals*a.cfg.Interval, w.now.Add(calmIntervals*a.cfg.Interval)
 		}
-		if got := a.apart(w.now.Add(calmAfter - 1)); got != want || !a.nextExchange.Equal(next) {
+		if got := a.exchangeInterval(w.now.Add(calmAfter - 1)); got != want || !a.nextExchange.Equal(next) {
 			t.Errorf("%s: %s apart, the next in %s", name, got, a.nextExchange.Sub(w.now))
 		}
-		if got := a.apart(w.now.Add(calmAfter)); got != calmIntervals*a.cfg.Interval {
+		if got := a.exchangeInterval(w.now.Add(calmAfter)); got != calmIntervals*a.cfg.Interval {
 			t.Errorf("%s: %s apart long after it", name, got)
 		}
 	}
@@ -88,11 +88,11 @@ func TestLooksOfACalmView(t *testing.T) {
 		change      func(w *world, a *actor)
 		look, round time.Duration // until the next at most
 	}{
-		"nothing":     {func(_ *world, _ *actor) {}, calmLook + roundSlack, calmLook + roundSlack},
-		"room":        {func(_ *world, a *actor) { a.view.Drop(a.view.Entries()[0].ID) }, lookEvery + roundSlack, lookEvery + roundSlack},
-		"few active":  {func(_ *world, a *actor) { a.active.ids, a.active.links = a.active.ids[:1], a.active.links[:1] }, lookEvery + roundSlack, lookEvery + roundSlack},
-		"a stir":      {func(w *world, a *actor) { a.stir(w.now) }, lookEvery + roundSlack, lookEvery + roundSlack},
-		"a suspicion": {func(w *world, a *actor) { a.suspects(w.now, a.active.ids[0]) }, lookEvery / 2, calmLook + roundSlack},
+		"nothing":     {func(_ *world, _ *actor) {}, calmCheckInterval + roundSlack, calmCheckInterval + roundSlack},
+		"room":        {func(_ *world, a *actor) { a.view.Drop(a.view.Entries()[0].ID) }, checkInterval + roundSlack, checkInterval + roundSlack},
+		"few active":  {func(_ *world, a *actor) { a.active.ids, a.active.links = a.active.ids[:1], a.active.links[:1] }, checkInterval + roundSlack, checkInterval + roundSlack},
+		"a stir":      {func(w *world, a *actor) { a.markChanged(w.now) }, checkInterval + roundSlack, checkInterval + roundSlack},
+		"a suspicion": {func(w *world, a *actor) { a.suspects(w.now, a.active.ids[0]) }, checkInterval / 2, calmCheckInterval + roundSlack},
 	} {
 		for _, when := range []string{"before", "after"} { // a look
 			w := settled(t, 7, 4, 20*time.Second)
@@ -102,7 +102,7 @@ func TestLooksOfACalmView(t *testing.T) {
 				c.change(w, a)
 			}
 			a.nextRound = w.now
-			a.look(w.now)
+			a.evaluate(w.now)
 			look, round := c.look, c.round
 			if when == "after" {
 				c.change(w, a)
@@ -110,12 +110,12 @@ func TestLooksOfACalmView(t *testing.T) {
 				case "room", "few active":
 					continue
 				case "a suspicion":
-					look = calmLook + roundSlack
+					look = calmCheckInterval + roundSlack
 				case "a stir":
 					look, round = roundSlack, roundSlack
 				}
 			}
-			if got := a.nextLook.Sub(w.now); got > look || name == "nothing" && got < look {
+			if got := a.nextCheck.Sub(w.now); got > look || name == "nothing" && got < look {
 				t.Errorf("%s %s a look: the next in %s, at most %s wanted", name, when, got, look)
 			}
 			if got := a.nextRound.Sub(w.now); got != round {
@@ -144,11 +144,11 @@ func TestFullActiveSetsMix(t *testing.T) {
 			a.fill()
 		}
 		a.Effects()
-		a.mix(w.now)
+		a.shuffleActive(w.now)
 		if len(a.active.ids) != c.active {
 			t.Fatalf("%+v: parted at once", c)
 		}
-		a.mix(w.now.Add(2 * mixEvery))
+		a.shuffleActive(w.now.Add(2 * shuffleEvery))
 		told := 0
 		for _, s := range a.Effects().Sends {
 			if push, ok := s.Request.(PushRequest); ok && push.Parted {
@@ -169,24 +169,24 @@ func TestReserveOfACalmView(t *testing.T) {
 		stir  bool
 		want  time.Duration
 	}{
-		"nobody fell":            {view.Alive, false, reserveCalm},
-		"somebody fell long ago": {view.Dead, false, reserveLater},
-		"something happened":     {view.Alive, true, reserveLater},
+		"nobody fell":            {view.Alive, false, cacheDialCalm},
+		"somebody fell long ago": {view.Dead, false, cacheDialLater},
+		"something happened":     {view.Alive, true, cacheDialLater},
 	} {
 		w := settled(t, 7, 4, 20*time.Second)
 		a := w.nodes[0]
 		long := w.now.Add(-2 * recentlyLost)
 		held, stranger := a.invented(-1), a.invented(-2)
-		a.reserve.keep(long, held)
-		a.reserve.keep(long, stranger)
+		a.cache.keep(long, held)
+		a.cache.keep(long, stranger)
 		a.hold(held, c.state)
 		a.fill()
 		if c.stir {
-			a.stir(w.now)
+			a.markChanged(w.now)
 		}
-		a.reserve.nextDial = w.now
-		a.dialReserve(w.now)
-		if got := a.reserve.nextDial.Sub(w.now); got != c.want {
+		a.cache.nextDial = w.now
+		a.dialCache(w.now)
+		if got := a.cache.nextDial.Sub(w.now); got != c.want {
 			t.Errorf("%s: the next is tried after %s, want %s", name, got, c.want)
 		}
 	}
@@ -202,11 +202,11 @@ func TestAVerdictOfALookIsSeenToSoon(t *testing.T) {
 	e, _ := a.view.Put(w.now, client.Contact())
 	e.State, e.Seen = view.Alive, w.now.Add(-time.Minute)
 	w.now = w.now.Add(10 * time.Second)
-	a.nextRound = w.now.Add(calmLook)
-	if a.look(w.now); a.view.Get(client.ID()).State != view.Dead {
+	a.nextRound = w.now.Add(calmCheckInterval)
+	if a.evaluate(w.now); a.view.Get(client.ID()).State != view.Dead {
 		t.Fatal("nobody was convicted")
 	}
-	if got := a.nextLook.Sub(w.now); got > roundSlack {
+	if got := a.nextCheck.Sub(w.now); got > roundSlack {
 		t.Errorf("the next look comes after %s", got)
 	}
 }

@@ -32,7 +32,7 @@ type catchUp struct {
 func (m *Machine) beginCatchUp() {
 	c := &m.catchUp
 	c.pending, c.confirmed, c.deadline = nil, 0, time.Time{}
-	for _, a := range m.reserve.entries {
+	for _, a := range m.cache.entries {
 		if c.pending == nil {
 			c.pending = map[pki.ID]bool{}
 		}

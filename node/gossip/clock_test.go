@@ -30,8 +30,8 @@ func TestWrongClockForgetsNothing(t *testing.T) {
 		w.now = right.Add(ahead)
 		a.start()
 		w.run(5 * time.Minute)
-		if len(a.reserve.entries) != reserve {
-			t.Errorf("%s ahead: %d addresses of %d are left", ahead, len(a.reserve.entries), reserve)
+		if len(a.cache.entries) != reserve {
+			t.Errorf("%s ahead: %d addresses of %d are left", ahead, len(a.cache.entries), reserve)
 		}
 		if _, ok := a.Nomination(token.ID()); !ok {
 			t.Errorf("%s ahead: the nomination is gone", ahead)

@@ -113,7 +113,7 @@ func peersCommand(s *script, a *actor, _ []string) {
 
 func snapshotCommand(s *script, a *actor, _ []string) {
 	p := a.Snapshot(s.w.now)
-	s.say("%s: %d peers, converged %t, isolated %t, %d in reserve, observed %v", a.name, len(p.Peers), p.Converged, p.Isolated, len(a.reserve.entries), p.Observed)
+	s.say("%s: %d peers, converged %t, isolated %t, %d in reserve, observed %v", a.name, len(p.Peers), p.Converged, p.Isolated, len(a.cache.entries), p.Observed)
 }
 
 // twinCommand: twin a CONTACT [later=N]: the contact that a second holder of a's identity publishes.
@@ -136,9 +136,9 @@ func pushCommand(s *script, a *actor, args []string) {
 func lieCommand(s *script, a *actor, args []string) {
 	b, c := s.node(args[0]), s.node(args[1])
 	e := b.view.Get(c.ID())
-	own := a.ownBeat(s.w.now)
+	own := a.ownHeartbeat(s.w.now)
 	own.Sequence++
-	own.Link = a.ladder.Link(own.Sequence)
+	own.Link = a.hashChain.Link(own.Sequence)
 	req := PushRequest{
 		Contacts: []*view.Contact{e.Contact, a.Contact()},
 		Beats: []IndexedBeat{
@@ -157,7 +157,7 @@ func joinCommand(s *script, a *actor, args []string) {
 	var resp Message
 	b.do(func() {
 		resp = b.Receive(s.w.now, a.ID(), JoinRequest{
-			Contact: a.Contact(), Beat: a.ownBeat(s.w.now), Active: true, Urgent: option(args, "urgent", "") != "", Observed: "192.0.2.7",
+			Contact: a.Contact(), Beat: a.ownHeartbeat(s.w.now), Active: true, Urgent: option(args, "urgent", "") != "", Observed: "192.0.2.7",
 		})
 	})
 	r := resp.(JoinResponse)

@@ -10,11 +10,11 @@ import (
 )
 
 // stall ends what makes a node's beats: it goes on to answer.
-func (a *actor) stall() { a.cfg.OnlyPublish, a.nextBeat = true, time.Time{} }
+func (a *actor) stall() { a.cfg.OnlyPublish, a.nextHeartbeat = true, time.Time{} }
 
 func (a *actor) proceed() {
 	a.cfg.OnlyPublish = false
-	a.do(func() { a.beatAt(a.w.now) })
+	a.do(func() { a.scheduleHeartbeat(a.w.now) })
 }
 
 // everywhereStalled tells who does not hold a node for stalled.
@@ -60,9 +60,9 @@ func TestStalledIsFoundByItsOwnWord(t *testing.T) {
 func TestOldOwnWordHurtsNobody(t *testing.T) {
 	w, liar, honest := liarWorld(t)
 	lies(w, time.Minute, liar, honest, func(*actor) Message {
-		b := liar.ownBeat(w.now)
+		b := liar.ownHeartbeat(w.now)
 		b.Age += 10 * time.Second
-		return JoinRequest{Contact: liar.contact, Beat: b}
+		return JoinRequest{Contact: liar.ownRecord, Beat: b}
 	})
 	unmoved(t, liar, honest)
 	honest[0].stall()
@@ -79,7 +79,7 @@ func TestYoungOwnWordDelaysNothing(t *testing.T) {
 			t.Fatal(stalled())
 		}
 		lies(w, 200*time.Millisecond, liar, honest, func(*actor) Message {
-			return JoinRequest{Contact: liar.contact, Beat: view.Beat{Sequence: liar.beat.Sequence, Link: liar.beat.Link}}
+			return JoinRequest{Contact: liar.ownRecord, Beat: view.Beat{Sequence: liar.heartbeat.Sequence, Link: liar.heartbeat.Link}}
 		})
 	}
 	unmoved(t, liar, honest)

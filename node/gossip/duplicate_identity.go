@@ -9,85 +9,86 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// Twins are two nodes with one identity, such as two copies of a folder that run at once. Each takes the identity back from the other every
-// reclaimSpacing, so their peers see it go to and fro.
+// Two nodes have a duplicate identity if, for example, two copies of a data directory run at once.
+// Each reclaims the identity every reclaimSpacing, so peers see it alternate between addresses.
 
-// A twins record is what a peer's identity shows of that.
-type twins struct {
-	former  []string  // the addresses that it had before the present ones
+// A duplicateWatch tracks the address changes of one peer.
+type duplicateWatch struct {
+	former  []string  // its previous addresses
 	moved   time.Time // when it left them
-	returns int       // in a row, to where it had just been
-	told    time.Time // alarm
+	returns int       // consecutive returns to the previous addresses
+	alarmed time.Time
 }
 
-// A reclaim is how this node last took its own identity back.
+// A reclaim limits how often this node takes its identity back.
 type reclaim struct {
-	next time.Time // no other before
-	told time.Time // alarm
+	next    time.Time // earliest time of the next one
+	alarmed time.Time
 }
 
 const (
-	twinsReturn = time.Minute // the longest time between two moves of an identity that twins share
-	twinsApart  = time.Hour   // between two alarms about the same ones
+	duplicateWindow       = time.Minute // longest time between moves that suggest a duplicate
+	duplicateAlarmSpacing = time.Hour   // between alarms about one identity
 )
 
-// watchTwins looks at a newer contact of a peer. A node that is started elsewhere says goodbye before, or stays there, and one whose host
-// changes between two networks keeps its incarnation.
-func (m *Machine) watchTwins(now time.Time, before *view.Entry, c *view.Contact) {
+// watchDuplicate checks a peer's newer member record for signs of a duplicate. A node that is
+// merely moved either leaves first or stays at its new address, and one whose host alternates
+// between networks keeps its incarnation.
+func (m *Machine) watchDuplicate(now time.Time, before *view.Entry, c *view.Contact) {
 	if before == nil || before.Left || c.Incarnation == before.Incarnation || slices.Equal(c.Addresses, before.Addresses) {
 		return
 	}
-	t := &m.attempt(c.ID).twins
-	if now.Sub(t.moved) < twinsReturn && slices.Equal(c.Addresses, t.former) {
+	t := &m.peerState(c.ID).duplicate
+	if now.Sub(t.moved) < duplicateWindow && slices.Equal(c.Addresses, t.former) {
 		t.returns++
 	} else {
 		t.returns = 0
 	}
 	t.former, t.moved = before.Addresses, now
 	if t.returns >= 2 {
-		m.alarmTwins(now, before.Contact, c)
+		m.alarmDuplicate(now, before.Contact, c)
 	}
 }
 
-func (m *Machine) alarmTwins(now time.Time, a, b *view.Contact) {
-	m.alarm(now, &m.attempt(a.ID).twins.told, twinsApart, KindClone, Error, a.ID,
-		"two nodes are using this peer's identity, one at %s and one at %s", places(a), places(b))
+func (m *Machine) alarmDuplicate(now time.Time, a, b *view.Contact) {
+	m.alarm(now, &m.peerState(a.ID).duplicate.alarmed, duplicateAlarmSpacing, KindClone, Error, a.ID,
+		"two nodes are using this peer's identity, one at %s and one at %s", addressList(a), addressList(b))
 }
 
-// places says where a contact's node can be reached.
-func places(c *view.Contact) string {
+// addressList formats a member record's addresses for a message.
+func addressList(c *view.Contact) string {
 	if len(c.Addresses) == 0 {
 		return "an unknown address"
 	}
 	return strings.Join(c.Addresses, ", ")
 }
 
-// learnOwn meets a contact of this very node: of an earlier run, if it is older or the folder was restored from a backup,
-// else of a second holder of the identity.
+// learnOwn handles a member record with this node's own ID. It is from an earlier run if it is
+// older or the node was restored from a backup, and otherwise from a second holder of the identity.
 func (m *Machine) learnOwn(now time.Time, from pki.ID, c *view.Contact) {
 	switch {
-	case slices.Equal(c.Sealed.Payload, m.contact.Sealed.Payload):
+	case slices.Equal(c.Sealed.Payload, m.ownRecord.Sealed.Payload):
 		return
-	case c.Sequence < m.contact.Sequence && c.Incarnation <= m.contact.Incarnation:
-		m.tell(now, from) // it took a newer one for hasty, and where it would ask for that a second holder may answer
+	case c.Sequence < m.ownRecord.Sequence && c.Incarnation <= m.ownRecord.Incarnation:
+		m.announceTo(now, from) // the peer rate-limited the newer record, and a second holder may answer if it asks
 		return
 	case now.Before(m.reclaim.next):
-		return // it will be told again
-	case c.Sequence != m.contact.Sequence && m.reclaim.next.IsZero():
-		m.notice(KindClone, Warning, m.ID(), "peers have a newer member record for this node (sequence %d); "+
+		return // peers will send it again
+	case c.Sequence != m.ownRecord.Sequence && m.reclaim.next.IsZero():
+		m.emit(KindClone, Warning, m.ID(), "peers have a newer member record for this node (sequence %d); "+
 			"either it was restored from a backup or a second node is using its identity", c.Sequence)
-	default: // this node went above all others, and another went above it
-		m.alarm(now, &m.reclaim.told, twinsApart, KindClone, Error, m.ID(),
-			"a second node is using this node's identity at %s", places(c))
+	default: // this node reclaimed the identity, and another took it again
+		m.alarm(now, &m.reclaim.alarmed, duplicateAlarmSpacing, KindClone, Error, m.ID(),
+			"a second node is using this node's identity at %s", addressList(c))
 	}
 	m.reclaim.next = now.Add(reclaimSpacing)
 	m.own.Sequence = max(m.own.Sequence, c.Sequence)
 	m.own.Incarnation = max(m.own.Incarnation, c.Incarnation)
 	m.own.Epoch = max(m.own.Epoch, c.MinEpoch)
 	m.own.MinEpoch = max(m.own.MinEpoch, c.MinEpoch)
-	if err := m.climb(now); err != nil {
-		m.notice(KindClone, Error, m.ID(), "%v", err)
+	if err := m.newIncarnation(now); err != nil {
+		m.emit(KindClone, Error, m.ID(), "%v", err)
 		return
 	}
-	m.beatAt(now)
+	m.scheduleHeartbeat(now)
 }

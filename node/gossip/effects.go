@@ -27,7 +27,7 @@ type Effects struct {
 	signed Withheld // the records that this node signed in this turn
 }
 
-// A Send is a request to a peer. Its outcome comes back through Machine.Reply or Machine.Fail, once.
+// A Send is a request to a peer. The driver must call Machine.Reply or Machine.Fail for it once.
 type Send struct {
 	Call      uint64
 	To        pki.ID
@@ -35,8 +35,8 @@ type Send struct {
 	Request   Message
 	Timeout   time.Duration
 
-	// Fresh asks for a new connection, however long the last dials had failed: the last call failed, and after a cut a connection may be dead
-	// for minutes before TCP tells either end.
+	// Fresh asks for a new connection regardless of dial backoff, because the last call failed.
+	// After a partition, a connection can be dead for minutes before TCP notices.
 	Fresh bool
 }
 
@@ -46,9 +46,9 @@ type Save struct {
 	Nominations     []tokens.Sealed      // put, by token ID
 	DropNominations []pki.TokenID        // with their claims
 	Claims          []tokens.ClaimRecord // put, by token and joiner
-	Reserve         []Address            // replaces the whole reserve, if ReserveChanged; the machine's own from its next turn on
+	Reserve         []Address            // replaces the address cache, if ReserveChanged; valid until the next turn
 	ReserveChanged  bool
-	Services        []string // replaces the services that an operator added, if ServicesChanged
+	Services        []string // replaces the added seed addresses, if ServicesChanged
 	ServicesChanged bool
 	Admissions      admissions.Log
 
@@ -56,51 +56,51 @@ type Save struct {
 	Changed [NumRecordKinds]bool
 }
 
-// IsZero tells whether there is nothing to save.
+// IsZero reports whether there is nothing to save.
 func (s Save) IsZero() bool {
 	return s.Own == nil && len(s.Nominations) == 0 && len(s.DropNominations) == 0 && len(s.Claims) == 0 &&
 		!s.ReserveChanged && !s.ServicesChanged && s.Changed == [NumRecordKinds]bool{} && s.Admissions.IsZero()
 }
 
-// Own is this node's own numbers. None of them ever goes back.
+// Own holds this node's counters, which never decrease.
 type Own struct {
-	Sequence    uint64 // of the contact
+	Sequence    uint64 // of the member record
 	Incarnation uint64
-	Epoch       uint64 // of the leaf
+	Epoch       uint64 // of the certificate
 	MinEpoch    uint64
 }
 
-// An Address is where a member could be reached once, and what is remembered of it for good. It outlives membership,
-// partitions and restarts.
+// An Address is an entry of the address cache. It outlives membership, partitions and restarts.
 type Address struct {
 	*view.Located
-	Heard    int64  // Unix seconds of the last proof of life on this node's clock
-	MinEpoch uint64 // leaves below it are refused, also after a restart
+	Heard    int64  // when the member was last seen alive, in Unix seconds on this node's clock
+	MinEpoch uint64 // certificates of earlier epochs are rejected, even after a restart
 }
 
-// String is all of it.
+// String formats every field.
 func (a Address) String() string {
 	return fmt.Sprintf("%+v, last seen at %d s, minimum epoch %d", *a.Located, a.Heard, a.MinEpoch)
 }
 
-// Saved is what a machine starts from: the sum of all that was saved.
+// Saved is the state that a machine starts from: the result of all earlier saves.
 type Saved struct {
 	Own         Own
 	Nominations []tokens.Sealed
 	Claims      []tokens.ClaimRecord
 	Reserve     []Address
-	Services    []string // that an operator added
+	Services    []string // seed addresses that an operator added
 	Seeds       []Seed
 	Admissions  admissions.Log
 	Restored    bool // the data directory was restored from a backup; set only at startup
 	Tables
 }
 
-// Saved is all that this machine keeps on disk, for a driver that could not save what Effects named. It may be read until the next turn.
+// Saved returns the whole persistent state, for a driver that could not save the changes in
+// Effects. The result is valid until the next turn.
 func (m *Machine) Saved() Saved {
 	s := Saved{
 		Own: m.own, Nominations: m.tokens.Nominations(), Claims: m.tokens.Claims(),
-		Reserve: m.reserve.list(), Services: m.services.added(), Admissions: m.admissions.All(),
+		Reserve: m.cache.list(), Services: m.services.added(), Admissions: m.admissions.All(),
 	}
 	for kind := range NumRecordKinds {
 		if export := m.records[kind].export; export != nil {
@@ -185,13 +185,13 @@ const (
 	Error   Severity = "error"
 )
 
-// Effects takes what has gathered since the last call.
+// Effects returns and clears the effects that have accumulated since the last call.
 func (m *Machine) Effects() Effects {
 	if m.effects.Trust {
-		m.rebuildTrust() // once a turn, however many contacts raised an epoch
+		m.rebuildTrust() // once per turn, however many records raised an epoch
 	}
 	if m.effects.Save.ReserveChanged {
-		m.effects.Save.Reserve = m.reserve.list()
+		m.effects.Save.Reserve = m.cache.list()
 	}
 	for kind, changed := range m.effects.Save.Changed {
 		if changed {
@@ -208,31 +208,31 @@ func (m *Machine) Effects() Effects {
 	return e
 }
 
-func (m *Machine) notice(k Kind, s Severity, peer pki.ID, format string, args ...any) {
+func (m *Machine) emit(k Kind, s Severity, peer pki.ID, format string, args ...any) {
 	if m.cfg.Terse && s == Info && k != KindLeft {
 		return
 	}
-	m.report(Notice{Kind: k, Severity: s, Peer: peer, Detail: fmt.Sprintf(format, args...)})
+	m.emitEvent(Notice{Kind: k, Severity: s, Peer: peer, Detail: fmt.Sprintf(format, args...)})
 }
 
-// report gives a notice, with the name of the peer that it is about where it is known.
-func (m *Machine) report(n Notice) {
+// emitEvent emits an event, adding the peer's name if it is known.
+func (m *Machine) emitEvent(n Notice) {
 	if e := m.view.Get(n.Peer); e != nil {
 		n.Name = e.Name
 	}
 	m.effects.Notices = append(m.effects.Notices, n)
 }
 
-// alarm is a notice that a peer could cause as often as it likes, so it is given once in a while.
-func (m *Machine) alarm(now time.Time, last *time.Time, apart time.Duration, k Kind, s Severity, peer pki.ID, format string, args ...any) {
-	if !last.IsZero() && now.Sub(*last) < apart {
+// alarm emits an event at most once per spacing, for events that a peer could cause at will.
+func (m *Machine) alarm(now time.Time, last *time.Time, spacing time.Duration, k Kind, s Severity, peer pki.ID, format string, args ...any) {
+	if !last.IsZero() && now.Sub(*last) < spacing {
 		return
 	}
 	*last = now
-	m.notice(k, s, peer, format, args...)
+	m.emit(k, s, peer, format, args...)
 }
 
-// send asks a peer of the view.
+// send queues a request to a peer.
 func (m *Machine) send(now time.Time, to pki.ID, req Message) *call {
 	c := &call{to: to, req: req, begun: now}
 	number := m.calls.add(c)
@@ -240,7 +240,7 @@ func (m *Machine) send(now time.Time, to pki.ID, req Message) *call {
 		m.effects.Sends = m.cfg.Spare.list()
 	}
 	m.effects.Sends = append(m.effects.Sends, Send{
-		Call: number, To: to, Addresses: m.Addresses(to), Request: req, Timeout: CallTimeout, Fresh: m.attempt(to).failures > 0,
+		Call: number, To: to, Addresses: m.Addresses(to), Request: req, Timeout: CallTimeout, Fresh: m.peerState(to).failures > 0,
 	})
 	return c
 }

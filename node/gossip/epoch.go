@@ -6,13 +6,13 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// A renewal is a new epoch because peers refuse the leaf.
+// A renewal limits the rotations that are caused by peers rejecting the certificate.
 type renewal struct {
-	next     time.Time // no other before
-	accepted bool      // a call of this node's was, since its epoch began
+	next     time.Time // earliest time of the next one
+	accepted bool      // a peer has accepted a call in the current epoch
 }
 
-// Rotate begins a new epoch: the driver mints the leaf that belongs to it, then performs the effects.
+// Rotate begins a new epoch. The driver must issue its certificate before it applies the effects.
 func (m *Machine) Rotate(now time.Time) (epoch uint64, err error) {
 	old := m.own.Epoch
 	m.own.Epoch = next(old, now)
@@ -24,9 +24,10 @@ func (m *Machine) Rotate(now time.Time) (epoch uint64, err error) {
 	return m.own.Epoch, nil
 }
 
-// LeafRefused takes note that a peer refused this node's leaf because this node revoked its epoch: so it did in a run that this
-// folder, a restored backup, knows nothing of. Where nobody has answered since the epoch began it begins a new one, and
-// tries all peers again. What the peer says of epochs is not believed, so that a liar can cause no more than that.
+// LeafRefused records that a peer rejected this node's certificate as revoked, as happens after a
+// restore from a backup that predates the revocation. If no peer has accepted a call in this epoch,
+// the node rotates and retries all peers. It ignores the epoch that the peer reports, so a lying
+// peer can cause no more than that.
 func (m *Machine) LeafRefused(now time.Time) {
 	if m.renewal.accepted || m.left || now.Before(m.renewal.next) {
 		return
@@ -34,18 +35,19 @@ func (m *Machine) LeafRefused(now time.Time) {
 	m.renewal.next = now.Add(renewalSpacing)
 	old := m.own.Epoch
 	if _, err := m.Rotate(now); err != nil {
-		m.notice(KindRotated, Error, pki.ID{}, "%v", err)
+		m.emit(KindRotated, Error, pki.ID{}, "%v", err)
 		return
 	}
-	m.notice(KindRotated, Warning, pki.ID{}, "peers rejected certificate epoch %d as revoked, "+
+	m.emit(KindRotated, Warning, pki.ID{}, "peers rejected certificate epoch %d as revoked, "+
 		"probably because this node was restored from a backup; rotating to a new certificate", old)
-	for _, a := range m.attempts { // the order decides nothing: each is changed alone
+	for _, a := range m.peerStates { // the order does not matter
 		a.next, a.tried = time.Time{}, time.Time{}
 	}
 }
 
-// RevokeLeaves has every leaf of this node refused that is older than the one in use, on open connections too. The driver has
-// shown the new leaf to the active peers before. They are all told at once.
+// RevokeLeaves revokes this node's earlier certificates, including on open connections, and
+// notifies the active peers at once. The driver must have presented the new certificate to them
+// first.
 func (m *Machine) RevokeLeaves(now time.Time) error {
 	old := m.own.MinEpoch
 	m.own.MinEpoch = m.own.Epoch
@@ -53,9 +55,9 @@ func (m *Machine) RevokeLeaves(now time.Time) error {
 		m.own.MinEpoch = old
 		return err
 	}
-	m.tellActive(now)
-	m.stir(now)
-	if m.takeRevocations(now, m.id, m.contact); !m.revoked.Covers(now, m.contact) {
+	m.announceToActive(now)
+	m.markChanged(now)
+	if m.takeRevocations(now, m.id, m.ownRecord); !m.revoked.Covers(now, m.ownRecord) {
 		return errRevocationsFull
 	}
 	return nil

@@ -8,15 +8,16 @@ import (
 )
 
 const (
-	calmIntervals = 6                // between two exchanges of a node in whose full view nothing happens
-	calmAtMost    = 10 * time.Second // that they are apart, unless the interval is longer
-	calmAfter     = time.Minute      // since something did
-	calmLook      = 2 * lookEvery    // between two looks at such a view
+	calmIntervals     = 6                 // gossip intervals between exchanges while the view is calm
+	calmAtMost        = 10 * time.Second  // upper limit for that, unless the interval is longer
+	calmAfter         = time.Minute       // a full view is calm this long after the last change
+	calmCheckInterval = 2 * checkInterval // between checks of a calm view
 )
 
-// apart is the time between two exchanges that this node begins: the interval. Where the view is full only active peers are judged by their
-// ages, and those are probed, too; most beats are of others. As long as nothing happens there, they need not come as often.
-func (m *Machine) apart(now time.Time) time.Duration {
+// exchangeInterval returns the time between this node's exchanges, which is longer in a calm view.
+// In a full view, only active peers are evaluated by heartbeat age, and they are also probed. Most
+// heartbeats are those of other peers, and are needed less often while nothing changes.
+func (m *Machine) exchangeInterval(now time.Time) time.Duration {
 	if m.calm(now) {
 		return max(m.cfg.Interval, min(calmIntervals*m.cfg.Interval, calmAtMost))
 	}
@@ -24,44 +25,44 @@ func (m *Machine) apart(now time.Time) time.Duration {
 }
 
 func (m *Machine) calm(now time.Time) bool {
-	return m.view.Full() && m.mode() == pki.Server && (m.stirred.IsZero() || now.Sub(m.stirred) >= calmAfter)
+	return m.view.Full() && m.mode() == pki.Server && (m.changedAt.IsZero() || now.Sub(m.changedAt) >= calmAfter)
 }
 
-// looksApart is the time between two looks while nobody is late. What is seen to in a calm view need not be at once, and to look costs more there
-// than anything but exchanges.
-func (m *Machine) looksApart(now time.Time) time.Duration {
+// checkSpacing returns the time between checks while no peer is late. In a calm view, nothing is
+// urgent, and only exchanges cost more than checks.
+func (m *Machine) checkSpacing(now time.Time) time.Duration {
 	if m.calm(now) && len(m.active.ids) >= fewActive {
-		return calmLook
+		return calmCheckInterval
 	}
-	return lookEvery
+	return checkInterval
 }
 
-// stir has exchanges come at the interval for a while, and looks as often as ever: something happened that others should hear of soon.
-func (m *Machine) stir(now time.Time) {
-	m.stirred = now
-	if m.nextRound.Sub(now) > lookEvery+roundSlack {
+// markChanged restores the normal rate of exchanges and checks, so that a change spreads quickly.
+func (m *Machine) markChanged(now time.Time) {
+	m.changedAt = now
+	if m.nextRound.Sub(now) > checkInterval+roundSlack {
 		m.nextRound = now.Add(roundSlack) // another active peer may be wanted
-		m.nextLook = earliest(m.nextLook, m.nextRound)
+		m.nextCheck = earliest(m.nextCheck, m.nextRound)
 	}
-	if m.nextExchange.Sub(now) > 2*m.cfg.Interval { // set while nothing happened
+	if m.nextExchange.Sub(now) > 2*m.cfg.Interval { // scheduled while the view was calm
 		m.nextExchange = now.Add(m.cfg.Interval)
 	}
 }
 
-// partner draws an active peer with which no exchange is under way. Every other time it is the one with which there was none for longest,
-// so that none waits for chance alone.
+// partner selects an active peer with no exchange in flight. It alternates between a random peer
+// and the one that has waited longest, so that no peer depends on chance alone.
 func (m *Machine) partner(now time.Time) (id pki.ID, ok bool) {
-	free, warm := m.room.free[:0], m.room.warm[:0]
+	free, warm := m.scratch.free[:0], m.scratch.warm[:0]
 	for i := range m.active.links {
-		if a := m.active.links[i].attempt; !a.exchanging {
+		if a := m.active.links[i].state; !a.exchanging {
 			free = append(free, i)
 			if a.warm {
 				warm = append(warm, i)
 			}
 		}
 	}
-	m.room.free, m.room.warm = free, warm
-	if m.judge.Busy(now) && len(warm) > 0 {
+	m.scratch.free, m.scratch.warm = free, warm
+	if m.detector.Busy(now) && len(warm) > 0 {
 		free = warm
 	}
 	if len(free) == 0 {
@@ -80,19 +81,20 @@ func (m *Machine) partner(now time.Time) (id pki.ID, ok bool) {
 	return m.active.ids[free[m.cfg.Random.IntN(len(free))]], true
 }
 
-// lastExchange is half-way between when this node last began an exchange with an active peer and when that last told of its state, or never
-// where it is not known yet to have this node active, too. By the former alone links would be found late that the other side does not have,
-// since nothing comes by them; by the latter those by which only what this node sends gets lost.
+// lastExchange returns the midpoint between this node's last exchange with an active peer and that
+// peer's last report of its state, or zero if the link is not known to be mutual. The first time
+// alone would be slow to reveal a link that the peer has dropped, and the second a link that loses
+// only this node's messages.
 func (m *Machine) lastExchange(i int) time.Time {
-	if e, a := m.linked(i), m.active.links[i].attempt; e != nil && a.mutual {
+	if e, a := m.linked(i), m.active.links[i].state; e != nil && a.mutual {
 		return e.HashAt.Add(a.exchanged.Sub(e.HashAt) / 2)
 	}
 	return time.Time{}
 }
 
-// exchange tells a peer what is held and what advanced here since the last time.
+// exchange sends a peer the digest, and the heartbeats that are new since the last exchange.
 func (m *Machine) exchange(now time.Time, to pki.ID) {
-	a := m.attempt(to)
+	a := m.peerState(to)
 	if a.exchanging {
 		return
 	}
@@ -102,27 +104,27 @@ func (m *Machine) exchange(now time.Time, to pki.ID) {
 	if e := m.view.Get(to); e != nil && e.Features&view.FeatureDigests != 0 {
 		most = view.MaxLongDigest
 	}
-	digest, held, whole := m.view.Digest(salt, m.contact, m.beat.Sequence, most, m.cfg.Spare.digest(), m.cfg.Spare.entries())
+	digest, held, whole := m.view.Digest(salt, m.ownRecord, m.heartbeat.Sequence, most, m.cfg.Spare.digest(), m.cfg.Spare.entries())
 	c := m.send(now, to, ExchangeRequest{
-		Salt: salt, Digest: digest, Beats: m.freshBeats(now, held, a.lastPulled),
-		AliveHash: m.alive(), Hashes: m.recordHashes(), Hints: m.judge.Named(now), Full: m.view.Full() || !whole,
+		Salt: salt, Digest: digest, Beats: m.freshHeartbeats(now, held, a.lastPulled),
+		AliveHash: m.alive(), Hashes: m.recordHashes(), Hints: m.detector.Named(now), Full: m.view.Full() || !whole,
 		Active: m.mode() == pki.Server && m.Active(to), Summary: m.summaryFor(now, to), SummaryHeld: m.heldSummary(to),
-		Gives: m.cfg.Gives, DataHash: m.held,
+		Gives: m.cfg.Gives, DataHash: m.dataHash,
 	})
 	c.held = held
-	if a.warm { // else a connection is to be made first, and a dial that is given up on a busy machine is made anew
-		m.effects.Sends[len(m.effects.Sends)-1].Timeout = m.patience(to)
+	if a.warm { // a new connection needs longer, and an abandoned dial must be repeated
+		m.effects.Sends[len(m.effects.Sends)-1].Timeout = m.responseTimeout(to)
 	}
 }
 
-// freshBeats are this node's own, and those of peers that advanced after since, as far as one message carries them.
-func (m *Machine) freshBeats(now time.Time, held []*view.Entry, since time.Time) []IndexedBeat {
-	beats := m.room.fresh[:0]
-	if own := m.ownWord(now); own.Sequence > 0 {
-		beats = append(beats, own)
+// freshHeartbeats returns this node's heartbeat and those received after since, up to MaxBeats.
+func (m *Machine) freshHeartbeats(now time.Time, held []*view.Entry, since time.Time) []IndexedBeat {
+	heartbeats := m.scratch.fresh[:0]
+	if own := m.ownIndexedHeartbeat(now); own.Sequence > 0 {
+		heartbeats = append(heartbeats, own)
 	}
 	if m.mode() == pki.Client {
-		return append(m.cfg.Spare.room(len(beats)), beats...) // a client-mode member tells of nobody but itself
+		return append(m.cfg.Spare.heartbeats(len(heartbeats)), heartbeats...) // a client gossips only about itself
 	}
 	start := 1
 	if len(held) > 1 {
@@ -132,42 +134,42 @@ func (m *Machine) freshBeats(now time.Time, held []*view.Entry, since time.Time)
 		i := 1 + (start-1+k)%(len(held)-1)
 		e := held[i]
 		if e.Seen.After(since) && e.Age(now) < m.cfg.Period && (e.State == view.Alive || e.State == view.Late) && e.BeatSequence > 0 {
-			beats = append(beats, IndexedBeat{Index: i, Contact: uint16(e.Sequence), Beat: e.Beat(now)}) //nolint:gosec // low bits are meant
-			if len(beats) == MaxBeats {
+			heartbeats = append(heartbeats, IndexedBeat{Index: i, Contact: uint16(e.Sequence), Beat: e.Beat(now)}) //nolint:gosec // low bits are meant
+			if len(heartbeats) == MaxBeats {
 				break
 			}
 		}
 	}
-	m.room.fresh = beats
-	return append(m.cfg.Spare.room(len(beats)), beats...)
+	m.scratch.fresh = heartbeats
+	return append(m.cfg.Spare.heartbeats(len(heartbeats)), heartbeats...)
 }
 
 func (m *Machine) receiveExchange(now time.Time, from pki.ID, req ExchangeRequest) Message {
-	m.told(now, from, req.AliveHash, req.Hashes)
-	a := m.attempt(from)
-	a.gives, a.held = req.Gives, req.DataHash
+	m.compareState(now, from, req.AliveHash, req.Hashes)
+	a := m.peerState(from)
+	a.gives, a.dataHash = req.Gives, req.DataHash
 	if len(req.Hints) > 0 && m.mode() == pki.Server {
-		m.receiveHint(now, from, req.Hints, true) // what refutes them is in the answer: the digest does not hold it
+		m.receiveHint(now, from, req.Hints, true) // the response refutes them, since the digest lacks newer heartbeats
 	}
 	reader := m.view.Read(req.Salt, req.Digest)
 	held := reader.Entries()
 	pending := len(m.outbox.pending)
-	m.hearAll(now, from, false, req.Beats, held, nil)
-	m.oldNews(now, pending)
+	m.applyHeartbeats(now, from, false, req.Beats, held, nil)
+	m.cancelForwarding(now, pending)
 	m.metIn(now, from, req.Beats, held)
 	if reader.Lacks() {
-		m.exchangeAtOnce(now, from)
+		m.scheduleExchange(now, from)
 	}
 	if req.Full {
 		m.crowded = now
-		reader.Strangers(max(0, 1-m.cfg.Random.IntN(strangerEvery)))
+		reader.Strangers(max(0, 1-m.cfg.Random.IntN(unknownPeerEvery)))
 	}
-	m.summaryTold(from, req.Summary, req.SummaryHeld)
+	m.takeSummary(from, req.Summary, req.SummaryHeld)
 	resp := m.answer(now, reader)
-	resp.Passive = req.Active && m.claimed(now, from)
+	resp.Passive = req.Active && m.linkClaimed(now, from)
 	resp.Summary, resp.SummaryHeld = m.summaryFor(now, from), m.heldSummary(from)
 	if e := m.view.Get(from); e != nil && e.Server() {
-		resp.Hints = m.judge.Unsaid(now, from, req.Hints)
+		resp.Hints = m.detector.Unsaid(now, from, req.Hints)
 	}
 	return resp
 }
@@ -179,30 +181,30 @@ func (m *Machine) answer(now time.Time, reader *view.Reader) ExchangeResponse {
 	}
 	d := reader.Delta(now, m.ownEntry(), MaxBeats, MaxContacts, MaxContactBytes, start)
 	resp := ExchangeResponse{
-		Contacts: d.Contacts, AliveHash: m.alive(), Hashes: m.recordHashes(), Gives: m.cfg.Gives, DataHash: m.held,
+		Contacts: d.Contacts, AliveHash: m.alive(), Hashes: m.recordHashes(), Gives: m.cfg.Gives, DataHash: m.dataHash,
 	}
-	resp.Beats = m.cfg.Spare.room(len(d.Beats))
+	resp.Beats = m.cfg.Spare.heartbeats(len(d.Beats))
 	for i, b := range d.Beats {
 		resp.Beats = append(resp.Beats, IndexedBeat{Index: d.Places[i], Contact: d.Low[i], Beat: b})
 	}
 	return resp
 }
 
-// exchanged takes the answer to an exchange.
+// exchanged handles the response to an exchange.
 func (m *Machine) exchanged(now time.Time, c *call, resp ExchangeResponse) {
 	if m.left {
 		return
 	}
-	a := m.attempt(c.to)
+	a := m.peerState(c.to)
 	a.lastPulled = now
-	m.confirmed(now, c.to, resp)
-	m.told(now, c.to, resp.AliveHash, resp.Hashes)
-	a.gives, a.held = resp.Gives, resp.DataHash
-	m.summaryTold(c.to, resp.Summary, resp.SummaryHeld)
+	m.linkConfirmed(now, c.to, resp)
+	m.compareState(now, c.to, resp.AliveHash, resp.Hashes)
+	a.gives, a.dataHash = resp.Gives, resp.DataHash
+	m.takeSummary(c.to, resp.Summary, resp.SummaryHeld)
 	pending := len(m.outbox.pending)
 	newer := m.learnAll(now, c.to, resp.Contacts)
-	m.hearAll(now, c.to, true, resp.Beats, c.held, resp.Contacts)
-	m.oldNews(now, pending)
+	m.applyHeartbeats(now, c.to, true, resp.Beats, c.held, resp.Contacts)
+	m.cancelForwarding(now, pending)
 	m.metIn(now, c.to, resp.Beats, c.held)
 	if m.mode() == pki.Server {
 		m.answeredHints(now, c.to, resp.Hints, true)
@@ -213,11 +215,11 @@ func (m *Machine) exchanged(now time.Time, c *call, resp ExchangeResponse) {
 	}
 	a.soonWait = 0
 	if full(resp.Contacts) {
-		m.exchangeAtOnce(now, c.to) // there may be more
+		m.scheduleExchange(now, c.to) // there may be more
 	}
 }
 
-// full tells whether an answer may have had no place for another contact.
+// full reports whether a message may have had no space for another member record.
 func full(contacts []*view.Contact) bool {
 	bytes := 0
 	for _, c := range contacts {
@@ -226,40 +228,41 @@ func full(contacts []*view.Contact) bool {
 	return len(contacts) == MaxContacts || bytes > MaxContactBytes-pki.MaxPayload-pki.SealSize
 }
 
-// told takes what a partner says of its whole state.
-func (m *Machine) told(now time.Time, from pki.ID, alive uint64, hashes Hashes) {
+// compareState handles the hashes with which an exchange partner summarizes its state.
+func (m *Machine) compareState(now time.Time, from pki.ID, alive uint64, hashes Hashes) {
 	if e := m.view.Get(from); e != nil {
 		e.LastExchange, e.AliveHash, e.HashAt = now, alive, now
 		m.compareRecords(now, e, hashes)
 	}
 }
 
-// atOnce are the peers to exchange with before the next interval.
-type atOnce struct {
+// earlyExchanges holds the peers to exchange with before the next interval.
+type earlyExchanges struct {
 	peers []pki.ID
 	next  time.Time // zero for never
 }
 
-// exchangeAtOnce puts a peer before the next interval, not more often than soonSpacing, and less often where it brings nothing.
-func (m *Machine) exchangeAtOnce(now time.Time, id pki.ID) {
-	a := m.attempt(id)
+// scheduleExchange schedules an early exchange with a peer, at most once per soonSpacing, and less
+// often if the peer's exchanges bring nothing.
+func (m *Machine) scheduleExchange(now time.Time, id pki.ID) {
+	a := m.peerState(id)
 	if now.Sub(a.lastSoon) < max(soonSpacing, a.soonWait) || m.left {
 		return
 	}
 	a.lastSoon = now
-	m.atOnce.peers = append(m.atOnce.peers, id)
-	if m.atOnce.next.IsZero() {
-		m.atOnce.next = now.Add(soonDelay)
+	m.early.peers = append(m.early.peers, id)
+	if m.early.next.IsZero() {
+		m.early.next = now.Add(soonDelay)
 	}
 }
 
-func (m *Machine) exchangeSoon(now time.Time) {
-	m.atOnce.next = time.Time{}
-	soon := m.atOnce.peers
-	m.atOnce.peers = nil
+func (m *Machine) runEarlyExchanges(now time.Time) {
+	m.early.next = time.Time{}
+	soon := m.early.peers
+	m.early.peers = nil
 	for _, id := range soon {
-		if m.judge.Busy(now) && !m.attempt(id).warm && len(m.active.ids) >= fewActive {
-			continue // the exchanges of now bring it
+		if m.detector.Busy(now) && !m.peerState(id).warm && len(m.active.ids) >= fewActive {
+			continue // the regular exchanges will do
 		}
 		if e := m.view.Get(id); e != nil && e.Mode == pki.Server && !e.State.Fallen() {
 			m.exchange(now, id)

@@ -28,11 +28,11 @@ func (m *Machine) Forget(now time.Time, id, sender pki.ID, mode pki.Mode) (bool,
 		}
 		return false, errors.New("only server-mode members can make other nodes forget a peer")
 	}
-	m.reserve.drop(id)
-	m.saveReserve(now)
+	m.cache.drop(id)
+	m.saveCache(now)
 	if !m.view.Unlist(e) {
 		return false, nil
 	}
-	m.notice(KindForgotten, Info, id, "removed with g2g forget (was %s) at the request of %s", e.State, sender.Short())
+	m.emit(KindForgotten, Info, id, "removed with g2g forget (was %s) at the request of %s", e.State, sender.Short())
 	return true, nil
 }

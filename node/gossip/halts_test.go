@@ -14,9 +14,9 @@ func TestHaltedNodeShowsNoProgress(t *testing.T) {
 	now := w.now
 	a.Effects()
 	progress := func() bool {
-		before := a.beat.Sequence
+		before := a.heartbeat.Sequence
 		a.Advance(now)
-		return a.beat.Sequence > before
+		return a.heartbeat.Sequence > before
 	}
 	for i, want := range []bool{true, false, false} {
 		now = latest(now.Add(time.Second), a.Deadline()).Add(3 * time.Second)

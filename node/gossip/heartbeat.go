@@ -6,48 +6,49 @@ import (
 	"github.com/g2g-net/g2g/node/view"
 )
 
-// beatAt sets when Advance makes the next beat, if that is its to make.
-func (m *Machine) beatAt(at time.Time) {
+// scheduleHeartbeat sets when Advance produces the next heartbeat, unless only Publish may.
+func (m *Machine) scheduleHeartbeat(at time.Time) {
 	if !m.cfg.OnlyPublish {
-		m.nextBeat = at
+		m.nextHeartbeat = at
 	}
 }
 
-// showLife makes a beat, and tells it, once a peer that was lost is met again: it and those behind it may have found this node dead, and
-// believe no beat that was made before. Of a node whose application alone publishes it is that one's to make.
-func (m *Machine) showLife(now time.Time) {
-	if m.nextBeat.IsZero() || now.Sub(m.published) < lifeSpacing || m.left {
+// extraHeartbeat produces and pushes a heartbeat when contact with a peer is restored. That peer
+// and others behind it may have declared this node dead, and ignore earlier heartbeats. It does
+// nothing if only Publish may produce heartbeats.
+func (m *Machine) extraHeartbeat(now time.Time) {
+	if m.nextHeartbeat.IsZero() || now.Sub(m.published) < extraHeartbeatSpacing || m.left {
 		return
 	}
-	m.nextBeat = now
-	m.idleBeat(now)
+	m.nextHeartbeat = now
+	m.timerHeartbeat(now)
 	m.queue(now, m.ID())
 }
 
-// idleBeat is the beat of a node without work. A late call makes one beat, not several.
-func (m *Machine) idleBeat(now time.Time) {
-	m.nextBeat = m.nextBeat.Add(m.cfg.Period)
-	if m.nextBeat.Before(now) {
-		m.nextBeat = now.Add(m.cfg.Period)
+// timerHeartbeat produces the heartbeat of a node without work. A late call produces only one.
+func (m *Machine) timerHeartbeat(now time.Time) {
+	m.nextHeartbeat = m.nextHeartbeat.Add(m.cfg.Period)
+	if m.nextHeartbeat.Before(now) {
+		m.nextHeartbeat = now.Add(m.cfg.Period)
 	}
-	if err := m.advanceBeat(now); err != nil {
-		m.notice(KindMisbehaved, Error, m.ID(), "%v", err)
+	if err := m.advanceHeartbeat(now); err != nil {
+		m.emit(KindMisbehaved, Error, m.ID(), "%v", err)
 	}
 }
 
-// advanceBeat says that this node has done its work once more, unless it is halted for most of the time.
-func (m *Machine) advanceBeat(now time.Time) error {
-	if m.judge.Halted(now) {
+// advanceHeartbeat produces the next heartbeat, unless the process is paused most of the time.
+func (m *Machine) advanceHeartbeat(now time.Time) error {
+	if m.detector.Halted(now) {
 		return nil
 	}
-	if m.beat.Sequence == view.LadderLength {
-		if err := m.climb(now); err != nil {
+	if m.heartbeat.Sequence == view.LadderLength {
+		if err := m.newIncarnation(now); err != nil {
 			return err
 		}
 	}
-	m.beat.Sequence++
-	m.beat.Link = m.ladder.Link(m.beat.Sequence)
-	m.contact.Proved(m.beat)
+	m.heartbeat.Sequence++
+	m.heartbeat.Link = m.hashChain.Link(m.heartbeat.Sequence)
+	m.ownRecord.Proved(m.heartbeat)
 	first := m.published.IsZero()
 	m.published = now
 	if first {
@@ -56,17 +57,17 @@ func (m *Machine) advanceBeat(now time.Time) error {
 	return nil
 }
 
-// ownBeat is the beat as it is told now.
-func (m *Machine) ownBeat(now time.Time) view.Beat {
-	b := m.beat
+// ownHeartbeat returns this node's latest heartbeat with its current age.
+func (m *Machine) ownHeartbeat(now time.Time) view.Beat {
+	b := m.heartbeat
 	if b.Sequence > 0 {
 		b.Age = now.Sub(m.published)
 	}
 	return b
 }
 
-// ownEntry is this node's own record, until it is asked for again.
+// ownEntry returns a view entry for this node, which is valid until the next call.
 func (m *Machine) ownEntry() *view.Entry {
-	m.room.me = view.OwnEntry(m.contact, m.beat, m.published)
-	return &m.room.me
+	m.scratch.me = view.OwnEntry(m.ownRecord, m.heartbeat, m.published)
+	return &m.scratch.me
 }

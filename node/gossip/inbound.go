@@ -41,12 +41,12 @@ func (m *Machine) calledBy(now time.Time, id pki.ID) {
 
 // checkInbound sends the next request of the test, if one is due.
 func (m *Machine) checkInbound(now time.Time) {
-	c, addresses := &m.addresses.inbound, m.contact.Addresses
+	c, addresses := &m.addresses.inbound, m.ownRecord.Addresses
 	if c.since.IsZero() || m.mode() != pki.Server || len(m.active.ids) == 0 || len(addresses) == 0 || len(m.relays.announced) > 0 {
 		*c = inboundCheck{since: now}
 		return
 	}
-	if c.pending != "" || now.Before(c.next) || now.Sub(c.since) < max(inboundQuiet, inboundExchanges*m.apart(now)) {
+	if c.pending != "" || now.Before(c.next) || now.Sub(c.since) < max(inboundQuiet, inboundExchanges*m.exchangeInterval(now)) {
 		return
 	}
 	c.pending = addresses[c.address%len(addresses)]
@@ -66,7 +66,7 @@ func (m *Machine) inboundTested(now time.Time, peer pki.ID, address, reason stri
 	if c.address == 0 {
 		c.reason = reason
 	}
-	if c.address++; c.address < len(m.contact.Addresses) {
+	if c.address++; c.address < len(m.ownRecord.Addresses) {
 		return
 	}
 	c.peer, c.address = c.peer+1, 0

@@ -10,17 +10,17 @@ import (
 // These methods let the simulator and package overlay inspect the machine between two calls. Their
 // results belong to the machine and must not be kept or changed. Other callers use a Snapshot.
 
-// Entries are the peers held, ordered by ID.
+// Entries returns the peers in the view, sorted by ID.
 func (m *Machine) Entries() []*view.Entry { return m.view.Entries() }
 
-// Held finds a peer, or nil.
+// Held returns a peer's view entry, or nil.
 func (m *Machine) Held(id pki.ID) *view.Entry { return m.view.Get(id) }
 
-// ActivePeers are those with warm connections, ordered by ID.
+// ActivePeers returns the active peers, sorted by ID.
 func (m *Machine) ActivePeers() []pki.ID { return m.active.ids }
 
-// Reserve is where members could be reached once, ordered by ID.
-func (m *Machine) Reserve() []Address { return m.reserve.entries }
+// Reserve returns the address cache, sorted by ID.
+func (m *Machine) Reserve() []Address { return m.cache.entries }
 
-// Beat is this node's newest, as it is told now; its sequence is 0 before the first.
-func (m *Machine) Beat(now time.Time) view.Beat { return m.ownBeat(now) }
+// Beat returns this node's latest heartbeat. Its sequence is 0 before the first.
+func (m *Machine) Beat(now time.Time) view.Beat { return m.ownHeartbeat(now) }

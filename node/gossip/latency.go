@@ -21,16 +21,16 @@ type (
 	Member = distance.Member
 )
 
-// measureTimeout is for the round trips of one visit, with its handshake.
+// measureTimeout limits one RTT probe, including its handshake.
 const measureTimeout = 5 * time.Second
 
-// Order is the virtual query order of now: each eligible peer once.
+// Order returns the current virtual query order, which lists each eligible peer once.
 func (m *Machine) Order(now time.Time) []Place { return m.distances.Order(now) }
 
-// Warm tells whether a connection to the peer stays when it is not used.
+// Warm reports whether an idle connection to the peer should stay open.
 func (m *Machine) Warm(id pki.ID) bool { return m.distances.Warm(id) }
 
-// Timed takes round trips to a peer that visited this node, as timed on this side.
+// Timed records the round trips that this node measured during a peer's RTT probe.
 func (m *Machine) Timed(now time.Time, id pki.ID, rtts []time.Duration) {
 	m.distances.Visited(now, id, rtts)
 	if m.Active(id) {
@@ -38,16 +38,16 @@ func (m *Machine) Timed(now time.Time, id pki.ID, rtts []time.Duration) {
 	}
 }
 
-// measure asks peers for round trips. A node that starts measures none: it would measure how busy its machine is.
+// measure sends RTT probes. A starting node sends none, because they would measure its own load.
 func (m *Machine) measure(now time.Time) {
-	if m.judge.Starting(now) {
+	if m.detector.Starting(now) {
 		return
 	}
 	var dialable func(pki.ID) bool
 	if m.unreachable {
-		dialable = func(id pki.ID) bool { return !m.attempt(id).joining && !now.Before(m.attempt(id).next) }
+		dialable = func(id pki.ID) bool { return !m.peerState(id).joining && !now.Before(m.peerState(id).next) }
 	}
-	for _, p := range m.distances.Pings(now, m.active.ids, m.judge.Strained(), dialable) {
+	for _, p := range m.distances.Pings(now, m.active.ids, m.detector.Strained(), dialable) {
 		m.send(now, p.To, PingRequest{Count: p.Count})
 		if p.Count > 1 {
 			m.effects.Sends[len(m.effects.Sends)-1].Timeout = measureTimeout
@@ -55,12 +55,12 @@ func (m *Machine) measure(now time.Time) {
 	}
 }
 
-// tellOrder tells who came into the order, and who went, since it was last told.
-func (m *Machine) tellOrder() {
+// reportOrder emits an event for the peers that have entered or left the query order.
+func (m *Machine) reportOrder() {
 	if m.cfg.Terse {
-		return // a simulation's order is read by nobody
+		return
 	}
 	if moves := m.distances.Moves(); moves != "" {
-		m.notice(KindOrder, Info, pki.ID{}, "%s", moves)
+		m.emit(KindOrder, Info, pki.ID{}, "%s", moves)
 	}
 }

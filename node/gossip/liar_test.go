@@ -47,7 +47,7 @@ func unmoved(t *testing.T, liar *actor, honest []*actor) {
 
 // limit is what the ages of peers are held to.
 func (a *actor) limit() time.Duration {
-	bound, _ := a.judge.Judgement()
+	bound, _ := a.detector.Judgement()
 	return bound.Limit
 }
 

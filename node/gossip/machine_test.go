@@ -34,14 +34,14 @@ func (a *actor) hold(c *view.Contact, state view.State) *view.Entry {
 // finds has a find a peer dead.
 func (a *actor) finds(now time.Time, e *view.Entry) {
 	a.view.Convict(now, e.ID, "silent")
-	judged{a.Machine}.Judged(now, e, "silent")
+	detectorHost{a.Machine}.Judged(now, e, "silent")
 }
 
 // suspects has a suspect a peer, by the word of another.
 func (a *actor) suspects(now time.Time, id pki.ID) {
 	e := a.view.Get(id)
-	a.judge.Told(now, pki.ID{1}, e, Hint{ID: id, Stalled: true}, false)
-	if !a.judge.Suspects(id) {
+	a.detector.Told(now, pki.ID{1}, e, Hint{ID: id, Stalled: true}, false)
+	if !a.detector.Suspects(id) {
 		a.w.t.Fatalf("%s does not suspect %s", a.name, e.Name)
 	}
 }
@@ -145,14 +145,14 @@ func TestFloodOfContacts(t *testing.T) {
 			w.run(8 * time.Second)
 		}
 	}
-	if len(a.reserve.entries) != MaxReserve {
-		t.Fatalf("%d in reserve: too few to show anything", len(a.reserve.entries))
+	if len(a.cache.entries) != MaxReserve {
+		t.Fatalf("%d in reserve: too few to show anything", len(a.cache.entries))
 	}
 	late := w.add("late", w.first(), pki.Server)
 	late.do(func() { late.Introduce(w.now, a.ID(), []*view.Contact{a.Contact()}) })
 	w.run(5 * time.Second)
 	for _, x := range []*actor{b, late} {
-		if !a.reserve.has(x.ID()) {
+		if !a.cache.has(x.ID()) {
 			t.Errorf("%s, which is alive, is not in the reserve", x.name)
 		}
 	}
@@ -171,8 +171,8 @@ func TestFloodOfCallers(t *testing.T) {
 		}
 	}
 	w.run(3 * time.Second)
-	if len(a.attempts) > 2*(view.MaxServers+view.MaxClients) || len(a.calls.open) > 10 || a.view.Get(b.ID()).State != view.Alive {
-		t.Errorf("%d attempts, %d calls", len(a.attempts), len(a.calls.open))
+	if len(a.peerStates) > 2*(view.MaxServers+view.MaxClients) || len(a.calls.open) > 10 || a.view.Get(b.ID()).State != view.Alive {
+		t.Errorf("%d attempts, %d calls", len(a.peerStates), len(a.calls.open))
 	}
 }
 
@@ -218,15 +218,15 @@ func TestLadderEnds(t *testing.T) {
 	w := newWorld(t, 5)
 	w.network(3)
 	w.becomes(5*time.Second, w.whole)
-	w.run(lookEvery) // by then the order is told
+	w.run(checkInterval) // by then the order is told
 	for _, a := range w.nodes {
 		a.notices = nil
 	}
 	first := w.nodes[0].own.Incarnation
 	w.run((view.LadderLength + 60) * time.Second)
 	for _, a := range w.nodes {
-		if a.own.Incarnation == first || a.beat.Sequence > 100 || len(a.notices) > 0 {
-			t.Errorf("%s is at beat %d and was told %v", a.name, a.beat.Sequence, a.notices)
+		if a.own.Incarnation == first || a.heartbeat.Sequence > 100 || len(a.notices) > 0 {
+			t.Errorf("%s is at beat %d and was told %v", a.name, a.heartbeat.Sequence, a.notices)
 		}
 	}
 }
@@ -241,8 +241,8 @@ func TestNoChanceForALadder(t *testing.T) {
 	source, first := a.cfg.Secrets, a.own.Incarnation
 	a.cfg.Secrets = broken{}
 	w.run((view.LadderLength + 5) * time.Second)
-	if a.own.Incarnation != first || a.beat.Sequence != view.LadderLength || a.disk.Own.Incarnation != first {
-		t.Fatalf("incarnation %d, beat %d, saved %+v", a.own.Incarnation, a.beat.Sequence, a.disk.Own)
+	if a.own.Incarnation != first || a.heartbeat.Sequence != view.LadderLength || a.disk.Own.Incarnation != first {
+		t.Fatalf("incarnation %d, beat %d, saved %+v", a.own.Incarnation, a.heartbeat.Sequence, a.disk.Own)
 	}
 	a.cfg.Secrets = source
 	w.run(5 * time.Second)
@@ -282,14 +282,14 @@ func TestAnswersNobodyWaitsFor(t *testing.T) {
 	_, a, b := pair(t)
 	a.exchange(a.w.now, b.ID())
 	send := a.Effects().Sends[0]
-	if a.Fail(a.w.now, send.Call, Unanswered); a.attempt(b.ID()).failures != 1 {
+	if a.Fail(a.w.now, send.Call, Unanswered); a.peerState(b.ID()).failures != 1 {
 		t.Fatal("a failure is not counted")
 	}
 	a.Effects() // it asks again
 	a.Fail(a.w.now, send.Call, Unanswered)
 	a.Reply(a.w.now, send.Call, ExchangeResponse{})
 	a.Reply(a.w.now, 1<<60, ExchangeResponse{})
-	if e := a.Effects(); a.attempt(b.ID()).failures != 1 || len(e.Sends)+len(e.Notices) > 0 {
+	if e := a.Effects(); a.peerState(b.ID()).failures != 1 || len(e.Sends)+len(e.Notices) > 0 {
 		t.Errorf("an answer that came too late does %+v", e)
 	}
 }
@@ -326,8 +326,8 @@ func TestDeclinedWaits(t *testing.T) {
 	a.exchange(w.now, b.ID())
 	a.Reply(w.now, a.calls.last, ExchangeResponse{})
 	a.Effects()
-	if a.Active(b.ID()) || a.attempt(b.ID()).next.Sub(w.now) < firstRetry/2 {
-		t.Errorf("active: %t, asked again after %s", a.Active(b.ID()), a.attempt(b.ID()).next.Sub(w.now))
+	if a.Active(b.ID()) || a.peerState(b.ID()).next.Sub(w.now) < firstRetry/2 {
+		t.Errorf("active: %t, asked again after %s", a.Active(b.ID()), a.peerState(b.ID()).next.Sub(w.now))
 	}
 }
 
@@ -395,8 +395,8 @@ func TestBeatsOfOneMessageAreBounded(t *testing.T) {
 		lies = append(lies, IndexedBeat{Index: i, Contact: uint16(c.Sequence), Beat: view.Beat{Sequence: view.LadderLength}})
 	}
 	tell := func(lies []IndexedBeat) (heard bool) {
-		a.idleBeat(w.now)
-		own := IndexedBeat{Index: len(lies), Contact: uint16(a.Contact().Sequence), Beat: a.ownBeat(w.now)}
+		a.timerHeartbeat(w.now)
+		own := IndexedBeat{Index: len(lies), Contact: uint16(a.Contact().Sequence), Beat: a.ownHeartbeat(w.now)}
 		req := PushRequest{Contacts: append(slices.Clone(contacts[:len(lies)]), a.Contact()), Beats: append(slices.Clone(lies), own)}
 		b.do(func() { b.Receive(w.now, a.ID(), req) })
 		return b.view.Get(a.ID()).BeatSequence == own.Sequence
@@ -419,13 +419,13 @@ func TestFirstAddressesAreSavedAtOnce(t *testing.T) {
 	for i := range 2 * fewAddresses {
 		c := a.invented(i)
 		b.do(func() { b.Receive(w.now, a.ID(), PushRequest{Contacts: []*view.Contact{c}}) })
-		known, saved := len(b.reserve.entries), len(b.disk.Reserve)
+		known, saved := len(b.cache.entries), len(b.disk.Reserve)
 		if few := known < 2*fewAddresses; few && 2*saved <= known {
 			t.Errorf("of %d addresses %d are on disk", known, saved)
 		}
 	}
-	w.run(2 * saveReserve)
-	if known, saved := len(b.reserve.entries), len(b.disk.Reserve); saved != known {
+	w.run(2 * saveSpacing)
+	if known, saved := len(b.cache.entries), len(b.disk.Reserve); saved != known {
 		t.Errorf("of %d addresses %d are on disk after a while", known, saved)
 	}
 }

@@ -13,7 +13,7 @@ func TestWhoIsUpFirstAsksAgainSoon(t *testing.T) {
 	w.becomes(5*time.Second, w.whole)
 	early, late := w.nodes[1], w.nodes[0]
 	for _, a := range w.nodes {
-		a.do(func() { a.saveReserve(w.now) })
+		a.do(func() { a.saveCache(w.now) })
 		a.kill()
 	}
 	late.disk.Reserve = nil // it was there first, and has not met the other

@@ -8,24 +8,25 @@ import (
 	"github.com/g2g-net/g2g/node/view"
 )
 
-// Bounds of what one message may carry. wire refuses more, and the machine never sends more.
+// Limits for one message. Package wire rejects more, and the machine never sends more.
 const (
 	MaxDigest       = view.MaxLongDigest
-	MaxBeats        = 64                // an answer, a request or a push
-	MaxContacts     = 64                // an answer
-	MaxPushed       = 64                // a push
-	MaxContactBytes = 48 << 10          // of the contacts of either, sealed: what leaves room for the rest of a message
-	MaxIntroduced   = 8                 // the other peers in the answer to a join
-	MaxHints        = liveness.MaxHints // a hint or a request
+	MaxBeats        = 64                // per response, request or push
+	MaxContacts     = 64                // per response
+	MaxPushed       = 64                // per push
+	MaxContactBytes = 48 << 10          // total size of the signed member records; leaves space for the other fields
+	MaxIntroduced   = 8                 // other peers in the response to a join
+	MaxHints        = liveness.MaxHints // per message
 )
 
-// A Message is one of the requests and responses below. Every value in it has passed wire.
+// A Message is one of the requests and responses below. Package wire has validated its content.
 type Message interface{ message() }
 
-// IndexedBeat is a beat of the peer at a place: in the digest that travels with it, or, from its length on, in the contacts.
+// IndexedBeat is a heartbeat with the index of its peer. The index refers to the digest, and
+// continues into the message's member records.
 type IndexedBeat struct {
 	Index   int
-	Contact uint16 // low bits of the sequence of the contact that it belongs to
+	Contact uint16 // low bits of its member record's sequence
 	view.Beat
 }
 
@@ -34,11 +35,11 @@ type JoinRequest struct {
 	Contact  *view.Contact
 	Beat     view.Beat // Sequence 0 for none
 	Active   bool      // asks to be an active peer
-	Urgent   bool      // has fewer active peers than it needs
-	Observed string    // the caller's host as transport saw it; not on the wire
+	Urgent   bool      // the caller has too few active peers
+	Observed string    // the caller's host as seen by transport; not on the wire
 }
 
-// JoinResponse introduces the answerer and some of its peers.
+// JoinResponse introduces the responder and some of its peers.
 type JoinResponse struct {
 	Contact  *view.Contact
 	Beat     view.Beat
@@ -47,66 +48,67 @@ type JoinResponse struct {
 	Contacts []*view.Contact
 }
 
-// ExchangeRequest says what the caller holds, and what advanced there.
+// ExchangeRequest carries the caller's digest and its newest heartbeats.
 type ExchangeRequest struct {
 	Salt        uint64
 	Digest      []view.Version
 	Beats       []IndexedBeat
 	AliveHash   uint64
 	Hashes      Hashes        // of the tables of signed records
-	Hints       []Hint        // peers that the caller found dead lately, or that fail
-	Summary     *view.Summary // the caller's; nil where the answerer holds it
-	SummaryHeld uint64        // hash of the answerer's that is held; 0 for none
-	Full        bool          // has hardly a place for contacts that the digest lacks
-	Active      bool          // has the answerer active
-	Gives       bool          // data to who asks
-	DataHash    uint64        // 0 where it is not known
+	Hints       []Hint        // peers that the caller suspects or recently declared dead
+	Summary     *view.Summary // the caller's data signature; nil if the responder has it
+	SummaryHeld uint64        // hash of the caller's copy of the responder's; 0 for none
+	Full        bool          // the caller has little space for members outside its digest
+	Active      bool          // the caller has the responder as an active peer
+	Gives       bool          // peers may replicate the sender's data
+	DataHash    uint64        // 0 if unknown
 }
 
-// ExchangeResponse is what the digest lacks.
+// ExchangeResponse carries what the digest lacks.
 type ExchangeResponse struct {
 	Beats       []IndexedBeat
 	Contacts    []*view.Contact
 	AliveHash   uint64
 	Hashes      Hashes        // of the tables of signed records
 	Hints       []Hint        // as in a request
-	Summary     *view.Summary // the answerer's; nil where the caller holds it
-	SummaryHeld uint64        // hash of the caller's that is held; 0 for none
-	Passive     bool          // has no place for the caller, which has the answerer active
-	Gives       bool          // data to who asks
-	DataHash    uint64        // 0 where it is not known
+	Summary     *view.Summary // the responder's data signature; nil if the caller has it
+	SummaryHeld uint64        // hash of the responder's copy of the caller's; 0 for none
+	Passive     bool          // the responder declines to be the caller's active peer
+	Gives       bool          // peers may replicate the sender's data
+	DataHash    uint64        // 0 if unknown
 }
 
-// ProbeRequest asks the peer itself for its newest beat. It tells the caller's, so that one question does for both.
+// ProbeRequest asks a peer for its newest heartbeat. It carries the caller's, so that one call
+// serves both.
 type ProbeRequest struct {
-	Contact uint16      // low bits of the sequence of its contact as held here
-	Beat    IndexedBeat // the caller's at place 0; Sequence 0 for none
+	Contact uint16      // low bits of the sequence of the peer's member record, as the caller has it
+	Beat    IndexedBeat // the caller's, at index 0; Sequence 0 for none
 }
 
-// ProbeResponse is the answer of the peer itself.
+// ProbeResponse carries the probed peer's own heartbeat.
 type ProbeResponse struct {
-	Beat    IndexedBeat   // at place 0; Sequence 0 for none
-	Contact *view.Contact // nil where the caller holds it
+	Beat    IndexedBeat   // at index 0; Sequence 0 for none
+	Contact *view.Contact // nil if the caller has it
 }
 
-// HintRequest passes hints on.
+// HintRequest reports suspected peers.
 type HintRequest struct {
 	Hints []Hint
 }
 
-// HintResponse is what refutes them. The Index of a beat is a place in the hints, or from their number on in Contacts.
+// HintResponse refutes hints. A heartbeat's Index refers to the hints, and continues into Contacts.
 type HintResponse struct {
 	Beats    []IndexedBeat
 	Contacts []*view.Contact
-	Hints    []Hint // others that the answerer has
+	Hints    []Hint // the responder's other suspicions
 }
 
-// PushRequest tells news at once. Every beat's Index is a place in Contacts.
+// PushRequest spreads updates immediately. Each heartbeat's Index refers to Contacts.
 type PushRequest struct {
 	Contacts []*view.Contact
 	Beats    []IndexedBeat
-	Reached  bool // their owners answered the caller just now, whom the answerer had hinted that they failed
-	Parted   bool // the caller has the answerer active no more
+	Reached  bool // the caller has just reached these members, which the receiver suspected
+	Parted   bool // the caller has dropped the receiver as an active peer
 	Records
 }
 
@@ -127,33 +129,33 @@ type PullResponse struct {
 	Records
 }
 
-// SignatureRequest asks the answerer for its signature in full.
+// SignatureRequest asks for a peer's full data signature.
 type SignatureRequest struct{}
 
-// SignatureResponse brings it; nil before the first was published.
+// SignatureResponse carries the data signature, or nil if none has been published.
 type SignatureResponse struct {
 	Full *view.Summary
 }
 
-// ReachRequest asks a peer to dial an address that the caller would advertise, and to find the caller there.
+// ReachRequest asks a peer to dial an address and check that it leads to the caller.
 type ReachRequest struct {
 	Address  string
-	Observed string // the caller's host as transport saw it; not on the wire
+	Observed string // the caller's host as seen by transport; not on the wire
 }
 
-// ReachResponse says what the answerer found.
+// ReachResponse reports the result of that dial.
 type ReachResponse struct {
-	Error string // empty when it found the caller
+	Error string // empty if the peer reached the caller
 	Slow  bool   // TCP connected, but the handshake timed out
 }
 
-// PingRequest measures a peer: so many round trips of a call that does nothing, one after the other, over a connection that is
-// up. It is the driver's to make; the answer does not come from the peer's machine.
+// PingRequest asks the driver to time Count consecutive empty calls over an open connection. The
+// peer's machine is not involved.
 type PingRequest struct {
 	Count int
 }
 
-// PingResponse is how long they took. None of them includes a handshake.
+// PingResponse holds the round-trip times, none of which includes a handshake.
 type PingResponse struct {
 	RTTs []time.Duration
 }

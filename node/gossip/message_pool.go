@@ -5,40 +5,40 @@ import (
 	"github.com/g2g-net/g2g/node/view"
 )
 
-// maxSpare is how many messages a Spare keeps the memory of.
+// maxSpare limits the buffers of each type in a Spare.
 const maxSpare = 1 << 10
 
-// A Spare is memory of messages that nobody reads any more, for the next ones, and what a turn works in. All machines of a simulation share one:
-// what was read just now is in the processor's cache still. A nil one keeps nothing, as in every real node, whose messages may be on their way to the wire
-// for longer than the machine knows.
+// A Spare is a pool of message buffers and scratch memory. All machines of a simulation share one,
+// which keeps the memory in the processor's cache. A nil Spare recycles nothing. Real nodes use
+// nil, because the machine cannot know when their messages have been sent.
 type Spare struct {
-	digests [][]view.Version
-	beats   [][]IndexedBeat
-	held    [][]*view.Entry // what digests stood for
-	sends   [][]Send
-	work    room
+	digests        [][]view.Version
+	heartbeatLists [][]IndexedBeat
+	held           [][]*view.Entry // the peers of digests
+	sends          [][]Send
+	work           scratch
 }
 
-// A room is what a machine works in. Nothing in it outlasts a turn.
-type room struct {
+// scratch is working memory whose content does not outlast a turn.
+type scratch struct {
 	distances distance.Room
-	places    []int // in the view, of those that may be joined
+	indexes   []int // view indexes of the peers that may be joined
 	ids       []byte
-	free      []int // places of active peers, to draw a partner from
+	free      []int // indexes of active peers, to draw a partner from
 	warm      []int
 	fresh     []IndexedBeat
 	me        view.Entry // this node's own record
 }
 
-// shared is the room of all machines, or a new one.
-func (s *Spare) shared() *room {
+// shared returns the scratch memory of all machines, or a new one.
+func (s *Spare) shared() *scratch {
 	if s == nil {
-		return &room{}
+		return &scratch{}
 	}
 	return &s.work
 }
 
-// Done is told that all of a turn's requests are on their way, each with a copy of what is in the list.
+// Done recycles a turn's list of sends, once the driver has copied each of them.
 func (s *Spare) Done(sends []Send) {
 	if s == nil {
 		return
@@ -47,7 +47,7 @@ func (s *Spare) Done(sends []Send) {
 	s.sends = kept(s.sends, sends)
 }
 
-// list is room for requests, or nil.
+// list returns an empty buffer for sends, or nil.
 func (s *Spare) list() []Send {
 	if s == nil {
 		return nil
@@ -55,13 +55,13 @@ func (s *Spare) list() []Send {
 	return last(&s.sends)
 }
 
-// Take is told of an exchange that is over: its answer has been taken, and no copy of either is left.
+// Take recycles the buffers of a completed exchange. No copy of either message may remain.
 func (s *Spare) Take(req ExchangeRequest, resp ExchangeResponse) {
 	if s == nil {
 		return
 	}
 	s.digests = kept(s.digests, req.Digest)
-	s.beats = kept(kept(s.beats, req.Beats), resp.Beats)
+	s.heartbeatLists = kept(kept(s.heartbeatLists, req.Beats), resp.Beats)
 }
 
 func kept[T any](all [][]T, one []T) [][]T {
@@ -71,7 +71,7 @@ func kept[T any](all [][]T, one []T) [][]T {
 	return append(all, one[:0])
 }
 
-// last takes the memory that was used last.
+// last removes and returns the most recently used buffer.
 func last[T any](all *[][]T) (one []T) {
 	if n := len(*all) - 1; n >= 0 {
 		one, *all = (*all)[n], (*all)[:n]
@@ -79,7 +79,7 @@ func last[T any](all *[][]T) (one []T) {
 	return one
 }
 
-// digest is room for one, or nil.
+// digest returns an empty buffer for a digest, or nil.
 func (s *Spare) digest() []view.Version {
 	if s == nil {
 		return nil
@@ -87,7 +87,7 @@ func (s *Spare) digest() []view.Version {
 	return last(&s.digests)
 }
 
-// entries is room for what a digest stands for, or nil.
+// entries returns an empty buffer for the peers of a digest, or nil.
 func (s *Spare) entries() []*view.Entry {
 	if s == nil {
 		return nil
@@ -95,19 +95,19 @@ func (s *Spare) entries() []*view.Entry {
 	return last(&s.held)
 }
 
-// taken is told what a digest stood for whose answer has been taken.
-func (s *Spare) taken(held []*view.Entry) {
+// recycle takes back a buffer from entries.
+func (s *Spare) recycle(held []*view.Entry) {
 	if s != nil {
 		s.held = kept(s.held, held)
 	}
 }
 
-// room is for so many beats.
-func (s *Spare) room(n int) []IndexedBeat {
+// heartbeats returns an empty buffer for n heartbeats.
+func (s *Spare) heartbeats(n int) []IndexedBeat {
 	if s == nil {
 		return make([]IndexedBeat, 0, n)
 	}
-	if b := last(&s.beats); cap(b) >= n {
+	if b := last(&s.heartbeatLists); cap(b) >= n {
 		return b
 	}
 	return make([]IndexedBeat, 0, MaxBeats)

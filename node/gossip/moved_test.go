@@ -40,7 +40,7 @@ func TestStrainedNodeRepeatsItsNewsOnce(t *testing.T) {
 	a, peer := w.nodes[0], w.nodes[1].ID()
 	late := a.Deadline().Add(lateness)
 	a.Advance(late)
-	a.send(late, peer, PushRequest{Contacts: []*view.Contact{a.contact}})
+	a.send(late, peer, PushRequest{Contacts: []*view.Contact{a.ownRecord}})
 	a.Effects()
 	for i, want := range []int{1, 0} {
 		a.Fail(late, a.calls.last, Unanswered)
@@ -50,7 +50,7 @@ func TestStrainedNodeRepeatsItsNewsOnce(t *testing.T) {
 				again++
 			}
 		}
-		if again != want || !a.judge.Strained() || !a.Active(peer) {
+		if again != want || !a.detector.Strained() || !a.Active(peer) {
 			t.Fatalf("after failure %d it is told %d times again, want %d", i+1, again, want)
 		}
 	}

@@ -11,13 +11,13 @@ import (
 
 const (
 	maxObserved  = 8  // hosts
-	maxWitnesses = 16 // a host
+	maxWitnesses = 16 // per host
 	reachAgain   = time.Minute
 )
 
-// ownAddresses are where this node may be reached, beside those of its configuration that count now: cfg.Addresses has all.
+// ownAddresses tracks where this node may be reachable. The advertised ones are in cfg.Addresses.
 type ownAddresses struct {
-	base     []string // that were configured
+	base     []string // as configured
 	observed []observation
 	inbound  inboundCheck
 }
@@ -28,11 +28,11 @@ type observation struct {
 	witnesses []pki.ID
 	tried     time.Time // when a peer was last asked to dial back
 	asked     bool
-	told      bool // that nobody reached it there
+	reported  bool // an event has reported that no peer could connect
 }
 
-// observe keeps this node's host as a peer saw it on a connection of this node's own: never through a service, whose address
-// says nothing of this node's. The one with the fewest witnesses makes place.
+// observe records the host that a peer saw on a connection from this node. Connections through a
+// seed address do not count. If the list is full, the host with the fewest witnesses is dropped.
 func (m *Machine) observe(witness pki.ID, host string) {
 	if host == "" {
 		return
@@ -88,7 +88,8 @@ func (m *Machine) verifyObserved(now time.Time) {
 	}
 }
 
-// candidate is the address that a host would give, unless it is advertised or cannot be anybody else's way here.
+// candidate returns this node's address at a host, and false if that is already advertised or
+// cannot be used by peers.
 func (m *Machine) candidate(host string) (string, bool) {
 	ip, err := netip.ParseAddr(host)
 	own, err2 := netip.ParseAddrPort(m.cfg.Addresses[0])
@@ -134,30 +135,30 @@ func (m *Machine) verifyingObserved() bool {
 	})
 }
 
-// reachable takes what a peer found at an address of this node's.
-func (m *Machine) reachable(now time.Time, address, fault string) {
+// reachable handles a peer's attempt to dial an observed address, and advertises it on success.
+func (m *Machine) reachable(now time.Time, address, reason string) {
 	for i := range m.addresses.observed {
 		o := &m.addresses.observed[i]
 		if a, _ := m.candidate(o.host); a != address {
 			continue
 		}
 		o.asked = false
-		if fault != "" && !o.told {
-			o.told = true
-			m.notice(KindAddress, Info, pki.ID{},
+		if reason != "" && !o.reported {
+			o.reported = true
+			m.emit(KindAddress, Info, pki.ID{},
 				"peers see this node at %s, but %s is not advertised because a test connection failed: %s",
-				o.host, address, fault)
+				o.host, address, reason)
 		}
 	}
-	if fault != "" || m.left || slices.Contains(m.cfg.Addresses, address) {
+	if reason != "" || m.left || slices.Contains(m.cfg.Addresses, address) {
 		return
 	}
 	old := m.cfg.Addresses
 	m.cfg.Addresses = append(slices.Clone(old), address)
 	if err := m.publish(now); err != nil {
 		m.cfg.Addresses = old
-		m.notice(KindAddress, Error, pki.ID{}, "%v", err)
+		m.emit(KindAddress, Error, pki.ID{}, "%v", err)
 		return
 	}
-	m.notice(KindAddress, Info, pki.ID{}, "now advertising %s, which a peer confirmed is reachable", address)
+	m.emit(KindAddress, Info, pki.ID{}, "now advertising %s, which a peer confirmed is reachable", address)
 }

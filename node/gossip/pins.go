@@ -40,7 +40,7 @@ func (m *Machine) Whole(now time.Time) bool {
 // Stranded reports whether the node has no active peer, although it knows of a member that it has
 // not seen fail or leave.
 func (m *Machine) Stranded() bool {
-	return len(m.active.ids) == 0 && slices.ContainsFunc(m.reserve.entries, func(a Address) bool {
+	return len(m.active.ids) == 0 && slices.ContainsFunc(m.cache.entries, func(a Address) bool {
 		e := m.view.Get(a.ID)
 		return e == nil || !e.State.Fallen()
 	})
@@ -50,12 +50,12 @@ func (m *Machine) Stranded() bool {
 // [PinLife]. It probes the member unless that has responded recently. If too many are pinned, the
 // one that was used least recently is released.
 func (m *Machine) Pin(now time.Time, c *view.Contact) {
-	if c.Mode != pki.Server || c.Left || c.ID == m.id || m.left || m.cut(now, c.Chain) != nil {
+	if c.Mode != pki.Server || c.Left || c.ID == m.id || m.left || m.checkChain(now, c.Chain) != nil {
 		return
 	}
 	m.takeRevocations(now, c.ID, c)
-	if verdict := m.view.Judge(now, c); verdict == view.Newer || verdict == view.Full && m.makePlace(now, c) {
-		m.take(now, c).Instead = true // it is no news to the rest of the network
+	if verdict := m.view.Judge(now, c); verdict == view.Newer || verdict == view.Full && m.makeSpace(now, c) {
+		m.storeRecord(now, c).Instead = true // it is no news to the rest of the network
 	}
 	e := m.view.Get(c.ID)
 	if e == nil {
@@ -70,7 +70,7 @@ func (m *Machine) Pin(now time.Time, c *view.Contact) {
 		m.pins = slices.Delete(m.pins, 0, 1)
 	}
 	e.Pinned, p.until = true, now.Add(PinLife)
-	if !m.Responsive(now, c.ID) && now.Sub(p.probed) >= askSpacing {
+	if !m.Responsive(now, c.ID) && now.Sub(p.probed) >= probeSpacing {
 		p.probed = now
 		m.sendProbe(now, e)
 	}
@@ -119,10 +119,10 @@ func (m *Machine) Probing(id pki.ID) bool {
 // queries no longer wait for it.
 func (m *Machine) Doubt(now time.Time, id pki.ID) {
 	e := m.view.Get(id)
-	if !liveness.Judgeable(e) || m.left || e.Unreachable || m.judge.Suspects(id) {
+	if !liveness.Judgeable(e) || m.left || e.Unreachable || m.detector.Suspects(id) {
 		return
 	}
-	if a := m.attempt(id); now.Sub(a.doubted) >= pinProbe {
+	if a := m.peerState(id); now.Sub(a.doubted) >= pinProbe {
 		a.doubted = now
 		m.sendProbe(now, e)
 	}

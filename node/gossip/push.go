@@ -8,20 +8,20 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// pending is a contact that waits to be pushed.
+// pending is a member record that waits to be pushed.
 type pending struct {
 	id pki.ID
-	by []pki.ID // active peers that told it meanwhile
+	by []pki.ID // active peers that have sent it meanwhile
 }
 
-// An outbox holds the contacts that are to be pushed.
+// An outbox holds the member records to push.
 type outbox struct {
-	pending []pending // in the order they came
+	pending []pending // oldest first
 	last    time.Time // push
 	next    time.Time // push; zero for none
 }
 
-// queue tells a contact, with its beat, to others within pushDelay.
+// queue schedules a push of a member's record and heartbeat.
 func (m *Machine) queue(now time.Time, id pki.ID) {
 	if m.mode() == pki.Client || len(m.outbox.pending) >= maxPending {
 		return
@@ -37,9 +37,9 @@ func (m *Machine) queue(now time.Time, id pki.ID) {
 	}
 }
 
-// toldBy notes who told a contact as it is known here: it need not be told. The peer that the contact is of is told all the same: that
-// call shows whether it can be reached from here.
-func (m *Machine) toldBy(from, id pki.ID) {
+// noteSender records that a peer already has a pending member record, and needs no push. The
+// record's owner still gets one, because that call shows whether it is reachable.
+func (m *Machine) noteSender(from, id pki.ID) {
 	if from == id {
 		return
 	}
@@ -50,16 +50,16 @@ func (m *Machine) toldBy(from, id pki.ID) {
 	}
 }
 
-// news is a contact that is pushed now.
-type news struct {
+// A pushItem is a member record in the current push.
+type pushItem struct {
 	pending
 	entry *view.Entry
 }
 
-// push sends what is pending to fanOut active peers, but to none what it told itself.
+// push sends the pending member records to fanOut active peers, except to those that have them.
 func (m *Machine) push(now time.Time) {
 	m.outbox.next, m.outbox.last = time.Time{}, now
-	var told []news
+	var items []pushItem
 	n, bytes := 0, MaxContactBytes
 	for _, p := range m.outbox.pending {
 		e := m.ownEntry()
@@ -70,29 +70,29 @@ func (m *Machine) push(now time.Time) {
 			n++
 			continue
 		}
-		if bytes -= e.Size(); bytes < 0 || len(told) == MaxPushed {
+		if bytes -= e.Size(); bytes < 0 || len(items) == MaxPushed {
 			break
 		}
 		n++
-		told = append(told, news{p, e})
+		items = append(items, pushItem{p, e})
 	}
 	m.outbox.pending = m.outbox.pending[n:]
 	if len(m.outbox.pending) > 0 {
 		m.outbox.next = now.Add(pushDelay)
 	}
-	if len(told) == 0 {
+	if len(items) == 0 {
 		return
 	}
 	for _, id := range m.pushTo(now) {
-		if req := newsFor(now, id, told); len(req.Contacts) > 0 {
+		if req := pushFor(now, id, items); len(req.Contacts) > 0 {
 			m.send(now, id, req)
 		}
 	}
 }
 
-// newsFor is the push to one peer.
-func newsFor(now time.Time, to pki.ID, told []news) (req PushRequest) {
-	for _, t := range told {
+// pushFor returns the push for one peer.
+func pushFor(now time.Time, to pki.ID, items []pushItem) (req PushRequest) {
+	for _, t := range items {
 		if e := t.entry; !slices.Contains(t.by, to) {
 			if e.BeatSequence > 0 && e.State != view.Left {
 				req.Beats = append(req.Beats, IndexedBeat{Index: len(req.Contacts), Contact: uint16(e.Sequence), Beat: e.Beat(now)}) //nolint:gosec // low bits are meant
@@ -103,22 +103,22 @@ func newsFor(now time.Time, to pki.ID, told []news) (req PushRequest) {
 	return req
 }
 
-// pushTo draws fanOut active peers, first among those that answered a call of this node's: a connection to the others would
-// have to be made first, and while a network starts all at once that is what costs most.
+// pushTo draws fanOut active peers. It prefers those with an open connection, because handshakes
+// are the main cost when a whole network starts at once.
 func (m *Machine) pushTo(now time.Time) []pki.ID {
 	drawn := make([]pki.ID, 0, len(m.active.ids))
 	for _, k := range m.cfg.Random.Perm(len(m.active.ids)) {
 		drawn = append(drawn, m.active.ids[k])
 	}
-	slices.SortStableFunc(drawn, func(a, b pki.ID) int { return coldness(m.attempt(a)) - coldness(m.attempt(b)) })
+	slices.SortStableFunc(drawn, func(a, b pki.ID) int { return coldness(m.peerState(a)) - coldness(m.peerState(b)) })
 	drawn = drawn[:min(fanOut, len(drawn))]
-	if m.judge.Busy(now) && len(drawn) > 0 && m.attempt(drawn[0]).warm {
-		drawn = slices.DeleteFunc(drawn, func(id pki.ID) bool { return !m.attempt(id).warm })
+	if m.detector.Busy(now) && len(drawn) > 0 && m.peerState(drawn[0]).warm {
+		drawn = slices.DeleteFunc(drawn, func(id pki.ID) bool { return !m.peerState(id).warm })
 	}
 	return drawn
 }
 
-func coldness(a *attempt) int {
+func coldness(a *peerState) int {
 	if a.warm {
 		return 0
 	}

@@ -24,7 +24,7 @@ const (
 // reachability finds out whether every peer can connect to this node, by asking two of them to dial
 // its addresses. An [inboundCheck] answers a different question: whether any peer can.
 type reachability struct {
-	started   time.Time // when the machine did
+	started   time.Time // when the machine started
 	next      time.Time // when the next test starts; zero until the node has a peer
 	retry     time.Duration
 	addresses []string // of the latest test
@@ -60,7 +60,7 @@ func (t *trial) over() bool { return t.reached || t.unclear || t.open == 0 && le
 // noteCall records a call from a server-mode peer.
 func (m *Machine) noteCall(now time.Time, peer pki.ID) {
 	if m.testsReach() {
-		m.attempt(peer).called, m.reach.called = now, true
+		m.peerState(peer).called, m.reach.called = now, true
 	}
 }
 
@@ -79,8 +79,8 @@ func (m *Machine) testReach(now time.Time) {
 		return
 	}
 	for _, l := range m.active.links {
-		if l.attempt.linked.IsZero() {
-			l.attempt.linked = now
+		if l.state.linked.IsZero() {
+			l.state.linked = now
 		}
 	}
 	if len(m.active.ids) == 0 || len(r.trials) > 0 || m.verifyingObserved() {
@@ -90,28 +90,28 @@ func (m *Machine) testReach(now time.Time) {
 	case r.next.IsZero():
 		r.next = now.Add(reachFirst - 2*roundSlack) // the next round
 		return
-	case r.addresses != nil && !slices.Equal(r.addresses, m.contact.Addresses):
+	case r.addresses != nil && !slices.Equal(r.addresses, m.ownRecord.Addresses):
 		r.routine = false
 	case r.decided && now.Sub(r.doubted) >= reachDoubt && m.findDoubter(now):
 		r.doubted = now
 	case now.Before(r.next):
 		return
 	}
-	r.addresses = m.contact.Addresses
+	r.addresses = m.ownRecord.Addresses
 	for _, e := range m.witnesses(now) {
 		r.trials = append(r.trials, m.beginTrial(now, e))
 	}
 	r.doubter = pki.ID{}
-	m.judgeReach(now)
+	m.concludeReach(now)
 }
 
 // findDoubter reports whether a peer seems unable to connect. Links go both ways, so that includes an
 // active peer that has not called for longer than it takes to call all of its own.
 func (m *Machine) findDoubter(now time.Time) bool {
 	for i, l := range m.active.links {
-		a, limit := l.attempt, reachConfirm
+		a, limit := l.state, reachConfirm
 		if a.called.After(a.linked) {
-			limit += 2 * MaxActive * m.apart(now)
+			limit += 2 * MaxActive * m.exchangeInterval(now)
 		}
 		if now.Sub(latest(a.called, a.linked)) > limit && now.Sub(a.witnessed) >= reachEvery {
 			m.doubtReach(m.active.ids[i])
@@ -121,7 +121,7 @@ func (m *Machine) findDoubter(now time.Time) bool {
 }
 
 func (m *Machine) testsReach() bool {
-	return m.mode() == pki.Server && len(m.contact.Addresses) > 0 && (m.cfg.Relay.Offer || len(m.cfg.Relay.Use) > 0)
+	return m.mode() == pki.Server && len(m.ownRecord.Addresses) > 0 && (m.cfg.Relay.Offer || len(m.cfg.Relay.Use) > 0)
 }
 
 // witnesses selects the peers to ask: the one that is most likely to fail, and one elsewhere.
@@ -132,7 +132,7 @@ func (m *Machine) witnesses(now time.Time) []*view.Entry {
 			peers = append(peers, e)
 		}
 	}
-	slices.SortStableFunc(peers, func(a, b *view.Entry) int { return m.attempt(a.ID).called.Compare(m.attempt(b.ID).called) })
+	slices.SortStableFunc(peers, func(a, b *view.Entry) int { return m.peerState(a.ID).called.Compare(m.peerState(b.ID).called) })
 	if e := m.likelyFailure(); e != nil {
 		peers = slices.Insert(slices.DeleteFunc(peers, func(p *view.Entry) bool { return p == e }), 0, e)
 	}
@@ -182,7 +182,7 @@ func (m *Machine) likelyFailure() *view.Entry {
 
 // otherFamily reports whether a peer and this node advertise no IP version in common.
 func (m *Machine) otherFamily(e *view.Entry) bool {
-	return len(e.Addresses) > 0 && len(m.contact.Addresses) > 0 && familiesOf(e.Addresses)&familiesOf(m.contact.Addresses) == 0
+	return len(e.Addresses) > 0 && len(m.ownRecord.Addresses) > 0 && familiesOf(e.Addresses)&familiesOf(m.ownRecord.Addresses) == 0
 }
 
 func (m *Machine) otherFamilyPeer() *view.Entry {
@@ -199,7 +199,7 @@ func (m *Machine) otherFamilyPeer() *view.Entry {
 func (m *Machine) beginTrial(now time.Time, e *view.Entry) *trial {
 	t, addresses := &trial{peer: e.ID, name: e.Name}, m.reach.addresses
 	if e.ID == m.reach.doubter {
-		m.attempt(e.ID).witnessed = now
+		m.peerState(e.ID).witnessed = now
 	}
 	if e.Unreachable { // it cannot even be asked
 		for _, a := range addresses {
@@ -237,12 +237,12 @@ func (m *Machine) trialAnswered(now time.Time, t *trial, address string, resp *R
 		}
 		m.continueTrial(now, t, reachAtOnce)
 	}
-	m.judgeReach(now)
+	m.concludeReach(now)
 	m.tendRelays(now)
 }
 
-// judgeReach ends the test once all of its trials are over, and schedules the next.
-func (m *Machine) judgeReach(now time.Time) {
+// concludeReach ends the test once all of its trials are over, and schedules the next.
+func (m *Machine) concludeReach(now time.Time) {
 	r := &m.reach
 	if slices.ContainsFunc(r.trials, func(t *trial) bool { return !t.over() }) {
 		return
@@ -255,7 +255,7 @@ func (m *Machine) judgeReach(now time.Time) {
 	reached := slices.ContainsFunc(trials, func(t *trial) bool { return t.reached })
 	failed := slices.IndexFunc(trials, func(t *trial) bool { return !t.reached && !t.unclear && (!t.slow || r.slow >= reachGood) })
 	switch {
-	case !slices.Equal(r.addresses, m.contact.Addresses): // the next round tests the new ones
+	case !slices.Equal(r.addresses, m.ownRecord.Addresses): // the next round tests the new ones
 	case r.routine && !reached:
 		r.routine, r.next = false, now
 		if failed >= 0 {
@@ -266,7 +266,7 @@ func (m *Machine) judgeReach(now time.Time) {
 		r.next = now.Add(reachDoubt)
 	case !reached || slices.ContainsFunc(trials, func(t *trial) bool { return !t.reached }):
 		r.decided, r.retry = r.decided || reached, min(max(reachFirst, 2*r.retry), reachEvery)
-		r.next = now.Add(m.spread(r.retry))
+		r.next = now.Add(m.jittered(r.retry))
 	case m.awaitsWitness(trials):
 		r.next = now.Add(reachDoubt)
 	case r.failed != nil && len(m.relays.links) > 0 && r.good+1 < reachGood:

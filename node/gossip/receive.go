@@ -8,14 +8,15 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// Receive answers a request of a member, whose mode the authorisation table has matched with the kind of request.
+// Receive returns the response to a member's request. The caller has checked that the member's mode
+// permits the request.
 func (m *Machine) Receive(now time.Time, from pki.ID, req Message) Message {
 	m.tick(now)
 	m.NoteContact(now)
-	m.judge.Heard(now, from)
+	m.detector.Heard(now, from)
 	m.calledBy(now, from)
 	if e := m.view.Get(from); e != nil && (e.Unreachable || e.State == view.Dead) {
-		m.showLife(now)
+		m.extraHeartbeat(now)
 	}
 	switch req := req.(type) {
 	case JoinRequest:
@@ -25,38 +26,38 @@ func (m *Machine) Receive(now time.Time, from pki.ID, req Message) Message {
 	case PushRequest:
 		m.takeRecords(now, from, req.Records)
 		m.learnAll(now, from, req.Contacts)
-		m.hearAll(now, from, false, req.Beats, nil, req.Contacts)
-		if req.Reached { // after the beats, which may bring a peer within its limit
+		m.applyHeartbeats(now, from, false, req.Beats, nil, req.Contacts)
+		if req.Reached { // after the heartbeats, which may bring a peer within its limit
 			for _, c := range req.Contacts {
-				m.judge.There(now, m.view.Get(c.ID), false)
+				m.detector.There(now, m.view.Get(c.ID), false)
 			}
 		}
 		if req.Parted {
-			m.parted(now, from)
+			m.linkDropped(now, from)
 		}
 		return PushResponse{}
 	case ProbeRequest:
 		return m.receiveProbe(now, from, req)
 	case HintRequest:
 		resp := m.receiveHint(now, from, req.Hints, false)
-		resp.Hints = m.judge.Unsaid(now, from, req.Hints)
+		resp.Hints = m.detector.Unsaid(now, from, req.Hints)
 		return resp
 	case PingRequest:
-		return PingResponse{} // transport answers for this node, so that a round trip waits for no turn
+		return PingResponse{} // transport answers pings itself, so that they do not wait for a turn
 	case ReachRequest:
 		return ReachResponse{} // a real node's driver dials the address; only simulations get here
 	case PullRequest:
 		return m.receivePull(now, from, req)
 	case SignatureRequest:
-		if !m.reads(from) {
+		if !m.acceptsSummary(from) {
 			return SignatureResponse{}
 		}
-		return SignatureResponse{Full: m.said.Full()}
+		return SignatureResponse{Full: m.ownSummary.Full()}
 	}
 	panic("gossip: received a message that is not a request; package wire should have rejected it")
 }
 
-// Reply takes the answer to a call.
+// Reply handles the response to a call.
 func (m *Machine) Reply(now time.Time, id uint64, resp Message) {
 	m.tick(now)
 	c := m.calls.end(id)
@@ -65,12 +66,12 @@ func (m *Machine) Reply(now time.Time, id uint64, resp Message) {
 	}
 	m.NoteContact(now)
 	m.renewal.accepted = true
-	m.welcomed(now, c.to)
-	m.judge.HeardAnswer(now, c.to, c.begun)
-	a := m.attempt(c.to)
+	m.clearRejection(now, c.to)
+	m.detector.HeardAnswer(now, c.to, c.begun)
+	a := m.peerState(c.to)
 	a.known = !m.relayed(now, c.to)
 	m.timed(now, c)
-	if a.failures > 0 { // a peer that has enough active ones keeps the time it was given
+	if a.failures > 0 { // otherwise, keep the backoff of a peer that declined to be active
 		a.failures, a.delay, a.next = 0, 0, time.Time{}
 	}
 	a.warm = true
@@ -82,7 +83,7 @@ func (m *Machine) Reply(now time.Time, id uint64, resp Message) {
 	case ExchangeResponse:
 		a.exchanging = false
 		m.exchanged(now, c, resp)
-		m.cfg.Spare.taken(c.held)
+		m.cfg.Spare.recycle(c.held)
 	case PullResponse:
 		m.pulled(now, c.to, resp)
 	case ProbeResponse:
@@ -94,17 +95,17 @@ func (m *Machine) Reply(now time.Time, id uint64, resp Message) {
 	case ReachResponse:
 		m.dialedBack(now, c, resp)
 	}
-	m.judge.Decide(now)
+	m.detector.Decide(now)
 }
 
-// Fail takes note of how a call failed.
+// Fail handles a failed call.
 func (m *Machine) Fail(now time.Time, id uint64, how Failure) {
 	m.tick(now)
 	c := m.calls.end(id)
 	if c == nil {
 		return
 	}
-	a := m.attempt(c.to)
+	a := m.peerState(c.to)
 	switch req := c.req.(type) {
 	case JoinRequest:
 		a.joining = false
@@ -117,23 +118,23 @@ func (m *Machine) Fail(now time.Time, id uint64, how Failure) {
 	case PingRequest:
 		m.distances.Answered(now, c.to, nil)
 	case PushRequest:
-		defer m.tellAgain(now, c, req)
+		defer m.retryAnnounce(now, c, req)
 	}
 	a.warm = false
 	if how == Absent && m.relayed(now, c.to) {
 		how = Unanswered
 	}
-	if how == Unanswered && m.judge.Blames(c.begun) {
-		a.next = now.Add(m.spread(firstRetry))
+	if how == Unanswered && m.detector.Blames(c.begun) {
+		a.next = now.Add(m.jittered(firstRetry))
 		m.failed(now, c, how)
-		return // this node slept meanwhile, or may have
+		return // this node may have been paused meanwhile
 	}
 	if how == Absent {
 		m.caughtUpWith(now, c.to, false)
 	}
 	a.failures++
 	a.delay = min(max(m.firstRetry(how), 2*a.delay), lastRetry)
-	a.next = now.Add(m.spread(a.delay))
+	a.next = now.Add(m.jittered(a.delay))
 	m.failed(now, c, how)
 	if a.failures >= failuresAllowed || how != Unanswered {
 		m.unreached(now, c.to)
@@ -143,26 +144,26 @@ func (m *Machine) Fail(now time.Time, id uint64, how Failure) {
 	}
 }
 
-// tellAgain repeats to an active peer what this node says of itself, once, if a push of it failed: no other can tell it where this node is now,
-// where the connection was one from an address that is gone.
-func (m *Machine) tellAgain(now time.Time, c *call, req PushRequest) {
-	if !c.again && !m.left && m.Active(c.to) && slices.Contains(req.Contacts, m.contact) {
-		m.send(now, c.to, PushRequest{Contacts: []*view.Contact{m.contact}}).again = true
+// retryAnnounce repeats, once, a failed push of this node's member record to an active peer. If the
+// connection came from an address that is gone, the peer cannot learn the new one otherwise.
+func (m *Machine) retryAnnounce(now time.Time, c *call, req PushRequest) {
+	if !c.again && !m.left && m.Active(c.to) && slices.Contains(req.Contacts, m.ownRecord) {
+		m.send(now, c.to, PushRequest{Contacts: []*view.Contact{m.ownRecord}}).again = true
 	}
 }
 
-// spread draws a wait around d, so that many nodes do not dial at one instant.
-func (m *Machine) spread(d time.Duration) time.Duration {
+// jittered returns a random duration around d, so that nodes do not all dial at once.
+func (m *Machine) jittered(d time.Duration) time.Duration {
 	return time.Duration(float64(d) * (0.5 + m.cfg.Random.Float64()))
 }
 
 func (m *Machine) reached(now time.Time, id pki.ID) {
 	if e := m.view.Get(id); e != nil && e.Unreachable {
-		m.showLife(now)
+		m.extraHeartbeat(now)
 		e.Unreachable = false
 		m.distances.PeersChanged()
-		m.notice(KindReachable, Info, id, "connection restored")
-		m.regain(now, e)
+		m.emit(KindReachable, Info, id, "connection restored")
+		m.resumeLink(now, e)
 	}
 }
 
@@ -172,11 +173,11 @@ func (m *Machine) unreached(now time.Time, id pki.ID) {
 		m.deactivate(id)
 		return
 	}
-	m.lose(e)
+	m.suspendLink(e)
 	if !e.Unreachable && !e.State.Fallen() {
 		e.Unreachable, e.UnreachedAt, m.unreachable = true, now, true
 		m.distances.PeersChanged()
-		m.notice(KindUnreached, Warning, id, "cannot connect from this node; tried %v", e.Paths())
+		m.emit(KindUnreached, Warning, id, "cannot connect from this node; tried %v", e.Paths())
 		if m.otherFamily(e) {
 			m.doubtReach(id)
 		}

@@ -22,7 +22,7 @@ type pullState struct {
 func (p *pullState) begin(now time.Time, theirs, ours uint64) bool {
 	spacing := syncSpacing
 	if p.empty == [2]uint64{theirs, ours} {
-		spacing = vainSyncSpacing
+		spacing = emptySyncSpacing
 	}
 	if now.Sub(p.at) < spacing {
 		return false
@@ -56,7 +56,7 @@ func (m *Machine) compareRecords(now time.Time, peer *view.Entry, hashes Hashes)
 		if t.shouldPull != nil {
 			offered, ok = t.shouldPull(now, peer, theirs)
 		}
-		if ok && m.attempt(peer.ID).pulls[kind].begin(now, theirs, ours) {
+		if ok && m.peerState(peer.ID).pulls[kind].begin(now, theirs, ours) {
 			m.pull(now, kind, peer.ID, offered)
 		}
 	}
@@ -75,7 +75,7 @@ func (m *Machine) receivePull(now time.Time, from pki.ID, req PullRequest) PullR
 
 // pulled handles the response to a pull.
 func (m *Machine) pulled(now time.Time, from pki.ID, resp PullResponse) {
-	t, p := &m.records[resp.Kind], &m.attempt(from).pulls[resp.Kind]
+	t, p := &m.records[resp.Kind], &m.peerState(from).pulls[resp.Kind]
 	if !t.take(now, from, resp.Records) {
 		p.empty = [2]uint64{p.hash, t.hash()}
 	} else if t.pullAll && p.hash != t.hash() {
@@ -99,7 +99,7 @@ func (m *Machine) takeRecords(now time.Time, from pki.ID, in Records) {
 // spreadRecords pushes a batch of new records to active peers other than its source. It also speeds
 // up exchanges, which spread the records that the batch leaves out.
 func (m *Machine) spreadRecords(now time.Time, kind RecordKind, from pki.ID, batch Records) {
-	m.stir(now)
+	m.markChanged(now)
 	t, client := &m.records[kind], m.mode() == pki.Client
 	if batch.IsZero() || client && (!t.clientsOffer || from != m.id) {
 		return
@@ -123,7 +123,7 @@ func (m *Machine) pushTargets(now time.Time, t *recordTable, except pki.ID) (tar
 			i = order[i]
 		}
 		e := m.linked(i)
-		if e == nil || e.ID == except || e.Features&t.feature == 0 || t.membersOnly && m.cut(now, e.Chain) != nil {
+		if e == nil || e.ID == except || e.Features&t.feature == 0 || t.membersOnly && m.checkChain(now, e.Chain) != nil {
 			continue
 		}
 		if targets = append(targets, e.ID); len(targets) == t.fanOut {
@@ -148,7 +148,7 @@ func (m *Machine) tableChanged(now time.Time, kind RecordKind, from pki.ID) {
 
 func (m *Machine) saveTable(now time.Time, kind RecordKind, urgent bool) {
 	if s := &m.saves[kind]; s.dirty && (urgent || !now.Before(s.next)) {
-		s.dirty, s.next = false, now.Add(saveReserve)
+		s.dirty, s.next = false, now.Add(saveSpacing)
 		m.effects.Save.Changed[kind] = true
 	}
 }

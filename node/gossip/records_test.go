@@ -122,7 +122,7 @@ func (r recordTest) lostPushIsRepaired() {
 	if r.pulls(r.b) != 1 || r.a.recordHashes() != r.b.recordHashes() {
 		r.Errorf("%d pulls, and the hashes are %x and %x", r.pulls(r.b), r.a.recordHashes(), r.b.recordHashes())
 	}
-	if r.b.requests(2 * vainSyncSpacing); r.pulls(r.b) > 0 {
+	if r.b.requests(2 * emptySyncSpacing); r.pulls(r.b) > 0 {
 		r.Errorf("%d pulls of an equal table", r.pulls(r.b))
 	}
 }
@@ -141,7 +141,7 @@ func (r recordTest) survivesRestart() {
 		}
 	}
 	r.a.save(merged)
-	r.w.run(5*time.Second + saveReserve)
+	r.w.run(5*time.Second + saveSpacing)
 	restart(r.b, "records from a peer")
 	whole := r.a.Saved()
 	restart(r.a, "merged saves")
@@ -173,7 +173,7 @@ func (r recordTest) olderPeerIsLeftOut() {
 func (r recordTest) emptyPullsSlowDown() {
 	r.a.save(r.signed().Save)
 	r.a.records[r.kind].missing = func(PullRequest) Records { return Records{} }
-	if r.b.requests(vainSyncSpacing + 10*time.Second); r.pulls(r.b) != 2 {
+	if r.b.requests(emptySyncSpacing + 10*time.Second); r.pulls(r.b) != 2 {
 		r.Errorf("%d pulls in a little over a minute, want 2", r.pulls(r.b))
 	}
 }

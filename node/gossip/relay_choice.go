@@ -47,7 +47,7 @@ func (m *Machine) chooseRelay(now time.Time) *view.Entry {
 // mayRelay reports whether a peer is a candidate.
 func (m *Machine) mayRelay(now time.Time, e *view.Entry) bool {
 	if !e.OffersRelay || e.State != view.Alive || e.Unreachable || m.relays.find(e.ID) != nil ||
-		now.Before(m.attempt(e.ID).relay.next) || !m.cfg.Relay.allows(e.Contact) {
+		now.Before(m.peerState(e.ID).relay.next) || !m.cfg.Relay.allows(e.Contact) {
 		return false
 	}
 	if !m.cfg.Relay.auto() || m.isWitness(e) {
@@ -58,8 +58,8 @@ func (m *Machine) mayRelay(now time.Time, e *view.Entry) bool {
 		return false // the witness could not connect to it either
 	}
 	// A neighbor that can call this node is behind the same NAT.
-	return m.attempt(e.ID).called.IsZero() ||
-		slices.ContainsFunc(e.Addresses, func(a string) bool { return view.IsPublic(a) || !sameSubnet(a, m.contact.Addresses) })
+	return m.peerState(e.ID).called.IsZero() ||
+		slices.ContainsFunc(e.Addresses, func(a string) bool { return view.IsPublic(a) || !sameSubnet(a, m.ownRecord.Addresses) })
 }
 
 func (m *Machine) isWitness(e *view.Entry) bool {
@@ -71,7 +71,7 @@ func (m *Machine) isWitness(e *view.Entry) bool {
 func (m *Machine) rankRelay(e *view.Entry, need families) (rank int) {
 	public := slices.ContainsFunc(e.Addresses, view.IsPublic)
 	apart := !slices.ContainsFunc(m.relays.links, func(l *relayLink) bool {
-		return sameSubnet(relayAddresses(l.contact, l.Dialed)[0], e.Addresses)
+		return sameSubnet(relayAddresses(l.record, l.Dialed)[0], e.Addresses)
 	})
 	for _, good := range []bool{familiesOf(e.Addresses)&need != 0, public, !public && m.isWitness(e), apart} {
 		if rank *= 2; good {
@@ -109,7 +109,7 @@ func relayAddresses(relay *view.Contact, dialed string) []string {
 func (m *Machine) whyNoRelay(now time.Time) string {
 	var reasons []string
 	for _, e := range m.view.Entries() {
-		if a := m.attempts[e.ID]; a != nil && m.failedAsRelay(now, e.ID, a) && !e.State.Fallen() && m.cfg.Relay.allows(e.Contact) {
+		if a := m.peerStates[e.ID]; a != nil && m.failedAsRelay(now, e.ID, a) && !e.State.Fallen() && m.cfg.Relay.allows(e.Contact) {
 			reasons = append(reasons, e.Name+": "+a.relay.reason)
 		} else if e.OffersRelay && (e.State == view.Dead || e.State == view.Left) && m.cfg.Relay.auto() {
 			reasons = append(reasons, "relay "+e.Name+" is down")
@@ -129,15 +129,15 @@ func (m *Machine) whyNoRelay(now time.Time) string {
 }
 
 // failedAsRelay reports whether the node is waiting to try a relay again, or is doing so now.
-func (m *Machine) failedAsRelay(now time.Time, id pki.ID, a *attempt) bool {
+func (m *Machine) failedAsRelay(now time.Time, id pki.ID, a *peerState) bool {
 	if l := m.relays.find(id); l != nil {
 		return !l.up() && a.relay.reason != ""
 	}
-	return now.Before(a.relay.next.Add(2 * lookEvery))
+	return now.Before(a.relay.next.Add(2 * checkInterval))
 }
 
 func (m *Machine) whyNotNamed(use string) string {
-	if names(use, m.contact) {
+	if names(use, m.ownRecord) {
 		return "is this node"
 	}
 	switch e := m.namedRelay(use); {
@@ -167,6 +167,6 @@ func (m *Machine) MissingRelays(now time.Time) []string {
 		return nil
 	}
 	return slices.DeleteFunc(slices.Clone(m.cfg.Relay.Use), func(use string) bool {
-		return m.namedRelay(use) != nil || names(use, m.contact)
+		return m.namedRelay(use) != nil || names(use, m.ownRecord)
 	})
 }

@@ -54,11 +54,11 @@ func (m *Machine) relayStatus(now time.Time) RelayStatus {
 		return s
 	}
 	for _, l := range m.relays.working() {
-		if e := m.view.Get(l.contact.ID); e != nil && e.State == view.Dead {
+		if e := m.view.Get(l.record.ID); e != nil && e.State == view.Dead {
 			continue
 		}
 		s.Relays = append(s.Relays, Relay{
-			ID: l.contact.ID, Name: l.contact.Name, Addresses: relayAddresses(l.contact, l.Dialed),
+			ID: l.record.ID, Name: l.record.Name, Addresses: relayAddresses(l.record, l.Dialed),
 			Register: l.registerAddress(), Throttled: l.throttled(now), Since: l.since,
 		})
 	}
@@ -74,7 +74,7 @@ func (m *Machine) RelaysPending(now time.Time) bool {
 	case m.mode() != pki.Server || m.left || len(m.cfg.Relay.Use) == 0 || len(m.relays.announced) > 0 || m.relays.tooLarge != "":
 		return false
 	case len(m.relays.links) > 0: // retries do not count
-		return slices.ContainsFunc(m.relays.links, func(l *relayLink) bool { return l.up() || m.attempt(l.contact.ID).relay.delay == 0 })
+		return slices.ContainsFunc(m.relays.links, func(l *relayLink) bool { return l.up() || m.peerState(l.record.ID).relay.delay == 0 })
 	case len(m.active.ids) == 0:
 		return m.Isolated() && now.Sub(m.reach.started) < CallTimeout
 	}
@@ -88,7 +88,7 @@ func (m *Machine) seemsHidden() bool {
 		return true
 	}
 	observed := m.observedHosts()
-	return len(observed) > 0 && !slices.ContainsFunc(m.contact.Addresses, func(address string) bool {
+	return len(observed) > 0 && !slices.ContainsFunc(m.ownRecord.Addresses, func(address string) bool {
 		ip, isIP := ipOf(address)
 		return !isIP || slices.Contains(observed, ip.String())
 	})

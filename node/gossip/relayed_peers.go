@@ -9,15 +9,15 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// relayPatience is the extra time that a relayed peer has to answer. A new connection waits for the
-// peer's own address and perhaps for a failed relay, and then needs two more round trips.
-const relayPatience = time.Second
+// relayExtraTime is the extra time that a relayed peer has to answer. A new connection waits for
+// the peer's own address and perhaps for a failed relay, and then needs two more round trips.
+const relayExtraTime = time.Second
 
 // relayed reports whether a peer has relays, or had them recently. A refused or closed connection
 // then says nothing about the peer, because the relay may have failed.
 func (m *Machine) relayed(now time.Time, id pki.ID) bool {
 	e := m.view.Get(id)
-	return e != nil && (len(e.Relays) > 0 || now.Sub(m.attempt(id).relayed) < relayMemory)
+	return e != nil && (len(e.Relays) > 0 || now.Sub(m.peerState(id).relayed) < relayMemory)
 }
 
 // relaysChanged handles a peer's new member record, given the relays in the previous one.
@@ -28,7 +28,7 @@ func (m *Machine) relaysChanged(now time.Time, e *view.Entry, before []view.Rela
 	if slices.EqualFunc(before, e.Relays, func(a, b view.Relay) bool { return a.Address == b.Address }) {
 		return
 	}
-	a := m.attempt(e.ID)
+	a := m.peerState(e.ID)
 	a.relayed, a.next = now, time.Time{}
 	m.effects.Rerouted = append(m.effects.Rerouted, e.ID)
 	m.distances.ContactsChanged()
@@ -79,8 +79,8 @@ func (m *Machine) Relays(id pki.ID) []view.Relay {
 
 // RelayName returns the name of the relay at an address, or the address if it is not in the view.
 func (m *Machine) RelayName(address string) string {
-	if slices.Contains(m.contact.Addresses, address) {
-		return m.contact.Name
+	if slices.Contains(m.ownRecord.Addresses, address) {
+		return m.ownRecord.Name
 	}
 	for _, e := range m.view.Entries() {
 		if e.OffersRelay && !e.State.Fallen() && slices.Contains(e.Addresses, address) {

@@ -59,10 +59,10 @@ type relays struct {
 
 // A relayLink is a relay that this node uses or is connecting to.
 type relayLink struct {
-	contact *view.Contact
-	asked   time.Time
-	since   time.Time // when it accepted this node; zero until then
-	slowed  time.Time // when it last began to throttle
+	record *view.Contact
+	asked  time.Time
+	since  time.Time // when it accepted this node; zero until then
+	slowed time.Time // when it last began to throttle
 	RelayState
 }
 
@@ -88,7 +88,7 @@ func (l *relayLink) throttled(now time.Time) bool {
 }
 
 func (r *relays) find(id pki.ID) *relayLink {
-	if i := slices.IndexFunc(r.links, func(l *relayLink) bool { return l.contact.ID == id }); i >= 0 {
+	if i := slices.IndexFunc(r.links, func(l *relayLink) bool { return l.record.ID == id }); i >= 0 {
 		return r.links[i]
 	}
 	return nil
@@ -102,7 +102,7 @@ func (r *relays) working() []*relayLink {
 // reports a change.
 func (m *Machine) WantedRelays() (wanted []*view.Contact) {
 	for _, l := range m.relays.links {
-		wanted = append(wanted, l.contact)
+		wanted = append(wanted, l.record)
 	}
 	return wanted
 }
@@ -115,17 +115,18 @@ func (m *Machine) RelayUp(now time.Time, id pki.ID, state RelayState) {
 	}
 	if !l.up() {
 		l.since = now
-		m.notice(KindRelay, Info, id, "now reachable through relay %s", l.contact.Name)
+		m.emit(KindRelay, Info, id, "now reachable through relay %s", l.record.Name)
 	}
 	if state.Throttled && !l.throttled(now) {
 		l.slowed = now
-		m.notice(KindRelay, Warning, id, "%s", ThrottledAdvice("connections to this node", l.contact.Name))
+		m.emit(KindRelay, Warning, id, "%s", ThrottledAdvice("connections to this node", l.record.Name))
 	}
 	l.RelayState = state
 	m.tendRelays(now)
 }
 
-// ThrottledAdvice tells a user how to speed up connections that a relay's rate limit is delaying.
+// ThrottledAdvice returns advice on how to speed up connections that a relay's rate limit is
+// delaying.
 func ThrottledAdvice(connections, relay string) string {
 	return connections + " are slowed by the rate limit of a relay; raise relay.rate on " + relay
 }
@@ -137,9 +138,9 @@ func (m *Machine) RelayDown(now time.Time, id pki.ID, reason string, full bool) 
 	if l == nil {
 		return
 	}
-	b := &m.attempt(id).relay
+	b := &m.peerState(id).relay
 	if full && b.reason != reason {
-		m.notice(KindRelay, Warning, id, "cannot use relay %s: %s", l.contact.Name, reason)
+		m.emit(KindRelay, Warning, id, "cannot use relay %s: %s", l.record.Name, reason)
 	}
 	if l.up() && now.Sub(l.since) >= relayRetry {
 		b.delay = 0
@@ -147,7 +148,7 @@ func (m *Machine) RelayDown(now time.Time, id pki.ID, reason string, full bool) 
 	if b.delay = min(max(firstRetry, 2*b.delay), relayRetry); full {
 		b.delay = relayRetry
 	}
-	b.reason, b.next = reason, now.Add(m.spread(b.delay))
+	b.reason, b.next = reason, now.Add(m.jittered(b.delay))
 	m.dropRelay(l, reason)
 	m.tendRelays(now)
 }
@@ -159,11 +160,11 @@ func (m *Machine) dropRelay(l *relayLink, reason string) {
 	switch {
 	case !l.up() || m.left:
 	case reason != "":
-		m.notice(KindRelay, Warning, l.contact.ID, "lost relay %s: %s", l.contact.Name, reason)
+		m.emit(KindRelay, Warning, l.record.ID, "lost relay %s: %s", l.record.Name, reason)
 	case m.cfg.Relay.auto():
-		m.notice(KindRelay, Info, l.contact.ID, "peers can connect directly again; no longer using relay %s", l.contact.Name)
+		m.emit(KindRelay, Info, l.record.ID, "peers can connect directly again; no longer using relay %s", l.record.Name)
 	default:
-		m.notice(KindRelay, Info, l.contact.ID, "no longer using relay %s, which is not in relay.use", l.contact.Name)
+		m.emit(KindRelay, Info, l.record.ID, "no longer using relay %s, which is not in relay.use", l.record.Name)
 	}
 }
 
@@ -199,7 +200,7 @@ func (m *Machine) tendRelays(now time.Time) {
 		if e == nil {
 			break
 		}
-		m.relays.links, m.effects.Relays = append(m.relays.links, &relayLink{contact: e.Contact, asked: now}), true
+		m.relays.links, m.effects.Relays = append(m.relays.links, &relayLink{record: e.Contact, asked: now}), true
 		m.relays.nextPin = time.Time{}
 	}
 	m.announceRelays(now)
@@ -209,7 +210,7 @@ func (m *Machine) tendRelays(now time.Time) {
 
 // reviewRelay reports whether to drop a relay, and why.
 func (m *Machine) reviewRelay(now time.Time, l *relayLink) (reason string, drop bool) {
-	switch e := m.view.Get(l.contact.ID); {
+	switch e := m.view.Get(l.record.ID); {
 	case m.wantRelays() == 0:
 		return "", true
 	case e == nil:
@@ -225,8 +226,8 @@ func (m *Machine) reviewRelay(now time.Time, l *relayLink) (reason string, drop 
 	case e.State == view.Dead && (len(m.relays.working()) < MaxRelays || now.Sub(e.Since) >= relayGrace):
 		return "it is dead", true
 	default:
-		m.effects.Relays = m.effects.Relays || e.Contact != l.contact
-		l.contact = e.Contact
+		m.effects.Relays = m.effects.Relays || e.Contact != l.record
+		l.record = e.Contact
 		return "", false
 	}
 }
@@ -244,7 +245,7 @@ func (m *Machine) announceRelays(now time.Time) {
 	var list []view.Relay
 	for i := range view.MaxRelays / MaxRelays { // each relay's best address comes first
 		for _, l := range r.working() {
-			addresses := relayAddresses(l.contact, l.Dialed)
+			addresses := relayAddresses(l.record, l.Dialed)
 			if i < len(addresses) && !slices.ContainsFunc(list, func(r view.Relay) bool { return r.Address == addresses[i] }) {
 				list = append(list, view.Relay{Address: addresses[i], Throttled: l.throttled(now)})
 			}
@@ -252,7 +253,7 @@ func (m *Machine) announceRelays(now time.Time) {
 	}
 	// Peers accept only a few records in a row, so good news waits a moment for the other relay.
 	if len(list) >= len(r.announced) && slices.ContainsFunc(r.links, func(l *relayLink) bool {
-		return !l.up() && now.Sub(l.asked) < lookEvery/2
+		return !l.up() && now.Sub(l.asked) < checkInterval/2
 	}) {
 		return
 	}
@@ -262,16 +263,16 @@ func (m *Machine) announceRelays(now time.Time) {
 	}
 	if err := m.publish(now); err != nil {
 		if r.announced, r.offered = announced, offered; r.tooLarge == "" {
-			m.notice(KindRelay, Error, pki.ID{}, "cannot advertise relays: %v", err)
+			m.emit(KindRelay, Error, pki.ID{}, "cannot advertise relays: %v", err)
 		}
 		r.tooLarge = err.Error()
 		return
 	}
 	r.tooLarge = ""
-	m.tellActive(now)
+	m.announceToActive(now)
 	for _, l := range r.working() {
-		if !m.Active(l.contact.ID) {
-			m.tell(now, l.contact.ID)
+		if !m.Active(l.record.ID) {
+			m.announceTo(now, l.record.ID)
 		}
 	}
 }
@@ -285,7 +286,7 @@ func (m *Machine) warnLacking(now time.Time) {
 		r.lacking = now
 	case !r.warned && now.Sub(r.lacking) >= relayGrace:
 		r.warned = true
-		m.notice(KindRelay, Warning, pki.ID{}, "this node has no relay: %s", m.relayStatus(now).Error)
+		m.emit(KindRelay, Warning, pki.ID{}, "this node has no relay: %s", m.relayStatus(now).Error)
 	}
 }
 
@@ -295,7 +296,7 @@ func (m *Machine) keepDirectPeers(now time.Time) {
 		return
 	}
 	direct := slices.DeleteFunc(slices.Clone(m.view.Entries()), func(e *view.Entry) bool {
-		return len(e.Relays) > 0 || e.Unreachable || m.Active(e.ID) || !m.joinable(now, e, m.attempts[e.ID])
+		return len(e.Relays) > 0 || e.Unreachable || m.Active(e.ID) || !m.joinable(now, e, m.peerStates[e.ID])
 	})
 	if len(direct) > 0 {
 		m.join(now, direct[m.cfg.Random.IntN(len(direct))].ID)
@@ -315,11 +316,11 @@ func (m *Machine) relayedPeers() (ids []pki.ID) {
 	return ids
 }
 
-// makeRoomForDirect parts with a relayed active peer if e is a direct one that this node lacks.
-func (m *Machine) makeRoomForDirect(now time.Time, e *view.Entry) {
+// freeSlotForDirect drops a relayed active peer if e is a direct one that this node lacks.
+func (m *Machine) freeSlotForDirect(now time.Time, e *view.Entry) {
 	if len(m.active.ids) == MaxActive && len(e.Relays) == 0 && !m.Active(e.ID) && m.lacksDirectPeers() {
 		relayed := m.relayedPeers()
-		m.part(now, relayed[m.cfg.Random.IntN(len(relayed))])
+		m.dropLink(now, relayed[m.cfg.Random.IntN(len(relayed))])
 	}
 }
 
@@ -328,7 +329,7 @@ func (l *relayLink) registerAddress() string {
 	if l.RegisterPort == 0 {
 		return ""
 	}
-	gossip := relayAddresses(l.contact, l.Dialed)[0]
+	gossip := relayAddresses(l.record, l.Dialed)[0]
 	return gossip[:strings.LastIndexByte(gossip, ':')+1] + strconv.Itoa(int(l.RegisterPort))
 }
 

@@ -125,7 +125,7 @@ func TestEvidenceForRelays(t *testing.T) {
 		b.test(func(string) *ReachResponse { return nil })
 		expect("without an answer", false)
 	}
-	if b.peers["a"].Unreachable || b.judge.Suspects(b.peers["a"].ID) {
+	if b.peers["a"].Unreachable || b.detector.Suspects(b.peers["a"].ID) {
 		t.Error("a busy witness is suspected")
 	}
 	for i := range reachGood {
@@ -226,14 +226,14 @@ func TestRefusalsProveNothingAboutARelayedPeer(t *testing.T) {
 			if err := edge.publish(w.now); err != nil {
 				t.Fatal(err)
 			}
-			edge.tellActive(w.now)
+			edge.announceToActive(w.now)
 		})
 		w.run(since)
 		id := edge.ID()
 		edge.kill()
 		a.do(func() { a.Broken(w.now, id) })
 		w.run(500 * time.Millisecond)
-		if dead := a.Held(id).State == view.Dead; dead != wantDead || a.attempt(id).closed.IsZero() == wantDead {
+		if dead := a.Held(id).State == view.Dead; dead != wantDead || a.peerState(id).closed.IsZero() == wantDead {
 			t.Errorf("%s after it had a relay, the peer is %s", since, a.Held(id).State)
 		}
 		w.run(10 * time.Second)

@@ -56,7 +56,7 @@ func (m *Machine) revocationTable() recordTable {
 func (m *Machine) takeRevocations(now time.Time, from pki.ID, records ...*view.Contact) (changed bool) {
 	var news []*view.Contact
 	for _, c := range records {
-		if m.revoked.Covers(now, c) || m.revoked.Crowded() && m.cut(now, c.Chain) != nil || !m.revoked.Add(now, c) {
+		if m.revoked.Covers(now, c) || m.revoked.Crowded() && m.checkChain(now, c.Chain) != nil || !m.revoked.Add(now, c) {
 			continue
 		}
 		if changed = true; m.revoked.pushes.AllowN(now, 1) {
@@ -72,7 +72,7 @@ func (m *Machine) takeRevocations(now time.Time, from pki.ID, records ...*view.C
 }
 
 func (m *Machine) pruneRevocations(now time.Time) {
-	if m.revoked.Prune(now, func(c pki.Chain) bool { return m.cut(now, c) != nil }) {
+	if m.revoked.Prune(now, func(c pki.Chain) bool { return m.checkChain(now, c) != nil }) {
 		m.effects.Trust, m.saves[Revocations].dirty = true, true
 	}
 }

@@ -21,7 +21,7 @@ type ring struct {
 // probeSuccessor sends the ring probe if it is due. A partial view sends none, because its
 // successor is not the true one: some nodes would be probed by many peers, and others by none.
 func (m *Machine) probeSuccessor(now time.Time) {
-	if now.Before(m.ring.next) || m.mode() != pki.Server || m.judge.Busy(now) {
+	if now.Before(m.ring.next) || m.mode() != pki.Server || m.detector.Busy(now) {
 		return
 	}
 	last := m.ring
@@ -42,7 +42,7 @@ func (m *Machine) successor() *view.Entry {
 	first, _ := slices.BinarySearchFunc(m.view.IDs(), m.id, pki.ID.Compare)
 	for i := range entries {
 		e := entries[(first+i)%len(entries)]
-		if liveness.Judgeable(e) && !e.Unreachable && !m.judge.Suspects(e.ID) {
+		if liveness.Judgeable(e) && !e.Unreachable && !m.detector.Suspects(e.ID) {
 			return e
 		}
 	}

@@ -77,7 +77,7 @@ func (m *Machine) Plan(now time.Time, req RuleRequest, reported []admissions.Rec
 	return plan, nil
 }
 
-// PeersWithout names the live peers that lack a feature.
+// PeersWithout returns the names of the live peers that lack a feature.
 func (m *Machine) PeersWithout(feature uint32) (names []string) {
 	for _, e := range m.view.Entries() {
 		if (e.State == view.Alive || e.State == view.Late) && e.Features&feature == 0 {

@@ -319,7 +319,7 @@ func TestRevokedAgainKeepsWhoIsAway(t *testing.T) {
 	for _, x := range []*actor{a, b} {
 		w.run(time.Second)
 		for _, pod := range pods {
-			if why := x.cut(w.now, pod.Chain); why != nil {
+			if why := x.checkChain(w.now, pod.Chain); why != nil {
 				t.Errorf("%s: %s: %v", x.name, pod.Name, why)
 			}
 		}
@@ -393,7 +393,7 @@ func TestEvictedTokenStaysOut(t *testing.T) {
 		a.rules(RuleRequest{Token: token.ID().String(), Founder: founder})
 		later := w.now.Add(2 * day)
 		a.pruneRulings(later)
-		if a.cut(later, pod.Chain) == nil {
+		if a.checkChain(later, pod.Chain) == nil {
 			t.Errorf("founder key %t: two days later the token is good again", founder)
 		}
 	}
@@ -418,11 +418,11 @@ func TestRevokedPlainTokenKeepsItsMembers(t *testing.T) {
 	}
 	a.rules(RuleRequest{Peer: stolen.Subject().ID(), KeepOthers: true})
 	a.rules(RuleRequest{Token: n.TokenID().String(), KeepOthers: true, Founder: true})
-	if err := errors.Join(a.cut(w.now, good), a.cut(w.now, kept)); err != nil {
+	if err := errors.Join(a.checkChain(w.now, good), a.checkChain(w.now, kept)); err != nil {
 		t.Errorf("a member is out: %v", err)
 	}
-	if a.cut(w.now, stolen) == nil || a.cut(w.now, late) == nil {
-		t.Errorf("the evicted one: %v; a new one: %v", a.cut(w.now, stolen), a.cut(w.now, late))
+	if a.checkChain(w.now, stolen) == nil || a.checkChain(w.now, late) == nil {
+		t.Errorf("the evicted one: %v; a new one: %v", a.checkChain(w.now, stolen), a.checkChain(w.now, late))
 	}
 }
 
@@ -510,8 +510,8 @@ func TestKeepOthersRepairs(t *testing.T) {
 		t.Errorf("it says that it keeps %v", below)
 	}
 	a.rules(repair)
-	if a.cut(w.now, victim.chain) != nil || a.cut(w.now, stolen.chain) == nil {
-		t.Errorf("the victim: %v; the other: %v", a.cut(w.now, victim.chain), a.cut(w.now, stolen.chain))
+	if a.checkChain(w.now, victim.chain) != nil || a.checkChain(w.now, stolen.chain) == nil {
+		t.Errorf("the victim: %v; the other: %v", a.checkChain(w.now, victim.chain), a.checkChain(w.now, stolen.chain))
 	}
 }
 
@@ -521,11 +521,11 @@ func TestKeepOthersAfterwards(t *testing.T) {
 	low := b.admits("low", pki.Server)
 	a.rules(RuleRequest{Peer: b.ID()})
 	a.rules(RuleRequest{Peer: b.ID(), KeepOthers: true})
-	if a.cut(w.now, low.chain) == nil {
+	if a.checkChain(w.now, low.chain) == nil {
 		t.Error("an eviction gave access without being asked to")
 	}
 	a.rules(RuleRequest{Peer: b.ID(), KeepOthers: true, Reinstate: true})
-	if err := a.cut(w.now, low.chain); err != nil {
+	if err := a.checkChain(w.now, low.chain); err != nil {
 		t.Error(err)
 	}
 }
@@ -539,7 +539,7 @@ func TestEvictedPodStaysOut(t *testing.T) {
 	renewed := testutil.Must(a.standing(90*day).Admit(w.genesis, pod.Chain.Subject(), w.now))
 	later := w.now.Add(40 * day)
 	a.pruneRulings(later)
-	if a.cut(later, renewed) == nil {
+	if a.checkChain(later, renewed) == nil {
 		t.Error("membership restored")
 	}
 }

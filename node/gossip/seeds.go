@@ -8,16 +8,16 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// MaxSeeds bounds the seeds of a node.
+// MaxSeeds limits the seeds that a node keeps.
 const MaxSeeds = view.MaxServices + pki.MaxTokenAddresses
 
 const (
-	seedEvery = 2 * time.Second // between two visits of a node without active peers
-	seedAfter = time.Hour       // for which it visits services more slowly once it has some: others may have met apart from it
+	seedEvery = 2 * time.Second // between seed dials while there is no active peer
+	seedAfter = time.Hour       // how long slower dials continue after that, as others may have formed a separate group
 )
 
-// A Seed is an address that may lead back to the network when no member is where this node knew it: a service that peers named, or
-// the Registration port of an acceptor that a token named.
+// A Seed is an address that may lead back to the network when no cached address works: a seed
+// address that peers advertise, or a registration address from a token.
 type Seed struct {
 	Address  string
 	Register bool
@@ -25,13 +25,13 @@ type Seed struct {
 
 type seeds struct {
 	list  []Seed
-	next  time.Time // when one of them is visited next
+	next  time.Time // of the next dial
 	alone time.Time // when this node last had no active peer
 }
 
-// named are at most so many of the services that only peers name: the first of each peer, then the second of each, so that no peer
-// crowds out those of the others.
-func (m *Machine) named(most int) (out []string) {
+// peerSeeds returns up to most seed addresses that only peers advertise. It takes the first of each
+// peer, then the second, so that no peer crowds out the others.
+func (m *Machine) peerSeeds(most int) (out []string) {
 	seen := map[string]bool{}
 	for _, s := range m.services.entries {
 		seen[s.Address] = true
@@ -55,17 +55,17 @@ func (m *Machine) named(most int) (out []string) {
 	return out
 }
 
-// Seeds brings the seeds up to date and returns them: the services that peers name now, then older ones as far as there is room.
+// Seeds updates and returns the seeds: those that peers advertise now, then older ones that fit.
 func (m *Machine) Seeds() []Seed {
 	var now []Seed
-	for _, a := range m.named(view.MaxServices) {
+	for _, a := range m.peerSeeds(view.MaxServices) {
 		now = append(now, Seed{Address: a})
 	}
 	m.seeds.add(now)
 	return m.seeds.list
 }
 
-// Remember makes the Registration addresses of a token seeds, before those of older tokens.
+// Remember adds a token's registration addresses to the seeds, ahead of those of older tokens.
 func (m *Machine) Remember(addresses []string) {
 	var list []Seed
 	for _, a := range addresses {
@@ -74,23 +74,24 @@ func (m *Machine) Remember(addresses []string) {
 	m.seeds.add(list)
 }
 
-// add puts seeds before the others. Of each kind the last ones go where there are too many.
+// add prepends seeds, and drops the oldest of each kind beyond its limit.
 func (s *seeds) add(list []Seed) {
-	room := map[bool]int{false: view.MaxServices, true: pki.MaxTokenAddresses}
+	capacity := map[bool]int{false: view.MaxServices, true: pki.MaxTokenAddresses}
 	kept := make([]Seed, 0, MaxSeeds)
 	for _, e := range slices.Concat(list, s.list) {
-		if room[e.Register] > 0 && !slices.Contains(kept, e) {
+		if capacity[e.Register] > 0 && !slices.Contains(kept, e) {
 			kept = append(kept, e)
-			room[e.Register]--
+			capacity[e.Register]--
 		}
 	}
 	s.list = kept
 }
 
-// visitSeeds visits a random seed now and then while this node has no active peer, as each has none when it starts. For seedAfter it
-// goes on with services. Registration ports it leaves to those that join: the members of a large network would crowd them out.
-// Afterwards it visits none, so that no member can send all others to an address of its choice for long.
-func (m *Machine) visitSeeds(now time.Time) {
+// dialSeeds periodically dials a random seed while the node has no active peer, as at startup. It
+// continues for seedAfter, but skips registration ports, where the members of a large network would
+// crowd out joining nodes. Then it stops, so that no member can direct all others to an address of
+// its choice for long.
+func (m *Machine) dialSeeds(now time.Time) {
 	alone := len(m.active.ids) == 0
 	if alone {
 		m.seeds.alone = now
@@ -107,10 +108,10 @@ func (m *Machine) visitSeeds(now time.Time) {
 		return
 	}
 	if !alone {
-		m.seeds.next = now.Add(m.visitPause())
+		m.seeds.next = now.Add(m.seedDialPause())
 	}
 	s := list[m.cfg.Random.IntN(len(list))]
-	v := m.visitTo(now, s.Address)
+	v := m.seedDial(now, s.Address)
 	v.Register = s.Register
 	m.effects.Visits = append(m.effects.Visits, v)
 }

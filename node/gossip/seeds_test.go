@@ -16,8 +16,8 @@ func TestPeersLeaveRegistrationPortsToJoiners(t *testing.T) {
 	visits := func() map[string]int {
 		seen := map[string]int{}
 		for range 100 {
-			w.now = w.now.Add(2 * visitSoon)
-			a.visitSeeds(w.now)
+			w.now = w.now.Add(2 * seedDialSoon)
+			a.dialSeeds(w.now)
 			for _, v := range a.Effects().Visits {
 				seen[v.Address]++
 			}

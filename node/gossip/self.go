@@ -8,88 +8,89 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// next is the epoch or the incarnation after one. It never goes back, also not behind a backup that is restored: peers
-// would take what follows for old.
+// next returns the following epoch or incarnation. It tracks the clock, so that it does not
+// decrease after a restore from a backup, which would make peers ignore this node's updates.
 func next(number uint64, now time.Time) uint64 {
 	return max(number+1, uint64(max(0, now.Unix())))
 }
 
-// climb begins a new incarnation with a new ladder, and publishes the contact that goes with it. On error the old ones stand:
-// beats of a ladder whose anchor nobody was told would be taken for lies.
-func (m *Machine) climb(now time.Time) error {
-	own, ladder, beat := m.own, m.ladder, m.beat
+// newIncarnation starts a new hash chain and publishes its member record. On error, nothing
+// changes, because peers would treat heartbeats from an unannounced chain as forged.
+func (m *Machine) newIncarnation(now time.Time) error {
+	own, hashChain, heartbeat := m.own, m.hashChain, m.heartbeat
 	m.own.Incarnation = next(m.own.Incarnation, now)
-	higher, err := view.NewLadder(m.cfg.Secrets, m.ID(), m.own.Incarnation)
+	chain, err := view.NewLadder(m.cfg.Secrets, m.ID(), m.own.Incarnation)
 	if err == nil {
-		m.ladder, m.beat = higher, view.Beat{}
+		m.hashChain, m.heartbeat = chain, view.Beat{}
 		err = m.publish(now)
 	}
 	if err != nil {
-		m.own, m.ladder, m.beat = own, ladder, beat
+		m.own, m.hashChain, m.heartbeat = own, hashChain, heartbeat
 		return fmt.Errorf("start new incarnation: %w", err)
 	}
 	return nil
 }
 
-// publish makes and tells a new contact. On error the old one stands.
+// publish signs and spreads a new member record. On error, the old one remains.
 func (m *Machine) publish(now time.Time) error {
 	sequence := max(m.own.Sequence+1, uint64(max(0, now.UnixMilli())))
-	leafEnds := now.Add(m.cfg.LeafLife).Unix() // the driver mints the leaf of a new epoch now
-	if m.contact != nil && m.contact.Epoch == m.own.Epoch {
-		leafEnds = m.contact.LeafEnds
+	certExpiry := now.Add(m.cfg.LeafLife).Unix() // the driver issues a new epoch's certificate now
+	if m.ownRecord != nil && m.ownRecord.Epoch == m.own.Epoch {
+		certExpiry = m.ownRecord.LeafEnds
 	}
 	c, err := m.cfg.Seal(view.Contact{
-		Name: m.cfg.Name, Mode: m.cfg.Chain.Mode(), Sequence: sequence, NotAfter: now.Add(contactLives * m.cfg.LeafLife).Unix(),
-		Epoch: m.own.Epoch, MinEpoch: m.own.MinEpoch, Incarnation: m.own.Incarnation, Anchor: m.ladder.Anchor(), Period: m.cfg.Period,
+		Name: m.cfg.Name, Mode: m.cfg.Chain.Mode(), Sequence: sequence, NotAfter: now.Add(recordLifetimes * m.cfg.LeafLife).Unix(),
+		Epoch: m.own.Epoch, MinEpoch: m.own.MinEpoch, Incarnation: m.own.Incarnation, Anchor: m.hashChain.Anchor(), Period: m.cfg.Period,
 		Addresses: m.cfg.Addresses, Services: m.services.addresses(), Serves: m.cfg.Serves, Chain: m.cfg.Chain, Left: m.left, Tags: m.cfg.Tags,
-		Offers: m.cfg.Offers, Features: view.Features, LeafEnds: leafEnds, Relays: m.relays.announced, OffersRelay: m.relays.offered,
+		Offers: m.cfg.Offers, Features: view.Features, LeafEnds: certExpiry, Relays: m.relays.announced, OffersRelay: m.relays.offered,
 	})
 	if err != nil {
 		return fmt.Errorf("publish member record: %w", err)
 	}
-	m.own.Sequence, m.contact = sequence, c
+	m.own.Sequence, m.ownRecord = sequence, c
 	own := m.own
 	m.effects.Save.Own = &own
 	m.queue(now, m.ID())
 	if m.mode() == pki.Client && !m.left {
-		for _, id := range m.active.ids { // nobody passes a client's contact on
+		for _, id := range m.active.ids { // peers do not forward a client's member record
 			m.join(now, id)
 		}
 	}
 	return nil
 }
 
-// tellActive tells this node's contact to every active peer, beside what is pushed on.
-func (m *Machine) tellActive(now time.Time) {
+// announceToActive sends this node's member record directly to every active peer.
+func (m *Machine) announceToActive(now time.Time) {
 	for _, id := range m.active.ids {
-		m.tell(now, id)
+		m.announceTo(now, id)
 	}
 }
 
-// tell tells this node's contact to one peer.
-func (m *Machine) tell(now time.Time, id pki.ID) {
+// announceTo sends this node's member record to one peer.
+func (m *Machine) announceTo(now time.Time, id pki.ID) {
 	if m.mode() == pki.Client {
-		m.send(now, id, JoinRequest{Contact: m.contact})
+		m.send(now, id, JoinRequest{Contact: m.ownRecord})
 	} else {
-		m.send(now, id, PushRequest{Contacts: []*view.Contact{m.contact}})
+		m.send(now, id, PushRequest{Contacts: []*view.Contact{m.ownRecord}})
 	}
 }
 
-// Leave says goodbye: the contact says so from now on, and the active peers are told at once.
+// Leave publishes a member record that announces a graceful leave, and sends it to the active
+// peers.
 func (m *Machine) Leave(now time.Time) {
 	if m.left {
 		return
 	}
 	m.left = true
 	if err := m.publish(now); err != nil {
-		m.notice(KindLeft, Error, pki.ID{}, "%v", err)
+		m.emit(KindLeft, Error, pki.ID{}, "%v", err)
 		return
 	}
-	m.judge.Rest()
-	m.saveReserve(now)
+	m.detector.Rest()
+	m.saveCache(now)
 	m.saveTables(now, true)
 	m.refreshAdmissions(now)
 	m.saveAdmissions(now, true)
 	m.outbox.pending = nil
-	m.tellActive(now)
+	m.announceToActive(now)
 }

@@ -11,16 +11,16 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// How often a service is visited: an eternal seed for as long as this node knows hardly anybody, now and then afterwards.
+// Seed addresses are dialed often while the node knows few peers, and less often afterward.
 const (
-	visitSoon  = 10 * time.Second
-	visitLater = 60 * time.Second
-	knownWell  = 3 // alive peers from which visits come now and then only
+	seedDialSoon  = 10 * time.Second
+	seedDialLater = 60 * time.Second
+	enoughAlive   = 3 // live peers from which seedDialLater applies
 )
 
-// A Visit asks the driver to dial an address that members share, and to introduce this node to whoever answers. Its outcome comes
-// back through Machine.Visited or Machine.VisitFailed, once. At a Registration port the driver asks which
-// member is there, and tells it by Machine.Introduce instead.
+// A Visit asks the driver to dial a seed address and introduce this node to the member that
+// answers. The driver must call Machine.Visited or Machine.VisitFailed for it once. For a
+// registration port, it instead asks which member is there and calls Machine.Introduce.
 type Visit struct {
 	Address  string
 	Register bool
@@ -44,7 +44,7 @@ type Service struct {
 	pending bool
 }
 
-// services are the addresses that this node visits, ordered by address.
+// services holds this node's seed addresses, sorted by address.
 type services struct{ entries []Service }
 
 func newServices(configured, added []string, now time.Time) *services {
@@ -71,7 +71,7 @@ func (s *services) add(e Service) bool {
 	return false
 }
 
-// addresses are what this node's contact names.
+// addresses returns the seed addresses for this node's member record.
 func (s *services) addresses() (out []string) {
 	for _, e := range s.entries {
 		out = append(out, e.Address)
@@ -79,7 +79,7 @@ func (s *services) addresses() (out []string) {
 	return out
 }
 
-// added are those that an operator added, which the store keeps.
+// added returns the addresses that an operator added, which are saved.
 func (s *services) added() (out []string) {
 	for _, e := range s.entries {
 		if e.Origin == "added" {
@@ -89,32 +89,32 @@ func (s *services) added() (out []string) {
 	return out
 }
 
-// visit sends out what is due.
-func (m *Machine) visit(now time.Time) {
+// dialServices dials the seed addresses that are due.
+func (m *Machine) dialServices(now time.Time) {
 	for i := range m.services.entries {
-		m.visitOne(now, &m.services.entries[i])
+		m.dialService(now, &m.services.entries[i])
 	}
-	m.visitSeeds(now)
+	m.dialSeeds(now)
 }
 
-func (m *Machine) visitOne(now time.Time, s *Service) {
+func (m *Machine) dialService(now time.Time, s *Service) {
 	if s.pending || now.Before(s.next) {
 		return
 	}
 	s.pending = true
-	s.next = now.Add(m.visitPause())
-	m.effects.Visits = append(m.effects.Visits, m.visitTo(now, s.Address))
+	s.next = now.Add(m.seedDialPause())
+	m.effects.Visits = append(m.effects.Visits, m.seedDial(now, s.Address))
 }
 
-// visitPause draws the time between two visits.
-func (m *Machine) visitPause() time.Duration {
-	if m.alivePeers() >= knownWell {
-		return m.spread(visitLater)
+// seedDialPause returns a random time until the next seed dial.
+func (m *Machine) seedDialPause() time.Duration {
+	if m.alivePeers() >= enoughAlive {
+		return m.jittered(seedDialLater)
 	}
-	return m.spread(visitSoon)
+	return m.jittered(seedDialSoon)
 }
 
-func (m *Machine) visitTo(now time.Time, address string) Visit {
+func (m *Machine) seedDial(now time.Time, address string) Visit {
 	return Visit{Address: address, Request: m.Greeting(now), Timeout: CallTimeout}
 }
 
@@ -127,19 +127,19 @@ func (m *Machine) alivePeers() (n int) {
 	return n
 }
 
-// visited keeps what a visit found.
-func (m *Machine) visited(now time.Time, address string, who pki.ID, fault string) {
+// recordSeedDial stores the result of a seed dial.
+func (m *Machine) recordSeedDial(now time.Time, address string, who pki.ID, reason string) {
 	if i, ok := m.services.find(address); ok {
 		s := &m.services.entries[i]
-		s.pending, s.At, s.Last, s.Self, s.Error = false, now, who, who == m.ID(), fault
+		s.pending, s.At, s.Last, s.Self, s.Error = false, now, who, who == m.ID(), reason
 		s.Visits++
 	}
 }
 
-// Visited takes the answer of whoever stood behind a service. A visit that came home to this very node teaches nothing; that
-// address is no peer's, so it is never taken for one, and the host seen through it is not this node's to advertise.
+// Visited handles the response to a seed dial, and ignores one from this node itself. The seed
+// address is never stored as the peer's, and the host observed through it is never advertised.
 func (m *Machine) Visited(now time.Time, address string, who pki.ID, resp JoinResponse) {
-	m.visited(now, address, who, "")
+	m.recordSeedDial(now, address, who, "")
 	m.renewal.accepted = m.renewal.accepted || who != m.ID()
 	if who == m.ID() || resp.Contact == nil || resp.Contact.ID != who {
 		return
@@ -149,13 +149,13 @@ func (m *Machine) Visited(now time.Time, address string, who pki.ID, resp JoinRe
 	m.joined(now, &call{to: who}, resp)
 }
 
-// VisitFailed takes note that nobody answered.
+// VisitFailed records a failed seed dial.
 func (m *Machine) VisitFailed(now time.Time, address, why string) {
-	m.visited(now, address, pki.ID{}, why)
+	m.recordSeedDial(now, address, pki.ID{}, why)
 }
 
-// AddService makes an address one of this node's services, for good. It tells whether something changed, and fails, changing
-// nothing, where there is no place.
+// AddService permanently adds a seed address and reports whether it is new. If there are too many,
+// it fails and changes nothing.
 func (m *Machine) AddService(now time.Time, address string) (bool, error) {
 	if _, ok := m.services.find(address); ok {
 		return false, nil
@@ -166,7 +166,7 @@ func (m *Machine) AddService(now time.Time, address string) (bool, error) {
 	return true, m.servicesChanged(now)
 }
 
-// RemoveService undoes AddService. One of the configuration stays until that is changed.
+// RemoveService undoes AddService. It does not remove configured addresses.
 func (m *Machine) RemoveService(now time.Time, address string) (bool, error) {
 	i, ok := m.services.find(address)
 	if !ok || m.services.entries[i].Origin != "added" {
@@ -178,14 +178,14 @@ func (m *Machine) RemoveService(now time.Time, address string) (bool, error) {
 
 func (m *Machine) servicesChanged(now time.Time) error {
 	m.effects.Save.Services, m.effects.Save.ServicesChanged = m.services.added(), true
-	m.nextLook = now
+	m.nextCheck = now
 	return m.publish(now)
 }
 
-// Services lists this node's, then those that only peers name.
+// Services returns this node's seed addresses and those that only peers advertise.
 func (m *Machine) Services() []Service {
 	out := slices.Clone(m.services.entries)
-	for _, a := range m.named(math.MaxInt) {
+	for _, a := range m.peerSeeds(math.MaxInt) {
 		out = append(out, Service{Address: a, Origin: "peers"})
 	}
 	for i := range out {

@@ -13,18 +13,19 @@ type Settings struct {
 	Name      string
 	Addresses []string
 	Services  []string
-	Serves    []string // ordered
+	Serves    []string // sorted
 	Offers    []view.Offer
 	Tags      []string
 	Gives     bool // as in Config
 	Observe   bool
 	Interval  time.Duration
-	ViewSize  int           // server-mode peers that are listed; below view.MaxServers for that
-	DeadKeep  time.Duration // how long the dead are listed; zero for view.Forget
+	ViewSize  int           // server-mode peers in the view; at least view.MaxServers
+	DeadKeep  time.Duration // how long dead peers stay listed; 0 for view.Forget
 	Relay     RelaySettings
 }
 
-// Configure makes other settings count, and tells the peers what they see of them. On error the old ones stand.
+// Configure applies new settings, and publishes a member record if needed. On error, nothing
+// changes.
 func (m *Machine) Configure(now time.Time, s Settings) error {
 	cfg, base, services := m.cfg, m.addresses.base, m.services
 	configured, err := services.configured(s.Services, now)
@@ -32,12 +33,12 @@ func (m *Machine) Configure(now time.Time, s Settings) error {
 		return fmt.Errorf("configure: %w", err)
 	}
 	m.services = configured
-	if s.Observe != cfg.Observe || !slices.Equal(s.Addresses, m.addresses.base) { // else what was found out stays
+	if s.Observe != cfg.Observe || !slices.Equal(s.Addresses, m.addresses.base) { // otherwise, keep the observed addresses
 		m.addresses.base, m.cfg.Addresses, m.addresses.observed = s.Addresses, s.Addresses, nil
 	}
 	m.cfg.Name, m.cfg.Observe, m.cfg.Interval, m.cfg.Serves, m.cfg.Gives, m.cfg.Tags = s.Name, s.Observe, s.Interval, s.Serves, s.Gives, s.Tags
 	m.cfg.Offers, m.cfg.Relay = s.Offers, s.Relay
-	if m.tellsOther(m.contact) {
+	if m.recordOutdated(m.ownRecord) {
 		if err := m.publish(now); err != nil {
 			m.cfg, m.addresses.base, m.services = cfg, base, services
 			return fmt.Errorf("configure: %w", err)
@@ -46,21 +47,21 @@ func (m *Machine) Configure(now time.Time, s Settings) error {
 	m.view.Keep(s.DeadKeep)
 	m.view.Size(s.ViewSize)
 	m.tendRelays(now)
-	m.nextLook = now
+	m.nextCheck = now
 	if soon := now.Add(m.interval(now)); soon.Before(m.nextExchange) {
 		m.nextExchange = soon
 	}
 	return nil
 }
 
-// tellsOther tells whether the contact that was published says something else than the settings do.
-func (m *Machine) tellsOther(c *view.Contact) bool {
+// recordOutdated reports whether a member record differs from the settings.
+func (m *Machine) recordOutdated(c *view.Contact) bool {
 	return c.Name != m.cfg.Name || !slices.Equal(c.Serves, m.cfg.Serves) || !slices.Equal(c.Tags, m.cfg.Tags) ||
 		!slices.Equal(c.Addresses, m.cfg.Addresses) || !slices.Equal(c.Services, m.services.addresses()) ||
 		!slices.Equal(c.Offers, m.cfg.Offers)
 }
 
-// configured is the table with other services of the configuration. Those that an operator added stay.
+// configured returns a copy with new configured addresses. Those that an operator added remain.
 func (s *services) configured(addresses []string, now time.Time) (*services, error) {
 	next := &services{entries: slices.DeleteFunc(slices.Clone(s.entries), func(e Service) bool {
 		return e.Origin == "config" && !slices.Contains(addresses, e.Address)

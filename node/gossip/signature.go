@@ -10,21 +10,21 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-const publishSpacing = 50 * time.Millisecond // between two signatures: half of the shortest signature.period
+const publishSpacing = 50 * time.Millisecond // half of the shortest signature.period
 
-// ErrHasty is a signature that was published too soon after the last one. Nothing was changed.
+// ErrHasty means that a data signature was published too soon after the last. Nothing was changed.
 var ErrHasty = fmt.Errorf("the previous data signature was published less than %s ago", publishSpacing)
 
-// Publish says that this node has done its work once more, and what its data come to now. Nothing else advances its beat, where
-// the machine is told OnlyPublish. The same signature as before is no news but the beat. An error means that nothing was changed.
-// The sequence is that of the beat.
+// Publish sets this node's data signature, produces a heartbeat and returns its sequence. With
+// Config.OnlyPublish, nothing else produces heartbeats. An unchanged data signature is not sent to
+// peers again. On error, nothing changes.
 func (m *Machine) Publish(now time.Time, s signature.Signature) (sequence uint64, err error) {
-	m.tick(now) // before together moves on what was due
+	m.tick(now) // before coalesceTimers moves the deadline
 	if err := m.publishSignature(now, s); err != nil {
 		return 0, fmt.Errorf("publish signature: %w", err)
 	}
-	m.together(now)
-	return m.beat.Sequence, nil
+	m.coalesceTimers(now)
+	return m.heartbeat.Sequence, nil
 }
 
 func (m *Machine) publishSignature(now time.Time, s signature.Signature) error {
@@ -37,44 +37,46 @@ func (m *Machine) publishSignature(now time.Time, s signature.Signature) error {
 	if err := s.Check(); err != nil {
 		return err
 	}
-	said, err := m.said.Next(s, m.own.Incarnation, m.cfg.SealSummary)
+	own, err := m.ownSummary.Next(s, m.own.Incarnation, m.cfg.SealSummary)
 	if err != nil {
 		return err
 	}
-	if err := m.advanceBeat(now); err != nil {
+	if err := m.advanceHeartbeat(now); err != nil {
 		return err
 	}
-	m.said = said
+	m.ownSummary = own
 	return nil
 }
 
-// summaryFor is this node's signature for a message to a peer, where it is time to tell it. A client-mode member tells none: no peer compares
-// with it.
+// summaryFor returns this node's data signature if it is due to be sent to a peer, or nil. A client
+// sends none, because no peer compares data with it.
 func (m *Machine) summaryFor(now time.Time, to pki.ID) *view.Summary {
-	if m.mode() == pki.Client || !m.reads(to) {
+	if m.mode() == pki.Client || !m.acceptsSummary(to) {
 		return nil
 	}
-	return m.said.For(now, &m.attempt(to).summary)
+	return m.ownSummary.For(now, &m.peerState(to).summary)
 }
 
-// reads tells whether a peer takes this node's signature. One of many dimensions costs an old peer the whole message.
-func (m *Machine) reads(peer pki.ID) bool {
-	if s := m.said.Full(); s == nil || s.Dimension <= signature.MaxMean {
+// acceptsSummary reports whether a peer can parse this node's data signature. An older peer rejects
+// the whole message if there are too many dimensions.
+func (m *Machine) acceptsSummary(peer pki.ID) bool {
+	if s := m.ownSummary.Full(); s == nil || s.Dimension <= signature.MaxMean {
 		return true
 	}
 	e := m.view.Get(peer)
 	return e != nil && e.Features&view.FeatureWideSignatures != 0
 }
 
-// summaryTold takes what a partner says of its own signature, and which of this node's it holds. What it says of others' is not believed.
-func (m *Machine) summaryTold(from pki.ID, s *view.Summary, held uint64) {
-	m.attempt(from).summary.Holds = held
+// takeSummary stores a partner's own data signature, and which of this node's it has. Data
+// signatures of third parties are ignored.
+func (m *Machine) takeSummary(from pki.ID, s *view.Summary, held uint64) {
+	m.peerState(from).summary.Holds = held
 	if e := m.view.Get(from); e != nil && e.Mode == pki.Server && s != nil {
 		e.TakeSummary(s)
 	}
 }
 
-// heldSummary is the hash of a peer's signature that is held here.
+// heldSummary returns the hash of this node's copy of a peer's data signature.
 func (m *Machine) heldSummary(id pki.ID) uint64 {
 	if e := m.view.Get(id); e != nil {
 		return e.SummaryHeld()
@@ -86,7 +88,7 @@ func (m *Machine) heldSummary(id pki.ID) uint64 {
 // different one. A node without data has no dimension, and client-mode nodes do not replicate, so
 // both are left out. Callers must not modify or keep the entries.
 func (m *Machine) OtherDimensions() (own int, peers []*view.Entry) {
-	s := m.said.Full()
+	s := m.ownSummary.Full()
 	if s == nil || s.Count == 0 || m.mode() != pki.Server {
 		return 0, nil
 	}

@@ -19,7 +19,7 @@ func (a *actor) sealSummary(s signature.Statement) (*view.Summary, error) {
 
 // works makes an actor one whose beats come from Publish alone.
 func (a *actor) works() {
-	a.cfg.OnlyPublish, a.cfg.SealSummary, a.nextBeat = true, a.sealSummary, time.Time{}
+	a.cfg.OnlyPublish, a.cfg.SealSummary, a.nextHeartbeat = true, a.sealSummary, time.Time{}
 }
 
 func of(mean ...float64) signature.Signature {
@@ -45,29 +45,29 @@ func TestOnlyPublishMakesBeats(t *testing.T) {
 	a, b := w.nodes[0], w.nodes[1]
 	a.works()
 	a.publishes(t, of(1))
-	before, sent := a.beat.Sequence, a.sent["ExchangeRequest"]
+	before, sent := a.heartbeat.Sequence, a.sent["ExchangeRequest"]
 	w.run(8 * time.Second)
-	if a.beat.Sequence != before || a.sent["ExchangeRequest"] == sent {
-		t.Errorf("beat %d then %d, %d exchanges", before, a.beat.Sequence, a.sent["ExchangeRequest"]-sent)
+	if a.heartbeat.Sequence != before || a.sent["ExchangeRequest"] == sent {
+		t.Errorf("beat %d then %d, %d exchanges", before, a.heartbeat.Sequence, a.sent["ExchangeRequest"]-sent)
 	}
 	if age := b.view.Get(a.ID()).Age(w.now); age < 7*time.Second {
 		t.Errorf("its peer takes it for %s old", age)
 	}
 	a.publishes(t, of(1))
-	if a.beat.Sequence != before+1 {
-		t.Errorf("beat %d after %d", a.beat.Sequence, before)
+	if a.heartbeat.Sequence != before+1 {
+		t.Errorf("beat %d after %d", a.heartbeat.Sequence, before)
 	}
-	if _, err := a.Publish(w.now, of(2)); !errors.Is(err, ErrHasty) || a.said.Full().Mean[0] != 1 || a.beat.Sequence != before+1 {
+	if _, err := a.Publish(w.now, of(2)); !errors.Is(err, ErrHasty) || a.ownSummary.Full().Mean[0] != 1 || a.heartbeat.Sequence != before+1 {
 		t.Errorf("at the same moment: %v", err)
 	}
 	w.run(time.Second)
-	if _, err := a.Publish(w.now, signature.Signature{Dimension: 1, Mean: []float32{float32(math.NaN())}, Histogram: []float32{1}, Count: 1}); err == nil || a.beat.Sequence != before+1 {
+	if _, err := a.Publish(w.now, signature.Signature{Dimension: 1, Mean: []float32{float32(math.NaN())}, Histogram: []float32{1}, Count: 1}); err == nil || a.heartbeat.Sequence != before+1 {
 		t.Errorf("no number: %v", err)
 	}
 	for range view.LadderLength + 1 {
 		a.publishes(t, of(1))
 	}
-	if a.said.Full().Version != 1 || a.said.Full().Incarnation >= a.own.Incarnation {
+	if a.ownSummary.Full().Version != 1 || a.ownSummary.Full().Incarnation >= a.own.Incarnation {
 		t.Error("a new ladder made a new signature")
 	}
 	a.do(func() { a.Leave(w.now) })
@@ -96,7 +96,7 @@ func TestSignaturesSpread(t *testing.T) {
 	distances := func() bool {
 		for i, a := range w.nodes {
 			for k, b := range w.nodes {
-				d, ok := a.said.Distance(testutil.Must(a.entry(b)))
+				d, ok := a.ownSummary.Distance(testutil.Must(a.entry(b)))
 				r := math.Abs(float64(i-k)) / math.Sqrt2
 				if i != k && (!ok || math.Abs(d-r/(1+r)/2) > 1e-6) {
 					return false
@@ -137,7 +137,7 @@ func TestSignaturesSpread(t *testing.T) {
 	}
 	w.nodes[1].publishes(t, signature.Signature{})
 	w.run(10 * time.Second)
-	if _, ok := w.nodes[0].said.Distance(testutil.Must(w.nodes[0].entry(w.nodes[1]))); ok {
+	if _, ok := w.nodes[0].ownSummary.Distance(testutil.Must(w.nodes[0].entry(w.nodes[1]))); ok {
 		t.Error("no samples are at a distance")
 	}
 	if s := w.nodes[0].Snapshot(w.now); !s.Published || s.Signature.Count != 3 {
@@ -178,8 +178,8 @@ func TestLyingSignatures(t *testing.T) {
 	for v := range uint64(1000) {
 		tell(liar, 3, v+1, float64(v))
 	}
-	if s := held(liar); s.Version != 1000 || len(a.attempts) > 10 {
-		t.Errorf("version %d, %d attempts", s.Version, len(a.attempts))
+	if s := held(liar); s.Version != 1000 || len(a.peerStates) > 10 {
+		t.Errorf("version %d, %d attempts", s.Version, len(a.peerStates))
 	}
 	stranger := testutil.Identity("stranger").ID()
 	s := testutil.Must(liar.sealSummary(signature.Statement{Incarnation: 9, Version: 9, Signature: of(1)}))
@@ -197,13 +197,13 @@ func TestABeatTakesAlongWhatIsDue(t *testing.T) {
 	a := w.nodes[0]
 	w.run(5 * time.Second)
 	a.nextExchange, a.nextRound = w.now.Add(150*time.Millisecond), w.now.Add(150*time.Millisecond)
-	a.do(func() { a.together(w.now) })
+	a.do(func() { a.coalesceTimers(w.now) })
 	if least := w.now.Add(a.cfg.Interval); a.nextExchange.Before(least) || a.nextRound.Before(least) {
 		t.Errorf("the next exchange is due in %s, the next look in %s", a.nextExchange.Sub(w.now), a.nextRound.Sub(w.now))
 	}
 	a.nextExchange = w.now.Add(300 * time.Millisecond)
 	due := a.nextExchange
-	a.do(func() { a.together(w.now) })
+	a.do(func() { a.coalesceTimers(w.now) })
 	if a.nextExchange != due {
 		t.Error("an exchange that is not due soon was made")
 	}

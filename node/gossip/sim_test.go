@@ -208,7 +208,7 @@ func (a *actor) flush() {
 	w := a.w
 	e := a.Effects()
 	a.save(e.Save)
-	if b := a.beat.Sequence; b > 0 {
+	if b := a.heartbeat.Sequence; b > 0 {
 		w.beats[beatKey{a.ID(), a.own.Incarnation, b}] = a.published
 	}
 	for _, s := range e.Sends {

@@ -79,23 +79,23 @@ type Peer struct {
 // Snapshot returns the state of the machine at the given time.
 func (m *Machine) Snapshot(now time.Time) Snapshot {
 	s := Snapshot{
-		At: now, Contact: m.contact, Sequence: m.beat.Sequence, Active: slices.Clone(m.active.ids), Observed: m.observedHosts(),
+		At: now, Contact: m.ownRecord, Sequence: m.heartbeat.Sequence, Active: slices.Clone(m.active.ids), Observed: m.observedHosts(),
 		Nominations: m.tokens.Nominations(), Rulings: m.rulings.All(),
 	}
 	s.MemberFrom, s.MemberUntil = m.Membership()
 	s.Evicted = m.Evicted(now)
-	if said := m.said.Full(); said != nil {
-		s.Signature, s.Published = said.Signature, true
+	if own := m.ownSummary.Full(); own != nil {
+		s.Signature, s.Published = own.Signature, true
 	}
-	if m.beat.Sequence > 0 {
+	if m.heartbeat.Sequence > 0 {
 		s.Age = now.Sub(m.published)
 	}
-	judged := map[pki.ID]stale.Age{}
-	bound, ages := m.judge.Judgement()
+	evaluated := map[pki.ID]stale.Age{}
+	bound, ages := m.detector.Judgement()
 	s.Bound, s.StallLimit = bound, m.stallLimit()
 	s.InboundError, s.TokenExpiry, s.Relay = m.inboundError(), m.tokenExpiry(), m.relayStatus(now)
 	for _, a := range ages {
-		judged[a.ID] = a
+		evaluated[a.ID] = a
 	}
 	s.Groups, s.Floor, s.Order = m.distances.Groups(), m.distances.Floor(), m.Order(now)
 	paths, positions := m.distances.Paths(now), map[pki.ID]int{}
@@ -106,7 +106,7 @@ func (m *Machine) Snapshot(now time.Time) Snapshot {
 		if !e.Listed() {
 			continue
 		}
-		p := m.peer(now, e, judged[e.ID])
+		p := m.peer(now, e, evaluated[e.ID])
 		p.Path, p.Position = paths[e.ID], positions[e.ID]
 		s.Peers = append(s.Peers, p)
 	}
@@ -122,14 +122,14 @@ func (m *Machine) Snapshot(now time.Time) Snapshot {
 }
 
 func (m *Machine) stallLimit() time.Duration {
-	bound, _ := m.judge.Judgement()
+	bound, _ := m.detector.Judgement()
 	return max(minStallLimit, stallPeriods*m.cfg.Period, bound.Floor)
 }
 
 // Overdue reports whether this node has published no heartbeat yet, or none within its stall limit.
 func (m *Machine) Overdue(now time.Time) bool {
-	beat := m.ownBeat(now)
-	return beat.Sequence == 0 || beat.Age > m.stallLimit()
+	heartbeat := m.ownHeartbeat(now)
+	return heartbeat.Sequence == 0 || heartbeat.Age > m.stallLimit()
 }
 
 // tokenExpiry returns when the standing token that admitted this node stops admitting others, or 0.
@@ -148,43 +148,44 @@ func (m *Machine) tokenExpiry() int64 {
 
 // Evicted returns why this node has lost its membership, or "" if it has not.
 func (m *Machine) Evicted(now time.Time) string {
-	return cmp.Or(m.rulings.self, m.toldFromAbove(now), m.toldWhileCutOff())
+	return cmp.Or(m.rulings.self, m.ancestorRejection(now), m.isolatedRejection())
 }
 
-// Isolated tells whether peers are known and none is reached.
+// Isolated reports whether the node knows peers but reaches none.
 func (m *Machine) Isolated() bool {
-	return len(m.active.ids) == 0 && (len(m.reserve.entries) > 0 || slices.ContainsFunc(m.view.Entries(), func(e *view.Entry) bool {
+	return len(m.active.ids) == 0 && (len(m.cache.entries) > 0 || slices.ContainsFunc(m.view.Entries(), func(e *view.Entry) bool {
 		return e.State != view.Unheard && e.Mode == pki.Server && !e.State.Fallen()
 	}))
 }
 
 func (m *Machine) peer(now time.Time, e *view.Entry, a stale.Age) Peer {
 	p := Peer{Entry: *e, Age: e.Age(now), Active: m.Active(e.ID), Own: a.Own, Trusted: a.Trusted, Suspect: a.Suspect}
-	p.Distance, p.Comparable = m.said.Distance(e)
-	p.Failures, p.Witnesses = m.judge.Against(e.ID)
-	p.Limit, p.DirectLimit, p.Verdict = m.judge.Limit(e), m.judge.DirectLimit(e), m.judge.Verdict(e)
+	p.Distance, p.Comparable = m.ownSummary.Distance(e)
+	p.Failures, p.Witnesses = m.detector.Against(e.ID)
+	p.Limit, p.DirectLimit, p.Verdict = m.detector.Limit(e), m.detector.DirectLimit(e), m.detector.Verdict(e)
 	return p
 }
 
-// A Reading is the few figures of a peer that are sampled often.
+// A Reading holds the figures of a peer that are sampled often.
 type Reading struct {
 	ID         pki.ID
 	Age        time.Duration
-	Latency    time.Duration // 0 while none was measured
+	Latency    time.Duration // 0 if not measured yet
 	Distance   float64
-	Comparable bool // or there is no distance
-	Counts     bool // its distance, for the mean
+	Comparable bool // whether Distance is valid
+	Counts     bool // whether Distance counts toward the mean
 }
 
-// Readings are those of all peers that a Snapshot lists, ordered by ID, in the room that is given. They cost far less than it does.
-func (m *Machine) Readings(now time.Time, room []Reading) []Reading {
-	out := slices.Grow(room[:0], len(m.view.Entries()))
+// Readings returns a Reading for each listed peer, sorted by ID, reusing buf. It is much cheaper
+// than a Snapshot.
+func (m *Machine) Readings(now time.Time, buf []Reading) []Reading {
+	out := slices.Grow(buf[:0], len(m.view.Entries()))
 	for _, e := range m.view.Entries() {
 		if !e.Listed() {
 			continue
 		}
 		r := Reading{ID: e.ID, Age: e.Age(now), Counts: e.Mode == pki.Server && !e.State.Fallen()}
-		r.Distance, r.Comparable = m.said.Distance(e)
+		r.Distance, r.Comparable = m.ownSummary.Distance(e)
 		if estimate := m.distances.Estimate(now, e); estimate.N > 0 {
 			r.Latency = estimate.Distance
 		}

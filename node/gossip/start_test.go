@@ -29,7 +29,7 @@ func TestWhoeverRunsIsFoundAtOnce(t *testing.T) {
 	w.run(time.Second)
 	last := w.nodes[23]
 	last.start()
-	if w.run(lookEvery / 5); len(last.active.ids) == 0 {
+	if w.run(checkInterval / 5); len(last.active.ids) == 0 {
 		t.Errorf("nobody was found after %d joins", last.sent["JoinRequest"])
 	}
 }
@@ -40,10 +40,10 @@ func TestLonelyNodeDialsSoMany(t *testing.T) {
 	w := allStopped(t, 2, 100)
 	a := w.nodes[0]
 	a.start()
-	if w.run(lookEvery * 9 / 10); a.sent["JoinRequest"] > startDials {
+	if w.run(checkInterval * 9 / 10); a.sent["JoinRequest"] > startDials {
 		t.Errorf("%d dials at once", a.sent["JoinRequest"])
 	}
-	if w.run(lookEvery); a.sent["JoinRequest"] <= startDials {
+	if w.run(checkInterval); a.sent["JoinRequest"] <= startDials {
 		t.Errorf("it went no further later: %d dials", a.sent["JoinRequest"])
 	}
 }
@@ -53,10 +53,10 @@ func TestRefusedDialIsRepeatedSoon(t *testing.T) {
 	w := allStopped(t, 3, 2)
 	a, b := w.nodes[0], w.nodes[1]
 	b.start()
-	w.run(lookEvery / 10)
+	w.run(checkInterval / 10)
 	a.start()
-	a.do(func() { a.reserve = reserve{} }) // it must be found
-	if w.run(lookEvery / 2); len(b.active.ids) == 0 {
+	a.do(func() { a.cache = addressCache{} }) // it must be found
+	if w.run(checkInterval / 2); len(b.active.ids) == 0 {
 		t.Errorf("not reached half a second after it had come; %d dials", b.sent["JoinRequest"])
 	}
 }
@@ -74,21 +74,21 @@ func TestExchangesOftenWhilePeersGather(t *testing.T) {
 	w.run(20 * time.Second)
 	w.add("late", a, pki.Server).do(func() { w.nodes[5].Introduce(w.now, a.ID(), nil) })
 	a.nextExchange = w.now.Add(a.cfg.Interval)
-	a.judge.Came(w.now)
-	if a.sooner(w.now); a.nextExchange.Sub(w.now) != a.cfg.Interval {
+	a.detector.Came(w.now)
+	if a.hastenExchange(w.now); a.nextExchange.Sub(w.now) != a.cfg.Interval {
 		t.Error("one that started long ago exchanges more often")
 	}
 	w = newWorld(t, 4)
 	w.network(1)
 	a = w.nodes[0]
 	a.fill()
-	a.judge.Came(w.now)
+	a.detector.Came(w.now)
 	for _, full := range []bool{true, false} {
 		for !full && a.view.Full() {
 			a.view.Drop(a.view.Entries()[0].ID)
 		}
 		a.nextExchange = w.now.Add(a.cfg.Interval)
-		if a.sooner(w.now); (a.nextExchange.Sub(w.now) < a.cfg.Interval) == full {
+		if a.hastenExchange(w.now); (a.nextExchange.Sub(w.now) < a.cfg.Interval) == full {
 			t.Errorf("a full view %t: the next exchange is due in %s", full, a.nextExchange.Sub(w.now))
 		}
 	}

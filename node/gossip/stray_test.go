@@ -14,11 +14,11 @@ func TestBeatOfBeforeTheDeathBringsNobodyBack(t *testing.T) {
 	w.run(5 * time.Second)
 	w.strict = false // it is told beats that were never made
 	a, b, dead := w.nodes[0], w.nodes[1], w.nodes[3]
-	last := IndexedBeat{Contact: uint16(dead.Contact().Sequence), Beat: dead.ownBeat(w.now)}
+	last := IndexedBeat{Contact: uint16(dead.Contact().Sequence), Beat: dead.ownHeartbeat(w.now)}
 	last.Sequence++
-	last.Link = dead.ladder.Link(last.Sequence) // made at its last moment
+	last.Link = dead.hashChain.Link(last.Sequence) // made at its last moment
 	made := w.now
-	contact, ladder := dead.Contact(), dead.ladder
+	contact, ladder := dead.Contact(), dead.hashChain
 	dead.kill()
 	w.becomes(3*time.Second, func() string {
 		if s := a.view.Get(contact.ID).State; s != view.Dead {
@@ -63,8 +63,8 @@ func TestSleeperHoldsNobodyUnreachable(t *testing.T) {
 	for i := range failuresAllowed {
 		a.Fail(woke, last-uint64(i), Unanswered)
 	}
-	if e := a.view.Get(peer); e.Unreachable || a.judge.Suspects(peer) || a.attempt(peer).failures != 0 {
-		t.Errorf("unreachable %t, %d failures, suspected: %t", e.Unreachable, a.attempt(peer).failures, a.judge.Suspects(peer))
+	if e := a.view.Get(peer); e.Unreachable || a.detector.Suspects(peer) || a.peerState(peer).failures != 0 {
+		t.Errorf("unreachable %t, %d failures, suspected: %t", e.Unreachable, a.peerState(peer).failures, a.detector.Suspects(peer))
 	}
 }
 
@@ -74,29 +74,29 @@ func TestStrainedNodeBlamesNobody(t *testing.T) {
 	w.network(4)
 	w.run(20 * time.Second)
 	a, peer := w.nodes[0], w.nodes[1].ID()
-	if a.judge.Strained() {
+	if a.detector.Strained() {
 		t.Fatal("it is strained without a reason")
 	}
 	late := a.Deadline().Add(lateness)
 	a.Advance(late)
 	a.Effects()
-	if !a.judge.Strained() {
+	if !a.detector.Strained() {
 		t.Fatalf("a lateness of %s is no strain", lateness)
 	}
 	for range failuresAllowed {
 		a.send(late, peer, PushRequest{})
 		a.Fail(late, a.calls.last, Unanswered)
 	}
-	if e := a.view.Get(peer); e.Unreachable || a.judge.Suspects(peer) || a.attempt(peer).failures != 0 {
-		t.Errorf("unreachable %t, %d failures, suspected: %t", e.Unreachable, a.attempt(peer).failures, a.judge.Suspects(peer))
+	if e := a.view.Get(peer); e.Unreachable || a.detector.Suspects(peer) || a.peerState(peer).failures != 0 {
+		t.Errorf("unreachable %t, %d failures, suspected: %t", e.Unreachable, a.peerState(peer).failures, a.detector.Suspects(peer))
 	}
 	a.Effects()
-	for id := range a.attempts {
-		a.attempt(id).warm, a.attempt(id).exchanging = id == peer, false
+	for id := range a.peerStates {
+		a.peerState(id).warm, a.peerState(id).exchanging = id == peer, false
 	}
 	a.measure(late)
 	a.push(late)
-	a.seek(late)
+	a.seekActive(late)
 	if to, ok := a.partner(late); !ok || to != peer {
 		t.Errorf("it would exchange with %s, not with the one that has answered", to.Short())
 	}
@@ -107,7 +107,7 @@ func TestStrainedNodeBlamesNobody(t *testing.T) {
 	}
 	a.send(late, peer, PushRequest{})
 	a.Fail(late, a.calls.last, Absent)
-	if !a.judge.Suspects(peer) && a.view.Get(peer).State != view.Dead {
+	if !a.detector.Suspects(peer) && a.view.Get(peer).State != view.Dead {
 		t.Error("a refusal counts for nothing")
 	}
 }
@@ -128,7 +128,7 @@ func TestTimeAloneIsNobodysPace(t *testing.T) {
 	}
 }
 
-// A node that meets a peer again which it had lost makes a beat at once, but no more than one a lifeSpacing: a peer that comes and goes
+// A node that meets a peer again which it had lost makes a beat at once, but no more than one a extraHeartbeatSpacing: a peer that comes and goes
 // cannot drive it. An application's sign of life is never made for it.
 func TestLostPeersAreShownLife(t *testing.T) {
 	w := newWorld(t, 5)
@@ -136,20 +136,20 @@ func TestLostPeersAreShownLife(t *testing.T) {
 	w.run(20 * time.Second)
 	a, peer := w.nodes[0], w.nodes[1].ID()
 	meet := func(now time.Time) (beats uint64) {
-		before := a.beat.Sequence
+		before := a.heartbeat.Sequence
 		a.unreached(now, peer)
 		a.Receive(now, peer, ProbeRequest{})
 		a.reached(now, peer)
-		return a.beat.Sequence - before
+		return a.heartbeat.Sequence - before
 	}
-	now := latest(w.now, a.published.Add(lifeSpacing))
+	now := latest(w.now, a.published.Add(extraHeartbeatSpacing))
 	if got := meet(now); got != 1 {
 		t.Errorf("%d beats for a peer that is met again", got)
 	}
-	if got := meet(now.Add(lifeSpacing - 1)); got != 0 {
-		t.Errorf("%d more within %s", got, lifeSpacing)
+	if got := meet(now.Add(extraHeartbeatSpacing - 1)); got != 0 {
+		t.Errorf("%d more within %s", got, extraHeartbeatSpacing)
 	}
-	a.cfg.OnlyPublish, a.nextBeat = true, time.Time{}
+	a.cfg.OnlyPublish, a.nextHeartbeat = true, time.Time{}
 	if got := meet(now.Add(time.Minute)); got != 0 {
 		t.Errorf("%d beats that are the application's to make", got)
 	}

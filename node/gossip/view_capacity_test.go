@@ -151,7 +151,7 @@ func TestFullViewTellsFewNewcomersOn(t *testing.T) {
 		a.outbox.pending = nil
 		told := c
 		a.learn(w.now, from, &told)
-		a.hear(w.now, from, false, id, beat())
+		a.applyHeartbeat(w.now, from, false, id, beat())
 		if e := a.view.Get(id); e == nil || e.State != view.Alive || !a.view.Full() {
 			t.Fatalf("it is not held: %+v", e)
 		}
@@ -160,7 +160,7 @@ func TestFullViewTellsFewNewcomersOn(t *testing.T) {
 	forget := func() {
 		a.view.Drop(id)
 		a.forget(w.now, id)
-		other.do(func() { other.idleBeat(w.now) })
+		other.do(func() { other.timerHeartbeat(w.now) })
 		for i := 0; !a.view.Full(); i++ {
 			a.hold(w.nodes[1].invented(i), view.Alive).Addresses = nil
 		}

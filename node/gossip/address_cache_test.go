@@ -15,7 +15,7 @@ func TestReserveFindsWhoItKeeps(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 1))
 	at := time.Unix(1_800_000_000, 0)
 	nobody := view.New(pki.ID{})
-	var kept reserve
+	var kept addressCache
 	var ids []pki.ID
 	for i := range MaxReserve + 50 {
 		id := pki.ID{byte(r.IntN(4)), 9: byte(r.IntN(256)), 10: byte(r.IntN(256)), 31: byte(i)}
@@ -24,7 +24,7 @@ func TestReserveFindsWhoItKeeps(t *testing.T) {
 			ids = append(ids, id)
 		}
 		if i%100 == 0 {
-			kept = newReserve(kept.list(), at)
+			kept = newAddressCache(kept.list(), at)
 		}
 	}
 	gone := len(ids) - MaxReserve
