@@ -8,10 +8,10 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-// maxBroadcasts is how many one message brings at most: the shortest have more than 200 bytes.
+// maxBroadcasts limits the broadcasts in one message. Each has more than 200 bytes.
 const maxBroadcasts = broadcasts.MaxBatchBytes / 200
 
-// broadcasts accepts those of members.
+// broadcasts verifies a list of broadcasts, which must be signed by members.
 func (g *Gate) broadcasts(list []*gossippb.Broadcast) ([]broadcasts.Sealed, error) {
 	return parseAll(list, maxBroadcasts, "broadcasts", g.broadcast)
 }

@@ -11,22 +11,24 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-// Bind names all that both seals of a joiner cover: the connection, the parties, the token with its nominator, and the contact as sent.
-func Bind(network pki.NetworkID, acceptor pki.ID, exporter [pki.ExporterSize]byte, nonce [pki.NonceSize]byte, token pki.TokenID, contact *view.Contact) pki.Binding {
+// Bind returns what both of a joiner's signatures cover: the connection, the parties, the token
+// with its nominator, and the member record as sent.
+func Bind(network pki.NetworkID, acceptor pki.ID, exporter [pki.ExporterSize]byte, nonce [pki.NonceSize]byte, token pki.TokenID, record *view.Contact) pki.Binding {
 	return pki.Binding{
 		Exporter: exporter,
 		Nonce:    nonce,
 		Network:  network,
 		Acceptor: acceptor,
-		Joiner:   contact.ID,
+		Joiner:   record.ID,
 		Token:    token,
-		Mode:     contact.Mode,
-		Contact:  sha256.Sum256(contact.Sealed.Payload),
+		Mode:     record.Mode,
+		Contact:  sha256.Sum256(record.Sealed.Payload),
 	}
 }
 
-// Claim accepts, at the nominator whose pin this is, what an acceptor saw of a joiner. The two seals of the claim are of the right length and
-// no more: pki.Claim.Verify judges them, since its verdict decides what the joiner may be told.
+// Claim validates, at the nominator, a claim that an acceptor forwarded. It checks only the length
+// of the two signatures. pki.Claim.Verify checks them, because its result decides what the joiner
+// may learn.
 func (g *Gate) Claim(now time.Time, pb *gossippb.ClaimRequest, acceptor pki.ID, nominator pki.Pin) (pki.Claim, *view.Contact, error) {
 	if n := len(pb.GetExporter()); n != pki.ExporterSize {
 		return pki.Claim{}, nil, fmt.Errorf("read claim: TLS exporter value is %d bytes long, expected %d",
@@ -36,11 +38,11 @@ func (g *Gate) Claim(now time.Time, pb *gossippb.ClaimRequest, acceptor pki.ID, 
 		return pki.Claim{}, nil, fmt.Errorf("read claim: nonce is %d bytes long, expected %d", n, pki.NonceSize)
 	}
 	exporter, nonce := [pki.ExporterSize]byte(pb.GetExporter()), [pki.NonceSize]byte(pb.GetNonce())
-	claim, contact, err := g.claim(now, pb, acceptor, nominator, exporter, nonce)
+	claim, record, err := g.claim(now, pb, acceptor, nominator, exporter, nonce)
 	if err != nil {
 		return pki.Claim{}, nil, fmt.Errorf("read claim: %w", err)
 	}
-	return claim, contact, nil
+	return claim, record, nil
 }
 
 // claimer is what the two messages that carry a claim have in common.
@@ -64,35 +66,36 @@ func (g *Gate) claim(now time.Time, pb claimer, acceptor pki.ID, nominator pki.P
 	if err != nil {
 		return pki.Claim{}, nil, err
 	}
-	contact, err := g.JoinerContact(now, pb.GetContact())
+	record, err := g.JoinerContact(now, pb.GetContact())
 	if err != nil {
 		return pki.Claim{}, nil, err
 	}
-	if contact.Mode != m {
+	if record.Mode != m {
 		return pki.Claim{}, nil, fmt.Errorf("the node requested %s mode, but its member record specifies %s mode",
-			m, contact.Mode)
+			m, record.Mode)
 	}
 	return pki.Claim{
-		Binding:      Bind(g.network, acceptor, exporter, nonce, key.TokenID(nominator), contact),
+		Binding:      Bind(g.network, acceptor, exporter, nonce, key.TokenID(nominator), record),
 		Nominator:    nominator,
 		TokenKey:     key,
-		JoinerKey:    contact.Key,
+		JoinerKey:    record.Key,
 		TokenSeal:    bytes.Clone(pb.GetTokenSeal()),
 		IdentitySeal: bytes.Clone(pb.GetIdentitySeal()),
-	}, contact, nil
+	}, record, nil
 }
 
-// EncodeClaim puts a claim on the wire to the nominator.
-func EncodeClaim(c pki.Claim, contact *view.Contact) *gossippb.ClaimRequest {
+// EncodeClaim returns the request that forwards a claim to the nominator.
+func EncodeClaim(c pki.Claim, record *view.Contact) *gossippb.ClaimRequest {
 	return &gossippb.ClaimRequest{
-		TokenKey: c.TokenKey[:], Mode: mode(c.Binding.Mode), Contact: Envelope(contact.Sealed),
+		TokenKey: c.TokenKey[:], Mode: mode(c.Binding.Mode), Contact: Envelope(record.Sealed),
 		TokenSeal: c.TokenSeal, IdentitySeal: c.IdentitySeal,
 		Exporter: c.Binding.Exporter[:], Nonce: c.Binding.Nonce[:],
 	}
 }
 
-// Decision accepts, at the acceptor, what the nominator decided on a claim that was relayed to it. Exactly one of the three
-// results is not zero. A refusal's reason is the nominator's word, bounded, and of characters that print.
+// Decision validates, at the acceptor, the nominator's response to a claim. Exactly one result is
+// not zero. A refusal's reason comes from the nominator, and is checked only to be short and
+// printable.
 func (g *Gate) Decision(pb *gossippb.ClaimResponse, claim pki.Claim, nominator pki.ID) (pki.Chain, *pki.Refusal, error) {
 	if len(pb.GetChain()) == 0 {
 		reason, err := text("refusal", pb.GetRefusal())
@@ -108,7 +111,7 @@ func (g *Gate) Decision(pb *gossippb.ClaimResponse, claim pki.Claim, nominator p
 	return chain, nil, nil
 }
 
-// admission verifies the chain of somebody who was just admitted.
+// admission verifies the chain of a newly admitted node.
 func (g *Gate) admission(b []byte, joiner pki.Key, mode pki.Mode, nominator pki.Pin) (pki.Chain, error) {
 	chain, err := g.chain(b)
 	switch {

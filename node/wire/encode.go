@@ -10,34 +10,34 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-// Encode puts a message of the machine, one of package gossip's values, on the wire. What the machine makes within the bounds
-// of package gossip is below MaxMessage. What a request says was observed does not travel.
+// Encode converts a gossip message to protobuf. Within the limits of package gossip, the result is
+// smaller than MaxMessage. A request's Observed field is not sent.
 func Encode(m gossip.Message) proto.Message {
 	switch m := m.(type) {
 	case gossip.JoinRequest:
 		return &gossippb.JoinRequest{
-			Contact: Envelope(m.Contact.Sealed), Beat: ownBeatBytes(m.Beat, m.Contact), Active: m.Active, Urgent: m.Urgent,
+			Contact: Envelope(m.Contact.Sealed), Beat: ownHeartbeatBytes(m.Beat, m.Contact), Active: m.Active, Urgent: m.Urgent,
 		}
 	case gossip.JoinResponse:
 		return &gossippb.JoinResponse{
-			Contact: Envelope(m.Contact.Sealed), Beat: ownBeatBytes(m.Beat, m.Contact), Active: m.Active,
+			Contact: Envelope(m.Contact.Sealed), Beat: ownHeartbeatBytes(m.Beat, m.Contact), Active: m.Active,
 			ObservedAddress: m.Observed, Contacts: envelopes(m.Contacts),
 		}
 	case gossip.ExchangeRequest:
 		pb := exchangeRequestWith(m.Hashes)
-		pb.Salt, pb.Digest, pb.Beats, pb.AliveHash = m.Salt, digestBytes(m.Digest), beatBytes(m.Beats), m.AliveHash
+		pb.Salt, pb.Digest, pb.Beats, pb.AliveHash = m.Salt, digestBytes(m.Digest), heartbeatBytes(m.Beats), m.AliveHash
 		pb.Hints, pb.Exited, pb.Full, pb.Active = hintBytes(m.Hints), exitedBits(m.Hints), m.Full, m.Active
 		pb.Signature, pb.SignatureHeld, pb.Gives, pb.DataHash = summaryEnvelope(m.Summary), m.SummaryHeld, m.Gives, m.DataHash
 		return pb
 	case gossip.ExchangeResponse:
 		pb := exchangeResponseWith(m.Hashes)
-		pb.Beats, pb.Contacts, pb.AliveHash = beatBytes(m.Beats), envelopes(m.Contacts), m.AliveHash
+		pb.Beats, pb.Contacts, pb.AliveHash = heartbeatBytes(m.Beats), envelopes(m.Contacts), m.AliveHash
 		pb.Hints, pb.Exited, pb.Passive = hintBytes(m.Hints), exitedBits(m.Hints), m.Passive
 		pb.Signature, pb.SignatureHeld, pb.Gives, pb.DataHash = summaryEnvelope(m.Summary), m.SummaryHeld, m.Gives, m.DataHash
 		return pb
 	case gossip.PushRequest:
 		pb := pushRequestWith(m.Records)
-		pb.Contacts, pb.Beats, pb.Reached, pb.Parted = envelopes(m.Contacts), beatBytes(m.Beats), m.Reached, m.Parted
+		pb.Contacts, pb.Beats, pb.Reached, pb.Parted = envelopes(m.Contacts), heartbeatBytes(m.Beats), m.Reached, m.Parted
 		return pb
 	case gossip.PushResponse:
 		return &gossippb.PushResponse{}
@@ -46,14 +46,14 @@ func Encode(m gossip.Message) proto.Message {
 	case gossip.PullResponse:
 		return encodePullResponse(m)
 	case gossip.ProbeRequest:
-		return &gossippb.ProbeRequest{Contact: uint32(m.Contact), Beat: wordBytes(m.Beat)}
+		return &gossippb.ProbeRequest{Contact: uint32(m.Contact), Beat: probeHeartbeatBytes(m.Beat)}
 	case gossip.ProbeResponse:
 		return probeResponseBytes(m)
 	case gossip.HintRequest:
 		return &gossippb.HintRequest{Hints: hintBytes(m.Hints), Exited: exitedBits(m.Hints)}
 	case gossip.HintResponse:
 		return &gossippb.HintResponse{
-			Beats: beatBytes(m.Beats), Contacts: envelopes(m.Contacts),
+			Beats: heartbeatBytes(m.Beats), Contacts: envelopes(m.Contacts),
 			Hints: hintBytes(m.Hints), Exited: exitedBits(m.Hints),
 		}
 	case gossip.SignatureRequest:
@@ -67,11 +67,11 @@ func Encode(m gossip.Message) proto.Message {
 	case gossip.PingRequest:
 		return &gossippb.PingRequest{}
 	case gossip.PingResponse:
-		return &gossippb.PingResponse{} // what it took is the caller's to know
+		return &gossippb.PingResponse{} // only the caller knows the RTTs
 	}
-	panic(fmt.Sprintf("wire: cannot encode message type %T", m)) // not a value of package gossip: our own fault
+	panic(fmt.Sprintf("wire: cannot encode message type %T", m)) // a bug in g2g
 }
 
-func envelopes(contacts []*view.Contact) []*gossippb.Envelope {
-	return encodeAll(contacts, func(c *view.Contact) *gossippb.Envelope { return Envelope(c.Sealed) })
+func envelopes(records []*view.Contact) []*gossippb.Envelope {
+	return encodeAll(records, func(c *view.Contact) *gossippb.Envelope { return Envelope(c.Sealed) })
 }

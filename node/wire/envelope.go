@@ -9,12 +9,12 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-// Envelope puts a sealed statement on the wire.
+// Envelope converts a signed statement to protobuf.
 func Envelope(e pki.Envelope) *gossippb.Envelope {
 	return &gossippb.Envelope{Key: e.Key[:], Payload: e.Payload, Seal: e.Seal}
 }
 
-// ParseEnvelope takes a sealed statement from the wire, as a copy. It checks lengths, no seal.
+// ParseEnvelope returns a copy of a signed statement. It checks lengths, but not the signature.
 func ParseEnvelope(pb *gossippb.Envelope) (pki.Envelope, error) {
 	if pb == nil {
 		return pki.Envelope{}, errors.New("missing envelope")
@@ -37,7 +37,6 @@ func sameEnvelope(a, b pki.Envelope) bool {
 	return a.Key == b.Key && bytes.Equal(a.Payload, b.Payload) && bytes.Equal(a.Seal, b.Seal)
 }
 
-// parseMode takes a mode from the wire.
 func parseMode(m gossippb.Mode) (pki.Mode, error) {
 	switch m {
 	case gossippb.Mode_MODE_SERVER:
@@ -48,7 +47,7 @@ func parseMode(m gossippb.Mode) (pki.Mode, error) {
 	return 0, fmt.Errorf("unknown mode %d", int32(m))
 }
 
-// mode puts a valid mode on the wire.
+// mode converts a valid mode to protobuf.
 func mode(m pki.Mode) gossippb.Mode {
 	if m == pki.Client {
 		return gossippb.Mode_MODE_CLIENT

@@ -130,17 +130,17 @@ func FuzzNominations(f *testing.F) {
 }
 
 func FuzzBeats(f *testing.F) {
-	f.Add(beatBytes([]gossip.IndexedBeat{beat(1, 9), beat(0, 8)}), 2)
+	f.Add(heartbeatBytes([]gossip.IndexedBeat{beat(1, 9), beat(0, 8)}), 2)
 	f.Add([]byte{}, 0)
 	f.Fuzz(func(t *testing.T, b []byte, limit int) {
-		beats, err := parseBeats(b, limit)
+		beats, err := parseHeartbeats(b, limit)
 		if err != nil {
 			if beats != nil {
 				t.Fatalf("the error comes with %v", beats)
 			}
 			return
 		}
-		if got := beatBytes(beats); string(got) != string(b) {
+		if got := heartbeatBytes(beats); string(got) != string(b) {
 			t.Fatalf("got  %x\nwant %x", got, b)
 		}
 		for _, beat := range beats {

@@ -4,6 +4,9 @@
 // signatures and admission chains. An error rejects the whole message, and no partial value is
 // returned. The only check left to another package is a heartbeat's hash chain link, which package
 // view verifies because it holds the previous link. See docs/limits.md for the limits.
+//
+// The package does no I/O and makes no protocol decisions. Those belong to packages transport and
+// gossip.
 package wire
 
 import (
@@ -16,45 +19,45 @@ import (
 )
 
 const (
-	// ProtocolVersion is the version of the protocol spoken here, the lowest and the highest.
+	// ProtocolVersion is the only protocol version that this node supports.
 	ProtocolVersion = 1
-	// MaxMessage bounds a message of Gossip and Registration in its protobuf form, in bytes. The bounds of what stands in a
-	// message keep every one below it.
+	// MaxMessage limits an encoded gossip or registration message, in bytes. The limits on a
+	// message's content keep it below this.
 	MaxMessage = 64 << 10
 
-	maxRemembered = 1024 // contacts, and chains, that were verified lately
+	maxCached = 1024 // entries in each verification cache
 )
 
-// A Gate accepts messages of one network. It is safe for concurrent use.
+// A Gate validates the messages of one network. It is safe for concurrent use.
 //
-//  1. What it remembers was verified here, or by this node in an earlier run (Recall), and stands for all bytes that the
-//     verification read: seeing the same bytes again costs no second verification and changes no outcome.
-//  2. It remembers the newest contact of at most maxRemembered nodes, as many chains, and as many beginnings of chains; the oldest make
-//     place. So a node that restarts again and again takes one place.
-//  3. What depends on the clock is never remembered.
+//  1. Everything in its caches was verified here or in an earlier run (see Recall), and is matched
+//     by all the bytes that the verification read. A cache hit never changes the outcome.
+//  2. It caches the newest member record of at most maxCached nodes, and as many chains and chain
+//     prefixes, dropping the oldest. A node that keeps restarting thus takes one entry.
+//  3. Checks that depend on the clock are never cached.
 type Gate struct {
 	genesis  pki.Genesis
 	network  pki.NetworkID
-	contacts memory[*view.Contact] // by key
-	chains   memory[pki.Chain]     // by hash, as the links
-	links    memory[struct{}]      // beginnings of chains
+	contacts cache[*view.Contact] // by key
+	chains   cache[pki.Chain]     // by hash, as the links
+	links    cache[struct{}]      // chain prefixes
 	counts   struct{ contacts, chains, known atomic.Uint64 }
 }
 
-// Counts tells how often a gate verified, and how often it did not have to.
+// Counts holds the number of verified member records and chains, and of cache hits.
 type Counts struct{ Contacts, Chains, Known uint64 }
 
-// Counts is the state of now.
+// Counts returns the current counts.
 func (g *Gate) Counts() Counts {
 	return Counts{Contacts: g.counts.contacts.Load(), Chains: g.counts.chains.Load(), Known: g.counts.known.Load()}
 }
 
-// NewGate makes the gate of the network that the genesis founds. The genesis must be verified.
+// NewGate returns a gate for a network. The genesis record must have been verified.
 func NewGate(genesis pki.Genesis) *Gate {
 	return &Gate{genesis: genesis, network: genesis.Network()}
 }
 
-// VerifyChain is pki's, and remembers what it verified of the gate's own network.
+// VerifyChain is [pki.VerifyChain] with a cache for the gate's own network.
 func (g *Gate) VerifyChain(b []byte, genesis pki.Genesis) (pki.Chain, error) {
 	if genesis.Network() != g.network {
 		return pki.VerifyChain(b, genesis)
@@ -68,7 +71,7 @@ func (g *Gate) chain(b []byte) (pki.Chain, error) {
 	if c, ok := g.chains.get(hash); ok {
 		return c, nil
 	}
-	asked := links{memory: &g.links}
+	asked := links{cache: &g.links}
 	c, err := pki.VerifyChainKnowing(b, g.genesis, &asked)
 	if asked.unknown {
 		g.counts.chains.Add(1)
@@ -79,46 +82,47 @@ func (g *Gate) chain(b []byte) (pki.Chain, error) {
 	return c, err
 }
 
-// Recall takes the hash of a chain (pki.Chain.Hash) that a gate of this network verified in an earlier run: its seals are not verified
-// again. It must come from where nobody else writes. Zero is no chain's.
+// Recall marks a chain as verified in an earlier run, given its pki.Chain.Hash, so that its
+// signatures are not checked again. The hash must come from storage that only this node writes. A
+// zero hash is ignored.
 func (g *Gate) Recall(chain [sha256.Size]byte) {
 	if chain != [sha256.Size]byte{} {
 		g.links.put(chain, struct{}{})
 	}
 }
 
-// links are the beginnings of chains that were verified, as the verification of one chain asks for them.
+// links gives the verification of one chain access to the cache of chain prefixes.
 type links struct {
-	*memory[struct{}]
-	unknown bool // it asked for one that was not there
+	*cache[struct{}]
+	unknown bool // some prefix was not cached
 }
 
-// Known is for pki.Links.
-func (l *links) Known(beginning [sha256.Size]byte) bool {
-	_, ok := l.get(beginning)
+// Known implements pki.Links.
+func (l *links) Known(prefix [sha256.Size]byte) bool {
+	_, ok := l.get(prefix)
 	l.unknown = l.unknown || !ok
 	return ok
 }
 
-// Verified is for pki.Links.
-func (l *links) Verified(beginning [sha256.Size]byte) { l.put(beginning, struct{}{}) }
+// Verified implements pki.Links.
+func (l *links) Verified(prefix [sha256.Size]byte) { l.put(prefix, struct{}{}) }
 
-// memory keeps the values of the last maxRemembered keys that were put into it.
-type memory[V any] struct {
+// cache keeps the values of the last maxCached keys that were added.
+type cache[V any] struct {
 	mu     sync.Mutex
 	values map[[sha256.Size]byte]V
-	order  [maxRemembered][sha256.Size]byte // of the keys, a ring: next is the oldest once it is full
+	order  [maxCached][sha256.Size]byte // ring of keys; once it is full, next is the oldest
 	next   int
 }
 
-func (m *memory[V]) get(key [sha256.Size]byte) (V, bool) {
+func (m *cache[V]) get(key [sha256.Size]byte) (V, bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	v, ok := m.values[key]
 	return v, ok
 }
 
-func (m *memory[V]) put(key [sha256.Size]byte, v V) {
+func (m *cache[V]) put(key [sha256.Size]byte, v V) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if _, known := m.values[key]; known {
@@ -128,10 +132,10 @@ func (m *memory[V]) put(key [sha256.Size]byte, v V) {
 	if m.values == nil {
 		m.values = make(map[[sha256.Size]byte]V)
 	}
-	if len(m.values) == maxRemembered {
+	if len(m.values) == maxCached {
 		delete(m.values, m.order[m.next])
 	}
 	m.values[key] = v
 	m.order[m.next] = key
-	m.next = (m.next + 1) % maxRemembered
+	m.next = (m.next + 1) % maxCached
 }

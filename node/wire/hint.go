@@ -12,7 +12,7 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-// A hint on the wire, big-endian: ID 32 bytes, incarnation u64, sequence u16, kind u8.
+// A hint is encoded in big-endian order as: ID (32 bytes), incarnation u64, sequence u16, kind u8.
 const hintSize = len(pki.ID{}) + 8 + 2 + 1
 
 const (
@@ -20,7 +20,7 @@ const (
 	hintStalled = 2
 )
 
-// parseHints takes at most gossip.MaxHints hints. Bits of exited that belong to no hint are ignored.
+// parseHints parses up to gossip.MaxHints hints. It ignores bits of exited that belong to no hint.
 func parseHints(b []byte, exited uint64) ([]gossip.Hint, error) {
 	n, err := countOf("hints", b, hintSize, gossip.MaxHints)
 	if err != nil || n == 0 {
@@ -81,10 +81,10 @@ func hintRequest(pb *gossippb.HintRequest) (m gossip.HintRequest, err error) {
 }
 
 func (g *Gate) hintResponse(now time.Time, pb *gossippb.HintResponse, hints int) (m gossip.HintResponse, err error) {
-	if m.Beats, err = parseBeats(pb.GetBeats(), hints+len(pb.GetContacts())); err != nil {
+	if m.Beats, err = parseHeartbeats(pb.GetBeats(), hints+len(pb.GetContacts())); err != nil {
 		return m, err
 	}
-	if m.Beats, m.Contacts, err = g.told(now, m.Beats, hints, pb.GetContacts(), gossip.MaxContacts); err != nil {
+	if m.Beats, m.Contacts, err = g.recordsWithHeartbeats(now, m.Beats, hints, pb.GetContacts(), gossip.MaxContacts); err != nil {
 		return m, err
 	}
 	m.Hints, err = parseHints(pb.GetHints(), pb.GetExited())
@@ -96,12 +96,12 @@ func probeRequest(pb *gossippb.ProbeRequest) (m gossip.ProbeRequest, err error) 
 		return m, fmt.Errorf("member record sequence %d does not fit in 16 bits", pb.GetContact())
 	}
 	m.Contact = uint16(pb.GetContact()) //nolint:gosec // checked above
-	m.Beat, err = parseWord(pb.GetBeat())
+	m.Beat, err = parseProbeHeartbeat(pb.GetBeat())
 	return m, err
 }
 
 func (g *Gate) probeResponse(now time.Time, pb *gossippb.ProbeResponse) (m gossip.ProbeResponse, err error) {
-	if m.Beat, err = parseWord(pb.GetBeat()); err != nil {
+	if m.Beat, err = parseProbeHeartbeat(pb.GetBeat()); err != nil {
 		return m, err
 	}
 	if pb.GetContact() == nil {
@@ -110,27 +110,27 @@ func (g *Gate) probeResponse(now time.Time, pb *gossippb.ProbeResponse) (m gossi
 	if m.Contact, err = g.Contact(now, pb.GetContact()); err != nil || m.Beat.Sequence == 0 {
 		return m, err
 	}
-	return m, checkPlaces([]gossip.IndexedBeat{m.Beat}, 0, []*view.Contact{m.Contact})
+	return m, checkIndexes([]gossip.IndexedBeat{m.Beat}, 0, []*view.Contact{m.Contact})
 }
 
-// parseWord reads the beat of a probe or of its answer: Sequence 0 for none.
-func parseWord(b []byte) (word gossip.IndexedBeat, err error) {
-	beats, err := parseBeats(b, 1)
-	if err == nil && len(beats) > 0 {
-		word = beats[0]
+// parseProbeHeartbeat parses the heartbeat of a probe or its response. Sequence is 0 for none.
+func parseProbeHeartbeat(b []byte) (heartbeat gossip.IndexedBeat, err error) {
+	heartbeats, err := parseHeartbeats(b, 1)
+	if err == nil && len(heartbeats) > 0 {
+		heartbeat = heartbeats[0]
 	}
-	return word, err
+	return heartbeat, err
 }
 
-func wordBytes(word gossip.IndexedBeat) []byte {
-	if word.Sequence == 0 {
+func probeHeartbeatBytes(heartbeat gossip.IndexedBeat) []byte {
+	if heartbeat.Sequence == 0 {
 		return nil
 	}
-	return beatBytes([]gossip.IndexedBeat{word})
+	return heartbeatBytes([]gossip.IndexedBeat{heartbeat})
 }
 
 func probeResponseBytes(m gossip.ProbeResponse) *gossippb.ProbeResponse {
-	pb := &gossippb.ProbeResponse{Beat: wordBytes(m.Beat)}
+	pb := &gossippb.ProbeResponse{Beat: probeHeartbeatBytes(m.Beat)}
 	if m.Contact != nil {
 		pb.Contact = Envelope(m.Contact.Sealed)
 	}

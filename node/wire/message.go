@@ -16,7 +16,7 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-// Request accepts a request of Gossip. It returns one of the request values of package gossip.
+// Request validates a gossip request and returns the corresponding value of package gossip.
 func (g *Gate) Request(now time.Time, m proto.Message) (gossip.Message, error) {
 	switch m := m.(type) {
 	case *gossippb.JoinRequest:
@@ -42,7 +42,7 @@ func (g *Gate) Request(now time.Time, m proto.Message) (gossip.Message, error) {
 	return nil, fmt.Errorf("read request: unsupported request type %T", m)
 }
 
-// Response accepts the answer to sent, which is the request value that was encoded.
+// Response validates the response to the request sent.
 func (g *Gate) Response(now time.Time, m proto.Message, sent gossip.Message) (gossip.Message, error) {
 	switch m := m.(type) {
 	case *gossippb.JoinResponse:
@@ -84,7 +84,7 @@ func (g *Gate) Response(now time.Time, m proto.Message, sent gossip.Message) (go
 	return nil, fmt.Errorf("read response: %T is not a valid response to %T", m, sent)
 }
 
-// accept keeps a half-read message from getting out with its error.
+// accept calls read, and never returns a partly parsed message together with an error.
 func accept(what string, read func() (gossip.Message, error)) (gossip.Message, error) {
 	m, err := read()
 	if err != nil {
@@ -98,7 +98,7 @@ func (g *Gate) joinRequest(now time.Time, pb *gossippb.JoinRequest) (m gossip.Jo
 	if m.Contact, err = g.Contact(now, pb.GetContact()); err != nil {
 		return m, err
 	}
-	m.Beat, err = parseOwnBeat(pb.GetBeat(), m.Contact)
+	m.Beat, err = parseOwnHeartbeat(pb.GetBeat(), m.Contact)
 	return m, err
 }
 
@@ -113,12 +113,12 @@ func (g *Gate) joinResponse(now time.Time, pb *gossippb.JoinResponse) (m gossip.
 	if m.Contact, err = g.Contact(now, pb.GetContact()); err != nil {
 		return m, err
 	}
-	m.Beat, err = parseOwnBeat(pb.GetBeat(), m.Contact)
+	m.Beat, err = parseOwnHeartbeat(pb.GetBeat(), m.Contact)
 	return m, err
 }
 
-// ParseObserved reports what is wrong with the address of a caller as somebody else saw it: an IP address in its shortest
-// form, without port and zone, or nothing where it is not known.
+// ParseObserved validates a caller's address as a peer observed it. It must be empty, or a
+// canonical IP address without port or zone.
 func ParseObserved(s string) error {
 	if s == "" {
 		return nil
@@ -130,57 +130,60 @@ func ParseObserved(s string) error {
 	return nil
 }
 
-// contactList accepts contacts up to a bound. The count is checked before the first seal. One that is good but for the clock is
-// nil: two clocks that are apart must not cost the rest of the message, nor what an older version takes for a member.
-func (g *Gate) contactList(now time.Time, list []*gossippb.Envelope, bound int) ([]*view.Contact, error) {
+// memberRecords verifies up to bound member records, and checks their number first. A record that
+// is invalid only by the local clock or by the limits of a standing token yields nil. Neither clock
+// skew nor a member that an older version accepts may cost the rest of the message.
+func (g *Gate) memberRecords(now time.Time, list []*gossippb.Envelope, bound int) ([]*view.Contact, error) {
 	if len(list) > bound {
 		return nil, fmt.Errorf("too many member records: %d (maximum %d)", len(list), bound)
 	}
-	contacts := make([]*view.Contact, 0, len(list))
+	records := make([]*view.Contact, 0, len(list))
 	for _, pb := range list {
 		c, err := g.Contact(now, pb)
 		if _, late := errors.AsType[untimely](err); err != nil && !late && !errors.Is(err, pki.ErrBeyondToken) {
 			return nil, err
 		}
-		contacts = append(contacts, c)
+		records = append(records, c)
 	}
-	return contacts, nil
+	return records, nil
 }
 
-// introduced accepts the contacts of others, without beats, that a newcomer is given.
+// introduced verifies the member records that a newcomer receives, which have no heartbeats.
 func (g *Gate) introduced(now time.Time, list []*gossippb.Envelope) ([]*view.Contact, error) {
-	_, contacts, err := g.told(now, nil, 0, list, gossip.MaxIntroduced)
-	return contacts, err
+	_, records, err := g.recordsWithHeartbeats(now, nil, 0, list, gossip.MaxIntroduced)
+	return records, err
 }
 
-// told accepts contacts up to a bound, with the beats that stand beside them from place first on.
-func (g *Gate) told(now time.Time, beats []gossip.IndexedBeat, first int, list []*gossippb.Envelope, bound int) ([]gossip.IndexedBeat, []*view.Contact, error) {
-	contacts, err := g.contactList(now, list, bound)
+// recordsWithHeartbeats verifies up to bound member records, and that they match the heartbeats
+// from index first on.
+func (g *Gate) recordsWithHeartbeats(now time.Time, heartbeats []gossip.IndexedBeat, first int, list []*gossippb.Envelope, bound int) ([]gossip.IndexedBeat, []*view.Contact, error) {
+	records, err := g.memberRecords(now, list, bound)
 	if err != nil {
 		return nil, nil, err
 	}
-	beats, contacts = timely(beats, first, contacts)
-	return beats, contacts, checkPlaces(beats, first, contacts)
+	heartbeats, records = dropSkipped(heartbeats, first, records)
+	return heartbeats, records, checkIndexes(heartbeats, first, records)
 }
 
-// timely leaves out the contacts that contactList has no value for, with their beats. Beats below first are the digest's.
-func timely(beats []gossip.IndexedBeat, first int, contacts []*view.Contact) ([]gossip.IndexedBeat, []*view.Contact) {
-	if !slices.Contains(contacts, nil) {
-		return beats, contacts
+// dropSkipped removes the nil member records and their heartbeats, and renumbers the rest. Indexes
+// below first refer to the digest.
+func dropSkipped(heartbeats []gossip.IndexedBeat, first int, records []*view.Contact) ([]gossip.IndexedBeat, []*view.Contact) {
+	if !slices.Contains(records, nil) {
+		return heartbeats, records
 	}
-	places := make([]int, len(contacts)) // of the contacts that stay, -1 for the others
+	indexes := make([]int, len(records)) // new index of each record; -1 if it is dropped
 	var kept []*view.Contact
-	for i, c := range contacts {
-		places[i] = -1
+	for i, c := range records {
+		indexes[i] = -1
 		if c != nil {
-			places[i] = first + len(kept)
+			indexes[i] = first + len(kept)
 			kept = append(kept, c)
 		}
 	}
 	var out []gossip.IndexedBeat
-	for _, b := range beats {
+	for _, b := range heartbeats {
 		if b.Index >= first {
-			b.Index = places[b.Index-first]
+			b.Index = indexes[b.Index-first]
 		}
 		if b.Index >= 0 {
 			out = append(out, b)
@@ -195,7 +198,7 @@ func (g *Gate) exchangeRequest(pb *gossippb.ExchangeRequest) (m gossip.ExchangeR
 	if m.Digest, err = parseDigest(pb.GetDigest()); err != nil {
 		return m, err
 	}
-	if m.Beats, err = parseBeats(pb.GetBeats(), len(m.Digest)); err != nil {
+	if m.Beats, err = parseHeartbeats(pb.GetBeats(), len(m.Digest)); err != nil {
 		return m, err
 	}
 	if m.Hints, err = parseHints(pb.GetHints(), pb.GetExited()); err != nil {
@@ -208,10 +211,10 @@ func (g *Gate) exchangeRequest(pb *gossippb.ExchangeRequest) (m gossip.ExchangeR
 func (g *Gate) exchangeResponse(now time.Time, pb *gossippb.ExchangeResponse, digest int) (m gossip.ExchangeResponse, err error) {
 	m.AliveHash, m.Hashes, m.DataHash = pb.GetAliveHash(), recordHashes(pb), pb.GetDataHash()
 	m.SummaryHeld, m.Passive, m.Gives = pb.GetSignatureHeld(), pb.GetPassive(), pb.GetGives()
-	if m.Beats, err = parseBeats(pb.GetBeats(), digest+len(pb.GetContacts())); err != nil {
+	if m.Beats, err = parseHeartbeats(pb.GetBeats(), digest+len(pb.GetContacts())); err != nil {
 		return m, err
 	}
-	if m.Beats, m.Contacts, err = g.told(now, m.Beats, digest, pb.GetContacts(), gossip.MaxContacts); err != nil {
+	if m.Beats, m.Contacts, err = g.recordsWithHeartbeats(now, m.Beats, digest, pb.GetContacts(), gossip.MaxContacts); err != nil {
 		return m, err
 	}
 	if m.Hints, err = parseHints(pb.GetHints(), pb.GetExited()); err != nil {
@@ -226,10 +229,10 @@ func (g *Gate) pushRequest(now time.Time, pb *gossippb.PushRequest) (m gossip.Pu
 	if m.Records, err = g.pushedRecords(now, pb); err != nil {
 		return m, err
 	}
-	if m.Beats, err = parseBeats(pb.GetBeats(), len(pb.GetContacts())); err != nil {
+	if m.Beats, err = parseHeartbeats(pb.GetBeats(), len(pb.GetContacts())); err != nil {
 		return m, err
 	}
-	m.Beats, m.Contacts, err = g.told(now, m.Beats, 0, pb.GetContacts(), gossip.MaxPushed)
+	m.Beats, m.Contacts, err = g.recordsWithHeartbeats(now, m.Beats, 0, pb.GetContacts(), gossip.MaxPushed)
 	return m, err
 }
 

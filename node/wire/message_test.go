@@ -180,24 +180,24 @@ func TestRequestRefusals(t *testing.T) {
 		"answer":              {&gossippb.JoinResponse{}, "read request: unsupported request type *gossippb.JoinResponse"},
 		"nothing":             {nil, "read request: unsupported request type <nil>"},
 		"join contact":        {&gossippb.JoinRequest{}, "read join: read member record: missing envelope"},
-		"join beats":          {&gossippb.JoinRequest{Contact: oak, Beat: beatBytes([]gossip.IndexedBeat{beat(0, 2), beat(0, 2)})}, "read join: duplicate heartbeat at index 0"},
-		"join place":          {&gossippb.JoinRequest{Contact: oak, Beat: beatBytes([]gossip.IndexedBeat{beat(1, 2)})}, "read join: heartbeat index 1 is out of range (1 entries)"},
-		"join other's beat":   {&gossippb.JoinRequest{Contact: oak, Beat: beatBytes([]gossip.IndexedBeat{beat(0, 3)})}, "read join: heartbeat at index 0 does not match its member record"},
+		"join beats":          {&gossippb.JoinRequest{Contact: oak, Beat: heartbeatBytes([]gossip.IndexedBeat{beat(0, 2), beat(0, 2)})}, "read join: duplicate heartbeat at index 0"},
+		"join place":          {&gossippb.JoinRequest{Contact: oak, Beat: heartbeatBytes([]gossip.IndexedBeat{beat(1, 2)})}, "read join: heartbeat index 1 is out of range (1 entries)"},
+		"join other's beat":   {&gossippb.JoinRequest{Contact: oak, Beat: heartbeatBytes([]gossip.IndexedBeat{beat(0, 3)})}, "read join: heartbeat at index 0 does not match its member record"},
 		"digest":              {&gossippb.ExchangeRequest{Digest: make([]byte, 13)}, "read exchange: digest entry is truncated"},
 		"digest's contact":    {&gossippb.ExchangeRequest{Digest: binary.AppendVarint(make([]byte, 6), 1<<31)}, "read exchange: sequence delta in digest entry is not a valid 32-bit varint"},
-		"long digest":         {&gossippb.ExchangeRequest{Digest: make([]byte, leastVersion*(gossip.MaxDigest+1))}, fmt.Sprintf("read exchange: digest has too many entries (maximum %d)", gossip.MaxDigest)},
-		"exchange beat place": {&gossippb.ExchangeRequest{Digest: make([]byte, 2*leastVersion), Beats: beatBytes([]gossip.IndexedBeat{beat(2, 0)})}, "read exchange: heartbeat index 2 is out of range (2 entries)"},
+		"long digest":         {&gossippb.ExchangeRequest{Digest: make([]byte, minDigestEntry*(gossip.MaxDigest+1))}, fmt.Sprintf("read exchange: digest has too many entries (maximum %d)", gossip.MaxDigest)},
+		"exchange beat place": {&gossippb.ExchangeRequest{Digest: make([]byte, 2*minDigestEntry), Beats: heartbeatBytes([]gossip.IndexedBeat{beat(2, 0)})}, "read exchange: heartbeat index 2 is out of range (2 entries)"},
 		"push contacts":       {&gossippb.PushRequest{Contacts: make([]*gossippb.Envelope, 65)}, "read push: too many member records: 65 (maximum 64)"},
 		"push contact":        {&gossippb.PushRequest{Contacts: make([]*gossippb.Envelope, 1)}, "read push: read member record: missing envelope"},
-		"push place":          {&gossippb.PushRequest{Beats: beatBytes([]gossip.IndexedBeat{beat(0, 0)})}, "read push: heartbeat index 0 is out of range (0 entries)"},
-		"push other's beat":   {&gossippb.PushRequest{Contacts: []*gossippb.Envelope{oak}, Beats: beatBytes([]gossip.IndexedBeat{beat(0, 1)})}, "read push: heartbeat at index 0 does not match its member record"},
+		"push place":          {&gossippb.PushRequest{Beats: heartbeatBytes([]gossip.IndexedBeat{beat(0, 0)})}, "read push: heartbeat index 0 is out of range (0 entries)"},
+		"push other's beat":   {&gossippb.PushRequest{Contacts: []*gossippb.Envelope{oak}, Beats: heartbeatBytes([]gossip.IndexedBeat{beat(0, 1)})}, "read push: heartbeat at index 0 does not match its member record"},
 		"versions":            {&gossippb.NominationsRequest{Versions: make([]*gossippb.NominationVersion, tokens.MaxNominations+1)}, "read nominations: too many nomination versions: 2049 (maximum 2048)"},
 		"token ID":            {&gossippb.NominationsRequest{Versions: []*gossippb.NominationVersion{{TokenId: make([]byte, 9)}}}, "read nominations: token ID is 9 bytes long, expected 8"},
 		"reach":               {&gossippb.ReachRequest{}, `read reach: address "": missing port`},
 		"reach address":       {&gossippb.ReachRequest{Address: "10.0.0.1:0"}, `read reach: address "10.0.0.1:0": port "0" must be a number from 1 to 65535 without leading zeros`},
 		"probe":               {&gossippb.ProbeRequest{Contact: 1 << 16}, "read probe: member record sequence 65536 does not fit in 16 bits"},
-		"probe beats":         {&gossippb.ProbeRequest{Beat: beatBytes([]gossip.IndexedBeat{beat(0, 1), beat(0, 1)})}, "read probe: duplicate heartbeat at index 0"},
-		"probe beat place":    {&gossippb.ProbeRequest{Beat: beatBytes([]gossip.IndexedBeat{beat(1, 1)})}, "read probe: heartbeat index 1 is out of range (1 entries)"},
+		"probe beats":         {&gossippb.ProbeRequest{Beat: heartbeatBytes([]gossip.IndexedBeat{beat(0, 1), beat(0, 1)})}, "read probe: duplicate heartbeat at index 0"},
+		"probe beat place":    {&gossippb.ProbeRequest{Beat: heartbeatBytes([]gossip.IndexedBeat{beat(1, 1)})}, "read probe: heartbeat index 1 is out of range (1 entries)"},
 		"hint size":           {&gossippb.HintRequest{Hints: make([]byte, 44)}, "read hint: hints: length 44 is not a multiple of 43 bytes"},
 		"hint kind":           {&gossippb.HintRequest{Hints: make([]byte, 43)}, "read hint: unknown hint type 0, expected 1 or 2"},
 		"hint sequence":       {&gossippb.HintRequest{Hints: append(append(make([]byte, 40), 0x10, 1), 1)}, "read hint: hint sequence 4097 is out of range (0 to 4096)"},
@@ -240,18 +240,18 @@ func TestResponseRefusals(t *testing.T) {
 		"observed zone":       {&gossippb.JoinResponse{Contact: oak, ObservedAddress: "fe80::1%eth0"}, join, `read join response: observed address "fe80::1%eth0" is not a canonical IP address`},
 		"observed mapped":     {&gossippb.JoinResponse{Contact: oak, ObservedAddress: "::ffff:10.0.0.1"}, join, `read join response: observed address "::ffff:10.0.0.1" is not a canonical IP address`},
 		"observed long":       {&gossippb.JoinResponse{Contact: oak, ObservedAddress: strings.Repeat("1", 9999)}, join, `read join response: observed address "` + strings.Repeat("1", 64) + `" is not a canonical IP address`},
-		"place":               {&gossippb.ExchangeResponse{Beats: beatBytes([]gossip.IndexedBeat{beat(2, 2)})}, exchange, "read exchange response: heartbeat index 2 is out of range (2 entries)"},
-		"place of contact":    {&gossippb.ExchangeResponse{Contacts: []*gossippb.Envelope{oak}, Beats: beatBytes([]gossip.IndexedBeat{beat(3, 2)})}, exchange, "read exchange response: heartbeat index 3 is out of range (3 entries)"},
-		"other's beat":        {&gossippb.ExchangeResponse{Contacts: []*gossippb.Envelope{oak}, Beats: beatBytes([]gossip.IndexedBeat{beat(2, 3)})}, exchange, "read exchange response: heartbeat at index 2 does not match its member record"},
+		"place":               {&gossippb.ExchangeResponse{Beats: heartbeatBytes([]gossip.IndexedBeat{beat(2, 2)})}, exchange, "read exchange response: heartbeat index 2 is out of range (2 entries)"},
+		"place of contact":    {&gossippb.ExchangeResponse{Contacts: []*gossippb.Envelope{oak}, Beats: heartbeatBytes([]gossip.IndexedBeat{beat(3, 2)})}, exchange, "read exchange response: heartbeat index 3 is out of range (3 entries)"},
+		"other's beat":        {&gossippb.ExchangeResponse{Contacts: []*gossippb.Envelope{oak}, Beats: heartbeatBytes([]gossip.IndexedBeat{beat(2, 3)})}, exchange, "read exchange response: heartbeat at index 2 does not match its member record"},
 		"contacts":            {&gossippb.ExchangeResponse{Contacts: make([]*gossippb.Envelope, 65)}, exchange, "read exchange response: too many member records: 65 (maximum 64)"},
 		"beats":               {&gossippb.ExchangeResponse{Beats: make([]byte, 65*24)}, exchange, "read exchange response: 65 heartbeats exceed the limit of 64"},
 		"batch":               {&gossippb.NominationsResponse{Nominations: make([]*gossippb.Envelope, 65)}, nominations, "read nominations response: too many nominations: 65 (maximum 64)"},
 		"reach for push":      {&gossippb.ReachResponse{}, push, "read response: *gossippb.ReachResponse is not a valid response to gossip.PushRequest"},
 		"reach reason":        {&gossippb.ReachResponse{Error: "a\x1b[2J"}, gossip.ReachRequest{}, `read reachability response: reason "a\x1b[2J" contains non-printable characters`},
 		"long reason":         {&gossippb.ReachResponse{Error: strings.Repeat("x", 513)}, gossip.ReachRequest{}, "read reachability response: reason is 513 bytes long, expected 1 to 512"},
-		"probe beat":          {&gossippb.ProbeResponse{Contact: oak, Beat: beatBytes([]gossip.IndexedBeat{beat(0, 3)})}, gossip.ProbeRequest{}, "read probe response: heartbeat at index 0 does not match its member record"},
+		"probe beat":          {&gossippb.ProbeResponse{Contact: oak, Beat: heartbeatBytes([]gossip.IndexedBeat{beat(0, 3)})}, gossip.ProbeRequest{}, "read probe response: heartbeat at index 0 does not match its member record"},
 		"probe contact":       {&gossippb.ProbeResponse{Contact: &gossippb.Envelope{}}, gossip.ProbeRequest{}, "read probe response: read member record: envelope: public key is 0 bytes long, expected 32"},
-		"hint place":          {&gossippb.HintResponse{Beats: beatBytes([]gossip.IndexedBeat{beat(1, 2)})}, gossip.HintRequest{Hints: hints(1)}, "read hint response: heartbeat index 1 is out of range (1 entries)"},
+		"hint place":          {&gossippb.HintResponse{Beats: heartbeatBytes([]gossip.IndexedBeat{beat(1, 2)})}, gossip.HintRequest{Hints: hints(1)}, "read hint response: heartbeat index 1 is out of range (1 entries)"},
 		"hint's hints":        {&gossippb.HintResponse{Hints: make([]byte, 44)}, gossip.HintRequest{}, "read hint response: hints: length 44 is not a multiple of 43 bytes"},
 		"exchange's hints":    {&gossippb.ExchangeResponse{Hints: make([]byte, 43*65)}, exchange, "read exchange response: 65 hints exceed the limit of 64"},
 		"hint's contacts":     {&gossippb.HintResponse{Contacts: make([]*gossippb.Envelope, 65)}, gossip.HintRequest{}, "read hint response: too many member records: 65 (maximum 64)"},
@@ -271,7 +271,7 @@ func TestResponseRefusals(t *testing.T) {
 
 func TestBeatRefusals(t *testing.T) {
 	raw := func(index, contact, sequence, age uint16) []byte {
-		b := make([]byte, beatSize)
+		b := make([]byte, heartbeatSize)
 		for i, v := range []uint16{index, contact, sequence, age} {
 			binary.BigEndian.PutUint16(b[2*i:], v)
 		}
@@ -282,7 +282,7 @@ func TestBeatRefusals(t *testing.T) {
 		want string
 	}{
 		"cut":       {raw(0, 0, 1, 0)[:23], "heartbeats: length 23 is not a multiple of 24 bytes"},
-		"too many":  {make([]byte, 65*beatSize), "65 heartbeats exceed the limit of 64"},
+		"too many":  {make([]byte, 65*heartbeatSize), "65 heartbeats exceed the limit of 64"},
 		"place":     {raw(3, 0, 1, 0), "heartbeat index 3 is out of range (3 entries)"},
 		"far place": {raw(65535, 0, 1, 0), "heartbeat index 65535 is out of range (3 entries)"},
 		"twice":     {slices.Concat(raw(1, 0, 1, 0), raw(0, 0, 1, 0), raw(1, 0, 2, 0)), "duplicate heartbeat at index 1"},
@@ -290,14 +290,14 @@ func TestBeatRefusals(t *testing.T) {
 		"too high":  {raw(0, 0, 4097, 0), "heartbeat sequence 4097 is out of range (1 to 4096)"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got, err := parseBeats(c.b, 3)
+			got, err := parseHeartbeats(c.b, 3)
 			equal(t, err, c.want)
 			if got != nil {
 				t.Errorf("the error comes with %v", got)
 			}
 		})
 	}
-	got, err := parseBeats(slices.Concat(raw(2, 65535, 4096, 65535), raw(0, 1, 1, 1)), 3)
+	got, err := parseHeartbeats(slices.Concat(raw(2, 65535, 4096, 65535), raw(0, 1, 1, 1)), 3)
 	if err != nil || got[0].Sequence != 4096 || got[0].Age != 655350*time.Millisecond || got[0].Contact != 65535 || got[1].Age != 10*time.Millisecond {
 		t.Errorf("%+v, %v", got, err)
 	}

@@ -14,10 +14,10 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-// linkSize is what one link takes: the first bytes of an ID, and microseconds.
+// linkSize is the encoded size of a link: an ID prefix and a latency in microseconds.
 const linkSize = 8 + 4
 
-// Query accepts a question that a peer passes on.
+// Query validates a query that a peer forwarded.
 func Query(pb *gossippb.QueryRequest) (fanout.Request, error) {
 	if len(pb.GetId()) != len(fanout.ID{}) {
 		return fanout.Request{}, fmt.Errorf("read query: query ID is %d bytes long, expected %d",
@@ -36,13 +36,13 @@ func Query(pb *gossippb.QueryRequest) (fanout.Request, error) {
 	return r, nil
 }
 
-// microseconds takes more than a duration holds for as much as it does.
+// microseconds converts n to a duration, saturating on overflow.
 func microseconds(n uint64) time.Duration {
 	const most = math.MaxInt64 / int64(time.Microsecond)
 	return time.Duration(min(n, uint64(most))) * time.Microsecond
 }
 
-// EncodeQuery is its inverse.
+// EncodeQuery is the inverse of Query.
 func EncodeQuery(r fanout.Request) *gossippb.QueryRequest {
 	return &gossippb.QueryRequest{
 		Id: r.ID[:], Name: r.Name, Question: r.Question, Fanout: uint32(r.Fanout), BudgetUs: uint64(r.Budget.Microseconds()), //nolint:gosec // checked
@@ -51,7 +51,7 @@ func EncodeQuery(r fanout.Request) *gossippb.QueryRequest {
 	}
 }
 
-// QueryAnswers accepts one message of what a peer brings for a question.
+// QueryAnswers validates one message of a peer's response to a query, and adds it to into.
 func QueryAnswers(pb *gossippb.QueryAnswers, into *fanout.Gathering) error {
 	into.LeaveOut(int(min(pb.GetLeftOut(), fanout.MaxLeftOut)))
 	for _, one := range pb.GetAnswers() {
@@ -109,8 +109,8 @@ func queryAnswer(pb *gossippb.QueryAnswer) (fanout.Answer, error) {
 	return a, nil
 }
 
-// EncodeQueryAnswers gives the messages of a response. It is one where all answers fit, as they do for an asker that gave no room. An answer
-// for which there is no room in the rest of a message goes on in the next.
+// EncodeQueryAnswers returns the messages of a response. There is only one if all answers fit, as
+// they do when the request's Room is 0. An answer that does not fit continues in the next message.
 func EncodeQueryAnswers(r fanout.Response) iter.Seq[*gossippb.QueryAnswers] {
 	return func(yield func(*gossippb.QueryAnswers) bool) {
 		pb, left := &gossippb.QueryAnswers{LeftOut: uint32(r.LeftOut)}, fanout.MaxBytes //nolint:gosec // bounded

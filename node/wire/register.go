@@ -12,27 +12,27 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-// maxText bounds a line of text that a peer wants shown to a person, in bytes.
+// maxText limits a peer's text that is shown to a user, in bytes.
 const maxText = 512
 
-// CheckHello reports a joiner that does not speak this protocol.
+// CheckHello returns an error if the joiner does not support this protocol version.
 func CheckHello(pb *gossippb.RegisterHello) error {
-	if low, high := pb.GetProtocolMin(), pb.GetProtocolMax(); !speaks(low, high) {
+	if low, high := pb.GetProtocolMin(), pb.GetProtocolMax(); !supports(low, high) {
 		return fmt.Errorf("read hello: the joiner speaks protocol %d to %d, this node %d", low, high, ProtocolVersion)
 	}
 	return nil
 }
 
-// A Welcome is the acceptor's network as it proved it.
+// A Welcome is an acceptor's verified description of itself and its network.
 type Welcome struct {
 	Genesis pki.Genesis
 	Contact *view.Contact // of the acceptor, a server-mode member of that network
 	Nonce   [pki.NonceSize]byte
-	Time    time.Time // the acceptor's clock: to explain a refusal, for nothing else
+	Time    time.Time // the acceptor's clock, used only to explain a refusal
 }
 
-// ParseWelcome accepts, at the joiner, an acceptor of the network that the token names by its pin. That the contact is of the
-// node behind the connection is for the caller to compare.
+// ParseWelcome verifies, at the joiner, that the acceptor belongs to the token's network. The
+// caller must check that the member record belongs to the connection's peer.
 func ParseWelcome(now time.Time, pb *gossippb.RegisterWelcome, network pki.Pin) (Welcome, error) {
 	w, err := parseWelcome(now, pb, network)
 	if err != nil {
@@ -65,14 +65,15 @@ func parseWelcome(now time.Time, pb *gossippb.RegisterWelcome, network pki.Pin) 
 	return w, nil
 }
 
-// A Registration is a joiner's request as the acceptor takes it.
+// A Registration is a joiner's request, as validated by the acceptor.
 type Registration struct {
-	Claim     pki.Claim     // its seals are not verified yet: pki.Claim.Verify
+	Claim     pki.Claim     // its signatures are not verified yet; see pki.Claim.Verify
 	Contact   *view.Contact // of the joiner, without chain
-	Addresses []string      // Registration addresses of the nominator, out of the token
+	Addresses []string      // the nominator's registration addresses, from the token
 }
 
-// RegisterClaim accepts, at the acceptor, a joiner's request. Exporter and nonce are the acceptor's own of this connection.
+// RegisterClaim validates a joiner's request, given the acceptor's own exporter value and nonce for
+// this connection.
 func (g *Gate) RegisterClaim(now time.Time, pb *gossippb.RegisterClaim, exporter [pki.ExporterSize]byte, nonce [pki.NonceSize]byte, acceptor pki.ID) (Registration, error) {
 	if n := len(pb.GetNominator()); n != pki.PinSize {
 		return Registration{}, fmt.Errorf("read claim: nominator pin is %d bytes long, expected %d", n, pki.PinSize)
@@ -80,31 +81,31 @@ func (g *Gate) RegisterClaim(now time.Time, pb *gossippb.RegisterClaim, exporter
 	if err := checkAddresses("nominator addresses", pb.GetNominatorAddresses(), pki.MaxTokenAddresses); err != nil {
 		return Registration{}, fmt.Errorf("read claim: %w", err)
 	}
-	claim, contact, err := g.claim(now, pb, acceptor, pki.Pin(pb.GetNominator()), exporter, nonce)
+	claim, record, err := g.claim(now, pb, acceptor, pki.Pin(pb.GetNominator()), exporter, nonce)
 	if err != nil {
 		return Registration{}, fmt.Errorf("read claim: %w", err)
 	}
-	return Registration{Claim: claim, Contact: contact, Addresses: pb.GetNominatorAddresses()}, nil
+	return Registration{Claim: claim, Contact: record, Addresses: pb.GetNominatorAddresses()}, nil
 }
 
-// EncodeRegisterClaim puts a joiner's claim on the wire to the acceptor.
-func EncodeRegisterClaim(c pki.Claim, contact *view.Contact, token pki.Token) *gossippb.RegisterClaim {
+// EncodeRegisterClaim returns the message that carries a joiner's claim to the acceptor.
+func EncodeRegisterClaim(c pki.Claim, record *view.Contact, token pki.Token) *gossippb.RegisterClaim {
 	return &gossippb.RegisterClaim{
-		TokenKey: c.TokenKey[:], Mode: mode(c.Binding.Mode), Contact: Envelope(contact.Sealed),
+		TokenKey: c.TokenKey[:], Mode: mode(c.Binding.Mode), Contact: Envelope(record.Sealed),
 		TokenSeal: c.TokenSeal, IdentitySeal: c.IdentitySeal,
 		Nominator: token.Nominator[:], NominatorAddresses: token.Addresses,
 	}
 }
 
-// An Admitted is the nominator's decision as the joiner takes it.
+// An Admitted is the nominator's decision, as verified by the joiner.
 type Admitted struct {
 	Chain    pki.Chain       // the joiner's own
 	Observed string          // the joiner's host as the acceptor saw it
 	Contacts []*view.Contact // peers to begin with
 }
 
-// Admitted accepts, at the joiner, an admission in the mode of its token, sealed by the nominator that the token names: of
-// the acceptor's own word nothing is believed.
+// Admitted verifies, at the joiner, that an admission has the token's mode and is signed by the
+// token's nominator. The acceptor is not trusted.
 func (g *Gate) Admitted(now time.Time, pb *gossippb.RegisterAdmitted, joiner pki.Key, mode pki.Mode, nominator pki.Pin) (Admitted, error) {
 	a, err := g.admitted(now, pb, joiner, mode, nominator)
 	if err != nil {
@@ -125,7 +126,7 @@ func (g *Gate) admitted(now time.Time, pb *gossippb.RegisterAdmitted, joiner pki
 	return a, err
 }
 
-// ParseDone accepts, at the joiner, why the acceptor could not dial back: nothing where it could.
+// ParseDone returns why the acceptor could not dial the joiner back, or "" if it could.
 func ParseDone(pb *gossippb.RegisterDone) (string, error) {
 	if pb.GetDialBackError() == "" {
 		return "", nil
@@ -137,7 +138,7 @@ func ParseDone(pb *gossippb.RegisterDone) (string, error) {
 	return why, nil
 }
 
-// text accepts a line that a person will read: not empty, bounded, and nothing that moves a cursor or hides.
+// text validates a line that is shown to a user. It must be non-empty, short and printable.
 func text(what, s string) (string, error) {
 	if s == "" || len(s) > maxText {
 		return "", fmt.Errorf("%s is %d bytes long, expected 1 to %d", what, len(s), maxText)

@@ -31,7 +31,7 @@ func (g *Gate) Revocation(e pki.Envelope) (*view.Contact, error) {
 	return c, nil
 }
 
-// revocations verifies a list of revocations. Like contactList, it skips the records that are
+// revocations verifies a list of revocations. Like memberRecords, it skips the records that are
 // invalid only by the local clock or by the limits of a standing token.
 func (g *Gate) revocations(now time.Time, list []*gossippb.Envelope) (records []*view.Contact, err error) {
 	if len(list) > revocations.MaxBatch {

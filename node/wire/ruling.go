@@ -10,10 +10,11 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-// maxRulings is how many one message brings at most: the shortest have more than 160 bytes, as Sealed.Size counts them.
+// maxRulings limits the revocation records in one message. Each has a Size of more than 160 bytes.
 const maxRulings = rulings.MaxBatchBytes / 160
 
-// rulings accepts those of the founder key and of members that may nominate: so strangers to a chain cannot fill a table.
+// rulings verifies a list of revocation records. Each must be signed by the founder key or by a
+// member that may nominate, so that others cannot fill the table.
 func (g *Gate) rulings(list []*gossippb.Ruling) ([]rulings.Sealed, error) {
 	return parseAll(list, maxRulings, "revocation records", func(pb *gossippb.Ruling) (s rulings.Sealed, err error) {
 		if s, err = g.ruling(pb); err != nil {
@@ -31,14 +32,14 @@ func (g *Gate) ruling(pb *gossippb.Ruling) (s rulings.Sealed, err error) {
 		if len(pb.GetChain()) > 0 {
 			return s, errors.New("a record signed by the founder key must not include an admission chain")
 		}
-	} else if s.Chain, err = g.sealer(pb.GetChain(), s.Statement.Key); err != nil {
+	} else if s.Chain, err = g.signerChain(pb.GetChain(), s.Statement.Key); err != nil {
 		return s, err
 	}
 	s.Ruling, err = pki.OpenRuling(s.Statement, g.network)
 	return s, err
 }
 
-func (g *Gate) sealer(b []byte, key pki.Key) (pki.Chain, error) {
+func (g *Gate) signerChain(b []byte, key pki.Key) (pki.Chain, error) {
 	chain, err := g.chain(b)
 	switch {
 	case err != nil:
@@ -55,7 +56,7 @@ func rulingMessage(s rulings.Sealed) *gossippb.Ruling {
 	return &gossippb.Ruling{Statement: Envelope(s.Statement), Chain: s.Chain.Bytes()}
 }
 
-// ParseRuling reads what EncodeRuling gives, of a file, as from a peer.
+// ParseRuling verifies a record from EncodeRuling as strictly as one from a peer.
 func (g *Gate) ParseRuling(b []byte) (rulings.Sealed, error) {
 	if len(b) < 2 || int(binary.BigEndian.Uint16(b)) > len(b)-2 {
 		return rulings.Sealed{}, errors.New("read revocation record: truncated record")
@@ -72,7 +73,8 @@ func (g *Gate) ParseRuling(b []byte) (rulings.Sealed, error) {
 	return s, nil
 }
 
-// EncodeRuling is a ruling for a file: the length of its envelope in two bytes, that, and the chain of its sealer.
+// EncodeRuling encodes a revocation record for a file: the envelope's length in two bytes, the
+// envelope, and the signer's chain.
 func EncodeRuling(s rulings.Sealed) []byte {
 	e := s.Statement.AppendBinary(nil)
 	b := binary.BigEndian.AppendUint16(nil, uint16(len(e))) //nolint:gosec // an envelope has less than 7,000 bytes

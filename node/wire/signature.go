@@ -10,7 +10,7 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-// SealSummary seals a signature of this node's. It refuses what a gate would refuse.
+// SealSummary signs this node's data signature. It rejects what a gate would reject.
 func SealSummary(identity *pki.Identity, network pki.NetworkID, s signature.Statement) (*view.Summary, error) {
 	payload := s.AppendBinary(nil)
 	read := signature.Parse
@@ -20,14 +20,14 @@ func SealSummary(identity *pki.Identity, network pki.NetworkID, s signature.Stat
 	if _, err := read(payload); err != nil {
 		return nil, fmt.Errorf("sign data signature: %w", err)
 	}
-	sealed, err := identity.Seal(pki.DomainSignature, network, payload)
+	signed, err := identity.Seal(pki.DomainSignature, network, payload)
 	if err != nil {
 		return nil, fmt.Errorf("sign data signature: %w", err)
 	}
-	return view.NewSummary(s, sealed), nil
+	return view.NewSummary(s, signed), nil
 }
 
-// summary accepts a signature in the form that read takes, or none.
+// summary verifies an optional data signature in the form that read parses.
 func (g *Gate) summary(pb *gossippb.Envelope, read func([]byte) (signature.Statement, error)) (*view.Summary, error) {
 	if pb == nil {
 		return nil, nil

@@ -11,26 +11,27 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// Size is how many bytes Encode puts a message into, without putting it there. Frames of gRPC, TLS and TCP are not in it.
+// Size returns the encoded size of a message, without gRPC, TLS or TCP framing. It avoids encoding
+// the messages that are most frequent in a simulation.
 func Size(m gossip.Message) int {
 	switch m := m.(type) {
-	case gossip.ExchangeRequest: // a simulator asks for nothing as often as for these
+	case gossip.ExchangeRequest:
 		return fixedSize(m.Salt, m.AliveHash, m.SummaryHeld) + hashesSize(m.Hashes) +
 			longTagged(m.DataHash, exitedBits(m.Hints)) + bytesSize(digestSize(m.Digest)) +
-			bytesSize(len(m.Beats)*beatSize) + bytesSize(len(m.Hints)*hintSize) + summarySize(m.Summary) + flagSize(m.Full) + flagSize(m.Active) + flagSize(m.Gives)
+			bytesSize(len(m.Beats)*heartbeatSize) + bytesSize(len(m.Hints)*hintSize) + summarySize(m.Summary) + flagSize(m.Full) + flagSize(m.Active) + flagSize(m.Gives)
 	case gossip.ExchangeResponse:
 		return fixedSize(m.AliveHash, m.SummaryHeld) + hashesSize(m.Hashes) +
-			longTagged(m.DataHash, exitedBits(m.Hints)) + bytesSize(len(m.Beats)*beatSize) + envelopesSize(m.Contacts) +
+			longTagged(m.DataHash, exitedBits(m.Hints)) + bytesSize(len(m.Beats)*heartbeatSize) + envelopesSize(m.Contacts) +
 			bytesSize(len(m.Hints)*hintSize) + summarySize(m.Summary) + flagSize(m.Passive) + flagSize(m.Gives)
 	case gossip.PushRequest:
 		if !m.Records.IsZero() {
 			break
 		}
-		return bytesSize(len(m.Beats)*beatSize) + envelopesSize(m.Contacts) + flagSize(m.Reached) + flagSize(m.Parted)
-	case gossip.HintRequest: // and while many are in trouble for these
+		return bytesSize(len(m.Beats)*heartbeatSize) + envelopesSize(m.Contacts) + flagSize(m.Reached) + flagSize(m.Parted)
+	case gossip.HintRequest:
 		return bytesSize(len(m.Hints)*hintSize) + fixedSize(exitedBits(m.Hints))
 	case gossip.HintResponse:
-		return bytesSize(len(m.Beats)*beatSize) + envelopesSize(m.Contacts) + bytesSize(len(m.Hints)*hintSize) +
+		return bytesSize(len(m.Beats)*heartbeatSize) + envelopesSize(m.Contacts) + bytesSize(len(m.Hints)*hintSize) +
 			fixedSize(exitedBits(m.Hints))
 	case gossip.ProbeRequest:
 		return probeRequestSize(m)
@@ -46,26 +47,26 @@ func probeRequestSize(m gossip.ProbeRequest) (n int) {
 	if m.Contact != 0 {
 		n = 1 + protowire.SizeVarint(uint64(m.Contact))
 	}
-	return n + wordSize(m.Beat)
+	return n + probeHeartbeatSize(m.Beat)
 }
 
 func probeResponseSize(m gossip.ProbeResponse) (n int) {
 	if m.Contact != nil {
 		n = envelopeSize(m.Contact.Sealed)
 	}
-	return n + wordSize(m.Beat)
+	return n + probeHeartbeatSize(m.Beat)
 }
 
-// wordSize is the size of the beat of a probe or of its answer, which is left out where there is none.
-func wordSize(b gossip.IndexedBeat) int {
+// probeHeartbeatSize returns the size of the optional heartbeat in a probe or its response.
+func probeHeartbeatSize(b gossip.IndexedBeat) int {
 	if b.Sequence == 0 {
 		return 0
 	}
-	return bytesSize(beatSize)
+	return bytesSize(heartbeatSize)
 }
 
-// fixedSize is the size of fields of eight bytes, which are left out where they are zero. Every field of these messages
-// has a number below 16, so that its tag is one byte.
+// fixedSize returns the size of 8-byte fields with numbers below 16, whose tags take one byte. Here
+// and below, zero values are omitted.
 func fixedSize(values ...uint64) (n int) {
 	for _, v := range values {
 		if v != 0 {
@@ -75,7 +76,7 @@ func fixedSize(values ...uint64) (n int) {
 	return n
 }
 
-// longTagged is fixedSize for fields whose numbers are 16 or more: their tags take two bytes.
+// longTagged is fixedSize for field numbers from 16 on, whose tags take two bytes.
 func longTagged(values ...uint64) (n int) {
 	for _, v := range values {
 		if v != 0 {
@@ -88,7 +89,6 @@ func longTagged(values ...uint64) (n int) {
 // hashesSize returns the size of the table hashes. Only the first two have field numbers below 16.
 func hashesSize(h gossip.Hashes) int { return fixedSize(h[:2]...) + longTagged(h[2:]...) }
 
-// flagSize is the size of a flag, which is left out where it is not set.
 func flagSize(set bool) int {
 	if set {
 		return 2
@@ -96,7 +96,7 @@ func flagSize(set bool) int {
 	return 0
 }
 
-// bytesSize is the size of a field of n bytes, which is left out where there are none.
+// bytesSize returns the size of a field of n bytes.
 func bytesSize(n int) int {
 	if n == 0 {
 		return 0
@@ -104,8 +104,8 @@ func bytesSize(n int) int {
 	return 1 + protowire.SizeBytes(n)
 }
 
-func envelopesSize(contacts []*view.Contact) (n int) {
-	for _, c := range contacts {
+func envelopesSize(records []*view.Contact) (n int) {
+	for _, c := range records {
 		n += envelopeSize(c.Sealed)
 	}
 	return n
@@ -122,17 +122,18 @@ func summarySize(s *view.Summary) int {
 	return envelopeSize(s.Sealed)
 }
 
-// unsealed stands where a seal would. It is shared and never changed.
-var unsealed = make([]byte, pki.SealSize)
+// zeroSignature replaces a signature. It is shared and never modified.
+var zeroSignature = make([]byte, pki.SealSize)
 
-// UnsealedContact is SealContact for simulations: the same fields, checks, payload and size, but zeros for a seal, which no
-// gate takes. A seal costs more than all else that a simulated node does in a second. Its holders share what they can.
+// UnsealedContact is SealContact for simulations, with zeros for the signature, which no gate
+// accepts. Signing would cost more than everything else that a simulated node does in a second. All
+// holders of the record share its memory.
 func UnsealedContact(identity *pki.Identity, network pki.NetworkID, c view.Contact) (*view.Contact, error) {
-	sealed, err := payload(identity, network, c)
+	signed, err := payload(identity, network, c)
 	if err != nil {
 		return nil, fmt.Errorf("create member record: %w", err)
 	}
-	sealed.Sealed.Seal = unsealed
-	sealed.Share()
-	return sealed, nil
+	signed.Sealed.Seal = zeroSignature
+	signed.Share()
+	return signed, nil
 }

@@ -76,7 +76,7 @@ func (w *world) sealPayload(i *pki.Identity, payload []byte) *gossippb.Envelope 
 
 // changed is the server's contact with a change that SealContact might refuse.
 func (w *world) changed(change func(*gossippb.Contact)) *gossippb.Envelope {
-	pb := contactPayload(w.genesis.Network(), w.oak())
+	pb := memberRecordPayload(w.genesis.Network(), w.oak())
 	change(pb)
 	return w.sealPayload(w.server, testutil.Must(proto.Marshal(pb)))
 }
@@ -134,7 +134,7 @@ func (w *world) largest(seed byte) *view.Contact {
 }
 
 func payloadSize(w *world, c *view.Contact) int {
-	return proto.Size(contactPayload(w.genesis.Network(), c))
+	return proto.Size(memberRecordPayload(w.genesis.Network(), c))
 }
 
 func equal(t *testing.T, err error, want string) {

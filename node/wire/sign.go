@@ -12,29 +12,29 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-// SealContact seals what a node says about itself, and returns it with ID, Key and Sealed filled in. It refuses what a gate
-// would refuse, but for what a gate asks of the clock.
+// SealContact signs a node's own member record, and returns it with ID, Key and Sealed set. It
+// rejects what a gate would reject, apart from the checks against the clock.
 func SealContact(identity *pki.Identity, network pki.NetworkID, c view.Contact) (*view.Contact, error) {
-	sealed, err := payload(identity, network, c)
+	signed, err := payload(identity, network, c)
 	if err != nil {
 		return nil, fmt.Errorf("sign member record: %w", err)
 	}
-	if sealed.Sealed, err = identity.Seal(pki.DomainContact, network, sealed.Sealed.Payload); err != nil {
+	if signed.Sealed, err = identity.Seal(pki.DomainContact, network, signed.Sealed.Payload); err != nil {
 		return nil, fmt.Errorf("sign member record: %w", err)
 	}
-	return sealed, nil
+	return signed, nil
 }
 
-// payload is the contact with all but its seal.
+// payload returns the member record, complete except for its signature.
 func payload(identity *pki.Identity, network pki.NetworkID, c view.Contact) (*view.Contact, error) {
 	c.Key, c.ID = identity.Key(), identity.ID()
-	// A contact is immutable.
+	// A member record is immutable.
 	c.Addresses, c.Services, c.Serves = slices.Clone(c.Addresses), slices.Clone(c.Services), slices.Clone(c.Serves)
 	c.Offers, c.Relays = slices.Clone(c.Offers), slices.Clone(c.Relays)
 	if err := checkOwn(&c); err != nil {
 		return nil, err
 	}
-	b, err := proto.Marshal(contactPayload(network, &c))
+	b, err := proto.Marshal(memberRecordPayload(network, &c))
 	if err != nil {
 		return nil, err
 	}
@@ -58,7 +58,7 @@ func checkOwn(c *view.Contact) error {
 	return checkMember(c)
 }
 
-func contactPayload(network pki.NetworkID, c *view.Contact) *gossippb.Contact {
+func memberRecordPayload(network pki.NetworkID, c *view.Contact) *gossippb.Contact {
 	relays, throttled := encodeRelays(c.Relays)
 	return withOffers(&gossippb.Contact{
 		Network:      network[:],
@@ -87,7 +87,7 @@ func contactPayload(network pki.NetworkID, c *view.Contact) *gossippb.Contact {
 	}, c.Offers)
 }
 
-// largestPart says which part an operator could make smaller.
+// largestPart returns an error that names the part that an operator could make smaller.
 func largestPart(c *view.Contact) error {
 	addresses, services, chain, serves := size(c.Addresses), size(c.Services), len(c.Chain.Bytes()), size(c.Serves)
 	switch {

@@ -13,17 +13,19 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-// MaxContactLife bounds how far ahead of this clock a contact's not_after may lie. Contacts live for three leaf lives.
+// MaxContactLife limits how far in the future a member record may expire. Records last for three
+// certificate lifetimes.
 const MaxContactLife = 90 * 24 * time.Hour
 
-// Contact accepts the contact of a member.
+// Contact verifies a member's record.
 func (g *Gate) Contact(now time.Time, pb *gossippb.Envelope) (*view.Contact, error) {
-	return g.contact(now, pb, checkMember)
+	return g.memberRecord(now, pb, checkMember)
 }
 
-// JoinerContact accepts the contact of a stranger who asks for admission: one with no chain, and the mode that it asks for.
+// JoinerContact verifies the member record of a joining node, which has the requested mode and no
+// chain.
 func (g *Gate) JoinerContact(now time.Time, pb *gossippb.Envelope) (*view.Contact, error) {
-	return g.contact(now, pb, checkJoiner)
+	return g.memberRecord(now, pb, checkJoiner)
 }
 
 func checkMember(c *view.Contact) error {
@@ -45,8 +47,8 @@ func checkJoiner(c *view.Contact) error {
 	return nil
 }
 
-// contact verifies the seal, then parses, then checks what the clock and the place of the message ask for.
-func (g *Gate) contact(now time.Time, pb *gossippb.Envelope, standing func(*view.Contact) error) (*view.Contact, error) {
+// memberRecord verifies and parses a member record, then applies check and the expiry checks.
+func (g *Gate) memberRecord(now time.Time, pb *gossippb.Envelope, check func(*view.Contact) error) (*view.Contact, error) {
 	e, err := ParseEnvelope(pb)
 	if err != nil {
 		return nil, fmt.Errorf("read member record: %w", err)
@@ -61,7 +63,7 @@ func (g *Gate) contact(now time.Time, pb *gossippb.Envelope, standing func(*view
 			return nil, fmt.Errorf("read member record: %w", err)
 		}
 	}
-	if err = standing(c); err == nil {
+	if err = check(c); err == nil {
 		err = checkLife(now, c.NotAfter)
 	}
 	if err != nil {
@@ -73,7 +75,7 @@ func (g *Gate) contact(now time.Time, pb *gossippb.Envelope, standing func(*view
 	return c, nil
 }
 
-// open does all that does not depend on the clock.
+// open performs the checks that do not depend on the clock.
 func (g *Gate) open(e pki.Envelope) (*view.Contact, error) {
 	if err := e.Verify(pki.DomainContact, g.network); err != nil {
 		return nil, err
@@ -88,7 +90,7 @@ func (g *Gate) open(e pki.Envelope) (*view.Contact, error) {
 	if !bytes.Equal(pb.GetKey(), e.Key[:]) {
 		return nil, errors.New("the key in the record does not match the signing key")
 	}
-	c, err := parseContact(&pb)
+	c, err := parseMemberRecord(&pb)
 	if err != nil {
 		return nil, err
 	}
@@ -101,9 +103,9 @@ func (g *Gate) open(e pki.Envelope) (*view.Contact, error) {
 	return c, nil
 }
 
-// parseContact takes the fields that stand for themselves.
-func parseContact(pb *gossippb.Contact) (*view.Contact, error) {
-	if low, high := pb.GetProtocolMin(), pb.GetProtocolMax(); !speaks(low, high) {
+// parseMemberRecord parses the fields that need no verification.
+func parseMemberRecord(pb *gossippb.Contact) (*view.Contact, error) {
+	if low, high := pb.GetProtocolMin(), pb.GetProtocolMax(); !supports(low, high) {
 		return nil, fmt.Errorf("the peer supports protocol versions %d to %d, but this node uses version %d",
 			low, high, ProtocolVersion)
 	}
@@ -136,16 +138,16 @@ func parseContact(pb *gossippb.Contact) (*view.Contact, error) {
 	if c.Offers, err = parseOffers(pb); err != nil {
 		return nil, err
 	}
-	if ends := pb.GetLeafNotAfter(); ends > 0 && ends <= c.NotAfter { // a contact outlives its leaf; else a clock was set meanwhile
+	if ends := pb.GetLeafNotAfter(); ends > 0 && ends <= c.NotAfter { // a record outlives its certificate, unless the clock was set
 		c.LeafEnds = ends
 	}
 	return c, checkFields(c)
 }
 
-// speaks tells whether a range of protocol versions holds the one spoken here.
-func speaks(low, high uint32) bool { return low <= ProtocolVersion && ProtocolVersion <= high }
+// supports reports whether a range of protocol versions includes ProtocolVersion.
+func supports(low, high uint32) bool { return low <= ProtocolVersion && ProtocolVersion <= high }
 
-// checkFields reports what is wrong with the fields of a contact, whoever made it.
+// checkFields validates the fields of this node's or a peer's member record.
 func checkFields(c *view.Contact) error {
 	switch {
 	case !c.Mode.Valid():
@@ -185,7 +187,7 @@ func checkDescription(c *view.Contact) error {
 	return checkServes(c)
 }
 
-// checkAddresses reports the first address that nobody can dial, that stands twice or that is one too many.
+// checkAddresses returns an error if an address is invalid or repeated, or if there are too many.
 func checkAddresses(what string, list []string, bound int) error {
 	if len(list) > bound {
 		return fmt.Errorf("%d %s exceed the limit of %d", len(list), what, bound)
@@ -203,7 +205,7 @@ func checkAddresses(what string, list []string, bound int) error {
 	return nil
 }
 
-// untimely is a contact that is good but for what this clock says of it.
+// untimely is the error for a member record that is invalid only by the local clock.
 type untimely string
 
 func (u untimely) Error() string { return string(u) }

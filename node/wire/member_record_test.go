@@ -188,7 +188,7 @@ func TestEnvelopeRefusals(t *testing.T) {
 
 func TestClientHasNoAddresses(t *testing.T) {
 	w := newWorld()
-	pb := contactPayload(w.genesis.Network(), w.seal(w.client, w.clientContact))
+	pb := memberRecordPayload(w.genesis.Network(), w.seal(w.client, w.clientContact))
 	pb.Addresses = []string{"10.0.0.1:1"}
 	_, err := w.gate.Contact(now, w.sealPayload(w.client, testutil.Must(proto.Marshal(pb))))
 	equal(t, err, "read member record: a client-mode member cannot advertise addresses")
@@ -275,18 +275,18 @@ func TestSealContactRefusals(t *testing.T) {
 }
 
 func TestMemoryIsBounded(t *testing.T) {
-	var m memory[int]
+	var m cache[int]
 	key := func(i int) [32]byte { return [32]byte{byte(i), byte(i >> 8), byte(i >> 16)} }
-	for i := range 3*maxRemembered + 7 {
+	for i := range 3*maxCached + 7 {
 		m.put(key(i), -1)
 		m.put(key(i), i)
-		if len(m.values) > maxRemembered {
+		if len(m.values) > maxCached {
 			t.Fatalf("%d values", len(m.values))
 		}
 	}
-	for i := range 3*maxRemembered + 7 {
+	for i := range 3*maxCached + 7 {
 		v, ok := m.get(key(i))
-		if want := i >= 2*maxRemembered+7; ok != want || ok && v != i {
+		if want := i >= 2*maxCached+7; ok != want || ok && v != i {
 			t.Fatalf("%d: %d, %v", i, v, ok)
 		}
 	}

@@ -1,0 +1,179 @@
+package wire
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math"
+	"time"
+
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/view"
+)
+
+// A heartbeat is encoded in big-endian order as: index u16, low bits of its member record's
+// sequence u16, sequence u16, age u16, hash chain link (16 bytes).
+//
+// A digest entry is: salted hash u32, heartbeat sequence u16, and the low 32 bits of the member
+// record's sequence as a zigzag varint delta from the previous entry. Those sequences follow the
+// clock, so most are close together.
+const (
+	heartbeatSize  = 2 + 2 + 2 + 2 + len(view.Link{})
+	minDigestEntry = 4 + 2 + 1
+
+	ageUnit = 10 * time.Millisecond // of a heartbeat's age
+)
+
+// parseHeartbeats parses up to gossip.MaxBeats heartbeats with distinct indexes below limit.
+func parseHeartbeats(b []byte, limit int) ([]gossip.IndexedBeat, error) {
+	n, err := countOf("heartbeats", b, heartbeatSize, gossip.MaxBeats)
+	if err != nil || n == 0 {
+		return nil, err
+	}
+	heartbeats := make([]gossip.IndexedBeat, 0, n)
+	seen := make(map[int]bool, n)
+	for ; len(b) > 0; b = b[heartbeatSize:] {
+		heartbeat := parseHeartbeat(b)
+		switch {
+		case heartbeat.Index >= limit:
+			return nil, fmt.Errorf("heartbeat index %d is out of range (%d entries)", heartbeat.Index, limit)
+		case seen[heartbeat.Index]:
+			return nil, fmt.Errorf("duplicate heartbeat at index %d", heartbeat.Index)
+		case heartbeat.Sequence == 0 || heartbeat.Sequence > view.LadderLength:
+			return nil, fmt.Errorf("heartbeat sequence %d is out of range (1 to %d)", heartbeat.Sequence, view.LadderLength)
+		}
+		seen[heartbeat.Index] = true
+		heartbeats = append(heartbeats, heartbeat)
+	}
+	return heartbeats, nil
+}
+
+func parseHeartbeat(b []byte) gossip.IndexedBeat {
+	return gossip.IndexedBeat{
+		Index:   int(binary.BigEndian.Uint16(b)),
+		Contact: binary.BigEndian.Uint16(b[2:]),
+		Beat: view.Beat{
+			Sequence: uint64(binary.BigEndian.Uint16(b[4:])),
+			Age:      time.Duration(binary.BigEndian.Uint16(b[6:])) * ageUnit,
+			Link:     view.Link(b[8:heartbeatSize]),
+		},
+	}
+}
+
+// countOf returns the number of fixed-size items in b.
+func countOf(what string, b []byte, size, bound int) (int, error) {
+	if len(b)%size != 0 {
+		return 0, fmt.Errorf("%s: length %d is not a multiple of %d bytes", what, len(b), size)
+	}
+	if n := len(b) / size; n > bound {
+		return 0, fmt.Errorf("%d %s exceed the limit of %d", n, what, bound)
+	}
+	return len(b) / size, nil
+}
+
+// checkIndexes returns an error if a heartbeat does not match the member record at its index.
+// Indexes below first refer to the digest.
+func checkIndexes(heartbeats []gossip.IndexedBeat, first int, records []*view.Contact) error {
+	for _, b := range heartbeats {
+		if b.Index >= first && b.Contact != low(records[b.Index-first]) {
+			return fmt.Errorf("heartbeat at index %d does not match its member record", b.Index)
+		}
+	}
+	return nil
+}
+
+// low returns the bits of a member record's sequence that a heartbeat carries.
+func low(c *view.Contact) uint16 { return uint16(c.Sequence) } //nolint:gosec // low bits are meant
+
+func heartbeatBytes(heartbeats []gossip.IndexedBeat) []byte {
+	b := make([]byte, 0, len(heartbeats)*heartbeatSize)
+	for _, heartbeat := range heartbeats {
+		b = binary.BigEndian.AppendUint16(b, uint16(heartbeat.Index)) //nolint:gosec // below MaxDigest and MaxContacts
+		b = binary.BigEndian.AppendUint16(b, heartbeat.Contact)
+		b = binary.BigEndian.AppendUint16(b, uint16(heartbeat.Sequence)) //nolint:gosec // at most LadderLength
+		b = binary.BigEndian.AppendUint16(b, ageUnits(heartbeat.Age))
+		b = append(b, heartbeat.Link[:]...)
+	}
+	return b
+}
+
+// ageUnits rounds up, so that forwarding never makes a heartbeat younger, and saturates.
+func ageUnits(age time.Duration) uint16 {
+	if age <= 0 {
+		return 0
+	}
+	units := age / ageUnit
+	if age%ageUnit > 0 {
+		units++
+	}
+	return uint16(min(units, math.MaxUint16))
+}
+
+// parseOwnHeartbeat parses the optional heartbeat that accompanies a sender's own member record.
+func parseOwnHeartbeat(b []byte, c *view.Contact) (view.Beat, error) {
+	heartbeats, err := parseHeartbeats(b, 1)
+	if err != nil || len(heartbeats) == 0 {
+		return view.Beat{}, err
+	}
+	if err := checkIndexes(heartbeats, 0, []*view.Contact{c}); err != nil {
+		return view.Beat{}, err
+	}
+	return heartbeats[0].Beat, nil
+}
+
+func ownHeartbeatBytes(heartbeat view.Beat, c *view.Contact) []byte {
+	if heartbeat.Sequence == 0 {
+		return nil
+	}
+	return heartbeatBytes([]gossip.IndexedBeat{{Contact: low(c), Beat: heartbeat}})
+}
+
+func parseDigest(b []byte) ([]view.Version, error) {
+	digest := make([]view.Version, 0, min(len(b)/minDigestEntry, gossip.MaxDigest))
+	var sequence uint32
+	for len(b) > 0 {
+		if len(digest) == gossip.MaxDigest {
+			return nil, fmt.Errorf("digest has too many entries (maximum %d)", gossip.MaxDigest)
+		}
+		if len(b) < minDigestEntry {
+			return nil, errors.New("digest entry is truncated")
+		}
+		delta, n := binary.Varint(b[minDigestEntry-1:])
+		if n <= 0 || delta != int64(int32(delta)) { //nolint:gosec // that is the question
+			return nil, errors.New("sequence delta in digest entry is not a valid 32-bit varint")
+		}
+		sequence += uint32(delta) //nolint:gosec // modulo 2^32, as it was made
+		digest = append(digest, view.Version{
+			Hash:    binary.BigEndian.Uint32(b),
+			Beat:    uint32(binary.BigEndian.Uint16(b[4:])),
+			Contact: sequence,
+		})
+		b = b[minDigestEntry-1+n:]
+	}
+	return digest, nil
+}
+
+func digestBytes(digest []view.Version) []byte {
+	b := make([]byte, 0, len(digest)*(minDigestEntry+1))
+	var sequence uint32
+	for _, v := range digest {
+		b = binary.BigEndian.AppendUint32(b, v.Hash)
+		b = binary.BigEndian.AppendUint16(b, uint16(v.Beat))         //nolint:gosec // at most LadderLength
+		b = binary.AppendVarint(b, int64(int32(v.Contact-sequence))) //nolint:gosec // modulo 2^32
+		sequence = v.Contact
+	}
+	return b
+}
+
+// digestSize returns the length of digestBytes(digest).
+func digestSize(digest []view.Version) (n int) {
+	var sequence uint32
+	for _, v := range digest {
+		delta := int32(v.Contact - sequence) //nolint:gosec // modulo 2^32
+		n += minDigestEntry - 1 + protowire.SizeVarint(protowire.EncodeZigZag(int64(delta)))
+		sequence = v.Contact
+	}
+	return n
+}
