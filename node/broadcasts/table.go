@@ -1,5 +1,6 @@
 // Package broadcasts stores recent broadcasts so that a node can pass them to members that missed
-// them and can discard duplicates.
+// them and can discard duplicates. It does no I/O. Package wire verifies broadcasts, and gossip
+// spreads and delivers them.
 package broadcasts
 
 import (
@@ -17,18 +18,18 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// Bounds of a table, and of what one message carries of it.
+// Limits of a [Table] and of the messages that carry its broadcasts.
 const (
-	Life          = 10 * time.Minute      // for which members that join or come back get a broadcast
-	Max           = 1024                  // that live
+	Life          = 10 * time.Minute      // how long members that join or return still get a broadcast
+	Max           = 1024                  // unexpired broadcasts
 	MaxOfOne      = 32                    // of one sender
-	MaxBatchBytes = records.MaxBatchBytes // that one message brings
+	MaxBatchBytes = records.MaxBatchBytes // per message
 
-	remembered = Life + 2*pki.Tolerance // for which an ID is: as long as any clock takes the broadcast for living
-	maxHeard   = 4 * MaxOfOne           // IDs of one sender that are: more than come of one that keeps to MaxOfOne, whatever its clock
+	remembered = Life + 2*pki.Tolerance // how long an ID is kept: until it has expired by every clock
+	maxHeard   = 4 * MaxOfOne           // IDs kept per sender; one that obeys MaxOfOne needs fewer, whatever its clock
 )
 
-// ErrFull is a sender that has too many broadcasts under way, or a network that has. Nothing was changed.
+// ErrFull means that the sender or the network has too many recent broadcasts. Nothing was changed.
 var ErrFull = errors.New("too many broadcasts in the last ten minutes")
 
 // An ID names a broadcast.
@@ -37,20 +38,20 @@ type ID struct {
 	Number uint64
 }
 
-// Sealed is a broadcast with the envelope that it came in, and the chain of its sender.
+// Sealed is a broadcast with its signed envelope and its sender's chain.
 type Sealed struct {
 	pki.Broadcast
 	Statement pki.Envelope
 	Chain     pki.Chain
 
-	hash     uint64 // of the ID, in a table
-	withheld bool   // its sender is out
+	hash     uint64 // set by Table.Take
+	withheld bool   // its sender is no longer a member
 }
 
 // ID names the broadcast.
 func (s Sealed) ID() ID { return ID{s.Sender, s.Number} }
 
-// Size bounds what the broadcast takes in a message, in bytes.
+// Size returns an upper bound for the broadcast's size in a message, in bytes.
 func (s Sealed) Size() int { return len(s.Statement.Payload) + pki.SealSize + 192*s.Chain.Depth() + 64 }
 
 // Hash returns the hash of the broadcast's ID.
@@ -61,16 +62,16 @@ func (s Sealed) Hash() uint64 {
 
 func (i ID) at() time.Time { return time.UnixMilli(int64(min(i.Number, 1<<62))) }
 
-// A Table holds the broadcasts that live, and the IDs of all that were heard lately. Like the machine that it belongs to it has no clock, file or
-// goroutine, and is not safe for concurrent use. A full one forgets none early: they would come back.
+// A Table holds the unexpired broadcasts and the IDs of all recent ones. It is not safe for
+// concurrent use. A full table drops nothing early, because peers would send it again.
 type Table struct {
 	live  map[ID]Sealed
 	heard map[ID]bool
-	of    map[pki.Key]int // live ones
+	of    map[pki.Key]int // number of unexpired broadcasts per sender
 	hash  uint64
 }
 
-// New makes the table of a node that heard these before it started.
+// New returns the table of a node that received the given broadcasts in an earlier run.
 func New(heard []ID) *Table {
 	t := &Table{live: map[ID]Sealed{}, heard: map[ID]bool{}, of: map[pki.Key]int{}}
 	for _, id := range heard {
@@ -79,7 +80,7 @@ func New(heard []ID) *Table {
 	return t
 }
 
-// lives tells whether a broadcast is neither too old nor of a time to come.
+// lives reports whether a broadcast is neither expired nor dated in the future.
 func lives(id ID, now time.Time) bool {
 	age := now.Sub(id.at())
 	return age < Life && age > -pki.Tolerance
@@ -88,11 +89,12 @@ func lives(id ID, now time.Time) bool {
 // Expired reports whether the broadcast with the given number is too old for a table to take it.
 func Expired(number uint64, now time.Time) bool { return now.Sub(ID{Number: number}.at()) >= Life }
 
-// Take keeps those that live and were not held, and returns those that were never heard here, the oldest first.
+// Take stores the unexpired broadcasts that the table lacks. It returns those that this node has
+// never received, oldest first.
 func (t *Table) Take(now time.Time, list []Sealed) (news []Sealed, changed bool) {
 	heard := map[pki.Key]int{}
 	if len(list) > 0 {
-		for id := range t.heard { // the order decides nothing: all are counted
+		for id := range t.heard { // the order does not matter
 			heard[id.Sender]++
 		}
 	}
@@ -118,25 +120,25 @@ func (t *Table) Take(now time.Time, list []Sealed) (news []Sealed, changed bool)
 	return news, changed
 }
 
-// Next is the number of a sender's next broadcast, if there is room for it.
+// Next returns the number for a sender's next broadcast, or ErrFull.
 func (t *Table) Next(now time.Time, sender pki.Key) (uint64, error) {
 	if t.of[sender] >= MaxOfOne || len(t.live) >= Max {
-		return 0, fmt.Errorf("%w: try again in %s", ErrFull, t.room(now, sender))
+		return 0, fmt.Errorf("%w: try again in %s", ErrFull, t.retryAfter(now, sender))
 	}
 	number := uint64(max(1, now.UnixMilli()))
-	for id := range t.heard { // the order decides nothing: the largest counts
+	for id := range t.heard { // the order does not matter
 		next := ID{sender, id.Number + 1}
-		if id.Sender == sender && lives(next, now) { // else the clock was set back since, and nobody would take the next
+		if id.Sender == sender && lives(next, now) { // otherwise, the clock was set back and peers would reject it
 			number = max(number, next.Number)
 		}
 	}
 	return number, nil
 }
 
-// room is how long it takes until one more finds a place.
-func (t *Table) room(now time.Time, sender pki.Key) time.Duration {
+// retryAfter returns how long it takes until another broadcast of the sender fits.
+func (t *Table) retryAfter(now time.Time, sender pki.Key) time.Duration {
 	first := now.Add(Life)
-	for id := range t.live { // the order decides nothing: the earliest counts
+	for id := range t.live { // the order does not matter
 		if end := id.at().Add(Life); (t.of[sender] < MaxOfOne || id.Sender == sender) && end.Before(first) {
 			first = end
 		}
@@ -144,10 +146,10 @@ func (t *Table) room(now time.Time, sender pki.Key) time.Duration {
 	return max(time.Second, first.Sub(now).Round(time.Second))
 }
 
-// Forget drops what lives no more. It tells whether something changed.
+// Forget drops expired broadcasts and IDs, and reports whether there were any.
 func (t *Table) Forget(now time.Time) bool {
 	before := len(t.live) + len(t.heard)
-	for id := range t.live { // the order decides nothing: each is judged alone
+	for id := range t.live { // the order does not matter
 		if !lives(id, now) {
 			delete(t.live, id)
 			if t.of[id.Sender]--; t.of[id.Sender] == 0 {
@@ -163,18 +165,19 @@ func (t *Table) Forget(now time.Time) bool {
 	return true
 }
 
-// Withhold stops passing on the broadcasts of senders that are out. They keep their places, which bound the IDs that are remembered.
+// Withhold stops passing on the broadcasts of evicted senders. They still count toward the limits,
+// which bound the number of remembered IDs.
 func (t *Table) Withhold(out func(pki.Chain) bool) {
-	for id, s := range t.live { // the order decides nothing: each is judged alone
+	for id, s := range t.live { // the order does not matter
 		s.withheld = out(s.Chain)
 		t.live[id] = s
 	}
 }
 
-// Hash differs where two tables do. It is 0 for an empty one.
+// Hash identifies the table's content. It is 0 for an empty table.
 func (t *Table) Hash() uint64 { return t.hash }
 
-// Held are the hashes of the IDs that live, for a member whose hash differs.
+// Held returns the sorted hashes of the unexpired broadcasts.
 func (t *Table) Held() []uint64 {
 	out := make([]uint64, 0, len(t.live))
 	for _, s := range t.live { // sorted
@@ -184,20 +187,20 @@ func (t *Table) Held() []uint64 {
 	return out
 }
 
-// Heard are the IDs to be remembered over a restart.
+// Heard returns the IDs that must survive a restart.
 func (t *Table) Heard() []ID {
 	return slices.SortedFunc(maps.Keys(t.heard), func(a, b ID) int {
 		return cmp.Or(cmp.Compare(a.Number, b.Number), slices.Compare(a.Sender[:], b.Sender[:]))
 	})
 }
 
-// Missing gathers what is not among the hashes, as much as one message carries, beginning anywhere.
+// Missing returns one batch of the broadcasts whose hashes are not in held.
 func (t *Table) Missing(held []uint64, random *rand.Rand) []Sealed {
 	known := records.Set(held)
 	return t.batch(random, func(s Sealed) bool { return !known[s.hash] })
 }
 
-// Of gathers what a sender said, in the same way.
+// Of returns one batch of a sender's broadcasts.
 func (t *Table) Of(sender pki.Key, random *rand.Rand) []Sealed {
 	return t.batch(random, func(s Sealed) bool { return s.Sender == sender })
 }

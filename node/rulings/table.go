@@ -1,5 +1,6 @@
 // Package rulings maintains a node's table of revocation records, which list the network's
-// evictions and standing tokens.
+// evictions and standing tokens. It decides which records to keep, and does no I/O. Package wire
+// verifies the records, pki evaluates chains against them, and gossip spreads and enforces them.
 package rulings
 
 import (
@@ -17,52 +18,51 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// Bounds of a table, and of what one message carries of it.
+// Limits of a [Table] and of the messages that carry its records.
 const (
 	Max           = 2048
-	MaxBytes      = 4 << 20               // of all together
-	MaxBatchBytes = records.MaxBatchBytes // that one message brings
-	spreadAtOnce  = 64                    // rulings of one sealer that are passed on at once; then one a second
-	keptFor       = 30 * 24 * time.Hour   // after a ruling's end: longer than clocks are wrong for
+	MaxBytes      = 4 << 20               // total size of the records
+	MaxBatchBytes = records.MaxBatchBytes // per message
+	spreadAtOnce  = 64                    // burst of one signer's records that is pushed; then one per second
+	keptFor       = 30 * 24 * time.Hour   // after a record expires, to outlast any clock error
 )
 
-// Sealed is a ruling with the envelope that it came in, and the chain of its sealer.
+// Sealed is a revocation record with its signed envelope and its signer's chain.
 type Sealed struct {
 	pki.Ruling
 	Statement pki.Envelope
 	Chain     pki.Chain // zero for the founder key
 }
 
-// Hash stands for the statement. Who sealed it has no choice of the seal.
+// Hash identifies the record. It excludes the signature, so the signer cannot vary it.
 func (s Sealed) Hash() uint64 {
 	sum := sha256.Sum256(append(s.Sealer[:], s.Statement.Payload...))
 	return binary.BigEndian.Uint64(sum[:])
 }
 
-// Size bounds what the ruling takes in a message, in bytes.
+// Size returns an upper bound for the record's size in a message, in bytes.
 func (s Sealed) Size() int { return len(s.Statement.Payload) + pki.SealSize + 192*s.Chain.Depth() + 64 }
 
 type key struct {
-	sealer pki.Key
+	signer pki.Key
 	node   pki.ID
 	token  pki.TokenID
 }
 
 func keyOf(r pki.Ruling) key { return key{r.Sealer, r.Node, r.Token} }
 
-// An entry is a ruling with its hash.
+// An entry is a record with its hash.
 type entry struct {
 	Sealed
 	hash uint64
 }
 
-// A Table holds the newest ruling of each sealer on each subject. Like the machine that it belongs to it has no clock, file or goroutine, and is not
-// safe for concurrent use.
+// A Table holds each signer's newest record for each subject. It is not safe for concurrent use.
 //
-//  1. Every ruling was sealed by the founder key, or by a member that may nominate, whose chain was verified.
-//  2. Any two tables that took the same rulings hold the same ones, in whatever order they came, as long as neither is full.
+//  1. Every record is signed by the founder key, or by a verified member that may nominate.
+//  2. Tables that took the same records in any order are equal, unless one of them is full.
 type Table struct {
-	self    pki.Key // whose own rulings are always kept
+	self    pki.Key // this node's records are always kept
 	entries map[key]entry
 	bytes   int
 	hashes  []uint64 // of the entries, ascending
@@ -71,7 +71,7 @@ type Table struct {
 	spread  map[pki.Key]*rate.Limiter
 }
 
-// New makes the table of a node from what was saved.
+// New returns a table with the saved records.
 func New(self pki.Key, saved []Sealed) *Table {
 	t := &Table{self: self, entries: map[key]entry{}, spread: map[pki.Key]*rate.Limiter{}}
 	for _, s := range saved {
@@ -81,12 +81,12 @@ func New(self pki.Key, saved []Sealed) *Table {
 	return t
 }
 
-// Take keeps those that are newer than what is held, and returns them.
+// Take stores and returns the records that are newer than those in the table.
 func (t *Table) Take(now time.Time, list []Sealed) (taken []Sealed) {
 	var full victims
 	for _, s := range list {
 		held, known := t.entries[keyOf(s.Ruling)]
-		if outdated(s.Ruling, now) || known && !newer(s, held.Sealed) || !t.room(s, &full) {
+		if outdated(s.Ruling, now) || known && !newer(s, held.Sealed) || !t.makeSpace(s, &full) {
 			continue
 		}
 		t.put(s)
@@ -98,8 +98,8 @@ func (t *Table) Take(now time.Time, list []Sealed) (taken []Sealed) {
 	return taken
 }
 
-// newer tells which of two rulings of one sealer on one subject counts: that of the higher version, of equal ones that which says out, then the one with
-// the lower hash.
+// newer reports whether a replaces held, which has the same signer and subject. The higher version
+// wins, then an eviction, then the lower hash.
 func newer(a, held Sealed) bool {
 	switch {
 	case a.Version != held.Version:
@@ -124,7 +124,7 @@ func (t *Table) drop(k key) {
 	}
 }
 
-// victims are the rulings of a full table in the order in which they make place, the first one last.
+// victims lists the records of a full table in reverse order of removal.
 type victims []victim
 
 type victim struct {
@@ -133,9 +133,10 @@ type victim struct {
 	rank int
 }
 
-// room makes place for a ruling in a full table, and tells whether there is any. First go the rulings whose sealer is out, then those that were sealed
-// farthest from the founder: so a rogue that makes thousands pushes out none by a member above it.
-func (t *Table) room(s Sealed, all *victims) bool {
+// makeSpace drops records from a full table until s fits, and reports whether it does. It first
+// drops those of evicted signers, then those signed farthest from the founder. A member that signs
+// thousands thus displaces none of its ancestors' records.
+func (t *Table) makeSpace(s Sealed, all *victims) bool {
 	count, bytes := len(t.entries)+1, t.bytes+s.Size()
 	if old, ok := t.entries[keyOf(s.Ruling)]; ok {
 		count, bytes = count-1, bytes-old.Size()
@@ -179,7 +180,7 @@ func (t *Table) victims() victims {
 	return all
 }
 
-// rank is how soon a ruling makes place: a greater one goes first.
+// rank returns a record's priority for removal. A higher rank is dropped first.
 func (t *Table) rank(s Sealed) int {
 	switch _, err := t.set.Judge(s.Chain); {
 	case s.Sealer == t.self:
@@ -190,11 +191,11 @@ func (t *Table) rank(s Sealed) int {
 	return s.Chain.Depth()
 }
 
-// changed makes what follows from the entries.
+// changed recomputes the fields that derive from the entries.
 func (t *Table) changed() {
 	t.hashes = t.hashes[:0]
 	list := make([]pki.Ruling, 0, len(t.entries))
-	for _, s := range t.entries { // sorted, or of no order
+	for _, s := range t.entries { // the order does not matter
 		t.hashes = append(t.hashes, s.hash)
 		list = append(list, s.Ruling)
 	}
@@ -202,13 +203,13 @@ func (t *Table) changed() {
 	t.set, t.hash = pki.NewRulings(list), records.Hash(t.hashes)
 }
 
-// Set is what chains are judged by. It is immutable.
+// Set returns the immutable set against which chains are checked.
 func (t *Table) Set() *pki.Rulings { return t.set }
 
-// Hash differs where two tables do. It is 0 for an empty one.
+// Hash identifies the table's content. It is 0 for an empty table.
 func (t *Table) Hash() uint64 { return t.hash }
 
-// Hashes are of all that is held, for a member whose hash differs.
+// Hashes returns the sorted hashes of the records.
 func (t *Table) Hashes() []uint64 { return slices.Clone(t.hashes) }
 
 // Missing returns one batch of the records whose hashes are not in held.
@@ -220,7 +221,7 @@ func (t *Table) Missing(held []uint64, random *rand.Rand) (out []Sealed) {
 	return out
 }
 
-// All are the rulings held, the newest first.
+// All returns the records, newest first.
 func (t *Table) All() []Sealed {
 	out := make([]Sealed, 0, len(t.entries))
 	for _, e := range t.sorted() {
@@ -235,21 +236,22 @@ func (t *Table) sorted() []entry {
 	})
 }
 
-// Held is the ruling of a sealer on the subject of another ruling, if it made one.
-func (t *Table) Held(sealer pki.Key, about pki.Ruling) (pki.Ruling, bool) {
-	s, ok := t.entries[key{sealer, about.Node, about.Token}]
+// Held returns a signer's record for the same subject as about, if there is one.
+func (t *Table) Held(signer pki.Key, about pki.Ruling) (pki.Ruling, bool) {
+	s, ok := t.entries[key{signer, about.Node, about.Token}]
 	return s.Ruling, ok
 }
 
-// Spreads tells whether a ruling that is news here is to be passed on at once. The rest of a flood comes by exchanges.
-func (t *Table) Spreads(now time.Time, sealer pki.Key) bool {
-	l := t.spread[sealer]
+// Spreads reports whether a signer's new record may be pushed. Exchanges spread the rest of a
+// flood.
+func (t *Table) Spreads(now time.Time, signer pki.Key) bool {
+	l := t.spread[signer]
 	if l == nil {
 		if len(t.spread) >= Max {
 			clear(t.spread)
 		}
 		l = rate.NewLimiter(1, spreadAtOnce)
-		t.spread[sealer] = l
+		t.spread[signer] = l
 	}
 	return l.AllowN(now, 1)
 }
@@ -258,10 +260,10 @@ func outdated(r pki.Ruling, now time.Time) bool {
 	return r.Until != 0 && now.Add(-keptFor).Unix() > r.Until
 }
 
-// Forget drops the rulings that ended long ago, and tells whether there were any.
+// Forget drops the records that expired long ago, and reports whether there were any.
 func (t *Table) Forget(now time.Time) bool {
 	before := len(t.entries)
-	for k, s := range t.entries { // the order decides nothing: each is judged alone
+	for k, s := range t.entries { // the order does not matter
 		if outdated(s.Ruling, now) {
 			t.drop(k)
 		}

@@ -11,7 +11,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// ErrNoToken is a token ID that fits no nomination of this node, or more than one. Nothing was changed.
+// ErrNoToken means that an ID does not match exactly one token of this node. Nothing was changed.
 var ErrNoToken = errors.New("no such token was issued by this node")
 
 // NoMatch is the error for an ID prefix that does not select exactly one token. Its value is the
@@ -27,19 +27,19 @@ func (n NoMatch) Error() string {
 
 func (NoMatch) Unwrap() error { return ErrNoToken }
 
-// A Request is what an operator asks a token to be.
+// A Request holds the options for issuing a token.
 type Request struct {
 	Mode       pki.Mode
 	Life       time.Duration
 	Uses       uint32
-	For        pki.ID // zero for anybody
+	For        pki.ID // zero for any node
 	Label      string
-	NoNominate bool     // whoever joins by it may not nominate
-	Addresses  []string // Registration addresses that stand in the token
-	Standing   bool     // the token admits without a nominator: Life is for how long, Uses, For and NoNominate do not count
+	NoNominate bool     // nodes that join with it may not nominate
+	Addresses  []string // registration addresses to put in the token
+	Standing   bool     // the token works without its nominator, and ignores Uses, For and NoNominate
 }
 
-// Nominate makes a token of this node. Only its caller has the token afterwards; the table keeps its public half.
+// Nominate issues a token. Only the caller gets the secret; the table keeps the nomination.
 func (t *Table) Nominate(now time.Time, req Request) (token pki.Token, n pki.Nomination, err error) {
 	if err := t.cfg.Chain.NominateError(); err != nil {
 		return token, n, err
@@ -48,22 +48,22 @@ func (t *Table) Nominate(now time.Time, req Request) (token pki.Token, n pki.Nom
 	if err != nil {
 		return pki.Token{}, pki.Nomination{}, err
 	}
-	sealed, err := n.Seal(t.cfg.Identity)
+	signed, err := n.Seal(t.cfg.Identity)
 	if err != nil {
 		return pki.Token{}, pki.Nomination{}, err
 	}
-	room, ok := t.wants(now, n)
+	victim, ok := t.wants(now, n)
 	if !ok {
 		return pki.Token{}, pki.Nomination{}, fmt.Errorf("too many tokens: this node already tracks %d; "+
 			"wait for some to expire", len(t.entries))
 	}
-	t.entries = slices.Clone(t.entries) // a picture may hold the old list
-	t.take(Sealed{n, sealed}, room)
+	t.entries = slices.Clone(t.entries) // a snapshot may hold the old slice
+	t.take(Sealed{n, signed}, victim)
 	t.rehash()
 	return token, n, nil
 }
 
-// NewNomination draws a token and makes the statement behind it, which is neither sealed nor kept yet.
+// NewNomination generates a token and its nomination, which is neither signed nor stored yet.
 func NewNomination(random io.Reader, nominator *pki.Identity, network pki.NetworkID, now time.Time, req Request) (pki.Token, pki.Nomination, error) {
 	notAfter := now.Add(req.Life)
 	token, err := pki.NewToken(random, req.Mode, notAfter, network, nominator.ID(), req.Addresses)
@@ -78,8 +78,9 @@ func NewNomination(random io.Reader, nominator *pki.Identity, network pki.Networ
 	return token, n, n.Check()
 }
 
-// Admit judges a claim on a token of this node, and gives the joiner's chain. The use is counted once for a joiner, however often it asks; first
-// tells that it was now. A refusal is a *pki.Refusal and changes nothing.
+// Admit verifies a claim on one of this node's tokens and returns the joiner's chain. Repeated
+// claims by one joiner count as one use, and first is true only for the first. A rejection is a
+// *pki.Refusal and changes nothing.
 func (t *Table) Admit(now time.Time, c pki.Claim) (chain pki.Chain, first bool, err error) {
 	if err := c.Verify(); err != nil {
 		return pki.Chain{}, false, err
@@ -93,7 +94,7 @@ func (t *Table) Admit(now time.Time, c pki.Claim) (chain pki.Chain, first bool, 
 	}
 	if done, ok := t.claims[claimKey{c.Binding.Token, c.Binding.Joiner}]; ok && c.Binding.Mode == n.Mode {
 		if chain, err = pki.VerifyChain(done.Chain, t.cfg.Genesis); err == nil {
-			err = t.out(chain)
+			err = t.checkEvicted(chain)
 		}
 		if err != nil {
 			return pki.Chain{}, false, err
@@ -112,13 +113,13 @@ func (t *Table) Admit(now time.Time, c pki.Claim) (chain pki.Chain, first bool, 
 	return chain, true, nil
 }
 
-// use admits a joiner whose claim was judged.
+// use admits a joiner whose claim has been verified.
 func (t *Table) use(now time.Time, n pki.Nomination, c pki.Claim) (pki.Chain, error) {
 	chain, err := t.cfg.Chain.Admit(t.cfg.Identity, c.JoinerKey, n, now)
 	if err != nil {
 		return pki.Chain{}, err
 	}
-	if err := t.out(chain); err != nil {
+	if err := t.checkEvicted(chain); err != nil {
 		return pki.Chain{}, err
 	}
 	if err := t.renew(n.WithUse(c.Binding.Joiner, now)); err != nil {
@@ -130,8 +131,8 @@ func (t *Table) use(now time.Time, n pki.Nomination, c pki.Claim) (pki.Chain, er
 	return chain, nil
 }
 
-// out refuses a joiner whose identity, or whose token, was evicted from here or from above.
-func (t *Table) out(chain pki.Chain) error {
+// checkEvicted rejects a joiner whose identity or token was evicted by this node or an ancestor.
+func (t *Table) checkEvicted(chain pki.Chain) error {
 	if t.cfg.Out == nil {
 		return nil
 	}
@@ -146,20 +147,21 @@ func (t *Table) out(chain pki.Chain) error {
 	return &pki.Refusal{Reason: reason, Proven: true}
 }
 
-// renew seals a new version of a nomination of this node.
+// renew signs and stores a new version of one of this node's nominations.
 func (t *Table) renew(n pki.Nomination) error {
-	sealed, err := n.Seal(t.cfg.Identity)
+	signed, err := n.Seal(t.cfg.Identity)
 	if err != nil {
 		return err
 	}
-	t.entries = slices.Clone(t.entries) // a picture may hold the old list
-	t.set(Sealed{n, sealed})
+	t.entries = slices.Clone(t.entries) // a snapshot may hold the old slice
+	t.set(Sealed{n, signed})
 	t.rehash()
-	t.changes.put = append(t.changes.put, Sealed{n, sealed})
+	t.changes.put = append(t.changes.put, Sealed{n, signed})
 	return nil
 }
 
-// Revoke takes a token of this node back. The text is its ID or a prefix that fits no other. changed tells that it was not revoked before.
+// Revoke revokes one of this node's tokens, given its ID or a unique prefix. Changed is false if it
+// was already revoked.
 func (t *Table) Revoke(now time.Time, text string) (n pki.Nomination, changed bool, err error) {
 	var found []pki.Nomination
 	for i, n := range t.entries {

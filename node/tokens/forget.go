@@ -8,17 +8,18 @@ import (
 )
 
 const (
-	keptFor    = 24 * time.Hour // after a nomination's end
-	clockTrust = time.Hour      // after a start, or after the clock was set, before a nomination is forgotten
+	keptFor    = 24 * time.Hour // after a nomination expires
+	clockTrust = time.Hour      // how long after a start or a clock change nothing is dropped
 )
 
-// A clock notices that it was set. What a wrong one forgets for good is missing once it is right again.
+// A clock detects changes of the wall clock, so that a wrong time does not drop valid records for
+// good.
 type clock struct {
 	wall     time.Time     // when it was last read
-	ran, set time.Duration // since the start, by timers: then, and when it was set
+	ran, set time.Duration // monotonic time since the start, at the last reading and the last change
 }
 
-// steady tells whether the clock has gone on as timers do for clockTrust.
+// steady reports whether the wall clock has matched the monotonic clock for clockTrust.
 func (c *clock) steady(wall time.Time, ran time.Duration) bool {
 	if off := wall.Sub(c.wall) - (ran - c.ran); !c.wall.IsZero() && off.Abs() > pki.Tolerance {
 		c.set = ran
@@ -27,7 +28,7 @@ func (c *clock) steady(wall time.Time, ran time.Duration) bool {
 	return ran-c.set >= clockTrust
 }
 
-// outdated tells whether no member needs the nomination any more.
+// outdated reports whether no member needs the nomination anymore.
 func outdated(n pki.Nomination, now time.Time) bool {
 	return now.Add(-keptFor).Unix() > n.NotAfter
 }

@@ -31,8 +31,8 @@ func (t *Table) revokeIfLost(now time.Time, n Sealed) (Sealed, error) {
 		return n, nil
 	}
 	revoked := finalRevocation(now, n.Nomination)
-	sealed, err := revoked.Seal(t.cfg.Identity)
-	return Sealed{revoked, sealed}, err
+	signed, err := revoked.Seal(t.cfg.Identity)
+	return Sealed{revoked, signed}, err
 }
 
 // outstanding reports whether n is a token of this node that has uses left.

@@ -1,5 +1,6 @@
 // Package tokens maintains the public records (nominations) of the network's join tokens. It also
-// issues this node's tokens and admits the nodes that present them.
+// issues this node's tokens and admits the nodes that present them. It does no I/O and must not
+// keep a token's secret. The records of standing tokens are in package rulings.
 package tokens
 
 import (
@@ -15,43 +16,43 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// Bounds of a table, and of what one message carries of it.
+// Limits of a [Table] and of the messages that carry its records.
 const (
-	MaxNominations = 2048     // held here, of all members
+	MaxNominations = 2048     // of all members
 	MaxOfOne       = 1024     // of one nominator
 	MaxClaims      = 65_536   // of this node's own tokens
-	MaxBatch       = 64       // nominations that one message brings
-	maxBatchBytes  = 48 << 10 // of nominations that one message brings
+	MaxBatch       = 64       // nominations per message
+	maxBatchBytes  = 48 << 10 // their total size
 )
 
-// Config is what a table needs to know of its node.
+// Config describes the node that owns a [Table].
 type Config struct {
 	Identity *pki.Identity
 	Genesis  pki.Genesis
 	Chain    pki.Chain
-	Random   *rand.Rand // draws what an answer begins with
-	Secrets  io.Reader  // makes tokens
+	Random   *rand.Rand // selects where a batch begins
+	Secrets  io.Reader  // for generating tokens
 	Restored bool       // the node's state comes from a backup
 
-	// Member gives the chain of a member that this node knows, else none.
+	// Member returns the chain of a member that this node knows.
 	Member func(pki.ID) (chain pki.Chain, known bool)
-	// Out reports why a chain makes nobody a member; nil for a table whose network evicts nobody.
+	// Out returns an error if a chain is revoked. If Out is nil, none is.
 	Out func(pki.Chain) error
 }
 
-// Sealed is a nomination with the envelope that it came in.
+// Sealed is a nomination with its signed envelope.
 type Sealed struct {
 	pki.Nomination
 	Sealed pki.Envelope
 }
 
-// A Version says which state of a nomination is held.
+// A Version identifies one version of a nomination.
 type Version struct {
 	Token   pki.TokenID
 	Version uint64
 }
 
-// A ClaimRecord is a use of a token of this node, with the admission that it led to.
+// A ClaimRecord is one use of this node's token, with the resulting admission.
 type ClaimRecord struct {
 	Token  pki.TokenID
 	Joiner pki.ID
@@ -59,12 +60,12 @@ type ClaimRecord struct {
 	Chain  []byte // pki.Chain of the joiner
 }
 
-// A Table holds the nominations of all members, and the claims on this node's own tokens. Like the machine that it belongs to it has no clock,
-// file or goroutine, and is not safe for concurrent use.
+// A Table holds the nominations of all members, and the claims on this node's own tokens. It is not
+// safe for concurrent use.
 //
-//  1. entries are ordered by token ID, none twice, and ids are theirs.
-//  2. The nominator of an ID never changes: another's nomination of the same token key has another ID.
-//  3. hash is over every token ID and version.
+//  1. entries is sorted by token ID, without duplicates, and ids is parallel to it.
+//  2. An ID's nominator never changes: another nominator's ID for the same token key differs.
+//  3. hash covers every token ID and version.
 type Table struct {
 	cfg     Config
 	entries []Sealed
@@ -81,14 +82,14 @@ type claimKey struct {
 	joiner pki.ID
 }
 
-// changes are what is not on disk yet.
+// changes holds what is not saved yet.
 type changes struct {
 	put    []Sealed
 	drop   []pki.TokenID
 	claims []ClaimRecord
 }
 
-// New makes the table of a node that starts now, from what was saved.
+// New returns a table with the saved records, for a node that starts now.
 func New(cfg Config, now time.Time, nominations []Sealed, claims []ClaimRecord) *Table {
 	t := &Table{cfg: cfg, began: now, claims: map[claimKey]ClaimRecord{}}
 	for _, n := range nominations {
@@ -101,21 +102,21 @@ func New(cfg Config, now time.Time, nominations []Sealed, claims []ClaimRecord) 
 	return t
 }
 
-// Changes hands over what must be on disk before any other node hears of it: nominations by token ID, those to drop with their claims, and new
-// claims.
+// Changes returns and clears what must be saved before any peer learns of it: nominations to put,
+// those to drop with their claims, and new claims.
 func (t *Table) Changes() (put []Sealed, drop []pki.TokenID, claims []ClaimRecord) {
 	c := t.changes
 	t.changes = changes{}
 	return c.put, c.drop, c.claims
 }
 
-// Nominations are all that are held, ordered by token ID. The list never changes.
+// Nominations returns all nominations, sorted by token ID. The slice is never modified.
 func (t *Table) Nominations() []Sealed { return t.entries }
 
-// Claims are all that are held on this node's own tokens, in no order.
+// Claims returns the claims on this node's tokens, in no particular order.
 func (t *Table) Claims() []ClaimRecord { return slices.Collect(maps.Values(t.claims)) }
 
-// Nomination finds the statement behind a token, of this node or of another.
+// Nomination returns the public record of any member's token.
 func (t *Table) Nomination(token pki.TokenID) (pki.Nomination, bool) {
 	if i, ok := t.find(token); ok {
 		return t.entries[i].Nomination, true
@@ -123,10 +124,10 @@ func (t *Table) Nomination(token pki.TokenID) (pki.Nomination, bool) {
 	return pki.Nomination{}, false
 }
 
-// Hash differs where two tables do.
+// Hash identifies the table's content.
 func (t *Table) Hash() uint64 { return t.hash }
 
-// Versions are of all nominations held, for a member whose hash differs.
+// Versions returns the version of each nomination.
 func (t *Table) Versions() []Version {
 	out := make([]Version, 0, len(t.entries))
 	for i, n := range t.entries {
@@ -135,8 +136,8 @@ func (t *Table) Versions() []Version {
 	return out
 }
 
-// Newer gathers what the versions lack, as much as one message carries. It begins at a place drawn at random: what the other member has no use for
-// must not stand before the rest for ever.
+// Newer returns one batch of the nominations that versions lacks or has older. It starts at a
+// random position, so that records that the peer rejects cannot hide the others forever.
 func (t *Table) Newer(versions []Version) (out []Sealed) {
 	held := make(map[pki.TokenID]uint64, len(versions))
 	for _, v := range versions {
@@ -164,7 +165,7 @@ func (t *Table) find(id pki.TokenID) (int, bool) {
 	return slices.BinarySearchFunc(t.ids, id, func(a, b pki.TokenID) int { return strings.Compare(string(a[:]), string(b[:])) })
 }
 
-// set leaves the hash as it is, and nobody else may hold the entries.
+// set stores n without updating the hash. The caller must have cloned shared entries.
 func (t *Table) set(n Sealed) {
 	id := n.TokenID()
 	i, ok := t.find(id)

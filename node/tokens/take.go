@@ -7,16 +7,17 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// Take keeps those that are newer, made by members that may nominate, and within the bounds. It counts them. Their seals were verified.
+// Take stores the verified nominations that are newer, come from members that may nominate and fit
+// within the limits. It returns their number.
 func (t *Table) Take(now time.Time, list []Sealed) (taken int) {
-	t.entries = slices.Clone(t.entries) // a picture may hold the old list
+	t.entries = slices.Clone(t.entries) // a snapshot may hold the old slice
 	for _, n := range list {
-		room, ok := t.wants(now, n.Nomination)
+		victim, ok := t.wants(now, n.Nomination)
 		if !ok {
 			continue
 		}
 		if n, err := t.revokeIfLost(now, n); err == nil {
-			t.take(n, room)
+			t.take(n, victim)
 			taken++
 		}
 	}
@@ -24,40 +25,40 @@ func (t *Table) Take(now time.Time, list []Sealed) (taken int) {
 	return taken
 }
 
-func (t *Table) take(n Sealed, room pki.TokenID) {
+func (t *Table) take(n Sealed, victim pki.TokenID) {
 	id, c := n.TokenID(), &t.changes
-	if i, ok := t.find(room); ok {
+	if i, ok := t.find(victim); ok {
 		t.entries, t.ids = slices.Delete(t.entries, i, i+1), slices.Delete(t.ids, i, i+1)
-		c.drop = append(c.drop, room)
+		c.drop = append(c.drop, victim)
 		if t.own(n.Nomination) {
 			t.dropClaims()
 		}
 	}
 	t.set(n)
 	c.put = append(c.put, n)
-	// What made room a moment ago may come back: what is to be saved is dropped afterwards.
+	// A nomination that was just dropped may return, and the store applies drops last.
 	c.drop = slices.DeleteFunc(c.drop, func(t pki.TokenID) bool { return t == id })
 }
 
-// wants tells whether a nomination is to be kept, and which has to make room for it, zero for none.
-func (t *Table) wants(now time.Time, n pki.Nomination) (room pki.TokenID, ok bool) {
-	own := t.own(n) // others hold a newer one than this node where its folder is a restored backup
+// wants reports whether to store a nomination, and returns the one to drop for it, or zero.
+func (t *Table) wants(now time.Time, n pki.Nomination) (victim pki.TokenID, ok bool) {
+	own := t.own(n) // after a restore, peers may have a newer version
 	if !own && !t.mayNominate(n.Nominator) || outdated(n, now) || n.NotBefore > now.Add(pki.MaxTokenLife).Unix() {
-		return room, false
+		return victim, false
 	}
 	if i, ok := t.find(n.TokenID()); ok {
-		return room, t.entries[i].Nominator == n.Nominator && t.entries[i].Version < n.Version
+		return victim, t.entries[i].Nominator == n.Nominator && t.entries[i].Version < n.Version
 	}
-	others := len(t.entries) - t.count(t.cfg.Identity.Key()) // this node's own always find place
+	others := len(t.entries) - t.count(t.cfg.Identity.Key()) // this node's own always fit
 	full := t.count(n.Nominator) >= MaxOfOne
 	if !full && (own || others < MaxNominations-MaxOfOne) {
-		return room, true
+		return victim, true
 	}
-	if room, ok := t.expired(now, n.Nominator); ok && now.Unix() < n.NotAfter {
-		return room, true
+	if victim, ok := t.expired(now, n.Nominator); ok && now.Unix() < n.NotAfter {
+		return victim, true
 	}
 	if full {
-		return room, false
+		return victim, false
 	}
 	return t.crowded(n.Nominator)
 }
@@ -72,7 +73,7 @@ func (t *Table) knows(member pki.Key) bool {
 	return known
 }
 
-// count is how many nominations of one nominator are held.
+// count returns the number of nominations of one nominator.
 func (t *Table) count(nominator pki.Key) (n int) {
 	for i := range t.entries {
 		if t.entries[i].Nominator == nominator {
@@ -82,22 +83,23 @@ func (t *Table) count(nominator pki.Key) (n int) {
 	return n
 }
 
-// expired is the nomination of a nominator that expired first. It makes room for one that is valid: a node that never runs for clockTrust
-// forgets none otherwise.
-func (t *Table) expired(now time.Time, nominator pki.Key) (room pki.TokenID, ok bool) {
+// expired returns a nominator's earliest expired nomination, to drop for a valid one. A node that
+// never runs for clockTrust would otherwise drop none.
+func (t *Table) expired(now time.Time, nominator pki.Key) (victim pki.TokenID, ok bool) {
 	ends := now.Unix() + 1
 	for i, n := range t.entries {
 		if n.Nominator == nominator && n.NotAfter < ends {
-			ends, room, ok = n.NotAfter, t.ids[i], true
+			ends, victim, ok = n.NotAfter, t.ids[i], true
 		}
 	}
-	return room, ok
+	return victim, ok
 }
 
-// crowded chooses, in a full table, which nomination makes room for one more of a nominator: the one that ends first of those whose
-// nominators are not known any more, else of the nominator that has most, if it has two more than this one. So a member that makes
-// thousands pushes out its own, and there is room for some of each member, as many as a view holds.
-func (t *Table) crowded(nominator pki.Key) (room pki.TokenID, ok bool) {
+// crowded selects the nomination to drop from a full table for one of the given nominator. It takes
+// the earliest to expire among those of unknown nominators, or else of the nominator with the most,
+// if that has at least two more. A member that issues thousands thus displaces its own, and every
+// member in a view keeps some.
+func (t *Table) crowded(nominator pki.Key) (victim pki.TokenID, ok bool) {
 	self := t.cfg.Identity.Key()
 	weight := map[pki.Key]int{self: 0}
 	for _, n := range t.entries {
@@ -114,8 +116,8 @@ func (t *Table) crowded(nominator pki.Key) (room pki.TokenID, ok bool) {
 	for i, n := range t.entries {
 		w := weight[n.Nominator]
 		if w > most || w == most && ok && n.NotAfter < ends {
-			most, ends, room, ok = w, n.NotAfter, t.ids[i], true
+			most, ends, victim, ok = w, n.NotAfter, t.ids[i], true
 		}
 	}
-	return room, ok
+	return victim, ok
 }

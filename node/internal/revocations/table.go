@@ -3,6 +3,8 @@
 // A node revokes its earlier certificates by raising MinEpoch in its member record. A view holds
 // only some member records, and only while their nodes run. Every node therefore also keeps each
 // such record here until the revoked certificates have expired.
+//
+// The package does no I/O. Package wire verifies the records, and gossip spreads them.
 package revocations
 
 import (
