@@ -18,89 +18,90 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-// ErrBusy is a node whose inbox is full: nothing was changed, the caller may try again later.
+// ErrBusy means that the node's inbox is full. Nothing was changed, and the caller may retry later.
 var ErrBusy = errors.New("the node is busy")
 
-// A Handler is the node as the Gossip port sees it. What it is given has passed wire.
+// A Handler is the node's side of the gossip port. Package wire has validated its arguments.
 type Handler interface {
 	// Receive answers a member's request.
 	Receive(ctx context.Context, from pki.ID, req gossip.Message) (gossip.Message, error)
-	// Reach dials an address of the caller's and looks for the caller there.
+	// Reach dials one of the caller's addresses and checks that the caller is there.
 	Reach(ctx context.Context, from pki.ID, req gossip.ReachRequest) error
-	// Timed takes round trips to a member that measured this node, as timed on this side.
+	// Timed receives the RTTs that this node measured while a member was pinging it.
 	Timed(from pki.ID, rtts []time.Duration)
-	// Decide judges a claim on a token of this node. A refusal is a *pki.Refusal.
+	// Decide verifies a claim on one of this node's tokens. A refusal is a *pki.Refusal.
 	Decide(ctx context.Context, claim pki.Claim) (pki.Chain, error)
 }
 
-// GossipService is the Gossip port's service: it turns messages into values for the handler, and back.
+// GossipService implements the gRPC service on the gossip port. It converts between protobuf
+// messages and the handler's types.
 type GossipService struct {
 	gossippb.UnimplementedGossipServer
 	ID       pki.ID // this node's
 	Gate     *wire.Gate
 	Handler  Handler
-	Queries  Queries // what peers ask the network
+	Queries  Queries
 	Giver    Giver
 	Registry *Registry // of the server
 	Relaying Relaying
 }
 
-// AddTo registers the service with a server that NewGossipServer made.
+// AddTo registers the service with a server from NewGossipServer.
 func (s *GossipService) AddTo(server grpc.ServiceRegistrar) {
 	server.RegisterService(bounded(gossippb.Gossip_ServiceDesc, s.Registry), s)
 }
 
-// Join answers one.
+// Join handles the Join RPC.
 func (s *GossipService) Join(ctx context.Context, pb *gossippb.JoinRequest) (*gossippb.JoinResponse, error) {
 	return serve[*gossippb.JoinResponse](ctx, s, pb)
 }
 
-// Exchange answers one.
+// Exchange handles the Exchange RPC.
 func (s *GossipService) Exchange(ctx context.Context, pb *gossippb.ExchangeRequest) (*gossippb.ExchangeResponse, error) {
 	return serve[*gossippb.ExchangeResponse](ctx, s, pb)
 }
 
-// Push answers one.
+// Push handles the Push RPC.
 func (s *GossipService) Push(ctx context.Context, pb *gossippb.PushRequest) (*gossippb.PushResponse, error) {
 	return serve[*gossippb.PushResponse](ctx, s, pb)
 }
 
-// Nominations answers one.
+// Nominations handles the Nominations RPC.
 func (s *GossipService) Nominations(ctx context.Context, pb *gossippb.NominationsRequest) (*gossippb.NominationsResponse, error) {
 	return serve[*gossippb.NominationsResponse](ctx, s, pb)
 }
 
-// Probe answers one.
+// Probe handles the Probe RPC.
 func (s *GossipService) Probe(ctx context.Context, pb *gossippb.ProbeRequest) (*gossippb.ProbeResponse, error) {
 	return serve[*gossippb.ProbeResponse](ctx, s, pb)
 }
 
-// Hint answers one.
+// Hint handles the Hint RPC.
 func (s *GossipService) Hint(ctx context.Context, pb *gossippb.HintRequest) (*gossippb.HintResponse, error) {
 	return serve[*gossippb.HintResponse](ctx, s, pb)
 }
 
-// Rulings answers one.
+// Rulings handles the Rulings RPC, which exchanges revocation records.
 func (s *GossipService) Rulings(ctx context.Context, pb *gossippb.RulingsRequest) (*gossippb.RulingsResponse, error) {
 	return serve[*gossippb.RulingsResponse](ctx, s, pb)
 }
 
-// Revocations answers one.
+// Revocations handles the Revocations RPC.
 func (s *GossipService) Revocations(ctx context.Context, pb *gossippb.RevocationsRequest) (*gossippb.RevocationsResponse, error) {
 	return serve[*gossippb.RevocationsResponse](ctx, s, pb)
 }
 
-// Broadcasts answers one.
+// Broadcasts handles the Broadcasts RPC.
 func (s *GossipService) Broadcasts(ctx context.Context, pb *gossippb.BroadcastsRequest) (*gossippb.BroadcastsResponse, error) {
 	return serve[*gossippb.BroadcastsResponse](ctx, s, pb)
 }
 
-// Signature answers one.
+// Signature handles the Signature RPC.
 func (s *GossipService) Signature(ctx context.Context, pb *gossippb.SignatureRequest) (*gossippb.SignatureResponse, error) {
 	return serve[*gossippb.SignatureResponse](ctx, s, pb)
 }
 
-// serve takes a request through the gate to the handler.
+// serve validates a request, passes it to the handler and encodes the response.
 func serve[R proto.Message](ctx context.Context, s *GossipService, pb proto.Message) (none R, err error) {
 	member, ok := MemberFrom(ctx)
 	if !ok {
@@ -118,7 +119,7 @@ func serve[R proto.Message](ctx context.Context, s *GossipService, pb proto.Mess
 		req = join
 	}
 	if exchange, ok := req.(gossip.ExchangeRequest); ok && len(exchange.Hints) > 0 && member.Mode() == pki.Client {
-		return none, status.Error(codes.InvalidArgument, "read exchange: a client-mode member hints at nobody") // as by the table
+		return none, status.Error(codes.InvalidArgument, "read exchange: a client-mode member hints at nobody") // as for the Hint RPC
 	}
 	resp, err := s.Handler.Receive(ctx, member.ID, req)
 	if err != nil {
@@ -137,7 +138,7 @@ func handlerError(err error) error {
 	return status.Error(codes.Unavailable, err.Error())
 }
 
-// Reach answers one. It asks the handler beside the machine, which dials nobody.
+// Reach handles the Reach RPC. It bypasses the state machine, which cannot dial.
 func (s *GossipService) Reach(ctx context.Context, pb *gossippb.ReachRequest) (*gossippb.ReachResponse, error) {
 	member, ok := MemberFrom(ctx)
 	if !ok {
@@ -159,7 +160,7 @@ func (s *GossipService) Reach(ctx context.Context, pb *gossippb.ReachRequest) (*
 	return resp, nil
 }
 
-// Claim answers the acceptor of a joiner that holds a token of this node.
+// Claim handles an acceptor's request to admit a node that holds one of this node's tokens.
 func (s *GossipService) Claim(ctx context.Context, pb *gossippb.ClaimRequest) (*gossippb.ClaimResponse, error) {
 	member, ok := MemberFrom(ctx)
 	if !ok {
@@ -179,7 +180,7 @@ func (s *GossipService) Claim(ctx context.Context, pb *gossippb.ClaimRequest) (*
 	return &gossippb.ClaimResponse{Chain: chain.Bytes()}, nil
 }
 
-// Ask sends a request to the peer behind the connection and brings its answer through the gate.
+// Ask sends a request on conn and returns the validated response.
 func Ask(ctx context.Context, conn grpc.ClientConnInterface, gate *wire.Gate, req gossip.Message, options ...grpc.CallOption) (gossip.Message, error) {
 	client := gossippb.NewGossipClient(conn)
 	var pb proto.Message
@@ -216,7 +217,8 @@ func Ask(ctx context.Context, conn grpc.ClientConnInterface, gate *wire.Gate, re
 	return gate.Response(time.Now(), pb, req)
 }
 
-// Refused tells whether a call failed because the peer is there and will not: no fault of the network.
+// Refused reports whether a call failed because the peer rejected it, rather than because of the
+// network.
 func Refused(err error) bool {
 	switch status.Code(err) {
 	case codes.PermissionDenied, codes.Unauthenticated, codes.InvalidArgument, codes.Unimplemented:
@@ -227,7 +229,7 @@ func Refused(err error) bool {
 
 // Shunned reports whether a peer refused a call because this node was evicted or its membership
 // expired, and returns the peer's explanation.
-func Shunned(err error) (why string, shunned bool) {
+func Shunned(err error) (why string, rejected bool) {
 	if status.Code(err) != codes.PermissionDenied {
 		return "", false
 	}
@@ -235,13 +237,13 @@ func Shunned(err error) (why string, shunned bool) {
 	return why, reason == refusal.Evicted || reason == refusal.Expired
 }
 
-// Unreached tells whether a call failed for want of a connection.
+// Unreached reports whether a call failed for lack of a connection.
 func Unreached(err error) bool { return status.Code(err) == codes.Unavailable }
 
-// LeafRefused tells that a peer refused a call for nothing but the epoch of this node's leaf.
+// LeafRefused reports whether a peer rejected a call only because of this node's certificate epoch.
 func LeafRefused(err error) bool { return status.Code(err) == codes.Unauthenticated }
 
-// AskClaim asks the nominator behind the connection to decide. A refusal is a *pki.Refusal.
+// AskClaim asks the nominator on conn to decide a claim. A refusal is a *pki.Refusal.
 func AskClaim(ctx context.Context, conn grpc.ClientConnInterface, gate *wire.Gate, nominator pki.ID, reg wire.Registration) (pki.Chain, error) {
 	pb, err := gossippb.NewGossipClient(conn).Claim(ctx, wire.EncodeClaim(reg.Claim, reg.Contact))
 	if err != nil {
