@@ -13,12 +13,14 @@ import (
 	"github.com/g2g-net/g2g/node/internal/admissions"
 )
 
-// Archive ends the folder's membership, so that it can join another network, and returns the files that it made: a copy of
-// the whole state, and the founder key under another name. What belonged to the network goes: genesis, chain, nominations,
-// claims, reserve, the services that were added. Identity, own numbers and ports stay, since the identity's numbers must never go back.
+// Archive ends the node's membership so that it can join another network. It returns the files that
+// it created, including a copy of the whole state and the renamed founder key. It removes the
+// genesis record, chain, nominations, claims, address cache and added seed addresses. The identity,
+// ports and counters stay, because an identity's counters must never decrease.
 //
-// The transaction in the middle decides: killed before it, the folder is a member's as before, with copies beside it that
-// nobody needs; killed after it, the next Open finishes.
+// One transaction commits the change. If the process is killed before it, the node is still a
+// member and only unneeded copies remain. If it is killed afterward, the next Open finishes the
+// work.
 func (d *Dir) Archive(now time.Time) ([]string, error) {
 	made, err := d.archive(now.Unix())
 	if err != nil {
@@ -43,7 +45,7 @@ func (d *Dir) archive(unix int64) ([]string, error) {
 	case err != nil:
 		return nil, err
 	default:
-		if err := d.place(founder, 0o600, false, private(contents(key))); err != nil {
+		if err := d.writeAtomic(founder, 0o600, false, private(contents(key))); err != nil {
 			return nil, fmt.Errorf("copy %s to %s: %w", FounderFile, founder, err)
 		}
 		clear(key)
@@ -68,7 +70,8 @@ func noNetwork(has bool) error {
 	return ErrNoNetwork
 }
 
-// hasNetwork reads no more than it must, but fails where Membership would fail for the state's sake.
+// hasNetwork reports whether the directory belongs to a network. Like Membership, it fails if the
+// stored membership is damaged, but it does not read the identity key.
 func (d *Dir) hasNetwork() (has bool, err error) {
 	err = d.view(func(tx *bbolt.Tx) error {
 		genesis, _, err := membership(tx)
@@ -79,7 +82,7 @@ func (d *Dir) hasNetwork() (has bool, err error) {
 }
 
 func (d *Dir) copyState(name string) error {
-	return d.place(name, 0o600, false, func(f *os.File) error {
+	return d.writeAtomic(name, 0o600, false, func(f *os.File) error {
 		return d.view(func(tx *bbolt.Tx) error {
 			_, err := tx.WriteTo(f)
 			return err
@@ -88,7 +91,7 @@ func (d *Dir) copyState(name string) error {
 }
 
 func dropNetwork(tx *bbolt.Tx, founder string) error {
-	for _, bucket := range []string{bucketNetwork, bucketNominations, bucketClaims, bucketReserve} {
+	for _, bucket := range []string{bucketNetwork, bucketNominations, bucketClaims, bucketAddressCache} {
 		if err := clearBucket(tx, bucket); err != nil {
 			return err
 		}
@@ -102,7 +105,7 @@ func dropNetwork(tx *bbolt.Tx, founder string) error {
 	return put(tx, bucketMeta, keyArchived, []byte(founder))
 }
 
-// finishArchive removes the founder key of a network that was left, once it has another name.
+// finishArchive removes the founder key of an archived network, provided that its copy exists.
 func (d *Dir) finishArchive() error {
 	var founder string
 	err := d.view(func(tx *bbolt.Tx) error {
@@ -115,7 +118,7 @@ func (d *Dir) finishArchive() error {
 	}
 	same, err := d.sameFiles(FounderFile, founder)
 	switch {
-	case errors.Is(err, fs.ErrNotExist): // removed already, or no copy of it: then it stays
+	case errors.Is(err, fs.ErrNotExist): // already removed, or kept because there is no copy
 	case err != nil:
 		return err
 	case same:
@@ -125,7 +128,7 @@ func (d *Dir) finishArchive() error {
 		if err := d.root.Remove(FounderFile); err != nil {
 			return err
 		}
-		if err := d.syncFolder(FounderFile); err != nil {
+		if err := d.syncDir(FounderFile); err != nil {
 			return err
 		}
 	}

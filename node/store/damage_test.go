@@ -107,7 +107,7 @@ func TestWrongValues(t *testing.T) {
 	foreign := testutil.Must(nominate(identity, other.Genesis, 1))
 	broken := append([]byte(nil), chain.Bytes()...)
 	broken[len(broken)-1]++
-	claim, address := named(bucketClaims, token+joiner), named(bucketReserve, string(saved.Reserve[0].ID[:]))
+	claim, address := named(bucketClaims, token+joiner), named(bucketAddressCache, string(saved.Reserve[0].ID[:]))
 	for name, c := range map[string]struct {
 		change func(*bbolt.Tx) error
 		want   string // after the folder's name, or one of the readers'
@@ -137,11 +137,11 @@ func TestWrongValues(t *testing.T) {
 		"claim":           {rewrite(bucketClaims, token+joiner, make([]byte, 8)), "state.db is damaged: " + claim + ": value is 8 bytes long, expected 9 to 4104"},
 		"long claim":      {rewrite(bucketClaims, token+joiner, make([]byte, 4105)), "state.db is damaged: " + claim + ": value is 4105 bytes long, expected 9 to 4104"},
 		"old claim":       {rewrite(bucketClaims, token+joiner, []byte{0x80, 0, 0, 0, 0, 0, 0, 0, 1}), "state.db is damaged: " + claim + ": timestamp is before 1970"},
-		"short reserve":   {rewrite(bucketReserve, string(saved.Reserve[0].ID[:]), make([]byte, 16)), "state.db is damaged: " + address + ": truncated record"},
-		"cut reserve":     {rewrite(bucketReserve, string(saved.Reserve[0].ID[:]), append(make([]byte, 16), 1, 0)), "state.db is damaged: " + address + ": truncated record"},
-		"cut address":     {rewrite(bucketReserve, string(saved.Reserve[0].ID[:]), append(make([]byte, 16), 1, 0, 4, 'a', ':', '1')), "state.db is damaged: " + address + ": truncated record"},
-		"address":         {rewrite(bucketReserve, string(saved.Reserve[0].ID[:]), append(make([]byte, 16), 1, 0, 3, 'a', ':', '0')), "state.db is damaged: " + address + `: address "a:0": port "0" must be a number from 1 to 65535 without leading zeros`},
-		"more in reserve": {rewrite(bucketReserve, string(saved.Reserve[0].ID[:]), make([]byte, 18)), "state.db is damaged: " + address + ": admission chain hash has an invalid length (1 bytes)"},
+		"short reserve":   {rewrite(bucketAddressCache, string(saved.Reserve[0].ID[:]), make([]byte, 16)), "state.db is damaged: " + address + ": truncated record"},
+		"cut reserve":     {rewrite(bucketAddressCache, string(saved.Reserve[0].ID[:]), append(make([]byte, 16), 1, 0)), "state.db is damaged: " + address + ": truncated record"},
+		"cut address":     {rewrite(bucketAddressCache, string(saved.Reserve[0].ID[:]), append(make([]byte, 16), 1, 0, 4, 'a', ':', '1')), "state.db is damaged: " + address + ": truncated record"},
+		"address":         {rewrite(bucketAddressCache, string(saved.Reserve[0].ID[:]), append(make([]byte, 16), 1, 0, 3, 'a', ':', '0')), "state.db is damaged: " + address + `: address "a:0": port "0" must be a number from 1 to 65535 without leading zeros`},
+		"more in reserve": {rewrite(bucketAddressCache, string(saved.Reserve[0].ID[:]), make([]byte, 18)), "state.db is damaged: " + address + ": admission chain hash has an invalid length (1 bytes)"},
 		"record":          {func(tx *bbolt.Tx) error { return tx.Bucket([]byte(bucketOwn)).Put([]byte(keyPorts), []byte{1, 2}) }, "state.db is damaged: own/ports: record is too short (2 bytes)"},
 		"record version": {func(tx *bbolt.Tx) error {
 			b := []byte{2, 0, 0, 0, 0}
@@ -152,7 +152,7 @@ func TestWrongValues(t *testing.T) {
 		"many services": {rewrite(bucketOwn, keyServices, []byte(strings.Repeat("a:1\n", 64)+"a:1")), "state.db is damaged: own/services: too many addresses: 65 (maximum 64)"},
 		"crowd": {func(tx *bbolt.Tx) error {
 			for i := range MaxReserve {
-				if err := put(tx, bucketReserve, fmt.Sprintf("%032d", i), make([]byte, 17)); err != nil {
+				if err := put(tx, bucketAddressCache, fmt.Sprintf("%032d", i), make([]byte, 17)); err != nil {
 					return err
 				}
 			}

@@ -1,4 +1,6 @@
-// Package store manages a node's data directory, including its bbolt databases and key files.
+// Package store owns a node's data directory: its lock, bbolt databases, key files, record files,
+// samples and backups. It must not use the network or make gossip decisions. The caller decides
+// what to save and when.
 //
 // Writes are durable: when a function returns without an error, any state that must survive a crash
 // is on disk. Each file is updated atomically, so a process that is killed during a write leaves
@@ -20,19 +22,19 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// The files of a folder.
+// The files in a data directory.
 const (
 	IdentityFile    = "identity.key" // PEM, PKCS #8, mode 0600
-	FounderFile     = "founder.key"  // the same; only a founder's folder has one
+	FounderFile     = "founder.key"  // same format; only on the node that created the network
 	ConfigFile      = "g2g.toml"
 	StateFile       = "state.db"
-	SamplesFile     = "samples.db"     // the node's data; none before the first load
-	SeedsFile       = "seeds"          // ways back to the network; none needed
-	HeardFile       = "heard"          // broadcasts of the last minutes
-	RevocationsFile = "revocations.db" // revoked certificates; none before the first revocation
+	SamplesFile     = "samples.db"     // the node's data; created by the first load
+	SeedsFile       = "seeds"          // addresses for rejoining the network; optional
+	HeardFile       = "heard"          // IDs of recently delivered broadcasts
+	RevocationsFile = "revocations.db" // revoked certificates; created by the first revocation
 	AdmissionsFile  = "admissions.db"  // the members that the node has seen
-	QueriesFile     = "queries"        // the latest signed queries; none before the first restricted one
-	RulingsFile     = "rulings.db"     // who is out of the network; none before the first ruling
+	QueriesFile     = "queries"        // the latest signed queries; created by the first restricted one
+	RulingsFile     = "rulings.db"     // revocation records; created with the first one
 )
 
 // networkFiles are the files other than the state that belong to one network.
@@ -41,37 +43,39 @@ var networkFiles = slices.Concat([]string{SeedsFile}, tableFileNames(), []string
 })
 
 var (
-	// ErrBusy is a folder that another process, or another Dir of this one, holds open. Nothing was changed.
+	// ErrBusy means that another process, or another Dir in this one, has the directory open.
+	// Nothing was changed.
 	ErrBusy = errors.New("the data directory is in use by another process")
-	// ErrHasNetwork is a folder that belongs to a network already. Nothing was changed.
+	// ErrHasNetwork means that the directory already belongs to a network. Nothing was changed.
 	ErrHasNetwork = errors.New("the data directory already belongs to a network")
-	// ErrNoNetwork is a folder that belongs to no network. Nothing was changed.
+	// ErrNoNetwork means that the directory belongs to no network. Nothing was changed.
 	ErrNoNetwork = errors.New("the data directory does not belong to a network")
-	// ErrDamaged is a state file that is not as it was written. Nothing of it is believed, and nothing was changed: the
-	// way out is a backup.
+	// ErrDamaged means that a database is corrupt. None of it is trusted, and nothing was changed.
+	// The remedy is to restore a backup.
 	ErrDamaged = errors.New(StateFile + " is damaged")
 )
 
-// A Dir is an open folder. It is safe for concurrent use.
+// A Dir is an open data directory. It is safe for concurrent use, and maintains these invariants:
 //
-//  1. While it is open no other process opens the folder: bbolt's lock on state.db says so.
-//  2. No file is ever seen half written: each is made under another name and then given its own.
-//  3. A key file is never replaced.
+//   - While it is open, bbolt's lock on state.db keeps other processes out.
+//   - No file is ever seen half written, because each is created under a temporary name and then
+//     renamed.
+//   - A key file is never replaced.
 type Dir struct {
 	path string
 	root *os.Root
-	file *os.File // under db: it holds the lock
+	file *os.File // the file behind db, which holds the lock
 	db   *bbolt.DB
 
-	database string                // name of the file under db
+	database string                // name of that file
 	lost     atomic.Pointer[error] // why db could not be reopened; see Err
 
 	mu     sync.Mutex
-	broken error // set by the first access that found the file's pages damaged; nothing touches db afterwards
+	broken error // set by the first access that finds corrupt pages; db is not used afterward
 
 	samples   Samples
 	snapshots []*snapshot // those that still read samples.db itself; guarded by samples.mu
-	notes     []string    // Open's own
+	notes     []string    // see Notes
 
 	restoredAt time.Time // set by Open
 }
@@ -90,8 +94,8 @@ func Create(path string) error {
 	return nil
 }
 
-// Open takes the folder, which must exist, for this process. It makes the state file if there is none, and finishes what a
-// process that was killed left undone.
+// Open locks and opens a data directory, which must exist. It creates state.db if necessary, and
+// finishes any work that a killed process left incomplete.
 func Open(path string) (*Dir, error) {
 	absolute, err := filepath.Abs(path)
 	if err != nil {
@@ -111,7 +115,7 @@ func Open(path string) (*Dir, error) {
 
 func newDir(path string, root *os.Root) *Dir {
 	d := &Dir{path: path, root: root}
-	d.samples.folder, d.samples.limits = d, defaultLimits
+	d.samples.dir, d.samples.limits = d, defaultLimits
 	return d
 }
 
@@ -126,7 +130,7 @@ func (d *Dir) open() error {
 	switch {
 	case err != nil:
 		return err
-	case info.Size() == 0: // bbolt would take it for a new one
+	case info.Size() == 0: // bbolt would treat it as a new database
 		return fmt.Errorf("%w: the file is empty", ErrDamaged)
 	}
 	if err := d.lockState(); err != nil {
@@ -138,7 +142,7 @@ func (d *Dir) open() error {
 	if err := d.finishArchive(); err != nil {
 		return err
 	}
-	if err := d.closeKeys(); err != nil {
+	if err := d.restrictKeys(); err != nil {
 		return err
 	}
 	d.readRestoredAt()
@@ -161,7 +165,7 @@ func (d *Dir) lockState() error {
 	return d.checkRestoring()
 }
 
-// Close lets go of the folder.
+// Close closes the directory and releases its lock.
 func (d *Dir) Close() error {
 	return errors.Join(d.samples.close(), d.closeState(), d.root.Close())
 }
@@ -172,7 +176,7 @@ func (d *Dir) closeState() (err error) {
 	switch {
 	case d.db != nil && d.broken == nil:
 		err = guard(d.db.Close)
-	case d.file != nil: // the database may hold its own locks for ever: let go of the file only
+	case d.file != nil: // the database may be stuck on its own locks, so release only the file
 		unlock(d.file)
 		err = d.file.Close()
 	}
@@ -181,5 +185,5 @@ func (d *Dir) closeState() (err error) {
 	return err
 }
 
-// Path is the folder's absolute path.
+// Path returns the directory's absolute path.
 func (d *Dir) Path() string { return d.path }

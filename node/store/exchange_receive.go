@@ -27,7 +27,7 @@ type Pull struct {
 	unused       int     // how many times the number of names is halved
 }
 
-// Request returns the next request of a pull, in at most size bytes if that leaves room for a few
+// Request returns the next request of a pull, in at most size bytes if that is enough for a few
 // names. It returns ErrLoading during a load, because Accept would.
 func (s *Samples) Request(now time.Time, p *Pull, size int) ([]byte, error) {
 	r := &request{kind: requestManifests, salt: rand.Uint32(), from: p.manifests}
@@ -36,9 +36,9 @@ func (s *Samples) Request(now time.Time, p *Pull, size int) ([]byte, error) {
 	} else if p.inSamples {
 		r.kind, r.from = requestSamples, p.samples
 	}
-	most := max(minNamed, min(maxNamed>>p.unused, (size-requestHead)/4))
+	limit := max(minNamed, min(maxNamed>>p.unused, (size-requestHead)/4))
 	name := func(prefix uint64, variant uint16) (more bool) {
-		if more = len(r.names) < most; more {
+		if more = len(r.names) < limit; more {
 			r.names = append(r.names, r.name(prefix, variant))
 		}
 		return more
@@ -142,7 +142,7 @@ func (p *Pull) advance(end ending, own index) (more bool) {
 		}
 		return p.inSamples
 	}
-	// Names beyond the point where the answer stopped were sent in vain.
+	// Names beyond the point where the answer stopped were wasted.
 	if end.Cursor != 0 && (p.last.to == 0 || end.Cursor < p.last.to) {
 		p.unused = min(p.unused+1, 6)
 	} else {

@@ -35,7 +35,7 @@ func (t *sampleTx) walk(from uint64, f func(entry) bool) (cursor uint64) {
 			vk, vv = versions.Next()
 		}
 		if order <= 0 {
-			if counts(sv, t.load) {
+			if committed(sv, t.load) {
 				e.values, e.version = sv[8:], e.version|1
 				e.label, e.labeled = t.label(e.key)
 			}
@@ -64,14 +64,14 @@ func (t *sampleTx) walkManifests(from uint64, f func(h manifest.Header, encoded 
 	return 0, nil
 }
 
-// Answer returns the items that a peer's request asks for. They take at most room bytes, counting
+// Answer returns the items that a peer's request asks for. They take at most limit bytes, counting
 // ItemFrame for each.
-func (s *Samples) Answer(now time.Time, encoded []byte, room int) (items [][]byte, err error) {
+func (s *Samples) Answer(now time.Time, encoded []byte, limit int) (items [][]byte, err error) {
 	r, err := parseRequest(encoded)
 	if err != nil {
 		return nil, err
 	}
-	room -= len(ending{}.encode(r.kind)) + ItemFrame
+	limit -= len(ending{}.encode(r.kind)) + ItemFrame
 	send := func(prefix uint64, item []byte) (more bool) {
 		if r.to != 0 && prefix >= r.to {
 			return false
@@ -79,10 +79,10 @@ func (s *Samples) Answer(now time.Time, encoded []byte, room int) (items [][]byt
 		if item == nil {
 			return true
 		}
-		if room -= len(item) + ItemFrame; room >= 0 {
+		if limit -= len(item) + ItemFrame; limit >= 0 {
 			items = append(items, item)
 		}
-		return room >= 0
+		return limit >= 0
 	}
 	var end ending
 	err = s.inspect("read data for peer", now, func(t *sampleTx) (err error) {

@@ -14,13 +14,14 @@ import (
 
 const temporarySuffix = ".new"
 
-// WriteFile puts a file into the folder, or replaces it: whoever reads it, also after a crash, finds the old or the new one.
+// WriteFile atomically creates or replaces a file in the directory. Readers see either the old or
+// the new contents, even after a crash.
 func (d *Dir) WriteFile(name string, data []byte, perm fs.FileMode) error {
 	reserved := append([]string{IdentityFile, FounderFile, StateFile, SamplesFile}, networkFiles...)
 	if name == "." || name != filepath.Base(name) || !filepath.IsLocal(name) || slices.Contains(reserved, name) {
 		return fmt.Errorf("write %q: invalid or reserved file name", name)
 	}
-	if err := d.place(name, perm, true, contents(data)); err != nil {
+	if err := d.writeAtomic(name, perm, true, contents(data)); err != nil {
 		return fmt.Errorf("write %s: %w", name, err)
 	}
 	return nil
@@ -35,7 +36,7 @@ func WriteFileAtomic(path string, replace bool, write func(*os.File) error) erro
 		return err
 	}
 	defer root.Close()
-	return newDir(root.Name(), root).place(filepath.Base(path), 0o600, replace, write)
+	return newDir(root.Name(), root).writeAtomic(filepath.Base(path), 0o600, replace, write)
 }
 
 // WritePrivateFile is like [WriteFileAtomic], but also restricts the file to its owner on Windows.
@@ -50,19 +51,19 @@ func contents(data []byte) func(*os.File) error {
 	}
 }
 
-// place makes a file under a name of its own, brings it to the disk and then gives it its name. Without replace the name
-// must be free: fs.ErrExist otherwise.
-func (d *Dir) place(name string, perm fs.FileMode, replace bool, write func(*os.File) error) error {
+// writeAtomic writes and syncs a temporary file, and then renames it. Unless replace is set, it
+// fails with fs.ErrExist if the name is taken.
+func (d *Dir) writeAtomic(name string, perm fs.FileMode, replace bool, write func(*os.File) error) error {
 	temporary := name + "." + rand.Text() + temporarySuffix
 	if err := d.writeTemporary(temporary, perm, write); err != nil {
 		_ = d.root.Remove(temporary)
 		return err
 	}
-	if err := d.name(temporary, name, replace); err != nil {
+	if err := d.moveIntoPlace(temporary, name, replace); err != nil {
 		_ = d.root.Remove(temporary)
 		return err
 	}
-	return d.syncFolder(name)
+	return d.syncDir(name)
 }
 
 func (d *Dir) writeTemporary(temporary string, perm fs.FileMode, write func(*os.File) error) error {
@@ -83,9 +84,10 @@ func (d *Dir) writeTemporary(temporary string, perm fs.FileMode, write func(*os.
 	return errors.Join(err, f.Close())
 }
 
-// name gives a temporary file its name. A link, unlike a rename, never replaces; where the file system has no links, the
-// folder's lock is what keeps others from taking the name in between.
-func (d *Dir) name(temporary, name string, replace bool) error {
+// moveIntoPlace gives a temporary file its final name. Unless replace is set, it uses a hard link,
+// which never overwrites. On a file system without links, the directory's lock keeps others from
+// taking the name between the check and the rename.
+func (d *Dir) moveIntoPlace(temporary, name string, replace bool) error {
 	if err := d.step("name %s", name); err != nil {
 		return err
 	}
@@ -105,8 +107,8 @@ func (d *Dir) name(temporary, name string, replace bool) error {
 	return d.root.Rename(temporary, name)
 }
 
-// syncFolder brings a change of names to the disk. Windows neither offers nor needs it.
-func (d *Dir) syncFolder(name string) error {
+// syncDir makes changes to the directory's entries durable. Windows neither offers nor needs that.
+func (d *Dir) syncDir(name string) error {
 	if err := d.step("sync folder after %s", name); err != nil {
 		return err
 	}
@@ -120,9 +122,9 @@ func (d *Dir) syncFolder(name string) error {
 	return errors.Join(syncFile(f), f.Close())
 }
 
-// sweep removes what processes that were killed left under temporary names: keys among it, that nobody ever used. The
-// folder's lock is held, so nobody is at work on them; one that is just about to lose the race for a new state file makes
-// another.
+// sweep removes the temporary files that killed processes left behind, including keys that were
+// never used. The directory is locked, so no other process needs them. One that is losing the race
+// to create state.db tolerates the loss of its file.
 func (d *Dir) sweep() error {
 	f, err := d.root.Open(".")
 	if err != nil {
@@ -139,19 +141,19 @@ func (d *Dir) sweep() error {
 		if err := d.step("sweep %s", stem(e.Name())); err != nil {
 			return err
 		}
-		_ = d.root.RemoveAll(e.Name()) // one that cannot be removed does no harm
+		_ = d.root.RemoveAll(e.Name()) // a leftover does no harm
 	}
 	return nil
 }
 
-// isTemporary tells the names that place makes from those that people make.
+// isTemporary reports whether name has the form of this package's temporary files.
 func isTemporary(name string) bool {
 	whole, ok := strings.CutSuffix(name, temporarySuffix)
 	dot := strings.LastIndexByte(whole, '.')
 	return ok && dot > 0 && len(whole)-dot-1 == len(rand.Text()) && strings.Trim(whole[dot+1:], "ABCDEFGHIJKLMNOPQRSTUVWXYZ234567") == ""
 }
 
-// stem is the name that a temporary file is to get.
+// stem returns the final name of a temporary file.
 func stem(temporary string) string {
 	whole := strings.TrimSuffix(temporary, temporarySuffix)
 	return whole[:strings.LastIndexByte(whole, '.')]

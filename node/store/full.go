@@ -8,22 +8,23 @@ import (
 	"syscall"
 )
 
-// ErrNoRoom is a disk that takes no writes now: it is full, over a quota, read-only or failing. Nothing was changed, and what is on it can
-// still be read.
+// ErrNoRoom means that the disk is rejecting writes because it is full, over quota, read-only or
+// failing. Nothing was changed, and existing data can still be read.
 var ErrNoRoom = errors.New("cannot write to disk")
 
-// noRoom are the system's errors behind ErrNoRoom.
-var noRoom = []syscall.Errno{syscall.ENOSPC, syscall.EDQUOT, syscall.EFBIG, syscall.EROFS, syscall.EIO}
+// diskErrnos are the system errors that ErrNoRoom stands for.
+var diskErrnos = []syscall.Errno{syscall.ENOSPC, syscall.EDQUOT, syscall.EFBIG, syscall.EROFS, syscall.EIO}
 
 func init() {
 	if runtime.GOOS == "windows" { // ERROR_DISK_FULL, ERROR_HANDLE_DISK_FULL, ERROR_WRITE_PROTECT
-		noRoom = []syscall.Errno{112, 39, 19}
+		diskErrnos = []syscall.Errno{112, 39, 19}
 	}
 }
 
-// asNoRoom wraps an error of a disk that takes no writes in ErrNoRoom. bbolt keeps only the text of some.
-func asNoRoom(err error) error {
-	for _, e := range noRoom {
+// wrapDiskError wraps err in ErrNoRoom if it is one of diskErrnos. It also matches by text, because
+// bbolt does not always wrap errors.
+func wrapDiskError(err error) error {
+	for _, e := range diskErrnos {
 		if err != nil && (errors.Is(err, e) || strings.HasSuffix(err.Error(), e.Error())) {
 			return fmt.Errorf("%w: %w", ErrNoRoom, err)
 		}

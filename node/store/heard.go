@@ -9,19 +9,20 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// saveHeard replaces the IDs of broadcasts that this node has told of: a line each.
+// saveHeard replaces the IDs of the broadcasts that this node has delivered, one per line.
 func (d *Dir) saveHeard(list []broadcasts.ID) error {
 	b := []byte("# Written by g2g. Lists recent broadcasts to prevent duplicate delivery.\n")
 	for _, id := range list {
 		b = fmt.Appendf(b, "%d %x\n", id.Number, id.Sender)
 	}
-	if err := d.place(HeardFile, 0o600, true, contents(b)); err != nil {
-		return fmt.Errorf("save %s: %w", HeardFile, asNoRoom(err))
+	if err := d.writeAtomic(HeardFile, 0o600, true, contents(b)); err != nil {
+		return fmt.Errorf("save %s: %w", HeardFile, wrapDiskError(err))
 	}
 	return nil
 }
 
-// Heard reads what saveHeard wrote. Lines that are damaged are passed over: at worst a broadcast is told twice.
+// Heard returns the IDs of the delivered broadcasts. It skips damaged lines, so at worst a
+// broadcast is delivered twice.
 func (d *Dir) Heard() (list []broadcasts.ID) {
 	b, err := d.root.ReadFile(HeardFile)
 	if err != nil {

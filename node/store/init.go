@@ -12,16 +12,17 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// A Founding is what makes a folder that of a new network's first member.
+// A Founding is the initial state of a new network's first member.
 type Founding struct {
 	Genesis pki.Genesis
 	Chain   pki.Chain   // the member's own
-	Save    gossip.Save // its first nominations and numbers
+	Save    gossip.Save // its first nominations and counters
 }
 
-// Init founds a network in the folder: identity.key, founder.key, g2g.toml (one that is there stays), then, in one
-// transaction, all that found makes of the two keys. Only that transaction founds; killed before it, the next Init goes on
-// with the same keys. A folder that belongs to a network is ErrHasNetwork.
+// Init creates a network in the directory. It writes identity.key, founder.key and, unless one
+// exists, g2g.toml. It then saves the result of found in one transaction, which commits the
+// network. If the process is killed before that, the next Init reuses the keys. Init returns
+// ErrHasNetwork if the directory already belongs to a network.
 func (d *Dir) Init(random io.Reader, config []byte, found func(identity, founder *pki.Identity) (Founding, error)) error {
 	if err := d.found(random, config, found); err != nil {
 		return fmt.Errorf("create network: %w", err)
@@ -42,7 +43,7 @@ func (d *Dir) found(random io.Reader, config []byte, found func(identity, founde
 		return err
 	}
 	if _, err := d.root.Lstat(ConfigFile); errors.Is(err, fs.ErrNotExist) {
-		if err := d.place(ConfigFile, 0o600, false, contents(config)); err != nil {
+		if err := d.writeAtomic(ConfigFile, 0o600, false, contents(config)); err != nil {
 			return fmt.Errorf("write %s: %w", ConfigFile, err)
 		}
 	} else if err != nil {

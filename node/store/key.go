@@ -12,16 +12,16 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// maxKeyFile bounds a key file, in bytes.
+// maxKeyFile is the maximum size of a key file, in bytes.
 const maxKeyFile = 4 << 10
 
-// Identity reads identity.key. The error is fs.ErrNotExist where there is none.
+// Identity reads identity.key. The error is fs.ErrNotExist if the file is missing.
 func (d *Dir) Identity() (*pki.Identity, error) { return d.key(IdentityFile) }
 
-// Founder reads founder.key. The error is fs.ErrNotExist where there is none.
+// Founder reads founder.key. The error is fs.ErrNotExist if the file is missing.
 func (d *Dir) Founder() (*pki.Identity, error) { return d.key(FounderFile) }
 
-// ReadKey reads a key file that stands anywhere.
+// ReadKey reads the key file at path, which need not be in a data directory.
 func ReadKey(path string) (*pki.Identity, error) { return readKey(path, os.Open) }
 
 // ReadFounderKey reads founder.key from a data directory that may be in use. It follows only the
@@ -78,8 +78,8 @@ func parseKey(f *os.File, path string) (*pki.Identity, error) {
 	return pki.ParseIdentity(data)
 }
 
-// EnsureIdentity reads identity.key, or makes it. It makes none for a folder whose state another identity wrote: the key was
-// lost then, and a new one would be a stranger with a member's papers.
+// EnsureIdentity reads identity.key, or creates it. It refuses to create one if state.db belongs to
+// an existing node, because that node's key has been lost and a new one would not match its state.
 func (d *Dir) EnsureIdentity(random io.Reader) (*pki.Identity, error) {
 	key, err := d.Identity()
 	if !errors.Is(err, fs.ErrNotExist) {
@@ -96,7 +96,7 @@ func (d *Dir) EnsureIdentity(random io.Reader) (*pki.Identity, error) {
 	return d.makeKey(IdentityFile, random)
 }
 
-// EnsureFounder reads founder.key, or makes it.
+// EnsureFounder reads founder.key, or creates it.
 func (d *Dir) EnsureFounder(random io.Reader) (*pki.Identity, error) {
 	key, err := d.Founder()
 	if !errors.Is(err, fs.ErrNotExist) {
@@ -115,13 +115,13 @@ func (d *Dir) makeKey(name string, random io.Reader) (*pki.Identity, error) {
 		return nil, fmt.Errorf("create %s: %w", name, err)
 	}
 	defer clear(data)
-	if err := d.place(name, 0o600, false, private(contents(data))); err != nil {
+	if err := d.writeAtomic(name, 0o600, false, private(contents(data))); err != nil {
 		return nil, fmt.Errorf("create %s: %w", name, err)
 	}
 	return key, nil
 }
 
-// sameFiles tells whether two files of the folder hold the same bytes.
+// sameFiles reports whether two files in the directory have the same contents.
 func (d *Dir) sameFiles(a, b string) (bool, error) {
 	first, err := d.root.ReadFile(a)
 	if err != nil {

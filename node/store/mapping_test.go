@@ -17,7 +17,7 @@ import (
 // failToGrow runs a write that needs a larger memory map, and makes the kernel refuse that map.
 func failToGrow(d *Dir) error {
 	d.db.MmapFlags = -1 // invalid; a reopened database has the default again
-	return d.update("test", func(tx *bbolt.Tx) error { return put(tx, bucketMeta, "large", make([]byte, 4*firstMapping)) })
+	return d.update("test", func(tx *bbolt.Tx) error { return put(tx, bucketMeta, "large", make([]byte, 4*initialMapping)) })
 }
 
 func TestStateIsReopenedAfterAFailedMapping(t *testing.T) {
@@ -48,12 +48,12 @@ func TestSamplesAreReopenedAfterAFailedMapping(t *testing.T) {
 	testutil.NoError(t, err)
 	// bbolt extends large files beyond their memory map. Such a file must not be mapped whole.
 	file := filepath.Join(d.Path(), SamplesFile)
-	testutil.NoError(t, os.Truncate(file, 2*firstMapping))
+	testutil.NoError(t, os.Truncate(file, 2*initialMapping))
 	s.inner.db.MmapFlags = -1
 	if _, _, err := fill(s, series(10, 5000, 100)); !errors.Is(err, ErrNoMemory) {
 		t.Fatalf("got %v, want ErrNoMemory", err)
 	}
-	if info, err := os.Stat(file); err != nil || info.Size() > firstMapping {
+	if info, err := os.Stat(file); err != nil || info.Size() > initialMapping {
 		t.Errorf("the file is larger than its last memory map: %v, %v", info, err)
 	}
 	if stat, _, err := fill(s, series(10, 5, 100)); err != nil || stat.Count != 15 {

@@ -10,8 +10,9 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// Membership reads the network that the folder belongs to, and tells whether there is one. The chain is verified again, and
-// must be identity.key's. Whatever is wrong is an error, never "no network".
+// Membership returns the directory's genesis record and admission chain, and whether it belongs to
+// a network. It verifies the chain, which must belong to identity.key. Any inconsistency is an
+// error, and is never reported as "no network".
 func (d *Dir) Membership() (pki.Genesis, pki.Chain, bool, error) {
 	var genesis pki.Genesis
 	var chain pki.Chain
@@ -28,7 +29,7 @@ func (d *Dir) Membership() (pki.Genesis, pki.Chain, bool, error) {
 	return genesis, chain, !genesis.IsZero(), nil
 }
 
-// membership is zero where the folder belongs to no network.
+// membership reads and verifies the membership. The results are zero if there is no network.
 func membership(tx *bbolt.Tx) (pki.Genesis, pki.Chain, error) {
 	g, err := get(tx, bucketNetwork, keyGenesis)
 	if err != nil {
@@ -51,7 +52,7 @@ func membership(tx *bbolt.Tx) (pki.Genesis, pki.Chain, error) {
 }
 
 func verifyMembership(g, c, member []byte) (pki.Genesis, pki.Chain, error) {
-	// Copies: what pki keeps of its input must outlive the transaction.
+	// Copy the input, because pki retains it beyond the transaction.
 	genesis, err := pki.ParseGenesis(append([]byte(nil), g...))
 	if err != nil {
 		return pki.Genesis{}, pki.Chain{}, damaged(bucketNetwork, keyGenesis, "%w", err)
@@ -78,8 +79,8 @@ func (d *Dir) checkSubject(chain pki.Chain) error {
 	return nil
 }
 
-// SaveMembership makes the folder one of a member. In a folder that belongs to the same network already it replaces the
-// chain; in one that belongs to another it is ErrHasNetwork.
+// SaveMembership stores the node's membership. If the directory already belongs to the same
+// network, it replaces the chain. If it belongs to another, the error is ErrHasNetwork.
 func (d *Dir) SaveMembership(genesis pki.Genesis, chain pki.Chain) error {
 	err := d.checkMembership(genesis, chain)
 	if err == nil {
@@ -91,7 +92,7 @@ func (d *Dir) SaveMembership(genesis pki.Genesis, chain pki.Chain) error {
 	return nil
 }
 
-// checkMembership keeps out what could not be read back.
+// checkMembership rejects a membership that could not be read back.
 func (d *Dir) checkMembership(genesis pki.Genesis, chain pki.Chain) error {
 	if genesis.IsZero() || chain.IsZero() {
 		return errors.New("a genesis record and an admission chain are required")
@@ -120,7 +121,7 @@ func putMembership(tx *bbolt.Tx, genesis pki.Genesis, chain pki.Chain) error {
 	return put(tx, bucketNetwork, keyChain, chain.Bytes())
 }
 
-// used tells whether the state is that of an identity: it has numbers, or belongs to a network.
+// used reports whether the state belongs to an existing node: it has counters or a network.
 func (d *Dir) used() (used bool, err error) {
 	err = d.view(func(tx *bbolt.Tx) error {
 		for _, at := range [][2]string{{bucketNetwork, keyGenesis}, {bucketNetwork, keyChain}, {bucketOwn, keyNumbers}} {

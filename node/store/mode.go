@@ -7,19 +7,19 @@ import (
 	"runtime"
 )
 
-// Mode bits of a key file: only its owner may have any.
+// Permission bits that a key file should not have.
 const (
 	groupBits = 0o070
 	otherBits = 0o007
 )
 
-// closeKeys takes the key files back from their group, where this process may. Kubernetes gives a volume's files to a group each
-// time it mounts them (fsGroup).
-func (d *Dir) closeKeys() error {
+// restrictKeys removes group access from the key files if it can. Kubernetes grants that access
+// each time it mounts a volume (fsGroup).
+func (d *Dir) restrictKeys() error {
 	for _, name := range []string{IdentityFile, FounderFile} {
 		info, err := d.root.Stat(name)
 		if err != nil || !info.Mode().IsRegular() || runtime.GOOS == "windows" || info.Mode().Perm()&groupBits == 0 {
-			continue // what is wrong with a key is said where it is read
+			continue // problems with a key are reported when it is read
 		}
 		if err := d.step("close %s to its group", name); err != nil {
 			return err
@@ -38,10 +38,11 @@ func (d *Dir) closeKeys() error {
 	return nil
 }
 
-// Notes says what Open has found about the files that a person may want to know.
+// Notes returns the warnings about the directory's files that Open has for the operator.
 func (d *Dir) Notes() []string { return d.notes }
 
-// checkMode refuses a key file that others can get at. Its group may where that is one of this process's own.
+// checkMode rejects a key file that other users can access. Group access is allowed if this process
+// is in that group.
 func checkMode(info fs.FileInfo, path string) error {
 	perm := info.Mode().Perm()
 	if runtime.GOOS == "windows" || perm&(groupBits|otherBits) == 0 || perm&otherBits == 0 && ofOwnGroup(info) {

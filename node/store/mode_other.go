@@ -4,7 +4,7 @@ package store
 
 import "io/fs"
 
-// ofOwnGroup has no meaning where files have no group.
+// ofOwnGroup returns false where files have no Unix group.
 func ofOwnGroup(fs.FileInfo) bool { return false }
 
 // inheritOwner does nothing where files have no Unix owner.

@@ -9,7 +9,7 @@ import (
 	"syscall"
 )
 
-// ofOwnGroup says whether a file belongs to a group that this process is in.
+// ofOwnGroup reports whether a file belongs to a group that this process is in.
 func ofOwnGroup(info fs.FileInfo) bool {
 	stat, ok := info.Sys().(*syscall.Stat_t)
 	if !ok {

@@ -17,7 +17,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-func idOf(s *Samples) pki.ID { return testutil.Must(s.folder.Identity()).ID() }
+func idOf(s *Samples) pki.ID { return testutil.Must(s.dir.Identity()).ID() }
 
 func loadAt(t *testing.T, s *Samples, after time.Duration, opt LoadOptions, all [][]float32) {
 	t.Helper()
@@ -33,7 +33,7 @@ func copyFiles(t *testing.T, from *Samples, names ...string) *Samples {
 	t.Helper()
 	path := t.TempDir()
 	for _, name := range names {
-		data := testutil.Must(os.ReadFile(filepath.Join(from.folder.path, name)))
+		data := testutil.Must(os.ReadFile(filepath.Join(from.dir.path, name)))
 		testutil.NoError(t, os.WriteFile(filepath.Join(path, name), data, 0o600))
 	}
 	return open(t, path).Samples()

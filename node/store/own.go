@@ -48,7 +48,8 @@ func loadOwn(tx *bbolt.Tx) (gossip.Own, error) {
 	}, nil
 }
 
-// SavePorts remembers the ports that were bound, to try them first at the next start. 0 is for one that is not open.
+// SavePorts stores the bound ports, so that the next start tries them first. A port that is not
+// open is 0.
 func (d *Dir) SavePorts(gossip, register uint16) error {
 	b := binary.BigEndian.AppendUint16(binary.BigEndian.AppendUint16(nil, gossip), register)
 	if err := d.update("ports", func(tx *bbolt.Tx) error { return put(tx, bucketOwn, keyPorts, b) }); err != nil {
@@ -57,7 +58,7 @@ func (d *Dir) SavePorts(gossip, register uint16) error {
 	return nil
 }
 
-// Ports reads what SavePorts remembered: 0 and 0 before the first time.
+// Ports returns the ports that SavePorts stored, or zeros if it was never called.
 func (d *Dir) Ports() (gossip, register uint16, err error) {
 	err = d.view(func(tx *bbolt.Tx) error {
 		b, err := get(tx, bucketOwn, keyPorts)

@@ -10,38 +10,39 @@ import (
 	"github.com/g2g-net/g2g/node/signature"
 )
 
-// lookAgain is how soon a Pass sees that a change has ended or goes on.
-const lookAgain = 10 * time.Millisecond
+// lockPoll is how often Pass checks on a change that holds the lock.
+const lockPoll = 10 * time.Millisecond
 
 // maxSyncTime is how long one write may keep the samples locked before the node counts as hung.
 const maxSyncTime = time.Minute
 
-// pass is how far the walk over all samples has come.
-type pass struct {
-	load uint64        // the walk is over what counted at this load; another begins anew
-	next []byte        // key to go on from; nil for the first
-	sum  signature.Sum // of what was read
+// scan is the progress of the incremental check of all samples.
+type scan struct {
+	load uint64        // the last committed load; a new one restarts the scan
+	next []byte        // the key at which to continue; nil at the start
+	sum  signature.Sum // of the samples read so far
 }
 
-// passed is what came of the last Pass.
-type passed struct {
+// passResult is the result of the last Pass.
+type passResult struct {
 	steps uint64
 	sum   signature.Sum
 }
 
-// Pass does one period's work over the data: it reads what the data come to, and the next passSamples samples, holding each to the hash
-// of its values. A walk over all ends with their sum being computed anew and held to the one that is kept. So it fails where the
-// data cannot be read, and within one walk where they are not what was loaded. It returns what all data come to.
+// Pass does one heartbeat's work on the data and returns the summary of all samples. It reads the
+// stored summary and verifies the hashes of the next passSamples samples. At the end of a full
+// scan, it compares the recomputed summary with the stored one. It therefore fails at once if the
+// data is unreadable, and within one scan if it is corrupt.
 //
 // While a change holds the samples, Pass returns the previous sum without waiting, provided that
 // the change is making progress or has waited for the disk for less than maxSyncTime.
 func (s *Samples) Pass() (sum signature.Sum, err error) {
 	for !s.mu.TryLock() {
 		if last, steps := s.last.Load(), s.steps.Load(); last != nil && (last.steps != steps || s.awaitsDisk()) {
-			s.last.Store(&passed{steps, last.sum})
+			s.last.Store(&passResult{steps, last.sum})
 			return last.sum, nil
 		}
-		time.Sleep(lookAgain)
+		time.Sleep(lockPoll)
 	}
 	defer s.mu.Unlock()
 	err = s.locked("scan data", func(d *Dir) error {
@@ -54,11 +55,11 @@ func (s *Samples) Pass() (sum signature.Sum, err error) {
 			if err != nil {
 				return err
 			}
-			if load != s.pass.load {
-				s.pass = pass{load: load}
+			if load != s.scan.load {
+				s.scan = scan{load: load}
 			}
 			sum = stat.Sum
-			err = s.pass.step(tx, stat)
+			err = s.scan.step(tx, stat)
 			s.received.Store(int64(stat.Received))
 			index, _, unreadable := readIndex(tx)
 			s.hash.Store(index.hash())
@@ -69,7 +70,7 @@ func (s *Samples) Pass() (sum signature.Sum, err error) {
 		s.last.Store(nil)
 		return signature.Sum{}, err
 	}
-	s.last.Store(&passed{s.steps.Load(), sum})
+	s.last.Store(&passResult{s.steps.Load(), sum})
 	return sum, nil
 }
 
@@ -78,21 +79,21 @@ func (s *Samples) awaitsDisk() bool {
 	return since != nil && time.Since(*since) < maxSyncTime
 }
 
-// Received is how many of the samples that the last Pass summed came from peers.
+// Received returns how many samples came from peers, as of the last Pass.
 func (s *Samples) Received() int { return int(s.received.Load()) }
 
 // Hash returns a hash of the samples and manifests as of the last Pass, or 0 if it is unknown.
 func (s *Samples) Hash() uint64 { return s.hash.Load() }
 
-func (p *pass) step(tx *bbolt.Tx, stat Stat) error {
+func (p *scan) step(tx *bbolt.Tx, stat Stat) error {
 	c, read, size := tx.Bucket([]byte(bucketSamples)).Cursor(), 0, 0
 	k, v := c.First()
 	if p.next != nil {
 		k, v = c.Seek(p.next)
 	}
 	for ; k != nil && read < passSamples && size < passBytes; k, v = c.Next() {
-		if !counts(v, p.load) {
-			read++ // of a load under way
+		if !committed(v, p.load) {
+			read++ // it belongs to a load in progress
 			continue
 		}
 		sample, err := sampleOf(k, v)
@@ -109,7 +110,7 @@ func (p *pass) step(tx *bbolt.Tx, stat Stat) error {
 		return nil
 	}
 	done := p.sum
-	*p = pass{load: p.load}
+	*p = scan{load: p.load}
 	if !done.SameSamples(stat.Sum) {
 		return fmt.Errorf("%w: the %d stored samples do not match the saved summary of %d samples",
 			ErrDamaged, done.Count(), stat.Count)

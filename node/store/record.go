@@ -10,8 +10,9 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// A value in state.db is a version byte, a body and a checksum of 4 bytes over its bucket, its key, the version and the body.
-// The checksum is against disks, not against people: who can write the file can write its checksum too.
+// A value in state.db consists of a version byte, a body and a 4-byte checksum over its bucket,
+// key, version and body. The checksum detects corruption but not tampering, since anyone who can
+// write the file can also recompute it.
 const (
 	recordVersion = 1
 	recordExtra   = 1 + 4
@@ -32,7 +33,8 @@ func put(tx *bbolt.Tx, bucket, key string, body []byte) error {
 	return tx.Bucket([]byte(bucket)).Put([]byte(key), b)
 }
 
-// get reads one value, or nil where there is none. The bytes are good only within the transaction.
+// get returns the body of a value, or nil if it is missing. The bytes are valid only within the
+// transaction.
 func get(tx *bbolt.Tx, bucket, key string) ([]byte, error) {
 	b := tx.Bucket([]byte(bucket))
 	if b == nil {
@@ -45,7 +47,7 @@ func get(tx *bbolt.Tx, bucket, key string) ([]byte, error) {
 	return body(bucket, key, v)
 }
 
-// body takes the checked body out of a value.
+// body verifies a value and returns its body.
 func body(bucket, key string, v []byte) ([]byte, error) {
 	if len(v) < recordExtra {
 		return nil, damaged(bucket, key, "record is too short (%d bytes)", len(v))
@@ -65,7 +67,7 @@ func damaged(bucket, key, format string, args ...any) error {
 	return fmt.Errorf("%w: %s: %w", ErrDamaged, named(bucket, key), fmt.Errorf(format, args...))
 }
 
-// named names a value for people: keys that are words as words, IDs in hex.
+// named formats a key for an error message, in hex unless it is a word.
 func named(bucket, key string) string {
 	for _, c := range key {
 		if c > unicode.MaxASCII || !unicode.IsLower(c) {
@@ -75,7 +77,8 @@ func named(bucket, key string) string {
 	return bucket + "/" + key
 }
 
-// each reads all values of a bucket whose keys have a fixed length, in the order of the keys, and refuses more than bound.
+// each calls read for every value in a bucket with fixed-length keys, in key order. It fails if
+// there are more than bound.
 func each(tx *bbolt.Tx, bucket string, keySize, bound int, read func(key string, body []byte) error) error {
 	n := 0
 	return tx.Bucket([]byte(bucket)).ForEach(func(k, v []byte) error {

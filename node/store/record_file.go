@@ -41,8 +41,8 @@ func encodeRecords(b []byte, records [][]byte) []byte {
 
 // saveRecords replaces the file atomically.
 func (d *Dir) saveRecords(format recordFormat, records [][]byte) error {
-	if err := d.place(format.name, 0o600, true, contents(encodeRecords([]byte(format.header), records))); err != nil {
-		return fmt.Errorf("save %s: %w", format.name, asNoRoom(err))
+	if err := d.writeAtomic(format.name, 0o600, true, contents(encodeRecords([]byte(format.header), records))); err != nil {
+		return fmt.Errorf("save %s: %w", format.name, wrapDiskError(err))
 	}
 	return nil
 }
@@ -59,7 +59,7 @@ func (d *Dir) appendRecords(format recordFormat, records [][]byte) error {
 		err = errors.Join(err, syncFile(f), f.Close())
 	}
 	if err != nil {
-		return fmt.Errorf("save %s: %w", format.name, asNoRoom(err))
+		return fmt.Errorf("save %s: %w", format.name, wrapDiskError(err))
 	}
 	return nil
 }

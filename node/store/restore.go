@@ -199,7 +199,7 @@ func (r *restore) stage(ctx context.Context, archive io.Reader) (err error) {
 		if name != StateFile {
 			r.staged = append(r.staged, name)
 		}
-		return asNoRoom(r.staging.place(name, 0o600, false, func(f *os.File) error {
+		return wrapDiskError(r.staging.writeAtomic(name, 0o600, false, func(f *os.File) error {
 			_, err := io.Copy(contextWriter{ctx, f}, contents)
 			return err
 		}))

@@ -139,7 +139,7 @@ func (r *restore) keepPrevious(names []string) error {
 			return fmt.Errorf("keep the previous %s: %w", name, err)
 		}
 	}
-	return errors.Join(previous.syncFolder(dir), r.target.syncFolder(dir))
+	return errors.Join(previous.syncDir(dir), r.target.syncDir(dir))
 }
 
 func copyFile(to, from *Dir, name string) error {
@@ -148,7 +148,7 @@ func copyFile(to, from *Dir, name string) error {
 		return err
 	}
 	defer source.Close()
-	err = to.place(name, 0o600, false, func(f *os.File) error {
+	err = to.writeAtomic(name, 0o600, false, func(f *os.File) error {
 		_, err := io.Copy(f, source)
 		return err
 	})
@@ -165,7 +165,7 @@ func (r *restore) placeMarker(marker string) error {
 			return ErrBusy
 		}
 	}
-	err := r.target.name(marker, StateFile, r.state != nil)
+	err := r.target.moveIntoPlace(marker, StateFile, r.state != nil)
 	if errors.Is(err, fs.ErrExist) {
 		return ErrBusy
 	}
@@ -175,7 +175,7 @@ func (r *restore) placeMarker(marker string) error {
 // replaceFiles does the work between placing the marker and replacing it with the real state.db.
 func (r *restore) replaceFiles(staging string, added, removed []string) error {
 	d := r.target
-	if err := d.syncFolder(markerFile); err != nil {
+	if err := d.syncDir(markerFile); err != nil {
 		return err
 	}
 	for _, name := range removed { // first, while identity.key still shows whose they are
@@ -188,11 +188,11 @@ func (r *restore) replaceFiles(staging string, added, removed []string) error {
 	}
 	for _, names := range [][]string{added, {StateFile}} {
 		for _, name := range names {
-			if err := d.name(filepath.Join(staging, name), name, true); err != nil {
+			if err := d.moveIntoPlace(filepath.Join(staging, name), name, true); err != nil {
 				return err
 			}
 		}
-		if err := d.syncFolder(StateFile); err != nil {
+		if err := d.syncDir(StateFile); err != nil {
 			return err
 		}
 	}

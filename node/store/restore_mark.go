@@ -48,5 +48,5 @@ func (r *restore) markRestored() error {
 	r.addStaged(QueriesFile)
 	r.addStaged(restoredFile)
 	return errors.Join(r.staging.SaveQueryMarks(marks),
-		r.staging.place(restoredFile, 0o600, true, contents(fmt.Appendln(nil, now))))
+		r.staging.writeAtomic(restoredFile, 0o600, true, contents(fmt.Appendln(nil, now))))
 }

@@ -44,7 +44,7 @@ func (s *Samples) read(f func(*sampleTx) error) error {
 // write runs a writable transaction. The caller holds s.mu and has opened the database.
 func (s *Samples) write(what string, now time.Time, f func(*sampleTx) error) error {
 	s.detachSnapshots()
-	before := s.pass
+	before := s.scan
 	before.sum = before.sum.Clone()
 	committed := false
 	defer s.syncing.Store(nil)
@@ -64,7 +64,7 @@ func (s *Samples) write(what string, now time.Time, f func(*sampleTx) error) err
 		return t.end()
 	})
 	if !committed {
-		s.pass = before
+		s.scan = before
 	}
 	return err
 }
@@ -121,7 +121,7 @@ func (t *sampleTx) setNumber(key string, n uint64) error {
 func (t *sampleTx) bucket(name string) *bbolt.Bucket { return t.Bucket([]byte(name)) }
 
 // holds reports whether a sample is stored and belongs to a committed load.
-func (t *sampleTx) holds(key []byte) bool { return counts(t.bucket(bucketSamples).Get(key), t.load) }
+func (t *sampleTx) holds(key []byte) bool { return committed(t.bucket(bucketSamples).Get(key), t.load) }
 
 // rank orders the received samples of a full store: the highest rank is discarded first. It depends
 // only on the sample, so the samples that remain are a uniform selection of all that were offered.
@@ -151,7 +151,8 @@ func (t *sampleTx) unmarkReceived(key []byte) error {
 	return t.bucket(bucketReceived).Delete(t.rankedKey(key))
 }
 
-// add stores a received sample without a label. A full store makes room only for a lower rank.
+// add stores a received sample without a label. A full store accepts it only by evicting a sample
+// of higher rank.
 func (t *sampleTx) add(key []byte, values []byte) (added bool, err error) {
 	b := append(binary.BigEndian.AppendUint64(nil, t.load), values...)
 	sample, err := sampleOf(key, b)
@@ -184,7 +185,7 @@ func (t *sampleTx) remove(key []byte) error {
 		return err
 	}
 	v := t.bucket(bucketSamples).Get(key)
-	if !counts(v, t.load) {
+	if !committed(v, t.load) {
 		return nil
 	}
 	sample, err := sampleOf(key, v)
@@ -211,7 +212,7 @@ func (t *sampleTx) remove(key []byte) error {
 func (t *sampleTx) count(key []byte, sample []float32, apply func(*signature.Sum, []float32) error) error {
 	t.s.steps.Add(1)
 	t.index.SampleHash ^= hashOf(key)
-	if p := &t.s.pass; p.load == t.load && p.next != nil && bytes.Compare(key, p.next) < 0 {
+	if p := &t.s.scan; p.load == t.load && p.next != nil && bytes.Compare(key, p.next) < 0 {
 		if err := apply(&p.sum, sample); err != nil {
 			return err
 		}

@@ -23,10 +23,10 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// Bounds of a node's samples.
+// Limits on a node's samples.
 const (
 	MaxSamples     = 100_000
-	MaxSampleBytes = MaxSamples * signature.MaxDimension * valueSize // of values; the file is larger: its pages are partly full, and those that became free stay in it
+	MaxSampleBytes = MaxSamples * signature.MaxDimension * valueSize // of values; the file is larger, with free and partly full pages
 	MaxTombstones  = 100_000
 
 	batchBytes    = 4 << 20 // of values that one transaction adds or removes
@@ -68,49 +68,51 @@ var defaultLimits = sampleLimits{
 	samples: MaxSamples, tombstones: MaxTombstones, batch: 10_000, setBytes: manifest.MaxSet, manifestBytes: MaxManifestBytes,
 }
 
-// ErrLoading is a load that begins while another one is under way. Nothing was changed.
+// ErrLoading means that another load is in progress. Nothing was changed.
 var ErrLoading = errors.New("another data load is in progress")
 
-// ErrFull is a load that would hold more than MaxSamples.
+// ErrFull means that a load would exceed MaxSamples.
 var ErrFull = fmt.Errorf("too many samples (maximum %d)", MaxSamples)
 
-// Samples is the set of a node's data, in a database of its own: what breaks it costs no membership, and a long load does not
-// keep the node's numbers waiting. The file is made by the first load. It is safe for concurrent use.
+// Samples is a node's data set. It has its own database, which the first load creates, so that its
+// corruption does not affect membership and a long load does not delay state updates. It is safe
+// for concurrent use, and maintains these invariants:
 //
-//  1. Every sample has the same dimension and stands once: its key is the hash of its values.
-//  2. A sample counts once its load is whole: its number is at most keyLoad's. The others are dropped when the load is given up,
-//     or at the first use after the process was killed.
-//  3. keySum is the sum of all that count, written in the transaction that makes them count.
-//  4. Once the index is valid and no sweep is pending, every loaded sample has a label, and the
+//   - All samples have the same dimension. Each is stored once, under the hash of its values.
+//   - A sample counts once its load is committed, meaning that its load number is at most keyLoad.
+//     Other samples are dropped when the load is aborted, or at the first use after a crash.
+//   - keySum summarizes the samples that count, and is written in the transaction that commits
+//     them.
+//   - Once the index is valid and no sweep is pending, every loaded sample has a label, and the
 //     origin's manifest lists every label of a sample that counts.
 type Samples struct {
-	folder *Dir
+	dir    *Dir
 	limits sampleLimits
 
 	mu       sync.Mutex
-	inner    *Dir // the database; nil before it is there
+	inner    *Dir // the database; nil until it is opened
 	absent   bool // the file does not exist; the directory is locked, so only this process can create it
 	loading  bool
 	identity *pki.Identity // signs the node's manifest; nil until it is needed
-	pass     pass
+	scan     scan
 
-	received atomic.Int64 // at the last Pass, as hash
+	received atomic.Int64 // as of the last Pass, like hash
 	hash     atomic.Uint64
-	steps    atomic.Uint64 // of changes: samples that were written, removed or looked at
-	last     atomic.Pointer[passed]
+	steps    atomic.Uint64 // progress of changes: samples written, removed or examined
+	last     atomic.Pointer[passResult]
 	syncing  atomic.Pointer[time.Time] // when the holder of mu began to wait for a write; else nil
 }
 
-// Stat is how much data there is.
+// Stat describes the stored samples.
 type Stat struct {
 	Count     int
 	Dimension int
-	Received  int   // that came from peers
+	Received  int   // how many came from peers
 	Bytes     int64 // of values
 	Sum       signature.Sum
 }
 
-// Samples are the folder's.
+// Samples returns the directory's samples.
 func (d *Dir) Samples() *Samples { return &d.samples }
 
 func (s *Samples) close() error {
@@ -122,13 +124,14 @@ func (s *Samples) close() error {
 	return s.inner.closeState()
 }
 
-// database opens the file, which it makes if it must. It returns nil where there is none.
+// database opens samples.db. If the file is missing, it creates it if create is set, and otherwise
+// returns nil.
 func (s *Samples) database(create bool) (*Dir, error) {
 	if s.inner != nil || s.absent && !create {
 		return s.inner, nil
 	}
 	s.absent = false
-	d := &Dir{path: s.folder.path, root: s.folder.root}
+	d := &Dir{path: s.dir.path, root: s.dir.root}
 	info, err := d.root.Stat(SamplesFile)
 	if errors.Is(err, fs.ErrNotExist) {
 		if !create {
@@ -146,7 +149,7 @@ func (s *Samples) database(create bool) (*Dir, error) {
 	switch {
 	case err != nil:
 		return nil, err
-	case info.Size() == 0: // bbolt would take it for a new one
+	case info.Size() == 0: // bbolt would treat it as a new database
 		return nil, fmt.Errorf("%w: the file is empty", ErrDamaged)
 	}
 	err = d.openState(SamplesFile)
@@ -165,7 +168,7 @@ func (s *Samples) database(create bool) (*Dir, error) {
 	return d, nil
 }
 
-// inFile says which file an error is about: ErrDamaged names the other one.
+// inFile attributes err to samples.db, because the text of ErrDamaged names state.db.
 func inFile(err error) error { return &fileError{err} }
 
 type fileError struct{ error }
@@ -192,7 +195,7 @@ func checkSamples(tx *bbolt.Tx) error {
 	return nil
 }
 
-// use calls read with the database, or not at all where there is no data. Errors name the file.
+// use locks s and calls read with the database, unless there is none. Its errors name the file.
 func (s *Samples) use(what string, read func(*Dir) error) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -246,7 +249,7 @@ func (s *Samples) prepare(now time.Time) (err error) {
 		return nil
 	}
 	if s.identity == nil {
-		if s.identity, err = s.folder.EnsureIdentity(crand.Reader); err != nil {
+		if s.identity, err = s.dir.EnsureIdentity(crand.Reader); err != nil {
 			return err
 		}
 	}
@@ -263,7 +266,7 @@ func (s *Samples) prepare(now time.Time) (err error) {
 	return s.settle(now)
 }
 
-// Stat tells how much data there is.
+// Stat returns statistics about the stored samples.
 func (s *Samples) Stat() (stat Stat, err error) {
 	err = s.use("read data statistics", func(d *Dir) error {
 		return d.view(func(tx *bbolt.Tx) (err error) { stat, _, err = readState(tx); return err })
@@ -295,7 +298,7 @@ func readState(tx *bbolt.Tx) (stat Stat, load uint64, err error) {
 	return stat, load, nil
 }
 
-// number reads one of the numbers of bucketMeta; 0 where there is none.
+// number reads an integer from bucketMeta, or 0 if it is missing.
 func number(tx *bbolt.Tx, key string) (uint64, error) {
 	b, err := get(tx, bucketMeta, key)
 	if err != nil || b == nil {
@@ -307,7 +310,7 @@ func number(tx *bbolt.Tx, key string) (uint64, error) {
 	return binary.BigEndian.Uint64(b), nil
 }
 
-// Draw takes n different samples at random, or all where there are fewer, in the order of their hashes.
+// Draw returns n distinct random samples, or all if there are fewer, in the order of their hashes.
 func (s *Samples) Draw(random *rand.Rand, n int) (drawn [][]float32, err error) {
 	err = s.use("select random samples", func(d *Dir) error {
 		return d.view(func(tx *bbolt.Tx) error {
@@ -315,38 +318,38 @@ func (s *Samples) Draw(random *rand.Rand, n int) (drawn [][]float32, err error) 
 			if err != nil {
 				return err
 			}
-			places := random.Perm(stat.Count)[:min(max(0, n), stat.Count)]
-			slices.Sort(places)
-			drawn, err = at(tx, load, places)
+			positions := random.Perm(stat.Count)[:min(max(0, n), stat.Count)]
+			slices.Sort(positions)
+			drawn, err = at(tx, load, positions)
 			return err
 		})
 	})
 	return drawn, err
 }
 
-// at reads the samples at places, which are sorted, in the order of the keys.
-func at(tx *bbolt.Tx, load uint64, places []int) (samples [][]float32, err error) {
-	c, place := tx.Bucket([]byte(bucketSamples)).Cursor(), 0
-	for k, v := c.First(); k != nil && len(samples) < len(places); k, v = c.Next() {
-		if !counts(v, load) {
+// at returns the samples at the given sorted positions in key order.
+func at(tx *bbolt.Tx, load uint64, positions []int) (samples [][]float32, err error) {
+	c, position := tx.Bucket([]byte(bucketSamples)).Cursor(), 0
+	for k, v := c.First(); k != nil && len(samples) < len(positions); k, v = c.Next() {
+		if !committed(v, load) {
 			continue
 		}
-		if place == places[len(samples)] {
+		if position == positions[len(samples)] {
 			sample, err := sampleOf(k, v)
 			if err != nil {
 				return nil, err
 			}
 			samples = append(samples, sample)
 		}
-		place++
+		position++
 	}
 	return samples, nil
 }
 
-// counts tells whether a value's load is whole.
-func counts(v []byte, load uint64) bool { return len(v) >= 8 && binary.BigEndian.Uint64(v) <= load }
+// committed reports whether a stored sample belongs to a committed load.
+func committed(v []byte, load uint64) bool { return len(v) >= 8 && binary.BigEndian.Uint64(v) <= load }
 
-// sampleOf reads a sample, and holds it to its hash.
+// sampleOf decodes a stored sample and verifies its hash.
 func sampleOf(k, v []byte) ([]float32, error) {
 	if len(v) < 8 || (len(v)-8)%valueSize != 0 {
 		return nil, damaged(bucketSamples, string(k), "invalid sample length (%d bytes)", len(v))

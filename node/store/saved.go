@@ -11,7 +11,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// Bounds of what is kept. Save refuses more.
+// Limits on the saved state. Save rejects anything larger.
 const (
 	MaxNominations = tokens.MaxNominations
 	MaxClaims      = tokens.MaxClaims
@@ -53,7 +53,7 @@ func changesStateFile(s gossip.Save) bool {
 		s.ReserveChanged || s.ServicesChanged
 }
 
-// SaveAll makes the disk hold all of s and nothing else.
+// SaveAll replaces all saved state with s.
 func (d *Dir) SaveAll(s gossip.Saved) error {
 	var err error
 	for _, f := range tableFiles {
@@ -100,7 +100,7 @@ func save(tx *bbolt.Tx, s gossip.Save) error {
 		}
 	}
 	if s.ReserveChanged {
-		if err := saveReserve(tx, s.Reserve); err != nil {
+		if err := saveAddressCache(tx, s.Reserve); err != nil {
 			return err
 		}
 	}
@@ -114,17 +114,18 @@ func save(tx *bbolt.Tx, s gossip.Save) error {
 
 // checkCounts refuses a transaction that would leave more than can be loaded.
 func checkCounts(tx *bbolt.Tx, s gossip.Save) error {
-	if len(s.Nominations) > 0 && !holds(tx, bucketNominations, MaxNominations) {
+	if len(s.Nominations) > 0 && !withinLimit(tx, bucketNominations, MaxNominations) {
 		return fmt.Errorf("too many nominations (maximum %d)", MaxNominations)
 	}
-	if len(s.Claims) > 0 && !holds(tx, bucketClaims, MaxClaims) {
+	if len(s.Claims) > 0 && !withinLimit(tx, bucketClaims, MaxClaims) {
 		return fmt.Errorf("too many token claims (maximum %d)", MaxClaims)
 	}
 	return nil
 }
 
-// holds counts with a cursor: a bucket's statistics do not see the transaction's own changes.
-func holds(tx *bbolt.Tx, bucket string, bound int) bool {
+// withinLimit reports whether a bucket has at most bound keys. It counts with a cursor, because a
+// bucket's statistics omit the transaction's own changes.
+func withinLimit(tx *bbolt.Tx, bucket string, bound int) bool {
 	n := 0
 	c := tx.Bucket([]byte(bucket)).Cursor()
 	for k, _ := c.First(); k != nil && n <= bound; k, _ = c.Next() {
@@ -133,7 +134,8 @@ func holds(tx *bbolt.Tx, bucket string, bound int) bool {
 	return n <= bound
 }
 
-// Load reads all that was saved. Nominations come ordered by token, claims by token and joiner, the reserve by ID.
+// Load reads the state in state.db. Nominations are sorted by token, claims by token and joining
+// node, and the address cache by ID.
 func (d *Dir) Load() (gossip.Saved, error) {
 	var s gossip.Saved
 	if err := d.view(func(tx *bbolt.Tx) (err error) { s, err = load(tx); return err }); err != nil {
@@ -169,8 +171,8 @@ func load(tx *bbolt.Tx) (s gossip.Saved, err error) {
 	if err != nil {
 		return s, err
 	}
-	return s, each(tx, bucketReserve, len(pki.ID{}), MaxReserve, func(key string, b []byte) error {
-		a, err := parseReserved(key, b)
+	return s, each(tx, bucketAddressCache, len(pki.ID{}), MaxReserve, func(key string, b []byte) error {
+		a, err := parseCachedAddress(key, b)
 		s.Reserve = append(s.Reserve, a)
 		return err
 	})

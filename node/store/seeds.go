@@ -9,7 +9,8 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// The first words of the lines of SeedsFile. Lines with other ones, and further words, are for later versions.
+// The keywords that start the lines of SeedsFile. Other keywords and extra words are ignored, so
+// that later versions can add them.
 const (
 	seedNetwork  = "network"
 	seedService  = "service"
@@ -30,20 +31,20 @@ func (d *Dir) SaveSeeds(network pki.NetworkID, seeds []gossip.Seed) error {
 		}
 		fmt.Fprintf(&b, "%s %s\n", kind, s.Address)
 	}
-	if err := d.place(SeedsFile, 0o600, true, contents([]byte(b.String()))); err != nil {
+	if err := d.writeAtomic(SeedsFile, 0o600, true, contents([]byte(b.String()))); err != nil {
 		return fmt.Errorf("save %s: %w", SeedsFile, err)
 	}
 	return nil
 }
 
-// Seeds reads what SaveSeeds wrote for this network. What is missing, damaged or of another network counts as none, since a node can do
-// without.
+// Seeds returns the seeds saved for network. It ignores anything missing, damaged or from another
+// network, because a node can work without seeds.
 func (d *Dir) Seeds(network pki.NetworkID) (seeds []gossip.Seed) {
 	f, err := d.root.Open(SeedsFile)
 	if err != nil {
 		return nil
 	}
-	b, _ := io.ReadAll(io.LimitReader(f, maxSeedsFile)) // as far as it can be read
+	b, _ := io.ReadAll(io.LimitReader(f, maxSeedsFile)) // use whatever can be read
 	_ = f.Close()
 	ours := false
 	for line := range strings.Lines(string(b)) {

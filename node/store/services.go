@@ -10,7 +10,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// saveServices keeps the services that an operator added, one a line.
+// saveServices stores the seed addresses that an operator added, one per line.
 func saveServices(tx *bbolt.Tx, services []string) error {
 	if err := checkServices(services); err != nil {
 		return fmt.Errorf("seed addresses: %w", err)

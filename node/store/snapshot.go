@@ -34,7 +34,7 @@ func (s *Samples) snapshot() (snap *snapshot, err error) {
 	err = s.use("copy samples", func(d *Dir) error {
 		return d.view(func(tx *bbolt.Tx) error {
 			snap = &snapshot{samples: s, size: tx.Size(), unread: io.NewSectionReader(d.file, 0, tx.Size())}
-			s.folder.snapshots = append(s.folder.snapshots, snap)
+			s.dir.snapshots = append(s.dir.snapshots, snap)
 			return nil
 		})
 	})
@@ -42,20 +42,20 @@ func (s *Samples) snapshot() (snap *snapshot, err error) {
 }
 
 // detachSnapshots must be called before each write to the database. The caller holds s.mu. If the
-// disk has no room for the copy, the snapshot fails and the write goes ahead.
+// disk has no space for the copy, the snapshot fails and the write goes ahead.
 func (s *Samples) detachSnapshots() {
-	for _, snap := range s.folder.snapshots {
+	for _, snap := range s.dir.snapshots {
 		snap.mu.Lock()
 		if snap.err == nil {
 			snap.err = snap.detach()
 		}
 		snap.mu.Unlock()
 	}
-	s.folder.snapshots = nil
+	s.dir.snapshots = nil
 }
 
 func (s *snapshot) detach() (err error) {
-	d := s.samples.folder
+	d := s.samples.dir
 	s.name = SamplesFile + "." + rand.Text() + temporarySuffix
 	if err = d.step("copy %s", SamplesFile); err == nil {
 		s.temporary, err = d.root.OpenFile(s.name, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
@@ -67,7 +67,7 @@ func (s *snapshot) detach() (err error) {
 	}
 	if err != nil {
 		s.discard()
-		return fmt.Errorf("%s changed during the backup, and a temporary copy of it failed: %w", SamplesFile, asNoRoom(err))
+		return fmt.Errorf("%s changed during the backup, and a temporary copy of it failed: %w", SamplesFile, wrapDiskError(err))
 	}
 	s.unread = io.NewSectionReader(s.temporary, 0, size)
 	return nil
@@ -90,14 +90,14 @@ func (s *snapshot) close() {
 
 	s.samples.mu.Lock()
 	defer s.samples.mu.Unlock()
-	d := s.samples.folder
+	d := s.samples.dir
 	d.snapshots = slices.DeleteFunc(d.snapshots, func(other *snapshot) bool { return other == s })
 }
 
 func (s *snapshot) discard() {
 	if s.temporary != nil {
 		_ = s.temporary.Close()
-		_ = s.samples.folder.root.Remove(s.name) // if this fails, the next Open removes it
+		_ = s.samples.dir.root.Remove(s.name) // if this fails, the next Open removes it
 		s.temporary = nil
 	}
 }

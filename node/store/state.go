@@ -17,28 +17,30 @@ import (
 	bbolterrors "go.etcd.io/bbolt/errors"
 )
 
-// schema numbers the layout of state.db. A change that an older g2g would misread needs a higher one.
+// schema is the version of state.db's layout. Increase it for any change that an older g2g would
+// misread.
 const schema = 2
 
-// lockWait is how long Open waits for the folder: a process that is just ending gets this long.
+// lockWait is how long Open waits for the lock, in case its holder is just exiting.
 const lockWait = 200 * time.Millisecond
 
-// firstMapping is how many bytes of a database are mapped into memory from the first, more than a small network needs. To map anew as it grows
-// would take a good part of the writes while a node starts. The file is as long, but has no blocks where nothing is.
-const firstMapping = 256 << 10
+// initialMapping is the initial size of a database's memory map, which is more than a small network
+// needs. Remapping as the file grows would take much of the write time at startup. The file has the
+// same length, but is sparse.
+const initialMapping = 256 << 10
 
 // The buckets of state.db, and the keys of those that hold single values.
 const (
-	bucketMeta        = "meta"
-	bucketNetwork     = "network"
-	bucketOwn         = "own"
-	bucketNominations = "nominations" // token ID -> envelope
-	bucketClaims      = "claims"      // token ID, joiner's ID -> time, chain
-	bucketReserve     = "reserve"     // ID -> time, lowest epoch, addresses, hash of the chain
+	bucketMeta         = "meta"
+	bucketNetwork      = "network"
+	bucketOwn          = "own"
+	bucketNominations  = "nominations" // token ID -> envelope
+	bucketClaims       = "claims"      // token ID, joiner's ID -> time, chain
+	bucketAddressCache = "reserve"     // ID -> time, lowest epoch, addresses, hash of the chain
 
 	keySchema   = "schema"
-	keyMember   = "member"   // the network's ID, so that a network that vanished is no folder without one
-	keyArchived = "archived" // while Archive is at work: the name that founder.key has got
+	keyMember   = "member"   // the network ID, so that a lost membership is detected as damage
+	keyArchived = "archived" // the new name of founder.key, while Archive is in progress
 	keyGenesis  = "genesis"
 	keyChain    = "chain"
 	keyNumbers  = "numbers"
@@ -46,20 +48,21 @@ const (
 	keyServices = "services"
 )
 
-// keys lists the keys that may stand in a bucket; the other buckets have keys of a fixed length.
+// keys lists the keys allowed in each bucket. Buckets with a nil list have fixed-length keys.
 var keys = map[string][]string{
-	bucketMeta:        {keySchema, keyMember, keyArchived},
-	bucketNetwork:     {keyGenesis, keyChain},
-	bucketOwn:         {keyNumbers, keyPorts, keyServices},
-	bucketNominations: nil,
-	bucketClaims:      nil,
-	bucketReserve:     nil,
+	bucketMeta:         {keySchema, keyMember, keyArchived},
+	bucketNetwork:      {keyGenesis, keyChain},
+	bucketOwn:          {keyNumbers, keyPorts, keyServices},
+	bucketNominations:  nil,
+	bucketClaims:       nil,
+	bucketAddressCache: nil,
 }
 
-// createState makes a database of a layout, with empty buckets. Where another process was faster, that one's stays.
+// createState creates a database with the given schema version and empty buckets. If another
+// process creates the file first, that file is kept.
 func (d *Dir) createState(file string, layout uint32, buckets []string) error {
 	temporary := file + "." + rand.Text() + temporarySuffix
-	defer func() { _ = d.root.Remove(temporary) }() // where all went well it is gone already
+	defer func() { _ = d.root.Remove(temporary) }() // already gone on success
 	if err := d.step("make %s", file); err != nil {
 		return err
 	}
@@ -78,23 +81,24 @@ func (d *Dir) createState(file string, layout uint32, buckets []string) error {
 	if err := errors.Join(err, db.Close()); err != nil {
 		return err
 	}
-	if err := d.name(temporary, file, false); err != nil {
-		// The other process may have swept the temporary file away, too.
+	if err := d.moveIntoPlace(temporary, file, false); err != nil {
+		// The other process may also have swept away the temporary file.
 		if _, missing := d.root.Stat(file); missing != nil {
 			return err
 		}
 	}
-	return d.syncFolder(file)
+	return d.syncDir(file)
 }
 
-// options make bbolt work inside the folder, on one file, and keep that file in opened.
+// options returns bbolt options that open only the named file, within the directory. The handle is
+// stored in opened, unless that is nil.
 func (d *Dir) options(name string, flags int, opened **os.File) *bbolt.Options {
 	return &bbolt.Options{
 		Timeout:         lockWait,
 		FreelistType:    bbolt.FreelistMapType,
 		NoStatistics:    true,
 		NoSync:          noSync.Load(),
-		InitialMmapSize: firstMapping,
+		InitialMmapSize: initialMapping,
 		OpenFile: func(_ string, flag int, mode fs.FileMode) (*os.File, error) {
 			if flags&os.O_EXCL == 0 {
 				flag &^= os.O_CREATE
@@ -129,17 +133,18 @@ func (d *Dir) openDatabase(file *os.File) error {
 		return nil
 	case errors.Is(err, bbolterrors.ErrTimeout):
 		return ErrBusy
-	case errors.Is(err, ErrDamaged): // bbolt gave up half-way
-		d.file = file // Close lets go of it
+	case errors.Is(err, ErrDamaged): // bbolt panicked partway
+		d.file = file // Close releases it
 		return err
 	case errors.Is(err, bbolterrors.ErrInvalid), errors.Is(err, bbolterrors.ErrChecksum), errors.Is(err, bbolterrors.ErrVersionMismatch),
-		strings.HasPrefix(err.Error(), "file size too small"): // of bbolt, which has no value for it
+		strings.HasPrefix(err.Error(), "file size too small"): // bbolt has no error value for this
 		return fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
 	return err
 }
 
-// guard turns what bbolt does about broken pages, a panic, into an error; so too a fault where the file is shorter than it says.
+// guard calls access and converts a panic to ErrDamaged. bbolt panics on corrupt pages, and a
+// truncated file causes a memory fault.
 func guard(access func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
@@ -154,14 +159,15 @@ func guard(access func() error) (err error) {
 	return access()
 }
 
-// view reads in one transaction.
+// view runs a read-only transaction.
 func (d *Dir) view(read func(*bbolt.Tx) error) error {
 	return d.access(func(db *bbolt.DB) error { return db.View(read) })
 }
 
-// update writes in one transaction, which is on disk when it returns without an error. A disk that takes no writes is ErrNoRoom.
+// update runs a writable transaction, which is durable if it returns nil. The error is ErrNoRoom if
+// the disk rejects writes.
 func (d *Dir) update(what string, write func(*bbolt.Tx) error) error {
-	return asNoRoom(d.access(func(db *bbolt.DB) error {
+	return wrapDiskError(d.access(func(db *bbolt.DB) error {
 		if err := d.step("begin %s", what); err != nil {
 			return err
 		}
@@ -254,7 +260,8 @@ func (d *Dir) Err() error {
 	return d.samples.inner.Err()
 }
 
-// access keeps to one transaction at a time: a node has few, and a broken file must not be touched a second time.
+// access runs one transaction at a time, so that a corrupt file is never touched again after the
+// first panic. A node has too few transactions for that to cost much.
 func (d *Dir) access(use func(*bbolt.DB) error) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -273,7 +280,7 @@ func (d *Dir) access(use func(*bbolt.DB) error) error {
 	return err
 }
 
-// checkSchema refuses a state file that is not of this layout, or that has buckets or keys that this layout does not know.
+// checkSchema rejects a state.db with another schema version, or with unknown buckets or keys.
 func (d *Dir) checkSchema() error {
 	return d.view(func(tx *bbolt.Tx) error {
 		b, err := get(tx, bucketMeta, keySchema)

@@ -145,7 +145,7 @@ func (s *Samples) sweep(now time.Time) error {
 // rollBack removes the samples of a load that was not committed.
 func (s *Samples) rollBack(now time.Time) error {
 	err := s.inBatches("end of load", now, bucketSamples,
-		func(t *sampleTx, _, v []byte) (bool, error) { return !counts(v, t.load), nil },
+		func(t *sampleTx, _, v []byte) (bool, error) { return !committed(v, t.load), nil },
 		func(t *sampleTx, k []byte) error {
 			if err := t.bucket(bucketLabels).Delete(k); err != nil {
 				return err

@@ -30,7 +30,7 @@ func dropNomination(tx *bbolt.Tx, id pki.TokenID) error {
 		return err
 	}
 	claims := tx.Bucket([]byte(bucketClaims))
-	var drop [][]byte // a cursor must not lose keys under it
+	var drop [][]byte // deleting during iteration would disturb the cursor
 	for c, k := claims.Cursor(), []byte(nil); ; {
 		if k == nil {
 			k, _ = c.Seek(id[:])

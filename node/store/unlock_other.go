@@ -4,7 +4,7 @@ package store
 
 import "os"
 
-// unlock has nothing to do: here a lock ends with its handle, mapped or not.
+// unlock does nothing, because closing the handle releases the lock even if the file is mapped.
 func unlock(*os.File) {}
 
 // canRelock reports whether a file handle can take a lock that it already holds.

@@ -7,7 +7,8 @@ import (
 	"syscall"
 )
 
-// unlock lets go of bbolt's lock. Closing is not enough while the file is mapped, which it stays when bbolt gave up half-way.
+// unlock releases bbolt's lock. Closing the file is not enough while it is mapped, as it stays
+// after bbolt panics.
 func unlock(f *os.File) { _ = syscall.Flock(int(f.Fd()), syscall.LOCK_UN) }
 
 // canRelock reports whether a file handle can take a lock that it already holds.

@@ -11,15 +11,15 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-func saveReserve(tx *bbolt.Tx, reserve []gossip.Address) error {
-	if len(reserve) > MaxReserve {
-		return fmt.Errorf("too many address cache entries: %d (maximum %d)", len(reserve), MaxReserve)
+func saveAddressCache(tx *bbolt.Tx, cache []gossip.Address) error {
+	if len(cache) > MaxReserve {
+		return fmt.Errorf("too many address cache entries: %d (maximum %d)", len(cache), MaxReserve)
 	}
-	if err := clearBucket(tx, bucketReserve); err != nil {
+	if err := clearBucket(tx, bucketAddressCache); err != nil {
 		return err
 	}
-	for _, a := range reserve {
-		if err := checkReserved(a); err != nil {
+	for _, a := range cache {
+		if err := checkCachedAddress(a); err != nil {
 			return fmt.Errorf("address cache: %w", err)
 		}
 		b := binary.BigEndian.AppendUint64(nil, uint64(a.Heard)) //nolint:gosec // not negative
@@ -30,14 +30,14 @@ func saveReserve(tx *bbolt.Tx, reserve []gossip.Address) error {
 			b = append(b, s...)
 		}
 		b = append(b, a.Chain[:]...)
-		if err := put(tx, bucketReserve, string(a.ID[:]), b); err != nil {
+		if err := put(tx, bucketAddressCache, string(a.ID[:]), b); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func checkReserved(a gossip.Address) error {
+func checkCachedAddress(a gossip.Address) error {
 	if a.Heard < 0 || len(a.Addresses) > view.MaxAddresses {
 		return fmt.Errorf("entry for %s has an invalid timestamp (%d) or too many addresses (%d)",
 			a.ID.Short(), a.Heard, len(a.Addresses))
@@ -50,9 +50,9 @@ func checkReserved(a gossip.Address) error {
 	return nil
 }
 
-func parseReserved(key string, b []byte) (gossip.Address, error) {
+func parseCachedAddress(key string, b []byte) (gossip.Address, error) {
 	a := gossip.Address{Located: &view.Located{ID: pki.ID([]byte(key))}}
-	short := damaged(bucketReserve, key, "truncated record")
+	short := damaged(bucketAddressCache, key, "truncated record")
 	if len(b) < 17 {
 		return a, short
 	}
@@ -71,15 +71,15 @@ func parseReserved(key string, b []byte) (gossip.Address, error) {
 		a.Addresses = append(a.Addresses, string(b[2:2+size]))
 		b = b[2+size:]
 	}
-	if err := checkReserved(a); err != nil {
-		return a, damaged(bucketReserve, key, "%w", err)
+	if err := checkCachedAddress(a); err != nil {
+		return a, damaged(bucketAddressCache, key, "%w", err)
 	}
 	switch len(b) {
 	case len(a.Chain):
 		copy(a.Chain[:], b)
-	case 0: // of a version that kept no chains
+	case 0: // written by a version that stored no chain hashes
 	default:
-		return a, damaged(bucketReserve, key, "admission chain hash has an invalid length (%d bytes)", len(b))
+		return a, damaged(bucketAddressCache, key, "admission chain hash has an invalid length (%d bytes)", len(b))
 	}
 	return a, nil
 }
