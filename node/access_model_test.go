@@ -255,7 +255,7 @@ func (m *accessModel) checkListing() {
 		caller := thief{m.members[0].self, x.stolen}
 		pool := transport.NewPool(transport.PoolConfig{Source: caller, Registry: transport.NewRegistry(), Dial: x.host.Dial})
 		for _, server := range m.choices(func(s *modelMember) bool { return m.isActive(s) && s.chain.Mode() == pki.Server }) {
-			if _, refused := transport.Shunned(caller.call(server.actor, pool)); !refused {
+			if _, refused := transport.Rejected(caller.call(server.actor, pool)); !refused {
 				m.t.Errorf("%s is listed as evicted, but %s does not refuse it", x.name, server.name)
 			}
 		}

@@ -94,7 +94,7 @@ func TestClientModeMemberIsHeldToItsMode(t *testing.T) {
 		client := w.member("10.0.9.1", f, pki.Client)
 		check := unchanged(f, n1)
 		for _, rule := range transport.Table() {
-			if !rule.Client && !rule.Stranger {
+			if !rule.Client && !rule.Anonymous {
 				client.denied(f, rule.Method, "not allowed in client mode")
 			}
 		}

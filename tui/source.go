@@ -52,7 +52,7 @@ type live struct {
 	dial      Dial
 	every     time.Duration
 	reconnect chan struct{} // signals to reconnect now
-	seen      Told
+	seen      SeenEvents
 }
 
 func newLive(dial Dial, every time.Duration) *live {
@@ -219,17 +219,17 @@ func gather(first *adminpb.Event, more <-chan *adminpb.Event) []*adminpb.Event {
 
 // fresh removes the events that were already received over an earlier connection.
 func (l *live) fresh(events []*adminpb.Event) []*adminpb.Event {
-	return slices.DeleteFunc(events, func(e *adminpb.Event) bool { return l.seen.Again(e.GetSeq(), e.GetTimeMs()) })
+	return slices.DeleteFunc(events, func(e *adminpb.Event) bool { return l.seen.Duplicate(e.GetSeq(), e.GetTimeMs()) })
 }
 
-// Told detects duplicate events after a reconnect. It remembers as many events as a node retains.
+// SeenEvents detects duplicate events after a reconnect. It remembers as many events as a node retains.
 // It compares both sequence numbers and timestamps, because a restarted node numbers its events
 // from 1 again and its clock may have moved backward.
-type Told [10_000]int64
+type SeenEvents [10_000]int64
 
-// Again records the event with the given sequence number and timestamp, and reports whether that
+// Duplicate records the event with the given sequence number and timestamp, and reports whether that
 // event was already seen.
-func (t *Told) Again(seq uint64, ms int64) bool {
+func (t *SeenEvents) Duplicate(seq uint64, ms int64) bool {
 	at := &t[seq%uint64(len(t))]
 	before := *at
 	*at = ms + 1 // 0 means unused

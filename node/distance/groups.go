@@ -60,7 +60,7 @@ func (t *Tracker) Round(now time.Time) (change string) {
 
 // regroup recomputes the groups, and forgets the peers that are no longer in the view.
 func (t *Tracker) regroup(now time.Time) (change string) {
-	peers := t.cfg.Room.peers[:0]
+	peers := t.cfg.Scratch.peers[:0]
 	for id := range t.paths { // iteration order does not matter, because Update sorts
 		e := t.cfg.View.Get(id)
 		if e == nil {
@@ -71,7 +71,7 @@ func (t *Tracker) regroup(now time.Time) (change string) {
 			peers = append(peers, latency.Peer{ID: id, Estimate: estimate})
 		}
 	}
-	t.cfg.Room.peers = peers
+	t.cfg.Scratch.peers = peers
 	before := len(t.groups)
 	groups, c := t.grouping.Update(peers)
 	t.groups = groups

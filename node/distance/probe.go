@@ -126,7 +126,7 @@ func (t *Tracker) takeTurn() (turn, bool) {
 // Unmeasured peers are shuffled, or all nodes would probe the same ones.
 func (t *Tracker) drawTurns() {
 	t.roundRobin = 0
-	all, ids := t.cfg.Room.turns[:0], t.cfg.View.IDs()
+	all, ids := t.cfg.Scratch.turns[:0], t.cfg.View.IDs()
 	for i, e := range t.cfg.View.Entries() {
 		if !measurable(e) || e.Active {
 			continue
@@ -138,7 +138,7 @@ func (t *Tracker) drawTurns() {
 			all = append(all, turn{ids[i], p.probed})
 		}
 	}
-	t.cfg.Room.turns = all
+	t.cfg.Scratch.turns = all
 	t.cfg.Random.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 	slices.SortStableFunc(all, func(a, b turn) int { return a.probed.Compare(b.probed) })
 	t.turns = slices.Clone(all[:min(len(all), 1+t.roundRobin/peersPerTurn)])

@@ -24,12 +24,12 @@ type Config struct {
 	Random  *rand.Rand    // breaks ties
 	Rebuild time.Duration // interval between rounds (see Tracker.Round); zero means 30 s
 	Stacks  bool          // keep the members of a group in order of arrival instead of shuffling
-	Room    *Room         // scratch space; nil allocates a private one
+	Scratch *Scratch      // scratch space; nil allocates a private one
 }
 
-// A Room is scratch space. Trackers in the same goroutine may share one.
-type Room struct {
-	grouping latency.Room
+// A Scratch is scratch space. Trackers in the same goroutine may share one.
+type Scratch struct {
+	grouping latency.Scratch
 	peers    []latency.Peer
 	turns    []turn
 }
@@ -73,12 +73,12 @@ func New(cfg Config, now time.Time) *Tracker {
 	if cfg.Rebuild <= 0 {
 		cfg.Rebuild = rebuildEvery
 	}
-	if cfg.Room == nil {
-		cfg.Room = &Room{}
+	if cfg.Scratch == nil {
+		cfg.Scratch = &Scratch{}
 	}
 	return &Tracker{
 		cfg: cfg, paths: map[pki.ID]*path{}, nextProbe: now,
-		grouping: latency.NewGrouping(&cfg.Room.grouping), nextRound: now, stale: true, moved: true,
+		grouping: latency.NewGrouping(&cfg.Scratch.grouping), nextRound: now, stale: true, moved: true,
 	}
 }
 

@@ -189,7 +189,7 @@ func (m *Machine) linkConfirmed(now time.Time, id pki.ID, resp ExchangeResponse)
 
 // probeCaller probes an unreachable peer that has called this node.
 func (m *Machine) probeCaller(now time.Time, e *view.Entry) {
-	if a := m.peerState(e.ID); liveness.Judgeable(e) && !a.joining && now.Sub(a.callerProbed) >= probeSpacing {
+	if a := m.peerState(e.ID); liveness.Monitored(e) && !a.joining && now.Sub(a.callerProbed) >= probeSpacing {
 		a.callerProbed = now
 		m.sendProbe(now, e)
 	}

@@ -162,14 +162,14 @@ func (m *Machine) receiveExchange(now time.Time, from pki.ID, req ExchangeReques
 	}
 	if req.Full {
 		m.crowded = now
-		reader.Strangers(max(0, 1-m.cfg.Random.IntN(unknownPeerEvery)))
+		reader.LimitUnknown(max(0, 1-m.cfg.Random.IntN(unknownPeerEvery)))
 	}
 	m.takeSummary(from, req.Summary, req.SummaryHeld)
 	resp := m.answer(now, reader)
 	resp.Passive = req.Active && m.linkClaimed(now, from)
 	resp.Summary, resp.SummaryHeld = m.summaryFor(now, from), m.heldSummary(from)
 	if e := m.view.Get(from); e != nil && e.Server() {
-		resp.Hints = m.detector.Unsaid(now, from, req.Hints)
+		resp.Hints = m.detector.HintsFor(now, from, req.Hints)
 	}
 	return resp
 }

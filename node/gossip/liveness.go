@@ -115,7 +115,7 @@ func (m *Machine) Overslept(now time.Time) bool {
 // happens when a process exits. A peer that this node calls regularly is probed at once.
 func (m *Machine) Broken(now time.Time, id pki.ID) {
 	m.tick(now)
-	if !liveness.Judgeable(m.view.Get(id)) || m.left {
+	if !liveness.Monitored(m.view.Get(id)) || m.left {
 		return
 	}
 	a := m.peerState(id)
@@ -123,7 +123,7 @@ func (m *Machine) Broken(now time.Time, id pki.ID) {
 		a.closed = now
 		m.detector.Closed(now, id)
 	}
-	if e := m.view.Get(id); liveness.Judgeable(e) && m.Connected(id) && now.Sub(a.broken) >= probeSpacing {
+	if e := m.view.Get(id); liveness.Monitored(e) && m.Connected(id) && now.Sub(a.broken) >= probeSpacing {
 		a.broken = now
 		m.sendProbe(now, e)
 		m.effects.Sends[len(m.effects.Sends)-1].Fresh = true
@@ -252,7 +252,7 @@ func (m *Machine) receiveHint(now time.Time, from pki.ID, hints []Hint, named bo
 			resp.refute(now, i, len(hints), h, e)
 		}
 		if h.ID != m.ID() && !m.left && (!newer || e.Age(now) > m.cfg.Period/2) { // it may have failed since this heartbeat
-			m.detector.Told(now, from, e, h, named)
+			m.detector.Reported(now, from, e, h, named)
 		}
 	}
 	return resp

@@ -152,7 +152,7 @@ type Machine struct {
 	early   earlyExchanges
 	scratch *scratch
 
-	detector   *liveness.Judge
+	detector   *liveness.Detector
 	ring       ring
 	halted     bool      // the process has been reported as halted
 	nextRefute time.Time // earliest time to refute a suspicion of this node again
@@ -233,7 +233,7 @@ func New(cfg Config, now time.Time, saved Saved) (*Machine, error) {
 	m.records = m.newRecordTables()
 	m.view.Keep(cfg.DeadKeep)
 	m.view.Size(cfg.ViewSize)
-	m.distances = distance.New(distance.Config{View: m.view, Random: cfg.Random, Rebuild: cfg.Rebuild, Stacks: cfg.Stacks, Room: &shared.distances}, now)
+	m.distances = distance.New(distance.Config{View: m.view, Random: cfg.Random, Rebuild: cfg.Rebuild, Stacks: cfg.Stacks, Scratch: &shared.distances}, now)
 	m.seeds.add(saved.Seeds)
 	m.reach.started, m.relays.offered = now, m.offersRelay()
 	m.rebuildTrust()
@@ -286,7 +286,7 @@ func (m *Machine) Advance(now time.Time) {
 	if m.left {
 		m.nextCheck = now.Add(checkInterval)
 		m.nextHeartbeat, m.nextExchange, m.outbox.next, m.early.next = time.Time{}, time.Time{}, time.Time{}, time.Time{}
-		m.detector.Rest()
+		m.detector.Stop()
 		return
 	}
 	if !m.nextHeartbeat.IsZero() && !now.Before(m.nextHeartbeat) {

@@ -40,7 +40,7 @@ func (a *actor) finds(now time.Time, e *view.Entry) {
 // suspects has a suspect a peer, by the word of another.
 func (a *actor) suspects(now time.Time, id pki.ID) {
 	e := a.view.Get(id)
-	a.detector.Told(now, pki.ID{1}, e, Hint{ID: id, Stalled: true}, false)
+	a.detector.Reported(now, pki.ID{1}, e, Hint{ID: id, Stalled: true}, false)
 	if !a.detector.Suspects(id) {
 		a.w.t.Fatalf("%s does not suspect %s", a.name, e.Name)
 	}

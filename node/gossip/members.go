@@ -15,7 +15,7 @@ import (
 
 // evaluate runs the failure detector, and a maintenance round if one is due.
 func (m *Machine) evaluate(now time.Time) {
-	soon := m.detector.Look(now, m.published)
+	soon := m.detector.Check(now, m.published)
 	if !now.Before(m.nextRound) {
 		m.nextRound = now.Add(m.checkSpacing(now) + roundSlack) // or earlier with a heartbeat, so that rounds rarely need their own turn
 		m.maintain(now)
@@ -28,7 +28,7 @@ func (m *Machine) evaluate(now time.Time) {
 
 // maintain does the periodic work that is not urgent.
 func (m *Machine) maintain(now time.Time) {
-	for _, id := range m.view.Look(now) {
+	for _, id := range m.view.Expire(now) {
 		m.forget(now, id)
 	}
 	if m.view.Full() {
@@ -249,7 +249,7 @@ func (m *Machine) askUnreachable(now time.Time) {
 	m.unreachable = false
 	for _, e := range m.view.Entries() {
 		m.unreachable = m.unreachable || e.Unreachable
-		if e.Unreachable && liveness.Judgeable(e) && !m.detector.Suspects(e.ID) && !m.peerState(e.ID).joining && m.due(now, m.peerState(e.ID)) {
+		if e.Unreachable && liveness.Monitored(e) && !m.detector.Suspects(e.ID) && !m.peerState(e.ID).joining && m.due(now, m.peerState(e.ID)) {
 			m.sendProbe(now, e)
 			return
 		}

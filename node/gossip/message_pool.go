@@ -21,7 +21,7 @@ type Spare struct {
 
 // scratch is working memory whose content does not outlast a turn.
 type scratch struct {
-	distances distance.Room
+	distances distance.Scratch
 	indexes   []int // view indexes of the peers that may be joined
 	ids       []byte
 	free      []int // indexes of active peers, to draw a partner from

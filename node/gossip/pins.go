@@ -119,7 +119,7 @@ func (m *Machine) Probing(id pki.ID) bool {
 // queries no longer wait for it.
 func (m *Machine) Doubt(now time.Time, id pki.ID) {
 	e := m.view.Get(id)
-	if !liveness.Judgeable(e) || m.left || e.Unreachable || m.detector.Suspects(id) {
+	if !liveness.Monitored(e) || m.left || e.Unreachable || m.detector.Suspects(id) {
 		return
 	}
 	if a := m.peerState(id); now.Sub(a.doubted) >= pinProbe {

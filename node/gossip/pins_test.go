@@ -28,8 +28,8 @@ func TestPins(t *testing.T) {
 	for i := range 3 * MaxPinned {
 		a.do(func() { a.Pin(w.now, kept); a.Pin(w.now, b.invented(2000+i)) })
 	}
-	if e := a.Held(kept.ID); e == nil || !e.Pinned || pinned() != MaxPinned || a.view.Room() != 0 || a.Held(b.ID()) == nil || a.Whole(w.now) {
-		t.Errorf("%d pinned, room for %d; the one in use: %v", pinned(), a.view.Room(), e)
+	if e := a.Held(kept.ID); e == nil || !e.Pinned || pinned() != MaxPinned || a.view.FreeSlots() != 0 || a.Held(b.ID()) == nil || a.Whole(w.now) {
+		t.Errorf("%d pinned, room for %d; the one in use: %v", pinned(), a.view.FreeSlots(), e)
 	}
 	if a.Responsive(w.now, kept.ID) || !a.Responsive(w.now, b.ID()) {
 		t.Error("only a peer that has answered is responsive")

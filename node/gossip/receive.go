@@ -29,7 +29,7 @@ func (m *Machine) Receive(now time.Time, from pki.ID, req Message) Message {
 		m.applyHeartbeats(now, from, false, req.Beats, nil, req.Contacts)
 		if req.Reached { // after the heartbeats, which may bring a peer within its limit
 			for _, c := range req.Contacts {
-				m.detector.There(now, m.view.Get(c.ID), false)
+				m.detector.SignOfLife(now, m.view.Get(c.ID), false)
 			}
 		}
 		if req.Parted {
@@ -40,7 +40,7 @@ func (m *Machine) Receive(now time.Time, from pki.ID, req Message) Message {
 		return m.receiveProbe(now, from, req)
 	case HintRequest:
 		resp := m.receiveHint(now, from, req.Hints, false)
-		resp.Hints = m.detector.Unsaid(now, from, req.Hints)
+		resp.Hints = m.detector.HintsFor(now, from, req.Hints)
 		return resp
 	case PingRequest:
 		return PingResponse{} // transport answers pings itself, so that they do not wait for a turn

@@ -32,7 +32,7 @@ func (m *Machine) relaysChanged(now time.Time, e *view.Entry, before []view.Rela
 	a.relayed, a.next = now, time.Time{}
 	m.effects.Rerouted = append(m.effects.Rerouted, e.ID)
 	m.distances.ContactsChanged()
-	if e.Unreachable && len(e.Relays) > 0 && liveness.Judgeable(e) && !m.left {
+	if e.Unreachable && len(e.Relays) > 0 && liveness.Monitored(e) && !m.left {
 		m.sendProbe(now, e)
 	}
 }
@@ -49,7 +49,7 @@ func (m *Machine) EdgeAttached(now time.Time, edge *view.Contact) {
 // EdgeDetached records that an edge's stream has ended. The edge is probed, as it may have failed.
 func (m *Machine) EdgeDetached(now time.Time, id pki.ID) {
 	m.forgetEdge(id)
-	if e := m.view.Get(id); liveness.Judgeable(e) && !m.left {
+	if e := m.view.Get(id); liveness.Monitored(e) && !m.left {
 		m.sendProbe(now, e)
 	}
 }

@@ -42,7 +42,7 @@ func (m *Machine) successor() *view.Entry {
 	first, _ := slices.BinarySearchFunc(m.view.IDs(), m.id, pki.ID.Compare)
 	for i := range entries {
 		e := entries[(first+i)%len(entries)]
-		if liveness.Judgeable(e) && !e.Unreachable && !m.detector.Suspects(e.ID) {
+		if liveness.Monitored(e) && !e.Unreachable && !m.detector.Suspects(e.ID) {
 			return e
 		}
 	}

@@ -119,9 +119,9 @@ func (m *Machine) enforceOwn(now time.Time) {
 	}
 }
 
-// Shunned records that a peer rejected this node as a non-member. Only members receive revocation
+// Rejected records that a peer rejected this node as a non-member. Only members receive revocation
 // records, so the peer's explanation is all that can be shown to the operator.
-func (m *Machine) Shunned(now time.Time, who pki.ID, why string) {
+func (m *Machine) Rejected(now time.Time, who pki.ID, why string) {
 	if m.rulings.rejection == "" {
 		m.emit(KindEvicted, Error, who, "peer rejected this node: %s", why)
 	}
@@ -198,8 +198,8 @@ func (m *Machine) CheckRenewal(now time.Time, c pki.Chain) error {
 	return nil
 }
 
-// Prolong renews this node's membership with a new chain, which the next member record carries.
-func (m *Machine) Prolong(now time.Time, c pki.Chain) {
+// RenewMembership replaces the admission chain with a newer one, which the next member record carries.
+func (m *Machine) RenewMembership(now time.Time, c pki.Chain) {
 	m.cfg.Chain = c
 	_, until := m.Membership()
 	token, _ := c.StandingToken()

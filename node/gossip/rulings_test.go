@@ -340,12 +340,12 @@ func TestRefusalFromBelowStopsNoEviction(t *testing.T) {
 	w, a, b := pair(t)
 	thief := b.admits("thief", pki.Server)
 	evict := RuleRequest{Peer: thief.ID()}
-	b.Shunned(w.now, thief.ID(), "evicted by the founder key")
+	b.Rejected(w.now, thief.ID(), "evicted by the founder key")
 	if _, err := b.Plan(w.now, evict, nil); err != nil {
 		t.Errorf("refused from below: %v", err)
 	}
-	b.Shunned(w.now, a.ID(), "evicted by the founder key")
-	b.Shunned(w.now, thief.ID(), "evicted by the founder key")
+	b.Rejected(w.now, a.ID(), "evicted by the founder key")
+	b.Rejected(w.now, thief.ID(), "evicted by the founder key")
 	if _, err := b.Plan(w.now, evict, nil); !errors.Is(err, ErrNotAbove) {
 		t.Errorf("refused from above: %v", err)
 	}
@@ -360,7 +360,7 @@ func TestEvictedNodeReportsNoSuccess(t *testing.T) {
 		rejectedBy *actor
 		evicted    bool
 	}{{child, false}, {a, true}} {
-		b.Shunned(w.now, c.rejectedBy.ID(), "evicted by the founder key")
+		b.Rejected(w.now, c.rejectedBy.ID(), "evicted by the founder key")
 		for _, standing := range []bool{false, true} {
 			_, _, err := b.Nominate(w.now, NominateRequest{Mode: pki.Server, Life: time.Hour, Uses: 1, Standing: standing})
 			if (err != nil) != c.evicted {
@@ -468,7 +468,7 @@ func TestKeptPodTakesANewerToken(t *testing.T) {
 	if pod.CheckRenewal(w.now, by(newer)) == nil {
 		t.Error("a member for good takes a membership that ends")
 	}
-	pod.Prolong(w.now, by(old))
+	pod.RenewMembership(w.now, by(old))
 	pod.hears(a, a.seals(pki.Ruling{Token: old.ID(), Out: true, Version: 1 << 60, Kept: []pki.ChainPin{pod.cfg.Chain.Pin()}}))
 	if err := pod.CheckRenewal(w.now, by(newer)); err != nil {
 		t.Errorf("it stays with the revoked token: %v", err)
@@ -493,7 +493,7 @@ func TestEvictedNeedsAPlaceToReturn(t *testing.T) {
 			t.Errorf("%s is still listed as evicted", pod.Name)
 		}
 	}
-	if room := a.view.Room(); room < 0 {
+	if room := a.view.FreeSlots(); room < 0 {
 		t.Errorf("the view is %d over its bound", -room)
 	}
 }
@@ -569,7 +569,7 @@ func TestOneRefusalMakesNoNodeEvicted(t *testing.T) {
 	for i, want := range []bool{false, true} { // two of its three peers are most
 		peer := w.nodes[1+i].ID()
 		a.unreached(w.now, peer)
-		a.Shunned(w.now, peer, "evicted by the founder key")
+		a.Rejected(w.now, peer, "evicted by the founder key")
 		if got := a.Snapshot(w.now).Evicted; (got != "") != want {
 			t.Errorf("refused by %d: evicted is %q", i+1, got)
 		}

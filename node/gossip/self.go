@@ -86,7 +86,7 @@ func (m *Machine) Leave(now time.Time) {
 		m.emit(KindLeft, Error, pki.ID{}, "%v", err)
 		return
 	}
-	m.detector.Rest()
+	m.detector.Stop()
 	m.saveCache(now)
 	m.saveTables(now, true)
 	m.refreshAdmissions(now)

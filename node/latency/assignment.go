@@ -34,7 +34,7 @@ func FloorOf(peers []Peer) float64 {
 }
 
 // assign returns the best partition of peers.
-func (r *Room) assign(peers []Peer, floor float64) assignment {
+func (r *Scratch) assign(peers []Peer, floor float64) assignment {
 	logs := make([]float64, len(peers))
 	for i, p := range peers {
 		logs[i] = p.log()

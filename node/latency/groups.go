@@ -107,13 +107,13 @@ type Grouping struct {
 	groups  int
 	floor   float64        // of the last round
 	strays  map[pki.ID]int // consecutive rounds in which a peer was outside its group
-	scratch *Room
+	scratch *Scratch
 }
 
 // NewGrouping returns an empty Grouping that uses the scratch space r, or its own if r is nil.
-func NewGrouping(r *Room) *Grouping {
+func NewGrouping(r *Scratch) *Grouping {
 	if r == nil {
-		r = &Room{}
+		r = &Scratch{}
 	}
 	return &Grouping{of: map[pki.ID]int{}, strays: map[pki.ID]int{}, floor: Floor, scratch: r}
 }
@@ -155,8 +155,8 @@ func (g *Grouping) Update(peers []Peer) ([]Group, Change) {
 	return assemble(peers, established, next), change
 }
 
-// Room is scratch space for [Grouping.Update]. Groupings in the same goroutine may share one.
-type Room struct {
+// Scratch is scratch space for [Grouping.Update]. Groupings in the same goroutine may share one.
+type Scratch struct {
 	established []Peer
 	best        []float64
 	from        []int32

@@ -51,7 +51,7 @@ type layer struct {
 
 // layers finds the cheapest partitions into 1 to k groups. The start of the last group never
 // decreases as j grows, so divide and conquer takes O(k n log n) instead of O(k n^2).
-func (s sums) layers(k int, r *Room) []layer {
+func (s sums) layers(k int, r *Scratch) []layer {
 	n := len(s.values) - 1
 	out := make([]layer, k)
 	r.best, r.from = slices.Grow(r.best[:0], k*(n+1)), slices.Grow(r.from[:0], k*(n+1)) // elements are written before they are read
@@ -102,7 +102,7 @@ func ends(layers []layer, k, n int) []int {
 // partition splits sorted log latencies into groups and returns the end of each, nearest first. It
 // takes the cheapest partition for each number of groups, and chooses the one with the lowest
 // criterion. Ties go to fewer groups.
-func (r *Room) partition(sorted []float64, floor float64) []int {
+func (r *Scratch) partition(sorted []float64, floor float64) []int {
 	n := len(sorted)
 	if n == 0 {
 		return nil

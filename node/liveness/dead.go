@@ -21,7 +21,7 @@ type history struct {
 }
 
 // declareDead marks a suspect dead, records the evidence and notifies the node.
-func (j *Judge) declareDead(now time.Time, s *suspicion, why stale.Reason) {
+func (j *Detector) declareDead(now time.Time, s *suspicion, why stale.Reason) {
 	e := s.entry
 	f := j.history(e.ID)
 	f.verdict = j.verdictOn(now, s, why)
@@ -52,7 +52,7 @@ func (s *suspicion) describe(why stale.Reason) string {
 
 func tenths(d time.Duration) time.Duration { return d.Round(time.Second / 10) }
 
-func (j *Judge) history(id pki.ID) *history {
+func (j *Detector) history(id pki.ID) *history {
 	f := j.histories[id]
 	if f == nil {
 		f = &history{}
@@ -63,7 +63,7 @@ func (j *Judge) history(id pki.ID) *history {
 
 // Returns reports whether a newly received heartbeat revives a dead or unheard peer. A heartbeat
 // from before the failure was merely delayed, and does not count.
-func (j *Judge) Returns(now time.Time, e *view.Entry) bool {
+func (j *Detector) Returns(now time.Time, e *view.Entry) bool {
 	if limit := j.limitOf(e); limit > 0 && e.Age(now) > limit {
 		return false
 	}

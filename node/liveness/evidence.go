@@ -12,7 +12,7 @@ import (
 
 // Progressed records a newer heartbeat from a peer. The previous heartbeat arrived at seen and had
 // reached the given age.
-func (j *Judge) Progressed(now time.Time, e *view.Entry, age time.Duration, seen time.Time) {
+func (j *Detector) Progressed(now time.Time, e *view.Entry, age time.Duration, seen time.Time) {
 	if j.usesThreshold(e) {
 		j.detector.Beat(e.ID, e.Incarnation, e.BeatSequence, e.Born())
 		if seen.After(j.outageEnd) {
@@ -30,11 +30,11 @@ func (j *Judge) Progressed(now time.Time, e *view.Entry, age time.Duration, seen
 	}
 }
 
-// Told handles a member's report that a peer has failed. If named is set, the hint came with a
+// Reported handles a member's report that a peer has failed. If named is set, the hint came with a
 // gossip exchange and needs no refutation, because the response carries the latest heartbeats. The
 // work that false reports can cause is rate limited.
-func (j *Judge) Told(now time.Time, from pki.ID, e *view.Entry, h Hint, named bool) {
-	if !Judgeable(e) || j.Starting(now) {
+func (j *Detector) Reported(now time.Time, from pki.ID, e *view.Entry, h Hint, named bool) {
+	if !Monitored(e) || j.Starting(now) {
 		return
 	}
 	s, exited := j.suspicion(e.ID), h.Exited && h.Incarnation == e.Incarnation
@@ -69,9 +69,9 @@ func (j *Judge) Told(now time.Time, from pki.ID, e *view.Entry, h Hint, named bo
 	}
 }
 
-// There records a sign of life from a peer that may be unreachable: it called this node (called),
+// SignOfLife records a sign of life from a peer that may be unreachable: it called this node (called),
 // or a member reached it. This does not keep a peer alive past its failure threshold.
-func (j *Judge) There(now time.Time, e *view.Entry, called bool) {
+func (j *Detector) SignOfLife(now time.Time, e *view.Entry, called bool) {
 	if e == nil || j.overdue(now, e) {
 		return
 	}
@@ -93,14 +93,14 @@ func (j *Judge) There(now time.Time, e *view.Entry, called bool) {
 
 // Answered records a suspect's answer to a call that started at begun. reported is the suspect's
 // own account of its latest heartbeat.
-func (j *Judge) Answered(now time.Time, e *view.Entry, begun time.Time, reported view.Beat) {
+func (j *Detector) Answered(now time.Time, e *view.Entry, begun time.Time, reported view.Beat) {
 	s := j.suspicion(e.ID)
 	if s == nil {
 		return
 	}
 	s.probing = false
 	switch stuck := j.stuck(now, e, reported); {
-	case !Judgeable(e):
+	case !Monitored(e):
 		j.clearSuspicion(e.ID)
 	case stuck <= 0 && !j.overdue(now, e):
 		j.clearSuspicion(e.ID)
@@ -115,7 +115,7 @@ func (j *Judge) Answered(now time.Time, e *view.Entry, begun time.Time, reported
 // noteStall records that a suspect answered without making progress. Two such answers declare it
 // dead. One is enough if proved is set, which means that another member also found it stalled and
 // that it is well past its threshold.
-func (j *Judge) noteStall(now time.Time, s *suspicion, proved bool) {
+func (j *Detector) noteStall(now time.Time, s *suspicion, proved bool) {
 	s.failures, s.calls, s.refused, s.exited = 0, 0, false, false
 	j.late(now, s.entry, true)
 	if s.answers++; s.answers >= enough || proved {
@@ -126,8 +126,8 @@ func (j *Judge) noteStall(now time.Time, s *suspicion, proved bool) {
 
 // Met records the heartbeat that a peer reported about itself in a routine call. If the heartbeat
 // is too old, the peer becomes a suspect and is probed again.
-func (j *Judge) Met(now time.Time, e *view.Entry, reported view.Beat) {
-	if !Judgeable(e) || e.BeatSequence != reported.Sequence {
+func (j *Detector) Met(now time.Time, e *view.Entry, reported view.Beat) {
+	if !Monitored(e) || e.BeatSequence != reported.Sequence {
 		return
 	}
 	e.Direct.Met = now
@@ -150,14 +150,14 @@ func ownAge(now time.Time, e *view.Entry, reported view.Beat) time.Duration {
 
 // stuck returns how far a peer's self-reported heartbeat age exceeds the direct threshold. That
 // threshold is lower than the usual one, because the age includes no gossip delay.
-func (j *Judge) stuck(now time.Time, e *view.Entry, reported view.Beat) time.Duration {
-	if !Judgeable(e) || e.BeatSequence != reported.Sequence || !j.Sees(now) {
+func (j *Detector) stuck(now time.Time, e *view.Entry, reported view.Beat) time.Duration {
+	if !Monitored(e) || e.BeatSequence != reported.Sequence || !j.Sees(now) {
 		return 0
 	}
 	return ownAge(now, e, reported) - j.detector.Direct(e.ID, e.Period)
 }
 
-func (j *Judge) late(now time.Time, e *view.Entry, late bool) {
+func (j *Detector) late(now time.Time, e *view.Entry, late bool) {
 	if late == (e.State == view.Late) {
 		return
 	}

@@ -17,17 +17,17 @@ type Call struct {
 	Slow    bool // it needed a handshake, which is slow on a busy machine
 	Refused bool // the connection was refused at an address where the peer answered before
 
-	Closed time.Time // when the peer's host last closed a connection (see [Judge.Closed]); may be zero
+	Closed time.Time // when the peer's host last closed a connection (see [Detector.Closed]); may be zero
 	Hidden bool      // the peer just lost its relays, so members may be unable to reach it and refute
 }
 
 // Failed records a failed call.
-func (j *Judge) Failed(now time.Time, c Call) {
+func (j *Detector) Failed(now time.Time, c Call) {
 	e, s := j.cfg.View.Get(c.To), j.suspicion(c.To)
 	if s != nil && c.Probe {
 		s.probing = false
 	}
-	if !Judgeable(e) || s == nil && OneWay(e) || !j.Counts(now, c) {
+	if !Monitored(e) || s == nil && OneWay(e) || !j.Counts(now, c) {
 		return
 	}
 	s = j.suspect(now, e)
@@ -60,7 +60,7 @@ func (j *Judge) Failed(now time.Time, c Call) {
 }
 
 // startGrace starts the grace period of a suspect after the first of a series of failed calls.
-func (j *Judge) startGrace(now time.Time, s *suspicion, c Call) {
+func (j *Detector) startGrace(now time.Time, s *suspicion, c Call) {
 	if s.until.IsZero() || s.exited {
 		s.since = latest(s.since, c.Begun)
 	}
@@ -72,8 +72,8 @@ func (j *Judge) startGrace(now time.Time, s *suspicion, c Call) {
 // refuses connections just as the host of a killed process does, but it never closes one.
 //
 // Closed affects only a current suspicion. For later ones, the caller sets [Call.Closed].
-func (j *Judge) Closed(now time.Time, id pki.ID) {
-	if s := j.suspicion(id); s != nil && Judgeable(s.entry) {
+func (j *Detector) Closed(now time.Time, id pki.ID) {
+	if s := j.suspicion(id); s != nil && Monitored(s.entry) {
 		s.exit()
 		j.conclude(now, s)
 	}
@@ -89,7 +89,7 @@ func (s *suspicion) exit() {
 
 // refuteBy returns the end of the grace period for a suspect whose first call has failed. The
 // period starts once other members know of the suspicion, because only they can refute it.
-func (j *Judge) refuteBy(now time.Time, s *suspicion, c Call) time.Time {
+func (j *Detector) refuteBy(now time.Time, s *suspicion, c Call) time.Time {
 	known := latest(s.since, c.Begun)
 	if s.reporters == 0 {
 		known = now.Add(probeSoon) // they are notified after the second failed call
@@ -103,7 +103,7 @@ func (j *Judge) refuteBy(now time.Time, s *suspicion, c Call) time.Time {
 // conclude reports an unresponsive suspect, and declares it dead once its grace period is over or
 // waived. It first requires proof that the network works: another peer must have answered a call
 // that began after the last failure. If there is no other peer, a refused connection is enough.
-func (j *Judge) conclude(now time.Time, s *suspicion) {
+func (j *Detector) conclude(now time.Time, s *suspicion) {
 	if s.failures < enough {
 		return
 	}
@@ -118,6 +118,6 @@ func (j *Judge) conclude(now time.Time, s *suspicion) {
 }
 
 // hasOthers reports whether the view has an alive or late server-mode peer other than id.
-func (j *Judge) hasOthers(id pki.ID) bool {
-	return slices.ContainsFunc(j.cfg.View.Entries(), func(e *view.Entry) bool { return e.ID != id && Judgeable(e) })
+func (j *Detector) hasOthers(id pki.ID) bool {
+	return slices.ContainsFunc(j.cfg.View.Entries(), func(e *view.Entry) bool { return e.ID != id && Monitored(e) })
 }

@@ -56,7 +56,7 @@ func TestTheDeadAreNotVouchedFor(t *testing.T) {
 	w.run(1100 * time.Millisecond)
 	w.tells(w.peers[1], p, false)
 	for w.state(p) != "dead silent" {
-		w.judge.There(w.now, w.view.Get(p.id), false)
+		w.judge.SignOfLife(w.now, w.view.Get(p.id), false)
 		w.run(100 * time.Millisecond)
 		if w.now.Sub(died) > bound.Limit+3*timeout {
 			t.Fatalf("%s after %s, with a limit of %s", w.state(p), w.now.Sub(died), bound.Limit)
@@ -83,7 +83,7 @@ func TestWhatPeersMakeGrowIsBounded(t *testing.T) {
 			for _, from := range w.peers[:20] {
 				w.tells(from, p, i%2 > 0)
 			}
-			j.There(w.now, w.view.Get(p.id), false)
+			j.SignOfLife(w.now, w.view.Get(p.id), false)
 		}
 		hints, refutations, there, named := len(j.outbox.hints), len(j.outbox.refutations), len(j.outbox.sightings), len(j.Named(w.now))
 		if hints > MaxHints || refutations > maxRefutations || there > maxRefutations || named > maxNamed {

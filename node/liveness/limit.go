@@ -24,10 +24,10 @@ const (
 )
 
 // usesThreshold reports whether the adaptive threshold applies to the peer's gossiped heartbeats.
-func (j *Judge) usesThreshold(e *view.Entry) bool { return e.Active || !j.cfg.View.Full() }
+func (j *Detector) usesThreshold(e *view.Entry) bool { return e.Active || !j.cfg.View.Full() }
 
 // limitOf returns the threshold for the peer's gossiped heartbeats, or 0 before the first check.
-func (j *Judge) limitOf(e *view.Entry) time.Duration {
+func (j *Detector) limitOf(e *view.Entry) time.Duration {
 	switch {
 	case !j.usesThreshold(e):
 		return max(j.bound.Limit, farLimit)
@@ -39,7 +39,7 @@ func (j *Judge) limitOf(e *view.Entry) time.Duration {
 
 // Limit returns the failure threshold for a peer, or 0 if there is none yet. For a late or dead
 // peer, which has reported its own age, the lower direct threshold applies.
-func (j *Judge) Limit(e *view.Entry) time.Duration {
+func (j *Detector) Limit(e *view.Entry) time.Duration {
 	switch limit := j.limitOf(e); {
 	case !e.Server():
 		return clientLate
@@ -52,21 +52,21 @@ func (j *Judge) Limit(e *view.Entry) time.Duration {
 
 // DirectLimit returns the threshold for a heartbeat age that the peer reports itself, or 0 if the
 // peer is never asked or its other threshold is lower.
-func (j *Judge) DirectLimit(e *view.Entry) time.Duration {
+func (j *Detector) DirectLimit(e *view.Entry) time.Duration {
 	if direct := j.detector.Direct(e.ID, e.Period); e.Server() && direct <= j.limitOf(e) {
 		return direct
 	}
 	return 0
 }
 
-func (j *Judge) overdue(now time.Time, e *view.Entry) bool {
+func (j *Detector) overdue(now time.Time, e *view.Entry) bool {
 	limit := j.limitOf(e)
 	return limit > 0 && e.Age(now) > limit
 }
 
-// Look checks heartbeat ages and probes suspects again. published is when this node produced its
+// Check checks heartbeat ages and probes suspects again. published is when this node produced its
 // latest heartbeat. Look returns the time until the next check if that must be soon, or else 0.
-func (j *Judge) Look(now, published time.Time) time.Duration {
+func (j *Detector) Check(now, published time.Time) time.Duration {
 	if !j.Sees(now) {
 		return 0
 	}
@@ -89,12 +89,12 @@ func (j *Judge) Look(now, published time.Time) time.Duration {
 }
 
 // recheck re-evaluates a suspect, and probes it again if a probe is due.
-func (j *Judge) recheck(now time.Time, s *suspicion) {
+func (j *Detector) recheck(now time.Time, s *suspicion) {
 	wait := probeSpacing
 	if s.answers > 0 {
 		wait = probeSoon
 	}
-	if !Judgeable(s.entry) || j.cfg.View.Still(s.entry) == nil {
+	if !Monitored(s.entry) || j.cfg.View.Still(s.entry) == nil {
 		j.clearSuspicion(s.id)
 		return
 	}
@@ -106,7 +106,7 @@ func (j *Judge) recheck(now time.Time, s *suspicion) {
 
 // checkAges recomputes the threshold and suspects the peers that exceed it. It schedules the next
 // check for when the oldest age could reach the threshold's floor.
-func (j *Judge) checkAges(now, published time.Time) {
+func (j *Detector) checkAges(now, published time.Time) {
 	j.ages = j.ages[:0]
 	if !published.IsZero() {
 		j.ages = append(j.ages, stale.Age{ID: j.cfg.Self, Age: now.Sub(published), Period: j.cfg.Period})
@@ -118,7 +118,7 @@ func (j *Judge) checkAges(now, published time.Time) {
 			if j.checkClient(now, e) {
 				silent = append(silent, e)
 			}
-		case Judgeable(e) && j.usesThreshold(e):
+		case Monitored(e) && j.usesThreshold(e):
 			j.ages = append(j.ages, stale.Age{ID: e.ID, Age: e.Age(now), Period: e.Period})
 		}
 	}
@@ -139,7 +139,7 @@ func (j *Judge) checkAges(now, published time.Time) {
 
 // pastLimit probes a peer that exceeds the threshold, since gossip may just be slow. The peer is
 // marked late at once only if it is unreachable or the basic rule applies.
-func (j *Judge) pastLimit(now time.Time, e *view.Entry) {
+func (j *Detector) pastLimit(now time.Time, e *view.Entry) {
 	if j.suspicion(e.ID) == nil {
 		j.probe(now, j.suspect(now, e))
 	}
@@ -150,7 +150,7 @@ func (j *Judge) pastLimit(now time.Time, e *view.Entry) {
 
 // checkClient marks a client-mode member late or alive, and reports whether it should be declared
 // dead.
-func (j *Judge) checkClient(now time.Time, e *view.Entry) (dead bool) {
+func (j *Detector) checkClient(now time.Time, e *view.Entry) (dead bool) {
 	switch {
 	case e.State != view.Alive && e.State != view.Late:
 		return false
@@ -164,14 +164,14 @@ func (j *Judge) checkClient(now time.Time, e *view.Entry) (dead bool) {
 // probeNext probes one peer of a full view in round-robin order. It considers active peers that
 // have been silent for quiet, and others that have been silent for farLimit. It drops one of the
 // others if the silence lasts twice that long.
-func (j *Judge) probeNext(now time.Time) {
+func (j *Detector) probeNext(now time.Time) {
 	var next *view.Entry
 	for _, e := range j.cfg.View.Entries() {
 		wait := farLimit
 		if e.Active {
 			wait = quiet
 		}
-		if Judgeable(e) && now.Sub(e.Direct.Met) >= wait && e.Age(now) >= wait && j.suspicion(e.ID) == nil && (next == nil || e.Direct.Met.Before(next.Direct.Met)) {
+		if Monitored(e) && now.Sub(e.Direct.Met) >= wait && e.Age(now) >= wait && j.suspicion(e.ID) == nil && (next == nil || e.Direct.Met.Before(next.Direct.Met)) {
 			next = e
 		}
 	}
@@ -186,11 +186,11 @@ func (j *Judge) probeNext(now time.Time) {
 }
 
 // Judgement returns the threshold from the latest check, and the ages that it was computed from.
-func (j *Judge) Judgement() (stale.Bound, []stale.Age) { return j.bound, j.ages }
+func (j *Detector) Judgement() (stale.Bound, []stale.Age) { return j.bound, j.ages }
 
 // Prune discards the state of peers that the view has dropped, and the heartbeat statistics of
 // peers to which the threshold no longer applies.
-func (j *Judge) Prune() {
+func (j *Detector) Prune() {
 	j.detector.Keep(func(id pki.ID) bool {
 		e := j.cfg.View.Get(id)
 		return e != nil && j.usesThreshold(e)

@@ -37,7 +37,7 @@ type Hint struct {
 	Incarnation uint64
 	Sequence    uint64 // of the heartbeat; 0 if none
 	Stalled     bool   // it answers, but makes no progress
-	Exited      bool   // its process appears to have exited; see [Judge.Closed]
+	Exited      bool   // its process appears to have exited; see [Detector.Closed]
 }
 
 // HintOf returns a hint about e.
@@ -91,7 +91,7 @@ func (s *outbox) soon(now time.Time) {
 
 // report queues a hint that a peer seems to have failed. It queues at most one per hintSpacing
 // unless the kind of failure changes.
-func (j *Judge) report(now time.Time, h Hint) {
+func (j *Detector) report(now time.Time, h Hint) {
 	f := j.history(h.ID)
 	repeated := !f.reported.IsZero() && now.Sub(f.reported) < hintSpacing && f.stalled == h.Stalled && (f.exited || !h.Exited)
 	if j.cfg.Silent || len(j.outbox.hints) == MaxHints || repeated {
@@ -103,7 +103,7 @@ func (j *Judge) report(now time.Time, h Hint) {
 }
 
 // refute queues a report to the member to that its suspect id is alive.
-func (j *Judge) refute(now time.Time, to, id pki.ID) {
+func (j *Detector) refute(now time.Time, to, id pki.ID) {
 	if !j.cfg.Silent && to != id && len(j.outbox.refutations) < maxRefutations {
 		j.outbox.refutations = append(j.outbox.refutations, refutation{to, id})
 		j.outbox.soon(now)
@@ -112,7 +112,7 @@ func (j *Judge) refute(now time.Time, to, id pki.ID) {
 
 // reportAlive queues a report that a possibly unreachable peer is alive. Members forward it as they
 // do hints. If the peer called this node, it first gets time to answer a probe.
-func (j *Judge) reportAlive(now time.Time, id pki.ID, called bool) {
+func (j *Detector) reportAlive(now time.Time, id pki.ID, called bool) {
 	if j.cfg.Silent || len(j.outbox.sightings) >= maxRefutations {
 		return
 	}
@@ -128,7 +128,7 @@ func (j *Judge) reportAlive(now time.Time, id pki.ID, called bool) {
 
 // takeSightings removes the sightings that are due. It returns the peers among them that have not
 // answered a call in the meantime.
-func (j *Judge) takeSightings(now time.Time) (live []pki.ID) {
+func (j *Detector) takeSightings(now time.Time) (live []pki.ID) {
 	j.outbox.sightings = slices.DeleteFunc(j.outbox.sightings, func(c sighting) bool {
 		if now.Before(c.due) {
 			if j.outbox.next.IsZero() || c.due.Before(j.outbox.next) {
@@ -146,7 +146,7 @@ func (j *Judge) takeSightings(now time.Time) (live []pki.ID) {
 
 // flush sends the queued reports. Refutations go to their addressees, and the rest to a few
 // unsuspected active peers that do not have the news yet.
-func (j *Judge) flush(now time.Time) {
+func (j *Detector) flush(now time.Time) {
 	hints, refutations := j.outbox.hints, j.outbox.refutations
 	j.outbox.hints, j.outbox.refutations, j.outbox.next, j.outbox.last = nil, nil, time.Time{}, now
 	alive := j.takeSightings(now)
@@ -186,7 +186,7 @@ func (j *Judge) flush(now time.Time) {
 }
 
 // newsTo returns the hints that the member id does not know yet, and marks them as known to it.
-func (j *Judge) newsTo(id pki.ID, hints []Hint) (news []Hint) {
+func (j *Detector) newsTo(id pki.ID, hints []Hint) (news []Hint) {
 	for _, h := range hints {
 		s := j.suspicion(h.ID)
 		switch {
@@ -201,7 +201,7 @@ func (j *Judge) newsTo(id pki.ID, hints []Hint) (news []Hint) {
 }
 
 // repeat includes a verdict in exchanges for repeatFor, unless it concerns a client-mode member.
-func (j *Judge) repeat(now time.Time, e *view.Entry, h Hint) {
+func (j *Detector) repeat(now time.Time, e *view.Entry, h Hint) {
 	if !e.Server() {
 		return
 	}
@@ -215,7 +215,7 @@ func (j *Judge) repeat(now time.Time, e *view.Entry, h Hint) {
 // Named returns the hints to include in a gossip exchange: peers recently declared dead, and
 // suspects whose calls fail. Members that missed the pushed hints thus get them without an extra
 // message.
-func (j *Judge) Named(now time.Time) (hints []Hint) {
+func (j *Detector) Named(now time.Time) (hints []Hint) {
 	if j.cfg.Silent {
 		return nil
 	}
@@ -238,9 +238,9 @@ func (j *Judge) Named(now time.Time) (hints []Hint) {
 	return hints
 }
 
-// Unsaid returns the hints for the response to a member that sent the hints in said, so that one
+// HintsFor returns the hints for the response to a member that sent the hints in said, so that one
 // call carries news in both directions.
-func (j *Judge) Unsaid(now time.Time, to pki.ID, said []Hint) []Hint {
+func (j *Detector) HintsFor(now time.Time, to pki.ID, said []Hint) []Hint {
 	known := said
 	hints := slices.DeleteFunc(append(slices.Clone(j.outbox.hints), j.Named(now)...), func(h Hint) bool {
 		if slices.ContainsFunc(known, func(o Hint) bool { return o.ID == h.ID }) {

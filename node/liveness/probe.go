@@ -10,7 +10,7 @@ import (
 const controlSpacing = 250 * time.Millisecond
 
 // Deadline returns when Advance next has work to do, or the zero time if it has none.
-func (j *Judge) Deadline() time.Time {
+func (j *Detector) Deadline() time.Time {
 	if j.control.IsZero() || !j.outbox.next.IsZero() && j.outbox.next.Before(j.control) {
 		return j.outbox.next
 	}
@@ -18,7 +18,7 @@ func (j *Judge) Deadline() time.Time {
 }
 
 // Advance sends the queued reports and the control probe that are due.
-func (j *Judge) Advance(now time.Time) {
+func (j *Detector) Advance(now time.Time) {
 	j.ran = now
 	if !j.outbox.next.IsZero() && !now.Before(j.outbox.next) {
 		j.flush(now)
@@ -36,12 +36,12 @@ func (j *Judge) Advance(now time.Time) {
 	}
 }
 
-// Rest cancels all pending reports and probes. Call it when the node leaves.
-func (j *Judge) Rest() { j.control, j.outbox.next, j.suspects = time.Time{}, time.Time{}, nil }
+// Stop cancels all pending reports and probes. Call it when the node leaves.
+func (j *Detector) Stop() { j.control, j.outbox.next, j.suspects = time.Time{}, time.Time{}, nil }
 
 // probe asks a suspect for its latest heartbeat. It also schedules a control probe, which is
 // skipped if another peer answers first.
-func (j *Judge) probe(now time.Time, s *suspicion) {
+func (j *Detector) probe(now time.Time, s *suspicion) {
 	probing := 0
 	for _, o := range j.suspects {
 		if o.probing {
@@ -56,7 +56,7 @@ func (j *Judge) probe(now time.Time, s *suspicion) {
 	j.scheduleControl(now.Add(controlDelay))
 }
 
-func (j *Judge) scheduleControl(at time.Time) {
+func (j *Detector) scheduleControl(at time.Time) {
 	if j.control.IsZero() || at.Before(j.control) {
 		j.control = at
 	}
@@ -65,12 +65,12 @@ func (j *Judge) scheduleControl(at time.Time) {
 // sendControl sends a control probe to a peer that is not suspected. An answer shows that this
 // node's own connectivity works. The probe names the suspects so that the peer can refute them,
 // because pushed refutations alone miss one node in twenty.
-func (j *Judge) sendControl(now time.Time, except pki.ID) {
+func (j *Detector) sendControl(now time.Time, except pki.ID) {
 	if next := j.lastControl.Add(controlSpacing); now.Before(next) {
 		j.scheduleControl(next)
 		return
 	}
-	fits := func(e *view.Entry) bool { return Judgeable(e) && e.ID != except && j.suspicion(e.ID) == nil }
+	fits := func(e *view.Entry) bool { return Monitored(e) && e.ID != except && j.suspicion(e.ID) == nil }
 	var known []*view.Entry
 	for _, id := range j.cfg.Node.Active() {
 		if e := j.cfg.View.Get(id); fits(e) {
@@ -98,7 +98,7 @@ func (j *Judge) sendControl(now time.Time, except pki.ID) {
 
 // unanswered returns hints for the suspects that do not answer. It omits a single failed call that
 // no member confirms, which is probably a lost message.
-func (j *Judge) unanswered() (hints []Hint) {
+func (j *Detector) unanswered() (hints []Hint) {
 	for _, s := range j.suspects {
 		if s.failures > 0 && s.failures+s.reporters >= enough && len(hints) < MaxHints {
 			hints = append(hints, s.hint(false))
@@ -108,7 +108,7 @@ func (j *Judge) unanswered() (hints []Hint) {
 }
 
 // Heard records an incoming call from a peer.
-func (j *Judge) Heard(now time.Time, from pki.ID) {
+func (j *Detector) Heard(now time.Time, from pki.ID) {
 	if now.Sub(j.called) > refuteTime { // this node's port may have been blocked, keeping refutations out
 		for _, s := range j.suspects {
 			if s.failures > 0 {
@@ -118,10 +118,10 @@ func (j *Judge) Heard(now time.Time, from pki.ID) {
 	}
 	j.called = now
 	j.noteHeard(now)
-	j.There(now, j.cfg.View.Get(from), true)
+	j.SignOfLife(now, j.cfg.View.Get(from), true)
 }
 
-func (j *Judge) noteHeard(now time.Time) {
+func (j *Detector) noteHeard(now time.Time) {
 	if j.cutOff { // suspicions formed while this node was cut off are meaningless
 		j.cutOff, j.outageEnd, j.suspects = false, now, nil
 	}
@@ -129,8 +129,8 @@ func (j *Judge) noteHeard(now time.Time) {
 }
 
 // HeardAnswer records a peer's answer to a call that started at begun. A verdict on another peer
-// may have been waiting for that answer; see [Judge.Decide].
-func (j *Judge) HeardAnswer(now time.Time, from pki.ID, begun time.Time) {
+// may have been waiting for that answer; see [Detector.Decide].
+func (j *Detector) HeardAnswer(now time.Time, from pki.ID, begun time.Time) {
 	j.noteHeard(now)
 	if e := j.cfg.View.Get(from); e != nil {
 		e.Direct.Answered = now
@@ -139,17 +139,17 @@ func (j *Judge) HeardAnswer(now time.Time, from pki.ID, begun time.Time) {
 }
 
 // Decide re-evaluates the suspects whose verdicts were waiting for an answer from another peer.
-func (j *Judge) Decide(now time.Time) {
+func (j *Detector) Decide(now time.Time) {
 	for i := len(j.suspects) - 1; i >= 0; i-- {
-		if i < len(j.suspects) && j.suspects[i].failures >= enough && Judgeable(j.suspects[i].entry) {
+		if i < len(j.suspects) && j.suspects[i].failures >= enough && Monitored(j.suspects[i].entry) {
 			j.conclude(now, j.suspects[i])
 		}
 	}
 }
 
 // Slept records that the process was paused past the time when Advance was due, and discards all
-// suspicions. It returns the result of [Judge.Halted].
-func (j *Judge) Slept(due, now time.Time) (halted bool) {
+// suspicions. It returns the result of [Detector.Halted].
+func (j *Detector) Slept(due, now time.Time) (halted bool) {
 	j.pauses.note(due.Add(-due.Sub(j.ran)/2), now) // the pause began between the last turn and due
 	j.outageEnd, j.answers, j.suspects = now, [2]answer{}, nil
 	return j.Halted(now)
@@ -157,12 +157,12 @@ func (j *Judge) Slept(due, now time.Time) (halted bool) {
 
 // Halted reports whether the process has recently been paused repeatedly and for most of the time.
 // Such a node is unhealthy and must not report progress.
-func (j *Judge) Halted(now time.Time) bool { return j.pauses.excessive(now) }
+func (j *Detector) Halted(now time.Time) bool { return j.pauses.excessive(now) }
 
 // unrefuted reports whether a suspect's grace period is over and a refutation could have arrived,
 // because some peer called this node. Clients are exempt, since nobody calls them. If there is no
 // other peer, a refused connection shows that the network works.
-func (j *Judge) unrefuted(now time.Time, s *suspicion) bool {
+func (j *Detector) unrefuted(now time.Time, s *suspicion) bool {
 	return !now.Before(s.until) &&
 		(j.cfg.Silent || j.called.After(s.until.Add(-refuteTime)) || s.refused && !j.hasOthers(s.id))
 }

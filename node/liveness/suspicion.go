@@ -31,12 +31,12 @@ type suspicion struct {
 // gone reports whether the evidence is enough for a verdict without a grace period.
 func (s *suspicion) gone() bool { return s.refused && s.exited }
 
-func (j *Judge) find(id pki.ID) (int, bool) {
+func (j *Detector) find(id pki.ID) (int, bool) {
 	return slices.BinarySearchFunc(j.suspects, id, func(s *suspicion, id pki.ID) int { return s.id.Compare(id) })
 }
 
 // suspicion returns the suspicion of a peer, or nil.
-func (j *Judge) suspicion(id pki.ID) *suspicion {
+func (j *Detector) suspicion(id pki.ID) *suspicion {
 	if i, ok := j.find(id); ok {
 		return j.suspects[i]
 	}
@@ -44,11 +44,11 @@ func (j *Judge) suspicion(id pki.ID) *suspicion {
 }
 
 // Suspects reports whether this node suspects a peer.
-func (j *Judge) Suspects(id pki.ID) bool { return j.suspicion(id) != nil }
+func (j *Detector) Suspects(id pki.ID) bool { return j.suspicion(id) != nil }
 
 // Against returns the number of consecutive failed calls to a peer, and the number of other members
 // that suspect it.
-func (j *Judge) Against(id pki.ID) (failures, members int) {
+func (j *Detector) Against(id pki.ID) (failures, members int) {
 	if s := j.suspicion(id); s != nil {
 		return s.failures, s.reporters
 	}
@@ -56,7 +56,7 @@ func (j *Judge) Against(id pki.ID) (failures, members int) {
 }
 
 // suspect returns the suspicion of e, starting one if there is none.
-func (j *Judge) suspect(now time.Time, e *view.Entry) *suspicion {
+func (j *Detector) suspect(now time.Time, e *view.Entry) *suspicion {
 	i, ok := j.find(e.ID)
 	if !ok {
 		j.suspects = slices.Insert(j.suspects, i, &suspicion{id: e.ID, entry: e, since: now})
@@ -65,7 +65,7 @@ func (j *Judge) suspect(now time.Time, e *view.Entry) *suspicion {
 }
 
 // clearSuspicion ends the suspicion of a peer, if there is one.
-func (j *Judge) clearSuspicion(id pki.ID) {
+func (j *Detector) clearSuspicion(id pki.ID) {
 	if i, ok := j.find(id); ok {
 		j.suspects = slices.Delete(j.suspects, i, i+1)
 	}

@@ -32,7 +32,7 @@ type Verdict struct {
 }
 
 // Verdict returns the evidence against a dead peer, or nil if the peer is not dead.
-func (j *Judge) Verdict(e *view.Entry) *Verdict {
+func (j *Detector) Verdict(e *view.Entry) *Verdict {
 	f := j.histories[e.ID]
 	if f == nil || e.State != view.Dead {
 		return nil
@@ -42,7 +42,7 @@ func (j *Judge) Verdict(e *view.Entry) *Verdict {
 }
 
 // verdictOn collects the evidence against a suspect that is about to be declared dead.
-func (j *Judge) verdictOn(now time.Time, s *suspicion, why stale.Reason) Verdict {
+func (j *Detector) verdictOn(now time.Time, s *suspicion, why stale.Reason) Verdict {
 	e := s.entry
 	if !e.Server() {
 		return Verdict{At: now, Cause: CauseNoCalls, Age: e.Age(now), Limit: clientDead}

@@ -24,7 +24,7 @@ type world struct {
 	t        *testing.T
 	now      time.Time
 	view     *view.View
-	judge    *Judge
+	judge    *Detector
 	peers    []*peer
 	later    []event
 	gossip   time.Duration // how much older one beat is than the next when it comes
@@ -161,7 +161,7 @@ func (w *world) run(d time.Duration) {
 		if !w.now.Before(w.look) {
 			w.judge.Strains(w.now, 0)
 			w.look = w.now.Add(time.Second)
-			if soon := w.judge.Look(w.now, w.now); soon > 0 {
+			if soon := w.judge.Check(w.now, w.now); soon > 0 {
 				w.look = w.now.Add(soon)
 			}
 		}
@@ -228,12 +228,12 @@ func (w *world) tellsExit(from, of *peer) {
 	e := w.view.Get(of.id)
 	h := HintOf(e, false)
 	h.Exited = true
-	w.judge.Told(w.now, from.id, e, h, false)
+	w.judge.Reported(w.now, from.id, e, h, false)
 }
 
 // tells has a member suspect a peer.
 func (w *world) tells(from, of *peer, stalled bool) {
-	w.judge.Told(w.now, from.id, w.view.Get(of.id), HintOf(w.view.Get(of.id), stalled), false)
+	w.judge.Reported(w.now, from.id, w.view.Get(of.id), HintOf(w.view.Get(of.id), stalled), false)
 }
 
 func (w *world) name(id pki.ID) string {

@@ -82,8 +82,8 @@ func (t *sampleTx) highestRank() uint64 {
 	return 0
 }
 
-// Took is the result of accepting an answer.
-type Took struct {
+// Accepted is the result of accepting an answer.
+type Accepted struct {
 	Fresh    int  // the number of samples that were added or deleted
 	More     bool // the round continues with another request
 	Stuck    bool // the peer's next item did not fit in the answer
@@ -93,10 +93,10 @@ type Took struct {
 
 // Accept stores a peer's answer to the pull's last request. If any item is malformed, it stores
 // nothing and returns ErrItems.
-func (s *Samples) Accept(now time.Time, p *Pull, items [][]byte) (took Took, err error) {
+func (s *Samples) Accept(now time.Time, p *Pull, items [][]byte) (took Accepted, err error) {
 	a, err := parseAnswer(items)
 	if err != nil {
-		return Took{}, err
+		return Accepted{}, err
 	}
 	const what = "store received data"
 	if len(a.manifests)+len(a.entries) > 0 {
@@ -117,7 +117,7 @@ func (s *Samples) Accept(now time.Time, p *Pull, items [][]byte) (took Took, err
 		err = s.inspect(what, now, func(t *sampleTx) error { own = t.index; return nil })
 	}
 	if err != nil {
-		return Took{}, err
+		return Accepted{}, err
 	}
 	took.Stuck = len(items) == 1 && a.Cursor != 0 && a.Cursor == p.last.from
 	took.More = p.advance(a.ending, own)
@@ -153,7 +153,7 @@ func (p *Pull) advance(end ending, own index) (more bool) {
 	return p.samples != 0
 }
 
-func (t *sampleTx) accept(now time.Time, from pki.ID, a answer, took *Took) error {
+func (t *sampleTx) accept(now time.Time, from pki.ID, a answer, took *Accepted) error {
 	if a.dimension != 0 && t.stat.Dimension != 0 && a.dimension != t.stat.Dimension {
 		return fmt.Errorf("received sample has %d values, but local samples have %d: %w",
 			a.dimension, t.stat.Dimension, ErrItems)

@@ -24,7 +24,7 @@ func pull(t *testing.T, asker, giver *Samples) (fresh int) {
 	return pullWith(t, &Pull{}, asker, giver).Fresh
 }
 
-func pullWith(t *testing.T, p *Pull, asker, giver *Samples) (all Took) {
+func pullWith(t *testing.T, p *Pull, asker, giver *Samples) (all Accepted) {
 	t.Helper()
 	for more := true; more; {
 		request, err := asker.Request(today0, p, 56<<10)

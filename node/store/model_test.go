@@ -207,13 +207,13 @@ func (m *sampleModel) loadedAt(n *modelNode) map[int]bool {
 	return own
 }
 
-func (m *sampleModel) transfer(n, peer *modelNode, room int) (Took, error) {
+func (m *sampleModel) transfer(n, peer *modelNode, room int) (Accepted, error) {
 	if n.pulls[peer] == nil {
 		n.pulls[peer] = &Pull{}
 	}
 	request, err := n.dir.Samples().Request(m.now, n.pulls[peer], room)
 	if err != nil {
-		return Took{}, err
+		return Accepted{}, err
 	}
 	return n.dir.Samples().Accept(m.now, n.pulls[peer], testutil.Must(peer.dir.Samples().Answer(m.now, request, room)))
 }

@@ -144,7 +144,7 @@ func (t *sampleTx) sign(version uint64, live manifest.Set) error {
 
 // acceptManifest stores a peer's manifest if it is newer than the stored one. This includes the
 // node's own manifest, which can be out of date after a restore from a backup.
-func (t *sampleTx) acceptManifest(now time.Time, m manifest.Manifest, took *Took) error {
+func (t *sampleTx) acceptManifest(now time.Time, m manifest.Manifest, took *Accepted) error {
 	held, err := t.manifest(m.Origin)
 	switch {
 	case err != nil || !m.Supersedes(held.Header):

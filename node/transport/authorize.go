@@ -16,10 +16,10 @@ import (
 
 // A Rule says who may call a method. Anything that no rule allows is refused.
 type Rule struct {
-	Method   string // full name
-	Stranger bool   // an unauthenticated client, on the registration port only
-	Client   bool   // a client-mode member, on the gossip port
-	Server   bool   // a server-mode member, on the gossip port
+	Method    string // full name
+	Anonymous bool   // an unauthenticated client, on the registration port only
+	Client    bool   // a client-mode member, on the gossip port
+	Server    bool   // a server-mode member, on the gossip port
 }
 
 // Table returns the rules for all methods in the reserved packages g2g and g2g.*, in the order of
@@ -27,7 +27,7 @@ type Rule struct {
 // gossip port.
 func Table() []Rule {
 	return []Rule{
-		{Method: gossippb.Registration_Register_FullMethodName, Stranger: true},
+		{Method: gossippb.Registration_Register_FullMethodName, Anonymous: true},
 		{Method: gossippb.Gossip_Join_FullMethodName, Client: true, Server: true},
 		{Method: gossippb.Gossip_Exchange_FullMethodName, Client: true, Server: true},
 		{Method: gossippb.Gossip_Ping_FullMethodName, Client: true, Server: true},

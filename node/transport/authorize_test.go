@@ -216,7 +216,7 @@ func documented() string {
 	var b strings.Builder
 	b.WriteString("| Method | Non-member | Client mode | Server mode |\n| --- | --- | --- | --- |\n")
 	for _, r := range Table() {
-		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", r.Method, yes[r.Stranger], yes[r.Client], yes[r.Server])
+		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", r.Method, yes[r.Anonymous], yes[r.Client], yes[r.Server])
 	}
 	b.WriteString("| Any method outside the `g2g` and `g2g.*` packages | no | yes | yes |\n")
 	return b.String()

@@ -82,11 +82,11 @@ type Gate struct {
 }
 
 // GateCounts holds the number of connections in each state: unauthenticated from unknown addresses
-// (Strangers) or from members' addresses (Known), and authenticated (Proven). Dropped counts the
+// (Unknown) or from members' addresses (Known), and authenticated (Proven). Dropped counts the
 // unauthenticated connections that the gate has closed.
 type GateCounts struct {
-	Strangers, Known, Proven int
-	Dropped                  uint64
+	Unknown, Known, Proven int
+	Dropped                uint64
 }
 
 // NewGate returns an empty Gate.
@@ -108,7 +108,7 @@ func (g *Gate) Listen(l net.Listener) net.Listener { return gateListener{Listene
 func (g *Gate) Counts() GateCounts {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return GateCounts{Strangers: len(g.unknown), Known: len(g.known), Proven: g.proven, Dropped: g.dropped}
+	return GateCounts{Unknown: len(g.unknown), Known: len(g.known), Proven: g.proven, Dropped: g.dropped}
 }
 
 type gateListener struct {

@@ -91,7 +91,7 @@ func TestGateBoundsAnAddress(t *testing.T) {
 		} {
 			g := newGate()
 			shams, _ := come(g, c.from...)
-			if got := g.Counts(); got.Strangers != c.open || closed(shams) != len(c.from)-c.open || shams[len(shams)-1].closed.Load() {
+			if got := g.Counts(); got.Unknown != c.open || closed(shams) != len(c.from)-c.open || shams[len(shams)-1].closed.Load() {
 				t.Errorf("%s: %+v, %d closed, the last: %t", c.name, got, closed(shams), shams[len(shams)-1].closed.Load())
 			}
 		}
@@ -102,11 +102,11 @@ func TestFullGateDropsAtRandom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGate()
 		shams, _ := come(g, many(MaxUnproven+1)...)
-		if got := g.Counts(); got != (GateCounts{Strangers: MaxUnproven, Dropped: 1}) || closed(shams) != 1 {
+		if got := g.Counts(); got != (GateCounts{Unknown: MaxUnproven, Dropped: 1}) || closed(shams) != 1 {
 			t.Errorf("%+v, %d closed", got, closed(shams))
 		}
 		more, _ := come(g, many(1000)...)
-		if got := g.Counts().Strangers; got != MaxUnproven || closed(shams)+closed(more) != 1001 {
+		if got := g.Counts().Unknown; got != MaxUnproven || closed(shams)+closed(more) != 1001 {
 			t.Errorf("%d strangers, %d closed", got, closed(shams)+closed(more))
 		}
 		// Neither the oldest nor the newest are always the ones to go.
@@ -121,7 +121,7 @@ func TestMembersHavePlacesOfTheirOwn(t *testing.T) {
 		g := newGate("192.0.2.7")
 		shams, _ := come(g, many(MaxUnproven)...)
 		known, gates := come(g, slices.Repeat([]string{"192.0.2.7:1"}, MaxUnproven)...)
-		if got := g.Counts(); got != (GateCounts{Strangers: MaxUnproven, Known: MaxUnproven}) {
+		if got := g.Counts(); got != (GateCounts{Unknown: MaxUnproven, Known: MaxUnproven}) {
 			t.Errorf("%+v", got)
 		}
 		come(g, "192.0.2.7:1")
@@ -164,7 +164,7 @@ func TestAddressThatProvedItselfIsKnown(t *testing.T) {
 		}
 		shams, _ := come(g, slices.Repeat([]string{"192.0.2.7:1"}, MaxUnproven)...)
 		others, _ := come(g, slices.Repeat([]string{"192.0.2.8:1", ""}, 9)...)
-		if got := g.Counts(); got.Known != MaxUnproven || closed(shams) != 0 || got.Strangers != 2*MaxUnprovenPerAddress || closed(others) != 18-2*MaxUnprovenPerAddress {
+		if got := g.Counts(); got.Known != MaxUnproven || closed(shams) != 0 || got.Unknown != 2*MaxUnprovenPerAddress || closed(others) != 18-2*MaxUnprovenPerAddress {
 			t.Errorf("%+v, %d and %d closed", got, closed(shams), closed(others))
 		}
 		_ = gates[0].Close()
@@ -178,7 +178,7 @@ func TestAddressThatProvedItselfIsKnown(t *testing.T) {
 		}
 		before := g.Counts()
 		come(g, "192.0.2.7:1")
-		if got := g.Counts(); len(g.recent) != maxRecent || before.Known != MaxUnproven || got.Strangers != before.Strangers+1 {
+		if got := g.Counts(); len(g.recent) != maxRecent || before.Known != MaxUnproven || got.Unknown != before.Unknown+1 {
 			t.Errorf("%d remembered, %+v, then %+v", len(g.recent), before, got)
 		}
 	})
@@ -296,7 +296,7 @@ func TestFloodKeepsNobodyOut(t *testing.T) {
 			conns = append(conns, c)
 		}
 		synctest.Wait()
-		if got := w.root.gate.Counts(); got.Strangers != MaxUnproven || got.Dropped != 5000-MaxUnproven {
+		if got := w.root.gate.Counts(); got.Unknown != MaxUnproven || got.Dropped != 5000-MaxUnproven {
 			t.Errorf("%+v", got)
 		}
 		expect(t, join(w.member("10.0.0.2", pki.Server).to(w.root)), codes.OK, "")
@@ -307,7 +307,7 @@ func TestFloodKeepsNobodyOut(t *testing.T) {
 		}
 		time.Sleep(UnprovenLife)
 		later()
-		if got := w.root.gate.Counts(); got.Strangers != 0 || got.Known != 0 || got.Proven != 1 {
+		if got := w.root.gate.Counts(); got.Unknown != 0 || got.Known != 0 || got.Proven != 1 {
 			t.Errorf("after a while: %+v", got)
 		}
 		for _, c := range conns {
@@ -330,13 +330,13 @@ func TestHalfOpenConnectionsEnd(t *testing.T) {
 			t.Cleanup(func() { _ = raw.Close() })
 			_ = plainClient(careless(n.Leaf().Certificate))(&tlsEnd{raw})
 		}
-		if got := w.root.gate.Counts(); got.Strangers > MaxUnproven || got.Proven != 0 {
+		if got := w.root.gate.Counts(); got.Unknown > MaxUnproven || got.Proven != 0 {
 			t.Errorf("%+v", got)
 		}
 		expect(t, join(w.member("10.0.0.2", pki.Server).to(w.root)), codes.OK, "")
 		time.Sleep(UnprovenLife)
 		later()
-		if got, open := w.root.gate.Counts(), w.root.registry.Counts(); got.Strangers != 0 || open.Inbound != 1 {
+		if got, open := w.root.gate.Counts(), w.root.registry.Counts(); got.Unknown != 0 || open.Inbound != 1 {
 			t.Errorf("%+v, %+v", got, open)
 		}
 	})
@@ -387,7 +387,7 @@ func TestGateStandsBeforeSeveralListeners(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if got := g.Counts().Strangers; got != 2 {
+		if got := g.Counts().Unknown; got != 2 {
 			t.Errorf("%d strangers", got)
 		}
 	})

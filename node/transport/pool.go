@@ -294,11 +294,11 @@ func (p *Pool) Absent(id pki.ID, since time.Time) bool {
 	return peer != nil && peer.conns[forGossip].refusedAll(peer.addresses, since)
 }
 
-// Anew reports whether a failed gossip call that started at since is worth retrying, because it hit
+// Reconnect reports whether a failed gossip call that started at since is worth retrying, because it hit
 // a broken connection or the cached error of an earlier dial. If so, a new dial is in progress.
 // Retry with grpc.WaitForReady and the returned context, which also ends once every address has
 // refused.
-func (p *Pool) Anew(ctx context.Context, id pki.ID, since time.Time, redialled bool) (context.Context, context.CancelFunc, bool) {
+func (p *Pool) Reconnect(ctx context.Context, id pki.ID, since time.Time, redialled bool) (context.Context, context.CancelFunc, bool) {
 	return p.awaitRedial(ctx, id, forGossip, since, redialled)
 }
 

@@ -70,7 +70,7 @@ func (l *limiter) bucket(source netip.Prefix) *rate.Limiter {
 // admitAnonymous authorizes a call on the registration port. The rate limits apply before the
 // request is read.
 func (l *limiter) admitAnonymous(ctx context.Context, rule Rule, open *connection) (context.Context, error) {
-	if !rule.Stranger {
+	if !rule.Anonymous {
 		return nil, refuse(rule.Method, "not allowed on this port")
 	}
 	if err := refuseCompression(ctx); err != nil {

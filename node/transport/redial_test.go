@@ -37,7 +37,7 @@ func TestAnewTellsOfNow(t *testing.T) {
 			}
 		}
 		want(ask(t.Context()), codes.Unavailable)
-		if _, _, ok := n.pool.Anew(t.Context(), w.root.ID(), time.Now().Add(-time.Second), false); ok {
+		if _, _, ok := n.pool.Reconnect(t.Context(), w.root.ID(), time.Now().Add(-time.Second), false); ok {
 			t.Error("what was dialled since tells of now")
 		}
 		time.Sleep(10 * time.Millisecond)
@@ -46,7 +46,7 @@ func TestAnewTellsOfNow(t *testing.T) {
 		if n.pool.Absent(w.root.ID(), begun) {
 			t.Fatal("nothing was dialled, and yet all addresses refused")
 		}
-		ctx, end, ok := n.pool.Anew(t.Context(), w.root.ID(), begun, false)
+		ctx, end, ok := n.pool.Reconnect(t.Context(), w.root.ID(), begun, false)
 		if !ok {
 			t.Fatal("the error of an earlier dial tells of now")
 		}

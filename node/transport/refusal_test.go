@@ -31,13 +31,13 @@ func TestEvictionIsRecognisedByDetailOrByMessage(t *testing.T) {
 		reworded := sent.Proto()
 		reworded.Message = "reworded"
 		for _, err := range []error{status.ErrorProto(reworded), status.Error(sent.Code(), sent.Message())} {
-			if why, shunned := Shunned(err); !shunned || why != "evicted by the founder key" {
-				t.Errorf("Shunned(%v) = %q, %v", err, why, shunned)
+			if why, rejected := Rejected(err); !rejected || why != "evicted by the founder key" {
+				t.Errorf("Rejected(%v) = %q, %v", err, why, rejected)
 			}
 		}
 		err := join(w.node("10.0.0.3").to(server))
-		if _, shunned := Shunned(err); err == nil || shunned {
-			t.Errorf("a node that never joined got %v; shunned: %v", err, shunned)
+		if _, rejected := Rejected(err); err == nil || rejected {
+			t.Errorf("a node that never joined got %v; rejected: %v", err, rejected)
 		}
 	})
 }
@@ -56,7 +56,7 @@ func TestCallErrorsKeepTheHandshakeError(t *testing.T) {
 			if !errors.Is(err, want) || err.Error() != call.Error() || !Unreached(err) {
 				t.Errorf("got %v, want the call's error wrapping %q", err, want)
 			}
-			if _, shunned := Shunned(err); shunned {
+			if _, rejected := Rejected(err); rejected {
 				t.Errorf("rejecting a peer counts as being evicted: %v", err)
 			}
 		}

@@ -199,7 +199,7 @@ func TestProvenConnectionsLeaveTheGate(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if counts := w.root.gate.Counts(); counts != (GateCounts{Strangers: 1, Proven: 1}) {
+		if counts := w.root.gate.Counts(); counts != (GateCounts{Unknown: 1, Proven: 1}) {
 			t.Errorf("%+v", counts)
 		}
 		time.Sleep(UnprovenLife)
@@ -272,7 +272,7 @@ func TestRegistrationPortHasNothingElse(t *testing.T) {
 		gossippb.RegisterGossipServer(server, gossipServer{})
 		w.root.serve(server)
 		for _, r := range Table() {
-			if r.Stranger {
+			if r.Anonymous {
 				continue
 			}
 			conn := w.member("10.0.0.2", pki.Server).dial(w.root)

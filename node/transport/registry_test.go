@@ -192,7 +192,7 @@ func TestBrokenStartsLeaveNothing(t *testing.T) {
 		if counts := w.root.registry.Counts(); counts != (Counts{}) {
 			t.Errorf("server: %+v", counts)
 		}
-		if counts := w.root.gate.Counts(); counts.Strangers+counts.Known+counts.Proven != 0 {
+		if counts := w.root.gate.Counts(); counts.Unknown+counts.Known+counts.Proven != 0 {
 			t.Errorf("gate: %+v", counts)
 		}
 		// A server that shakes hands and hangs up.

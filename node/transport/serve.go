@@ -227,9 +227,9 @@ func Refused(err error) bool {
 	return false
 }
 
-// Shunned reports whether a peer refused a call because this node was evicted or its membership
+// Rejected reports whether a peer refused a call because this node was evicted or its membership
 // expired, and returns the peer's explanation.
-func Shunned(err error) (why string, rejected bool) {
+func Rejected(err error) (why string, rejected bool) {
 	if status.Code(err) != codes.PermissionDenied {
 		return "", false
 	}

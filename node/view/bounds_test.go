@@ -75,7 +75,7 @@ func TestFlood(t *testing.T) {
 		if i%500 == 0 {
 			checkBounds(t, v)
 			now = now.Add(time.Duration(i%17) * time.Second)
-			v.Look(now)
+			v.Expire(now)
 			checkBounds(t, v)
 		}
 	}

@@ -192,8 +192,8 @@ func (r *Reader) Lacks() bool {
 	return known < r.index.keys && r.v.live(pki.Server) < r.v.size
 }
 
-// Strangers limits the number of records that Delta returns for members missing from the digest.
-func (r *Reader) Strangers(limit int) { r.limit = limit }
+// LimitUnknown limits the number of records that Delta returns for members missing from the digest.
+func (r *Reader) LimitUnknown(limit int) { r.limit = limit }
 
 // A Delta holds the heartbeats and member records that the sender of a digest lacks.
 type Delta struct {

@@ -299,7 +299,7 @@ func TestStrangers(t *testing.T) {
 		t.Errorf("%d contacts, want all", len(d.Contacts))
 	}
 	for n := range 3 {
-		r.Strangers(n)
+		r.LimitUnknown(n)
 		d := r.Delta(start, nil, 9, 9, 1<<20, 0)
 		if len(d.Contacts) != 1+n || !slices.Contains(d.Contacts, newer) || d.More {
 			t.Errorf("%d strangers allowed: %d contacts, more: %t", n, len(d.Contacts), d.More)

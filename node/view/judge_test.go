@@ -76,7 +76,7 @@ func TestStates(t *testing.T) {
 	}
 	wait := func(d time.Duration) []pki.ID {
 		now = now.Add(d)
-		return v.Look(now)
+		return v.Expire(now)
 	}
 	put(t, v, now, c)
 	is(Unheard, "")
@@ -184,7 +184,7 @@ func TestKeptDeadAreInNoDigest(t *testing.T) {
 		time         time.Duration
 		listed, told bool
 	}{{Forget, true, true}, {Forget + time.Second, true, false}, {time.Hour, true, false}, {time.Hour + time.Second, false, false}} {
-		v.Look(start.Add(after.time))
+		v.Expire(start.Add(after.time))
 		digest, _, _ := v.Digest(1, invented(0, w.chain, start), 0, MaxDigest, nil, nil)
 		if listed, told := v.Get(c.ID) != nil, len(digest) == 2; listed != after.listed || told != after.told {
 			t.Errorf("after %s: listed %t, in the digest %t", after.time, listed, told)

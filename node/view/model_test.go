@@ -78,7 +78,7 @@ func TestVersionsNeverGoBack(t *testing.T) {
 			case 5:
 				v.Drop(id)
 			case 6:
-				v.Look(now)
+				v.Expire(now)
 			}
 			if m.known && v.MinEpochs()[id] != m.minEpoch {
 				t.Fatalf("seed %d: the lowest epoch is %d, the model %+v", seed, v.MinEpochs()[id], *m)

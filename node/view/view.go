@@ -401,13 +401,13 @@ func (v *View) Evict(now time.Time, id pki.ID) {
 func (v *View) Clients() int { return v.clients }
 
 // Full reports whether another server-mode peer would have to replace an existing one.
-func (v *View) Full() bool { return v.Room() <= 0 }
+func (v *View) Full() bool { return v.FreeSlots() <= 0 }
 
-// Room returns the number of free slots for server-mode peers.
-func (v *View) Room() int { return v.size - v.live(pki.Server) }
+// FreeSlots returns the number of free slots for server-mode peers.
+func (v *View) FreeSlots() int { return v.size - v.live(pki.Server) }
 
-// Look drops the fallen and unheard entries that have expired, and returns their IDs.
-func (v *View) Look(now time.Time) (gone []pki.ID) {
+// Expire drops the fallen and unheard entries that have expired, and returns their IDs.
+func (v *View) Expire(now time.Time) (gone []pki.ID) {
 	if !now.After(v.nextExpiry) {
 		return nil
 	}

@@ -60,9 +60,9 @@ it prints one object per line.`,
 // followEvents prints each event as it arrives, so the columns cannot be aligned.
 func followEvents(a *cli.App, c *cobra.Command, f string, since time.Duration) error {
 	started := time.Now()
-	var seen tui.Told
+	var seen tui.SeenEvents
 	see := func(e api.EventView) error {
-		if e.Time != nil && seen.Again(e.Seq, e.Time.UnixMilli()) {
+		if e.Time != nil && seen.Duplicate(e.Seq, e.Time.UnixMilli()) {
 			return nil // already printed before the connection broke
 		}
 		if f == cli.AsTable {

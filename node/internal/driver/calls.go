@@ -61,8 +61,8 @@ func (l *Loop) call(s gossip.Send) {
 		if transport.LeafRefused(err) {
 			m.LeafRefused(now)
 		}
-		if why, rejected := transport.Shunned(err); rejected {
-			m.Shunned(now, s.To, why)
+		if why, rejected := transport.Rejected(err); rejected {
+			m.Rejected(now, s.To, why)
 		}
 		l.Log.Debug("call failed", "peer", s.To.Short(), "error", err)
 	})

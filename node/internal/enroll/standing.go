@@ -166,7 +166,7 @@ func (e *Enroller) switchChain(ctx context.Context, m *membership.Member, chain 
 	}
 	return driver.Try(context.WithoutCancel(ctx), e.Self.DoWithOrder, func(now time.Time, machine *gossip.Machine) error {
 		m.SetChain(chain)
-		machine.Prolong(now, chain)
+		machine.RenewMembership(now, chain)
 		return e.Rotate(now, machine) // the new certificate and member record carry the chain
 	})
 }

@@ -93,7 +93,7 @@ func (m *Member) Ask(ctx context.Context, s gossip.Send) (gossip.Message, error)
 	if !transport.Unreached(err) {
 		return resp, err
 	}
-	again, end, ok := m.Pool.Anew(ctx, s.To, begun, s.Fresh)
+	again, end, ok := m.Pool.Reconnect(ctx, s.To, begun, s.Fresh)
 	if !ok {
 		return nil, err
 	}

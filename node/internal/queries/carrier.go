@@ -52,8 +52,8 @@ func (q *Queries) Ask(ctx context.Context, to pki.ID, r fanout.Request, accepted
 		return fanout.Response{}, nodeerr.ErrNoPeer // it has left the view since the query began
 	}
 	response, err := m.Pool.Query(ctx, to, peer.Paths(), r, accepted)
-	if why, rejected := transport.Shunned(err); rejected {
-		q.Loop.Offer(func(now time.Time, machine *gossip.Machine) { machine.Shunned(now, to, why) })
+	if why, rejected := transport.Rejected(err); rejected {
+		q.Loop.Offer(func(now time.Time, machine *gossip.Machine) { machine.Rejected(now, to, why) })
 		if rejection, ok := ctx.Value(rejectionKey{}).(*atomic.Pointer[string]); ok {
 			rejection.Store(&why)
 		}

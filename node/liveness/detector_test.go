@@ -11,7 +11,7 @@ func (p *peer) stalls() { p.works = false }
 
 func (p *peer) recovers() { p.works, p.calls, p.answers, p.refuses = true, true, true, false }
 
-// TestStates has a story for each row of the table of states that Judge shows.
+// TestStates has a story for each row of the table of states that Detector shows.
 func TestStates(t *testing.T) {
 	for name, story := range map[string]func(w *world, p, other *peer){
 		"a call to it fails": func(w *world, p, _ *peer) {

@@ -35,7 +35,7 @@ const (
 	minLimit     = 500 * time.Millisecond
 )
 
-// A Node carries out the requests of a [Judge] immediately.
+// A Node carries out the requests of a [Detector] immediately.
 type Node interface {
 	// Active returns the active peers.
 	Active() []pki.ID
@@ -51,7 +51,7 @@ type Node interface {
 	Judged(now time.Time, e *view.Entry, why string)
 }
 
-// Config holds the settings and dependencies of a [Judge].
+// Config holds the settings and dependencies of a [Detector].
 type Config struct {
 	Self   pki.ID
 	View   *view.View
@@ -62,7 +62,7 @@ type Config struct {
 	Silent bool          // never report suspicions, as in client mode
 }
 
-// A Judge is a failure detector. It holds at most one suspicion per peer, with these transitions:
+// A Detector decides which peers have failed. It holds at most one suspicion per peer, with these transitions:
 //
 //	from     event                                       to       action
 //	alive    a call fails, or its heartbeat is overdue   suspect  probe it
@@ -78,7 +78,7 @@ type Config struct {
 //
 // A new heartbeat clears a suspicion whether it comes in an answer or by gossip. Observations count
 // only while [Health] says that they can be trusted.
-type Judge struct {
+type Detector struct {
 	Health
 	cfg         Config
 	detector    *stale.Detector
@@ -94,16 +94,16 @@ type Judge struct {
 }
 
 // New returns a failure detector for a node that starts at now.
-func New(cfg Config, now time.Time) *Judge {
-	return &Judge{
+func New(cfg Config, now time.Time) *Detector {
+	return &Detector{
 		Health: Health{began: now, ran: now}, cfg: cfg, histories: map[pki.ID]*history{}, outbox: newOutbox(),
 		detector: stale.NewDetector(stale.Config{Strict: cfg.Strict, Period: cfg.Period, Least: minLimit}),
 	}
 }
 
-// Judgeable reports whether e is an alive or late server-mode peer. Only such peers are probed and
+// Monitored reports whether e is an alive or late server-mode peer. Only such peers are probed and
 // reported to other members. e may be nil.
-func Judgeable(e *view.Entry) bool {
+func Monitored(e *view.Entry) bool {
 	return e != nil && e.Server() && (e.State == view.Alive || e.State == view.Late)
 }
 
@@ -113,7 +113,7 @@ func OneWay(e *view.Entry) bool {
 }
 
 // Forget discards all state for a peer that is no longer in the view.
-func (j *Judge) Forget(id pki.ID) {
+func (j *Detector) Forget(id pki.ID) {
 	j.clearSuspicion(id)
 	j.detector.Forget(id)
 	delete(j.histories, id)
