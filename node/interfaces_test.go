@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/g2g-net/g2g/node/internal/testutil"
 )
 
 func ips(texts ...string) (out []netip.Addr) {
@@ -52,6 +54,9 @@ func TestOtherAddressIsTold(t *testing.T) {
 		}
 		w.until(time.Second, "the address of the start", tells("10.0.0.2"))
 		at("10.0.0.2", "10.3.0.2")
+		// Other changes to the member record must not hide this one.
+		testutil.NoError(w.t, n.SetTags(w.t.Context(), map[string]string{"zone": "eu"}))
+		testutil.NoError(w.t, n.Reload(w.t.Context(), n.cfg))
 		w.until(5*time.Second, "one more", tells("10.0.0.2", "10.3.0.2"))
 		at()
 		w.pass(10 * time.Second)

@@ -98,7 +98,7 @@ func (n *Node) settings(m *membership.Member, cfg config.Config) gossip.Settings
 		Relay: relaying.Settings(cfg.Relay),
 	}
 	if m.Listening() {
-		s.Addresses, s.Offers = n.dialer.GossipAddresses(&cfg, m.GossipAddress), n.services.Offers(cfg.Routes)
+		s.Addresses, s.Offers = n.dialer.RecordAddresses(&cfg, m), n.services.Offers(cfg.Routes)
 		s.Serves = view.Available(s.Offers)
 	}
 	return s

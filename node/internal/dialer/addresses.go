@@ -39,6 +39,16 @@ func (d *Dialer) GossipAddresses(cfg *config.Config, bound string) []string {
 	return advertisedAddresses(cfg.Gossip.Advertise, bound, d.Hosts)
 }
 
+// RecordAddresses returns the gossip addresses for a member record with the given settings. It lists
+// the host's addresses again only if gossip.advertise changes. Any other change is left to
+// checkAddresses, which also reconnects and reports it. It runs in the event loop.
+func (d *Dialer) RecordAddresses(cfg *config.Config, m *membership.Member) []string {
+	if d.addresses.advertised != nil && slices.Equal(cfg.Gossip.Advertise, d.Settings().Gossip.Advertise) {
+		return d.addresses.advertised
+	}
+	return d.GossipAddresses(cfg, m.GossipAddress)
+}
+
 // RegisterAddresses returns the addresses that a token should carry for listeners that are not
 // advertised yet.
 func (d *Dialer) RegisterAddresses(p membership.Listeners) []string {
@@ -89,7 +99,7 @@ func (d *Dialer) checkAddresses(now time.Time, machine *gossip.Machine) {
 		return
 	}
 	d.Events.Emit(gossip.Notice{Kind: gossip.KindAddress, Severity: gossip.Info,
-		Detail: "advertised addresses changed to " + strings.Join(own.advertised, ", ")})
+		Detail: "advertised addresses changed to " + strings.Join(addresses, ", ")})
 }
 
 // PlannedAddresses returns the registration addresses of a node that is not running, or nil if a
