@@ -255,8 +255,9 @@ func (m *accessModel) checkListing() {
 		caller := thief{m.members[0].self, x.stolen}
 		pool := transport.NewPool(transport.PoolConfig{Source: caller, Registry: transport.NewRegistry(), Dial: x.host.Dial})
 		for _, server := range m.choices(func(s *modelMember) bool { return m.isActive(s) && s.chain.Mode() == pki.Server }) {
-			if _, refused := transport.Rejected(caller.call(server.actor, pool)); !refused {
-				m.t.Errorf("%s is listed as evicted, but %s does not refuse it", x.name, server.name)
+			err := caller.call(server.actor, pool)
+			if _, refused := transport.Rejected(err); !refused {
+				m.t.Errorf("%s is listed as evicted, but %s does not refuse it: %v", x.name, server.name, err)
 			}
 		}
 		pool.Close()

@@ -29,6 +29,11 @@ func (t thief) call(victim *actor, pool *transport.Pool) error {
 	if err == nil {
 		_, err = transport.Ping(ctx, conn)
 	}
+	// Every five seconds, a node closes the connections of evicted members. If that cut off its
+	// explanation, the next call gets it.
+	if transport.Unreached(err) {
+		_, err = transport.Ping(ctx, conn)
+	}
 	return err
 }
 
