@@ -184,7 +184,7 @@ func (n *Node) Dial(ctx context.Context, peer string) (grpc.ClientConnInterface,
 // passes the RTT or the error to the callback report. If report returns an error, Ping stops and
 // returns that error.
 //
-// Ping first makes one extra call to establish the connection. That call is not reported to report.
+// Ping first makes one extra call to establish the connection. That call is not passed to report.
 // If it fails, Ping returns [ErrUnreachable]. Like [Node.Dial], Ping finds peers beyond the view.
 func (n *Node) Ping(ctx context.Context, id pki.ID, count int, report func(time.Duration, error) error) error {
 	if _, err := n.self.Require(); err != nil {

@@ -2,7 +2,8 @@
 // writer of the machine's state, and the workers that make the machine's calls.
 //
 // Only the [Loop] holds the machine. Other code receives it as an argument, inside the loop, either
-// in a job or in one of its [Hooks]. The driver must not name a feature or import a subsystem.
+// in a job or in one of its [Hooks]. Beyond deciding what must wait for the disk, the driver must
+// not know about features, and it must not import a subsystem.
 package driver
 
 import (

@@ -1,6 +1,7 @@
 // Package heartbeat publishes a node's data signature, which is what produces its heartbeats, and
 // fetches the signatures of peers for display. It must not produce a heartbeat without evidence of
-// progress, must not judge peers, which package liveness does, and must not import another subsystem.
+// progress, must not detect failures, which package liveness does, and must not import another
+// subsystem.
 package heartbeat
 
 import (

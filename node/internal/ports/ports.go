@@ -32,8 +32,8 @@ type Config struct {
 	Listen   func(network, address string) (net.Listener, error)
 }
 
-// Ports holds a node's servers. Its methods run in the event loop, or while the loop is not running,
-// except for Bind, which is safe for concurrent use.
+// Ports holds a node's servers. Bind is safe for concurrent use. Drain runs once the node is stopping,
+// and the other methods run before that, in the event loop or before it starts.
 type Ports struct {
 	Config
 	gossip   *gossipPort // nil until the node serves
