@@ -106,7 +106,7 @@ func omit[R any](list []R, keys []uint64, key func(R) uint64) []R {
 func (s Send) CarriesRecords() bool {
 	switch req := s.Request.(type) {
 	case PushRequest:
-		return !req.Records.IsZero()
+		return !req.IsZero()
 	case PullRequest:
 		return !req.Offered.IsZero()
 	}

@@ -59,7 +59,7 @@ func (d *Dir) SaveAll(s gossip.Saved) error {
 	for _, f := range tableFiles {
 		err = errors.Join(err, d.saveTable(f, s.Tables))
 	}
-	if err = errors.Join(err, d.saveAdmissions(s.Admissions)); err != nil {
+	if err := errors.Join(err, d.saveAdmissions(s.Admissions)); err != nil {
 		return err
 	}
 	err = d.update("save all", func(tx *bbolt.Tx) error {

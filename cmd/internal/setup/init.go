@@ -75,7 +75,7 @@ The node keeps its identity. Tokens that the node issued stop working, except fo
 		if err != nil {
 			return err
 		}
-		made, err := foundAt(c.Context(), a, dir, loaded, o, flags.Values())
+		made, err := foundAt(c.Context(), dir, loaded, o, flags.Values())
 		if err = keep(&made, err); err != nil {
 			return foundFailure(err, dir)
 		}
@@ -90,7 +90,7 @@ The node keeps its identity. Tokens that the node issued stop working, except fo
 }
 
 // foundAt creates a network in dir. If a node is running there, that node creates it.
-func foundAt(ctx context.Context, a *cli.App, dir string, loaded config.Loaded, o local.FoundOptions, flags config.Values) (api.FoundedView, error) {
+func foundAt(ctx context.Context, dir string, loaded config.Loaded, o local.FoundOptions, flags config.Values) (api.FoundedView, error) {
 	if o.Force || o.DryRun {
 		return local.Found(dir, loaded.Config, o)
 	}
