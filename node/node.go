@@ -26,8 +26,8 @@
 // of [Config]. To start a network in a test, use [github.com/g2g-net/g2g/node/nodetest].
 //
 // This package holds the public API, and starts, wires and stops a node's subsystems. It must not
-// implement a feature: each method forwards to a package in node/internal, and the protocol logic is
-// a state machine in package gossip.
+// hold a feature's state or logic. Those belong in node/internal, and the protocol's decisions in
+// the state machine in package gossip.
 package node
 
 import (

@@ -11,7 +11,7 @@
 // the network ID and the exact payload bytes, so it cannot be replayed for another kind of record
 // or in another network.
 //
-// The package owns the formats of signed records and the rules for verifying them. It must not do
-// I/O, keep state or import any other g2g package. Callers supply the current time and a source of
-// randomness. See docs/protocol.md for the binary formats and test vectors.
+// The package owns the formats that prove identity and membership, and the rules for verifying
+// them. It must not do I/O, keep state or import any other g2g package. Callers supply the current
+// time and a source of randomness. See docs/protocol.md for the formats and test vectors.
 package pki

@@ -2,9 +2,9 @@
 // and local programs use this API to inspect and control a running node. Requests for the node's
 // state are answered from immutable snapshots.
 //
-// The package owns the socket, the validation of requests, the conversion to protobuf messages, the
-// event ring and the recent history of peers. It must not make protocol decisions or change a
-// node's state except through [Node].
+// The package owns the socket, the validation of requests, the conversion to protobuf messages, and
+// the types that hold the recent events and the history of peers. It must not make protocol
+// decisions or change a node's state except through [Node].
 package admin
 
 import (

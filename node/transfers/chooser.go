@@ -1,6 +1,6 @@
 // Package transfers schedules data replication: it decides which peer a node pulls from, when, and
 // in what batch size. It must not perform I/O or read a clock. The caller runs the transfers and
-// reports their results.
+// reports their results. A batch must fit the message limit in package transport.
 package transfers
 
 import (

@@ -1,6 +1,7 @@
 // Package dialer finds and reaches other hosts. It owns the DNS cache, the addresses that the node
 // advertises, the dials of seed addresses, the rules for addresses that others ask the node to dial,
-// and the advice for a node that reaches no peer.
+// and the advice for a node that reaches no peer. Connections to peers start here, and are opened by
+// Options.Dial, which also reaches the backends of routes.
 //
 // It must not keep connections, which the pool in package transport does, must not decide when a
 // seed is dialed, which the state machine does, and must not import another subsystem.

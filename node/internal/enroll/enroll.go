@@ -1,6 +1,6 @@
 // Package enroll is how a node becomes a member and admits others. It creates networks, issues
-// tokens, joins with a token, accepts joins on the registration port, and renews a membership that a
-// standing token granted.
+// tokens, joins with a token and retries, accepts joins on the registration port, and renews a
+// membership that a standing token granted. Gossip's Join RPC is unrelated.
 //
 // It must not decide whether a token admits a node, which package tokens does, or remove members,
 // which package eviction does. It must not import another subsystem.

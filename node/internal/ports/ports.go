@@ -1,6 +1,6 @@
 // Package ports binds a node's gossip and registration ports, runs their gRPC servers, and stops
-// servers gracefully. It must not handle a request or authorize a caller, which package transport
-// and the handlers that package node supplies do. It must not import another subsystem.
+// servers gracefully. Package transport builds the servers and authorizes callers, and package node
+// supplies the handlers. This package must not handle a request or import another subsystem.
 package ports
 
 import (

@@ -1,5 +1,6 @@
 // Package queries sends and answers a node's queries. It identifies and authorizes their senders,
-// resolves the names of peers, looks up members beyond the view, and implements "g2g forget".
+// resolves peer names for Node.Dial, looks up members beyond the view, and implements "g2g forget".
+// Commands resolve names themselves, in cmd/internal/api.
 //
 // It must not route queries, which package fanout does, or run searches, which package lookup does.
 // It must not import another subsystem.

@@ -1,4 +1,4 @@
-// Package records holds the steps that all tables of signed records share: hashing a table and
+// Package records holds the steps that tables of signed records share: hashing a table and
 // choosing the records for one message. It knows no particular kind of record and does no I/O.
 package records
 
