@@ -10,7 +10,7 @@ import (
 // they list it, call it, and find it again after they started anew. At the dead address there is a listener that takes connections
 // and says nothing, or a router that drops what is sent there.
 func TestTwoAddresses(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	t.Run("nobody speaks there", func(t *testing.T) {
 		silent, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {

@@ -113,7 +113,7 @@ const (
 )
 
 func TestConsoleEvictsAndVouches(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	n := startConsoleNetwork(t, "bravo<root", "child<bravo", "delta<root")
 
 	child := n.openConsole("child", "--allow-actions")
@@ -156,7 +156,7 @@ func (c topSession) vouchFor(name string, want ...string) {
 
 // An eviction never removes a member that joined after the preview.
 func TestConsoleRefusesAnOutdatedPreview(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	n := startConsoleNetwork(t, "bravo<root")
 	c := n.openConsole("root", "--allow-actions")
 	c.press("e", "This affects 1 known member", "Type bravo to confirm")
@@ -167,7 +167,7 @@ func TestConsoleRefusesAnOutdatedPreview(t *testing.T) {
 }
 
 func TestConsoleForgets(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	n := startConsoleNetwork(t, "alpha<root", "bravo<root")
 	c := n.openConsole("root", "--allow-actions")
 	c.choose("bravo")
@@ -186,7 +186,7 @@ func TestConsoleForgets(t *testing.T) {
 }
 
 func TestConsoleIssuesAndRevokesTokens(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	n := startConsoleNetwork(t, "alpha<root")
 	standing := strings.TrimSpace(n.on("root", "nominate", "-q", "--standing", "--label", "web"))
 	n.add("pod", "join", standing)
@@ -240,7 +240,7 @@ func (n *consoleNetwork) wantTokens(want ...string) {
 }
 
 func TestConsoleEditsTags(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	n := startConsoleNetwork(t, "alpha<root")
 	n.on("root", "tags", "set", "old=1")
 	c := n.openConsole("root", "--allow-actions")
@@ -271,7 +271,7 @@ func TestConsoleEditsTags(t *testing.T) {
 }
 
 func TestConsoleIsReadOnlyByDefault(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	n := startConsoleNetwork(t, "alpha<root")
 	n.on("root", "nominate", "-q")
 	c := n.openConsole("root")

@@ -71,6 +71,7 @@ func (c container) environ(podName, podIP string) (environ []string) {
 }
 
 func TestPodsAdvertiseTheirIPFirst(t *testing.T) {
+	parallel(t)
 	for _, c := range []struct {
 		spec     container
 		ip, want string

@@ -15,6 +15,7 @@ import (
 // tells how long after healing all list all again. By default it has 8 nodes, a cut that is just long enough to be believed, and
 // one round. CUT_NODES, CUT_ROUNDS and CUT_SECONDS set more; with CUT_BOUND_MS a round that takes longer fails.
 func TestCutProcesses(t *testing.T) {
+	parallel(t)
 	n, rounds, long := envInt(t, "CUT_NODES", 8), envInt(t, "CUT_ROUNDS", 1), envInt(t, "CUT_SECONDS", 0)
 	bound := time.Duration(envInt(t, "CUT_BOUND_MS", int(clitest.Timeout.Milliseconds()))) * time.Millisecond
 	l := newLab(t, n)

@@ -14,6 +14,7 @@ import (
 // On a terminal, a replacement that changes the dimension needs confirmation, also if the data
 // comes from a pipe.
 func TestReplaceAsksBeforeChangingTheDimension(t *testing.T) {
+	parallel(t)
 	k := &killer{t: t}
 	tmp := clitest.ShortTempDir(t)
 	dir := filepath.Join(tmp, "n")

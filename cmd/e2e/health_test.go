@@ -11,7 +11,7 @@ import (
 
 // A load balancer connects all day and says nothing, or what no node understands. The log has no line for it.
 func TestHealthChecksLeaveTheLogAlone(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	s := newSite(t, "a")
 	s.found()
 	s.start()

@@ -16,7 +16,7 @@ import (
 
 // The program in Python that docs/api.md prints sees a peer, and what all are told.
 func TestAdminAPIInPython(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	interpreter, modules := adminInPython(t)
 	sites := []*site{newSite(t, "far"), newSite(t, "near")}
 	network(t, sites)
@@ -50,7 +50,7 @@ func TestAdminAPIInPython(t *testing.T) {
 // TestItemsOfPrograms checks that the Go and Python programs in docs/programs.md converge. Their sets
 // need several transfers and start with the same data signature, so only the content hashes differ.
 func TestItemsOfPrograms(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	testenv.NeedPrograms(t, "go")
 	interpreter, modules := adminInPython(t)
 	binary := filepath.Join(modules, "items")

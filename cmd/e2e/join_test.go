@@ -14,6 +14,7 @@ import (
 // g2g join runs a node for a moment. If that node recorded a broadcast as delivered, g2g serve
 // would never run a handler for it. Whether it receives one depends on timing, so many nodes join.
 func TestJoinDoesNotConsumeBroadcasts(t *testing.T) {
+	parallel(t)
 	founder := newSite(t, "founder")
 	founder.found()
 	founder.start()

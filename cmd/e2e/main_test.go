@@ -29,5 +29,8 @@ func (m skipIfShort) Run() int {
 			panic(err)
 		}
 	}
+	if err := liftParallelLimit(); err != nil {
+		panic(err)
+	}
 	return m.M.Run()
 }

@@ -15,7 +15,7 @@ import (
 // TestAllOthersMovedProcesses: while a process is killed all others rotate ten times, then start again at other ports. It comes back
 // by itself, through their reserves; and where its own port is taken as well, through a service that leads to them.
 func TestAllOthersMovedProcesses(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	sites := make([]*site, 4)
 	for i := range sites {
 		sites[i] = newSite(t, fmt.Sprint("n", i))

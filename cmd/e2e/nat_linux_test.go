@@ -17,7 +17,7 @@ import (
 // it dialled back, advertises it, and is reached at it from the other side. A second one, to which no port is led, advertises
 // nothing that nobody can reach.
 func TestAddressTranslation(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	l := newLab(t, 2)
 	sites := l.sites()
 	network(t, sites)

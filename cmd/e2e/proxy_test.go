@@ -127,7 +127,7 @@ func TestPassageBetweenPrograms(t *testing.T) {
 
 // TestServicesPageInPython runs the program that docs/services.md prints, on both sides of two nodes.
 func TestServicesPageInPython(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	program, script := python(t), "testdata/python/hello.py"
 	far, near := newSite(t, "far"), newSite(t, "near")
 	far.found()

@@ -17,7 +17,7 @@ import (
 
 // As PID 1, a node without handlers also reaps orphans, such as those of an entrypoint script.
 func TestServeReapsWithoutHandlers(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	testenv.NeedRoot(t, "create a PID namespace")
 	testenv.NeedPrograms(t, "sh")
 	k := &killer{t: t}

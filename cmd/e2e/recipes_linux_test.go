@@ -190,7 +190,7 @@ func newFounder(t *testing.T) (node *site, key string) {
 }
 
 func TestRecipesKeepTheFounderKey(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	node, key := newFounder(t)
 	_, otherKey := newFounder(t)
 	original := filepath.Join(node.dir, "founder.key")
@@ -229,7 +229,7 @@ func TestRecipesKeepTheFounderKey(t *testing.T) {
 }
 
 func TestRecipesKeepTheSecret(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	node, key := newFounder(t)
 	token := node.run("nominate", "--standing")
 	example := regexp.MustCompile(`(?m)^  g2g .*\| kubectl .*`).FindString(node.run("help", "generate", "secret"))
@@ -244,7 +244,7 @@ func TestRecipesKeepTheSecret(t *testing.T) {
 }
 
 func TestRunbooksSurviveFailures(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	node, _ := newFounder(t)
 	inPod := regexp.MustCompile("`(g2g\\(\\) .*?)`").FindStringSubmatch(readRepoFile(t, "docs/runbooks.md"))[1] + "\n"
 	step := func(text string) string { return inPod + recipes(t, "docs/runbooks.md", text)[0] }

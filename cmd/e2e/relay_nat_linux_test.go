@@ -149,7 +149,7 @@ func startBehindNATs(t *testing.T, l *lab, first, second *natRouter) (pub, a, b 
 //	             pub  -+- NAT - guest
 func TestRelayBehindNAT(t *testing.T) {
 	testenv.Long(t)
-	t.Parallel()
+	parallel(t)
 	l := newLab(t, 0)
 	home := l.addNAT("192.168.1")
 	pub, a, b := startBehindNATs(t, l, home, l.addNAT("192.168.2"))
@@ -179,7 +179,7 @@ func TestRelayBehindNAT(t *testing.T) {
 // A member that dials the other's private address reaches itself.
 func TestRelayWithSamePrivateAddress(t *testing.T) {
 	testenv.Long(t)
-	t.Parallel()
+	parallel(t)
 	l := newLab(t, 0)
 	pub, a, b := startBehindNATs(t, l, l.addNAT("192.168.1"), l.addNAT("192.168.1"))
 	checkStable(t, pub, a, b)
@@ -204,7 +204,7 @@ func (l *lab) addIPv6(i int) {
 // The relay can reach both members directly, but they have no address family in common.
 func TestRelayBetweenIPv4AndIPv6(t *testing.T) {
 	testenv.Long(t)
-	t.Parallel()
+	parallel(t)
 	l := newLab(t, 3)
 	l.addIPv6(0)
 	l.addIPv6(2)
@@ -221,7 +221,7 @@ func TestRelayWhilePortForwardComesAndGoes(t *testing.T) {
 	if os.Getenv("RELAY_PORT_FORWARD") == "" {
 		t.Skip("takes several minutes: set RELAY_PORT_FORWARD=1")
 	}
-	t.Parallel()
+	parallel(t)
 	l := newLab(t, 0)
 	home := l.addNAT("192.168.1")
 	pub, a, b := startBehindNATs(t, l, home, l.addNAT("192.168.2"))

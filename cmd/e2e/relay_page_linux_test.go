@@ -73,7 +73,7 @@ func (s hostShell) startPostgres() {
 // its host. If the page shows output, the commands must print each of its lines.
 func TestRelaysPage(t *testing.T) {
 	testenv.Long(t)
-	t.Parallel()
+	parallel(t)
 	l, homes := newLab(t, 0), t.TempDir()
 	testenv.NeedPrograms(t, "bash", "createdb", "mount", "psql", "setpriv", "unshare")
 	if out, err := exec.Command("unshare", "--pid", "--ipc", "--mount", "--fork", "true").CombinedOutput(); err != nil {

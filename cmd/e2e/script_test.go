@@ -24,7 +24,7 @@ func TestScripts(t *testing.T) {
 	t.Parallel()
 	testscript.Run(t, testscript.Params{
 		Dir:                 scriptDir,
-		Setup:               provideTools,
+		Setup:               setUpScript,
 		RequireExplicitExec: true,
 		UpdateScripts:       *update,
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
@@ -36,6 +36,17 @@ func TestScripts(t *testing.T) {
 			"hangup": signalAll(syscall.SIGHUP),
 		},
 	})
+}
+
+// idleScript waits for two minutes, until its latency groups are no longer provisional. It takes no
+// slot, so that it starts at once and the other tests run during that wait.
+const idleScript = "regions"
+
+func setUpScript(env *testscript.Env) error {
+	if t := env.T().(testing.TB); t.Name() != "TestScripts/"+idleScript {
+		takeSlot(t)
+	}
+	return provideTools(env)
 }
 
 // exits CODE PROGRAM ARG...: the program must end with that code.
@@ -66,15 +77,19 @@ func scriptDefine(ts *testscript.TestScript, neg bool, args []string) {
 // untilTime bounds how long a script looks for something that it cannot wait for in another way.
 const untilTime = 5 * time.Minute
 
+// Each poll starts a process, so until polls less often the longer it has waited.
+const minPoll, maxPoll = 50 * time.Millisecond, time.Second
+
 // until REGEX PROGRAM ARG...: the program is run until what it prints matches.
 func scriptUntil(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 2 {
 		ts.Fatalf("usage: until REGEX PROGRAM ARG...")
 	}
 	want := regexp.MustCompile(args[0])
-	ticks := time.NewTicker(50 * time.Millisecond)
+	ticks := time.NewTicker(minPoll)
 	defer ticks.Stop()
-	for end := time.Now().Add(untilTime); time.Now().Before(end); <-ticks.C {
+	for began := time.Now(); time.Since(began) < untilTime; <-ticks.C {
+		ticks.Reset(min(max(minPoll, time.Since(began)/20), maxPoll))
 		_ = ts.Exec(args[1], args[2:]...) // a failure is a reason to try again
 		if want.MatchString(ts.ReadFile("stdout") + ts.ReadFile("stderr")) {
 			return

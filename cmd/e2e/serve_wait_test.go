@@ -18,7 +18,7 @@ import (
 // A node without a network does not block systemd, and prints its ready line once g2g init has
 // created one.
 func TestServeWaitsForANetwork(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	socket, path := clitest.ListenNotify(t)
 	k := &killer{t: t}
 	dir := filepath.Join(clitest.ShortTempDir(t), "n")
@@ -62,7 +62,7 @@ func TestServeWaitsForANetwork(t *testing.T) {
 // A node that cannot reach the network of its token is started as far as systemd is concerned, so it
 // must also satisfy the watchdog and respond to reloads.
 func TestServeIsReadyWhileJoining(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	socket, path := clitest.ListenNotify(t)
 	k := &killer{t: t}
 	silent := func() string {

@@ -16,7 +16,7 @@ import (
 
 // The readers of a node's output end, as `logger` does when it is restarted. The node goes on, and so does what it logs about.
 func TestServeOutlivesItsReaders(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	if runtime.GOOS == "windows" {
 		t.Skip("no SIGHUP")
 	}

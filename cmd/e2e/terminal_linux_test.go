@@ -33,6 +33,7 @@ func onTerminal(t *testing.T, term *ptytest.Terminal, tmp string, args ...string
 // A demo on a terminal: a key acts on the selected node and names the command that it equals. Ctrl-C ends all, in the dashboard or
 // before it, and nothing is left: no process, no folder, no other mode of the terminal.
 func TestDemoOnATerminal(t *testing.T) {
+	parallel(t)
 	tmp := clitest.ShortTempDir(t)
 	for _, c := range []struct {
 		nodes, until, keys, then string
@@ -66,6 +67,7 @@ func TestDemoOnATerminal(t *testing.T) {
 // Rule 2 of the dashboard, with a real node: when that ends the dashboard stays, says how old its data are, and goes on when the
 // node is back.
 func TestTopOutlivesItsNode(t *testing.T) {
+	parallel(t)
 	k := &killer{t: t}
 	dir := filepath.Join(clitest.ShortTempDir(t), "n")
 	k.must("init", "--dir", dir, "--name", "n", "--listen", "127.0.0.1:0", "--register", "127.0.0.1:0")
@@ -89,6 +91,7 @@ func TestTopOutlivesItsNode(t *testing.T) {
 
 // On a terminal evict asks for the name. Another one, and Ctrl-C, change nothing.
 func TestEvictAsksForTheName(t *testing.T) {
+	parallel(t)
 	f := clitest.ServeRuler(t, &adminpb.EvictResponse{})
 	for _, c := range []struct {
 		typed, then string
@@ -112,6 +115,7 @@ func TestEvictAsksForTheName(t *testing.T) {
 
 // On a terminal, vouch lists the affected members and prompts, even with --quiet.
 func TestVouchAsksAfterThePreview(t *testing.T) {
+	parallel(t)
 	f := clitest.ServeRuler(t, &adminpb.EvictResponse{Members: []*adminpb.Admission{{Name: "child", Action: "reinstate"}}})
 	for calls, typed := range []string{"\n", "y\n"} {
 		term := ptytest.Open(t, 120, 36)

@@ -182,7 +182,7 @@ func (c console) line() string {
 
 // The session IDs show that neither client has reconnected.
 func TestDatabaseSessions(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	testenv.NeedPrograms(t, "psql", "redis-server", "redis-cli")
 	far, near := pair(t)
 	redis := startServer(t,
@@ -251,7 +251,7 @@ func dialTCP(t testing.TB, address string) net.Conn {
 }
 
 func TestLargeTransfer(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	size := int64(1 << 30)
 	if testenv.Race {
 		size = 64 << 20

@@ -24,7 +24,7 @@ func TestTutorial(t *testing.T) {
 	if out, err := exec.Command("unshare", "--net", "--pid", "--fork", "true").CombinedOutput(); err != nil {
 		testenv.Missing(t, "cannot create namespaces: %v: %s", err, out)
 	}
-	t.Parallel()
+	parallel(t)
 	page, err := os.ReadFile("../../docs/tutorial.md")
 	if err != nil {
 		t.Fatal(err)
