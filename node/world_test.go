@@ -91,11 +91,10 @@ type line struct {
 
 // Write sends, unless the actor is cut.
 func (l line) Write(b []byte) (int, error) {
-	if l.by.partitioned.Load() {
+	if l.by.partitioned.Load() || l.by.cut.Load() {
+		// Reads must fail too. Until they do, gRPC retries new calls on this connection in a busy
+		// loop, during which virtual time cannot advance.
 		_ = l.Close()
-		return 0, net.ErrClosed
-	}
-	if l.by.cut.Load() {
 		return 0, net.ErrClosed
 	}
 	return l.Conn.Write(b)
