@@ -11,7 +11,7 @@ import (
 
 func TestMain(m *testing.M) {
 	store.SkipSync()
-	testenv.RelaxGC()
+	testenv.TuneHeap(400)
 	m.Run()
 }
 

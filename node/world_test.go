@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/dialer"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/node/transport/memnet"
 	"github.com/g2g-net/g2g/node/view"
@@ -44,7 +46,7 @@ type actor struct {
 
 	partitioned atomic.Bool // each of its connections breaks at the next write
 
-	hosts   func() []netip.Addr                                          // nil for what the interfaces say
+	hosts   func() []netip.Addr                                          // systemHosts by default
 	resolve func(ctx context.Context, host string) ([]netip.Addr, error) // nil for no names
 	stop    context.CancelFunc
 	done    chan error
@@ -63,11 +65,14 @@ func inWorld(t *testing.T, oneWay time.Duration, f func(w *world)) {
 	})
 }
 
+// systemHosts reads the machine's interfaces once, instead of at every check of every node.
+var systemHosts = sync.OnceValue(dialer.SystemHosts())
+
 func (w *world) actor(i int) *actor {
 	a := &actor{w: w, name: fmt.Sprintf("n%d", i), dir: w.t.TempDir()}
 	ip := fmt.Sprintf("10.0.%d.%d", i/250, i%250+1)
 	a.host = w.net.Host(ip)
-	a.bind = a.host.Listen
+	a.bind, a.hosts = a.host.Listen, systemHosts
 	a.dial = func(ctx context.Context, address string) (net.Conn, error) {
 		if a.cut.Load() {
 			return nil, net.ErrClosed

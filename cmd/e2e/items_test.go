@@ -54,7 +54,7 @@ func TestItemsOfPrograms(t *testing.T) {
 	testenv.NeedPrograms(t, "go")
 	interpreter, modules := adminInPython(t)
 	binary := filepath.Join(modules, "items")
-	if out, err := exec.Command("go", "build", "-buildvcs=false", "-o", binary, "../../node/example/items").CombinedOutput(); err != nil {
+	if out, err := exec.Command("go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", binary, "../../node/example/items").CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 	far := newSite(t, "far")

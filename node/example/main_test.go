@@ -15,6 +15,9 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
+// noDebugInfo makes linking much faster.
+const noDebugInfo = "-ldflags=-s -w"
+
 // Two processes of the program find each other, and one that is stopped and started again is the same member.
 func TestProgramStartsCallsAndComesBack(t *testing.T) {
 	testenv.Long(t)
@@ -23,8 +26,8 @@ func TestProgramStartsCallsAndComesBack(t *testing.T) {
 	defer cancel()
 	dir := t.TempDir()
 	program, g2g := filepath.Join(dir, "program"), filepath.Join(dir, "g2g")
-	output(ctx, t, "go", "build", "-o", program, ".")
-	output(ctx, t, "go", "build", "-o", g2g, "../..")
+	output(ctx, t, "go", "build", noDebugInfo, "-o", program, ".")
+	output(ctx, t, "go", "build", noDebugInfo, "-o", g2g, "../..")
 
 	alder, birch := filepath.Join(dir, "alder"), filepath.Join(dir, "birch")
 	first := begin(ctx, t, program, alder, "FOUND=forest")
@@ -51,8 +54,8 @@ func TestRing(t *testing.T) {
 	defer cancel()
 	dir, keys := t.TempDir(), strings.Fields("a b c d e f g h i j k l m n o p q r s t")
 	program, g2g := filepath.Join(dir, "ring"), filepath.Join(dir, "g2g")
-	output(ctx, t, "go", "build", "-o", program, "./ring")
-	output(ctx, t, "go", "build", "-o", g2g, "../..")
+	output(ctx, t, "go", "build", noDebugInfo, "-o", program, "./ring")
+	output(ctx, t, "go", "build", noDebugInfo, "-o", g2g, "../..")
 	names, variable := []string{"ash", "birch", "cedar", "elm"}, "FOUND=forest"
 	var caches []process
 	for _, name := range names {

@@ -32,6 +32,7 @@ const lateService = "shop.Stock"
 // simulated. The figures in docs/scale.md come from this test's log.
 func TestScale(t *testing.T) {
 	testenv.Long(t)
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s := scale{T: t, fleet: newFleet(t, plan(fmt.Sprintf("nodes %d\ntoken\nstart 60s\nlength 1h", *scaleNodes)), *scaleSeed)}
 		time.Sleep(70 * time.Second)

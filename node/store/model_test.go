@@ -46,6 +46,7 @@ func TestSampleModel(t *testing.T) {
 	}
 	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			t.Parallel() // mostly waits for fsync
 			m := &sampleModel{t: t, random: rand.New(rand.NewPCG(seed, 34)), now: today0}
 			m.limits = sampleLimits{samples: modelValues, tombstones: 5, batch: 16, setBytes: 24, manifestBytes: MaxManifestBytes}
 			if seed%3 == 0 {

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"runtime/debug"
 	"testing"
 )
 
@@ -42,15 +41,6 @@ func NeedRoot(t testing.TB, purpose string) {
 	t.Helper()
 	if os.Geteuid() != 0 {
 		Missing(t, "root is required to %s", purpose)
-	}
-}
-
-// RelaxGC makes the garbage collector run less often, at the cost of memory, unless GOGC is set.
-// Call it from TestMain in a package whose tests allocate heavily.
-func RelaxGC() {
-	if os.Getenv("GOGC") == "" {
-		debug.SetGCPercent(400)
-		debug.SetMemoryLimit(1 << 30) // a soft limit, for the few tests with a large live heap
 	}
 }
 

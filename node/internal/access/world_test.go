@@ -23,6 +23,8 @@ type world struct {
 	genesis pki.Genesis
 	members []*member
 	tokens  []pki.Token // the standing ones
+
+	newcomers map[string]pki.Chain // cache of newcomer, by token
 }
 
 type member struct {
@@ -33,7 +35,7 @@ type member struct {
 
 func newWorld(t *testing.T) (w *world, root *member) {
 	t.Helper()
-	w = &world{t: t, random: rand.NewChaCha8([32]byte{}), founder: testutil.Identity("founder")}
+	w = &world{newcomers: map[string]pki.Chain{}, t: t, random: rand.NewChaCha8([32]byte{}), founder: testutil.Identity("founder")}
 	w.Now, w.Founder = time.Unix(1_800_000_000, 0), w.founder.Key()
 	w.genesis = testutil.Must(pki.Found(bytes.NewReader(make([]byte, 16)), w.founder, "test", w.Now))
 	root = w.join("root", func(key pki.Key) (pki.Chain, error) { return pki.AdmitRoot(w.founder, w.genesis, key, w.Now) })
@@ -122,7 +124,12 @@ func (w *world) verify(c pki.Chain) (ends int64, ok bool) {
 
 // newcomer returns the chain of a node that joins with a standing token and that nobody knows.
 func (w *world) newcomer(token pki.Token) pki.Chain {
-	return testutil.Must(token.Admit(w.genesis, testutil.Identity("newcomer").Key(), time.Unix(token.NotAfter-1, 0)))
+	chain, ok := w.newcomers[token.Reveal()]
+	if !ok {
+		chain = testutil.Must(token.Admit(w.genesis, testutil.Identity("newcomer").Key(), time.Unix(token.NotAfter-1, 0)))
+		w.newcomers[token.Reveal()] = chain
+	}
+	return chain
 }
 
 // wantAccess checks that exactly the named members have access.

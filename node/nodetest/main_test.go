@@ -1,0 +1,14 @@
+package nodetest_test
+
+import (
+	"testing"
+
+	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/node/testenv"
+)
+
+func TestMain(m *testing.M) {
+	store.SkipSync()
+	testenv.TuneHeap(150) // the largest network has a live heap of about 1 GB
+	m.Run()
+}
