@@ -12,7 +12,8 @@ import (
 	"strings"
 )
 
-// load compiles packages of a tree, each given as ./FOLDER, and returns what they export, and the path of their module.
+// load compiles the packages of a tree, each given as ./DIR, and returns their exported
+// declarations and the path of their module.
 func load(tree string, packages []string) (public []*types.Package, module string, err error) {
 	compiled, err := list(tree, append([]string{"-export", "-deps", "-f", "{{.ImportPath}} {{.Export}}"}, packages...))
 	if err != nil {

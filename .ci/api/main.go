@@ -1,6 +1,8 @@
-// Command api holds what packages offer to programs. It reads an earlier tree of a module and writes a Go program that uses every exported name of
-// the packages named, and of the types elsewhere in the module that these lead to. Where the tree of today compiles that program, what compiled with
-// the earlier one still does, also when code has moved behind an alias. Run, the program says which constants and struct tags differ.
+// Command api checks that a module's public API stays compatible. It reads an earlier tree and
+// writes a Go program that uses every exported name of the given packages, and of the module's
+// other types that those expose. If the current tree compiles that program, code written for the
+// earlier tree still compiles, even if a type has moved behind an alias. When run, the program
+// reports the constants and struct tags that have changed.
 package main
 
 import (
@@ -8,7 +10,8 @@ import (
 	"os"
 )
 
-// differs are the names that may differ, with the reason: a constant in its value, an interface in methods that were added.
+// differs lists the constants that may change their value and the interfaces that may gain methods,
+// with the reasons.
 var differs = map[string]string{
 	"pki.MaxToken":                "a bound that may rise",
 	"fanout.MaxQuestion":          "a bound that may rise",
@@ -31,7 +34,7 @@ func main() {
 	fmt.Print(text)
 }
 
-// program writes the program for packages of a tree, each given as ./FOLDER.
+// program returns the program for the packages of a tree, each given as ./DIR.
 func program(tree string, packages []string) (string, error) {
 	public, module, err := load(tree, packages)
 	if err != nil {

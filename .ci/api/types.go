@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// constant uses one: it keeps its type, and its value unless that may differ.
+// constant checks the type of a constant, and its value unless differs lists it.
 func (w *writer) constant(o *types.Const) {
 	name := w.name(o)
 	if differs[name] != "" {
@@ -28,7 +28,7 @@ func (w *writer) constant(o *types.Const) {
 	fmt.Fprintf(&w.main, "constant%s(%q, %s, %s)\n", typed, name, name, value)
 }
 
-// typeName uses a type: what it is made of, its methods, and that it can be compared.
+// typeName checks a type's structure, methods and comparability.
 func (w *writer) typeName(o *types.TypeName) {
 	if o.IsAlias() {
 		w.function("(v *"+w.name(o)+")", w.as("v", types.NewPointer(types.Unalias(o.Type()))))
@@ -43,7 +43,7 @@ func (w *writer) typeName(o *types.TypeName) {
 		}
 		instance, err := types.Instantiate(nil, t, own, false)
 		if err != nil {
-			panic(err) // it takes as many parameters as it has
+			panic(err) // cannot happen: the arguments are the type's own parameters
 		}
 		t = instance.(*types.Named)
 	}
@@ -67,7 +67,7 @@ func (w *writer) typeName(o *types.TypeName) {
 	w.function(constraints+"(v *"+w.text(t)+")", append(statements, w.methods(t)...)...)
 }
 
-// values uses the constants of a type, which say what its values mean.
+// values checks the constants of a type, which define what its values mean.
 func (w *writer) values(o *types.TypeName) {
 	for _, name := range o.Pkg().Scope().Names() {
 		if c, ok := o.Pkg().Scope().Lookup(name).(*types.Const); ok && types.Identical(c.Type(), o.Type()) {
@@ -76,7 +76,7 @@ func (w *writer) values(o *types.TypeName) {
 	}
 }
 
-// structure uses each field by its name, alone and in a literal.
+// structure uses each exported field by name, in a selector and in a literal.
 func (w *writer) structure(t *types.Named, s *types.Struct) (statements []string) {
 	var literal []string
 	for i := range s.NumFields() {
@@ -93,8 +93,8 @@ func (w *writer) structure(t *types.Named, s *types.Struct) (statements []string
 	return append(statements, fmt.Sprintf("_ = %s{%s}", w.text(t), strings.Join(literal, ", ")))
 }
 
-// growth uses an interface as a program does that implements it: with a method more, the program's type does not. Where a method is not exported no
-// other package can implement it.
+// growth checks that an interface has gained no method, which would break its implementations. It
+// skips an interface with an unexported method, since no other package can implement that.
 func (w *writer) growth(t *types.Named, i *types.Interface) []string {
 	for m := range i.Methods() {
 		if !m.Exported() {
@@ -107,7 +107,7 @@ func (w *writer) growth(t *types.Named, i *types.Interface) []string {
 	return []string{fmt.Sprintf("var _ %s = %s(nil)", w.text(t), w.text(i))}
 }
 
-// methods uses each, on a value where that has it.
+// methods checks each exported method, with a value receiver if it has one.
 func (w *writer) methods(t *types.Named) (statements []string) {
 	ofValue := types.NewMethodSet(t)
 	all := ofValue
@@ -129,7 +129,8 @@ func (w *writer) methods(t *types.Named) (statements []string) {
 	return statements
 }
 
-// reach uses the module's types that a type is made of, and says whether all of them have names for other packages.
+// reach checks the module's types that t refers to, and reports whether other packages can name all
+// of them.
 func (w *writer) reach(t types.Type) bool {
 	switch t := t.(type) {
 	case *types.Alias:

@@ -11,7 +11,8 @@ import (
 	"strings"
 )
 
-// A writer makes the program: for each thing that can be relied on a function that does, or a statement of main where only a run can tell.
+// A writer builds the program. Each guarantee becomes a function that relies on it, or a statement
+// in main if it can be checked only at run time.
 type writer struct {
 	module    string
 	imports   map[string]string // path to name
@@ -57,7 +58,7 @@ func compared[T comparable]() {}
 
 %s`
 
-// program is the whole, formatted.
+// program returns the formatted source.
 func (w *writer) program() (string, error) {
 	head := "package main\n\nimport (\n"
 	for _, path := range slices.Sorted(maps.Keys(w.imports)) {
@@ -67,7 +68,7 @@ func (w *writer) program() (string, error) {
 	return string(text), err
 }
 
-// object uses something exported, once.
+// object checks an exported object, once.
 func (w *writer) object(o types.Object) {
 	if !o.Exported() || w.seen[o] {
 		return
@@ -103,7 +104,7 @@ func funcType(s *types.Signature, leading ...types.Type) *types.Signature {
 	return types.NewSignatureType(nil, nil, nil, unnamed(s.Params(), leading...), unnamed(s.Results()), s.Variadic())
 }
 
-// function writes one without a name.
+// function writes a function with the blank name.
 func (w *writer) function(parameters string, statements ...string) {
 	if parameters == "" {
 		parameters = "()"
@@ -111,7 +112,8 @@ func (w *writer) function(parameters string, statements ...string) {
 	fmt.Fprintf(&w.functions, "func _%s {\n%s\n}\n\n", parameters, strings.Join(statements, "\n"))
 }
 
-// as is a statement that holds only if an expression has just this type, or where the type has no name here, if the expression exists.
+// as returns a statement that compiles only if the expression is assignable to t. If the program
+// cannot name t, the statement only requires the expression to exist.
 func (w *writer) as(expression string, t types.Type) string {
 	if !w.reach(t) {
 		return "_ = " + expression
@@ -119,12 +121,12 @@ func (w *writer) as(expression string, t types.Type) string {
 	return fmt.Sprintf("var _ %s = %s", w.text(t), expression)
 }
 
-// name is how the program calls something exported.
+// name returns the qualified name of an exported object.
 func (w *writer) name(o types.Object) string { return w.imported(o.Pkg()) + "." + o.Name() }
 
 func (w *writer) text(t types.Type) string { return types.TypeString(t, w.imported) }
 
-// imported imports a package and returns its name in the program, which has a number where two packages have one name.
+// imported imports a package and returns its name in the program, numbered if the name is taken.
 func (w *writer) imported(p *types.Package) string {
 	if name, ok := w.imports[p.Path()]; ok {
 		return name
@@ -137,7 +139,7 @@ func (w *writer) imported(p *types.Package) string {
 	return name
 }
 
-// parameters are the type parameters of something generic, by name and with their constraints.
+// parameters formats a list of type parameters, without and with their constraints.
 func (w *writer) parameters(list *types.TypeParamList) (names, constraints string) {
 	if list.Len() == 0 {
 		return "", ""

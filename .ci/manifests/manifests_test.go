@@ -1,4 +1,5 @@
-// Package manifests holds the deployment files that g2g prints against the types of the programs that read them.
+// Package manifests validates the deployment files that g2g generates against the types of the
+// programs that read them.
 package manifests
 
 import (
