@@ -340,7 +340,7 @@ func (r *Rulings) JudgeSender(own, sender Chain) error {
 // decisive returns the records that decide on a link: those of the first of the authorities that
 // has a record about its subject or its token.
 func (r *Rulings) decisive(authorities []Key, a Admission) (out []Ruling) {
-	if r == nil {
+	if r.IsEmpty() { // the usual case, which needs no hashes
 		return nil
 	}
 	node, token := r.about[subject{node: a.Subject.ID()}], r.about[subject{token: a.token()}]

@@ -171,7 +171,8 @@ func (j *Detector) probeNext(now time.Time) {
 		if e.Active {
 			wait = quiet
 		}
-		if Monitored(e) && now.Sub(e.Direct.Met) >= wait && e.Age(now) >= wait && j.suspicion(e.ID) == nil && (next == nil || e.Direct.Met.Before(next.Direct.Met)) {
+		// The age comes first: it rules out most peers, and needs only the entry's first cache line.
+		if Monitored(e) && e.Age(now) >= wait && now.Sub(e.Direct.Met) >= wait && j.suspicion(e.ID) == nil && (next == nil || e.Direct.Met.Before(next.Direct.Met)) {
 			next = e
 		}
 	}
