@@ -24,7 +24,7 @@ import (
 )
 
 // wire builds the subsystems and connects them to each other and to the event loop. A subsystem gets
-// what it needs from another as a function. A closure stands in for one that is built later.
+// what it needs from another as a function. If the other is built later, that is a closure.
 func (n *Node) wire(identity *pki.Identity, registered transport.Services) (err error) {
 	settings, opt := n.cfg.Load, n.opt
 	n.loop = driver.New(driver.Config{

@@ -5,7 +5,7 @@ import "time"
 // commonSamples is the number of samples over which the common interval is the median.
 const commonSamples = 64
 
-// A common tracks the typical heartbeat interval across all peers. It stands in for the interval of
+// A common tracks the typical heartbeat interval across all peers. It is used as the interval of
 // a peer with too few samples. In a network that barely fits in a view, it is several times the
 // declared interval. The zero value is ready to use.
 //

@@ -364,7 +364,7 @@ func prove(c raw, joiner bool) error {
 	return nil
 }
 
-// sourceOf returns the prefix to which per-address limits apply. Whoever has one IPv6 address has
+// sourceOf returns the prefix to which per-address limits apply. An IPv6 host usually controls
 // at least a /64 (RFC 6177).
 func sourceOf(host netip.Addr) netip.Prefix {
 	bits := 32

@@ -10,7 +10,7 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 )
 
-// programs checks the [[on]] programs, because whoever can modify one can act as the node's user.
+// programs checks the [[on]] programs, because anyone who can modify one can act as the node's user.
 func (d *doctor) programs(c config.Config) {
 	for _, warning := range c.Warnings() {
 		d.warn("on", "list the node IDs that may trigger the handler, or remove from", "%s", warning)

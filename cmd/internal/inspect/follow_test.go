@@ -6,7 +6,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 )
 
-// A node that is gone for good ends what followed it, as scripts rely on.
+// A command that follows a node exits if the node does not come back. Scripts rely on that.
 func TestANodeThatStaysAway(t *testing.T) {
 	if _, err := redial(t.Context(), t.TempDir(), 0); cli.CodeOf(err) != cli.ExitUnreachable {
 		t.Errorf("exit %d, %v", cli.CodeOf(err), err)
