@@ -19,7 +19,7 @@ The same text is available from ` + "`g2g help COMMAND`" + ` and as man pages. E
 `
 
 func TestCommandReference(t *testing.T) {
-	const page = "../docs/cli.md"
+	const page = "../docs/reference/cli.md"
 	root := newApp(strings.NewReader(""), io.Discard, io.Discard, nil).root()
 	var commands, topics referencePart
 	for _, c := range root.Commands() {
@@ -38,7 +38,7 @@ func TestCommandReference(t *testing.T) {
 		}
 	}
 	if got, err := os.ReadFile(page); err != nil || string(got) != want {
-		t.Errorf("docs/cli.md is out of date (%v): run go test ./cmd -run TestCommandReference -update", err)
+		t.Errorf("docs/reference/cli.md is out of date (%v): run go test ./cmd -run TestCommandReference -update", err)
 	}
 }
 

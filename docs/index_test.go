@@ -41,7 +41,7 @@ func unmapped(page string, names []string) (complaints []string) {
 }
 
 func TestIndexIsWhole(t *testing.T) {
-	page, err := os.ReadFile("requirements.md")
+	page, err := os.ReadFile("internals/requirements.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -219,7 +219,7 @@ func limitsPage() string {
 	var b strings.Builder
 	b.WriteString("# Limits\n\n<!-- Generated from the table in docs/limits_test.go by: go test ./docs -run TestLimits -update -->\n\n" +
 		"These limits apply with default settings. See [Configuration](config.md) for the valid range of each setting,\n" +
-		"and [Protocol](protocol.md) for how a node handles a message that exceeds a limit.\n")
+		"and [Protocol](../internals/protocol.md) for how a node handles a message that exceeds a limit.\n")
 	for _, group := range limits {
 		fmt.Fprintf(&b, "\n## %s\n\n| Quantity | Limit |\n| --- | --- |\n", group.subject)
 		for _, l := range group.rows {
@@ -230,7 +230,7 @@ func limitsPage() string {
 }
 
 func TestLimitsPageIsCurrent(t *testing.T) {
-	const page = "limits.md"
+	const page = "reference/limits.md"
 	want := limitsPage()
 	if *update {
 		if err := os.WriteFile(page, []byte(want), 0o644); err != nil {

@@ -24,12 +24,10 @@ type manual map[string]string
 
 func readManual(t *testing.T) manual {
 	t.Helper()
-	names, err := filepath.Glob("*.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	guides, _ := filepath.Glob("*.md") // Glob fails only on a malformed pattern.
+	others, _ := filepath.Glob("*/*.md")
 	m := manual{}
-	for _, name := range append(names, "../README.md") {
+	for _, name := range slices.Concat(guides, others, []string{"../README.md"}) {
 		text, err := os.ReadFile(name)
 		if err != nil {
 			t.Fatal(err)

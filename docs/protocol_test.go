@@ -38,7 +38,7 @@ func literals(t *testing.T) []string {
 
 func protocolPage(t *testing.T) string {
 	t.Helper()
-	page, err := os.ReadFile("protocol.md")
+	page, err := os.ReadFile("internals/protocol.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -84,7 +84,7 @@ func TestProtocolPageQuotesTheRefusals(t *testing.T) {
 	}
 	for _, text := range refusals {
 		if !inCode(text, texts) {
-			t.Errorf("docs/protocol.md quotes %q, which no code says", text)
+			t.Errorf("docs/internals/protocol.md quotes %q, which no code says", text)
 		}
 	}
 }
@@ -108,7 +108,7 @@ func TestProtocolPageNamesEveryDomain(t *testing.T) {
 		if domain.MatchString(text) {
 			found++
 			if !strings.Contains(page, "`"+text+"`") && !strings.Contains(page, `"`+text+`"`) {
-				t.Errorf("docs/protocol.md does not name %q", text)
+				t.Errorf("docs/internals/protocol.md does not name %q", text)
 			}
 		}
 	}
@@ -135,7 +135,7 @@ func TestProtocolPageNamesEveryMessage(t *testing.T) {
 			continue // a method with a section of its own; a step that its message names
 		}
 		if !strings.Contains(page, "`"+name+"`") {
-			t.Errorf("docs/protocol.md does not name `%s` of gossip.proto", name)
+			t.Errorf("docs/internals/protocol.md does not name `%s` of gossip.proto", name)
 		}
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// requirementNumbers returns the numbers that must each have one row in docs/requirements.md.
+// requirementNumbers returns the numbers that must each have one row in docs/internals/requirements.md.
 func requirementNumbers() (numbers []string) {
 	for _, group := range []struct {
 		letter string
@@ -78,7 +78,7 @@ func exists(name string) bool {
 }
 
 func TestEveryRequirementHasItsRow(t *testing.T) {
-	page, err := os.ReadFile("requirements.md")
+	page, err := os.ReadFile("internals/requirements.md")
 	if err != nil {
 		t.Fatal(err)
 	}

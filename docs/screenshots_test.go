@@ -22,12 +22,12 @@ var screenshots = []struct {
 	file, recording, theme string
 	size                   tui.Size
 }{
-	{"top.svg", "late-and-dead", "dark", tui.Size{Width: 120, Height: 36}},
-	{"top-light.svg", "late-and-dead", "light", tui.Size{Width: 120, Height: 36}},
-	{"top-phone.svg", "late-and-dead", "dark", tui.Size{Width: 60, Height: 16}},
-	{"top-phone-light.svg", "late-and-dead", "light", tui.Size{Width: 60, Height: 16}},
-	{"top-cut.svg", "cut-off", "dark", tui.Size{Width: 60, Height: 16}},
-	{"top-cut-light.svg", "cut-off", "light", tui.Size{Width: 60, Height: 16}},
+	{"images/top.svg", "late-and-dead", "dark", tui.Size{Width: 120, Height: 36}},
+	{"images/top-light.svg", "late-and-dead", "light", tui.Size{Width: 120, Height: 36}},
+	{"images/top-phone.svg", "late-and-dead", "dark", tui.Size{Width: 60, Height: 16}},
+	{"images/top-phone-light.svg", "late-and-dead", "light", tui.Size{Width: 60, Height: 16}},
+	{"images/top-cut.svg", "cut-off", "dark", tui.Size{Width: 60, Height: 16}},
+	{"images/top-cut-light.svg", "cut-off", "light", tui.Size{Width: 60, Height: 16}},
 }
 
 // The screenshots must match what `g2g top --replay` shows for the recordings in tui/testdata.

@@ -22,7 +22,7 @@ import (
 //	cfg.Tags = []string{"zone=eu"}
 //
 // Config is an alias for [config.Config]. Its fields correspond to the settings in g2g.toml, which
-// are described in docs/config.md:
+// are described in docs/reference/config.md:
 //
 //	Name       display name; need not be unique
 //	Services   seed addresses, as host:port

@@ -16,7 +16,7 @@ import (
 
 // The generator of limits.md cannot import internal packages, so it repeats these values.
 func TestInternalLimitsAreDocumented(t *testing.T) {
-	page := testutil.Must(os.ReadFile("../docs/limits.md"))
+	page := testutil.Must(os.ReadFile("../docs/reference/limits.md"))
 	for row, value := range map[string]float64{
 		"Members with a certificate revocation in the last 30 days":          revocations.Max,
 		"Of those, members that joined with the tokens of one node":          revocations.MaxPerIssuer,

@@ -13,5 +13,5 @@
 //
 // The package owns the formats that prove identity and membership, and the rules for verifying
 // them. It must not do I/O, keep state or import any other g2g package. Callers supply the current
-// time and a source of randomness. See docs/protocol.md for the formats and test vectors.
+// time and a source of randomness. See docs/internals/protocol.md for the formats and test vectors.
 package pki

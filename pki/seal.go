@@ -18,7 +18,7 @@ const MaxPayload = 6 << 10
 // signature created for one domain is not valid in another.
 type Domain string
 
-// Signature domains. See docs/protocol.md for the payload format of each.
+// Signature domains. See docs/internals/protocol.md for the payload format of each.
 const (
 	DomainGenesis          Domain = "g2g/genesis/v1"
 	DomainAdmission        Domain = "g2g/admission/v1"

@@ -259,7 +259,7 @@ func TestVectors(t *testing.T) {
 
 const vectorsBegin, vectorsEnd = "<!-- vectors -->\n", "<!-- /vectors -->\n"
 
-// shown are the vectors that docs/protocol.md prints.
+// shown are the vectors that docs/internals/protocol.md prints.
 var shown = []string{"id: one", "seal: one", "genesis: one", "token: server", "binding: one", "leaf-payload: one"}
 
 // section is the page's part about vectors.
@@ -295,7 +295,7 @@ func section(t *testing.T) string {
 
 // The page shows the vectors as they are, between its two markers.
 func TestProtocolPageShowsTheVectors(t *testing.T) {
-	page := filepath.Join("..", "docs", "protocol.md")
+	page := filepath.Join("..", "docs", "internals", "protocol.md")
 	b, err := os.ReadFile(page)
 	if err != nil {
 		t.Fatalf("there is no page yet: %v", err)
@@ -310,7 +310,7 @@ func TestProtocolPageShowsTheVectors(t *testing.T) {
 		return
 	}
 	if !*update {
-		t.Fatal("docs/protocol.md shows other vectors: run with -update")
+		t.Fatal("docs/internals/protocol.md shows other vectors: run with -update")
 	}
 	must(t, os.WriteFile(page, []byte(want), 0o644))
 }

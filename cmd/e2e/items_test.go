@@ -14,7 +14,7 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// The program in Python that docs/api.md prints sees a peer, and what all are told.
+// The program in Python that docs/reference/api.md prints sees a peer, and what all are told.
 func TestAdminAPIInPython(t *testing.T) {
 	parallel(t)
 	interpreter, modules := adminInPython(t)

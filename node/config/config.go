@@ -26,7 +26,7 @@ const (
 	MaxAdvertise = 16
 )
 
-// A Config holds all of a node's settings. [Keys] and docs/config.md describe each setting and its
+// A Config holds all of a node's settings. [Keys] and docs/reference/config.md describe each setting and its
 // valid values.
 //
 // A Config must pass [Config.Validate] before a node can use it. The zero value is not valid, so

@@ -10,9 +10,9 @@ import (
 	"testing"
 )
 
-var update = flag.Bool("update", false, "rewrite docs/config.md from the table of keys")
+var update = flag.Bool("update", false, "rewrite docs/reference/config.md from the table of keys")
 
-const docsPath = "../../docs/config.md"
+const docsPath = "../../docs/reference/config.md"
 
 func TestDocs(t *testing.T) {
 	want := document()
@@ -26,7 +26,7 @@ func TestDocs(t *testing.T) {
 		t.Fatal(err)
 	}
 	if strings.ReplaceAll(string(got), "\r\n", "\n") != want {
-		t.Errorf("docs/config.md is out of date: run go test ./node/config -run TestDocs -update")
+		t.Errorf("docs/reference/config.md is out of date: run go test ./node/config -run TestDocs -update")
 	}
 }
 
@@ -40,7 +40,7 @@ every setting. Commented-out settings show their default values.
 
 Flags override environment variables, which override the file, which overrides the defaults. Run
 ~g2g config view --origin~ to see each value and its source, and ~g2g config set KEY VALUE~ to change one. See
-[Operations](operations.md#changing-settings) for when a change takes effect.
+[Operations](../operations.md#changing-settings) for when a change takes effect.
 
 ## Syntax and validation
 
@@ -69,8 +69,8 @@ when the node restarts.
 const docsReference = `
 ## Setting reference
 
-For examples, see [Services in any language](services.md) (~route~ and ~forward~) and
-[Event handlers](handlers.md) (~on~).
+For examples, see [Services in any language](../services.md) (~route~ and ~forward~) and
+[Event handlers](../handlers.md) (~on~).
 `
 
 // typeNames holds the display names of types whose values do not read well in a table.

@@ -30,7 +30,7 @@ const (
 )
 
 // A Key describes one setting: its names, type, default and valid values. The file parser,
-// environment variables, flags, help topics and docs/config.md are all derived from [Keys].
+// environment variables, flags, help topics and docs/reference/config.md are all derived from [Keys].
 type Key struct {
 	Path    string // dotted name in g2g.toml, such as "gossip.listen"
 	Env     string // environment variable

@@ -11,7 +11,7 @@ import (
 )
 
 // Effects is what the driver must do after a turn. A driver that saves in the background must hold
-// back what depends on Save; see "Background writes" in docs/design.md.
+// back what depends on Save; see "Background writes" in docs/internals/design.md.
 type Effects struct {
 	Save    Save
 	Sends   []Send

@@ -17,7 +17,7 @@ import (
 	"github.com/g2g-net/g2g/node/monitor"
 )
 
-var update = flag.Bool("update", false, "regenerate docs/metrics.md")
+var update = flag.Bool("update", false, "regenerate docs/reference/metrics.md")
 
 const referenceHeader = `# Metrics reference
 
@@ -29,7 +29,7 @@ relays, isolation, convergence and certificates appear once the node has joined 
 for the node's own routes, forwards and Go services, so no caller can add a label value. They do not cover the calls
 that a Go program makes itself.
 
-See [Monitoring](monitoring.md) for alert rules, health checks and event kinds.
+See [Monitoring](../monitoring.md) for alert rules, health checks and event kinds.
 
 | Metric | Type | Labels | Description |
 | --- | --- | --- | --- |
@@ -65,7 +65,7 @@ func TestServiceMetrics(t *testing.T) {
 }
 
 func TestMetricsReference(t *testing.T) {
-	const page = "../../docs/metrics.md"
+	const page = "../../docs/reference/metrics.md"
 	var s source
 	s.show(withServices(memberPicture()))
 	collector := monitor.Collector(&s)
@@ -97,6 +97,6 @@ func TestMetricsReference(t *testing.T) {
 		}
 	}
 	if got, err := os.ReadFile(page); err != nil || string(got) != want.String() {
-		t.Errorf("docs/metrics.md is out of date (%v): run go test ./node/monitor -run TestMetricsReference -update", err)
+		t.Errorf("docs/reference/metrics.md is out of date (%v): run go test ./node/monitor -run TestMetricsReference -update", err)
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/g2g-net/g2g/node/signature"
 )
 
-// This file encodes the messages of the sample exchange. See "Transfer" in docs/protocol.md.
+// This file encodes the messages of the sample exchange. See "Transfer" in docs/internals/protocol.md.
 
 // The kinds of requests.
 const (

@@ -119,7 +119,7 @@ func TestLeftRegistrationsAreClosed(t *testing.T) {
 	})
 }
 
-// The label and the length stand in docs/protocol.md: another implementation must find the same.
+// The label and the length stand in docs/internals/protocol.md: another implementation must find the same.
 func TestExporterIsTheDocumented(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)

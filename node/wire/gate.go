@@ -3,7 +3,7 @@
 // All network input is untrusted until this package has checked its counts, lengths, addresses,
 // signatures and admission chains. An error rejects the whole message, and no partial value is
 // returned. The only check left to another package is a heartbeat's hash chain link, which package
-// view verifies because it holds the previous link. See docs/limits.md for the limits.
+// view verifies because it holds the previous link. See docs/reference/limits.md for the limits.
 //
 // The package does no I/O and makes no protocol decisions. Those belong to packages transport and
 // gossip.

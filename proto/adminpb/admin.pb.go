@@ -5,7 +5,7 @@
 // source: adminpb/admin.proto
 
 // The admin API inspects and controls a running node. The node serves it on the Unix socket
-// admin.sock in its data directory. See docs/api.md for examples and docs/glossary.md for terms.
+// admin.sock in its data directory. See docs/reference/api.md for examples and docs/reference/glossary.md for terms.
 
 package adminpb
 
@@ -6463,7 +6463,7 @@ func (*ConfigRequest) Descriptor() ([]byte, []int) {
 
 type ConfigResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Settings      []*Setting             `protobuf:"bytes,1,rep,name=settings,proto3" json:"settings,omitempty"`      // Every setting, in the order of docs/config.md.
+	Settings      []*Setting             `protobuf:"bytes,1,rep,name=settings,proto3" json:"settings,omitempty"`      // Every setting, in the order of docs/reference/config.md.
 	Reloadable    bool                   `protobuf:"varint,2,opt,name=reloadable,proto3" json:"reloadable,omitempty"` // False if the node is embedded in a program that does not support Reload.
 	Error         string                 `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`            // Why g2g.toml cannot be loaded. If set, no setting has a pending value.
 	unknownFields protoimpl.UnknownFields

@@ -5,7 +5,7 @@
 // source: adminpb/admin.proto
 
 // The admin API inspects and controls a running node. The node serves it on the Unix socket
-// admin.sock in its data directory. See docs/api.md for examples and docs/glossary.md for terms.
+// admin.sock in its data directory. See docs/reference/api.md for examples and docs/reference/glossary.md for terms.
 
 package adminpb
 

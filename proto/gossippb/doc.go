@@ -1,5 +1,5 @@
 // Package gossippb holds the messages and gRPC stubs of the protocol between g2g nodes. See
-// docs/protocol.md for the specification and docs/glossary.md for terms.
+// docs/internals/protocol.md for the specification and docs/reference/glossary.md for terms.
 //
 // The package must hold only code that proto/generate.sh generates from gossip.proto. Its messages
 // are untrusted until node/wire has validated them.

@@ -5,7 +5,7 @@
 // source: gossippb/gossip.proto
 
 // Package g2g.gossip.v1 defines the protocol that g2g nodes use to communicate with each other.
-// This file assigns the field numbers. docs/protocol.md is the normative specification, including
+// This file assigns the field numbers. docs/internals/protocol.md is the normative specification, including
 // all limits, signatures and errors. Receivers ignore unknown fields so that adjacent versions can
 // interoperate.
 //

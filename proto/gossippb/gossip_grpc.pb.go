@@ -5,7 +5,7 @@
 // source: gossippb/gossip.proto
 
 // Package g2g.gossip.v1 defines the protocol that g2g nodes use to communicate with each other.
-// This file assigns the field numbers. docs/protocol.md is the normative specification, including
+// This file assigns the field numbers. docs/internals/protocol.md is the normative specification, including
 // all limits, signatures and errors. Receivers ignore unknown fields so that adjacent versions can
 // interoperate.
 //
@@ -38,7 +38,7 @@ const (
 // Registration lets new nodes join the network. It uses TLS without client certificates and is the
 // only service on the registration port.
 type RegistrationClient interface {
-	// Register admits a node that holds a valid token. See "Registration" in docs/protocol.md.
+	// Register admits a node that holds a valid token. See "Registration" in docs/internals/protocol.md.
 	Register(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[RegisterRequest, RegisterResponse], error)
 }
 
@@ -70,7 +70,7 @@ type Registration_RegisterClient = grpc.BidiStreamingClient[RegisterRequest, Reg
 // Registration lets new nodes join the network. It uses TLS without client certificates and is the
 // only service on the registration port.
 type RegistrationServer interface {
-	// Register admits a node that holds a valid token. See "Registration" in docs/protocol.md.
+	// Register admits a node that holds a valid token. See "Registration" in docs/internals/protocol.md.
 	Register(grpc.BidiStreamingServer[RegisterRequest, RegisterResponse]) error
 	mustEmbedUnimplementedRegistrationServer()
 }
@@ -194,7 +194,7 @@ type GossipClient interface {
 	// Claim asks the node that issued a token to admit or refuse a node that is joining with it.
 	Claim(ctx context.Context, in *ClaimRequest, opts ...grpc.CallOption) (*ClaimResponse, error)
 	// Relay asks the responder to pass connections on to the caller for as long as the stream is open.
-	// See "Relays" in docs/protocol.md.
+	// See "Relays" in docs/internals/protocol.md.
 	Relay(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[RelayRequest, RelayResponse], error)
 }
 
@@ -425,7 +425,7 @@ type GossipServer interface {
 	// Claim asks the node that issued a token to admit or refuse a node that is joining with it.
 	Claim(context.Context, *ClaimRequest) (*ClaimResponse, error)
 	// Relay asks the responder to pass connections on to the caller for as long as the stream is open.
-	// See "Relays" in docs/protocol.md.
+	// See "Relays" in docs/internals/protocol.md.
 	Relay(grpc.BidiStreamingServer[RelayRequest, RelayResponse]) error
 	mustEmbedUnimplementedGossipServer()
 }

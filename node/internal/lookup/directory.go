@@ -2,7 +2,7 @@
 //
 // A [Directory] answers the lookups of other nodes from the local view. A [Finder] starts lookups.
 // It either searches wider and wider rings of active peers until one match is found, or lists the
-// matches of the whole network. See docs/design.md for the reasons and docs/protocol.md for the
+// matches of the whole network. See docs/internals/design.md for the reasons and docs/internals/protocol.md for the
 // messages.
 //
 // The package reads peers from overlay snapshots. It must use the state machine only through an

@@ -2,7 +2,7 @@
 // called an edge. TLS runs from the caller to the edge, so a relay only copies bytes.
 //
 // The package owns the relay's side: sessions, tickets, limits and pacing. It must not terminate
-// the relayed TLS or decide which relays a node uses. See "Relays" in docs/protocol.md.
+// the relayed TLS or decide which relays a node uses. See "Relays" in docs/internals/protocol.md.
 package relay
 
 import (
