@@ -65,6 +65,59 @@ func TestEvict(t *testing.T) {
 	}
 }
 
+// --yes needs no value. A name that follows it must be the target's, wherever it stands.
+func TestEvictYes(t *testing.T) {
+	f := clitest.ServeRuler(t, nil)
+	f.Answer = &adminpb.EvictResponse{Name: "node-c"}
+	const mismatch, required = "does not match", "--yes is required"
+	for line, refusal := range map[string]string{
+		"evict node-c --yes":                      "",
+		"evict --yes node-c":                      "",
+		"evict --yes --keep-others node-c":        "",
+		"evict node-c --yes --reason lost":        "",
+		"evict --yes -- node-c":                   "",
+		"evict --token TOKEN --yes":               "",
+		"evict --yes --token TOKEN":               "",
+		"evict node-c --yes node-c":               "",
+		"evict node-c --yes=node-c":               "",
+		"evict --yes=node-c node-c":               "",
+		"evict --yes node-c node-c":               "",
+		"evict --yes node-c --reason lost PREFIX": "",
+		"evict PREFIX --yes node-c":               "",
+		"--yes node-c evict PREFIX":               "",
+		"evict --yes node-b --yes node-c node-c":  "",
+		"evict --yes TOKEN --token TOKEN":         "",
+		"evict --token TOKEN --yes=TOKEN":         "",
+		"evict node-c --yes node-b":               mismatch,
+		"evict node-c --yes=node-b":               mismatch,
+		"evict node-c --yes=false":                mismatch,
+		"evict --yes node-b node-c":               mismatch,
+		"evict --yes PREFIX node-c":               mismatch,
+		"evict node-c --yes node-c --yes node-b":  mismatch,
+		"evict --yes node-c --token TOKEN":        mismatch,
+		"evict node-c --yes=":                     required,
+		"evict node-c --yes EMPTY":                required,
+		"evict EMPTY --yes node-c":                "specify either PEER or --token",
+		"evict --yes=node-c":                      "specify either PEER or --token",
+		"evict node-c --token TOKEN --yes":        "specify either PEER or --token",
+		"evict node-c node-b --yes":               `unexpected argument "node-b"`,
+		"evict node-c --yes node-c node-b":        `unexpected argument "node-b"`,
+	} {
+		id := clitest.FakeID(3)
+		words := strings.NewReplacer("TOKEN", "00000000000000aa", "PREFIX", id[:len(id)-1], "EMPTY", "", "DIR", f.Dir)
+		f.Evicts = nil
+		got := run(t, "", nil, strings.Split(words.Replace("--dir DIR "+line), " ")...)
+		switch {
+		case refusal != "":
+			if got.code != cli.ExitUsage || !strings.Contains(got.err, refusal) || len(f.Evicts) > 0 {
+				t.Errorf("%s: %+v, evicted %v", line, got, f.Evicts)
+			}
+		case got.code != cli.ExitDone || len(f.Evicts) != 1 || (f.Evicts[0].GetPeer() == id) == strings.Contains(line, "--token"):
+			t.Errorf("%s: %+v, evicted %v", line, got, f.Evicts)
+		}
+	}
+}
+
 func TestEvictRefuses(t *testing.T) {
 	f := clitest.ServeRuler(t, nil)
 	for line, want := range map[string]call{
@@ -72,7 +125,7 @@ func TestEvictRefuses(t *testing.T) {
 		"node-c --yes node-c --reinstate": {cli.ExitUsage, "", "require --keep-others"},
 		"node-c --yes node-c --keep-others --seen-within -1s": {cli.ExitUsage, "", "must not be negative"},
 		"node-c --token 00aa":               {cli.ExitUsage, "", "specify either PEER or --token"},
-		"node-c":                            {cli.ExitUsage, "", "hint: to confirm the eviction, add --yes node-c"},
+		"node-c":                            {cli.ExitUsage, "", "hint: to confirm the eviction, add --yes\n"},
 		"node-c --yes node-b":               {cli.ExitUsage, "", `"node-b" does not match "node-c"; nothing was evicted`},
 		"node-x --yes node-x":               {cli.ExitNobody, "", `no peer matches "node-x"`},
 		"--token 00aa --yes 00aa":           {cli.ExitNobody, "", `no token matches "00aa"`},

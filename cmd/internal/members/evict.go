@@ -23,7 +23,7 @@ with it.
 
 The command first lists every known member that it affects. With --dry-run, it stops there. On a
 terminal, it then asks you to confirm by typing the peer's name or the token ID. In scripts, pass
-that name or ID to --yes.
+--yes.
 
 With --keep-others, the known descendants remain members, even if they are absent. Review the list,
 because an attacker may have admitted some of them. Add --seen-within to leave out those that have
@@ -44,7 +44,7 @@ type eviction struct {
 	changeOptions
 	peer, token           string // exactly one is set
 	reason                string
-	yes                   string
+	yes                   yesFlag
 	keepOthers, reinstate bool
 }
 
@@ -56,16 +56,24 @@ func NewEvictCommand(a *cli.App) *cobra.Command {
 		Long:  evictHelp,
 		Example: `  g2g evict node-c --dry-run
   g2g evict node-c --reason "laptop stolen"
-  g2g evict node-c --keep-others --yes node-c
-  g2g evict --token 93f43563e7f08a56 --reason leaked --yes 93f43563e7f08a56
+  g2g evict node-c --keep-others --yes
+  g2g evict --token 93f43563e7f08a56 --reason leaked --yes
   g2g evict node-a --founder-key /media/key/founder.key`,
-		Args:              cli.ExactArgs(0, "PEER"),
 		ValidArgsFunction: complete.Peers(a),
 	}
 	var e eviction
+	c.Args = func(c *cobra.Command, args []string) error {
+		want := 1
+		if e.token != "" {
+			want = 0
+		}
+		args = e.yes.takeName(args, want)
+		e.peer = cli.FirstArg(args)
+		return cli.ExactArgs(0, "PEER")(c, args)
+	}
 	c.Flags().StringVar(&e.token, "token", "", "revoke the token with this ID and evict the nodes that joined with it")
 	c.Flags().StringVar(&e.reason, "reason", "", "reason for the eviction, visible to all members")
-	c.Flags().StringVar(&e.yes, "yes", "", "confirm without a prompt by repeating the peer name or token ID")
+	e.yes.addTo(c.Flags())
 	c.Flags().BoolVar(&e.keepOthers, "keep-others", false, "do not evict the known members that joined through the peer or with the token")
 	c.Flags().BoolVar(&e.reinstate, "reinstate", false,
 		"with --keep-others, restore the members that the peer evicted or that were evicted with it")
@@ -73,8 +81,7 @@ func NewEvictCommand(a *cli.App) *cobra.Command {
 	key := founderFlag(c)
 	e.addFlags(c, cli.AsTable, cli.AsJSON, cli.AsLines)
 	cli.MustComplete(c, "token", completeTokens(a))
-	c.RunE = func(c *cobra.Command, args []string) error {
-		e.peer = cli.FirstArg(args)
+	c.RunE = func(c *cobra.Command, _ []string) error {
 		if err := parsed(); err != nil {
 			return err
 		}
@@ -109,9 +116,8 @@ func (e eviction) check(canPrompt bool) error {
 		return cli.WrongUsage(fmt.Sprintf("--reason is %d bytes long; the maximum is %d", len(e.reason), pki.MaxReason), "")
 	case !e.keepOthers && (e.reinstate || e.seenWithin != nil):
 		return cli.WrongUsage("--reinstate and --seen-within require --keep-others", "")
-	case e.yes == "" && !canPrompt && !e.dryRun:
-		return cli.WrongUsage("--yes is required when not running in a terminal",
-			"to confirm the eviction, add --yes "+cli.ShellWord(e.peer+e.token))
+	case !e.yes.confirmed && !canPrompt && !e.dryRun:
+		return cli.WrongUsage("--yes is required when not running in a terminal", "to confirm the eviction, add --yes")
 	}
 	return nil
 }
@@ -128,16 +134,16 @@ func evict(ctx context.Context, a *cli.App, node *api.Client, e eviction, founde
 		peer, err = node.Member(ctx, e.peer, false)
 		req.Peer, names = peer.ID, []string{peer.Name, peer.ID}
 	}
-	if err == nil && e.yes != "" {
-		err = checkConfirmation(e.yes, names)
+	if err == nil && e.yes.name != "" {
+		err = checkConfirmation(e.yes.name, names)
 	}
 	if err != nil {
 		return result, err
 	}
 	result, err = applyChange(ctx, a, node, change{
-		changeOptions: &e.changeOptions, asks: e.yes == "",
+		changeOptions: &e.changeOptions, asks: !e.yes.confirmed,
 		preview: &adminpb.PreviewRequest{Request: &adminpb.PreviewRequest_Evict{Evict: req}},
-		confirm: func(api.MembershipChangeView) error { return confirmEviction(ctx, a, e.yes, names) },
+		confirm: func(api.MembershipChangeView) error { return confirmEviction(ctx, a, e.yes.confirmed, names) },
 		apply:   func() (api.MembershipChangeView, error) { return node.Evict(ctx, req, founder) },
 	})
 	if e.token == "" {
@@ -146,9 +152,9 @@ func evict(ctx context.Context, a *cli.App, node *api.Client, e eviction, founde
 	return result, err
 }
 
-// confirmEviction asks for one of the names, unless --yes has given it.
-func confirmEviction(ctx context.Context, a *cli.App, yes string, names []string) error {
-	if yes != "" {
+// confirmEviction asks for one of the names, unless --yes was given.
+func confirmEviction(ctx context.Context, a *cli.App, yes bool, names []string) error {
+	if yes {
 		return nil
 	}
 	typed, err := a.Prompt(ctx, fmt.Sprintf("Type %s to confirm the eviction: ", names[0]))
