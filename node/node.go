@@ -96,8 +96,9 @@ var (
 	ErrBusy = admin.ErrBusy
 )
 
-// Version is the program version that a node displays if Options.Version is empty.
-var Version = "devel"
+// Version is the program version that a node displays if Options.Version is empty. It defaults to
+// the release of g2g, which has the suffix -dev until that release is made.
+var Version = "v0.4.0-dev"
 
 // A Node is one instance of g2g, backed by a data directory. Create one with [Start], or with
 // [Open] followed by [Node.Run]. Its methods are safe for concurrent use.
