@@ -28,12 +28,9 @@ import (
 
 var update = flag.Bool("update", false, "rewrite what the pages have from the code")
 
-// limits are those that a user or another implementation can meet. The compiler holds them to the code.
-// The literal values belong to internal packages; TestInternalLimitsAreDocumented checks those.
-var limits = []struct {
-	subject string
-	rows    []limit
-}{
+// userLimits are the limits that a user can meet. The literal values belong to internal packages;
+// TestInternalLimitsAreDocumented checks those.
+var userLimits = []limitGroup{
 	{"Network", []limit{
 		{"Clock skew between nodes", pki.Tolerance, ""},
 		{"Server-mode members in a node's view (default `view.size`)", view.MaxServers, ""},
@@ -51,7 +48,7 @@ var limits = []struct {
 		{"Length of an address", pki.MaxAddress, "characters"},
 		{"Length of a gRPC service name", pki.MaxServiceName, "characters"},
 		{"Advertised addresses per node", view.MaxAddresses, ""},
-		{"Seed addresses (`services`) per node", view.MaxServices, ""},
+		{"Seed addresses per node", view.MaxServices, ""},
 		{"gRPC services per node", view.MaxServes, ""},
 	}},
 	{"Tags, broadcasts and handlers", []limit{
@@ -72,20 +69,15 @@ var limits = []struct {
 		{"Uses per token", pki.MaxUses, ""},
 		{"Maximum standing token lifetime", pki.MaxStandingLife, ""},
 		{"Size of a token label", pki.MaxLabel, "bytes"},
-		{"Recent uses listed per token", pki.MaxUsers, ""},
-		{"Length of an encoded token", pki.MaxToken, "characters"},
 		{"Addresses per token", pki.MaxTokenAddresses, ""},
 		{"Token records (nominations) stored on a node", tokens.MaxNominations, ""},
 		{"Token records stored for one issuer", tokens.MaxOfOne, ""},
-		{"Token uses that the issuing node remembers", tokens.MaxClaims, ""},
 		{"Length of an admission chain", pki.MaxDepth, ""},
 		{"Evictions and standing tokens, combined", rulings.Max, ""},
 		{"Size of an eviction reason", pki.MaxReason, "bytes"},
 		{"Descendant branches that one eviction can keep", pki.MaxKept, ""},
 		{"Members that the revocation of a standing token can keep", pki.MaxKept - 1, ""},
 		{"Admission records on a node", 4096, ""},
-		{"Size of a certificate", pki.MaxLeaf, "bytes"},
-		{"Time by which a new certificate is backdated", pki.LeafBackdate, ""},
 	}},
 	{"Registration", []limit{
 		{"Join timeout", node.JoinTimeout, ""},
@@ -95,10 +87,6 @@ var limits = []struct {
 		{"Concurrent registrations", transport.MaxRegistrations, ""},
 	}},
 	{"Connections", []limit{
-		{"Unauthenticated connections per port", transport.MaxUnproven, ""},
-		{"Unauthenticated connections from one address", transport.MaxUnprovenPerAddress, ""},
-		{"Lifetime of an unauthenticated connection", transport.UnprovenLife, ""},
-		{"Data read from an unauthenticated connection", transport.MaxUnprovenBytes, "bytes"},
 		{"Authenticated connections", transport.MaxProven, ""},
 		{"Authenticated connections from one member", transport.MaxInboundPerPeer, ""},
 		{"Authenticated connections from one member, on a node with services", transport.MaxServingPerPeer, ""},
@@ -113,44 +101,18 @@ var limits = []struct {
 		{"New relayed connections to one member, per second", 32, ""},
 		{"New relayed connections to one member, in a burst", 256, ""},
 	}},
-	{"Messages", []limit{
-		{"Size of a gossip message, except a query request", wire.MaxMessage, "bytes"},
-		{"Timeout of a gossip RPC", gossip.CallTimeout, ""},
-		{"Size of a signed payload, such as a member record", pki.MaxPayload, "bytes"},
-		{"Maximum lifetime of a member record", wire.MaxContactLife, ""},
-		{"Minimum heartbeat interval", view.MinPeriod, ""},
-		{"Maximum heartbeat interval", view.MaxPeriod, ""},
-		{"Heartbeats per hash chain", view.LadderLength, ""},
-		{"Entries per digest", gossip.MaxDigest, ""},
-		{"Heartbeats per message", gossip.MaxBeats, ""},
-		{"Member records per response or push", gossip.MaxContacts, ""},
-		{"Total size of the member records in a response or push", gossip.MaxContactBytes, "bytes"},
-		{"Records of other members in a `Join` response", gossip.MaxIntroduced, ""},
-		{"Suspicion hints per message", gossip.MaxHints, ""},
-		{"Nominations per response", tokens.MaxBatch, ""},
-	}},
 	{"Queries", []limit{
 		{"Maximum fan-out", fanout.MaxFanout, ""},
-		{"Members that a node queries directly", fanout.MaxDirect, ""},
 		{"Members and answers in one result", fanout.MaxMembers, ""},
 		{"Members that have run a restricted handler in the last 5.5 minutes", 1024, ""},
-		{"Hops per query", fanout.MaxHops, ""},
 		{"Maximum timeout", fanout.MaxBudget, ""},
 		{"Default timeout", fanout.DefaultBudget, ""},
 		{"Size of a query payload", fanout.MaxQuestion, "bytes"},
 		{"Size of one node's answer", fanout.MaxAnswer, "bytes"},
 		{"Size of the error message in an answer", fanout.MaxError, "bytes"},
-		{"Answers relayed per sampling query", fanout.MaxAnswers, ""},
 		{"Total size of the answers relayed per query", fanout.MaxRoom, "bytes"},
-		{"Answers buffered on a node", fanout.MaxHeld, "bytes"},
-		{"Answers buffered on a node for one member's queries", fanout.MaxHeldPeer, "bytes"},
-		{"Size of a payload exchanged with a node that lacks [large query support](compatibility.md#mixed-version-networks)", fanout.ShortQuestion, "bytes"},
-		{"Size of an answer exchanged with a node that lacks large query support", fanout.ShortAnswer, "bytes"},
-		{"Total size of the answers exchanged with a node that lacks large query support", fanout.MaxBytes, "bytes"},
-		{"Peer links listed per answer", fanout.MaxLinks, ""},
 		{"Concurrent queries on a node", fanout.MaxRunning, ""},
 		{"Concurrent queries on a node from one member", fanout.MaxRunningPeer, ""},
-		{"Query IDs remembered for deduplication", fanout.MaxSeen, ""},
 		{"Query handlers per node", fanout.MaxHandlers, ""},
 	}},
 	{"Lookups", []limit{
@@ -168,15 +130,9 @@ var limits = []struct {
 	}},
 	{"Data", []limit{
 		{"Samples per node", store.MaxSamples, ""},
-		{"Tombstones per node", store.MaxTombstones, ""},
-		{"Total size of the manifests on a node", store.MaxManifestBytes, "bytes"},
 		{"Dimensions per sample", signature.MaxDimension, ""},
 		{"Size of one record in an input file, including labels", dataset.MaxRecord, "bytes"},
 		{"Bins per histogram", signature.MaxBins, ""},
-		{"Size of a full data signature", signature.MaxStatement, "bytes"},
-		{"Size of a short data signature", signature.MaxShortStatement, "bytes"},
-		{"Size of the summary of existing data in a transfer request", transport.MaxHave, "bytes"},
-		{"Total size of the items in a transfer response", transport.MaxRoom, "bytes"},
 	}},
 	{"Local limits", []limit{
 		{"Size of the configuration file", config.MaxFileSize, "bytes"},
@@ -186,6 +142,64 @@ var limits = []struct {
 		{"Duration of a simulation", sim.MaxLength, ""},
 		{"Size of a scenario file", sim.MaxScenario, "bytes"},
 	}},
+}
+
+// protocolLimits are the limits that matter only to an implementation of the protocol.
+var protocolLimits = []limitGroup{
+	{"Messages", []limit{
+		{"Size of a gossip message, except a query request", wire.MaxMessage, "bytes"},
+		{"Timeout of a gossip RPC", gossip.CallTimeout, ""},
+		{"Size of a signed payload, such as a member record", pki.MaxPayload, "bytes"},
+		{"Maximum lifetime of a member record", wire.MaxContactLife, ""},
+		{"Minimum heartbeat interval", view.MinPeriod, ""},
+		{"Maximum heartbeat interval", view.MaxPeriod, ""},
+		{"Heartbeats per hash chain", view.LadderLength, ""},
+		{"Entries per digest", gossip.MaxDigest, ""},
+		{"Heartbeats per message", gossip.MaxBeats, ""},
+		{"Member records per response or push", gossip.MaxContacts, ""},
+		{"Total size of the member records in a response or push", gossip.MaxContactBytes, "bytes"},
+		{"Records of other members in a `Join` response", gossip.MaxIntroduced, ""},
+		{"Suspicion hints per message", gossip.MaxHints, ""},
+		{"Nominations per response", tokens.MaxBatch, ""},
+	}},
+	{"Tokens and certificates", []limit{
+		{"Recent uses listed per token", pki.MaxUsers, ""},
+		{"Length of an encoded token", pki.MaxToken, "characters"},
+		{"Token uses that the issuing node remembers", tokens.MaxClaims, ""},
+		{"Size of a certificate", pki.MaxLeaf, "bytes"},
+		{"Time by which a new certificate is backdated", pki.LeafBackdate, ""},
+	}},
+	{"Connections", []limit{
+		{"Unauthenticated connections per port", transport.MaxUnproven, ""},
+		{"Unauthenticated connections from one address", transport.MaxUnprovenPerAddress, ""},
+		{"Lifetime of an unauthenticated connection", transport.UnprovenLife, ""},
+		{"Data read from an unauthenticated connection", transport.MaxUnprovenBytes, "bytes"},
+	}},
+	{"Queries", []limit{
+		{"Members that a node queries directly", fanout.MaxDirect, ""},
+		{"Hops per query", fanout.MaxHops, ""},
+		{"Answers relayed per sampling query", fanout.MaxAnswers, ""},
+		{"Answers buffered on a node", fanout.MaxHeld, "bytes"},
+		{"Answers buffered on a node for one member's queries", fanout.MaxHeldPeer, "bytes"},
+		{"Size of a payload exchanged with a peer that does not announce large queries", fanout.ShortQuestion, "bytes"},
+		{"Size of an answer exchanged with a peer that does not announce large queries", fanout.ShortAnswer, "bytes"},
+		{"Total size of the answers exchanged with a peer that does not announce large queries", fanout.MaxBytes, "bytes"},
+		{"Peer links listed per answer", fanout.MaxLinks, ""},
+		{"Query IDs remembered for deduplication", fanout.MaxSeen, ""},
+	}},
+	{"Data", []limit{
+		{"Tombstones per node", store.MaxTombstones, ""},
+		{"Total size of the manifests on a node", store.MaxManifestBytes, "bytes"},
+		{"Size of a full data signature", signature.MaxStatement, "bytes"},
+		{"Size of a short data signature", signature.MaxShortStatement, "bytes"},
+		{"Size of the summary of existing data in a transfer request", transport.MaxHave, "bytes"},
+		{"Total size of the items in a transfer response", transport.MaxRoom, "bytes"},
+	}},
+}
+
+type limitGroup struct {
+	subject string
+	rows    []limit
 }
 
 type limit struct {
@@ -215,12 +229,11 @@ func (l limit) String() string {
 	return strings.TrimSpace(fmt.Sprint(l.value, " ", l.unit))
 }
 
-func limitsPage() string {
+func limitsPage(title, introduction string, groups []limitGroup) string {
 	var b strings.Builder
-	b.WriteString("# Limits\n\n<!-- Generated from the table in docs/limits_test.go by: go test ./docs -run TestLimits -update -->\n\n" +
-		"These limits apply with default settings. See [Configuration](config.md) for the valid range of each setting,\n" +
-		"and [Protocol](../internals/protocol.md) for how a node handles a message that exceeds a limit.\n")
-	for _, group := range limits {
+	fmt.Fprintf(&b, "# %s\n\n<!-- Generated from the table in docs/limits_test.go by: go test ./docs -run TestLimits -update -->\n\n%s\n",
+		title, introduction)
+	for _, group := range groups {
 		fmt.Fprintf(&b, "\n## %s\n\n| Quantity | Limit |\n| --- | --- |\n", group.subject)
 		for _, l := range group.rows {
 			fmt.Fprintf(&b, "| %s | %s |\n", l.of, l)
@@ -229,15 +242,24 @@ func limitsPage() string {
 	return b.String()
 }
 
-func TestLimitsPageIsCurrent(t *testing.T) {
-	const page = "reference/limits.md"
-	want := limitsPage()
-	if *update {
-		if err := os.WriteFile(page, []byte(want), 0o644); err != nil {
-			t.Fatal(err)
+func TestLimitsPagesAreCurrent(t *testing.T) {
+	for page, want := range map[string]string{
+		"reference/limits.md": limitsPage("Limits",
+			"These limits apply with default settings. See [Configuration](config.md) for the valid range of each setting,\n"+
+				"[Services](services.md#limits) for calls and tunnels, and [Protocol limits](../internals/protocol-limits.md) for\n"+
+				"the sizes of messages.", userLimits),
+		"internals/protocol-limits.md": limitsPage("Protocol limits",
+			"An implementation of the [protocol](protocol.md) must observe these limits, in addition to\n"+
+				"[those that users meet](../reference/limits.md). The protocol says how a node handles a message that exceeds one.",
+			protocolLimits),
+	} {
+		if *update {
+			if err := os.WriteFile(page, []byte(want), 0o644); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
-	if is, err := os.ReadFile(page); err != nil || string(is) != want {
-		t.Errorf("docs/%s is not what the code gives (%v): run go test ./docs -run TestLimits -update", page, err)
+		if is, err := os.ReadFile(page); err != nil || string(is) != want {
+			t.Errorf("docs/%s is out of date (%v): run go test ./docs -run TestLimits -update", page, err)
+		}
 	}
 }

@@ -2,6 +2,7 @@ package docs_test
 
 import (
 	"fmt"
+	"io/fs"
 	"maps"
 	"os"
 	"path"
@@ -16,8 +17,13 @@ var (
 	fences   = regexp.MustCompile("(?s)```.*?```")
 	headings = regexp.MustCompile(`(?m)^#+ +(.+)$`)
 	links    = regexp.MustCompile(`\]\(([^)\s]+)\)`)
+	images   = regexp.MustCompile(`\bsrc(?:set)?="([^"]+)"`)
+	citation = regexp.MustCompile(`\b(docs/[\w/-]+\.md)(?:#([\w-]+))?`)
+	section  = regexp.MustCompile(`"([^"]+)" in (docs/[\w/-]+\.md)`)
 	unslug   = regexp.MustCompile(`[^\p{L}\p{N}_ -]`)
 )
+
+const indexPage = "docs/README.md"
 
 // A manual maps the path of each page to its text.
 type manual map[string]string
@@ -54,7 +60,8 @@ func anchors(page string) []string {
 
 // targets returns the files and anchors within the repository that a page links to.
 func (m manual) targets(name string) (found [][2]string) {
-	for _, l := range links.FindAllStringSubmatch(fences.ReplaceAllString(m[name], ""), -1) {
+	text := fences.ReplaceAllString(m[name], "")
+	for _, l := range append(links.FindAllStringSubmatch(text, -1), images.FindAllStringSubmatch(text, -1)...) {
 		if strings.Contains(l[1], "://") {
 			continue
 		}
@@ -67,7 +74,7 @@ func (m manual) targets(name string) (found [][2]string) {
 	return found
 }
 
-// broken reports the links to missing files or headings, and the pages that the README does not
+// broken reports the links to missing files or headings, and the pages that the index does not
 // link to.
 func (m manual) broken(exists func(string) bool) (complaints []string) {
 	for _, name := range slices.Sorted(maps.Keys(m)) {
@@ -80,10 +87,10 @@ func (m manual) broken(exists func(string) bool) (complaints []string) {
 			}
 		}
 	}
-	contents := m.targets("README.md")
+	contents := m.targets(indexPage)
 	for _, name := range slices.Sorted(maps.Keys(m)) {
-		if name != "README.md" && !slices.Contains(contents, [2]string{name, ""}) {
-			complaints = append(complaints, "README.md does not link "+name)
+		if name != "README.md" && name != indexPage && !slices.Contains(contents, [2]string{name, ""}) {
+			complaints = append(complaints, indexPage+" does not link "+name)
 		}
 	}
 	return complaints
@@ -92,6 +99,46 @@ func (m manual) broken(exists func(string) bool) (complaints []string) {
 func TestLinksOfThePagesHold(t *testing.T) {
 	for _, complaint := range readManual(t).broken(exists) {
 		t.Error(complaint)
+	}
+}
+
+// miscited reports the pages and sections that text cites, but that the manual lacks.
+func (m manual) miscited(text string) (complaints []string) {
+	for _, c := range citation.FindAllStringSubmatch(text, -1) {
+		if page, ok := m[c[1]]; !ok || c[2] != "" && !slices.Contains(anchors(page), c[2]) {
+			complaints = append(complaints, "there is no "+c[0])
+		}
+	}
+	for _, c := range section.FindAllStringSubmatch(text, -1) {
+		if !strings.Contains(m[c[2]], "# "+c[1]+"\n") {
+			complaints = append(complaints, "there is no section "+c[0])
+		}
+	}
+	return complaints
+}
+
+// Help, messages, comments and scripts cite pages by their path.
+func TestCitedPagesExist(t *testing.T) {
+	m := readManual(t)
+	err := filepath.WalkDir(root, func(name string, entry fs.DirEntry, err error) error {
+		switch {
+		case err != nil:
+			return err
+		case entry.IsDir() && entry.Name() == ".git", entry.IsDir() && entry.Name() == "testdata":
+			return fs.SkipDir
+		case !entry.Type().IsRegular() || name == filepath.Join(root, "g2g"): // the binary of go build
+			return nil
+		case filepath.Dir(name) == filepath.Join(root, "docs") && filepath.Ext(name) == ".go": // samples of bad links
+			return nil
+		}
+		text, err := os.ReadFile(name)
+		for _, complaint := range m.miscited(string(text)) {
+			t.Errorf("%s: %s", name, complaint)
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
 	}
 }
 
@@ -109,12 +156,17 @@ func TestPagesNameTestsThatExist(t *testing.T) {
 
 func TestLinksRuleBites(t *testing.T) {
 	m := manual{
-		"README.md": "# A\n[x](docs/a.md) [x](docs/a.md#b--c-d) [y](docs/a.md#e) ![z](docs/z.svg) [w](https://example.org/x.md)\n```sh\n[n](none.md)\n```\n",
-		"docs/a.md": "# A\n## B & `c` d\n```sh\n# e\n```\n[x](#a) [y](../LICENSE) [z](b.md)\n## A\n[x](#a-1)",
-		"docs/b.md": "# B",
+		indexPage:     "# A\n[x](a.md) [x](a.md#b--c-d) [y](a.md#e) ![z](z.svg) <img src=\"y.svg\"> [w](https://example.org/x.md)\n```sh\n[n](none.md)\n```\n",
+		"docs/a.md":   "# A\n## B & `c` d\n```sh\n# e\n```\n[x](#a) [y](../LICENSE) [z](c/b.md)\n## A\n[x](#a-1)",
+		"docs/c/b.md": "# B\n[x](../a.md) [y](a.md)",
 	}
 	got := m.broken(func(name string) bool { return name == "LICENSE" })
-	want := []string{"README.md: docs/a.md has no heading #e", "README.md: there is no docs/z.svg", "README.md does not link docs/b.md"}
+	got = append(got, m.miscited(`See docs/a.md#a, docs/a.md#e, docs/b.md, "B" in docs/c/b.md and "C" in docs/a.md.`)...)
+	want := []string{
+		"docs/README.md: docs/a.md has no heading #e", "docs/README.md: there is no docs/z.svg", "docs/README.md: there is no docs/y.svg",
+		"docs/c/b.md: there is no docs/c/a.md", "docs/README.md does not link docs/c/b.md",
+		"there is no docs/a.md#e", "there is no docs/b.md", `there is no section "C" in docs/a.md`,
+	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
