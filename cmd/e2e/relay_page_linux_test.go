@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -69,9 +70,12 @@ func (s hostShell) startPostgres() {
 		createdb -h 127.0.0.1 -U app app'`, filepath.Dir(found[0])))
 }
 
-// TestRelaysPage runs every command of docs/relays.md as printed. The first line of each block names
-// its host. If the page shows output, the commands must print each of its lines.
-func TestRelaysPage(t *testing.T) {
+// notRunOnHosts matches the blocks that name no host. Most need a package manager, systemd or Docker.
+var notRunOnHosts = regexp.MustCompile(`^(TARGETS=|install |useradd |runuser |g2g generate compose |nft add |g2g nominate \| g2g join - --dir )`)
+
+// TestDeploymentPages runs the commands of the deployment and services pages as printed, in the order
+// that a reader meets them, on two public hosts and two behind NAT.
+func TestDeploymentPages(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
 	l, homes := newLab(t, 0), t.TempDir()
@@ -79,38 +83,66 @@ func TestRelaysPage(t *testing.T) {
 	if out, err := exec.Command("unshare", "--pid", "--ipc", "--mount", "--fork", "true").CombinedOutput(); err != nil {
 		testenv.Missing(t, "cannot create namespaces: %v: %s", err, out)
 	}
+	interpreter, hello := python(t), readRepoFile(t, "cmd/e2e/testdata/python/hello.py")
 	shells := map[string]hostShell{}
 	for name, h := range map[string]*host{
 		"vm": l.add(), "vm-2": l.add(), "db": l.addNAT("192.168.1").addHost(), "laptop": l.addNAT("192.168.2").addHost(),
 	} {
 		shells[name] = h.openShell(homes, name)
+		// Unlike g2g, gRPC for Python would use the lab's unreachable proxy.
+		shells[name].run(fmt.Sprintf(`python3() { no_proxy=127.0.0.1 command %s "$@"; }`, interpreter))
+		if err := os.WriteFile(filepath.Join(homes, name, "hello.py"), []byte(hello), 0o600); err != nil {
+			t.Fatal(err)
+		}
 	}
 	shells["db"].startPostgres()
 
-	page, compared := readRepoFile(t, "docs/relays.md"), 0
+	compared := 0
+	for _, page := range []string{"docs/deploy.md", "docs/services.md", "docs/reference/deployment.md"} {
+		compared += runOnHosts(t, page, shells)
+	}
+	if compared == 0 {
+		t.Error("the pages show no output")
+	}
+	checkNeverDead(t, shells["vm"].node, shells["vm-2"].node, shells["db"].node, shells["laptop"].node)
+}
+
+// runOnHosts runs each block of a page in the shell that its first line names, and returns the number of outputs
+// that it compared. If the page shows output, the commands must print each of its lines, up to a final "…".
+func runOnHosts(t *testing.T, name string, shells map[string]hostShell) (compared int) {
+	t.Helper()
+	page := readRepoFile(t, name)
 	for _, step := range tutorialStep.FindAllStringSubmatch(page, -1) {
 		commands, want := step[1], step[2]
+		if notRunOnHosts.MatchString(commands) {
+			continue
+		}
 		first, _, _ := strings.Cut(commands, "\n")
 		shell, ok := shells[strings.TrimPrefix(first, "# On ")]
 		if !ok {
-			t.Fatalf("this block does not name its host:\n%s", commands)
+			t.Fatalf("this block of %s does not name its host:\n%s", name, commands)
 		}
 		output := shell.run(commands)
 		t.Logf("%s%s", commands, output)
 		for line := range strings.Lines(want) {
-			if !strings.Contains(strings.Join(strings.Fields(output), " "), strings.Join(strings.Fields(line), " ")) {
-				t.Errorf("the output lacks %q", line)
+			line = strings.TrimSuffix(strings.Join(strings.Fields(line), " "), "…")
+			if !strings.Contains(strings.Join(strings.Fields(output), " "), line) {
+				t.Errorf("%s: the output lacks %q", name, line)
 			}
 		}
 		if want != "" {
 			compared++
 		}
-		if strings.Contains(commands, "--name vm-2") {
+		// A reader takes a moment to change hosts.
+		switch {
+		case strings.Contains(commands, "--name vm-2"):
 			shells["db"].node.awaitRelay(shell.node)
+		case strings.Contains(commands, "hello.py serve"):
+			shell.run(`until (: </dev/tcp/127.0.0.1/9000) 2>/dev/null; do sleep 0.05; done`)
 		}
 	}
-	if shown := strings.Count(page, "```text"); compared == 0 || compared != shown {
-		t.Errorf("compared %d of the page's %d outputs", compared, shown)
+	if shown := strings.Count(page, "```text"); compared != shown {
+		t.Errorf("compared %d of the %d outputs of %s", compared, shown, name)
 	}
-	checkNeverDead(t, shells["vm"].node, shells["vm-2"].node, shells["db"].node, shells["laptop"].node)
+	return compared
 }
