@@ -40,7 +40,7 @@ func eventKinds(s source) (kinds []string) {
 
 // Every kind of event that g2g events shows must be documented.
 func TestEveryEventIsExplained(t *testing.T) {
-	page, err := os.ReadFile("monitoring.md")
+	page, err := os.ReadFile("reference/events.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -53,7 +53,7 @@ func TestEveryEventIsExplained(t *testing.T) {
 		for _, kind := range eventKinds(s) {
 			found++
 			if !strings.Contains(string(page), "\n| `"+kind+"` | ") {
-				t.Errorf("docs/monitoring.md has no row for the event %s", kind)
+				t.Errorf("docs/reference/events.md has no row for the event %s", kind)
 			}
 			if kind != string(admin.KindGap) && !slices.Contains(gossip.Kinds(), gossip.Kind(kind)) {
 				t.Errorf("gossip.Kinds lacks %s, so nobody counts it", kind)

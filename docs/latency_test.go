@@ -16,7 +16,7 @@ import (
 
 const exampleBegin, exampleEnd = "<!-- example -->\n", "<!-- /example -->"
 
-// example is the input of the worked example in latency.md. RTTs are in milliseconds.
+// example is the input of the worked example in algorithms.md. RTTs are in milliseconds.
 var example = []struct {
 	name string
 	rtts []float64
@@ -26,10 +26,10 @@ var example = []struct {
 	{"eve", []float64{81.0, 80.4, 80.0, 95.1, 80.2}}, {"fay", []float64{84.0, 84.3, 88.8, 84.1, 84.9}}, {"gil", []float64{79.0, 79.4, 130.2, 79.1, 79.3}},
 }
 
-// TestWorkedExample checks the example in latency.md against the implementation. It repeats the
+// TestWorkedExample checks the example in algorithms.md against the implementation. It repeats the
 // calculation independently, using the formulas on the page.
 func TestWorkedExample(t *testing.T) {
-	const page = "latency.md"
+	const page = "internals/algorithms.md"
 	text, err := os.ReadFile(page)
 	if err != nil {
 		t.Fatal(err)

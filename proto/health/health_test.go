@@ -114,14 +114,14 @@ func TestOfDiagnosesOlderNodes(t *testing.T) {
 }
 
 func TestManualListsEveryKind(t *testing.T) {
-	page, err := os.ReadFile("../../docs/monitoring.md")
+	page, err := os.ReadFile("../../docs/reference/events.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, c := range Classes {
 		row := fmt.Sprintf("| %#q | %s | %s |", c.Kind, c.Severity, map[bool]string{false: "yes", true: "no"}[c.Unready])
 		if !strings.Contains(string(page), row) {
-			t.Errorf("monitoring.md has no row %q", row)
+			t.Errorf("events.md has no row %q", row)
 		}
 	}
 }
