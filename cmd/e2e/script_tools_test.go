@@ -6,6 +6,7 @@ import (
 	"path"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -21,6 +22,10 @@ const scriptDir = "testdata/script"
 var scriptTools = strings.Fields(`g2g awk base64 cat chmod cp cut diff env find grep gzip head ls mkdir mv
 	paste rm sed seq sh sort split tail tar timeout touch tr wc`)
 
+// rareTools are further programs that scripts may run. A script that runs the manual's commands gets
+// one only if it names it, if only in a comment, so that the others run on a machine without it.
+var rareTools = strings.Fields(`cmp df haproxy jq`)
+
 // programLine matches the lines of a script that run a program, and the files at its end.
 var programLine = regexp.MustCompile(`(?m)^(\[\S+\] )?(! )?(exec|exits|until) .*|^-- (?s:.*)`)
 
@@ -34,8 +39,11 @@ func provideTools(env *testscript.Env) error {
 	commands := strings.Join(programLine.FindAllString(string(script), -1), "\n")
 	runsManual := strings.Contains(string(script), "\nblock ") // whose commands may use any tool
 	bin := t.TempDir()
-	for _, tool := range scriptTools {
-		if !runsManual && !regexp.MustCompile(`[^-\w]`+tool+`\b`).MatchString(commands) {
+	if runsManual {
+		commands = string(script) + strings.Join(scriptTools, " ")
+	}
+	for _, tool := range slices.Concat(scriptTools, rareTools) {
+		if !regexp.MustCompile(`[^-\w]` + tool + `\b`).MatchString(commands) {
 			continue
 		}
 		testenv.NeedPrograms(t, tool)

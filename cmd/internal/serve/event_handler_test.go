@@ -509,45 +509,6 @@ func TestSerfModeEnvironmentAndAnswers(t *testing.T) {
 	}
 }
 
-// The load balancer script in the manual follows moves, replacements, new roles and evictions.
-func TestBalancerFromManual(t *testing.T) {
-	testenv.NeedPrograms(t, "rm")
-	manual, err := os.ReadFile("../../../docs/handlers.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, text, _ := strings.Cut(string(manual), "`/etc/g2g/balancer.sh` keeps")
-	_, text, _ = strings.Cut(text, "```sh\n")
-	text, _, _ = strings.Cut(text, "```")
-	h := handle(t, config.Handler{
-		Event: []string{"alive", "dead", "left", "tags"},
-		Run:   script(strings.ReplaceAll(text, "/var/lib/g2g-balancer", `"$OUT"`)),
-	})
-	expect := func(want map[int]string) {
-		h.until(fmt.Sprint("the servers ", want), func() bool {
-			files, _ := filepath.Glob(filepath.Join(h.folder, "*.server"))
-			for i, server := range want {
-				if id := h.peers[i].ID.String(); h.read(id+".server") != "server "+id+" "+server+"\n" {
-					return false
-				}
-			}
-			return len(files) == len(want) && os.Remove(filepath.Join(h.folder, "changed")) == nil
-		})
-	}
-	h.setState("alive", 0, 1, 2, 3)
-	expect(map[int]string{
-		0: "192.0.2.0:80 # node-0", 1: "192.0.2.1:80 # node-1", 2: "192.0.2.2:80 # node-2", 3: "192.0.2.3:80 # node-3",
-	})
-	h.fakeNode.mu.Lock()
-	h.peers[0].Addresses = []string{"[2001:db8::1]:7401"}
-	h.peers[1].Tags = map[string]string{"role": "db"}
-	h.peers[2].State, h.peers[3].State = "evicted", "dead"
-	h.peers[4].Name, h.peers[5].Addresses = "node-3", nil
-	h.fakeNode.mu.Unlock()
-	h.setState("alive", 4, 5)
-	expect(map[int]string{0: "2001:db8::1:80 # node-0", 4: "192.0.2.4:80 # node-3"})
-}
-
 // A supervisor signals a handler and the node together, and the handler exits first. The run is
 // repeated after the restart.
 func TestHandlerSignaledWithNode(t *testing.T) {
