@@ -1,16 +1,25 @@
 // Command neighbors runs a replicated nearest-neighbor store on several local processes. It loads
 // vectors, kills a node, adds a node, updates and deletes records, and restarts the killed node.
-// After each stage it prints the recall of distributed searches, compared with brute force. It exits
-// with status 1 if recall is below 1.0.
+// After each stage it waits until all nodes hold the same records, then prints the recall of
+// distributed searches, compared with brute force.
 //
 // Usage:
 //
 //	neighbors [-nodes N] [-timeout DURATION] [FILE]
 //
-// FILE is a CSV file with a key followed by numbers on each line, and an optional header. Without
-// it, the command generates vectors.
+// FILE is a CSV file with an optional header and at least 10 rows. Each row has a unique key followed
+// by numbers, such as "apple,0.12,-0.5,0.33". The first column is always the key, even if it is
+// numeric. Without FILE, the command generates vectors.
 //
-// The store itself is in package knn. See docs/feature-store.md for how it works.
+// In the output, SYNC is the time that replication took. A hit counts toward recall only if its key,
+// label, version and distance are all correct. In the last stage, the disk of the restarted node
+// still holds the records that were since replaced or deleted.
+//
+// The command exits with status 1 if recall is below 1.0 or a stage takes longer than -timeout
+// (5 minutes by default). It stops its processes and removes their data when it exits, including on
+// Ctrl-C.
+//
+// The store itself is in package knn, whose documentation explains how it works.
 package main
 
 import (

@@ -1,8 +1,3 @@
-// Package knn is a replicated nearest-neighbor store built on the public g2g API. It is an example
-// to copy and adapt, not a stable library.
-//
-// Every node stores all records and accepts writes. The latest write to a key wins. A search is
-// divided among the nodes, so that each one scans only part of the records.
 package knn
 
 import (
