@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// threats returns the rows of the tables in docs/security.md whose last column names a test.
+// threats returns the rows of the tables in docs/internals/threats.md whose last column names a test.
 func threats(page string) (rows []string) {
 	inside := false
 	for line := range strings.Lines(page) {
@@ -36,7 +36,7 @@ func untested(rows []string, tests map[string]bool) (complaints []string) {
 }
 
 func TestEveryThreatHasItsTest(t *testing.T) {
-	page, err := os.ReadFile(filepath.Join(root, "docs", "security.md"))
+	page, err := os.ReadFile(filepath.Join(root, "docs", "internals", "threats.md"))
 	if err != nil {
 		t.Fatal(err)
 	}

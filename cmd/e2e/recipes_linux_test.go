@@ -194,7 +194,7 @@ func TestRecipesKeepTheFounderKey(t *testing.T) {
 	node, key := newFounder(t)
 	_, otherKey := newFounder(t)
 	original := filepath.Join(node.dir, "founder.key")
-	for page, stored := range map[string]string{"docs/kubernetes.md": "founder.key", "docs/operations.md": "safe/founder.key"} {
+	for page, stored := range map[string]string{"docs/kubernetes.md": "founder.key", "docs/security.md": "safe/founder.key"} {
 		recipe := recipes(t, page, "founder-key remove")[0]
 		setup := func(w *workstation) recipeCheck {
 			err := errors.Join(os.WriteFile(original, []byte(key), 0o600), os.Mkdir(filepath.Join(w.home, "safe"), 0o700),
@@ -246,8 +246,8 @@ func TestRecipesKeepTheSecret(t *testing.T) {
 func TestRunbooksSurviveFailures(t *testing.T) {
 	parallel(t)
 	node, _ := newFounder(t)
-	inPod := regexp.MustCompile("`(g2g\\(\\) .*?)`").FindStringSubmatch(readRepoFile(t, "docs/runbooks.md"))[1] + "\n"
-	step := func(text string) string { return inPod + recipes(t, "docs/runbooks.md", text)[0] }
+	inPod := regexp.MustCompile("`(g2g\\(\\) .*?)`").FindStringSubmatch(readRepoFile(t, "docs/security.md"))[1] + "\n"
+	step := func(text string) string { return inPod + recipes(t, "docs/security.md", text)[0] }
 	isEvicted := func(id string) bool { return strings.Contains(node.run("peers", "--evicted", "-o", "json"), id) }
 
 	token := node.run("nominate", "--standing")

@@ -20,7 +20,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 )
 
-var update = flag.Bool("update", false, "write the table into docs/security.md")
+var update = flag.Bool("update", false, "write the table into docs/internals/threats.md")
 
 // call calls any method with an empty message, which every message of ours can be read from.
 func call(conn grpc.ClientConnInterface, method string) error {
@@ -185,11 +185,11 @@ func TestLeafExpiresOnAnOpenConnection(t *testing.T) {
 	})
 }
 
-// markers stand around the table in docs/security.md.
+// markers stand around the table in docs/internals/threats.md.
 const markersBegin, markersEnd = "<!-- authorisation -->\n", "<!-- end of authorisation -->\n"
 
 func TestTableIsTheDocumented(t *testing.T) {
-	file := filepath.Join("..", "..", "docs", "security.md")
+	file := filepath.Join("..", "..", "docs", "internals", "threats.md")
 	doc, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
@@ -197,7 +197,7 @@ func TestTableIsTheDocumented(t *testing.T) {
 	before, rest, begins := strings.Cut(string(doc), markersBegin)
 	got, after, ends := strings.Cut(rest, markersEnd)
 	if !begins || !ends {
-		t.Fatalf("docs/security.md has no %q and %q", markersBegin, markersEnd)
+		t.Fatalf("docs/internals/threats.md has no %q and %q", markersBegin, markersEnd)
 	}
 	want := documented()
 	if *update {
@@ -207,7 +207,7 @@ func TestTableIsTheDocumented(t *testing.T) {
 		return
 	}
 	if got != want {
-		t.Errorf("docs/security.md has\n%swhere the code has\n%s(-update writes it)", got, want)
+		t.Errorf("docs/internals/threats.md has\n%swhere the code has\n%s(-update writes it)", got, want)
 	}
 }
 
