@@ -133,13 +133,6 @@ func typed(args []string, long, short string) string {
 	return ""
 }
 
-// Groups of commands in the help text.
-const (
-	groupSetUp   = "setup"
-	groupMonitor = "look"
-	groupOther   = "other"
-)
-
 // root returns the tree of all commands.
 func (a *app) root() *cobra.Command {
 	root := a.bareRoot()
@@ -153,9 +146,8 @@ func (a *app) rootFor(args []string) *cobra.Command {
 	if len(args) == 0 || args[0] != serve.Name {
 		return a.root()
 	}
-	root, c := a.bareRoot(), serve.NewCommand(a.App)
-	c.GroupID = groupSetUp
-	root.AddCommand(c)
+	root := a.bareRoot()
+	root.AddCommand(serve.NewCommand(a.App))
 	return root
 }
 
@@ -172,8 +164,8 @@ Most commands act on the local node, which you select by its data directory (--d
 need a running node exit with status 3 if they cannot reach it. See "g2g help exit-codes". Commands
 that print data accept --json as a shorthand for -o json.
 
-The docs directory of the source repository has a tutorial. It also has guides to deployment, NAT,
-upgrades, revocation and running g2g as a sidecar.`,
+The manual starts at docs/README.md in the source repository. It has a tutorial and a guide to each
+common task.`,
 		Example: `  g2g init                               # create a network
   g2g serve                              # run its first node
   g2g nominate | ssh other g2g join -    # add another machine
@@ -188,10 +180,7 @@ upgrades, revocation and running g2g as a sidecar.`,
 	root.SetOut(a.Out)
 	root.SetErr(a.Err)
 	root.SetFlagErrorFunc(cli.FlagError)
-	// Group commands are runnable so that they can report a missing subcommand. The default
-	// template would therefore print two usage lines for them.
-	root.SetUsageTemplate(strings.Replace(root.UsageTemplate(),
-		"{{if .Runnable}}\n  {{.UseLine}}{{end}}{{if .HasAvailableSubCommands}}\n  {{.CommandPath}} [command]{{end}}", "\n  {{.UseLine}}", 1))
+	root.SetUsageTemplate(usageTemplate(root.UsageTemplate()))
 	root.CompletionOptions.DisableDefaultCmd = true
 	root.PersistentFlags().StringVar(&a.DirFlag, "dir", "",
 		"data directory of the node (default: $G2G_DIR if set, otherwise ~/.g2g)")
@@ -199,9 +188,6 @@ upgrades, revocation and running g2g as a sidecar.`,
 	cli.MustComplete(root, "dir", func(*cobra.Command, []string, string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		return nil, cobra.ShellCompDirectiveFilterDirs
 	})
-	root.AddGroup(&cobra.Group{ID: groupSetUp, Title: "Setup and administration:"}, &cobra.Group{ID: groupMonitor,
-		Title: "Monitoring and messaging:"},
-		&cobra.Group{ID: groupOther, Title: "Other commands:"})
 	return root
 }
 
@@ -209,6 +195,7 @@ upgrades, revocation and running g2g as a sidecar.`,
 // because their arguments or effects differ.
 var otherNames = map[string][]string{
 	"broadcast": {"event"},
+	"catalog":   {"service"},
 	"events":    {"monitor", "logs"},
 	"forget":    {"force-leave", "prune"},
 	"ping":      {"rtt"},
@@ -217,34 +204,35 @@ var otherNames = map[string][]string{
 }
 
 func (a *app) addCommands(root *cobra.Command) {
-	add := func(group string, commands ...*cobra.Command) {
-		for _, c := range commands {
-			c.GroupID = group
-			root.AddCommand(c)
-		}
+	var index strings.Builder
+	add := func(title string, commands ...*cobra.Command) {
+		root.AddCommand(commands...)
+		index.WriteString(commandSection(title, commands))
 	}
-	add(groupSetUp, serve.NewCommand(a.App), certs.NewCommand(a.App),
-		setup.NewInitCommand(a.App), setup.NewJoinCommand(a.App), setup.NewLeaveCommand(a.App),
-		members.NewNominateCommand(a.App), members.NewTokenCommand(a.App), members.NewFounderKeyCommand(a.App),
-		members.NewEvictCommand(a.App), members.NewVouchCommand(a.App), members.NewForgetCommand(a.App),
-		settings.NewReloadCommand(a.App), settings.NewTagsCommand(a.App), data.NewDataCommand(a.App),
-		routes.NewRouteCommand(a.App), routes.NewForwardCommand(a.App),
-		backup.NewBackupCommand(a.App), backup.NewRestoreCommand(a.App))
-	add(groupMonitor, top.NewCommand(a.App, connectDashboard), doctor.NewCommand(a.App),
-		inspect.NewStatusCommand(a.App), inspect.NewPeersCommand(a.App), inspect.NewGroupsCommand(a.App),
-		inspect.NewOrderCommand(a.App), inspect.NewWhyCommand(a.App), inspect.NewStalenessCommand(a.App),
-		inspect.NewEventsCommand(a.App), inspect.NewWaitCommand(a.App), inspect.NewPingCommand(a.App),
-		query.NewQueryCommand(a.App), query.NewBroadcastCommand(a.App),
-		settings.NewServicesCommand(a.App), data.NewSignatureCommand(a.App), routes.NewCatalogCommand(a.App))
-	add(groupOther, settings.NewConfigCommand(a.App), generate.NewCommand(a.App, templates),
-		demo.NewCommand(a.App, connectDashboard), bench.NewCommand(a.App), sim.NewCommand(a.App),
-		a.versionCommand(), a.completionCommand(), a.docsCommand())
+	help := helpCommand()
+	add("Most used commands", setup.NewInitCommand(a.App), serve.NewCommand(a.App),
+		members.NewNominateCommand(a.App), setup.NewJoinCommand(a.App),
+		inspect.NewPeersCommand(a.App), inspect.NewStatusCommand(a.App), top.NewCommand(a.App, connectDashboard),
+		routes.NewRouteCommand(a.App), routes.NewForwardCommand(a.App), doctor.NewCommand(a.App))
+	add("Membership", members.NewTokenCommand(a.App), members.NewEvictCommand(a.App), members.NewVouchCommand(a.App),
+		members.NewForgetCommand(a.App), members.NewFounderKeyCommand(a.App), certs.NewCommand(a.App))
+	add("This node", settings.NewConfigCommand(a.App), settings.NewReloadCommand(a.App),
+		settings.NewTagsCommand(a.App), settings.NewSeedsCommand(a.App), setup.NewLeaveCommand(a.App),
+		backup.NewBackupCommand(a.App), backup.NewRestoreCommand(a.App), generate.NewCommand(a.App, templates))
+	add("Services, messages and data", routes.NewCatalogCommand(a.App), query.NewQueryCommand(a.App),
+		query.NewBroadcastCommand(a.App), data.NewDataCommand(a.App), data.NewSignatureCommand(a.App))
+	add("Monitoring", inspect.NewEventsCommand(a.App), inspect.NewWaitCommand(a.App), inspect.NewPingCommand(a.App),
+		inspect.NewWhyCommand(a.App), inspect.NewGroupsCommand(a.App), inspect.NewOrderCommand(a.App),
+		inspect.NewStalenessCommand(a.App))
+	add("Other commands", demo.NewCommand(a.App, connectDashboard), sim.NewCommand(a.App), bench.NewCommand(a.App),
+		a.completionCommand(), a.docsCommand(), a.versionCommand(), help)
+	root.Annotations = map[string]string{commandIndex: index.String()}
+	root.AddCommand(settings.NewServicesCommand(a.App))
 	for _, c := range root.Commands() {
 		c.SuggestFor = otherNames[c.Name()]
 	}
 	root.AddCommand(helpTopics()...)
-	root.SetHelpCommand(helpCommand())
-	root.SetHelpCommandGroupID(groupOther)
+	root.SetHelpCommand(help)
 	root.Args = func(c *cobra.Command, args []string) error {
 		if len(args) > 0 {
 			return cli.UnknownCommand(c, c.CommandPath(), args[0])

@@ -42,7 +42,7 @@ func TestEveryCommandHasAPage(t *testing.T) {
 	for _, e := range entries {
 		pages = append(pages, e.Name())
 	}
-	for _, want := range []string{"g2g.1", "g2g-cert-rotate.1", "g2g-docs-man.1", "g2g-services-add.1", "g2g-exit-codes.7", "g2g-environment.7", "g2g-config.1"} {
+	for _, want := range []string{"g2g.1", "g2g-cert-rotate.1", "g2g-docs-man.1", "g2g-seeds-add.1", "g2g-exit-codes.7", "g2g-environment.7", "g2g-config.1"} {
 		if !slices.Contains(pages, want) {
 			t.Errorf("there is no %s in %q", want, pages)
 		}
@@ -99,7 +99,7 @@ func TestPageForSerfNamesWhatExists(t *testing.T) {
 					t.Errorf("%s: %v", span, err)
 				}
 			default:
-				setting := slices.ContainsFunc(config.Keys(), func(k config.Key) bool { return k.Path == span })
+				setting := slices.ContainsFunc(config.Keys(), func(k config.Key) bool { return cli.SettingName(k.Path) == span })
 				reacting := config.Default()
 				reacting.On = []config.Handler{{Event: []string{span}, Run: []string{"/x"}, Timeout: time.Second}}
 				if !setting && reacting.Validate() != nil {

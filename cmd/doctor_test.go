@@ -203,7 +203,7 @@ func TestDoctorOfARunningNode(t *testing.T) {
 		"warning config name is set to other, but the running node is named node-a",
 		"warning config gossip.listen is set to :7401, but the node is listening on "+p.Self.GossipAddress,
 		"warning config gossip.advertise includes 192.0.2.9:7401, but the node is not advertising that address",
-		"warning config services includes x.example:1, but the node has not loaded that seed address",
+		"warning config seeds includes x.example:1, but the node has not loaded that seed address",
 		"ok leaf epoch 6",
 		"ok addresses 192.0.2.1:7401\n",
 		"warning addresses peers see this node connecting from 198.51.100.7, which is not an advertised address",

@@ -11,6 +11,31 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 )
 
+// commandIndex is the annotation of the root command that holds its list of commands. cobra's own
+// list is always alphabetical, unless a global variable turns sorting off for the whole program.
+const commandIndex = "index"
+
+// commandSection formats one section of that list.
+func commandSection(title string, commands []*cobra.Command) string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "\n\n%s:", title)
+	for _, c := range commands {
+		fmt.Fprintf(&b, "\n  %-11s %s", c.Name(), c.Short)
+	}
+	return b.String()
+}
+
+// usageTemplate adapts cobra's template. The root shows its commandIndex. Group commands, which are
+// runnable so that they can list or report a missing subcommand, get one usage line instead of two.
+func usageTemplate(standard string) string {
+	return strings.NewReplacer(
+		"{{if .Runnable}}\n  {{.UseLine}}{{end}}{{if .HasAvailableSubCommands}}\n  {{.CommandPath}} [command]{{end}}",
+		"\n  {{.UseLine}}",
+		"{{if .HasAvailableSubCommands}}{{$cmds",
+		"{{if not .HasParent}}{{.Annotations."+commandIndex+"}}{{else if .HasAvailableSubCommands}}{{$cmds",
+	).Replace(standard)
+}
+
 // helpTopics returns the help pages that belong to no command.
 func helpTopics() []*cobra.Command {
 	return []*cobra.Command{

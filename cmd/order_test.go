@@ -89,8 +89,8 @@ func TestOrderCommand(t *testing.T) {
 func TestWhy(t *testing.T) {
 	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{nearAndFar()}})
 	for peer, want := range map[string][]string{
-		"node-d": {"80.1ms", "3 samples", "80ms 80.1ms 90ms", "A ends at 0.4ms", "3 of 5", "number 2 in its group", "B A B"},
-		"node-e": {"2 of 5", "number 1 in its group", "B starts at 80ms"},
+		"node-d": {"80.1ms", "3 samples", "80ms 80.1ms 90ms", "A ends at 0.4ms", "3 of 5", "queried 3rd\n"},
+		"node-e": {"2 of 5", "queried 2nd\n", "B starts at 80ms"},
 		"node-g": {"5 of 5", "at the end", "RTT has not been measured"},
 		"node-c": {" none\n", "no recent RTT samples", "not in the query order: the peer's state is dead (silent)"},
 	} {

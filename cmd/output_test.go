@@ -72,7 +72,7 @@ func TestFormats(t *testing.T) {
 			inspect.EventListing.Write(&b, f, events),
 			cli.WriteObject(&b, f, api.CertsOf(p)[2], "node-c", certs.ChainFields(api.CertsOf(p)[2], p)),
 			inspect.PeerListing.Write(&b, f, nil),
-			settings.ServiceListing(now).Write(&b, f, api.ServicesOf(&adminpb.ServicesResponse{Services: clitest.FakeServices()})),
+			settings.SeedListing(now).Write(&b, f, api.ServicesOf(&adminpb.ServicesResponse{Services: clitest.FakeServices()})),
 			certs.DueListing(now).Write(&b, f, api.DueOf(api.CertsOf(p), now, 30*time.Hour)),
 			cli.WriteObject(&b, f, rotated, "8", certs.RotatedFields(rotated, now)),
 			doctor.WriteFindings(&b, f, findings),

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/spf13/cobra"
+
+	"github.com/g2g-net/g2g/node/config"
 )
 
 const referenceHeader = `# Command reference
@@ -17,6 +19,25 @@ const referenceHeader = `# Command reference
 The same text is available from ` + "`g2g help COMMAND`" + ` and as man pages. Every command accepts these flags:
 
 `
+
+// oldNames ends the page. It uses ~ in place of backticks, which a raw string cannot hold.
+var oldNames = strings.ReplaceAll(`
+## Old names
+
+These names keep working and print no warning. Help and completion do not show them.
+
+| Old name | Use instead |
+| --- | --- |
+| ~g2g services~ | ~g2g seeds~ |
+| ~--service~ in ~init~, ~join~, ~serve~ and ~config view~ | ~--seed~. If you pass both, the node uses all the addresses. |
+| The setting ~services~ | ~seeds~. A file must not set both. ~g2g config set~ keeps the name that the file has. |
+| ~G2G_SERVICES~ | ~G2G_SEEDS~. Setting both is an error. |
+| ~g2g evict PEER --yes NAME~ | ~--yes~ without a value. If you pass NAME, it must be the peer's name or ID, or the token ID. |
+| ~g2g events -f~ | ~--follow~ |
+| ~g2g peers --sort distance~ | ~--sort divergence~ |
+
+JSON, ~-o name~, the log and the admin API still use ~services~ for seed addresses, and ~distance~ for divergence.
+`, "~", "`")
 
 func TestCommandReference(t *testing.T) {
 	const page = "../docs/reference/cli.md"
@@ -31,7 +52,8 @@ func TestCommandReference(t *testing.T) {
 	}
 	want := referenceHeader + fenced(root.PersistentFlags().FlagUsages()) +
 		"\n| Command | Description |\n| --- | --- |\n" + commands.index.String() + topics.index.String() +
-		commands.sections.String() + topics.sections.String()
+		"\nSee also the [old names](#old-names) that keep working.\n" +
+		commands.sections.String() + topics.sections.String() + oldNames
 	if *update {
 		if err := os.WriteFile(page, []byte(want), 0o644); err != nil {
 			t.Fatal(err)
@@ -58,6 +80,9 @@ func (p *referencePart) add(c *cobra.Command, title string) {
 	description := summary + "."
 	if c.Long != "" {
 		description = markdown(strings.TrimSpace(c.Long))
+	}
+	if c.Long == config.Help() {
+		description = summary + ". [Configuration](config.md) describes the file and every setting, as does `g2g help config`."
 	}
 	fmt.Fprintf(&p.sections, "\n%s %s\n\n%s\n", heading, title, description)
 	if c.Runnable() {

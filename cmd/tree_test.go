@@ -118,9 +118,10 @@ func TestDidYouMean(t *testing.T) {
 		"peers --dri x":         "--dir",
 		"peers --sort agee":     "age",
 		"wait --for lte==0":     "late",
-		"service":               "g2g services",
+		"service":               "g2g catalog",
+		"seed":                  "g2g seeds",
 		"services lst":          "g2g services list",
-		"services ad x:1":       "g2g services add",
+		"seeds ad x:1":          "g2g seeds add",
 		"cert rotat":            "g2g cert rotate",
 		"docs mann":             "g2g docs man",
 		"cert check --withn 1h": "--within",
@@ -136,7 +137,7 @@ func TestDidYouMean(t *testing.T) {
 }
 
 func TestGroupsWantASubcommand(t *testing.T) {
-	for _, name := range []string{"token", "cert", "config", "completion", "docs", "generate"} {
+	for _, name := range []string{"config", "completion", "docs", "generate"} {
 		got := run(t, "", nil, name)
 		if got.code != cli.ExitUsage || !strings.Contains(got.err, "g2g: error: "+name+": a subcommand is required: ") {
 			t.Errorf("g2g %s: exit %d\n%s", name, got.code, got.err)

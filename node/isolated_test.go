@@ -40,7 +40,7 @@ func TestIsolatedNodeSaysWhy(t *testing.T) {
 		w.until(10*time.Second, "it says that it is over", func() bool { return len(n.notices(gossip.KindIsolated)) == 3 })
 		told := n.notices(gossip.KindIsolated)
 		contains(t, errors.New(told[0]), "cannot reach any peer: Error while dialing: dial tcp: network is unreachable; check this machine's network connection")
-		contains(t, errors.New(told[1]), "g2g services add")
+		contains(t, errors.New(told[1]), "g2g seeds add")
 		contains(t, errors.New(told[2]), "reconnected to a peer")
 		haltAll([]*actor{f, n})
 	})

@@ -35,8 +35,8 @@ const docsHead = `# Configuration
 
 <!-- Generated from node/config/key.go. To update, run: go test ./node/config -run TestDocs -update -->
 
-A node reads its settings from ~g2g.toml~ in its data directory. ~g2g init~ creates this file with a description of
-every setting. Commented-out settings show their default values.
+A node reads its settings from ~g2g.toml~ in its data directory. ~g2g init~ and ~g2g join~ create this file with
+the settings that you gave them. It also shows the most common settings as comments, with their default values.
 
 Flags override environment variables, which override the file, which overrides the defaults. Run
 ~g2g config view --origin~ to see each value and its source, and ~g2g config set KEY VALUE~ to change one. See
@@ -45,6 +45,7 @@ Flags override environment variables, which override the file, which overrides t
 ## Syntax and validation
 
 - A dotted name refers to a key in a TOML table: ~gossip.listen~ is the ~listen~ key under ~[gossip]~.
+  You can also write the dotted name itself, above the first table, unless the file has a ~[gossip]~ table.
 - Durations need a unit, as in ~500ms~, ~10s~ or ~1h30m~. In the file, write them in quotes.
 - Write a list as ~["a:1", "b:2"]~ in the file and as ~a:1,b:2~ in an environment variable. On the command line, repeat
   the flag.
@@ -85,12 +86,12 @@ func markdown(text string) string { return codeSpans.ReplaceAllString(text, "`$0
 func document() string {
 	var b strings.Builder
 	b.WriteString(strings.ReplaceAll(fmt.Sprintf(docsHead, MaxFileSize), "~", "`"))
-	for _, k := range Keys() {
+	for _, k := range preferredKeys() {
 		fmt.Fprintf(&b, "| [`%s`](#%s) | %s | %s | %s | %s |\n", k.Path, strings.ReplaceAll(k.Path, ".", ""),
 			cmp.Or(typeNames[k.Type], string(k.Type)), shown(k), shownFlag(k), k.takesEffectOn())
 	}
 	b.WriteString(strings.ReplaceAll(docsReference, "~", "`"))
-	for _, k := range Keys() {
+	for _, k := range preferredKeys() {
 		fmt.Fprintf(&b, "\n### `%s`\n\n%s\n", k.Path, wrap("", markdown(k.Doc), 120))
 		b.WriteString("-" + wrap("  ", "Valid values: "+markdown(k.Rule)+".", 120)[1:])
 		if k.Unit != "" {
@@ -121,7 +122,7 @@ func shownFlag(k Key) string {
 
 func TestHelp(t *testing.T) {
 	config, environment := Help(), HelpEnvironment()
-	for _, k := range Keys() {
+	for _, k := range preferredKeys() {
 		if !strings.Contains(config, "\n"+k.Path+"\n") || !strings.Contains(config, "Environment: "+k.Env+"\n") {
 			t.Errorf("help config lacks %s", k.Path)
 		}

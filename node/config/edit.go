@@ -62,8 +62,8 @@ func Unset(path string) (Edit, error) {
 }
 
 // Apply returns the edited contents of a configuration file, and the settings in them. It keeps
-// comments and Windows line endings, and fails unless the result is valid. The file name is used
-// only in errors and origins.
+// comments, Windows line endings and the file's name for the setting, and fails unless the result
+// is valid. The file name is used only in errors and origins.
 func (e Edit) Apply(data []byte, file string) ([]byte, Loaded, error) {
 	if len(data) > MaxFileSize {
 		return nil, Loaded{}, errTooLarge(file)
@@ -104,10 +104,13 @@ func (e Edit) editSetting(data []byte, file string) ([]byte, error) {
 		return nil, fmt.Errorf("%s:%d: %s is not a [%s] table; change it with an editor",
 			file, lineAt(data, s.start), table, table)
 	}
-	if s, found := o.find(func(s statement) bool { return !s.header && s.path() == e.key.Path }); found {
-		return e.replace(data, s), nil
-	}
-	if !e.unset {
+	found := slices.DeleteFunc(slices.Clone(o), func(s statement) bool { return s.header || idOf(s.path()) != e.key.id() })
+	switch {
+	case len(found) > 1 && found[0].path() != found[1].path():
+		return data, nil // the file uses both names of the setting, which Apply reports
+	case len(found) > 0:
+		return e.replace(data, found[0]), nil
+	case !e.unset:
 		return e.insert(data, o), nil
 	}
 	return data, nil
@@ -132,13 +135,19 @@ func (e Edit) replace(data []byte, s statement) []byte {
 	return slices.Concat(data[:start], []byte(lines), data[end:])
 }
 
-// insert adds a statement, after its commented-out default if the file has one.
+// commentedSetting matches a line such as #log.level = "info", and captures the key.
+var commentedSetting = regexp.MustCompile(`(?m)^#[ \t]*([\w.]+)[ \t]*=.*\n`)
+
+// insert adds a statement after its commented-out default if the file has one, and otherwise after
+// the other settings of its table. If the default shows a setting's original name, the file may
+// come from a release that knows no other, so insert uses that name.
 func (e Edit) insert(data []byte, o outline) []byte {
 	table, key := splitPath(e.key.Path)
 	header, inTable := o.header(table)
+	prefix := ""             // turns a key in that part of the file into a path
 	from, to := 0, len(data) // the part of the file that the statement belongs in
 	if inTable = inTable && table != ""; inTable {
-		from = nextLine(data, header.start)
+		from, prefix = nextLine(data, header.start), table+"."
 	} else {
 		key = e.key.Path
 	}
@@ -152,12 +161,19 @@ func (e Edit) insert(data []byte, o outline) []byte {
 			at, inside = nextLine(data, s.end), append(inside, s)
 		}
 	}
-	commented := regexp.MustCompile(`(?m)^#[ \t]*` + regexp.QuoteMeta(key) + `[ \t]*=.*\n`)
-	if found := commented.FindIndex(data[from:to]); found != nil {
-		after := from + found[1]
-		if _, within := inside.find(func(s statement) bool { return s.start < after && after < s.end }); !within {
-			at = after
+	for _, m := range commentedSetting.FindAllSubmatchIndex(data[from:to], -1) {
+		name, after := string(data[from+m[2]:from+m[3]]), from+m[1]
+		id := idOf(prefix + name)
+		if _, within := inside.find(func(s statement) bool { return s.start < after && after < s.end }); within || id == "" {
+			continue
 		}
+		if id == e.key.id() {
+			if at = after; prefix+name == id {
+				key = name
+			}
+			break
+		}
+		at = max(at, after)
 	}
 	return slices.Concat(data[:at], []byte(e.assignment(key)+"\n"), data[at:])
 }

@@ -81,7 +81,7 @@ func (e Edit) editRules(data []byte, file string) ([]byte, error) {
 		end = 0
 	}
 	for _, p := range e.add {
-		data = append(slices.Clip(data), "\n"+e.key.table("", p.keys(e.key))...)
+		data = append(slices.Clip(data), "\n"+e.key.table(p.keys(e.key))...)
 	}
 	return data, nil
 }

@@ -2,6 +2,7 @@ package config
 
 import (
 	"math/rand/v2"
+	"os"
 	"reflect"
 	"strings"
 	"testing"
@@ -62,14 +63,39 @@ func TestEditErrors(t *testing.T) {
 
 // Each edit of a generated file changes exactly one setting, and unsetting them all restores the file.
 func TestEditsAreIndependentAndReversible(t *testing.T) {
+	start := Default()
+	start.Name, start.Routes = "alpha", []Passage{{Service: "a.B", Address: "127.0.0.1:3"}}
+	checkEdits(t, string(Template(start)), start)
+	start.Routes = nil
+	checkEdits(t, string(Template(start)), start)
+	checkEdits(t, longFile(t), start)
+}
+
+// longFile returns the file that version 0.3 generates, which has tables and shows every setting.
+func longFile(t *testing.T) string {
+	t.Helper()
+	data, err := os.ReadFile("testdata/long.toml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(data)
+}
+
+func TestUncommonSettingGoesAfterTheOthers(t *testing.T) {
+	got, _, err := edit(string(Template(Default())), "dead.keep 1h")
+	if err != nil || !strings.Contains(got, "#log.format = \"text\"\ndead.keep = \"1h\"\n\n") {
+		t.Errorf("%v\n%s", err, got)
+	}
+}
+
+func checkEdits(t *testing.T, original string, start Config) {
+	t.Helper()
 	changes := []string{
-		"services a:1 b:2", "tags a=#", "gossip.listen :1", "register.listen :2", "data.rate 1MiB", "dead.keep 30s",
+		"services a:1 b:2", "seeds c:3", "tags a=#", "gossip.listen :1", "register.listen :2", "data.rate 1MiB", "dead.keep 30s",
 		"stale.strict true", "order.strict true", "view.size 300", "log.level warn", "log.level debug", "log.format json",
 	}
-	start := Default()
-	start.Routes = []Passage{{Service: "a.B", Address: "127.0.0.1:3"}}
 	random := rand.New(rand.NewPCG(1, 2))
-	file, want := string(Template(start)), start
+	file, want := original, start
 	apply := func(change string) {
 		words := strings.Split(change, " ")
 		k, _ := lookUp(words[0])
@@ -93,13 +119,13 @@ func TestEditsAreIndependentAndReversible(t *testing.T) {
 	for _, change := range changes {
 		apply(strings.Fields(change)[0])
 	}
-	if file != string(Template(start)) {
+	if file != original {
 		t.Errorf("the file was not restored:\n%s", file)
 	}
 }
 
 func TestPastedSettingIsExplained(t *testing.T) {
-	generated := string(Template(Default()))
+	generated := longFile(t)
 	for file, want := range map[string]string{
 		"log.level = 'debug'\n" + generated: "f:1:1: log.level cannot be set here; write it as level = ... under [log] on line",
 		generated + "log.level = 'debug'\n": "or delete this line and run g2g config set log.level VALUE",

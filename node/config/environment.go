@@ -31,9 +31,14 @@ var otherVariables = []Variable{
 
 // Variables returns all G2G_ environment variables that g2g reads or sets.
 func Variables() []Variable {
+	return variablesOf(spellings)
+}
+
+// variablesOf returns the variables that are not settings, followed by those of keys.
+func variablesOf(keys []Key) []Variable {
 	variables := slices.Clone(otherVariables)
-	for _, k := range Keys() {
-		variables = append(variables, Variable{k.Env, k.Path})
+	for _, k := range keys {
+		variables = append(variables, Variable{envName(k.Path), k.Path})
 	}
 	return variables
 }
@@ -41,7 +46,7 @@ func Variables() []Variable {
 // environmentLayer reads the variable of every setting, and omits those with an error. An empty
 // variable counts as unset, as in most shells and tools.
 func environmentLayer(getenv func(string) string) (l Layer, errs []error) {
-	for _, k := range table {
+	for _, k := range spellings {
 		name := envName(k.Path)
 		text := getenv(name)
 		if text == "" {
@@ -86,6 +91,7 @@ func CheckEnvironment(environ []string) error {
 // name, or "" if there is none.
 func Mistyped(environ []string, variable string) string {
 	names := unknownNames(environ)
+	variable = preferredVariable(variable)
 	i := slices.IndexFunc(names, func(name string) bool { return nearVariable(name) == variable })
 	if i < 0 {
 		return ""
@@ -116,9 +122,9 @@ func unknownNames(environ []string) (names []string) {
 // a long name, and also recognizes a name derived from a setting's flag.
 func nearVariable(name string) string {
 	word := strings.NewReplacer("-", "_", ".", "_").Replace(strings.ToUpper(strings.TrimPrefix(name, prefix)))
-	for _, k := range table {
+	for _, k := range spellings {
 		if k.Flag != "" && word == strings.ToUpper(strings.ReplaceAll(k.Flag, "-", "_")) {
-			return envName(k.Path)
+			return envName(k.preferred().Path)
 		}
 	}
 	best, nearest := "", 3
@@ -129,7 +135,15 @@ func nearVariable(name string) string {
 			best, nearest = v.Name, d
 		}
 	}
-	return best
+	return preferredVariable(best)
+}
+
+// preferredVariable returns the name that help teaches for a variable.
+func preferredVariable(name string) string {
+	if i := slices.IndexFunc(table, func(k Key) bool { return envName(k.Path) == name }); i >= 0 {
+		return envName(table[i].preferred().Path)
+	}
+	return name
 }
 
 // longName is the length from which a name may have two typos and still match.

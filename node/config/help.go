@@ -12,9 +12,10 @@ func Help() string {
 variables, which override the file, which overrides the defaults. Unknown keys are errors.
 
 A dotted name refers to a key in a TOML table: gossip.listen is the listen key under [gossip].
+Unless the file has that table, you can also write the dotted name itself, above the first table.
 Durations need a unit, as in 500ms, 10s, 5m or 1h. To reload the file, run "g2g reload".
 `)
-	for _, k := range Keys() {
+	for _, k := range preferredKeys() {
 		fmt.Fprintf(&b, "\n%s\n", k.Path)
 		b.WriteString(wrap("    ", k.Doc, 100))
 		b.WriteString(wrap("    ", "Valid values: "+k.Rule+".", 100))
@@ -38,7 +39,7 @@ g2g reports an error if a variable looks like a misspelling of a name below. It 
 unknown variable that starts with G2G_.
 
 `)
-	for _, v := range Variables() {
+	for _, v := range variablesOf(preferredKeys()) {
 		fmt.Fprintf(&b, "%-24s%s\n", v.Name, v.Doc)
 	}
 	return b.String()

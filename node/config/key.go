@@ -48,11 +48,16 @@ type Key struct {
 	// required and optional are the keys of each table in a list of tables.
 	required, optional []string
 	cross              func(Key, Config) []violation // checks against other settings; called only if each is valid by itself
+
+	renamed  rename // the zero value unless the setting has new names
+	original string // the original path, if Path is the new one
 }
 
 const durationUnit = "ms, s, m or h"
 
-// Keys returns a description of every setting, in a fixed order.
+// Keys returns a description of every setting, in a fixed order. The seed addresses appear under
+// their original names, "services", G2G_SERVICES and --service. Wherever this package accepts those,
+// it also accepts "seeds" and G2G_SEEDS.
 func Keys() []Key {
 	defaults := Default()
 	keys := slices.Clone(table)
@@ -80,12 +85,11 @@ var table = []Key{
 		field: func(c *Config) any { return &c.Name }, check: checkName,
 	},
 	{
-		Path: "services", Flag: "service", Type: Addresses, Live: true, most: MaxServices,
+		Path: "services", Flag: "service", renamed: rename{"seeds", "seed"}, Type: Addresses, Live: true, most: MaxServices,
 		Rule: "up to 64 host:port addresses. " + addressRule,
 		Doc: "The node's seed addresses. A seed address is an address that always leads to some member of the " +
 			"network, such as a DNS name or a load balancer. Nodes dial seed addresses to discover each other, " +
-			"and advertise them to their peers. This setting does not expose gRPC services; use " +
-			"[[route]] for that.",
+			"and advertise them to their peers.",
 		field: func(c *Config) any { return &c.Services }, check: checkAddress,
 	},
 	{
@@ -364,15 +368,6 @@ func (c Config) WithLive(next Config) Config {
 	return c
 }
 
-func lookUp(path string) (Key, bool) {
-	for _, k := range table {
-		if k.Path == path {
-			return k, true
-		}
-	}
-	return Key{}, false
-}
-
 // isTable reports whether any setting is in a table with the given name.
 func isTable(name string) bool {
 	for _, k := range table {
@@ -386,7 +381,7 @@ func isTable(name string) bool {
 func paths() []string {
 	var list []string
 	for _, k := range table {
-		list = append(list, k.Path)
+		list = append(list, k.preferred().Path)
 	}
 	return list
 }

@@ -11,10 +11,11 @@ import (
 //
 // Values in a Layer have the correct type but have not been validated. The zero Layer is empty.
 type Layer struct {
-	settings map[string]setting // by key path
+	settings map[string]setting // by Key.id
 }
 
 type setting struct {
+	name    string // the path that the source used
 	texts   []string
 	origin  string
 	entries []string // origin of each list entry, if they differ
@@ -30,6 +31,10 @@ func (s setting) originOf(entry int) string {
 
 // set stores a value for k. If it fails, the layer is unchanged.
 func (l *Layer) set(k Key, s setting) error {
+	if other, ok := l.settings[k.id()]; ok && other.name != k.Path {
+		return fmt.Errorf("%s and %s are the same setting, which is already set by %s; keep only one of them",
+			k.Path, other.name, other.origin)
+	}
 	var scratch Config
 	if err := k.assign(&scratch, s.texts); err != nil {
 		return err
@@ -37,7 +42,8 @@ func (l *Layer) set(k Key, s setting) error {
 	if l.settings == nil {
 		l.settings = make(map[string]setting)
 	}
-	l.settings[k.Path] = s
+	s.name = k.Path
+	l.settings[k.id()] = s
 	return nil
 }
 

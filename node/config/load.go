@@ -15,7 +15,7 @@ import (
 // Loaded holds a validated Config and records where each value came from.
 type Loaded struct {
 	Config   Config
-	settings map[string]setting // by key path; a key that is absent has its default
+	settings map[string]setting // by Key.id; a key that is absent has its default
 	file     Layer              // the settings in the file, including overridden ones
 }
 
@@ -79,12 +79,12 @@ func applyLayers(errs []error, file Layer, overrides ...Layer) (Loaded, error) {
 		violations = l.Config.crossViolations()
 	}
 	for _, f := range violations {
-		origin := "default"
+		origin, text := "default", f.text
 		if s, ok := l.settings[f.path]; ok {
-			origin = s.originOf(f.entry)
+			origin, text = s.originOf(f.entry), s.name+strings.TrimPrefix(f.text, f.path)
 		}
 		// The prefix "file" would keep editors from recognizing the position.
-		errs = append(errs, fmt.Errorf("%s: %s", strings.TrimPrefix(origin, "file "), f.text))
+		errs = append(errs, fmt.Errorf("%s: %s", strings.TrimPrefix(origin, "file "), text))
 	}
 	if len(errs) > 0 {
 		return Loaded{}, errors.Join(truncateErrors(errs)...)
@@ -95,7 +95,7 @@ func applyLayers(errs []error, file Layer, overrides ...Layer) (Loaded, error) {
 // Origin returns the source of a setting's value, such as "flag --listen", "environment
 // G2G_GOSSIP_LISTEN", "file /path/g2g.toml:7" or "default".
 func (l Loaded) Origin(path string) string {
-	if s, ok := l.settings[path]; ok {
+	if s, ok := l.settings[idOf(path)]; ok {
 		return s.origin
 	}
 	return "default"
@@ -105,7 +105,7 @@ func (l Loaded) Origin(path string) string {
 // replaces it with a different one.
 func (l Loaded) Overridden(path string) (value string, ok bool) {
 	k, known := lookUp(path)
-	if _, inFile := l.file.settings[path]; !known || !inFile {
+	if _, inFile := l.file.settings[k.id()]; !known || !inFile {
 		return "", false
 	}
 	texts := k.texts(l.file.Apply(l.Config))

@@ -58,7 +58,7 @@ func (o outline) header(table string) (statement, bool) {
 
 // misplaced returns an error for the first setting that is written with its full name where TOML
 // does not allow that: inside a table, or above the header of its own table. This is what happens
-// when a line such as log.level = "debug" is pasted into a generated file.
+// when a line such as log.level = "debug" is pasted into a file that has tables.
 func misplaced(data []byte, file string) error {
 	o := outlineOf(data)
 	for _, s := range o {

@@ -144,14 +144,14 @@ func (w *walk) keyValue(prefix string, node *unstable.Node) {
 		return
 	}
 	line, _ := w.position(node)
-	if err := w.layer.set(k, setting{texts, w.origin(line), entries}); err != nil {
+	if err := w.layer.set(k, setting{texts: texts, origin: w.origin(line), entries: entries}); err != nil {
 		w.fail(node, err.Error())
 	}
 }
 
 // refuse reports a key that is unknown or whose value has the wrong type.
 func (w *walk) refuse(node *unstable.Node, path, found string) {
-	for _, k := range table {
+	for _, k := range spellings {
 		switch {
 		case k.Path == path:
 			w.fail(node, fmt.Sprintf("%s: found %s; expected %s", path, found, k.kind()))

@@ -262,14 +262,12 @@ func TestTemplate(t *testing.T) {
 	c.Name = "alpha"
 	c.Register.Listen = "127.0.0.1:0"
 	c.Gossip.Advertise = []string{"a:1", "[::1]:2"}
+	c.Dead.Keep = time.Hour
 	text := string(Template(c))
 	lines := strings.Split(text, "\n")
 	for _, want := range []string{
-		`name = "alpha"`, `#services = []`, `[gossip]`, `#listen = ":7401"`, `advertise = ["a:1", "[::1]:2"]`, `#interval = "1s"`,
-		`[register]`, `listen = "127.0.0.1:0"`, `#rebuild = "30s"`, `#life = "24h"`, `#format = "text"`,
-		`#dead.keep = "10m"`, `#stop.timeout = "20s"`,
-		`# Environment: G2G_GOSSIP_LISTEN. Flag: --listen. Takes effect on restart.`,
-		`# Environment: G2G_NAME. Flag: --name. Takes effect on reload.`,
+		`name = "alpha"`, `#seeds = []`, `#gossip.listen = ":7401"`, `gossip.advertise = ["a:1", "[::1]:2"]`,
+		`register.listen = "127.0.0.1:0"`, `#log.format = "text"`, `dead.keep = "1h"`,
 	} {
 		found := 0
 		for _, line := range lines {
@@ -281,9 +279,12 @@ func TestTemplate(t *testing.T) {
 			t.Errorf("%d times %q in\n%s", found, want, text)
 		}
 	}
+	if len(lines) > 40 {
+		t.Errorf("%d lines do not fit on a screen", len(lines))
+	}
 	for _, line := range lines {
-		if strings.HasPrefix(line, "# ") && len(line) > 120 {
-			t.Errorf("comment of %d bytes: %s", len(line), line)
+		if len(line) > 80 {
+			t.Errorf("line of %d bytes: %s", len(line), line)
 		}
 	}
 }
@@ -292,13 +293,14 @@ func TestTemplate(t *testing.T) {
 func TestDefaultTemplateHasOnlyFormatOneStatements(t *testing.T) {
 	c := Default()
 	c.Name = "alpha"
+	c.Services = []string{"a:1"}
 	var got []string
 	for line := range strings.Lines(string(Template(c))) {
 		if line = strings.TrimSpace(line); line != "" && !strings.HasPrefix(line, "#") {
 			got = append(got, line)
 		}
 	}
-	want := []string{`name = "alpha"`, "[gossip]", "[register]", "[signature]", "[stale]", "[order]", "[leaf]", "[log]"}
+	want := []string{`name = "alpha"`, `services = ["a:1"]`}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("statements = %q, want %q", got, want)
 	}
@@ -318,11 +320,36 @@ func TestTemplateShowsDefaults(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if want := len(table) - 3; len(layer.settings) != want { // tables have no default to show
+	if want := 9; len(layer.settings) != want {
 		t.Errorf("%d settings, want %d", len(layer.settings), want)
 	}
-	if got := layer.Apply(Config{}); !reflect.DeepEqual(got, c) {
+	if got := layer.Apply(c); !reflect.DeepEqual(got, c) {
 		t.Errorf("got  %+v\nwant %+v", got, c)
+	}
+}
+
+// Any setting can be appended to a generated file, and its example can be uncommented.
+func TestTemplateTakesAdditions(t *testing.T) {
+	generated := string(Template(Default()))
+	for _, k := range table[1:] { // the name is already set
+		if k.isTables() {
+			continue
+		}
+		additions := []string{k.preferred().line(Default())}
+		if name, key := splitPath(k.Path); name != "" {
+			additions = append(additions, "["+name+"]\n"+key+" = "+k.literal(k.texts(Default())))
+		}
+		for _, addition := range additions {
+			layer, err := Parse([]byte(generated+addition), "f")
+			if _, set := layer.settings[k.Path]; err != nil || !set {
+				t.Errorf("appending %q: %v", addition, err)
+			}
+		}
+	}
+	head, example, _ := strings.Cut(generated, "#   [[on]]")
+	layer, err := Parse([]byte(head+"[[on]]"+strings.ReplaceAll(example, "#", "")), "f")
+	if c := layer.Apply(Default()); err != nil || len(c.On) != 1 || c.Validate() != nil {
+		t.Errorf("the example gives %+v, %v", c.On, err)
 	}
 }
 

@@ -73,7 +73,7 @@ func randomRule(random *rand.Rand, kind RuleKind, name string) Passage {
 // rules also survive the environment and the template.
 func TestEditRules(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
-	for _, original := range []string{"", string(Template(Default())), "# first\r\n[log]\r\nlevel = 'warn' # last\r\n"} {
+	for _, original := range []string{"", string(Template(Default())), longFile(t), "# first\r\n[log]\r\nlevel = 'warn' # last\r\n"} {
 		data, want := []byte(original), map[RuleKind][]Passage{}
 		for range 200 {
 			kind, name := []RuleKind{Route, Forward}[random.IntN(2)], string(rune('a'+random.IntN(4)))

@@ -1,102 +1,103 @@
 package config
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
 )
 
-const templateHead = `# Configuration file for a g2g node. Flags override environment variables, which override this file.
-# Commented-out settings show their default values. To change a setting, uncomment and edit it.
-# Then run "g2g reload" to apply the change. "g2g config set KEY VALUE" does both. Run
-# "g2g config view --origin" to see each value and its source.
+const templateHead = `# Settings of this g2g node. Flags and environment variables override them.
+#
+#   g2g help config            describes every setting
+#   g2g config set KEY VALUE   changes a setting and applies it
+#   g2g reload                 applies the changes that you make in an editor
+#
+# Commented-out settings show their defaults.
 `
 
-// formatOneTables are the tables that every release accepts. A release rejects any other table that
-// it does not know, even an empty one. Keys of other tables are therefore written as dotted keys
-// before the first table, where they are only comments until they are set.
-var formatOneTables = []string{"gossip", "register", "signature", "stale", "order", "leaf", "log"}
+// commonSettings are the settings that a generated file shows even if they have their defaults.
+var commonSettings = []struct {
+	comment string
+	paths   []string
+}{
+	{`Addresses that always lead to a member, such as ["mesh.example:7401"].`, []string{"services"}},
+	{`Labels for selecting this node, such as ["zone=eu", "role=web"].`, []string{"tags"}},
+	{"Where to listen for members, and for nodes that join.", []string{"gossip.listen", "register.listen"}},
+	{"Where peers should dial this node, if not at the host's own addresses.", []string{"gossip.advertise"}},
+	{`Where to serve metrics and health checks, such as "127.0.0.1:7403".`, []string{"monitor.listen"}},
+	{"Logging and other settings.", []string{"log.level", "log.format"}},
+}
+
+const templateTables = `
+# Tables must come after all the settings. "g2g route add" and "g2g forward add"
+# write their own. To run a program when a member fails or leaves, add:
+#   [[on]]
+#   event = ["dead", "left"]
+#   run = ["/etc/g2g/balancer.sh"]
+`
 
 // Template returns a commented configuration file for c. Parsing the file and applying the result
 // to [Default] reproduces c.
 //
 // The file always sets the node's name, so that renaming the host does not rename the node. Any
-// other setting that has its default value is commented out, so that later versions of g2g can
-// change the default.
+// other setting that has its default value is commented out or omitted, so that later versions of
+// g2g can change the default.
 func Template(c Config) []byte {
+	// The file has dotted keys instead of [table] headers. A line then means the same wherever it is
+	// pasted, and no release sees a table that it does not know.
 	var b strings.Builder
-	b.WriteString(templateHead)
-	defaults := Default()
-	current := ""
-	keys := Keys()
-	slices.SortStableFunc(keys, func(a, b Key) int {
-		first, _ := a.place()
-		second, _ := b.place()
-		return cmp.Compare(min(len(first), 1), min(len(second), 1))
-	})
-	for _, k := range keys {
-		if k.isTables() {
-			fmt.Fprintf(&b, "\n%s%s", k.comment(), k.tables(c))
-			continue
+	b.WriteString(templateHead + "\nname = " + tomlString(c.Name) + "\n")
+	defaults, written := Default(), []string{"name"}
+	for _, group := range commonSettings {
+		b.WriteString("\n# " + group.comment + "\n")
+		for _, path := range group.paths {
+			k, _ := lookUp(path)
+			if slices.Equal(k.texts(c), k.texts(defaults)) {
+				b.WriteString("#" + k.preferred().line(c))
+			} else {
+				b.WriteString(k.line(c)) // under its original name, which every release accepts
+			}
 		}
-		name, key := k.place()
-		if name != current {
-			fmt.Fprintf(&b, "\n[%s]\n", name)
-			current = name
-		}
-		value := k.texts(c)
-		mark := ""
-		if k.Path != "name" && slices.Equal(value, k.texts(defaults)) {
-			mark = "#"
-		}
-		fmt.Fprintf(&b, "\n%s%s%s = %s\n", k.comment(), mark, key, k.literal(value))
+		written = append(written, group.paths...)
 	}
-	return []byte(b.String())
+	tables := templateTables
+	for _, k := range table {
+		switch {
+		case k.isTables():
+			tables += k.tables(c)
+		case !slices.Contains(written, k.Path) && !slices.Equal(k.texts(c), k.texts(defaults)):
+			b.WriteString(k.line(c))
+		}
+	}
+	return []byte(b.String() + tables)
 }
 
-// place returns the table that k is written in, and its name within that table.
-func (k Key) place() (table, key string) {
-	if table, key = splitPath(k.Path); !slices.Contains(formatOneTables, table) {
-		return "", k.Path
-	}
-	return table, key
-}
+// line formats the value of k in c as a statement with a dotted key.
+func (k Key) line(c Config) string { return k.Path + " = " + k.literal(k.texts(c)) + "\n" }
 
-// tables formats the tables of k, or a commented-out example if c has none.
+// tables formats the tables of k in c, each after an empty line.
 func (k Key) tables(c Config) string {
-	var tables []string
-	switch k.Type {
-	case Handlers:
+	var b strings.Builder
+	if k.Type == Handlers {
 		for _, h := range c.On {
-			tables = append(tables, k.table("", h.keys()))
+			b.WriteString("\n" + k.table(h.keys()))
 		}
-	default:
-		for _, text := range k.texts(c) {
-			p, _ := parsePassage(text)
-			tables = append(tables, k.table("", p.keys(k)))
-		}
+		return b.String()
 	}
-	if tables != nil {
-		return strings.Join(tables, "\n")
+	for _, text := range k.texts(c) {
+		p, _ := parsePassage(text)
+		b.WriteString("\n" + k.table(p.keys(k)))
 	}
-	example := Passage{Service: "pkg.Service", Address: "127.0.0.1:9000"}.keys(k)
-	switch k.Path {
-	case "forward":
-		example[1].text = tomlString("127.0.0.1:9100") // a different port, so that both examples can be enabled together
-	case "on":
-		example = Handler{Event: []string{"dead", "left"}, Run: []string{"/etc/g2g/balancer.sh"}, Timeout: handlerTimeout}.keys()
-	}
-	return "# Example:\n" + k.table("#   ", example)
+	return b.String()
 }
 
 // A tableKey is one line of a table: a key and its value in TOML.
 type tableKey struct{ name, text string }
 
-func (k Key) table(mark string, keys []tableKey) string {
-	text := fmt.Sprintf("%s[[%s]]\n", mark, k.Path)
+func (k Key) table(keys []tableKey) string {
+	text := "[[" + k.Path + "]]\n"
 	for _, key := range keys {
-		text += mark + key.name + " = " + key.text + "\n"
+		text += key.name + " = " + key.text + "\n"
 	}
 	return text
 }
@@ -118,16 +119,6 @@ func splitPath(path string) (name, key string) {
 		return name, key
 	}
 	return "", path
-}
-
-// comment formats the documentation of k as comment lines.
-func (k Key) comment() string {
-	overrides := "Environment: " + k.Env
-	if k.Flag != "" {
-		overrides += ". Flag: --" + k.Flag
-	}
-	return wrap("# ", k.Doc, 100) + wrap("# ", "Valid values: "+k.Rule+".", 100) +
-		wrap("# ", overrides+". Takes effect on "+k.takesEffectOn()+".", 100)
 }
 
 // literal formats texts as k's value in TOML.

@@ -22,7 +22,9 @@ func NewCommand(a *cli.App) *cobra.Command {
 		Long: `Inspects and rotates the TLS certificates that members use to authenticate each other. Each node
 generates its own short-lived certificate and renews it automatically. The node endorses the
 certificate with its identity key, the permanent key that identifies the node. Settings and JSON
-output refer to this certificate as the "leaf".`,
+output refer to this certificate as the "leaf".
+
+Without a command, lists the certificates.`,
 	}, certListCommand(a), certShowCommand(a), certRotateCommand(a), certCheckCommand(a))
 }
 

@@ -25,19 +25,28 @@ func WithNodeFlags(c *cobra.Command, except ...string) NodeFlags {
 		if key.Flag == "" || slices.Contains(except, key.Flag) {
 			continue
 		}
-		flags.Keys = append(flags.Keys, key)
-		usage := flagUsage[key.Flag]
-		if usage == "" {
-			usage = "sets " + key.Path
+		if key.Path == oldSeedsKey {
+			flags.add(c, key)
+			hideOldFlag(c, key.Flag)
+			key.Path, key.Flag = seedsKey, "seed"
 		}
-		if key.Type == config.Addresses || key.Type == config.Tags {
-			flags.set.StringSlice(key.Flag, nil, usage+" (repeatable)")
-		} else {
-			flags.set.String(key.Flag, "", usage+" (default "+cmp.Or(key.Default, "none")+")")
-		}
-		MustComplete(c, key.Flag, cobra.FixedCompletions(flagChoices[key.Flag], cobra.ShellCompDirectiveNoFileComp))
+		flags.add(c, key)
 	}
 	return flags
+}
+
+func (f *NodeFlags) add(c *cobra.Command, key config.Key) {
+	f.Keys = append(f.Keys, key)
+	usage := flagUsage[key.Flag]
+	if usage == "" {
+		usage = "sets " + key.Path
+	}
+	if key.Type == config.Addresses || key.Type == config.Tags {
+		f.set.StringSlice(key.Flag, nil, usage+" (repeatable)")
+	} else {
+		f.set.String(key.Flag, "", usage+" (default "+cmp.Or(key.Default, "none")+")")
+	}
+	MustComplete(c, key.Flag, cobra.FixedCompletions(flagChoices[key.Flag], cobra.ShellCompDirectiveNoFileComp))
 }
 
 // flagUsage holds the short help of each flag. The long text is in `g2g help config`.
@@ -46,7 +55,7 @@ var flagUsage = map[string]string{
 	"listen":     "listen address of the gossip port, used by other members",
 	"register":   "listen address of the registration port, used by joining nodes",
 	"advertise":  "address to advertise to peers, if different from the listen address",
-	"service":    "seed address for peer discovery, such as a DNS name or load balancer",
+	"seed":       "seed address for peer discovery, such as a DNS name or load balancer",
 	"tag":        "tag to set on this node, as key=value",
 	"monitor":    "listen address for metrics and health checks over plain HTTP",
 	"log-format": "log format: text or json",
@@ -67,6 +76,10 @@ func (f NodeFlags) Values() config.Values {
 			continue
 		}
 		values[key.Path] = []string{flag.Value.String()}
+	}
+	if old, seeds := values[oldSeedsKey], values[seedsKey]; old != nil && seeds != nil {
+		values[seedsKey] = slices.Concat(seeds, old) // like repeating one flag
+		delete(values, oldSeedsKey)
 	}
 	return values
 }

@@ -79,7 +79,11 @@ func FlagError(c *cobra.Command, err error) error {
 		return WrongUsage(err.Error(), hint)
 	}
 	var names []string
-	c.Flags().VisitAll(func(f *pflag.Flag) { names = append(names, f.Name) })
+	c.Flags().VisitAll(func(f *pflag.Flag) {
+		if f.Annotations[oldName] == nil {
+			names = append(names, f.Name)
+		}
+	})
 	if near := Nearest(unknown.GetSpecifiedName(), names); len(near) > 0 {
 		hint = DidYouMean(WithPrefix("--", near))
 	}
@@ -95,14 +99,18 @@ func WithPrefix(prefix string, words []string) []string {
 	return all
 }
 
-// Group makes c a command that only holds subcommands. Running it without one is a usage error.
+// Group makes c a command that holds subcommands. Without one, c runs its list subcommand, or
+// returns a usage error if it has none.
 func Group(c *cobra.Command, subs ...*cobra.Command) *cobra.Command {
 	c.AddCommand(subs...)
-	c.Use += " COMMAND"
 	c.DisableFlagsInUseLine = true
+	list := slices.IndexFunc(subs, func(sub *cobra.Command) bool { return sub.Name() == "list" })
 	c.Args = func(c *cobra.Command, args []string) error {
 		if len(args) > 0 {
 			return UnknownCommand(c, c.CommandPath(), args[0])
+		}
+		if list >= 0 {
+			return nil
 		}
 		names := make([]string, len(subs))
 		for i, sub := range subs {
@@ -110,7 +118,14 @@ func Group(c *cobra.Command, subs ...*cobra.Command) *cobra.Command {
 		}
 		return WrongUsage("a subcommand is required: "+strings.Join(names, ", "), "see "+c.CommandPath()+" --help")
 	}
-	c.RunE = func(*cobra.Command, []string) error { return nil }
+	if list < 0 {
+		c.Use += " COMMAND"
+		c.RunE = func(*cobra.Command, []string) error { return nil }
+		return c
+	}
+	c.Use += " [COMMAND]"
+	c.Flags().AddFlagSet(subs[list].Flags())
+	c.RunE = subs[list].RunE
 	return c
 }
 

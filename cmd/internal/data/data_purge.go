@@ -17,8 +17,8 @@ func dataOriginsCommand(a *cli.App) *cobra.Command {
 		Use:   "origins",
 		Short: "List the nodes that loaded the stored samples",
 		Long: `Lists the nodes that loaded the samples stored on this node, with the number of samples from each.
-A sample that several nodes loaded is counted for one of them. The origin is unknown for samples that
-came from a g2g version that does not record origins. The node must be running.`,
+A sample that several nodes loaded is counted for one of them. The origin is unknown for samples
+that arrived without one. The node must be running.`,
 		Example: "  g2g data origins\n  g2g data origins -o json",
 		Args:    cli.ExactArgs(0),
 	}
@@ -60,9 +60,8 @@ PEER must not be running; use "g2g data clear" on a node that is. A node always 
 that it loaded, so they replicate again if PEER starts again without having been evicted. A sample
 that another node also loaded may be deleted too, until that node replicates it again.
 
-With --unknown, the command instead deletes the samples whose origin is unknown, because they came
-from a g2g version that does not record origins. It covers those that this node stores. Running
-nodes that loaded them replicate them again.
+With --unknown, the command instead deletes the samples whose origin is unknown. It covers those
+that this node stores. Running nodes that loaded them replicate them again.
 
 PEER is a node name, an ID or a unique ID prefix. "g2g data origins" lists the candidates. Exits with
 status 5 if the peer is not found.`,

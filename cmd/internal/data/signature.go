@@ -143,8 +143,7 @@ standard input if FILE is -, in this JSON format:
 
 The hash is optional. It is any string that identifies the content of the data, such as the output
 of sha256sum, and lets peers detect a change that leaves the signature the same. Nodes that hold the
-same data must publish the same string. If the running node is too old to support hashes, it
-publishes the signature alone and the command exits with status 1.
+same data must publish the same string.
 
 The node must be configured with signature.source = "application". With that setting, the node
 produces a heartbeat only when the application publishes a signature. Publish one at least once per

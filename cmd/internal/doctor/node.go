@@ -98,7 +98,7 @@ func (d *doctor) pending(running api.ConfigView) {
 			hint = "run g2g reload" + d.a.AtDir(d.dir)
 		}
 		if wanted != nil {
-			d.warn("config", hint, "%s is set to %q, but the running node uses %q", s.Key, *wanted, s.Value)
+			d.warn("config", hint, "%s is set to %q, but the running node uses %q", cli.SettingName(s.Key), *wanted, s.Value)
 		}
 	}
 }
@@ -147,7 +147,7 @@ func (d *doctor) settings(ctx context.Context, node *api.Client, c config.Loaded
 	services, err := node.Services(ctx)
 	for _, address := range want.Services {
 		at, ok := api.ServiceAt(services, address)
-		check("services", reload, err == nil && (!ok || at.Origin == api.OriginPeers),
+		check("seeds", reload, err == nil && (!ok || at.Origin == api.OriginPeers),
 			"includes %s, but the node has not loaded that seed address", address)
 	}
 }

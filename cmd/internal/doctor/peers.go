@@ -233,7 +233,7 @@ func (d *doctor) services(ctx context.Context, node *api.Client) {
 	for _, s := range services {
 		if s.Error != "" {
 			d.warn("services", "check that the address leads to a running member, "+
-				"or remove it with g2g services remove or from the configuration",
+				"or remove it with g2g seeds remove or from the configuration",
 				"cannot reach a member at seed address %s: %s", s.Address, s.Error)
 		}
 	}

@@ -28,6 +28,7 @@ it prints one object per line.`,
 	var since time.Duration
 	cli.DurationFlag(c, &since, "since", 0, "show only events newer than this duration")
 	follow := c.Flags().BoolP("follow", "f", false, "stream new events as they occur")
+	cli.HideShorthand(c, "follow") // -f is --filter in other commands
 	f := cli.Output(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if since < 0 {

@@ -29,11 +29,11 @@ The table includes these columns:
 
   AGE         age of the peer's latest heartbeat
   DIVERGENCE  how much the peer's data differs from this node's, from 0 to 1 (called "distance" in
-              JSON and --sort)
+              JSON)
   POS         the peer's position in the query order (see "g2g order")
   VIA         the relay through which this node is connected to the peer, or in parentheses the
               peer's relays if it is not using one; shown only if a listed peer has relays
-  SEEDS       the peer's seed addresses (see "g2g services")
+  SEEDS       the peer's seed addresses (see "g2g seeds"; called "services" in JSON)
   DEPTH       length of the peer's admission chain, the admissions that lead from the founder key
               to the peer
 
@@ -41,11 +41,10 @@ If you repeat --filter, a peer must match every filter. If no peers match, the c
 status 5, so --filter state:dead exits with status 5 on a healthy network. With --allow-empty or
 --watch, an empty result is not an error.
 
-In a network with more server-mode members than view.size (256 by default), a node knows only some
-of them. With --all, the command queries every member and lists the whole network, including the
-client-mode members and those that recently died or left. Measurements such as latency are shown
-only for the peers that this node knows. If the list may be incomplete, the command prints it and
-exits with status 3.
+In a large network, a node knows only some of the members (see the setting view.size). With --all,
+the command queries every member and lists the whole network, including the client-mode members and
+those that recently died or left. Measurements such as latency are shown only for the peers that
+this node knows. If the list may be incomplete, the command prints it and exits with status 3.
 
 With --admitted, the command lists every member that any node has a record of, including this node
 and members that have been absent for a long time. It shows who admitted each one and when it was

@@ -8,6 +8,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/pki"
 )
 
 // comparers holds the comparison function for each sort key.
@@ -20,7 +21,7 @@ var comparers = map[string]func(a, b api.PeerView) int{
 	},
 	"age":           func(a, b api.PeerView) int { return cmp.Compare(a.AgeMS, b.AgeMS) },
 	"sequence":      func(a, b api.PeerView) int { return cmp.Compare(a.Sequence, b.Sequence) },
-	"distance":      func(a, b api.PeerView) int { return compareKnown(a.Distance, b.Distance) },
+	"divergence":    func(a, b api.PeerView) int { return compareKnown(a.Distance, b.Distance) },
 	"epoch":         func(a, b api.PeerView) int { return cmp.Compare(a.Epoch, b.Epoch) },
 	"group":         func(a, b api.PeerView) int { return cmp.Compare(a.Group, b.Group) },
 	"position":      func(a, b api.PeerView) int { return cmp.Compare(a.Position-1, b.Position-1) }, // 0 (not in the order) wraps around and sorts last
@@ -30,7 +31,15 @@ var comparers = map[string]func(a, b api.PeerView) int{
 	"depth":         func(a, b api.PeerView) int { return cmp.Compare(a.Depth, b.Depth) },
 	"first_seen":    func(a, b api.PeerView) int { return compareTimes(a.FirstSeen, b.FirstSeen) },
 	"last_exchange": func(a, b api.PeerView) int { return compareTimes(a.LastExchange, b.LastExchange) },
+	"addresses":     func(a, b api.PeerView) int { return slices.Compare(a.Addresses, b.Addresses) },
+	"seeds":         func(a, b api.PeerView) int { return slices.Compare(a.Services, b.Services) },
+	"tags":          func(a, b api.PeerView) int { return slices.Compare(pki.TagList(a.Tags), pki.TagList(b.Tags)) },
+	"via":           func(a, b api.PeerView) int { return cmp.Compare(viaText(a), viaText(b)) },
 }
+
+// sortAliases maps the names that help does not list to their sort keys: an old name, and an
+// abbreviated column heading.
+var sortAliases = map[string]string{"distance": "divergence", "pos": "position"}
 
 // compareKnown sorts nil last.
 func compareKnown(a, b *float64) int {
@@ -57,13 +66,14 @@ func compareTimes(a, b *time.Time) int {
 	return a.Compare(*b)
 }
 
-// parseSort parses comma-separated sort keys. A leading minus reverses a key. Ties are broken by
-// name, then by ID.
+// parseSort parses comma-separated sort keys, in either case. A leading minus reverses a key. Ties
+// are broken by name, then by ID.
 func parseSort(text string) (func(a, b api.PeerView) int, error) {
 	order := make([]func(a, b api.PeerView) int, 0, 4)
 	for word := range strings.SplitSeq(text, ",") {
 		key, reverse := strings.CutPrefix(strings.TrimSpace(word), "-")
-		compare, known := comparers[strings.ReplaceAll(key, "-", "_")]
+		name := strings.ReplaceAll(strings.ToLower(key), "-", "_")
+		compare, known := comparers[cmp.Or(sortAliases[name], name)]
 		if !known {
 			return nil, cli.WrongChoice("sort key", key, cli.KeysOf(comparers))
 		}

@@ -2,6 +2,7 @@ package inspect
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
@@ -17,6 +18,7 @@ func TestSort(t *testing.T) {
 		"-age":            {"node-c", "node-d", "node-b"},
 		"state":           {"node-b", "node-d", "node-c"},
 		"depth,-sequence": {"node-d", "node-c", "node-b"},
+		"-seeds":          {"node-b", "node-c", "node-d"},
 		"last_exchange":   {"node-d", "node-b", "node-c"},
 		"-last-exchange":  {"node-b", "node-c", "node-d"},
 	} {
@@ -32,6 +34,26 @@ func TestSort(t *testing.T) {
 	for _, text := range []string{"", "agee", "name,", "--age"} {
 		if _, err := parseSort(text); err == nil || cli.CodeOf(err) != cli.ExitUsage {
 			t.Errorf("sort %q: %v, want a usage error", text, err)
+		}
+	}
+}
+
+func TestEveryColumnIsASortKey(t *testing.T) {
+	titles := []string{"VIA"}
+	for _, c := range PeerListing.Columns {
+		titles = append(titles, c.Title)
+	}
+	for _, title := range titles {
+		if _, err := parseSort(title + ",-" + strings.ToLower(title)); err != nil {
+			t.Errorf("%s: %v", title, err)
+		}
+	}
+}
+
+func TestOrdinal(t *testing.T) {
+	for n, want := range map[uint32]string{1: "1st", 2: "2nd", 3: "3rd", 4: "4th", 10: "10th", 11: "11th", 22: "22nd", 113: "113th"} {
+		if got := ordinal(n); got != want {
+			t.Errorf("ordinal(%d) = %s, want %s", n, got, want)
 		}
 	}
 }

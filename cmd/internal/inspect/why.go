@@ -291,20 +291,16 @@ func whyPlace(p api.Picture, peer api.PeerView) string {
 	case peer.Group == "":
 		return "at the end of the query order because its RTT is unknown"
 	}
-	var letters []string
-	turn := 0
-	for _, place := range p.Order[:peer.Position] {
-		letters = append(letters, place.Group)
-		if place.Group == peer.Group {
-			turn++
-		}
+	return "queried " + ordinal(peer.Position)
+}
+
+// ordinal formats n as 1st, 2nd, 3rd and so on.
+func ordinal(n uint32) string {
+	suffix := "th"
+	if last := n % 10; last >= 1 && last <= 3 && n%100/10 != 1 {
+		suffix = []string{"st", "nd", "rd"}[last-1]
 	}
-	const shown = 12
-	if more := len(letters) - shown; more > 0 {
-		letters = append([]string{"..."}, letters[more:]...)
-	}
-	return fmt.Sprintf("currently number %d in its group; sequence of groups up to this position: %s", turn,
-		strings.Join(letters, " "))
+	return fmt.Sprint(n) + suffix
 }
 
 // evidenceFields returns the evidence against the peer: the current evidence, or that of the verdict.

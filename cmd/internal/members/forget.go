@@ -30,9 +30,9 @@ The peer's credentials stay valid, and it is listed again if it starts. To revok
 "g2g evict".
 
 Exits with status 1 if the peer is alive, or 5 if no member lists it. If some members may still list
-the peer, the command names them and exits with status 3. To try again, pass the ID that it prints,
-because older members cannot look up a name. Client-mode members are not asked, so the command warns
-if there are any. On a client-mode member, the command changes only its own list.`,
+the peer, the command names them and exits with status 3. To try again, pass the ID that it prints.
+Client-mode members are not asked, so the command warns if there are any. On a client-mode member,
+the command changes only its own list.`,
 		Example:           "  g2g forget web-3\n  g2g peers --filter state:dead --allow-empty -o name | xargs -r -n1 g2g forget",
 		Args:              cli.ExactArgs(1, "PEER"),
 		ValidArgsFunction: completeForgettable(a),

@@ -23,6 +23,7 @@ func NewTokenCommand(a *cli.App) *cobra.Command {
 	return cli.Group(&cobra.Command{
 		Use:   "token",
 		Short: "Create, list, inspect and revoke join tokens",
+		Long:  "Manages the tokens with which nodes join the network. Without a command, lists the tokens.",
 	}, create, tokenListCommand(a), tokenInspectCommand(a), tokenRevokeCommand(a))
 }
 

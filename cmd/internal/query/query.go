@@ -28,8 +28,8 @@ The command reports the coverage of the result on standard error:
 
   complete  every member that is not dead processed the query
   partial   some members were missed, and are named, or some answers were too large
-  unknown   members may be missing, because the query used --fanout, passed through an older
-            version of g2g or started on an isolated node
+  unknown   members may be missing, for example because the query used --fanout or started on an
+            isolated node
 
 By default, the exit status is 0 even if the result is partial or a handler failed, unless nodes
 were too busy to finish the query (status 1). With --require-all, the command exits with status 3
@@ -40,12 +40,10 @@ members that were reached and missed. The table is followed by a list of the mis
 
 With --fanout, the query samples the network: each node forwards it to that many peers.
 
-Every query is signed, so that a handler with a "from" list can check who sent it. Older versions of
-g2g drop the signature when they relay a query, unless you pass --signed.
+Every query is signed, so that a handler with a "from" list can check who sent it.
 
 Answers are limited to 1 MiB each and 4 MiB in total. Increase --timeout if you expect large
-answers. Peers that run an older version of g2g, without support for large queries, limit payloads
-and answers to 4 KiB.
+answers.
 
 With --map, each node also reports which peers it is connected to. The table then shows the
 connected component that each responding node belongs to, and -o json prints the same object as
@@ -77,7 +75,7 @@ func NewQueryCommand(a *cli.App) *cobra.Command {
 	c.Flags().BoolVar(&o.requireAll, "require-all", false, "fail unless every member is reached and no handler fails")
 	c.Flags().BoolVar(&o.summary, "summary", false, "also print the coverage and the missed members on standard output")
 	c.Flags().BoolVar(&q.Signed, "signed", false,
-		"keep the signature when older nodes relay the query; they then do not answer it")
+		"keep the signature even through nodes that cannot check it; they do not answer")
 	var timeout time.Duration
 	cli.DurationFlag(c, &timeout, "timeout", 2*time.Second,
 		fmt.Sprintf("how long to wait for answers (at most %s)", api.MaxQueryTime))

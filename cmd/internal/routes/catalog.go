@@ -22,13 +22,13 @@ func NewCatalogCommand(a *cli.App) *cobra.Command {
 and its round-trip time from this node. SERVICE may have tags, as in postgres?role=primary.
 
   healthy       the backend passes its health checks
-  unchecked     the service is offered but not checked: a TCP route, a Go service or an older node
+  unchecked     the service is offered but not checked, such as a TCP route or a Go service
   unhealthy     the backend is failing, so the provider gets no calls
   late, dead    the provider's node has stopped making progress
   unreachable   this node cannot connect to the provider's node
 
 A backend's failure can take 15 seconds to show. The list does not say whether a provider allows this
-node. In a network larger than the view, the command queries every member.
+node. In a large network, the command queries every member.
 
 With SERVICE, exits with status 5 if no provider is healthy or unchecked. Exits with status 3 if some
 members could not be queried.`,

@@ -20,8 +20,10 @@ func NewForwardCommand(a *cli.App) *cobra.Command {
 		Short: "Reach another member's gRPC or TCP service on a local port",
 		Long: `A forward listens on a loopback port and passes calls or connections to members that provide a
 service; see "g2g catalog". Any user on this host can connect to the port and act as this node.
-Forwards are stored as [[forward]] tables in g2g.toml.`,
-		Example: "  g2g forward add postgres --protocol tcp --listen 127.0.0.1:15432 --allow db-1\n  g2g forward list",
+Forwards are stored as [[forward]] tables in g2g.toml.
+
+Without a command, lists the forwards.`,
+		Example: "  g2g forward add postgres --protocol tcp --listen 127.0.0.1:15432 --allow db-1\n  g2g forward",
 	}, forwardAddCommand(a), ruleRemoveCommand(a, config.Forward), forwardListCommand(a))
 }
 
@@ -71,8 +73,8 @@ func forwardListCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "list",
 		Short: "List the forwards of the running node",
-		Long: `Lists the forwards that are in effect. PROVIDERS counts the available peers in this node's view that a
-forward can use, and ACTIVE counts its calls or connections in flight.`,
+		Long: `Lists the forwards that are in effect. PROVIDERS counts the available peers that a forward can use,
+and ACTIVE counts its calls or connections in flight.`,
 		Example: "  g2g forward list -o json | jq -r '.[].listen'",
 		Args:    cli.ExactArgs(0),
 	}

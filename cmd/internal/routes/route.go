@@ -1,6 +1,5 @@
 // Package routes implements g2g route, forward and catalog, which offer, reach and list gRPC and
-// TCP services. It edits the rules in g2g.toml, and leaves the proxying to the node. Despite its
-// name, g2g services manages seed addresses and belongs to package settings.
+// TCP services. It edits the rules in g2g.toml, and leaves the proxying to the node.
 package routes
 
 import (
@@ -30,8 +29,10 @@ func NewRouteCommand(a *cli.App) *cobra.Command {
 		Use:   "route",
 		Short: "Offer a local gRPC or TCP service to other members",
 		Long: `A route passes calls or connections from other members to a backend on this host. Members reach it
-through a forward; see "g2g forward". Routes are stored as [[route]] tables in g2g.toml.`,
-		Example: "  g2g route add postgres --protocol tcp --backend 127.0.0.1:5432 --allow web-1\n  g2g route list",
+through a forward; see "g2g forward". Routes are stored as [[route]] tables in g2g.toml.
+
+Without a command, lists the routes.`,
+		Example: "  g2g route add postgres --protocol tcp --backend 127.0.0.1:5432 --allow web-1\n  g2g route",
 	}, routeAddCommand(a), ruleRemoveCommand(a, config.Route), routeListCommand(a))
 }
 

@@ -1,5 +1,5 @@
 // Package settings implements the commands that view and change one node's settings: config,
-// reload, tags and services (the seed addresses). It defines no setting; node/config does. Routes
+// reload, tags and seeds. It defines no setting; node/config does. Routes
 // and forwards belong to package routes.
 package settings
 
@@ -116,7 +116,7 @@ func settingListing(settings []api.SettingView, origin bool) cli.Listing[api.Set
 	type column = cli.Column[api.SettingView]
 	l := cli.Listing[api.SettingView]{
 		Columns: []column{
-			{Title: "KEY", Cell: func(s api.SettingView) string { return s.Key }},
+			{Title: "KEY", Cell: func(s api.SettingView) string { return cli.SettingName(s.Key) }},
 			{Title: "VALUE", Cell: func(s api.SettingView) string { return s.Value }},
 		},
 		Name: func(s api.SettingView) string { return s.Key },

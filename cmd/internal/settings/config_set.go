@@ -69,12 +69,12 @@ func configEditCommand(a *cli.App, c *cobra.Command, parse func(args []string) (
 		if err != nil {
 			return cli.WrongUsage(err.Error(), "run g2g help config for a list of settings")
 		}
-		v, err := editConfig(c.Context(), a, args[0], edit, !*noReload)
+		v, err := editConfig(c.Context(), a, cli.SettingKey(args[0]), edit, !*noReload)
 		if err != nil {
 			return err
 		}
 		return cli.WriteObject(a.Out, f.Value, v, v.Key, []cli.Field{
-			{Label: "key", Value: v.Key}, {Label: "value", Value: v.Value}, {Label: "status", Value: v.Status},
+			{Label: "key", Value: cli.SettingName(v.Key)}, {Label: "value", Value: v.Value}, {Label: "status", Value: v.Status},
 		})
 	}
 	return c
@@ -156,7 +156,7 @@ func applyEdit(ctx context.Context, a *cli.App, node *api.Client, v *editView) e
 		return api.TooOld("the setting " + v.Key)
 	case running.Settings[i].Pending != nil:
 		v.Status = api.ChangeRestart
-		a.Warn("restart the node to apply %s", v.Key)
+		warnRestart(a, v.Key)
 	case running.Settings[i].Value != v.Value:
 		v.Status = api.ChangeOverridden
 		a.Warn("the node still uses %q from %s", running.Settings[i].Value, running.Settings[i].Origin)
@@ -171,7 +171,7 @@ func applyEdit(ctx context.Context, a *cli.App, node *api.Client, v *editView) e
 	}
 	others := slices.DeleteFunc(api.KeysWith(changes, api.ChangeApplied), func(k string) bool { return k == v.Key })
 	if len(others) > 0 {
-		a.Warn("the reload also applied earlier changes to %s", cli.List(others))
+		a.Warn("the reload also applied earlier changes to %s", settingList(others))
 	}
 	return nil
 }
@@ -180,7 +180,7 @@ func applyEdit(ctx context.Context, a *cli.App, node *api.Client, v *editView) e
 func completeSettings(_ *cobra.Command, args []string, _ string) (keys []cobra.Completion, _ cobra.ShellCompDirective) {
 	for _, k := range config.Keys() {
 		if _, err := config.Unset(k.Path); err == nil && len(args) == 0 {
-			keys = append(keys, k.Path)
+			keys = append(keys, cli.SettingName(k.Path))
 		}
 	}
 	return keys, cobra.ShellCompDirectiveNoFileComp

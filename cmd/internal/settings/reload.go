@@ -1,10 +1,14 @@
 package settings
 
 import (
+	"slices"
+	"strings"
+
 	"github.com/spf13/cobra"
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/node/config"
 )
 
 // NewReloadCommand returns the reload command.
@@ -35,7 +39,7 @@ exits with status 1. Settings that require a restart cause a warning but not a f
 		}
 		a.Note("configuration reloaded; %s changed", cli.Count(len(api.KeysWith(changes, api.ChangeApplied)), "setting"))
 		if keys := api.KeysWith(changes, api.ChangeRestart); len(keys) > 0 {
-			a.Warn("restart the node to apply %s", cli.List(keys))
+			warnRestart(a, keys...)
 		}
 		if len(changes) == 0 && f.Value == cli.AsTable {
 			return nil
@@ -45,10 +49,34 @@ exits with status 1. Settings that require a restart cause a warning but not a f
 	return c
 }
 
+// warnRestart warns that changes to the given settings are not in effect yet.
+func warnRestart(a *cli.App, keys ...string) {
+	changes := "change"
+	if len(keys) > 1 {
+		changes = "changes"
+	}
+	a.Warn("restart the node to apply the %s to %s", changes, settingList(keys))
+}
+
+// settingList names settings in a sentence. Tables keep their brackets, because "on" alone does not
+// read as a name.
+func settingList(keys []string) string {
+	names := make([]string, len(keys))
+	for i, key := range keys {
+		names[i] = cli.SettingName(key)
+		if slices.ContainsFunc(config.Keys(), func(k config.Key) bool {
+			return k.Path == key && (k.Type == config.Handlers || k.Type == config.Passages)
+		}) {
+			names[i] = "[[" + key + "]]"
+		}
+	}
+	return strings.Join(names, ", ")
+}
+
 func changeListing() cli.Listing[api.ChangeView] {
 	return cli.Listing[api.ChangeView]{
 		Columns: []cli.Column[api.ChangeView]{
-			{Title: "KEY", Cell: func(c api.ChangeView) string { return c.Key }},
+			{Title: "KEY", Cell: func(c api.ChangeView) string { return cli.SettingName(c.Key) }},
 			{Title: "OLD", Cell: func(c api.ChangeView) string { return c.Old }},
 			{Title: "NEW", Cell: func(c api.ChangeView) string { return c.New }},
 			{Title: "STATUS", Cell: func(c api.ChangeView) string {

@@ -21,7 +21,7 @@ const originSet = "set"
 
 // NewTagsCommand returns the tags command.
 func NewTagsCommand(a *cli.App) *cobra.Command {
-	c := cli.Group(&cobra.Command{
+	return cli.Group(&cobra.Command{
 		Use:   "tags",
 		Short: "List and change this node's tags",
 		Long: `Lists this node's tags. A tag is a KEY=VALUE label that peers can see and use to select nodes.
@@ -35,16 +35,6 @@ The ORIGIN column shows where each tag came from:
   g2g tags set shard=7 zone=us
   g2g peers --filter tag:zone=us`,
 	}, tagsListCommand(a), tagsSetCommand(a), tagsRemoveCommand(a))
-	c.Use = "tags [COMMAND]"
-	f := cli.Output(c)
-	c.Args = func(c *cobra.Command, args []string) error {
-		if len(args) > 0 {
-			return cli.UnknownCommand(c, c.CommandPath(), args[0])
-		}
-		return nil
-	}
-	c.RunE = func(c *cobra.Command, _ []string) error { return listTags(c.Context(), a, f.Value) }
-	return c
 }
 
 func tagsListCommand(a *cli.App) *cobra.Command {
@@ -56,16 +46,14 @@ func tagsListCommand(a *cli.App) *cobra.Command {
 		Args:    cli.ExactArgs(0),
 	}
 	f := cli.Output(c)
-	c.RunE = func(c *cobra.Command, _ []string) error { return listTags(c.Context(), a, f.Value) }
-	return c
-}
-
-func listTags(ctx context.Context, a *cli.App, format string) error {
-	tags, err := changeTags(ctx, a, nil, nil)
-	if err != nil {
-		return err
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		tags, err := changeTags(c.Context(), a, nil, nil)
+		if err != nil {
+			return err
+		}
+		return tagListing.Write(a.Out, f.Value, tags)
 	}
-	return tagListing.Write(a.Out, format, tags)
+	return c
 }
 
 func tagsSetCommand(a *cli.App) *cobra.Command {

@@ -80,6 +80,9 @@ The node keeps its identity. Tokens that the node issued stop working, except fo
 			return foundFailure(err, dir)
 		}
 		made.Dir, made.DryRun = dir, o.DryRun
+		if !o.DryRun && (before != nil || o.Force) {
+			respellConfig(c.Context(), dir, loaded)
+		}
 		if before == nil && !o.Force && len(flags.Values()) > 0 {
 			a.Hint("%s already exists and was not changed; add the settings from your flags to it, "+
 				"or the node will not use them", config.FileName)

@@ -219,7 +219,7 @@ func joinWithTempNode(ctx context.Context, a *cli.App, o joinOptions, progress *
 	wasMember := r.Info().Member
 	progress.Step("joining")
 	joined, err := watchJoin(ctx, a, progress, func() (api.JoinedView, error) {
-		return saveAndJoin(ctx, a, r, o, loaded.Config)
+		return saveAndJoin(ctx, a, r, o, loaded)
 	})
 	err = local.PortHint(err, o.dir, loaded.Config)
 	if stopErr := r.Stop(); err == nil {
@@ -235,8 +235,8 @@ func joinWithTempNode(ctx context.Context, a *cli.App, o joinOptions, progress *
 // saveAndJoin saves the settings in the data directory and joins, so that g2g serve starts the same
 // node. It saves them first, so that they survive if the process is killed. If the join fails, it
 // removes the file that it created.
-func saveAndJoin(ctx context.Context, a *cli.App, r *local.Running, o joinOptions, c config.Config) (api.JoinedView, error) {
-	made, err := keepConfig(o.dir, c)
+func saveAndJoin(ctx context.Context, a *cli.App, r *local.Running, o joinOptions, loaded config.Loaded) (api.JoinedView, error) {
+	made, err := keepConfig(o.dir, loaded)
 	if err != nil {
 		return api.JoinedView{}, err
 	}
@@ -252,13 +252,13 @@ func saveAndJoin(ctx context.Context, a *cli.App, r *local.Running, o joinOption
 }
 
 // keepConfig writes g2g.toml atomically, unless it exists.
-func keepConfig(dir string, c config.Config) (made bool, err error) {
+func keepConfig(dir string, loaded config.Loaded) (made bool, err error) {
 	path := filepath.Join(dir, config.FileName)
 	if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
 		return false, err
 	}
 	err = store.WriteFileAtomic(path, false, func(f *os.File) error {
-		_, err := f.Write(config.Template(c))
+		_, err := f.Write(initialConfig(loaded))
 		return err
 	})
 	if err != nil {

@@ -17,7 +17,7 @@ func TestKeepConfigKeepsWhatIsThere(t *testing.T) {
 	dir := t.TempDir()
 	c := config.Default()
 	c.Name, c.Gossip.Listen = "node-b", "127.0.0.1:0"
-	if made, err := keepConfig(dir, c); !made || err != nil {
+	if made, err := keepConfig(dir, config.Loaded{Config: c}); !made || err != nil {
 		t.Fatal(made, err)
 	}
 	loaded, err := config.Load(dir, func(string) string { return "" }, nil)
@@ -25,7 +25,7 @@ func TestKeepConfigKeepsWhatIsThere(t *testing.T) {
 		t.Errorf("%+v, %v", loaded.Config, err)
 	}
 	c.Name = "other"
-	if made, err := keepConfig(dir, c); made || err != nil {
+	if made, err := keepConfig(dir, config.Loaded{Config: c}); made || err != nil {
 		t.Fatal(made, err)
 	}
 	if files, err := os.ReadDir(dir); err != nil || len(files) != 1 {

@@ -44,7 +44,7 @@ var advice = [remedyCount]string{
 		"and lower this machine's MTU if only smaller packets get through",
 	remedyNetwork: "check this machine's network connection",
 	remedyFirewall: "check that no firewall blocks the gossip port. " +
-		"If the peers have moved, add a peer's new gossip address with g2g services add HOST:PORT",
+		"If the peers have moved, add a peer's new gossip address with g2g seeds add HOST:PORT",
 }
 
 // An isolation is a period in which the node reaches no peer. It is zero at other times.

@@ -3,6 +3,7 @@ package settings
 import (
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -13,78 +14,76 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-const servicesLong = `Lists the seed addresses that this node knows. A seed address is a DNS name, load balancer or
+const seedsLong = `Lists the seed addresses that this node knows. A seed address is a DNS name, load balancer or
 Kubernetes Service that leads to a member of the network. The node dials its seed addresses
-periodically to discover peers. Seed addresses are unrelated to gRPC and TCP services; to list
-those, use "g2g catalog".
+periodically to discover peers.
 
 The ORIGIN column shows where each address came from:
 
   config  g2g.toml, the environment or a "g2g serve" flag
-  added   "g2g services add"
+  added   "g2g seeds add"
   peers   advertised by a peer; dialed only while this node has no active peer, and for an hour after`
 
-// NewServicesCommand returns the services command.
+// NewServicesCommand returns the seeds command under its old name, hidden.
 func NewServicesCommand(a *cli.App) *cobra.Command {
-	c := cli.Group(&cobra.Command{
-		Use:     "services",
-		Short:   "Manage the seed addresses used to discover peers",
-		Long:    servicesLong,
-		Example: "  g2g services\n  g2g services add mesh.example:7401",
-	}, servicesListCommand(a), servicesAddCommand(a), servicesRemoveCommand(a))
-	c.Use = "services [COMMAND]"
-	f := cli.Output(c)
-	c.Args = func(c *cobra.Command, args []string) error {
-		if len(args) > 0 {
-			return cli.UnknownCommand(c, c.CommandPath(), args[0])
-		}
-		return nil
-	}
-	c.RunE = func(c *cobra.Command, _ []string) error { return listServices(a, c, f.Value) }
+	c := NewSeedsCommand(a)
+	c.Use, c.Hidden = strings.Replace(c.Use, "seeds", oldSeedsCommand, 1), true
 	return c
 }
 
-func servicesListCommand(a *cli.App) *cobra.Command {
+const oldSeedsCommand = "services"
+
+// NewSeedsCommand returns the seeds command.
+func NewSeedsCommand(a *cli.App) *cobra.Command {
+	return cli.Group(&cobra.Command{
+		Use:     "seeds",
+		Short:   "Manage the seed addresses used to discover peers",
+		Long:    seedsLong,
+		Example: "  g2g seeds\n  g2g seeds add mesh.example:7401",
+	}, seedsListCommand(a), seedsAddCommand(a), seedsRemoveCommand(a))
+}
+
+func seedsListCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:     "list",
 		Short:   "List seed addresses",
-		Long:    servicesLong,
-		Example: "  g2g services list -o json | jq -r '.[] | select(.error != \"\") | .address'",
+		Long:    seedsLong,
+		Example: "  g2g seeds list -o json | jq -r '.[] | select(.error != \"\") | .address'",
 		Args:    cli.ExactArgs(0),
 	}
 	f := cli.Output(c)
-	c.RunE = func(c *cobra.Command, _ []string) error { return listServices(a, c, f.Value) }
+	c.RunE = func(c *cobra.Command, _ []string) error { return listSeeds(a, c, f.Value) }
 	return c
 }
 
-func listServices(a *cli.App, c *cobra.Command, f string) error {
+func listSeeds(a *cli.App, c *cobra.Command, f string) error {
 	return api.Call(c.Context(), a, func(node *api.Client) error {
 		services, err := node.Services(c.Context())
 		if err != nil {
 			return err
 		}
-		if f == cli.AsTable {
+		if f == cli.AsTable && strings.Contains(c.CommandPath(), oldSeedsCommand) { // the user may want the other kind
 			defer a.Note("these are seed addresses; g2g catalog lists gRPC and TCP services")
 		}
-		return ServiceListing(time.Now()).Write(a.Out, f, services)
+		return SeedListing(time.Now()).Write(a.Out, f, services)
 	})
 }
 
-func servicesAddCommand(a *cli.App) *cobra.Command {
+func seedsAddCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "add ADDRESS",
 		Short: "Add a seed address",
 		Long: `Adds ADDRESS (HOST:PORT) to the seed addresses that this node dials to discover peers. The node
 dials the address immediately, advertises it to its peers and keeps it across restarts. A node can
 have up to 64 seed addresses.`,
-		Example:           "  g2g services add mesh.example:7401",
+		Example:           "  g2g seeds add mesh.example:7401",
 		Args:              cli.ExactArgs(1, "ADDRESS"),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
 	f := cli.Output(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		args[0] = pki.CleanAddress(args[0])
-		if err := checkService(args[0]); err != nil {
+		if err := checkSeed(args[0]); err != nil {
 			return err
 		}
 		return api.Call(c.Context(), a, func(node *api.Client) error {
@@ -96,31 +95,31 @@ have up to 64 seed addresses.`,
 			if !ok || s.Origin == api.OriginPeers {
 				return &cli.Failure{
 					Why:  fmt.Errorf("the node already has the maximum of %d seed addresses", config.MaxServices),
-					Hint: "remove an address first with g2g services remove ADDRESS", Code: cli.ExitFailed,
+					Hint: "remove an address first with g2g seeds remove ADDRESS", Code: cli.ExitFailed,
 				}
 			}
 			a.Note("using seed address %s (origin: %s)", s.Address, s.Origin)
-			return printService(a, s, f.Value)
+			return printSeed(a, s, f.Value)
 		})
 	}
 	return c
 }
 
-func servicesRemoveCommand(a *cli.App) *cobra.Command {
+func seedsRemoveCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "remove ADDRESS",
 		Short: "Remove a seed address",
-		Long: `Removes a seed address that was added with "g2g services add". To remove a configured address,
+		Long: `Removes a seed address that was added with "g2g seeds add". To remove a configured address,
 edit the configuration instead. An address advertised by a peer must be removed on that peer.
 Exits with status 5 if the address is not found.`,
-		Example:           "  g2g services remove mesh.example:7401",
+		Example:           "  g2g seeds remove mesh.example:7401",
 		Args:              cli.ExactArgs(1, "ADDRESS"),
 		ValidArgsFunction: completeAdded(a),
 	}
 	f := cli.Output(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		args[0] = pki.CleanAddress(args[0])
-		if err := checkService(args[0]); err != nil {
+		if err := checkSeed(args[0]); err != nil {
 			return err
 		}
 		return api.Call(c.Context(), a, func(node *api.Client) error {
@@ -136,21 +135,21 @@ Exits with status 5 if the address is not found.`,
 				return err
 			}
 			a.Note("removed seed address %s", gone.Address)
-			return printService(a, gone, f.Value)
+			return printSeed(a, gone, f.Value)
 		})
 	}
 	return c
 }
 
-func checkService(address string) error {
+func checkSeed(address string) error {
 	if err := pki.CheckAddress(address); err != nil {
 		return cli.WrongUsage(err.Error(), "use the form HOST:PORT, such as mesh.example:7401")
 	}
 	return nil
 }
 
-// printService prints the seed address that a command changed. In table format, the note suffices.
-func printService(a *cli.App, s api.ServiceView, f string) error {
+// printSeed prints the seed address that a command changed. In table format, the note suffices.
+func printSeed(a *cli.App, s api.ServiceView, f string) error {
 	if f == cli.AsTable {
 		return nil
 	}
@@ -164,7 +163,7 @@ func removable(services []api.ServiceView, address string) (api.ServiceView, err
 	case !ok:
 		return s, &cli.Failure{
 			Why:  fmt.Errorf("seed address %q not found", address),
-			Hint: "run g2g services to list the seed addresses",
+			Hint: "run g2g seeds to list the seed addresses",
 			Code: cli.ExitNobody,
 		}
 	case s.Origin == api.OriginConfig:
@@ -182,8 +181,8 @@ func removable(services []api.ServiceView, address string) (api.ServiceView, err
 	return s, nil
 }
 
-// ServiceListing returns the output of g2g services.
-func ServiceListing(now time.Time) cli.Listing[api.ServiceView] {
+// SeedListing returns the output of g2g seeds.
+func SeedListing(now time.Time) cli.Listing[api.ServiceView] {
 	return cli.Listing[api.ServiceView]{
 		Name: func(s api.ServiceView) string { return s.Address },
 		Columns: []cli.Column[api.ServiceView]{

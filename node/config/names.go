@@ -1,0 +1,59 @@
+package config
+
+import (
+	"cmp"
+	"slices"
+)
+
+// A renamed setting has two sets of names. Files, variables and flags accept both. Help teaches the
+// new names, while [Keys], [Loaded.Entries] and the admin API report the original ones, which
+// programs depend on.
+type rename struct{ path, flag string }
+
+// preferred returns k under the names that help teaches.
+func (k Key) preferred() Key {
+	if k.renamed.path != "" {
+		k.original = k.id()
+		k.Path, k.Flag, k.Env = k.renamed.path, k.renamed.flag, envName(k.renamed.path)
+	}
+	return k
+}
+
+// id returns the original path of k, which identifies the setting under either name.
+func (k Key) id() string { return cmp.Or(k.original, k.Path) }
+
+// preferredKeys is like Keys, but uses the names that help teaches.
+func preferredKeys() []Key {
+	keys := Keys()
+	for i, k := range keys {
+		keys[i] = k.preferred()
+	}
+	return keys
+}
+
+// spellings holds every setting once for each of its names, and is never modified.
+var spellings = func() []Key {
+	all := slices.Clone(table)
+	for _, k := range table {
+		if k.renamed.path != "" {
+			all = append(all, k.preferred())
+		}
+	}
+	return all
+}()
+
+// lookUp returns the setting with the given path, under the name that path uses.
+func lookUp(path string) (Key, bool) {
+	for _, k := range spellings {
+		if k.Path == path {
+			return k, true
+		}
+	}
+	return Key{}, false
+}
+
+// idOf returns the id of the setting with the given path, or "" if there is none.
+func idOf(path string) string {
+	k, _ := lookUp(path)
+	return k.id()
+}

@@ -1,0 +1,91 @@
+package config
+
+import (
+	"slices"
+	"strings"
+	"testing"
+)
+
+func TestBothNamesOfSeeds(t *testing.T) {
+	for _, c := range []struct {
+		file         string
+		env          environment
+		flags        Values
+		origin, fail string
+	}{
+		{file: "seeds = ['a:1']", origin: ":1"},
+		{file: "services = ['a:1']", origin: ":1"},
+		{file: "services = ['b:2']", env: environment{"G2G_SEEDS": "a:1"}, origin: "environment G2G_SEEDS"},
+		{file: "seeds = ['b:2']", env: environment{"G2G_SERVICES": "a:1", "G2G_SEEDS": ""}, origin: "environment G2G_SERVICES"},
+		{env: environment{"G2G_SERVICES": "b:2"}, flags: Values{"seeds": {"a:1"}}, origin: "flag --seed"},
+		{env: environment{"G2G_SEEDS": "b:2"}, flags: Values{"services": {"a:1"}}, origin: "flag --service"},
+		{file: "services = []\nseeds = ['a:1']", fail: ":2:1: seeds and services are the same setting"},
+		{env: environment{"G2G_SEEDS": "a:1", "G2G_SERVICES": "b:2"}, fail: "already set by environment G2G_SERVICES"},
+		{flags: Values{"seeds": {"a:1"}, "services": {"b:2"}}, fail: "already set by flag --seed"},
+		{file: "seeds = ['a']", fail: `:1: seeds[0] = "a"`},
+		{file: "services = ['a']", fail: `:1: services[0] = "a"`},
+		{file: "seeds = 'a:1'", fail: "seeds: found a string"},
+		{file: "seed = ['a:1']", fail: `did you mean "seeds"?`},
+		{file: "[log]\nseeds = ['a:1']", fail: "seeds cannot be set here"},
+	} {
+		dir := t.TempDir()
+		write(t, dir, c.file)
+		loaded, err := Load(dir, c.env.get, c.flags)
+		if c.fail != "" || err != nil {
+			if c.fail == "" || !strings.Contains(errorText(err), c.fail) {
+				t.Errorf("%+v: %v", c, err)
+			}
+			continue
+		}
+		origin := loaded.Origin("seeds")
+		if !strings.HasSuffix(origin, c.origin) || !slices.Contains(loaded.Entries(), Entry{"services", "a:1", origin}) {
+			t.Errorf("%+v: origin %q, entries %q", c, origin, loaded.Entries())
+		}
+		for _, name := range []string{"seeds", "services"} {
+			if value, _ := loaded.Overridden(name); (value == "b:2") != strings.Contains(c.file, "b:2") {
+				t.Errorf("%+v: %s overrides %q", c, name, value)
+			}
+		}
+	}
+}
+
+func TestSeedsVariables(t *testing.T) {
+	both := []string{"G2G_SEEDS=a:1", "G2G_SERVICES=a:1"}
+	if err := CheckEnvironment(both); err != nil || len(ForeignVariables(both)) > 0 {
+		t.Errorf("error %v, foreign %q", err, ForeignVariables(both))
+	}
+	for _, name := range []string{"G2G_SEED", "G2G_SERVICE", "G2G_SERVCES"} {
+		environ := []string{name + "=a:1"}
+		if got := errorText(CheckEnvironment(environ)); !strings.Contains(got, `did you mean "G2G_SEEDS"?`) {
+			t.Errorf("%s: %s", name, got)
+		}
+		if got := Mistyped(environ, "G2G_SERVICES"); got != name {
+			t.Errorf("Mistyped = %q, want %s", got, name)
+		}
+	}
+}
+
+// An edit writes "seeds" only if the user typed it and the file shows no "services", or if the file sets it already.
+func TestEditKeepsSpelling(t *testing.T) {
+	const old, preferred = "services = [\"a:1\"]\n", "seeds = [\"a:1\"]\n"
+	for _, c := range []struct{ file, change, want string }{
+		{"services = []\n", "seeds a:1", old},
+		{"seeds = []\n", "services a:1", preferred},
+		{"#services = []\n#tags = []\n", "seeds a:1", "#services = []\n" + old + "#tags = []\n"},
+		{"#seeds = []\n#tags = []\n", "services a:1", "#seeds = []\n" + old + "#tags = []\n"},
+		{"#seeds = []\n#tags = []\n", "seeds a:1", "#seeds = []\n" + preferred + "#tags = []\n"},
+		{"", "services a:1", old},
+		{"", "seeds a:1", preferred},
+		{old, "seeds", ""},
+		{preferred, "services", ""},
+	} {
+		if got, _, err := edit(c.file, c.change); got != c.want || err != nil {
+			t.Errorf("%q in %q: got %q, %v; want %q", c.change, c.file, got, err, c.want)
+		}
+	}
+	for _, change := range []string{"seeds", "services", "seeds b:2"} {
+		if _, _, err := edit(old+preferred, change); !strings.Contains(errorText(err), "are the same setting") {
+			t.Errorf("%q with both names in the file: %v", change, err)
+		}
+	}
+}
