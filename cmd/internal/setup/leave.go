@@ -2,6 +2,7 @@ package setup
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -16,8 +17,8 @@ import (
 // exitTimeout is longer than a node takes to leave and exit, not counting stop.timeout.
 const exitTimeout = 15 * time.Second
 
-// awaitExit waits until the leaving node has exited and released its data directory. It does not
-// dial again, because a service manager may already have restarted the node.
+// awaitExit waits until the leaving node has exited and released its data directory. It watches the
+// existing connection, because a service manager may already have restarted the node.
 func awaitExit(ctx context.Context, a *cli.App, node *api.Client) error {
 	limit := exitTimeout
 	if loaded, err := a.Load(node.Dir, nil); err == nil {
@@ -25,15 +26,31 @@ func awaitExit(ctx context.Context, a *cli.App, node *api.Client) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	for node.Conn.GetState() == connectivity.Ready {
-		if !node.Conn.WaitForStateChange(ctx, connectivity.Ready) {
-			return fmt.Errorf("the node in %s began shutting down but did not stop within %s", node.Dir, limit)
+	for ctx.Err() == nil {
+		if node.Conn.GetState() == connectivity.Ready {
+			node.Conn.WaitForStateChange(ctx, connectivity.Ready)
+		} else if released(ctx, node.Dir) {
+			return nil
 		}
 	}
-	if free, err := store.Open(node.Dir); err == nil { // Open waits for an exiting process
-		return free.Close()
+	return fmt.Errorf("the node in %s began shutting down but did not stop within %s", node.Dir, limit)
+}
+
+// released reports whether a node that has closed its admin socket has also unlocked dir. It blocks
+// for a moment if dir is locked.
+func released(ctx context.Context, dir string) bool {
+	free, err := store.Open(dir)
+	if err == nil {
+		_ = free.Close() // nothing was written
 	}
-	return nil
+	if !errors.Is(err, store.ErrBusy) {
+		return true
+	}
+	restarted, err := api.Dial(ctx, dir)
+	if err == nil {
+		restarted.Close()
+	}
+	return err == nil
 }
 
 // NewLeaveCommand returns the leave command.
