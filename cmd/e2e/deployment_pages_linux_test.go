@@ -18,6 +18,15 @@ type hostShell struct {
 	node *site // the node in ~/.g2g
 }
 
+// needShells checks that openShell can work, and that the programs are installed.
+func needShells(t *testing.T, programs ...string) {
+	t.Helper()
+	testenv.NeedPrograms(t, append(programs, "bash", "unshare")...)
+	if out, err := exec.Command("unshare", "--pid", "--ipc", "--mount", "--fork", "true").CombinedOutput(); err != nil {
+		testenv.Missing(t, "cannot create namespaces: %v: %s", err, out)
+	}
+}
+
 // openShell starts a shell that exits at the first failing command. Its background processes end with
 // it. In the shell, ssh NAME runs a command in the home directory homes/NAME.
 func (h *host) openShell(homes, name string) hostShell {
@@ -79,10 +88,7 @@ func TestDeploymentPages(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
 	l, homes := newLab(t, 0), t.TempDir()
-	testenv.NeedPrograms(t, "bash", "createdb", "mount", "psql", "setpriv", "unshare")
-	if out, err := exec.Command("unshare", "--pid", "--ipc", "--mount", "--fork", "true").CombinedOutput(); err != nil {
-		testenv.Missing(t, "cannot create namespaces: %v: %s", err, out)
-	}
+	needShells(t, "createdb", "mount", "psql", "setpriv")
 	interpreter, hello := python(t), readRepoFile(t, "cmd/e2e/testdata/python/hello.py")
 	shells := map[string]hostShell{}
 	for name, h := range map[string]*host{
@@ -145,4 +151,22 @@ func runOnHosts(t *testing.T, name string, shells map[string]hostShell) (compare
 		t.Errorf("compared %d of the %d outputs of %s", compared, shown, name)
 	}
 	return compared
+}
+
+// TestReadmeService runs the README's Redis example as printed, on two hosts. The script pages.txtar
+// runs the commands that create the network.
+func TestReadmeService(t *testing.T) {
+	testenv.Long(t)
+	parallel(t)
+	l, homes := newLab(t, 0), t.TempDir()
+	needShells(t, "redis-server", "redis-cli")
+	one, two := l.add().openShell(homes, "machine-1"), l.add().openShell(homes, "machine-2")
+	const serve = "\ng2g serve >g2g.log 2>&1 &\n"
+	one.run("g2g init --name machine-1" + serve + "g2g wait --for joined")
+	two.run("ssh machine-1 g2g nominate | g2g join - --name machine-2" + serve + "g2g wait --for peer:machine-1=alive")
+	two.run("redis-server --bind 127.0.0.1 >redis.log &\nuntil redis-cli ping 2>/dev/null; do kill -0 $!; sleep 0.05; done")
+	one.run("g2g wait --for peer:machine-2=alive")
+	if output := one.run(recipes(t, "README.md", "redis-cli")[0]); !strings.HasSuffix(output, "PONG\n") {
+		t.Errorf("the example printed %q, want PONG", output)
+	}
 }
