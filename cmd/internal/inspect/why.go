@@ -174,7 +174,7 @@ func whyOf(p api.Picture, peer api.PeerView, reply *adminpb.WhyResponse) whyView
 			LatencyMS: peer.LatencyMS, MedianMS: peer.MedianMS, P99MS: peer.P99MS,
 		},
 		Group:      whyGroup(p, peer, reply.GetFloor()),
-		Position:   whyPlaceView{Position: peer.Position, Of: len(p.Order), Why: whyPlace(p, peer)},
+		Position:   whyPlaceView{Position: peer.Position, Of: len(p.Order), Why: whyPlace(peer)},
 		Connection: connectionView{Via: peer.Via, Throttled: peer.Throttled, Relays: peer.Relays, Failures: peer.DialFailures},
 	}
 	for _, s := range reply.GetRoundTrips() {
@@ -278,7 +278,7 @@ func whyGroup(p api.Picture, peer api.PeerView, floor float64) whyGroupView {
 }
 
 // whyPlace explains the peer's position in the query order, or why it has none.
-func whyPlace(p api.Picture, peer api.PeerView) string {
+func whyPlace(peer api.PeerView) string {
 	switch {
 	case peer.Mode == api.ModeClient:
 		return "not in the query order: client-mode peers cannot be queried"

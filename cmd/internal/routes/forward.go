@@ -73,8 +73,8 @@ func forwardListCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "list",
 		Short: "List the forwards of the running node",
-		Long: `Lists the forwards that are in effect. PROVIDERS counts the available peers that a forward can use,
-and ACTIVE counts its calls or connections in flight.`,
+		Long: `Lists the forwards that are in effect. PROVIDERS counts the available peers that this node knows
+and a forward can use. ACTIVE counts the calls or connections in flight.`,
 		Example: "  g2g forward list -o json | jq -r '.[].listen'",
 		Args:    cli.ExactArgs(0),
 	}
