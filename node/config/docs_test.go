@@ -40,7 +40,7 @@ the settings that you gave them. It also shows the most common settings as comme
 
 Flags override environment variables, which override the file, which overrides the defaults. Run
 ~g2g config view --origin~ to see each value and its source, and ~g2g config set KEY VALUE~ to change one. See
-[Operations](../operations.md#changing-settings) for when a change takes effect.
+[Operations](../operations.md#change-settings) for when a change takes effect.
 
 ## Syntax and validation
 
@@ -70,8 +70,8 @@ when the node restarts.
 const docsReference = `
 ## Setting reference
 
-For examples, see [Services in any language](../services.md) (~route~ and ~forward~) and
-[Event handlers](../handlers.md) (~on~).
+For examples, see [the guide to services](../services.md) (~route~ and ~forward~) and
+[Event handlers](handlers.md) (~on~).
 `
 
 // typeNames holds the display names of types whose values do not read well in a table.
