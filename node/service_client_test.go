@@ -263,7 +263,7 @@ func TestNobodyServesIt(t *testing.T) {
 		n1 := w.joiner(1, f)
 		w.allAlive(10*time.Second, []*actor{f, n1}, 1)
 		for target, want := range map[string]string{
-			"g2g:///a/b":         `new client: target "g2g:///a/b": service name "a/b": each part must contain only letters, digits and underscores, and must not start with a digit`,
+			"g2g:///a/b":         `new client: target "g2g:///a/b": service name "a/b": each part must contain only letters, digits and underscores, and must not start with a digit (a TCP service name can also contain hyphens)`,
 			"g2g://host/pkg.A":   `new client: target "g2g://host/pkg.A": expected the form g2g:///pkg.Service`,
 			"dns:///example:443": `new client: target "dns:///example:443": expected the form g2g:///pkg.Service`,
 

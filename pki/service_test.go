@@ -29,3 +29,26 @@ func TestServiceNames(t *testing.T) {
 		}
 	}
 }
+
+func TestHyphensInSelectors(t *testing.T) {
+	longest := "a-" + strings.Repeat("b", maxHyphenated-2)
+	for _, name := range []string{"redis-cache", "db-1.eu--west", "g2g-db", longest} {
+		if s, err := ParseSelector(name + "?zone=eu"); err != nil || s.Service != name || s.Tags["zone"] != "eu" {
+			t.Errorf("%q: %+v, %v", name, s, err)
+		}
+		if CheckServiceName(name) == nil {
+			t.Errorf("%q is accepted as a gRPC service name", name)
+		}
+	}
+	for bad, want := range map[string]string{
+		longest + "b": "has 61 characters, must have at most 60 if it contains a hyphen",
+		"g2g.a-b":     "are reserved",
+		"-a":          "start or end with a hyphen",
+		"a-.b":        "start or end with a hyphen",
+		"1-a":         "must not start with a digit",
+	} {
+		if _, err := ParseSelector(bad); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: got %v, want %s", bad, err, want)
+		}
+	}
+}

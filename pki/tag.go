@@ -115,17 +115,20 @@ func TagMap(list []string) map[string]string {
 	return tags
 }
 
-// A Selector selects the nodes that serve a gRPC service and have a given set of tags. Its text
+// A Selector selects the nodes that provide a service and have a given set of tags. Its text
 // form looks like "pkg.Search?zone=eu&role=web".
 type Selector struct {
 	Service string
 	Tags    map[string]string // a node must have all of these tags; nil matches any node
 }
 
-// ParseSelector parses the text form of a [Selector]. Tags use URL query escaping.
+// ParseSelector parses the text form of a [Selector]. Tags use URL query escaping. The service name
+// follows the rules of [CheckServiceName], except that it can contain hyphens, as the name of a TCP
+// service can. A name with hyphens has at most 60 characters, and none of its parts starts or ends
+// with one.
 func ParseSelector(text string) (Selector, error) {
 	service, query, _ := strings.Cut(text, "?")
-	if err := CheckServiceName(service); err != nil {
+	if err := checkService(service, true); err != nil {
 		return Selector{}, err
 	}
 	tags, err := ParseTags(query)

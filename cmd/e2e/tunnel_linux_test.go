@@ -191,7 +191,7 @@ func TestDatabaseSessions(t *testing.T) {
 		},
 		func(port string) *exec.Cmd { return exec.Command("redis-cli", "-p", port, "ping") })
 	_, pgPort, _ := net.SplitHostPort(connect(far, near, "tcp", "postgres", startPostgres(t)))
-	_, redisPort, _ := net.SplitHostPort(connect(far, near, "tcp", "redis", redis))
+	_, redisPort, _ := net.SplitHostPort(connect(far, near, "tcp", "redis-cache", redis))
 	pg, cli := startConsole(t, psql(pgPort)), startConsole(t, exec.Command("redis-cli", "-p", redisPort))
 	sessions := func() string { return pg.ask("select pg_backend_pid();") + " " + cli.ask("client id") }
 	first := sessions()

@@ -291,7 +291,7 @@ var table = []Key{
 			"environment variable accepts comma-separated entries such as pkg.Service=127.0.0.1:9000 or " +
 			"postgres=127.0.0.1:5432?protocol=tcp&allow=ID+ID.",
 		field: func(c *Config) any { return &c.Routes },
-		check: checkPassage(pki.CheckServiceName, checkAddress, routeOptions), cross: crossRoutes,
+		check: checkPassage(checkRouteService, checkAddress, routeOptions), cross: crossRoutes,
 	},
 	{
 		Path: "forward", Type: Passages, Live: true, most: MaxForwards, required: []string{serviceKey, "listen"}, optional: forwardOptions, Rule: forwardRule,

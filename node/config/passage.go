@@ -40,9 +40,9 @@ const (
 // As a string, a rule is written as service=address, optionally followed by its other keys, as in
 // service=address?protocol=tcp&allow=ID+ID.
 type Passage struct {
-	// Service is the full name of a gRPC service, or the name chosen for a TCP service. In a forward
-	// rule, the name can be followed by tags that select peers, as in pkg.Search?zone=eu. See
-	// [pki.Selector] for the syntax.
+	// Service is the full name of a gRPC service, or the name chosen for a TCP service, which can
+	// contain hyphens. In a forward rule, the name can be followed by tags that select peers, as in
+	// pkg.Search?zone=eu. See [pki.ParseSelector] for the syntax.
 	Service string
 
 	// Address is a host:port address. In a route rule, it is the address of the backend. In a
@@ -81,7 +81,8 @@ func (p Passage) Name() string {
 
 const (
 	passageRule = `up to 64 tables. "service" is a full gRPC service name, such as pkg.Service, or any name of that ` +
-		`form for a TCP service. The protobuf packages g2g and g2g.* are reserved. "protocol" is "grpc" (the default) ` +
+		`form for a TCP service. A TCP service name of up to 60 characters can also contain hyphens. ` +
+		`The protobuf packages g2g and g2g.* are reserved. "protocol" is "grpc" (the default) ` +
 		`or "tcp". "allow" lists up to 256 node IDs, or "*", and is required for TCP. `
 
 	routeRule = passageRule + `Each service can have only one route. "proxy_protocol" (TCP only) and "health_check" ` +
@@ -105,6 +106,14 @@ func (p Passage) clean(k Key) Passage {
 func checkSelector(text string) error {
 	_, err := pki.ParseSelector(text)
 	return err
+}
+
+// checkRouteService returns an error unless text is a service name without tags.
+func checkRouteService(text string) error {
+	if strings.Contains(text, "?") {
+		return errors.New("service name " + quoted(text) + ": only a forward can select peers by tag")
+	}
+	return checkSelector(text)
 }
 
 // checkPassage returns a check for rules that may have the given options.
@@ -136,6 +145,8 @@ func (p Passage) checkOptions(valid []string) error {
 	switch {
 	case p.Protocol != "" && p.Protocol != ProtocolGRPC && !p.TCP():
 		return errors.New("unsupported protocol " + quoted(p.Protocol) + ", expected grpc or tcp")
+	case !p.TCP() && strings.Contains(p.Name(), "-"):
+		return errors.New(`a gRPC service name cannot contain hyphens; for a TCP service, use --protocol tcp or protocol = "tcp"`)
 	case p.TCP() && !p.Allow.IsSet():
 		return errors.New(`TCP requires allow, with node IDs or "*" for every member`)
 	case p.ProxyProtocol && !p.TCP():

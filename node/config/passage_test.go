@@ -43,6 +43,26 @@ func TestRuleErrors(t *testing.T) {
 	}
 }
 
+func TestHyphensNeedTCP(t *testing.T) {
+	const tcp = "?protocol=tcp&allow=*"
+	for _, variable := range []string{"G2G_ROUTE", "G2G_FORWARD"} {
+		for text, want := range map[string]string{
+			"redis-cache=127.0.0.1:1" + tcp:                  "",
+			"redis-cache=127.0.0.1:1":                        "use --protocol tcp",
+			"g2g.redis-cache=127.0.0.1:1" + tcp:              "are reserved",
+			strings.Repeat("a-", 30) + "a=127.0.0.1:1" + tcp: "at most 60 if it contains a hyphen",
+		} {
+			_, err := Load(t.TempDir(), environment{variable: text}.get, nil)
+			if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+				t.Errorf("%s=%s: got %v, want %q", variable, text, err, want)
+			}
+		}
+	}
+	if _, err := Forward.Check(Passage{Service: "pkg.Search?zone=eu-west", Address: "127.0.0.1:1"}); err != nil {
+		t.Errorf("a hyphen in the tags of a gRPC forward: %v", err)
+	}
+}
+
 func TestAllowList(t *testing.T) {
 	for _, c := range []struct {
 		list         AllowList

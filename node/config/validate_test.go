@@ -60,7 +60,7 @@ func TestValidate(t *testing.T) {
 		}, `route[0] = "g2g.gossip.v1.Gossip=127.0.0.1:1": service name "g2g.gossip.v1.Gossip": the packages g2g and g2g.* are reserved` + wantRoute + "\n" +
 			`route[1] = "g2g=h:1": service name "g2g": the packages g2g and g2g.* are reserved` + wantRoute},
 		{"route of no name", func(c *Config) { c.Routes = passages("a/B=h:1", "=h:1", "a..B=h:1") },
-			`route[0] = "a/B=h:1": service name "a/B": each part must contain only letters, digits and underscores, and must not start with a digit` + wantRoute + "\n" +
+			`route[0] = "a/B=h:1": service name "a/B": each part must contain only letters, digits and underscores, and must not start with a digit (a TCP service name can also contain hyphens)` + wantRoute + "\n" +
 				`route[1] = "=h:1": service name has 0 characters, must have 1 to 128` + wantRoute + "\n" +
 				`route[2] = "a..B=h:1": service name "a..B": must not have leading, trailing or consecutive dots` + wantRoute},
 		{"route to nowhere", func(c *Config) { c.Routes = passages("a.B=h", "a.C=h:0") },
@@ -96,7 +96,7 @@ func TestValidate(t *testing.T) {
 			if f := c.Forwards[1]; f != (Passage{Service: "a.B?zone=us", Address: "127.0.0.1:2", Pick: "order"}) {
 				panic(fmt.Sprint(f))
 			}
-		}, `route[0] = "a.B?zone=eu=127.0.0.1:9": service name "a.B?zone=eu": each part must contain only letters, digits and underscores, and must not start with a digit` + wantRoute + "\n" +
+		}, `route[0] = "a.B?zone=eu=127.0.0.1:9": service name "a.B?zone=eu": only a forward can select peers by tag` + wantRoute + "\n" +
 			`forward[2] = "a.B?Zone=us=127.0.0.1:3": service "a.B?Zone=us": tag "Zone=us": key must be 1 to 63 characters (a-z, 0-9, '-', '_', '.') and start and end with a letter or digit; valid values: ` + forwardRule},
 		{"forward of the node's own", func(c *Config) { c.Forwards = passages("g2g.admin.v1.Admin=127.0.0.1:1") },
 			`forward[0] = "g2g.admin.v1.Admin=127.0.0.1:1": service name "g2g.admin.v1.Admin": the packages g2g and g2g.* are reserved; valid values: ` + forwardRule},

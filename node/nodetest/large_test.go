@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/netip"
 	"slices"
@@ -55,6 +56,7 @@ func TestNetworkLargerThanTheView(t *testing.T) {
 		f.reachesAll(founder)
 		f.calls(stock)
 		f.forward(stock)
+		f.tunnel(stock[2])
 		f.listings(stock[0])
 		f.tokenRevocation(other)
 	})
@@ -226,6 +228,43 @@ func (f *fleet) forward(stock []*node.Node) {
 	var header metadata.MD
 	if err := callStock(f.Context(), conn, grpc.Header(&header)); err != nil || !slices.Equal(header["g2g-peer-id"], []string{allowed}) {
 		f.Errorf("call through a forward: %v, headers %v", err, header)
+	}
+}
+
+// tunnel connects to a TCP service outside the view. Its name has a hyphen, so lookups escape it.
+func (f *fleet) tunnel(provider *node.Node) {
+	host := f.net.Host("127.0.0.1")
+	backend, err := host.Listen(anyLoopback)
+	if err != nil {
+		f.Fatal(err)
+	}
+	defer backend.Close()
+	go func() {
+		if conn, err := backend.Accept(); err == nil {
+			_, _ = io.WriteString(conn, "hello")
+			_ = conn.Close()
+		}
+	}()
+	rule := config.Passage{Service: "stock-db", Address: backend.Addr().String(), Protocol: config.ProtocolTCP, Allow: config.Allow("*")}
+	cfg := f.configs[provider]
+	cfg.Routes = []config.Passage{rule}
+	if err := provider.Reload(f.Context(), cfg); err != nil {
+		f.Fatal(err)
+	}
+	n := f.strangers(1, provider)[0]
+	cfg = f.configs[n]
+	rule.Address, rule.Wait = anyLoopback, true
+	cfg.Forwards = []config.Passage{rule}
+	if err := n.Reload(f.Context(), cfg); err != nil {
+		f.Fatal(err)
+	}
+	conn, err := host.Dial(f.Context(), n.Info().Forwards[0])
+	if err != nil {
+		f.Fatal(err)
+	}
+	defer conn.Close()
+	if got, err := io.ReadAll(io.LimitReader(conn, 5)); string(got) != "hello" {
+		f.Errorf("read %q through a tunnel: %v", got, err)
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -49,6 +50,7 @@ type Version struct {
 
 // Check returns an error if a field is malformed or too large.
 func (l Lookup) Check() error {
+	service, _ := escapeService(l.Service)
 	switch {
 	case len(l.Peer) > maxPeerText:
 		return fmt.Errorf("peer name or ID is too long: %d bytes (limit %d)", len(l.Peer), maxPeerText)
@@ -56,8 +58,8 @@ func (l Lookup) Check() error {
 		return fmt.Errorf("too many known members: %d (limit %d)", len(l.Known), MaxKnown)
 	case len(l.Subjects) > MaxSubjects:
 		return fmt.Errorf("too many nodes and tokens: %d (limit %d)", len(l.Subjects), MaxSubjects)
-	case l.Service != "" && pki.CheckServiceName(l.Service) != nil:
-		return pki.CheckServiceName(l.Service)
+	case service != "" && pki.CheckServiceName(service) != nil:
+		return pki.CheckServiceName(service)
 	}
 	return pki.CheckTags(l.Tags)
 }
@@ -68,8 +70,9 @@ func EncodeLookup(l Lookup) ([]byte, error) {
 		return nil, err
 	}
 	pb := &gossippb.LookupRequest{
-		Peer: l.Peer, Service: l.Service, Tags: l.Tags, Signed: l.Signed, Admissions: l.Admissions, Subjects: l.Subjects,
+		Peer: l.Peer, Tags: l.Tags, Signed: l.Signed, Admissions: l.Admissions, Subjects: l.Subjects,
 	}
+	pb.Service, pb.ServiceEscaped = escapeService(l.Service)
 	for _, v := range l.Known {
 		pb.Known = append(pb.Known, &gossippb.RecordVersion{Node: v.Node, Sequence: v.Sequence})
 	}
@@ -85,6 +88,12 @@ func ParseLookup(payload []byte) (Lookup, error) {
 	l := Lookup{
 		Peer: pb.GetPeer(), Service: pb.GetService(), Tags: pb.GetTags(), Signed: pb.GetSigned(),
 		Admissions: pb.GetAdmissions(), Subjects: pb.GetSubjects(),
+	}
+	if strings.Contains(l.Service, "-") { // Check accepts what EncodeLookup can escape
+		return Lookup{}, fmt.Errorf("read lookup: service name %.80q is not escaped", l.Service)
+	}
+	if pb.GetServiceEscaped() {
+		l.Service, _ = unescapeService(l.Service)
 	}
 	switch through := pb.GetThrough(); len(through) {
 	case 0:
@@ -124,9 +133,10 @@ func EncodeRecord(r Record, signed bool) []byte {
 	if signed {
 		pb.Contact = Envelope(r.Sealed)
 	} else {
+		c := escapeOffers(*r.Contact)
 		pb.Summary = withOffers(&gossippb.Contact{
-			Mode: gossippb.Mode(r.Mode), Sequence: r.Sequence, Addresses: r.Addresses, Serves: r.Serves, Tags: r.Tags,
-		}, r.Offers)
+			Mode: gossippb.Mode(c.Mode), Sequence: c.Sequence, Addresses: c.Addresses, Serves: c.Serves, Tags: c.Tags,
+		}, c.Offers)
 	}
 	body, _ := proto.Marshal(pb) // fails only for invalid UTF-8, which no member record contains
 	return body
@@ -182,5 +192,9 @@ func parseSummary(id pki.ID, name string, pb *gossippb.Contact) (*view.Contact, 
 	if c.Offers, err = parseOffers(pb); err != nil {
 		return nil, err
 	}
-	return c, checkDescription(c)
+	if err := checkDescription(c); err != nil {
+		return nil, err
+	}
+	unescapeOffers(c)
+	return c, nil
 }

@@ -109,7 +109,7 @@ func FuzzLookup(f *testing.F) {
 				t.Errorf("%+v does not survive a round trip: %v", l, err)
 			}
 		}
-		if r, err := ParseRecord(pki.ID{1}, "oak", b, nil); err == nil && (checkDescription(r.Contact) != nil || r.Age < 0) {
+		if r, err := ParseRecord(pki.ID{1}, "oak", b, nil); err == nil && (checkDescription(escapeOffers(*r.Contact)) != nil || r.Age < 0) {
 			t.Errorf("accepted %+v", r)
 		}
 	})

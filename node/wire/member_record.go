@@ -141,7 +141,11 @@ func parseMemberRecord(pb *gossippb.Contact) (*view.Contact, error) {
 	if ends := pb.GetLeafNotAfter(); ends > 0 && ends <= c.NotAfter { // a record outlives its certificate, unless the clock was set
 		c.LeafEnds = ends
 	}
-	return c, checkFields(c)
+	if err := checkFields(c); err != nil {
+		return nil, err
+	}
+	unescapeOffers(c)
+	return c, nil
 }
 
 // supports reports whether a range of protocol versions includes ProtocolVersion.

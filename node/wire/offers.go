@@ -42,7 +42,7 @@ func parseOffers(pb *gossippb.Contact) ([]view.Offer, error) {
 	return offers, nil
 }
 
-// checkServes validates the services of a member record.
+// checkServes validates the services of a member record, which must be in wire form.
 func checkServes(c *view.Contact) error {
 	offers := c.AllOffers()
 	switch {

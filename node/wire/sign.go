@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -31,15 +32,16 @@ func payload(identity *pki.Identity, network pki.NetworkID, c view.Contact) (*vi
 	// A member record is immutable.
 	c.Addresses, c.Services, c.Serves = slices.Clone(c.Addresses), slices.Clone(c.Services), slices.Clone(c.Serves)
 	c.Offers, c.Relays = slices.Clone(c.Offers), slices.Clone(c.Relays)
-	if err := checkOwn(&c); err != nil {
+	escaped := escapeOffers(c)
+	if err := cmp.Or(checkEscapes(c.Offers), checkOwn(escaped)); err != nil {
 		return nil, err
 	}
-	b, err := proto.Marshal(memberRecordPayload(network, &c))
+	b, err := proto.Marshal(memberRecordPayload(network, escaped))
 	if err != nil {
 		return nil, err
 	}
 	if len(b) > pki.MaxPayload {
-		return nil, fmt.Errorf("record is too large (%d bytes, maximum %d): %w", len(b), pki.MaxPayload, largestPart(&c))
+		return nil, fmt.Errorf("record is too large (%d bytes, maximum %d): %w", len(b), pki.MaxPayload, largestPart(escaped))
 	}
 	c.Sealed = pki.Envelope{Key: c.Key, Payload: b}
 	return &c, nil

@@ -246,7 +246,8 @@ type Contact struct {
 	// The routed services whose backends are failing, sorted. They are not in serves.
 	Unhealthy []string `protobuf:"bytes,24,rep,name=unhealthy,proto3" json:"unhealthy,omitempty"`
 	// One byte for each name in serves and unhealthy together, in sorted order: 1 for a TCP tunnel, 2
-	// if calls may use gzip, and 4 if the backend's health is checked. May be empty if unhealthy is.
+	// if calls may use gzip, 4 if the backend's health is checked, and 16 if the name is the escaped
+	// form of a TCP service name with hyphens. May be empty if unhealthy is.
 	ServiceFlags []byte `protobuf:"bytes,25,opt,name=service_flags,json=serviceFlags,proto3" json:"service_flags,omitempty"`
 	// Bit i is set if the rate limit of the relay at relays[i] is delaying this node's connections.
 	ThrottledRelays uint32 `protobuf:"varint,26,opt,name=throttled_relays,json=throttledRelays,proto3" json:"throttled_relays,omitempty"`
@@ -3527,7 +3528,7 @@ type LookupRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A name, or an ID or ID prefix in text form.
 	Peer string `protobuf:"bytes,1,opt,name=peer,proto3" json:"peer,omitempty"`
-	// The full name of a gRPC service.
+	// The name of a service, in the same form as in a member record.
 	Service string `protobuf:"bytes,2,opt,name=service,proto3" json:"service,omitempty"`
 	// Tags as key=value strings, sorted by key.
 	Tags []string `protobuf:"bytes,3,rep,name=tags,proto3" json:"tags,omitempty"`
@@ -3541,9 +3542,11 @@ type LookupRequest struct {
 	Admissions bool `protobuf:"varint,7,opt,name=admissions,proto3" json:"admissions,omitempty"`
 	// If not empty, the admission chain must contain one of these nodes or tokens. Each entry is the
 	// first 8 bytes of an ID.
-	Subjects      []uint64 `protobuf:"fixed64,8,rep,packed,name=subjects,proto3" json:"subjects,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Subjects []uint64 `protobuf:"fixed64,8,rep,packed,name=subjects,proto3" json:"subjects,omitempty"`
+	// Whether service is the escaped form of a TCP service name with hyphens.
+	ServiceEscaped bool `protobuf:"varint,9,opt,name=service_escaped,json=serviceEscaped,proto3" json:"service_escaped,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *LookupRequest) Reset() {
@@ -3630,6 +3633,13 @@ func (x *LookupRequest) GetSubjects() []uint64 {
 		return x.Subjects
 	}
 	return nil
+}
+
+func (x *LookupRequest) GetServiceEscaped() bool {
+	if x != nil {
+		return x.ServiceEscaped
+	}
+	return false
 }
 
 // AdmissionRecord is the body of an answer to g2g.list, if the request asked for admissions. The
@@ -4228,7 +4238,7 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\vQueryMember\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\fR\x04node\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
-	"\x06missed\x18\x03 \x01(\rR\x06missed\"\xf3\x01\n" +
+	"\x06missed\x18\x03 \x01(\rR\x06missed\"\x9c\x02\n" +
 	"\rLookupRequest\x12\x12\n" +
 	"\x04peer\x18\x01 \x01(\tR\x04peer\x12\x18\n" +
 	"\aservice\x18\x02 \x01(\tR\aservice\x12\x12\n" +
@@ -4239,7 +4249,8 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\n" +
 	"admissions\x18\a \x01(\bR\n" +
 	"admissions\x12\x1a\n" +
-	"\bsubjects\x18\b \x03(\x06R\bsubjects\"\xd7\x01\n" +
+	"\bsubjects\x18\b \x03(\x06R\bsubjects\x12'\n" +
+	"\x0fservice_escaped\x18\t \x01(\bR\x0eserviceEscaped\"\xd7\x01\n" +
 	"\x0fAdmissionRecord\x121\n" +
 	"\acontact\x18\x01 \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\acontact\x12\x14\n" +
 	"\x05chain\x18\x02 \x01(\fR\x05chain\x12\x17\n" +

@@ -42,7 +42,8 @@ func routeAddCommand(a *cli.App) *cobra.Command {
 		Short: "Add a route",
 		Long: `Offers each SERVICE to other members, and passes their calls or connections to the backend. SERVICE
 is the full name of a gRPC service, or a name of your choice for a TCP service. Names consist of
-letters, digits, underscores and dots, and must not start with a digit.
+letters, digits, underscores and dots, and must not start with a digit. A TCP service name can also
+contain hyphens, as in redis-cache.
 
 Only the members in --allow can use the route. TCP routes require it. Without it, every member can
 call a gRPC route.` + ruleAddHelp,
