@@ -47,6 +47,7 @@ var userLimits = []limitGroup{
 		{"Length of a node or network name", pki.MaxName, "characters"},
 		{"Length of an address", pki.MaxAddress, "characters"},
 		{"Length of a gRPC service name", pki.MaxServiceName, "characters"},
+		{"Length of a TCP service name that contains a hyphen", 60, "characters"},
 		{"Advertised addresses per node", view.MaxAddresses, ""},
 		{"Seed addresses per node", view.MaxServices, ""},
 		{"gRPC services per node", view.MaxServes, ""},

@@ -46,7 +46,7 @@ func (e Event) SenderChain() []byte {
 	return e.sender.Bytes()
 }
 
-// Common values of Event.Kind. See docs/monitoring.md for the full list.
+// Common values of Event.Kind. See docs/reference/events.md for the full list.
 const (
 	// EventAlive means that a peer was discovered or has recovered.
 	EventAlive = string(gossip.KindAlive)

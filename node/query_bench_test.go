@@ -17,7 +17,7 @@ import (
 
 // BenchmarkQuery compares complete queries on eight nodes with plain gRPC calls over mTLS to the
 // seven other hosts in parallel. Both echo 100 bytes. The two alternate, so that a busy machine
-// affects them alike. See docs/queries.md for results.
+// affects them alike. See docs/reference/performance.md for results.
 func BenchmarkQuery(b *testing.B) {
 	const size = 8
 	ctx, payload := context.Background(), make([]byte, 100)

@@ -50,7 +50,7 @@ func stalestVerdict(s *scene) phrase {
 	return phrase{say(3, word{plain, "stalest peer "}, who, age), say(0, word{plain, "stalest "}, who, age)}
 }
 
-// thresholdVerdict states both failure thresholds. See docs/detection.md.
+// thresholdVerdict states both failure thresholds. See docs/reference/peers.md.
 func thresholdVerdict(s *scene) phrase {
 	self := s.snap.GetSelf()
 	if self.GetLimitMs() <= 0 {

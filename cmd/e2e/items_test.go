@@ -47,7 +47,7 @@ func TestAdminAPIInPython(t *testing.T) {
 	t.Error("it did not hear the broadcast")
 }
 
-// TestItemsOfPrograms checks that the Go and Python programs in docs/programs.md converge. Their sets
+// TestItemsOfPrograms checks that the Go and Python programs in docs/reference/go.md converge. Their sets
 // need several transfers and start with the same data signature, so only the content hashes differ.
 func TestItemsOfPrograms(t *testing.T) {
 	parallel(t)

@@ -128,7 +128,7 @@ type Notice struct {
 // Kind identifies the type of an event.
 type Kind string
 
-// Event kinds. See docs/monitoring.md for their severities and how to respond to them.
+// Event kinds. See docs/reference/events.md for their severities and how to respond to them.
 const (
 	KindAlive      Kind = "alive"       // a peer was discovered or has recovered
 	KindLate       Kind = "late"        // a peer exceeded the failure threshold

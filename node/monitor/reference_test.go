@@ -29,7 +29,7 @@ relays, isolation, convergence and certificates appear once the node has joined 
 for the node's own routes, forwards and Go services, so no caller can add a label value. They do not cover the calls
 that a Go program makes itself.
 
-See [Monitoring](../monitoring.md) for alert rules, health checks and event kinds.
+See [Monitoring](../monitoring.md) for alert rules and health checks, and [Events](events.md) for the event kinds.
 
 | Metric | Type | Labels | Description |
 | --- | --- | --- | --- |

@@ -2,7 +2,7 @@ package signature
 
 import "math"
 
-// Distance returns the divergence of two data signatures, from 0 to 1 (see docs/signature.md). It
+// Distance returns the divergence of two data signatures, from 0 to 1 (see docs/reference/data.md). It
 // averages two metrics: r/(1+r), where r is the root mean square difference between the means in
 // the data's unit, and the total variation distance between the histograms. It is therefore itself
 // a metric, up to rounding.

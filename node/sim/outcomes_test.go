@@ -44,7 +44,7 @@ var troubles = []trouble{
 }
 
 // TestOutcomes is the specification of failure detection: what comes of a fault, by its outcome alone. With -v it prints the table that
-// docs/detection.md refers to. OUTCOMES_SEEDS is how many seeds each row is played with.
+// docs/internals/benchmarks.md refers to. OUTCOMES_SEEDS is how many seeds each row is played with.
 func TestOutcomes(t *testing.T) {
 	t.Parallel()
 	t.Log("| fault | nodes | 99 % know after, s | wanted | false verdicts by the healthy | by others | messages |")

@@ -29,7 +29,7 @@ const lateService = "shop.Stock"
 
 // TestScale checks that every member is reachable in a network larger than the view (M13, M17). All
 // nodes join with one standing token, so the late ones appear in very few views. All times are
-// simulated. The figures in docs/scale.md come from this test's log.
+// simulated. The figures in docs/reference/performance.md come from this test's log.
 func TestScale(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()

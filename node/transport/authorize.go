@@ -23,7 +23,7 @@ type Rule struct {
 }
 
 // Table returns the rules for all methods in the reserved packages g2g and g2g.*, in the order of
-// docs/security.md. Other methods belong to applications, and every member may call them on the
+// docs/internals/threats.md. Other methods belong to applications, and every member may call them on the
 // gossip port.
 func Table() []Rule {
 	return []Rule{

@@ -343,7 +343,7 @@ type Self struct {
 	SdMs      float64  `protobuf:"fixed64,25,opt,name=sd_ms,json=sdMs,proto3" json:"sd_ms,omitempty"`       // Standard deviation of those heartbeat ages.
 	Isolated  bool     `protobuf:"varint,26,opt,name=isolated,proto3" json:"isolated,omitempty"`
 	// Factor by which a peer may exceed its usual heartbeat interval before it is late. See
-	// docs/detection.md.
+	// docs/reference/peers.md.
 	Stretch   float64  `protobuf:"fixed64,27,opt,name=stretch,proto3" json:"stretch,omitempty"`
 	FloorMs   int64    `protobuf:"varint,28,opt,name=floor_ms,json=floorMs,proto3" json:"floor_ms,omitempty"`      // Lower bound of the failure threshold.
 	Groups    []*Group `protobuf:"bytes,29,rep,name=groups,proto3" json:"groups,omitempty"`                        // Latency groups, farthest first.
@@ -359,7 +359,7 @@ type Self struct {
 	GiveRate     uint64 `protobuf:"varint,35,opt,name=give_rate,json=giveRate,proto3" json:"give_rate,omitempty"`             // Recent outbound replication rate, in bytes per second.
 	Evicted      string `protobuf:"bytes,39,opt,name=evicted,proto3" json:"evicted,omitempty"`                                // Why this node lost its membership; empty while it is a member.
 	PartialView  bool   `protobuf:"varint,40,opt,name=partial_view,json=partialView,proto3" json:"partial_view,omitempty"`    // True if the network has more members than the node's view holds.
-	// What is wrong with this node and its network, most serious first. See docs/monitoring.md.
+	// What is wrong with this node and its network, most serious first. See docs/reference/events.md.
 	Findings      []*Finding      `protobuf:"bytes,41,rep,name=findings,proto3" json:"findings,omitempty"`
 	Diagnosed     bool            `protobuf:"varint,42,opt,name=diagnosed,proto3" json:"diagnosed,omitempty"`                          // False if the node's g2g version does not report findings.
 	Pid           uint32          `protobuf:"varint,43,opt,name=pid,proto3" json:"pid,omitempty"`                                      // Process ID of the node.
@@ -732,7 +732,7 @@ func (x *Self) GetRelay() *RelayStatus {
 	return nil
 }
 
-// RelayStatus describes how a node uses relays, and what it relays for others. See docs/relays.md.
+// RelayStatus describes how a node uses relays, and what it relays for others. See docs/reference/deployment.md.
 type RelayStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Use   []string               `protobuf:"bytes,1,rep,name=use,proto3" json:"use,omitempty"` // The relay.use setting: "auto", or names and IDs. Empty for none.
@@ -7172,7 +7172,7 @@ type QueryResponse struct {
 	// Number of peers in the query order that were skipped because their g2g version does not accept
 	// a payload this large.
 	Short uint32 `protobuf:"varint,7,opt,name=short,proto3" json:"short,omitempty"`
-	// "complete", "partial" or "unknown". Older nodes leave it empty. See docs/queries.md.
+	// "complete", "partial" or "unknown". Older nodes leave it empty. See docs/reference/queries.md.
 	Coverage string         `protobuf:"bytes,8,opt,name=coverage,proto3" json:"coverage,omitempty"`
 	Reached  []*QueryMember `protobuf:"bytes,9,rep,name=reached,proto3" json:"reached,omitempty"` // Members that processed the query, sorted by name.
 	Missed   []*QueryMember `protobuf:"bytes,10,rep,name=missed,proto3" json:"missed,omitempty"`  // Members that did not, sorted by name.

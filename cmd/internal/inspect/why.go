@@ -234,7 +234,7 @@ func whyAge(p api.Picture, peer api.PeerView) whyAgeView {
 }
 
 // enoughSamples is the number of RTT samples that a peer needs before it can create or change a
-// group (docs/latency.md).
+// group (docs/reference/peers.md).
 const enoughSamples = 3
 
 func whyGroup(p api.Picture, peer api.PeerView, floor float64) whyGroupView {
