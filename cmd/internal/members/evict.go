@@ -1,8 +1,10 @@
 package members
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -23,7 +25,7 @@ with it.
 
 The command first lists every known member that it affects. With --dry-run, it stops there. On a
 terminal, it then asks you to confirm by typing the peer's name or the token ID. In scripts, pass
---yes.
+--yes, which requires the full name or ID of the target.
 
 With --keep-others, the known descendants remain members, even if they are absent. Review the list,
 because an attacker may have admitted some of them. Add --seen-within to leave out those that have
@@ -64,7 +66,8 @@ func NewEvictCommand(a *cli.App) *cobra.Command {
 	var e eviction
 	c.Args = func(c *cobra.Command, args []string) error {
 		want := 1
-		if e.token != "" {
+		// In --token "" --yes NAME, NAME is a confirmation and must not become the target.
+		if c.Flags().Changed("token") && (e.token != "" || len(args) < 2) {
 			want = 0
 		}
 		args = e.yes.takeName(args, want)
@@ -134,8 +137,8 @@ func evict(ctx context.Context, a *cli.App, node *api.Client, e eviction, founde
 		peer, err = node.Member(ctx, e.peer, false)
 		req.Peer, names = peer.ID, []string{peer.Name, peer.ID}
 	}
-	if err == nil && e.yes.name != "" {
-		err = checkConfirmation(e.yes.name, names)
+	if err == nil && e.yes.confirmed {
+		err = e.checkYes(names)
 	}
 	if err != nil {
 		return result, err
@@ -150,6 +153,19 @@ func evict(ctx context.Context, a *cli.App, node *api.Client, e eviction, founde
 		result.ID, result.Name = peer.ID, peer.Name
 	}
 	return result, err
+}
+
+// checkYes returns an error unless the command line has one of the target's names in full. A prefix
+// is not enough, because a truncated variable in a script could select another target.
+func (e eviction) checkYes(names []string) error {
+	if e.yes.name != "" {
+		return checkConfirmation(e.yes.name, names)
+	}
+	if target := cmp.Or(e.peer, e.token); !slices.Contains(names, target) {
+		return cli.WrongUsage(fmt.Sprintf("--yes requires a full name or ID, but %q is only part of one; nothing was evicted", target),
+			"if you mean this one, pass "+names[len(names)-1])
+	}
+	return nil
 }
 
 // confirmEviction asks for one of the names, unless --yes was given.
