@@ -43,8 +43,8 @@ const templateTables = `
 // other setting that has its default value is commented out or omitted, so that later versions of
 // g2g can change the default.
 func Template(c Config) []byte {
-	// The file has dotted keys instead of [table] headers. A line then means the same wherever it is
-	// pasted, and no release sees a table that it does not know.
+	// The file has dotted keys instead of [table] headers. A line then means the same anywhere above
+	// the first table, and no release sees a table that it does not know.
 	var b strings.Builder
 	b.WriteString(templateHead + "\nname = " + tomlString(c.Name) + "\n")
 	defaults, written := Default(), []string{"name"}

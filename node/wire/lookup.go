@@ -89,7 +89,7 @@ func ParseLookup(payload []byte) (Lookup, error) {
 		Peer: pb.GetPeer(), Service: pb.GetService(), Tags: pb.GetTags(), Signed: pb.GetSigned(),
 		Admissions: pb.GetAdmissions(), Subjects: pb.GetSubjects(),
 	}
-	if strings.Contains(l.Service, "-") { // Check accepts what EncodeLookup can escape
+	if strings.Contains(l.Service, "-") { // Check would accept a hyphen, but the wire form has none
 		return Lookup{}, fmt.Errorf("read lookup: service name %.80q is not escaped", l.Service)
 	}
 	if pb.GetServiceEscaped() {

@@ -141,7 +141,7 @@ var findingListing = cli.Listing[Finding]{
 	Name: func(f Finding) string { return f.Check },
 	Columns: []cli.Column[Finding]{
 		{Title: "LEVEL", Cell: func(f Finding) string { return f.Level }},
-		{Title: "CHECK", Cell: func(f Finding) string { return cli.SettingName(f.Check) }}, // "services" checks the seeds,
+		{Title: "CHECK", Cell: func(f Finding) string { return cli.SettingName(f.Check) }}, // the check "services" is shown as "seeds"
 		{Title: "FINDING", Cell: func(f Finding) string { return f.What }},
 	},
 }

@@ -78,7 +78,8 @@ func (d *doctor) running(p api.Picture) {
 		d.problem("socket", "chmod 600 "+cli.ShellWord(socket),
 			"%s has mode %04o: other users can control the node", socket, info.Mode().Perm())
 	}
-	if own := cli.BuildVersion().Version; own != s.Version {
+	// An embedded node reports only its release, without the commit.
+	if own := cli.BuildVersion().Version; own != s.Version && !strings.HasPrefix(own, s.Version+"+") {
 		d.warn("version", "restart the node with this binary so that the versions match",
 			"the node is running g2g %s, but this binary is g2g %s", s.Version, own)
 	}

@@ -134,7 +134,7 @@ func NewOrderCommand(a *cli.App) *cobra.Command {
 			if places = p.Serving(*service); len(places) == 0 {
 				return &cli.Failure{
 					Why:  fmt.Errorf("no peer in the query order serves %q", *service),
-					Hint: "run g2g catalog to list the services, or g2g peers for the seed addresses",
+					Hint: "run g2g catalog to list the services",
 					Code: cli.ExitNobody,
 				}
 			}

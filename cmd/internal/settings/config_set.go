@@ -164,7 +164,7 @@ func applyEdit(ctx context.Context, a *cli.App, node *api.Client, v *editView) e
 		v.Status = api.ChangeApplied
 	}
 	if v.Key == "tags" {
-		a.Hint("tags that were set with g2g tags set still override these until the node restarts; g2g tags shows the result")
+		a.Hint("if you have used g2g tags set, those tags override these until the node restarts; g2g tags shows the result")
 	}
 	if v.Key == "relay.use" {
 		warnUnusableRelays(ctx, a)

@@ -1,8 +1,17 @@
 package setup
 
 import (
+	"context"
+	"io"
+	"strings"
 	"testing"
+	"time"
 
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
 	"github.com/g2g-net/g2g/node/store"
 )
@@ -24,14 +33,24 @@ func lock(t *testing.T, dir string) *store.Dir {
 func TestLeaveWaitsForTheDataDirectory(t *testing.T) {
 	dir := t.TempDir()
 	held := lock(t, dir)
-	if released(t.Context(), dir) {
-		t.Error("a directory that the exiting node still holds counts as released")
+	// An idle connection is like one that the node has closed.
+	conn, err := grpc.NewClient("passthrough:///admin", grpc.WithTransportCredentials(insecure.NewCredentials()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	node := &api.Client{Conn: conn, Dir: dir}
+	defer node.Close()
+	a := cli.NewApp(strings.NewReader(""), io.Discard, io.Discard, nil)
+	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
+	defer cancel()
+	if err := awaitExit(ctx, a, node); err == nil {
+		t.Error("leave succeeded while the node still held its directory")
 	}
 	if err := held.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if !released(t.Context(), dir) {
-		t.Error("an unlocked directory does not count as released")
+	if err := awaitExit(t.Context(), a, node); err != nil {
+		t.Errorf("after the node released its directory: %v", err)
 	}
 }
 
