@@ -40,7 +40,7 @@ func (h *host) openShell(homes, name string) hostShell {
 	c := node.command("unshare", "--pid", "--ipc", "--fork", "--kill-child", "bash", "-euo", "pipefail")
 	c.Dir, c.Env = home, append(c.Env, "HOME="+home, "G2G_DIR=")
 	s := hostShell{startConsole(h.t, c), node}
-	s.run(`ssh() { HOME=${HOME%/*}/$1 "${@:2}"; }`)
+	s.run(`ssh() { [ "$1" != -n ] || shift; HOME=${HOME%/*}/$1 "${@:2}"; }`)
 	return s
 }
 
