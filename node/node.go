@@ -169,7 +169,10 @@ func OpenWith(dir string, cfg config.Config, opt Options) (*Node, error) {
 		life: lifecycle.New(), events: eventlog.New(opt.Log), history: admin.NewHistory(),
 	}
 	for _, note := range d.Notes() {
-		n.log.Warn("data directory permissions allowed group access", "detail", note)
+		n.log.Warn("check the data directory", "detail", note)
+	}
+	if warning := store.SyncWarning(d.Path()); warning != "" {
+		n.log.Warn("check the data directory", "detail", warning)
 	}
 	n.warnIgnored(cfg)
 	n.cfg.Store(&cfg)

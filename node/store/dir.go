@@ -67,6 +67,8 @@ type Dir struct {
 	file *os.File // the file behind db, which holds the lock
 	db   *bbolt.DB
 
+	ordinary bool // not a data directory, so new files belong to this process
+
 	database string                // name of that file
 	lost     atomic.Pointer[error] // why db could not be reopened; see Err
 

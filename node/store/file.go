@@ -10,6 +10,7 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"syscall"
 )
 
 const temporarySuffix = ".new"
@@ -36,7 +37,19 @@ func WriteFileAtomic(path string, replace bool, write func(*os.File) error) erro
 		return err
 	}
 	defer root.Close()
-	return newDir(root.Name(), root).writeAtomic(filepath.Base(path), 0o600, replace, write)
+	d := &Dir{path: root.Name(), root: root, ordinary: true}
+	return d.writeAtomic(filepath.Base(path), 0o600, replace, write)
+}
+
+// WriteDataFile is like [WriteFileAtomic] for a file in the data directory at path, which need not
+// be locked. The file belongs to the user that runs the node.
+func WriteDataFile(path, name string, replace bool, data []byte) error {
+	root, err := os.OpenRoot(path)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	return newDir(path, root).writeAtomic(name, 0o600, replace, contents(data))
 }
 
 // WritePrivateFile is like [WriteFileAtomic], but also restricts the file to its owner on Windows.
@@ -70,7 +83,7 @@ func (d *Dir) writeTemporary(temporary string, perm fs.FileMode, write func(*os.
 	if err := d.step("make %s", stem(temporary)); err != nil {
 		return err
 	}
-	f, err := d.root.OpenFile(temporary, os.O_RDWR|os.O_CREATE|os.O_EXCL, perm)
+	f, err := d.create(temporary, perm)
 	if err != nil {
 		return err
 	}
@@ -107,19 +120,42 @@ func (d *Dir) moveIntoPlace(temporary, name string, replace bool) error {
 	return d.root.Rename(temporary, name)
 }
 
-// syncDir makes changes to the directory's entries durable. Windows neither offers nor needs that.
+// syncDir makes changes to the directory's entries durable, unless the file system cannot do that.
 func (d *Dir) syncDir(name string) error {
 	if err := d.step("sync folder after %s", name); err != nil {
 		return err
 	}
+	if err := syncDirectory(d.root.Open, "."); !isUnsupported(err) {
+		return err
+	}
+	return nil
+}
+
+// syncDirectory syncs a directory. Windows neither offers nor needs that.
+func syncDirectory(open func(string) (*os.File, error), name string) error {
 	if runtime.GOOS == "windows" {
 		return nil
 	}
-	f, err := d.root.Open(".")
+	f, err := open(name)
 	if err != nil {
 		return err
 	}
 	return errors.Join(syncFile(f), f.Close())
+}
+
+// isUnsupported reports whether err means that a file system does not offer an operation.
+func isUnsupported(err error) bool {
+	return errors.Is(err, syscall.EINVAL) || errors.Is(err, errors.ErrUnsupported)
+}
+
+// SyncWarning returns a warning if the file system at path cannot sync a directory, as some network
+// shares cannot, and otherwise "".
+func SyncWarning(path string) string {
+	if !isUnsupported(syncDirectory(os.Open, path)) {
+		return ""
+	}
+	return "the file system of " + path + " cannot sync a directory, so a power failure can undo recent changes, " +
+		"such as an eviction; prefer a local disk"
 }
 
 // sweep removes the temporary files that killed processes left behind, including keys that were

@@ -108,7 +108,7 @@ func followLink(path string, link fs.FileInfo, links *int) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if owner := ownerOf(link); owner != 0 && owner != ownerOf(info) {
+	if owner := OwnerOf(link).User; owner != 0 && owner != OwnerOf(info).User {
 		return "", fmt.Errorf("%w: %s belongs to user %d, but %s does not; if the link is intended, recreate it as root",
 			errUntrustedLink, path, owner, target)
 	}

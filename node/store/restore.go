@@ -168,7 +168,7 @@ func (d *Dir) has(name string) bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// subdirectory creates a private directory with the same owner as d.
+// subdirectory creates a private directory that belongs to the user that runs the node.
 func (d *Dir) subdirectory(name string) (*Dir, error) {
 	if err := d.root.Mkdir(name, 0o700); err != nil {
 		return nil, err
@@ -184,8 +184,12 @@ func (d *Dir) subdirectory(name string) (*Dir, error) {
 	return newDir(path, root), nil
 }
 
-// adopt gives a file that root has created to the owner of the directory.
+// adopt gives a subdirectory that root has created to the user that runs the node, or else to the
+// owner of the directory.
 func (d *Dir) adopt(name string) error {
+	if owner := d.owner(); os.Geteuid() == 0 && owner.User != 0 {
+		return d.root.Lchown(name, owner.User, owner.Group)
+	}
 	info, err := d.root.Stat(".")
 	if err != nil {
 		return err

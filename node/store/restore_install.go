@@ -44,11 +44,6 @@ func (r *restore) install(staging string) error {
 	if err := marker.openState(markerFile); err != nil { // its lock takes over from that of the target
 		return err
 	}
-	for _, name := range append([]string{markerFile, StateFile}, added...) {
-		if err := r.staging.adopt(name); err != nil {
-			return err
-		}
-	}
 	if err := r.protectTarget(); err != nil {
 		return err
 	}
@@ -148,14 +143,10 @@ func copyFile(to, from *Dir, name string) error {
 		return err
 	}
 	defer source.Close()
-	err = to.writeAtomic(name, 0o600, false, func(f *os.File) error {
+	return to.writeAtomic(name, 0o600, false, func(f *os.File) error {
 		_, err := io.Copy(f, source)
 		return err
 	})
-	if err != nil {
-		return err
-	}
-	return to.adopt(name)
 }
 
 // placeMarker makes the marker the target's state.db, unless another process has put its own there.

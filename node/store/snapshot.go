@@ -58,7 +58,7 @@ func (s *snapshot) detach() (err error) {
 	d := s.samples.dir
 	s.name = SamplesFile + "." + rand.Text() + temporarySuffix
 	if err = d.step("copy %s", SamplesFile); err == nil {
-		s.temporary, err = d.root.OpenFile(s.name, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+		s.temporary, err = d.create(s.name, 0o600)
 	}
 	var size int64
 	for n := int64(batchBytes); n == batchBytes && err == nil; size += n {

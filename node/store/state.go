@@ -100,10 +100,10 @@ func (d *Dir) options(name string, flags int, opened **os.File) *bbolt.Options {
 		NoSync:          noSync.Load(),
 		InitialMmapSize: initialMapping,
 		OpenFile: func(_ string, flag int, mode fs.FileMode) (*os.File, error) {
-			if flags&os.O_EXCL == 0 {
-				flag &^= os.O_CREATE
+			if flags&os.O_EXCL != 0 {
+				return d.create(name, mode)
 			}
-			f, err := d.root.OpenFile(name, flag|flags, mode)
+			f, err := d.root.OpenFile(name, flag&^os.O_CREATE, mode)
 			if opened != nil && *opened == nil {
 				*opened = f
 			}

@@ -1,5 +1,5 @@
-// Package text reads text files, normalizing byte order marks, UTF-16 and line endings. It must not
-// interpret their contents.
+// Package text reads text files, normalizing byte order marks, UTF-16 and line endings, and quotes
+// words for a shell. It must not interpret their contents.
 package text
 
 import (

@@ -5,6 +5,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/g2g-net/g2g/node/text"
 )
 
 // List joins words for a table cell.
@@ -95,15 +97,7 @@ func ListFirst(names []string) string {
 }
 
 // ShellWord quotes a word so that a shell reads it back as one.
-func ShellWord(word string) string {
-	safe := func(r rune) bool {
-		return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("/._-+:@=,%", r)
-	}
-	if word != "" && strings.IndexFunc(word, func(r rune) bool { return !safe(r) }) < 0 {
-		return word
-	}
-	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
-}
+func ShellWord(word string) string { return text.ShellWord(word) }
 
 // Fractional formats milliseconds with three significant digits.
 func Fractional(ms float64) string {

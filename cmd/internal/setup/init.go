@@ -79,6 +79,7 @@ The node keeps its identity. Tokens that the node issued stop working, except fo
 		if err = keep(&made, err); err != nil {
 			return foundFailure(err, dir)
 		}
+		warnOfFileSystem(a, dir)
 		made.Dir, made.DryRun = dir, o.DryRun
 		if !o.DryRun && (before != nil || o.Force) {
 			respellConfig(c.Context(), dir, loaded)
@@ -90,6 +91,13 @@ The node keeps its identity. Tokens that the node issued stop working, except fo
 		return reportFounded(a, made, f.Value, loaded.Config)
 	}
 	return c
+}
+
+// warnOfFileSystem warns if the data directory's file system cannot make changes durable.
+func warnOfFileSystem(a *cli.App, dir string) {
+	if warning := store.SyncWarning(dir); warning != "" {
+		a.Warn("%s", warning)
+	}
 }
 
 // foundAt creates a network in dir. If a node is running there, that node creates it.

@@ -216,6 +216,7 @@ func joinWithTempNode(ctx context.Context, a *cli.App, o joinOptions, progress *
 	if err != nil {
 		return api.JoinedView{}, err
 	}
+	warnOfFileSystem(a, o.dir)
 	wasMember := r.Info().Member
 	progress.Step("joining")
 	joined, err := watchJoin(ctx, a, progress, func() (api.JoinedView, error) {
@@ -257,11 +258,7 @@ func keepConfig(dir string, loaded config.Loaded) (made bool, err error) {
 	if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
 		return false, err
 	}
-	err = store.WriteFileAtomic(path, false, func(f *os.File) error {
-		_, err := f.Write(initialConfig(loaded))
-		return err
-	})
-	if err != nil {
+	if err := store.WriteDataFile(dir, config.FileName, false, initialConfig(loaded)); err != nil {
 		return false, fmt.Errorf("write the configuration: %w", err)
 	}
 	return true, nil
