@@ -58,6 +58,29 @@ An empty environment variable is treated as unset. g2g reports an error if a var
 name on this page. It ignores other variables that start with ~G2G_~, because Kubernetes sets such variables for a
 Service named g2g. To log the ignored names, set ~log.level~ to ~debug~.
 
+### Whether a node can start
+
+~g2g config check~, ~g2g doctor~, ~g2g init~, ~g2g join~ and the commands that edit the file also check that the node
+can start with its settings. A Go program can call ~node.CheckConfig~.
+
+- No two listeners may need the same port. On Linux, a wildcard address takes its port on every address. A client-mode
+  node opens only ~monitor.listen~ and the ports of its forwards.
+- The node's member record must fit in 6 KiB. It holds the name, tags, advertised addresses, seed addresses (including
+  those from ~g2g seeds add~) and the service names of routes. It also holds the admission chain, which takes 181 bytes
+  per link. The check keeps about 10 bytes free, which the node needs to revoke its certificates and to leave. If no
+  room remains for the addresses of relays, the node starts and reports a ~relay~ error event.
+- A node cannot route both a TCP service with a hyphen and the
+  [escaped form](../internals/protocol.md#member-records) of its name.
+
+The commands read the mode, chain and added seeds from the node in the data directory. If that node has no network or
+cannot be asked, or if you check another file without ~--dir~, they assume a network's first node, and warn if a node
+with a longer chain could not start. If a file already keeps the node from starting, an edit succeeds with a warning,
+so that you can repair the file in steps.
+
+~g2g config check~ reads only the file, not environment variables or the flags of ~g2g serve~. To check what depends on
+the machine at that moment, run ~g2g doctor~: it finds ports that are in use, listen addresses that the host does not
+have, and handler programs that are missing.
+
 ## Settings
 
 Run ~g2g reload~ to reload the file. Settings marked *reload* take effect immediately. The others take effect

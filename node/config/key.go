@@ -132,11 +132,11 @@ var table = []Key{
 		field: func(c *Config) any { return &c.Register.Listen }, check: checkListen, cross: crossRegister,
 	},
 	{
-		Path: "signature.period", Type: Duration, Rule: "100ms to 1h",
+		Path: "signature.period", Type: Duration, Rule: "100ms to 1h, in whole milliseconds",
 		Doc: "How often this node publishes its data signature, a statistical summary of its data. Each " +
 			"publication is also a heartbeat. A shorter period speeds up failure detection but gives peers more " +
 			"heartbeats to relay.",
-		field: func(c *Config) any { return &c.Signature.Period }, check: within(100*time.Millisecond, time.Hour),
+		field: func(c *Config) any { return &c.Signature.Period }, check: checkPeriod,
 	},
 	{
 		Path: "signature.source", Type: Choice, Rule: "data or application",

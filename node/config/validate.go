@@ -117,6 +117,14 @@ func within(low, high time.Duration) func(string) string {
 	}
 }
 
+// checkPeriod checks a heartbeat interval, which the member record holds in milliseconds.
+func checkPeriod(text string) string {
+	if d, _ := time.ParseDuration(text); d%time.Millisecond != 0 {
+		return "not a whole number of milliseconds"
+	}
+	return within(100*time.Millisecond, time.Hour)(text)
+}
+
 func oneOf(words ...string) func(string) string {
 	return func(text string) string {
 		if slices.Contains(words, text) {
@@ -138,7 +146,7 @@ func crossMonitor(k Key, c Config) []violation {
 }
 
 // collides rejects a port that another setting uses. Port 0 never collides. Different spellings of
-// one host are left for the operating system to detect.
+// one host are left to node.CheckConfig, which knows the ports that the node's mode opens.
 func (k Key) collides(ours, path, theirs string) []violation {
 	host, port, err := net.SplitHostPort(ours)
 	other, otherPort, otherErr := net.SplitHostPort(theirs)

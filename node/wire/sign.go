@@ -32,19 +32,40 @@ func payload(identity *pki.Identity, network pki.NetworkID, c view.Contact) (*vi
 	// A member record is immutable.
 	c.Addresses, c.Services, c.Serves = slices.Clone(c.Addresses), slices.Clone(c.Services), slices.Clone(c.Serves)
 	c.Offers, c.Relays = slices.Clone(c.Offers), slices.Clone(c.Relays)
+	b, err := encodeContact(network, c, c.Chain.Bytes())
+	if err != nil {
+		return nil, err
+	}
+	c.Sealed = pki.Envelope{Key: c.Key, Payload: b}
+	return &c, nil
+}
+
+// admissionSize is the size of one link in pki.Chain.Bytes. The links follow one byte for their number.
+const admissionSize = 181
+
+// CheckContact returns the error with which SealContact would reject c, which has no chain, once its
+// owner has an admission chain of depth links.
+func CheckContact(c view.Contact, depth int) error {
+	_, err := encodeContact(pki.NetworkID{}, c, make([]byte, 1+depth*admissionSize))
+	return err
+}
+
+// encodeContact validates and encodes a node's own member record, with chain in place of c.Chain.
+func encodeContact(network pki.NetworkID, c view.Contact, chain []byte) ([]byte, error) {
 	escaped := escapeOffers(c)
 	if err := cmp.Or(checkEscapes(c.Offers), checkOwn(escaped)); err != nil {
 		return nil, err
 	}
-	b, err := proto.Marshal(memberRecordPayload(network, escaped))
+	pb := memberRecordPayload(network, escaped)
+	pb.Chain = chain
+	b, err := proto.Marshal(pb)
 	if err != nil {
 		return nil, err
 	}
 	if len(b) > pki.MaxPayload {
-		return nil, fmt.Errorf("record is too large (%d bytes, maximum %d): %w", len(b), pki.MaxPayload, largestPart(escaped))
+		return nil, fmt.Errorf("record is too large (%d bytes, maximum %d): %w", len(b), pki.MaxPayload, largestPart(escaped, len(chain)))
 	}
-	c.Sealed = pki.Envelope{Key: c.Key, Payload: b}
-	return &c, nil
+	return b, nil
 }
 
 func checkOwn(c *view.Contact) error {
@@ -90,8 +111,8 @@ func memberRecordPayload(network pki.NetworkID, c *view.Contact) *gossippb.Conta
 }
 
 // largestPart returns an error that names the part that an operator could make smaller.
-func largestPart(c *view.Contact) error {
-	addresses, services, chain, serves := size(c.Addresses), size(c.Services), len(c.Chain.Bytes()), size(c.Serves)
+func largestPart(c *view.Contact, chain int) error {
+	addresses, services, serves := size(c.Addresses), size(c.Services), size(c.Serves)
 	switch {
 	case serves >= max(addresses, services, chain):
 		return fmt.Errorf("%d gRPC service names use %d bytes", len(c.Serves), serves)
@@ -100,7 +121,7 @@ func largestPart(c *view.Contact) error {
 	case addresses >= chain:
 		return fmt.Errorf("%d advertised addresses use %d bytes", len(c.Addresses), addresses)
 	}
-	return fmt.Errorf("the %d-link admission chain uses %d bytes", c.Chain.Depth(), chain)
+	return fmt.Errorf("the %d-link admission chain uses %d bytes", chain/admissionSize, chain)
 }
 
 func size(list []string) (n int) {

@@ -109,6 +109,7 @@ func (d *doctor) examine(ctx context.Context) {
 	d.files()
 	loaded, ok := d.config()
 	if ok {
+		d.restartable(ctx, loaded.Config)
 		d.programs(loaded.Config)
 	}
 	d.clock()

@@ -38,12 +38,29 @@ func (d *doctor) startable(ctx context.Context, c config.Loaded, known bool) {
 	if !known {
 		return
 	}
+	if address := c.Config.Monitor.Listen; address != "" {
+		d.free(ctx, "monitor.listen", address)
+	}
+	for _, f := range c.Config.Forwards {
+		d.free(ctx, "the listen address of forward "+f.Name(), f.Address)
+	}
 	if m.Mode == api.ModeClient {
 		d.ok("ports", "a client-mode node does not listen on any ports")
 		return
 	}
 	d.free(ctx, "gossip.listen", c.Config.Gossip.Listen)
 	d.free(ctx, "register.listen", c.Config.Register.Listen)
+}
+
+// restartable reports a configuration that is valid, but with which this node could not start.
+func (d *doctor) restartable(ctx context.Context, c config.Config) {
+	const hint = "change or shorten these settings with g2g config set, g2g route, g2g forward or g2g seeds"
+	switch warning, err := local.StartingMembership(ctx, d.dir).CheckConfig(c); {
+	case err != nil:
+		d.problem("config", hint, "%v", err)
+	case warning != "":
+		d.warn("config", hint, "%s", warning)
+	}
 }
 
 // state reads the state file, if there is one, and reports whether a node could use it.

@@ -22,6 +22,8 @@ type Membership struct {
 	depth                     int
 	token                     string // ID of the token that it joined with
 	evicted                   string // why it is no longer a member; from its own records if it is stopped
+
+	seeds []string // added at run time; of a running node, only StartingMembership asks for them
 }
 
 // Network returns the network's ID and name for display, or "" if there is none.
@@ -45,9 +47,11 @@ func MembershipIn(dir string) (Membership, error) {
 		return Membership{}, err
 	}
 	genesis, chain, member, err := d.Membership()
-	evicted := ""
+	var evicted string
+	var seeds []string
 	if member {
-		evicted = storedEviction(d, genesis, chain)
+		saved, _ := d.Load() // the node reports a damaged file when it starts
+		evicted, seeds = storedEviction(d, genesis, chain), saved.Services
 	}
 	err = errors.Join(err, d.Close())
 	if err != nil || !member {
@@ -56,7 +60,7 @@ func MembershipIn(dir string) (Membership, error) {
 	token, _ := chain.Token(chain.Depth() - 1)
 	return Membership{
 		ID: genesis.Network().String(), name: genesis.Name, Mode: chain.Mode().String(), nominator: chain.Nominator().String(), depth: chain.Depth(),
-		token: token.String(), evicted: evicted,
+		token: token.String(), evicted: evicted, seeds: seeds,
 	}, nil
 }
 

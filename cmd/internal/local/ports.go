@@ -1,6 +1,7 @@
 package local
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net"
@@ -24,6 +25,9 @@ func PortHint(err error, dir string, c config.Config) error {
 	address, ok := op.Addr.(*net.TCPAddr)
 	if !ok {
 		return err
+	}
+	if _, conflict := StartingMembership(context.Background(), dir).CheckConfig(c); conflict != nil {
+		return errors.Join(err, conflict)
 	}
 	port := ":" + strconv.Itoa(address.Port)
 	if !strings.HasSuffix(c.Gossip.Listen, port) && !strings.HasSuffix(c.Register.Listen, port) {

@@ -228,13 +228,16 @@ func editRules(ctx context.Context, a *cli.App, kind config.RuleKind, plan func(
 	if err != nil {
 		return false, err
 	}
-	data, _, err := edit.Apply(file.Original, file.Path)
+	data, after, err := edit.Apply(file.Original, file.Path)
 	if err != nil { // a conflict with another rule; the position is in a file that was never written
 		text, _, _ := strings.Cut(err.Error(), "; valid values:")
 		if _, rule, ok := strings.Cut(text, "] = "); ok {
 			err = errors.New(rule)
 		}
 		return false, &cli.Failure{Why: err, Hint: "the file was not changed", Code: cli.ExitFailed}
+	}
+	if err := file.CheckEdit(ctx, a, after.Config); err != nil {
+		return false, err
 	}
 	err = api.Call(ctx, a, func(node *api.Client) error {
 		if err := checkEditable(ctx, node, kind); err != nil {

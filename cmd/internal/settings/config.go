@@ -16,6 +16,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/local"
 	"github.com/g2g-net/g2g/node/config"
 )
 
@@ -148,11 +149,15 @@ func configCheckCommand(a *cli.App) *cobra.Command {
 		Use:   "check [FILE]",
 		Short: "Validate a configuration file",
 		Long: `Validates a configuration file and reports each error with its line and column. FILE defaults to
-g2g.toml in the data directory. Exits with status 1 if the file is invalid or cannot be read.`,
+g2g.toml in the data directory. Exits with status 1 if the file is invalid or cannot be read, or if
+the node could not start with it. To check another file for a particular node, pass --dir.
+
+The command ignores environment variables and the state of this machine, such as ports that other
+programs use. "g2g doctor" checks those.`,
 		Example: "  g2g config check ./g2g.toml",
 		Args:    cli.ExactArgs(0, "FILE"),
 	}
-	c.RunE = func(_ *cobra.Command, args []string) error {
+	c.RunE = func(c *cobra.Command, args []string) error {
 		file, err := configFile(a, args)
 		if err != nil {
 			return err
@@ -161,13 +166,29 @@ g2g.toml in the data directory. Exits with status 1 if the file is invalid or ca
 		if err != nil {
 			return &cli.Failure{Why: err, Hint: "run g2g help config for a list of settings", Code: cli.ExitFailed}
 		}
+		var member local.Membership
+		if dir, err := a.Dir(); err == nil && (a.DirFlag != "" || sameFile(file, filepath.Join(dir, config.FileName))) {
+			member = local.StartingMembership(c.Context(), dir)
+		}
+		limit, err := member.CheckConfig(loaded.Config)
+		if err != nil {
+			return fmt.Errorf("%s: %w", file, err)
+		}
 		a.Note("%s is valid", file)
-		for _, warning := range loaded.Config.Warnings() {
-			a.Warn("%s", warning)
+		for _, warning := range append(loaded.Config.Warnings(), limit) {
+			if warning != "" {
+				a.Warn("%s", warning)
+			}
 		}
 		return nil
 	}
 	return c
+}
+
+func sameFile(a, b string) bool {
+	infoA, errA := os.Stat(a)
+	infoB, errB := os.Stat(b)
+	return errA == nil && errB == nil && os.SameFile(infoA, infoB)
 }
 
 func configFile(a *cli.App, args []string) (string, error) {

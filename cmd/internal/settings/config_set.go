@@ -94,6 +94,9 @@ func editConfig(ctx context.Context, a *cli.App, key string, edit config.Edit, r
 	if err != nil {
 		return editView{}, &cli.Failure{Why: err, Hint: "the file was not changed", Code: cli.ExitFailed}
 	}
+	if err := file.CheckEdit(ctx, a, loaded.Config); err != nil {
+		return editView{}, err
+	}
 	changed := !bytes.Equal(data, file.Original)
 	if changed {
 		if err := file.Write(data); err != nil {

@@ -71,6 +71,9 @@ The node keeps its identity. Tokens that the node issued stop working, except fo
 			return err
 		}
 		_, before := os.Lstat(filepath.Join(dir, config.FileName))
+		if err := local.CheckNew(loaded.Config, api.ModeServer, 1, before != nil || o.Force); err != nil {
+			return err
+		}
 		keep, err := prepareKeyOut(a, o)
 		if err != nil {
 			return err

@@ -107,13 +107,17 @@ func join(ctx context.Context, a *cli.App, o joinOptions) (api.JoinedView, error
 	case !errors.Is(err, api.ErrNoNode):
 		return api.JoinedView{}, err
 	}
+	loaded, err := local.LoadForJoin(a, o.dir, o.flags, o.token)
+	if err != nil {
+		return api.JoinedView{}, err
+	}
 	if o.leaveNetwork {
 		progress.Step("leaving the old network")
 		if err := local.GiveUpNetwork(o.dir); err != nil {
 			return api.JoinedView{}, err
 		}
 	}
-	return joinWithTempNode(ctx, a, o, progress)
+	return joinWithTempNode(ctx, a, o, loaded, progress)
 }
 
 // joinedBefore returns the result of an earlier join that makes this one unnecessary, as when the
@@ -206,11 +210,7 @@ func flagsWhileRunning(dir string) error {
 }
 
 // joinWithTempNode starts a node, joins and stops the node.
-func joinWithTempNode(ctx context.Context, a *cli.App, o joinOptions, progress *cli.Progress) (api.JoinedView, error) {
-	loaded, err := a.Load(o.dir, o.flags)
-	if err != nil {
-		return api.JoinedView{}, err
-	}
+func joinWithTempNode(ctx context.Context, a *cli.App, o joinOptions, loaded config.Loaded, progress *cli.Progress) (api.JoinedView, error) {
 	progress.Step("starting a node in %s", o.dir)
 	r, err := local.StartForJoin(ctx, o.dir, loaded.Config)
 	if err != nil {

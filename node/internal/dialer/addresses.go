@@ -1,6 +1,7 @@
 package dialer
 
 import (
+	"cmp"
 	"net"
 	"net/netip"
 	"slices"
@@ -115,6 +116,20 @@ func PlannedAddresses(cfg config.Config) []string {
 		bound = "0.0.0.0" + bound
 	}
 	return registerAddresses(advertisedAddresses(cfg.Gossip.Advertise, bound, SystemHosts()), cfg.Register.Listen)
+}
+
+// PlannedGossipAddresses returns the gossip addresses of a node that is not running. What is known
+// only at startup, a free port or the address of a host name, is replaced by the longest of its kind.
+func PlannedGossipAddresses(cfg config.Config) []string {
+	host, port, _ := net.SplitHostPort(cfg.Gossip.Listen)
+	if port == "0" {
+		port = "65535"
+	}
+	host = cmp.Or(host, "::")
+	if _, err := netip.ParseAddr(host); err != nil {
+		host = "fdff:ffff:ffff:ffff:ffff:ffff:ffff:ffff"
+	}
+	return advertisedAddresses(cfg.Gossip.Advertise, net.JoinHostPort(host, port), SystemHosts())
 }
 
 // advertisedAddresses returns the first of these that exists: the configured addresses, the bound

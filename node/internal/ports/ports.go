@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
+	"strings"
 	"sync"
 
 	"google.golang.org/grpc"
@@ -55,7 +56,11 @@ func (s *Ports) Bind(mode pki.Mode) (membership.Listeners, error) {
 	}
 	var p membership.Listeners
 	cfg := s.Settings()
-	if p.Gossip, err = s.bind("gossip", cfg.Gossip.Listen, lastGossip); err != nil {
+	preferred := lastGossip
+	if strings.HasSuffix(cfg.Register.Listen, fmt.Sprint(":", lastGossip)) {
+		preferred = 0
+	}
+	if p.Gossip, err = s.bind("gossip", cfg.Gossip.Listen, preferred); err != nil {
 		return membership.Listeners{}, err
 	}
 	if p.Register, err = s.bind("register", cfg.Register.Listen, lastRegister); err != nil {

@@ -142,12 +142,17 @@ func (s *Services) SetAllow(service string, allow config.AllowList) error {
 }
 
 // Offers returns the services that the node advertises with the given routes, sorted by name.
-func (s *Services) Offers(routes []config.Passage) (offers []view.Offer) {
+func (s *Services) Offers(routes []config.Passage) []view.Offer {
+	return OffersOf(s.Registered.Names(), routes, s.withdrawn)
+}
+
+// OffersOf is like [Services.Offers] for a node with the given registered services and unhealthy routes.
+func OffersOf(registered []string, routes []config.Passage, unhealthy map[string]bool) (offers []view.Offer) {
 	var gzip view.OfferFlags
 	if encoding.GetCompressor("gzip") != nil {
 		gzip = view.OfferGzip
 	}
-	for _, name := range s.Registered.Names() {
+	for _, name := range registered {
 		offers = append(offers, view.Offer{Name: name, Flags: gzip})
 	}
 	for _, r := range routes {
@@ -158,7 +163,7 @@ func (s *Services) Offers(routes []config.Passage) (offers []view.Offer) {
 		case r.NoHealthCheck:
 			o.Flags = gzip
 		}
-		if s.withdrawn[r.Service] {
+		if unhealthy[r.Service] {
 			o.Flags |= view.OfferUnhealthy
 		}
 		offers = append(offers, o)

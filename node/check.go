@@ -1,0 +1,96 @@
+package node
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"net"
+	"net/netip"
+	"runtime"
+	"slices"
+
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/dialer"
+	"github.com/g2g-net/g2g/node/internal/services"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/node/wire"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// CheckConfig returns an error if a member could not start with cfg on this host. The member has the
+// given mode, and an admission chain of depth links. In addition to [config.Config.Validate], it
+// checks that the member record can hold the settings and that no two listeners need the same port.
+// It opens no port, and does not count the services of Options.Services.
+func CheckConfig(cfg Config, mode pki.Mode, depth int) error {
+	if depth < 1 || depth > pki.MaxDepth {
+		return fmt.Errorf("%w: depth %d is not between 1 and %d", ErrInvalid, depth, pki.MaxDepth)
+	}
+	if err := cfg.Validate(); err != nil {
+		return err
+	}
+	return errors.Join(checkListeners(cfg, mode), checkRecord(cfg, mode, depth))
+}
+
+// checkRecord encodes the record that the node would sign at startup, with the fields that it later
+// needs to revoke its certificates and to leave.
+func checkRecord(cfg Config, mode pki.Mode, depth int) error {
+	const seconds, milliseconds = math.MaxUint32, 1000 * math.MaxUint32 // as long on the wire as any time of this century
+	c := view.Contact{
+		Name: cfg.Name, Mode: mode, Period: cfg.Signature.Period, Services: cfg.Services, Tags: pki.TagList(pki.TagMap(cfg.Tags)),
+		Sequence: milliseconds, Incarnation: seconds, Epoch: seconds, MinEpoch: seconds, NotAfter: seconds, LeafEnds: seconds,
+		Features: view.Features, Left: true,
+	}
+	if mode == pki.Server {
+		c.Addresses, c.Offers = dialer.PlannedGossipAddresses(cfg), services.OffersOf(nil, cfg.Routes, nil)
+		c.Serves, c.OffersRelay = view.Available(c.Offers), cfg.Relay.Offer
+	}
+	if err := wire.CheckContact(c, depth); err != nil {
+		return fmt.Errorf("the member record cannot hold these settings: %w", err)
+	}
+	return nil
+}
+
+// checkListeners returns an error for the first two listeners that need the same port.
+func checkListeners(cfg Config, mode pki.Mode) error {
+	type listener struct{ what, address string }
+	all := []listener{{"monitor.listen", cfg.Monitor.Listen}}
+	if mode == pki.Server {
+		all = append(all, listener{"gossip.listen", cfg.Gossip.Listen}, listener{"register.listen", cfg.Register.Listen})
+	}
+	for i, f := range cfg.Forwards {
+		if !slices.ContainsFunc(cfg.Forwards[:i], func(p config.Passage) bool { return p.Address == f.Address }) { // these share a listener
+			all = append(all, listener{"the forward for " + f.Name() + " at", f.Address})
+		}
+	}
+	for i, a := range all {
+		for _, b := range all[:i] {
+			if overlap(a.address, b.address) {
+				return fmt.Errorf("%s %q and %s %q need the same port; change one of them", b.what, b.address, a.what, a.address)
+			}
+		}
+	}
+	return nil
+}
+
+// overlap reports whether a process cannot listen on both addresses. It resolves no name other than
+// localhost. Only Linux refuses a specific address beside a wildcard.
+func overlap(a, b string) bool {
+	hostA, portA := listenHost(a)
+	hostB, portB := listenHost(b)
+	return portA == portB && portA != "" && portA != "0" && (hostA == hostB || runtime.GOOS == "linux" && (hostA == "" || hostB == ""))
+}
+
+// listenHost splits a listen address. The host is empty for a wildcard, which covers both IP versions.
+func listenHost(address string) (host, port string) {
+	host, port, _ = net.SplitHostPort(address)
+	switch ip, err := netip.ParseAddr(host); {
+	case host == "localhost":
+		return "127.0.0.1", port
+	case err != nil, ip.IsLinkLocalUnicast():
+		return host, port
+	case ip.WithZone("").IsUnspecified():
+		return "", port
+	default:
+		return ip.Unmap().WithZone("").String(), port
+	}
+}
