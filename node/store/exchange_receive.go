@@ -88,6 +88,8 @@ type Accepted struct {
 	More     bool // the round continues with another request
 	Stuck    bool // the peer's next item did not fit in the answer
 	Overrode bool // the node overrode a purge of its own samples
+	Merged   bool // a manifest that the node had lost was merged with its recent changes
+	Dropped  int  // the number of the node's own samples that such a manifest deleted
 	NoRoom   bool // a manifest was ignored because of MaxManifestBytes
 }
 
@@ -104,8 +106,10 @@ func (s *Samples) Accept(now time.Time, p *Pull, items [][]byte) (took Accepted,
 		var delta int // the change in the number of samples before the sweep
 		swept, err = s.removing(what, now, func() error {
 			return s.write(what, now, func(t *sampleTx) error {
+				var result Accepted
+				t.OnCommit(func() { took = result })
 				delta = -t.stat.Count
-				err := t.accept(now, p.Peer, a, &took)
+				err := t.accept(now, p.Peer, a, &result)
 				delta += t.stat.Count
 				return err
 			})
@@ -117,7 +121,7 @@ func (s *Samples) Accept(now time.Time, p *Pull, items [][]byte) (took Accepted,
 		err = s.inspect(what, now, func(t *sampleTx) error { own = t.index; return nil })
 	}
 	if err != nil {
-		return Accepted{}, err
+		return Accepted{Merged: took.Merged, Dropped: took.Dropped}, err // these take effect all the same
 	}
 	took.Stuck = len(items) == 1 && a.Cursor != 0 && a.Cursor == p.last.from
 	took.More = p.advance(a.ending, own)

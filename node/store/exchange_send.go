@@ -85,7 +85,8 @@ func (s *Samples) Answer(now time.Time, encoded []byte, limit int) (items [][]by
 		return limit >= 0
 	}
 	var end ending
-	err = s.inspect("read data for peer", now, func(t *sampleTx) (err error) {
+	var confirms bool // the request names this node's manifest
+	read := func(t *sampleTx) (err error) {
 		end = ending{ManifestHash: t.index.ManifestHash, Hash: t.index.hash()}
 		if r.kind != requestManifests {
 			end.Cursor = t.walk(r.from, func(e entry) bool { return send(e.prefix(), r.missing(e)) })
@@ -93,10 +94,21 @@ func (s *Samples) Answer(now time.Time, encoded []byte, limit int) (items [][]by
 		}
 		end.Cursor, err = t.walkManifests(r.from, func(h manifest.Header, encoded []byte) bool {
 			if r.has(h.Hash(), 0) {
+				confirms = confirms || h.Origin == t.index.Owner
 				return send(h.Origin.Prefix(), nil)
 			}
 			return send(h.Origin.Prefix(), append([]byte{itemManifest}, encoded...))
 		})
+		return err
+	}
+	err = s.use("read data for peer", func(*Dir) error {
+		err := s.prepare(now)
+		if err == nil {
+			err = s.read(read)
+		}
+		if err == nil && confirms {
+			s.confirm(now)
+		}
 		return err
 	})
 	if err != nil {

@@ -34,6 +34,7 @@ func pullWith(t *testing.T, p *Pull, asker, giver *Samples) (all Accepted) {
 		took, err := asker.Accept(today0, p, items)
 		testutil.NoError(t, err)
 		all.Fresh, all.Overrode, all.NoRoom = all.Fresh+took.Fresh, all.Overrode || took.Overrode, all.NoRoom || took.NoRoom
+		all.Dropped, all.Merged = all.Dropped+took.Dropped, all.Merged || took.Merged
 		more = took.More
 	}
 	return all

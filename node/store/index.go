@@ -90,7 +90,7 @@ func (t *sampleTx) reindex(now time.Time) error {
 		return err
 	}
 	live := own.Live.Minus(deleted)
-	first := max(own.Version, manifest.Clock(now))
+	first := nextVersion(own.Version, now)
 	next := first
 	c := t.bucket(bucketSamples).Cursor()
 	for k, _ := c.First(); k != nil; k, _ = c.Next() {

@@ -79,7 +79,7 @@ func (l *Load) begin(t *sampleTx) error {
 		return err
 	}
 	l.before, l.number = t.stat, t.load+1
-	l.first = max(own.Version, manifest.Clock(l.now))
+	l.first = nextVersion(own.Version, l.now)
 	l.next = l.first
 	if err := t.endLoad(); err != nil { // an earlier g2g version may have left a pending commit
 		return err
@@ -244,15 +244,15 @@ func (l *Load) decide(t *sampleTx) error {
 	if err != nil {
 		return err
 	}
-	version := max(l.next, own.Version+1)
 	// After a restore from a backup, peers may hold samples with the numbers between the manifest's
 	// version and this load. Only a replacing load deletes those.
-	live := own.Live.With(manifest.Run{From: own.Version, To: version})
+	live := own.Live.With(manifest.Run{From: own.Version, To: l.next})
 	if l.opt.Replace {
 		live = manifest.SetOf(l.kept).With(manifest.Run{From: l.first, To: l.next})
 	}
-	if l.opt.Replace || l.next > l.first {
-		if err := t.sign(version, live); err != nil {
+	// A load that adds nothing signs too, because peers may hold a deletion that the file has missed.
+	if l.opt.Replace || l.Added+l.Duplicate > 0 {
+		if err := t.signChange(l.next, live, l.opt.Replace); err != nil {
 			return err
 		}
 	}

@@ -119,15 +119,8 @@ func (t *sampleTx) setManifest(m manifest.Manifest) error {
 func (t *sampleTx) sign(version uint64, live manifest.Set) error {
 	kept := live.Shrink(t.s.limits.setBytes)
 	if len(kept) < len(live) {
-		var moved [][]byte
-		c := t.bucket(bucketLabels).Cursor()
-		for k, v := c.First(); k != nil; k, v = c.Next() {
-			if l, _ := parseLabel(v); l.origin == t.index.Owner && live.Has(l.serial) && !kept.Has(l.serial) {
-				moved = append(moved, bytes.Clone(k))
-			}
-		}
 		first := version
-		for _, key := range moved {
+		for _, key := range t.ownSamples(live.Minus(kept)) {
 			if err := t.setLabel(key, label{t.index.Owner, version}); err != nil {
 				return err
 			}
@@ -142,8 +135,18 @@ func (t *sampleTx) sign(version uint64, live manifest.Set) error {
 	return t.setManifest(m)
 }
 
-// acceptManifest stores a peer's manifest if it is newer than the stored one. This includes the
-// node's own manifest, which can be out of date after a restore from a backup.
+// ownSamples returns the keys of the samples to which this node gave one of the serial numbers.
+func (t *sampleTx) ownSamples(serials manifest.Set) (keys [][]byte) {
+	c := t.bucket(bucketLabels).Cursor()
+	for k, v := c.First(); k != nil; k, v = c.Next() {
+		if l, _ := parseLabel(v); l.origin == t.index.Owner && serials.Has(l.serial) {
+			keys = append(keys, bytes.Clone(k))
+		}
+	}
+	return keys
+}
+
+// acceptManifest stores a peer's manifest if it is newer than the stored one.
 func (t *sampleTx) acceptManifest(now time.Time, m manifest.Manifest, took *Accepted) error {
 	held, err := t.manifest(m.Origin)
 	switch {
@@ -151,9 +154,8 @@ func (t *sampleTx) acceptManifest(now time.Time, m manifest.Manifest, took *Acce
 		return err
 	case m.Purge && m.Version > max(manifest.Clock(now.Add(purgeSkew)), held.Version):
 		return nil
-	case m.Purge && m.Origin == t.index.Owner && len(held.Live) > 0:
-		took.Overrode = true
-		return t.sign(m.Version+1, held.Live)
+	case m.Origin == t.index.Owner:
+		return t.acceptOwnManifest(now, held, m, took)
 	}
 	growth := int64(len(m.Encoded) - len(held.Encoded))
 	if held.Encoded == nil {

@@ -121,7 +121,7 @@ func TestRestoreLosesNothing(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			a, b := loaded(t, 1, 10), loaded(t, 2, 0)
-			restored := copyFiles(t, a, c.files...)
+			restored := rollback{c.files, true}.copyOf(t, a)
 			loadAt(t, a, time.Hour, LoadOptions{Replace: true}, append(samplesOf(1, 5), samplesOf(3, 20)...))
 			around(t, a, b)
 			loadAt(t, restored, 2*time.Hour, LoadOptions{}, samplesOf(4, c.loadFirst))

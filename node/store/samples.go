@@ -53,6 +53,7 @@ const (
 	keyReceived  = "received"  // the number of received samples
 	keyDeletions = "deletions" // the number of tombstones
 	keyIndex     = "index"
+	keyRecent    = "recent" // recentChanges
 )
 
 // sampleLimits are the limits of a store. Tests lower them.
@@ -95,6 +96,8 @@ type Samples struct {
 	loading  bool
 	identity *pki.Identity // signs the node's manifest; nil until it is needed
 	scan     scan
+
+	wroteRecent bool // this process has written keyRecent
 
 	received atomic.Int64 // as of the last Pass, like hash
 	hash     atomic.Uint64

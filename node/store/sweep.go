@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/manifest"
 	"github.com/g2g-net/g2g/node/signature"
 )
 
@@ -17,7 +16,7 @@ import (
 // Clear deletes the samples that were loaded here, also on peers. With received, it instead drops
 // the local copies of other nodes' samples. It returns how many samples it removed.
 func (s *Samples) Clear(now time.Time, received bool) (removed int, err error) {
-	if stat, err := s.Stat(); err != nil || stat.Count == 0 {
+	if stat, err := s.Stat(); err != nil || received && stat.Count == 0 {
 		return 0, err
 	}
 	return s.removing("clear data", now, func() error {
@@ -28,10 +27,11 @@ func (s *Samples) Clear(now time.Time, received bool) (removed int, err error) {
 		}
 		return s.write("clear data", now, func(t *sampleTx) error {
 			own, err := t.manifest(t.index.Owner)
-			if err != nil || len(own.Live) == 0 {
+			if err != nil {
 				return err
 			}
-			return t.sign(max(own.Version+1, manifest.Clock(now)), nil)
+			// Even if the file has no samples, peers may have some that were loaded before it was lost.
+			return t.signChange(nextVersion(own.Version, now), nil, true)
 		})
 	})
 }

@@ -3,6 +3,7 @@ package manifest
 import (
 	"cmp"
 	"errors"
+	"math"
 	"math/bits"
 	"slices"
 )
@@ -56,6 +57,12 @@ func (s Set) Minus(other Set) (rest Set) {
 		rest = rest.extend(r)
 	}
 	return rest
+}
+
+// Union returns the numbers that are in s or in other.
+func (s Set) Union(other Set) Set {
+	all := Set{{0, math.MaxUint64}}
+	return all.Minus(all.Minus(s).Minus(other))
 }
 
 // Shrink returns s if its encoding fits in limit bytes. Otherwise it omits the shortest runs until a

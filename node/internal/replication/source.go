@@ -101,6 +101,14 @@ func (s sampleSource) accept(_ context.Context, p *peerState, items [][]byte) (b
 		s.warn("this node's samples were purged while it was away or unreachable, and are replicating again",
 			"hint", "run g2g data clear here to delete them")
 	}
+	if took.Dropped > 0 {
+		s.Log.Warn("deleted samples that were loaded on this node, because peers hold a deletion that its samples.db had missed",
+			"samples", took.Dropped, "hint", "this is expected after a restore; run g2g data load again to bring them back")
+	}
+	if took.Merged {
+		s.warn("peers hold changes of this node that its samples.db had missed; keeping their samples and those loaded since",
+			"hint", "deleted samples may have returned; check the clock, and repeat any g2g data clear or load --replace")
+	}
 	if took.NoRoom {
 		s.warn("too many nodes have loaded data; ignoring the samples and deletions of further nodes",
 			"limit_bytes", store.MaxManifestBytes)
