@@ -27,3 +27,23 @@ func TestJoinDoesNotConsumeBroadcasts(t *testing.T) {
 		}
 	}
 }
+
+func TestJoiningAgainKeepsDeliveredBroadcasts(t *testing.T) {
+	parallel(t)
+	founder, s := newSite(t, "founder"), newSite(t, "member")
+	founder.found()
+	founder.start()
+	s.join(founder)
+	s.start()
+	s.run("broadcast", "deploy", "v2")
+	s.stop()
+	heard := filepath.Join(s.dir, store.HeardFile)
+	before, err := os.ReadFile(heard)
+	if err := errors.Join(err, os.Remove(filepath.Join(s.dir, store.StateFile))); err != nil {
+		t.Fatal(err)
+	}
+	s.join(founder)
+	if after, err := os.ReadFile(heard); string(after) != string(before) {
+		t.Errorf("the join changed the delivered broadcasts from %q to %q (%v)", before, after, err)
+	}
+}

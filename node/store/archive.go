@@ -6,12 +6,17 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"go.etcd.io/bbolt"
 
 	"github.com/g2g-net/g2g/node/internal/admissions"
 )
+
+// replayFiles keep the node from acting twice on a broadcast or a signed query. They stay in place when
+// it leaves a network, because it may join the same one again. They hold only sender IDs and times.
+var replayFiles = []string{HeardFile, QueriesFile, restoredFile}
 
 // Archive ends the node's membership so that it can join another network. It returns the files that
 // it created, including a copy of the whole state and the renamed founder key. It removes the
@@ -55,6 +60,9 @@ func (d *Dir) archive(unix int64) ([]string, error) {
 		return nil, err
 	}
 	for _, name := range networkFiles {
+		if slices.Contains(replayFiles, name) {
+			continue
+		}
 		if aside := fmt.Sprintf("%s-%d", name, unix); d.root.Rename(name, aside) == nil {
 			made = append(made, filepath.Join(d.path, aside))
 		}

@@ -217,7 +217,6 @@ func joinWithTempNode(ctx context.Context, a *cli.App, o joinOptions, loaded con
 		return api.JoinedView{}, err
 	}
 	warnOfFileSystem(a, o.dir)
-	wasMember := r.Info().Member
 	progress.Step("joining")
 	joined, err := watchJoin(ctx, a, progress, func() (api.JoinedView, error) {
 		return saveAndJoin(ctx, a, r, o, loaded)
@@ -225,10 +224,6 @@ func joinWithTempNode(ctx context.Context, a *cli.App, o joinOptions, loaded con
 	err = local.PortHint(err, o.dir, loaded.Config)
 	if stopErr := r.Stop(); err == nil {
 		err = stopErr
-	}
-	if err == nil && !wasMember {
-		// This short-lived node ran no handlers, so g2g serve must still deliver any broadcast it received.
-		err = os.RemoveAll(filepath.Join(o.dir, store.HeardFile))
 	}
 	return joined, err
 }
