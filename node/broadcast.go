@@ -15,9 +15,9 @@ import (
 // Broadcast sends a named message to every member, including this node. Each member receives it
 // once, as an [Event] of kind [EventBroadcast]. Members that join or reconnect within ten minutes
 // also receive it. Delivery order is not guaranteed, and the message is lost if this node stops
-// before any peer has received it.
+// before any peer has received it and stays down for those ten minutes.
 //
-// Broadcast waits until the message's ID is on disk. If ctx ends during that wait, Broadcast
+// Broadcast waits until the message is on disk. If ctx ends during that wait, Broadcast
 // returns an error, but the message is still sent once the write ends.
 //
 // The payload is limited to 1,024 bytes. A node can send 32 broadcasts in ten minutes; beyond that,

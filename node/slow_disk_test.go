@@ -163,16 +163,16 @@ func TestSlowDiskDelaysOnlyDeliveries(t *testing.T) {
 			t.Errorf("during the first write: delivered %q, disk delay %s", got, d)
 		}
 		w.until(time.Minute, "the broadcasts are delivered", func() bool { return slices.Equal(b.deliveries(), sent) })
-		if n := disk.count(); n > 5 {
-			t.Errorf("%d fsyncs; want two for the first broadcast and three for all other changes", n)
+		if n := disk.count(); n > 7 {
+			t.Errorf("%d fsyncs; want two for the first broadcast and five for all other changes", n)
 		}
 		if got := suspicions(f, a, b); len(got) > 0 {
 			t.Errorf("suspicions: %q", got)
 		}
 		b.slowDisk(0)
 		w.pass(driver.LatencyWindow / 2)
-		if d := b.diskDelay(); d != 3*delay {
-			t.Errorf("disk delay %s, want %s", d, 3*delay)
+		if d := b.diskDelay(); d != 5*delay {
+			t.Errorf("disk delay %s, want %s", d, 5*delay)
 		}
 		w.pass(driver.LatencyWindow / 2)
 		if d := b.diskDelay(); d != 0 {

@@ -194,6 +194,11 @@ func (t *Table) Heard() []ID {
 	})
 }
 
+// All returns the unexpired broadcasts, including the withheld ones, sorted by hash.
+func (t *Table) All() []Sealed {
+	return slices.SortedFunc(maps.Values(t.live), func(a, b Sealed) int { return cmp.Compare(a.hash, b.hash) })
+}
+
 // Missing returns one batch of the broadcasts whose hashes are not in held.
 func (t *Table) Missing(held []uint64, random *rand.Rand) []Sealed {
 	known := records.Set(held)
@@ -206,6 +211,5 @@ func (t *Table) Of(sender pki.Key, random *rand.Rand) []Sealed {
 }
 
 func (t *Table) batch(random *rand.Rand, wanted func(Sealed) bool) []Sealed {
-	all := slices.SortedFunc(maps.Values(t.live), func(a, b Sealed) int { return cmp.Compare(a.hash, b.hash) })
-	return records.Pick(all, random, func(s Sealed) bool { return s.withheld || !wanted(s) })
+	return records.Pick(t.All(), random, func(s Sealed) bool { return s.withheld || !wanted(s) })
 }

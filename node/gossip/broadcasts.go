@@ -19,13 +19,35 @@ func (m *Machine) broadcastTable() recordTable {
 		missing: func(req PullRequest) Records {
 			return Records{Broadcasts: m.broadcasts.Missing(req.Held, m.cfg.Random)}
 		},
-		take:   func(now time.Time, from pki.ID, in Records) bool { return m.takeBroadcasts(now, from, in.Broadcasts) },
-		prune:  m.forgetBroadcasts,
-		export: func(t *Tables) { t.Heard = m.delivered() },
+		take:  func(now time.Time, from pki.ID, in Records) bool { return m.takeBroadcasts(now, from, in.Broadcasts) },
+		prune: m.forgetBroadcasts,
+		export: func(t *Tables) {
+			t.Broadcasts = slices.DeleteFunc(m.broadcasts.All(), func(b broadcasts.Sealed) bool { return m.undelivered(b.ID()) })
+		},
 
 		shouldPull: m.shouldPullBroadcasts,
 		feature:    view.FeatureBroadcasts, fanOut: fanOut, clientsOffer: true,
 	}
+}
+
+// openBroadcasts loads the saved broadcasts, to pass them on. It delivers none of them, even if their
+// IDs were lost, because only delivered broadcasts are saved.
+func (m *Machine) openBroadcasts(now time.Time, saved Tables) {
+	m.broadcasts = broadcasts.New(saved.Heard)
+	if unlisted, _ := m.broadcasts.Take(now, saved.Broadcasts); len(unlisted) > 0 || len(m.broadcasts.Held()) < len(saved.Broadcasts) {
+		m.broadcastsChanged()
+	}
+	m.withholdBroadcasts(now)
+}
+
+// withholdBroadcasts stops passing on the broadcasts of senders that are no longer members.
+func (m *Machine) withholdBroadcasts(now time.Time) {
+	m.broadcasts.Withhold(func(c pki.Chain) bool { return m.checkChain(now, c) != nil })
+}
+
+// broadcastsChanged saves the delivered IDs now, and the broadcasts themselves when a save is due.
+func (m *Machine) broadcastsChanged() {
+	m.effects.Save.HeardChanged, m.saves[Broadcasts].dirty = true, true
 }
 
 // shouldPullBroadcasts has a client-mode member offer its own broadcasts, even to a peer that has
@@ -41,7 +63,7 @@ func (m *Machine) shouldPullBroadcasts(_ time.Time, peer *view.Entry, hash uint6
 }
 
 // Broadcast sends a small named message to every member, including this node. The driver must save
-// the message's ID before it sends or delivers the message.
+// the message before it sends or delivers it.
 func (m *Machine) Broadcast(now time.Time, name string, payload []byte) error {
 	if why := m.lostMembership(now); why != "" {
 		return access.Refusal("broadcast: this node is no longer a member: " + why)
@@ -63,7 +85,7 @@ func (m *Machine) Broadcast(now time.Time, name string, payload []byte) error {
 // forgetBroadcasts drops expired broadcasts.
 func (m *Machine) forgetBroadcasts(now time.Time) {
 	if m.broadcasts.Forget(now) {
-		m.effects.Save.Changed[Broadcasts] = true
+		m.broadcastsChanged()
 	}
 }
 
@@ -81,10 +103,12 @@ func (m *Machine) takeBroadcasts(now time.Time, from pki.ID, list []broadcasts.S
 	}
 	news, changed := m.broadcasts.Take(now, good)
 	if len(news) == 0 {
+		m.saves[Broadcasts].dirty = m.saves[Broadcasts].dirty || changed
 		return changed
 	}
-	m.effects.Save.Changed[Broadcasts] = true
+	m.broadcastsChanged()
 	if from == m.id {
+		m.saveTable(now, Broadcasts, true)
 		m.effects.signed.add(Broadcasts, keys(news, broadcasts.Sealed.Hash))
 	}
 	if from == m.ID() || m.CaughtUp(now) {
@@ -116,7 +140,10 @@ func (m *Machine) deliver(now time.Time, list []broadcasts.Sealed) {
 
 // delivered returns the broadcasts that must not be delivered again after a restart.
 func (m *Machine) delivered() []broadcasts.ID {
-	return slices.DeleteFunc(m.broadcasts.Heard(), func(id broadcasts.ID) bool {
-		return slices.ContainsFunc(m.catchUp.held, func(b broadcasts.Sealed) bool { return b.ID() == id })
-	})
+	return slices.DeleteFunc(m.broadcasts.Heard(), m.undelivered)
+}
+
+// undelivered reports whether a broadcast has been received but is still held back.
+func (m *Machine) undelivered(id broadcasts.ID) bool {
+	return slices.ContainsFunc(m.catchUp.held, func(b broadcasts.Sealed) bool { return b.ID() == id })
 }

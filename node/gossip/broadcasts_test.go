@@ -1,10 +1,13 @@
 package gossip
 
 import (
+	"fmt"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/g2g-net/g2g/node/broadcasts"
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -150,5 +153,76 @@ func TestBroadcastAfterGoodbye(t *testing.T) {
 	})
 	if got := b.broadcasts.Heard(); len(got) > 0 {
 		t.Errorf("%d count as heard", len(got))
+	}
+}
+
+// Nodes stop or crash at random, often all at once, and some lose their list of delivered IDs. Each
+// still delivers every broadcast exactly once.
+func TestBroadcastsSurviveRestarts(t *testing.T) {
+	for seed := range uint64(10) {
+		w := settled(t, seed, 4, 5*time.Second)
+		var sent []string
+		for round := range 12 {
+			for _, a := range w.nodes {
+				if a.Machine == nil && w.r.IntN(3) > 0 {
+					a.start()
+				}
+			}
+			if a := w.nodes[w.r.IntN(len(w.nodes))]; a.Machine != nil {
+				name := fmt.Sprintf("b%02d", round)
+				a.do(func() { testutil.NoError(t, a.Broadcast(w.now, name, nil)) })
+				sent = append(sent, name)
+			}
+			w.run(time.Duration(w.r.IntN(8000)) * time.Millisecond)
+			for _, a := range w.nodes {
+				if a.Machine == nil || w.r.IntN(4) == 0 {
+					continue
+				}
+				if w.r.IntN(2) == 0 {
+					a.do(func() { a.Leave(w.now) })
+					if w.r.IntN(2) == 0 {
+						a.disk.Heard = nil
+					}
+				}
+				a.kill()
+			}
+			w.run(time.Second)
+		}
+		for _, a := range w.nodes {
+			if a.Machine == nil {
+				a.start()
+			}
+		}
+		w.run(time.Minute)
+		for _, a := range w.nodes {
+			if got := slices.Sorted(slices.Values(a.broadcasted())); !slices.Equal(got, sent) {
+				t.Errorf("seed %d: %s delivered %q, want %q", seed, a.name, got, sent)
+			}
+		}
+	}
+}
+
+func TestRestartRevivesNoBroadcast(t *testing.T) {
+	w := settled(t, 3, 3, 5*time.Second)
+	a, thief, other := w.nodes[0], w.nodes[1], w.nodes[2]
+	for _, sender := range []*actor{thief, other} {
+		sender.do(func() { testutil.NoError(t, sender.Broadcast(w.now, "deploy", nil)) })
+	}
+	w.run(10 * time.Second)
+	a.rules(RuleRequest{Peer: thief.ID()})
+	offeredAfter := func(downtime time.Duration) []broadcasts.Sealed {
+		a.kill()
+		w.run(downtime)
+		a.start()
+		return a.Receive(w.now, other.ID(), PullRequest{Kind: Broadcasts}).(PullResponse).Broadcasts
+	}
+	if got := offeredAfter(0); len(got) != 1 || got[0].Sender != other.identity.Key() {
+		t.Errorf("offers %d broadcasts, want only that of the remaining member", len(got))
+	}
+	if got := offeredAfter(broadcasts.Life); len(got) > 0 {
+		t.Errorf("offers %d expired broadcasts", len(got))
+	}
+	if w.run(10 * time.Second); len(a.disk.Broadcasts) > 0 {
+		t.Errorf("keeps %d expired broadcasts on disk", len(a.disk.Broadcasts))
 	}
 }

@@ -73,7 +73,7 @@ func (m *Machine) checkCatchUp(now time.Time) {
 		return
 	}
 	if len(c.held) > 0 {
-		m.effects.Save.Changed[Broadcasts] = true
+		m.broadcastsChanged()
 		m.deliver(now, c.held)
 	}
 	c.pending, c.held = nil, nil

@@ -33,6 +33,7 @@ func (s *Save) Merge(later Save) bool {
 		s.Services, s.ServicesChanged = later.Services, true
 	}
 	s.Update(later)
+	s.HeardChanged = s.HeardChanged || later.HeardChanged
 	for kind, changed := range later.Changed {
 		s.Changed[kind] = s.Changed[kind] || changed
 	}
@@ -126,5 +127,5 @@ func (m *Machine) RestartCall(now time.Time, call uint64) {
 func (m *Machine) PostponeBroadcast(id broadcasts.ID) {
 	b := broadcasts.Sealed{Broadcast: pki.Broadcast{Sender: id.Sender, Number: id.Number}}
 	m.catchUp.held = append(m.catchUp.held, b)
-	m.effects.Save.Changed[Broadcasts] = true
+	m.effects.Save.Changed[Broadcasts], m.effects.Save.HeardChanged = true, true
 }

@@ -52,14 +52,15 @@ type Save struct {
 	ServicesChanged bool
 	Admissions      admissions.Log
 
-	Tables  // each replaces the saved table, if Changed is set for its kind
-	Changed [NumRecordKinds]bool
+	Tables       // each replaces the saved table, if Changed is set for its kind
+	Changed      [NumRecordKinds]bool
+	HeardChanged bool // for Tables.Heard, which is small and is saved before every delivery
 }
 
 // IsZero reports whether there is nothing to save.
 func (s Save) IsZero() bool {
 	return s.Own == nil && len(s.Nominations) == 0 && len(s.DropNominations) == 0 && len(s.Claims) == 0 &&
-		!s.ReserveChanged && !s.ServicesChanged && s.Changed == [NumRecordKinds]bool{} && s.Admissions.IsZero()
+		!s.ReserveChanged && !s.ServicesChanged && !s.HeardChanged && s.Changed == [NumRecordKinds]bool{} && s.Admissions.IsZero()
 }
 
 // Own holds this node's counters, which never decrease.
@@ -102,6 +103,7 @@ func (m *Machine) Saved() Saved {
 		Own: m.own, Nominations: m.tokens.Nominations(), Claims: m.tokens.Claims(),
 		Reserve: m.cache.list(), Services: m.services.added(), Admissions: m.admissions.All(),
 	}
+	s.Heard = m.delivered()
 	for kind := range NumRecordKinds {
 		if export := m.records[kind].export; export != nil {
 			export(&s.Tables)
@@ -197,6 +199,9 @@ func (m *Machine) Effects() Effects {
 		if changed {
 			m.records[kind].export(&m.effects.Save.Tables)
 		}
+	}
+	if m.effects.Save.HeardChanged {
+		m.effects.Save.Heard = m.delivered()
 	}
 	if m.admissions.due {
 		m.effects.Save.Admissions, m.admissions.due = m.admissions.Changes(m.left), false

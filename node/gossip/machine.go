@@ -229,7 +229,7 @@ func New(cfg Config, now time.Time, saved Saved) (*Machine, error) {
 	m.revoked = newRevoked(now, saved.Revocations)
 	m.openAdmissions(now, saved)
 	m.beginCatchUp()
-	m.broadcasts = broadcasts.New(saved.Heard)
+	m.openBroadcasts(now, saved.Tables)
 	m.records = m.newRecordTables()
 	m.view.Keep(cfg.DeadKeep)
 	m.view.Size(cfg.ViewSize)

@@ -102,7 +102,8 @@ func (r Records) without(w *Withheld) Records {
 type Tables struct {
 	Rulings     []rulings.Sealed
 	Revocations []*view.Contact
-	Heard       []broadcasts.ID // of Broadcasts, only the delivered IDs are saved
+	Broadcasts  []broadcasts.Sealed // only those that have been delivered
+	Heard       []broadcasts.ID     // of the delivered broadcasts, including recently expired ones
 }
 
 // Update replaces the tables that s changes.
@@ -114,6 +115,9 @@ func (t *Tables) Update(s Save) {
 		t.Revocations = s.Revocations
 	}
 	if s.Changed[Broadcasts] {
+		t.Broadcasts = s.Broadcasts
+	}
+	if s.HeardChanged {
 		t.Heard = s.Heard
 	}
 }

@@ -99,7 +99,7 @@ func (m *Machine) enforceRulings(now time.Time) {
 		m.view.Drop(e.ID)
 		m.forget(now, e.ID)
 	}
-	m.broadcasts.Withhold(func(c pki.Chain) bool { return m.checkChain(now, c) != nil })
+	m.withholdBroadcasts(now)
 	m.enforceOwn(now)
 }
 

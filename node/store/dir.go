@@ -31,6 +31,7 @@ const (
 	SamplesFile     = "samples.db"     // the node's data; created by the first load
 	SeedsFile       = "seeds"          // addresses for rejoining the network; optional
 	HeardFile       = "heard"          // IDs of recently delivered broadcasts
+	BroadcastsFile  = "broadcasts.db"  // unexpired broadcasts; created with the first one
 	RevocationsFile = "revocations.db" // revoked certificates; created by the first revocation
 	AdmissionsFile  = "admissions.db"  // the members that the node has seen
 	QueriesFile     = "queries"        // the latest signed queries; created by the first restricted one
@@ -39,7 +40,7 @@ const (
 
 // networkFiles are the files other than the state that belong to one network.
 var networkFiles = slices.Concat([]string{SeedsFile}, tableFileNames(), []string{
-	AdmissionsFile, HeardFile, QueriesFile, HandlerMembersFile, HandlerQueueFile, restoredFile,
+	AdmissionsFile, BroadcastsFile, HeardFile, QueriesFile, HandlerMembersFile, HandlerQueueFile, restoredFile,
 })
 
 var (

@@ -21,7 +21,7 @@ func savingRulings(list []rulings.Sealed) gossip.Save {
 
 // A kind of record without a file would silently be lost in a restart.
 func TestEveryRecordKindIsStored(t *testing.T) {
-	files := map[gossip.RecordKind]string{gossip.Nominations: StateFile, gossip.Broadcasts: HeardFile}
+	files := map[gossip.RecordKind]string{gossip.Nominations: StateFile, gossip.Broadcasts: HeardFile} // a backup needs only their IDs
 	for _, f := range tableFiles {
 		files[f.kind] = f.name
 	}

@@ -42,7 +42,13 @@ func (d *Dir) Save(s gossip.Save) error {
 			return fmt.Errorf("save state: %w", err)
 		}
 	}
-	if s.Changed[gossip.Broadcasts] { // last, because a crash between this write and the delivery loses a broadcast
+	// These come last, because a crash between either write and the delivery loses a broadcast.
+	if s.Changed[gossip.Broadcasts] {
+		if err := d.saveTable(broadcastsFile, s.Tables); err != nil {
+			return err
+		}
+	}
+	if s.HeardChanged {
 		return d.saveHeard(s.Heard)
 	}
 	return nil
@@ -74,7 +80,7 @@ func (d *Dir) SaveAll(s gossip.Saved) error {
 	if err != nil {
 		return fmt.Errorf("save state: %w", err)
 	}
-	return d.saveHeard(s.Heard)
+	return errors.Join(d.saveTable(broadcastsFile, s.Tables), d.saveHeard(s.Heard))
 }
 
 func save(tx *bbolt.Tx, s gossip.Save) error {

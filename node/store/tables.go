@@ -27,7 +27,7 @@ type tableFile struct {
 }
 
 // tableFiles lists the files that are saved, loaded, backed up and restored as tables. Nominations
-// are in the state file instead, and of broadcasts only the IDs are saved, in HeardFile.
+// are in the state file instead, and broadcastsFile is not backed up.
 var tableFiles = []tableFile{rulingsFile, revocationsFile}
 
 var rulingsFile = tableFile{
@@ -116,6 +116,9 @@ func (d *Dir) Tables(genesis pki.Genesis, damaged func(what string, err error)) 
 		if err := d.loadTable(f, genesis, &t); err != nil {
 			damaged(f.what, err)
 		}
+	}
+	if err := d.loadBroadcasts(genesis, &t); err != nil {
+		damaged(broadcastsFile.what, err)
 	}
 	return t
 }

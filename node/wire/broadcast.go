@@ -3,6 +3,8 @@ package wire
 import (
 	"fmt"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/g2g-net/g2g/node/broadcasts"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
@@ -33,4 +35,19 @@ func (g *Gate) broadcast(pb *gossippb.Broadcast) (s broadcasts.Sealed, err error
 
 func broadcastMessage(s broadcasts.Sealed) *gossippb.Broadcast {
 	return &gossippb.Broadcast{Statement: Envelope(s.Statement), Chain: s.Chain.Bytes()}
+}
+
+// EncodeBroadcast encodes a broadcast for a file, as a Broadcast message.
+func EncodeBroadcast(s broadcasts.Sealed) []byte {
+	b, _ := proto.Marshal(broadcastMessage(s)) // it has no field that can be invalid
+	return b
+}
+
+// ParseBroadcast decodes and verifies the result of [EncodeBroadcast].
+func (g *Gate) ParseBroadcast(b []byte) (broadcasts.Sealed, error) {
+	var pb gossippb.Broadcast
+	if err := proto.Unmarshal(b, &pb); err != nil {
+		return broadcasts.Sealed{}, fmt.Errorf("broadcast: %w", err)
+	}
+	return g.broadcast(&pb)
 }

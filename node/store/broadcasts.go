@@ -1,0 +1,40 @@
+package store
+
+import (
+	"errors"
+
+	"github.com/g2g-net/g2g/node/broadcasts"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/wire"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// broadcastsFile holds the delivered broadcasts that have not expired, for members that missed them.
+// A backup leaves it out, because its contents expire within minutes.
+var broadcastsFile = tableFile{
+	recordFormat: recordFormat{name: BroadcastsFile, header: "g2g broadcasts 1\n", maxRecords: broadcasts.Max, maxBytes: 8 << 20},
+	kind:         gossip.Broadcasts, what: "broadcasts",
+	encode: func(t gossip.Tables) (records [][]byte) {
+		for _, s := range t.Broadcasts {
+			records = append(records, wire.EncodeBroadcast(s))
+		}
+		return records
+	},
+	decode: func(gate *wire.Gate, record []byte, t *gossip.Tables) error {
+		s, err := gate.ParseBroadcast(record)
+		if err == nil {
+			t.Broadcasts = append(t.Broadcasts, s)
+		}
+		return err
+	},
+}
+
+// loadBroadcasts reads and verifies the saved broadcasts into t. If the file is damaged, it replaces
+// the file with the broadcasts before the damage and returns an error.
+func (d *Dir) loadBroadcasts(genesis pki.Genesis, t *gossip.Tables) error {
+	err := d.loadTable(broadcastsFile, genesis, t)
+	if err != nil {
+		return errors.Join(err, d.saveTable(broadcastsFile, *t))
+	}
+	return nil
+}

@@ -1,0 +1,65 @@
+package store
+
+import (
+	"bytes"
+	"reflect"
+	"testing"
+
+	"github.com/g2g-net/g2g/node/broadcasts"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/pki"
+)
+
+func TestDamagedBroadcastsHeal(t *testing.T) {
+	d := founded(t)
+	genesis, chain, _, err := d.Membership()
+	testutil.NoError(t, err)
+	identity := testutil.Must(d.Identity())
+	var s gossip.Save
+	for i, payload := range []string{"first", "second"} {
+		b := pki.Broadcast{Sender: identity.Key(), Number: uint64(i + 1), Name: "deploy", Payload: []byte(payload)}
+		sealed := testutil.Must(b.Seal(identity, genesis.Network()))
+		s.Broadcasts = append(s.Broadcasts, broadcasts.Sealed{Broadcast: b, Statement: sealed, Chain: chain})
+	}
+	s.Changed[gossip.Broadcasts] = true
+	testutil.NoError(t, d.Save(s))
+	whole := testutil.Must(d.root.ReadFile(BroadcastsFile))
+	for name, c := range map[string]struct {
+		file           []byte
+		kept, warnings int
+	}{
+		"intact":    {whole, 2, 0},
+		"empty":     {nil, 0, 1},
+		"truncated": {whole[:len(whole)-1], 1, 1},
+		"forged":    {bytes.Replace(whole, []byte("second"), []byte("forged"), 1), 1, 1},
+	} {
+		testutil.NoError(t, d.root.WriteFile(BroadcastsFile, c.file, 0o600))
+		warnings := 0
+		for range 2 {
+			got := d.Tables(genesis, func(string, error) { warnings++ }).Broadcasts
+			if len(got) != c.kept || c.kept > 0 && !reflect.DeepEqual(got, s.Broadcasts[:c.kept]) {
+				t.Errorf("%s: loaded %+v", name, got)
+			}
+		}
+		if warnings != c.warnings {
+			t.Errorf("%s: %d warnings in two starts, want %d", name, warnings, c.warnings)
+		}
+	}
+}
+
+// A node may join the same network again, for example in another mode.
+func TestArchiveKeepsReplayProtection(t *testing.T) {
+	d := founded(t)
+	for _, name := range networkFiles {
+		testutil.NoError(t, d.root.WriteFile(name, nil, 0o600))
+	}
+	testutil.Must(d.Archive(now))
+	for name, want := range map[string]bool{
+		HeardFile: true, QueriesFile: true, restoredFile: true, BroadcastsFile: false, HandlerQueueFile: false,
+	} {
+		if d.has(name) != want {
+			t.Errorf("%s exists: %t, want %t", name, !want, want)
+		}
+	}
+}
