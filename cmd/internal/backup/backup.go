@@ -125,9 +125,7 @@ func backUpToFile(ctx context.Context, a *cli.App, view *backupView, dir string,
 		if view.Bytes, err = f.Seek(0, io.SeekCurrent); err != nil {
 			return err
 		}
-		written := interruptible(ctx, io.NewSectionReader(f, 0, view.Bytes))
-		defer written.Close()
-		view.BackupManifest, err = store.VerifyBackup(written)
+		view.BackupManifest, err = store.VerifyBackup(cli.Interruptible(ctx, io.NewSectionReader(f, 0, view.Bytes)))
 		return err
 	})
 }
@@ -177,18 +175,6 @@ func backUpToStdout(a *cli.App, view *backupView, format string, write func(io.W
 	archive.CloseWithError(err)
 	<-written
 	return err
-}
-
-// interruptible returns a reader of r that fails as soon as ctx is done, even if r is blocked.
-func interruptible(ctx context.Context, r io.Reader) io.ReadCloser {
-	out, in := io.Pipe()
-	stop := context.AfterFunc(ctx, func() { in.CloseWithError(context.Cause(ctx)) })
-	go func() {
-		defer stop()
-		_, err := io.Copy(in, r)
-		in.CloseWithError(err)
-	}()
-	return out
 }
 
 func reportBackup(a *cli.App, view backupView, noSamples bool) {

@@ -75,7 +75,7 @@ func restore(ctx context.Context, a *cli.App, dir, file string, force bool) (sto
 		if err != nil {
 			return store.Restored{}, err
 		}
-		f, err := os.Open(path)
+		f, err := cli.Open(ctx, path)
 		if err != nil {
 			return store.Restored{}, err
 		}
@@ -85,11 +85,9 @@ func restore(ctx context.Context, a *cli.App, dir, file string, force bool) (sto
 	if cli.IsTerminal(source) {
 		return store.Restored{}, cli.WrongUsage("cannot read the archive from a terminal", "name a file, or pipe the archive to stdin")
 	}
-	archive := interruptible(ctx, source)
-	defer archive.Close()
 	progress := a.Progress("restoring the backup")
 	defer progress.End()
-	return store.Restore(ctx, dir, archive, time.Now(), store.RestoreOptions{Replace: force})
+	return store.Restore(ctx, dir, cli.Interruptible(ctx, source), time.Now(), store.RestoreOptions{Replace: force})
 }
 
 func explainRestore(a *cli.App, err error, dir string) error {

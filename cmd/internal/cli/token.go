@@ -2,10 +2,7 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io"
-	"os"
 	"strings"
 	"unicode/utf8"
 
@@ -84,7 +81,7 @@ func (a *App) readToken(ctx context.Context, given string) (text, from string, e
 		if err != nil {
 			return "", "", err
 		}
-		file, err := os.Open(path)
+		file, err := Open(ctx, path)
 		if err != nil {
 			return "", "", fmt.Errorf("read token: %w", err)
 		}
@@ -100,31 +97,4 @@ func (a *App) readToken(ctx context.Context, given string) (text, from string, e
 	}
 	return "", "", WrongUsage("a token is required",
 		"run g2g nominate on a member, then pass the token with - (standard input), @FILE or G2G_TOKEN")
-}
-
-// ReadAll reads up to most+1 bytes, so that the caller can detect input that is too long. It
-// returns early if ctx is done.
-func ReadAll(ctx context.Context, r io.Reader, what string, most int64) (string, error) {
-	type result struct {
-		data []byte
-		err  error
-	}
-	done := make(chan result, 1)
-	go func() {
-		// If the read blocks forever, this goroutine remains until the process exits.
-		data, err := io.ReadAll(io.LimitReader(r, most+1))
-		done <- result{data, err}
-	}()
-	select {
-	case <-ctx.Done():
-		return "", context.Cause(ctx)
-	case read := <-done:
-		if errors.Is(read.err, os.ErrClosed) {
-			return "", fmt.Errorf("read %s: standard input is closed", what)
-		}
-		if read.err != nil {
-			return "", fmt.Errorf("read %s: %w", what, read.err)
-		}
-		return string(read.data), nil
-	}
 }

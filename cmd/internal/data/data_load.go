@@ -104,15 +104,12 @@ func dataLoadCommand(a *cli.App) *cobra.Command {
 }
 
 func loadFile(ctx context.Context, a *cli.App, o loadOptions) error {
-	input := a.In // not wrapped, so that a redirected file remains seekable
-	if o.fromStdin = o.Name == "-" || o.Name == "/dev/stdin"; o.Name != "-" {
-		file, err := os.Open(o.Name)
-		if err != nil {
-			return err
-		}
-		defer file.Close()
-		input = file
+	input, done, err := open(ctx, a, o.Name)
+	if err != nil {
+		return err
 	}
+	defer done()
+	o.fromStdin = o.Name == "-" || o.Name == "/dev/stdin"
 	o.local, _ = whyDataStaysLocal(ctx, a) // before withData locks the directory
 	return withData(ctx, a, func(d sampleStore) error { return loadData(ctx, a, d, input, o) })
 }

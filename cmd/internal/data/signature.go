@@ -3,6 +3,7 @@ package data
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/json"
@@ -155,11 +156,11 @@ peers can detect when the application hangs.`,
 	}
 	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
 	c.RunE = func(c *cobra.Command, args []string) error {
-		text, err := open(a, args[0])
+		text, done, err := open(c.Context(), a, args[0])
 		if err != nil {
 			return err
 		}
-		defer func() { _ = text.Close() }()
+		defer done()
 		p, err := readPublication(text)
 		if err != nil {
 			return err
@@ -249,14 +250,23 @@ func strictJSON(b []byte, p *publication) error {
 	return nil
 }
 
-// open opens a file, or stdin for -.
-func open(a *cli.App, name string) (io.ReadCloser, error) {
-	if name == "-" {
-		return io.NopCloser(a.In), nil
+// open opens a file, or standard input for -. Reads fail as soon as ctx is done. A file remains
+// seekable.
+func open(ctx context.Context, a *cli.App, name string) (input io.Reader, done func(), err error) {
+	input, done = a.In, func() {}
+	if name != "-" {
+		file, err := cli.Open(ctx, name)
+		if err != nil {
+			return nil, nil, err
+		}
+		input, done = file, func() { _ = file.Close() }
 	}
-	file, err := os.Open(name)
-	if err != nil {
-		return nil, err
+	if file, ok := input.(*os.File); ok {
+		return struct {
+			io.Reader
+			io.ReaderAt
+			io.Seeker
+		}{cli.Interruptible(ctx, file), file, file}, done, nil
 	}
-	return file, nil
+	return cli.Interruptible(ctx, input), done, nil
 }

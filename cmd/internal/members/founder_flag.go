@@ -71,7 +71,7 @@ func founderKey(ctx context.Context, a *cli.App, file string) (*pki.Identity, er
 	if err != nil {
 		return nil, err
 	}
-	return store.ReadKey(path)
+	return cli.Await(ctx, func() (*pki.Identity, error) { return store.ReadKey(path) })
 }
 
 // maxKeyText is the size limit of a key on standard input, in bytes.

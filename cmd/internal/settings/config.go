@@ -162,7 +162,10 @@ programs use. "g2g doctor" checks those.`,
 		if err != nil {
 			return err
 		}
-		loaded, err := config.LoadFile(file)
+		loaded, err := cli.Await(c.Context(), func() (config.Loaded, error) { return config.LoadFile(file) })
+		if errors.Is(err, cli.ErrInterrupted) {
+			return err
+		}
 		if err != nil {
 			return &cli.Failure{Why: err, Hint: "run g2g help config for a list of settings", Code: cli.ExitFailed}
 		}

@@ -43,7 +43,7 @@ func NewCommand(a *cli.App) *cobra.Command {
 	})
 	f := cli.Output(c, cli.AsTable, cli.AsJSON)
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		plans, err := o.plans()
+		plans, err := cli.Await(c.Context(), o.plans)
 		if err != nil {
 			return err
 		}

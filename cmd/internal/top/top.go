@@ -122,7 +122,7 @@ func top(ctx context.Context, a *cli.App, f *topFlags, connect api.Connect) erro
 		In: a.In, Out: a.Out, Interval: f.interval, Theme: f.theme, ASCII: f.ascii || a.ASCII(), Mouse: f.mouse, AllowActions: f.actions,
 		View: f.view, Filter: f.filter, ParseFilter: peerfilter.ForDashboard,
 	}
-	if err := topSource(a, &opt, f, connect); err != nil {
+	if err := topSource(ctx, a, &opt, f, connect); err != nil {
 		return err
 	}
 	if f.record != "" {
@@ -151,11 +151,12 @@ func top(ctx context.Context, a *cli.App, f *topFlags, connect api.Connect) erro
 }
 
 // topSource sets the dashboard's source: the running node or a recording.
-func topSource(a *cli.App, opt *tui.Options, f *topFlags, connect api.Connect) error {
+func topSource(ctx context.Context, a *cli.App, opt *tui.Options, f *topFlags, connect api.Connect) error {
 	if f.replay != "" {
 		opt.Name = f.replay
 		var err error
-		if opt.Replay, err = tui.ReadRecording(f.replay, openText(f.replay)); err == nil && opt.Replay.Cut {
+		opt.Replay, err = cli.Await(ctx, func() (*tui.Recording, error) { return tui.ReadRecording(f.replay, openText(f.replay)) })
+		if err == nil && opt.Replay.Cut {
 			a.Note("skipped the last line of %s because it is truncated", f.replay)
 		}
 		return err
@@ -174,6 +175,9 @@ func topSource(a *cli.App, opt *tui.Options, f *topFlags, connect api.Connect) e
 // openText returns a function that opens a text file and decodes it with text.NewReader.
 func openText(path string) func() (io.ReadCloser, error) {
 	return func() (io.ReadCloser, error) {
+		if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
+			return nil, fmt.Errorf("replay: %s is not a regular file; a recording is read more than once", path)
+		}
 		file, err := os.Open(path)
 		if err != nil {
 			return nil, fmt.Errorf("replay: %w", err)
