@@ -133,6 +133,8 @@ var userLimits = []limitGroup{
 		{"Samples per node", store.MaxSamples, ""},
 		{"Dimensions per sample", signature.MaxDimension, ""},
 		{"Size of one record in an input file, including labels", dataset.MaxRecord, "bytes"},
+		{"Input between two samples, or after an invalid record", dataset.MaxGap, "bytes"},
+		{"Lines between two samples, or after an invalid record", dataset.MaxGapLines, ""},
 		{"Bins per histogram", signature.MaxBins, ""},
 	}},
 	{"Local limits", []limit{

@@ -21,7 +21,7 @@ import (
 const (
 	// MaxRecord limits the text of one sample and its labels, in bytes.
 	MaxRecord = 1 << 20
-	// MaxFaults limits the errors that a Report lists. All errors are counted.
+	// MaxFaults limits the errors that a Report lists. Further errors are only counted.
 	MaxFaults = 20
 
 	sniffRecords = 100 // records that are examined to detect the layout
@@ -118,17 +118,35 @@ type source interface {
 }
 
 // Read detects the format of the input and calls yield for each sample. After the first invalid
-// record, it stops calling yield but continues to count errors. The error is a *Refusal, a read
-// error or the error from yield.
+// record, it stops calling yield but continues to count errors, up to [MaxGap] and [MaxGapLines].
+// The error is a *Refusal, a read error or the error from yield.
 //
 // Some problems, such as truncation, show only at the end of the input. The caller must discard the
 // samples if Read returns an error or Report.Bad is not zero.
 func Read(from io.Reader, o Options, yield func(sample []float32) error) (Report, error) {
-	file, err := section(from)
+	return readWithin(&gapReader{from: from, limit: extent{MaxGap, MaxGapLines}}, o, yield)
+}
+
+func readWithin(in *gapReader, o Options, yield func([]float32) error) (Report, error) {
+	r, err := readFormat(in, o, func(sample []float32) error {
+		in.gap = extent{}
+		return yield(sample)
+	})
+	switch {
+	case !errors.Is(err, errGap):
+		return r, err
+	case r.Bad > 0:
+		return r, nil // the invalid records explain the gap
+	}
+	return r, errGap
+}
+
+func readFormat(in *gapReader, o Options, yield func([]float32) error) (Report, error) {
+	file, err := section(in.from)
 	if err != nil {
 		return Report{}, err
 	}
-	raw := bufio.NewReaderSize(from, 64<<10)
+	raw := bufio.NewReaderSize(in, 64<<10)
 	head, err := raw.Peek(fvecsPeek)
 	if errors.Is(err, io.EOF) {
 		// A terminal reports the end of the input only once.
@@ -147,6 +165,7 @@ func Read(from io.Reader, o Options, yield func(sample []float32) error) (Report
 	case isFvecs(head), extension == ".fvecs" && len(head) >= 4 && head[3] == 0:
 		m, err = openFvecs(raw, head)
 	default:
+		in.isText = true
 		return readText(raw, o, yield)
 	}
 	if err != nil {

@@ -399,11 +399,7 @@ func noNumbers(first []record) error {
 		return &Refusal{"the input is empty", ""}
 	}
 	if first[0].problem != "" {
-		hint := ""
-		if strings.HasPrefix(first[0].problem, "sample exceeds") {
-			hint = "if one JSON object wraps all the vectors, extract them first, for example with jq -c '.data[]' FILE"
-		}
-		return &Refusal{Fault{Line: first[0].line, Why: first[0].problem}.String(), hint}
+		return &Refusal{Fault{Line: first[0].line, Why: first[0].problem}.String(), ""}
 	}
 	begin := quoted(strings.Join(first[0].cells, " "))
 	return &Refusal{fmt.Sprintf("no numeric columns found; line %d starts with %s", first[0].line, begin), "check that the input has rows of numbers, or specify the column separator, for example --sep ';'"}

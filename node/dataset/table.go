@@ -22,9 +22,9 @@ func (t *table) keys() []string { return nil }
 
 func (t *table) next() (record, error) {
 	for {
-		text, problem, err := t.read()
-		r := record{line: t.line}
-		if err == nil && problem == "" && strings.Count(text, `"`)%2 == 1 && t.separator != ' ' {
+		text, err := t.read()
+		r, problem := record{line: t.line}, ""
+		if err == nil && strings.Count(text, `"`)%2 == 1 && t.separator != ' ' {
 			text, problem, err = t.quotes(text)
 		}
 		if err != nil {
@@ -39,31 +39,29 @@ func (t *table) next() (record, error) {
 	}
 }
 
-// read reads a line. problem is set if the line is too long.
-func (t *table) read() (text, problem string, err error) {
+// read reads a line.
+func (t *table) read() (text string, err error) {
 	t.line++
 	line, err := t.text.ReadSlice('\n')
-	for errors.Is(err, bufio.ErrBufferFull) {
-		problem = fmt.Sprintf("record exceeds %d bytes", MaxRecord)
-		line, err = t.text.ReadSlice('\n')
-	}
 	switch {
-	case errors.Is(err, io.EOF) && (len(line) > 0 || problem != ""):
+	case errors.Is(err, bufio.ErrBufferFull):
+		return "", recordTooLong(t.line, "write one sample per line")
+	case errors.Is(err, io.EOF) && len(line) > 0:
 		err = nil
 	case err != nil && !errors.Is(err, io.EOF):
 		err = fmt.Errorf("read data: %w", err)
 	}
-	return string(bytes.TrimSuffix(line, []byte("\n"))), problem, err
+	return string(bytes.TrimSuffix(line, []byte("\n"))), err
 }
 
 // quotes appends further lines to one with an open quote, until the quote is closed.
 func (t *table) quotes(line string) (text, problem string, err error) {
 	for all := []byte(line); ; {
-		more, problem, err := t.read()
+		more, err := t.read()
 		if err != nil && !errors.Is(err, io.EOF) {
 			return "", "", err
 		}
-		if err != nil || problem != "" || len(all)+len(more) > MaxRecord {
+		if err != nil || len(all)+len(more) > MaxRecord {
 			return "", "unterminated quoted field", nil //nolint:nilerr // the next read returns io.EOF again
 		}
 		all = append(append(all, '\n'), more...)

@@ -113,7 +113,7 @@ func (v *values) skipLine() error {
 // value reads an array or an object to its end.
 func (v *values) value(first byte) (text, problem string, err error) {
 	all, depth, quoted, escaped := []byte{first}, 1, false, false
-	for depth > 0 {
+	for line := v.line; depth > 0; {
 		c, err := v.char()
 		if errors.Is(err, io.EOF) {
 			v.depth = 0 // avoid a second error
@@ -134,12 +134,9 @@ func (v *values) value(first byte) (text, problem string, err error) {
 		case c == ']' || c == '}':
 			depth--
 		}
-		if len(all) <= MaxRecord {
-			all = append(all, c)
+		if all = append(all, c); len(all) > MaxRecord {
+			return "", "", recordTooLong(line, "if one JSON object wraps all the vectors, extract them first, for example with jq -c '.data[]' FILE")
 		}
-	}
-	if len(all) > MaxRecord {
-		return "", fmt.Sprintf("sample exceeds %d bytes", MaxRecord), nil
 	}
 	return string(all), "", nil
 }
