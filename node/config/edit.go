@@ -109,17 +109,23 @@ func (e Edit) editSetting(data []byte, file string) ([]byte, error) {
 	case len(found) > 1 && found[0].path() != found[1].path():
 		return data, nil // the file uses both names of the setting, which Apply reports
 	case len(found) > 0:
-		return e.replace(data, found[0]), nil
+		return found[0].replace(data, e.assignment(found[0].key)), nil
 	case !e.unset:
 		return e.insert(data, o), nil
 	}
 	return data, nil
 }
 
-func (e Edit) assignment(key string) string { return key + " = " + e.key.literal(e.texts) }
+// assignment returns the statement that sets key, or "" if the edit removes the setting.
+func (e Edit) assignment(key string) string {
+	if e.unset {
+		return ""
+	}
+	return key + " = " + e.key.literal(e.texts)
+}
 
-// replace changes or removes an existing statement.
-func (e Edit) replace(data []byte, s statement) []byte {
+// replace changes s to assignment, or removes it if that is empty. It keeps all comments.
+func (s statement) replace(data []byte, assignment string) []byte {
 	start, end := lineStart(data, s.start), nextLine(data, s.end)
 	indent, old, rest := string(data[start:s.start]), string(data[s.start:s.end]), string(data[s.end:end])
 	var lines string
@@ -127,8 +133,8 @@ func (e Edit) replace(data []byte, s statement) []byte {
 		lines = indent + "#" + strings.ReplaceAll(old, "\n", "\n#") + "\n"
 	}
 	switch {
-	case !e.unset:
-		lines += indent + e.assignment(s.key) + rest
+	case assignment != "":
+		lines += indent + assignment + rest
 	case strings.TrimSpace(rest) != "": // a trailing comment
 		lines += indent + strings.TrimLeft(rest, " \t")
 	}

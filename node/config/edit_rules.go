@@ -37,7 +37,8 @@ func (kind RuleKind) Check(p Passage) (Passage, error) {
 }
 
 // EditRules returns an edit that deletes the tables for which remove returns true, and then appends
-// a table for each of the given rules.
+// a table for each of the given rules. A rule that replaces one for the same service instead changes
+// that table in place, and keeps its comments.
 func EditRules(kind RuleKind, remove func(Passage) bool, add ...Passage) (Edit, error) {
 	k, _ := lookUp(string(kind))
 	e := Edit{key: k, remove: remove}
@@ -66,24 +67,67 @@ func (e Edit) editRules(data []byte, file string) ([]byte, error) {
 			file, lineAt(data, s.start), e.key.Path)
 	}
 	rules := layer.Apply(Config{}).Rules(RuleKind(e.key.Path))
-	end := 0 // of the last statement of the table whose header comes next, going backward
-	for _, s := range slices.Backward(o) {
-		end = max(end, nextLine(data, s.end))
+	successors, appended := e.successors(rules)
+	next := len(o) // the header of the following table
+	for i, s := range slices.Backward(o) {
 		if !s.header {
 			continue
 		}
-		if s.table == e.key.Path {
-			if e.remove(rules[len(rules)-1]) {
-				data = deleteLines(data, lineStart(data, s.start), end)
+		if last := len(rules) - 1; s.table == e.key.Path {
+			if p, replaced := successors[last]; replaced {
+				data = rewriteTable(data, o[i+1:next], rules[last].keys(e.key), p.keys(e.key))
+			} else if e.remove(rules[last]) {
+				data = deleteLines(data, lineStart(data, s.start), nextLine(data, o[next-1].end))
 			}
-			rules = rules[:len(rules)-1]
+			rules = rules[:last]
 		}
-		end = 0
+		next = i
 	}
-	for _, p := range e.add {
+	for _, p := range appended {
 		data = append(slices.Clip(data), "\n"+e.key.table(p.keys(e.key))...)
 	}
 	return data, nil
+}
+
+// successors assigns each added rule to the index of a removed rule for the same service, preferably
+// one with the same address. It returns the added rules that replace none separately.
+func (e Edit) successors(rules []Passage) (successors map[int]Passage, appended []Passage) {
+	successors, appended = map[int]Passage{}, slices.Clone(e.add)
+	for _, anyAddress := range []bool{false, true} {
+		for i, old := range rules {
+			j := slices.IndexFunc(appended, func(p Passage) bool { return p.Name() == old.Name() && (anyAddress || p.Address == old.Address) })
+			if _, taken := successors[i]; j >= 0 && !taken && e.remove(old) {
+				successors[i] = appended[j]
+				appended = slices.Delete(appended, j, j+1)
+			}
+		}
+	}
+	return successors, appended
+}
+
+// rewriteTable changes the statements of a table from one set of keys to another. It leaves the lines
+// of unchanged keys as they are, and adds new keys at the end.
+func rewriteTable(data []byte, statements outline, from, to []tableKey) []byte {
+	assignment := func(keys []tableKey, name string) string {
+		if i := slices.IndexFunc(keys, func(k tableKey) bool { return k.name == name }); i >= 0 {
+			return name + " = " + keys[i].text
+		}
+		return ""
+	}
+	last := statements[len(statements)-1]
+	indent := string(data[lineStart(data, last.start):last.start])
+	for _, k := range slices.Backward(to) {
+		if _, present := statements.find(func(s statement) bool { return s.key == k.name }); !present {
+			end := nextLine(data, last.end)
+			data = slices.Concat(data[:end], []byte(indent+assignment(to, k.name)+"\n"), data[end:])
+		}
+	}
+	for _, s := range slices.Backward(statements) {
+		if wanted := assignment(to, s.key); wanted != assignment(from, s.key) {
+			data = s.replace(data, wanted)
+		}
+	}
+	return data
 }
 
 // deleteLines removes data[start:end] and one empty line before it.

@@ -110,7 +110,11 @@ func TestEditRules(t *testing.T) {
 			if data, loaded, err = e.Apply(data, "f"); err != nil {
 				t.Fatal(err)
 			}
-			want[kind] = append(slices.DeleteFunc(want[kind], remove), add...)
+			if i := slices.IndexFunc(want[kind], remove); i >= 0 {
+				want[kind] = slices.Replace(want[kind], i, i+1, add...)
+			} else {
+				want[kind] = append(want[kind], add...)
+			}
 			layer, errs := parse(Template(loaded.Config), "template")
 			for _, c := range []Config{loaded.Config, Default().WithLive(loaded.Config), layer.Apply(Default())} {
 				if len(errs) > 0 || !slices.Equal(c.Routes, want[Route]) || !slices.Equal(c.Forwards, want[Forward]) {
@@ -125,5 +129,37 @@ func TestEditRules(t *testing.T) {
 		if string(data) != original {
 			t.Errorf("after removing every rule:\n%s", data)
 		}
+	}
+}
+
+func TestReplacedRuleKeepsItsPlaceAndComments(t *testing.T) {
+	const before = `# orders
+[[forward]]
+service = "a.B"
+listen = "127.0.0.1:1"
+
+# search
+[[forward]] # header
+  # about the service
+  service = 'a.B' # keep
+  listen = "localhost:2"
+  pick = "order" # why order
+  allow = [
+    "*", # everyone
+  ]
+  wait = false # was off
+
+[log]
+level = "info"
+`
+	after := strings.NewReplacer(`pick = "order" #`, "#", "wait = false # was off\n", "wait = true # was off\n  protocol = \"tcp\"\n",
+		"[[forward]]\nservice = \"a.B\"\nlisten = \"127.0.0.1:1\"\n", "").Replace(before)
+	e, err := EditRules(Forward, func(Passage) bool { return true },
+		Passage{Service: "a.B", Address: "127.0.0.1:2", Protocol: ProtocolTCP, Allow: Allow("*"), Wait: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, _, err := e.Apply([]byte(before), "f"); string(got) != after {
+		t.Errorf("%v, got:\n%s\nwant:\n%s", err, got, after)
 	}
 }
