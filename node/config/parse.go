@@ -1,9 +1,11 @@
 package config
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/pelletier/go-toml/v2"
 	// This is the only part of go-toml that reports the line of a key, which origins need. Its API
@@ -43,7 +45,7 @@ func parse(data []byte, file string) (Layer, []error) {
 	// the syntax.
 	var whole map[string]any
 	if err := toml.Unmarshal(data, &whole); err != nil {
-		return Layer{}, []error{syntaxError(file, err)}
+		return Layer{}, []error{syntaxError(data, file, err)}
 	}
 	w := walk{file: file}
 	w.parser.Reset(data)
@@ -58,14 +60,37 @@ func errTooLarge(file string) error {
 	return fmt.Errorf("%s: file is larger than %d bytes", file, MaxFileSize)
 }
 
-func syntaxError(file string, err error) error {
+func syntaxError(data []byte, file string, err error) error {
 	text := strings.TrimPrefix(err.Error(), "toml: ")
 	var at *toml.DecodeError
 	if !errors.As(err, &at) {
 		return fmt.Errorf("%s: %s", file, text)
 	}
 	line, column := at.Position()
+	if lines := bytes.Split(data, []byte("\n")); line <= len(lines) && column <= len(lines[line-1]) {
+		text = nameCharacter(text, lines[line-1][column-1:])
+	}
 	return fmt.Errorf("%s:%d:%d: %s", file, line, column, text)
+}
+
+// nameCharacter makes a message of the TOML parser name the non-ASCII character at the start of rest.
+// The parser names only the character's first byte, as if that were a code point, or nothing at all.
+func nameCharacter(message string, rest []byte) string {
+	if len(rest) > 1 && (rest[0] == '\\' || rest[0] == ']') { // the start of an invalid escape or an incomplete ]]
+		rest = rest[1:]
+	}
+	if rest[0] < utf8.RuneSelf {
+		return message
+	}
+	r, size := utf8.DecodeRune(rest)
+	name := fmt.Sprintf("%#U", r)
+	if size == 1 {
+		name = fmt.Sprintf("0x%02X (not UTF-8)", rest[0])
+	}
+	if wrong := fmt.Sprintf("%#U", rest[0]); strings.Contains(message, wrong) {
+		return strings.Replace(message, wrong, name, 1)
+	}
+	return message + "; found " + name
 }
 
 // A walk builds a Layer in one pass over a document's expressions.
