@@ -4,9 +4,11 @@ import (
 	"context"
 	"net"
 	"net/netip"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
 )
 
@@ -107,4 +109,43 @@ func TestSharedNameLeadsToOthers(t *testing.T) {
 		})
 		n.halt()
 	})
+}
+
+// When a peer's name or a seed's name does not resolve, the isolated node says so once, and does not
+// blame a firewall.
+func TestIsolationNamesDNS(t *testing.T) {
+	for name, failure := range map[string]func(context.Context, string) error{
+		"silent": func(ctx context.Context, _ string) error { <-ctx.Done(); return ctx.Err() },
+		"no such host": func(_ context.Context, host string) error {
+			return &net.DNSError{Err: "no such host", Name: host, IsNotFound: true}
+		},
+	} {
+		for _, of := range []string{"peer", "seed"} {
+			t.Run(name+" "+of, func(t *testing.T) {
+				inWorld(t, 5*time.Millisecond, func(w *world) {
+					resolves := func(a *actor) { a.resolve = resolver(time.Millisecond, "10.0.0.1") }
+					f := w.founder(resolves)
+					_, port, _ := net.SplitHostPort(f.Info().Gossip)
+					named := []string{"mesh.example:" + port}
+					if of == "peer" {
+						f.cfg.Gossip.Advertise = named
+						f.reload(f.cfg)
+					}
+					n := w.joinerWith(1, f, resolves)
+					w.allAlive(20*time.Second, []*actor{f, n}, 1)
+					haltAll([]*actor{n, f})
+					if of == "seed" {
+						n.cfg.Services = named
+					}
+					n.resolve = func(ctx context.Context, host string) ([]netip.Addr, error) { return nil, failure(ctx, host) }
+					n.start()
+					w.pass(3 * time.Minute)
+					if told := n.notices(gossip.KindIsolated); len(told) != 1 || !strings.HasSuffix(told[0], admin.DNSAdvice) {
+						t.Errorf("got %q", told)
+					}
+					n.halt()
+				})
+			})
+		}
+	}
 }

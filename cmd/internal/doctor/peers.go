@@ -12,6 +12,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/stale"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -34,7 +35,7 @@ func (d *doctor) addresses(ctx context.Context, s api.StatusView) {
 	for _, address := range s.Advertised {
 		kind, err := kindOf(ctx, address)
 		if err != nil {
-			d.problem("addresses", "fix the DNS record, or correct gossip.advertise",
+			d.problem("addresses", admin.DNSAdvice+", or correct gossip.advertise",
 				"cannot resolve advertised address %s: %v", address, err)
 		}
 		kinds[kind]++
@@ -113,6 +114,9 @@ func (d *doctor) peers(ctx context.Context, node *api.Client, p api.Picture) {
 	}
 	for _, q := range servers[:min(len(servers), maxPinged)] {
 		hint := "check that the peer is running and that this machine can connect to " + q.DialTargets()
+		for _, f := range q.DialFailures {
+			hint = adviceFor(f.Error, hint)
+		}
 		if q.Reason == stale.Stalled.String() {
 			hint = "the peer responds but is not producing heartbeats; check its log, then restart it"
 		}
@@ -125,6 +129,14 @@ func (d *doctor) peers(ctx context.Context, node *api.Client, p api.Picture) {
 	if p.Self.Status.Mode != api.ModeClient {
 		d.dimensions(ctx, node, alive)
 	}
+}
+
+// adviceFor returns the advice for a dial that failed: that for DNS if it is the cause, or else usual.
+func adviceFor(failure, usual string) string {
+	if admin.DNSFailure(failure) {
+		return admin.DNSAdvice
+	}
+	return usual
 }
 
 // dimensions warns about peers whose data has a different dimension than this node's.
@@ -203,7 +215,7 @@ func (d *doctor) call(ctx context.Context, node *api.Client, peers []api.PeerVie
 		if notMember[i] {
 			hint = "one node does not accept the other as a member; run g2g status and g2g peers --evicted on both"
 		}
-		d.warn("peers", hint, "ping to %s failed: %s", peers[i].Name, cli.Reason(err))
+		d.warn("peers", adviceFor(err.Error(), hint), "ping to %s failed: %s", peers[i].Name, cli.Reason(err))
 	}
 	if answered > 0 {
 		d.ok("peers", "%d of %s responded to a ping", answered, cli.Count(len(peers), "peer"))
@@ -232,8 +244,8 @@ func (d *doctor) services(ctx context.Context, node *api.Client) {
 	}
 	for _, s := range services {
 		if s.Error != "" {
-			d.warn("services", "check that the address leads to a running member, "+
-				"or remove it with g2g seeds remove or from the configuration",
+			d.warn("services", adviceFor(s.Error, "check that the address leads to a running member")+
+				", or remove the address with g2g seeds remove or from the configuration",
 				"cannot reach a member at seed address %s: %s", s.Address, s.Error)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node"
+	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -113,6 +114,8 @@ func JoinFailure(err error) error {
 		return err
 	}
 	switch {
+	case f.Code == cli.ExitUnreachable && admin.DNSFailure(err.Error()):
+		f.Hint = admin.DNSAdvice + ", or give a running member's IP address with --at HOST:PORT"
 	case f.Code == cli.ExitUnreachable:
 		f.Hint = "check that the member is running and its registration port is reachable, " +
 			"or try another member with --at HOST:PORT"

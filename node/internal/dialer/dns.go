@@ -3,7 +3,6 @@ package dialer
 import (
 	"context"
 	"errors"
-	"fmt"
 	"math/rand/v2"
 	"net"
 	"net/netip"
@@ -17,6 +16,7 @@ const (
 	lookUpTimeout = 15 * time.Second
 	lookUpAgain   = time.Second            // minimum time between the starts of two lookups of a name
 	freshAnswer   = 500 * time.Millisecond // how long to wait for a new answer if an old one is cached
+	recentLookUp  = time.Minute            // longer than an isolated node waits between two dials of an address
 
 	// maxNames limits the entries in a DNS cache, because peers can advertise any name.
 	maxNames = 512
@@ -95,7 +95,19 @@ func (c *dnsCache) find(ctx context.Context, host string) ([]netip.Addr, error) 
 	case known != nil && known.err != nil:
 		return nil, known.err
 	}
-	return nil, fmt.Errorf("look up %s: timed out waiting for DNS", host)
+	return nil, &net.DNSError{Err: "timed out waiting for DNS", Name: host, IsTimeout: true}
+}
+
+// recentFailure returns the error for a name that was recently needed and has no address, or nil.
+func (c *dnsCache) recentFailure() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, known := range c.known {
+		if known.err != nil && len(known.addresses) == 0 && time.Since(known.began) < recentLookUp {
+			return known.err
+		}
+	}
+	return nil
 }
 
 // start begins a lookup unless one is running or has just begun. It returns a channel that is closed
@@ -146,8 +158,10 @@ func (c *dnsCache) lookUp(host string, known *dnsEntry) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	defer close(known.done)
-	known.err = err
 	gone, isDNS := errors.AsType[*net.DNSError](err)
+	if known.err = err; err != nil && !isDNS { // the advice for DNS depends on the form of the error
+		known.err = &net.DNSError{Err: err.Error(), Name: host, UnwrapErr: err}
+	}
 	if err == nil || isDNS && gone.IsNotFound {
 		known.addresses = nil
 	}

@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/nodeerr"
 	"github.com/g2g-net/g2g/node/internal/refusal"
@@ -27,6 +28,7 @@ const (
 	remedyTLSAlert
 	remedyHandshake
 	remedyNetwork
+	remedyDNS
 	remedyFirewall
 	remedyCount
 )
@@ -43,6 +45,7 @@ var advice = [remedyCount]string{
 	remedyHandshake: "if the peers are running, check the path MTU with ping -M do -s 1472 HOST, " +
 		"and lower this machine's MTU if only smaller packets get through",
 	remedyNetwork: "check this machine's network connection",
+	remedyDNS:     admin.DNSAdvice,
 	remedyFirewall: "check that no firewall blocks the gossip port. " +
 		"If the peers have moved, add a peer's new gossip address with g2g seeds add HOST:PORT",
 }
@@ -80,6 +83,10 @@ func (d *Dialer) recordCall(now time.Time, machine *gossip.Machine, err error) {
 	if now.Before(i.warnAt) {
 		return
 	}
+	// A call can time out before its lookup does, and the dials of seed addresses are not calls.
+	if err := d.names.recentFailure(); err != nil && i.remedy > remedyDNS {
+		i.remedy, i.why = remedyDNS, err.Error()
+	}
 	if what := advice[i.remedy]; what != i.reported {
 		i.reported = what
 		d.Events.Emit(gossip.Notice{Kind: gossip.KindIsolated, Severity: gossip.Warning,
@@ -102,6 +109,8 @@ func remedyFor(err error) remedy {
 		return remedyTLSAlert
 	case errors.Is(err, transport.ErrHandshakeTimeout):
 		return remedyHandshake
+	case admin.DNSFailure(err.Error()):
+		return remedyDNS
 	case mentions(syscall.ENETUNREACH), mentions(syscall.EHOSTUNREACH), mentions(syscall.ENETDOWN):
 		return remedyNetwork
 	}

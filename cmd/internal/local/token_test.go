@@ -1,0 +1,26 @@
+package local
+
+import (
+	"fmt"
+	"net"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/node"
+)
+
+func TestJoinHintNamesDNS(t *testing.T) {
+	for cause, want := range map[error]bool{
+		&net.DNSError{Err: "no such host", Name: "a.example"}:                       true,
+		&net.DNSError{Err: "i/o timeout", Name: "a.example", Server: "[::1]:53"}:    true,
+		&net.OpError{Op: "dial", Net: "tcp", Err: &net.DNSError{Name: "a.example"}}: true,
+		&net.OpError{Op: "dial", Net: "tcp", Err: syscall.ECONNREFUSED}:             false,
+	} {
+		hint := cli.Explain(JoinFailure(fmt.Errorf("join: %w: %w", node.ErrUnreachable, cause))).Hint
+		if strings.Contains(hint, "DNS") != want {
+			t.Errorf("%v: %s", cause, hint)
+		}
+	}
+}
