@@ -58,6 +58,18 @@ An empty environment variable is treated as unset. g2g reports an error if a var
 name on this page. It ignores other variables that start with ~G2G_~, because Kubernetes sets such variables for a
 Service named g2g. To log the ignored names, set ~log.level~ to ~debug~.
 
+### Linked and mounted files
+
+~g2g.toml~ can be a symbolic link. If the file, the data directory or one of its parents is a link without a target, or
+if the file cannot be read, the node refuses to start and ~g2g backup~ fails. The defaults never take its place.
+
+Commands change the file by replacing it, which is impossible if it is mounted as a single file or is on a read-only
+volume, such as a ConfigMap. Change the file at its source instead. Then run ~g2g reload~, or restart the node if the
+file is mounted by itself, because such a mount can keep showing the old contents. ~g2g init --force~ and a restore that
+would change a file that is mounted by itself fail before they change anything.
+
+~g2g route add --replace~ and ~g2g forward add --replace~ change a table in place, and keep its comments.
+
 ### Whether a node can start
 
 ~g2g config check~, ~g2g doctor~, ~g2g init~, ~g2g join~ and the commands that edit the file also check that the node

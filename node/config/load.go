@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -29,8 +30,9 @@ type Entry struct {
 
 // Load reads and validates the configuration of the node whose data directory is dir. Flags
 // override environment variables, which override g2g.toml, which overrides the defaults. A missing
-// file is not an error. The returned error lists the problems from all sources, one per line, each
-// with its origin.
+// file is not an error, but a symbolic link without a target is, whether it is the file or one of its
+// directories. The returned error lists the problems from all sources, one per line, each with its
+// origin.
 func Load(dir string, getenv func(string) string, flags Values) (Loaded, error) {
 	file, errs, err := parseFile(filepath.Join(dir, FileName))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -54,6 +56,9 @@ func LoadFile(path string) (Loaded, error) {
 // parseFile returns a file's valid settings, the errors in its contents and any I/O error.
 func parseFile(path string) (Layer, []error, error) {
 	f, err := os.Open(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		err = cmp.Or(danglingLink(path), err)
+	}
 	if err != nil {
 		return Layer{}, nil, fmt.Errorf("read configuration: %w", err)
 	}
@@ -64,6 +69,20 @@ func parseFile(path string) (Layer, []error, error) {
 	}
 	layer, errs := parse(data, path)
 	return layer, errs, nil
+}
+
+// danglingLink returns an error if path is missing because of a symbolic link without a target. The
+// error does not match fs.ErrNotExist, because the settings exist somewhere and the defaults may be unsafe.
+func danglingLink(path string) error {
+	for last := ""; path != last; path, last = filepath.Dir(path), path {
+		if _, err := os.Stat(path); err == nil {
+			break
+		}
+		if target, err := os.Readlink(path); err == nil {
+			return fmt.Errorf("%s is a symbolic link to %s, which does not exist; mount or restore the target, or correct the link", path, target)
+		}
+	}
+	return nil
 }
 
 // applyLayers applies the layers to the defaults in order, and validates the result. errs holds the

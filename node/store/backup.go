@@ -122,6 +122,9 @@ func (d *Dir) readSmallFiles() (map[string][]byte, error) {
 	return files, nil
 }
 
+// errDanglingLink does not match fs.ErrNotExist, so that a backup cannot leave such a file out.
+var errDanglingLink = errors.New("a symbolic link whose target does not exist")
+
 // readSmallFile reads up to one byte more than a backup allows for the file.
 func (d *Dir) readSmallFile(name string) ([]byte, error) {
 	open := d.root.Open
@@ -129,6 +132,9 @@ func (d *Dir) readSmallFile(name string) ([]byte, error) {
 		open = func(name string) (*os.File, error) { return OpenFile(filepath.Join(d.path, name)) }
 	}
 	f, err := open(name)
+	if _, absent := d.root.Lstat(name); errors.Is(err, fs.ErrNotExist) && absent == nil {
+		return nil, fmt.Errorf("%s is %w", filepath.Join(d.path, name), errDanglingLink)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -318,7 +318,7 @@ func (r *restore) addStaged(name string) {
 // compareConfig leaves an identical configuration alone, since it may be a link or a mount.
 func (r *restore) compareConfig() {
 	current, err := r.target.readSmallFile(ConfigFile)
-	if errors.Is(err, errUntrustedLink) {
+	if errors.Is(err, errUntrustedLink) || errors.Is(err, errDanglingLink) {
 		r.Warnings = append(r.Warnings, err.Error())
 	}
 	if err != nil {

@@ -36,6 +36,11 @@ func (d *Dir) checkRestoring() error {
 // install moves the files from the named staging directory into the target.
 func (r *restore) install(staging string) error {
 	added, removed := r.plan()
+	for _, name := range slices.Concat(added, removed) {
+		if path := filepath.Join(r.target.path, name); IsMounted(path) {
+			return fmt.Errorf("cannot replace %s because it is mounted as a single file; restore without that mount", path)
+		}
+	}
 	marker := newDir(r.staging.path, r.staging.root)
 	defer func() { _ = marker.closeState() }()
 	if err := marker.createState(markerFile, restoringSchema, []string{bucketMeta}); err != nil {

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"syscall"
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node/config"
@@ -25,6 +26,11 @@ type ConfigFile struct {
 
 // OpenConfig locks and reads the configuration file, which need not exist. The caller must call Close.
 func OpenConfig(ctx context.Context, dir string) (*ConfigFile, error) {
+	if _, err := os.Stat(filepath.Join(dir, config.FileName)); err != nil {
+		if _, err := config.Load(dir, func(string) string { return "" }, nil); err != nil {
+			return nil, err // names the cause, such as a link without a target
+		}
+	}
 	d, err := os.Open(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, &cli.Failure{
@@ -92,9 +98,28 @@ func (f *ConfigFile) Write(data []byte) error {
 		return copyOwner(file, dir)
 	})
 	if err != nil {
-		return fmt.Errorf("write %s: %w", f.Path, err)
+		return explainUnchangeable(f.Path, fmt.Errorf("write %s: %w", f.Path, err))
 	}
 	return nil
+}
+
+// explainUnchangeable adds the cause and the fix to the error from replacing or renaming a
+// configuration file that is mounted or read-only.
+func explainUnchangeable(path string, err error) error {
+	const source = "change the file where it comes from, such as the host or the ConfigMap, then "
+	switch {
+	case errors.Is(err, syscall.EBUSY), store.IsMounted(path): // an unprivileged user fails before the rename
+		return &cli.Failure{
+			Why:  fmt.Errorf("cannot replace %s because it is mounted as a single file", path),
+			Hint: source + "restart the node; to let commands edit the file, mount its directory instead", Code: cli.ExitFailed,
+		}
+	case errors.Is(err, syscall.EROFS):
+		return &cli.Failure{
+			Why:  fmt.Errorf("cannot replace %s because it is on a read-only file system", path),
+			Hint: source + "run g2g reload; to let commands edit the file, mount its directory read-write", Code: cli.ExitFailed,
+		}
+	}
+	return err
 }
 
 // Revert undoes Write.

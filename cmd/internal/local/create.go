@@ -28,6 +28,9 @@ func Found(dir string, c config.Config, o FoundOptions) (api.FoundedView, error)
 		return foundDry(dir, c, o)
 	}
 	if o.Force {
+		if file := filepath.Join(dir, config.FileName); store.IsMounted(file) { // before the network is abandoned
+			return api.FoundedView{}, explainUnchangeable(file, nil)
+		}
 		if err := GiveUpNetwork(dir); err != nil {
 			return api.FoundedView{}, err
 		}

@@ -91,7 +91,7 @@ func (r *reloader) Reload(ctx context.Context) ([]admin.Setting, error) {
 // because that is more likely an accident than a request for the defaults. The caller holds mu.
 func (r *reloader) load() (config.Loaded, error) {
 	path := filepath.Join(r.dir, config.FileName)
-	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) {
 		for _, origin := range r.origins {
 			if strings.HasPrefix(origin, "file ") {
 				return config.Loaded{}, fmt.Errorf("%s is missing; to return to the default settings, create an empty file", path)
