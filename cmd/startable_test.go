@@ -275,7 +275,7 @@ func TestCommandsRefuseWhatCannotStart(t *testing.T) {
 	wantFailure(t, g2g("config", "set", "gossip.listen", "224.0.0.1:7401"), "multicast")
 	wantFailure(t, g2g("config", "set", "signature.period", "100.5ms"), "whole number of milliseconds")
 	if runtime.GOOS == "linux" {
-		wantFailure(t, g2g("forward", "add", "a.B", "--listen", "127.0.0.1:7401"), "gossip.listen", "the same port")
+		wantFailure(t, g2g("forward", "add", "a.B", "--listen", "127.0.0.1"+config.Default().Gossip.Listen), "gossip.listen", "the same port")
 	}
 	if _, err := os.Stat(path); err == nil {
 		t.Error("a refused edit wrote the file")
@@ -294,7 +294,8 @@ func TestCommandsRefuseWhatCannotStart(t *testing.T) {
 		}
 	}
 
-	founded := run(t, "", nil, "init", "--dir", filepath.Join(t.TempDir(), "a"), "--listen", "127.0.0.1:1", "--register", silentListeners(t, 1)[0])
+	own := silentListeners(t, 2)
+	founded := run(t, "", nil, "init", "--dir", filepath.Join(t.TempDir(), "a"), "--listen", own[0], "--register", own[1])
 	_, token, _ := strings.Cut(founded.out, "server token")
 	token = strings.Fields(strings.TrimPrefix(token, ":"))[0]
 	var routes []string
