@@ -143,58 +143,6 @@ func TestMovedItemsSurvive(t *testing.T) {
 	}
 }
 
-// Whole nodes end up with exactly the samples that are loaded somewhere, after random loads,
-// replacements, deletions, crashes and partitions. TestSampleModel in package store adds the limits.
-func TestDataModel(t *testing.T) {
-	testenv.Long(t)
-	for seed := range *modelSeeds {
-		inWorld(t, 20*time.Millisecond, func(w *world) {
-			random, ctx := rand.New(rand.NewPCG(seed, 4)), context.Background()
-			f := w.founder()
-			nodes := []*actor{f, w.joiner(1, f), w.joiner(2, f), w.joiner(3, f)}
-			own := make([][]float32, len(nodes))
-			for range 20 {
-				i, op := random.IntN(len(nodes)), random.IntN(10)
-				var file [][]float32
-				for range 1 + random.IntN(200) {
-					file = append(file, []float32{float32(random.IntN(1000))})
-				}
-				next := func() ([][]float32, bool, error) { return file, false, nil }
-				var err error
-				switch {
-				case op < 2:
-					_, err = nodes[i].LoadData(ctx, next)
-					own[i] = append(own[i], slices.Concat(file...)...)
-				case op < 5:
-					_, err = nodes[i].ReplaceData(ctx, next)
-					own[i] = slices.Concat(file...)
-				case op < 7:
-					_, err = nodes[i].ClearData(ctx, false)
-					own[i] = nil
-				default:
-					w.disturb(random, nodes)
-				}
-				if err != nil {
-					t.Fatal(err)
-				}
-				w.pass(time.Duration(random.IntN(3000)) * time.Millisecond)
-			}
-			want := slices.Compact(slices.Sorted(slices.Values(slices.Concat(own...))))
-			settled := func() bool {
-				return !slices.ContainsFunc(nodes, func(n *actor) bool {
-					all, err := n.DrawData(ctx, 1000)
-					return err != nil || !slices.Equal(slices.Sorted(slices.Values(slices.Concat(all...))), want)
-				})
-			}
-			w.until(2*time.Minute, fmt.Sprintf("seed %d: every node has the samples of the model", seed), settled)
-			if w.pass(30 * time.Second); !settled() {
-				t.Errorf("seed %d: the samples changed after settling", seed)
-			}
-			haltAll(nodes)
-		})
-	}
-}
-
 // A change that leaves the data signature the same spreads at once with a content hash, and by
 // polling without one.
 func TestEqualSignaturesStillExchange(t *testing.T) {

@@ -61,13 +61,14 @@ func (n *Node) wire(identity *pki.Identity, registered transport.Services) (err 
 		Registered: registered, Allow: opt.Allow, Standalone: opt.Standalone, Listen: opt.Listen, Dial: opt.Dial,
 		Advertise: n.advertise, Maintain: n.queries.Maintain,
 	})
-	n.replicator = replication.New(replication.Config{
-		Dir: n.dir, Loop: n.loop, Life: n.life, Self: n.self, Events: n.events, Log: n.log, Panics: n.panics,
-		Settings: settings, NewRand: opt.newRand, Items: opt.Items, AddressesOf: n.queries.AddressesOf,
-	})
 	n.evictor = eviction.New(eviction.Config{
 		Loop: n.loop, Self: n.self, Log: n.log,
 		AskAdmissions: n.queries.Admissions, AwaitEvictions: n.queries.AwaitEvictions,
+	})
+	n.replicator = replication.New(replication.Config{
+		Dir: n.dir, Loop: n.loop, Life: n.life, Self: n.self, Events: n.events, Log: n.log, Panics: n.panics,
+		Settings: settings, NewRand: opt.newRand, Items: opt.Items, AddressesOf: n.queries.AddressesOf,
+		EvictedAt: n.evictor.EvictedAt,
 	})
 	n.enroller = enroll.New(enroll.Config{
 		Dir: n.dir, Loop: n.loop, Life: n.life, Self: n.self, Events: n.events, Log: n.log, Settings: settings,

@@ -18,6 +18,8 @@ type Pull struct {
 	Peer pki.ID
 	// Legacy selects the requests for a peer that does not know manifests.
 	Legacy bool
+	// EvictedAt returns when an origin was evicted, or the zero time. It may block, and may be nil.
+	EvictedAt func(pki.ID) (time.Time, error)
 
 	last         request // without its names
 	samples      uint64  // cursor
@@ -91,6 +93,8 @@ type Accepted struct {
 	Merged   bool // a manifest that the node had lost was merged with its recent changes
 	Dropped  int  // the number of the node's own samples that such a manifest deleted
 	NoRoom   bool // a manifest was ignored because of MaxManifestBytes
+
+	disputed []manifest.Manifest
 }
 
 // Accept stores a peer's answer to the pull's last request. If any item is malformed, it stores
@@ -101,20 +105,29 @@ func (s *Samples) Accept(now time.Time, p *Pull, items [][]byte) (took Accepted,
 		return Accepted{}, err
 	}
 	const what = "store received data"
-	if len(a.manifests)+len(a.entries) > 0 {
-		var swept int
+	store := func(f func(*sampleTx, *Accepted) error) error {
 		var delta int // the change in the number of samples before the sweep
-		swept, err = s.removing(what, now, func() error {
+		swept, err := s.removing(what, now, func() error {
 			return s.write(what, now, func(t *sampleTx) error {
-				var result Accepted
-				t.OnCommit(func() { took = result })
-				delta = -t.stat.Count
-				err := t.accept(now, p.Peer, a, &result)
-				delta += t.stat.Count
-				return err
+				result, before := took, t.stat.Count
+				t.OnCommit(func() { took, delta = result, t.stat.Count-before })
+				return f(t, &result)
 			})
 		})
 		took.Fresh += swept + delta
+		return err
+	}
+	if len(a.manifests)+len(a.entries) > 0 {
+		err = store(func(t *sampleTx, took *Accepted) error { return t.accept(now, p.Peer, a, took) })
+	}
+	for _, m := range took.disputed[:min(len(took.disputed), maxDisputes)] {
+		var evicted time.Time
+		if err == nil && p.EvictedAt != nil {
+			evicted, err = p.EvictedAt(m.Origin)
+		}
+		if err == nil {
+			err = store(func(t *sampleTx, took *Accepted) error { return t.resolve(now, m, evicted, took) })
+		}
 	}
 	var own index
 	if err == nil {

@@ -19,9 +19,6 @@ const (
 	manifestOverhead = 512
 	// maxCachedRuns limits the memory that a transaction uses for decoded manifests.
 	maxCachedRuns = 1 << 20
-	// purgeSkew is how far a purge may be ahead of the clock. Without a limit, a purge with the highest
-	// version could never be overridden.
-	purgeSkew = 24 * time.Hour
 
 	labelSize = len(pki.ID{}) + 8
 )
@@ -146,17 +143,26 @@ func (t *sampleTx) ownSamples(serials manifest.Set) (keys [][]byte) {
 	return keys
 }
 
-// acceptManifest stores a peer's manifest if it is newer than the stored one.
+// acceptManifest stores a peer's manifest if it is newer than the stored one. It leaves those that
+// depend on whether the origin is evicted for [sampleTx.resolve].
 func (t *sampleTx) acceptManifest(now time.Time, m manifest.Manifest, took *Accepted) error {
 	held, err := t.manifest(m.Origin)
 	switch {
 	case err != nil || !m.Supersedes(held.Header):
 		return err
-	case m.Purge && m.Version > max(manifest.Clock(now.Add(purgeSkew)), held.Version):
+	case m.Origin != t.index.Owner && held.Purge != m.Purge && (held.Purge || isFarAhead(now, held, m)):
+		took.disputed = append(took.disputed, m)
+		return nil
+	case isFarAhead(now, held, m):
 		return nil
 	case m.Origin == t.index.Owner:
 		return t.acceptOwnManifest(now, held, m, took)
 	}
+	return t.storeManifest(held, m, took)
+}
+
+// storeManifest replaces held with m, unless that would exceed MaxManifestBytes.
+func (t *sampleTx) storeManifest(held, m manifest.Manifest, took *Accepted) error {
 	growth := int64(len(m.Encoded) - len(held.Encoded))
 	if held.Encoded == nil {
 		growth += manifestOverhead
@@ -231,27 +237,4 @@ func (s *Samples) Origins(now time.Time) (origins []Origin, err error) {
 	})
 	slices.SortStableFunc(origins, func(a, b Origin) int { return cmp.Compare(b.Count, a.Count) })
 	return origins, err
-}
-
-// Purge deletes the samples of another origin, here and on every peer that pulls from this node.
-// The zero ID selects the stored samples whose origin is unknown. Purge returns how many samples it
-// removed here.
-func (s *Samples) Purge(now time.Time, origin pki.ID) (removed int, err error) {
-	return s.removing("purge data", now, func() error {
-		if origin.IsZero() {
-			return s.inBatches("purge data", now, bucketReceived, func(t *sampleTx, k, _ []byte) (bool, error) {
-				_, labeled := t.label(k[8:])
-				return !labeled, nil
-			}, func(t *sampleTx, k []byte) error { return t.delete(k[8:]) })
-		}
-		return s.write("purge data", now, func(t *sampleTx) error { return t.purge(now, origin) })
-	})
-}
-
-func (t *sampleTx) purge(now time.Time, origin pki.ID) error {
-	held, err := t.manifest(origin)
-	if err != nil {
-		return err
-	}
-	return t.setManifest(manifest.Purge(origin, max(held.Version, manifest.Clock(now))))
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/pki"
@@ -95,6 +96,26 @@ func (n *Network) Audit() Audit {
 
 // signedAt returns the time in a record's version, in Unix seconds.
 func signedAt(r pki.Ruling) int64 { return max(1, int64(r.Version/1000)) } //nolint:gosec // below 2^54
+
+// EvictedAt returns the date of the earliest record that evicts a node, or the zero time if the node
+// is not evicted. If none of its chains is known, any record that names it counts.
+func (n *Network) EvictedAt(id pki.ID) (at time.Time) {
+	l := n.current(id)
+	if l != nil && n.member(l).State != Evicted {
+		return at
+	}
+	for _, s := range n.Existing {
+		applies := s.Out && s.Node == id
+		if l != nil {
+			_, err := pki.NewRulings([]pki.Ruling{s.Ruling}).Judge(l.Chain)
+			applies = err != nil
+		}
+		if signed := time.UnixMilli(int64(s.Version)); applies && (at.IsZero() || signed.Before(at)) { //nolint:gosec // an overflow only makes it earlier
+			at = signed
+		}
+	}
+	return at
+}
 
 type recordKey struct {
 	signer pki.Key

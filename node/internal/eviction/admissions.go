@@ -14,6 +14,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/lookup"
 	"github.com/g2g-net/g2g/node/internal/nodeerr"
 	"github.com/g2g-net/g2g/node/wire"
+	"github.com/g2g-net/g2g/pki"
 )
 
 // network indexes what this node knows about membership, together with reported admissions.
@@ -39,6 +40,20 @@ func (e *Evictor) Admissions(ctx context.Context, peer string) (admin.Admissions
 		return peer != "" && m.Name != peer && !m.ID.HasPrefix(peer)
 	})
 	return admin.Admissions{Members: members, Gap: found.Gap, Incomplete: found.Incomplete}, nil
+}
+
+// EvictedAt returns when a node was evicted, or the zero time if it is not evicted. If the node seems
+// evicted, EvictedAt asks the network, because it may have joined again without this node's knowledge.
+func (e *Evictor) EvictedAt(ctx context.Context, id pki.ID) (time.Time, error) {
+	e.AwaitEvictions(ctx)
+	network, err := e.network(ctx, nil)
+	if err == nil && !network.EvictedAt(id).IsZero() {
+		network, err = e.network(ctx, e.AskAdmissions(ctx, id.String(), nil).Records)
+	}
+	if err != nil {
+		return time.Time{}, fmt.Errorf("check whether %s is evicted: %w", id.Short(), err)
+	}
+	return network.EvictedAt(id), nil
 }
 
 // Audit checks the revocation records. If verify is true, it asks the network about their subjects.

@@ -53,6 +53,9 @@ type Config struct {
 
 	// AddressesOf returns a peer's latest known addresses.
 	AddressesOf func(context.Context, pki.ID) []string
+
+	// EvictedAt returns when a node was evicted, or the zero time if it is not evicted.
+	EvictedAt func(context.Context, pki.ID) (time.Time, error)
 }
 
 // A Replicator exchanges data with peers. It implements [transport.Giver], and is safe for

@@ -16,6 +16,10 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
+// maxEvictorLead is how far a purge is postdated to follow an eviction from a clock that is ahead.
+// Peers ignore a purge that is a day ahead.
+const maxEvictorLead = 12 * time.Hour
+
 // Load adds the batches of samples that next returns, atomically.
 func (r *Replicator) Load(
 	ctx context.Context, opt store.LoadOptions, next func() (samples [][]float32, more bool, err error),
@@ -98,7 +102,15 @@ func (r *Replicator) Purge(ctx context.Context, origin pki.ID) (removed int, err
 		return 0, fmt.Errorf("purge data: %w: this node does not replicate samples, so no peer would learn of the purge; "+
 			`use a server-mode node with signature.source = "data" and a data.rate above 0`, admin.ErrInvalid)
 	}
-	removed, err = r.Dir.Samples().Purge(time.Now(), origin)
+	evicted, err := r.EvictedAt(ctx, origin)
+	if err != nil {
+		return 0, fmt.Errorf("purge data: %w", err)
+	}
+	now := time.Now()
+	if evicted.After(now) && evicted.Sub(now) < maxEvictorLead {
+		now = evicted // a purge stands only if it is dated after the eviction
+	}
+	removed, err = r.Dir.Samples().Purge(now, origin)
 	return removed, orBusy(err)
 }
 

@@ -92,7 +92,8 @@ func (s sampleSource) request(_ context.Context, p *peerState) ([]byte, error) {
 	return have, orBusy(err)
 }
 
-func (s sampleSource) accept(_ context.Context, p *peerState, items [][]byte) (batchResult, error) {
+func (s sampleSource) accept(ctx context.Context, p *peerState, items [][]byte) (batchResult, error) {
+	p.samples.EvictedAt = func(id pki.ID) (time.Time, error) { return s.EvictedAt(ctx, id) }
 	took, err := s.Dir.Samples().Accept(time.Now(), &p.samples, items)
 	if errors.Is(err, store.ErrItems) {
 		return batchResult{}, badItems{err}

@@ -1,0 +1,271 @@
+package node
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/node/testenv"
+)
+
+type valueSet map[float32]bool
+
+// A dataOrigin is a node and what the model knows about the samples that it loaded.
+type dataOrigin struct {
+	*actor
+	id      ID
+	must    valueSet // every member has these
+	may     valueSet // a superset of must: a restore can lose changes that had not reached a peer
+	ever    valueSet
+	spread  valueSet // the part of must that every member had at the last check
+	deleted valueSet // since the last check
+	ghosts  valueSet // deleted before a restore; a load brings them back unless the node has caught up
+	file    [][]float32
+	backup  []byte
+	purged  bool // at any time
+}
+
+type dataModel struct {
+	*world
+	random  *rand.Rand
+	origins []*dataOrigin
+	evicted *dataOrigin // it is stopped, and its samples are purged
+}
+
+// Whole nodes end up with the samples that are loaded somewhere, after random loads, replacements,
+// deletions, crashes, partitions, restores, evictions and purges. TestSampleModel in package store
+// adds the limits.
+func TestDataModel(t *testing.T) {
+	testenv.Long(t)
+	for seed := range *modelSeeds {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			inWorld(t, 20*time.Millisecond, func(w *world) {
+				m := &dataModel{world: w, random: rand.New(rand.NewPCG(seed, 4))}
+				f := w.founder()
+				for _, a := range []*actor{f, w.joiner(1, f), w.joiner(2, f), w.joiner(3, f)} {
+					o := &dataOrigin{actor: a, id: a.ID(), must: valueSet{}, may: valueSet{}, ever: valueSet{}, deleted: valueSet{}}
+					m.origins = append(m.origins, o)
+					m.change(o)
+					m.backUp(o)
+				}
+				for range 20 {
+					m.step()
+					w.pass(time.Duration(m.random.IntN(3000)) * time.Millisecond)
+				}
+				m.settle()
+				if w.pass(30 * time.Second); m.problem() != "" {
+					t.Errorf("after settling, %s", m.problem())
+				}
+				haltAll(m.actors())
+			})
+		})
+	}
+}
+
+func (m *dataModel) members() []*dataOrigin {
+	return slices.DeleteFunc(slices.Clone(m.origins), func(o *dataOrigin) bool { return o == m.evicted })
+}
+
+func (m *dataModel) actors() (actors []*actor) {
+	for _, o := range m.members() {
+		actors = append(actors, o.actor)
+	}
+	return actors
+}
+
+func (m *dataModel) step() {
+	members := m.members()
+	switch o, op := members[m.random.IntN(len(members))], m.random.IntN(20); {
+	case op < 8:
+		m.change(o)
+	case op < 11:
+		m.disturb(m.random, m.actors())
+	case op < 14:
+		m.backUp(o)
+	case op < 18:
+		m.restore(o)
+	case m.evicted == nil:
+		m.evictAndPurge()
+	default:
+		m.settle()
+		testutil.NoError(m.t, m.origins[0].Vouch(context.Background(), m.evicted.id))
+		m.evicted.start()
+		m.evicted = nil
+		m.settle() // a restore of the signer could lose the record
+	}
+}
+
+// change loads a new file or the previous one, replaces the samples or clears them.
+func (m *dataModel) change(o *dataOrigin) {
+	ctx, op := context.Background(), m.random.IntN(7)
+	if o.file == nil || m.random.IntN(3) > 0 {
+		o.file = o.file[:len(o.file)/2]
+		for range 1 + m.random.IntN(60) {
+			o.file = append(o.file, []float32{float32(m.random.IntN(1000))})
+		}
+	}
+	if op < 4 {
+		m.load(o)
+		return
+	}
+	maps.Copy(o.deleted, o.may)
+	o.must, o.may, o.spread, o.ghosts = valueSet{}, valueSet{}, nil, nil
+	if op == 4 {
+		testutil.Must(o.ClearData(ctx, false))
+		return
+	}
+	testutil.Must(o.ReplaceData(ctx, o.readFile))
+}
+
+func (m *dataModel) load(o *dataOrigin) {
+	maps.Copy(o.may, o.ghosts)
+	testutil.Must(o.LoadData(context.Background(), o.readFile))
+}
+
+func (o *dataOrigin) readFile() ([][]float32, bool, error) {
+	for _, sample := range o.file {
+		o.must[sample[0]], o.may[sample[0]], o.ever[sample[0]] = true, true, true
+	}
+	return o.file, false, nil
+}
+
+func (m *dataModel) backUp(o *dataOrigin) {
+	var archive bytes.Buffer
+	testutil.NoError(m.t, adminBackend{o.Node}.Backup(context.Background(), &archive, m.random.IntN(4) == 0))
+	o.backup = archive.Bytes()
+}
+
+// restore replaces a node's directory, and often changes its samples before it reaches a peer.
+func (m *dataModel) restore(o *dataOrigin) {
+	if m.evicted != nil || m.random.IntN(2) == 0 {
+		m.settle()
+	}
+	o.kill()
+	o.restore(o.backup)
+	o.must, o.ghosts = valueSet{}, maps.Clone(o.ever)
+	for v := range o.spread { // a replica has only one origin, so the node may not get a shared sample back as its own
+		if !slices.ContainsFunc(m.origins, func(other *dataOrigin) bool { return other != o && other.ever[v] }) {
+			o.must[v] = true
+		}
+	}
+	if maps.Copy(o.may, o.deleted); o.purged { // overriding a purge has the effect of a load
+		maps.Copy(o.may, o.ghosts)
+	}
+	o.partitioned.Store(true)
+	o.start()
+	if m.random.IntN(3) > 0 {
+		m.change(o)
+	}
+	o.partitioned.Store(false)
+}
+
+// evictAndPurge purges a node while it and another member are away. Those two then run alone, and the
+// evicted node loads again.
+func (m *dataModel) evictAndPurge() {
+	m.settle()
+	ctx, order := context.Background(), m.random.Perm(3)
+	signer, target, cutOff, other := m.origins[0], m.origins[1+order[0]], m.origins[1+order[1]], m.origins[1+order[2]]
+	haltAll([]*actor{target.actor, cutOff.actor})
+	m.allAlive(time.Minute, []*actor{signer.actor, other.actor}, 1)
+	testutil.NoError(m.t, signer.Evict(ctx, target.id, "stolen"))
+	m.until(time.Minute, "the eviction spreads", func() bool { return other.holds(target.id) })
+	testutil.Must([]*dataOrigin{signer, other}[m.random.IntN(2)].PurgeData(ctx, target.id))
+	m.pass(time.Duration(m.random.IntN(3000)) * time.Millisecond)
+	haltAll([]*actor{signer.actor, other.actor})
+	target.start()
+	cutOff.start()
+	target.file = [][]float32{{float32(1000 + len(target.ever))}}
+	m.load(target)
+	m.until(2*time.Minute, "the member that is cut off fetches the new sample", func() bool { return m.held(cutOff)[target.file[0][0]] })
+	target.halt()
+	signer.start()
+	other.start()
+	m.evicted, target.purged = target, true
+}
+
+func (m *dataModel) held(o *dataOrigin) valueSet {
+	values := valueSet{}
+	for _, sample := range testutil.Must(o.DrawData(context.Background(), 1000)) {
+		values[sample[0]] = true
+	}
+	return values
+}
+
+// problem describes a difference between the members and the model, or returns "".
+func (m *dataModel) problem() string {
+	members := m.members()
+	have := m.held(members[0])
+	for v := range have {
+		if !slices.ContainsFunc(members, func(o *dataOrigin) bool { return o.may[v] }) {
+			return fmt.Sprintf("%s has the deleted sample %v", members[0].name, v)
+		}
+	}
+	for _, o := range members {
+		for v := range o.must {
+			if !have[v] {
+				return fmt.Sprintf("%s lacks the sample %v of %s", members[0].name, v, o.name)
+			}
+		}
+		if !maps.Equal(m.held(o), have) || o.Node.dir.Samples().Hash() != members[0].Node.dir.Samples().Hash() {
+			return o.name + " differs from " + members[0].name
+		}
+	}
+	return ""
+}
+
+func (m *dataModel) settle() {
+	m.t.Helper()
+	m.allAlive(2*time.Minute, m.actors(), len(m.members())-1)
+	for deadline, matches := time.Now().Add(3*time.Minute), 0; matches < 2; m.pass(2 * time.Second) { // hashes lag behind
+		problem := m.problem()
+		if matches++; problem != "" {
+			matches = 0
+		}
+		if problem != "" && time.Now().After(deadline) {
+			haltAll(m.actors())
+			m.t.Fatal(problem)
+		}
+	}
+	for _, o := range m.members() {
+		o.spread, o.deleted, o.ghosts = maps.Clone(o.must), valueSet{}, nil
+	}
+}
+
+// A purged node that joins again can load, although the purging node never saw it rejoin.
+func TestRejoinedOriginLoadsAgain(t *testing.T) {
+	inWorld(t, 5*time.Millisecond, func(w *world) {
+		ctx, f := context.Background(), w.founder()
+		purger := w.joiner(1, f)
+		origin := w.joiner(2, purger)
+		id := origin.ID()
+		origin.load(1, 30, 0)
+		w.allHave(time.Minute, []*actor{f, purger}, 30)
+		purger.evicts(origin, f, purger)
+		testutil.Must(purger.PurgeData(ctx, id))
+		w.allHave(time.Minute, []*actor{f, purger}, 0)
+		haltAll([]*actor{purger, origin})
+
+		key := testutil.Must(os.ReadFile(filepath.Join(origin.dir, store.IdentityFile)))
+		origin.dir = t.TempDir()
+		testutil.NoError(t, os.WriteFile(filepath.Join(origin.dir, store.IdentityFile), key, 0o600))
+		origin.start()
+		testutil.Must(origin.Join(ctx, f.token(gossip.NominateRequest{}), ""))
+		origin.load(2, 10, 0)
+		w.allHave(time.Minute, []*actor{f}, 10)
+		haltAll([]*actor{origin, f})
+		f.start() // its view no longer lists the origin
+		purger.start()
+		w.allHave(time.Minute, []*actor{f, purger}, 10)
+		haltAll([]*actor{f, purger})
+	})
+}
