@@ -22,7 +22,7 @@ func TestDoctorOfAnotherUsersFiles(t *testing.T) {
 	if code != cli.ExitUnhealthy {
 		t.Errorf("exit %d", code)
 	}
-	for _, name := range []string{store.StateFile, store.IdentityFile, store.FounderFile} {
+	for _, name := range []string{store.StateFile, store.IdentityFile, store.FounderFile, store.ConfigFile} {
 		if err := os.Chown(filepath.Join(dir, name), clitest.OtherUser, clitest.OtherUser); err != nil {
 			t.Fatal(err)
 		}

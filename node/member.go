@@ -14,6 +14,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/ports"
 	"github.com/g2g-net/g2g/node/proxy"
 	"github.com/g2g-net/g2g/node/signature"
+	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/node/wire"
@@ -23,6 +24,9 @@ import (
 // startIfMember starts the membership if the data directory belongs to a network.
 func (n *Node) startIfMember() error {
 	genesis, chain, ok, err := n.dir.Membership()
+	if err == nil && !ok && store.FindLosses(n.dir.Path()).WasMember {
+		n.log.Warn("check the data directory", "detail", store.StateFile+" was lost; restore a backup, or join again")
+	}
 	if err != nil || !ok {
 		return err
 	}
@@ -65,8 +69,7 @@ func (n *Node) loadState(genesis pki.Genesis) (gossip.Saved, error) {
 		return saved, err
 	}
 	saved.Seeds = n.dir.Seeds(genesis.Network())
-	saved.Restored = !n.dir.RestoredAt().IsZero()
-	saved.Tables = n.dir.Tables(genesis, func(what string, err error) { n.log.Warn("failed to load "+what, "error", err) })
+	saved.Tables = n.dir.Tables(genesis, func(err error) { n.log.Warn("check the data directory", "detail", err) })
 	if saved.Admissions, err = n.dir.Admissions(genesis); err != nil {
 		n.log.Warn("failed to load the record of admissions", "error", err)
 	}

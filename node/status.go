@@ -19,6 +19,7 @@ func (n *Node) Picture(ctx context.Context) (admin.Picture, error) {
 		Leaving: n.life.StopRequested.Reached(), Tags: n.tags.List(),
 	}
 	n.replicator.Describe(&p)
+	n.heartbeat.Describe(&p)
 	n.services.Describe(&p)
 	p.DiskDelay = n.loop.DiskDelay(p.Now)
 	if err := n.loop.DiskErr(); err != nil {

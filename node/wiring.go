@@ -43,7 +43,8 @@ func (n *Node) wire(identity *pki.Identity, registered transport.Services) (err 
 		Connect: opt.Dial, Resolve: opt.Resolve, Hosts: opt.hosts, Advertise: n.advertise,
 	})
 	n.heartbeat = heartbeat.New(heartbeat.Config{
-		Dir: n.dir, Loop: n.loop, Life: n.life, Self: n.self, Log: n.log, Settings: settings, Stalled: opt.Stalled,
+		Dir: n.dir, Loop: n.loop, Life: n.life, Self: n.self, Events: n.events, Log: n.log, Settings: settings,
+		Stalled: opt.Stalled,
 	})
 	n.queries, err = queries.New(queries.Config{
 		Dir: n.dir, Started: n.started, Loop: n.loop, Life: n.life, Self: n.self, Log: n.log, Settings: settings,

@@ -121,6 +121,7 @@ func listenShort(dir string) (net.Listener, string, error) {
 // replaceFile writes a file atomically.
 func replaceFile(path, text string) error {
 	next := path + ".new"
+	_ = os.Remove(next) // a leftover may belong to another user
 	if err := os.WriteFile(next, []byte(text), 0o600); err != nil {
 		return err
 	}
@@ -167,6 +168,8 @@ func removeDead(path string) error {
 		return nil
 	case err != nil:
 		return err
+	case info.Mode().IsRegular() && info.Size() == 0: // some tools copy a socket like this
+		return os.Remove(path)
 	case info.Mode().Type() != fs.ModeSocket:
 		return fmt.Errorf("%q already exists and is not a socket", path)
 	}
@@ -175,7 +178,8 @@ func removeDead(path string) error {
 		_ = conn.Close()
 		return fmt.Errorf("another process is already listening on %q", path)
 	}
-	if !errors.Is(err, syscall.ECONNREFUSED) && !errors.Is(err, windowsRefused) {
+	// A socket of another user is from a node that root ran here. It no longer locks the directory.
+	if !errors.Is(err, syscall.ECONNREFUSED) && !errors.Is(err, windowsRefused) && !errors.Is(err, fs.ErrPermission) {
 		return fmt.Errorf("check whether socket %q is in use: %w", path, err)
 	}
 	return os.Remove(path)

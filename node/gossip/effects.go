@@ -92,7 +92,6 @@ type Saved struct {
 	Services    []string // seed addresses that an operator added
 	Seeds       []Seed
 	Admissions  admissions.Log
-	Restored    bool // the data directory was restored from a backup; set only at startup
 	Tables
 }
 

@@ -25,7 +25,6 @@ type (
 func (m *Machine) newTokens(now time.Time, saved Saved) *tokens.Table {
 	return tokens.New(tokens.Config{
 		Identity: m.cfg.Identity, Genesis: m.cfg.Genesis, Chain: m.cfg.Chain, Random: m.cfg.Random, Secrets: m.cfg.Secrets,
-		Restored: saved.Restored,
 		Member: func(id pki.ID) (pki.Chain, bool) {
 			if e := m.view.Get(id); e != nil && e.State != view.Evicted {
 				return e.Chain, true

@@ -15,12 +15,12 @@ import (
 	"time"
 
 	"go.etcd.io/bbolt"
+
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/pki"
 )
 
 const maxLeftOut = 100
-
-// socketFiles are the files that package admin recreates at every start.
-var socketFiles = []string{"admin.sock", "admin.path"}
 
 // BackupOptions select what a backup contains.
 type BackupOptions struct {
@@ -43,11 +43,11 @@ func (d *Dir) Backup(ctx context.Context, w io.Writer, now time.Time, opt Backup
 	}
 	m.ID, m.Network, m.NetworkName = chain.Subject().ID().String(), genesis.Network().String(), genesis.Name
 	if !opt.SkipSamples {
-		if err := d.samples.verify(ctx); err != nil {
+		if err := d.samples.Verify(ctx); err != nil {
 			return err
 		}
 	}
-	files, err := d.readSmallFiles()
+	files, err := d.readSmallFiles(genesis)
 	if err != nil {
 		return err
 	}
@@ -88,7 +88,7 @@ func (c contextWriter) Write(p []byte) (int, error) {
 }
 
 // readSmallFiles returns the contents of all files of a backup except samples.db.
-func (d *Dir) readSmallFiles() (map[string][]byte, error) {
+func (d *Dir) readSmallFiles(genesis pki.Genesis) (map[string][]byte, error) {
 	var state bytes.Buffer
 	err := d.view(func(tx *bbolt.Tx) error {
 		_, err := tx.WriteTo(&state)
@@ -117,6 +117,13 @@ func (d *Dir) readSmallFiles() (map[string][]byte, error) {
 			files[name] = wholeRecords(admissionsFormat, data)
 		default:
 			files[name] = data
+		}
+	}
+	for _, f := range tableFiles {
+		if source, _ := d.loadTable(f, genesis, &gossip.Tables{}); source != f.name {
+			if files[f.name], err = d.readUpTo(source, f.maxBytes); err != nil {
+				return nil, err
+			}
 		}
 	}
 	return files, nil
@@ -175,5 +182,5 @@ func (d *Dir) listLeftOut(m *BackupManifest) error {
 
 // isDisposable reports whether a directory entry holds nothing of the node or its operator.
 func isDisposable(name string) bool {
-	return isTemporary(name) || slices.Contains(socketFiles, name) || name == "lost+found"
+	return isTemporary(name) || slices.Contains(recreatedFiles, name) || name == "lost+found"
 }

@@ -29,12 +29,16 @@ var broadcastsFile = tableFile{
 	},
 }
 
+func (d *Dir) saveBroadcasts(t gossip.Tables) error {
+	return d.saveRecords(broadcastsFile.recordFormat, broadcastsFile.encode(t))
+}
+
 // loadBroadcasts reads and verifies the saved broadcasts into t. If the file is damaged, it replaces
 // the file with the broadcasts before the damage and returns an error.
 func (d *Dir) loadBroadcasts(genesis pki.Genesis, t *gossip.Tables) error {
-	err := d.loadTable(broadcastsFile, genesis, t)
+	err := d.readTable(broadcastsFile, broadcastsFile.recordFormat, genesis, t)
 	if err != nil {
-		return errors.Join(err, d.saveTable(broadcastsFile, *t))
+		return errors.Join(err, d.saveBroadcasts(*t))
 	}
 	return nil
 }

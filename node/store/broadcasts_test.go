@@ -37,7 +37,7 @@ func TestDamagedBroadcastsHeal(t *testing.T) {
 		testutil.NoError(t, d.root.WriteFile(BroadcastsFile, c.file, 0o600))
 		warnings := 0
 		for range 2 {
-			got := d.Tables(genesis, func(string, error) { warnings++ }).Broadcasts
+			got := d.Tables(genesis, func(error) { warnings++ }).Broadcasts
 			if len(got) != c.kept || c.kept > 0 && !reflect.DeepEqual(got, s.Broadcasts[:c.kept]) {
 				t.Errorf("%s: loaded %+v", name, got)
 			}

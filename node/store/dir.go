@@ -27,6 +27,7 @@ const (
 	IdentityFile    = "identity.key" // PEM, PKCS #8, mode 0600
 	FounderFile     = "founder.key"  // same format; only on the node that created the network
 	ConfigFile      = "g2g.toml"
+	LastConfigFile  = "g2g.toml.last" // a copy, by which commands notice that ConfigFile was lost
 	StateFile       = "state.db"
 	SamplesFile     = "samples.db"     // the node's data; created by the first load
 	SeedsFile       = "seeds"          // addresses for rejoining the network; optional
@@ -34,7 +35,7 @@ const (
 	BroadcastsFile  = "broadcasts.db"  // unexpired broadcasts; created with the first one
 	RevocationsFile = "revocations.db" // revoked certificates; created by the first revocation
 	AdmissionsFile  = "admissions.db"  // the members that the node has seen
-	QueriesFile     = "queries"        // the latest signed queries; created by the first restricted one
+	QueriesFile     = "queries"        // the latest signed queries
 	RulingsFile     = "rulings.db"     // revocation records; created with the first one
 )
 
@@ -42,6 +43,22 @@ const (
 var networkFiles = slices.Concat([]string{SeedsFile}, tableFileNames(), []string{
 	AdmissionsFile, BroadcastsFile, HeardFile, QueriesFile, HandlerMembersFile, HandlerQueueFile, restoredFile,
 })
+
+// recreatedFiles are the files that g2g serve recreates at every start.
+var recreatedFiles = []string{"admin.sock", "admin.path", LastConfigFile}
+
+// Files returns the names of all files that a node keeps in its data directory.
+func Files() []string {
+	return slices.Concat([]string{IdentityFile, FounderFile, ConfigFile, StateFile, SamplesFile}, networkFiles, recreatedFiles)
+}
+
+// recordFiles returns the files without which the node must not start if they exist, because it
+// would replace them and lose their records.
+func recordFiles() []string {
+	return slices.DeleteFunc(append([]string{IdentityFile, StateFile}, networkFiles...), func(name string) bool {
+		return name == SeedsFile || name == restoredFile
+	})
+}
 
 var (
 	// ErrBusy means that another process, or another Dir in this one, has the directory open.
@@ -109,7 +126,10 @@ func Open(path string) (*Dir, error) {
 		return nil, fmt.Errorf("open data directory: %w", err)
 	}
 	d := newDir(absolute, root)
-	if err := d.open(); err != nil {
+	if err = CheckReadable(absolute, recordFiles()...); err == nil {
+		err = d.open()
+	}
+	if err != nil {
 		_ = d.Close()
 		return nil, fmt.Errorf("open data directory %s: %w", absolute, err)
 	}

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/g2g-net/g2g/node/internal/replay"
 	"github.com/g2g-net/g2g/pki"
@@ -39,4 +40,19 @@ func (d *Dir) QueryMarks() (replay.Marks, error) {
 		return marks, fmt.Errorf("%s is damaged: %w", QueriesFile, err)
 	}
 	return marks, nil
+}
+
+// ResumeQueryMarks is like QueryMarks for a node that started at the given time. If the file is
+// damaged, or missing although the node has run before, every query that was sent until then counts
+// as a replay. The file is repaired if the disk allows it, and the error only reports the damage.
+func (d *Dir) ResumeQueryMarks(started time.Time) (replay.Marks, error) {
+	marks, err := d.QueryMarks()
+	missing := !d.has(QueriesFile)
+	if err != nil || missing && d.has(AdmissionsFile) || marks[pki.ID{}] > started.UnixMilli() { // the clock was set back
+		marks[pki.ID{}] = started.UnixMilli()
+	}
+	if err != nil || missing {
+		_ = d.SaveQueryMarks(marks) // the next query that needs a mark saves them again
+	}
+	return marks, err
 }

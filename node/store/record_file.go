@@ -64,17 +64,22 @@ func (d *Dir) appendRecords(format recordFormat, records [][]byte) error {
 	return nil
 }
 
+// readUpTo returns the first limit bytes of a file.
+func (d *Dir) readUpTo(name string, limit int64) ([]byte, error) {
+	f, err := d.root.Open(name)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	return io.ReadAll(io.LimitReader(f, limit))
+}
+
 // readRecords passes each record to read, and stops at the first error. A missing file is empty.
 func (d *Dir) readRecords(format recordFormat, read func(record []byte) error) error {
-	f, err := d.root.Open(format.name)
+	b, err := d.readUpTo(format.name, format.maxBytes)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	b, err := io.ReadAll(io.LimitReader(f, format.maxBytes))
 	if err != nil {
 		return err
 	}

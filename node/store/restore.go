@@ -256,8 +256,8 @@ func (r *restore) validate(ctx context.Context) (saved gossip.Saved, err error) 
 	if _, err := r.staging.Founder(); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return saved, err
 	}
-	if err := r.staging.samples.verify(ctx); err != nil {
-		return saved, err
+	if err := r.staging.samples.Verify(ctx); err != nil {
+		return saved, withoutRemedy(err)
 	}
 	return r.staging.Load()
 }
@@ -272,12 +272,12 @@ func (r *restore) isFounder(d *Dir) bool {
 func (r *restore) revokeTokens(saved, newer []tokens.Sealed) error {
 	table := tokens.New(tokens.Config{
 		Identity: r.identity, Genesis: r.genesis,
-		Member: func(pki.ID) (pki.Chain, bool) { return pki.Chain{}, false }, // so Take ignores other issuers
+		Member: func(pki.ID) (pki.Chain, bool) { return pki.Chain{}, false }, // ignores other issuers
 	}, r.now, saved, nil)
-	if r.sameNode {
-		table.Take(r.now, newer)
+	if !r.sameNode {
+		newer = nil
 	}
-	revoked, err := table.RevokeOutstanding(r.now)
+	revoked, err := table.RevokeOutstanding(r.now, newer)
 	if err != nil {
 		return err
 	}

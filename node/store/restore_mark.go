@@ -3,7 +3,6 @@ package store
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
 	"strconv"
 	"strings"
@@ -19,17 +18,19 @@ const restoredFile = "restored"
 // delivered any broadcast that was sent until then, even if [Dir.Heard] does not list it.
 func (d *Dir) RestoredAt() time.Time { return d.restoredAt }
 
+// readRestoredAt reads the time from the file or, if that is damaged, takes its modification time.
 func (d *Dir) readRestoredAt() {
-	text, err := d.root.ReadFile(restoredFile)
-	if errors.Is(err, fs.ErrNotExist) {
+	info, err := d.root.Stat(restoredFile)
+	if err != nil {
 		return
 	}
-	ms, invalid := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64)
-	if err != nil || invalid != nil {
-		d.notes = append(d.notes, "ignoring the file "+restoredFile+", which is damaged or unreadable")
-		return
+	d.restoredAt = info.ModTime()
+	text, _ := d.readUpTo(restoredFile, 64)
+	if line, whole := strings.CutSuffix(string(text), "\n"); whole {
+		if ms, err := strconv.ParseInt(strings.TrimSpace(line), 10, 64); err == nil {
+			d.restoredAt = time.UnixMilli(ms)
+		}
 	}
-	d.restoredAt = time.UnixMilli(ms)
 }
 
 // markRestored keeps the node from acting on broadcasts and signed queries that were sent before the

@@ -155,6 +155,9 @@ func (s *Samples) database(create bool) (*Dir, error) {
 	case info.Size() == 0: // bbolt would treat it as a new database
 		return nil, fmt.Errorf("%w: the file is empty", ErrDamaged)
 	}
+	if err := CheckReadable(d.path, SamplesFile); err != nil {
+		return nil, err
+	}
 	err = d.openState(SamplesFile)
 	if err == nil {
 		err = d.view(checkSamples)
@@ -171,13 +174,34 @@ func (s *Samples) database(create bool) (*Dir, error) {
 	return d, nil
 }
 
-// inFile attributes err to samples.db, because the text of ErrDamaged names state.db.
-func inFile(err error) error { return &fileError{err} }
+// inFile attributes err to samples.db, because the text of ErrDamaged names state.db. It adds the
+// remedy if the file is damaged.
+func inFile(err error) error {
+	if !errors.Is(err, ErrDamaged) {
+		return &fileError{error: err}
+	}
+	return &fileError{err, "; " + samplesRemedy}
+}
 
-type fileError struct{ error }
+// samplesRemedy tells an operator how to recover from a damaged samples.db.
+const samplesRemedy = "stop the node and move " + SamplesFile + " out of its data directory; " +
+	"it then fetches the samples that its peers have, and you can load the others again"
+
+// withoutRemedy removes the remedy from an error about samples that are not a node's yet.
+func withoutRemedy(err error) error {
+	if e, ok := errors.AsType[*fileError](err); ok {
+		return &fileError{error: e.error}
+	}
+	return err
+}
+
+type fileError struct {
+	error
+	remedy string
+}
 
 func (e *fileError) Error() string {
-	return SamplesFile + ": " + strings.ReplaceAll(e.error.Error(), ErrDamaged.Error(), "damaged")
+	return SamplesFile + ": " + strings.ReplaceAll(e.error.Error(), ErrDamaged.Error(), "damaged") + e.remedy
 }
 
 func (e *fileError) Unwrap() error { return e.error }

@@ -301,7 +301,7 @@ func TestPassNoticesDamage(t *testing.T) {
 func TestSamplesFileIsDamaged(t *testing.T) {
 	path := t.TempDir()
 	testutil.NoError(t, os.WriteFile(filepath.Join(path, SamplesFile), nil, 0o600))
-	if _, err := open(t, path).Samples().Stat(); err == nil || err.Error() != "read data statistics: samples.db: damaged: the file is empty" {
+	if _, err := open(t, path).Samples().Stat(); err == nil || err.Error() != "read data statistics: samples.db: damaged: the file is empty; "+samplesRemedy {
 		t.Errorf("got %v", err)
 	}
 	path = t.TempDir()

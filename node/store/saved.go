@@ -44,7 +44,7 @@ func (d *Dir) Save(s gossip.Save) error {
 	}
 	// These come last, because a crash between either write and the delivery loses a broadcast.
 	if s.Changed[gossip.Broadcasts] {
-		if err := d.saveTable(broadcastsFile, s.Tables); err != nil {
+		if err := d.saveBroadcasts(s.Tables); err != nil {
 			return err
 		}
 	}
@@ -80,7 +80,7 @@ func (d *Dir) SaveAll(s gossip.Saved) error {
 	if err != nil {
 		return fmt.Errorf("save state: %w", err)
 	}
-	return errors.Join(d.saveTable(broadcastsFile, s.Tables), d.saveHeard(s.Heard))
+	return errors.Join(d.saveBroadcasts(s.Tables), d.saveHeard(s.Heard))
 }
 
 func save(tx *bbolt.Tx, s gossip.Save) error {

@@ -102,8 +102,8 @@ func (s *snapshot) discard() {
 	}
 }
 
-// verify checks the totals and every sample's hash, in short transactions.
-func (s *Samples) verify(ctx context.Context) error {
+// Verify checks the totals and every sample's hash, in short transactions.
+func (s *Samples) Verify(ctx context.Context) error {
 	for next := []byte{}; next != nil; {
 		if err := context.Cause(ctx); err != nil {
 			return err

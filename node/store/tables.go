@@ -1,9 +1,12 @@
 package store
 
 import (
+	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/revocations"
@@ -21,9 +24,8 @@ type tableFile struct {
 	encode func(gossip.Tables) [][]byte
 	// decode verifies one record and appends it to its table.
 	decode func(*wire.Gate, []byte, *gossip.Tables) error
-	// merge combines a backup's table with that of the directory that it replaces. It returns false
-	// if the backup's file can stay as it is.
-	merge func(r *restore, backup, target gossip.Tables) (gossip.Tables, bool)
+	// merge combines a backup's table with that of the directory that it replaces.
+	merge func(r *restore, backup, target gossip.Tables) gossip.Tables
 }
 
 // tableFiles lists the files that are saved, loaded, backed up and restored as tables. Nominations
@@ -46,15 +48,15 @@ var rulingsFile = tableFile{
 		}
 		return err
 	},
-	merge: func(r *restore, backup, target gossip.Tables) (gossip.Tables, bool) {
+	merge: func(r *restore, backup, target gossip.Tables) gossip.Tables {
 		table := rulings.New(r.identity.Key(), backup.Rulings)
-		changed := len(table.Take(r.now, target.Rulings)) > 0
+		table.Take(r.now, target.Rulings)
 		for _, s := range table.All() {
 			if s.Sealer == r.identity.Key() && !s.Out && r.now.Unix() < s.Joins {
 				r.StandingTokens = append(r.StandingTokens, s.Token.String())
 			}
 		}
-		return gossip.Tables{Rulings: table.All()}, changed
+		return gossip.Tables{Rulings: table.All()}
 	},
 }
 
@@ -78,56 +80,93 @@ var revocationsFile = tableFile{
 		}
 		return err
 	},
-	merge: func(r *restore, backup, target gossip.Tables) (gossip.Tables, bool) {
+	merge: func(r *restore, backup, target gossip.Tables) gossip.Tables {
 		table := revocations.New()
 		for _, c := range slices.Concat(target.Revocations, backup.Revocations) {
 			table.Add(r.now, c)
 		}
-		return gossip.Tables{Revocations: table.All()}, len(target.Revocations) > 0
+		return gossip.Tables{Revocations: table.All()}
 	},
 }
 
-func (d *Dir) saveTable(f tableFile, t gossip.Tables) error {
-	return d.saveRecords(f.recordFormat, f.encode(t))
+// secondCopy describes the copy that each of tableFiles has. A node that lost these records would
+// accept members that it has evicted, and no peer might be left to tell it. The copy is not backed up.
+func (f tableFile) secondCopy() recordFormat {
+	format := f.recordFormat
+	format.name = strings.TrimSuffix(f.name, ".db") + "-copy.db"
+	return format
 }
 
-// loadTable reads and verifies a file into t. If the file is damaged, it reads the records before the
-// damage and returns an error.
-func (d *Dir) loadTable(f tableFile, genesis pki.Genesis, t *gossip.Tables) error {
-	gate, count := wire.NewGate(genesis), 0
-	err := d.readRecords(f.recordFormat, func(record []byte) error {
-		err := f.decode(gate, record, t)
-		if err == nil {
-			count++
-		}
+// saveTable writes one of tableFiles, and then its second copy.
+func (d *Dir) saveTable(f tableFile, t gossip.Tables) error {
+	records := f.encode(t)
+	if err := d.saveRecords(f.recordFormat, records); err != nil {
 		return err
-	})
+	}
+	return d.saveRecords(f.secondCopy(), records)
+}
+
+// readTable verifies the records of one file and appends them to t, up to the first that is damaged.
+func (d *Dir) readTable(f tableFile, file recordFormat, genesis pki.Genesis, t *gossip.Tables) error {
+	gate := wire.NewGate(genesis)
+	err := d.readRecords(file, func(record []byte) error { return f.decode(gate, record, t) })
 	if err != nil {
-		return fmt.Errorf("%s is damaged after %d %s (the rest will be fetched from peers): %w", f.name, count, f.what, err)
+		return fmt.Errorf("%s is damaged after %d %s (the rest will be fetched from peers): %w", file.name, len(f.encode(*t)), f.what, err)
 	}
 	return nil
 }
 
-// Tables reads and verifies all tables of signed records. For a damaged file, it returns the records
-// before the damage and calls damaged with the name of those records.
-func (d *Dir) Tables(genesis pki.Genesis, damaged func(what string, err error)) gossip.Tables {
+// loadTable reads and verifies a table into t, and returns the name of the file that it used. That
+// is the second copy if the first is missing, cut short or damaged. If neither is intact, it reads
+// the records before the damage and returns an error.
+func (d *Dir) loadTable(f tableFile, genesis pki.Genesis, t *gossip.Tables) (source string, err error) {
+	copied := *t
+	err = d.readTable(f, f.recordFormat, genesis, t)
+	first, second := d.tableBytes(f)
+	if cut := len(first) < len(second) && bytes.HasPrefix(second, first); !cut && (err == nil || len(second) == 0) {
+		return f.name, err
+	}
+	if failed := d.readTable(f, f.secondCopy(), genesis, &copied); failed != nil {
+		return f.name, cmp.Or(err, failed)
+	}
+	*t = copied
+	return f.secondCopy().name, nil
+}
+
+// tableBytes returns the contents of both copies of a table. One that cannot be read is empty.
+func (d *Dir) tableBytes(f tableFile) (first, second []byte) {
+	first, _ = d.readUpTo(f.name, f.maxBytes)
+	second, _ = d.readUpTo(f.secondCopy().name, f.maxBytes)
+	return first, second
+}
+
+// Tables reads and verifies all tables of signed records, and repairs each from its intact copy. If
+// a table has none, it returns the records before the damage. It reports damage to warn.
+func (d *Dir) Tables(genesis pki.Genesis, warn func(error)) gossip.Tables {
 	t := gossip.Tables{Heard: d.Heard()}
 	for _, f := range tableFiles {
-		if err := d.loadTable(f, genesis, &t); err != nil {
-			damaged(f.what, err)
+		source, err := d.loadTable(f, genesis, &t)
+		if source != f.name {
+			warn(fmt.Errorf("%s was missing or damaged, so its %s were read from %s", f.name, f.what, source))
+		}
+		if first, second := d.tableBytes(f); err == nil && !bytes.Equal(first, second) {
+			err = d.saveTable(f, t)
+		}
+		if err != nil {
+			warn(err)
 		}
 	}
 	if err := d.loadBroadcasts(genesis, &t); err != nil {
-		damaged(broadcastsFile.what, err)
+		warn(err)
 	}
 	return t
 }
 
-// Rulings reads and verifies the saved revocation records. If the file is damaged, it returns the
+// Rulings reads and verifies the saved revocation records. If both copies are damaged, it returns the
 // records before the damage together with an error.
 func (d *Dir) Rulings(genesis pki.Genesis) ([]rulings.Sealed, error) {
 	var t gossip.Tables
-	err := d.loadTable(rulingsFile, genesis, &t)
+	_, err := d.loadTable(rulingsFile, genesis, &t)
 	return t.Rulings, err
 }
 
@@ -136,10 +175,17 @@ func (d *Dir) Rulings(genesis pki.Genesis) ([]rulings.Sealed, error) {
 func (r *restore) mergeTables() (err error) {
 	for _, f := range tableFiles {
 		var backup, target gossip.Tables
-		_ = r.staging.loadTable(f, r.genesis, &backup)
-		_ = r.target.loadTable(f, r.genesis, &target)
-		if merged, changed := f.merge(r, backup, target); changed {
+		if _, damaged := r.staging.loadTable(f, r.genesis, &backup); damaged != nil {
+			r.Warnings = append(r.Warnings, "in the backup, "+damaged.Error())
+		}
+		_, _ = r.target.loadTable(f, r.genesis, &target)
+		merged := f.merge(r, backup, target)
+		if len(f.encode(target)) == 0 {
+			merged = backup
+		}
+		if r.staging.has(f.name) || len(f.encode(merged)) > 0 {
 			r.addStaged(f.name)
+			r.addStaged(f.secondCopy().name)
 			err = errors.Join(err, r.staging.saveTable(f, merged))
 		}
 	}
@@ -148,7 +194,7 @@ func (r *restore) mergeTables() (err error) {
 
 func tableFileNames() (names []string) {
 	for _, f := range tableFiles {
-		names = append(names, f.name)
+		names = append(names, f.name, f.secondCopy().name)
 	}
 	return names
 }

@@ -2,14 +2,23 @@ package tokens
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/g2g-net/g2g/pki"
 )
 
 // RevokeOutstanding revokes every token of this node that has uses left, and returns the new
-// records. It is for a table from a backup, which may lack later uses and revocations.
-func (t *Table) RevokeOutstanding(now time.Time) ([]pki.Nomination, error) {
+// records. It is for a table from a backup, which may lack later uses and revocations. It first
+// takes the newer nominations, which are from the state that the backup replaces.
+func (t *Table) RevokeOutstanding(now time.Time, newer []Sealed) ([]pki.Nomination, error) {
+	t.entries = slices.Clone(t.entries) // a snapshot may hold the old slice
+	for _, n := range newer {
+		if victim, ok := t.wants(now, n.Nomination); ok {
+			t.take(n, victim)
+		}
+	}
+	t.rehash()
 	var revoked []pki.Nomination
 	for _, held := range t.Nominations() {
 		if !t.outstanding(now, held.Nomination) {
@@ -24,10 +33,11 @@ func (t *Table) RevokeOutstanding(now time.Time) ([]pki.Nomination, error) {
 	return revoked, nil
 }
 
-// revokeIfLost returns the record to keep for a nomination from a peer. If a restored node learns of
-// a usable token of its own, it has lost the record of that token's uses, so it revokes the token.
+// revokeIfLost returns the record to keep for a nomination from a peer. A node saves its tokens
+// before it reveals them. If it learns of a usable one of its own, it has therefore lost the record
+// of that token's uses, through a restore or with its state file, so it revokes the token.
 func (t *Table) revokeIfLost(now time.Time, n Sealed) (Sealed, error) {
-	if !t.cfg.Restored || !t.outstanding(now, n.Nomination) {
+	if !t.outstanding(now, n.Nomination) {
 		return n, nil
 	}
 	revoked := finalRevocation(now, n.Nomination)

@@ -32,7 +32,6 @@ type Config struct {
 	Chain    pki.Chain
 	Random   *rand.Rand // selects where a batch begins
 	Secrets  io.Reader  // for generating tokens
-	Restored bool       // the node's state comes from a backup
 
 	// Member returns the chain of a member that this node knows.
 	Member func(pki.ID) (chain pki.Chain, known bool)

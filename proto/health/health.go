@@ -90,6 +90,7 @@ const (
 type Local struct {
 	Stopping     bool
 	StallLimit   time.Duration // heartbeat age above which the node is stalled; 0 if unknown
+	DataError    string        // why the samples cannot be read, followed by "; " and the remedy if there is one
 	InboundError string        // why peers cannot connect to the node
 	Connecting   bool          // the node has just started, and probably needs a relay that it does not have yet
 	DiskDelay    time.Duration // duration of a recent or pending write
@@ -177,6 +178,11 @@ func (d *diagnosis) evicted() {
 func (d *diagnosis) heartbeat() {
 	const advice = `if signature.source is "application", check that the application is running and publishing; ` +
 		"otherwise, check the node's log and CPU limit"
+	if d.local.DataError != "" {
+		cause, remedy, _ := strings.Cut(d.local.DataError, "; ")
+		d.add(Stalled, cause, cmp.Or(remedy, "check the disk and the node's log"))
+		return
+	}
 	limit := d.local.StallLimit
 	if limit == 0 {
 		return

@@ -2,13 +2,18 @@ package cli
 
 import (
 	"cmp"
+	"errors"
+	"io/fs"
+	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -94,9 +99,16 @@ func (a *App) Load(dir string, flags config.Values) (config.Loaded, error) {
 	}
 	loaded, err := config.Load(dir, a.Getenv, flags)
 	if err == nil {
-		return loaded, nil
+		loss, _ := FindConfigLoss(dir, loaded)
+		return loaded, loss.Err()
+	}
+	if denied := store.CheckReadable(dir, store.Files()...); denied != nil && errors.Is(err, fs.ErrPermission) {
+		return config.Loaded{}, &Failure{Why: denied, Code: ExitFailed}
 	}
 	f := &Failure{What: "configuration", Why: err, Hint: "run g2g help config to see the available settings", Code: ExitFailed}
+	if last, _ := readConfig(dir, store.LastConfigFile); len(last) > 0 && strings.Contains(err.Error(), config.FileName) {
+		f.Hint += "; the last valid file is " + ShellWord(filepath.Join(dir, store.LastConfigFile))
+	}
 	if _, without := config.Load(dir, a.Getenv, nil); without == nil {
 		f.Code = ExitUsage // the flags caused the error
 	}

@@ -8,10 +8,10 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"strings"
 	"time"
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/cmd/internal/local"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/pki"
@@ -46,7 +46,10 @@ func (d *doctor) dataDir() bool {
 
 // disk reports whether a node could save its state, given the result of tryWrite.
 func (d *doctor) disk(err error) {
-	switch {
+	switch warning := store.SyncWarning(d.dir); {
+	case err == nil && warning != "":
+		what, hint, _ := strings.Cut(warning, "; ")
+		d.warn("disk", hint, "%s", what)
 	case err == nil:
 		d.ok("disk", "the data directory is writable")
 	case errors.Is(err, fs.ErrPermission):
@@ -83,79 +86,6 @@ func (d *doctor) exposed(check, hint, name string, mode, others fs.FileMode, use
 // modes is false on Windows, where file modes do not control access.
 const modes = runtime.GOOS != "windows"
 
-// files checks the node's keys and state file.
-func (d *doctor) files() {
-	state, _ := d.private(store.StateFile)
-	switch there := d.key(store.IdentityFile); {
-	case !there && state:
-		d.problem("identity", "restore the key from a backup, or start over with a new data directory",
-			"%s is missing, and the existing %s cannot be used without it", store.IdentityFile, store.StateFile)
-	case !there:
-		d.warn("identity", fmt.Sprintf("create a network with g2g init%s, or join one with g2g join%[1]s", d.a.AtDir(d.dir)),
-			"%s does not exist yet: the data directory is not initialized", store.IdentityFile)
-	}
-	if d.key(store.FounderFile) {
-		d.warn("founder", "move the founder key to secure storage off this machine; the node does not need it",
-			"%s is in the data directory: anyone who obtains it can admit or evict any node", store.FounderFile)
-	}
-}
-
-// key checks a key file, and reports whether it exists.
-func (d *doctor) key(name string) bool {
-	check := map[string]string{store.IdentityFile: "identity", store.FounderFile: "founder"}[name]
-	there, fine := d.private(name)
-	d.locked = d.locked || !fine && name == store.IdentityFile
-	if !there || !fine {
-		return there
-	}
-	id, err := local.KeyID(filepath.Join(d.dir, name))
-	switch {
-	case err != nil:
-		d.locked = d.locked || name == store.IdentityFile
-		d.problem(check, "restore the key from a backup", "%v", err)
-	case name == store.IdentityFile:
-		d.ok(check, "%s", id)
-	}
-	return true
-}
-
-// private checks a file's owner and mode. It reports whether the file exists, and whether a node
-// would accept it.
-func (d *doctor) private(name string) (there, fine bool) {
-	path := filepath.Join(d.dir, name)
-	info, err := os.Lstat(path)
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		return false, true
-	case err != nil:
-		d.problem("files", "run this command as the same user as the node", "%v", err)
-		return true, false
-	}
-	if owner, user, ok := d.foreignOwner(info); ok {
-		d.problem("files", fmt.Sprintf("chown %d %s", owner, cli.ShellWord(path)),
-			"%s is owned by user %d, so the node cannot use it when running as the directory's owner, user %d",
-			name, user, owner)
-		return true, false
-	}
-	if mode := info.Mode().Perm(); modes && info.Mode().IsRegular() && mode&0o077 != 0 {
-		d.exposed("files", "chmod 600 "+cli.ShellWord(path), name, mode, mode&0o007, "access it")
-		return true, mode&0o007 == 0
-	}
-	return true, true
-}
-
-// foreignOwner reports whether a file in a private data directory has a different owner than the
-// directory. Running a command as root leaves such files.
-func (d *doctor) foreignOwner(file fs.FileInfo) (owner, user uint32, ok bool) {
-	dirInfo, err := os.Stat(d.dir)
-	if err != nil || dirInfo.Mode().Perm()&0o077 != 0 {
-		return 0, 0, false
-	}
-	owner, known := ownerOf(dirInfo)
-	user, _ = ownerOf(file)
-	return owner, user, known && owner != user && owner != 0
-}
-
 // config loads the configuration as a starting node would, and reports whether it is valid.
 func (d *doctor) config() (config.Loaded, bool) {
 	path := filepath.Join(d.dir, config.FileName)
@@ -165,9 +95,15 @@ func (d *doctor) config() (config.Loaded, bool) {
 	}
 	loaded, failed := d.a.Load(d.dir, nil)
 	switch {
-	case failed != nil:
-		d.problem("config", "run g2g help config to see the available settings", "%s", failed)
+	case errors.Is(failed, fs.ErrPermission) && d.reported("files"):
 		return loaded, false
+	case failed != nil:
+		d.problem("config", cli.Explain(failed).Hint, "%s", failed)
+		return loaded, false
+	}
+	switch loss, lost := cli.FindConfigLoss(d.dir, loaded); {
+	case lost:
+		d.warn("config", loss.Remedy, "%s", loss.What)
 	case errors.Is(err, fs.ErrNotExist):
 		d.ok("config", "%s does not exist, so the default settings apply", config.FileName)
 	default:

@@ -8,6 +8,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/store"
 )
 
 // programs checks the [[on]] programs, because anyone who can modify one can act as the node's user.
@@ -43,17 +44,13 @@ func (d *doctor) changeable(program string) {
 	if err != nil || !modes {
 		return
 	}
-	dirInfo, err := os.Stat(d.dir)
-	if err != nil {
-		return
-	}
-	user, _ := ownerOf(dirInfo)
+	user := store.NodeOwner(d.dir).User
 	for last := ""; path != last; path, last = filepath.Dir(path), path {
 		info, err := os.Stat(path)
 		if err != nil {
 			return
 		}
-		owner, _ := ownerOf(info)
+		owner := store.OwnerOf(info).User
 		others := info.Mode().Perm() & 0o022
 		if info.IsDir() {
 			others &= 0o002 // system directories are often group-writable

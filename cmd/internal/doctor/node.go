@@ -48,8 +48,10 @@ func (d *doctor) node(ctx context.Context, c config.Loaded, known bool) {
 		d.settings(ctx, node, c, p.Self.Status)
 	}
 	if p.Self.Network == "" {
+		d.lostState()
 		return
 	}
+	d.stateInPlace()
 	d.certificate(p)
 	d.membership(p)
 	d.revocations(ctx, node)

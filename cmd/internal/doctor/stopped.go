@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
@@ -31,7 +32,7 @@ func (d *doctor) startable(ctx context.Context, c config.Loaded, known bool) {
 	var m local.Membership
 	if !d.locked {
 		var ok bool
-		if m, ok = d.state(); !ok {
+		if m, ok = d.state(ctx); !ok {
 			return
 		}
 	}
@@ -64,19 +65,27 @@ func (d *doctor) restartable(ctx context.Context, c config.Config) {
 }
 
 // state reads the state file, if there is one, and reports whether a node could use it.
-func (d *doctor) state() (local.Membership, bool) {
+func (d *doctor) state(ctx context.Context) (local.Membership, bool) {
 	if _, err := os.Lstat(filepath.Join(d.dir, store.StateFile)); errors.Is(err, fs.ErrNotExist) {
-		d.ok("state", "%s does not exist yet", store.StateFile)
+		if !d.lostState() {
+			d.ok("state", "%s does not exist yet", store.StateFile)
+		}
 		return local.Membership{}, true
 	}
 	m, err := local.MembershipIn(d.dir)
+	if err == nil {
+		err = d.databases(ctx)
+	}
 	switch {
 	case errors.Is(err, store.ErrBusy):
 		d.problem("node", "stop the process that has "+store.StateFile+" open",
 			"the data directory is locked by a process that is not responding on the admin socket")
 	case errors.Is(err, fs.ErrPermission) && d.count(LevelProblem) > 0: // already reported by the file checks
+	case errors.Is(err, store.ErrDamaged):
+		d.problem("state", stateRemedy, "%v", err)
 	case err != nil:
 		d.problem("state", "restore the data directory from a backup; see g2g help restore", "%v", err)
+	case m.ID == "" && d.lostState():
 	case m.ID == "":
 		d.warn("state", "join a network with g2g join"+d.a.AtDir(d.dir), "the node has not joined a network yet")
 	case m.Evicted():
@@ -86,6 +95,20 @@ func (d *doctor) state() (local.Membership, bool) {
 		d.ok("state", "the node is a member of %s in %s mode", m.Network(), m.Mode)
 	}
 	return m, err == nil
+}
+
+// databases reads all of state.db and returns its error. It also checks the samples.
+func (d *doctor) databases(ctx context.Context) error {
+	dir, err := store.Open(d.dir)
+	if err != nil {
+		return err
+	}
+	if err := dir.Samples().Verify(ctx); err != nil && (!errors.Is(err, fs.ErrPermission) || !d.reported("files")) {
+		what, hint, _ := strings.Cut(err.Error(), "; ")
+		d.problem("files", hint, "%s", what)
+	}
+	_, err = dir.Load()
+	return errors.Join(err, dir.Close())
 }
 
 // free checks that a node could listen on an address.

@@ -100,6 +100,7 @@ func (f *ConfigFile) Write(data []byte) error {
 	if err != nil {
 		return explainUnchangeable(f.Path, fmt.Errorf("write %s: %w", f.Path, err))
 	}
+	cli.RememberConfig(f.dir.Name())
 	return nil
 }
 
@@ -125,6 +126,7 @@ func explainUnchangeable(path string, err error) error {
 // Revert undoes Write.
 func (f *ConfigFile) Revert() error {
 	if !f.Exists() {
+		defer cli.RememberConfig(f.dir.Name())
 		return os.Remove(f.Path)
 	}
 	return f.Write(f.Original)

@@ -219,6 +219,9 @@ func editRules(ctx context.Context, a *cli.App, kind config.RuleKind, plan func(
 		return false, err
 	}
 	defer file.Close()
+	if err := a.CheckConfigLoss(dir); err != nil {
+		return false, err
+	}
 	unchanged, _ := config.EditRules(kind, func(config.Passage) bool { return false })
 	_, before, err := unchanged.Apply(file.Original, file.Path)
 	if err != nil {

@@ -76,6 +76,7 @@ func (r *reloader) Reload(ctx context.Context) ([]admin.Setting, error) {
 		r.log.Error("failed to reload configuration, keeping the current settings", "error", cli.Reason(err))
 		return nil, err
 	}
+	cli.RememberConfig(r.dir)
 	before := r.compare(next)
 	r.current = r.current.WithLive(next.Config)
 	for _, s := range before {
@@ -87,8 +88,9 @@ func (r *reloader) Reload(ctx context.Context) ([]admin.Setting, error) {
 	return before, nil
 }
 
-// load reads the configuration. It fails if the file that supplies current settings is missing,
-// because that is more likely an accident than a request for the defaults. The caller holds mu.
+// load reads the configuration. It fails if the file that supplies current settings is missing
+// or cut off, because that is more likely an accident than a request for the defaults. The caller
+// holds mu.
 func (r *reloader) load() (config.Loaded, error) {
 	path := filepath.Join(r.dir, config.FileName)
 	if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) {
@@ -98,7 +100,13 @@ func (r *reloader) load() (config.Loaded, error) {
 			}
 		}
 	}
-	return config.Load(r.dir, r.a.Getenv, r.flags)
+	loaded, err := config.Load(r.dir, r.a.Getenv, r.flags)
+	if info, missing := os.Stat(path); err == nil && missing == nil && info.Size() > 0 {
+		if loss, lost := cli.FindConfigLoss(r.dir, loaded); lost {
+			return config.Loaded{}, fmt.Errorf("%s; %s", loss.What, loss.Remedy)
+		}
+	}
+	return loaded, err
 }
 
 // apply changes the node's settings first, because only the node can reject them. It ignores the

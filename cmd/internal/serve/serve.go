@@ -111,6 +111,10 @@ func serve(ctx context.Context, a *cli.App, o serveOptions) error {
 	for _, warning := range loaded.Config.Warnings() {
 		log.Warn("check the configuration", "detail", warning)
 	}
+	loss, lost := cli.FindConfigLoss(o.dir, loaded)
+	if lost {
+		log.Warn("check the configuration", "detail", loss.What+"; "+loss.Remedy)
+	}
 	var shown monitored
 	endMonitor, err := shown.open(loaded.Config.Monitor.Listen, log.Logger)
 	if err != nil {
@@ -129,6 +133,9 @@ func serve(ctx context.Context, a *cli.App, o serveOptions) error {
 	r, err := local.StartWith(ctx, o.dir, loaded.Config, node.Options{
 		Log: log.Logger, Token: token, Renew: newestToken(a, o.given), At: o.at, Reloader: reload, Standalone: true,
 		Setup: func(n *node.Node) error {
+			if !lost {
+				cli.RememberConfig(o.dir)
+			}
 			if reload.node = n; token != "" {
 				endStandBy = standBy(ctx, a, &local.Running{Node: n}, reload, hangups)
 			}

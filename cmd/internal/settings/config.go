@@ -173,6 +173,11 @@ programs use. "g2g doctor" checks those.`,
 		if dir, err := a.Dir(); err == nil && (a.DirFlag != "" || sameFile(file, filepath.Join(dir, config.FileName))) {
 			member = local.StartingMembership(c.Context(), dir)
 		}
+		if dir, err := a.Dir(); err == nil && sameFile(file, filepath.Join(dir, config.FileName)) {
+			if err := a.CheckConfigLoss(dir); err != nil {
+				return err
+			}
+		}
 		limit, err := member.CheckConfig(loaded.Config)
 		if err != nil {
 			return fmt.Errorf("%s: %w", file, err)

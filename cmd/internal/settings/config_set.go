@@ -90,6 +90,9 @@ func editConfig(ctx context.Context, a *cli.App, key string, edit config.Edit, r
 		return editView{}, err
 	}
 	defer file.Close()
+	if err := a.CheckConfigLoss(dir); err != nil {
+		return editView{}, err
+	}
 	data, loaded, err := edit.Apply(file.Original, file.Path)
 	if err != nil {
 		return editView{}, &cli.Failure{Why: err, Hint: "the file was not changed", Code: cli.ExitFailed}

@@ -16,6 +16,7 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/driver"
+	"github.com/g2g-net/g2g/node/internal/eventlog"
 	"github.com/g2g-net/g2g/node/internal/lifecycle"
 	"github.com/g2g-net/g2g/node/internal/membership"
 	"github.com/g2g-net/g2g/node/internal/nodeerr"
@@ -31,6 +32,7 @@ type Config struct {
 	Loop     *driver.Loop
 	Life     *lifecycle.Life
 	Self     *membership.Self
+	Events   *eventlog.Log
 	Log      *slog.Logger
 	Settings func() *config.Config
 
@@ -42,6 +44,7 @@ type Config struct {
 type Publisher struct {
 	Config
 	scanned atomic.Pointer[signature.Signature] // from the last scan of the samples; nil during one
+	failure atomic.Pointer[string]              // why the last scan failed; nil if it did not
 }
 
 // New returns a Publisher. It starts no goroutines.
@@ -102,11 +105,12 @@ func (p *Publisher) ScanSamples() {
 		}
 		p.scanned.Store(nil)
 		sum, err := p.Dir.Samples().Pass()
-		if err == nil {
-			s := sum.Signature()
-			p.scanned.Store(&s)
-			_, err = p.publish(context.Background(), s, p.Dir.Samples().Hash())
+		if p.recordScan(err); err != nil {
+			continue
 		}
+		s := sum.Signature()
+		p.scanned.Store(&s)
+		_, err = p.publish(context.Background(), s, p.Dir.Samples().Hash())
 		if errors.Is(err, gossip.ErrHasty) {
 			err = nil // catchUp has just published
 		}
@@ -117,6 +121,27 @@ func (p *Publisher) ScanSamples() {
 		if err != nil {
 			last = err.Error()
 		}
+	}
+}
+
+// recordScan keeps the result of a scan for Describe, and emits an event if it has changed.
+func (p *Publisher) recordScan(err error) {
+	if err == nil {
+		if p.failure.Swap(nil) != nil {
+			p.Events.Emit(gossip.Notice{Kind: gossip.KindDisk, Severity: gossip.Info, Detail: "the samples are readable again"})
+		}
+		return
+	}
+	why := err.Error()
+	if last := p.failure.Swap(&why); last == nil || *last != why {
+		p.Events.Emit(gossip.Notice{Kind: gossip.KindDisk, Severity: gossip.Error, Detail: "cannot publish heartbeats: " + why})
+	}
+}
+
+// Describe adds to a snapshot why the samples cannot be read.
+func (p *Publisher) Describe(picture *admin.Picture) {
+	if why := p.failure.Load(); why != nil {
+		picture.DataError = *why
 	}
 }
 

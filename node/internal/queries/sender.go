@@ -60,13 +60,11 @@ func (q *Queries) HandleSigned(name string, h fanout.Handler, from []pki.ID) err
 	return err
 }
 
-// loadGuard restores the replay protection. If its record is lost, every query from before the
-// node's start counts as a replay.
+// loadGuard restores the replay protection.
 func (q *Queries) loadGuard() *replay.Guard {
-	marks, err := q.Dir.QueryMarks()
+	marks, err := q.Dir.ResumeQueryMarks(q.Started)
 	if err != nil {
 		q.Log.Warn("failed to load the record of signed queries", "error", err)
-		marks[pki.ID{}] = q.Started.UnixMilli()
 	}
 	return replay.New(marks, q.Dir.SaveQueryMarks)
 }

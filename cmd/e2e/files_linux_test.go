@@ -1,0 +1,348 @@
+package e2e
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/g2g-net/g2g/cmd/internal/clitest"
+	"github.com/g2g-net/g2g/cmd/internal/doctor"
+	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/node/testenv"
+)
+
+// An outcome says how a node deals with an accident to one of its files.
+type outcome bool
+
+const (
+	heals outcome = false // the node starts and works, and doctor says nothing about the file
+	named outcome = true  // doctor names the file, with a remedy
+)
+
+// outcomes has a row for every file, and a column for each of the accidents.
+var outcomes = map[string][4]outcome{
+	//                      missing, empty, truncated, root's
+	"identity.key":        {named, named, named, named},
+	"founder.key":         {heals, named, named, named},
+	"state.db":            {named, named, named, named},
+	"g2g.toml":            {named, named, named, named},
+	"g2g.toml.last":       {heals, heals, heals, named},
+	"samples.db":          {heals, named, named, named},
+	"rulings.db":          {heals, heals, heals, named},
+	"rulings-copy.db":     {heals, heals, heals, named},
+	"revocations.db":      {heals, heals, heals, named},
+	"revocations-copy.db": {heals, heals, heals, named},
+	"admissions.db":       {heals, heals, heals, named},
+	"queries":             {heals, heals, heals, named},
+	"seeds":               {heals, heals, heals, named},
+	"restored":            {heals, heals, heals, named},
+	"broadcasts.db":       {heals, heals, heals, named},
+	"heard":               {heals, heals, heals, named},
+	"handler-members":     {heals, heals, heals, named},
+	"handler-queue":       {heals, heals, heals, named},
+	"admin.sock":          {heals, heals, named, named},
+	"admin.path":          {heals, heals, heals, named},
+}
+
+var accidents = [4]struct {
+	name  string
+	apply func(path string) error
+}{
+	{"missing", os.Remove},
+	{"empty", func(path string) error { return replaceFile(path, nil) }},
+	{"truncated", truncate},
+	{"root's", func(path string) error { return os.Chown(path, 0, 0) }},
+}
+
+// truncate cuts a file in the middle of its data. A database file is mostly unused space.
+func truncate(path string) error {
+	data, err := os.ReadFile(path)
+	if err != nil { // a socket
+		data = []byte("something else")
+	}
+	size := min(len(data)/2, 3*os.Getpagesize())
+	for data[size-1] == '\n' || data[size] == '\n' { // a text file that ends with a whole line looks edited
+		size--
+	}
+	return replaceFile(path, data[:size])
+}
+
+func replaceFile(path string, data []byte) error {
+	return errors.Join(os.Remove(path), os.WriteFile(path, data, 0o600), os.Chown(path, clitest.OtherUser, clitest.OtherUser))
+}
+
+// TestAccidentsToEveryFile damages each file of a node that has no peer to help it. Afterward, the
+// node must be the same node, with its evictions, its revocations and its settings.
+func TestAccidentsToEveryFile(t *testing.T) {
+	t.Parallel()
+	testenv.NeedPrograms(t, "sh", "cp", "chown", "setpriv", "sleep")
+	clitest.NeedOtherUser(t)
+	var model, backup, facts string
+	t.Run("setup", func(setup *testing.T) {
+		takeSlot(setup)
+		model, backup = filepath.Join(sharedDir(t), "model"), filepath.Join(sharedDir(t), "backup.tar.gz")
+		facts = makeEveryFile(setup, model, backup)
+	})
+	if t.Failed() {
+		return
+	}
+	known := slices.Sorted(maps.Keys(outcomes))
+	if files := slices.Sorted(slices.Values(store.Files())); !slices.Equal(files, known) {
+		t.Fatalf("the store has the files\n%v, but the table has\n%v", files, known)
+	}
+	if files := namesIn(t, model); !slices.Equal(files, known) {
+		t.Fatalf("a node that uses every feature has the files\n%v, but the table has\n%v", files, known)
+	}
+	for name, row := range outcomes {
+		for i, accident := range accidents {
+			t.Run(name+"/"+accident.name, func(t *testing.T) {
+				parallel(t)
+				s := serviceSite(t, "a")
+				asRoot(t, "cp", "-a", model, s.dir)
+				if err := accident.apply(filepath.Join(s.dir, name)); err != nil {
+					t.Fatal(err)
+				}
+				found, ok := s.complaint(name)
+				if outcome(ok) != row[i] {
+					t.Fatalf("doctor names the file: %t, want %t: %+v", ok, row[i], found)
+				}
+				if ok {
+					s.tryToStart(name)
+					if _, still := s.complaint(name); still { // the start may have replaced a file that holds nothing of value
+						s.applyRemedy(found.Hint, backup)
+					}
+				}
+				s.start()
+				if _, err := os.Stat(filepath.Join(s.dir, store.SamplesFile)); err != nil {
+					s.loadSamples() // no peer has them
+				}
+				s.awaitFacts(facts)
+				if found, ok := s.complaint(name); ok {
+					t.Errorf("doctor still reports %+v", found)
+				}
+			})
+		}
+	}
+}
+
+// sharedDir returns a directory with a short path, in which every user can create files.
+func sharedDir(t *testing.T) string {
+	t.Helper()
+	dir := clitest.ShortTempDir(t)
+	if err := os.Chmod(dir, 0o777); err != nil {
+		t.Fatal(err)
+	}
+	return dir
+}
+
+// serviceSite returns a site whose commands run as a user other than root.
+func serviceSite(t *testing.T, name string) *site {
+	t.Helper()
+	program, err := exec.LookPath("g2g")
+	if bin := filepath.Dir(program); errors.Join(err, os.Chmod(bin, 0o755), os.Chmod(filepath.Dir(bin), 0o755)) != nil {
+		t.Fatalf("cannot share %s with other users", program)
+	}
+	top := sharedDir(t) // before the site, so that it is removed after the node has stopped
+	s, user := newSite(t, name), strconv.Itoa(clitest.OtherUser)
+	s.dir = filepath.Join(top, name)
+	s.enter = []string{"setpriv", "--reuid", user, "--regid", user, "--clear-groups", "--pdeathsig", "KILL"}
+	return s
+}
+
+func asRoot(t testing.TB, program string, args ...string) {
+	t.Helper()
+	if out, err := exec.Command(program, args...).CombinedOutput(); err != nil {
+		t.Fatalf("%s %q: %v: %s", program, args, err, out)
+	}
+}
+
+func namesIn(t *testing.T, dir string) (names []string) {
+	t.Helper()
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, e := range entries {
+		names = append(names, e.Name())
+	}
+	return names
+}
+
+const everyHandler = `
+[[on]]
+event = ["alive", "dead", "left"]
+run = ["/bin/sh", "-c", "true"]
+[[on]]
+event = ["broadcast:job"]
+run = ["/bin/sh", "-c", 'read -r job; [ "$job" != blocks ] || exec sleep 300']
+timeout = "5m"
+`
+
+// makeEveryFile leaves at model the data directory of a node that has used every feature, and returns
+// the node's facts. Root does all of it, in a directory of the service user, who must own every file.
+func makeEveryFile(t *testing.T, model, backup string) string {
+	t.Helper()
+	first, a, b, evicted := newSite(t, "a"), newSite(t, "a"), newSite(t, "b"), newSite(t, "evicted")
+	a.dir = model
+	for _, s := range []*site{first, a} {
+		if err := errors.Join(os.Mkdir(s.dir, 0o700), os.Chown(s.dir, clitest.OtherUser, clitest.OtherUser)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	first.found()
+	wantOwner(t, first.dir)
+	first.run("backup", backup)
+	a.run("restore", backup)
+	file, err := os.OpenFile(filepath.Join(a.dir, store.ConfigFile), os.O_WRONLY|os.O_APPEND, 0)
+	if err == nil {
+		_, err = file.WriteString(everyHandler)
+	}
+	if err := errors.Join(err, file.Close(), os.Remove(backup)); err != nil {
+		t.Fatal(err)
+	}
+	a.run("config", "set", "data.rate", "0")
+	a.loadSamples()
+	a.start()
+	for _, s := range []*site{b, evicted} {
+		s.join(a)
+		s.start()
+	}
+	await(t, []*site{a, b}, "alive==2")
+	a.run("evict", "evicted", "--yes")
+	a.run("cert", "rotate", "--revoke")
+	b.run("seeds", "add", b.ready["gossip"])
+	a.run("broadcast", "job", "blocks")
+	a.run("broadcast", "job", "queued")
+	pollUntil(t, clitest.Timeout, func() (err error) {
+		for _, name := range []string{store.SeedsFile, store.RevocationsFile, store.HandlerMembersFile, store.HandlerQueueFile} {
+			_, missing := os.Stat(filepath.Join(a.dir, name))
+			err = errors.Join(err, missing)
+		}
+		return err
+	})
+	facts := a.facts()
+	clitest.WantContains(t, facts, "heartbeats: true", "evicted: 1", "bytes, <nil>", `"count": 2`, "data.rate 0")
+	a.run("backup", backup)
+	a.stop()
+	wantOwner(t, a.dir)
+	// These two remain only after a crash.
+	socket := filepath.Join(a.dir, "admin.sock")
+	if err := errors.Join(syscall.Mknod(socket, syscall.S_IFSOCK|0o600, 0), clitest.WriteFile(a.dir, "admin.path", socket)); err != nil {
+		t.Fatal(err)
+	}
+	asRoot(t, "chown", "-R", fmt.Sprint(clitest.OtherUser), a.dir, backup)
+	return facts
+}
+
+func wantOwner(t *testing.T, dir string) {
+	t.Helper()
+	for _, name := range namesIn(t, dir) {
+		if info, err := os.Lstat(filepath.Join(dir, name)); err != nil || store.OwnerOf(info).User != clitest.OtherUser {
+			t.Errorf("root did not give %s to the directory's owner (%v)", name, err)
+		}
+	}
+}
+
+func (s *site) loadSamples() {
+	s.t.Helper()
+	c := s.command("g2g", "data", "load", "-", "--dir", s.dir)
+	c.Stdin = strings.NewReader("0.5,1.5\n2.5,3.5\n")
+	if out, err := c.CombinedOutput(); err != nil {
+		s.t.Fatalf("data load: %v: %s", err, out)
+	}
+}
+
+// facts returns what a running node must not lose.
+func (s *site) facts() string {
+	s.t.Helper()
+	p := s.look()
+	evicted, _ := s.command("g2g", "peers", "--evicted", "-o", "name", "--dir", s.dir).Output() // fails without a peer to compare with
+	revocations, err := os.ReadFile(filepath.Join(s.dir, store.RevocationsFile))
+	return fmt.Sprintf("node %s of %s\nheartbeats: %t\nevicted: %d\nrevocations: %d bytes, %v\n%s\n%s",
+		p.Self.ID, p.Self.Network, p.Self.Status.Signature.Sequence > 0, len(strings.Fields(string(evicted))), len(revocations), err,
+		regexp.MustCompile(`"count": \d+`).FindString(s.run("data", "stat", "-o", "json")),
+		strings.Fields(strings.Join(regexp.MustCompile(`(?m)^(data.rate|on) .*`).FindAllString(s.run("config", "view"), -1), " ")))
+}
+
+func (s *site) awaitFacts(want string) {
+	s.t.Helper()
+	pollUntil(s.t, clitest.Timeout, func() error {
+		if got := s.facts(); got != want {
+			return fmt.Errorf("the node has the facts\n%s\nwant\n%s", got, want)
+		}
+		return nil
+	})
+}
+
+// complaint returns doctor's first finding about a file.
+func (s *site) complaint(name string) (doctor.Finding, bool) {
+	s.t.Helper()
+	out, _ := s.command("g2g", "doctor", "-o", "json", "--dir", s.dir).Output()
+	var findings []doctor.Finding
+	if err := json.Unmarshal(out, &findings); err != nil {
+		s.t.Fatalf("doctor: %v: %s", err, out)
+	}
+	for _, f := range findings {
+		advice := f.Check == "founder" && f.Level == doctor.LevelWarning // to move the key elsewhere
+		if f.Level != doctor.LevelOK && !advice && strings.Contains(f.What, name) {
+			return f, true
+		}
+	}
+	return doctor.Finding{}, false
+}
+
+// tryToStart starts the node before the remedy, as a service manager would. If it fails, it
+// must name the file. In any case, the start must not keep the remedy from working.
+func (s *site) tryToStart(name string) {
+	s.t.Helper()
+	var said strings.Builder
+	c := s.command("g2g", append([]string{"serve", "--dir", s.dir}, s.flags...)...)
+	c.Stderr = &said
+	if err := c.Start(); err != nil {
+		s.t.Fatal(err)
+	}
+	ended := make(chan error, 1)
+	go func() { ended <- c.Wait() }()
+	pollUntil(s.t, clitest.Timeout, func() error {
+		select {
+		case err := <-ended:
+			if ended <- nil; err == nil || !strings.Contains(said.String(), name) {
+				s.t.Errorf("serve ended with %v, and did not name the file: %s", err, said.String())
+			}
+			return nil
+		default:
+			return s.command("g2g", "status", "--dir", s.dir).Run()
+		}
+	})
+	_ = c.Process.Signal(os.Interrupt) // it may have ended
+	<-ended
+}
+
+// applyRemedy does what a hint of doctor says first.
+func (s *site) applyRemedy(hint, backup string) {
+	s.t.Helper()
+	command := regexp.MustCompile(`(chown \d+|cp -p \S+) [^ ;]+`).FindString(hint)
+	move := regexp.MustCompile(`move (\S+) out of \w+ data directory`).FindStringSubmatch(hint)
+	switch {
+	case command != "":
+		asRoot(s.t, "sh", "-c", command)
+	case strings.HasPrefix(hint, "restore a backup with g2g restore --force FILE"):
+		s.run("restore", "--force", backup)
+	case move != nil:
+		if err := os.Rename(filepath.Join(s.dir, move[1]), filepath.Join(s.dir, "..", move[1])); err != nil {
+			s.t.Fatal(err)
+		}
+	default:
+		s.t.Fatalf("cannot follow the hint %q", hint)
+	}
+}

@@ -1,0 +1,111 @@
+package cli
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/store"
+)
+
+// restrictions are the settings whose defaults can share more data or allow more access than the
+// value that an operator chose.
+var restrictions = []string{
+	"gossip.listen", "register.listen", "signature.source", "data.rate", "leaf.life", "relay.offer", "relay.rate", "relay.use",
+}
+
+// RememberConfig copies g2g.toml, which must be valid, so that [FindConfigLoss] can notice its loss.
+// Without the copy that check is skipped, so a failure to write it is not an error.
+func RememberConfig(dir string) {
+	data, err := readConfig(dir, config.FileName)
+	last, _ := readConfig(dir, store.LastConfigFile)
+	switch {
+	case err != nil, len(data) > 0 && bytes.Equal(data, last):
+	case len(data) == 0 || store.WriteDataFile(dir, store.LastConfigFile, true, data) != nil:
+		_ = os.Remove(filepath.Join(dir, store.LastConfigFile))
+	}
+}
+
+// readConfig returns the contents of a configuration file. A missing file is empty.
+func readConfig(dir, name string) ([]byte, error) {
+	path := filepath.Join(dir, name)
+	if info, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) || err == nil && !info.Mode().IsRegular() {
+		return nil, nil
+	}
+	f, err := store.OpenFile(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	return io.ReadAll(io.LimitReader(f, config.MaxFileSize))
+}
+
+// A ConfigLoss means that g2g.toml has lost settings, probably by accident.
+type ConfigLoss struct {
+	What, Remedy string
+	Unsafe       bool // the node must not run without them
+}
+
+// Err returns an error if the loss is unsafe.
+func (l ConfigLoss) Err() error {
+	if !l.Unsafe {
+		return nil
+	}
+	return &Failure{What: "configuration", Why: errors.New(l.What), Hint: l.Remedy, Code: ExitFailed}
+}
+
+// CheckConfigLoss is for commands that work on g2g.toml alone. It returns an error if the file has
+// suffered an unsafe loss, and warns of any other.
+func (a *App) CheckConfigLoss(dir string) error {
+	loaded, err := config.Load(dir, a.Getenv, nil)
+	if err != nil {
+		return nil //nolint:nilerr // the caller reports or corrects an invalid file
+	}
+	loss, lost := FindConfigLoss(dir, loaded)
+	if lost && !loss.Unsafe {
+		a.Warn("%s", loss.What)
+	}
+	return loss.Err()
+}
+
+// FindConfigLoss reports whether g2g.toml is missing, empty or cut off in the middle of a line,
+// although it had settings when it was last used. now is the configuration without them. Any other
+// difference is taken for an edit.
+func FindConfigLoss(dir string, now config.Loaded) (loss ConfigLoss, lost bool) {
+	path, lastPath := filepath.Join(dir, config.FileName), filepath.Join(dir, store.LastConfigFile)
+	data, err := readConfig(dir, config.FileName)
+	lastData, _ := readConfig(dir, store.LastConfigFile)
+	rest, isStart := bytes.CutPrefix(lastData, data)
+	cut := len(data) > 0
+	if err != nil || !isStart || len(rest) == 0 || cut && (data[len(data)-1] == '\n' || rest[0] == '\n' || rest[0] == '\r') {
+		return loss, false
+	}
+	last, err := config.LoadFile(lastPath)
+	if left, _ := config.LoadFile(path); err != nil || reflect.DeepEqual(last.Config, left.Config) {
+		return loss, false
+	}
+	var keys []string
+	current := now.Entries()
+	for i, e := range last.Entries() {
+		overridden := current[i].Origin != "default" && !strings.HasPrefix(current[i].Origin, "file ")
+		if e.Value != current[i].Value && !overridden {
+			keys = append(keys, SettingName(e.Key))
+			loss.Unsafe = loss.Unsafe || slices.Contains(restrictions, e.Key)
+		}
+	}
+	loss.What = fmt.Sprintf("%s is missing or empty, but it used to set %s", path, strings.Join(keys, ", "))
+	if cut { // a rule may have lost its allow list
+		loss.What, loss.Unsafe = path+" is cut off in the middle of a line, and has lost settings", true
+	}
+	loss.Remedy = fmt.Sprintf("to get them back, run cp -p %s %s; to do without them, remove %s",
+		ShellWord(lastPath), ShellWord(path), store.LastConfigFile)
+	return loss, cut || len(keys) > 0
+}

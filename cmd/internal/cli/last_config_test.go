@@ -1,0 +1,66 @@
+package cli
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/pki"
+)
+
+func TestFindConfigLoss(t *testing.T) {
+	const (
+		missing = "\x00"
+		local   = "name = \"a\"\ndata.rate = \"0\"\n"
+		tagged  = "tags = [\"zone=eu\"]\n"
+		cut     = "[[on]]\nevent = [\"broadcast\"]\nrun = [\"/bin/true\"]\n# on"
+	)
+	handler := cut + "ly one sender\nfrom = [\"" + pki.ID{1}.String() + "\"]\n"
+	for name, c := range map[string]struct {
+		last, now    string
+		rate         string // G2G_DATA_RATE
+		lost, unsafe bool
+	}{
+		"unchanged":                 {last: local, now: local},
+		"missing":                   {last: local, now: missing, lost: true, unsafe: true},
+		"empty":                     {last: local, lost: true, unsafe: true},
+		"only harmless settings":    {last: tagged, now: missing, lost: true},
+		"only comments":             {last: "# nothing\n", now: missing},
+		"moved to the environment":  {last: "data.rate = \"0\"\n", now: missing, rate: "0"},
+		"last line deleted":         {last: local, now: "name = \"a\"\n"},
+		"deleted with its line end": {last: local, now: "name = \"a\""},
+		"replaced":                  {last: local, now: tagged},
+		"cut before a from list":    {last: handler, now: cut, lost: true, unsafe: true},
+		"cut in a final comment":    {last: local + "# the end\n", now: local + "# the"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			path := filepath.Join(dir, config.FileName)
+			write := func(text string) {
+				err := os.WriteFile(path, []byte(text), 0o600)
+				if text == missing {
+					err = os.Remove(path)
+				}
+				if err != nil {
+					t.Fatal(err)
+				}
+			}
+			write(c.last)
+			if _, err := config.LoadFile(path); err != nil {
+				t.Fatal(err)
+			}
+			RememberConfig(dir)
+			write(c.now)
+			a := &App{Environ: []string{"G2G_DATA_RATE=" + c.rate}}
+			loaded, err := a.Load(dir, nil)
+			if loss, lost := FindConfigLoss(dir, loaded); lost != c.lost || (err != nil) != c.unsafe {
+				t.Errorf("lost is %t and Load returns %v: %+v", lost, err, loss)
+			}
+			RememberConfig(dir) // as after a reload, which accepts the file
+			if _, err := a.Load(dir, nil); err != nil {
+				t.Errorf("after the file was accepted: %v", err)
+			}
+		})
+	}
+}

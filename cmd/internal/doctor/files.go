@@ -1,0 +1,137 @@
+package doctor
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/local"
+	"github.com/g2g-net/g2g/node/store"
+)
+
+// files checks the node's keys, the owner of each file, and whether records were lost.
+func (d *doctor) files() {
+	state, _ := d.private(store.StateFile)
+	switch there := d.key(store.IdentityFile); {
+	case !there && state:
+		d.problem("identity", keyRemedy,
+			"%s is missing, and the existing %s cannot be used without it", store.IdentityFile, store.StateFile)
+	case !there:
+		d.warn("identity", fmt.Sprintf("create a network with g2g init%s, or join one with g2g join%[1]s", d.a.AtDir(d.dir)),
+			"%s does not exist yet: the data directory is not initialized", store.IdentityFile)
+	}
+	if d.key(store.FounderFile) {
+		d.warn("founder", "move the founder key to secure storage off this machine; the node does not need it",
+			"%s is in the data directory: anyone who obtains it can admit or evict any node", store.FounderFile)
+	}
+	for _, name := range store.Files() {
+		if !slices.Contains([]string{store.IdentityFile, store.FounderFile, store.StateFile}, name) {
+			d.owned(name)
+		}
+	}
+	for _, name := range store.FindLosses(d.dir).Tables {
+		d.problem("files", fmt.Sprintf("a running node fetches the records that its peers have; if this persists, "+
+			"stop the node, move %s and its copy out of the data directory, and repeat your evictions and revocations", name),
+			"%s is damaged and has no intact copy, so the node may accept evicted members or revoked certificates", name)
+	}
+	if info, err := os.Lstat(filepath.Join(d.dir, socketFile)); err == nil && info.Mode().Type() != fs.ModeSocket && info.Size() > 0 {
+		d.problem("files", "move "+socketFile+" out of the data directory", "%s is not a socket, so the node cannot start", socketFile)
+	}
+}
+
+const socketFile = "admin.sock"
+
+// keyRemedy is the hint for an identity key that is lost or damaged.
+const keyRemedy = "restore a backup with g2g restore --force FILE, or join again with a new data directory"
+
+// stateRemedy is the hint for a state file that is lost or damaged.
+const stateRemedy = "restore a backup with g2g restore --force FILE; or move " + store.StateFile +
+	" out of the data directory and run g2g join with a new token, which keeps the node's ID"
+
+// stateInPlace checks that a running member could start again.
+func (d *doctor) stateInPlace() {
+	if _, err := os.Lstat(filepath.Join(d.dir, store.StateFile)); errors.Is(err, fs.ErrNotExist) {
+		d.problem("state", "run g2g backup FILE while the node is still running; then stop it and run g2g restore --force FILE",
+			"%s was deleted, so the node will lose its membership when it stops", store.StateFile)
+	}
+}
+
+// lostState reports whether a node without a membership once had one, and adds the finding.
+func (d *doctor) lostState() bool {
+	lost := store.FindLosses(d.dir).WasMember
+	if lost {
+		d.problem("state", "restore a backup with g2g restore --force FILE; or run g2g join with a new token, which keeps the node's ID",
+			"the node has been a member of a network, but %s was lost", store.StateFile)
+	}
+	return lost
+}
+
+// key checks a key file, and reports whether it exists.
+func (d *doctor) key(name string) bool {
+	check := map[string]string{store.IdentityFile: "identity", store.FounderFile: "founder"}[name]
+	there, fine := d.private(name)
+	d.locked = d.locked || !fine && name == store.IdentityFile
+	if !there || !fine {
+		return there
+	}
+	id, err := local.KeyID(filepath.Join(d.dir, name))
+	switch {
+	case err != nil:
+		d.locked = d.locked || name == store.IdentityFile
+		hint := map[string]string{
+			store.IdentityFile: keyRemedy,
+			store.FounderFile:  "move " + name + " out of the data directory, and use the copy that you keep elsewhere",
+		}[name]
+		d.problem(check, hint, "%v", err)
+	case name == store.IdentityFile:
+		d.ok(check, "%s", id)
+	}
+	return true
+}
+
+// private checks a file's owner and mode. It reports whether the file exists, and whether a node
+// would accept it.
+func (d *doctor) private(name string) (there, fine bool) {
+	path := filepath.Join(d.dir, name)
+	info, err := os.Lstat(path)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return false, true
+	case err != nil:
+		d.problem("files", "run this command as the same user as the node", "%v", err)
+		return true, false
+	}
+	if !d.owned(name) {
+		return true, false
+	}
+	if mode := info.Mode().Perm(); modes && info.Mode().IsRegular() && mode&0o077 != 0 {
+		d.exposed("files", "chmod 600 "+cli.ShellWord(path), name, mode, mode&0o007, "access it")
+		return true, mode&0o007 == 0
+	}
+	return true, true
+}
+
+// owned reports whether a file is missing or belongs to the user that runs the node. The node only
+// reads its configuration, so that may belong to another user who shares it.
+func (d *doctor) owned(name string) bool {
+	path, node := filepath.Join(d.dir, name), store.NodeOwner(d.dir).User
+	info, err := os.Stat(path)
+	if err != nil || node == 0 {
+		return true
+	}
+	owner, mode := store.OwnerOf(info), info.Mode().Perm()
+	if owner.User == node || name == store.ConfigFile && (mode&0o004 != 0 || mode&0o040 != 0 && owner.Group != 0) {
+		return true
+	}
+	hint := fmt.Sprintf("chown %d %s", node, cli.ShellWord(path))
+	if link, err := os.Lstat(path); err == nil && link.Mode()&fs.ModeSymlink != 0 { // root must not give away its target unseen
+		hint = fmt.Sprintf("check where the link %s leads, and let user %d use that file", cli.ShellWord(path), node)
+	}
+	d.problem("files", hint, "%s is owned by user %d, so the node cannot use it when running as the directory's owner, user %d",
+		name, owner.User, node)
+	return false
+}
