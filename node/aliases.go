@@ -243,6 +243,7 @@ type Answers = fanout.Result
 //	DataReceived    int                       // number of samples received from peers
 //	Tags            []admin.Tag               // this node's tags, sorted by key
 //	DiskError       string                    // why the disk is not writable; empty if it is
+//	DataError       string                    // why the samples cannot be read; empty if they can
 //	DiskDelay       time.Duration             // how long a recent or pending write of the node's state took
 //	Leaving         bool                      // whether the node is shutting down
 //	Routes          []admin.Rule              // routes in effect, sorted by service

@@ -426,7 +426,7 @@ func TestRulingsSurviveKills(t *testing.T) {
 	})
 }
 
-// The fault: the file of rulings is emptied, cut or damaged. The node starts, says so, and gets them from its peers.
+// If both copies of the revocation records are damaged, the node starts, says so, and gets them from its peers.
 func TestDamagedRulings(t *testing.T) {
 	inWorld(t, 5*time.Millisecond, func(w *world) {
 		f := w.founder()
@@ -448,7 +448,8 @@ func TestDamagedRulings(t *testing.T) {
 		} {
 			b, err := os.ReadFile(file)
 			if err == nil {
-				err = os.WriteFile(file, damage(b), 0o600)
+				b = damage(b)
+				err = errors.Join(os.WriteFile(file, b, 0o600), os.WriteFile(filepath.Join(n1.dir, "rulings-copy.db"), b, 0o600))
 			}
 			if err != nil {
 				t.Fatal(err)

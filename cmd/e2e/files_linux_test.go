@@ -346,3 +346,21 @@ func (s *site) applyRemedy(hint, backup string) {
 		s.t.Fatalf("cannot follow the hint %q", hint)
 	}
 }
+
+// Some network shares fail every sync of a directory with EINVAL.
+func TestDirectoryThatCannotBeSynced(t *testing.T) {
+	parallel(t)
+	testenv.NeedRoot(t, "trace a process")
+	testenv.NeedPrograms(t, "strace")
+	s := newSite(t, "a")
+	if err := os.Mkdir(s.dir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	s.enter = []string{"strace", "-f", "-qq", "-o", os.DevNull, "-P", s.dir, "-e", "trace=fsync", "-e", "inject=fsync:error=EINVAL"}
+	for _, args := range [][]string{append([]string{"init"}, s.flags...), {"doctor"}} {
+		out, err := s.command("g2g", append(args, "--dir", s.dir)...).CombinedOutput()
+		if err != nil || strings.Count(string(out), "cannot sync a directory") != 1 {
+			t.Errorf("%s: %v: %s", args[0], err, out)
+		}
+	}
+}

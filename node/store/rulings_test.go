@@ -42,6 +42,7 @@ func TestCutRulings(t *testing.T) {
 	testutil.NoError(t, d.Save(savingRulings(want)))
 	file := filepath.Join(d.Path(), RulingsFile)
 	whole := testutil.Must(os.ReadFile(file))
+	testutil.NoError(t, d.root.Remove(rulingsFile.secondCopy().name))
 	for n := range len(whole) + 1 {
 		testutil.NoError(t, os.WriteFile(file, whole[:n], 0o600))
 		got, err := d.Rulings(genesis)
