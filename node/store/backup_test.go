@@ -19,13 +19,15 @@ import (
 	"testing"
 
 	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/rulings"
+	"github.com/g2g-net/g2g/pki"
 )
 
 // backupSource returns a member's directory with tokens, revocation records and samples.
 func backupSource(t testing.TB, samples int) *Dir {
 	t.Helper()
 	d := filled(t)
-	testutil.NoError(t, d.Save(savingRulings(ruled(d, 2))))
+	testutil.NoError(t, d.Save(savingRulings(rulings.New(pki.Key{}, ruled(d, 2)).All())))
 	_, _, err := fill(d.Samples(), samplesOf(1, samples))
 	testutil.NoError(t, err)
 	return d

@@ -180,9 +180,6 @@ func (r *restore) mergeTables() (err error) {
 		}
 		_, _ = r.target.loadTable(f, r.genesis, &target)
 		merged := f.merge(r, backup, target)
-		if len(f.encode(target)) == 0 {
-			merged = backup
-		}
 		if r.staging.has(f.name) || len(f.encode(merged)) > 0 {
 			r.addStaged(f.name)
 			r.addStaged(f.secondCopy().name)
