@@ -80,6 +80,9 @@ func (a *App) CheckConfigLoss(dir string) error {
 // although it had settings when it was last used. now is the configuration without them. Any other
 // difference is taken for an edit.
 func FindConfigLoss(dir string, now config.Loaded) (loss ConfigLoss, lost bool) {
+	if _, err := os.Lstat(filepath.Join(dir, store.IdentityFile)); err != nil {
+		return loss, false // the copy is from an earlier node
+	}
 	path, lastPath := filepath.Join(dir, config.FileName), filepath.Join(dir, store.LastConfigFile)
 	data, err := readConfig(dir, config.FileName)
 	lastData, _ := readConfig(dir, store.LastConfigFile)

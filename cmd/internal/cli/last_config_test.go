@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -45,6 +46,9 @@ func TestFindConfigLoss(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
+			}
+			if err := os.WriteFile(filepath.Join(dir, store.IdentityFile), nil, 0o600); err != nil {
+				t.Fatal(err)
 			}
 			write(c.last)
 			if _, err := config.LoadFile(path); err != nil {
