@@ -79,7 +79,7 @@ func noNode(ctx context.Context, dir string, err error) error {
 	}
 	return &cli.Failure{
 		Why:  fmt.Errorf("%w in %s", ErrNoNode, dir),
-		Hint: fmt.Sprintf("start the node with g2g serve --dir %s", cli.ShellWord(dir)), Code: cli.ExitUnreachable,
+		Hint: cli.OrService(dir, "start the node with "+cli.ServeCommand(dir, " --dir "+cli.ShellWord(dir))), Code: cli.ExitUnreachable,
 	}
 }
 

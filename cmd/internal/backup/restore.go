@@ -136,5 +136,5 @@ func reportRestore(a *cli.App, r store.Restored, dir string) {
 			a.Warn("if handlers keep a list of peers, clear it before you start the node; the backup has no record of its entries")
 		}
 	}
-	a.Note("make sure that no other copy of this node runs, then start it with g2g serve%s", a.AtDir(dir))
+	a.Note("make sure that no other copy of this node runs, then start it with %s", cli.ServeCommand(dir, a.AtDir(dir)))
 }

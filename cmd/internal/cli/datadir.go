@@ -24,7 +24,10 @@ func (a *App) Dir() (string, error) {
 				Hint: "did you mean G2G_DIR?", Code: ExitUsage,
 			}
 		}
-		return ExpandHome(filepath.Join("~", ".g2g"))
+		if a.usesService() {
+			return ServiceDir, nil
+		}
+		return ExpandHome(ownDir)
 	}
 	return ResolveDir(given, from)
 }

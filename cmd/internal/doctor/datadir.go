@@ -25,8 +25,8 @@ func (d *doctor) dataDir() bool {
 	}
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		d.problem("folder", fmt.Sprintf("create a network with g2g init%s, or join one with g2g join%[1]s", d.a.AtDir(d.dir)),
-			"data directory %s does not exist", d.dir)
+		hint := fmt.Sprintf("create a network with g2g init%s, or join one with g2g join%[1]s", d.a.AtDir(d.dir))
+		d.problem("folder", cli.OrService(d.dir, hint), "data directory %s does not exist", d.dir)
 		return false
 	case err != nil:
 		d.problem("folder",

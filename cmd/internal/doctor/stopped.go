@@ -21,7 +21,7 @@ import (
 // stopped checks whether a node could start in the data directory.
 func (d *doctor) stopped(ctx context.Context, c config.Loaded, known bool) {
 	d.startable(ctx, c, known)
-	hint := "start the node with g2g serve" + d.a.AtDir(d.dir)
+	hint := "start the node with " + cli.ServeCommand(d.dir, d.a.AtDir(d.dir))
 	if d.count(LevelProblem) > 0 {
 		hint = "fix the problems above, then " + hint
 	}

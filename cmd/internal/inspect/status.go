@@ -35,7 +35,9 @@ status; to test for them in a script, use "g2g doctor" or "g2g wait --for health
 		if err != nil {
 			return err
 		}
-		return cli.WriteObject(a.Out, f.Value, p.Self.Status, p.Self.Name, StatusFields(p))
+		dir, _ := a.Dir() // Fetch has resolved it
+		fields := append(StatusFields(p), cli.Field{Label: "directory", Value: dir})
+		return cli.WriteObject(a.Out, f.Value, p.Self.Status, p.Self.Name, fields)
 	}
 	return c
 }

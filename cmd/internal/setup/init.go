@@ -133,7 +133,7 @@ func foundFailure(err error, dir string) error {
 	}
 	return &cli.Failure{
 		Why: fmt.Errorf("%w; %s contains %s", err, dir, there),
-		Hint: "start the existing node with g2g serve --dir " + cli.ShellWord(dir) +
+		Hint: "start the existing node with " + cli.ServeCommand(dir, " --dir "+cli.ShellWord(dir)) +
 			", or choose another data directory with --dir", Code: cli.ExitFailed,
 	}
 }
@@ -179,14 +179,14 @@ func reportFounded(a *cli.App, m api.FoundedView, f string, c config.Config) err
 		a.Note("each token admits one node, expires in %s and will not be shown again",
 			cli.Span(time.Duration(m.TokenTTLS)*time.Second))
 	}
-	next := "g2g serve"
+	next := cli.ServeCommand(m.Dir, a.AtDir(m.Dir))
 	if m.Running {
-		next = "g2g nominate"
+		next = "g2g nominate" + a.AtDir(m.Dir)
 	}
 	key := "move founder.key to a safe place"
 	if m.KeyOut != "" {
 		key = "keep the founder key safe, because the node has no copy"
 	}
-	a.Note("created a network; %s; next: %s%s", key, next, a.AtDir(m.Dir))
+	a.Note("created a network; %s; next: %s", key, next)
 	return nil
 }

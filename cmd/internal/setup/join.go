@@ -290,7 +290,7 @@ func usesRelays(ctx context.Context, a *cli.App, j api.JoinedView, o joinOptions
 }
 
 func reportJoined(a *cli.App, j api.JoinedView, o joinOptions, f string) error {
-	next := "next: g2g serve" + a.AtDir(o.dir)
+	next := "next: " + cli.ServeCommand(o.dir, a.AtDir(o.dir))
 	if j.Running {
 		next = "next: g2g peers" + a.AtDir(o.dir)
 	}

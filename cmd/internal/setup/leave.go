@@ -82,7 +82,7 @@ new token. To revoke the credentials, for example when you decommission the mach
 		if err != nil {
 			return err
 		}
-		a.Note("the node in %s has left; start it again with g2g serve%s", dir, a.AtDir(dir))
+		a.Note("the node in %s has left; start it again with %s", dir, cli.ServeCommand(dir, a.AtDir(dir)))
 		return nil
 	}
 	return c
