@@ -82,8 +82,11 @@ func (a *app) run(ctx context.Context, args []string) int {
 				f.What = "" // the node's error already names the operation
 			}
 		}
-		if a.Log == nil && c.Name() == serve.Name && a.wantsJSONLog(c, args) {
-			a.Log = cli.JSONLog(a.Err)
+		if a.Log == nil && c.Name() == serve.Name {
+			serve.QueueStderr(a.App)
+			if a.wantsJSONLog(c, args) {
+				a.Log = cli.JSONLog(a.Err)
+			}
 		}
 		a.Failed(f, c.UseLine(), wantsJSON(c, args))
 	}
@@ -164,12 +167,16 @@ Most commands act on the local node, which you select by its data directory (--d
 need a running node exit with status 3 if they cannot reach it. See "g2g help exit-codes". Commands
 that print data accept --json as a shorthand for -o json.
 
+On a machine with the g2g service, commands that run as root or as the service's user select its
+data directory, /var/lib/g2g, unless ~/.g2g exists.
+
 The manual starts at docs/README.md in the source repository. It has a tutorial and a guide to each
 common task.`,
 		Example: `  g2g init                               # create a network
   g2g serve                              # run its first node
   g2g nominate | ssh other g2g join -    # add another machine
   g2g peers                              # list the peers and their health`,
+		PersistentPreRunE:     func(c *cobra.Command, _ []string) error { return a.GuardService(c) },
 		SilenceUsage:          true,
 		SilenceErrors:         true,
 		DisableFlagsInUseLine: true,
@@ -183,7 +190,7 @@ common task.`,
 	root.SetUsageTemplate(usageTemplate(root.UsageTemplate()))
 	root.CompletionOptions.DisableDefaultCmd = true
 	root.PersistentFlags().StringVar(&a.DirFlag, "dir", "",
-		"data directory of the node (default: $G2G_DIR if set, otherwise ~/.g2g)")
+		"data directory of the node (default: $G2G_DIR if set, otherwise ~/.g2g or the service's /var/lib/g2g)")
 	root.PersistentFlags().BoolVarP(&a.Quiet, "quiet", "q", false, "suppress success and progress messages on stderr")
 	cli.MustComplete(root, "dir", func(*cobra.Command, []string, string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		return nil, cobra.ShellCompDirectiveFilterDirs

@@ -5,11 +5,15 @@ package e2e
 import (
 	"flag"
 	"os"
+	"os/signal"
+	"sync"
+	"syscall"
 	"testing"
 
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/g2g-net/g2g/cmd"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
 )
 
 // TestMain puts this test binary in PATH under the names g2g and g2g-echo.
@@ -17,7 +21,28 @@ func TestMain(m *testing.M) {
 	if os.Getenv("GORACE") == "" {
 		_ = os.Setenv("GORACE", "atexit_sleep_ms=10") // by default every process lingers for a second under -race
 	}
-	testscript.Main(skipIfShort{m}, map[string]func(){"g2g": func() { os.Exit(cmd.Main()) }, "g2g-echo": echoMain})
+	testscript.Main(skipIfShort{m}, map[string]func(){"g2g": g2gMain, "g2g-echo": echoMain})
+}
+
+// These variables control g2gMain.
+const (
+	serviceVariable = "TEST_SERVICE_DIR" // replaces /var/lib/g2g, so that no test finds an installed service
+	crashVariable   = "TEST_CRASH"       // "panic" or "fatal error", which SIGALRM then causes
+)
+
+func g2gMain() {
+	cli.ServiceDir = os.Getenv(serviceVariable)
+	if cause := os.Getenv(crashVariable); cause != "" {
+		crash := make(chan os.Signal, 1)
+		signal.Notify(crash, syscall.SIGALRM)
+		go func() {
+			if <-crash; cause == "panic" {
+				panic("requested by the test")
+			}
+			new(sync.Mutex).Unlock()
+		}()
+	}
+	os.Exit(cmd.Main())
 }
 
 // skipIfShort selects no test under -short, which go test reports as "no tests to run".

@@ -39,6 +39,7 @@ average usage per node:
   CPU       milliseconds of user and system CPU time per second
   wake-ups  voluntary context switches per second
   memory    proportional set size (PSS): private pages plus the node's portion of shared pages
+            (an estimate, unless you run the command as root)
 
 The remaining rows of the report break down traffic, wake-ups, RPCs and startup cost. These figures
 come from the nodes' internal counters. The benchmark sends no requests to the nodes during the

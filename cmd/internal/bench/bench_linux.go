@@ -3,6 +3,7 @@ package bench
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"fmt"
 	"os"
 	"os/exec"
@@ -138,11 +139,7 @@ func wakeupsOf(pid int) (uint64, error) {
 func (b *fleet) memory() (mean, largest int64, err error) {
 	var sum int64
 	for _, v := range b.nodes {
-		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/smaps_rollup", v.process.Process.Pid))
-		if err != nil {
-			return 0, 0, fmt.Errorf("read memory usage of %s: %w", v.name, err)
-		}
-		n, err := parseKeyed(text, "Pss:")
+		n, err := proportionalSize(fmt.Sprintf("/proc/%d/", v.process.Process.Pid), uint64(len(b.nodes)))
 		if err != nil {
 			return 0, 0, fmt.Errorf("read memory usage of %s: %w", v.name, err)
 		}
@@ -150,6 +147,18 @@ func (b *fleet) memory() (mean, largest int64, err error) {
 		sum, largest = sum+kib, max(largest, kib)
 	}
 	return sum / int64(len(b.nodes)), largest, nil
+}
+
+// proportionalSize returns the PSS of the process in a directory of /proc, in KiB. Only root can read
+// that of a node, which is not dumpable. Others get an estimate, in which all nodes share the mapped files.
+func proportionalSize(proc string, nodes uint64) (uint64, error) {
+	if text, err := os.ReadFile(proc + "smaps_rollup"); err == nil {
+		return parseKeyed(text, "Pss:")
+	}
+	text, err := os.ReadFile(proc + "status")
+	private, errPrivate := parseKeyed(text, "RssAnon:")
+	shared, errShared := parseKeyed(text, "RssFile:")
+	return private + shared/nodes, cmp.Or(err, errPrivate, errShared)
 }
 
 // parseKeyed finds "KEY NUMBER" at the beginning of a line.

@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
+	"time"
 
 	"github.com/spf13/cobra"
 	_ "google.golang.org/grpc/encoding/gzip" // lets routes and forwards carry compressed calls
@@ -85,19 +86,30 @@ type serveOptions struct {
 	flags     config.Values
 }
 
+// QueueStderr makes writes to standard error asynchronous, so that a blocked reader can neither stall
+// the node nor keep it from exiting. Further calls do nothing.
+func QueueStderr(a *cli.App) {
+	if a.Async == nil {
+		a.Async = cli.NewAsyncWriter(withPriorities(a.Err, a.Getenv("JOURNAL_STREAM")))
+		a.Err = a.Async
+	}
+}
+
 // serve runs the node until ctx is done, which is not an error.
 func serve(ctx context.Context, a *cli.App, o serveOptions) error {
 	cli.IgnoreSIGPIPE()
+	QueueStderr(a)
+	if err := handleCrashes(); err != nil {
+		a.Warn("cannot disable core dumps, so systemd may not restart this node after a crash: %v", err)
+	}
 	defer startReaper()()
 	hangups := make(chan os.Signal, 1)
 	signal.Notify(hangups, syscall.SIGHUP) // SIGHUP now requests a reload instead of killing the process
 	defer signal.Stop(hangups)
 	loaded, err := a.Load(o.dir, o.flags)
 	if err != nil {
-		return err
+		return preventRestart(a, err)
 	}
-	a.Async = cli.NewAsyncWriter(a.Err)
-	a.Err = a.Async
 	log, err := cli.NewNodeLog(a.Err, loaded.Config.Log)
 	if err != nil {
 		return err
@@ -190,10 +202,23 @@ func attend(ctx context.Context, a *cli.App, r *local.Running, reload *reloader,
 	}
 }
 
-// announceReady notifies scripts and the service manager that the node is up.
+// outputTimeout limits how long the node waits for a reader of its ready line or its notifications.
+const outputTimeout = time.Second
+
+// announceReady notifies scripts and the service manager that the node is up. If standard output is
+// blocked, the ready line follows once it accepts writes again.
 func announceReady(a *cli.App, r *local.Running, log cli.NodeLog) {
-	if _, err := fmt.Fprintln(a.Out, readyLine(r.Info())); err != nil {
-		log.Warn("failed to write the ready line", "error", err) // the node keeps serving its peers
+	line, written := readyLine(r.Info()), make(chan struct{})
+	go func() {
+		defer close(written)
+		if _, err := fmt.Fprintln(a.Out, line); err != nil {
+			log.Warn("failed to write the ready line", "error", err) // the node keeps serving its peers
+		}
+	}()
+	select {
+	case <-written:
+	case <-time.After(outputTimeout):
+		log.Warn("the ready line is delayed because standard output is blocked")
 	}
 	notifyReady(a, "running as a network member")
 }

@@ -2,6 +2,8 @@ package serve
 
 import (
 	"context"
+	"errors"
+	"io/fs"
 	"net"
 	"os"
 	"strconv"
@@ -25,7 +27,18 @@ func notifySystemd(a *cli.App, state string) {
 		return // the node runs even if the manager does not listen
 	}
 	defer conn.Close()
+	_ = conn.SetWriteDeadline(time.Now().Add(outputTimeout))
 	_, _ = conn.Write([]byte(state))
+}
+
+// preventRestart gives an invalid configuration the exit status that keeps systemd from restarting
+// the node, if systemd runs it. A file that cannot be read may become readable, so it is retried.
+func preventRestart(a *cli.App, err error) error {
+	f := cli.Explain(err)
+	if _, unreadable := errors.AsType[*fs.PathError](err); !unreadable && a.Getenv("NOTIFY_SOCKET") != "" {
+		f.Code = cli.ExitUsage
+	}
+	return &f
 }
 
 // notifyReady reports that the node has started, with a status for systemctl to show.
