@@ -58,6 +58,10 @@ func TestKubernetes(t *testing.T) {
 	if !service.Spec.PublishNotReadyAddresses || set.Spec.PodManagementPolicy != apps.ParallelPodManagement {
 		t.Error("pods would wait for each other to become ready")
 	}
+	// Kubernetes 1.32 ignores minReadySeconds if pods are managed in parallel.
+	if pod.Spec.Containers[0].ReadinessProbe.InitialDelaySeconds < set.Spec.MinReadySeconds {
+		t.Error("a rollout would not pause between pods on older clusters")
+	}
 	for _, port := range pod.Spec.Containers[0].Ports {
 		if !slices.ContainsFunc(service.Spec.Ports, func(p core.ServicePort) bool { return p.Name == port.Name && p.Port == port.ContainerPort }) {
 			t.Errorf("the Service lacks port %s", port.Name)

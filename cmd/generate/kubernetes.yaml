@@ -68,6 +68,7 @@ spec:
             timeoutSeconds: 5
           readinessProbe:
             httpGet: {path: /readyz, port: monitor}
+            initialDelaySeconds: 10 # also spaces out restarts on clusters that ignore minReadySeconds
             timeoutSeconds: 5
             periodSeconds: 5
           securityContext:

@@ -40,7 +40,8 @@ func NewCommand(a *cli.App, templates fs.FS) *cobra.Command {
 		g.generateSecretCommand(),
 		plain("container", "Dockerfile", "Generate a Dockerfile",
 			`Prints a Dockerfile for a minimal g2g image. Build the binary for the image with CGO_ENABLED=0,
-GOOS=linux and the GOARCH of the machines that will run it.`,
+GOOS=linux and the GOARCH of the machines that will run it. The image has no base, so building it
+needs no registry. Use Podman, or Docker with BuildKit.`,
 			`  mkdir -p image && g2g generate container > image/Dockerfile &&
     CGO_ENABLED=0 GOOS=linux GOARCH=amd64 go build -o image/g2g . &&
     docker build --platform linux/amd64 -t g2g image`),
@@ -87,7 +88,7 @@ func (g generator) generateComposeCommand() *cobra.Command {
 whenever it exits, even after "g2g leave". To stop it, run "docker compose stop".`,
 		Example: `  g2g generate compose --image g2g > compose.yaml
   docker compose up -d
-  docker compose exec -T g2g /g2g join - < token`,
+  docker compose exec -T g2g g2g join - < token`,
 		Args: cli.ExactArgs(0),
 	}
 	withImage := g.imageFlag(c)
