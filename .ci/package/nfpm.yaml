@@ -23,5 +23,5 @@ scripts:
   preremove: .ci/package/preremove
   postremove: .ci/package/postremove
 overrides:
-  deb: {depends: [passwd]}
-  rpm: {depends: [shadow-utils]}
+  deb: {depends: [passwd, init-system-helpers]}
+  rpm: {depends: [shadow-utils, util-linux]}
