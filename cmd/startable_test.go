@@ -150,15 +150,15 @@ func (d draw) generators() map[string]func() string {
 	}
 }
 
-func freePorts(t *testing.T, count int) (ports []string) {
+func freePorts(t *testing.T, count int) []string {
 	t.Helper()
-	for range count {
-		l := must(net.Listen("tcp", "127.0.0.1:0"))
-		defer l.Close()
-		_, port, _ := net.SplitHostPort(l.Addr().String())
-		ports = append(ports, port)
+	if count == 0 {
+		return nil
 	}
-	return ports
+	l := must(net.Listen("tcp", "127.0.0.1:0"))
+	defer l.Close() // after the others are chosen, so that they differ
+	_, port, _ := net.SplitHostPort(l.Addr().String())
+	return append(freePorts(t, count-1), port)
 }
 
 // silentListeners returns the addresses of listeners that close every connection.

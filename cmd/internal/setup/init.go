@@ -70,8 +70,9 @@ The node keeps its identity. Tokens that the node issued stop working, except fo
 		if err != nil {
 			return err
 		}
-		_, before := os.Lstat(filepath.Join(dir, config.FileName))
-		if err := local.CheckNew(loaded.Config, api.ModeServer, 1, before != nil || o.Force); err != nil {
+		_, missing := os.Lstat(filepath.Join(dir, config.FileName))
+		written := missing != nil || o.Force
+		if err := local.CheckNew(loaded.Config, api.ModeServer, 1, written); err != nil {
 			return err
 		}
 		keep, err := prepareKeyOut(a, o)
@@ -84,13 +85,10 @@ The node keeps its identity. Tokens that the node issued stop working, except fo
 		}
 		warnOfFileSystem(a, dir)
 		made.Dir, made.DryRun = dir, o.DryRun
-		if !o.DryRun && (before != nil || o.Force) {
+		if !o.DryRun && written {
 			respellConfig(c.Context(), dir, loaded)
 		}
-		if before == nil && !o.Force && len(flags.Values()) > 0 {
-			a.Hint("%s already exists and was not changed; add the settings from your flags to it, "+
-				"or the node will not use them", config.FileName)
-		}
+		hintUnsavedFlags(a, !written, flags.Values())
 		return reportFounded(a, made, f.Value, loaded.Config)
 	}
 	return c
@@ -100,6 +98,14 @@ The node keeps its identity. Tokens that the node issued stop working, except fo
 func warnOfFileSystem(a *cli.App, dir string) {
 	if warning := store.SyncWarning(dir); warning != "" {
 		a.Warn("%s", warning)
+	}
+}
+
+// hintUnsavedFlags points out that settings from flags are not saved if g2g.toml was kept.
+func hintUnsavedFlags(a *cli.App, kept bool, flags config.Values) {
+	if kept && len(flags) > 0 {
+		a.Hint("%s already exists and was not changed; add the settings from your flags to it, "+
+			"or the node will not use them", config.FileName)
 	}
 }
 
