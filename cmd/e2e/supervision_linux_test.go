@@ -58,18 +58,25 @@ func TestCrashAbortsWithoutCoreDump(t *testing.T) {
 
 func TestInvalidConfigurationPreventsRestart(t *testing.T) {
 	parallel(t)
-	invalid, unreadable := t.TempDir(), t.TempDir()
+	invalid, unreadable, dangling, empty := t.TempDir(), t.TempDir(), t.TempDir(), t.TempDir()
 	if err := errors.Join(clitest.WriteFile(invalid, config.FileName, "bogus = 1\n"),
+		os.Symlink("missing", filepath.Join(dangling, config.FileName)),
 		os.Mkdir(filepath.Join(unreadable, config.FileName), 0o700)); err != nil {
 		t.Fatal(err)
 	}
 	socket := filepath.Join(t.TempDir(), "notify")
 	for _, c := range []struct {
-		dir, socket string
-		want        int
-	}{{invalid, socket, cli.ExitUsage}, {invalid, "", cli.ExitFailed}, {unreadable, socket, cli.ExitFailed}} {
+		dir, socket, level string
+		want               int
+	}{
+		{invalid, socket, "info", cli.ExitUsage},
+		{invalid, "", "info", cli.ExitFailed},
+		{empty, socket, "loud", cli.ExitUsage},
+		{unreadable, socket, "info", cli.ExitFailed},
+		{dangling, socket, "info", cli.ExitFailed},
+	} {
 		node := newSite(t, "n").command("g2g", "serve", "--dir", c.dir)
-		node.Env = append(node.Env, "NOTIFY_SOCKET="+c.socket)
+		node.Env = append(node.Env, "NOTIFY_SOCKET="+c.socket, "G2G_LOG_LEVEL="+c.level)
 		if err := node.Start(); err != nil {
 			t.Fatal(err)
 		}

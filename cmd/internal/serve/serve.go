@@ -108,7 +108,7 @@ func serve(ctx context.Context, a *cli.App, o serveOptions) error {
 	defer signal.Stop(hangups)
 	loaded, err := a.Load(o.dir, o.flags)
 	if err != nil {
-		return preventRestart(a, err)
+		return preventRestart(a, o.dir, err)
 	}
 	log, err := cli.NewNodeLog(a.Err, loaded.Config.Log)
 	if err != nil {

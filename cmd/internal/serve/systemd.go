@@ -6,11 +6,13 @@ import (
 	"io/fs"
 	"net"
 	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/node/config"
 )
 
 // notifySystemd sends a state to the service manager, if there is one. See sd_notify(3).
@@ -32,10 +34,16 @@ func notifySystemd(a *cli.App, state string) {
 }
 
 // preventRestart gives an invalid configuration the exit status that keeps systemd from restarting
-// the node, if systemd runs it. A file that cannot be read may become readable, so it is retried.
-func preventRestart(a *cli.App, err error) error {
+// the node, if systemd runs it. A file that cannot be read is retried, because its volume may be
+// mounted later.
+func preventRestart(a *cli.App, dir string, err error) error {
+	_, unreadable := errors.AsType[*fs.PathError](err)
+	if _, missing := os.Stat(filepath.Join(dir, config.FileName)); missing != nil {
+		_, dangling := config.Load(dir, func(string) string { return "" }, nil)
+		unreadable = dangling != nil
+	}
 	f := cli.Explain(err)
-	if _, unreadable := errors.AsType[*fs.PathError](err); !unreadable && a.Getenv("NOTIFY_SOCKET") != "" {
+	if !unreadable && a.Getenv("NOTIFY_SOCKET") != "" {
 		f.Code = cli.ExitUsage
 	}
 	return &f
