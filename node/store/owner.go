@@ -70,10 +70,10 @@ func CheckReadable(path string, names ...string) error {
 	var denied, paths []string
 	for _, name := range names {
 		file := filepath.Join(path, name)
-		if info, err := os.Stat(file); err != nil || !info.Mode().IsRegular() {
+		if info, err := os.Stat(file); err != nil || !info.Mode().IsRegular() { //nolint:gosec // the operator's directory
 			continue
 		}
-		f, err := os.Open(file)
+		f, err := os.Open(file) //nolint:gosec // the same
 		if err == nil {
 			_ = f.Close()
 		} else if errors.Is(err, fs.ErrPermission) {
