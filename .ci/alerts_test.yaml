@@ -28,6 +28,7 @@ tests:
       - {series: 'g2g_finding{job="g2g",instance="b",kind="isolated",severity="error"}', values: 1x30}
       - {series: 'g2g_finding{job="g2g",instance="b",kind="stalled",severity="error"}', values: 1x30}
       - {series: 'g2g_finding{job="g2g",instance="b",kind="disk_slow",severity="warning"}', values: 1x30}
+      - {series: 'g2g_finding{job="g2g",instance="b",kind="outage",severity="warning"}', values: 1x30}
       - {series: 'g2g_finding{job="g2g",instance="b",kind="expiring",severity="warning"}', values: 1x30}
       - {series: 'g2g_membership_expiry_timestamp_seconds{job="g2g",instance="b"}', values: 86400x30}
       - {series: 'g2g_finding{job="g2g",instance="b",kind="no_relay",severity="warning"}', values: 1x30}
@@ -51,6 +52,7 @@ tests:
           - {labels: '{alertname="G2GStandingTokenExpiring"}', value: 1}
           - {labels: '{alertname="G2GMembershipExpiring"}', value: 1}
           - {labels: '{alertname="G2GPeerDead"}', value: 1}
+          - {labels: '{alertname="G2GOutage"}', value: 1}
           - {labels: '{alertname="G2GMembersDisagree"}', value: 1}
           - {labels: '{alertname="G2GCertificateEnds"}', value: 1}
           - {labels: '{alertname="G2GClone"}', value: 1}

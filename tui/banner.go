@@ -11,7 +11,7 @@ import (
 // alertsOf returns the findings that the summary line does not already show.
 func alertsOf(p *snapshot) []*adminpb.Finding {
 	summarized := map[health.Kind]bool{
-		health.Unjoined: true, health.Evicted: true, health.Partitioned: true,
+		health.Unjoined: true, health.Evicted: true, health.Partitioned: p.lost.Majority,
 		health.Isolated: p.GetSelf().GetIsolated(), health.Outage: p.lost.Region(),
 	}
 	var alerts []*adminpb.Finding

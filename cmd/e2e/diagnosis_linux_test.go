@@ -64,6 +64,26 @@ var diagnosisCases = map[string]diagnosisCase{
 		nodes[3].kill()
 		return nodes[0]
 	}},
+	"partitioned after a restart": {health.Partitioned, "ERROR  the network may be partitioned", true, cli.ExitUnhealthy, func(t *testing.T) *site {
+		nodes := monitoredNetwork(t, 5)
+		for _, s := range nodes[2:] {
+			s.kill()
+		}
+		await(t, nodes[:2], "dead==3")
+		for _, s := range nodes[:2] {
+			s.stop()
+		}
+		for _, s := range nodes[:2] {
+			s.start(monitorFlag)
+		}
+		await(t, nodes[:2], "alive==1")
+		nodes[0].run("forget", nodes[4].name)
+		out, err := nodes[1].command("g2g", "query", "--require-all", "--dir", nodes[1].dir).CombinedOutput()
+		if err != nil || !strings.Contains(string(out), "may be partitioned: 2 of 3 peers") {
+			t.Errorf("query --require-all: %v\n%s", err, out)
+		}
+		return nodes[1]
+	}},
 	"slow disk": {health.DiskSlow, "WARNING  the disk is slow", true, cli.ExitDone, func(t *testing.T) *site {
 		testenv.NeedRoot(t, "trace a process")
 		testenv.NeedPrograms(t, "strace")

@@ -58,6 +58,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Dead members: {{ $value }}; list them with g2g peers -f state:dead and inspect them with g2g why PEER"
+      - alert: G2GOutage
+        # The larger side of a partition reports this. Unlike G2GPeerDead, it outlasts dead.keep.
+        expr: max by (job) (g2g_finding{kind="outage"}) == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Several members went silent together and have not returned; run g2g doctor on a member"
       - alert: G2GMembersDisagree
         # A node tracks up to 256 peers by default, so views are expected to differ in larger networks.
         expr: g2g_converged == 0 and sum without (mode, state) (g2g_peers{mode="server",state="alive"}) < 256

@@ -28,12 +28,25 @@ func snapshotOf(p Picture) *adminpb.Snapshot {
 		}
 		s.Self.Groups, s.Self.Order = groupsOf(g.Groups), orderOf(g.Order)
 		local.StallLimit, local.InboundError, local.Connecting = g.StallLimit, g.InboundError, g.Relay.Starting
+		local.Missing = lossOf(p.Now, g.Missing)
 		if g.TokenExpiry != 0 {
 			local.TokenExpiry = time.Unix(g.TokenExpiry, 0)
 		}
 	}
 	s.Self.Findings, s.Self.Diagnosed = health.Diagnose(s, local), true
 	return fit(s)
+}
+
+// lossOf returns the value for [health.Local.Missing].
+func lossOf(now time.Time, missing []gossip.Missing) *health.Loss {
+	if len(missing) == 0 {
+		return nil
+	}
+	var l health.Loss
+	for _, m := range missing {
+		l.Peers = append(l.Peers, &adminpb.Peer{Name: cmp.Or(m.Name, m.ID.Short()), AgeMs: max(0, now.Sub(m.Since).Milliseconds())})
+	}
+	return &l
 }
 
 // Findings diagnoses the node in p. The result is the same as in the admin API's snapshot.

@@ -167,7 +167,7 @@ var table = []Key{
 		Doc: "How long a dead peer stays listed in g2g peers and included in the count of dead peers. An alert " +
 			"on that count keeps firing for the same length of time. Afterward, the node removes the peer and " +
 			"emits a \"forgotten\" event. To remove a peer sooner, use g2g forget. " +
-			"The findings \"partitioned\" and \"outage\" count only listed peers, so they also clear after this time. " +
+			"The findings \"partitioned\" and \"outage\" outlast this time. " +
 			"The node keeps only the 256 peers that died most recently.",
 		field: func(c *Config) any { return &c.Dead.Keep }, check: within(0, 720*time.Hour),
 	},

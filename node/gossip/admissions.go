@@ -20,6 +20,9 @@ type admissionRecord struct {
 	*admissions.Table
 	due      bool // save at the end of this turn
 	nextSave time.Time
+
+	nextReport  time.Time // of the missing members
+	lastMissing time.Time // when members were last missing, or the start
 }
 
 // openAdmissions loads the table. If the node has run before but has no intact file, the table
@@ -28,7 +31,7 @@ func (m *Machine) openAdmissions(now time.Time, saved Saved) {
 	if saved.Admissions.Rewrite && saved.Own.Incarnation != 0 {
 		saved.Admissions.Since = now.UnixMilli()
 	}
-	m.admissions = admissionRecord{Table: admissions.New(saved.Admissions), due: true}
+	m.admissions = admissionRecord{Table: admissions.New(saved.Admissions), due: true, lastMissing: now}
 	newestFirst := slices.SortedFunc(slices.Values(saved.Claims), func(a, b tokens.ClaimRecord) int {
 		return cmp.Compare(b.At, a.At)
 	})
@@ -103,7 +106,7 @@ func (m *Machine) Admissions(now time.Time) admissions.Log {
 	}
 	for _, e := range m.view.Entries() {
 		r := admissionOf(e.Contact, e.Born())
-		r.Running = e.State == view.Alive || e.State == view.Late
+		r.Running = running(e)
 		if i, ok := index[r.Chain.Pin()]; ok {
 			l.Records[i] = l.Records[i].Merge(r)
 		} else {

@@ -3,6 +3,7 @@ package gossip
 import (
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/admissions"
 	"github.com/g2g-net/g2g/node/liveness"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -70,6 +71,9 @@ func (m detectorHost) Judged(now time.Time, e *view.Entry, why string) {
 	case view.Dead:
 		m.markChanged(now)
 		m.suspendLink(e)
+		if e.Reason == "silent" && e.Server() && m.mode() == pki.Server {
+			m.admissions.SetAbsence(e.ID, admissions.Absence{Silent: true, Since: e.Born().UnixMilli()})
+		}
 		m.emit(KindDead, Error, e.ID, "%s", why)
 	case view.Late:
 		m.emit(KindLate, Warning, e.ID, "%s", why)

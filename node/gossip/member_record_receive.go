@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/admissions"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -100,6 +101,7 @@ func (m *Machine) storeRecord(now time.Time, c *view.Contact) *view.Entry {
 	if c.Left && !left {
 		m.markChanged(now)
 		m.deactivate(c.ID)
+		m.admissions.SetAbsence(c.ID, admissions.Absence{Since: now.UnixMilli()})
 		m.emit(KindLeft, Info, c.ID, "shut down gracefully")
 		m.aliveChanged(now)
 	}

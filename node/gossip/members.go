@@ -59,6 +59,7 @@ func (m *Machine) maintain(now time.Time) {
 		m.refreshAdmissions(now)
 	}
 	m.checkCatchUp(now)
+	m.reportMissing(now)
 	m.saveAdmissions(now, false)
 	m.saveTables(now, false)
 	if m.cache.dirty && !now.Before(m.cache.nextSave) {

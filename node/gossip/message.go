@@ -3,6 +3,7 @@ package gossip
 import (
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/admissions"
 	"github.com/g2g-net/g2g/node/liveness"
 	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/node/view"
@@ -109,6 +110,7 @@ type PushRequest struct {
 	Beats    []IndexedBeat
 	Reached  bool // the caller has just reached these members, which the receiver suspected
 	Parted   bool // the caller has dropped the receiver as an active peer
+	Absences []admissions.Report
 	Records
 }
 

@@ -32,6 +32,7 @@ func (m *Machine) Receive(now time.Time, from pki.ID, req Message) Message {
 				m.detector.SignOfLife(now, m.view.Get(c.ID), false)
 			}
 		}
+		m.takeAbsences(now, from, req.Absences)
 		if req.Parted {
 			m.linkDropped(now, from)
 		}

@@ -158,7 +158,9 @@ func (a *actor) seal(c view.Contact) (*view.Contact, error) {
 }
 
 func clone(s Saved) Saved {
-	return Saved{Own: s.Own, Nominations: slices.Clone(s.Nominations), Claims: slices.Clone(s.Claims), Reserve: slices.Clone(s.Reserve), Tables: s.Tables}
+	s.Nominations, s.Claims, s.Reserve = slices.Clone(s.Nominations), slices.Clone(s.Claims), slices.Clone(s.Reserve)
+	s.Admissions.Records = slices.Clone(s.Admissions.Records)
+	return s
 }
 
 func (a *actor) kill() {
@@ -273,6 +275,10 @@ func (a *actor) save(s Save) {
 	if s.ReserveChanged {
 		a.disk.Reserve = slices.Clone(s.Reserve)
 	}
+	if s.Admissions.Rewrite {
+		a.disk.Admissions.Records = nil
+	}
+	a.disk.Admissions.Records = append(a.disk.Admissions.Records, s.Admissions.Records...)
 	a.disk.Update(s)
 	if s.Changed[Rulings] {
 		a.sent["saved rulings"]++

@@ -30,6 +30,7 @@ type Snapshot struct {
 	Signature   signature.Signature // this node's data signature
 	Published   bool                // whether this node has published a data signature
 	Peers       []Peer              // sorted by ID; omits peers with no heartbeat yet
+	Missing     []Missing           // members that went silent together and have not returned, listed or not
 	Active      []pki.ID            // the peers with which this node gossips directly
 	Observed    []string            // this node's IP addresses as seen by peers
 	Converged   bool                // Disagree is empty and the node is not isolated
@@ -83,7 +84,7 @@ func (m *Machine) Snapshot(now time.Time) Snapshot {
 		Nominations: m.tokens.Nominations(), Rulings: m.rulings.All(),
 	}
 	s.MemberFrom, s.MemberUntil = m.Membership()
-	s.Evicted = m.Evicted(now)
+	s.Evicted, s.Missing = m.Evicted(now), m.missing(now)
 	if own := m.ownSummary.Full(); own != nil {
 		s.Signature, s.Published = own.Signature, true
 	}

@@ -39,10 +39,11 @@ const (
 	FeatureAdmissions      = 256  // admission records, and token revocations that keep the expiry
 	FeatureSignedQueries   = 512  // the proof field of a query
 	FeatureManifests       = 1024 // sample labels and manifests in transfers
+	FeatureAbsences        = 2048 // reports of missing members in pushes
 
 	// Features is the set of all flags that this version supports.
 	Features = FeatureRulings | FeatureWideSignatures | FeatureLongQueries | FeatureBroadcasts | FeatureDigests | FeatureRelays |
-		FeatureCompleteQueries | FeatureRevocations | FeatureAdmissions | FeatureSignedQueries | FeatureManifests
+		FeatureCompleteQueries | FeatureRevocations | FeatureAdmissions | FeatureSignedQueries | FeatureManifests | FeatureAbsences
 )
 
 // A Contact is a member record: a node's signed description of itself. It is immutable and passed

@@ -21,7 +21,10 @@ type Admission struct {
 
 // EncodeAdmission returns the body of an answer to a lookup, or a record for a file.
 func EncodeAdmission(a Admission) []byte {
-	pb := &gossippb.AdmissionRecord{SeenMs: a.Seen, Running: a.Running, Witnessed: a.Witnessed, CompleteSinceMs: a.Since}
+	pb := &gossippb.AdmissionRecord{
+		SeenMs: a.Seen, Running: a.Running, Witnessed: a.Witnessed, CompleteSinceMs: a.Since,
+		Silent: a.Absence.Silent, AbsentSinceMs: a.Absence.Since,
+	}
 	if a.Name != "" {
 		pb.Contact = Envelope(a.Signed)
 	} else {
@@ -82,5 +85,18 @@ func parseAdmission(
 		return Admission{}, fmt.Errorf("read admission record: %w", err)
 	}
 	a.Seen, a.Running, a.Witnessed, a.Since = pb.GetSeenMs(), pb.GetRunning(), pb.GetWitnessed(), pb.GetCompleteSinceMs()
+	a.Absence = admissions.Absence{Silent: pb.GetSilent(), Since: pb.GetAbsentSinceMs()}
 	return a, nil
+}
+
+func absenceMessage(r admissions.Report) *gossippb.Absence {
+	return &gossippb.Absence{Node: r.ID[:], Silent: r.Silent, SinceMs: r.Since}
+}
+
+func parseAbsence(pb *gossippb.Absence) (r admissions.Report, err error) {
+	if len(pb.GetNode()) != len(r.ID) || pb.GetSinceMs() <= 0 {
+		return r, errors.New("absence: invalid node ID or timestamp")
+	}
+	r.ID, r.Silent, r.Since = pki.ID(pb.GetNode()), pb.GetSilent(), pb.GetSinceMs()
+	return r, nil
 }

@@ -38,6 +38,7 @@ func Encode(m gossip.Message) proto.Message {
 	case gossip.PushRequest:
 		pb := pushRequestWith(m.Records)
 		pb.Contacts, pb.Beats, pb.Reached, pb.Parted = envelopes(m.Contacts), heartbeatBytes(m.Beats), m.Reached, m.Parted
+		pb.Absences = encodeAll(m.Absences, absenceMessage)
 		return pb
 	case gossip.PushResponse:
 		return &gossippb.PushResponse{}

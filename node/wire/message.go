@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/admissions"
 	"github.com/g2g-net/g2g/node/signature"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -226,6 +227,9 @@ func (g *Gate) exchangeResponse(now time.Time, pb *gossippb.ExchangeResponse, di
 
 func (g *Gate) pushRequest(now time.Time, pb *gossippb.PushRequest) (m gossip.PushRequest, err error) {
 	m.Reached, m.Parted = pb.GetReached(), pb.GetParted()
+	if m.Absences, err = parseAll(pb.GetAbsences(), admissions.MaxReports, "absences", parseAbsence); err != nil {
+		return m, err
+	}
 	if m.Records, err = g.pushedRecords(now, pb); err != nil {
 		return m, err
 	}

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/admissions"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/node/view"
@@ -34,7 +35,7 @@ func (w *world) requests() []gossip.Message {
 			Beats: []gossip.IndexedBeat{beat(1, 9), beat(0, 8)}, AliveHash: 5, Hashes: gossip.Hashes{6, 9, 15, 11}, Hints: hints(1),
 			Summary: w.summary(200), SummaryHeld: 7, Full: true, Active: true, Gives: true, DataHash: 12,
 		},
-		gossip.PushRequest{Contacts: []*view.Contact{oak, w.seal(w.client, w.clientContact)}, Beats: []gossip.IndexedBeat{beat(1, 2)}, Reached: true, Parted: true, Records: gossip.Records{Rulings: w.rulings(), Revocations: []*view.Contact{oak}, Broadcasts: w.broadcasts()}},
+		gossip.PushRequest{Contacts: []*view.Contact{oak, w.seal(w.client, w.clientContact)}, Beats: []gossip.IndexedBeat{beat(1, 2)}, Reached: true, Parted: true, Absences: []admissions.Report{{ID: oak.ID, Absence: admissions.Absence{Silent: true, Since: 7}}}, Records: gossip.Records{Rulings: w.rulings(), Revocations: []*view.Contact{oak}, Broadcasts: w.broadcasts()}},
 		gossip.PullRequest{Kind: gossip.Nominations, Versions: []tokens.Version{{Token: pki.TokenID{1}, Version: 2}, {Token: pki.TokenID{3}, Version: 1<<64 - 1}}},
 		gossip.ReachRequest{Address: "10.0.0.1:7401"},
 		gossip.ProbeRequest{Contact: 1<<16 - 1, Beat: beat(0, 3)},
@@ -188,6 +189,9 @@ func TestRequestRefusals(t *testing.T) {
 		"long digest":         {&gossippb.ExchangeRequest{Digest: make([]byte, minDigestEntry*(gossip.MaxDigest+1))}, fmt.Sprintf("read exchange: digest has too many entries (maximum %d)", gossip.MaxDigest)},
 		"exchange beat place": {&gossippb.ExchangeRequest{Digest: make([]byte, 2*minDigestEntry), Beats: heartbeatBytes([]gossip.IndexedBeat{beat(2, 0)})}, "read exchange: heartbeat index 2 is out of range (2 entries)"},
 		"push contacts":       {&gossippb.PushRequest{Contacts: make([]*gossippb.Envelope, 65)}, "read push: too many member records: 65 (maximum 64)"},
+		"push absences":       {&gossippb.PushRequest{Absences: make([]*gossippb.Absence, 257)}, "read push: too many absences: 257 (maximum 256)"},
+		"push absence ID":     {&gossippb.PushRequest{Absences: []*gossippb.Absence{{Node: []byte{1}, SinceMs: 1}}}, "read push: absence: invalid node ID or timestamp"},
+		"push absence time":   {&gossippb.PushRequest{Absences: []*gossippb.Absence{{Node: make([]byte, len(pki.ID{}))}}}, "read push: absence: invalid node ID or timestamp"},
 		"push contact":        {&gossippb.PushRequest{Contacts: make([]*gossippb.Envelope, 1)}, "read push: read member record: missing envelope"},
 		"push place":          {&gossippb.PushRequest{Beats: heartbeatBytes([]gossip.IndexedBeat{beat(0, 0)})}, "read push: heartbeat index 0 is out of range (0 entries)"},
 		"push other's beat":   {&gossippb.PushRequest{Contacts: []*gossippb.Envelope{oak}, Beats: heartbeatBytes([]gossip.IndexedBeat{beat(0, 1)})}, "read push: heartbeat at index 0 does not match its member record"},

@@ -24,7 +24,7 @@ func Size(m gossip.Message) int {
 			longTagged(m.DataHash, exitedBits(m.Hints)) + bytesSize(len(m.Beats)*heartbeatSize) + envelopesSize(m.Contacts) +
 			bytesSize(len(m.Hints)*hintSize) + summarySize(m.Summary) + flagSize(m.Passive) + flagSize(m.Gives)
 	case gossip.PushRequest:
-		if !m.IsZero() {
+		if !m.IsZero() || len(m.Absences) > 0 {
 			break
 		}
 		return bytesSize(len(m.Beats)*heartbeatSize) + envelopesSize(m.Contacts) + flagSize(m.Reached) + flagSize(m.Parted)

@@ -1645,7 +1645,10 @@ type PushRequest struct {
 	Rulings []*Ruling `protobuf:"bytes,6,rep,name=rulings,proto3" json:"rulings,omitempty"`
 	// Member records that revoke certificates, as in RevocationsResponse. Sent only to peers that
 	// advertise support in Contact.features.
-	Revocations   []*Envelope `protobuf:"bytes,7,rep,name=revocations,proto3" json:"revocations,omitempty"`
+	Revocations []*Envelope `protobuf:"bytes,7,rep,name=revocations,proto3" json:"revocations,omitempty"`
+	// The members that the caller reports as missing, or corrections to such a report. Sent only to
+	// peers that advertise support in Contact.features.
+	Absences      []*Absence `protobuf:"bytes,8,rep,name=absences,proto3" json:"absences,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1729,6 +1732,76 @@ func (x *PushRequest) GetRevocations() []*Envelope {
 	return nil
 }
 
+func (x *PushRequest) GetAbsences() []*Absence {
+	if x != nil {
+		return x.Absences
+	}
+	return nil
+}
+
+// Absence says why a server-mode member is not running.
+type Absence struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Node  []byte                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	// True if the member went silent; false if it no longer counts, for example because it left.
+	Silent bool `protobuf:"varint,2,opt,name=silent,proto3" json:"silent,omitempty"`
+	// When that happened, in Unix milliseconds.
+	SinceMs       int64 `protobuf:"varint,3,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Absence) Reset() {
+	*x = Absence{}
+	mi := &file_gossippb_gossip_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Absence) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Absence) ProtoMessage() {}
+
+func (x *Absence) ProtoReflect() protoreflect.Message {
+	mi := &file_gossippb_gossip_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Absence.ProtoReflect.Descriptor instead.
+func (*Absence) Descriptor() ([]byte, []int) {
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *Absence) GetNode() []byte {
+	if x != nil {
+		return x.Node
+	}
+	return nil
+}
+
+func (x *Absence) GetSilent() bool {
+	if x != nil {
+		return x.Silent
+	}
+	return false
+}
+
+func (x *Absence) GetSinceMs() int64 {
+	if x != nil {
+		return x.SinceMs
+	}
+	return 0
+}
+
 type PushResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1737,7 +1810,7 @@ type PushResponse struct {
 
 func (x *PushResponse) Reset() {
 	*x = PushResponse{}
-	mi := &file_gossippb_gossip_proto_msgTypes[17]
+	mi := &file_gossippb_gossip_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1749,7 +1822,7 @@ func (x *PushResponse) String() string {
 func (*PushResponse) ProtoMessage() {}
 
 func (x *PushResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[17]
+	mi := &file_gossippb_gossip_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1762,7 +1835,7 @@ func (x *PushResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PushResponse.ProtoReflect.Descriptor instead.
 func (*PushResponse) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{17}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{18}
 }
 
 type ProbeRequest struct {
@@ -1777,7 +1850,7 @@ type ProbeRequest struct {
 
 func (x *ProbeRequest) Reset() {
 	*x = ProbeRequest{}
-	mi := &file_gossippb_gossip_proto_msgTypes[18]
+	mi := &file_gossippb_gossip_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1789,7 +1862,7 @@ func (x *ProbeRequest) String() string {
 func (*ProbeRequest) ProtoMessage() {}
 
 func (x *ProbeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[18]
+	mi := &file_gossippb_gossip_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1802,7 +1875,7 @@ func (x *ProbeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProbeRequest.ProtoReflect.Descriptor instead.
 func (*ProbeRequest) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{18}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ProbeRequest) GetContact() uint32 {
@@ -1831,7 +1904,7 @@ type ProbeResponse struct {
 
 func (x *ProbeResponse) Reset() {
 	*x = ProbeResponse{}
-	mi := &file_gossippb_gossip_proto_msgTypes[19]
+	mi := &file_gossippb_gossip_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1843,7 +1916,7 @@ func (x *ProbeResponse) String() string {
 func (*ProbeResponse) ProtoMessage() {}
 
 func (x *ProbeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[19]
+	mi := &file_gossippb_gossip_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1856,7 +1929,7 @@ func (x *ProbeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProbeResponse.ProtoReflect.Descriptor instead.
 func (*ProbeResponse) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{19}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ProbeResponse) GetBeat() []byte {
@@ -1886,7 +1959,7 @@ type HintRequest struct {
 
 func (x *HintRequest) Reset() {
 	*x = HintRequest{}
-	mi := &file_gossippb_gossip_proto_msgTypes[20]
+	mi := &file_gossippb_gossip_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1898,7 +1971,7 @@ func (x *HintRequest) String() string {
 func (*HintRequest) ProtoMessage() {}
 
 func (x *HintRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[20]
+	mi := &file_gossippb_gossip_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1911,7 +1984,7 @@ func (x *HintRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HintRequest.ProtoReflect.Descriptor instead.
 func (*HintRequest) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{20}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *HintRequest) GetHints() []byte {
@@ -1945,7 +2018,7 @@ type HintResponse struct {
 
 func (x *HintResponse) Reset() {
 	*x = HintResponse{}
-	mi := &file_gossippb_gossip_proto_msgTypes[21]
+	mi := &file_gossippb_gossip_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1957,7 +2030,7 @@ func (x *HintResponse) String() string {
 func (*HintResponse) ProtoMessage() {}
 
 func (x *HintResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[21]
+	mi := &file_gossippb_gossip_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1970,7 +2043,7 @@ func (x *HintResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HintResponse.ProtoReflect.Descriptor instead.
 func (*HintResponse) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{21}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *HintResponse) GetBeats() []byte {
@@ -2011,7 +2084,7 @@ type PingRequest struct {
 
 func (x *PingRequest) Reset() {
 	*x = PingRequest{}
-	mi := &file_gossippb_gossip_proto_msgTypes[22]
+	mi := &file_gossippb_gossip_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2023,7 +2096,7 @@ func (x *PingRequest) String() string {
 func (*PingRequest) ProtoMessage() {}
 
 func (x *PingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[22]
+	mi := &file_gossippb_gossip_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2036,7 +2109,7 @@ func (x *PingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingRequest.ProtoReflect.Descriptor instead.
 func (*PingRequest) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{22}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *PingRequest) GetEcho() uint64 {
@@ -2056,7 +2129,7 @@ type PingResponse struct {
 
 func (x *PingResponse) Reset() {
 	*x = PingResponse{}
-	mi := &file_gossippb_gossip_proto_msgTypes[23]
+	mi := &file_gossippb_gossip_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2068,7 +2141,7 @@ func (x *PingResponse) String() string {
 func (*PingResponse) ProtoMessage() {}
 
 func (x *PingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[23]
+	mi := &file_gossippb_gossip_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2081,7 +2154,7 @@ func (x *PingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingResponse.ProtoReflect.Descriptor instead.
 func (*PingResponse) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{23}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *PingResponse) GetNumber() uint64 {
@@ -2101,7 +2174,7 @@ type ReachRequest struct {
 
 func (x *ReachRequest) Reset() {
 	*x = ReachRequest{}
-	mi := &file_gossippb_gossip_proto_msgTypes[24]
+	mi := &file_gossippb_gossip_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2113,7 +2186,7 @@ func (x *ReachRequest) String() string {
 func (*ReachRequest) ProtoMessage() {}
 
 func (x *ReachRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[24]
+	mi := &file_gossippb_gossip_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2126,7 +2199,7 @@ func (x *ReachRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReachRequest.ProtoReflect.Descriptor instead.
 func (*ReachRequest) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{24}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ReachRequest) GetAddress() string {
@@ -2148,7 +2221,7 @@ type ReachResponse struct {
 
 func (x *ReachResponse) Reset() {
 	*x = ReachResponse{}
-	mi := &file_gossippb_gossip_proto_msgTypes[25]
+	mi := &file_gossippb_gossip_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2160,7 +2233,7 @@ func (x *ReachResponse) String() string {
 func (*ReachResponse) ProtoMessage() {}
 
 func (x *ReachResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[25]
+	mi := &file_gossippb_gossip_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2173,7 +2246,7 @@ func (x *ReachResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReachResponse.ProtoReflect.Descriptor instead.
 func (*ReachResponse) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{25}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ReachResponse) GetError() string {
@@ -2202,7 +2275,7 @@ type RelayRequest struct {
 
 func (x *RelayRequest) Reset() {
 	*x = RelayRequest{}
-	mi := &file_gossippb_gossip_proto_msgTypes[26]
+	mi := &file_gossippb_gossip_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2214,7 +2287,7 @@ func (x *RelayRequest) String() string {
 func (*RelayRequest) ProtoMessage() {}
 
 func (x *RelayRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[26]
+	mi := &file_gossippb_gossip_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2227,7 +2300,7 @@ func (x *RelayRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelayRequest.ProtoReflect.Descriptor instead.
 func (*RelayRequest) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{26}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *RelayRequest) GetProven() [][]byte {
@@ -2260,7 +2333,7 @@ type RelayResponse struct {
 
 func (x *RelayResponse) Reset() {
 	*x = RelayResponse{}
-	mi := &file_gossippb_gossip_proto_msgTypes[27]
+	mi := &file_gossippb_gossip_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2272,7 +2345,7 @@ func (x *RelayResponse) String() string {
 func (*RelayResponse) ProtoMessage() {}
 
 func (x *RelayResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[27]
+	mi := &file_gossippb_gossip_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2285,7 +2358,7 @@ func (x *RelayResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelayResponse.ProtoReflect.Descriptor instead.
 func (*RelayResponse) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{27}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *RelayResponse) GetRegisterPort() uint32 {
@@ -2325,7 +2398,7 @@ type NominationsRequest struct {
 
 func (x *NominationsRequest) Reset() {
 	*x = NominationsRequest{}
-	mi := &file_gossippb_gossip_proto_msgTypes[28]
+	mi := &file_gossippb_gossip_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2337,7 +2410,7 @@ func (x *NominationsRequest) String() string {
 func (*NominationsRequest) ProtoMessage() {}
 
 func (x *NominationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[28]
+	mi := &file_gossippb_gossip_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2350,7 +2423,7 @@ func (x *NominationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NominationsRequest.ProtoReflect.Descriptor instead.
 func (*NominationsRequest) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{28}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *NominationsRequest) GetVersions() []*NominationVersion {
@@ -2372,7 +2445,7 @@ type NominationVersion struct {
 
 func (x *NominationVersion) Reset() {
 	*x = NominationVersion{}
-	mi := &file_gossippb_gossip_proto_msgTypes[29]
+	mi := &file_gossippb_gossip_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2384,7 +2457,7 @@ func (x *NominationVersion) String() string {
 func (*NominationVersion) ProtoMessage() {}
 
 func (x *NominationVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[29]
+	mi := &file_gossippb_gossip_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2397,7 +2470,7 @@ func (x *NominationVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NominationVersion.ProtoReflect.Descriptor instead.
 func (*NominationVersion) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{29}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *NominationVersion) GetTokenId() []byte {
@@ -2424,7 +2497,7 @@ type NominationsResponse struct {
 
 func (x *NominationsResponse) Reset() {
 	*x = NominationsResponse{}
-	mi := &file_gossippb_gossip_proto_msgTypes[30]
+	mi := &file_gossippb_gossip_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2436,7 +2509,7 @@ func (x *NominationsResponse) String() string {
 func (*NominationsResponse) ProtoMessage() {}
 
 func (x *NominationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[30]
+	mi := &file_gossippb_gossip_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2449,7 +2522,7 @@ func (x *NominationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NominationsResponse.ProtoReflect.Descriptor instead.
 func (*NominationsResponse) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{30}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *NominationsResponse) GetNominations() []*Envelope {
@@ -2472,7 +2545,7 @@ type Ruling struct {
 
 func (x *Ruling) Reset() {
 	*x = Ruling{}
-	mi := &file_gossippb_gossip_proto_msgTypes[31]
+	mi := &file_gossippb_gossip_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2484,7 +2557,7 @@ func (x *Ruling) String() string {
 func (*Ruling) ProtoMessage() {}
 
 func (x *Ruling) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[31]
+	mi := &file_gossippb_gossip_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2497,7 +2570,7 @@ func (x *Ruling) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ruling.ProtoReflect.Descriptor instead.
 func (*Ruling) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{31}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Ruling) GetStatement() *Envelope {
@@ -2524,7 +2597,7 @@ type RulingsRequest struct {
 
 func (x *RulingsRequest) Reset() {
 	*x = RulingsRequest{}
-	mi := &file_gossippb_gossip_proto_msgTypes[32]
+	mi := &file_gossippb_gossip_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2536,7 +2609,7 @@ func (x *RulingsRequest) String() string {
 func (*RulingsRequest) ProtoMessage() {}
 
 func (x *RulingsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[32]
+	mi := &file_gossippb_gossip_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2549,7 +2622,7 @@ func (x *RulingsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RulingsRequest.ProtoReflect.Descriptor instead.
 func (*RulingsRequest) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{32}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *RulingsRequest) GetHeld() []byte {
@@ -2569,7 +2642,7 @@ type RulingsResponse struct {
 
 func (x *RulingsResponse) Reset() {
 	*x = RulingsResponse{}
-	mi := &file_gossippb_gossip_proto_msgTypes[33]
+	mi := &file_gossippb_gossip_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2581,7 +2654,7 @@ func (x *RulingsResponse) String() string {
 func (*RulingsResponse) ProtoMessage() {}
 
 func (x *RulingsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[33]
+	mi := &file_gossippb_gossip_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2594,7 +2667,7 @@ func (x *RulingsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RulingsResponse.ProtoReflect.Descriptor instead.
 func (*RulingsResponse) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{33}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *RulingsResponse) GetRulings() []*Ruling {
@@ -2614,7 +2687,7 @@ type RevocationsRequest struct {
 
 func (x *RevocationsRequest) Reset() {
 	*x = RevocationsRequest{}
-	mi := &file_gossippb_gossip_proto_msgTypes[34]
+	mi := &file_gossippb_gossip_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2626,7 +2699,7 @@ func (x *RevocationsRequest) String() string {
 func (*RevocationsRequest) ProtoMessage() {}
 
 func (x *RevocationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[34]
+	mi := &file_gossippb_gossip_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2639,7 +2712,7 @@ func (x *RevocationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevocationsRequest.ProtoReflect.Descriptor instead.
 func (*RevocationsRequest) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{34}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *RevocationsRequest) GetHeld() []byte {
@@ -2660,7 +2733,7 @@ type RevocationsResponse struct {
 
 func (x *RevocationsResponse) Reset() {
 	*x = RevocationsResponse{}
-	mi := &file_gossippb_gossip_proto_msgTypes[35]
+	mi := &file_gossippb_gossip_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2672,7 +2745,7 @@ func (x *RevocationsResponse) String() string {
 func (*RevocationsResponse) ProtoMessage() {}
 
 func (x *RevocationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[35]
+	mi := &file_gossippb_gossip_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2685,7 +2758,7 @@ func (x *RevocationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevocationsResponse.ProtoReflect.Descriptor instead.
 func (*RevocationsResponse) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{35}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *RevocationsResponse) GetRevocations() []*Envelope {
@@ -2708,7 +2781,7 @@ type Broadcast struct {
 
 func (x *Broadcast) Reset() {
 	*x = Broadcast{}
-	mi := &file_gossippb_gossip_proto_msgTypes[36]
+	mi := &file_gossippb_gossip_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2720,7 +2793,7 @@ func (x *Broadcast) String() string {
 func (*Broadcast) ProtoMessage() {}
 
 func (x *Broadcast) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[36]
+	mi := &file_gossippb_gossip_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2733,7 +2806,7 @@ func (x *Broadcast) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Broadcast.ProtoReflect.Descriptor instead.
 func (*Broadcast) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{36}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Broadcast) GetStatement() *Envelope {
@@ -2762,7 +2835,7 @@ type BroadcastsRequest struct {
 
 func (x *BroadcastsRequest) Reset() {
 	*x = BroadcastsRequest{}
-	mi := &file_gossippb_gossip_proto_msgTypes[37]
+	mi := &file_gossippb_gossip_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2774,7 +2847,7 @@ func (x *BroadcastsRequest) String() string {
 func (*BroadcastsRequest) ProtoMessage() {}
 
 func (x *BroadcastsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[37]
+	mi := &file_gossippb_gossip_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2787,7 +2860,7 @@ func (x *BroadcastsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BroadcastsRequest.ProtoReflect.Descriptor instead.
 func (*BroadcastsRequest) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{37}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *BroadcastsRequest) GetHeld() []byte {
@@ -2814,7 +2887,7 @@ type BroadcastsResponse struct {
 
 func (x *BroadcastsResponse) Reset() {
 	*x = BroadcastsResponse{}
-	mi := &file_gossippb_gossip_proto_msgTypes[38]
+	mi := &file_gossippb_gossip_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2826,7 +2899,7 @@ func (x *BroadcastsResponse) String() string {
 func (*BroadcastsResponse) ProtoMessage() {}
 
 func (x *BroadcastsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[38]
+	mi := &file_gossippb_gossip_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2839,7 +2912,7 @@ func (x *BroadcastsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BroadcastsResponse.ProtoReflect.Descriptor instead.
 func (*BroadcastsResponse) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{38}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *BroadcastsResponse) GetBroadcasts() []*Broadcast {
@@ -2864,7 +2937,7 @@ type TransferRequest struct {
 
 func (x *TransferRequest) Reset() {
 	*x = TransferRequest{}
-	mi := &file_gossippb_gossip_proto_msgTypes[39]
+	mi := &file_gossippb_gossip_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2876,7 +2949,7 @@ func (x *TransferRequest) String() string {
 func (*TransferRequest) ProtoMessage() {}
 
 func (x *TransferRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[39]
+	mi := &file_gossippb_gossip_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2889,7 +2962,7 @@ func (x *TransferRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRequest.ProtoReflect.Descriptor instead.
 func (*TransferRequest) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{39}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *TransferRequest) GetHave() []byte {
@@ -2922,7 +2995,7 @@ type TransferResponse struct {
 
 func (x *TransferResponse) Reset() {
 	*x = TransferResponse{}
-	mi := &file_gossippb_gossip_proto_msgTypes[40]
+	mi := &file_gossippb_gossip_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2934,7 +3007,7 @@ func (x *TransferResponse) String() string {
 func (*TransferResponse) ProtoMessage() {}
 
 func (x *TransferResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[40]
+	mi := &file_gossippb_gossip_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2947,7 +3020,7 @@ func (x *TransferResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferResponse.ProtoReflect.Descriptor instead.
 func (*TransferResponse) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{40}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *TransferResponse) GetItems() [][]byte {
@@ -2976,7 +3049,7 @@ type ClaimRequest struct {
 
 func (x *ClaimRequest) Reset() {
 	*x = ClaimRequest{}
-	mi := &file_gossippb_gossip_proto_msgTypes[41]
+	mi := &file_gossippb_gossip_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2988,7 +3061,7 @@ func (x *ClaimRequest) String() string {
 func (*ClaimRequest) ProtoMessage() {}
 
 func (x *ClaimRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[41]
+	mi := &file_gossippb_gossip_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3001,7 +3074,7 @@ func (x *ClaimRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimRequest.ProtoReflect.Descriptor instead.
 func (*ClaimRequest) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{41}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ClaimRequest) GetTokenKey() []byte {
@@ -3068,7 +3141,7 @@ type ClaimResponse struct {
 
 func (x *ClaimResponse) Reset() {
 	*x = ClaimResponse{}
-	mi := &file_gossippb_gossip_proto_msgTypes[42]
+	mi := &file_gossippb_gossip_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3080,7 +3153,7 @@ func (x *ClaimResponse) String() string {
 func (*ClaimResponse) ProtoMessage() {}
 
 func (x *ClaimResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[42]
+	mi := &file_gossippb_gossip_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3093,7 +3166,7 @@ func (x *ClaimResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimResponse.ProtoReflect.Descriptor instead.
 func (*ClaimResponse) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{42}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ClaimResponse) GetChain() []byte {
@@ -3151,7 +3224,7 @@ type QueryRequest struct {
 
 func (x *QueryRequest) Reset() {
 	*x = QueryRequest{}
-	mi := &file_gossippb_gossip_proto_msgTypes[43]
+	mi := &file_gossippb_gossip_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3163,7 +3236,7 @@ func (x *QueryRequest) String() string {
 func (*QueryRequest) ProtoMessage() {}
 
 func (x *QueryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[43]
+	mi := &file_gossippb_gossip_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3176,7 +3249,7 @@ func (x *QueryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryRequest.ProtoReflect.Descriptor instead.
 func (*QueryRequest) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{43}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *QueryRequest) GetId() []byte {
@@ -3269,7 +3342,7 @@ type QueryResponse struct {
 
 func (x *QueryResponse) Reset() {
 	*x = QueryResponse{}
-	mi := &file_gossippb_gossip_proto_msgTypes[44]
+	mi := &file_gossippb_gossip_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3281,7 +3354,7 @@ func (x *QueryResponse) String() string {
 func (*QueryResponse) ProtoMessage() {}
 
 func (x *QueryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[44]
+	mi := &file_gossippb_gossip_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3294,7 +3367,7 @@ func (x *QueryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryResponse.ProtoReflect.Descriptor instead.
 func (*QueryResponse) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{44}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *QueryResponse) GetStep() isQueryResponse_Step {
@@ -3351,7 +3424,7 @@ type QueryAccepted struct {
 
 func (x *QueryAccepted) Reset() {
 	*x = QueryAccepted{}
-	mi := &file_gossippb_gossip_proto_msgTypes[45]
+	mi := &file_gossippb_gossip_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3363,7 +3436,7 @@ func (x *QueryAccepted) String() string {
 func (*QueryAccepted) ProtoMessage() {}
 
 func (x *QueryAccepted) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[45]
+	mi := &file_gossippb_gossip_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3376,7 +3449,7 @@ func (x *QueryAccepted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryAccepted.ProtoReflect.Descriptor instead.
 func (*QueryAccepted) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{45}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *QueryAccepted) GetSeen() bool {
@@ -3403,7 +3476,7 @@ type QueryAnswers struct {
 
 func (x *QueryAnswers) Reset() {
 	*x = QueryAnswers{}
-	mi := &file_gossippb_gossip_proto_msgTypes[46]
+	mi := &file_gossippb_gossip_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3415,7 +3488,7 @@ func (x *QueryAnswers) String() string {
 func (*QueryAnswers) ProtoMessage() {}
 
 func (x *QueryAnswers) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[46]
+	mi := &file_gossippb_gossip_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3428,7 +3501,7 @@ func (x *QueryAnswers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryAnswers.ProtoReflect.Descriptor instead.
 func (*QueryAnswers) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{46}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *QueryAnswers) GetAnswers() []*QueryAnswer {
@@ -3473,7 +3546,7 @@ type QueryMember struct {
 
 func (x *QueryMember) Reset() {
 	*x = QueryMember{}
-	mi := &file_gossippb_gossip_proto_msgTypes[47]
+	mi := &file_gossippb_gossip_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3485,7 +3558,7 @@ func (x *QueryMember) String() string {
 func (*QueryMember) ProtoMessage() {}
 
 func (x *QueryMember) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[47]
+	mi := &file_gossippb_gossip_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3498,7 +3571,7 @@ func (x *QueryMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryMember.ProtoReflect.Descriptor instead.
 func (*QueryMember) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{47}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *QueryMember) GetNode() []byte {
@@ -3551,7 +3624,7 @@ type LookupRequest struct {
 
 func (x *LookupRequest) Reset() {
 	*x = LookupRequest{}
-	mi := &file_gossippb_gossip_proto_msgTypes[48]
+	mi := &file_gossippb_gossip_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3563,7 +3636,7 @@ func (x *LookupRequest) String() string {
 func (*LookupRequest) ProtoMessage() {}
 
 func (x *LookupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[48]
+	mi := &file_gossippb_gossip_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3576,7 +3649,7 @@ func (x *LookupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupRequest.ProtoReflect.Descriptor instead.
 func (*LookupRequest) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{48}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *LookupRequest) GetPeer() string {
@@ -3659,13 +3732,16 @@ type AdmissionRecord struct {
 	// In a node's record of itself: the node may have no record of the members that were last seen
 	// before this time, in Unix milliseconds.
 	CompleteSinceMs int64 `protobuf:"varint,6,opt,name=complete_since_ms,json=completeSinceMs,proto3" json:"complete_since_ms,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// As in Absence. A node reads these only from its own file.
+	Silent        bool  `protobuf:"varint,7,opt,name=silent,proto3" json:"silent,omitempty"`
+	AbsentSinceMs int64 `protobuf:"varint,8,opt,name=absent_since_ms,json=absentSinceMs,proto3" json:"absent_since_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AdmissionRecord) Reset() {
 	*x = AdmissionRecord{}
-	mi := &file_gossippb_gossip_proto_msgTypes[49]
+	mi := &file_gossippb_gossip_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3677,7 +3753,7 @@ func (x *AdmissionRecord) String() string {
 func (*AdmissionRecord) ProtoMessage() {}
 
 func (x *AdmissionRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[49]
+	mi := &file_gossippb_gossip_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3690,7 +3766,7 @@ func (x *AdmissionRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdmissionRecord.ProtoReflect.Descriptor instead.
 func (*AdmissionRecord) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{49}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *AdmissionRecord) GetContact() *Envelope {
@@ -3735,6 +3811,20 @@ func (x *AdmissionRecord) GetCompleteSinceMs() int64 {
 	return 0
 }
 
+func (x *AdmissionRecord) GetSilent() bool {
+	if x != nil {
+		return x.Silent
+	}
+	return false
+}
+
+func (x *AdmissionRecord) GetAbsentSinceMs() int64 {
+	if x != nil {
+		return x.AbsentSinceMs
+	}
+	return 0
+}
+
 // RecordVersion identifies a member record.
 type RecordVersion struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3747,7 +3837,7 @@ type RecordVersion struct {
 
 func (x *RecordVersion) Reset() {
 	*x = RecordVersion{}
-	mi := &file_gossippb_gossip_proto_msgTypes[50]
+	mi := &file_gossippb_gossip_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3759,7 +3849,7 @@ func (x *RecordVersion) String() string {
 func (*RecordVersion) ProtoMessage() {}
 
 func (x *RecordVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[50]
+	mi := &file_gossippb_gossip_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3772,7 +3862,7 @@ func (x *RecordVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordVersion.ProtoReflect.Descriptor instead.
 func (*RecordVersion) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{50}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *RecordVersion) GetNode() uint64 {
@@ -3814,7 +3904,7 @@ type LookupRecord struct {
 
 func (x *LookupRecord) Reset() {
 	*x = LookupRecord{}
-	mi := &file_gossippb_gossip_proto_msgTypes[51]
+	mi := &file_gossippb_gossip_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3826,7 +3916,7 @@ func (x *LookupRecord) String() string {
 func (*LookupRecord) ProtoMessage() {}
 
 func (x *LookupRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[51]
+	mi := &file_gossippb_gossip_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3839,7 +3929,7 @@ func (x *LookupRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupRecord.ProtoReflect.Descriptor instead.
 func (*LookupRecord) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{51}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *LookupRecord) GetContact() *Envelope {
@@ -3915,7 +4005,7 @@ type QueryAnswer struct {
 
 func (x *QueryAnswer) Reset() {
 	*x = QueryAnswer{}
-	mi := &file_gossippb_gossip_proto_msgTypes[52]
+	mi := &file_gossippb_gossip_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3927,7 +4017,7 @@ func (x *QueryAnswer) String() string {
 func (*QueryAnswer) ProtoMessage() {}
 
 func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[52]
+	mi := &file_gossippb_gossip_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3940,7 +4030,7 @@ func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryAnswer.ProtoReflect.Descriptor instead.
 func (*QueryAnswer) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{52}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *QueryAnswer) GetNode() []byte {
@@ -4121,7 +4211,7 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\x06exited\x18\x13 \x01(\x06R\x06exited\"\x12\n" +
 	"\x10SignatureRequest\"J\n" +
 	"\x11SignatureResponse\x125\n" +
-	"\tsignature\x18\x01 \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\tsignature\"\xb0\x02\n" +
+	"\tsignature\x18\x01 \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\tsignature\"\xe4\x02\n" +
 	"\vPushRequest\x123\n" +
 	"\bcontacts\x18\x01 \x03(\v2\x17.g2g.gossip.v1.EnvelopeR\bcontacts\x12\x14\n" +
 	"\x05beats\x18\x02 \x01(\fR\x05beats\x12\x18\n" +
@@ -4131,7 +4221,12 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"broadcasts\x18\x05 \x03(\v2\x18.g2g.gossip.v1.BroadcastR\n" +
 	"broadcasts\x12/\n" +
 	"\arulings\x18\x06 \x03(\v2\x15.g2g.gossip.v1.RulingR\arulings\x129\n" +
-	"\vrevocations\x18\a \x03(\v2\x17.g2g.gossip.v1.EnvelopeR\vrevocations\"\x0e\n" +
+	"\vrevocations\x18\a \x03(\v2\x17.g2g.gossip.v1.EnvelopeR\vrevocations\x122\n" +
+	"\babsences\x18\b \x03(\v2\x16.g2g.gossip.v1.AbsenceR\babsences\"P\n" +
+	"\aAbsence\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\fR\x04node\x12\x16\n" +
+	"\x06silent\x18\x02 \x01(\bR\x06silent\x12\x19\n" +
+	"\bsince_ms\x18\x03 \x01(\x03R\asinceMs\"\x0e\n" +
 	"\fPushResponse\"<\n" +
 	"\fProbeRequest\x12\x18\n" +
 	"\acontact\x18\x01 \x01(\rR\acontact\x12\x12\n" +
@@ -4250,14 +4345,16 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"admissions\x18\a \x01(\bR\n" +
 	"admissions\x12\x1a\n" +
 	"\bsubjects\x18\b \x03(\x06R\bsubjects\x12'\n" +
-	"\x0fservice_escaped\x18\t \x01(\bR\x0eserviceEscaped\"\xd7\x01\n" +
+	"\x0fservice_escaped\x18\t \x01(\bR\x0eserviceEscaped\"\x97\x02\n" +
 	"\x0fAdmissionRecord\x121\n" +
 	"\acontact\x18\x01 \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\acontact\x12\x14\n" +
 	"\x05chain\x18\x02 \x01(\fR\x05chain\x12\x17\n" +
 	"\aseen_ms\x18\x03 \x01(\x03R\x06seenMs\x12\x18\n" +
 	"\arunning\x18\x04 \x01(\bR\arunning\x12\x1c\n" +
 	"\twitnessed\x18\x05 \x01(\bR\twitnessed\x12*\n" +
-	"\x11complete_since_ms\x18\x06 \x01(\x03R\x0fcompleteSinceMs\"?\n" +
+	"\x11complete_since_ms\x18\x06 \x01(\x03R\x0fcompleteSinceMs\x12\x16\n" +
+	"\x06silent\x18\a \x01(\bR\x06silent\x12&\n" +
+	"\x0fabsent_since_ms\x18\b \x01(\x03R\rabsentSinceMs\"?\n" +
 	"\rRecordVersion\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\x06R\x04node\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x04R\bsequence\"\xe2\x01\n" +
@@ -4321,7 +4418,7 @@ func file_gossippb_gossip_proto_rawDescGZIP() []byte {
 }
 
 var file_gossippb_gossip_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_gossippb_gossip_proto_msgTypes = make([]protoimpl.MessageInfo, 53)
+var file_gossippb_gossip_proto_msgTypes = make([]protoimpl.MessageInfo, 54)
 var file_gossippb_gossip_proto_goTypes = []any{
 	(Mode)(0),                   // 0: g2g.gossip.v1.Mode
 	(Coverage)(0),               // 1: g2g.gossip.v1.Coverage
@@ -4342,42 +4439,43 @@ var file_gossippb_gossip_proto_goTypes = []any{
 	(*SignatureRequest)(nil),    // 16: g2g.gossip.v1.SignatureRequest
 	(*SignatureResponse)(nil),   // 17: g2g.gossip.v1.SignatureResponse
 	(*PushRequest)(nil),         // 18: g2g.gossip.v1.PushRequest
-	(*PushResponse)(nil),        // 19: g2g.gossip.v1.PushResponse
-	(*ProbeRequest)(nil),        // 20: g2g.gossip.v1.ProbeRequest
-	(*ProbeResponse)(nil),       // 21: g2g.gossip.v1.ProbeResponse
-	(*HintRequest)(nil),         // 22: g2g.gossip.v1.HintRequest
-	(*HintResponse)(nil),        // 23: g2g.gossip.v1.HintResponse
-	(*PingRequest)(nil),         // 24: g2g.gossip.v1.PingRequest
-	(*PingResponse)(nil),        // 25: g2g.gossip.v1.PingResponse
-	(*ReachRequest)(nil),        // 26: g2g.gossip.v1.ReachRequest
-	(*ReachResponse)(nil),       // 27: g2g.gossip.v1.ReachResponse
-	(*RelayRequest)(nil),        // 28: g2g.gossip.v1.RelayRequest
-	(*RelayResponse)(nil),       // 29: g2g.gossip.v1.RelayResponse
-	(*NominationsRequest)(nil),  // 30: g2g.gossip.v1.NominationsRequest
-	(*NominationVersion)(nil),   // 31: g2g.gossip.v1.NominationVersion
-	(*NominationsResponse)(nil), // 32: g2g.gossip.v1.NominationsResponse
-	(*Ruling)(nil),              // 33: g2g.gossip.v1.Ruling
-	(*RulingsRequest)(nil),      // 34: g2g.gossip.v1.RulingsRequest
-	(*RulingsResponse)(nil),     // 35: g2g.gossip.v1.RulingsResponse
-	(*RevocationsRequest)(nil),  // 36: g2g.gossip.v1.RevocationsRequest
-	(*RevocationsResponse)(nil), // 37: g2g.gossip.v1.RevocationsResponse
-	(*Broadcast)(nil),           // 38: g2g.gossip.v1.Broadcast
-	(*BroadcastsRequest)(nil),   // 39: g2g.gossip.v1.BroadcastsRequest
-	(*BroadcastsResponse)(nil),  // 40: g2g.gossip.v1.BroadcastsResponse
-	(*TransferRequest)(nil),     // 41: g2g.gossip.v1.TransferRequest
-	(*TransferResponse)(nil),    // 42: g2g.gossip.v1.TransferResponse
-	(*ClaimRequest)(nil),        // 43: g2g.gossip.v1.ClaimRequest
-	(*ClaimResponse)(nil),       // 44: g2g.gossip.v1.ClaimResponse
-	(*QueryRequest)(nil),        // 45: g2g.gossip.v1.QueryRequest
-	(*QueryResponse)(nil),       // 46: g2g.gossip.v1.QueryResponse
-	(*QueryAccepted)(nil),       // 47: g2g.gossip.v1.QueryAccepted
-	(*QueryAnswers)(nil),        // 48: g2g.gossip.v1.QueryAnswers
-	(*QueryMember)(nil),         // 49: g2g.gossip.v1.QueryMember
-	(*LookupRequest)(nil),       // 50: g2g.gossip.v1.LookupRequest
-	(*AdmissionRecord)(nil),     // 51: g2g.gossip.v1.AdmissionRecord
-	(*RecordVersion)(nil),       // 52: g2g.gossip.v1.RecordVersion
-	(*LookupRecord)(nil),        // 53: g2g.gossip.v1.LookupRecord
-	(*QueryAnswer)(nil),         // 54: g2g.gossip.v1.QueryAnswer
+	(*Absence)(nil),             // 19: g2g.gossip.v1.Absence
+	(*PushResponse)(nil),        // 20: g2g.gossip.v1.PushResponse
+	(*ProbeRequest)(nil),        // 21: g2g.gossip.v1.ProbeRequest
+	(*ProbeResponse)(nil),       // 22: g2g.gossip.v1.ProbeResponse
+	(*HintRequest)(nil),         // 23: g2g.gossip.v1.HintRequest
+	(*HintResponse)(nil),        // 24: g2g.gossip.v1.HintResponse
+	(*PingRequest)(nil),         // 25: g2g.gossip.v1.PingRequest
+	(*PingResponse)(nil),        // 26: g2g.gossip.v1.PingResponse
+	(*ReachRequest)(nil),        // 27: g2g.gossip.v1.ReachRequest
+	(*ReachResponse)(nil),       // 28: g2g.gossip.v1.ReachResponse
+	(*RelayRequest)(nil),        // 29: g2g.gossip.v1.RelayRequest
+	(*RelayResponse)(nil),       // 30: g2g.gossip.v1.RelayResponse
+	(*NominationsRequest)(nil),  // 31: g2g.gossip.v1.NominationsRequest
+	(*NominationVersion)(nil),   // 32: g2g.gossip.v1.NominationVersion
+	(*NominationsResponse)(nil), // 33: g2g.gossip.v1.NominationsResponse
+	(*Ruling)(nil),              // 34: g2g.gossip.v1.Ruling
+	(*RulingsRequest)(nil),      // 35: g2g.gossip.v1.RulingsRequest
+	(*RulingsResponse)(nil),     // 36: g2g.gossip.v1.RulingsResponse
+	(*RevocationsRequest)(nil),  // 37: g2g.gossip.v1.RevocationsRequest
+	(*RevocationsResponse)(nil), // 38: g2g.gossip.v1.RevocationsResponse
+	(*Broadcast)(nil),           // 39: g2g.gossip.v1.Broadcast
+	(*BroadcastsRequest)(nil),   // 40: g2g.gossip.v1.BroadcastsRequest
+	(*BroadcastsResponse)(nil),  // 41: g2g.gossip.v1.BroadcastsResponse
+	(*TransferRequest)(nil),     // 42: g2g.gossip.v1.TransferRequest
+	(*TransferResponse)(nil),    // 43: g2g.gossip.v1.TransferResponse
+	(*ClaimRequest)(nil),        // 44: g2g.gossip.v1.ClaimRequest
+	(*ClaimResponse)(nil),       // 45: g2g.gossip.v1.ClaimResponse
+	(*QueryRequest)(nil),        // 46: g2g.gossip.v1.QueryRequest
+	(*QueryResponse)(nil),       // 47: g2g.gossip.v1.QueryResponse
+	(*QueryAccepted)(nil),       // 48: g2g.gossip.v1.QueryAccepted
+	(*QueryAnswers)(nil),        // 49: g2g.gossip.v1.QueryAnswers
+	(*QueryMember)(nil),         // 50: g2g.gossip.v1.QueryMember
+	(*LookupRequest)(nil),       // 51: g2g.gossip.v1.LookupRequest
+	(*AdmissionRecord)(nil),     // 52: g2g.gossip.v1.AdmissionRecord
+	(*RecordVersion)(nil),       // 53: g2g.gossip.v1.RecordVersion
+	(*LookupRecord)(nil),        // 54: g2g.gossip.v1.LookupRecord
+	(*QueryAnswer)(nil),         // 55: g2g.gossip.v1.QueryAnswer
 }
 var file_gossippb_gossip_proto_depIdxs = []int32{
 	0,  // 0: g2g.gossip.v1.Contact.mode:type_name -> g2g.gossip.v1.Mode
@@ -4400,70 +4498,71 @@ var file_gossippb_gossip_proto_depIdxs = []int32{
 	2,  // 17: g2g.gossip.v1.ExchangeResponse.signature:type_name -> g2g.gossip.v1.Envelope
 	2,  // 18: g2g.gossip.v1.SignatureResponse.signature:type_name -> g2g.gossip.v1.Envelope
 	2,  // 19: g2g.gossip.v1.PushRequest.contacts:type_name -> g2g.gossip.v1.Envelope
-	38, // 20: g2g.gossip.v1.PushRequest.broadcasts:type_name -> g2g.gossip.v1.Broadcast
-	33, // 21: g2g.gossip.v1.PushRequest.rulings:type_name -> g2g.gossip.v1.Ruling
+	39, // 20: g2g.gossip.v1.PushRequest.broadcasts:type_name -> g2g.gossip.v1.Broadcast
+	34, // 21: g2g.gossip.v1.PushRequest.rulings:type_name -> g2g.gossip.v1.Ruling
 	2,  // 22: g2g.gossip.v1.PushRequest.revocations:type_name -> g2g.gossip.v1.Envelope
-	2,  // 23: g2g.gossip.v1.ProbeResponse.contact:type_name -> g2g.gossip.v1.Envelope
-	2,  // 24: g2g.gossip.v1.HintResponse.contacts:type_name -> g2g.gossip.v1.Envelope
-	2,  // 25: g2g.gossip.v1.RelayRequest.contact:type_name -> g2g.gossip.v1.Envelope
-	31, // 26: g2g.gossip.v1.NominationsRequest.versions:type_name -> g2g.gossip.v1.NominationVersion
-	2,  // 27: g2g.gossip.v1.NominationsResponse.nominations:type_name -> g2g.gossip.v1.Envelope
-	2,  // 28: g2g.gossip.v1.Ruling.statement:type_name -> g2g.gossip.v1.Envelope
-	33, // 29: g2g.gossip.v1.RulingsResponse.rulings:type_name -> g2g.gossip.v1.Ruling
-	2,  // 30: g2g.gossip.v1.RevocationsResponse.revocations:type_name -> g2g.gossip.v1.Envelope
-	2,  // 31: g2g.gossip.v1.Broadcast.statement:type_name -> g2g.gossip.v1.Envelope
-	38, // 32: g2g.gossip.v1.BroadcastsRequest.told:type_name -> g2g.gossip.v1.Broadcast
-	38, // 33: g2g.gossip.v1.BroadcastsResponse.broadcasts:type_name -> g2g.gossip.v1.Broadcast
-	0,  // 34: g2g.gossip.v1.ClaimRequest.mode:type_name -> g2g.gossip.v1.Mode
-	2,  // 35: g2g.gossip.v1.ClaimRequest.contact:type_name -> g2g.gossip.v1.Envelope
-	47, // 36: g2g.gossip.v1.QueryResponse.accepted:type_name -> g2g.gossip.v1.QueryAccepted
-	48, // 37: g2g.gossip.v1.QueryResponse.answers:type_name -> g2g.gossip.v1.QueryAnswers
-	54, // 38: g2g.gossip.v1.QueryAnswers.answers:type_name -> g2g.gossip.v1.QueryAnswer
-	49, // 39: g2g.gossip.v1.QueryAnswers.members:type_name -> g2g.gossip.v1.QueryMember
-	1,  // 40: g2g.gossip.v1.QueryAnswers.coverage:type_name -> g2g.gossip.v1.Coverage
-	52, // 41: g2g.gossip.v1.LookupRequest.known:type_name -> g2g.gossip.v1.RecordVersion
-	2,  // 42: g2g.gossip.v1.AdmissionRecord.contact:type_name -> g2g.gossip.v1.Envelope
-	2,  // 43: g2g.gossip.v1.LookupRecord.contact:type_name -> g2g.gossip.v1.Envelope
-	3,  // 44: g2g.gossip.v1.LookupRecord.summary:type_name -> g2g.gossip.v1.Contact
-	4,  // 45: g2g.gossip.v1.Registration.Register:input_type -> g2g.gossip.v1.RegisterRequest
-	12, // 46: g2g.gossip.v1.Gossip.Join:input_type -> g2g.gossip.v1.JoinRequest
-	14, // 47: g2g.gossip.v1.Gossip.Exchange:input_type -> g2g.gossip.v1.ExchangeRequest
-	18, // 48: g2g.gossip.v1.Gossip.Push:input_type -> g2g.gossip.v1.PushRequest
-	30, // 49: g2g.gossip.v1.Gossip.Nominations:input_type -> g2g.gossip.v1.NominationsRequest
-	24, // 50: g2g.gossip.v1.Gossip.Ping:input_type -> g2g.gossip.v1.PingRequest
-	20, // 51: g2g.gossip.v1.Gossip.Probe:input_type -> g2g.gossip.v1.ProbeRequest
-	22, // 52: g2g.gossip.v1.Gossip.Hint:input_type -> g2g.gossip.v1.HintRequest
-	26, // 53: g2g.gossip.v1.Gossip.Reach:input_type -> g2g.gossip.v1.ReachRequest
-	16, // 54: g2g.gossip.v1.Gossip.Signature:input_type -> g2g.gossip.v1.SignatureRequest
-	45, // 55: g2g.gossip.v1.Gossip.Query:input_type -> g2g.gossip.v1.QueryRequest
-	34, // 56: g2g.gossip.v1.Gossip.Rulings:input_type -> g2g.gossip.v1.RulingsRequest
-	39, // 57: g2g.gossip.v1.Gossip.Broadcasts:input_type -> g2g.gossip.v1.BroadcastsRequest
-	36, // 58: g2g.gossip.v1.Gossip.Revocations:input_type -> g2g.gossip.v1.RevocationsRequest
-	41, // 59: g2g.gossip.v1.Gossip.Transfer:input_type -> g2g.gossip.v1.TransferRequest
-	43, // 60: g2g.gossip.v1.Gossip.Claim:input_type -> g2g.gossip.v1.ClaimRequest
-	28, // 61: g2g.gossip.v1.Gossip.Relay:input_type -> g2g.gossip.v1.RelayRequest
-	5,  // 62: g2g.gossip.v1.Registration.Register:output_type -> g2g.gossip.v1.RegisterResponse
-	13, // 63: g2g.gossip.v1.Gossip.Join:output_type -> g2g.gossip.v1.JoinResponse
-	15, // 64: g2g.gossip.v1.Gossip.Exchange:output_type -> g2g.gossip.v1.ExchangeResponse
-	19, // 65: g2g.gossip.v1.Gossip.Push:output_type -> g2g.gossip.v1.PushResponse
-	32, // 66: g2g.gossip.v1.Gossip.Nominations:output_type -> g2g.gossip.v1.NominationsResponse
-	25, // 67: g2g.gossip.v1.Gossip.Ping:output_type -> g2g.gossip.v1.PingResponse
-	21, // 68: g2g.gossip.v1.Gossip.Probe:output_type -> g2g.gossip.v1.ProbeResponse
-	23, // 69: g2g.gossip.v1.Gossip.Hint:output_type -> g2g.gossip.v1.HintResponse
-	27, // 70: g2g.gossip.v1.Gossip.Reach:output_type -> g2g.gossip.v1.ReachResponse
-	17, // 71: g2g.gossip.v1.Gossip.Signature:output_type -> g2g.gossip.v1.SignatureResponse
-	46, // 72: g2g.gossip.v1.Gossip.Query:output_type -> g2g.gossip.v1.QueryResponse
-	35, // 73: g2g.gossip.v1.Gossip.Rulings:output_type -> g2g.gossip.v1.RulingsResponse
-	40, // 74: g2g.gossip.v1.Gossip.Broadcasts:output_type -> g2g.gossip.v1.BroadcastsResponse
-	37, // 75: g2g.gossip.v1.Gossip.Revocations:output_type -> g2g.gossip.v1.RevocationsResponse
-	42, // 76: g2g.gossip.v1.Gossip.Transfer:output_type -> g2g.gossip.v1.TransferResponse
-	44, // 77: g2g.gossip.v1.Gossip.Claim:output_type -> g2g.gossip.v1.ClaimResponse
-	29, // 78: g2g.gossip.v1.Gossip.Relay:output_type -> g2g.gossip.v1.RelayResponse
-	62, // [62:79] is the sub-list for method output_type
-	45, // [45:62] is the sub-list for method input_type
-	45, // [45:45] is the sub-list for extension type_name
-	45, // [45:45] is the sub-list for extension extendee
-	0,  // [0:45] is the sub-list for field type_name
+	19, // 23: g2g.gossip.v1.PushRequest.absences:type_name -> g2g.gossip.v1.Absence
+	2,  // 24: g2g.gossip.v1.ProbeResponse.contact:type_name -> g2g.gossip.v1.Envelope
+	2,  // 25: g2g.gossip.v1.HintResponse.contacts:type_name -> g2g.gossip.v1.Envelope
+	2,  // 26: g2g.gossip.v1.RelayRequest.contact:type_name -> g2g.gossip.v1.Envelope
+	32, // 27: g2g.gossip.v1.NominationsRequest.versions:type_name -> g2g.gossip.v1.NominationVersion
+	2,  // 28: g2g.gossip.v1.NominationsResponse.nominations:type_name -> g2g.gossip.v1.Envelope
+	2,  // 29: g2g.gossip.v1.Ruling.statement:type_name -> g2g.gossip.v1.Envelope
+	34, // 30: g2g.gossip.v1.RulingsResponse.rulings:type_name -> g2g.gossip.v1.Ruling
+	2,  // 31: g2g.gossip.v1.RevocationsResponse.revocations:type_name -> g2g.gossip.v1.Envelope
+	2,  // 32: g2g.gossip.v1.Broadcast.statement:type_name -> g2g.gossip.v1.Envelope
+	39, // 33: g2g.gossip.v1.BroadcastsRequest.told:type_name -> g2g.gossip.v1.Broadcast
+	39, // 34: g2g.gossip.v1.BroadcastsResponse.broadcasts:type_name -> g2g.gossip.v1.Broadcast
+	0,  // 35: g2g.gossip.v1.ClaimRequest.mode:type_name -> g2g.gossip.v1.Mode
+	2,  // 36: g2g.gossip.v1.ClaimRequest.contact:type_name -> g2g.gossip.v1.Envelope
+	48, // 37: g2g.gossip.v1.QueryResponse.accepted:type_name -> g2g.gossip.v1.QueryAccepted
+	49, // 38: g2g.gossip.v1.QueryResponse.answers:type_name -> g2g.gossip.v1.QueryAnswers
+	55, // 39: g2g.gossip.v1.QueryAnswers.answers:type_name -> g2g.gossip.v1.QueryAnswer
+	50, // 40: g2g.gossip.v1.QueryAnswers.members:type_name -> g2g.gossip.v1.QueryMember
+	1,  // 41: g2g.gossip.v1.QueryAnswers.coverage:type_name -> g2g.gossip.v1.Coverage
+	53, // 42: g2g.gossip.v1.LookupRequest.known:type_name -> g2g.gossip.v1.RecordVersion
+	2,  // 43: g2g.gossip.v1.AdmissionRecord.contact:type_name -> g2g.gossip.v1.Envelope
+	2,  // 44: g2g.gossip.v1.LookupRecord.contact:type_name -> g2g.gossip.v1.Envelope
+	3,  // 45: g2g.gossip.v1.LookupRecord.summary:type_name -> g2g.gossip.v1.Contact
+	4,  // 46: g2g.gossip.v1.Registration.Register:input_type -> g2g.gossip.v1.RegisterRequest
+	12, // 47: g2g.gossip.v1.Gossip.Join:input_type -> g2g.gossip.v1.JoinRequest
+	14, // 48: g2g.gossip.v1.Gossip.Exchange:input_type -> g2g.gossip.v1.ExchangeRequest
+	18, // 49: g2g.gossip.v1.Gossip.Push:input_type -> g2g.gossip.v1.PushRequest
+	31, // 50: g2g.gossip.v1.Gossip.Nominations:input_type -> g2g.gossip.v1.NominationsRequest
+	25, // 51: g2g.gossip.v1.Gossip.Ping:input_type -> g2g.gossip.v1.PingRequest
+	21, // 52: g2g.gossip.v1.Gossip.Probe:input_type -> g2g.gossip.v1.ProbeRequest
+	23, // 53: g2g.gossip.v1.Gossip.Hint:input_type -> g2g.gossip.v1.HintRequest
+	27, // 54: g2g.gossip.v1.Gossip.Reach:input_type -> g2g.gossip.v1.ReachRequest
+	16, // 55: g2g.gossip.v1.Gossip.Signature:input_type -> g2g.gossip.v1.SignatureRequest
+	46, // 56: g2g.gossip.v1.Gossip.Query:input_type -> g2g.gossip.v1.QueryRequest
+	35, // 57: g2g.gossip.v1.Gossip.Rulings:input_type -> g2g.gossip.v1.RulingsRequest
+	40, // 58: g2g.gossip.v1.Gossip.Broadcasts:input_type -> g2g.gossip.v1.BroadcastsRequest
+	37, // 59: g2g.gossip.v1.Gossip.Revocations:input_type -> g2g.gossip.v1.RevocationsRequest
+	42, // 60: g2g.gossip.v1.Gossip.Transfer:input_type -> g2g.gossip.v1.TransferRequest
+	44, // 61: g2g.gossip.v1.Gossip.Claim:input_type -> g2g.gossip.v1.ClaimRequest
+	29, // 62: g2g.gossip.v1.Gossip.Relay:input_type -> g2g.gossip.v1.RelayRequest
+	5,  // 63: g2g.gossip.v1.Registration.Register:output_type -> g2g.gossip.v1.RegisterResponse
+	13, // 64: g2g.gossip.v1.Gossip.Join:output_type -> g2g.gossip.v1.JoinResponse
+	15, // 65: g2g.gossip.v1.Gossip.Exchange:output_type -> g2g.gossip.v1.ExchangeResponse
+	20, // 66: g2g.gossip.v1.Gossip.Push:output_type -> g2g.gossip.v1.PushResponse
+	33, // 67: g2g.gossip.v1.Gossip.Nominations:output_type -> g2g.gossip.v1.NominationsResponse
+	26, // 68: g2g.gossip.v1.Gossip.Ping:output_type -> g2g.gossip.v1.PingResponse
+	22, // 69: g2g.gossip.v1.Gossip.Probe:output_type -> g2g.gossip.v1.ProbeResponse
+	24, // 70: g2g.gossip.v1.Gossip.Hint:output_type -> g2g.gossip.v1.HintResponse
+	28, // 71: g2g.gossip.v1.Gossip.Reach:output_type -> g2g.gossip.v1.ReachResponse
+	17, // 72: g2g.gossip.v1.Gossip.Signature:output_type -> g2g.gossip.v1.SignatureResponse
+	47, // 73: g2g.gossip.v1.Gossip.Query:output_type -> g2g.gossip.v1.QueryResponse
+	36, // 74: g2g.gossip.v1.Gossip.Rulings:output_type -> g2g.gossip.v1.RulingsResponse
+	41, // 75: g2g.gossip.v1.Gossip.Broadcasts:output_type -> g2g.gossip.v1.BroadcastsResponse
+	38, // 76: g2g.gossip.v1.Gossip.Revocations:output_type -> g2g.gossip.v1.RevocationsResponse
+	43, // 77: g2g.gossip.v1.Gossip.Transfer:output_type -> g2g.gossip.v1.TransferResponse
+	45, // 78: g2g.gossip.v1.Gossip.Claim:output_type -> g2g.gossip.v1.ClaimResponse
+	30, // 79: g2g.gossip.v1.Gossip.Relay:output_type -> g2g.gossip.v1.RelayResponse
+	63, // [63:80] is the sub-list for method output_type
+	46, // [46:63] is the sub-list for method input_type
+	46, // [46:46] is the sub-list for extension type_name
+	46, // [46:46] is the sub-list for extension extendee
+	0,  // [0:46] is the sub-list for field type_name
 }
 
 func init() { file_gossippb_gossip_proto_init() }
@@ -4481,7 +4580,7 @@ func file_gossippb_gossip_proto_init() {
 		(*RegisterResponse_Admitted)(nil),
 		(*RegisterResponse_Done)(nil),
 	}
-	file_gossippb_gossip_proto_msgTypes[44].OneofWrappers = []any{
+	file_gossippb_gossip_proto_msgTypes[45].OneofWrappers = []any{
 		(*QueryResponse_Accepted)(nil),
 		(*QueryResponse_Answers)(nil),
 	}
@@ -4491,7 +4590,7 @@ func file_gossippb_gossip_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_gossippb_gossip_proto_rawDesc), len(file_gossippb_gossip_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   53,
+			NumMessages:   54,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -95,6 +95,10 @@ type Local struct {
 	Connecting   bool          // the node has just started, and probably needs a relay that it does not have yet
 	DiskDelay    time.Duration // duration of a recent or pending write
 	TokenExpiry  time.Time     // when the node's standing token stops admitting nodes
+
+	// Missing holds, in its field Peers, the members that went silent together and have not returned.
+	// It outlasts their listing as dead, and is nil if there are none.
+	Missing *Loss
 }
 
 // Of returns the findings that the node reported in s. If the node's version does not report
@@ -213,9 +217,9 @@ func (d *diagnosis) peers() {
 			known++
 		}
 	}
-	const advice = "if those peers are running, check the network in between; if they are gone, run g2g forget PEER"
-	switch loss := LossOf(d.snapshot); {
-	case known == 0 && left > 0:
+	const advice = "if those peers are running, check the network in between; if they are gone, run g2g forget PEER for each"
+	switch loss := d.loss(); {
+	case known == 0 && left > 0 && d.local.Missing == nil:
 		d.add(Alone, peerCount(left)+" left the network", "if those peers should be running, start them with g2g serve")
 	case d.self.GetIsolated(), alive == 0 && known > 0:
 		hint := "check that this machine is online and can reach its peers' gossip ports; g2g events shows the likely cause"

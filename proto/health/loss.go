@@ -36,7 +36,7 @@ func LossOf(s *adminpb.Snapshot) Loss {
 		case p.GetMode() == "client":
 		case isSilent(p):
 			silent = append(silent, p)
-		case p.GetState() == "alive" || p.GetState() == "late":
+		case isHeard(p):
 			heard = append(heard, p)
 		}
 	}
@@ -56,6 +56,23 @@ func LossOf(s *adminpb.Snapshot) Loss {
 	if l.Majority = len(l.Peers) > len(heard); !l.Majority {
 		l.RegionMS = regionRTT(l.Peers, heard)
 	}
+	return l
+}
+
+// loss returns the loss among the listed peers, or that of the missing members if it is worse.
+func (d *diagnosis) loss() Loss {
+	listed := LossOf(d.snapshot)
+	if d.local.Missing == nil || len(d.local.Missing.Peers) <= len(listed.Peers) && listed.Outage() {
+		return listed
+	}
+	l := Loss{Peers: d.local.Missing.Peers, RegionMS: math.NaN()}
+	heard := 0
+	for _, p := range d.snapshot.GetPeers() {
+		if p.GetMode() != "client" && isHeard(p) {
+			heard++
+		}
+	}
+	l.Known, l.Majority = len(l.Peers)+heard, len(l.Peers) > heard
 	return l
 }
 
@@ -90,6 +107,10 @@ func isSilent(p *adminpb.Peer) bool {
 		return p.GetUnreachable() && p.GetLimitMs() > 0 && p.GetAgeMs() > p.GetLimitMs()
 	}
 	return false
+}
+
+func isHeard(p *adminpb.Peer) bool {
+	return !isSilent(p) && (p.GetState() == "alive" || p.GetState() == "late")
 }
 
 // regionRTT returns the mean RTT of peers if their RTTs are similar and none of the others has a

@@ -43,7 +43,7 @@ func (c *Client) Forget(ctx context.Context, text string) (ForgottenView, error)
 }
 
 // Forgettable returns the IDs of all dead or left peers with a name, or of the one with an ID or ID
-// prefix. It includes the peers that only other members list.
+// prefix. It includes the peers that only other members list, and absent members if none is listed.
 func (c *Client) Forgettable(ctx context.Context, text string) ([]string, error) {
 	p, err := c.Picture(ctx)
 	if err != nil {
@@ -76,7 +76,13 @@ func (c *Client) Forgettable(ctx context.Context, text string) ([]string, error)
 	if _, invalid := pki.ParseID(text); err != nil && invalid == nil {
 		return []string{text}, nil // a member that did not answer may still list it
 	}
-	switch failure, _ := errors.AsType[*cli.Failure](err); {
+	failure, _ := errors.AsType[*cli.Failure](err)
+	if failure != nil && failure.Code == cli.ExitNobody {
+		if ids := c.absent(ctx, text); len(ids) > 0 {
+			return ids, nil
+		}
+	}
+	switch {
 	case err != nil && text == p.Self.Status.Name:
 		return nil, stillRunning(text, StateAlive)
 	case failure != nil && failure.Code == cli.ExitNobody && !members.Complete:
@@ -92,6 +98,18 @@ func (c *Client) Forgettable(ctx context.Context, text string) ([]string, error)
 		return nil, stillRunning(peer.Name, peer.State)
 	}
 	return []string{peer.ID}, nil
+}
+
+// absent returns the IDs of the absent members with a name, or of the one with an ID prefix. They may
+// count as missing although no member lists them.
+func (c *Client) absent(ctx context.Context, text string) (ids []string) {
+	list, _ := c.Admissions(ctx, text) // without it, the caller reports that no peer was found
+	for _, m := range list.Members {
+		if m.State == "absent" && (m.Name == text || len(list.Members) == 1) {
+			ids = append(ids, m.ID)
+		}
+	}
+	return ids
 }
 
 func stillRunning(name, state string) error {

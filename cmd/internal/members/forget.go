@@ -21,16 +21,20 @@ func NewForgetCommand(a *cli.App) *cobra.Command {
 		Long: `Asks every server-mode member to stop listing a peer that is dead or has left, without waiting for
 dead.keep to pass. Use it after you replace a machine, so that the old node stops triggering alerts.
 Each member forgets the peer only if it considers the peer dead or left, and emits a "forgotten"
-event.
+event. The peer also stops counting toward the findings "partitioned" and "outage", which outlast
+dead.keep.
 
 PEER is a name, an ID or an ID prefix. A name means every dead or left peer that has it, and never a
-live one.
+live one. If no listed peer matches, the command looks among the absent members that
+"g2g peers --admitted" shows.
 
 The peer's credentials stay valid, and it is listed again if it starts. To revoke them, use
 "g2g evict".
 
-Exits with status 1 if the peer is alive, or 5 if no member lists it. If some members may still list
-the peer, the command names them and exits with status 3. To try again, pass the ID that it prints.
+Exits with status 1 if the peer is alive, or 5 if no member lists it or counts it as missing. If some
+members may still list the peer, the command names them and exits with status 3. To try again, pass
+the ID that it prints.
+
 Client-mode members are not asked, so the command warns if there are any. On a client-mode member,
 the command changes only its own list.`,
 		Example:           "  g2g forget web-3\n  g2g peers --filter state:dead --allow-empty -o name | xargs -r -n1 g2g forget",

@@ -15,6 +15,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/complete"
 	"github.com/g2g-net/g2g/cmd/internal/peerfilter"
 	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 const queryHelp = `Runs a query on every server-mode member, including this node. The command prints each answer with
@@ -135,7 +136,9 @@ func exactTags(filters []peerfilter.Filter) (map[string]string, error) {
 func query(ctx context.Context, a *cli.App, q *adminpb.QueryRequest, o queryOptions) error {
 	var v api.QueryView
 	err := api.Call(ctx, a, func(node *api.Client) (err error) {
-		v, err = node.Query(ctx, q)
+		if v, err = node.Query(ctx, q); err == nil && o.requireAll {
+			warnOfLoss(ctx, a, node)
+		}
 		return err
 	})
 	if err != nil {
@@ -154,4 +157,14 @@ func query(ctx context.Context, a *cli.App, q *adminpb.QueryRequest, o queryOpti
 	}
 	a.Note("%s", describeQuery(v, q))
 	return queryError(v, o.requireAll)
+}
+
+// warnOfLoss warns if the node has lost members, because a complete result does not include them.
+func warnOfLoss(ctx context.Context, a *cli.App, node *api.Client) {
+	p, _ := node.Picture(ctx) // only for the warning
+	for _, f := range p.Self.Status.Findings {
+		if f.Kind == health.Partitioned || f.Kind == health.Outage {
+			a.Warn("--require-all covers only live members, and %s", f.Message)
+		}
+	}
 }

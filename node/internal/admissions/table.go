@@ -39,6 +39,9 @@ type Record struct {
 	// other nodes may know of it.
 	Witnessed bool
 
+	// Absence is why the member is not running. Merging and adding records do not change it.
+	Absence Absence
+
 	// Running is true if the member is alive. A table does not store it.
 	Running bool
 }
@@ -74,6 +77,7 @@ func (l Log) IsZero() bool { return len(l.Records) == 0 && !l.Rewrite }
 
 type entry struct {
 	Record
+	id        pki.ID
 	savedSeen int64
 	unsaved   bool
 }
@@ -94,6 +98,9 @@ func New(saved Log) *Table {
 	t := &Table{byChain: map[[sha256.Size]byte]*entry{}, since: saved.Since, rewrite: saved.Rewrite}
 	for _, r := range saved.Records {
 		t.Add(r)
+		if e := t.byChain[r.Chain.Hash()]; e != nil {
+			e.Absence = r.Absence // the last record in the log counts
+		}
 	}
 	for _, e := range t.entries {
 		e.savedSeen, e.unsaved = e.Seen, false
@@ -106,7 +113,7 @@ func New(saved Log) *Table {
 func (t *Table) Add(r Record) {
 	e, known := t.byChain[r.Chain.Hash()]
 	if !known {
-		e = &entry{Record: Record{Chain: r.Chain}}
+		e = &entry{Record: Record{Chain: r.Chain}, id: r.Chain.Subject().ID()}
 		t.entries, t.byChain[r.Chain.Hash()] = append(t.entries, e), e
 		t.bytes += e.size()
 	}

@@ -1,0 +1,86 @@
+package gossip
+
+import (
+	"slices"
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/admissions"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// missingSpacing is the time between two reports of the missing members to other nodes.
+const missingSpacing = 10 * time.Second
+
+// Missing describes a server-mode member that went silent together with others. The record of
+// admissions keeps that fact after the view has dropped the member, and across restarts.
+type Missing struct {
+	ID    pki.ID
+	Name  string
+	Since time.Time // of its last heartbeat
+}
+
+// missing returns the missing members, the most recently heard first. There are none while the network
+// is larger than the view, because a member that returns may find no place in it.
+func (m *Machine) missing(now time.Time) (list []Missing) {
+	silent := slices.DeleteFunc(m.admissions.Silent(), func(r admissions.Record) bool { return m.checkChain(now, r.Chain) != nil })
+	if len(silent) == 0 || !m.Whole(now) {
+		return nil
+	}
+	var live []admissions.Record
+	for _, e := range m.view.Entries() {
+		if e.Server() && running(e) {
+			live = append(live, admissionOf(e.Contact, now))
+		}
+	}
+	for _, r := range admissions.Missing(now, silent, live) {
+		list = append(list, Missing{r.Chain.Subject().ID(), r.Name, time.UnixMilli(r.Absence.Since)})
+	}
+	return list
+}
+
+func running(e *view.Entry) bool { return e != nil && (e.State == view.Alive || e.State == view.Late) }
+
+// reportMissing pushes the missing members to some active peers, which may have been stopped when
+// those went silent, or may know that they have left since. If none has been missing for a while, it
+// dismisses the old silences, so that they do not add up or resurface when the network shrinks.
+func (m *Machine) reportMissing(now time.Time) {
+	a := &m.admissions
+	if now.Before(a.nextReport) {
+		return
+	}
+	a.nextReport = now.Add(missingSpacing)
+	missing := m.missing(now)
+	if len(missing) == 0 {
+		if now.Sub(a.lastMissing) > view.Forget {
+			a.Dismiss(now.Add(-view.Forget))
+		}
+		return
+	}
+	a.lastMissing = now
+	var req PushRequest
+	for _, p := range missing[:min(len(missing), admissions.MaxReports)] {
+		req.Absences = append(req.Absences, admissions.Report{ID: p.ID, Absence: a.Absence(p.ID)})
+	}
+	for _, id := range m.pushTargets(now, &recordTable{feature: view.FeatureAbsences, fanOut: fanOut}, m.id) {
+		m.send(now, id, req)
+	}
+}
+
+// takeAbsences adopts the reports that are newer than this node's knowledge, and corrects the older
+// ones. It ignores reports about members that it sees running or has no record of.
+func (m *Machine) takeAbsences(now time.Time, from pki.ID, reports []admissions.Report) {
+	var newer []admissions.Report
+	for _, r := range reports {
+		switch own := m.admissions.Absence(r.ID); {
+		case r.ID == m.id || running(m.view.Get(r.ID)):
+		case own.Since > r.Since:
+			newer = append(newer, admissions.Report{ID: r.ID, Absence: own})
+		case own.Since < min(r.Since, now.UnixMilli()):
+			m.admissions.SetAbsence(r.ID, admissions.Absence{Silent: r.Silent, Since: min(r.Since, now.UnixMilli())})
+		}
+	}
+	if len(newer) > 0 && m.view.Get(from) != nil {
+		m.send(now, from, PushRequest{Absences: newer})
+	}
+}

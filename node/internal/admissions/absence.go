@@ -1,0 +1,122 @@
+package admissions
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/g2g-net/g2g/pki"
+)
+
+// MaxReports limits the reports in one message.
+const MaxReports = 256
+
+// The first two match the rule by which package health groups the peers that are still listed.
+const (
+	silenceWindow = 15 * time.Second // members that go silent within this time are assumed to share a cause
+	missingShare  = 10               // at least one in this many members must be affected
+
+	// standingPatience is how long a minority that joined with standing tokens counts as missing.
+	standingPatience = 24 * time.Hour
+)
+
+// An Absence says why a member is not running. It is zero if the member runs, or if nothing is known.
+type Absence struct {
+	Silent bool  // it went silent; otherwise, it left gracefully, was forgotten or was dismissed
+	Since  int64 // when that happened, in Unix milliseconds
+}
+
+// A Report tells another node of an absence.
+type Report struct {
+	ID pki.ID
+	Absence
+}
+
+// Absence returns the latest absence in the records of a member.
+func (t *Table) Absence(id pki.ID) (a Absence) {
+	for _, e := range t.entries {
+		if e.id == id && e.Absence.Since > a.Since {
+			a = e.Absence
+		}
+	}
+	return a
+}
+
+// SetAbsence changes all records of a member.
+func (t *Table) SetAbsence(id pki.ID, a Absence) {
+	for _, e := range t.entries {
+		if e.id == id && e.Absence != a {
+			e.Absence, e.unsaved, t.unsaved = a, true, true
+		}
+	}
+}
+
+// Dismiss stops counting the members that went silent before the given time. It backdates their
+// absences, so that these overrule a report of an earlier silence, but not one of the same silence.
+func (t *Table) Dismiss(before time.Time) {
+	for _, e := range t.entries {
+		if e.Absence.Silent && e.Absence.Since < before.UnixMilli() {
+			e.Absence, e.unsaved, t.unsaved = Absence{Since: max(0, e.Absence.Since-silenceWindow.Milliseconds())}, true, true
+		}
+	}
+}
+
+// Silent returns the records of the server-mode members that went silent, newest record first.
+func (t *Table) Silent() (list []Record) {
+	for _, e := range slices.Backward(t.entries) {
+		if e.Absence.Silent && e.Chain.Mode() == pki.Server {
+			list = append(list, e.Record)
+		}
+	}
+	return list
+}
+
+// Missing returns those of the silent members whose loss suggests a partition or an outage, the most
+// recently heard first. live holds the server-mode peers that are running. It modifies silent.
+//
+// A member does not count if it went silent alone, or if a node with its name has joined since. Nodes
+// that joined with a standing token are expected to be replaced. Unless the silent members outnumber
+// the live ones, such a node counts only until another joins that way, and for at most a day.
+func Missing(now time.Time, silent, live []Record) []Record {
+	joined, standingJoined := map[string]int64{}, int64(0) // the latest admissions, in Unix milliseconds
+	for _, r := range live {
+		at := r.Chain.IssuedAt() * 1000
+		if joined[r.Name] = max(joined[r.Name], at); r.standing() {
+			standingJoined = max(standingJoined, at)
+		}
+	}
+	counted := map[pki.Key]bool{}
+	silent = slices.DeleteFunc(silent, func(r Record) bool {
+		duplicate := counted[r.Chain.Subject()]
+		counted[r.Chain.Subject()] = true
+		return duplicate || joined[r.Name] > r.Absence.Since
+	})
+	slices.SortStableFunc(silent, func(a, b Record) int { return cmp.Compare(b.Absence.Since, a.Absence.Since) })
+	if silent = together(silent); len(silent) <= len(live) {
+		replaced := max(standingJoined, now.Add(-standingPatience).UnixMilli())
+		silent = together(slices.DeleteFunc(silent, func(r Record) bool { return r.standing() && r.Absence.Since < replaced }))
+	}
+	if len(silent)*missingShare < len(silent)+len(live) {
+		return nil
+	}
+	return silent
+}
+
+func (r Record) standing() bool {
+	_, ok := r.Chain.StandingToken()
+	return ok
+}
+
+// together returns the members that went silent at about the same time as another. Its argument must
+// be sorted by that time, latest first.
+func together(silent []Record) (out []Record) {
+	nearNext := func(i int) bool {
+		return i >= 0 && i+1 < len(silent) && silent[i].Absence.Since-silent[i+1].Absence.Since <= silenceWindow.Milliseconds()
+	}
+	for i, r := range silent {
+		if nearNext(i-1) || nearNext(i) {
+			out = append(out, r)
+		}
+	}
+	return out
+}

@@ -1,0 +1,79 @@
+package admissions
+
+import (
+	"crypto/rand"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/pki"
+)
+
+func TestMissing(t *testing.T) {
+	genesis, root := root()
+	token, _, err := pki.NewStanding(rand.Reader, testutil.Identity("root"), root.Chain, genesis.Network(), pki.Server,
+		start, 30*24*time.Hour, "", []string{"a:1"})
+	testutil.NoError(t, err)
+	cut := start.Add(time.Hour)
+	later := cut.Add(time.Minute)
+	count := 0
+	members := func(n int, standing bool, admitted time.Time, silentEvery time.Duration) (list []Record) {
+		for i := range n {
+			count++
+			r := Record{Name: fmt.Sprint("n", count), Absence: Absence{true, cut.Add(time.Duration(i) * silentEvery).UnixMilli()}}
+			key := testutil.Identity(r.Name).Key()
+			if standing {
+				r.Chain = testutil.Must(token.Admit(genesis, key, admitted))
+			} else {
+				r.Chain = testutil.Must(root.Chain.Admit(testutil.Identity("root"), key, pki.Nomination{Mode: pki.Server}, admitted))
+			}
+			list = append(list, r)
+		}
+		return list
+	}
+	hosts := func(n int) []Record { return members(n, false, start, time.Second) }
+	pods := func(n int) []Record { return members(n, true, start, time.Second) }
+	lost, rebuilt, namesake := hosts(3), members(1, false, later, 0), hosts(1)
+	rebuilt[0].Name, namesake[0].Name = lost[0].Name, lost[0].Name
+	const day = 24 * time.Hour
+	for name, c := range map[string]struct {
+		silent, live []Record
+		after        time.Duration
+		want         int
+	}{
+		"smaller side":                 {hosts(3), hosts(1), 20 * day, 3},
+		"larger side":                  {hosts(2), hosts(18), 20 * day, 2},
+		"less than a tenth":            {hosts(2), hosts(19), time.Hour, 0},
+		"one at a time":                {members(3, false, start, time.Minute), hosts(1), time.Hour, 0},
+		"two records of one member":    {slices.Repeat(hosts(1), 2), hosts(1), time.Hour, 0},
+		"rebuilt under the same name":  {lost, rebuilt, time.Hour, 2},
+		"an older node has the name":   {lost, namesake, time.Hour, 3},
+		"smaller side of pods":         {pods(3), members(2, true, later, 0), 20 * day, 3},
+		"larger side of pods":          {pods(2), pods(2), time.Hour, 2},
+		"pods were replaced":           {pods(3), members(3, true, later, 0), time.Hour, 0},
+		"pods were not replaced":       {pods(2), pods(2), 2 * day, 0},
+		"pods do not replace the rest": {slices.Concat(pods(2), hosts(2)), members(4, true, later, 0), time.Hour, 2},
+	} {
+		if got := Missing(cut.Add(c.after), slices.Clone(c.silent), c.live); len(got) != c.want {
+			t.Errorf("%s: %d members are missing, want %d", name, len(got), c.want)
+		}
+	}
+}
+
+func TestDismissedSilenceIsSaved(t *testing.T) {
+	_, root := root()
+	table, id := New(Log{}), root.Chain.Subject().ID()
+	table.Add(root)
+	table.SetAbsence(id, Absence{Silent: true, Since: start.UnixMilli()})
+	log := table.Changes(false)
+	if table.Dismiss(start); len(New(log).Silent()) != 1 || table.Unsaved() {
+		t.Error("a recent silence was not kept")
+	}
+	table.Dismiss(start.Add(time.Second))
+	log.Records = append(log.Records, table.Changes(false).Records...)
+	if got := New(log).Absence(id); got.Silent || got.Since == 0 || got.Since >= start.UnixMilli() {
+		t.Errorf("got %+v, want a dismissal from shortly before the silence", got)
+	}
+}
