@@ -38,6 +38,7 @@ var outcomes = map[string][4]outcome{
 	"g2g.toml":            {named, named, named, named},
 	"g2g.toml.last":       {heals, heals, heals, named},
 	"samples.db":          {heals, named, named, named},
+	"columns":             {heals, heals, heals, named},
 	"rulings.db":          {heals, heals, heals, named},
 	"rulings-copy.db":     {heals, heals, heals, named},
 	"revocations.db":      {heals, heals, heals, named},
@@ -256,7 +257,7 @@ func wantOwner(t *testing.T, dir string) {
 func (s *site) loadSamples() {
 	s.t.Helper()
 	c := s.command("g2g", "data", "load", "-", "--dir", s.dir)
-	c.Stdin = strings.NewReader("0.5,1.5\n2.5,3.5\n")
+	c.Stdin = strings.NewReader("x,y\n0.5,1.5\n2.5,3.5\n")
 	if out, err := c.CombinedOutput(); err != nil {
 		s.t.Fatalf("data load: %v: %s", err, out)
 	}

@@ -127,6 +127,30 @@ func parseNumber(cell string, decimalCommas bool) (float32, error) {
 	return float32(x), nil
 }
 
+// These patterns match a number whose thousands are grouped with commas or with points.
+var (
+	commaGroups = regexp.MustCompile(`^\s*[-+\x{2212}]?[1-9]\d{0,2}(,\d{3})+(\.\d*)?\s*$`)
+	pointGroups = regexp.MustCompile(`^\s*[-+\x{2212}]?[1-9]\d{0,2}(\.\d{3})+(,\d*)?\s*$`)
+)
+
+// isGrouped reports whether a cell is a number or an amount with thousands separators.
+func isGrouped(cell string) bool {
+	cell = strings.Trim(cell, "$€£%() ")
+	return strings.Contains(cell, ",") && (commaGroups.MatchString(cell) || pointGroups.MatchString(cell))
+}
+
+// ungroup removes the thousands separators that go with m from the numbers among cells.
+func (m DecimalMark) ungroup(cells []string) {
+	for i, cell := range cells {
+		switch {
+		case m == DecimalPoint && commaGroups.MatchString(cell):
+			cells[i] = strings.ReplaceAll(cell, ",", "")
+		case m == DecimalComma && pointGroups.MatchString(cell):
+			cells[i] = strings.ReplaceAll(cell, ".", "")
+		}
+	}
+}
+
 func quoted(cell string) string {
 	if len(cell) > maxQuoted {
 		return fmt.Sprintf("%q...", cell[:maxQuoted])

@@ -144,12 +144,12 @@ func splitVector(records []record, decimalCommas bool) int {
 }
 
 // checkFragments refuses a table whose separator cuts through its vectors.
-func (l *layout) checkFragments(body []record) error {
+func (l *layout) checkFragments(body []record, separator rune) error {
 	if l.json || l.vectors || len(l.columns) == 0 {
 		return nil
 	}
 	c := splitVector(body, l.decimalCommas)
-	if next := l.columns[0]; c < 0 && next > 0 && l.names == nil && !slices.ContainsFunc(body, func(r record) bool {
+	if next := l.columns[0]; c < 0 && next > 0 && l.names == nil && separator != '\t' && !slices.ContainsFunc(body, func(r record) bool {
 		return !labeledValue.MatchString(r.cells[next-1]) || isWholeList(r.cells[next-1]) || !hasFraction(r.cells[next])
 	}) {
 		c = next - 1

@@ -11,6 +11,7 @@ import (
 	"io"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -44,7 +45,32 @@ type Options struct {
 	Columns   string // numbers from 1, ranges and names, as in "2-4,x"
 	Dimension int    // of the samples already stored; 0 for any
 	Name      string // file name, if any; its extension identifies formats without a magic number
+
+	Quoting Quoting
+	Decimal DecimalMark
+	// Order holds the column names of the samples already stored. An input that has the same names
+	// in another order is rearranged to match.
+	Order []string
 }
+
+// Quoting is what double quotes mean in a table. The zero value detects it.
+type Quoting string
+
+// Values of [Options.Quoting].
+const (
+	QuotingCSV  Quoting = "csv"  // they enclose cells, as in RFC 4180
+	QuotingNone Quoting = "none" // they are ordinary characters
+)
+
+// A DecimalMark is the decimal separator of a table. The other mark then groups thousands. The zero
+// value detects the mark, and allows no grouping.
+type DecimalMark string
+
+// Values of [Options.Decimal].
+const (
+	DecimalPoint DecimalMark = "point"
+	DecimalComma DecimalMark = "comma"
+)
 
 // A Report describes what Read found.
 type Report struct {
@@ -106,7 +132,8 @@ func (r *Refusal) Error() string { return r.Why }
 type record struct {
 	line    int
 	cells   []string
-	problem string // why it has no cells
+	quoted  []string // the cells that were in quotes
+	problem string   // why it has no cells
 }
 
 // A source returns the nonblank records of a text, followed by io.EOF.
@@ -175,7 +202,7 @@ func readFormat(in *gapReader, o Options, yield func([]float32) error) (Report, 
 }
 
 func readText(raw io.Reader, o Options, yield func([]float32) error) (Report, error) {
-	records, separator, err := open(bufio.NewReaderSize(text.NewReader(raw), MaxRecord), o.Separator)
+	records, separator, warning, err := open(bufio.NewReaderSize(text.NewReader(raw), MaxRecord), o)
 	if err != nil {
 		return Report{}, err
 	}
@@ -187,13 +214,19 @@ func readText(raw io.Reader, o Options, yield func([]float32) error) (Report, er
 	if err != nil {
 		return Report{}, err
 	}
-	p := &reader{layout: l, yield: yield}
+	p := &reader{layout: l, yield: yield, commas: o.Decimal == DecimalComma}
 	p.Dimension, p.Header, p.Labels, p.LeftOut = o.Dimension, l.skip > 0, l.labels, l.leftOut
 	p.Format, p.Columns, p.Warnings = FormatTable, l.used(), l.warnings
 	if l.json {
 		p.Format = FormatJSON
 	}
 	err = p.all(first[l.skip:], records)
+	if warning != "" {
+		p.Warnings = slices.Insert(p.Warnings, 0, warning)
+	}
+	if t, ok := records.(*table); ok && t.warning != "" {
+		p.Warnings = append(p.Warnings, t.warning)
+	}
 	if p.comments > 0 {
 		p.LeftOut = append(p.LeftOut, fmt.Sprintf("comment lines (%d)", p.comments))
 	}
@@ -223,24 +256,27 @@ func (p *reader) checkCount(o Options) error {
 var beginsJSON = regexp.MustCompile("^\\s*((//|#|```).*\\n\\s*)*[\\[{]")
 
 // open detects whether the text is JSON or a table, and returns its records and separator. The
-// separator is 0 for JSON.
-func open(in *bufio.Reader, separator string) (source, rune, error) {
+// separator is 0 for JSON. The warning is empty unless another separator is plausible.
+func open(in *bufio.Reader, o Options) (records source, separator rune, warning string, err error) {
 	head, err := in.Peek(MaxRecord)
 	if err != nil && !errors.Is(err, io.EOF) {
-		return nil, 0, fmt.Errorf("read data: %w", err)
+		return nil, 0, "", fmt.Errorf("read data: %w", err)
 	}
 	if err := checkText(head); err != nil {
-		return nil, 0, err
+		return nil, 0, "", err
 	}
-	if separator != "" {
-		r, _ := utf8.DecodeRuneInString(separator)
-		return &table{text: in, separator: r}, r, nil
+	var rival rune
+	switch {
+	case o.Separator != "":
+		separator, _ = utf8.DecodeRuneInString(o.Separator)
+	case o.Quoting == "" && o.Decimal == "" && beginsJSON.Match(head):
+		return &values{text: in, line: 1}, 0, "", nil
+	default:
+		if separator, rival = findSeparator(head, o.Quoting); rival != 0 {
+			warning = separatorWarning(head, o, separator, rival)
+		}
 	}
-	if beginsJSON.Match(head) {
-		return &values{text: in, line: 1}, 0, nil
-	}
-	r := findSeparator(head)
-	return &table{text: in, separator: r}, r, nil
+	return &table{text: in, separator: separator, quoting: o.Quoting, decimal: o.Decimal}, separator, warning, nil
 }
 
 func firstRecords(records source) (first []record, err error) {

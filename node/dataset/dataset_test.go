@@ -141,13 +141,13 @@ func TestReadNamesEveryBadValue(t *testing.T) {
 	for text, want := range map[string][]string{
 		"word,a,b\nthe,1,2\nof,1\nand,x,2\nto,1,2,3\nin,1,NaN\n\nwas,1,1e99\n\"a\"b,1,2\nok,3,4\nend,1,": {
 			"line 3: 2 columns, but other rows have 3", `line 4, column 2 (a): "x" is not a number`, "line 5: 4 columns, but other rows have 3",
-			`line 6, column 3 (b): "NaN" is not finite`, `line 8, column 3 (b): "1e99" is too large for a float32`, "line 9: misplaced quote",
+			`line 6, column 3 (b): "NaN" is not finite`, `line 8, column 3 (b): "1e99" is too large for a float32`,
 			"line 11, column 3 (b): missing value",
 		},
 		"1;2,5\n3;1.5\n":                              {`line 2, column 2: "1.5": other numbers use a different decimal separator`},
 		"id;v\na;[null,1]\nb;[NaN,2]\n":               {`line 2, column 2 (v): value 1: "null" is not a number`, `line 3, column 2 (v): value 1: "NaN" is not finite`},
 		"x;y\n1.234,5;2\n2.345,6;3\n":                 {`line 2, column 1 (x): "1.234,5" is not a number`, `line 3, column 1 (x): "2.345,6" is not a number`},
-		"the,1,2\n\"of,3,4\nand,1,2\n":                {"line 2: unterminated quoted field"},
+		"the,1,2\n\"of,3,4\nand,1,2\n":                {"line 2: unterminated quoted field; if quotes are ordinary characters, use --quoting none"},
 		strings.Repeat("1.5,2,\n", 100) + "1.5,2,3\n": {`line 101, column 3: unexpected value "3" in a column that is empty in earlier rows`},
 		"[1,2]\n[1,null]\n{}\n[[1],[2]]\n[]\n1,2\n[3,4]x\n[1,2": {
 			`line 2, column 2: "null" is not a number`, "line 3: 0 columns, but other rows have 2", "line 4: 1 column, but other rows have 2", "line 4: 1 column, but other rows have 2",

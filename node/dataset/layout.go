@@ -2,6 +2,7 @@ package dataset
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -31,7 +32,8 @@ type layout struct {
 // objects name the columns.
 func detectLayout(first []record, from source, separator rune, o Options) (layout, error) {
 	keys := from.keys()
-	l := layout{names: keys, width: max(len(keys), usualWidth(first)), decimalCommas: separator != ',' && separator != 0}
+	l := layout{names: keys, width: max(len(keys), usualWidth(first))}
+	l.decimalCommas = o.Decimal == DecimalComma || o.Decimal == "" && separator != ',' && separator != 0
 	if v, ok := from.(*values); ok {
 		l.json, l.inArray = true, v.inArray
 	}
@@ -49,7 +51,7 @@ func detectLayout(first []record, from source, separator rune, o Options) (layou
 	body := slices.DeleteFunc(slices.Clone(first[l.skip:]), func(r record) bool { return len(r.cells) != l.width || isComment(r, l.width) })
 	candidates, err := l.choose(body, separator, o)
 	if err == nil && o.Columns == "" {
-		err = l.checkChoice(first, body, candidates)
+		err = l.checkChoice(first, body, candidates, separator)
 	}
 	if err != nil {
 		return l, err
@@ -71,13 +73,21 @@ func detectLayout(first []record, from source, separator rune, o Options) (layou
 			}
 		}
 		l.warnOfKeys(l.numbersIn(body))
+		l.warnOfIndex(first[:l.skip], body)
+		l.reorder(o.Order)
+	}
+	if separator != 0 && !o.Header && !o.NoHeader {
+		l.warnOfHeader(first, body)
+	}
+	if o.Decimal == "" {
+		l.warnOfGroups(body, separator)
 	}
 	err = l.checkDimension(o.Dimension)
 	return l, err
 }
 
 // checkChoice verifies that the automatically selected columns are the data of the input.
-func (l *layout) checkChoice(first, body []record, candidates []candidate) error {
+func (l *layout) checkChoice(first, body []record, candidates []candidate, separator rune) error {
 	if len(candidates) == 0 && !l.json && !l.vectors {
 		if err := checkSparse(first); err != nil {
 			return err
@@ -94,7 +104,7 @@ func (l *layout) checkChoice(first, body []record, candidates []candidate) error
 	if err := l.checkEnvelope(body); err != nil {
 		return err
 	}
-	return l.checkFragments(body)
+	return l.checkFragments(body, separator)
 }
 
 // checkDimension compares the number of columns with the dimension of the stored samples, if any.
@@ -338,10 +348,12 @@ func (l *layout) isIndex(body []record, c int) bool {
 		!slices.ContainsFunc(cells, func(cell string) bool { return !isWhole(cell) })
 }
 
+var digits = regexp.MustCompile(`^\d+ *$`)
+
 // isDecimal reports whether each record could be one number with a decimal comma.
 func isDecimal(body []record) bool {
 	return !slices.ContainsFunc(body, func(r record) bool {
-		return len(r.cells) != 2 || !isWhole(r.cells[0]) || strings.Trim(r.cells[1], "0123456789") != "" || r.cells[1] == ""
+		return len(r.cells) != 2 || !isWhole(r.cells[0]) || !digits.MatchString(r.cells[1])
 	})
 }
 

@@ -54,8 +54,8 @@ func (m matrix) read(o Options, yield func([]float32) error) (Report, error) {
 }
 
 func (m matrix) selectColumns(l *layout, o Options) (err error) {
-	if o.Separator != "" || o.Header {
-		return &Refusal{fmt.Sprintf("a .%s file has no separator or header line", m.format), "remove --sep and --header"}
+	if o.Separator != "" || o.Header || o.Quoting != "" || o.Decimal != "" {
+		return &Refusal{fmt.Sprintf("a .%s file has no separator or header line", m.format), "remove --sep, --header, --quoting and --decimal"}
 	}
 	if l.columns, err = l.parseColumns(o.Columns); err != nil {
 		return err

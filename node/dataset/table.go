@@ -3,90 +3,170 @@ package dataset
 import (
 	"bufio"
 	"bytes"
-	"encoding/csv"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
+	"unicode"
 )
 
 // A table is the source for delimited text.
 type table struct {
 	text      *bufio.Reader
 	separator rune
-	line      int // number of the last line read
+	quoting   Quoting
+	decimal   DecimalMark
+	line      int      // number of the last line consumed
+	ahead     []string // lines that were read but not consumed
+	err       error    // what ended the text after those lines
+	cut       bool     // the text ended without a line break
+	width     int      // of the previous record
+	warning   string   // about the first ambiguous quote
 }
 
 func (t *table) keys() []string { return nil }
 
 func (t *table) next() (record, error) {
 	for {
-		text, err := t.read()
-		r, problem := record{line: t.line}, ""
-		if err == nil && strings.Count(text, `"`)%2 == 1 && t.separator != ' ' {
-			text, problem, err = t.quotes(text)
+		if !t.peek(0) {
+			return record{}, t.err
 		}
-		if err != nil {
-			return record{}, err
+		r, n := t.split(t.ahead[0], t.quoting != QuotingNone)
+		if n > 1 && t.quoting == "" {
+			r, n = t.checkSpan(r, n)
 		}
-		if problem == "" {
-			r.cells, problem = split(text, t.separator)
-		}
-		if r.problem = problem; problem != "" || !isBlank(r.cells) {
+		r.line, t.line, t.ahead = t.line+1, t.line+n, t.ahead[n:]
+		if r.problem != "" || !isBlank(r.cells) {
+			t.decimal.ungroup(r.cells)
+			t.width = len(r.cells)
 			return r, nil
 		}
 	}
 }
 
-// read reads a line.
-func (t *table) read() (text string, err error) {
-	t.line++
-	line, err := t.text.ReadSlice('\n')
-	switch {
-	case errors.Is(err, bufio.ErrBufferFull):
-		return "", recordTooLong(t.line, "write one sample per line")
-	case errors.Is(err, io.EOF) && len(line) > 0:
-		err = nil
-	case err != nil && !errors.Is(err, io.EOF):
-		err = fmt.Errorf("read data: %w", err)
+// peek reads up to t.ahead[i]. It reports false if t.err comes first.
+func (t *table) peek(i int) bool {
+	for len(t.ahead) <= i && t.err == nil {
+		line, err := t.text.ReadSlice('\n')
+		switch t.err = err; {
+		case errors.Is(err, bufio.ErrBufferFull):
+			t.err = recordTooLong(t.line+len(t.ahead)+1, "write one sample per line")
+		case err != nil && !errors.Is(err, io.EOF):
+			t.err = fmt.Errorf("read data: %w", err)
+		case len(line) > 0:
+			t.ahead, t.cut = append(t.ahead, string(bytes.TrimSuffix(line, []byte("\n")))), err != nil
+		}
 	}
-	return string(bytes.TrimSuffix(line, []byte("\n"))), err
+	return i < len(t.ahead)
 }
 
-// quotes appends further lines to one with an open quote, until the quote is closed.
-func (t *table) quotes(line string) (text, problem string, err error) {
-	for all := []byte(line); ; {
-		more, err := t.read()
-		if err != nil && !errors.Is(err, io.EOF) {
-			return "", "", err
+// split returns the record that starts with text, and its number of lines. If quotes is set, text
+// must be the next line. A quote has a meaning only if it opens a cell and its counterpart ends it.
+func (t *table) split(text string, quotes bool) (r record, lines int) {
+	if !quotes || !strings.Contains(text, `"`) {
+		if t.separator == ' ' {
+			return record{cells: strings.Fields(text)}, 1
 		}
-		if err != nil || len(all)+len(more) > MaxRecord {
-			return "", "unterminated quoted field", nil //nolint:nilerr // the next read returns io.EOF again
-		}
-		all = append(append(all, '\n'), more...)
-		if strings.Count(more, `"`)%2 == 1 {
-			return string(all), "", nil
-		}
+		return record{cells: strings.Split(text, string(t.separator))}, 1
 	}
+	text, lines = t.trim(text), 1
+	for more := true; more; {
+		var cell, unquoted string
+		if inner, opens := strings.CutPrefix(text, `"`); opens {
+			content, after, end, closed := t.unquote(inner, lines)
+			switch trailing, _, _ := t.cutCell(after); {
+			case closed && strings.TrimSpace(trailing) == "":
+				cell, text, lines = content, after, end
+				r.quoted = append(r.quoted, content)
+			case (!closed || end > lines) && !t.allowsOpenQuote(lines):
+				return record{problem: "unterminated quoted field; if quotes are ordinary characters, use --quoting none"}, lines
+			}
+		}
+		unquoted, text, more = t.cutCell(text)
+		r.cells = append(r.cells, cell+strings.TrimSpace(unquoted))
+	}
+	return r, lines
 }
 
-// split splits a record into cells. A white space separator matches any run of white space, and
-// then a quote character can be a cell by itself.
-func split(text string, separator rune) (cells []string, problem string) {
-	if strings.Contains(text, `"`) {
-		r := csv.NewReader(strings.NewReader(text))
-		r.Comma, r.TrimLeadingSpace = separator, separator != '\t'
-		if cells, err := r.Read(); err == nil {
-			return cells, ""
-		} else if separator != ' ' {
-			return nil, "misplaced quote"
+// allowsOpenQuote reports whether a quote that is not closed is an ordinary character, as it is in
+// formats that often have no quoting. In a last line that is incomplete, it is a sign of truncation.
+func (t *table) allowsOpenQuote(lines int) bool {
+	return t.separator == ' ' || t.separator == '\t' && t.quoting == "" && (!t.cut || lines < len(t.ahead))
+}
+
+// trim removes leading white space that is not a separator of its own.
+func (t *table) trim(text string) string {
+	return strings.TrimLeftFunc(text, func(c rune) bool { return unicode.IsSpace(c) && (c != t.separator || c == ' ') })
+}
+
+// cutCell slices text around its first separator, and trims the rest. A space matches any run of
+// white space.
+func (t *table) cutCell(text string) (cell, rest string, found bool) {
+	if t.separator != ' ' {
+		cell, rest, found = strings.Cut(text, string(t.separator))
+	} else if i := strings.IndexFunc(text, unicode.IsSpace); i >= 0 {
+		cell, rest, found = text[:i], text[i:], t.trim(text[i:]) != ""
+	} else {
+		cell = text
+	}
+	return cell, t.trim(rest), found
+}
+
+// unquote finds the closing quote for text, which follows an opening quote in the given line of the
+// record. It returns the content, the text after it and the line of the record that it ends in.
+func (t *table) unquote(text string, line int) (content, after string, end int, closed bool) {
+	var all []byte
+	for len(all) <= MaxRecord {
+		before, after, found := strings.Cut(text, `"`)
+		all = append(all, before...)
+		switch {
+		case strings.HasPrefix(after, `"`):
+			all, text = append(all, '"'), after[1:]
+		case found:
+			return string(all), after, line, true
+		case t.separator == ' ' || !t.peek(line):
+			return "", "", line, false
+		default:
+			all, text, line = append(all, '\n'), t.ahead[line], line+1
 		}
 	}
-	if separator == ' ' {
-		return strings.Fields(text), ""
+	return "", "", line, false
+}
+
+// checkSpan examines a record of n lines. If its lines are also rows by themselves, two stray quotes
+// may have swallowed them. That reading is preferred for tabs, which are seldom quoted.
+func (t *table) checkSpan(r record, n int) (record, int) {
+	last, _ := t.split(t.ahead[n-1], false)
+	rows, others := 0, 0
+	for _, line := range t.ahead[:n-1] {
+		if row, _ := t.split(line, false); areAlike(row.cells, last.cells) {
+			rows++
+		} else if !isBlank(row.cells) {
+			others++
+		}
 	}
-	return strings.Split(text, string(separator)), ""
+	if rows == 0 || len(last.cells) != len(r.cells) && len(last.cells) != t.width {
+		return r, n
+	}
+	where := lines(t.line+1, t.line+n)
+	warning := where + " are read as one row with a quoted cell; to read them as separate rows, use --quoting none"
+	if others == 0 && t.separator == '\t' {
+		warning = where + " are read as separate rows; to read them as one row with a quoted cell, use --quoting csv"
+		r, n = t.split(t.ahead[0], false)
+	}
+	t.warning = cmp.Or(t.warning, warning)
+	return r, n
+}
+
+// areAlike reports whether two rows have the same width, and data in the same column.
+func areAlike(a, b []string) bool {
+	for c := 0; c < len(a) && len(a) == len(b); c++ {
+		if holdsData(a[c]) && holdsData(b[c]) {
+			return true
+		}
+	}
+	return false
 }
 
 func isBlank(cells []string) bool {
@@ -96,99 +176,4 @@ func isBlank(cells []string) bool {
 		}
 	}
 	return true
-}
-
-// findSeparator returns the separator of a table. It avoids one that would split a vector.
-func findSeparator(head []byte) rune {
-	tables := map[rune][]record{}
-	for _, separator := range "\t;, " {
-		t := table{text: bufio.NewReaderSize(bytes.NewReader(head), len(head)), separator: separator}
-		tables[separator], _ = firstRecords(&t) // reading from memory cannot fail
-	}
-	isBracketed := func(cell string) bool {
-		texts, bracketed := splitList(strings.TrimSpace(cell))
-		return bracketed && len(texts) > 2 && isNumbers(texts) || isVector(cell)
-	}
-	if separator, ok := keepingWhole(tables, 1, isBracketed); ok {
-		return separator
-	}
-	found, share := mostNumeric(tables)
-	if share > 0 && splitVector(tables[found], found != ',') < 0 {
-		return found
-	}
-	isPacked := func(cell string) bool {
-		p := inspect(cell)
-		return p.length > 0 && (!p.readable || isWholeList(cell))
-	}
-	if separator, ok := keepingWhole(tables, 2, isPacked); ok {
-		return separator
-	}
-	return found
-}
-
-// keepingWhole returns the separator that yields the most columns, at least minWidth, while leaving
-// a cell that satisfies whole in at least half of the records.
-func keepingWhole(tables map[rune][]record, minWidth int, whole func(cell string) bool) (found rune, ok bool) {
-	for _, separator := range ",\t;" {
-		width, n := usualWidth(tables[separator]), 0
-		for _, r := range tables[separator] {
-			if len(r.cells) == width && slices.ContainsFunc(r.cells, whole) {
-				n++
-			}
-		}
-		if width >= minWidth && 2*n >= len(tables[separator]) {
-			found, ok, minWidth = separator, true, width+1
-		}
-	}
-	return found, ok
-}
-
-// mostNumeric returns the separator that yields the largest share of numbers, and that share.
-func mostNumeric(tables map[rune][]record) (rune, float64) {
-	found, most := ',', 0.0
-	for _, separator := range "\t;, " {
-		first := tables[separator]
-		if len(first) == 1 {
-			return ',', 0
-		}
-		if share := numbers(first, separator != ','); share > most {
-			found, most = separator, share
-		}
-	}
-	return found, most
-}
-
-// numbers returns the share of numeric cells in the records of the usual width, or 0 if there is
-// only one column.
-func numbers(first []record, decimalCommas bool) float64 {
-	width, all, good := usualWidth(first), 0, 0
-	if width < 2 {
-		return 0
-	}
-	for _, r := range first {
-		all += max(width, len(r.cells))
-		if len(r.cells) != width {
-			continue
-		}
-		for _, cell := range r.cells {
-			if _, err := parseNumber(cell, decimalCommas); err == nil || kindOf(cell) == vector {
-				good++
-			}
-		}
-	}
-	return float64(good) / float64(all)
-}
-
-// usualWidth returns the most common number of cells per record. A tie goes to the larger.
-func usualWidth(records []record) (width int) {
-	times := map[int]int{}
-	for _, r := range records {
-		times[len(r.cells)]++
-	}
-	for n, found := range times {
-		if n > 0 && (found > times[width] || found == times[width] && n > width || width == 0) {
-			width = n
-		}
-	}
-	return width
 }

@@ -41,7 +41,7 @@ const (
 
 // networkFiles are the files other than the state that belong to one network.
 var networkFiles = slices.Concat([]string{SeedsFile}, tableFileNames(), []string{
-	AdmissionsFile, BroadcastsFile, HeardFile, QueriesFile, HandlerMembersFile, HandlerQueueFile, restoredFile,
+	AdmissionsFile, BroadcastsFile, ColumnsFile, HeardFile, QueriesFile, HandlerMembersFile, HandlerQueueFile, restoredFile,
 })
 
 // recreatedFiles are the files that g2g serve recreates at every start.

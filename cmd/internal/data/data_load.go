@@ -19,6 +19,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/local"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/dataset"
+	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -26,7 +27,8 @@ const dataLoadLong = `The input can be a table, JSON, a NumPy .npy array or an .
 by commas, tabs, semicolons or spaces. The command skips headers, comments, text columns and row
 numbers, and reports what it skipped. If one column holds an entire vector in each cell, such as
 "[0.25, -0.5]", only that column is loaded. The command warns if it loads a column that looks like
-an ID or a timestamp.
+an ID or a timestamp. If a table can be read in two ways, the command warns and names the option
+for the other way.
 
 Samples that the node already has are skipped and counted as duplicates.
 
@@ -83,6 +85,10 @@ func dataLoadCommand(a *cli.App) *cobra.Command {
 		"column separator: a single character, tab or space (default: auto-detect)")
 	c.Flags().BoolVar(&o.Header, "header", false, "treat the first line as a header")
 	c.Flags().BoolVar(&o.NoHeader, "no-header", false, "treat the first line as data")
+	c.Flags().StringVar((*string)(&o.Quoting), "quoting", "",
+		"csv if double quotes enclose cells, or none if they are ordinary characters (default: auto-detect)")
+	c.Flags().StringVar((*string)(&o.Decimal), "decimal", "",
+		"decimal separator, point or comma; the other one then separates thousands (default: auto-detect)")
 	c.Flags().StringVar(&o.Columns, "columns", "",
 		"columns to load, in order, as 1-based numbers, ranges or names (for example, 2-4,x)")
 	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
@@ -93,6 +99,12 @@ func dataLoadCommand(a *cli.App) *cobra.Command {
 		if c.Flags().Changed("sep") && utf8.RuneCountInString(o.Separator) != 1 {
 			return cli.WrongUsage(fmt.Sprintf("--sep must be a single character, got %q", o.Separator),
 				"try --sep ';' or --sep tab")
+		}
+		if !slices.Contains([]dataset.Quoting{"", dataset.QuotingCSV, dataset.QuotingNone}, o.Quoting) {
+			return cli.WrongUsage(fmt.Sprintf("--quoting must be csv or none, got %q", o.Quoting), "")
+		}
+		if !slices.Contains([]dataset.DecimalMark{"", dataset.DecimalPoint, dataset.DecimalComma}, o.Decimal) {
+			return cli.WrongUsage(fmt.Sprintf("--decimal must be point or comma, got %q", o.Decimal), "")
 		}
 		if o.Header && o.NoHeader {
 			return cli.WrongUsage("--header and --no-header cannot be used together", "")
@@ -161,8 +173,16 @@ func loadData(ctx context.Context, a *cli.App, d sampleStore, input io.Reader, o
 	if err != nil {
 		return err
 	}
-	if !o.replace && before.Received < before.Count {
+	dir, err := a.Dir()
+	if err != nil {
+		return err
+	}
+	adds := !o.replace && before.Received < before.Count // to the samples loaded on this node
+	if adds {
 		o.Dimension = before.Dimension // otherwise the load replaces the stored samples
+	}
+	if adds || before.Received > 0 {
+		o.Order = store.ReadColumns(dir)
 	}
 	begin := d.Begin
 	if o.dryRun {
@@ -203,7 +223,26 @@ func loadData(ctx context.Context, a *cli.App, d sampleStore, input io.Reader, o
 	if o.dryRun {
 		return printDryRun(a, result, report, o.output)
 	}
+	if !adds {
+		saveColumnNames(a, dir, report.Columns)
+	}
 	return printLoad(a, result, o)
+}
+
+// saveColumnNames saves the order of the columns for later loads. A failure does not undo the load.
+func saveColumnNames(a *cli.App, dir string, columns []dataset.Column) {
+	var names []string
+	for _, c := range columns {
+		if c.Name != "" && len(columns) > 1 {
+			names = append(names, c.Name)
+		}
+	}
+	if slices.Equal(names, store.ReadColumns(dir)) {
+		return
+	}
+	if err := store.SaveColumns(dir, names); err != nil {
+		a.Warn("later loads will not be matched to these columns by name: %v", err)
+	}
 }
 
 // readSamples adds the samples of the input to load, and returns the first of them.

@@ -1,0 +1,129 @@
+package dataset
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// The checks in this file find input that has a second plausible reading. Each warning states the
+// reading that was taken, and names the option for the other.
+
+// warnOfHeader warns if a line of integers could be either the header or the first sample.
+func (l *layout) warnOfHeader(first, body []record) {
+	if len(body) == 0 {
+		return
+	}
+	// A header such as 0,1,2 is clear if it has an empty cell, or if no row looks like it.
+	if top := first[0]; l.skip == 1 && len(top.cells) == l.width && l.integers(top) != nil && !slices.Contains(top.cells, "") &&
+		(len(l.columns) == 1 || slices.ContainsFunc(body, func(r record) bool { return l.integers(r) != nil })) {
+		l.warnings = append(l.warnings, fmt.Sprintf("line %d is skipped as a header; to load it as a sample, use --no-header", top.line))
+	}
+	if l.names != nil || l.counted || !l.looksLikeNames(body[0], body[1:]) {
+		return
+	}
+	advice := "use --header"
+	if l.skip > 0 {
+		advice = "remove the lines above it and use --header"
+	}
+	l.warnings = append(l.warnings, fmt.Sprintf("line %d is loaded as a sample; if it is a header, %s", body[0].line, advice))
+}
+
+// looksLikeNames reports whether r differs from the other rows as numeric column names do: it alone
+// holds years, an evenly spaced series such as wavelengths, or integers.
+func (l *layout) looksLikeNames(r record, others []record) bool {
+	names := l.integers(r)
+	if len(others) == 0 || names == nil || len(slices.Compact(slices.Sorted(slices.Values(names)))) < len(names) {
+		return false
+	}
+	years, series, whole := areYears(names), isSeries(names), false
+	for _, other := range others {
+		values := l.integers(other)
+		years, series, whole = years && !areYears(values), series && !isSeries(values), whole || values != nil
+	}
+	onlyFractions := !slices.ContainsFunc(others, func(r record) bool {
+		return slices.ContainsFunc(l.columns, func(c int) bool { return isWhole(r.cells[c]) })
+	})
+	return years || series && (!whole || len(names) > 3) || onlyFractions && len(names) > 1 && len(others) > 3
+}
+
+// integers returns the sample in r if it is written as integers, and otherwise nil.
+func (l *layout) integers(r record) (values []int) {
+	for _, c := range l.columns {
+		n, err := strconv.Atoi(strings.TrimSpace(r.cells[c]))
+		if err != nil {
+			return nil
+		}
+		values = append(values, n)
+	}
+	return values
+}
+
+func areYears(values []int) bool {
+	return values != nil && slices.Min(values) >= 1800 && slices.Max(values) <= 2100
+}
+
+// isSeries reports whether values are evenly spaced. Two values must be consecutive.
+func isSeries(values []int) bool {
+	for i := 2; i < len(values); i++ {
+		if values[i]-values[i-1] != values[1]-values[0] {
+			return false
+		}
+	}
+	return len(values) > 2 || len(values) == 2 && values[1] == values[0]+1
+}
+
+// warnOfIndex warns if the first column is skipped only because the header is one name short, as R
+// writes it. A title can be too, but R quotes its row numbers or counts them from 1.
+func (l *layout) warnOfIndex(header, body []record) {
+	if len(body) == 0 || l.counted || l.columns[0] == 0 || l.names == nil || l.name(0) != "" || columnKind(body, 0) != number ||
+		slices.ContainsFunc(header, func(r record) bool { return len(namesOf(r)) == l.width }) {
+		return
+	}
+	if first := body[0]; first.cells[0] != "1" && !slices.Contains(first.quoted, first.cells[0]) {
+		l.warnings = append(l.warnings, "column 1 is skipped as row numbers; to load it, use --columns "+ranges(append([]int{0}, l.columns...)))
+	}
+}
+
+// warnOfGroups warns if every decimal separator could also be a thousands separator, as in 1,200.
+// For points, that is plausible only between semicolons or tabs, and beside integers in the same column.
+func (l *layout) warnOfGroups(body []record, separator rune) {
+	example, mixed := "", false
+	for _, c := range l.columns {
+		grouped, whole := false, false
+		for _, r := range body {
+			switch cell := r.cells[c]; {
+			case isWhole(cell):
+				whole = true
+			case commaGroups.MatchString(cell), (separator == ';' || separator == '\t') && pointGroups.MatchString(cell):
+				example, grouped = cmp.Or(example, strings.TrimSpace(cell)), true
+			default:
+				return
+			}
+		}
+		mixed = mixed || grouped && whole
+	}
+	const format = "the %[1]s in %[2]s is read as a decimal separator; if it separates thousands, use --decimal %[3]s"
+	if strings.Contains(example, ",") {
+		l.warnings = append(l.warnings, fmt.Sprintf(format, DecimalComma, example, DecimalPoint))
+	} else if mixed {
+		l.warnings = append(l.warnings, fmt.Sprintf(format, DecimalPoint, example, DecimalComma))
+	}
+}
+
+// reorder puts the columns in the order of the stored samples, if they have the same names.
+func (l *layout) reorder(stored []string) {
+	var columns []int
+	for _, name := range stored {
+		columns = append(columns, slices.Index(l.names, name))
+	}
+	if slices.Equal(columns, l.columns) || !slices.Equal(slices.Sorted(slices.Values(columns)), l.columns) {
+		return
+	}
+	l.warnings = append(l.warnings, fmt.Sprintf(
+		"the columns are loaded in the order %s, so that their names match the samples loaded earlier; to keep the order of the input, use --columns %s",
+		ranges(columns), ranges(l.columns)))
+	l.columns = columns
+}

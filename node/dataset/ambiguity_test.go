@@ -1,0 +1,81 @@
+package dataset
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+// Each input has two readings. The warning names the option for the second.
+func TestAmbiguousTables(t *testing.T) {
+	for _, c := range []struct{ text, taken, option, other string }{
+		{"gate 4\t5\t9\ngate 6\t8\t2\n", "[[5 9] [8 2]]", "--sep space", "[[4 5 9] [6 8 2]]"},
+		{"a 0.5\t1.5\nb 2.5\t3.5\n", "[[0.5 1.5] [2.5 3.5]]", "--sep tab", "[[1.5] [3.5]]"},
+		{"city,1990,2000\nRome,5,8\n", "[[1990 2000] [5 8]]", "--header", "[[5 8]]"},
+		{"400,450,500\n0.5,1.5,1\n", "[[400 450 500] [0.5 1.5 1]]", "--header", "[[0.5 1.5 1]]"},
+		{"0,1,2\n7,4,9\n", "[[7 4 9]]", "--no-header", "[[0 1 2] [7 4 9]]"},
+		{"0\n0.5\n2\n", "[[0.5] [2]]", "--no-header", "[[0] [0.5] [2]]"},
+		{"x\ty\n2,500\t7\n", "[[2.5 7]]", "--decimal point", "[[2500 7]]"},
+		{"x;y\n2.500;7\n40;3\n", "[[2.5 7] [40 3]]", "--decimal comma", "[[2500 7] [40 3]]"},
+		{"\"a\t0.5\nb\"\t1.5\nc\t2\n", "[[0.5] [1.5] [2]]", "--quoting csv", "[[1.5] [2]]"},
+		{"\"a,0.5\nb\",1.5\nc,2\n", "[[1.5] [2]]", "--quoting none", "[[0.5] [1.5] [2]]"},
+	} {
+		got, r, err := read(c.text, Options{})
+		if err != nil || fmt.Sprint(got) != c.taken || len(r.Warnings) != 1 || !strings.HasSuffix(r.Warnings[0], "use "+c.option) {
+			t.Errorf("%q: %v, %q, %v", c.text, got, r.Warnings, err)
+			continue
+		}
+		o, _ := follow(Options{}, r.Warnings[0])
+		if got, r, err := read(c.text, o); err != nil || r.Bad > 0 || fmt.Sprint(got) != c.other || r.Warnings != nil {
+			t.Errorf("%q with %s: %v, %+v, %v", c.text, c.option, got, r, err)
+		}
+	}
+}
+
+func TestTablesWithOneReading(t *testing.T) {
+	for text, o := range map[string]Options{
+		"gate 4\t0.5\t1\ngate 6\t1500\t2.5\n":         {},
+		"Data of 2024\nx\ty\n0.5\t1\n1500\t2.5\n":     {},
+		"Report,,\na;0,5;1,0\nb;1500,0;2,5\n":         {},
+		"Report, by me, final\n0,5;1,0\n1500,0;2,5\n": {},
+		"a;b;c;0,5;1\nd;e;f;1500;2,5\n":               {},
+		"0,500 1,000\n1500,000 2,500\n":               {},
+		"a\t\t0.5\t1\nlonger\t1500\t2.5\n":            {},
+		"5\" nail,0.5,1\n\"big\" one,1500,2.5\n":      {},
+		"\"open\t0.5\t1\nclosed\t1500\t2.5\n":         {},
+		"\"a;1;b\",0.5,1\n\"c;2;d\",1500,2.5\n":       {},
+		"0.5\t\"a\nb\"\t1\n1500\tc\t2.5\n":            {},
+		"a\t0.5\t1\nb\t1,500.0\t2.5\n":                {Decimal: DecimalPoint},
+		"\"0,5\",1\n\"1.500,0\",\"2,5\"\n":            {Decimal: DecimalComma},
+		"x,y\n0.5,1\n1500,2.5\n":                      {Order: []string{"y", "z"}},
+	} {
+		if got, r, err := read(text, o); err != nil || r.Bad > 0 || fmt.Sprint(got) != "[[0.5 1] [1500 2.5]]" || r.Warnings != nil {
+			t.Errorf("%q: %v, %+v, %v", text, got, r, err)
+		}
+	}
+}
+
+// None of these may pass for a table with another separator or other quoting.
+func TestDamagedTablesAreFaults(t *testing.T) {
+	for text, want := range map[string]string{
+		"a;1,5;2,5\nb;x;2,5;3,5\nc;1,5;2,5\n":   "4 columns, but other rows have 3",
+		"a\t1,234.5\nb\t2,345.5\n":              "is not a number",
+		"0.5\t1\ta b\n0.5\t1\ta b\n1.5\t2\t\"b": "unterminated quoted field",
+	} {
+		if _, r, err := read(text, Options{}); err != nil || r.Bad == 0 || !strings.Contains(r.Faults[0].Why, want) {
+			t.Errorf("%q: %+v, %v", text, r, err)
+		}
+	}
+}
+
+func TestTitleThatLooksLikeAHeaderOfR(t *testing.T) {
+	for text, want := range map[string]string{
+		"My data\n48 0.5 1\n17 2 3\n":     "[column 1 is skipped as row numbers; to load it, use --columns 1-3]",
+		"x y\n\"48\" 0.5 1\n\"17\" 2 3\n": "[]",
+		",x,y\n48,0.5,1\n17,2,3\n":        "[]",
+	} {
+		if _, r, err := read(text, Options{}); err != nil || fmt.Sprint(r.Warnings) != want {
+			t.Errorf("%q: %q, %v", text, r.Warnings, err)
+		}
+	}
+}

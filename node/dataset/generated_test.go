@@ -1,0 +1,216 @@
+package dataset
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"reflect"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+)
+
+// A generated table knows its samples, and the options that state how it was written.
+type generated struct {
+	text    string
+	samples [][]float32
+	exact   Options
+	clear   bool // it has no second plausible reading
+}
+
+func pick[T any](r *rand.Rand, from ...T) T { return from[r.IntN(len(from))] }
+
+// labelPatterns holds labels in which W stands for a word, 9 for an integer and 0 for a fraction.
+// Only the first plainLabels have no numbers.
+var labelPatterns = []string{
+	"W", "W W", `W "W" W`, `"W" W`, `W"`, `"W`, "W, W", "W; W", "W\nW", "W's",
+	"W 9", "9 W", "W 9 9 W", "W9", `9" W`, "W 0", "0 W", "W,9", "9;W", "W;9;W", "W,0,W", "W\t9",
+}
+
+const plainLabels = 10
+
+func fillLabel(r *rand.Rand, pattern string) string {
+	var label strings.Builder
+	for _, c := range pattern {
+		switch c {
+		case 'W':
+			label.WriteString(pick(r, "room", "Oslo", "lamp", "größe", "of"))
+		case '9':
+			fmt.Fprint(&label, r.IntN(300))
+		case '0':
+			fmt.Fprintf(&label, "%d.%d", r.IntN(9), 1+r.IntN(9))
+		default:
+			label.WriteRune(c)
+		}
+	}
+	return label.String()
+}
+
+func generate(r *rand.Rand) (g generated) {
+	separator := pick(r, "\t", ";", ",", " ")
+	header := pick(r, "none", "names", "names", "spaced names", "years")
+	numbers := pick(r, "points", "points", "integers", "commas", "thousands")
+	if separator == "," && numbers != "integers" {
+		numbers = "points"
+	}
+	quoteAll := r.IntN(5) == 0
+	g.exact = Options{Separator: separator, Header: header != "none", NoHeader: header == "none", Quoting: QuotingCSV}
+	if separator == "\t" && r.IntN(2) == 0 {
+		g.exact.Quoting = QuotingNone
+	}
+	if numbers == "thousands" {
+		g.exact.Decimal = DecimalPoint
+	}
+	cell := func(text string) string {
+		switch {
+		case g.exact.Quoting == QuotingNone:
+			return strings.NewReplacer("\t", " ", "\n", " ").Replace(text)
+		case separator == " ":
+			text = strings.NewReplacer("\t", " ", "\n", " ").Replace(text)
+		}
+		if quoteAll || strings.ContainsAny(text, separator+"\"\n") {
+			return `"` + strings.ReplaceAll(text, `"`, `""`) + `"`
+		}
+		return text
+	}
+	// A label of the same pattern in every row is the one that looks like a column.
+	patterns := []int{r.IntN(len(labelPatterns))}
+	for r.IntN(2) == 0 {
+		patterns = append(patterns, r.IntN(len(labelPatterns)))
+	}
+	dimension := 1 + r.IntN(5)
+	labelAt := pick(r, 0, 0, 0, dimension, r.IntN(dimension+1))
+	if separator == "," && numbers == "integers" && dimension == 1 {
+		labelAt = 0 // 1,5;room is a decimal comma, although 5;room could be a label
+	}
+	var lines []string
+	addLine := func(label string, cells []string) {
+		lines = append(lines, strings.Join(slices.Insert(cells, labelAt, cell(label)), separator))
+	}
+	if header != "none" {
+		names := make([]string, dimension)
+		for c := range names {
+			names[c] = cell(map[string]string{
+				"names": fmt.Sprint("x", c), "spaced names": fmt.Sprintf("axis %c", 'a'+c), "years": strconv.Itoa(2019 + c),
+			}[header])
+		}
+		addLine("name", names)
+	}
+	for range pick(r, 2, 3, 8, 30, sniffRecords+20) {
+		sample, cells := make([]float32, dimension), make([]string, dimension)
+		for c := range cells {
+			cells[c], sample[c] = generateNumber(r, numbers)
+		}
+		g.samples = append(g.samples, sample)
+		addLine(fillLabel(r, labelPatterns[pick(r, patterns...)]), cells)
+	}
+	newline := pick(r, "\n", "\r\n")
+	g.text = strings.Join(lines, newline) + newline
+
+	strayQuotes := g.exact.Quoting == QuotingNone && slices.ContainsFunc(patterns, func(i int) bool { return labelPatterns[i] == `"W` })
+	plain := slices.Max(patterns) < plainLabels && (dimension > 1 || numbers != "commas")
+	named := separator != " " && (header == "names" || header == "spaced names" && separator != "\t")
+	// Beside several fractions, the integers in a label are no second reading.
+	distinct := numbers == "points" && dimension > 2 && separator != " " &&
+		!slices.ContainsFunc(patterns, func(i int) bool { return strings.Contains(labelPatterns[i], "0") })
+	g.clear = header != "years" && numbers != "thousands" && !strayQuotes && (plain || named || distinct)
+	return g
+}
+
+func generateNumber(r *rand.Rand, kind string) (string, float32) {
+	switch kind {
+	case "integers":
+		n := pick(r, -1, 1) * (3000 + r.IntN(100_000)) // no years
+		return strconv.Itoa(n), float32(n)
+	case "thousands":
+		n := 1000 + r.IntN(900_000)
+		return fmt.Sprintf("%d,%03d", n/1000, n%1000), float32(n)
+	}
+	x := float32(r.IntN(4000)-2000) / 4
+	text := fmt.Sprintf("%.2f", x)
+	if kind == "commas" {
+		text = strings.Replace(text, ".", ",", 1)
+	}
+	return text, x
+}
+
+var namedOption = regexp.MustCompile(`use --(sep|quoting|decimal|header|no-header) ?(\S*)$`)
+
+// follow returns o with the option that a warning names.
+func follow(o Options, warning string) (Options, bool) {
+	found := namedOption.FindStringSubmatch(warning)
+	if found == nil {
+		return o, false
+	}
+	switch found[1] {
+	case "sep":
+		o.Separator = map[string]string{"tab": "\t", "';'": ";", ",": ",", "space": " "}[found[2]]
+	case "quoting":
+		o.Quoting = Quoting(found[2])
+	case "decimal":
+		o.Decimal = DecimalMark(found[2])
+	default:
+		o.Header, o.NoHeader = found[1] == "header", found[1] == "no-header"
+	}
+	return o, true
+}
+
+// leadsTo reports whether reading text, and following some of its warnings, yields want.
+func leadsTo(text string, o Options, want [][]float32) bool {
+	got, r, err := read(text, o)
+	if err != nil || r.Bad > 0 || reflect.DeepEqual(got, want) {
+		return err == nil && r.Bad == 0
+	}
+	return slices.ContainsFunc(r.Warnings, func(warning string) bool {
+		next, ok := follow(o, warning)
+		return ok && !reflect.DeepEqual(next, o) && leadsTo(text, next, want)
+	})
+}
+
+// Every table loads exactly, or warns and names the options that load it exactly, or is refused with
+// a cause. A table without a second reading loads exactly and without a warning.
+func TestGeneratedTables(t *testing.T) {
+	seeds := uint64(600)
+	if testing.Short() {
+		seeds = 200
+	}
+	outcomes := map[string]uint64{}
+	for seed := range seeds {
+		g := generate(rand.New(rand.NewPCG(seed, 0)))
+		got, r, err := read(g.text, Options{})
+		warnings := slices.DeleteFunc(r.Warnings, func(w string) bool { return strings.Contains(w, "looks like an ID") })
+		fail := func(why string) {
+			t.Errorf("seed %d: %s: %.200q\n%v, %q, %v", seed, why, g.text, err, warnings, r.Faults[:min(1, len(r.Faults))])
+		}
+		refusal, refused := errors.AsType[*Refusal](err)
+		outcome := "exact"
+		switch {
+		case refused && refusal.Why != "" || err == nil && r.Bad > 0 && r.Faults[0].Why != "":
+			outcome = "refused"
+		case !reflect.DeepEqual(got, g.samples) && !leadsTo(g.text, Options{}, g.samples):
+			fail("misread, and no warning leads to the samples")
+		case len(warnings) > 0:
+			outcome = "warned"
+			for _, warning := range warnings {
+				o, ok := follow(Options{}, warning)
+				if other, _, _ := read(g.text, o); ok && reflect.DeepEqual(other, got) {
+					fail("the option in the warning changes nothing")
+				}
+			}
+		}
+		if outcomes[outcome]++; g.clear {
+			if outcomes["clear"]++; outcome != "exact" {
+				fail("has one reading, but " + outcome)
+			}
+		}
+		if got, r, err := read(g.text, g.exact); err == nil && r.Bad == 0 && !reflect.DeepEqual(got, g.samples) {
+			fail("misread despite the options")
+		}
+	}
+	t.Log(outcomes)
+	if outcomes["clear"] < seeds/3 || outcomes["warned"] < seeds/10 || outcomes["refused"] > seeds/20 {
+		t.Errorf("unexpected mix of outcomes: %v", outcomes)
+	}
+}

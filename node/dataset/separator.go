@@ -1,0 +1,214 @@
+package dataset
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+)
+
+// separators lists the candidates, starting with the one that is rarest in ordinary text.
+const separators = "\t;, "
+
+// findSeparator returns the separator of a table, and another that fits it too, or 0. It avoids a
+// separator that would split a vector.
+func findSeparator(head []byte, quoting Quoting) (found, rival rune) {
+	tables := map[rune][]record{}
+	for _, separator := range separators {
+		// The larger buffer never fills up, so reading cannot fail.
+		text := bufio.NewReaderSize(bytes.NewReader(head), len(head)+1)
+		tables[separator], _ = firstRecords(&table{text: text, separator: separator, quoting: quoting})
+	}
+	isBracketed := func(cell string) bool {
+		texts, bracketed := splitList(strings.TrimSpace(cell))
+		return bracketed && len(texts) > 2 && isNumbers(texts) || isVector(cell)
+	}
+	if separator, ok := keepingWhole(tables, 1, isBracketed); ok {
+		return separator, 0
+	}
+	best, rival := bestShape(tables)
+	if best.numbers > 0 && splitVector(tables[best.separator], best.separator != ',') < 0 {
+		return best.separator, rival
+	}
+	isPacked := func(cell string) bool {
+		p := inspect(cell)
+		return p.length > 0 && (!p.readable || isWholeList(cell))
+	}
+	if separator, ok := keepingWhole(tables, 2, isPacked); ok {
+		return separator, 0
+	}
+	return best.separator, rival
+}
+
+// keepingWhole returns the separator that yields the most columns, at least minWidth, while leaving
+// a cell that satisfies whole in at least half of the records.
+func keepingWhole(tables map[rune][]record, minWidth int, whole func(cell string) bool) (found rune, ok bool) {
+	for _, separator := range ",\t;" {
+		width, n := usualWidth(tables[separator]), 0
+		for _, r := range tables[separator] {
+			if len(r.cells) == width && slices.ContainsFunc(r.cells, whole) {
+				n++
+			}
+		}
+		if width >= minWidth && 2*n >= len(tables[separator]) {
+			found, ok, minWidth = separator, true, width+1
+		}
+	}
+	return found, ok
+}
+
+// A shape describes the table that a separator makes of the first records.
+type shape struct {
+	separator rune
+	width     int    // of most records
+	start     int    // line of the first row
+	ragged    int    // records below the header that are not rows of that width with numbers
+	numbers   int    // cells in the other rows
+	fractions int    // numbers that are not written as integers
+	labels    int    // the most cells in one row that are not numbers
+	named     bool   // a header has a name for each column
+	quoted    string // the separators that would split a quoted cell
+}
+
+func shapeOf(records []record, separator rune) shape {
+	s := shape{separator: separator, width: usualWidth(records)}
+	for _, r := range records {
+		for _, other := range separators {
+			if slices.ContainsFunc(r.quoted, func(cell string) bool { return strings.ContainsAny(cell, string(other)+"\n") }) {
+				s.quoted += string(other)
+			}
+		}
+		numbers, fractions := 0, 0
+		for _, cell := range r.cells {
+			if _, err := parseNumber(cell, separator != ','); err == nil || isVector(cell) || isGrouped(cell) {
+				if numbers++; !isWhole(cell) {
+					fractions++
+				}
+			}
+		}
+		switch {
+		case isComment(r, s.width):
+		case numbers > 0 && len(r.cells) == s.width && s.width > 1:
+			s.start = cmp.Or(s.start, r.line)
+			s.numbers, s.fractions, s.labels = s.numbers+numbers, s.fractions+fractions, max(s.labels, s.width-numbers)
+		case numbers > 0 || s.numbers > 0:
+			s.ragged++
+		case len(r.cells) == s.width && s.width > 1 && !isBlank(r.cells[1:]): // a title may be padded
+			s.named = true
+		}
+	}
+	return s
+}
+
+// bestShape returns the shape of the rarest separator that makes a table of the records, unless
+// another explains them better. The result has commas and no numbers if there is no such table.
+func bestShape(tables map[rune][]record) (best shape, rival rune) {
+	best.separator = ','
+	var shapes []shape
+	for _, separator := range separators {
+		s := shapeOf(tables[separator], separator)
+		if s.numbers > 0 && (best.numbers == 0 || s.beats(best)) {
+			best = s
+		}
+		shapes = append(shapes, s)
+	}
+	if len(tables[best.separator]) == 1 && best.separator != '\t' && shapeOf(tables[','], ',').numbers == 0 {
+		return shape{separator: ','}, 0 // one line is too little evidence
+	}
+	if i := slices.IndexFunc(shapes, best.leavesOpen); i >= 0 {
+		rival = shapes[i].separator
+	}
+	return best, rival
+}
+
+// excludes reports whether the quotes or the header of s show that other is the wrong table. A
+// header between spaces shows nothing, because any text can have the right number of words.
+func (s shape) excludes(other shape) bool {
+	if strings.ContainsRune(s.quoted, other.separator) && other.quoted == "" {
+		return true
+	}
+	return s.hasHeader(other) && s.separator != ' ' && (!other.named || other.separator == ' ' && s.separator != '\t')
+}
+
+// hasHeader reports whether s has a header that is not merely a row of other, and fits the records
+// at least as well. Commas in a title do not make a header for a table that has only numbers.
+func (s shape) hasHeader(other shape) bool {
+	if s.separator == ',' && other.numbers > 0 && other.labels == 0 {
+		return false
+	}
+	return s.named && (s.ragged <= other.ragged && s.start <= other.start || s.ragged < other.ragged && s.numbers >= other.numbers)
+}
+
+// beats reports whether s is a better table than that of a rarer separator. Finding more integers is
+// not enough, because labels often contain some.
+func (s shape) beats(rarer shape) bool {
+	switch {
+	case rarer.excludes(s):
+		return false
+	case s.excludes(rarer), s.hasHeader(rarer) && !rarer.named && rarer.separator != '\t' && s.numbers >= rarer.numbers:
+		return true
+	case s.numbers < rarer.numbers || s.fractions < rarer.fractions:
+		return false
+	}
+	if s.ragged < rarer.ragged || s.labels == 0 && rarer.labels > 0 {
+		return true
+	}
+	if rarer.separator == '\t' && s.separator == ' ' && s.labels > 1 {
+		return false // tabs and spaces are mixed only in a vector that follows one key
+	}
+	return s.numbers > rarer.numbers && s.fractions > rarer.fractions || s.separator == ',' && s.numbers > 2*rarer.numbers
+}
+
+// leavesOpen reports whether other is a plausible alternative to s, which is the best shape.
+func (s shape) leavesOpen(other shape) bool {
+	switch {
+	case other.separator == s.separator || other.ragged > s.ragged || other.numbers == 0 || s.excludes(other):
+		return false
+	case other.separator == ',' && other.fractions == 0 && s.fractions > 0 && (s.separator != ' ' || other.width > 2):
+		return false // it splits decimal commas
+	case s.separator == ' ':
+		return other.separator == '\t' || 2*other.numbers >= s.numbers
+	case other.hasHeader(s) && !s.named && s.separator != '\t':
+		return s.labels > 0
+	}
+	addsIntegers := other.numbers > s.numbers && other.fractions == s.fractions && s.fractions > 0 // as in "room 12"
+	return other.numbers >= s.numbers && !addsIntegers
+}
+
+// separatorWarning returns a warning if the rival separator yields other samples, or else "".
+func separatorWarning(head []byte, o Options, found, rival rune) string {
+	firstSamples := func(separator rune) (samples [][]float32) {
+		o.Separator = string(separator)
+		// An invalid record, such as the last one of head, only shortens the list.
+		_, _ = readText(bytes.NewReader(head), o, func(sample []float32) error {
+			if samples = append(samples, sample); len(samples) == sniffRecords {
+				return io.EOF
+			}
+			return nil
+		})
+		return samples
+	}
+	other := firstSamples(rival)
+	if other == nil || slices.EqualFunc(other, firstSamples(found), slices.Equal) {
+		return ""
+	}
+	names := map[rune][2]string{'\t': {"tabs", "tab"}, ';': {"semicolons", "';'"}, ',': {"commas", ","}, ' ': {"spaces", "space"}}
+	return fmt.Sprintf("the columns are split at %s; to split them at %s, use --sep %s", names[found][0], names[rival][0], names[rival][1])
+}
+
+// usualWidth returns the most common number of cells per record. A tie goes to the larger.
+func usualWidth(records []record) (width int) {
+	times := map[int]int{}
+	for _, r := range records {
+		times[len(r.cells)]++
+	}
+	for n, found := range times {
+		if n > 0 && (found > times[width] || found == times[width] && n > width || width == 0) {
+			width = n
+		}
+	}
+	return width
+}
