@@ -41,7 +41,8 @@ func TestBlockedInputIsInterruptible(t *testing.T) {
 			}
 			stdin, silent := io.Pipe()
 			if hasWriter {
-				defer openWriter().Close()
+				writer := openWriter()
+				t.Cleanup(func() { _ = writer.Close() })
 			}
 			ctx, cancel := context.WithTimeoutCause(t.Context(), 50*time.Millisecond, cli.ErrInterrupted)
 			args := strings.Fields(strings.NewReplacer("PIPE", pipe, "NEW", filepath.Join(tmp, "new")).Replace(line))

@@ -383,6 +383,9 @@ func (p *reader) row(cells []string) ([]float32, *Fault) {
 	sample := make([]float32, len(p.columns))
 	for i, c := range p.columns {
 		x, err := parseNumber(cells[c], p.decimalCommas)
+		if err != nil && !p.json && (commaGroups.MatchString(cells[c]) || pointGroups.MatchString(cells[c])) {
+			err = fmt.Errorf("%w; for thousands separators, use --decimal point or --decimal comma", err)
+		}
 		if err == nil && p.decimalCommas {
 			p.commas, p.points = p.commas || strings.Contains(cells[c], ","), p.points || strings.Contains(cells[c], ".")
 			if p.commas && p.points {

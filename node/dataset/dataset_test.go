@@ -146,7 +146,7 @@ func TestReadNamesEveryBadValue(t *testing.T) {
 		},
 		"1;2,5\n3;1.5\n":                              {`line 2, column 2: "1.5": other numbers use a different decimal separator`},
 		"id;v\na;[null,1]\nb;[NaN,2]\n":               {`line 2, column 2 (v): value 1: "null" is not a number`, `line 3, column 2 (v): value 1: "NaN" is not finite`},
-		"x;y\n1.234,5;2\n2.345,6;3\n":                 {`line 2, column 1 (x): "1.234,5" is not a number`, `line 3, column 1 (x): "2.345,6" is not a number`},
+		"x;y\n1.234,5;2\n":                            {`line 2, column 1 (x): "1.234,5" is not a number; for thousands separators, use --decimal point or --decimal comma`},
 		"the,1,2\n\"of,3,4\nand,1,2\n":                {"line 2: unterminated quoted field; if quotes are ordinary characters, use --quoting none"},
 		strings.Repeat("1.5,2,\n", 100) + "1.5,2,3\n": {`line 101, column 3: unexpected value "3" in a column that is empty in earlier rows`},
 		"[1,2]\n[1,null]\n{}\n[[1],[2]]\n[]\n1,2\n[3,4]x\n[1,2": {
