@@ -3,30 +3,15 @@ package store
 import (
 	"crypto/rand"
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"runtime"
-	"slices"
 	"strings"
 	"syscall"
 )
 
 const temporarySuffix = ".new"
-
-// WriteFile atomically creates or replaces a file in the directory. Readers see either the old or
-// the new contents, even after a crash.
-func (d *Dir) WriteFile(name string, data []byte, perm fs.FileMode) error {
-	reserved := append([]string{IdentityFile, FounderFile, StateFile, SamplesFile}, networkFiles...)
-	if name == "." || name != filepath.Base(name) || !filepath.IsLocal(name) || slices.Contains(reserved, name) {
-		return fmt.Errorf("write %q: invalid or reserved file name", name)
-	}
-	if err := d.writeAtomic(name, perm, true, contents(data)); err != nil {
-		return fmt.Errorf("write %s: %w", name, err)
-	}
-	return nil
-}
 
 // WriteFileAtomic creates a file with mode 0600, and has write fill it. The file appears at path only
 // once it is complete and on disk. Unless replace is set, an existing file is left alone and the

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"crypto/rand"
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -140,23 +139,10 @@ func TestSecondInitRefuses(t *testing.T) {
 
 func TestInitKeepsConfig(t *testing.T) {
 	d := open(t, t.TempDir())
-	testutil.NoError(t, d.WriteFile(ConfigFile, []byte("# mine"), 0o600))
+	testutil.NoError(t, d.root.WriteFile(ConfigFile, []byte("# mine"), 0o600))
 	testutil.NoError(t, d.Init(rand.Reader, []byte("# other"), found))
 	if got := testutil.Must(os.ReadFile(filepath.Join(d.Path(), ConfigFile))); string(got) != "# mine" {
 		t.Errorf("%q", got)
-	}
-}
-
-func TestWriteFile(t *testing.T) {
-	d := open(t, t.TempDir())
-	for _, data := range []string{"one", "a longer two", ""} {
-		testutil.NoError(t, d.WriteFile("note", []byte(data), 0o600))
-		if got := testutil.Must(os.ReadFile(filepath.Join(d.Path(), "note"))); string(got) != data {
-			t.Errorf("%q", got)
-		}
-	}
-	for _, name := range []string{"", ".", "..", "../x", "a/b", "/x", IdentityFile, FounderFile, StateFile} {
-		equal(t, d.WriteFile(name, nil, 0o600), fmt.Sprintf("write %q: invalid or reserved file name", name))
 	}
 }
 
