@@ -44,7 +44,8 @@ func TestBlockedInputIsInterruptible(t *testing.T) {
 				writer := openWriter()
 				t.Cleanup(func() { _ = writer.Close() })
 			}
-			ctx, cancel := context.WithTimeoutCause(t.Context(), 50*time.Millisecond, cli.ErrInterrupted)
+			ctx, cancel := context.WithCancelCause(t.Context()) // a deadline would also time out dials
+			time.AfterFunc(50*time.Millisecond, func() { cancel(cli.ErrInterrupted) })
 			args := strings.Fields(strings.NewReplacer("PIPE", pipe, "NEW", filepath.Join(tmp, "new")).Replace(line))
 			var stderr bytes.Buffer
 			done := make(chan int, 1)
@@ -57,7 +58,6 @@ func TestBlockedInputIsInterruptible(t *testing.T) {
 			case <-time.After(30 * time.Second):
 				t.Fatalf("g2g %s ignores the signal", line)
 			}
-			cancel()
 			_, _ = silent.Close(), openWriter().Close() // end the abandoned calls
 		}
 	}
