@@ -14,6 +14,10 @@ const (
 	maxGuideWords = 2000 // ten minutes of reading
 	releasesPage  = "docs/reference/compatibility.md"
 	upgradePage   = "docs/upgrade.md"
+
+	// upgradeAppendix starts the look-up part of the upgrade page. It cannot move to the reference,
+	// which describes only the current release, so the word limit applies to each part.
+	upgradeAppendix = "\n## Mixed-version networks\n"
 )
 
 var (
@@ -27,9 +31,10 @@ var (
 // and the remarks about other releases outside the pages on upgrades and releases.
 func (m manual) misplaced() (complaints []string) {
 	for _, name := range slices.Sorted(maps.Keys(m)) {
-		words := strings.Fields(m[name])
-		if path.Dir(name) == "docs" && len(words) > maxGuideWords {
-			complaints = append(complaints, fmt.Sprintf("%s has %d words; move detail to the reference", name, len(words)))
+		for _, part := range strings.SplitN(m[name], upgradeAppendix, 2) {
+			if n := len(strings.Fields(part)); path.Dir(name) == "docs" && n > maxGuideWords {
+				complaints = append(complaints, fmt.Sprintf("%s has %d words; move detail to the reference", name, n))
+			}
 		}
 		for line := range strings.Lines(m[name]) {
 			for _, word := range hexWord.FindAllString(line, -1) {
@@ -42,7 +47,7 @@ func (m manual) misplaced() (complaints []string) {
 		if name == upgradePage || name == releasesPage {
 			continue
 		}
-		for _, remark := range olderVersion.FindAllString(strings.Join(words, " "), -1) {
+		for _, remark := range olderVersion.FindAllString(strings.Join(strings.Fields(m[name]), " "), -1) {
 			complaints = append(complaints, fmt.Sprintf("%s says %q; move the remark to %s", name, remark, upgradePage))
 		}
 	}
