@@ -21,21 +21,22 @@ func (l *layout) warnOfHeader(first, body []record) {
 		(len(l.columns) == 1 || slices.ContainsFunc(body, func(r record) bool { return l.integers(r) != nil })) {
 		l.warnings = append(l.warnings, fmt.Sprintf("line %d is skipped as a header; to load it as a sample, use --no-header", top.line))
 	}
-	if l.names != nil || l.counted || !l.looksLikeNames(body[0], body[1:]) {
+	top, rest := body[0], body[1:]
+	if l.names != nil || l.counted || len(rest) == 0 || !l.looksLikeNames(top, rest) && !l.lacksLabel(top, rest) && !l.dwarfs(top, rest) {
 		return
 	}
 	advice := "use --header"
 	if l.skip > 0 {
 		advice = "remove the lines above it and use --header"
 	}
-	l.warnings = append(l.warnings, fmt.Sprintf("line %d is loaded as a sample; if it is a header, %s", body[0].line, advice))
+	l.warnings = append(l.warnings, fmt.Sprintf("line %d is loaded as a sample; if it is a header, %s", top.line, advice))
 }
 
 // looksLikeNames reports whether r differs from the other rows as numeric column names do: it alone
 // holds years, an evenly spaced series such as wavelengths, or integers.
 func (l *layout) looksLikeNames(r record, others []record) bool {
 	names := l.integers(r)
-	if len(others) == 0 || names == nil || len(slices.Compact(slices.Sorted(slices.Values(names)))) < len(names) {
+	if names == nil || len(slices.Compact(slices.Sorted(slices.Values(names)))) < len(names) {
 		return false
 	}
 	years, series, whole := areYears(names), isSeries(names), false
@@ -47,6 +48,27 @@ func (l *layout) looksLikeNames(r record, others []record) bool {
 		return slices.ContainsFunc(l.columns, func(c int) bool { return isWhole(r.cells[c]) })
 	})
 	return years || series && (!whole || len(names) > 3) || onlyFractions && len(names) > 1 && len(others) > 3
+}
+
+// lacksLabel reports whether r alone has an empty first cell, as the header of a labeled table does.
+func (l *layout) lacksLabel(r record, others []record) bool {
+	unlabeled := func(r record) bool { return strings.TrimSpace(r.cells[0]) == "" }
+	return !slices.Contains(l.columns, 0) && unlabeled(r) && !slices.ContainsFunc(others, unlabeled)
+}
+
+// dwarfs reports whether r holds ascending values that are all ten times those of the other rows, as
+// the wavelengths above a table of measurements do.
+func (l *layout) dwarfs(r record, others []record) bool {
+	values := func(r record) (sample []float32) {
+		for _, c := range l.columns {
+			x, _ := parseNumber(r.cells[c], l.decimalCommas) // an invalid cell is reported later
+			sample = append(sample, max(x, -x))
+		}
+		return sample
+	}
+	top := values(r)
+	return len(top) > 2 && slices.IsSorted(top) &&
+		!slices.ContainsFunc(others, func(r record) bool { return 10*slices.Max(values(r)) >= top[0] })
 }
 
 // integers returns the sample in r if it is written as integers, and otherwise nil.
@@ -75,20 +97,28 @@ func isSeries(values []int) bool {
 	return len(values) > 2 || len(values) == 2 && values[1] == values[0]+1
 }
 
-// warnOfIndex warns if the first column is skipped only because the header is one name short, as R
-// writes it. A title can be too, but R quotes its row numbers or counts them from 1.
-func (l *layout) warnOfIndex(header, body []record) {
-	if len(body) == 0 || l.counted || l.columns[0] == 0 || l.names == nil || l.name(0) != "" || columnKind(body, 0) != number ||
-		slices.ContainsFunc(header, func(r record) bool { return len(namesOf(r)) == l.width }) {
+// warnOfWidth warns if the header names fewer columns than the rows have. Either the header is a
+// title, or a cell contains the separator. R omits the name of its first column, but quotes that column
+// or counts it from 1.
+func (l *layout) warnOfWidth(header, body []record) {
+	header = slices.DeleteFunc(slices.Clone(header), func(r record) bool { return l.names == nil && isComment(r, l.width) })
+	if len(body) == 0 || len(header) == 0 || l.counted || slices.ContainsFunc(header, func(r record) bool { return len(namesOf(r)) >= l.width }) {
 		return
 	}
-	if first := body[0]; first.cells[0] != "1" && !slices.Contains(first.quoted, first.cells[0]) {
+	last, first := header[len(header)-1], body[0]
+	switch {
+	case len(last.cells) < 2, l.names != nil && (first.cells[0] == "1" || slices.Contains(first.quoted, first.cells[0])):
+	case l.names != nil && l.columns[0] != 0 && columnKind(body, 0) == number:
 		l.warnings = append(l.warnings, "column 1 is skipped as row numbers; to load it, use --columns "+ranges(append([]int{0}, l.columns...)))
+	default:
+		l.warnings = append(l.warnings, fmt.Sprintf(
+			"line %d names %s, but the rows have %d; if cells contain the separator, quote them, and otherwise use --columns %s",
+			last.line, columns(len(last.cells)), l.width, ranges(l.columns)))
 	}
 }
 
 // warnOfGroups warns if every decimal separator could also be a thousands separator, as in 1,200.
-// For points, that is plausible only between semicolons or tabs, and beside integers in the same column.
+// For points, that is plausible only between semicolons, or between tabs if the column also has integers.
 func (l *layout) warnOfGroups(body []record, separator rune) {
 	example, mixed := "", false
 	for _, c := range l.columns {
@@ -103,7 +133,7 @@ func (l *layout) warnOfGroups(body []record, separator rune) {
 				return
 			}
 		}
-		mixed = mixed || grouped && whole
+		mixed = mixed || grouped && (whole || separator == ';')
 	}
 	const format = "the %[1]s in %[2]s is read as a decimal separator; if it separates thousands, use --decimal %[3]s"
 	if strings.Contains(example, ",") {
@@ -113,17 +143,30 @@ func (l *layout) warnOfGroups(body []record, separator rune) {
 	}
 }
 
-// reorder puts the columns in the order of the stored samples, if they have the same names.
+// reorder puts the columns in the order of the stored samples, if they have the same names. It warns
+// if only some names are shared, and one of those is in another place.
 func (l *layout) reorder(stored []string) {
 	var columns []int
-	for _, name := range stored {
-		columns = append(columns, slices.Index(l.names, name))
+	moved := ""
+	for i, name := range stored {
+		c := slices.Index(l.names, name)
+		if c < 0 {
+			c = slices.IndexFunc(l.names, func(other string) bool { return strings.EqualFold(other, name) })
+		}
+		if at := slices.Index(l.columns, c); at >= 0 && at != i {
+			moved = cmp.Or(moved, l.title(c))
+		}
+		columns = append(columns, c)
 	}
-	if slices.Equal(columns, l.columns) || !slices.Equal(slices.Sorted(slices.Values(columns)), l.columns) {
-		return
+	switch {
+	case moved == "":
+	case slices.Equal(slices.Sorted(slices.Values(columns)), l.columns):
+		l.warnings = append(l.warnings, fmt.Sprintf(
+			"the columns are loaded in the order %s, so that their names match the samples loaded earlier; to keep the order of the input, use --columns %s",
+			ranges(columns), ranges(l.columns)))
+		l.columns = columns
+	default:
+		l.warnings = append(l.warnings, fmt.Sprintf(
+			"column %s has another position in the samples loaded earlier; to choose the order, use --columns", moved))
 	}
-	l.warnings = append(l.warnings, fmt.Sprintf(
-		"the columns are loaded in the order %s, so that their names match the samples loaded earlier; to keep the order of the input, use --columns %s",
-		ranges(columns), ranges(l.columns)))
-	l.columns = columns
 }

@@ -13,6 +13,9 @@ func TestAmbiguousTables(t *testing.T) {
 		{"a 0.5\t1.5\nb 2.5\t3.5\n", "[[0.5 1.5] [2.5 3.5]]", "--sep tab", "[[1.5] [3.5]]"},
 		{"city,1990,2000\nRome,5,8\n", "[[1990 2000] [5 8]]", "--header", "[[5 8]]"},
 		{"400,450,500\n0.5,1.5,1\n", "[[400 450 500] [0.5 1.5 1]]", "--header", "[[0.5 1.5 1]]"},
+		{",0.05,0.5\nA,1.5,2\n", "[[0.05 0.5] [1.5 2]]", "--header", "[[1.5 2]]"},
+		{"nm,400,410.5,433\nA,0.5,1,2\n", "[[400 410.5 433] [0.5 1 2]]", "--header", "[[0.5 1 2]]"},
+		{"x;y\n2.500;7\n", "[[2.5 7]]", "--decimal comma", "[[2500 7]]"},
 		{"0,1,2\n7,4,9\n", "[[7 4 9]]", "--no-header", "[[0 1 2] [7 4 9]]"},
 		{"0\n0.5\n2\n", "[[0.5] [2]]", "--no-header", "[[0] [0.5] [2]]"},
 		{"x\ty\n2,500\t7\n", "[[2.5 7]]", "--decimal point", "[[2500 7]]"},
@@ -47,7 +50,7 @@ func TestTablesWithOneReading(t *testing.T) {
 		"0.5\t\"a\nb\"\t1\n1500\tc\t2.5\n":            {},
 		"a\t0.5\t1\nb\t1,500.0\t2.5\n":                {Decimal: DecimalPoint},
 		"\"0,5\",1\n\"1.500,0\",\"2,5\"\n":            {Decimal: DecimalComma},
-		"x,y\n0.5,1\n1500,2.5\n":                      {Order: []string{"y", "z"}},
+		"x,y\n0.5,1\n1500,2.5\n":                      {Order: []string{"X", "z"}},
 	} {
 		if got, r, err := read(text, o); err != nil || r.Bad > 0 || fmt.Sprint(got) != "[[0.5 1] [1500 2.5]]" || r.Warnings != nil {
 			t.Errorf("%q: %v, %+v, %v", text, got, r, err)
@@ -60,6 +63,8 @@ func TestDamagedTablesAreFaults(t *testing.T) {
 	for text, want := range map[string]string{
 		"a;1,5;2,5\nb;x;2,5;3,5\nc;1,5;2,5\n":   "4 columns, but other rows have 3",
 		"a\t1,234.5\nb\t2,345.5\n":              "is not a number",
+		"a;1.200;3,5\nb;15.300;4,5\n":           "for thousands separators",
+		"a,\"1,5\",2\nb,\"2,5\",3\n":            "for decimal commas",
 		"0.5\t1\ta b\n0.5\t1\ta b\n1.5\t2\t\"b": "unterminated quoted field",
 	} {
 		if _, r, err := read(text, Options{}); err != nil || r.Bad == 0 || !strings.Contains(r.Faults[0].Why, want) {
@@ -68,14 +73,30 @@ func TestDamagedTablesAreFaults(t *testing.T) {
 	}
 }
 
-func TestTitleThatLooksLikeAHeaderOfR(t *testing.T) {
+func TestHeaderWithTooFewNames(t *testing.T) {
 	for text, want := range map[string]string{
-		"My data\n48 0.5 1\n17 2 3\n":     "[column 1 is skipped as row numbers; to load it, use --columns 1-3]",
-		"x y\n\"48\" 0.5 1\n\"17\" 2 3\n": "[]",
-		",x,y\n48,0.5,1\n17,2,3\n":        "[]",
+		"My data\n48 0.5 1\n17 2 3\n":          "[column 1 is skipped as row numbers; to load it, use --columns 1-3]",
+		"x y\n\"48\" 0.5 1\n\"17\" 2 3\n":      "[]",
+		"name x y\nroom 12 5 7\nroom 13 6 8\n": "[line 1 names 3 columns, but the rows have 4; if cells contain the separator, quote them, and otherwise use --columns 2-4]",
+		"x,y\n1,5,2,5\n3,5,4,5\n":              "[line 1 names 2 columns, but the rows have 4; if cells contain the separator, quote them, and otherwise use --columns 1-4]",
+		"# two words\n1.5 5 2 5\n3 5 4 5\n":    "[]",
+		",x,y\n48,0.5,1\n17,2,3\n":             "[]",
 	} {
 		if _, r, err := read(text, Options{}); err != nil || fmt.Sprint(r.Warnings) != want {
 			t.Errorf("%q: %q, %v", text, r.Warnings, err)
+		}
+	}
+}
+
+func TestColumnsAreMatchedByName(t *testing.T) {
+	for text, want := range map[string]string{
+		"Z,x,y\n3,1,2\n": "[[1 2 3]] [the columns are loaded in the order 2-3,1",
+		"y,x,w\n2,1,3\n": "[[2 1 3]] [column 2 (x) has another position",
+		"x,y,w\n1,2,3\n": "[[1 2 3]] []",
+	} {
+		got, r, err := read(text, Options{Order: []string{"x", "y", "z"}})
+		if err != nil || !strings.HasPrefix(fmt.Sprint(got, r.Warnings), want) {
+			t.Errorf("%q: %v, %q, %v", text, got, r.Warnings, err)
 		}
 	}
 }

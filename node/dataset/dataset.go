@@ -383,9 +383,6 @@ func (p *reader) row(cells []string) ([]float32, *Fault) {
 	sample := make([]float32, len(p.columns))
 	for i, c := range p.columns {
 		x, err := parseNumber(cells[c], p.decimalCommas)
-		if err != nil && !p.json && (commaGroups.MatchString(cells[c]) || pointGroups.MatchString(cells[c])) {
-			err = fmt.Errorf("%w; for thousands separators, use --decimal point or --decimal comma", err)
-		}
 		if err == nil && p.decimalCommas {
 			p.commas, p.points = p.commas || strings.Contains(cells[c], ","), p.points || strings.Contains(cells[c], ".")
 			if p.commas && p.points {
@@ -393,11 +390,25 @@ func (p *reader) row(cells []string) ([]float32, *Fault) {
 			}
 		}
 		if err != nil {
-			return nil, p.errorAt(c, err)
+			return nil, p.errorAt(c, fmt.Errorf("%w%s", err, p.decimalAdvice(cells, c)))
 		}
 		sample[i] = x
 	}
 	return sample, nil
+}
+
+// decimalAdvice returns the end of the error for column c, if a decimal separator may be its cause.
+func (p *reader) decimalAdvice(cells []string, c int) string {
+	grouped := func(c int) bool { return commaGroups.MatchString(cells[c]) || pointGroups.MatchString(cells[c]) }
+	_, withCommas := parseNumber(cells[c], true)
+	switch {
+	case p.json:
+	case grouped(c), withCommas == nil && p.decimalCommas && slices.ContainsFunc(p.columns, grouped):
+		return "; for thousands separators, use --decimal point or --decimal comma"
+	case withCommas == nil && !p.decimalCommas:
+		return "; for decimal commas, use --decimal comma"
+	}
+	return ""
 }
 
 // vector builds a sample from the single cell that holds it.

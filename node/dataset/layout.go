@@ -73,7 +73,7 @@ func detectLayout(first []record, from source, separator rune, o Options) (layou
 			}
 		}
 		l.warnOfKeys(l.numbersIn(body))
-		l.warnOfIndex(first[:l.skip], body)
+		l.warnOfWidth(first[:l.skip], body)
 		l.reorder(o.Order)
 	}
 	if separator != 0 && !o.Header && !o.NoHeader {
