@@ -82,6 +82,9 @@ func (r *restore) plan() (added, removed []string) {
 	if !r.sameNode {
 		obsolete = append([]string{SamplesFile}, networkFiles...)
 	}
+	if !r.sameNode || slices.Contains(added, SamplesFile) {
+		obsolete = append(obsolete, ColumnsFile) // it describes the samples that are replaced
+	}
 	if !hasFounder {
 		obsolete = append(obsolete, FounderFile)
 	}

@@ -204,6 +204,11 @@ func loadData(ctx context.Context, a *cli.App, d sampleStore, input io.Reader, o
 	if changesDimension {
 		result.Warnings = append(result.Warnings, dimensionWarning(before, report.Dimension))
 	}
+	names := columnNames(report.Columns)
+	if adds && o.Order == nil && names != nil && o.Columns == "" {
+		result.Warnings = append(result.Warnings,
+			"the columns are loaded in the order of the input, because the column names of the earlier samples are unknown; to choose the order, use --columns")
+	}
 	if len(o.local) > 0 {
 		result.Warnings = append(result.Warnings, "the samples stay on this node and do not replicate, because "+strings.Join(o.local, " and "))
 	}
@@ -223,20 +228,24 @@ func loadData(ctx context.Context, a *cli.App, d sampleStore, input io.Reader, o
 	if o.dryRun {
 		return printDryRun(a, result, report, o.output)
 	}
-	if !adds {
-		saveColumnNames(a, dir, report.Columns)
+	if !adds || o.Order == nil {
+		saveColumnNames(a, dir, names)
 	}
 	return printLoad(a, result, o)
 }
 
-// saveColumnNames saves the order of the columns for later loads. A failure does not undo the load.
-func saveColumnNames(a *cli.App, dir string, columns []dataset.Column) {
-	var names []string
+// columnNames returns nil unless there are several columns and they have names.
+func columnNames(columns []dataset.Column) (names []string) {
 	for _, c := range columns {
 		if c.Name != "" && len(columns) > 1 {
 			names = append(names, c.Name)
 		}
 	}
+	return names
+}
+
+// saveColumnNames saves the order of the columns for later loads. A failure does not undo the load.
+func saveColumnNames(a *cli.App, dir string, names []string) {
 	if slices.Equal(names, store.ReadColumns(dir)) {
 		return
 	}
