@@ -23,6 +23,7 @@ type admissionRecord struct {
 
 	nextReport  time.Time // of the missing members
 	lastMissing time.Time // when members were last missing, or the start
+	recoverAt   time.Time // when the members from before the start are overdue; zero afterward
 }
 
 // openAdmissions loads the table. If the node has run before but has no intact file, the table
@@ -31,7 +32,7 @@ func (m *Machine) openAdmissions(now time.Time, saved Saved) {
 	if saved.Admissions.Rewrite && saved.Own.Incarnation != 0 {
 		saved.Admissions.Since = now.UnixMilli()
 	}
-	m.admissions = admissionRecord{Table: admissions.New(saved.Admissions), due: true, lastMissing: now}
+	m.admissions = admissionRecord{Table: admissions.New(saved.Admissions), due: true, lastMissing: now, recoverAt: now.Add(returnPatience)}
 	newestFirst := slices.SortedFunc(slices.Values(saved.Claims), func(a, b tokens.ClaimRecord) int {
 		return cmp.Compare(b.At, a.At)
 	})

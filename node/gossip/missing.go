@@ -9,8 +9,10 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// missingSpacing is the time between two reports of the missing members to other nodes.
-const missingSpacing = 10 * time.Second
+const (
+	missingSpacing = 10 * time.Second // between two reports of the missing members to other nodes
+	returnPatience = 15 * time.Second // for finding the members that were running before a crash
+)
 
 // Missing describes a server-mode member that went silent together with others. The record of
 // admissions keeps that fact after the view has dropped the member, and across restarts.
@@ -41,6 +43,26 @@ func (m *Machine) missing(now time.Time) (list []Missing) {
 
 func running(e *view.Entry) bool { return e != nil && (e.State == view.Alive || e.State == view.Late) }
 
+// watchMembers saves which members are running. A node that crashes cannot judge those that fail
+// with it or just before it, so it counts the ones that it does not find again as silent.
+func (m *Machine) watchMembers(now time.Time) {
+	a, whole := &m.admissions, m.Whole(now)
+	isRunning := func(id pki.ID) bool { e := m.view.Get(id); return running(e) && e.Server() }
+	if !a.recoverAt.IsZero() && now.After(a.recoverAt) {
+		a.Recover(now, isRunning)
+		a.recoverAt = time.Time{}
+	}
+	if a.recoverAt.IsZero() && !m.left {
+		a.Watch(func(id pki.ID) bool { return whole && m.mode() == pki.Server && isRunning(id) })
+	}
+}
+
+// unwatchMembers runs at a graceful stop. Members can leave while the node is stopped, so it goes on
+// expecting only those that are already late, or that it has not found since a crash.
+func (m *Machine) unwatchMembers() {
+	m.admissions.Unwatch(func(id pki.ID) bool { e := m.view.Get(id); return e != nil && e.State == view.Alive })
+}
+
 // reportMissing pushes the missing members to some active peers, which may have been stopped when
 // those went silent, or may know that they have left since. If none has been missing for a while, it
 // dismisses the old silences, so that they do not add up or resurface when the network shrinks.
@@ -50,6 +72,7 @@ func (m *Machine) reportMissing(now time.Time) {
 		return
 	}
 	a.nextReport = now.Add(missingSpacing)
+	m.watchMembers(now)
 	missing := m.missing(now)
 	if len(missing) == 0 {
 		if now.Sub(a.lastMissing) > view.Forget {

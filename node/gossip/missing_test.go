@@ -84,6 +84,28 @@ func TestPartitionStaysVisible(t *testing.T) {
 	}
 }
 
+// Nodes that crash before they can judge their peers still miss those that do not come back.
+func TestCrashDoesNotHideAnOutage(t *testing.T) {
+	for _, downtime := range []time.Duration{0, pastListing} {
+		w := settled(t, 1, 5, time.Minute)
+		for _, a := range w.nodes {
+			a.kill()
+		}
+		w.run(downtime)
+		back, gone := w.nodes[:2], w.nodes[2:]
+		for _, a := range back {
+			a.start()
+		}
+		w.run(time.Minute)
+		expectMissing(t, "after the restart", back, gone)
+		for _, a := range gone {
+			a.start()
+		}
+		w.run(time.Minute)
+		expectMissing(t, "after all have returned", w.nodes, nil)
+	}
+}
+
 func TestOrdinaryAbsencesAreNotMissed(t *testing.T) {
 	for name, story := range map[string]func(w *world, a *actor, gone []*actor){
 		"scaled down": func(_ *world, _ *actor, gone []*actor) {
@@ -98,6 +120,24 @@ func TestOrdinaryAbsencesAreNotMissed(t *testing.T) {
 			}
 			w.run(pastListing)
 			a.start()
+		},
+		"scaled down after the node crashed": func(w *world, a *actor, gone []*actor) {
+			w.run(time.Minute)
+			a.kill()
+			for _, b := range gone {
+				b.stop()
+			}
+			w.run(pastListing)
+			a.start()
+		},
+		"stopped entirely, and restarted in part": func(w *world, _ *actor, _ []*actor) {
+			w.run(time.Minute)
+			for _, b := range w.nodes {
+				b.stop()
+			}
+			for _, b := range w.nodes[:3] {
+				b.start()
+			}
 		},
 		"failed one by one while the node was cut off": func(w *world, a *actor, gone []*actor) {
 			w.split([]*actor{a})

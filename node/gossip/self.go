@@ -90,6 +90,7 @@ func (m *Machine) Leave(now time.Time) {
 	m.saveCache(now)
 	m.saveTables(now, true)
 	m.refreshAdmissions(now)
+	m.unwatchMembers()
 	m.saveAdmissions(now, true)
 	m.outbox.pending = nil
 	m.announceToActive(now)

@@ -23,7 +23,7 @@ type Admission struct {
 func EncodeAdmission(a Admission) []byte {
 	pb := &gossippb.AdmissionRecord{
 		SeenMs: a.Seen, Running: a.Running, Witnessed: a.Witnessed, CompleteSinceMs: a.Since,
-		Silent: a.Absence.Silent, AbsentSinceMs: a.Absence.Since,
+		Silent: a.Absence.Silent, AbsentSinceMs: a.Absence.Since, Watched: a.Watched,
 	}
 	if a.Name != "" {
 		pb.Contact = Envelope(a.Signed)
@@ -85,7 +85,7 @@ func parseAdmission(
 		return Admission{}, fmt.Errorf("read admission record: %w", err)
 	}
 	a.Seen, a.Running, a.Witnessed, a.Since = pb.GetSeenMs(), pb.GetRunning(), pb.GetWitnessed(), pb.GetCompleteSinceMs()
-	a.Absence = admissions.Absence{Silent: pb.GetSilent(), Since: pb.GetAbsentSinceMs()}
+	a.Absence, a.Watched = admissions.Absence{Silent: pb.GetSilent(), Since: pb.GetAbsentSinceMs()}, pb.GetWatched()
 	return a, nil
 }
 

@@ -18,6 +18,9 @@ const (
 
 	// standingPatience is how long a minority that joined with standing tokens counts as missing.
 	standingPatience = 24 * time.Hour
+
+	// maxDowntime is how long after a crash a node still expects the members that it was watching.
+	maxDowntime = 24 * time.Hour
 )
 
 // An Absence says why a member is not running. It is zero if the member runs, or if nothing is known.
@@ -48,6 +51,43 @@ func (t *Table) SetAbsence(id pki.ID, a Absence) {
 		if e.id == id && e.Absence != a {
 			e.Absence, e.unsaved, t.unsaved = a, true, true
 		}
+	}
+}
+
+// Watch records which members are running, so that the node still expects them after a crash.
+func (t *Table) Watch(running func(pki.ID) bool) {
+	for _, e := range t.entries {
+		if watched := running(e.id); watched != e.Watched {
+			e.Watched, e.unsaved, t.unsaved = watched, true, true
+		}
+	}
+}
+
+// Unwatch stops watching the selected members.
+func (t *Table) Unwatch(selected func(pki.ID) bool) {
+	for _, e := range t.entries {
+		if e.Watched && selected(e.id) {
+			e.Watched, e.unsaved, t.unsaved = false, true, true
+		}
+	}
+}
+
+// Recover treats the watched members that are not running as having gone silent while the node was
+// down, unless that was more than a day ago. It dates the silence as early as it can have begun, so
+// that any peer that knows better overrules it.
+func (t *Table) Recover(now time.Time, running func(pki.ID) bool) {
+	var lost []*entry
+	var since int64
+	for _, e := range t.entries {
+		if e.Watched && e.Absence == (Absence{}) && !running(e.id) {
+			lost, since = append(lost, e), max(since, e.Seen)
+		}
+	}
+	if now.Sub(time.UnixMilli(since)) > maxDowntime {
+		return
+	}
+	for _, e := range lost {
+		e.Absence, e.unsaved, t.unsaved = Absence{Silent: true, Since: since}, true, true
 	}
 }
 

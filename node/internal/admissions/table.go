@@ -42,6 +42,9 @@ type Record struct {
 	// Absence is why the member is not running. Merging and adding records do not change it.
 	Absence Absence
 
+	// Watched is true if the member was running when the node last looked. Merging does not change it.
+	Watched bool
+
 	// Running is true if the member is alive. A table does not store it.
 	Running bool
 }
@@ -99,7 +102,7 @@ func New(saved Log) *Table {
 	for _, r := range saved.Records {
 		t.Add(r)
 		if e := t.byChain[r.Chain.Hash()]; e != nil {
-			e.Absence = r.Absence // the last record in the log counts
+			e.Absence, e.Watched = r.Absence, r.Watched // the last record in the log counts
 		}
 	}
 	for _, e := range t.entries {
