@@ -3,7 +3,6 @@ package gossip
 import (
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/admissions"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -78,7 +77,7 @@ func (m *Machine) revive(now time.Time, e *view.Entry) {
 		return
 	}
 	m.aliveChanged(now)
-	m.admissions.SetAbsence(e.ID, admissions.Absence{})
+	m.admissions.Return(e.ID, e.Server() && m.mode() == pki.Server)
 	if a := m.peerStates[e.ID]; a != nil {
 		a.failures, a.delay, a.next = 0, 0, time.Time{}
 	}

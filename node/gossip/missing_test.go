@@ -87,7 +87,7 @@ func TestPartitionStaysVisible(t *testing.T) {
 // Nodes that crash before they can judge their peers still miss those that do not come back.
 func TestCrashDoesNotHideAnOutage(t *testing.T) {
 	for _, downtime := range []time.Duration{0, pastListing} {
-		w := settled(t, 1, 5, time.Minute)
+		w := settled(t, 1, 5, 10*time.Second)
 		for _, a := range w.nodes {
 			a.kill()
 		}

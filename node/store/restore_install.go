@@ -81,9 +81,8 @@ func (r *restore) plan() (added, removed []string) {
 	var obsolete []string
 	if !r.sameNode {
 		obsolete = append([]string{SamplesFile}, networkFiles...)
-	}
-	if !r.sameNode || slices.Contains(added, SamplesFile) {
-		obsolete = append(obsolete, ColumnsFile) // it describes the samples that are replaced
+	} else if slices.Contains(added, SamplesFile) {
+		obsolete = []string{ColumnsFile} // it describes the samples that are replaced
 	}
 	if !hasFounder {
 		obsolete = append(obsolete, FounderFile)

@@ -54,6 +54,15 @@ func (t *Table) SetAbsence(id pki.ID, a Absence) {
 	}
 }
 
+// Return ends the absence of a member, and says whether it is watched.
+func (t *Table) Return(id pki.ID, watched bool) {
+	for _, e := range t.entries {
+		if e.id == id && (e.Absence != Absence{} || e.Watched != watched) {
+			e.Absence, e.Watched, e.unsaved, t.unsaved = Absence{}, watched, true, true
+		}
+	}
+}
+
 // Watch records which members are running, so that the node still expects them after a crash.
 func (t *Table) Watch(running func(pki.ID) bool) {
 	for _, e := range t.entries {
