@@ -3,6 +3,8 @@ package liveness
 import (
 	"testing"
 	"time"
+
+	"github.com/g2g-net/g2g/node/view"
 )
 
 // The kinds of failures.
@@ -206,5 +208,32 @@ func TestFlappingPeerReturnsLater(t *testing.T) {
 	first, _, third := returns(), returns(), returns()
 	if first > 2*time.Second || third < 10*time.Second || third > time.Minute {
 		t.Errorf("it was back after %s the first time, and after %s the third", first, third)
+	}
+}
+
+// Calls to an unreachable or relayed peer can fail while it is healthy, so one late heartbeat must
+// not get it declared dead.
+func TestIndirectPeerGetsTheGracePeriod(t *testing.T) {
+	for name, hide := range map[string]func(w *world, e *view.Entry){
+		"unreachable": func(w *world, e *view.Entry) { e.Unreachable, e.UnreachedAt = true, w.now.Add(-time.Minute) },
+		"relayed":     func(_ *world, e *view.Entry) { e.Relays = []view.Relay{{Address: "198.51.100.1:1"}} },
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t, 5)
+			p := w.peers[0]
+			hide(w, w.view.Get(p.id))
+			p.stops()
+			p.refuses = true
+			for i := 0; i < 100 && w.state(p) == "alive"; i++ {
+				w.run(100 * time.Millisecond)
+			}
+			w.run(time.Second)
+			w.wants(p, "suspect")
+			w.beat(p, 0)
+			w.run(100 * time.Millisecond)
+			w.wants(p, "alive")
+			w.run(10 * time.Second)
+			w.wants(p, "dead silent")
+		})
 	}
 }

@@ -65,6 +65,7 @@ func (j *Detector) startGrace(now time.Time, s *suspicion, c Call) {
 		s.since = latest(s.since, c.Begun)
 	}
 	s.until = j.refuteBy(now, s, c)
+	s.indirect = OneWay(s.entry) || len(s.entry.Relays) > 0 || c.Hidden
 }
 
 // Closed records that a peer's host closed a connection that the peer itself had not shut down.
@@ -109,12 +110,18 @@ func (j *Detector) conclude(now time.Time, s *suspicion) {
 	}
 	j.report(now, s.hint(false))
 	switch {
-	case !s.gone() && !j.overdue(now, s.entry) && !j.unrefuted(now, s):
+	case !s.gone() && !j.failedByAge(now, s) && !j.unrefuted(now, s):
 	case j.answeredSince(s.failed, s.id), s.refused && !j.hasOthers(s.id):
 		j.declareDead(now, s, stale.Silent)
 	default:
 		j.sendControl(now, s.id)
 	}
+}
+
+// failedByAge reports whether the age of an unresponsive suspect's heartbeat confirms its failure.
+// If the failed calls prove little, the age may just be gossip delay, so the grace period applies.
+func (j *Detector) failedByAge(now time.Time, s *suspicion) bool {
+	return j.overdue(now, s.entry) && (!s.indirect || !now.Before(s.until))
 }
 
 // hasOthers reports whether the view has an alive or late server-mode peer other than id.

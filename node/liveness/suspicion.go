@@ -18,6 +18,7 @@ type suspicion struct {
 	calls         int       // failed calls, including those that do not count toward failures
 	failed        time.Time // time of the latest counted failure
 	refused       bool      // its host, or a firewall, refuses connections
+	indirect      bool      // calls to it can fail while it is healthy: it is unreachable, or depends on a relay
 	exited        bool      // its process appears to have exited, to this node or to a member
 	answers       int       // answers without progress while past the threshold
 	stalled       bool      // another member found it stalled
