@@ -161,8 +161,7 @@ func TestReplayedBeats(t *testing.T) {
 	old.Age = 0
 	victim.kill()
 	w.run(10 * time.Second)
-	// A node that missed this heartbeat accepts it once, and then waits for the threshold and the grace period.
-	lies(w, 12*time.Second, liar, honest, func(*actor) Message {
+	lies(w, 10*time.Second, liar, honest, func(*actor) Message {
 		return PushRequest{Contacts: []*view.Contact{held.Contact}, Beats: []IndexedBeat{old}}
 	})
 	for _, a := range honest {

@@ -76,7 +76,7 @@ type Config struct {
 //	suspect  two answers without progress while overdue  dead     stalled
 //	dead     it produces a new heartbeat                 alive    delayed if it is flapping
 //
-// An overdue peer that is unreachable or relayed still gets the grace period.
+// An unreachable or relayed peer must be overdue by refuteTime before that ends its grace period.
 //
 // A new heartbeat clears a suspicion whether it comes in an answer or by gossip. Observations count
 // only while [Health] says that they can be trusted.

@@ -213,7 +213,7 @@ func TestFlappingPeerReturnsLater(t *testing.T) {
 
 // Calls to an unreachable or relayed peer can fail while it is healthy, so one late heartbeat must
 // not get it declared dead.
-func TestIndirectPeerGetsTheGracePeriod(t *testing.T) {
+func TestIndirectPeerSurvivesALateHeartbeat(t *testing.T) {
 	for name, hide := range map[string]func(w *world, e *view.Entry){
 		"unreachable": func(w *world, e *view.Entry) { e.Unreachable, e.UnreachedAt = true, w.now.Add(-time.Minute) },
 		"relayed":     func(_ *world, e *view.Entry) { e.Relays = []view.Relay{{Address: "198.51.100.1:1"}} },

@@ -119,9 +119,12 @@ func (j *Detector) conclude(now time.Time, s *suspicion) {
 }
 
 // failedByAge reports whether the age of an unresponsive suspect's heartbeat confirms its failure.
-// If the failed calls prove little, the age may just be gossip delay, so the grace period applies.
+// If the failed calls prove little, the age must also exceed what gossip delay can explain.
 func (j *Detector) failedByAge(now time.Time, s *suspicion) bool {
-	return j.overdue(now, s.entry) && (!s.indirect || !now.Before(s.until))
+	if s.indirect {
+		now = now.Add(-refuteTime)
+	}
+	return j.overdue(now, s.entry)
 }
 
 // hasOthers reports whether the view has an alive or late server-mode peer other than id.
