@@ -76,9 +76,9 @@ func (a *App) CheckConfigLoss(dir string) error {
 	return loss.Err()
 }
 
-// FindConfigLoss reports whether g2g.toml is missing, empty or cut off in the middle of a line,
-// although it had settings when it was last used. now is the configuration without them. Any other
-// difference is taken for an edit.
+// FindConfigLoss reports whether g2g.toml is missing, empty or cut off, although it had settings
+// when it was last used. now is the configuration without them. A cut at the end of a line looks
+// like an edit, so it counts only if it opens a rule, or takes a restriction along with other lines.
 func FindConfigLoss(dir string, now config.Loaded) (loss ConfigLoss, lost bool) {
 	if _, err := os.Lstat(filepath.Join(dir, store.IdentityFile)); err != nil {
 		return loss, false // the copy is from an earlier node
@@ -87,12 +87,12 @@ func FindConfigLoss(dir string, now config.Loaded) (loss ConfigLoss, lost bool) 
 	data, err := readConfig(dir, config.FileName)
 	lastData, _ := readConfig(dir, store.LastConfigFile)
 	rest, isStart := bytes.CutPrefix(lastData, data)
-	cut := len(data) > 0
-	if err != nil || !isStart || len(rest) == 0 || cut && (data[len(data)-1] == '\n' || rest[0] == '\n' || rest[0] == '\r') {
+	if err != nil || !isStart || len(rest) == 0 {
 		return loss, false
 	}
 	last, err := config.LoadFile(lastPath)
-	if left, _ := config.LoadFile(path); err != nil || reflect.DeepEqual(last.Config, left.Config) {
+	left, _ := config.LoadFile(path)
+	if err != nil || reflect.DeepEqual(last.Config, left.Config) {
 		return loss, false
 	}
 	var keys []string
@@ -105,10 +105,28 @@ func FindConfigLoss(dir string, now config.Loaded) (loss ConfigLoss, lost bool) 
 		}
 	}
 	loss.What = fmt.Sprintf("%s is missing or empty, but it used to set %s", path, strings.Join(keys, ", "))
-	if cut { // a rule may have lost its allow list
-		loss.What, loss.Unsafe = path+" is cut off in the middle of a line, and has lost settings", true
+	cut := len(data) > 0
+	if cut {
+		atLineEnd := data[len(data)-1] == '\n' || rest[0] == '\n' || rest[0] == '\r'
+		severalLines := bytes.ContainsRune(bytes.TrimSpace(rest), '\n')
+		if atLineEnd && !opensRule(last.Config, left.Config) && (!loss.Unsafe || !severalLines) {
+			return ConfigLoss{}, false
+		}
+		loss.What, loss.Unsafe = path+" is cut off, and has lost settings", true
 	}
 	loss.Remedy = fmt.Sprintf("to get them back, run cp -p %s %s; to do without them, remove %s",
 		ShellWord(lastPath), ShellWord(path), store.LastConfigFile)
 	return loss, cut || len(keys) > 0
+}
+
+// opensRule reports whether a rule of left, which is the beginning of last, has lost the list of the
+// members that it is limited to.
+func opensRule(last, left config.Config) bool {
+	opened := func(last, left []config.Passage) bool {
+		i := len(left) - 1
+		return i >= 0 && i < len(last) && left[i].Allow != last[i].Allow
+	}
+	i := len(left.On) - 1
+	return opened(last.Routes, left.Routes) || opened(last.Forwards, left.Forwards) ||
+		i >= 0 && i < len(last.On) && len(left.On[i].From) < len(last.On[i].From)
 }

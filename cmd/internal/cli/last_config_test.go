@@ -15,9 +15,11 @@ func TestFindConfigLoss(t *testing.T) {
 		missing = "\x00"
 		local   = "name = \"a\"\ndata.rate = \"0\"\n"
 		tagged  = "tags = [\"zone=eu\"]\n"
+		route   = "[[route]]\nservice = \"test.Echo\"\nbackend = \"127.0.0.1:5432\"\n"
 		cut     = "[[on]]\nevent = [\"broadcast\"]\nrun = [\"/bin/true\"]\n# on"
 	)
-	handler := cut + "ly one sender\nfrom = [\"" + pki.ID{1}.String() + "\"]\n"
+	list := " = [\"" + pki.ID{1}.String() + "\"]\n"
+	handler := cut + "ly one sender\nfrom" + list
 	for name, c := range map[string]struct {
 		last, now    string
 		rate         string // G2G_DATA_RATE
@@ -33,6 +35,10 @@ func TestFindConfigLoss(t *testing.T) {
 		"deleted with its line end": {last: local, now: "name = \"a\""},
 		"replaced":                  {last: local, now: tagged},
 		"cut before a from list":    {last: handler, now: cut, lost: true, unsafe: true},
+		"cut at the from line":      {last: handler, now: cut + "ly one sender\n", lost: true, unsafe: true},
+		"cut at the allow line":     {last: route + "allow" + list, now: route, lost: true, unsafe: true},
+		"cut at a restriction":      {last: local + tagged, now: "name = \"a\"\n", lost: true, unsafe: true},
+		"last rule deleted":         {last: local + route + "allow" + list, now: local},
 		"cut in a final comment":    {last: local + "# the end\n", now: local + "# the"},
 	} {
 		t.Run(name, func(t *testing.T) {
