@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"strconv"
 	"strings"
 	"unicode/utf8"
 
@@ -64,13 +65,22 @@ func syntaxError(data []byte, file string, err error) error {
 	text := strings.TrimPrefix(err.Error(), "toml: ")
 	var at *toml.DecodeError
 	if !errors.As(err, &at) {
-		return fmt.Errorf("%s: %s", file, text)
+		return fmt.Errorf("%s: %s", file, printable(text))
 	}
 	line, column := at.Position()
 	if lines := bytes.Split(data, []byte("\n")); line <= len(lines) && column <= len(lines[line-1]) {
 		text = nameCharacter(text, lines[line-1][column-1:])
 	}
-	return fmt.Errorf("%s:%d:%d: %s", file, line, column, text)
+	return fmt.Errorf("%s:%d:%d: %s", file, line, column, printable(text))
+}
+
+// printable quotes a message of the TOML parser, which repeats keys as they are, if it is too long
+// or unfit for a terminal.
+func printable(message string) string {
+	if len(message) > maxQuoted || strings.ContainsFunc(message, func(r rune) bool { return !strconv.IsPrint(r) || r == utf8.RuneError }) {
+		return quoted(message)
+	}
+	return message
 }
 
 // nameCharacter makes a message of the TOML parser name the non-ASCII character at the start of rest.

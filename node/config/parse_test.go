@@ -370,6 +370,11 @@ func FuzzParse(f *testing.F) {
 	f.Add([]byte("gossip = { listen = ':0', advertise = [] }\nstale.strict = true"))
 	f.Add([]byte("[[gossip]]\n[zzz.\"a.b\"]\n\"\\u001b\" = 1979-05-27T07:32:00Z"))
 	f.Add([]byte("name = \"\"\"\\\n  a\"\"\"\n# c\r\nx = [1, [2.5, {a = true}]]"))
+	f.Add([]byte("\ufffd"))
+	f.Add([]byte("'\ufffd' = 1"))
+	for _, key := range []string{`\u001b`, strings.Repeat(`\U000E0001`, 1000), strings.Repeat("k", 10000)} {
+		f.Add([]byte(strings.Repeat(`"`+key+`" = 1`+"\n", 2)))
+	}
 	f.Add(Template(Default()))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		layer, err := Parse(data, "f")

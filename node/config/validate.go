@@ -161,12 +161,16 @@ func (k Key) collides(ours, path, theirs string) []violation {
 
 // quoted quotes a value for an error, and truncates it if it is longer than any valid value.
 func quoted(text string) string {
-	const most = 300
-	if len(text) > most {
-		return fmt.Sprintf("%q...", text[:most])
+	more := ""
+	if len(text) > maxQuoted {
+		text, more = text[:maxQuoted], "..."
 	}
-	return fmt.Sprintf("%q", text)
+	// A literal replacement character would look like damage to the message itself.
+	return strings.ReplaceAll(fmt.Sprintf("%q", text), "\ufffd", `\ufffd`) + more
 }
+
+// maxQuoted is how many bytes of the user's text an error repeats.
+const maxQuoted = 300
 
 // truncateErrors limits a list to maxErrors, and reports how many it omitted.
 func truncateErrors(errs []error) []error {
