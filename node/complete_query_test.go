@@ -54,7 +54,7 @@ func TestQueriesAcrossJoinsAndRestarts(t *testing.T) {
 		if err != nil || r.Coverage != fanout.Partial || len(r.Missed) != 1 || r.Missed[0].Name != "n3" || len(r.Reached) != 5 {
 			t.Errorf("right after a crash: %v, %s, missed %v", err, r.Coverage, r.Missed)
 		}
-		w.allAlive(30*time.Second, nodes[:3], 4)
+		w.allAlive(30*time.Second, slices.Concat(nodes[:3], nodes[4:]), 4) // a member that still lists n3 reports it as missed
 		nodes[0].mustReach(5)
 		w.pass(20 * time.Second) // failed connections now wait for seconds between attempts
 		nodes[3].start()
