@@ -35,6 +35,18 @@ type Handler struct {
 	// those nodes, and for the broadcasts and signed queries that they sent. An empty list restricts
 	// nothing; see [Config.Warnings].
 	From []string
+
+	// Allow is like From, but takes the same entries as the list of a route, and allows no one if it
+	// is empty. A handler cannot have both.
+	Allow AllowList
+}
+
+// AllowList returns the members that can trigger h, whether Allow or From names them.
+func (h Handler) AllowList() AllowList {
+	if len(h.From) > 0 {
+		return Allow(h.From...)
+	}
+	return h.Allow
 }
 
 // Keys of each [[on]].
@@ -68,8 +80,9 @@ const onRule = `up to 64 tables. "event" lists what triggers the handler. Each e
 	`broadcast:NAME, query:NAME, or one of Serf's filters, such as member-join, user:NAME, query or *. ` +
 	`The event kinds "handler" and "gap" are not allowed. "run" is a list that ` +
 	`holds the program's absolute path, followed by its arguments. "timeout" is optional, ranges from 1s to 1h ` +
-	`and defaults to 30s. "from" is an optional list of node IDs that limits the handler to events about those ` +
-	`nodes, and to broadcasts and queries from them`
+	`and defaults to 30s. "allow" is an optional list of node IDs that limits the handler to events about those ` +
+	`nodes, and to broadcasts and queries from them. "*" stands for every member, and an empty list allows no one. ` +
+	`"from" is an older form of "allow", whose empty list allows every member`
 
 // kinds lists the event kinds that can trigger a handler.
 var kinds = []string{
@@ -78,19 +91,25 @@ var kinds = []string{
 	"dimension", "backend", "denied", "overloaded", "relay",
 }
 
-// handlerText is the JSON form of a Handler.
+// handlerText is the JSON form of a Handler. Versions of g2g that do not know a key would ignore it,
+// but they never see this form: G2G_ON is split at commas, and cannot hold it.
 type handlerText struct {
 	Event   []string `json:"event"`
 	Run     []string `json:"run"`
 	Timeout string   `json:"timeout,omitempty"`
 	From    []string `json:"from,omitzero"`
+	Allow   []string `json:"allow,omitzero"`
 }
 
 func (h Handler) text() string {
-	if len(h.Event) == 1 && len(h.Run) == 1 && h.Timeout == handlerTimeout && h.From == nil && !strings.ContainsAny(h.Event[0], "={") {
+	if len(h.Event) == 1 && len(h.Run) == 1 && h.Timeout == handlerTimeout && h.From == nil && !h.Allow.IsSet() &&
+		!strings.ContainsAny(h.Event[0], "={") {
 		return h.Event[0] + "=" + h.Run[0]
 	}
 	long := handlerText{Event: h.Event, Run: h.Run, From: h.From}
+	if h.Allow.IsSet() {
+		long.Allow = append([]string{}, h.Allow.Entries()...)
+	}
 	if h.Timeout != handlerTimeout {
 		long.Timeout = h.Timeout.String()
 	}
@@ -123,6 +142,9 @@ func parseHandler(text string) (Handler, error) {
 		return h, fmt.Errorf("on = %s: %w", quoted(text), err)
 	}
 	h.Event, h.Run, h.From = long.Event, long.Run, long.From
+	if long.Allow != nil {
+		h.Allow = Allow(long.Allow...)
+	}
 	return h, nil
 }
 
@@ -148,12 +170,27 @@ func checkHandler(text string) string {
 	if slices.ContainsFunc(h.Run, func(word string) bool { return strings.Contains(word, "\x00") }) {
 		return "run must not contain a NUL byte"
 	}
+	if h.Timeout < time.Second || h.Timeout > time.Hour {
+		return "timeout must be between 1s and 1h"
+	}
+	return h.checkList()
+}
+
+// checkList returns why the from or allow list is invalid, or "" if it is valid.
+func (h Handler) checkList() string {
+	const fix = `; "g2g peers -o json" shows IDs, and "g2g handler add --allow" accepts names`
+	if h.From != nil && h.Allow.IsSet() {
+		return "from and allow cannot be combined; keep only allow"
+	}
 	for _, id := range h.From {
 		if _, err := pki.ParseID(id); err != nil {
-			return "from: " + err.Error()
+			return "from entry " + quoted(id) + " is not a full node ID" + fix
 		}
 	}
-	return within(time.Second, time.Hour)(h.Timeout.String())
+	if err := h.Allow.Validate(); err != nil {
+		return err.Error() + fix
+	}
+	return ""
 }
 
 // checkEvent returns why an entry of an event list is invalid, or "" if it is valid.
@@ -164,7 +201,7 @@ func checkEvent(event string) string {
 	case filter == anyEvent, filter == queryKind, slices.Contains(kinds, filter):
 		return ""
 	case !named || kind != broadcastKind && kind != queryKind:
-		return "unknown event " + quoted(event)
+		return "unknown event " + quoted(event) + `; "g2g help config" describes the valid ones`
 	case kind == queryKind && (name == "who" || strings.HasPrefix(name, "g2g.")):
 		return quoted(event) + " is reserved for built-in queries"
 	}
@@ -213,7 +250,8 @@ func (c Config) Warnings() (warnings []string) {
 // empty.
 func (h Handler) Matches(kind, broadcast, id string) bool {
 	subscribed := h.Subscribes(kind) || broadcast != "" && h.Subscribes(broadcastKind+":"+broadcast)
-	return subscribed && (len(h.From) == 0 || slices.Contains(h.From, id))
+	peer, _ := pki.ParseID(id) // no list holds the zero ID
+	return subscribed && h.AllowList().Matcher()(peer)
 }
 
 // Subscribes reports whether h.Event includes an event kind, in either g2g's or Serf's spelling.

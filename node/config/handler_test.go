@@ -52,6 +52,32 @@ func TestHandlers(t *testing.T) {
 	}
 }
 
+func TestHandlerAllowList(t *testing.T) {
+	id := pki.ID{1}.String()
+	for list, want := range map[string][2]bool{ // whether it matches id, and another member
+		"": {true, true}, "from = []": {true, true}, "allow = ['*']": {true, true}, "allow = []": {false, false},
+		"from = ['" + id + "']": {true, false}, "allow = ['" + id + "']": {true, false},
+	} {
+		layer, err := Parse([]byte("[[on]]\nevent = ['dead']\nrun = ['/a']\n"+list), "f")
+		if err != nil {
+			t.Fatal(err)
+		}
+		c := Default().WithLive(layer.Apply(Default()))
+		if got := [2]bool{c.On[0].Matches("dead", "", id), c.On[0].Matches("dead", "", pki.ID{2}.String())}; got != want {
+			t.Errorf("%q matches %v, want %v", list, got, want)
+		}
+		checkRoundTrip(t, c)
+	}
+}
+
+// Releases that do not know allow would ignore it in the JSON form, so G2G_ON must not accept that.
+func TestVariableCannotHoldAHandlerList(t *testing.T) {
+	text := Handler{Event: []string{"dead"}, Run: []string{"/a"}, Timeout: handlerTimeout, Allow: Allow()}.text()
+	if _, errs := environmentLayer(func(name string) string { return map[string]string{"G2G_ON": text}[name] }); len(errs) == 0 {
+		t.Errorf("G2G_ON=%s was accepted", text)
+	}
+}
+
 func TestSerfFilters(t *testing.T) {
 	for filter, want := range map[string]string{
 		"member-join": "alive", "member-leave": "left", "member-failed": "dead", "member-update": "tags",
@@ -86,16 +112,18 @@ func TestHandlerFaults(t *testing.T) {
 		"event = ['dead']\nrun = ['a.sh']":                                             "run must start with an absolute path",
 		"event = ['dead']\nrun = []":                                                   "run must start with an absolute path",
 		"event = ['dead']\nrun = ['/a', \"a\\u0000\"]":                                 "run must not contain a NUL byte",
-		"event = ['dead']\nrun = ['/a']\ntimeout = '999ms'":                            "too short",
-		"event = ['dead']\nrun = ['/a']\ntimeout = '61m'":                              "too long",
-		"event = ['dead']\nrun = ['/a']\nfrom = ['node-a']":                            `from: parse node ID: must start with "g2gn1_"`,
-		"event = ['query:a']\nrun = ['/a']\n[[on]]\nevent = ['query:a']\nrun = ['/b']": `on[1] = "query:a=/b": query:a already has a handler; valid values: ` + onRule,
+		"event = ['dead']\nrun = ['/a']\ntimeout = '999ms'":                            "timeout must be between 1s and 1h",
+		"event = ['dead']\nrun = ['/a']\ntimeout = '61m'":                              "timeout must be between 1s and 1h",
+		"event = ['dead']\nrun = ['/a']\nfrom = ['node-a']":                            `from entry "node-a" is not a full node ID; "g2g peers -o json" shows IDs`,
+		"event = ['dead']\nrun = ['/a']\nallow = ['node-a']":                           `"g2g handler add --allow" accepts names`,
+		"event = ['dead']\nrun = ['/a']\nallow = []\nfrom = []":                        "from and allow cannot be combined",
+		"event = ['query:a']\nrun = ['/a']\n[[on]]\nevent = ['query:a']\nrun = ['/b']": "on[1]: query:a already has a handler",
 	} {
 		layer, err := Parse([]byte("[[on]]\n"+text), "f")
 		if err == nil {
 			err = layer.Apply(Default()).Validate()
 		}
-		if got := errorText(err); got != want && !strings.HasSuffix(got, ": "+want+"; valid values: "+onRule) {
+		if got := errorText(err); !strings.Contains(got, want) || len(got) > 200 {
 			t.Errorf("%s:\ngot  %s\nwant %s", text, got, want)
 		}
 	}

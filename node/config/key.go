@@ -307,7 +307,8 @@ var table = []Key{
 		check: checkPassage(checkSelector, checkLoopback, forwardOptions), cross: crossForwards,
 	},
 	{
-		Path: "on", Type: Handlers, most: MaxHandlers, required: []string{eventKey, runKey}, optional: []string{timeoutKey, fromKey}, Rule: onRule,
+		Path: "on", Type: Handlers, Live: true, most: MaxHandlers, Rule: onRule,
+		required: []string{eventKey, runKey}, optional: []string{timeoutKey, allowKey, fromKey},
 		Doc: "Defines handlers, which are programs that g2g serve runs in response to an event, a broadcast or a " +
 			"query. A handler runs without a shell, as the same user as the node. It receives the details of " +
 			"the event on standard input and in the SERF_* and G2G_EVENT* environment variables. Always quote " +

@@ -105,6 +105,9 @@ func (e *entry) text() (string, error) {
 	if _, ok := e.values[fromKey]; ok && h.From == nil {
 		h.From = []string{}
 	}
+	if entries, ok := e.values[allowKey]; ok {
+		h.Allow = Allow(entries...)
+	}
 	if text, ok := e.values[timeoutKey]; ok {
 		var err error
 		if h.Timeout, err = time.ParseDuration(text[0]); err != nil {

@@ -110,6 +110,9 @@ func (h Handler) keys() []tableKey {
 	if h.From != nil {
 		keys = append(keys, tableKey{fromKey, tomlList(h.From)})
 	}
+	if h.Allow.IsSet() {
+		keys = append(keys, tableKey{allowKey, tomlList(h.Allow.Entries())})
+	}
 	return keys
 }
 

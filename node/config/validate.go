@@ -85,6 +85,9 @@ func (k Key) violation(entry int, text, reason string) violation {
 	if k.isList() {
 		name = fmt.Sprintf("%s[%d]", k.Path, entry)
 	}
+	if k.Type == Handlers { // the value and the rule would bury the reason
+		return violation{k.Path, entry, name + ": " + reason}
+	}
 	return violation{k.Path, entry, fmt.Sprintf("%s = %s: %s; valid values: %s", name, quoted(text), reason, k.Rule)}
 }
 

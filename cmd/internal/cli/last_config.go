@@ -128,5 +128,5 @@ func opensRule(last, left config.Config) bool {
 	}
 	i := len(left.On) - 1
 	return opened(last.Routes, left.Routes) || opened(last.Forwards, left.Forwards) ||
-		i >= 0 && i < len(last.On) && len(left.On[i].From) < len(last.On[i].From)
+		i >= 0 && i < len(last.On) && left.On[i].AllowList() != last.On[i].AllowList()
 }

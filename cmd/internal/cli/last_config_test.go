@@ -37,6 +37,7 @@ func TestFindConfigLoss(t *testing.T) {
 		"cut before a from list":    {last: handler, now: cut, lost: true, unsafe: true},
 		"cut at the from line":      {last: handler, now: cut + "ly one sender\n", lost: true, unsafe: true},
 		"cut at the allow line":     {last: route + "allow" + list, now: route, lost: true, unsafe: true},
+		"cut at a handler's allow":  {last: cut + "\nallow = []\n", now: cut + "\n", lost: true, unsafe: true},
 		"cut at a restriction":      {last: local + tagged, now: "name = \"a\"\n", lost: true, unsafe: true},
 		"last rule deleted":         {last: local + route + "allow" + list, now: local},
 		"cut in a final comment":    {last: local + "# the end\n", now: local + "# the"},
