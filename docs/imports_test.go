@@ -10,7 +10,8 @@ import (
 // layers assigns each package to a layer. A package may import only its own subpackages and those in
 // lower layers. A package under node that is not listed is in the same layer as transport.
 var layers = map[string]int{
-	"pki":                       0,
+	"pki":                       -1,
+	"node/internal/allow":       0,
 	"proto/gossippb":            0,
 	"proto/adminpb":             0,
 	"proto/health":              1,

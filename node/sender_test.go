@@ -220,10 +220,11 @@ func TestSenderIsCheckedAgain(t *testing.T) {
 		w.allAlive(time.Minute, nodes, 3)
 		testutil.NoError(t, again.Broadcast(ctx, "deploy", nil))
 		w.until(time.Minute, "the second broadcast arrives", func() bool { return len(web.broadcasts()) == 2 && len(root.broadcasts()) == 2 })
-		if err := web.CheckSender(web.broadcasts()[1]); !errors.Is(err, ErrEvictedID) {
-			t.Errorf("below the node that evicted it: %v", err)
+		for _, a := range []*actor{web, root} { // below the node that evicted it, and above
+			if err := a.CheckSender(a.broadcasts()[1]); !errors.Is(err, ErrEvictedID) {
+				t.Errorf("%s: %v", a.name, err)
+			}
 		}
-		testutil.NoError(t, root.CheckSender(root.broadcasts()[1])) // b has no authority over root's handlers
 		wantText(t, "its query", root.relays(again.signed("restart", time.Now()), web), ErrEvictedID.Error())
 		testutil.NoError(t, b.Vouch(ctx, again.ID()))
 		w.until(time.Minute, "the ID is trusted again", func() bool { return web.CheckSender(web.broadcasts()[1]) == nil })

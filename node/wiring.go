@@ -31,7 +31,8 @@ func (n *Node) wire(identity *pki.Identity, registered transport.Services) (err 
 		ID: identity.ID(), Started: n.started, Dir: n.dir, Life: n.life, Events: n.events, Log: n.log,
 	})
 	n.self = membership.New(membership.Config{
-		Identity: identity, Loop: n.loop, Life: n.life, RecheckAccess: func() { n.services.Calls.Recheck() },
+		Identity: identity, Loop: n.loop, Life: n.life, Events: n.events,
+		RecheckAccess: func() { n.services.Calls.Recheck() },
 	})
 	n.ports = ports.New(ports.Config{Dir: n.dir, Loop: n.loop, Log: n.log, Settings: settings, Listen: opt.Listen})
 	n.tags = tags.New(tags.Config{Loop: n.loop, Life: n.life, Settings: settings, Advertise: n.advertise})

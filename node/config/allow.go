@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/g2g-net/g2g/node/internal/allow"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -23,6 +24,9 @@ type AllowList struct {
 }
 
 // Allow returns a list of node IDs, or of [AnyMember]. With no entries, it allows no one.
+//
+// A list refuses an ID that was evicted and has joined again. An entry of the form ID@TIME, with a
+// time in RFC 3339 format, disregards the evictions up to that time.
 func Allow(entries ...string) AllowList {
 	var b strings.Builder
 	for _, entry := range entries {
@@ -53,7 +57,11 @@ func (a AllowList) Validate() error {
 		return fmt.Errorf("allow has too many entries: %d (limit %d)", len(entries), MaxAllow)
 	}
 	for _, entry := range entries {
-		if _, err := pki.ParseID(entry); err != nil && entry != AnyMember {
+		switch m, err := allow.ParseEntry(entry); {
+		case err == nil || entry == AnyMember:
+		case !m.ID.IsZero():
+			return fmt.Errorf("allow entry for %s: what follows @ is not a time such as 2026-01-02T15:04:05Z", m.ID.Short())
+		default:
 			return fmt.Errorf(`allow entry %s is neither a full node ID nor "*"`, quoted(entry))
 		}
 	}
@@ -67,15 +75,13 @@ func (a AllowList) IDs() (ids []pki.ID, everyone bool) {
 		return nil, true
 	}
 	for _, entry := range entries {
-		if id, err := pki.ParseID(entry); err == nil {
-			ids = append(ids, id)
+		if m, err := allow.ParseEntry(entry); err == nil {
+			ids = append(ids, m.ID)
 		}
 	}
 	return ids, false
 }
 
-// Matcher returns a function that reports whether the list allows a member.
-func (a AllowList) Matcher() func(pki.ID) bool {
-	ids, everyone := a.IDs()
-	return func(id pki.ID) bool { return everyone || slices.Contains(ids, id) }
-}
+// Matcher returns a function that reports whether an entry matches a member. It does not consider
+// evictions.
+func (a AllowList) Matcher() func(pki.ID) bool { return allow.Of(a).Matches }

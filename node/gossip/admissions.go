@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/admissions"
+	"github.com/g2g-net/g2g/node/internal/allow"
 	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -20,6 +21,8 @@ type admissionRecord struct {
 	*admissions.Table
 	due      bool // save at the end of this turn
 	nextSave time.Time
+
+	history *allow.History // nil if it has to be rebuilt
 
 	nextReport  time.Time // of the missing members
 	lastMissing time.Time // when members were last missing, or the start
@@ -44,9 +47,34 @@ func (m *Machine) openAdmissions(now time.Time, saved Saved) {
 }
 
 func (m *Machine) recordAdmission(r admissions.Record) {
-	if !m.cfg.NoAdmissions {
-		m.admissions.Add(r)
+	if m.cfg.NoAdmissions || !m.admissions.Add(r) || m.admissions.history == nil {
+		return
 	}
+	if _, err := m.rulings.Set().Judge(r.Chain); err != nil {
+		m.admissions.history = nil
+		m.distances.ContactsChanged() // the driver reads the history with the order
+	}
+}
+
+// EvictionHistory returns the evicted chains that members are known to have used. The result is
+// immutable, and is replaced when it changes.
+func (m *Machine) EvictionHistory() *allow.History {
+	if m.rulings.Set().IsEmpty() {
+		return nil
+	}
+	if m.admissions.history == nil {
+		var records []pki.Ruling
+		for _, s := range m.rulings.All() {
+			records = append(records, s.Ruling)
+		}
+		m.admissions.history = allow.NewHistory(records)
+		for _, r := range m.admissions.All().Records {
+			if r.Used() {
+				m.admissions.history.Add(r.Chain)
+			}
+		}
+	}
+	return m.admissions.history
 }
 
 func admissionOf(c *view.Contact, seen time.Time) admissions.Record {
@@ -82,7 +110,7 @@ func (m *Machine) refreshAdmissions(now time.Time) {
 		return
 	}
 	for _, e := range m.view.Entries() {
-		m.admissions.Add(admissionOf(e.Contact, e.Born()))
+		m.recordAdmission(admissionOf(e.Contact, e.Born()))
 	}
 	m.admissions.Prune(now, m.rulings.Set())
 }

@@ -58,7 +58,7 @@ func (m *Machine) takeRulings(now time.Time, from pki.ID, list []rulings.Sealed)
 	if len(taken) == 0 {
 		return 0
 	}
-	m.effects.Trust = true
+	m.effects.Trust, m.admissions.history = true, nil
 	m.tableChanged(now, Rulings, from)
 	if from == m.id {
 		m.effects.signed.add(Rulings, keys(taken, rulings.Sealed.Hash))
@@ -211,7 +211,7 @@ func (m *Machine) RenewMembership(now time.Time, c pki.Chain) {
 // pruneRulings drops outdated records and evicts the peers whose membership has expired.
 func (m *Machine) pruneRulings(now time.Time) {
 	if m.rulings.Forget(now) {
-		m.effects.Save.Changed[Rulings], m.effects.Trust = true, true
+		m.effects.Save.Changed[Rulings], m.effects.Trust, m.admissions.history = true, true, nil
 	}
 	m.enforceRulings(now)
 }

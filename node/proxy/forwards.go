@@ -13,9 +13,9 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/allow"
 	"github.com/g2g-net/g2g/node/internal/handoff"
 	"github.com/g2g-net/g2g/node/internal/inflight"
-	"github.com/g2g-net/g2g/pki"
 )
 
 // ForwardsConfig is what [Forwards] need of their node.
@@ -121,7 +121,7 @@ func (c *Change) Commit(grace time.Duration) {
 	for i, rule := range c.rules {
 		p := c.ports[i]
 		next[i] = entry{f.forwardFor(p, rule), p}
-		next[i].upstreams.set(newUpstream(f.config.Network, rule, byPort[p]))
+		next[i].upstreams.set(newUpstream(f.config, rule, byPort[p]))
 		if tables[p] == nil {
 			tables[p] = map[string]*forward{}
 		}
@@ -142,7 +142,7 @@ func (c *Change) Commit(grace time.Duration) {
 		}
 	}
 	for _, e := range next {
-		e.rule.SetAllow(e.upstreams.current().allows)
+		e.rule.SetAllow(e.upstreams.current().list.Check)
 	}
 	for _, e := range f.draining {
 		e.follow(next)
@@ -151,18 +151,24 @@ func (c *Change) Commit(grace time.Duration) {
 
 // follow restricts a removed forward to the providers that the remaining forwards of its service allow.
 func (e entry) follow(remaining []entry) {
-	var lists []func(pki.ID) bool
+	var lists []allow.List
 	for _, other := range remaining {
 		if other.service == e.service {
-			lists = append(lists, other.upstreams.current().allows)
+			lists = append(lists, other.upstreams.current().list)
 		}
 	}
-	if len(lists) > 0 {
-		own := e.upstreams.current().allows
-		e.rule.SetAllow(func(id pki.ID) bool {
-			return own(id) && slices.ContainsFunc(lists, func(allows func(pki.ID) bool) bool { return allows(id) })
-		})
+	if len(lists) == 0 {
+		return
 	}
+	own := e.upstreams.current().list
+	e.rule.SetAllow(func(m allow.Member) (err error) {
+		for _, list := range lists {
+			if err = list.Check(m); err == nil {
+				return own.Check(m)
+			}
+		}
+		return err
+	})
 }
 
 // forwardFor returns the port's forward for a rule, which is new unless service and protocol match.
@@ -174,7 +180,7 @@ func (f *Forwards) forwardFor(p *port, rule config.Passage) *forward {
 	}
 	f.config.Log.Info("forwarding local port to service", "service", rule.Service, "listen", p.socket.Addr().String())
 	return &forward{
-		service: rule.Name(), rule: f.config.Calls.NewRule(inflight.Client, rule.Name(), rule.Allow.Matcher()),
+		service: rule.Name(), rule: f.config.Calls.NewRule(inflight.Client, rule.Name(), allow.Of(rule.Allow).Check),
 		maxMessage: f.config.MaxMessage, log: f.config.Log, logged: rate.Sometimes{First: 1, Interval: logEvery},
 	}
 }

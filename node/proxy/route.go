@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/allow"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -75,14 +76,14 @@ func NewRoutes(c RoutesConfig) *Routes {
 func (r *Routes) Apply(rules []config.Passage, grace time.Duration) {
 	old, next := *r.table.Load(), make(map[string]*route, len(rules))
 	for _, rule := range rules {
-		allow := rule.Allow
+		list := rule.Allow
 		rule.Allow = config.AllowList{}
 		if kept := old[rule.Service]; kept != nil && kept.Passage == rule {
 			next[rule.Service] = kept
 		} else {
-			next[rule.Service] = r.open(rule, allow)
+			next[rule.Service] = r.open(rule, list)
 		}
-		next[rule.Service].allow.Store(&allow)
+		next[rule.Service].allow.Store(&list)
 	}
 	r.table.Store(&next)
 	r.draining = slices.DeleteFunc(r.draining, func(rt *route) bool { return rt.rule.Drained() })
@@ -95,15 +96,15 @@ func (r *Routes) Apply(rules []config.Passage, grace time.Duration) {
 	}
 	for _, rt := range slices.AppendSeq(slices.Clone(r.draining), maps.Values(next)) {
 		if current := next[rt.Service]; current != nil {
-			rt.rule.SetAllow(current.allow.Load().Matcher())
+			rt.rule.SetAllow(allow.Of(current.allow.Load()).Check)
 		}
 	}
 }
 
-func (r *Routes) open(rule config.Passage, allow config.AllowList) *route {
+func (r *Routes) open(rule config.Passage, list config.AllowList) *route {
 	ctx, cancel := context.WithCancel(context.Background())
 	rt := &route{
-		Passage: rule, rule: r.config.Calls.NewRule(inflight.Server, rule.Service, allow.Matcher()),
+		Passage: rule, rule: r.config.Calls.NewRule(inflight.Server, rule.Service, allow.Of(list).Check),
 		backend: &backend{address: rule.Address, dial: r.config.Dial}, dialFailed: make(chan error, 1),
 		stopWatch: cancel, logged: rate.Sometimes{First: 1, Interval: logEvery},
 	}
@@ -126,8 +127,8 @@ func (r *Routes) Status() (list []RouteStatus) {
 func (r *route) status() RouteStatus {
 	checked := r.checked.Load()
 	s := RouteStatus{Passage: r.Passage, Health: checked.health(), Running: r.rule.Running()}
-	if allow := r.allow.Load(); allow != nil {
-		s.Allow = *allow
+	if list := r.allow.Load(); list != nil {
+		s.Allow = *list
 	}
 	if checked != nil && checked.err != nil {
 		s.Error = checked.err.Error()

@@ -11,6 +11,8 @@ import (
 	"github.com/g2g-net/g2g/node/client"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/allow"
+	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -22,6 +24,8 @@ type Network interface {
 	Serving(selector string) []gossip.Place
 
 	// EvictedID reports whether lists of IDs must refuse an available peer.
+	//
+	// Deprecated: Forwards do not call it. They ask ForwardsConfig.Calls, as routes do.
 	EvictedID(pki.ID) bool
 
 	// Connect returns a load-balanced connection to the providers that s describes.
@@ -45,7 +49,8 @@ type Search struct {
 type upstream struct {
 	config.Passage
 	network Network
-	allows  func(pki.ID) bool
+	calls   *inflight.Tracker
+	list    allow.List
 
 	// siblings are the other services on the port, if this one is reflection or health. Many
 	// unrelated servers provide those, so only the servers of the siblings are asked.
@@ -62,8 +67,8 @@ func auxiliary(service string) bool {
 	return service == healthService || strings.HasPrefix(service, "grpc.reflection.")
 }
 
-func newUpstream(network Network, rule config.Passage, port []config.Passage) *upstream {
-	u := &upstream{Passage: rule, network: network, allows: rule.Allow.Matcher()}
+func newUpstream(c ForwardsConfig, rule config.Passage, port []config.Passage) *upstream {
+	u := &upstream{Passage: rule, network: c.Network, calls: c.Calls, list: allow.Of(rule.Allow)}
 	if auxiliary(rule.Name()) {
 		u.siblings = slices.DeleteFunc(slices.Clone(port), func(p config.Passage) bool { return auxiliary(p.Name()) })
 	}
@@ -122,8 +127,7 @@ func (u *upstream) searches() (list []Search) {
 }
 
 func (u *upstream) keeps(p gossip.Place) bool {
-	everyone := u.allows(pki.ID{})
-	return (everyone || u.allows(p.ID) && !u.network.EvictedID(p.ID)) && u.suits(p)
+	return u.list.Check(u.calls.Provider(p.ID)) == nil && u.suits(p)
 }
 
 // suits reports whether a provider has the right protocol and, if that matters, the right server.
@@ -133,7 +137,8 @@ func (u *upstream) suits(p gossip.Place) bool {
 	}
 	return len(u.siblings) == 0 || slices.ContainsFunc(u.siblings, func(s config.Passage) bool {
 		selector, _ := pki.ParseSelector(s.Service)
-		return offerOf(p, selector.Service).Name != "" && pki.HasTags(p.Tags, selector.Tags) && s.Allow.Matcher()(p.ID)
+		return offerOf(p, selector.Service).Name != "" && pki.HasTags(p.Tags, selector.Tags) &&
+			allow.Of(s.Allow).Check(u.calls.Provider(p.ID)) == nil
 	})
 }
 
@@ -156,7 +161,7 @@ func (u *upstream) excluded() (id pki.ID, ok bool) {
 		if u.keeps(p) {
 			return pki.ID{}, false
 		}
-		if u.suits(p) && (!ok || u.allows(p.ID)) {
+		if u.suits(p) && (!ok || u.list.Matches(p.ID)) {
 			id, ok = p.ID, true
 		}
 	}
@@ -170,7 +175,7 @@ func (u *upstream) hint() string {
 	}
 	for _, p := range u.network.Order() {
 		switch o := offerOf(p, u.Name()); {
-		case o.Name == "" || !u.allows(p.ID):
+		case o.Name == "" || !u.list.Matches(p.ID):
 		case o.Has(view.OfferTCP) != u.TCP():
 			return fmt.Sprintf(" (%s routes it with another protocol)", p.Name)
 		case o.Has(view.OfferUnhealthy):

@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/g2g-net/g2g/node/internal/allow"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -76,7 +77,7 @@ func (s Services) addTo(server *grpc.Server, c checks, config ServerConfig) {
 	c.ownUnary, c.ownStream = chainUnary(s.unary), chainStream(s.streams)
 	for _, service := range s.list {
 		if c.rule = config.Rules[service.desc.ServiceName]; c.rule == nil {
-			c.rule = config.Calls.NewRule(inflight.Server, service.desc.ServiceName, func(pki.ID) bool { return true })
+			c.rule = config.Calls.NewRule(inflight.Server, service.desc.ServiceName, func(allow.Member) error { return nil })
 		}
 		server.RegisterService(c.wrap(service.desc), service.impl)
 	}

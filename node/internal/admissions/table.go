@@ -59,6 +59,10 @@ func (r Record) Merge(other Record) Record {
 	return r
 }
 
+// Used reports whether the member is proven to have used the chain, by its signature or in a handshake.
+// A chain alone proves nothing, because a nominator can write one for any key.
+func (r Record) Used() bool { return r.Name != "" || r.Witnessed }
+
 func (r Record) size() int {
 	const linkSize, overhead = 192, 128
 	return overhead + max(len(r.Signed.Payload), linkSize*r.Chain.Depth())
@@ -112,8 +116,9 @@ func New(saved Log) *Table {
 	return t
 }
 
-// Add stores r, or merges it into the record of the same chain.
-func (t *Table) Add(r Record) {
+// Add stores r, or merges it into the record of the same chain. It reports whether r is the first
+// proof that the chain was used.
+func (t *Table) Add(r Record) (firstUse bool) {
 	e, known := t.byChain[r.Chain.Hash()]
 	if !known {
 		e = &entry{Record: Record{Chain: r.Chain}, id: r.Chain.Subject().ID()}
@@ -131,6 +136,7 @@ func (t *Table) Add(r Record) {
 	if len(t.entries) > Max || t.bytes > MaxBytes {
 		t.trim()
 	}
+	return r.Used() && !before.Used()
 }
 
 // trim drops a sixteenth of a full table, so that the cost is shared by many additions.

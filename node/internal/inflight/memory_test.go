@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/g2g-net/g2g/node/internal/allow"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -36,7 +37,7 @@ func inScene(t *testing.T, ownsHeap bool, f func(s *scene)) {
 		s := &scene{T: t}
 		s.tracker = NewTracker(Config{Window: testWindow, MaxMessage: 4, OwnsHeap: ownsHeap, heap: func(bool) int64 { return s.heap.Load() }})
 		s.tracker.SetMemory(testLimit)
-		s.rule = s.tracker.NewRule(Client, "a.B", func(pki.ID) bool { return true })
+		s.rule = s.tracker.NewRule(Client, "a.B", func(allow.Member) error { return nil })
 		f(s)
 		for _, end := range s.ends {
 			end()

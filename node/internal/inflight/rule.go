@@ -6,6 +6,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/g2g-net/g2g/node/internal/allow"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -21,6 +22,9 @@ const (
 
 func (s Side) String() string { return [...]string{"server", "client"}[s] }
 
+// A Check returns nil for the members that a rule allows, as [allow.List.Check] does.
+type Check func(allow.Member) error
+
 // A Rule admits the calls of one route, forward or Go service.
 type Rule struct {
 	tracker *Tracker
@@ -29,15 +33,15 @@ type Rule struct {
 	stats   *stats
 
 	// Guarded by the tracker's lock.
-	allows  func(pki.ID) bool
+	check   Check
 	calls   map[*Call]struct{}
 	retired bool
 	drained func() // set by Retire until it is called
 }
 
-// NewRule returns a rule for the peers that allows accepts. Rules with the same side and service
+// NewRule returns a rule for the peers that check accepts. Rules with the same side and service
 // share their statistics, which exist until the last of those rules has retired.
-func (t *Tracker) NewRule(side Side, service string, allows func(pki.ID) bool) *Rule {
+func (t *Tracker) NewRule(side Side, service string, check Check) *Rule {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	key := statsKey{side, service}
@@ -45,7 +49,7 @@ func (t *Tracker) NewRule(side Side, service string, allows func(pki.ID) bool) *
 		t.stats[key] = &stats{Stats: Stats{Side: side, Service: service}}
 	}
 	t.stats[key].rules++
-	return &Rule{tracker: t, side: side, service: service, stats: t.stats[key], allows: allows, calls: map[*Call]struct{}{}}
+	return &Rule{tracker: t, side: side, service: service, stats: t.stats[key], check: check, calls: map[*Call]struct{}{}}
 }
 
 // Begin admits a call that arrived on conn, or returns a status error. A forward passes the zero
@@ -108,7 +112,7 @@ func (r *Rule) Deny(peer pki.ID) error {
 // denial says why the rule refuses peer. The caller holds the lock.
 func (r *Rule) denial(peer pki.ID) *status.Status {
 	switch {
-	case !peer.IsZero() && r.allows(peer):
+	case !peer.IsZero() && r.check(allow.Member{ID: peer}) == nil:
 		return status.Newf(codes.PermissionDenied, "%s: node %s is in the allow list, but its ID is evicted", r.service, peer)
 	case r.side == Server:
 		return status.Newf(codes.PermissionDenied, "%s: node %s is not in the provider's allow list", r.service, peer)
@@ -123,9 +127,9 @@ func (r *Rule) removed() *status.Status {
 }
 
 // SetAllow replaces the allow list, and ends the calls in flight that it does not allow.
-func (r *Rule) SetAllow(allows func(pki.ID) bool) {
+func (r *Rule) SetAllow(check Check) {
 	r.tracker.mu.Lock()
-	r.allows = allows
+	r.check = check
 	denied := condemnDenied(r.calls)
 	r.tracker.mu.Unlock()
 	for _, end := range denied {

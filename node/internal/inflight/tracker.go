@@ -1,7 +1,7 @@
 // Package inflight tracks the calls and tunnels that a node carries for applications. It enforces
 // allow lists and the limits on concurrency and memory, and it keeps statistics per service. It
 // must not route calls or choose peers; packages proxy and client do. What an allow list matches is
-// defined by config.AllowList.
+// defined by package allow.
 package inflight
 
 import (
@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/g2g-net/g2g/node/internal/allow"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -32,9 +33,9 @@ type Config struct {
 	// OwnsHeap means that nothing but the node allocates in this process; see [Tracker.SetMemory].
 	OwnsHeap bool
 
-	// EvictedID reports whether a list of IDs must refuse a member although it contains the member's
-	// ID. The chain is zero for the provider of a forward. It may be nil, and must not block.
-	EvictedID func(pki.ID, pki.Chain) bool
+	// Identify returns what allow lists need to know about a member. The chain is zero for the
+	// provider of a forward. It may be nil, and must not block.
+	Identify func(pki.ID, pki.Chain) allow.Member
 
 	// Denied is called for each call that an allow list refuses or ends. Shed is called when calls
 	// or connections were ended to free memory. Either may be nil, and neither may block.
@@ -63,8 +64,8 @@ func NewTracker(c Config) *Tracker {
 	if c.heap == nil {
 		c.heap = heapSize
 	}
-	if c.EvictedID == nil {
-		c.EvictedID = func(pki.ID, pki.Chain) bool { return false }
+	if c.Identify == nil {
+		c.Identify = func(id pki.ID, _ pki.Chain) allow.Member { return allow.Member{ID: id} }
 	}
 	if c.Shed == nil {
 		c.Shed = func(int, int) {}
@@ -79,8 +80,11 @@ func (t *Tracker) Running(side Side) int {
 	return t.running[side]
 }
 
+// Provider returns what allow lists need to know about an available peer.
+func (t *Tracker) Provider(id pki.ID) allow.Member { return t.config.Identify(id, pki.Chain{}) }
+
 // Recheck ends the calls in flight that their rules no longer allow. Call it when the results of
-// Config.EvictedID may have changed.
+// Config.Identify may have changed.
 func (t *Tracker) Recheck() {
 	var denied []func()
 	t.mu.Lock()
@@ -244,9 +248,7 @@ func (c *Call) SetPeer(id pki.ID) error {
 
 // allowed reports whether the rule accepts the call's peer. The caller holds the lock.
 func (c *Call) allowed() bool {
-	r := c.rule
-	everyone := r.allows(pki.ID{})
-	return everyone || r.allows(c.peer) && !r.tracker.config.EvictedID(c.peer, c.chain)
+	return c.rule.check(c.rule.tracker.config.Identify(c.peer, c.chain)) == nil
 }
 
 // End records the outcome. It returns err, or the reason if the tracker ended the call.

@@ -22,16 +22,18 @@ const maxCachedServices = 64
 
 // A queryOrder is one published order. It is immutable except for its cache.
 type queryOrder struct {
-	places     []gossip.Place
-	evictedIDs []pki.ID      // peers in places to which nodeerr.ErrEvictedID applies
-	replaced   chan struct{} // closed when a newer order is published
+	places    []gossip.Place
+	evictedAt map[pki.ID]int64 // of the peers in places that have evaded an eviction; see allow.Member
+	replaced  chan struct{}    // closed when a newer order is published
 
 	mu      sync.Mutex
 	serving map[string][]gossip.Place // cached results of providers
 }
 
 func newQueryOrder(places []gossip.Place) *queryOrder {
-	return &queryOrder{places: places, replaced: make(chan struct{}), serving: map[string][]gossip.Place{}}
+	return &queryOrder{
+		places: places, evictedAt: map[pki.ID]int64{}, replaced: make(chan struct{}), serving: map[string][]gossip.Place{},
+	}
 }
 
 // providers returns the peers in the order that serve a service.
@@ -97,15 +99,25 @@ func (s *Self) OrderReplaced() <-chan struct{} { return s.order.now.Load().repla
 // publishOrder replaces the order, and passes the peers' RTTs to the connection pool.
 func (s *Self) publishOrder(now time.Time, machine *gossip.Machine) {
 	places := machine.Order(now)
-	next := newQueryOrder(places)
+	next, history := newQueryOrder(places), machine.EvictionHistory()
+	learned := s.history.Swap(history) != history
 	for _, p := range places {
-		if e := machine.Held(p.ID); e != nil && !e.Chain.IsZero() && s.EvictedID(p.ID, e.Chain) {
-			next.evictedIDs = append(next.evictedIDs, p.ID)
+		e := machine.Held(p.ID)
+		if e == nil || e.Chain.IsZero() {
+			continue
+		}
+		if at := s.Identify(p.ID, e.Chain).EvictedAt; at != 0 {
+			if next.evictedAt[p.ID] = at; s.order.now.Load().evictedAt[p.ID] == 0 {
+				s.Events.Emit(gossip.Notice{
+					Kind: gossip.KindDenied, Severity: gossip.Warning, Peer: p.ID, Name: p.Name,
+					Detail: "was evicted and has joined again; it is a member, but allow lists that name its ID refuse it",
+				})
+			}
 		}
 	}
 	s.order.at, s.order.changed = now, false
 	close(s.order.now.Swap(next).replaced)
-	if len(next.evictedIDs) > 0 {
+	if learned || len(next.evictedAt) > 0 {
 		s.RecheckAccess()
 	}
 	m := s.Member()

@@ -8,15 +8,15 @@
 package membership
 
 import (
-	"fmt"
 	"net/netip"
-	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/allow"
 	"github.com/g2g-net/g2g/node/internal/driver"
+	"github.com/g2g-net/g2g/node/internal/eventlog"
 	"github.com/g2g-net/g2g/node/internal/lifecycle"
 	"github.com/g2g-net/g2g/node/internal/nodeerr"
 	"github.com/g2g-net/g2g/node/view"
@@ -40,6 +40,7 @@ type Config struct {
 	Identity *pki.Identity
 	Loop     *driver.Loop
 	Life     *lifecycle.Life
+	Events   *eventlog.Log
 
 	// RecheckAccess ends the service calls that an eviction forbids. It runs in the event loop.
 	RecheckAccess func()
@@ -51,6 +52,7 @@ type Self struct {
 	Config
 	leaf    atomic.Pointer[pki.Leaf]
 	trust   atomic.Pointer[pki.Trust]
+	history atomic.Pointer[allow.History]
 	member  atomic.Pointer[Member]
 	contact atomic.Pointer[view.Contact]
 	hosts   atomic.Pointer[map[netip.Addr]struct{}] // of the members, refreshed periodically
@@ -114,39 +116,10 @@ func (s *Self) KnowsHost(a netip.Addr) bool {
 	return ok
 }
 
-// CheckSender returns an error if the owner of chain has lost its membership, or
-// [nodeerr.ErrEvictedID]. It returns nil for a nil chain.
-func (s *Self) CheckSender(chain *pki.Chain) error {
-	if chain == nil {
-		return nil
-	}
-	evictions := s.Trust().Rulings
-	ends, err := evictions.Judge(*chain)
-	if err == nil {
-		err = pki.Over(ends, time.Now())
-	}
-	if err != nil {
-		return fmt.Errorf("the sender is no longer a member: %w", err)
-	}
-	if err := evictions.JudgeSender(s.Member().Chain(), *chain); err != nil {
-		return fmt.Errorf("%w (%w)", nodeerr.ErrEvictedID, err)
-	}
-	return nil
-}
-
-// EvictedID reports whether [nodeerr.ErrEvictedID] applies to a member. If chain is zero, the member
-// must be in the query order.
-func (s *Self) EvictedID(id pki.ID, chain pki.Chain) bool {
-	if chain.IsZero() {
-		return slices.Contains(s.order.now.Load().evictedIDs, id)
-	}
-	m := s.Member()
-	return m != nil && s.Trust().Rulings.JudgeSender(m.Chain(), chain) != nil
-}
-
 // publish updates the snapshots after a turn.
 func (s *Self) publish(machine *gossip.Machine, effects gossip.Effects) {
 	if effects.Trust {
+		s.history.Store(machine.EvictionHistory()) // first, so that no call is checked against an older one
 		s.trust.Store(machine.Trust())
 		s.enforce(machine.Trust())
 	}

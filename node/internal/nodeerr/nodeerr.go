@@ -13,6 +13,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/allow"
 	"github.com/g2g-net/g2g/node/transport"
 )
 
@@ -21,7 +22,7 @@ var (
 	ErrStopped    = errors.New("the node is stopped")
 	ErrNoPeer     = errors.New("no such peer")
 	ErrAmbiguous  = errors.New("more than one peer matches")
-	ErrEvictedID  = errors.New("the sender has joined again, but its ID is evicted")
+	ErrEvictedID  = allow.ErrEvictedID
 	ErrConfigured = errors.New("the tag is set in the configuration and must be removed there")
 	ErrNoService  = errors.New("not a seed address that was added to this node at run time")
 	ErrSource     = errors.New("this node computes its data signature from its own samples; set signature.source to " +

@@ -36,7 +36,7 @@ func (c providers) Serving(service string) []gossip.Place {
 }
 
 // EvictedID implements [proxy.Network].
-func (c providers) EvictedID(id pki.ID) bool { return c.services.Self.EvictedID(id, pki.Chain{}) }
+func (c providers) EvictedID(id pki.ID) bool { return c.services.Calls.Provider(id).EvictedAt != 0 }
 
 // Connect returns the connection of a forward.
 func (c providers) Connect(s proxy.Selection) (*grpc.ClientConn, error) {

@@ -22,6 +22,7 @@ import (
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/allow"
 	"github.com/g2g-net/g2g/node/internal/driver"
 	"github.com/g2g-net/g2g/node/internal/eventlog"
 	"github.com/g2g-net/g2g/node/internal/inflight"
@@ -87,11 +88,11 @@ func New(cfg Config) *Services {
 	s.Limits = transport.Limits{MaxMessage: int32(limits.MaxMessage), Window: int32(limits.Window)} //nolint:gosec // validated
 	s.Calls = inflight.NewTracker(inflight.Config{
 		Window: int64(limits.Window), MaxMessage: int64(limits.MaxMessage), OwnsHeap: s.Standalone,
-		EvictedID: s.Self.EvictedID, Denied: s.reportDenial, Shed: s.reportOverload,
+		Identify: s.Self.Identify, Denied: s.reportDenial, Shed: s.reportOverload,
 	})
 	s.Calls.SetMemory(int64(limits.Memory))
 	for _, name := range s.Registered.Names() {
-		s.Rules[name] = s.Calls.NewRule(inflight.Server, name, s.Allow[name].Matcher())
+		s.Rules[name] = s.Calls.NewRule(inflight.Server, name, allow.Of(s.Allow[name]).Check)
 	}
 	s.Routes = proxy.NewRoutes(proxy.RoutesConfig{
 		Dial: proxy.Dialer(s.Dial), Calls: s.Calls, MaxMessage: int(limits.MaxMessage), Log: s.Log, Changed: s.reportBackend,
@@ -133,11 +134,11 @@ func CheckAllow(lists map[string]config.AllowList, registered transport.Services
 }
 
 // SetAllow replaces the allow list of a registered service.
-func (s *Services) SetAllow(service string, allow config.AllowList) error {
-	if err := CheckAllow(map[string]config.AllowList{service: allow}, s.Registered); err != nil {
+func (s *Services) SetAllow(service string, list config.AllowList) error {
+	if err := CheckAllow(map[string]config.AllowList{service: list}, s.Registered); err != nil {
 		return err
 	}
-	s.Rules[service].SetAllow(allow.Matcher())
+	s.Rules[service].SetAllow(allow.Of(list).Check)
 	return nil
 }
 
