@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/nodeerr"
 	"github.com/g2g-net/g2g/pki"
@@ -106,6 +107,13 @@ var ErrEvictedID = nodeerr.ErrEvictedID
 // occurred, or [ErrEvictedID]. Call it immediately before acting on an event that has been queued.
 // It returns nil for other kinds of events.
 func (n *Node) CheckSender(e Event) error { return n.self.CheckSender(e.sender) }
+
+// AuthorizeBroadcast returns an error unless the sender of a broadcast is still a member, and passes
+// the list as the caller of a service would. If the list refuses it, the node emits a rate-limited
+// "denied" event.
+func (n *Node) AuthorizeBroadcast(e Event, allow config.AllowList) error {
+	return n.queries.AuthorizeSender(e.sender, allow, "broadcast "+e.Broadcast)
+}
 
 // RestoreEvent returns a broadcast event that was stored together with its [Event.SenderChain], in
 // a form that [Node.CheckSender] can check. It blocks until the node has joined a network and

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 
+	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/internal/queries"
 	"github.com/g2g-net/g2g/pki"
@@ -30,6 +31,21 @@ func (n *Node) HandleQuery(name string, h fanout.Handler) error { return n.queri
 // disk before it runs h, up to ten times a second for each sender.
 func (n *Node) HandleSignedQuery(name string, h fanout.Handler, from ...pki.ID) error {
 	return n.queries.HandleSigned(name, h, from)
+}
+
+// SetQueryHandlers makes h the handler for each name in allow, and removes the handlers that the
+// previous call set, in one step. [fanout.NameFrom] tells h the name. It runs only for the queries
+// that pass [Node.AuthorizeQuery] with the name's list. SetQueryHandlers fails like
+// [Node.HandleQuery], and then changes nothing.
+func (n *Node) SetQueryHandlers(allow map[string]config.AllowList, h fanout.Handler) error {
+	return n.queries.SetHandlers(allow, h)
+}
+
+// AuthorizeQuery is like [Node.AuthorizeBroadcast] for a query, given the context of its handler.
+// Unless the list allows everyone, the query must also be signed and not repeated, as for
+// [Node.HandleSignedQuery]. A handler can call it more than once, for example after it has waited.
+func (n *Node) AuthorizeQuery(ctx context.Context, allow config.AllowList) error {
+	return n.queries.Authorize(ctx, allow)
 }
 
 // Query runs q on this node and on every other server-mode member, or on a sample of them if

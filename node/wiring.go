@@ -49,7 +49,7 @@ func (n *Node) wire(identity *pki.Identity, registered transport.Services) (err 
 	})
 	n.queries, err = queries.New(queries.Config{
 		Dir: n.dir, Started: n.started, Loop: n.loop, Life: n.life, Self: n.self, Log: n.log, Settings: settings,
-		Tags: n.tags, Random: opt.Random, NewRand: opt.newRand,
+		Events: n.events, Tags: n.tags, Random: opt.Random, NewRand: opt.newRand,
 	})
 	if err != nil {
 		return err

@@ -227,7 +227,9 @@ func crossHandlers(k Key, c Config) (violations []violation) {
 			if answered[name] {
 				violations = append(violations, k.violation(i, h.text(), "query:"+name+" already has a handler"))
 			}
-			answered[name] = true
+			if answered[name] = true; len(answered) > MaxHandlers {
+				return append(violations, k.violation(i, h.text(), fmt.Sprintf("too many query names (limit %d)", MaxHandlers)))
+			}
 		}
 	}
 	return violations

@@ -1,12 +1,14 @@
 package config
 
 import (
+	"fmt"
 	"reflect"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -67,6 +69,18 @@ func TestHandlerAllowList(t *testing.T) {
 			t.Errorf("%q matches %v, want %v", list, got, want)
 		}
 		checkRoundTrip(t, c)
+	}
+}
+
+// A node could not register them all, and a catch-all would answer for a restricted one.
+func TestTooManyQueryNames(t *testing.T) {
+	c := Default()
+	c.On = []Handler{{Run: []string{"/a"}, Timeout: handlerTimeout}}
+	for i := range fanout.MaxHandlers + 1 {
+		c.On[0].Event = append(c.On[0].Event, fmt.Sprint("query:q", i))
+		if err := c.Validate(); (err != nil) != (i == fanout.MaxHandlers) {
+			t.Fatalf("%d names: %v", i+1, err)
+		}
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"math/rand/v2"
 	"sync"
 	"time"
@@ -66,14 +67,42 @@ func New(cfg Config) *Engine {
 // one that [pki.EncodeMessageName] accepts. Handle returns an error if the name is invalid or in
 // use, if h is nil, or if [MaxHandlers] handlers are already registered.
 func (e *Engine) Handle(name string, h Handler) error {
-	key, err := pki.EncodeMessageName(name)
-	if name == AnyName {
-		key, err = name, nil
-	}
+	return e.Replace(nil, map[string]Handler{name: h})
+}
+
+// Replace removes the handlers with the names in old and registers those in next, in one step.
+// Queries that have already arrived keep their handler. It fails like [Engine.Handle], and then
+// changes nothing.
+func (e *Engine) Replace(old []string, next map[string]Handler) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+	handlers := maps.Clone(e.handlers)
+	for _, name := range old {
+		if key, err := keyOf(name); err == nil && name != Who && name != Forget {
+			delete(handlers, key)
+		}
+	}
+	for name, h := range next {
+		if err := register(handlers, name, h); err != nil {
+			return err
+		}
+	}
+	e.handlers = handlers
+	return nil
+}
+
+// keyOf returns the key in Engine.handlers for a handler's name.
+func keyOf(name string) (string, error) {
+	if name == AnyName {
+		return name, nil
+	}
+	return pki.EncodeMessageName(name)
+}
+
+func register(handlers map[string]Handler, name string, h Handler) error {
+	key, err := keyOf(name)
 	builtIn := 1 // Who
-	if e.handlers[Forget] != nil {
+	if handlers[Forget] != nil {
 		builtIn++
 	}
 	switch {
@@ -81,12 +110,12 @@ func (e *Engine) Handle(name string, h Handler) error {
 		return fmt.Errorf("handle query: %w", err)
 	case h == nil:
 		return fmt.Errorf("handle query %q: handler is nil", name)
-	case e.handlers[key] != nil || name == tagged || name == signed || isLookup(name):
+	case handlers[key] != nil || name == tagged || name == signed || isLookup(name):
 		return fmt.Errorf("handle query %q: a handler is already registered", name)
-	case len(e.handlers)-builtIn >= MaxHandlers:
+	case len(handlers)-builtIn >= MaxHandlers:
 		return fmt.Errorf("handle query %q: too many handlers (limit %d)", name, MaxHandlers)
 	}
-	e.handlers[key] = h
+	handlers[key] = h
 	return nil
 }
 

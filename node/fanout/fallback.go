@@ -19,16 +19,16 @@ func NameFrom(ctx context.Context) string {
 	return name
 }
 
-// handlerKey returns the key in e.handlers for a query name in wire form. The key is "" if the name
-// is invalid, which is possible inside a query with tags.
-func (e *Engine) handlerKey(wire string) string {
+// handlerFor returns the handler, if any, and its key in e.handlers for a query name in wire form.
+// The key is "" if the name is invalid, which is possible inside a query with tags.
+func (e *Engine) handlerFor(wire string) (h Handler, key string) {
 	if pki.CheckName(wire) != nil {
-		return ""
+		return nil, ""
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.handlers[wire] == nil && e.handlers[AnyName] != nil && !strings.HasPrefix(pki.DecodeMessageName(wire), "g2g.") {
-		return AnyName
+		return e.handlers[AnyName], AnyName
 	}
-	return wire
+	return e.handlers[wire], wire
 }

@@ -31,9 +31,6 @@ func (e *Engine) begin(ctx context.Context, from pki.ID, r Request, began time.T
 	}
 	w := &work{engine: e, from: from, local: local, req: r, task: t, began: began, until: began.Add(r.Budget)}
 	e.seen.add(t.seenAs(r.ID), w.until.Add(seenAfter))
-	if t.matches {
-		w.handler = e.handlers[t.name]
-	}
 	if w.handler != nil && t.refusal != nil {
 		w.handler = func(context.Context, []byte) ([]byte, error) { return nil, Refusal(t.refusal) }
 	}

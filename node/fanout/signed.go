@@ -86,17 +86,20 @@ func (r Request) unwrapped() Request {
 type task struct {
 	name     string // the key of its handler
 	question []byte
-	matches  bool  // whether the node has the query's tags
-	refusal  error // why the handler must not run
+	handler  Handler // nil if the node has none or does not match the tags
+	refusal  error   // why the handler must not run
 }
 
 // admit unwraps a request and checks its sender.
 func (e *Engine) admit(ctx context.Context, from pki.ID, r Request) (context.Context, task) {
 	inner := r.unwrapped()
 	var t task
-	t.name, t.question, t.matches = inner.unwrapTags(e.cfg.Tagged)
+	var matches bool
+	t.name, t.question, matches = inner.unwrapTags(e.cfg.Tagged)
 	ctx = context.WithValue(ctx, nameKey{}, pki.DecodeMessageName(t.name))
-	t.name = e.handlerKey(t.name)
+	if t.handler, t.name = e.handlerFor(t.name); !matches {
+		t.handler = nil
+	}
 	if e.cfg.Authenticator == nil || isLookup(r.Name) {
 		return ctx, t
 	}

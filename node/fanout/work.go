@@ -17,14 +17,13 @@ type work struct {
 	local  bool   // whether the local node started the query
 	req    Request
 	task
-	handler Handler                     // nil if the node has none or does not match the tags
-	rank    func(Answer) (uint64, bool) // set for lookups only
-	began   time.Time
-	until   time.Time
-	ctx     context.Context //nolint:containedctx // ends with this query
-	cancel  context.CancelFunc
-	parts   atomic.Int32 // run and the handler; the query is running until both have ended
-	held    int          // bytes reserved for answers; guarded by the engine's lock
+	rank   func(Answer) (uint64, bool) // set for lookups only
+	began  time.Time
+	until  time.Time
+	ctx    context.Context //nolint:containedctx // ends with this query
+	cancel context.CancelFunc
+	parts  atomic.Int32 // run and the handler; the query is running until both have ended
+	held   int          // bytes reserved for answers; guarded by the engine's lock
 
 	answers  answerSet
 	roster   roster

@@ -79,6 +79,7 @@ func (a *App) CheckConfigLoss(dir string) error {
 // FindConfigLoss reports whether g2g.toml is missing, empty or cut off, although it had settings
 // when it was last used. now is the configuration without them. A cut at the end of a line looks
 // like an edit, so it counts only if it opens a rule, or takes a restriction along with other lines.
+// It also reports what [FindEmptiedFrom] finds.
 func FindConfigLoss(dir string, now config.Loaded) (loss ConfigLoss, lost bool) {
 	if _, err := os.Lstat(filepath.Join(dir, store.IdentityFile)); err != nil {
 		return loss, false // the copy is from an earlier node
@@ -86,13 +87,19 @@ func FindConfigLoss(dir string, now config.Loaded) (loss ConfigLoss, lost bool) 
 	path, lastPath := filepath.Join(dir, config.FileName), filepath.Join(dir, store.LastConfigFile)
 	data, err := readConfig(dir, config.FileName)
 	lastData, _ := readConfig(dir, store.LastConfigFile)
-	rest, isStart := bytes.CutPrefix(lastData, data)
-	if err != nil || !isStart || len(rest) == 0 {
+	if err != nil || len(lastData) == 0 || bytes.Equal(data, lastData) {
 		return loss, false
 	}
 	last, err := config.LoadFile(lastPath)
+	if err != nil {
+		return loss, false
+	}
+	rest, isStart := bytes.CutPrefix(lastData, data)
+	if !isStart {
+		return FindEmptiedFrom(last.Config, now.Config)
+	}
 	left, _ := config.LoadFile(path)
-	if err != nil || reflect.DeepEqual(last.Config, left.Config) {
+	if reflect.DeepEqual(last.Config, left.Config) {
 		return loss, false
 	}
 	var keys []string
@@ -117,6 +124,33 @@ func FindConfigLoss(dir string, now config.Loaded) (loss ConfigLoss, lost bool) 
 	loss.Remedy = fmt.Sprintf("to get them back, run cp -p %s %s; to do without them, remove %s",
 		ShellWord(lastPath), ShellWord(path), store.LastConfigFile)
 	return loss, cut || len(keys) > 0
+}
+
+// FindEmptiedFrom reports whether a handler that was restricted in last has an empty from list in
+// now, which allows everyone. It recognizes a handler that has kept its command or one of its events.
+func FindEmptiedFrom(last, now config.Config) (loss ConfigLoss, lost bool) {
+	has := func(c config.Config, h config.Handler, restricted bool) bool {
+		return slices.ContainsFunc(c.On, func(other config.Handler) bool {
+			_, everyone := other.AllowList().IDs()
+			return everyone != restricted && slices.Equal(other.Run, h.Run) && slices.Equal(other.Event, h.Event)
+		})
+	}
+	for _, h := range now.On {
+		if h.From == nil || len(h.From) > 0 || has(last, h, false) {
+			continue
+		}
+		for _, old := range last.On {
+			related := slices.Equal(old.Run, h.Run) || slices.ContainsFunc(old.Event, func(e string) bool { return slices.Contains(h.Event, e) })
+			if related && has(last, old, true) && !has(now, old, true) {
+				return ConfigLoss{
+					What:   "the from list of the handler for " + List(h.Event) + " has been emptied, which would let every member run it",
+					Remedy: "in " + config.FileName + `, replace from = [] with allow = [] for no one, or with allow = ["*"] for everyone`,
+					Unsafe: true,
+				}, true
+			}
+		}
+	}
+	return loss, false
 }
 
 // opensRule reports whether a rule of left, which is the beginning of last, has lost the list of the

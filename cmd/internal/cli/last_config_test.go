@@ -3,6 +3,7 @@ package cli
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/g2g-net/g2g/node/config"
@@ -20,6 +21,7 @@ func TestFindConfigLoss(t *testing.T) {
 	)
 	list := " = [\"" + pki.ID{1}.String() + "\"]\n"
 	handler := cut + "ly one sender\nfrom" + list
+	emptied := cut + "\nfrom = []\n"
 	for name, c := range map[string]struct {
 		last, now    string
 		rate         string // G2G_DATA_RATE
@@ -38,6 +40,11 @@ func TestFindConfigLoss(t *testing.T) {
 		"cut at the from line":      {last: handler, now: cut + "ly one sender\n", lost: true, unsafe: true},
 		"cut at the allow line":     {last: route + "allow" + list, now: route, lost: true, unsafe: true},
 		"cut at a handler's allow":  {last: cut + "\nallow = []\n", now: cut + "\n", lost: true, unsafe: true},
+		"from emptied":              {last: handler, now: emptied, lost: true, unsafe: true},
+		"from emptied, run changed": {last: handler, now: strings.Replace(emptied, "true", "false", 1), lost: true, unsafe: true},
+		"from always empty":         {last: emptied, now: tagged + emptied},
+		"from replaced with allow":  {last: handler, now: cut + "\nallow = []\n"},
+		"open handler added":        {last: handler, now: handler + strings.Replace(emptied, "broadcast", "dead", 1)},
 		"cut at a restriction":      {last: local + tagged, now: "name = \"a\"\n", lost: true, unsafe: true},
 		"last rule deleted":         {last: local + route + "allow" + list, now: local},
 		"cut in a final comment":    {last: local + "# the end\n", now: local + "# the"},

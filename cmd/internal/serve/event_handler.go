@@ -2,7 +2,6 @@ package serve
 
 import (
 	"context"
-	"fmt"
 	"iter"
 	"log/slog"
 	"slices"
@@ -37,10 +36,10 @@ type handlerNode interface {
 	Info() node.Info
 	Stopping() <-chan struct{}
 	HoldDir() (release func(), err error)
-	HandleQuery(name string, h fanout.Handler) error
-	HandleSignedQuery(name string, h fanout.Handler, from ...pki.ID) error
-	CheckSender(e node.Event) error
-	CheckQuerySender(ctx context.Context) error
+	Reload(ctx context.Context, cfg config.Config) error
+	SetQueryHandlers(allow map[string]config.AllowList, h fanout.Handler) error
+	AuthorizeBroadcast(e node.Event, allow config.AllowList) error
+	AuthorizeQuery(ctx context.Context, allow config.AllowList) error
 	HandlerFailed(detail string, more ...any)
 }
 
@@ -53,74 +52,41 @@ type handlers struct {
 	serf    *serfMode                             // nil unless handlers.serf is set
 	execute func(context.Context, *program) error // tests in virtual time replace it
 
-	entries     []*handler
-	memberQueue *queue // shared by all entries for member events; nil if there are none
-	queues      []*queue
-
 	ctx        context.Context //nolint:containedctx // canceling it terminates all programs
 	cancel     context.CancelFunc
 	tasks      sync.WaitGroup
 	querySlots chan struct{} // one value for each running query handler
 	state      handlerState
+	reloaded   chan struct{} // tells dispatch that the entries have changed
 
-	mu        sync.Mutex // guards the jobs of all queues, and the fields below
-	journal   roster.Journal
-	restoring bool // broadcasts wait until the senders of the saved ones have been checked
+	mu          sync.Mutex // guards all queues and backlogs, and the fields below
+	entries     []*handler // replaced by a reload, never modified
+	memberQueue *queue     // shared by all entries for member events; the pointer is constant
+	journal     roster.Journal
+	tracker     *roster.Tracker // nil until the members are read for an entry
+	restoring   bool            // broadcasts wait until the senders of the saved ones have been checked
 
 	// Only the dispatch goroutine uses these.
-	tracker    *roster.Tracker
 	members    []roster.Member // the latest reading
 	observedAt time.Time
 	removed    map[pki.ID]roster.Member // the peers that died, left or were evicted since then
 	restored   map[broadcastID]bool
 }
 
-// A handler is one [[on]] entry.
-type handler struct {
-	config.Handler
-	queue  *queue
-	queued int  // number of its jobs that have not started
-	full   bool // whether the current overflow has been reported
-}
-
-// receives reports whether the handler runs for a kind of member event. An evicted peer is never
-// reported as dead or left, so the handlers for left also run for it.
-func (h *handler) receives(kind roster.Kind) bool {
-	return h.Subscribes(string(kind)) || kind == roster.Evicted && h.Subscribes(node.EventLeft)
-}
-
-// startHandlers runs the configured handlers for n. Call stop after the node has stopped.
-func startHandlers(n handlerNode, cfg config.Config, dir string, environ []string, log *slog.Logger) *handlers {
-	h := newHandlers(n, cfg, dir, environ, log)
-	h.start()
-	return h
-}
-
+// newHandlers returns the handlers of n, which at once answer queries and accept reloads. Call start
+// when the node runs, and stop after it has stopped.
 func newHandlers(n handlerNode, cfg config.Config, dir string, environ []string, log *slog.Logger) *handlers {
 	h := &handlers{
 		node: n, log: log, dir: dir, environ: inheritedVariables(environ, cfg.Handlers.Serf),
-		execute: executeProgram, querySlots: make(chan struct{}, maxQueryHandlers),
-		removed: map[pki.ID]roster.Member{},
+		execute: executeProgram, querySlots: make(chan struct{}, maxQueryHandlers), reloaded: make(chan struct{}, 1),
+		memberQueue: &queue{}, removed: map[pki.ID]roster.Member{},
 	}
+	h.state.dirty = make(chan struct{}, 1)
 	h.ctx, h.cancel = context.WithCancel(context.Background())
 	if cfg.Handlers.Serf {
 		h.serf = newSerfMode(n)
 	}
-	for _, c := range cfg.On {
-		entry := &handler{Handler: c}
-		shared := slices.ContainsFunc(roster.Kinds(), entry.receives)
-		if shared {
-			entry.queue = h.memberQueue
-		}
-		if entry.queue == nil {
-			entry.queue = &queue{wake: make(chan struct{}, 1)}
-			h.queues = append(h.queues, entry.queue)
-		}
-		if shared {
-			h.memberQueue = entry.queue
-		}
-		h.entries = append(h.entries, entry)
-	}
+	h.configure(cfg.On)
 	return h
 }
 
@@ -130,24 +96,6 @@ func (h *handlers) start() {
 		return // the node has already stopped, and the state files may belong to its successor
 	}
 	h.loadState()
-	if len(h.entries) == 0 {
-		h.closeState()
-		releaseDir()
-		return
-	}
-	h.tracker = roster.NewTracker(h.journal, func(kind roster.Kind) bool {
-		return slices.ContainsFunc(h.entries, func(entry *handler) bool { return entry.receives(kind) })
-	})
-	for _, entry := range h.entries {
-		for _, name := range entry.Queries() {
-			if err := h.registerQuery(entry, name); err != nil {
-				h.node.HandlerFailed(err.Error())
-			}
-		}
-	}
-	for _, q := range h.queues {
-		h.tasks.Go(func() { h.work(q) })
-	}
 	// Events are read until the node's last one, because it does not deliver a broadcast again.
 	events := make(chan node.Event)
 	h.tasks.Go(func() {
@@ -189,7 +137,7 @@ func (h *handlers) dispatch(events <-chan node.Event) {
 	defer poll.Stop()
 	stale := false // there has been a member event since the peers were read
 	reconcile := func() {
-		if stale = false; h.memberQueue != nil {
+		if stale = false; watchMembers(h.currentEntries()) {
 			h.reconcile()
 			poll.Reset(pollInterval)
 		}
@@ -198,19 +146,22 @@ func (h *handlers) dispatch(events <-chan node.Event) {
 		select {
 		case <-poll.C:
 			reconcile()
+		case <-h.reloaded:
+			reconcile()
 		case e, ok := <-events:
-			switch {
+			switch entries := h.currentEntries(); {
 			case !ok:
 				return
+			case len(entries) == 0:
 			case e.Kind == node.EventGap:
 				h.node.HandlerFailed("handlers missed some events: " + e.Detail)
 			case !isMemberEvent(e):
-				entries := h.entriesFor(e)
+				entries = entriesFor(entries, e)
 				if stale && len(entries) > 0 {
 					reconcile() // keeps the order of the two events
 				}
 				h.enqueueEvent(e, entries)
-			case h.memberQueue != nil:
+			case watchMembers(entries):
 				if h.noteRemoval(e); !stale {
 					stale = true
 					poll.Reset(eventDelay)
@@ -227,13 +178,9 @@ func isMemberEvent(e node.Event) bool {
 	return !own && slices.Contains(roster.Kinds(), roster.Kind(e.Kind))
 }
 
-func (h *handlers) entriesFor(e node.Event) (entries []*handler) {
-	for _, entry := range h.entries {
-		if entry.Matches(e.Kind, e.Broadcast, e.Peer.String()) {
-			entries = append(entries, entry)
-		}
-	}
-	return entries
+// entriesFor returns those of the entries that want e.
+func entriesFor(entries []*handler, e node.Event) []*handler {
+	return slices.DeleteFunc(slices.Clone(entries), func(entry *handler) bool { return !entry.wants(e) })
 }
 
 // enqueueEvent queues an event other than a member event for the given entries.
@@ -249,13 +196,9 @@ func (h *handlers) enqueueEvent(e node.Event, entries []*handler) {
 		return
 	}
 	for _, entry := range entries {
-		queued, report := h.push(&job{entry: entry, event: e, senderChain: e.SenderChain(), subject: subject})
-		if !queued && e.Broadcast != "" {
-			h.logLost(entry.Run, e, "the queue is full")
-		}
-		if report {
-			h.node.HandlerFailed(fmt.Sprintf("handler %s is too slow: %d events are queued, dropping new events",
-				entry.Run[0], maxQueued))
+		// The list is also checked here, so that a member that it refuses cannot fill the queue.
+		if e.Broadcast == "" || h.node.AuthorizeBroadcast(e, entry.AllowList()) == nil {
+			h.push(&job{entry: entry, event: e, senderChain: e.SenderChain(), subject: subject})
 		}
 	}
 	if e.Broadcast != "" {

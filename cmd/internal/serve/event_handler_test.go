@@ -37,6 +37,7 @@ type fakeNode struct {
 	peers    []node.Peer // those without a state are not listed
 	reads    int         // calls of Peers
 	answers  map[string]fanout.Handler
+	answer   func(ctx context.Context, name string, payload []byte) ([]byte, error)
 	failures []string
 	printed  string // by the last that failed
 	sender   error  // the result of checking any sender
@@ -77,20 +78,25 @@ func (n *fakeNode) Tags() map[string]string {
 }
 func (n *fakeNode) Info() node.Info { return node.Info{Name: "self"} }
 
-func (n *fakeNode) HandleQuery(name string, h fanout.Handler) error {
-	n.answers[name] = h
+func (n *fakeNode) Reload(context.Context, config.Config) error { return nil }
+
+func (n *fakeNode) SetQueryHandlers(lists map[string]config.AllowList, _ fanout.Handler) error {
+	for name := range lists {
+		n.answers[name] = func(ctx context.Context, payload []byte) ([]byte, error) { return n.answer(ctx, name, payload) }
+	}
 	return nil
 }
 
-func (n *fakeNode) HandleSignedQuery(name string, h fanout.Handler, from ...pki.ID) error {
-	return n.HandleQuery(fmt.Sprint(name, " from ", from), h)
+func (n *fakeNode) AuthorizeQuery(_ context.Context, list config.AllowList) error {
+	return n.AuthorizeBroadcast(node.Event{Peer: pki.ID{1, 0}}, list)
 }
 
-func (n *fakeNode) CheckQuerySender(context.Context) error { return n.CheckSender(node.Event{}) }
-
-func (n *fakeNode) CheckSender(node.Event) error {
+func (n *fakeNode) AuthorizeBroadcast(e node.Event, list config.AllowList) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	if !list.Matcher()(e.Peer) {
+		return errors.New("not listed")
+	}
 	return n.sender
 }
 
@@ -146,7 +152,9 @@ func handleWith(t *testing.T, cfg config.Config) *handlerTest {
 		}
 	}
 	environ := []string{"PATH=" + os.Getenv("PATH"), "OUT=" + h.folder, "G2G_TOKEN=secret", "NOTIFY_SOCKET=/x", "WATCHDOG_USEC=1", "SERF_EVENT=old", "SERF_HOME=old"}
-	h.handlers = startHandlers(h, cfg, h.folder, environ, slog.New(slog.NewTextHandler(&h.log, &slog.HandlerOptions{Level: slog.LevelDebug})))
+	h.handlers = newHandlers(h.fakeNode, cfg, h.folder, environ, slog.New(slog.NewTextHandler(&h.log, &slog.HandlerOptions{Level: slog.LevelDebug})))
+	h.fakeNode.answer = h.handlers.answer
+	h.start()
 	h.end = sync.OnceFunc(func() {
 		close(h.events)
 		h.stop()
@@ -455,8 +463,7 @@ func TestSenderIsCheckedBeforeEachRun(t *testing.T) {
 	sender := pki.ID{1, 0}
 	h := handle(t,
 		config.Handler{Event: []string{"broadcast:slow"}, Run: script(`cat >>$OUT/slow; until [ -e $OUT/go ]; do sleep 0.01; done`)},
-		config.Handler{Event: []string{"broadcast:deploy", "query:open"}, Run: script(`cat >>$OUT/open`)},
-		config.Handler{Event: []string{"broadcast:deploy", "query:from"}, Run: script(`cat >>$OUT/from`), From: []string{sender.String()}},
+		config.Handler{Event: []string{"query:open"}, Run: script(`cat >>$OUT/open`)},
 	)
 	broadcast := func(name, payload string) {
 		h.events <- node.Event{Kind: node.EventBroadcast, Peer: sender, Broadcast: name, Payload: []byte(payload)}
@@ -471,13 +478,6 @@ func TestSenderIsCheckedBeforeEachRun(t *testing.T) {
 	h.until("the refusal", func() bool { return strings.Contains(h.failed(), "did not run for broadcast slow") })
 	if _, err := h.answers["open"](t.Context(), []byte("query")); err == nil || h.read("slow")+h.read("open") != "first\n" {
 		t.Errorf("the query returned %v; the handlers read %q and %q", err, h.read("slow"), h.read("open"))
-	}
-
-	h.setSenderError(node.ErrEvictedID) // only a handler that trusts IDs cares
-	broadcast("deploy", "again")
-	h.until("both handlers", func() bool { return h.read("open") != "" && strings.Contains(h.failed(), "broadcast deploy") })
-	if _, err := h.answers[fmt.Sprint("from from ", []pki.ID{sender})](t.Context(), []byte("query")); err == nil || h.read("from") != "" {
-		t.Errorf("the query returned %v; the restricted handler read %q", err, h.read("from"))
 	}
 }
 

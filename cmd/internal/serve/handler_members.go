@@ -34,14 +34,37 @@ func (h *handlers) reconcile() {
 	for _, m := range h.members {
 		delete(h.removed, m.ID)
 	}
-	changes := h.tracker.Reconcile(time.Now(), slices.AppendSeq(slices.Clip(h.members), maps.Values(h.removed)))
+	h.queueChanges(slices.AppendSeq(slices.Clip(h.members), maps.Values(h.removed)))
 	clear(h.removed)
+}
+
+// queueChanges queues the live members for each new or changed entry, and then for all entries the
+// changes that lead to the current members.
+func (h *handlers) queueChanges(current []roster.Member) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for _, c := range changes {
-		q.jobs = append(q.jobs, &job{change: c})
-		q.signal()
+	if !watchMembers(h.entries) {
+		return // a reload has just removed the last one
 	}
+	if h.tracker == nil {
+		h.tracker = roster.NewTracker(h.journal, func(kind roster.Kind) bool {
+			return slices.ContainsFunc(h.entries, func(entry *handler) bool { return entry.receives(kind) })
+		})
+	}
+	q := h.memberQueue
+	add := func(changes []roster.Change, only *backlog) {
+		for _, c := range changes {
+			q.jobs = append(q.jobs, &job{change: c, only: only})
+			h.wake(q)
+		}
+	}
+	for _, entry := range h.entries {
+		if !entry.announced && entry.watchesMembers() {
+			entry.announced = true
+			add(h.tracker.Live(), entry.backlog)
+		}
+	}
+	add(h.tracker.Reconcile(time.Now(), current), nil)
 }
 
 // noteRemoval remembers how a peer went away. With a short dead.keep or after g2g forget, it may be
@@ -91,20 +114,18 @@ func (h *handlers) subject(e node.Event) roster.Member {
 
 // runChanges runs the handlers for a batch of member changes, and keeps the journal.
 func (h *handlers) runChanges(batch []*job) {
-	changes := make([]roster.Change, len(batch))
 	h.mu.Lock()
-	for i, j := range batch {
-		changes[i] = j.change
+	for _, j := range batch {
 		h.journal.Begin(j.change)
 	}
 	h.mu.Unlock()
 	h.saveJournal()
-	if h.deliver(h.ctx, changes) {
+	if h.deliver(h.ctx, batch) {
 		return // the next start repeats it
 	}
 	h.mu.Lock()
-	for _, c := range changes {
-		h.journal.Finish(c)
+	for _, j := range batch {
+		h.journal.Finish(j.change)
 	}
 	h.mu.Unlock()
 	h.saveSoon()
@@ -112,16 +133,14 @@ func (h *handlers) runChanges(batch []*job) {
 
 // deliver runs each entry that wants some of the changes, which have the same kind and reason. It
 // reports whether ctx cut that short.
-func (h *handlers) deliver(ctx context.Context, changes []roster.Change) (interrupted bool) {
-	kind, reason := changes[0].Kind, changes[0].Reason
-	for _, entry := range h.entries {
-		if !entry.receives(kind) || reason == roster.Recovered && !entry.receives(roster.Late) {
-			continue
-		}
+func (h *handlers) deliver(ctx context.Context, batch []*job) (interrupted bool) {
+	kind, reason := batch[0].change.Kind, batch[0].change.Reason
+	for _, entry := range h.currentEntries() {
+		entry = h.latest(entry) // the previous entry may have run for a long time
 		var members []roster.Member
-		for _, c := range changes {
-			if len(entry.From) == 0 || slices.Contains(entry.From, c.Member.ID.String()) {
-				members = append(members, c.Member)
+		for _, j := range batch {
+			if entry.wantsChange(j) {
+				members = append(members, j.change.Member)
 			}
 		}
 		if len(members) > 0 && h.runForMembers(ctx, entry, kind, reason, members) != nil && ctx.Err() != nil {
@@ -137,7 +156,7 @@ func (h *handlers) runForMembers(
 	ctx context.Context, entry *handler, kind roster.Kind, reason roster.Reason, members []roster.Member,
 ) error {
 	run := func(members ...roster.Member) error {
-		if err := ctx.Err(); err != nil {
+		if err := ctx.Err(); err != nil || h.latest(entry) == nil {
 			return err
 		}
 		p := h.memberProgram(entry, string(kind), members)
@@ -168,6 +187,6 @@ func (h *handlers) reportOwnLeave() {
 	if i := slices.IndexFunc(h.members, func(m roster.Member) bool { return m.ID.String() == self }); i >= 0 {
 		ctx, cancel := context.WithTimeout(context.Background(), programGrace)
 		defer cancel()
-		h.deliver(ctx, []roster.Change{{Kind: roster.Left, Member: h.members[i]}})
+		h.deliver(ctx, []*job{{change: roster.Change{Kind: roster.Left, Member: h.members[i]}}})
 	}
 }

@@ -5,41 +5,40 @@ import (
 	"errors"
 	"fmt"
 	"os/exec"
+	"slices"
 	"time"
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/fanout"
-	"github.com/g2g-net/g2g/pki"
 )
 
 // maxQueryHandlers is the number of query handlers that can run at the same time.
 const maxQueryHandlers = 8
 
-// registerQuery makes the entry answer a query, from any member or only from those in its from
-// list.
-func (h *handlers) registerQuery(entry *handler, name string) error {
-	answer := func(ctx context.Context, payload []byte) ([]byte, error) {
-		if name == fanout.AnyName {
-			return h.answer(ctx, entry, fanout.NameFrom(ctx), payload)
+// queryEntry returns the entry that answers a query, or nil.
+func (h *handlers) queryEntry(name string) (found *handler) {
+	for _, entry := range h.currentEntries() {
+		if names := entry.Queries(); slices.Contains(names, name) || found == nil && slices.Contains(names, fanout.AnyName) {
+			found = entry
 		}
-		return h.answer(ctx, entry, name, payload)
 	}
-	if len(entry.From) == 0 {
-		return h.node.HandleQuery(name, answer)
-	}
-	var from []pki.ID
-	for _, text := range entry.From {
-		id, err := pki.ParseID(text)
-		if err != nil {
-			return err
-		}
-		from = append(from, id)
-	}
-	return h.node.HandleSignedQuery(name, answer, from...)
+	return found
 }
 
-// answer runs the entry's program for a query and returns its output.
-func (h *handlers) answer(ctx context.Context, entry *handler, name string, payload []byte) ([]byte, error) {
+// authorizedEntry returns the current entry for a query, if it allows the sender.
+func (h *handlers) authorizedEntry(ctx context.Context, name string) (*handler, error) {
+	for entry := h.queryEntry(name); entry != nil; entry = h.queryEntry(name) {
+		// The check can wait for evictions or the disk, so a reload may overtake it.
+		if err := h.node.AuthorizeQuery(ctx, entry.AllowList()); err != nil || h.queryEntry(name) == entry {
+			return entry, err
+		}
+	}
+	return nil, errEntryChanged
+}
+
+// answer runs the program for a query and returns its output. It selects the entry only once it has
+// a slot, so that a reload also applies to the queries that are waiting.
+func (h *handlers) answer(ctx context.Context, name string, payload []byte) ([]byte, error) {
 	if !h.awaitSlot(ctx) {
 		return nil, busyError{}
 	}
@@ -50,16 +49,17 @@ func (h *handlers) answer(ctx context.Context, entry *handler, name string, payl
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(h.ctx, cancel)()
+	entry, err := h.authorizedEntry(ctx, name)
+	if err != nil {
+		return nil, fanout.Refusal(err)
+	}
 	p := h.newProgram(entry, "query", withNewline(payload), "G2G_EVENT_NAME="+name, "SERF_QUERY_NAME="+name,
 		fmt.Sprintf("SERF_QUERY_LTIME=%d", time.Now().UnixMilli()))
 	p.answer, p.answerStderr = &headBuffer{limit: fanout.MaxAnswer + 1}, h.serf != nil
 	if sender, ok := node.SenderFrom(ctx); ok {
 		p.environ = append(p.environ, "G2G_EVENT_FROM="+sender.ID.String())
 	}
-	if err := entry.refusal(h.node.CheckQuerySender(ctx)); err != nil {
-		return nil, fanout.Refusal(err)
-	}
-	err := h.execute(ctx, p)
+	err = h.execute(ctx, p)
 	h.logResult(p, "query:"+name, err)
 	if err == nil {
 		return p.answer.data, nil

@@ -17,13 +17,17 @@ const maxQueued = 256
 
 // A queue holds jobs that run one at a time, in order. A job stays in it until it has finished.
 type queue struct {
-	jobs []*job
-	wake chan struct{}
+	jobs    []*job
+	working bool // whether a goroutine is running them
 }
 
-func (q *queue) signal() {
+// errEntryChanged is why a job or a query that has waited no longer has a handler.
+var errEntryChanged = errors.New("the handler was changed or removed")
+
+// notify signals a channel that has room for one value, without blocking.
+func notify(c chan<- struct{}) {
 	select {
-	case q.wake <- struct{}{}:
+	case c <- struct{}{}:
 	default:
 	}
 }
@@ -31,6 +35,8 @@ func (q *queue) signal() {
 // A job is either a member change for all entries that want it, or another event for one entry.
 type job struct {
 	change roster.Change
+	only   *backlog // if not nil, the change is for this entry alone
+	taken  bool     // whether the job has stopped waiting
 
 	entry       *handler // nil for a member change
 	event       node.Event
@@ -43,28 +49,70 @@ type job struct {
 
 func (j *job) isBroadcast() bool { return j.event.Broadcast != "" }
 
+func (j *job) isFor(entry *handler) bool { return j.entry != nil && j.entry.backlog == entry.backlog }
+
 // batchesWith reports whether one run of a program can handle both jobs.
 func (j *job) batchesWith(next *job) bool {
-	return !j.isBroadcast() && j.entry == next.entry && j.event.Kind == next.event.Kind &&
+	return !j.isBroadcast() && j.entry == next.entry && j.only == next.only && j.event.Kind == next.event.Kind &&
 		j.change.Kind == next.change.Kind && j.change.Reason == next.change.Reason
 }
 
-// push queues an event for its entry, unless the entry's queue is full. Report is true for the
-// first of several events in a row that are dropped.
-func (h *handlers) push(j *job) (queued, report bool) {
+// push queues an event for its entry. If it cannot, it logs each broadcast, and reports the first of
+// several events in a row that do not fit.
+func (h *handlers) push(j *job) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	entry, wasFull := j.entry, j.entry.full
-	if entry.full = entry.queued >= maxQueued; entry.full {
-		return false, !wasFull
+	entry, queued, waiting := j.entry.current, false, 0
+	for _, other := range j.entry.queue.jobs {
+		if queued = queued || other.isFor(j.entry); other.isFor(j.entry) && !other.taken {
+			waiting++
+		}
 	}
-	entry.queued++
-	entry.queue.jobs = append(entry.queue.jobs, j)
-	entry.queue.signal()
-	return true, false
+	reason := errEntryChanged.Error()
+	switch {
+	case !entry.wants(j.event):
+	case waiting >= maxQueued:
+		if !entry.full {
+			h.node.HandlerFailed(fmt.Sprintf("handler %s is too slow: %d events are queued, dropping new events",
+				entry.Run[0], maxQueued))
+		}
+		entry.full, reason = true, "the queue is full"
+	default:
+		if !queued { // to keep its jobs in order, an entry changes its queue only while it has none
+			if entry.queue = new(queue); entry.watchesMembers() {
+				entry.queue = h.memberQueue
+			}
+		}
+		entry.full, entry.queue.jobs = false, append(entry.queue.jobs, j)
+		h.wake(entry.queue)
+		return
+	}
+	if j.isBroadcast() {
+		h.logLost(j.entry.Run, j.event, reason)
+	}
 }
 
-// nextBatch returns the jobs for the next run, or nil if there are none.
+// queues returns the queues of the current entries. The caller holds h.mu.
+func (h *handlers) queues() []*queue {
+	queues := []*queue{h.memberQueue}
+	for _, entry := range h.entries {
+		if entry.queue != h.memberQueue {
+			queues = append(queues, entry.queue)
+		}
+	}
+	return queues
+}
+
+// wake makes sure that a goroutine runs the jobs of q. The caller holds h.mu.
+func (h *handlers) wake(q *queue) {
+	if !q.working {
+		q.working = true
+		h.tasks.Go(func() { h.work(q) })
+	}
+}
+
+// nextBatch returns the jobs for the next run, or nil if there are none or the node is shutting
+// down. The caller must then stop working on q.
 func (h *handlers) nextBatch(q *queue) (batch []*job) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -72,13 +120,12 @@ func (h *handlers) nextBatch(q *queue) (batch []*job) {
 		if h.restoring && j.isBroadcast() {
 			continue
 		}
-		if len(batch) == maxQueued || len(batch) > 0 && !batch[0].batchesWith(j) {
+		if h.ctx.Err() != nil || len(batch) == maxQueued || len(batch) > 0 && !batch[0].batchesWith(j) {
 			break
 		}
-		if batch = append(batch, j); j.entry != nil {
-			j.entry.queued--
-		}
+		batch, j.taken = append(batch, j), true
 	}
+	q.working = batch != nil
 	return batch
 }
 
@@ -88,20 +135,15 @@ func (h *handlers) remove(q *queue, batch ...*job) {
 	q.jobs = slices.DeleteFunc(q.jobs, func(j *job) bool { return slices.Contains(batch, j) })
 }
 
-// work runs the jobs of a queue until the node shuts down.
+// work runs the jobs of a queue until none can start.
 func (h *handlers) work(q *queue) {
-	for h.ctx.Err() == nil {
-		switch batch := h.nextBatch(q); {
-		case batch == nil:
-			select {
-			case <-q.wake:
-			case <-h.ctx.Done():
-			}
+	for batch := h.nextBatch(q); batch != nil; batch = h.nextBatch(q) {
+		switch {
 		case batch[0].entry == nil:
 			h.runChanges(batch)
 			h.remove(q, batch...)
 		case batch[0].isBroadcast():
-			h.runBroadcast(batch[0])
+			h.runBroadcast(q, batch[0])
 		default:
 			var subjects []roster.Member
 			for _, j := range batch {
@@ -109,8 +151,9 @@ func (h *handlers) work(q *queue) {
 					subjects = append(subjects, j.subject)
 				}
 			}
-			entry, kind := batch[0].entry, batch[0].event.Kind
-			_ = h.run(h.ctx, entry, kind, h.memberProgram(entry, kind, subjects)) // logged
+			if entry, kind := h.latest(batch[0].entry), batch[0].event.Kind; entry != nil {
+				_ = h.run(h.ctx, entry, kind, h.memberProgram(entry, kind, subjects)) // logged
+			}
 			h.remove(q, batch...)
 		}
 	}
@@ -118,35 +161,30 @@ func (h *handlers) work(q *queue) {
 
 // runBroadcast runs the handler of a broadcast at most once, also across restarts. If the node
 // shuts down first, the job stays in its queue.
-func (h *handlers) runBroadcast(j *job) {
+func (h *handlers) runBroadcast(q *queue, j *job) {
 	err := h.markStarted(j)
 	if errors.Is(err, context.Canceled) {
 		return
 	}
 	defer h.saveSoon()
-	defer h.remove(j.entry.queue, j)
-	e := j.event
+	defer h.remove(q, j)
+	e, entry := j.event, h.latest(j.entry)
+	if !entry.wants(e) {
+		h.logLost(j.entry.Run, e, errEntryChanged.Error())
+		return
+	}
 	if err == nil {
-		err = j.entry.refusal(h.node.CheckSender(e))
+		err = h.node.AuthorizeBroadcast(e, entry.AllowList())
 	}
 	if err != nil {
 		h.node.HandlerFailed(fmt.Sprintf("handler %s did not run for broadcast %s from %s: %v",
 			j.entry.Run[0], e.Broadcast, e.Peer.Short(), err))
 		return
 	}
-	err = h.run(h.ctx, j.entry, e.Kind+":"+e.Broadcast, h.broadcastProgram(j.entry, e))
+	err = h.run(h.ctx, entry, e.Kind+":"+e.Broadcast, h.broadcastProgram(entry, e))
 	if err != nil && h.ctx.Err() != nil {
 		h.logInterrupted(j.entry.Run, e)
 	}
-}
-
-// refusal filters the result of checking a sender. An evicted ID that has joined again is a member
-// like any other, except to a handler that trusts IDs.
-func (h *handler) refusal(err error) error {
-	if errors.Is(err, node.ErrEvictedID) && len(h.From) == 0 {
-		return nil
-	}
-	return err
 }
 
 // signalSkew is how long after a handler the node may notice a signal that was sent to both.

@@ -148,7 +148,6 @@ func (h *handlers) loadState() {
 	s := &h.state
 	s.members.dir, s.members.name = h.dir, store.HandlerMembersFile
 	s.queue.dir, s.queue.name = h.dir, store.HandlerQueueFile
-	s.dirty = make(chan struct{}, 1)
 
 	var members []savedMember
 	if _, err := s.members.load(&members); err != nil {
@@ -168,7 +167,7 @@ func (h *handlers) loadState() {
 		h.log.Warn("failed to load the queued broadcasts; their handlers will not run", "file", s.queue.name, "error", err)
 		queued = nil
 	}
-	h.restored = map[broadcastID]bool{}
+	h.restored, h.restoring = map[broadcastID]bool{}, len(queued) > 0
 	for _, b := range queued {
 		if sender, err := pki.ParseID(b.Sender); err == nil && len(b.Run) > 0 && b.Name != "" {
 			h.requeue(b, sender, time.Since(savedAt))
@@ -181,30 +180,26 @@ func (h *handlers) loadState() {
 func (h *handlers) requeue(b savedBroadcast, sender pki.ID, downtime time.Duration) {
 	e := node.Event{Kind: node.EventBroadcast, Peer: sender, Broadcast: b.Name, Number: b.Number, Payload: b.Payload}
 	h.restored[broadcastID{sender, b.Number}] = true // after a crash, the node may deliver it again
-	switch entries := h.entriesRunning(b.Run, e); {
+	switch entries := entriesRunning(h.currentEntries(), b.Run, e); {
 	case b.Started:
 		h.logInterrupted(b.Run, e)
 	case downtime > broadcasts.Life:
 		h.logLost(b.Run, e, "the node was stopped for too long")
 	case b.Ordinal < 0 || b.Ordinal >= len(entries):
-		h.logLost(b.Run, e, "the handler was changed or removed")
+		h.logLost(b.Run, e, errEntryChanged.Error())
 	default:
-		h.restoring = true
-		j := &job{entry: entries[b.Ordinal], event: e, senderChain: b.Chain, restored: true, saved: true}
-		if queued, _ := h.push(j); !queued {
-			h.logLost(b.Run, e, "the queue is full")
-		}
+		h.push(&job{entry: entries[b.Ordinal], event: e, senderChain: b.Chain, restored: true, saved: true})
 	}
 }
 
-// entriesRunning returns the entries that run the given command for e.
-func (h *handlers) entriesRunning(run []string, e node.Event) []*handler {
-	return slices.DeleteFunc(h.entriesFor(e), func(entry *handler) bool { return !slices.Equal(entry.Run, run) })
+// entriesRunning returns those of the entries that run the given command for e.
+func entriesRunning(entries []*handler, run []string, e node.Event) []*handler {
+	return slices.DeleteFunc(entriesFor(entries, e), func(entry *handler) bool { return !slices.Equal(entry.Run, run) })
 }
 
 // broadcastJobs returns the jobs for broadcasts, in the order of each queue. The caller holds h.mu.
 func (h *handlers) broadcastJobs() (jobs []*job) {
-	for _, q := range h.queues {
+	for _, q := range h.queues() {
 		for _, j := range q.jobs {
 			if j.isBroadcast() {
 				jobs = append(jobs, j)
@@ -225,14 +220,11 @@ func (h *handlers) restoreBroadcasts() {
 		if h.ctx.Err() != nil || errors.Is(err, node.ErrStopped) {
 			return
 		}
-		if err != nil {
-			h.logLost(j.entry.Run, j.event, err.Error())
-			h.remove(j.entry.queue, j)
-			h.saveSoon()
-		}
 		h.mu.Lock()
-		if err != nil {
-			j.entry.queued--
+		if q := j.entry.queue; err != nil {
+			h.logLost(j.entry.Run, j.event, err.Error())
+			q.jobs = slices.DeleteFunc(q.jobs, func(other *job) bool { return other == j })
+			h.saveSoon()
 		} else {
 			j.event = e
 		}
@@ -241,17 +233,12 @@ func (h *handlers) restoreBroadcasts() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.restoring = false
-	for _, q := range h.queues {
-		q.signal()
+	for _, q := range h.queues() {
+		h.wake(q)
 	}
 }
 
-func (h *handlers) saveSoon() {
-	select {
-	case h.state.dirty <- struct{}{}:
-	default:
-	}
-}
+func (h *handlers) saveSoon() { notify(h.state.dirty) }
 
 func (h *handlers) saveInBackground() {
 	refresh := time.NewTicker(refreshInterval)
@@ -303,7 +290,7 @@ func (h *handlers) saveQueue() error {
 		}
 		e := j.event
 		list = append(list, savedBroadcast{
-			Run: j.entry.Run, Ordinal: slices.Index(h.entriesRunning(j.entry.Run, e), j.entry), Started: j.started,
+			Run: j.entry.Run, Ordinal: slices.IndexFunc(entriesRunning(h.entries, j.entry.Run, e), j.isFor), Started: j.started,
 			Name: e.Broadcast, Sender: e.Peer.String(), Chain: j.senderChain, Number: e.Number, Payload: e.Payload,
 		})
 	}

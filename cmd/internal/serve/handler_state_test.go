@@ -169,7 +169,7 @@ func TestDiskFailsAfterBroadcastIsSaved(t *testing.T) {
 			const readOnly = "copy" // the store refuses to write or remove this name
 			h.w.must(os.Link(filepath.Join(h.dir, store.HandlerQueueFile), filepath.Join(h.dir, readOnly)))
 			h.handlers.state.queue.name = readOnly
-			h.handlers.queues[0].jobs[1].saved = false
+			h.handlers.memberQueue.jobs[1].saved = false
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

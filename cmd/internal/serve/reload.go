@@ -84,13 +84,14 @@ func (r *reloader) Reload(ctx context.Context) ([]admin.Setting, error) {
 			r.origins[s.Key] = next.Origin(s.Key)
 		}
 	}
+	logWarnings(r.log, next.Config)
 	r.logChanges(before)
 	return before, nil
 }
 
 // load reads the configuration. It fails if the file that supplies current settings is missing
-// or cut off, because that is more likely an accident than a request for the defaults. The caller
-// holds mu.
+// or cut off, or has emptied a from list, because that is more likely an accident than a request for
+// the defaults. The caller holds mu.
 func (r *reloader) load() (config.Loaded, error) {
 	path := filepath.Join(r.dir, config.FileName)
 	if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) {
@@ -102,7 +103,11 @@ func (r *reloader) load() (config.Loaded, error) {
 	}
 	loaded, err := config.Load(r.dir, r.a.Getenv, r.flags)
 	if info, missing := os.Stat(path); err == nil && missing == nil && info.Size() > 0 {
-		if loss, lost := cli.FindConfigLoss(r.dir, loaded); lost {
+		loss, lost := cli.FindEmptiedFrom(r.current, loaded.Config) // the copy of the file may be missing
+		if !lost {
+			loss, lost = cli.FindConfigLoss(r.dir, loaded)
+		}
+		if lost {
 			return config.Loaded{}, fmt.Errorf("%s; %s", loss.What, loss.Remedy)
 		}
 	}

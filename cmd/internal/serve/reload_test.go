@@ -4,6 +4,9 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
@@ -12,6 +15,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/pki"
 )
 
 func TestReload(t *testing.T) {
@@ -84,6 +88,33 @@ func TestReload(t *testing.T) {
 	clitest.WantContains(t, again("[proxy]\nmax_message = \"8MiB\"\nwindow = \"1MiB\"\n"),
 		`level=WARN msg="some changed settings require a restart" keys="proxy.max_message, proxy.window"`,
 		`level=INFO msg="setting takes effect on restart" key=proxy.window running=8MiB wanted=1MiB origin="file `)
+}
+
+// Even without the copy of the last file, a reload does not open a handler by emptying its from list.
+func TestReloadRefusesEmptiedFrom(t *testing.T) {
+	dir, a, node := t.TempDir(), cli.NewApp(nil, nil, nil, nil), &configured{}
+	write := func(list string) {
+		text := fmt.Sprintf("[[on]]\nevent = ['user']\nrun = ['%s']\n%s\n", filepath.Join(dir, "run"), list)
+		if err := clitest.WriteFile(dir, config.FileName, text); err != nil {
+			t.Fatal(err)
+		}
+	}
+	write("from = ['" + pki.ID{1}.String() + "']")
+	loaded, err := a.Load(dir, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	log, _ := cli.NewNodeLog(io.Discard, loaded.Config.Log)
+	r := newReloader(a, serveOptions{dir: dir}, log, loaded)
+	r.node = node
+	write("from = []")
+	if _, err := r.Reload(t.Context()); err == nil || !strings.Contains(err.Error(), "allow = []") || node.last.On != nil {
+		t.Errorf("Reload returned %v, and applied %v", err, node.last.On)
+	}
+	write("allow = []")
+	if _, err := r.Reload(t.Context()); err != nil || len(node.last.On) != 1 {
+		t.Errorf("Reload returned %v, and applied %v", err, node.last.On)
+	}
 }
 
 // A configured node takes every configuration, unless it has a fault.

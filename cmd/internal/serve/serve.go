@@ -120,9 +120,18 @@ func serve(ctx context.Context, a *cli.App, o serveOptions) error {
 	if names := config.ForeignVariables(a.Environ); len(names) > 0 {
 		log.Debug("ignoring unrecognized environment variables", "names", cli.List(names))
 	}
-	for _, warning := range loaded.Config.Warnings() {
+	logWarnings(log, loaded.Config)
+	return runNode(ctx, a, o, loaded, log, hangups)
+}
+
+func logWarnings(log cli.NodeLog, cfg config.Config) {
+	for _, warning := range cfg.Warnings() {
 		log.Warn("check the configuration", "detail", warning)
 	}
+}
+
+// runNode runs the node with its monitoring endpoints and handlers, once the process is set up.
+func runNode(ctx context.Context, a *cli.App, o serveOptions, loaded config.Loaded, log cli.NodeLog, hangups <-chan os.Signal) error {
 	loss, lost := cli.FindConfigLoss(o.dir, loaded)
 	if lost {
 		log.Warn("check the configuration", "detail", loss.What+"; "+loss.Remedy)
@@ -141,6 +150,7 @@ func serve(ctx context.Context, a *cli.App, o serveOptions) error {
 	reload := newReloader(a, o, log, loaded)
 	reload.gc = tuneGC(loaded.Config)
 	defer reload.gc.stop()
+	var on *handlers
 	endStandBy := func() {}
 	r, err := local.StartWith(ctx, o.dir, loaded.Config, node.Options{
 		Log: log.Logger, Token: token, Renew: newestToken(a, o.given), At: o.at, Reloader: reload, Standalone: true,
@@ -148,21 +158,23 @@ func serve(ctx context.Context, a *cli.App, o serveOptions) error {
 			if !lost {
 				cli.RememberConfig(o.dir)
 			}
-			if reload.node = n; token != "" {
+			on = newHandlers(n, loaded.Config, o.dir, a.Environ, log.Logger)
+			if reload.node = on; token != "" {
 				endStandBy = standBy(ctx, a, &local.Running{Node: n}, reload, hangups)
 			}
 			return shown.set(n)
 		},
 	})
-	endStandBy()
+	if endStandBy(); on != nil {
+		defer on.stop()
+	}
 	if errors.Is(err, node.ErrStopped) {
 		return nil // by g2g leave, before it was a member
 	}
 	if err != nil {
 		return cli.IgnoreInterrupt(ctx, local.StartFailure(err))
 	}
-	on := startHandlers(r.Node, loaded.Config, o.dir, a.Environ, log.Logger)
-	defer on.stop()
+	on.start()
 	defer context.AfterFunc(ctx, on.cancel)()
 	var joined <-chan error
 	if later {

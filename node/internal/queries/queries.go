@@ -24,6 +24,7 @@ import (
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/admissions"
 	"github.com/g2g-net/g2g/node/internal/driver"
+	"github.com/g2g-net/g2g/node/internal/eventlog"
 	"github.com/g2g-net/g2g/node/internal/lifecycle"
 	"github.com/g2g-net/g2g/node/internal/lookup"
 	"github.com/g2g-net/g2g/node/internal/membership"
@@ -43,6 +44,7 @@ type Config struct {
 	Loop     *driver.Loop
 	Life     *lifecycle.Life
 	Self     *membership.Self
+	Events   *eventlog.Log
 	Log      *slog.Logger
 	Settings func() *config.Config
 	Tags     fanout.Tagged
@@ -59,8 +61,13 @@ type Queries struct {
 
 	finder     *lookup.Finder
 	relocating chan struct{} // one value per background lookup of a dialed peer
-	restricted sync.Map      // the names that were passed to HandleSigned
+	restricted sync.Map      // the names whose handlers need a signature
 	guard      func() *replay.Guard
+
+	mu          sync.Mutex
+	replaceable []string // the names that were last passed to SetHandlers
+	denials     []string // the details of the denied events since deniedAt
+	deniedAt    time.Time
 }
 
 // New creates the query engine and the lookups that use it. It starts no goroutines.

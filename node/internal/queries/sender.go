@@ -2,11 +2,10 @@ package queries
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"slices"
+	"sync"
 	"time"
 
 	"github.com/g2g-net/g2g/node/fanout"
@@ -15,7 +14,6 @@ import (
 	"github.com/g2g-net/g2g/node/internal/membership"
 	"github.com/g2g-net/g2g/node/internal/nodeerr"
 	"github.com/g2g-net/g2g/node/internal/replay"
-	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -29,6 +27,9 @@ type querySender struct {
 	chain  *pki.Chain // nil if the sender is not known
 	local  bool
 	signed *pki.Query // nil unless the signature is valid
+
+	// accept passes a signed query through the replay guard, and then repeats its verdict.
+	accept func() error
 }
 
 // SenderFrom returns the admission chain of a query's sender, given the context of its handler. It
@@ -40,25 +41,6 @@ func SenderFrom(ctx context.Context) *pki.Chain {
 
 // CheckSender returns an error if the sender of a query has lost its membership.
 func (q *Queries) CheckSender(ctx context.Context) error { return q.Self.CheckSender(SenderFrom(ctx)) }
-
-// HandleSigned is like Handle, but runs h only for proven senders, and only once per query. If from
-// is not empty, the sender must be in it.
-func (q *Queries) HandleSigned(name string, h fanout.Handler, from []pki.ID) error {
-	if h == nil {
-		return q.Handle(name, h) // for its error
-	}
-	from = slices.Clone(from)
-	err := q.Handle(name, func(ctx context.Context, question []byte) ([]byte, error) {
-		if err := q.authorize(ctx, from); err != nil {
-			return nil, fanout.Refusal(err)
-		}
-		return h(ctx, question)
-	})
-	if err == nil {
-		q.restricted.Store(name, true)
-	}
-	return err
-}
 
 // loadGuard restores the replay protection.
 func (q *Queries) loadGuard() *replay.Guard {
@@ -84,6 +66,9 @@ func (q *Queries) Admit(ctx context.Context, d fanout.Delivery) (context.Context
 		identify = q.unsigned
 	}
 	sender, err := identify(ctx, d)
+	sender.accept = sync.OnceValue(func() error {
+		return q.guard().Accept(time.Now(), sender.chain.Subject().ID(), sender.signed.ID, sender.signed.Time)
+	})
 	return context.WithValue(ctx, senderKey{}, sender), err
 }
 
@@ -141,29 +126,6 @@ func (q *Queries) acceptsEvicted(ctx context.Context, peer pki.ID) bool {
 	}
 	e, listed := peers.Get(peer)
 	return listed && e.Features&view.FeatureRulings == 0
-}
-
-// authorize checks a query immediately before a restricted handler runs.
-func (q *Queries) authorize(ctx context.Context, allowed []pki.ID) error {
-	sender, _ := ctx.Value(senderKey{}).(querySender)
-	switch {
-	case sender.signed == nil:
-		return fanout.ErrUnsigned
-	case sender.chain == nil:
-		return replay.ErrExpired
-	}
-	id := sender.chain.Subject().ID()
-	if len(allowed) > 0 && !slices.Contains(allowed, id) {
-		return fmt.Errorf("this handler does not accept queries from %s", id.Short())
-	}
-	if !sender.local && !q.awaitCatchUp(ctx, true) {
-		return errors.New("this node has just reconnected and is still fetching evictions; try again")
-	}
-	err := q.guard().Accept(time.Now(), id, sender.signed.ID, sender.signed.Time)
-	if errors.Is(err, store.ErrNoRoom) {
-		return errors.New("cannot record the query, because this node's disk is full or read-only")
-	}
-	return cmp.Or(err, q.CheckSender(ctx))
 }
 
 // awaitCatchUp waits until the node has the evictions that it missed while it was away. It gives up

@@ -105,7 +105,23 @@ func (t *Tracker) Reconcile(now time.Time, current []Member) []Change {
 			changes = append(changes, t.absent(now, r)...)
 		}
 	}
-	changes = t.protectNamesakes(changes)
+	return sorted(t.protectNamesakes(changes))
+}
+
+// Live returns the changes that tell a new handler of the members that were reported as live.
+func (t *Tracker) Live() (changes []Change) {
+	for _, r := range t.reported {
+		if r.State.live() && !r.restored {
+			changes = append(changes, Change{Kind: Alive, Member: r.Member})
+		}
+		if r.State == Late && !r.restored {
+			changes = append(changes, Change{Kind: Late, Member: r.Member})
+		}
+	}
+	return sorted(changes)
+}
+
+func sorted(changes []Change) []Change {
 	slices.SortFunc(changes, func(a, b Change) int {
 		return cmp.Or(cmp.Compare(a.phase(), b.phase()), cmp.Compare(a.Reason, b.Reason),
 			cmp.Compare(a.Member.Name, b.Member.Name), a.Member.ID.Compare(b.Member.ID))

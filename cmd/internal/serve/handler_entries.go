@@ -1,0 +1,157 @@
+package serve
+
+import (
+	"context"
+	"reflect"
+	"slices"
+
+	"github.com/g2g-net/g2g/cmd/internal/serve/roster"
+	"github.com/g2g-net/g2g/node"
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// A handler is one version of an [[on]] entry. Only its backlog ever changes.
+type handler struct {
+	config.Handler
+	*backlog
+	listed func(pki.ID) bool // selects the peers that events are about; senders are authorized by the node
+}
+
+// A backlog is the state that all versions of an entry share. It is guarded by handlers.mu.
+type backlog struct {
+	current   *handler // nil once the entry has been removed
+	queue     *queue   // holds its jobs
+	full      bool     // whether the current overflow has been reported
+	announced bool     // whether the live members have been queued for it
+}
+
+// receives reports whether the handler runs for a kind of member event. An evicted peer is never
+// reported as dead or left, so the handlers for left also run for it.
+func (h *handler) receives(kind roster.Kind) bool {
+	return h.Subscribes(string(kind)) || kind == roster.Evicted && h.Subscribes(node.EventLeft)
+}
+
+// wants reports whether the handler runs for an event that is not a member event, provided that the
+// sender of a broadcast is authorized. A nil handler wants nothing.
+func (h *handler) wants(e node.Event) bool {
+	if h != nil && e.Broadcast != "" {
+		return h.Subscribes(e.Kind) || h.Subscribes(e.Kind+":"+e.Broadcast)
+	}
+	return h != nil && h.Subscribes(e.Kind) && h.listed(e.Peer)
+}
+
+// wantsChange is like wants for a job that holds a member change.
+func (h *handler) wantsChange(j *job) bool {
+	return h != nil && (j.only == nil || j.only == h.backlog) && h.receives(j.change.Kind) && h.listed(j.change.Member.ID) &&
+		(j.change.Reason != roster.Recovered || h.receives(roster.Late))
+}
+
+func (h *handler) watchesMembers() bool { return slices.ContainsFunc(roster.Kinds(), h.receives) }
+
+func watchMembers(entries []*handler) bool {
+	return slices.ContainsFunc(entries, (*handler).watchesMembers)
+}
+
+func (h *handlers) currentEntries() []*handler {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.entries
+}
+
+// latest returns the current version of an entry, or nil if it has been removed.
+func (h *handlers) latest(entry *handler) *handler {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return entry.current
+}
+
+// Reload applies cfg to the node, which may reject it, and then to the handlers.
+func (h *handlers) Reload(ctx context.Context, cfg config.Config) error {
+	err := h.node.Reload(ctx, cfg)
+	if err == nil {
+		h.configure(cfg.On)
+	}
+	return err
+}
+
+// configure replaces the entries in one step. It does not affect the programs that are running.
+func (h *handlers) configure(on []config.Handler) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	old, queries := h.entries, map[string]config.AllowList{}
+	h.entries = nextEntries(old, on)
+	for _, entry := range old {
+		h.dropUnwanted(entry)
+	}
+	if !watchMembers(h.entries) { // an entry that is added later continues from the journal
+		h.tracker = nil
+		h.memberQueue.jobs = slices.DeleteFunc(h.memberQueue.jobs, func(j *job) bool { return j.entry == nil })
+	}
+	for _, entry := range h.entries {
+		for _, name := range entry.Queries() {
+			queries[name] = entry.AllowList()
+		}
+	}
+	answer := func(ctx context.Context, in []byte) ([]byte, error) { return h.answer(ctx, fanout.NameFrom(ctx), in) }
+	if err := h.node.SetQueryHandlers(queries, answer); err != nil {
+		h.node.HandlerFailed(err.Error()) // cannot happen with a valid configuration
+	}
+	notify(h.reloaded)
+	h.saveSoon()
+}
+
+// nextEntries returns the entries for on. Each continues the backlog of the most similar old entry
+// that runs the same command. The other old entries are marked as removed.
+func nextEntries(old []*handler, on []config.Handler) []*handler {
+	entries := make([]*handler, len(on))
+	for i, c := range on {
+		entries[i] = &handler{Handler: c, listed: c.AllowList().Matcher()}
+	}
+	for _, entry := range old {
+		entry.current = nil
+	}
+	for _, similar := range []func(a, b config.Handler) bool{
+		func(a, b config.Handler) bool { return reflect.DeepEqual(a, b) },
+		func(a, b config.Handler) bool { return slices.Equal(a.Run, b.Run) && slices.Equal(a.Event, b.Event) },
+		func(a, b config.Handler) bool { return slices.Equal(a.Run, b.Run) },
+	} {
+		for _, entry := range entries {
+			i := slices.IndexFunc(old, func(o *handler) bool { return o.current == nil && similar(o.Handler, entry.Handler) })
+			if entry.backlog == nil && i >= 0 {
+				entry.backlog, old[i].current = old[i].backlog, entry
+				entry.announced = entry.announced && slices.Equal(entry.Event, old[i].Event) && entry.AllowList() == old[i].AllowList()
+			}
+		}
+	}
+	for _, entry := range entries {
+		if entry.backlog == nil {
+			entry.backlog = &backlog{current: entry, queue: &queue{}}
+		}
+	}
+	return entries
+}
+
+// dropUnwanted removes and logs the waiting jobs of an entry from before a reload, unless its
+// current version wants them. The caller holds h.mu.
+func (h *handlers) dropUnwanted(old *handler) {
+	dropped := 0
+	old.queue.jobs = slices.DeleteFunc(old.queue.jobs, func(j *job) bool {
+		drop := j.isFor(old) && !j.taken && !old.current.wants(j.event)
+		if drop && j.isBroadcast() {
+			h.logLost(old.Run, j.event, errEntryChanged.Error())
+		} else if drop {
+			dropped++
+		}
+		return drop
+	})
+	for _, j := range h.memberQueue.jobs { // these stay for the other entries
+		if j.entry == nil && !j.taken && old.wantsChange(j) && !old.current.wantsChange(j) {
+			dropped++
+		}
+	}
+	if dropped > 0 {
+		h.log.Warn("handler did not run for queued events", "program", old.Run[0], "events", dropped, "reason", errEntryChanged)
+	}
+}

@@ -1,0 +1,141 @@
+package queries
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/allow"
+	"github.com/g2g-net/g2g/node/internal/eventlog"
+	"github.com/g2g-net/g2g/node/internal/replay"
+	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// HandleSigned is like Handle, but runs h only for proven senders, and only once per query. If from
+// is not empty, the sender must be in it.
+func (q *Queries) HandleSigned(name string, h fanout.Handler, from []pki.ID) error {
+	var entries []string
+	for _, id := range from {
+		entries = append(entries, id.String())
+	}
+	list := config.Handler{From: entries}.AllowList()
+	err := q.Handle(name, guarded(h, func(ctx context.Context) error {
+		return cmp.Or(q.authorizeSigned(ctx, list), q.CheckSender(ctx))
+	}))
+	if err == nil {
+		q.restricted.Store(name, true)
+	}
+	return err
+}
+
+// SetHandlers makes h the handler for the names in lists, instead of those of the previous call.
+func (q *Queries) SetHandlers(lists map[string]config.AllowList, h fanout.Handler) error {
+	handlers := map[string]fanout.Handler{}
+	for name, list := range lists {
+		handlers[name] = guarded(h, func(ctx context.Context) error { return q.Authorize(ctx, list) })
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if err := q.Engine.Replace(q.replaceable, handlers); err != nil {
+		return err
+	}
+	// The guards keep senders out. These marks only keep an unsigned copy from hiding a signed query.
+	for _, name := range slices.AppendSeq(q.replaceable, maps.Keys(lists)) {
+		if _, everyone := lists[name].IDs(); everyone {
+			q.restricted.Delete(name)
+		} else {
+			q.restricted.Store(name, true)
+		}
+	}
+	q.replaceable = slices.Collect(maps.Keys(lists))
+	return nil
+}
+
+// guarded returns a handler that calls h unless check fails. It returns nil if h is nil.
+func guarded(h fanout.Handler, check func(context.Context) error) fanout.Handler {
+	if h == nil {
+		return nil
+	}
+	return func(ctx context.Context, question []byte) ([]byte, error) {
+		if err := check(ctx); err != nil {
+			return nil, fanout.Refusal(err)
+		}
+		return h(ctx, question)
+	}
+}
+
+// Authorize returns an error unless the sender of a query may run a handler with the given list.
+func (q *Queries) Authorize(ctx context.Context, list config.AllowList) error {
+	if _, everyone := list.IDs(); everyone {
+		return q.AuthorizeSender(SenderFrom(ctx), list, "query "+fanout.NameFrom(ctx))
+	}
+	return q.authorizeSigned(ctx, list)
+}
+
+// authorizeSigned is like Authorize, but always requires a query that is signed and not repeated.
+func (q *Queries) authorizeSigned(ctx context.Context, list config.AllowList) error {
+	sender, _ := ctx.Value(senderKey{}).(querySender)
+	switch {
+	case sender.signed == nil:
+		return fanout.ErrUnsigned
+	case sender.chain == nil:
+		return replay.ErrExpired
+	}
+	trigger := "query " + fanout.NameFrom(ctx)
+	if err := q.AuthorizeSender(sender.chain, list, trigger); err != nil { // before it can cause a write
+		return fmt.Errorf("this handler does not accept queries from %s: %w", sender.chain.Subject().ID().Short(), err)
+	}
+	if !sender.local && !q.awaitCatchUp(ctx, true) {
+		return errors.New("this node has just reconnected and is still fetching evictions; try again")
+	}
+	err := sender.accept()
+	if errors.Is(err, store.ErrNoRoom) {
+		return errors.New("cannot record the query, because this node's disk is full or read-only")
+	}
+	return cmp.Or(err, q.AuthorizeSender(sender.chain, list, trigger))
+}
+
+// AuthorizeSender returns an error unless the sender of a query or broadcast is still a member, and
+// list allows it. The chain is nil if the sender is not known. trigger describes what it sent.
+func (q *Queries) AuthorizeSender(chain *pki.Chain, list config.AllowList, trigger string) error {
+	if chain == nil {
+		if _, everyone := list.IDs(); everyone {
+			return nil
+		}
+		return errors.New("the sender is not known")
+	}
+	err := q.Self.Authorize(list, *chain)
+	if id := chain.Subject().ID(); errors.Is(err, allow.ErrNotListed) || errors.Is(err, allow.ErrEvictedID) {
+		q.reportDenial(id, fmt.Sprintf("%s is not allowed to run a handler for %s: %v", id, trigger, err))
+	}
+	return err
+}
+
+// reportDenial emits a denied event, unless it has just emitted the same one. A handler that reacts
+// to the event with a broadcast or query therefore cannot keep triggering itself.
+func (q *Queries) reportDenial(peer pki.ID, detail string) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if time.Since(q.deniedAt) >= eventlog.Spacing {
+		q.denials, q.deniedAt = nil, time.Now()
+	}
+	if len(q.denials) >= eventlog.Burst || slices.Contains(q.denials, detail) {
+		return
+	}
+	q.denials = append(q.denials, detail)
+	event := gossip.Notice{Kind: gossip.KindDenied, Severity: gossip.Warning, Peer: peer, Detail: detail}
+	for _, p := range q.Self.Order() {
+		if p.ID == peer {
+			event.Name = p.Name
+		}
+	}
+	q.Events.Emit(event)
+}
