@@ -156,19 +156,22 @@ func TestEvictRefuses(t *testing.T) {
 	}
 }
 
-// A name means the peer that is out, also where another one has it now or no peer is listed under it.
+// A name also finds a peer that only a revocation record lists. It is refused if another peer has it too.
 func TestVouch(t *testing.T) {
 	f := clitest.ServeRuler(t, &adminpb.EvictResponse{})
 	f.Shows[0].Peers = append(f.Shows[0].Peers, &adminpb.Peer{Id: clitest.FakeID(5), Name: "node-b", State: api.StateEvicted})
-	for name, id := range map[string]string{"node-b": clitest.FakeID(5), "node-h": clitest.FakeID(8), "node-d": clitest.FakeID(4), clitest.FakeID(7): clitest.FakeID(7)} {
+	for name, id := range map[string]string{clitest.FakeID(5): clitest.FakeID(5), "node-h": clitest.FakeID(8), "node-d": clitest.FakeID(4), clitest.FakeID(7): clitest.FakeID(7)} {
 		f.Vouches = nil
 		got := run(t, "", nil, "vouch", name, "--dir", f.Dir)
 		if got.code != cli.ExitDone || !strings.HasSuffix(got.err, " is reinstated\n") || len(f.Vouches) != 1 || f.Vouches[0].GetPeer() != id {
 			t.Errorf("%s: %+v, %v", name, got, f.Vouches)
 		}
 	}
-	if got := run(t, "", nil, "vouch", "node-x", "--dir", f.Dir); got.code != cli.ExitNobody {
-		t.Errorf("%+v", got)
+	for name, code := range map[string]int{"node-x": cli.ExitNobody, "node-b": cli.ExitUsage} {
+		f.Vouches = nil
+		if got := run(t, "", nil, "vouch", name, "--dir", f.Dir); got.code != code || len(f.Vouches) > 0 {
+			t.Errorf("%s: %+v", name, got)
+		}
 	}
 }
 

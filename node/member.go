@@ -103,6 +103,7 @@ func (n *Node) startMember(
 	n.self.SetMember(m)
 	n.serve(m, p)
 	n.life.MarkEntered()
+	n.loop.Go(n.evictor.WatchListed)
 	if chain.Mode() == pki.Server {
 		n.loop.Go(n.replicator.Fetch)
 	}

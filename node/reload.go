@@ -57,6 +57,7 @@ func (n *Node) configure(now time.Time, machine *gossip.Machine, cfg config.Conf
 	n.replicator.SetRate(next.Data.Rate)
 	n.cfg.Store(&next)
 	n.relays.Reload(now)
+	n.evictor.ListsChanged()
 	n.services.Calls.SetMemory(int64(next.Proxy.WithDefaults().Memory))
 	change.Commit(next.Stop.Timeout)
 	if m := n.self.Member(); m != nil && m.Listening() {

@@ -61,10 +61,10 @@ func (n *Node) wire(identity *pki.Identity, registered transport.Services) (err 
 	n.services = services.New(services.Config{
 		Loop: n.loop, Life: n.life, Self: n.self, Events: n.events, Log: n.log, Settings: settings,
 		Registered: registered, Allow: opt.Allow, Standalone: opt.Standalone, Listen: opt.Listen, Dial: opt.Dial,
-		Advertise: n.advertise, Maintain: n.queries.Maintain,
+		Advertise: n.advertise, Maintain: n.queries.Maintain, ListsChanged: func() { n.evictor.ListsChanged() },
 	})
 	n.evictor = eviction.New(eviction.Config{
-		Loop: n.loop, Self: n.self, Log: n.log,
+		Loop: n.loop, Life: n.life, Self: n.self, Log: n.log, Listed: n.services.Listed,
 		AskAdmissions: n.queries.Admissions, AwaitEvictions: n.queries.AwaitEvictions,
 	})
 	n.replicator = replication.New(replication.Config{
@@ -95,6 +95,7 @@ func (n *Node) hooks() []driver.Hooks {
 		n.relays.Hooks(),
 		n.certs.Hooks(),
 		n.enroller.Hooks(),
+		n.evictor.Hooks(),
 		n.replicator.Hooks(),
 		recordHistory(n.history),
 	}

@@ -46,8 +46,13 @@ type Ruling struct {
 	// discard the record 30 days after that time. If Until is 0, they never discard it.
 	Until int64
 
-	Mode   Mode   // the mode that a standing token grants; 0 for other subjects
-	Joins  int64  // when a standing token stops admitting nodes, in Unix seconds
+	Mode Mode // the mode that a standing token grants; 0 for other subjects
+
+	// Joins is a time in Unix seconds. For a standing token, it is when the token stops admitting
+	// nodes. If the record reinstates a node, members discard the evictions and reinstatements that
+	// the node signed from that time until the time in Version. Zero discards none.
+	Joins int64
+
 	Name   string // node name or token label, for display
 	Reason string
 	Kept   []ChainPin // admission chains that are exempt from the eviction

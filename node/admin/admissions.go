@@ -34,6 +34,7 @@ func admissionOf(m access.Member) *adminpb.Admission {
 	pb := &adminpb.Admission{
 		Id: m.ID.String(), Name: m.Name, Mode: m.Mode.String(), State: string(m.State), Nominator: m.Nominator.String(),
 		NominatorName: m.NominatorName, SeenMs: m.Seen, Ends: m.Ends, Action: string(m.Action),
+		FormerNames: m.Former(), EvictedMs: m.EvictedAt,
 	}
 	if !m.Token.IsZero() {
 		pb.TokenId = m.Token.String()

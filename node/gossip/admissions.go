@@ -99,6 +99,7 @@ func (m *Machine) Accepted(now time.Time, c pki.Chain) {
 // RecordAdmissions stores admissions that other nodes reported.
 func (m *Machine) RecordAdmissions(now time.Time, reported []admissions.Record) {
 	for _, r := range reported {
+		r.Former = nil // unproven, so they must not take the place of names that this node sees
 		m.recordAdmission(r)
 	}
 	m.saveAdmissions(now, true)

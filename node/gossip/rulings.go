@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -54,6 +55,10 @@ func checkChainAgainst(set *pki.Rulings, now time.Time, c pki.Chain) error {
 
 // takeRulings stores, forwards and enforces new revocation records, and returns their number.
 func (m *Machine) takeRulings(now time.Time, from pki.ID, list []rulings.Sealed) int {
+	var own []rulings.Sealed // which a reinstatement of this node may discard
+	if slices.ContainsFunc(list, func(s rulings.Sealed) bool { return s.Node == m.id && s.Joins != 0 }) {
+		own = slices.DeleteFunc(m.rulings.All(), func(s rulings.Sealed) bool { return s.Sealer.ID() != m.id })
+	}
 	taken := m.rulings.Take(now, list)
 	if len(taken) == 0 {
 		return 0
@@ -70,8 +75,24 @@ func (m *Machine) takeRulings(now time.Time, from pki.ID, list []rulings.Sealed)
 		}
 	}
 	m.spreadRecords(now, Rulings, from, batch)
+	m.reportDiscarded(own)
 	m.enforceRulings(now)
 	return len(taken)
+}
+
+// reportDiscarded warns of each of this node's records that the table no longer holds.
+func (m *Machine) reportDiscarded(own []rulings.Sealed) {
+	for _, s := range own {
+		if _, ok := m.rulings.Held(s.Sealer, s.Ruling); ok {
+			continue
+		}
+		subject := "token " + s.Token.String()
+		if s.Token.IsZero() {
+			subject = cmp.Or(s.Name, s.Node.Short())
+		}
+		m.emit(KindVouched, Warning, pki.ID{}, "discarded the record about %s that this node signed while it was evicted; "+
+			"repeat that eviction, revocation or vouch if you still want it", subject)
+	}
 }
 
 // enforceRulings evicts the peers whose chains are no longer valid. It removes reinstated peers

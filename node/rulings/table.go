@@ -60,7 +60,9 @@ type entry struct {
 // A Table holds each signer's newest record for each subject. It is not safe for concurrent use.
 //
 //  1. Every record is signed by the founder key, or by a verified member that may nominate.
-//  2. Tables that took the same records in any order are equal, unless one of them is full.
+//  2. Tables that took the same records in any order are equal, unless one of them is full. If a
+//     reinstatement discards a record, they are equal once they have exchanged the record that it
+//     had replaced.
 type Table struct {
 	self    pki.Key // this node's records are always kept
 	entries map[key]entry
@@ -84,18 +86,44 @@ func New(self pki.Key, saved []Sealed) *Table {
 // Take stores and returns the records that are newer than those in the table.
 func (t *Table) Take(now time.Time, list []Sealed) (taken []Sealed) {
 	var full victims
+	var dropped []key
 	for _, s := range list {
 		held, known := t.entries[keyOf(s.Ruling)]
-		if outdated(s.Ruling, now) || known && !newer(s, held.Sealed) || !t.makeSpace(s, &full) {
+		if outdated(s.Ruling, now) || known && !newer(s, held.Sealed) || t.discarded(s) || !t.makeSpace(s, &full) {
 			continue
 		}
 		t.put(s)
 		taken = append(taken, s)
 	}
+	if slices.ContainsFunc(taken, func(s Sealed) bool { return !s.Node.IsZero() && s.Joins != 0 }) {
+		for k, e := range t.entries { // the order does not matter
+			if t.discarded(e.Sealed) {
+				dropped = append(dropped, k)
+			}
+		}
+		taken = slices.DeleteFunc(taken, t.discarded)
+	}
+	for _, k := range dropped {
+		t.drop(k)
+	}
 	if len(taken) > 0 {
 		t.changed()
 	}
 	return taken
+}
+
+// discarded reports whether the signer of s was evicted when it signed s, according to the record with
+// which an ancestor or the founder key has since reinstated it. The reinstatement could not list the
+// effects of s, because members reject the calls of an evicted node.
+func (t *Table) discarded(s Sealed) bool {
+	if !s.Out && s.Node.IsZero() { // announces a standing token
+		return false
+	}
+	signer := s.Sealer.ID()
+	return slices.ContainsFunc(s.Chain.Links(), func(a pki.Admission) bool {
+		vouch := t.entries[key{signer: a.Nominator, node: signer}]
+		return !vouch.Out && vouch.Joins > 0 && s.Version/1000 >= uint64(vouch.Joins) && s.Version < vouch.Version
+	})
 }
 
 // newer reports whether a replaces held, which has the same signer and subject. The higher version

@@ -3,6 +3,7 @@ package wire
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -23,14 +24,14 @@ type Admission struct {
 func EncodeAdmission(a Admission) []byte {
 	pb := &gossippb.AdmissionRecord{
 		SeenMs: a.Seen, Running: a.Running, Witnessed: a.Witnessed, CompleteSinceMs: a.Since,
-		Silent: a.Absence.Silent, AbsentSinceMs: a.Absence.Since, Watched: a.Watched,
+		Silent: a.Absence.Silent, AbsentSinceMs: a.Absence.Since, Watched: a.Watched, FormerNames: a.Former,
 	}
 	if a.Name != "" {
 		pb.Contact = Envelope(a.Signed)
 	} else {
 		pb.Chain = a.Chain.Bytes()
 	}
-	body, _ := proto.Marshal(pb) // fails only for invalid UTF-8, and there are no strings
+	body, _ := proto.Marshal(pb) // fails only for invalid UTF-8, which no name has
 	return body
 }
 
@@ -74,6 +75,9 @@ func parseAdmission(
 		err = errors.New("malformed protobuf payload")
 	case pb.GetSeenMs() < 0 || pb.GetCompleteSinceMs() < 0:
 		err = errors.New("timestamp is before 1970")
+	case len(pb.GetFormerNames()) > admissions.MaxFormer,
+		slices.ContainsFunc(pb.GetFormerNames(), func(name string) bool { return pki.CheckName(name) != nil }):
+		err = errors.New("former names are invalid or too many")
 	case pb.GetContact() == nil:
 		a.Chain, err = chainOf(pb.GetChain())
 	default:
@@ -85,6 +89,7 @@ func parseAdmission(
 		return Admission{}, fmt.Errorf("read admission record: %w", err)
 	}
 	a.Seen, a.Running, a.Witnessed, a.Since = pb.GetSeenMs(), pb.GetRunning(), pb.GetWitnessed(), pb.GetCompleteSinceMs()
+	a.Former = pb.GetFormerNames()
 	a.Absence, a.Watched = admissions.Absence{Silent: pb.GetSilent(), Since: pb.GetAbsentSinceMs()}, pb.GetWatched()
 	return a, nil
 }

@@ -3390,7 +3390,11 @@ type Admission struct {
 	Ends          int64                  `protobuf:"varint,9,opt,name=ends,proto3" json:"ends,omitempty"`                   // Expiry of the membership, in Unix seconds; 0 if it does not expire.
 	// In an EvictResponse, what happens to the member: "evict", "keep" or "reinstate". The state is
 	// the one before that.
-	Action        string `protobuf:"bytes,10,opt,name=action,proto3" json:"action,omitempty"`
+	Action      string   `protobuf:"bytes,10,opt,name=action,proto3" json:"action,omitempty"`
+	FormerNames []string `protobuf:"bytes,11,rep,name=former_names,json=formerNames,proto3" json:"former_names,omitempty"` // Other names that the member is known to have had.
+	// If the ID was evicted and has joined again: when it was evicted, in Unix milliseconds. Allow lists
+	// refuse it unless their entry has the form ID@TIME, with this time or a later one.
+	EvictedMs     int64 `protobuf:"varint,12,opt,name=evicted_ms,json=evictedMs,proto3" json:"evicted_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3493,6 +3497,20 @@ func (x *Admission) GetAction() string {
 		return x.Action
 	}
 	return ""
+}
+
+func (x *Admission) GetFormerNames() []string {
+	if x != nil {
+		return x.FormerNames
+	}
+	return nil
+}
+
+func (x *Admission) GetEvictedMs() int64 {
+	if x != nil {
+		return x.EvictedMs
+	}
+	return 0
 }
 
 type EvictResponse struct {
@@ -8077,7 +8095,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x03gap\x18\x02 \x01(\tR\x03gap\x12\x1e\n" +
 	"\n" +
 	"incomplete\x18\x03 \x03(\tR\n" +
-	"incomplete\"\xfe\x01\n" +
+	"incomplete\"\xc0\x02\n" +
 	"\tAdmission\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -8089,7 +8107,10 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\aseen_ms\x18\b \x01(\x03R\x06seenMs\x12\x12\n" +
 	"\x04ends\x18\t \x01(\x03R\x04ends\x12\x16\n" +
 	"\x06action\x18\n" +
-	" \x01(\tR\x06action\"\xcf\x02\n" +
+	" \x01(\tR\x06action\x12!\n" +
+	"\fformer_names\x18\v \x03(\tR\vformerNames\x12\x1d\n" +
+	"\n" +
+	"evicted_ms\x18\f \x01(\x03R\tevictedMs\"\xcf\x02\n" +
 	"\rEvictResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05below\x18\x02 \x03(\tR\x05below\x12\x10\n" +

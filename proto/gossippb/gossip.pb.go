@@ -3737,7 +3737,9 @@ type AdmissionRecord struct {
 	AbsentSinceMs int64 `protobuf:"varint,8,opt,name=absent_since_ms,json=absentSinceMs,proto3" json:"absent_since_ms,omitempty"`
 	// The member was running when the record was saved, and the node has not stopped gracefully since.
 	// A node reads this only from its own file.
-	Watched       bool `protobuf:"varint,9,opt,name=watched,proto3" json:"watched,omitempty"`
+	Watched bool `protobuf:"varint,9,opt,name=watched,proto3" json:"watched,omitempty"`
+	// Other names that the answering node saw the member use with this chain. They are not proven.
+	FormerNames   []string `protobuf:"bytes,10,rep,name=former_names,json=formerNames,proto3" json:"former_names,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3833,6 +3835,13 @@ func (x *AdmissionRecord) GetWatched() bool {
 		return x.Watched
 	}
 	return false
+}
+
+func (x *AdmissionRecord) GetFormerNames() []string {
+	if x != nil {
+		return x.FormerNames
+	}
+	return nil
 }
 
 // RecordVersion identifies a member record.
@@ -4355,7 +4364,7 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"admissions\x18\a \x01(\bR\n" +
 	"admissions\x12\x1a\n" +
 	"\bsubjects\x18\b \x03(\x06R\bsubjects\x12'\n" +
-	"\x0fservice_escaped\x18\t \x01(\bR\x0eserviceEscaped\"\xb1\x02\n" +
+	"\x0fservice_escaped\x18\t \x01(\bR\x0eserviceEscaped\"\xd4\x02\n" +
 	"\x0fAdmissionRecord\x121\n" +
 	"\acontact\x18\x01 \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\acontact\x12\x14\n" +
 	"\x05chain\x18\x02 \x01(\fR\x05chain\x12\x17\n" +
@@ -4365,7 +4374,9 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\x11complete_since_ms\x18\x06 \x01(\x03R\x0fcompleteSinceMs\x12\x16\n" +
 	"\x06silent\x18\a \x01(\bR\x06silent\x12&\n" +
 	"\x0fabsent_since_ms\x18\b \x01(\x03R\rabsentSinceMs\x12\x18\n" +
-	"\awatched\x18\t \x01(\bR\awatched\"?\n" +
+	"\awatched\x18\t \x01(\bR\awatched\x12!\n" +
+	"\fformer_names\x18\n" +
+	" \x03(\tR\vformerNames\"?\n" +
 	"\rRecordVersion\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\x06R\x04node\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x04R\bsequence\"\xe2\x01\n" +

@@ -105,38 +105,6 @@ func (c *Client) Members(ctx context.Context, req *adminpb.MembersRequest) (Memb
 	}
 }
 
-// Identify returns the one member of the whole network that has a name or ID prefix. It is stricter
-// than Resolve, because the result grants access: a dead member with the same name makes the name
-// ambiguous, since an impostor could have taken it.
-func (c *Client) Identify(ctx context.Context, text string) (PeerView, error) {
-	if text == "" {
-		return PeerView{}, cli.WrongUsage("the peer name must not be empty", "")
-	}
-	p, err := c.Picture(ctx)
-	if err != nil {
-		return PeerView{}, err
-	}
-	members, err := c.Members(ctx, &adminpb.MembersRequest{Peer: text})
-	if err != nil {
-		return PeerView{}, err
-	}
-	found := Matching(append(members.Peers, p.Self.asPeer), func(m PeerView) bool {
-		return m.State != StateEvicted && (m.Name == text || beginsWith(m.ID, text))
-	})
-	switch {
-	case len(found) > 1:
-		return PeerView{}, ambiguous(found, text)
-	case !members.Exhaustive:
-		return PeerView{}, &cli.Failure{
-			Why:  fmt.Errorf("cannot tell which member is %.80q: %s", text, members.Gap()),
-			Hint: "pass the full node ID, which g2g status prints on that node", Code: cli.ExitUnreachable,
-		}
-	case len(found) == 0:
-		return PeerView{}, NoSuchPeer(Matching(p.Peers, func(m PeerView) bool { return m.State != StateEvicted }), text)
-	}
-	return found[0], nil
-}
-
 // Gap returns why the list is not complete.
 func (v MembersView) Gap() string {
 	if v.MissedCount == 0 {

@@ -78,12 +78,12 @@ func (c *Client) PurgeTarget(ctx context.Context, list OriginList, text string) 
 	case 1:
 		return found[0], nil
 	default:
-		peers := make([]PeerView, len(found))
+		peers := make([]AdmissionView, len(found))
 		for i, o := range found {
-			peers[i] = PeerView{ID: o.ID, Name: o.Name, State: o.State}
+			peers[i] = AdmissionView{ID: o.ID, Name: o.Name, State: o.State}
 		}
 		return OriginView{}, ambiguousMember(peers, text)
 	}
-	peer, err := c.Member(ctx, text, true)
+	peer, err := c.Member(ctx, text, ToReinstate)
 	return OriginView{ID: peer.ID}, err
 }

@@ -128,13 +128,13 @@ func (e eviction) check(canPrompt bool) error {
 func evict(ctx context.Context, a *cli.App, node *api.Client, e eviction, founder *pki.Identity) (result api.MembershipChangeView, err error) {
 	req := e.request(e.keepOthers)
 	req.Reason, req.Reinstate, req.Founder = e.reason, e.reinstate, founder != nil
-	var peer api.PeerView
+	var peer api.AdmissionView
 	var names []string // the answers that confirm the eviction
 	if e.token != "" {
 		req.Token, err = node.TokenID(ctx, e.token)
 		names = []string{req.GetToken()}
 	} else {
-		peer, err = node.Member(ctx, e.peer, false)
+		peer, err = node.Member(ctx, e.peer, api.ToRemove)
 		req.Peer, names = peer.ID, []string{peer.Name, peer.ID}
 	}
 	if err == nil && e.yes.confirmed {

@@ -62,7 +62,7 @@ Exits with status 4 if this node lacks the authority, or 5 if the peer is not fo
 func vouch(
 	ctx context.Context, a *cli.App, node *api.Client, text string, o *changeOptions, founder *pki.Identity, asks bool,
 ) (api.MembershipChangeView, error) {
-	peer, err := node.Member(ctx, text, true)
+	peer, err := node.Member(ctx, text, api.ToReinstate)
 	if err != nil {
 		return api.MembershipChangeView{}, err
 	}

@@ -13,9 +13,11 @@ import (
 	"errors"
 	"iter"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/admissions"
+	"github.com/g2g-net/g2g/node/internal/allow"
 	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/pki"
@@ -74,6 +76,7 @@ type Network struct {
 	byChain   map[[sha256.Size]byte]*link
 	bySubject map[subject][]*link // for a standing token, only its own link
 	about     map[subject][]rulings.Sealed
+	history   *allow.History
 }
 
 // New indexes the facts.
@@ -96,6 +99,7 @@ func New(f Facts) *Network {
 	for _, l := range n.links {
 		l.ends, l.denied = n.verify(set, l)
 	}
+	n.history = n.historyWith()
 	return n
 }
 
@@ -137,13 +141,17 @@ func (n *Network) with(added ...pki.Ruling) *pki.Rulings {
 }
 
 func (n *Network) without(omit func(pki.Ruling) bool, added ...pki.Ruling) *pki.Rulings {
+	return pki.NewRulings(n.records(omit, added))
+}
+
+func (n *Network) records(omit func(pki.Ruling) bool, added []pki.Ruling) []pki.Ruling {
 	list := slices.Clone(added)
 	for _, s := range n.Existing {
 		if !omit(s.Ruling) && !slices.ContainsFunc(added, sameAs(s.Ruling)) {
 			list = append(list, s.Ruling)
 		}
 	}
-	return pki.NewRulings(list)
+	return list
 }
 
 // sameAs returns a test for the records that have the signer and subject of r.
@@ -182,6 +190,9 @@ func (n *Network) current(id pki.ID) *link {
 		return cmp.Or(cmp.Compare(a.Chain.IssuedAt(), b.Chain.IssuedAt()), cmp.Compare(a.Seen, b.Seen))
 	})
 }
+
+// Chain returns the chain that a known member uses.
+func (n *Network) Chain(id pki.ID) pki.Chain { return n.current(id).Chain }
 
 const running = 1 << 62
 
@@ -245,7 +256,13 @@ type Member struct {
 	Seen          int64  // Unix milliseconds; 0 if not known
 	Ends          int64  // Unix seconds; 0 if the membership does not expire
 	Action        Action // set only in a Plan
+	EvictedAt     int64  // set if the member was evicted and has joined again; see allow.Member
+
+	former string // separated by spaces, which keeps Member comparable
 }
+
+// Former returns the other names that the member is known to have had.
+func (m Member) Former() []string { return strings.Fields(m.former) }
 
 // Label returns the member's name or short ID.
 func (m Member) Label() string { return cmp.Or(m.Name, m.ID.Short()) }
@@ -254,6 +271,14 @@ func (n *Network) member(l *link) Member {
 	m := Member{
 		ID: l.id, Name: n.name(l.id), Mode: l.Chain.Mode(), State: Absent, Nominator: l.Chain.Nominator(),
 		NominatorName: n.name(l.Chain.Nominator()), Token: l.token, Seen: l.Seen, Ends: l.ends,
+	}
+	var names []string
+	for _, other := range n.bySubject[subject{node: l.id}] {
+		names = append(append(names, other.Former...), other.Name)
+	}
+	m.former = strings.Join(admissions.FormerNames(names, m.Name), " ")
+	if l.denied == nil {
+		m.EvictedAt = n.history.EvictedAt(l.id, l.Chain)
 	}
 	switch eviction, denied := errors.AsType[*pki.Eviction](l.denied); {
 	case denied && eviction.Ended != 0:

@@ -99,12 +99,13 @@ func (n *Network) Plan(signer pki.Key, req Request) (Plan, error) {
 	default:
 		err = p.evictNode()
 	}
+	if err == nil {
+		err = p.keepRefusals()
+	}
 	if err != nil {
 		return Plan{}, err
 	}
-	for i := range p.Rulings {
-		r := &p.Rulings[i]
-		r.Version = n.held(signer, subjectOf(*r)).Next(n.Now)
+	for _, r := range p.Rulings {
 		if err := r.Check(); err != nil {
 			return Plan{}, err
 		}
@@ -115,12 +116,22 @@ func (n *Network) Plan(signer pki.Key, req Request) (Plan, error) {
 		}
 	}
 	p.listMembers()
+	p.warnOfLists()
+	p.warnOfUnseen()
 	return p.Plan, nil
 }
 
 // add puts a record in the plan, in place of an earlier one about the same subject.
 func (p *planner) add(r pki.Ruling) {
-	r.Sealer = p.signer
+	r.Sealer, r.Version = p.signer, p.held(p.signer, subjectOf(r)).Next(p.Now)
+	for _, s := range p.about[subject{node: p.signer.ID()}] { // or a slow clock would get the record discarded
+		if signer := p.current(p.signer.ID()); !s.Out && s.Joins != 0 && signer != nil && p.hasAuthority(s.Sealer, signer) {
+			r.Version = max(r.Version, s.Version)
+		}
+	}
+	if r.Out && r.Token.IsZero() {
+		r.Joins = 0
+	}
 	p.Rulings = append(slices.DeleteFunc(p.Rulings, sameAs(r)), r)
 }
 
@@ -154,14 +165,14 @@ func (p *planner) listMembers() {
 			}
 		}
 	}
-	after := p.after()
+	after, history := p.after(), p.historyWith(p.Rulings...)
 	for _, l := range p.links {
 		ends, err := p.verify(after, l)
 		var action Action
 		switch {
 		case l.denied == nil && err != nil:
 			action = Evict
-		case l.denied != nil && err == nil:
+		case err == nil && (l.denied != nil || refused(p.history, l) && !refused(history, l)):
 			action = Reinstate
 		case err == nil && below[l]:
 			action = Keep
@@ -224,12 +235,14 @@ func (n *Network) Scope(req Request) []uint64 {
 		}
 	}
 	signers := []pki.ID{req.Peer}
-	for l := n.current(req.Peer); l != nil && req.Vouch; l = l.parent {
-		if l.denied != nil {
-			signers = append(signers, l.id)
+	for _, l := range n.bySubject[subject{node: req.Peer}] {
+		for ; l != nil && req.Vouch; l = l.parent {
+			if l.denied != nil {
+				signers = append(signers, l.id)
+			}
+			include(subject{node: l.id})
+			include(subject{token: l.token})
 		}
-		include(subject{node: l.id})
-		include(subject{token: l.token})
 	}
 	for _, s := range n.Existing {
 		if (req.KeepOthers || req.Vouch) && slices.Contains(signers, s.Sealer.ID()) {

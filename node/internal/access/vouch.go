@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/pki"
@@ -17,7 +18,7 @@ func (p *planner) vouch() error {
 	l, own := p.current(id), p.held(p.signer, subject{node: id})
 	p.Name = cmp.Or(p.name(id), own.Name, id.Short())
 	if own.Out && (l == nil || !slices.Contains(own.Kept, l.Chain.Pin())) {
-		own.Out = false
+		own.Out, own.Joins = false, 0
 		p.add(p.exempt(own, nil))
 	}
 	switch {
@@ -28,6 +29,63 @@ func (p *planner) vouch() error {
 		p.warn("no member has a record of %s, so another revocation record may still apply to it", p.Name)
 		return nil
 	}
+	if err := p.reinstate(l); err != nil {
+		return err
+	}
+	for _, old := range p.historyWith(p.Rulings...).Evaded(l.Chain) {
+		planned := slices.Clone(p.Rulings)
+		if err := p.reinstate(p.byChain[old.Hash()]); err != nil {
+			if p.Rulings = planned; len(planned) == 0 {
+				return err
+			}
+			p.warn("allow lists still refuse %s because of an earlier eviction: %v", p.Name, err)
+		}
+	}
+	p.discardUnseen(l)
+	return nil
+}
+
+// discardUnseen makes the plan discard the records that the reinstated member signed while it was
+// evicted and that this node has not seen, because the plan cannot list their effects.
+func (p *planner) discardUnseen(l *link) {
+	eviction, evicted := errors.AsType[*pki.Eviction](l.denied)
+	if !evicted || len(l.children) == 0 {
+		return
+	}
+	own := p.held(p.signer, subject{node: l.id})
+	if i := slices.IndexFunc(p.Rulings, func(r pki.Ruling) bool { return r.Node == l.id }); i >= 0 {
+		own = p.Rulings[i]
+	}
+	if own.Out || !p.hasAuthority(p.signer, l) { // a record that exempts the member cannot hold the time
+		return
+	}
+	from := signedAt(eviction.Ruling)
+	for _, s := range p.Existing {
+		if s.Sealer.ID() == l.id {
+			from = max(from, signedAt(s.Ruling)+1)
+		}
+	}
+	p.add(pki.Ruling{Node: l.id, Name: cmp.Or(own.Name, p.name(l.id)), Reason: own.Reason, Joins: from})
+}
+
+// warnOfUnseen names the reinstated members whose undelivered evictions the plan does not discard.
+func (p *planner) warnOfUnseen() {
+	after := p.after()
+	var names []string
+	for _, l := range p.links {
+		discards := func(r pki.Ruling) bool { return r.Node == l.id && r.Joins != 0 }
+		if !hasAccess(l) && !l.standing && len(l.children) > 0 && p.allows(after, l) && !slices.ContainsFunc(p.Rulings, discards) {
+			names = append(names, p.label(l.id))
+		}
+	}
+	if len(names) > 0 {
+		p.warn("anything that %s evicted or vouched for while evicted takes effect now, and cannot be listed; "+
+			"check g2g peers --evicted after that", strings.Join(names, ", "))
+	}
+}
+
+// reinstate adds the records that make the chain of l valid.
+func (p *planner) reinstate(l *link) error {
 	for range 2*pki.MaxDepth + 1 { // each link can have a record about its node and one about its token
 		after := p.after()
 		_, err := p.verify(after, l)

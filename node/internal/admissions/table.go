@@ -7,6 +7,7 @@ package admissions
 import (
 	"cmp"
 	"crypto/sha256"
+	"encoding/binary"
 	"slices"
 	"time"
 
@@ -17,6 +18,10 @@ import (
 const (
 	Max      = 4096    // records
 	MaxBytes = 8 << 20 // their total encoded size
+
+	// MaxFormer limits the former names in a record. The earliest are kept, so that a thief cannot
+	// push out the name that the operator knows.
+	MaxFormer = 8
 )
 
 const (
@@ -35,6 +40,10 @@ type Record struct {
 	Signed pki.Envelope // a member record with this chain and name, if one is known
 	Seen   int64        // when the member was last seen with this chain, in Unix milliseconds
 
+	// Former lists the other names that the member had with this chain, in the order in which they
+	// became known. Nothing proves them, so they can make a name ambiguous, but never select a member.
+	Former []string
+
 	// Witnessed is true if this node admitted the member or was one of its first peers, so that few
 	// other nodes may know of it.
 	Witnessed bool
@@ -51,12 +60,35 @@ type Record struct {
 
 // Merge combines two records of the same chain.
 func (r Record) Merge(other Record) Record {
+	names := slices.Concat(r.Former, []string{r.Name}, other.Former, []string{other.Name})
 	if other.Name != "" && (r.Name == "" || other.Name != r.Name && other.Seen >= r.Seen) {
 		r.Name, r.Signed = other.Name, other.Signed
 	}
+	r.Former = FormerNames(names, r.Name)
 	r.Seen = max(r.Seen, other.Seen)
 	r.Witnessed, r.Running = r.Witnessed || other.Witnessed, r.Running || other.Running
 	return r
+}
+
+// FormerNames returns the distinct names other than the current one.
+func FormerNames(names []string, current string) (former []string) {
+	for _, name := range names {
+		if name != "" && name != current && !slices.Contains(former, name) {
+			former = append(former, name)
+		}
+	}
+	return former
+}
+
+// Contains reports whether c has a node or token whose ID begins with one of the prefixes.
+func Contains(c pki.Chain, prefixes []uint64) bool {
+	for i := range c.Depth() {
+		token, _ := c.Token(i)
+		if slices.Contains(prefixes, c.Member(i).ID().Prefix()) || slices.Contains(prefixes, binary.BigEndian.Uint64(token[:])) {
+			return true
+		}
+	}
+	return false
 }
 
 // Used reports whether the member is proven to have used the chain, by its signature or in a handshake.
@@ -64,8 +96,8 @@ func (r Record) Merge(other Record) Record {
 func (r Record) Used() bool { return r.Name != "" || r.Witnessed }
 
 func (r Record) size() int {
-	const linkSize, overhead = 192, 128
-	return overhead + max(len(r.Signed.Payload), linkSize*r.Chain.Depth())
+	const linkSize, nameSize, overhead = 192, 64, 128
+	return overhead + nameSize*len(r.Former) + max(len(r.Signed.Payload), linkSize*r.Chain.Depth())
 }
 
 // A Log is the stored form of a table, or an addition to it.
@@ -127,9 +159,9 @@ func (t *Table) Add(r Record) (firstUse bool) {
 	}
 	before := e.Record
 	e.Record = before.Merge(r)
-	e.Running = false
+	e.Running, e.Former = false, e.Former[:min(len(e.Former), MaxFormer)]
 	t.bytes += e.size() - before.size()
-	if !known || e.Name != before.Name || e.Witnessed != before.Witnessed ||
+	if !known || e.Name != before.Name || len(e.Former) != len(before.Former) || e.Witnessed != before.Witnessed ||
 		e.Seen-e.savedSeen > seenPrecision.Milliseconds() {
 		e.unsaved, t.unsaved = true, true
 	}

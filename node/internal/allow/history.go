@@ -1,7 +1,6 @@
 package allow
 
 import (
-	"errors"
 	"slices"
 	"time"
 
@@ -13,8 +12,14 @@ import (
 // The history lets allow lists refuse it all the same. A nil *History is empty.
 type History struct {
 	set       *pki.Rulings
-	about     map[pki.ID][]pki.Ruling // the records that evict a node
+	about     map[subject][]pki.Ruling // the records that evict
 	evictions map[pki.ID][]eviction
+}
+
+// A subject is the node or token that a revocation record names.
+type subject struct {
+	node  pki.ID
+	token pki.TokenID
 }
 
 // An eviction is one evicted chain.
@@ -26,10 +31,10 @@ type eviction struct {
 
 // NewHistory returns an empty history for the given revocation records.
 func NewHistory(records []pki.Ruling) *History {
-	h := &History{set: pki.NewRulings(records), about: map[pki.ID][]pki.Ruling{}, evictions: map[pki.ID][]eviction{}}
+	h := &History{set: pki.NewRulings(records), about: map[subject][]pki.Ruling{}, evictions: map[pki.ID][]eviction{}}
 	for _, r := range records {
-		if r.Out && !r.Node.IsZero() {
-			h.about[r.Node] = append(h.about[r.Node], r)
+		if s := (subject{r.Node, r.Token}); r.Out {
+			h.about[s] = append(h.about[s], r)
 		}
 	}
 	return h
@@ -38,24 +43,36 @@ func NewHistory(records []pki.Ruling) *History {
 // Add records a chain if it is evicted. The caller must have proof that the chain's subject used it,
 // because any nominator can admit any key without its consent, and then evict it.
 func (h *History) Add(used pki.Chain) {
-	_, err := h.set.Judge(used)
-	cause, evicted := errors.AsType[*pki.Eviction](err)
-	if !evicted {
+	if _, err := h.set.Judge(used); err == nil {
 		return
 	}
-	id, e := used.Subject().ID(), eviction{chain: used}
-	for _, r := range h.about[id] { // also of signers that were evicted later, which must not give access
-		if _, err := pki.NewRulings([]pki.Ruling{r}).Judge(used); err != nil {
-			e.at, e.named = max(e.at, SignedAt(r)), true
+	id := used.Subject().ID()
+	if times := h.evicting(used, subject{node: id}); len(times) > 0 {
+		h.evictions[id] = append(h.evictions[id], eviction{chain: used, at: slices.Max(times), named: true})
+		return
+	}
+	if _, standing := used.StandingToken(); standing {
+		return // such a member is meant to recover by loading a new token
+	}
+	var times []int64
+	for i := range used.Depth() {
+		token, _ := used.Token(i)
+		times = slices.Concat(times, h.evicting(used, subject{node: used.Member(i).ID()}), h.evicting(used, subject{token: token}))
+	}
+	if len(times) > 0 {
+		h.evictions[id] = append(h.evictions[id], eviction{chain: used, at: slices.Min(times)})
+	}
+}
+
+// evicting returns the times of the records about s that would each evict c on their own. That includes
+// those of evicted signers, because the eviction of a signer must not give anyone access.
+func (h *History) evicting(c pki.Chain, s subject) (times []int64) {
+	for _, r := range h.about[s] {
+		if _, err := pki.NewRulings([]pki.Ruling{r}).Judge(c); err != nil {
+			times = append(times, SignedAt(r))
 		}
 	}
-	if !e.named {
-		if _, standing := used.StandingToken(); standing {
-			return // such a member is meant to recover by loading a new token
-		}
-		e.at = SignedAt(cause.Ruling)
-	}
-	h.evictions[id] = append(h.evictions[id], e)
+	return times
 }
 
 // evadedBy reports whether the member with the given chain has evaded e. It has not if it moved to
@@ -81,7 +98,7 @@ func (h *History) EvictedAt(id pki.ID, current pki.Chain) (at int64) {
 // Evaded returns the chains whose eviction the member with the given chain has evaded.
 func (h *History) Evaded(current pki.Chain) (chains []pki.Chain) {
 	for _, e := range h.evictions[current.Subject().ID()] {
-		if e.evadedBy(current) && !slices.ContainsFunc(chains, func(c pki.Chain) bool { return c.Hash() == e.chain.Hash() }) {
+		if e.evadedBy(current) {
 			chains = append(chains, e.chain)
 		}
 	}

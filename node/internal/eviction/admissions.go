@@ -37,8 +37,13 @@ func (e *Evictor) Admissions(ctx context.Context, peer string) (admin.Admissions
 		return admin.Admissions{}, fmt.Errorf("list admissions: %w", err)
 	}
 	members := slices.DeleteFunc(network.List(), func(m access.Member) bool {
-		return peer != "" && m.Name != peer && !m.ID.HasPrefix(peer)
+		return peer != "" && m.Name != peer && !slices.Contains(m.Former(), peer) && !m.ID.HasPrefix(peer)
 	})
+	for i, m := range members {
+		if chain := network.Chain(m.ID); m.State == access.Running || m.State == access.Absent {
+			members[i].EvictedAt = max(m.EvictedAt, e.Self.Identify(m.ID, chain).EvictedAt)
+		}
+	}
 	return admin.Admissions{Members: members, Gap: found.Gap, Incomplete: found.Incomplete}, nil
 }
 
@@ -75,10 +80,14 @@ func (e *Evictor) Audit(ctx context.Context, verify bool) (access.Audit, error) 
 	return audit, nil
 }
 
-// gather collects the admissions that a request can affect.
+// gather collects the admissions of the whole network, which tell who may miss an eviction. If that
+// list is incomplete, it also asks for just those that the request can affect.
 func (e *Evictor) gather(ctx context.Context, req gossip.RuleRequest) (found lookup.Admissions, err error) {
-	if req.KeepOthers { // an eviction that this node has missed decides who may be kept
+	if req.KeepOthers || req.Vouch { // an eviction that this node has missed decides who has access afterward
 		e.AwaitEvictions(ctx)
+	}
+	if found = e.AskAdmissions(ctx, "", nil); found.Gap == "" {
+		return found, nil
 	}
 	const rounds = 3 // the target, the records that apply to it, and the records of their subjects
 	var asked []uint64

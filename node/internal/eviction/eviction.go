@@ -1,5 +1,6 @@
 // Package eviction carries out evictions, reinstatements and token revocations. It collects the
 // admissions that a request affects, has a plan made, and signs and applies the revocation records.
+// It also collects the evicted admissions of the IDs that the node's allow lists name.
 //
 // It must not decide what an eviction affects, which package access does, or spread the records,
 // which the state machine does. It must not import another subsystem.
@@ -10,13 +11,17 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"time"
+
+	"golang.org/x/time/rate"
 
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/access"
 	"github.com/g2g-net/g2g/node/internal/admissions"
 	"github.com/g2g-net/g2g/node/internal/driver"
+	"github.com/g2g-net/g2g/node/internal/lifecycle"
 	"github.com/g2g-net/g2g/node/internal/lookup"
 	"github.com/g2g-net/g2g/node/internal/membership"
 	"github.com/g2g-net/g2g/node/internal/nodeerr"
@@ -28,6 +33,7 @@ import (
 // Config lists what an Evictor needs.
 type Config struct {
 	Loop *driver.Loop
+	Life *lifecycle.Life
 	Self *membership.Self
 	Log  *slog.Logger
 
@@ -36,13 +42,24 @@ type Config struct {
 
 	// AwaitEvictions waits for the evictions that the node missed while it was away.
 	AwaitEvictions func(context.Context)
+
+	// Listed returns the IDs in the node's allow lists.
+	Listed func() []pki.ID
 }
 
 // An Evictor changes who is a member. It is safe for concurrent use.
-type Evictor struct{ Config }
+type Evictor struct {
+	Config
+
+	// For WatchListed.
+	wake    chan struct{}
+	lookups *rate.Limiter
+}
 
 // New returns an Evictor.
-func New(cfg Config) *Evictor { return &Evictor{cfg} }
+func New(cfg Config) *Evictor {
+	return &Evictor{Config: cfg, wake: make(chan struct{}, 1), lookups: rate.NewLimiter(rate.Every(listedSpacing), listedBurst)}
+}
 
 // RuleAndLog is like Rule for a caller that has no way to receive warnings. It logs them.
 func (e *Evictor) RuleAndLog(ctx context.Context, req gossip.RuleRequest) (admin.Ruled, error) {
@@ -81,16 +98,22 @@ func (e *Evictor) Rule(ctx context.Context, req admin.RuleRequest) (out admin.Ru
 		if len(req.Sealed) > 0 {
 			return applySigned(now, machine, req)
 		}
-		out.Plan, err = machine.Plan(now, req.RuleRequest, found.Records)
-		switch {
-		case err != nil:
+		if out.Plan, err = machine.Plan(now, req.RuleRequest, found.Records); err != nil {
 			return err
+		}
+		network := access.New(machine.Facts(now, found.Records))
+		out.Warnings = append(out.Warnings, warnOfUnaware(machine, network, out.Plan, found.Missed)...)
+		switch {
 		case req.KeepOthers && !req.Force && found.Gap != "":
 			return errCannotKeep(found.Gap)
 		case req.DryRun:
 			return nil
 		}
-		return e.carryOut(now, machine, req, out.Plan, found)
+		scope := network.Scope(req.RuleRequest)
+		affected := slices.DeleteFunc(slices.Clone(found.Records), func(r admissions.Record) bool {
+			return !admissions.Contains(r.Chain, scope)
+		})
+		return e.carryOut(now, machine, req, out.Plan, affected)
 	}
 	if req.DryRun && len(req.Sealed) == 0 {
 		err = driver.Try(ctx, e.Self.DoWithOrder, rule)
@@ -107,9 +130,9 @@ func (e *Evictor) Rule(ctx context.Context, req admin.RuleRequest) (out admin.Ru
 // carryOut records the admissions behind a plan, so that it can be undone while their members are
 // absent. Unless the founder key is to sign, it then signs and applies the plan.
 func (e *Evictor) carryOut(
-	now time.Time, machine *gossip.Machine, req admin.RuleRequest, plan access.Plan, found lookup.Admissions,
+	now time.Time, machine *gossip.Machine, req admin.RuleRequest, plan access.Plan, affected []admissions.Record,
 ) error {
-	machine.RecordAdmissions(now, found.Records[:min(len(found.Records), admissions.Max/4)])
+	machine.RecordAdmissions(now, affected[:min(len(affected), admissions.Max/4)])
 	if req.Founder {
 		return nil
 	}

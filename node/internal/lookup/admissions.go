@@ -141,31 +141,47 @@ func (d *Directory) listAdmissions(ctx context.Context, l wire.Lookup, s *overla
 		}
 		a, hash := wire.Admission{Record: r}, r.Chain.Hash()
 		e, listed := s.Get(r.Chain.Subject().ID())
-		switch {
+		due := r.Witnessed || l.Peer != "" || (s.Self.ID.Prefix()^binary.BigEndian.Uint64(hash[:]))%servers < copies
+		answer := func(a wire.Admission) {
+			records.Answers = append(records.Answers,
+				fanout.Answer{ID: answerID(a.Record), Name: cmp.Or(r.Name, "unknown"), Body: wire.EncodeAdmission(a)})
+		}
+		if a.Former = r.Former[:min(len(r.Former), admissions.MaxFormer)]; due && len(a.Former) > 0 {
+			answer(a)
+		}
+		switch a.Former = nil; {
 		case i == 0:
 			a.Since = local.Since
+			answer(a)
 		case listed && e.Chain.Hash() == hash && answersItself(e, view.FeatureAdmissions):
-			continue
-		case !r.Witnessed && l.Peer == "" && (s.Self.ID.Prefix()^binary.BigEndian.Uint64(hash[:]))%servers >= copies:
-			continue
+		case due:
+			answer(a)
 		}
-		records.Answers = append(records.Answers,
-			fanout.Answer{ID: hash, Name: cmp.Or(r.Name, "unknown"), Body: wire.EncodeAdmission(a)})
 	}
 	return records, nil
+}
+
+// answerID identifies the answer that carries r. Former names travel in an answer of their own, so that
+// the member's record of itself, which omits them, does not replace it.
+func answerID(r admissions.Record) pki.ID {
+	id := pki.ID(r.Chain.Hash())
+	if len(r.Former) > 0 {
+		id[0] ^= 1
+	}
+	return id
 }
 
 // admissionReader returns a function that verifies an answer and checks that it matches the lookup.
 func (d *Directory) admissionReader(l wire.Lookup, local admissions.Log) func(fanout.Answer) (wire.Admission, bool) {
 	known := make(map[pki.ID]admissions.Record, len(local.Records))
 	for _, r := range local.Records {
-		known[r.Chain.Hash()] = r
+		known[r.Chain.Hash()], known[answerID(r)] = r, r
 	}
 	return func(answer fanout.Answer) (wire.Admission, bool) {
 		a, err := d.admitted(answer.Body, known[answer.ID])
 		now := time.Now().UnixMilli()
 		a.Seen, a.Since, a.Witnessed = min(a.Seen, now), min(a.Since, now), false
-		return a, err == nil && a.Chain.Hash() == answer.ID && matchesAdmission(l, a.Record)
+		return a, err == nil && answerID(a.Record) == answer.ID && matchesAdmission(l, a.Record)
 	}
 }
 
@@ -181,17 +197,11 @@ func admissionRank(a wire.Admission) uint64 {
 }
 
 func matchesAdmission(l wire.Lookup, r admissions.Record) bool {
-	named := l.Peer == "" || r.Name == l.Peer || hasPrefix(r.Chain.Subject().ID(), l.Peer)
+	named := l.Peer == "" || r.Name == l.Peer || slices.Contains(r.Former, l.Peer) || hasPrefix(r.Chain.Subject().ID(), l.Peer)
 	return named && containsSubject(r.Chain, l.Subjects)
 }
 
 // containsSubject reports whether subjects is empty or has the prefix of a node or token in c.
 func containsSubject(c pki.Chain, subjects []uint64) bool {
-	for i := 0; i < c.Depth() && len(subjects) > 0; i++ {
-		token, _ := c.Token(i)
-		if slices.Contains(subjects, c.Member(i).ID().Prefix()) || slices.Contains(subjects, binary.BigEndian.Uint64(token[:])) {
-			return true
-		}
-	}
-	return len(subjects) == 0
+	return len(subjects) == 0 || admissions.Contains(c, subjects)
 }

@@ -15,6 +15,7 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"google.golang.org/grpc/encoding"
@@ -62,6 +63,9 @@ type Config struct {
 	// Advertise updates the node's member record.
 	Advertise driver.Operation
 
+	// ListsChanged is called when the allow list of a registered service changes. It must not block.
+	ListsChanged func()
+
 	// Maintain keeps members that match l in the view until ctx is done. It calls ready once it has
 	// found one or given up for now.
 	Maintain func(ctx context.Context, l wire.Lookup, ready func())
@@ -76,6 +80,9 @@ type Services struct {
 	Routes   *proxy.Routes
 	Forwards *proxy.Forwards
 
+	mu    sync.Mutex
+	lists map[string]config.AllowList // of the registered services
+
 	// Owned by the event loop.
 	withdrawn map[string]bool // routes that the member record lists as unhealthy
 	changedAt time.Time       // of withdrawn
@@ -85,6 +92,7 @@ type Services struct {
 // New prepares the services of a node. It starts no goroutines.
 func New(cfg Config) *Services {
 	s, limits := &Services{Config: cfg, Rules: map[string]*inflight.Rule{}}, cfg.Settings().Proxy.WithDefaults()
+	s.lists = maps.Collect(maps.All(cfg.Allow))
 	s.Limits = transport.Limits{MaxMessage: int32(limits.MaxMessage), Window: int32(limits.Window)} //nolint:gosec // validated
 	s.Calls = inflight.NewTracker(inflight.Config{
 		Window: int64(limits.Window), MaxMessage: int64(limits.MaxMessage), OwnsHeap: s.Standalone,
@@ -138,8 +146,33 @@ func (s *Services) SetAllow(service string, list config.AllowList) error {
 	if err := CheckAllow(map[string]config.AllowList{service: list}, s.Registered); err != nil {
 		return err
 	}
+	s.mu.Lock()
+	s.lists[service] = list
+	s.mu.Unlock()
 	s.Rules[service].SetAllow(allow.Of(list).Check)
+	s.ListsChanged()
 	return nil
+}
+
+// Listed returns the IDs in the allow lists of all routes, forwards, handlers and registered services.
+func (s *Services) Listed() (ids []pki.ID) {
+	add := func(list config.AllowList) {
+		named, _ := list.IDs()
+		ids = append(ids, named...)
+	}
+	settings := s.Settings()
+	for _, rule := range slices.Concat(settings.Routes, settings.Forwards) {
+		add(rule.Allow)
+	}
+	for _, h := range settings.On {
+		add(h.AllowList())
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, list := range s.lists {
+		add(list)
+	}
+	return ids
 }
 
 // Offers returns the services that the node advertises with the given routes, sorted by name.

@@ -1,0 +1,144 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+)
+
+// A Purpose says what a member is looked up for, which decides how complete the search must be.
+type Purpose int
+
+// The purposes.
+const (
+	ToGrant     Purpose = iota // every member must have answered
+	ToRemove                   // an isolated node may go by its view, because the target may be its only peer
+	ToReinstate                // any search will do, because a node that is evicted itself can ask no one
+)
+
+// Member returns the member that text refers to: a full ID, a name or an ID prefix. Every command that
+// grants or removes access resolves names here. It searches the records of admissions in the whole
+// network, and refuses a name that two identities have or had, even if one is absent or evicted, because
+// members choose their own names. It accepts any full ID, known or not. The result always has a name.
+func (c *Client) Member(ctx context.Context, text string, purpose Purpose) (AdmissionView, error) {
+	if text == "" {
+		return AdmissionView{}, cli.WrongUsage("the peer name must not be empty", "")
+	}
+	known, list, err := c.candidates(ctx, text, purpose)
+	if err != nil {
+		return AdmissionView{}, err
+	}
+	if cli.CheckID(text) == nil {
+		if i := slices.IndexFunc(known, func(m AdmissionView) bool { return m.ID == text }); i >= 0 {
+			return known[i], nil
+		}
+		return AdmissionView{ID: text, Name: text}, nil
+	}
+	current := func(m AdmissionView) bool { return m.Name == text || beginsWith(m.ID, text) }
+	found := Matching(known, func(m AdmissionView) bool { return current(m) || slices.Contains(m.FormerNames, text) })
+	switch {
+	case len(found) > 1:
+		return AdmissionView{}, ambiguousMember(found, text)
+	case len(found) == 0:
+		return AdmissionView{}, noSuchMember(known, text, list)
+	case !current(found[0]):
+		return AdmissionView{}, &cli.Failure{
+			Why:  fmt.Errorf("no peer is named %q now; %s had that name and is now named %s", text, found[0].ID, found[0].Name),
+			Hint: "if you mean that one, pass its node ID", Code: cli.ExitNobody,
+		}
+	case list.Gap != "" && purpose != ToReinstate:
+		return AdmissionView{}, &cli.Failure{
+			Why:  fmt.Errorf("cannot confirm that only one member matches %q: %s", text, list.Gap),
+			Hint: fmt.Sprintf("try again, or use the full ID; the match so far is %s (%s)", found[0].ID, found[0].Name),
+			Code: cli.ExitUnreachable,
+		}
+	}
+	return found[0], nil
+}
+
+func ambiguousMember(found []AdmissionView, text string) error {
+	var described []string
+	for _, m := range found {
+		details := slices.DeleteFunc([]string{m.Name, m.State}, func(s string) bool { return s == "" })
+		if m.Name != text && slices.Contains(m.FormerNames, text) {
+			details = append(details, "formerly "+text)
+		}
+		described = append(described, fmt.Sprintf("%s (%s)", m.ID, strings.Join(details, ", ")))
+	}
+	slices.Sort(described)
+	return &cli.Failure{
+		Why:  fmt.Errorf("%q matches %d peers: %s", text, len(found), cli.ListFirst(described)),
+		Hint: "specify the peer by its node ID; g2g peers --admitted shows who admitted each and when it was last seen",
+		Code: cli.ExitUsage,
+	}
+}
+
+// noSuchMember returns the error for text that matches no member, and says if one may exist nevertheless.
+func noSuchMember(known []AdmissionView, text string, list AdmissionList) error {
+	why := list.Gap
+	if why == "" && len(list.Incomplete) > 0 {
+		why = list.Incomplete[0]
+	}
+	if why != "" {
+		return &cli.Failure{
+			Why:  fmt.Errorf("no peer matches %q, but %s", text, why),
+			Hint: "run g2g peers --admitted to list the known members, or specify the full node ID", Code: cli.ExitNobody,
+		}
+	}
+	peers := make([]PeerView, len(known))
+	for i, m := range known {
+		peers[i].Name = m.Name
+	}
+	return NoSuchPeer(peers, text)
+}
+
+// candidates returns the members that text could mean, among others, and the list that it got from
+// the network. The view and the revocation records make up for an older node, which has no such list.
+func (c *Client) candidates(ctx context.Context, text string, purpose Purpose) (known []AdmissionView, list AdmissionList, err error) {
+	p, err := c.Picture(ctx)
+	if err != nil {
+		return nil, list, err
+	}
+	records, err := c.Revocations(ctx)
+	if err != nil {
+		return nil, list, err
+	}
+	peers := append([]PeerView{{ID: p.Self.ID, Name: p.Self.Name, State: StateAlive}}, p.Peers...)
+	if purpose == ToGrant || !slices.ContainsFunc(peers, func(p PeerView) bool { return p.ID == text }) {
+		list, err = c.Admissions(ctx, text)
+	}
+	switch {
+	case ctx.Err() != nil:
+		return nil, list, context.Cause(ctx)
+	case err != nil && (p.Self.PartialView || purpose == ToGrant):
+		list.Gap = cli.Reason(err)
+	case p.Self.Status.Isolated && !p.Self.PartialView && purpose != ToGrant:
+		list.Gap = ""
+	}
+	listed := map[string]bool{}
+	add := func(m AdmissionView) {
+		if m.Name = cmp.Or(m.Name, m.ID); m.ID != "" && !listed[m.ID] {
+			known, listed[m.ID] = append(known, m), true
+		}
+	}
+	for _, m := range list.Members {
+		add(m)
+	}
+	for _, peer := range peers {
+		add(AdmissionView{ID: peer.ID, Name: peer.Name, State: peer.State})
+	}
+	for _, r := range records {
+		add(AdmissionView{ID: r.ID, Name: r.Name})
+	}
+	return known, list, nil
+}
+
+// Identify is like [Client.Member] for a member that is to be granted access.
+func (c *Client) Identify(ctx context.Context, text string) (PeerView, error) {
+	m, err := c.Member(ctx, text, ToGrant)
+	return PeerView{ID: m.ID, Name: m.Name, State: m.State}, err
+}

@@ -1,0 +1,79 @@
+package access
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/g2g-net/g2g/node/internal/allow"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// historyWith returns what allow lists go by once the given records have been added.
+func (n *Network) historyWith(added ...pki.Ruling) *allow.History {
+	h := allow.NewHistory(n.records(func(pki.Ruling) bool { return false }, added))
+	for _, l := range n.links {
+		if l.Used() && len(n.bySubject[subject{node: l.id}]) > 1 {
+			h.Add(l.Chain)
+		}
+	}
+	return h
+}
+
+// refused reports whether allow lists refuse the member of l, because it has evaded an eviction.
+func refused(h *allow.History, l *link) bool { return h.EvictedAt(l.id, l.Chain) != 0 }
+
+// keepRefusals adds a record about each rejoined member that allow lists would otherwise stop refusing.
+// That happens when the record about its former ancestor or token is signed again, because the member
+// then seems to have moved before the eviction. The new record exempts the chains that are valid.
+func (p *planner) keepRefusals() error {
+	after, history := p.after(), p.historyWith(p.Rulings...)
+	planned := slices.Clone(p.Rulings)
+	for _, l := range p.links {
+		if !refused(p.history, l) || refused(history, l) || !p.allows(after, l) ||
+			!slices.ContainsFunc(p.history.Evaded(l.Chain), func(old pki.Chain) bool { return !p.allows(after, p.byChain[old.Hash()]) }) {
+			continue
+		}
+		if len(p.Rulings) > maxCarried {
+			return fmt.Errorf("more than %d evicted members have joined again and would regain access; evict them first", maxCarried)
+		}
+		p.add(p.takeOver(pki.Ruling{Node: l.id, Out: true, Name: p.name(l.id)}, func(l *link) bool { return p.allows(after, l) }))
+	}
+	for _, r := range planned {
+		p.add(r) // last, so that no peer applies them before the others
+	}
+	return nil
+}
+
+// warnOfLists names the members whose standing in allow lists differs from what their action suggests.
+func (p *planner) warnOfLists() {
+	after, history := p.after(), p.historyWith(p.Rulings...)
+	var lose, unproven []string
+	for _, l := range p.links {
+		if !p.isCurrent(l) || !p.allows(after, l) {
+			continue
+		}
+		if history.EvictedAt(l.id, l.Chain) > p.history.EvictedAt(l.id, l.Chain) {
+			lose = append(lose, p.label(l.id))
+		}
+		if s := p.held(p.keyOf(p.req.Peer), subject{node: l.id}); s.Out && p.req.KeepOthers && l.ancestor(s.Sealer) == nil && !refused(history, l) {
+			unproven = append(unproven, p.label(l.id))
+		}
+	}
+	if len(lose) > 0 {
+		p.warn("these remain members, but allow lists that name them refuse them until you allow them again, "+
+			"because an earlier admission of theirs is evicted: %s", strings.Join(lose, ", "))
+	}
+	if len(unproven) > 0 {
+		p.warn("the allow lists of the kept members no longer refuse these, which %s evicted although they are not known "+
+			"to have joined through it: %s", p.Name, strings.Join(unproven, ", "))
+	}
+}
+
+// keyOf returns the key of a known member, or the zero key.
+func (n *Network) keyOf(id pki.ID) pki.Key {
+	if l := n.current(id); l != nil {
+		return l.Chain.Subject()
+	}
+	return pki.Key{}
+}

@@ -1,0 +1,56 @@
+package eviction
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/access"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// maxUnaware limits the names in a warning. A fleet can have thousands of departed pods.
+const maxUnaware = 32
+
+// warnOfUnaware returns a warning that names the members that may not learn of an eviction: those that
+// are absent, did not answer, or depend on the evicted members as relays. It returns nil if there are
+// none, or if the plan evicts no member.
+func warnOfUnaware(machine *gossip.Machine, network *access.Network, plan access.Plan, missed []fanout.Member) []string {
+	evicted, addresses := map[pki.ID]bool{}, map[string]bool{}
+	for _, m := range plan.Members {
+		if evicted[m.ID] = m.Action == access.Evict; evicted[m.ID] {
+			for _, address := range machine.Addresses(m.ID) {
+				addresses[address] = true
+			}
+		}
+	}
+	if !slices.ContainsFunc(plan.Members, func(m access.Member) bool { return evicted[m.ID] }) {
+		return nil
+	}
+	var machines, pods []string
+	for _, m := range network.List() {
+		relays := machine.Relays(m.ID)
+		cutOff := len(relays) > 0 && !slices.ContainsFunc(relays, func(r view.Relay) bool { return !addresses[r.Address] }) ||
+			slices.ContainsFunc(missed, func(silent fanout.Member) bool { return silent.ID == m.ID })
+		switch {
+		case evicted[m.ID] || m.State != access.Absent && (m.State != access.Running || !cutOff):
+		case m.Ends != 0 && m.State == access.Absent: // probably replaced, so the others matter more
+			pods = append(pods, m.Label())
+		default:
+			machines = append(machines, m.Label())
+		}
+	}
+	names := append(machines, pods...)
+	if len(names) == 0 {
+		return nil
+	}
+	if more := len(names) - maxUnaware; more > 0 {
+		names = append(names[:maxUnaware], fmt.Sprintf("%d more (see g2g peers --admitted)", more))
+	}
+	return []string{"absent or cut off: " + strings.Join(names, ", ") + "; each keeps accepting the evicted members until it " +
+		"reaches another member. If it can reach only evicted ones, run this command there too, with --founder-key, " +
+		"or give it the address of another member with g2g seeds add"}
+}
