@@ -195,7 +195,7 @@ func TestDoctorOfARunningNode(t *testing.T) {
 	found, code := examined(t, f.Dir)
 	clitest.WantContains(t, found,
 		"ok route backend "+l.Addr().String()+" for a.A is accepting connections; routes added to g2g.toml take effect on restart",
-		"warning route cannot connect to the backend for a.B: ",
+		"problem route cannot connect to the backend for a.B: ",
 		"ok forward 1 peer available for a.C",
 		"warning forward no available peer serves a.D",
 		"ok node node-a is running, uptime 1m05s",

@@ -58,6 +58,10 @@ func (n adminBackend) Find(ctx context.Context, peer string, service pki.Selecto
 	return n.queries.Find(ctx, peer, service)
 }
 
+func (n adminBackend) CheckService(ctx context.Context, service string) (routes, forwards []admin.Rule, err error) {
+	return n.services.Check(ctx, service)
+}
+
 // Members lists the members of the whole network that match a name or ID, if one is given, and the
 // tags. Matches for a name or ID are signed, so that no relay can direct an eviction at another node.
 func (n adminBackend) Members(ctx context.Context, peer string, tags map[string]string) (admin.Members, error) {

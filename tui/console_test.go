@@ -244,6 +244,16 @@ func TestForwardThatExcludesEveryProviderIsNotUp(t *testing.T) {
 	wantOnScreen(t, m, "forward for demo.Greeter has no provider", "✗ excluded", "allow list")
 }
 
+func TestDeniedForwardIsNotUp(t *testing.T) {
+	m := replayed(t, opened(t, "well"), Size{100, 30})
+	typeAndFinish(m, "4")
+	changeSnapshot(m, func(s *adminpb.Snapshot) {
+		s.Self.Forwards[0].Checks = []*adminpb.PathCheck{{Cause: "denied", ProviderName: "db", Message: "not in the list"}}
+		s.Self.ServiceStats = []*adminpb.ServiceStats{{Service: "demo.Greeter", Side: "client", Refused: 30}}
+	})
+	wantOnScreen(t, m, "forward for demo.Greeter: denied", "✗ denied", "denied (db): not in the list", "g2g route allow", "30 denied")
+}
+
 func TestServicesOfAnOlderNodeAreUnknown(t *testing.T) {
 	m := replayed(t, opened(t, "released"), Size{80, 24})
 	typeAndFinish(m, "4")

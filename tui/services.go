@@ -16,7 +16,8 @@ type service struct {
 	name, protocol string
 	providers      []provider
 	available      int
-	stranded       bool // one of this node's forwards can use none of the providers
+	stranded       bool         // one of this node's forwards can use none of the providers
+	failure        health.Cause // of one of this node's forwards; empty if none is failing
 	stats          serviceStats
 }
 
@@ -49,7 +50,7 @@ func servicesOf(s *adminpb.Snapshot) []*service {
 		}
 	}
 	self := s.GetSelf()
-	for _, o := range self.GetOffers() {
+	for _, o := range health.OwnOffers(self) {
 		add(o, provider{name: self.GetName(), health: o.GetHealth()})
 	}
 	for _, p := range s.GetPeers() {
@@ -61,8 +62,10 @@ func servicesOf(s *adminpb.Snapshot) []*service {
 		}
 	}
 	for _, f := range self.GetForwards() {
-		if svc := get(f.GetService(), f.GetProtocol()); f.GetProviders() == 0 {
-			svc.stranded = true
+		svc := get(f.GetService(), f.GetProtocol())
+		svc.stranded = svc.stranded || f.GetProviders() == 0
+		if checks := f.GetChecks(); len(checks) > 0 {
+			svc.failure = health.Cause(checks[0].GetCause())
 		}
 	}
 	for name, svc := range byName {
@@ -81,7 +84,7 @@ func statsOf(all []*adminpb.ServiceStats, name string) (sum serviceStats) {
 	for _, s := range all {
 		if serviceName(s.GetService()) == name {
 			sum.calls, sum.errors = sum.calls+s.GetCalls(), sum.errors+s.GetErrors()
-			sum.denied, sum.running = sum.denied+s.GetDenied(), sum.running+uint64(s.GetRunning())
+			sum.denied, sum.running = sum.denied+s.GetDenied()+s.GetRefused(), sum.running+uint64(s.GetRunning())
 		}
 	}
 	return sum
@@ -101,6 +104,8 @@ func (svc *service) status() word {
 	switch {
 	case svc.available == 0:
 		return word{bold | bad, "✗ down"}
+	case svc.failure != "":
+		return word{bold | bad, "✗ " + string(svc.failure)}
 	case svc.stranded:
 		return word{bold | bad, "✗ excluded"}
 	case svc.available < len(svc.providers):
@@ -113,7 +118,7 @@ func (svc *service) status() word {
 func serviceVerdict(s *scene) phrase {
 	var failing []*service
 	for _, svc := range s.snap.services {
-		if len(svc.unhealthy()) > 0 || (svc.available == 0 || svc.stranded) && !s.snap.GetSelf().GetPartialView() {
+		if len(svc.unhealthy()) > 0 || svc.failure != "" || (svc.available == 0 || svc.stranded) && !s.snap.GetSelf().GetPartialView() {
 			failing = append(failing, svc)
 		}
 	}
@@ -124,6 +129,9 @@ func serviceVerdict(s *scene) phrase {
 	st, what := svc.status().s, fit(svc.name, 24)
 	others := andMore(len(failing) - 1)
 	names := svc.unhealthy()
+	if svc.failure != "" && svc.available > 0 {
+		return phrase{say(1, word{st, "✗ forward for " + what + ": " + string(svc.failure) + others}), say(0, word{st, "✗ forward down"})}
+	}
 	if svc.stranded && svc.available > 0 {
 		return phrase{say(1, word{st, "✗ forward for " + what + " has no provider" + others}), say(0, word{st, "✗ forward down"})}
 	}
@@ -242,7 +250,9 @@ func localRules(self *adminpb.Self, svc *service) (fields []field) {
 		if serviceName(f.GetService()) == svc.name {
 			text := fmt.Sprintf("from %s to %s, %s", f.GetAddress(), f.GetService(), count(int(f.GetProviders()), "provider"))
 			fields = append(fields, field{"forward", []word{{plain, text}}})
-			if f.GetProviders() == 0 && svc.available > 0 {
+			if checks := health.ChecksOf(self.GetId(), f); len(checks) > 0 {
+				fields = append(fields, field{"error", []word{{bad, checks[0].String()}}}, field{"fix", []word{{plain, checks[0].Advice}}})
+			} else if f.GetProviders() == 0 && svc.available > 0 {
 				fields = append(fields, field{"", []word{{bad, "its tags, protocol or allow list exclude every other member that provides it"}}})
 			}
 		}

@@ -2,11 +2,15 @@ package admin
 
 import (
 	"cmp"
+	"context"
+	"errors"
 	"time"
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // A Rule is a route or forward in effect.
@@ -21,6 +25,10 @@ type Rule struct {
 	// Bound is the address that a forward listens on, and Providers counts the peers that it can use.
 	Bound     string
 	Providers int
+
+	// Checks says why a forward is failing, with the verdict first, and is nil otherwise. It is a
+	// pointer so that a Rule is comparable.
+	Checks *[]health.Check
 }
 
 // ServiceStats counts the calls or tunnels of one service since its first rule was added.
@@ -30,6 +38,7 @@ type ServiceStats struct {
 	Calls   uint64 // including those that were refused
 	Running int
 	Denied  uint64            // by this node's allow list
+	Refused uint64            // of a forward: denied by the provider's allow list
 	Errors  map[string]uint64 // by the name of the gRPC status code
 
 	// Latency is a cumulative histogram of Timed calls, by upper bound in seconds. It covers the whole
@@ -50,9 +59,36 @@ func rulesOf(rules []Rule) (out []*adminpb.ProxyRule) {
 		if everyone {
 			rule.Allow = []string{config.AnyMember}
 		}
+		for _, c := range *cmp.Or(r.Checks, new([]health.Check)) {
+			rule.Checks = append(rule.Checks, &adminpb.PathCheck{
+				TimeMs: unixMillis(c.Time), Cause: string(c.Cause), ProviderId: c.Provider, ProviderName: c.Name, Message: c.Message,
+			})
+		}
 		out = append(out, rule)
 	}
 	return out
+}
+
+// CheckService tests routes and forwards, and returns a snapshot with the results.
+func (s *service) CheckService(ctx context.Context, pb *adminpb.FindRequest) (*adminpb.Snapshot, error) {
+	node, ok := s.node.(interface {
+		CheckService(ctx context.Context, service string) (routes, forwards []Rule, err error)
+	})
+	if !ok {
+		return s.UnimplementedAdminServer.CheckService(ctx, pb)
+	}
+	if _, err := pki.ParseSelector(pb.GetService()); err != nil && pb.GetService() != "" || pb.GetPeer() != "" {
+		return nil, invalidf("check service: %w", cmp.Or(err, errors.New("a peer cannot be specified")))
+	}
+	routes, forwards, err := node.CheckService(ctx, pb.GetService())
+	if err != nil {
+		return nil, err
+	}
+	snapshot, err := s.Show(ctx, nil)
+	if err == nil {
+		snapshot.Self.Routes, snapshot.Self.Forwards = rulesOf(routes), rulesOf(forwards)
+	}
+	return snapshot, err
 }
 
 func offersOf(offers []view.Offer) (out []*adminpb.Offer) {
@@ -74,7 +110,7 @@ func offersOf(offers []view.Offer) (out []*adminpb.Offer) {
 
 func statsOf(stats []ServiceStats) (out []*adminpb.ServiceStats) {
 	for _, s := range stats {
-		pb := &adminpb.ServiceStats{Service: s.Service, Side: s.Side, Calls: s.Calls, Running: count(s.Running), Denied: s.Denied}
+		pb := &adminpb.ServiceStats{Service: s.Service, Side: s.Side, Calls: s.Calls, Running: count(s.Running), Denied: s.Denied, Refused: s.Refused}
 		for _, n := range s.Errors {
 			pb.Errors += n
 		}

@@ -42,6 +42,11 @@ var (
 		"Histogram of the duration of a gRPC call, or of a tunnel's time to connect, by service and side.", "service", "side")
 	routeUp = describe("g2g_route_up", "0 while the route's backend is unhealthy, otherwise 1, by service.", "service")
 
+	forwardDenied = describe("g2g_forward_denied_total",
+		"Number of calls or tunnels of a forward that failed because a provider's allow list denied them, by service.", "service")
+	forwardFailing = describe("g2g_forward_failing",
+		"1 while a forward is failing, and absent otherwise, by service, listen address and cause.", "service", "listen", "cause")
+
 	relays           = describe("g2g_relays", "Number of relays through which this node can be reached.")
 	relayEdges       = describe("g2g_relay_edges", "Number of members that use this node as their relay.")
 	relayConnections = describe("g2g_relay_connections", "Number of open connections that this node relays.")
@@ -52,7 +57,7 @@ var (
 	descriptions = []*prometheus.Desc{
 		buildInfo, member, ready, findings, peers, isolated, converged, certExpiry, membershipExpiry, tokenExpiry,
 		events, calls, readBytes, writtenBytes,
-		serviceCalls, serviceErrors, serviceDenied, serviceRunning, serviceLatency, routeUp,
+		serviceCalls, serviceErrors, serviceDenied, serviceRunning, serviceLatency, routeUp, forwardDenied, forwardFailing,
 		relays, relayEdges, relayConnections, relayBytes, relayWait,
 	}
 )
@@ -151,7 +156,15 @@ func (m metrics) services(p report) {
 	for _, r := range p.Routes {
 		m.flag(routeUp, r.Health != "unhealthy", r.Service)
 	}
+	for _, f := range p.Forwards {
+		if f.Checks != nil {
+			m.gauge(forwardFailing, 1, f.Service, f.Bound, string((*f.Checks)[0].Cause))
+		}
+	}
 	for _, s := range p.ServiceStats {
+		if s.Side == "client" {
+			m.add(forwardDenied, prometheus.CounterValue, float64(s.Refused), s.Service)
+		}
 		m.add(serviceCalls, prometheus.CounterValue, float64(s.Calls), s.Service, s.Side)
 		m.add(serviceDenied, prometheus.CounterValue, float64(s.Denied), s.Service, s.Side)
 		m.gauge(serviceRunning, float64(s.Running), s.Service, s.Side)

@@ -15,6 +15,7 @@ import (
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/monitor"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 var update = flag.Bool("update", false, "regenerate docs/reference/metrics.md")
@@ -40,7 +41,10 @@ func withServices(p admin.Picture) admin.Picture {
 	p.ServiceStats = []admin.ServiceStats{{
 		Service: "a.B", Side: "server", Calls: 7, Running: 1, Denied: 2, Errors: map[string]uint64{"PermissionDenied": 2},
 		Latency: map[float64]uint64{0.1: 3}, Timed: 4, LatencySum: 2 * time.Second,
-	}}
+	}, {Service: "a.C", Side: "client", Calls: 3, Refused: 3}}
+	p.Forwards = []admin.Rule{
+		{Passage: config.Passage{Service: "a.C"}, Bound: "127.0.0.1:9100", Checks: &[]health.Check{{Cause: health.CauseDenied}}},
+	}
 	return p
 }
 
@@ -50,6 +54,10 @@ func TestServiceMetrics(t *testing.T) {
 	response := httptest.NewRecorder()
 	monitor.Handler(&s).ServeHTTP(response, httptest.NewRequest(http.MethodGet, "/metrics", nil))
 	for _, line := range []string{
+		`g2g_forward_denied_total{service="a.C"} 3`,
+		`g2g_forward_failing{cause="denied",listen="127.0.0.1:9100",service="a.C"} 1`,
+		`g2g_finding{kind="forward",severity="warning"} 1`,
+		`g2g_service_denied_total{service="a.C",side="client"} 0`,
 		`g2g_route_up{service="a.B"} 0`,
 		`g2g_service_calls_total{service="a.B",side="server"} 7`,
 		`g2g_service_calls_in_flight{service="a.B",side="server"} 1`,

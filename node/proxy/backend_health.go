@@ -110,7 +110,10 @@ func (r *route) checkTCP(ctx context.Context) error {
 	return nil
 }
 
-var errNotServing = errors.New("the backend reports NOT_SERVING")
+var (
+	errNotServing   = errors.New("the backend reports NOT_SERVING")
+	errCheckTimeout = errors.New("the health check timed out")
+)
 
 // checkGRPC asks about the route's service, or about the whole server if that does not know the
 // service. Any other answer, such as UNIMPLEMENTED or UNAUTHENTICATED, shows that the server runs.
@@ -130,17 +133,22 @@ func (r *route) checkGRPC(ctx context.Context) error {
 	}
 	switch s := status.Convert(err); {
 	case s.Code() == codes.Unavailable:
-		text := s.Message()
-		if _, cause, ok := strings.Cut(text, "Error while dialing: "); ok {
-			text = strings.TrimSuffix(cause, `"`)
-		}
-		return errors.New(truncate(text, 200))
+		return errors.New(truncate(dialError(err), 200))
 	case s.Code() == codes.DeadlineExceeded:
-		return errors.New("the health check timed out")
+		return errCheckTimeout
 	case reply.GetStatus() == grpc_health_v1.HealthCheckResponse_NOT_SERVING && r.Service != healthService:
 		return errNotServing // the health service itself must stay reachable to say so
 	}
 	return nil
+}
+
+// dialError returns the message of a gRPC error for display, without gRPC's words before a failed dial.
+func dialError(err error) string {
+	text := status.Convert(err).Message()
+	if _, cause, ok := strings.Cut(text, "Error while dialing: "); ok {
+		return strings.TrimSuffix(cause, `"`)
+	}
+	return text
 }
 
 // sleep pauses for d or until ctx ends.

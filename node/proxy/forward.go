@@ -15,6 +15,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // A waiting call is tried again after a pause that doubles from firstPause up to maxPause.
@@ -64,6 +65,8 @@ func (f *forward) dispatch(ctx context.Context, call *inflight.Call, try attempt
 // offer tries the providers that are available now.
 func (f *forward) offer(ctx context.Context, up *upstream, call *inflight.Call, try attempt) (again bool, err error) {
 	if up.allowsNobody() {
+		_, checks := up.survey(nil)
+		up.remember(checks)
 		return false, f.rule.Deny(pki.ID{})
 	}
 	conn, err := up.conn()
@@ -71,8 +74,14 @@ func (f *forward) offer(ctx context.Context, up *upstream, call *inflight.Call, 
 		return true, status.Errorf(codes.Unavailable, "forward %s: %v", f.service, err)
 	}
 	var tried tries
+	var seen *reach
+	defer func() {
+		if err != nil && ctx.Err() == nil && up.noteCall(seen, err) == health.CauseDenied {
+			f.rule.Refused()
+		}
+	}()
 	for {
-		seen := &reach{call: call}
+		seen = &reach{call: call, up: up}
 		if again, err = try(up, conn, seen); !again || ctx.Err() != nil {
 			return again, err
 		}

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
 	"net"
@@ -13,9 +14,11 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/allow"
 	"github.com/g2g-net/g2g/node/internal/handoff"
 	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // ForwardsConfig is what [Forwards] need of their node.
@@ -25,6 +28,9 @@ type ForwardsConfig struct {
 	Calls      *inflight.Tracker
 	MaxMessage int
 	Log        *slog.Logger
+
+	// Peers returns all known peers, including those that are not available. It may be nil.
+	Peers func(context.Context) []gossip.Peer
 }
 
 // Forwards passes the calls and connections of local programs to other members. Only one change may
@@ -49,10 +55,14 @@ type ForwardStatus struct {
 	Bound     string // the address that it listens on
 	Providers int    // available peers that may get its calls
 	Running   int
+	Failure   *[]health.Check // nil unless the path is failing; must not be modified
 }
 
 // NewForwards returns an empty table.
 func NewForwards(c ForwardsConfig) *Forwards {
+	if c.Peers == nil {
+		c.Peers = func(context.Context) []gossip.Peer { return nil }
+	}
 	f := &Forwards{config: c}
 	f.entries.Store(new([]entry))
 	return f
@@ -223,6 +233,7 @@ func (f *Forwards) Status() (list []ForwardStatus) {
 		up := e.upstreams.current()
 		list = append(list, ForwardStatus{
 			Passage: up.Passage, Bound: e.port.socket.Addr().String(), Providers: len(up.providers()), Running: e.rule.Running(),
+			Failure: up.failure.Load(),
 		})
 	}
 	return list

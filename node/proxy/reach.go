@@ -27,6 +27,7 @@ type reach struct {
 
 	peer    atomic.Pointer[pki.ID] // of the last attempt, if a balancer chose one
 	call    *inflight.Call         // of a forward; nil otherwise
+	up      *upstream              // of a forward's call; nil otherwise
 	backend bool                   // the call goes to a route's backend, so no peer is chosen
 }
 
@@ -121,10 +122,17 @@ func (watch) HandleRPC(ctx context.Context, event stats.RPCStats) {
 	case *stats.OutHeader:
 		r.handed.Store(true)
 	case *stats.InHeader:
-		r.heard.Store(true)
+		r.answered()
 	case *stats.InTrailer:
-		r.heard.Store(true)
 		r.unsent.Store(len(event.Trailer[inflight.Unsent]) > 0)
+		r.answered()
+	}
+}
+
+// answered records a response. The first one from a backend proves that the forward's path works.
+func (r *reach) answered() {
+	if !r.heard.Swap(true) && !r.unsent.Load() && r.up != nil && r.up.failure.Load() != nil {
+		r.up.failure.Store(nil)
 	}
 }
 

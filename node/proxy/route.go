@@ -52,6 +52,7 @@ type route struct {
 	backend    *backend
 	checked    atomic.Pointer[checkResult] // nil if there is no current result
 	dialFailed chan error
+	checking   chan struct{} // has an element for each test in progress
 	stopWatch  context.CancelFunc
 	logged     rate.Sometimes
 }
@@ -106,7 +107,7 @@ func (r *Routes) open(rule config.Passage, list config.AllowList) *route {
 	rt := &route{
 		Passage: rule, rule: r.config.Calls.NewRule(inflight.Server, rule.Service, allow.Of(list).Check),
 		backend: &backend{address: rule.Address, dial: r.config.Dial}, dialFailed: make(chan error, 1),
-		stopWatch: cancel, logged: rate.Sometimes{First: 1, Interval: logEvery},
+		checking: make(chan struct{}, maxChecks), stopWatch: cancel, logged: rate.Sometimes{First: 1, Interval: logEvery},
 	}
 	if !rule.NoHealthCheck {
 		r.watchers.Go(func() { rt.watch(ctx, r.config.Changed) })
@@ -145,11 +146,15 @@ func (r *Routes) Handle(in grpc.ServerStream, conn *inflight.Conn, caller pki.Me
 	if rt == nil { // the caller may not have learned yet that the route is gone
 		return unsent(in, status.Errorf(codes.Unimplemented, "no method %s here", method))
 	}
+	tunnel := method == tunnelMethod(service)
+	if tunnel == rt.TCP() && len(metadata.ValueFromIncomingContext(ctx, checkKey)) > 0 {
+		return r.answerCheck(rt, in, caller)
+	}
 	call, err := rt.rule.Begin(conn, caller, conn.Aborter(ctx))
 	if err != nil {
 		return unsent(in, err)
 	}
-	switch tunnel := method == tunnelMethod(service); {
+	switch {
 	case tunnel && rt.TCP():
 		err = r.tunnel(rt, in, call, caller)
 	case tunnel:

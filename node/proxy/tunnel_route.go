@@ -25,12 +25,7 @@ func (r *Routes) tunnel(rt *route, in grpc.ServerStream, call *inflight.Call, ca
 	ctx := in.Context()
 	conn, err := r.config.Dial(ctx, rt.Address)
 	if err != nil {
-		if ctx.Err() == nil {
-			select {
-			case rt.dialFailed <- err:
-			default:
-			}
-		}
+		rt.noteDial(ctx, err)
 		return r.unreachable(rt, in, err)
 	}
 	s := newSocket(conn)

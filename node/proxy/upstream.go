@@ -1,10 +1,12 @@
 package proxy
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"google.golang.org/grpc"
 
@@ -15,6 +17,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // A Network is the node as forwards see it.
@@ -49,6 +52,7 @@ type Search struct {
 type upstream struct {
 	config.Passage
 	network Network
+	peers   func(context.Context) []gossip.Peer
 	calls   *inflight.Tracker
 	list    allow.List
 
@@ -57,6 +61,11 @@ type upstream struct {
 	siblings []config.Passage
 
 	users int // guarded by the lock of upstreams
+
+	failure   atomic.Pointer[[]health.Check] // nil unless the path is failing
+	retesting sync.Once
+	ctx       context.Context //nolint:containedctx // ends the retests
+	cancel    context.CancelFunc
 
 	mu   sync.Mutex
 	made *grpc.ClientConn
@@ -68,7 +77,8 @@ func auxiliary(service string) bool {
 }
 
 func newUpstream(c ForwardsConfig, rule config.Passage, port []config.Passage) *upstream {
-	u := &upstream{Passage: rule, network: c.Network, calls: c.Calls, list: allow.Of(rule.Allow)}
+	u := &upstream{Passage: rule, network: c.Network, calls: c.Calls, list: allow.Of(rule.Allow), peers: c.Peers}
+	u.ctx, u.cancel = context.WithCancel(context.Background())
 	if auxiliary(rule.Name()) {
 		u.siblings = slices.DeleteFunc(slices.Clone(port), func(p config.Passage) bool { return auxiliary(p.Name()) })
 	}
@@ -88,6 +98,7 @@ func (u *upstream) conn() (*grpc.ClientConn, error) {
 }
 
 func (u *upstream) close() {
+	u.cancel()
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.made != nil {

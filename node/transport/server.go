@@ -3,12 +3,14 @@ package transport
 import (
 	"cmp"
 	"log/slog"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/keepalive"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/internal/inflight"
@@ -160,7 +162,12 @@ func NewRegistrationServer(c ServerConfig) *grpc.Server {
 // every handler, it runs after the authorizer, so only members can discover what exists.
 func (c ServerConfig) unknown(_ any, s grpc.ServerStream) error {
 	method, _ := grpc.Method(s.Context())
-	if caller, ok := MemberFrom(s.Context()); ok && c.Routes != nil && !reserved(method) {
+	caller, ok := MemberFrom(s.Context())
+	if service, check := strings.CutSuffix(strings.TrimPrefix(method, "/"), "/"+inflight.CheckMethod); ok && check && c.Rules[service] != nil {
+		s.SetTrailer(metadata.Pairs(inflight.Unsent, "true"))
+		return c.Rules[service].Check(caller)
+	}
+	if ok && c.Routes != nil && !reserved(method) {
 		return c.Routes.Handle(s, connectionFrom(s.Context()).load, caller)
 	}
 	return status.Errorf(codes.Unimplemented, "no method %s here", method)

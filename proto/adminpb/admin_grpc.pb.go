@@ -58,6 +58,7 @@ const (
 	Admin_SetTags_FullMethodName          = "/g2g.admin.v1.Admin/SetTags"
 	Admin_Items_FullMethodName            = "/g2g.admin.v1.Admin/Items"
 	Admin_Why_FullMethodName              = "/g2g.admin.v1.Admin/Why"
+	Admin_CheckService_FullMethodName     = "/g2g.admin.v1.Admin/CheckService"
 	Admin_Backup_FullMethodName           = "/g2g.admin.v1.Admin/Backup"
 	Admin_Config_FullMethodName           = "/g2g.admin.v1.Admin/Config"
 	Admin_Reload_FullMethodName           = "/g2g.admin.v1.Admin/Reload"
@@ -152,6 +153,11 @@ type AdminClient interface {
 	Items(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ItemsAnswer, ItemsTask], error)
 	// Why returns the RTT measurements that determine a peer's latency group.
 	Why(ctx context.Context, in *WhyRequest, opts ...grpc.CallOption) (*WhyResponse, error)
+	// CheckService tests the route and the forwards of a service, or all rules if service is empty.
+	// The field peer must be empty. The snapshot's routes and forwards are those that were tested,
+	// with the results in error and checks. A service that has neither rule is tested as a forward
+	// without an address.
+	CheckService(ctx context.Context, in *FindRequest, opts ...grpc.CallOption) (*Snapshot, error)
 	// Backup streams an archive of the data directory, which includes the node's private keys.
 	Backup(ctx context.Context, in *BackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[BackupResponse], error)
 	// Config returns the settings that the node is using, and how they differ from g2g.toml.
@@ -605,6 +611,16 @@ func (c *adminClient) Why(ctx context.Context, in *WhyRequest, opts ...grpc.Call
 	return out, nil
 }
 
+func (c *adminClient) CheckService(ctx context.Context, in *FindRequest, opts ...grpc.CallOption) (*Snapshot, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Snapshot)
+	err := c.cc.Invoke(ctx, Admin_CheckService_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminClient) Backup(ctx context.Context, in *BackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[BackupResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[10], Admin_Backup_FullMethodName, cOpts...)
@@ -751,6 +767,11 @@ type AdminServer interface {
 	Items(grpc.BidiStreamingServer[ItemsAnswer, ItemsTask]) error
 	// Why returns the RTT measurements that determine a peer's latency group.
 	Why(context.Context, *WhyRequest) (*WhyResponse, error)
+	// CheckService tests the route and the forwards of a service, or all rules if service is empty.
+	// The field peer must be empty. The snapshot's routes and forwards are those that were tested,
+	// with the results in error and checks. A service that has neither rule is tested as a forward
+	// without an address.
+	CheckService(context.Context, *FindRequest) (*Snapshot, error)
 	// Backup streams an archive of the data directory, which includes the node's private keys.
 	Backup(*BackupRequest, grpc.ServerStreamingServer[BackupResponse]) error
 	// Config returns the settings that the node is using, and how they differ from g2g.toml.
@@ -879,6 +900,9 @@ func (UnimplementedAdminServer) Items(grpc.BidiStreamingServer[ItemsAnswer, Item
 }
 func (UnimplementedAdminServer) Why(context.Context, *WhyRequest) (*WhyResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Why not implemented")
+}
+func (UnimplementedAdminServer) CheckService(context.Context, *FindRequest) (*Snapshot, error) {
+	return nil, status.Error(codes.Unimplemented, "method CheckService not implemented")
 }
 func (UnimplementedAdminServer) Backup(*BackupRequest, grpc.ServerStreamingServer[BackupResponse]) error {
 	return status.Error(codes.Unimplemented, "method Backup not implemented")
@@ -1482,6 +1506,24 @@ func _Admin_Why_Handler(srv interface{}, ctx context.Context, dec func(interface
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Admin_CheckService_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(FindRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).CheckService(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_CheckService_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).CheckService(ctx, req.(*FindRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Admin_Backup_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(BackupRequest)
 	if err := stream.RecvMsg(m); err != nil {
@@ -1675,6 +1717,10 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Why",
 			Handler:    _Admin_Why_Handler,
+		},
+		{
+			MethodName: "CheckService",
+			Handler:    _Admin_CheckService_Handler,
 		},
 		{
 			MethodName: "Config",

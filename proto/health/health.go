@@ -34,6 +34,7 @@ const (
 	DiskSlow    Kind = "disk_slow"
 	Expiring    Kind = "expiring"
 	Backend     Kind = "backend"
+	Forward     Kind = "forward"
 
 	Connecting     Kind = "connecting"
 	NoRelay        Kind = "no_relay"
@@ -73,6 +74,7 @@ var Classes = []Class{
 	{DiskSlow, Warning, false, "the disk is slow"},
 	{Expiring, Warning, false, "the node needs a newer standing token"},
 	{Backend, Warning, false, "a route's backend is unhealthy"},
+	{Forward, Warning, false, "a forward is failing"},
 	{NoRelay, Warning, false, "the node has no relay"},
 	{RelayThrottled, Warning, false, "relayed traffic is throttled"},
 }
@@ -135,6 +137,7 @@ func Diagnose(s *adminpb.Snapshot, local Local) []*adminpb.Finding {
 		d.peers()
 		d.expiry()
 		d.backends()
+		d.forwards()
 		d.throttling()
 	}
 	d.disk()
@@ -248,7 +251,7 @@ func (d *diagnosis) backends() {
 	var services []string
 	var cause string
 	for _, r := range d.self.GetRoutes() {
-		if r.GetHealth() == Unhealthy {
+		if Down(r) {
 			services, cause = append(services, r.GetService()), cmp.Or(cause, r.GetError())
 		}
 	}

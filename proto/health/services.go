@@ -1,6 +1,10 @@
 package health
 
-import "github.com/g2g-net/g2g/proto/adminpb"
+import (
+	"slices"
+
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
 
 // The health of a service's backend.
 const (
@@ -34,3 +38,21 @@ func OfProvider(state string, unreachable bool, o *adminpb.Offer) string {
 
 // Available reports whether calls can go to a provider with the given health.
 func Available(health string) bool { return health == Healthy || health == Unchecked }
+
+// Down reports whether a route's backend is known to be down. One failed TCP connection is enough,
+// because a client or a test has met it.
+func Down(route *adminpb.ProxyRule) bool {
+	return route.GetHealth() == Unhealthy || route.GetProtocol() == "tcp" && route.GetError() != ""
+}
+
+// OwnOffers returns the services of the local node. A backend that is down is unhealthy even before
+// the node has advertised that.
+func OwnOffers(self *adminpb.Self) []*adminpb.Offer {
+	offers := slices.Clone(self.GetOffers())
+	for i, o := range offers {
+		if slices.ContainsFunc(self.GetRoutes(), func(r *adminpb.ProxyRule) bool { return r.GetService() == o.GetService() && Down(r) }) {
+			offers[i] = &adminpb.Offer{Service: o.GetService(), Protocol: o.GetProtocol(), Health: Unhealthy}
+		}
+	}
+	return offers
+}

@@ -2,7 +2,10 @@ package api
 
 import (
 	"cmp"
+	"context"
 	"slices"
+	"strings"
+	"time"
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node/config"
@@ -32,6 +35,33 @@ type ForwardView struct {
 	Wait      bool     `json:"wait"`
 	Providers uint32   `json:"providers"`
 	Running   uint32   `json:"running"`
+
+	// Checks has an entry per provider, with the verdict first. Except in the result of
+	// [Client.CheckService], it is empty unless the forward is failing.
+	Checks []health.Check `json:"checks"`
+}
+
+// Failure returns why the forward is failing, if it is.
+func (f ForwardView) Failure() (health.Check, bool) {
+	if len(f.Checks) == 0 || f.Checks[0].Cause == "" {
+		return health.Check{}, false
+	}
+	return f.Checks[0], true
+}
+
+// checkTime is longer than a node takes to test all of its rules.
+const checkTime = 90 * time.Second
+
+// CheckService has the node test the rules of a service, or all rules if service is empty. The routes
+// and forwards in the result are those that were tested.
+func (c *Client) CheckService(ctx context.Context, service string) (Picture, error) {
+	ctx, cancel := context.WithTimeout(ctx, checkTime)
+	defer cancel()
+	s, err := c.RPC.CheckService(ctx, &adminpb.FindRequest{Service: service})
+	if err != nil {
+		return Picture{}, OrTooOld(err, "tests of services")
+	}
+	return PictureOf(s), nil
 }
 
 func routesOf(rules []*adminpb.ProxyRule) (routes []RouteView) {
@@ -44,11 +74,12 @@ func routesOf(rules []*adminpb.ProxyRule) (routes []RouteView) {
 	return routes
 }
 
-func forwardsOf(rules []*adminpb.ProxyRule) (forwards []ForwardView) {
-	for _, r := range rules {
+func forwardsOf(s *adminpb.Self) (forwards []ForwardView) {
+	for _, r := range s.GetForwards() {
 		forwards = append(forwards, ForwardView{
 			Service: r.GetService(), Protocol: r.GetProtocol(), Listen: r.GetAddress(), Allow: cli.NonNil(r.GetAllow()),
 			Pick: cmp.Or(r.GetPick(), config.PickNear), Wait: r.GetWait(), Providers: r.GetProviders(), Running: r.GetRunning(),
+			Checks: cli.NonNil(health.ChecksOf(s.GetId(), r)),
 		})
 	}
 	return forwards
@@ -57,7 +88,7 @@ func forwardsOf(rules []*adminpb.ProxyRule) (forwards []ForwardView) {
 // ServiceEntry is one service in g2g catalog.
 type ServiceEntry struct {
 	Service   string         `json:"service"`
-	Available int            `json:"available"` // providers that are healthy or unchecked
+	Available int            `json:"available"` // providers that are healthy or unchecked, and have not failed this node
 	Providers []ProviderView `json:"providers"`
 }
 
@@ -70,10 +101,24 @@ type ProviderView struct {
 	Health    string            `json:"health"`     // of the backend, or the member's state if it is not alive and reachable
 	LatencyMS *float64          `json:"latency_ms"` // RTT from this node; null if not measured
 	Tags      map[string]string `json:"tags"`
+	LastError *health.Check     `json:"last_error"` // why a failing forward of this node cannot use it; null if none
 }
 
-// Available reports whether calls can go to the provider.
-func (p ProviderView) Available() bool { return health.Available(p.Health) }
+// Available reports whether calls can go to the provider. This node's own rules do not count against it.
+func (p ProviderView) Available() bool {
+	return health.Available(p.Health) && (p.LastError == nil || p.LastError.Cause == health.CauseExcluded || p.LastError.Cause == health.CauseProtocol)
+}
+
+// lastError returns why a failing forward for a service cannot use a provider, or nil.
+func (p Picture) lastError(service, provider string) *health.Check {
+	for _, f := range p.Self.Forwards {
+		name, _, _ := strings.Cut(f.Service, "?")
+		if i := slices.IndexFunc(f.Checks, func(c health.Check) bool { return c.Provider == provider }); i >= 0 && name == service {
+			return &f.Checks[i]
+		}
+	}
+	return nil
+}
 
 // Catalog returns the services of this node and of the given peers, sorted by name. Within a service,
 // available providers come first, the nearest at the top. Members that left or were evicted are omitted.
@@ -86,7 +131,7 @@ func (p Picture) Catalog(peers []PeerView) (entries []ServiceEntry) {
 		for _, o := range peer.offers {
 			v := ProviderView{
 				ID: peer.ID, Name: peer.Name, Self: peer.ID == p.Self.ID, Protocol: o.GetProtocol(),
-				Health: health.OfProvider(peer.State, peer.Unreachable, o), Tags: peer.Tags,
+				Health: health.OfProvider(peer.State, peer.Unreachable, o), Tags: peer.Tags, LastError: p.lastError(o.GetService(), peer.ID),
 			}
 			if peer.State != StateDead {
 				v.LatencyMS = peer.LatencyMS
@@ -122,7 +167,7 @@ func compareProviders(a, b ProviderView) int {
 
 // selfAsPeer describes the local node as a provider.
 func selfAsPeer(s *adminpb.Self) PeerView {
-	self := PeerView{ID: s.GetId(), Name: s.GetName(), State: StateAlive, Tags: map[string]string{}, offers: s.GetOffers()}
+	self := PeerView{ID: s.GetId(), Name: s.GetName(), State: StateAlive, Tags: map[string]string{}, offers: health.OwnOffers(s)}
 	if s.GetEvicted() != "" {
 		self.State = StateEvicted
 	}

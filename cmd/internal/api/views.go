@@ -257,7 +257,7 @@ func selfOf(s *adminpb.Self, peers []PeerView) selfView {
 		ID: s.GetId(), Name: s.GetName(), Network: s.GetNetwork(), NetworkName: s.GetNetworkName(), Mode: s.GetMode(),
 		Leaf: cert, Chain: linksOf(s.GetChain()), Converged: s.GetConverged(), Disagree: s.GetDisagree(),
 		PartialView: s.GetPartialView(),
-		HasRules:    s.GetHasRules(), Routes: routesOf(s.GetRoutes()), Forwards: forwardsOf(s.GetForwards()), asPeer: selfAsPeer(s),
+		HasRules:    s.GetHasRules(), Routes: routesOf(s.GetRoutes()), Forwards: forwardsOf(s), asPeer: selfAsPeer(s),
 		Status: StatusView{
 			ID: s.GetId(), Name: s.GetName(), Network: s.GetNetwork(), NetworkName: s.GetNetworkName(), Mode: s.GetMode(),
 			Version: s.GetVersion(), UptimeS: s.GetUptimeMs() / 1000,

@@ -12,7 +12,7 @@ import (
 
 // checkOf names the check under which each kind of finding is listed. The default is "node".
 var checkOf = map[health.Kind]string{
-	health.Unjoined: "network", health.Evicted: "membership", health.Expiring: "membership", health.Backend: "route",
+	health.Unjoined: "network", health.Evicted: "membership", health.Expiring: "membership", health.Backend: "route", health.Forward: "forward",
 	health.Stalled: "heartbeat", health.Unreachable: "ports", health.DiskFailing: "disk", health.DiskSlow: "disk",
 	health.Isolated: "peers", health.Partitioned: "peers", health.Outage: "peers", health.Alone: "peers",
 	health.NoRelay: "relay", health.RelayThrottled: "relay",
@@ -22,7 +22,7 @@ var checkOf = map[health.Kind]string{
 func (d *doctor) diagnosis(ctx context.Context, node *api.Client, p api.Picture) {
 	for _, f := range p.Self.Status.Findings {
 		found := Finding{Level: LevelWarning, Check: cmp.Or(checkOf[f.Kind], "node"), What: f.Message, Hint: f.Advice, Kind: f.Kind}
-		if f.Severity == health.Error {
+		if f.Severity == health.Error || f.Kind == health.Backend {
 			found.Level = LevelProblem
 		}
 		if f.Kind == health.Unjoined {

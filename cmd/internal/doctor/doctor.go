@@ -44,8 +44,8 @@ func NewCommand(a *cli.App) *cobra.Command {
 The checks cover the data directory, the configuration and the system clock. If the node is running,
 the command first reports the node's own diagnosis, such as a stall, a blocked port, a partition or
 a slow disk. It then checks the node's ports, certificate, advertised addresses, relays,
-connections to peers, the dimension of their data, and recent warnings. If the node is not running,
-the command checks whether it could start.
+connections to peers, the dimension of their data, and recent warnings, and tests each route and
+forward as "g2g why SERVICE" does. If the node is not running, the command checks whether it could start.
 
 Each result has one of three levels:
 
@@ -86,6 +86,7 @@ type doctor struct {
 	found []Finding
 
 	locked bool // the identity key is unusable, so checks that need it are skipped
+	tested bool // the node has just tested its routes and forwards
 }
 
 func (d *doctor) ok(check, format string, args ...any) {

@@ -2,7 +2,9 @@ package doctor
 
 import (
 	"context"
+	"errors"
 	"net"
+	"slices"
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
@@ -10,9 +12,13 @@ import (
 	"github.com/g2g-net/g2g/proto/health"
 )
 
-// proxy checks the backends of the routes and the providers of the forwards. An older node does not
-// report its rules, so those in the configuration are checked instead.
+// proxy has the node test its routes and forwards. For an older node, it connects to the backends
+// and counts the providers. If that node does not report its rules, it uses those in the configuration.
 func (d *doctor) proxy(ctx context.Context, node *api.Client, c config.Config, p api.Picture) {
+	if tested, err := node.CheckService(ctx, ""); err == nil && p.Self.Status.Evicted == "" {
+		d.found = slices.DeleteFunc(d.found, func(f Finding) bool { return f.Kind == health.Forward }) // the test is newer
+		p, d.tested = tested, true
+	}
 	routes, forwards, caveat := p.Self.Routes, p.Self.Forwards, ""
 	if !p.Self.HasRules {
 		if d.unread() {
@@ -41,16 +47,21 @@ func (d *doctor) routes(ctx context.Context, routes []api.RouteView, caveat stri
 	ctx, cancel := context.WithTimeout(ctx, answerTime)
 	defer cancel()
 	for _, r := range routes {
-		if r.Health == health.Unhealthy {
-			continue // the node reports it as a finding
+		if r.Health == health.Unhealthy && slices.ContainsFunc(d.found, func(f Finding) bool { return f.Kind == health.Backend }) {
+			continue // the node has reported it
 		}
-		conn, err := new(net.Dialer).DialContext(ctx, "tcp", r.Backend)
-		if err == nil {
-			_ = conn.Close()
+		var err error
+		if !d.tested {
+			var conn net.Conn
+			if conn, err = new(net.Dialer).DialContext(ctx, "tcp", r.Backend); err == nil {
+				_ = conn.Close()
+			}
+		} else if r.Error != "" {
+			err = errors.New(r.Error)
 		}
 		switch {
 		case err != nil:
-			d.warn("route", advice, "cannot connect to the backend for %s: %s", r.Service, cli.Reason(err))
+			d.problem("route", advice, "cannot connect to the backend for %s: %s", r.Service, cli.Reason(err))
 		case r.Error != "":
 			d.warn("route", advice, "the backend for %s failed its last health check: %s", r.Service, r.Error)
 		default:
@@ -61,6 +72,10 @@ func (d *doctor) routes(ctx context.Context, routes []api.RouteView, caveat stri
 
 func (d *doctor) forwards(ctx context.Context, node *api.Client, forwards []api.ForwardView, p api.Picture) {
 	for i, f := range forwards {
+		if len(f.Checks) > 0 {
+			d.path(f)
+			continue
+		}
 		if p.Self.PartialView && len(p.Serving(f.Service)) == 0 {
 			if found, err := node.PictureServing(ctx, f.Service); err == nil {
 				p = found
@@ -80,6 +95,25 @@ func (d *doctor) forwards(ctx context.Context, node *api.Client, forwards []api.
 		default:
 			d.warn("forward", "run g2g catalog; to provide the service, run g2g route add on the node next to its backend",
 				"no available peer serves %s", f.Service)
+		}
+	}
+}
+
+// path reports the test of a forward. While a provider works, the others cause at most a warning.
+func (d *doctor) path(f api.ForwardView) {
+	if c, failed := f.Failure(); failed {
+		found := Finding{Level: LevelProblem, Check: "forward", What: f.Service + ": " + c.String(), Hint: c.Advice, Kind: health.Forward}
+		if c.Cause == health.CauseNoProvider { // it may not be deployed yet
+			found.Level = LevelWarning
+		}
+		d.found = append(d.found, found)
+		return
+	}
+	working := api.Matching(f.Checks, func(c health.Check) bool { return c.Cause == "" })
+	d.ok("forward", "%s available for %s", cli.Count(len(working), "peer"), f.Service)
+	for _, c := range f.Checks {
+		if c.Message != "" && c.Cause != health.CauseExcluded {
+			d.warn("forward", c.Advice, "%s: %s", f.Service, c)
 		}
 	}
 }

@@ -98,8 +98,8 @@ type whyPlaceView struct {
 // NewWhyCommand returns the why command.
 func NewWhyCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
-		Use:   "why PEER",
-		Short: "Explain a peer's state, latency group and query position",
+		Use:   "why PEER|SERVICE",
+		Short: "Explain a peer's state, or test the path to a service",
 		Long: `Shows the measurements that determine a peer's state: its heartbeat age and interval, the failure
 threshold, unanswered calls, and how many other members suspect it. For a dead peer, it shows when and
 why this node declared it dead, with the measurements from that moment. It also lists the
@@ -109,15 +109,28 @@ The command also explains the peer's position in the query order, or why the pee
 that order. It shows the recent round-trip times (RTTs) to the peer, the RTT estimate computed from
 them, and the range of RTTs in the peer's latency group.
 
-PEER is a node name, an ID or a unique ID prefix. Exits with status 5 if the peer is not found.`,
-		Example:           "  g2g why node-b\n  g2g why node-b -o json | jq .latency.samples",
+PEER is a node name, an ID or a unique ID prefix. If no peer matches, or with --service, the argument
+is a SERVICE, which may have tags. The command then tests this node's route and forwards for it: the
+protocol, both allow lists, the connection and the backend of up to 8 providers. It says which step
+fails and what to run on which node. A test sends no data and calls no method of the service.
+
+Exits with status 5 if neither a peer nor a service is found, and with status 7 if a test fails or
+this node has no rule for the service.`,
+		Example:           "  g2g why node-b\n  g2g why node-b -o json | jq .latency.samples\n  g2g why postgres",
 		Args:              cli.ExactArgs(1, "PEER"),
 		ValidArgsFunction: complete.Peers(a),
 	}
 	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
+	service := c.Flags().Bool("service", false, "test a service even if a peer has the same name")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		return api.Call(c.Context(), a, func(node *api.Client) error {
+			if *service {
+				return explainService(c.Context(), a, node, args[0], f.Value, nil)
+			}
 			view, now, err := explain(c.Context(), node, args[0])
+			if err != nil && cli.CodeOf(err) == cli.ExitNobody {
+				return explainService(c.Context(), a, node, args[0], f.Value, err)
+			}
 			if err != nil {
 				return err
 			}

@@ -27,11 +27,12 @@ and its round-trip time from this node. SERVICE may have tags, as in postgres?ro
   late, dead    the provider's node has stopped making progress
   unreachable   this node cannot connect to the provider's node
 
-A backend's failure can take 15 seconds to show. The list does not say whether a provider allows this
-node. In a large network, the command queries every member.
+A backend's failure can take 15 seconds to show. The command tests nothing; "g2g why SERVICE" does.
+While a forward of this node is failing, LAST ERROR says why it cannot use each provider. In a large
+network, the command queries every member.
 
-With SERVICE, exits with status 5 if no provider is healthy or unchecked. Exits with status 3 if some
-members could not be queried.`,
+With SERVICE, exits with status 5 if every provider is down, or has denied or failed such a forward.
+Exits with status 3 if some members could not be queried.`,
 		Example:           "  g2g catalog\n  g2g catalog postgres -o json | jq -r '.[].providers[].name'",
 		Args:              cli.ExactArgs(0, "SERVICE"),
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -71,7 +72,7 @@ func printCatalog(ctx context.Context, a *cli.App, node *api.Client, want pki.Se
 	case want.Service != "" && (len(entries) == 0 || entries[0].Available == 0):
 		return &cli.Failure{
 			Why: fmt.Errorf("%s has no available provider", want), Code: cli.ExitNobody,
-			Hint: "run g2g route list on the node that should provide it",
+			Hint: "run g2g why --service " + cli.ShellWord(want.String()) + ", or g2g route list on the node that should provide it",
 		}
 	case len(entries) == 0:
 		a.Note("no member provides a service; add one with g2g route add")
@@ -103,6 +104,7 @@ func writeCatalog(a *cli.App, format string, entries []api.ServiceEntry) error {
 		return cli.Listing[api.ServiceEntry]{Name: func(e api.ServiceEntry) string { return e.Service }}.Write(a.Out, format, entries)
 	}
 	var rows [][]string
+	header := []string{"SERVICE", "PROTOCOL", "PROVIDER", "ID", "HEALTH", "LATENCY"}
 	for _, e := range entries {
 		for _, p := range e.Providers {
 			latency := ""
@@ -111,10 +113,14 @@ func writeCatalog(a *cli.App, format string, entries []api.ServiceEntry) error {
 			} else if p.LatencyMS != nil {
 				latency = cli.Fractional(*p.LatencyMS)
 			}
-			rows = append(rows, []string{e.Service, p.Protocol, p.Name, cli.ShortID(p.ID), p.Health, latency})
+			row := []string{e.Service, p.Protocol, p.Name, cli.ShortID(p.ID), p.Health, latency}
+			if c := p.LastError; c != nil {
+				header, row = append(header[:len(row)], "LAST ERROR"), append(row, string(c.Cause)+": "+c.Message)
+			}
+			rows = append(rows, row)
 		}
 	}
-	return cli.Table(a.Out, []string{"SERVICE", "PROTOCOL", "PROVIDER", "ID", "HEALTH", "LATENCY"}, rows)
+	return cli.Table(a.Out, header, rows)
 }
 
 // snapshotWithRules returns the state of a node that is recent enough for the given command.

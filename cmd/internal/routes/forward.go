@@ -37,7 +37,7 @@ share an address.
 
 Only the members in --allow are used as providers. TCP forwards require it, because any member can
 claim to provide a service and would then receive the client's password.` + ruleAddHelp,
-		Example: `  g2g forward add hello.Greeter --listen 127.0.0.1:9100
+		Example: `  g2g forward add hello.Greeter --listen 127.0.0.1:9100 --allow api-1
   g2g forward add redis --protocol tcp --listen 127.0.0.1:16379 --allow cache-1`,
 	}
 	var rule config.Passage
@@ -47,14 +47,22 @@ claim to provide a service and would then receive the client's password.` + rule
 	return ruleAddCommand(a, c, config.Forward, &rule, reportForwards)
 }
 
-// reportForwards prints the forwards that were added, and warns of those that have no provider.
+// reportForwards prints the forwards that were added, and warns of those that fail a test or trust every member.
 func reportForwards(ctx context.Context, a *cli.App, node *api.Client, added []config.Passage, format string) error {
-	var p api.Picture
+	testing, cancel := context.WithTimeout(ctx, api.CallTimeout)
+	defer cancel()
 	for _, rule := range added {
-		var err error
-		if p, err = node.PictureServing(ctx, rule.Service); err != nil {
+		if _, err := node.PictureServing(ctx, rule.Service); err != nil {
 			return err
 		}
+		_, _ = node.CheckService(testing, rule.Service) // the node remembers a failure, unless it is too old or in no network
+	}
+	p, err := node.Picture(ctx)
+	if err != nil {
+		return err
+	}
+	if !added[0].Allow.IsSet() {
+		a.Warn("without --allow, any member can provide the service and receive its calls")
 	}
 	forwards := api.Matching(p.Self.Forwards, func(f api.ForwardView) bool {
 		return slices.ContainsFunc(added, func(rule config.Passage) bool {
@@ -62,7 +70,10 @@ func reportForwards(ctx context.Context, a *cli.App, node *api.Client, added []c
 		})
 	})
 	for _, f := range forwards {
-		if f.Providers == 0 {
+		if c, failed := f.Failure(); failed {
+			a.Warn("the forward for %s does not work yet: %s", f.Service, c)
+			a.Hint("%s", c.Advice)
+		} else if f.Providers == 0 {
 			a.Warn("no allowed member provides %s over %s at the moment; see g2g catalog", f.Service, f.Protocol)
 		}
 	}
@@ -74,7 +85,8 @@ func forwardListCommand(a *cli.App) *cobra.Command {
 		Use:   "list",
 		Short: "List the forwards of the running node",
 		Long: `Lists the forwards that are in effect. PROVIDERS counts the available peers that this node knows
-and a forward can use. ACTIVE counts the calls or connections in flight.`,
+and a forward can use. ACTIVE counts the calls or connections in flight. While a forward is failing,
+LAST ERROR says why; "g2g why SERVICE" tests it again and says what to run.`,
 		Example: "  g2g forward list -o json | jq -r '.[].listen'",
 		Args:    cli.ExactArgs(0),
 	}
@@ -85,10 +97,21 @@ and a forward can use. ACTIVE counts the calls or connections in flight.`,
 			if err != nil {
 				return err
 			}
-			return forwardListing.Write(a.Out, f.Value, p.Self.Forwards)
+			listing := forwardListing
+			if slices.ContainsFunc(p.Self.Forwards, func(f api.ForwardView) bool { return lastError(f) != "" }) {
+				listing.Columns = append(slices.Clip(listing.Columns), cli.Column[api.ForwardView]{Title: "LAST ERROR", Cell: lastError})
+			}
+			return listing.Write(a.Out, f.Value, p.Self.Forwards)
 		})
 	}
 	return c
+}
+
+func lastError(f api.ForwardView) string {
+	if c, failed := f.Failure(); failed {
+		return c.String()
+	}
+	return ""
 }
 
 var forwardListing = cli.Listing[api.ForwardView]{

@@ -57,7 +57,7 @@ call a gRPC route.` + ruleAddHelp,
 	return ruleAddCommand(a, c, config.Route, &rule, reportRoutes)
 }
 
-// reportRoutes prints the routes that were added, and warns if a backend fails its first check.
+// reportRoutes prints the routes that were added, and warns if a backend fails its first check or a test.
 func reportRoutes(ctx context.Context, a *cli.App, node *api.Client, added []config.Passage, format string) error {
 	var routes []api.RouteView
 	for deadline := time.Now().Add(firstCheckTime); ; cli.Pause(ctx, cli.RetryInterval) {
@@ -76,14 +76,19 @@ func reportRoutes(ctx context.Context, a *cli.App, node *api.Client, added []con
 	if len(routes) == 0 {
 		a.Warn("the route takes effect when this node has joined a network in server mode")
 	}
-	for _, r := range routes {
+	for i, r := range routes {
+		if r.Health == health.Unchecked {
+			if p, err := node.CheckService(ctx, r.Service); err != nil {
+				a.Note("the backend of %s was not tested: %s", r.Service, cli.Reason(err))
+			} else if len(p.Self.Routes) > 0 {
+				r, routes[i] = p.Self.Routes[0], p.Self.Routes[0]
+			}
+		}
 		switch {
 		case strings.Contains(r.Error, "server preface"):
 			a.Warn("the backend of %s does not speak plaintext gRPC; for other protocols, pass --protocol tcp", r.Service)
 		case r.Error != "":
 			a.Warn("%s gets no calls until its backend is up: %s", r.Service, r.Error)
-		case r.Protocol == config.ProtocolTCP:
-			a.Note("the backend of %s is not checked until a client connects; g2g doctor tests it now", r.Service)
 		case r.Health == health.Healthy:
 			if known := reflectedServices(ctx, r.Backend); len(known) > 0 && !slices.Contains(known, r.Service) {
 				a.Warn("the backend does not list %s among its services: %s", r.Service, cli.ListFirst(known))

@@ -18,6 +18,7 @@ type Stats struct {
 	Calls   uint64 // begun, including those that were refused
 	Running int
 	Denied  uint64                            // refused or ended by this node's allow list
+	Refused uint64                            // of a forward: denied by the provider's allow list
 	Errors  [codes.Unauthenticated + 1]uint64 // by status code
 
 	// Latency counts calls by the first of the Buckets that holds them. The last entry is the rest.

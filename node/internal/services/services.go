@@ -106,7 +106,7 @@ func New(cfg Config) *Services {
 		Dial: proxy.Dialer(s.Dial), Calls: s.Calls, MaxMessage: int(limits.MaxMessage), Log: s.Log, Changed: s.reportBackend,
 	})
 	s.Forwards = proxy.NewForwards(proxy.ForwardsConfig{
-		Listen: s.Listen, Network: providers{services: s}, Calls: s.Calls, MaxMessage: int(limits.MaxMessage), Log: s.Log,
+		Listen: s.Listen, Network: providers{services: s}, Peers: s.peers, Calls: s.Calls, MaxMessage: int(limits.MaxMessage), Log: s.Log,
 	})
 	return s
 }

@@ -13,7 +13,7 @@ func (s *Services) Describe(p *admin.Picture) {
 		p.Routes = append(p.Routes, admin.Rule{Passage: r.Passage, Running: r.Running, Health: string(r.Health), Error: r.Error})
 	}
 	for _, f := range s.Forwards.Status() {
-		p.Forwards = append(p.Forwards, admin.Rule{Passage: f.Passage, Running: f.Running, Bound: f.Bound, Providers: f.Providers})
+		p.Forwards = append(p.Forwards, admin.Rule{Passage: f.Passage, Running: f.Running, Bound: f.Bound, Providers: f.Providers, Checks: f.Failure})
 	}
 	for _, stats := range s.Calls.Stats() {
 		p.ServiceStats = append(p.ServiceStats, serviceStats(stats))
@@ -22,7 +22,7 @@ func (s *Services) Describe(p *admin.Picture) {
 
 func serviceStats(s inflight.Stats) admin.ServiceStats {
 	out := admin.ServiceStats{
-		Service: s.Service, Side: s.Side.String(), Calls: s.Calls, Running: s.Running, Denied: s.Denied,
+		Service: s.Service, Side: s.Side.String(), Calls: s.Calls, Running: s.Running, Denied: s.Denied, Refused: s.Refused,
 		Errors: map[string]uint64{}, Latency: map[float64]uint64{}, LatencySum: s.LatencySum,
 	}
 	for code := codes.Canceled; code <= codes.Unauthenticated; code++ {

@@ -1,0 +1,102 @@
+package inspect
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/health"
+)
+
+// A whyServiceView is the JSON output of g2g why SERVICE.
+type whyServiceView struct {
+	Service  string            `json:"service"`
+	OK       bool              `json:"ok"`
+	Routes   []api.RouteView   `json:"routes"`
+	Forwards []api.ForwardView `json:"forwards"` // has one without a listen address if the node has no rule
+}
+
+// steps names the step of a call at which each cause stops it.
+var steps = map[health.Cause]string{
+	health.CauseNoProvider: "finding a provider", health.CauseExcluded: "this node's allow list", health.CauseProtocol: "protocol",
+	health.CauseUnreachable: "connection", health.CauseRelay: "relay", health.CauseDenied: "provider's allow list",
+	health.CauseBackend: "backend",
+}
+
+// explainService tests a service and prints the result. If noPeer is not nil, it returns that error
+// unless the node has a rule for the service or knows a provider.
+func explainService(ctx context.Context, a *cli.App, node *api.Client, service, format string, noPeer error) error {
+	if _, err := pki.ParseSelector(service); err != nil {
+		return cmp.Or(noPeer, cli.WrongUsage(err.Error(), ""))
+	}
+	p, err := node.PictureServing(ctx, service)
+	if err == nil {
+		p, err = node.CheckService(ctx, service)
+	}
+	if err != nil {
+		return cmp.Or(noPeer, err)
+	}
+	var fields []cli.Field
+	var failures []error
+	for _, r := range p.Self.Routes {
+		fields = append(fields, cli.Field{Label: "route", Value: r.Service + " over " + r.Protocol + " to " + r.Backend},
+			cli.Field{Label: "  backend", Value: cmp.Or(r.Error, "ok")})
+		if r.Error != "" {
+			failures = append(failures, unhealthy("the backend of "+r.Service+" is down", "on this node, start the backend or correct its address"))
+		}
+	}
+	for _, f := range p.Self.Forwards {
+		c, failed := f.Failure()
+		switch {
+		case f.Listen == "" && noPeer != nil && c.Cause == health.CauseNoProvider:
+			return noPeer
+		case failed:
+			failures = append(failures, unhealthy(f.Service+": "+c.String(), c.Advice))
+		case f.Listen == "":
+			failures = append(failures, unhealthy("this node has no forward for "+f.Service, fmt.Sprintf(
+				"on this node, run g2g forward add %s --protocol %s --listen 127.0.0.1:PORT --allow %s",
+				cli.ShellWord(f.Service), f.Protocol, f.Checks[0].Provider)))
+		}
+		fields = append(fields, pathFields(f, failed)...)
+	}
+	view := whyServiceView{Service: service, OK: len(failures) == 0, Routes: cli.NonNil(p.Self.Routes), Forwards: cli.NonNil(p.Self.Forwards)}
+	if len(view.Forwards) == 0 && view.OK {
+		defer a.Note("to test the allow list and the connection, run the same command on a node that calls the service")
+	}
+	return cmp.Or(cli.WriteObject(a.Out, format, view, service, fields), cmp.Or(failures...))
+}
+
+func unhealthy(why, hint string) error {
+	return &cli.Failure{Why: errors.New(why), Hint: hint, Code: cli.ExitUnhealthy}
+}
+
+// pathFields describes the test of each provider of a forward. If the forward is failing, it leaves
+// the advice for the first to the command's error.
+func pathFields(f api.ForwardView, failing bool) (fields []cli.Field) {
+	add := func(label, text string) { fields = append(fields, cli.Field{Label: label, Value: text}) }
+	if f.Listen == "" {
+		add("forward", "none on this node")
+	} else {
+		add("forward", f.Service+" over "+f.Protocol+" from "+f.Listen)
+	}
+	for i, c := range f.Checks {
+		add("provider", cmp.Or(strings.TrimSpace(c.Name+" "+c.Provider), "none"))
+		switch {
+		case c.Cause != "":
+			add("  fails at", steps[c.Cause]+": "+c.Message)
+		case c.Message != "":
+			add("  untested", c.Message)
+		default:
+			add("  passes", "both allow lists, protocol, connection and backend")
+		}
+		if c.Advice != "" && (i > 0 || !failing) {
+			add("  fix", c.Advice)
+		}
+	}
+	return fields
+}

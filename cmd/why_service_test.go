@@ -1,0 +1,184 @@
+package cmd
+
+import (
+	"encoding/json"
+	"io"
+	"net"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/clitest"
+	"github.com/g2g-net/g2g/node"
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/nodetest"
+	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/health"
+)
+
+// runUntilOutput repeats a command until its output contains want.
+func runUntilOutput(t *testing.T, want string, args ...string) call {
+	t.Helper()
+	for deadline := time.Now().Add(30 * time.Second); ; cli.Pause(t.Context(), cli.RetryInterval) {
+		got := run(t, "", nil, args...)
+		if strings.Contains(got.out, want) {
+			return got
+		}
+		if time.Now().After(deadline) {
+			t.Fatalf("g2g %v: no %q in\n%s%s", args, want, got.out, got.err)
+		}
+	}
+}
+
+// startPaths starts a caller, which has a forward for each way in which a path can fail, and returns
+// its data directory and that of the provider db. The provider edge depends on the node relay.
+func startPaths(t *testing.T) (caller, db string, relay *node.Node) {
+	t.Helper()
+	backend, closed := ownListener(t), closedPort(t)
+	go func() {
+		for conn, err := backend.Accept(); err == nil; conn, err = backend.Accept() {
+			_, _ = io.Copy(io.Discard, conn)
+			_ = conn.Close()
+		}
+	}()
+	everyone, other := node.Allow(config.AnyMember), node.Allow(clitest.FakeID(1))
+	tcp := func(service, address string, allow node.AllowList) config.Passage {
+		return config.Passage{Service: service, Address: address, Protocol: config.ProtocolTCP, Allow: allow}
+	}
+	up, free := backend.Addr().String(), "127.0.0.1:0"
+	nodes := nodetest.Start(t, 4, func(i int, cfg *node.Config, opt *node.Options) {
+		cfg.Name, cfg.Relay.Offer, opt.NoAdmin = []string{"relay", "db", "caller", "edge"}[i], i == 0, false
+		switch cfg.Name {
+		case "db":
+			cfg.Routes = []config.Passage{
+				tcp("works", up, everyone), tcp("denies", up, other), tcp("untrusted", up, everyone), tcp("stopped", closed, everyone),
+				tcp("mismatch", up, everyone), tcp("unforwarded", up, everyone), tcp("db", up, everyone),
+			}
+		case "edge":
+			cfg.Routes, cfg.Gossip.Advertise = []config.Passage{tcp("relayed", up, everyone)}, []string{closed}
+		case "caller":
+			cfg.Forwards = []config.Passage{
+				tcp("works", free, everyone), tcp("denies", free, everyone), tcp("untrusted", free, other), tcp("stopped", free, everyone),
+				{Service: "mismatch", Address: free}, tcp("missing", free, everyone), tcp("relayed", free, everyone),
+			}
+		}
+	})
+	caller, db = filepath.Dir(nodes[2].Info().Admin), filepath.Dir(nodes[1].Info().Admin)
+	for _, service := range []string{"works", "relayed"} {
+		runUntilOutput(t, "passes", "why", service, "--dir", caller)
+	}
+	return caller, db, nodes[0]
+}
+
+func TestWhyAndDoctorNameTheCause(t *testing.T) {
+	testenv.Long(t)
+	caller, db, relay := startPaths(t)
+	t.Run("a call", func(t *testing.T) { testDeniedCallIsVisible(t, caller) })
+	t.Run("arguments", func(t *testing.T) { testWhyArguments(t, caller, db) })
+	if err := relay.Close(); err != nil {
+		t.Fatal(err)
+	}
+	runUntilOutput(t, "fails at  relay", "why", "relayed", "--dir", caller)
+	found, code := examined(t, caller)
+	if code != cli.ExitUnhealthy {
+		t.Errorf("doctor: exit %d", code)
+	}
+	for _, c := range []struct {
+		service              string
+		cause                health.Cause
+		step, advice, doctor string
+	}{
+		{"works", "", "passes  both allow lists", "", "ok forward 1 peer available for works"},
+		{"denies", health.CauseDenied, "provider's allow list: this node is not", "on db, run g2g route allow denies g2gn1_", "problem forward denies: denied (db)"},
+		{"untrusted", health.CauseExcluded, "this node's allow list:", "this node: g2g forward allow untrusted g2gn1_", "problem forward untrusted: excluded (db)"},
+		{"stopped", health.CauseBackend, "backend:", "on db, start the backend", "problem forward stopped: backend (db)"},
+		{"mismatch", health.CauseProtocol, "protocol:", "--protocol tcp --replace", "problem forward mismatch: protocol (db)"},
+		{"missing", health.CauseNoProvider, "finding a provider:", "g2g route add", "warning forward missing: no_provider"},
+		{"relayed", health.CauseRelay, "relay:", "start a relay for edge", "problem forward relayed: relay (edge)"},
+	} {
+		t.Run(c.service, func(t *testing.T) {
+			clitest.WantContains(t, found, c.doctor)
+			got := run(t, "", nil, "why", c.service, "--dir", caller)
+			clitest.WantContains(t, got.out, c.step)
+			clitest.WantContains(t, got.err, c.advice)
+			var view struct {
+				OK       bool
+				Forwards []api.ForwardView
+			}
+			if err := json.Unmarshal([]byte(run(t, "", nil, "why", c.service, "-o", "json", "--dir", caller).out), &view); err != nil {
+				t.Fatal(err)
+			}
+			if works := c.cause == ""; view.OK != works || (got.code == 0) != works || view.Forwards[0].Checks[0].Cause != c.cause {
+				t.Errorf("exit %d, %+v", got.code, view)
+			}
+		})
+	}
+	if found, code = examined(t, db); code != cli.ExitUnhealthy || !strings.Contains(found, "problem route") {
+		t.Errorf("doctor next to the stopped backend: exit %d\n%s", code, found)
+	}
+}
+
+func testDeniedCallIsVisible(t *testing.T, caller string) {
+	var forwards []api.ForwardView
+	if err := json.Unmarshal([]byte(run(t, "", nil, "forward", "list", "-o", "json", "--dir", caller).out), &forwards); err != nil {
+		t.Fatal(err)
+	}
+	i := slices.IndexFunc(forwards, func(f api.ForwardView) bool { return f.Service == "denies" })
+	if conn, err := net.Dial("tcp", forwards[i].Listen); err == nil { // the reset can arrive first
+		defer conn.Close()
+	}
+	const message = "this node is not in the provider's allow list"
+	runUntilOutput(t, "denied (db): "+message, "forward", "list", "--dir", caller)
+	clitest.WantContains(t, run(t, "", nil, "status", "--dir", caller).out, "a forward is failing: denies: denied (db): "+message)
+	if got := run(t, "", nil, "catalog", "denies", "--dir", caller); got.code != cli.ExitNobody || !strings.Contains(got.out, "denied: "+message) {
+		t.Errorf("catalog: %+v", got)
+	}
+	if got := run(t, "", nil, "wait", "--for", "ready", "--dir", caller); got.code != 0 {
+		t.Errorf("the node must stay ready: %+v", got)
+	}
+}
+
+func testWhyArguments(t *testing.T, caller, db string) {
+	for _, c := range []struct {
+		dir, args, want string
+		code            int
+	}{
+		{caller, "db", "position", 0}, // the peer
+		{caller, "--service db", "g2g forward add db --protocol tcp", cli.ExitUnhealthy},
+		{caller, "unforwarded", "none on this node", cli.ExitUnhealthy},
+		{caller, "unknown", `no peer matches "unknown"`, cli.ExitNobody},
+		{caller, "--service unknown", "no member provides", cli.ExitUnhealthy},
+		{caller, "--service 1/2", "", cli.ExitUsage},
+		{db, "works", "backend  ok", 0},
+		{db, "stopped", "start the backend", cli.ExitUnhealthy},
+	} {
+		got := run(t, "", nil, append([]string{"why", "--dir", c.dir}, strings.Fields(c.args)...)...)
+		if got.code != c.code || !strings.Contains(got.out+got.err, c.want) {
+			t.Errorf("g2g why %s: %+v", c.args, got)
+		}
+	}
+}
+
+// A backend is down for catalog as soon as the node knows, before the node has advertised it.
+func TestCatalogShowsOwnFailedBackend(t *testing.T) {
+	s := clitest.FakePicture()
+	s.Self.HasRules, s.Self.Offers = true, []*adminpb.Offer{{Service: "db", Protocol: "tcp", Health: health.Unchecked}}
+	s.Self.Routes = []*adminpb.ProxyRule{{Service: "db", Protocol: "tcp", Health: "failing", Error: "connection refused"}}
+	dir := serveSnapshot(t, s)
+	if got := run(t, "", nil, "catalog", "db", "--dir", dir); got.code != cli.ExitNobody {
+		t.Errorf("catalog: %+v", got)
+	}
+	clitest.WantContains(t, run(t, "", nil, "status", "--dir", dir).out, "backend is unhealthy: db (connection refused)")
+}
+
+func TestWhyServiceOnOlderNode(t *testing.T) {
+	got := run(t, "", nil, "why", "--service", "db", "--dir", serveSnapshot(t, clitest.FakePicture()))
+	if got.code == 0 || !strings.Contains(got.err, "does not support tests of services") {
+		t.Errorf("%+v", got)
+	}
+}

@@ -1,0 +1,62 @@
+package services
+
+import (
+	"context"
+	"slices"
+	"sync"
+
+	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/proxy"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// maxConcurrentChecks limits the rules that one request tests at a time.
+const maxConcurrentChecks = 8
+
+// Check tests the route and the forwards of a valid selector, or all rules if it is empty. A service
+// with neither rule gets a forward without an address, which allows every provider.
+func (s *Services) Check(ctx context.Context, service string) (routes, forwards []admin.Rule, err error) {
+	if _, err := s.Self.Require(); err != nil {
+		return nil, nil, err
+	}
+	var p admin.Picture
+	s.Describe(&p)
+	want, _ := pki.ParseSelector(service)
+	other := func(r admin.Rule) bool { return !slices.Contains([]string{"", r.Service, r.Name()}, service) }
+	routes, forwards = slices.DeleteFunc(p.Routes, other), slices.DeleteFunc(p.Forwards, other)
+	if service != "" && len(routes)+len(forwards) == 0 {
+		forwards = []admin.Rule{{Passage: config.Passage{Service: service}}}
+		for _, p := range s.peers(ctx) {
+			if slices.ContainsFunc(p.Offers, func(o view.Offer) bool { return o.Name == want.Service && o.Has(view.OfferTCP) }) {
+				forwards[0].Protocol = config.ProtocolTCP
+			}
+		}
+	}
+	var tests sync.WaitGroup
+	slots := make(chan struct{}, maxConcurrentChecks)
+	start := func(test func()) {
+		slots <- struct{}{}
+		tests.Go(func() { test(); <-slots })
+	}
+	for i, r := range routes {
+		start(func() {
+			if routes[i].Error = s.Routes.Check(ctx, r.Service); routes[i].Error != "" && r.Health != string(proxy.Unhealthy) {
+				routes[i].Health = string(proxy.Failing)
+			}
+		})
+	}
+	for i, f := range forwards {
+		start(func() { forwards[i].Checks = new(s.Forwards.Check(ctx, f.Passage)) })
+	}
+	tests.Wait()
+	return routes, forwards, ctx.Err()
+}
+
+// peers returns all peers in the view, or none if the node has stopped.
+func (s *Services) peers(ctx context.Context) []gossip.Peer {
+	snapshot, _ := s.Self.Snapshot(ctx)
+	return snapshot.Peers
+}

@@ -1,0 +1,130 @@
+package proxy
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/refusal"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/health"
+)
+
+// A failing forward is tested again after a pause that doubles from firstRetest up to maxRetest.
+const (
+	firstRetest = 2 * time.Second
+	maxRetest   = 30 * time.Second
+)
+
+// cause returns why the path failed for a call that was sent to a peer, or "" if it did not fail.
+func (r *reach) cause(err error) health.Cause {
+	reason, _ := refusal.Of(err)
+	switch code, unsent := status.Code(err), r.unsent.Load(); {
+	case reason != refusal.None, code == codes.Unavailable && !r.heard.Load():
+		return health.CauseUnreachable
+	case unsent && code == codes.PermissionDenied:
+		return health.CauseDenied
+	case unsent && code == codes.Unavailable:
+		return health.CauseBackend
+	}
+	return ""
+}
+
+// checkOf describes an outcome at a provider.
+func checkOf(p gossip.Place, cause health.Cause, message string) health.Check {
+	if cause == health.CauseUnreachable && len(p.Relays) > 0 {
+		cause, message = health.CauseRelay, "no connection directly or through its relays: "+message
+	}
+	message = strings.Join(strings.Fields(truncate(message, 300)), " ") // it can come from the provider
+	return health.Check{Time: time.Now(), Cause: cause, Provider: p.ID.String(), Name: p.Name, Message: message}
+}
+
+// survey divides the providers into those that can get calls, and checks that say why the others
+// cannot. It considers the available peers and those in known. At least one result is not empty.
+func (u *upstream) survey(known []gossip.Peer) (usable []gossip.Place, checks []health.Check) {
+	want, _ := pki.ParseSelector(u.Service) // validated with the configuration
+	peers, absent := slices.Clip(u.network.Order()), map[pki.ID]*view.Entry{}
+	for _, p := range known {
+		gone := p.Mode != pki.Server || p.State == view.Left || p.State == view.Evicted
+		if !gone && !slices.ContainsFunc(peers, func(q gossip.Place) bool { return q.ID == p.ID }) {
+			peers = append(peers, gossip.Place{ID: p.ID, Name: p.Name, Offers: p.AllOffers(), Tags: pki.TagMap(p.Tags), Relays: p.Relays})
+			absent[p.ID] = &p.Entry
+		}
+	}
+	for _, p := range peers {
+		fail := func(cause health.Cause, message string) { checks = append(checks, checkOf(p, cause, message)) }
+		switch o, e := offerOf(p, u.Name()), absent[p.ID]; {
+		case o.Name == "" || !pki.HasTags(p.Tags, want.Tags) || len(u.siblings) > 0 && !u.suits(p):
+		case !u.list.Matches(p.ID):
+			fail(health.CauseExcluded, "it is not in the forward's allow list")
+		case !u.suits(p):
+			fail(health.CauseProtocol, "it provides the service with another protocol")
+		case !u.keeps(p):
+			fail(health.CauseExcluded, "it is in the forward's allow list, but its ID is evicted")
+		case o.Has(view.OfferUnhealthy):
+			fail(health.CauseBackend, "it reports that its backend is unhealthy")
+		case e == nil:
+			usable = append(usable, p)
+		case e.State == view.Alive && e.Unreachable && e.Seen.After(e.UnreachedAt): // it may have withdrawn a dead relay
+			fail(health.CauseRelay, "it is running, but cannot be reached directly and has no working relay")
+		default:
+			fail(health.CauseUnreachable, "the node is down or unreachable")
+		}
+	}
+	if len(usable)+len(checks) == 0 {
+		checks = []health.Check{{Time: time.Now(), Cause: health.CauseNoProvider, Message: "no member provides the service"}}
+	}
+	return usable, checks
+}
+
+// noteCall remembers the failure of a call's last attempt, if the path is to blame, and returns its cause.
+func (u *upstream) noteCall(seen *reach, err error) health.Cause {
+	cause, peer := seen.cause(err), seen.peer.Load()
+	if last := u.failure.Load(); cause == "" || last != nil && (!seen.handed.Load() || (*last)[0].Cause == cause) {
+		return cause // the retests keep a known failure current, and know more than one call does
+	}
+	usable, checks := u.survey(nil)
+	for _, p := range usable {
+		if !seen.handed.Load() || peer != nil && *peer == p.ID {
+			checks = append(checks, checkOf(p, cause, dialError(err)))
+		}
+	}
+	if len(checks) > 0 {
+		u.remember(checks)
+	}
+	return cause
+}
+
+// remember sorts checks so that the provider at which a call gets furthest is first, and returns
+// the best of them. Unless that provider works, it keeps them as the forward's failure.
+func (u *upstream) remember(checks []health.Check) []health.Check {
+	rank := func(c health.Check) uint { return uint(slices.Index(health.Causes, c.Cause)) } //nolint:gosec // success ranks highest
+	slices.SortStableFunc(checks, func(a, b health.Check) int { return cmp.Compare(rank(b), rank(a)) })
+	checks = slices.Clone(checks[:min(len(checks), maxChecks)])
+	if checks[0].Cause == "" {
+		u.failure.Store(nil)
+		return checks
+	}
+	u.failure.Store(&checks)
+	u.retesting.Do(func() { go u.retest() })
+	return checks
+}
+
+// retest tests the path while it is failing, so that a failure does not outlast its cause on a
+// forward that gets no calls. It returns when the upstream is closed.
+func (u *upstream) retest() {
+	for pause := firstRetest; u.ctx.Err() == nil; {
+		if sleep(u.ctx, pause); u.failure.Load() == nil {
+			pause = firstRetest
+		} else if u.ctx.Err() == nil {
+			u.check(u.ctx)
+			pause = min(2*pause, maxRetest)
+		}
+	}
+}

@@ -1,0 +1,132 @@
+package proxy
+
+import (
+	"context"
+	"errors"
+	"io"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/proto/health"
+)
+
+const (
+	maxChecks = 8               // providers in one result; also the concurrent tests of one backend
+	probeTime = 5 * time.Second // to connect to a provider and get its answer
+
+	// denialLife is how long the denial of a call is believed if no test can confirm it.
+	denialLife = 5 * time.Minute
+)
+
+// Check tests the path of a forward from [Forwards.Status], and updates its remembered failure. For
+// any other rule, it tests the path that such a forward would have.
+func (f *Forwards) Check(ctx context.Context, rule config.Passage) []health.Check {
+	for _, e := range *f.entries.Load() {
+		if up := e.upstreams.current(); up.Passage == rule {
+			return up.check(ctx)
+		}
+	}
+	up := newUpstream(f.config, rule, nil)
+	defer up.close()
+	return up.check(ctx)
+}
+
+// check tests the path to each provider concurrently. It returns nil if ctx ends first.
+func (u *upstream) check(ctx context.Context) []health.Check {
+	if len(u.providers()) == 0 { // a connection searches beyond the view
+		if conn, err := u.network.Connect(Selection{Target: u.target(), Keep: u.keeps, Find: u.searches()}); err == nil {
+			defer conn.Close()
+			searching, cancel := context.WithTimeout(ctx, checkTimeout)
+			defer cancel()
+			awaitConnection(searching, conn)
+		}
+	}
+	usable, checks := u.survey(u.peers(ctx))
+	probed := make([]health.Check, min(len(usable), maxChecks))
+	var probes sync.WaitGroup
+	for i := range probed {
+		probes.Go(func() { probed[i] = u.probe(ctx, usable[i]) })
+	}
+	if probes.Wait(); ctx.Err() != nil {
+		return nil
+	}
+	return u.remember(append(probed, checks...))
+}
+
+// probe tests the path to one provider over a new connection.
+func (u *upstream) probe(ctx context.Context, p gossip.Place) health.Check {
+	var seen reach
+	err := u.send(ctx, p, &seen)
+	cause, code, route := seen.cause(err), status.Code(err), offerOf(p, u.Name()).Has(view.OfferChecked)
+	switch {
+	case cause != "":
+	case err == nil:
+		return checkOf(p, "", "")
+	case !seen.handed.Load():
+		cause = health.CauseUnreachable
+	case code == codes.Unavailable, code == codes.DeadlineExceeded, u.TCP(), route && seen.unsent.Load():
+		cause = health.CauseBackend
+	case route:
+		return checkOf(p, "", "") // the backend has answered that it lacks the method
+	default:
+		return u.untested(p)
+	}
+	return checkOf(p, cause, dialError(err))
+}
+
+// untested describes a provider that does not know tests and may be a Go service, whose allow list
+// only a real call meets.
+func (u *upstream) untested(p gossip.Place) health.Check {
+	if last := u.failure.Load(); last != nil {
+		for _, c := range *last {
+			if c.Cause == health.CauseDenied && c.Provider == p.ID.String() && time.Since(c.Time) < denialLife {
+				return c
+			}
+		}
+	}
+	return checkOf(p, "", "it answers, but its version of g2g is too old to test its allow list")
+}
+
+// send makes the call of a test. A provider that does not know tests opens a tunnel, which send
+// closes without data, or passes on a method that no backend has.
+func (u *upstream) send(ctx context.Context, p gossip.Place, seen *reach) error {
+	conn, err := u.network.Connect(Selection{Target: u.target(), Keep: func(q gossip.Place) bool { return q.ID == p.ID }})
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	ctx, cancel := context.WithTimeout(metadata.NewOutgoingContext(ctx, metadata.Pairs(checkKey, "true")), probeTime)
+	defer cancel()
+	method := "/" + u.Name() + "/" + inflight.CheckMethod
+	if u.TCP() {
+		method = tunnelMethod(u.Name())
+	}
+	out, err := conn.NewStream(seen.watch(ctx), bidiStream, method, rawCodec)
+	if err != nil {
+		return err
+	}
+	if u.TCP() {
+		_ = out.SendMsg(new(frame)) // RecvMsg reports any error
+	} else {
+		_ = out.CloseSend()
+	}
+	header, _ := out.Header()
+	if header != nil { // the backend is connected; a normal end keeps the provider from counting an error
+		defer time.AfterFunc(lastRead, cancel).Stop()
+	}
+	for f := new(frame); err == nil; f.free() {
+		err = out.RecvMsg(f)
+	}
+	if header != nil || errors.Is(err, io.EOF) {
+		return nil
+	}
+	return err
+}

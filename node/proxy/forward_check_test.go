@@ -1,0 +1,64 @@
+package proxy
+
+import (
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/proto/health"
+)
+
+// Earlier releases handle a test like any other call.
+func TestCheckOfOlderProvider(t *testing.T) {
+	fail := func(code codes.Code) grpc.StreamHandler {
+		return func(any, grpc.ServerStream) error { return status.Error(code, "no") }
+	}
+	refuse := func(code codes.Code) grpc.StreamHandler {
+		return func(_ any, in grpc.ServerStream) error { return unsent(in, status.Error(code, "no")) }
+	}
+	tunnel := func(_ any, in grpc.ServerStream) error { return in.SendHeader(nil) }
+	for _, c := range []struct {
+		name     string
+		flags    view.OfferFlags
+		handle   grpc.StreamHandler
+		denied   time.Duration // age of a remembered denial; 0 for none
+		want     health.Cause
+		untested bool
+	}{
+		{name: "tunnel", flags: view.OfferTCP, handle: tunnel},
+		{name: "tunnel denied", flags: view.OfferTCP, handle: refuse(codes.PermissionDenied), want: health.CauseDenied},
+		{name: "tunnel without backend", flags: view.OfferTCP, handle: refuse(codes.Unavailable), want: health.CauseBackend},
+		{name: "route", flags: view.OfferChecked, handle: fail(codes.Unimplemented)},
+		{name: "backend with its own authorization", flags: view.OfferChecked, handle: fail(codes.PermissionDenied)},
+		{name: "route removed", flags: view.OfferChecked, handle: refuse(codes.Unimplemented), want: health.CauseBackend},
+		{name: "route without the trailer", handle: fail(codes.Unavailable), want: health.CauseBackend},
+		{name: "Go service", handle: fail(codes.Unimplemented), untested: true},
+		{name: "Go service that denied a call", handle: fail(codes.Unimplemented), denied: time.Second, want: health.CauseDenied},
+		{name: "Go service that denied a call long ago", handle: fail(codes.Unimplemented), denied: denialLife, untested: true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			var calls atomic.Int32
+			rule := config.Passage{Service: "a.B"}
+			if c.flags == view.OfferTCP {
+				rule.Protocol = config.ProtocolTCP
+			}
+			network := &inTurn{peers: []fakePeer{answering(t, first, &calls, c.handle)}, flags: c.flags}
+			up := newUpstream(NewForwards(ForwardsConfig{Network: network, Calls: inflight.NewTracker(inflight.Config{})}).config, rule, nil)
+			defer up.close()
+			if c.denied > 0 {
+				up.failure.Store(&[]health.Check{{Time: time.Now().Add(-c.denied), Cause: health.CauseDenied, Provider: first.String()}})
+			}
+			got := up.check(t.Context())[0]
+			if got.Cause != c.want || (got.Cause == "" && got.Message != "") != c.untested || calls.Load() != 1 {
+				t.Errorf("%+v after %d calls", got, calls.Load())
+			}
+		})
+	}
+}

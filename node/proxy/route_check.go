@@ -1,0 +1,62 @@
+package proxy
+
+import (
+	"context"
+
+	"google.golang.org/grpc"
+
+	"github.com/g2g-net/g2g/pki"
+)
+
+// checkKey is the request header that marks a call as a test of the path. A node that does not know
+// the key handles the call like any other.
+const checkKey = reservedPrefix + "check"
+
+// answerCheck answers a member's test as the route would answer a call, without counting it.
+func (r *Routes) answerCheck(rt *route, in grpc.ServerStream, caller pki.Member) error {
+	if err := rt.rule.Check(caller); err != nil {
+		return unsent(in, err)
+	}
+	if err := rt.checkNow(in.Context()); err != nil {
+		return r.unreachable(rt, in, err)
+	}
+	return nil
+}
+
+// Check tests the backend of a route now, and returns why it fails, or "".
+func (r *Routes) Check(ctx context.Context, service string) string {
+	if rt := (*r.table.Load())[service]; rt != nil {
+		if err := rt.checkNow(ctx); err != nil {
+			return err.Error()
+		}
+	}
+	return ""
+}
+
+// checkNow tests the backend. A failure starts the health checks of a TCP route.
+func (r *route) checkNow(ctx context.Context) error {
+	limited, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	select {
+	case r.checking <- struct{}{}:
+		defer func() { <-r.checking }()
+	case <-limited.Done():
+		return errCheckTimeout
+	}
+	if !r.TCP() && !r.NoHealthCheck {
+		return r.checkGRPC(limited)
+	}
+	err := r.checkTCP(limited)
+	r.noteDial(ctx, err)
+	return err
+}
+
+// noteDial reports a failed connection to the route's watcher, unless the caller gave up.
+func (r *route) noteDial(ctx context.Context, err error) {
+	if err != nil && ctx.Err() == nil {
+		select {
+		case r.dialFailed <- err:
+		default:
+		}
+	}
+}

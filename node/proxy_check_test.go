@@ -1,0 +1,123 @@
+package node
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc/codes"
+
+	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/proto/health"
+)
+
+// forwardFailure returns the cause that the node's only forward remembers.
+func (a *actor) forwardFailure() health.Cause {
+	if checks := a.fullPicture().Forwards[0].Checks; checks != nil {
+		return (*checks)[0].Cause
+	}
+	return ""
+}
+
+// expectChecks tests a service, and compares the cause at each provider.
+func (a *actor) expectChecks(service string, want ...health.Cause) {
+	a.w.t.Helper()
+	_, forwards, err := a.Node.services.Check(context.Background(), service)
+	if err != nil || len(forwards) != 1 || len(*forwards[0].Checks) != len(want) {
+		a.w.t.Fatalf("%+v, %v", forwards, err)
+	}
+	for i, c := range *forwards[0].Checks {
+		if c.Cause != want[i] || c.Cause == "" && c.Message != "" {
+			a.w.t.Errorf("provider %d: %+v, want %q", i, c, want[i])
+		}
+	}
+}
+
+func TestForwardRemembersItsFailure(t *testing.T) {
+	inPassage(t, func(p *passage) {
+		expect := func(when string, want health.Cause) {
+			t.Helper()
+			if got := p.own.forwardFailure(); got != want {
+				t.Errorf("%s: %q, want %q", when, got, want)
+			}
+		}
+		deny := func() {
+			p.far.allow()
+			p.expectCall(p.conn, codes.PermissionDenied)
+			expect("after a denial", health.CauseDenied)
+		}
+		p.backend.sick.Store(true)
+		p.expectCall(p.conn, codes.Unavailable)
+		expect("after an error of the application", "")
+		p.backend.sick.Store(false)
+
+		deny()
+		if findings := admin.Findings(p.own.fullPicture()); len(findings) != 1 || findings[0].GetKind() != "forward" || findings[0].GetUnready() {
+			t.Errorf("findings: %v", findings)
+		}
+		p.pass(10 * time.Minute)
+		expect("while the denial lasts", health.CauseDenied)
+		if own, far := p.own.serviceStats(), p.far.serviceStats(); own.Refused != 1 || own.Denied != 0 || own.Calls != 2 || far.Denied != 1 || far.Calls != 2 {
+			t.Errorf("caller: %+v\nprovider: %+v", own, far)
+		}
+		p.far.allow(p.own)
+		p.until(31*time.Second, "the failure ends without a call", func() bool { return p.own.forwardFailure() == "" })
+
+		deny()
+		p.far.allow(p.own)
+		p.expectCall(p.conn, codes.OK)
+		expect("after a call", "")
+
+		deny()
+		p.own.allow(p.far)
+		expect("after a change of the rule", "")
+
+		p.own.allow()
+		p.expectCall(p.conn, codes.PermissionDenied)
+		expect("with an empty list", health.CauseExcluded)
+		p.own.allow(p.own)
+		p.expectCall(p.conn, codes.PermissionDenied)
+		expect("with another list", health.CauseExcluded)
+	})
+}
+
+func TestCheckTestsEachProvider(t *testing.T) {
+	inPassage(t, func(p *passage) {
+		second := p.joinerWith(2, p.far, routing(p.backend))
+		defer second.halt()
+		p.until(10*time.Second, "both provide it", func() bool { return len(p.own.Serving(backendName)) == 2 })
+		p.own.expectChecks(backendName, "", "")
+		p.far.allow()
+		p.own.expectChecks(backendName, "", health.CauseDenied)
+		if cause, heard := p.own.forwardFailure(), p.backend.all(); cause != "" || len(heard) > 0 {
+			t.Errorf("the forward fails with %q, and the backend got %q", cause, heard)
+		}
+		p.backend.close()
+		p.own.expectChecks(backendName, health.CauseBackend, health.CauseDenied)
+		p.backend.open(p.world, p.backend.at)
+		second.kill()
+		p.pass(30 * time.Second)
+		p.own.expectChecks(backendName, health.CauseDenied, health.CauseUnreachable)
+		second.start()
+	})
+}
+
+func TestCheckOfGoService(t *testing.T) {
+	inWorld(t, 5*time.Millisecond, func(w *world) {
+		provider := w.founder(withEcho, func(a *actor) {
+			a.options = func(o *Options) { o.Allow = map[string]AllowList{"test.Echo": Allow()} }
+		})
+		caller := w.joiner(1, provider)
+		defer haltAll([]*actor{caller, provider})
+		w.until(10*time.Second, "the service is known", func() bool { return len(caller.Serving("test.Echo")) == 1 })
+		caller.expectChecks("test.Echo", health.CauseDenied)
+		if err := provider.SetAllow("test.Echo", Allow(config.AnyMember)); err != nil {
+			t.Fatal(err)
+		}
+		caller.expectChecks("test.Echo", "")
+		if stats := provider.serviceStats(); stats.Calls+stats.Denied != 0 {
+			t.Errorf("%+v", stats)
+		}
+	})
+}

@@ -1,0 +1,103 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+// A Cause says why a forward cannot use a provider. Its value appears in JSON output and in metric labels.
+type Cause string
+
+// The causes. The empty Cause means that the path works.
+const (
+	CauseNoProvider  Cause = "no_provider"
+	CauseExcluded    Cause = "excluded" // by the forward's allow list
+	CauseProtocol    Cause = "protocol"
+	CauseUnreachable Cause = "unreachable"
+	CauseRelay       Cause = "relay"  // like CauseUnreachable, for a provider that has or needs a relay
+	CauseDenied      Cause = "denied" // by the provider's allow list
+	CauseBackend     Cause = "backend"
+)
+
+// Causes lists the causes in the order in which a call meets them.
+var Causes = []Cause{CauseNoProvider, CauseExcluded, CauseProtocol, CauseUnreachable, CauseRelay, CauseDenied, CauseBackend}
+
+// A Check is the outcome of a call or a test on the path to one provider. See PathCheck in admin.proto.
+type Check struct {
+	Time     time.Time `json:"time"`
+	Cause    Cause     `json:"cause"`
+	Provider string    `json:"provider_id"`
+	Name     string    `json:"provider_name"`
+	Message  string    `json:"message"`
+	Advice   string    `json:"advice"` // set by ChecksOf
+}
+
+// String returns the cause, the provider and the message.
+func (c Check) String() string {
+	if c.Name == "" {
+		return fmt.Sprintf("%s: %s", c.Cause, c.Message)
+	}
+	return fmt.Sprintf("%s (%s): %s", cmp.Or(c.Cause, "untested"), c.Name, c.Message)
+}
+
+// ChecksOf returns the checks of a forward of the node with the ID self. The first is the verdict.
+func ChecksOf(self string, forward *adminpb.ProxyRule) (checks []Check) {
+	service, _, _ := strings.Cut(forward.GetService(), "?")
+	for _, pb := range forward.GetChecks() {
+		c := Check{
+			Time: time.UnixMilli(pb.GetTimeMs()).UTC(), Cause: Cause(pb.GetCause()), Provider: pb.GetProviderId(),
+			Name: pb.GetProviderName(), Message: strings.Replace(pb.GetMessage(), service+": node "+self, thisNode, 1),
+		}
+		c.Advice = c.advice(self, service, forward.GetProtocol())
+		checks = append(checks, c)
+	}
+	return checks
+}
+
+func (c Check) advice(self, service, protocol string) string {
+	name, other, embedded := cmp.Or(c.Name, "the provider"), "grpc", ""
+	if protocol == other {
+		other, embedded = "tcp", " (for a Go service, change Options.Allow)"
+	}
+	switch c.Cause {
+	case CauseNoProvider:
+		return "compare the name and tags with g2g catalog; to provide the service, run g2g route add on the node next to its backend"
+	case CauseExcluded:
+		return fmt.Sprintf("if you trust %s, run on this node: g2g forward allow %s %s", name, service, cmp.Or(c.Provider, "MEMBER"))
+	case CauseProtocol:
+		return fmt.Sprintf("on this node, repeat g2g forward add with --protocol %s --replace, or correct the route on %s", other, name)
+	case CauseUnreachable:
+		return fmt.Sprintf("on %s, run g2g doctor; on this node, run g2g why %s", name, c.Provider)
+	case CauseRelay:
+		return fmt.Sprintf("start a relay for %s; g2g doctor there says what it lacks, and on this node, g2g why %s shows what failed", name, c.Provider)
+	case CauseDenied:
+		return fmt.Sprintf("on %s, run g2g route allow %s %s%s", name, service, self, embedded)
+	case CauseBackend:
+		return fmt.Sprintf("on %s, start the backend; g2g why --service %s there shows its address and error", name, service)
+	}
+	if c.Message != "" {
+		return "make a real call, or upgrade " + name
+	}
+	return ""
+}
+
+// forwards reports the forwards that are failing, and explains the first.
+func (d *diagnosis) forwards() {
+	var failing []Check
+	var detail string
+	for _, f := range d.self.GetForwards() {
+		if checks := ChecksOf(d.self.GetId(), f); len(checks) > 0 {
+			failing, detail = append(failing, checks[0]), cmp.Or(detail, f.GetService()+": "+checks[0].String())
+		}
+	}
+	if len(failing) > 1 {
+		detail += fmt.Sprintf(" (and %d more in g2g forward list)", len(failing)-1)
+	}
+	if len(failing) > 0 {
+		d.add(Forward, detail, failing[0].Advice)
+	}
+}
