@@ -104,7 +104,7 @@ func (u *upstream) noteCall(seen *reach, err error) health.Cause {
 // remember sorts checks so that the provider at which a call gets furthest is first, and returns
 // the best of them. Unless that provider works, it keeps them as the forward's failure.
 func (u *upstream) remember(checks []health.Check) []health.Check {
-	rank := func(c health.Check) uint { return uint(slices.Index(health.Causes, c.Cause)) } //nolint:gosec // success ranks highest
+	rank := func(c health.Check) uint { return uint(slices.Index(health.Causes, c.Cause)) } // -1, for success, ranks highest
 	slices.SortStableFunc(checks, func(a, b health.Check) int { return cmp.Compare(rank(b), rank(a)) })
 	checks = slices.Clone(checks[:min(len(checks), maxChecks)])
 	if checks[0].Cause == "" {

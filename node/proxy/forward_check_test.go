@@ -1,8 +1,13 @@
 package proxy
 
 import (
+	"context"
+	"log/slog"
+	"net"
+	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -61,4 +66,33 @@ func TestCheckOfOlderProvider(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Members can start tests at will, so a route limits those that hold a connection to its backend.
+func TestChecksOfOneBackendAreLimited(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var dials atomic.Int32
+		r := NewRoutes(RoutesConfig{
+			Calls: inflight.NewTracker(inflight.Config{}), Log: slog.New(slog.DiscardHandler), Changed: func(RouteStatus) {},
+			Dial: func(ctx context.Context, _ string) (net.Conn, error) {
+				dials.Add(1)
+				<-ctx.Done()
+				return nil, ctx.Err()
+			},
+		})
+		defer r.Close()
+		r.Apply([]config.Passage{{Service: "db", Protocol: config.ProtocolTCP}}, 0)
+		var checks sync.WaitGroup
+		defer checks.Wait()
+		for range 2 * maxChecks {
+			checks.Go(func() {
+				if r.Check(t.Context(), "db") == "" {
+					t.Error("a backend that does not answer passed")
+				}
+			})
+		}
+		if synctest.Wait(); dials.Load() != maxChecks {
+			t.Errorf("%d connections", dials.Load())
+		}
+	})
 }

@@ -2,7 +2,6 @@ package doctor
 
 import (
 	"context"
-	"errors"
 	"net"
 	"slices"
 
@@ -56,10 +55,10 @@ func (d *doctor) routes(ctx context.Context, routes []api.RouteView, caveat stri
 			if conn, err = new(net.Dialer).DialContext(ctx, "tcp", r.Backend); err == nil {
 				_ = conn.Close()
 			}
-		} else if r.Error != "" {
-			err = errors.New(r.Error)
 		}
 		switch {
+		case d.tested && r.Error != "":
+			d.problem("route", advice, "the backend for %s failed its test: %s", r.Service, r.Error)
 		case err != nil:
 			d.problem("route", advice, "cannot connect to the backend for %s: %s", r.Service, cli.Reason(err))
 		case r.Error != "":
