@@ -2,8 +2,10 @@ package cmd
 
 import (
 	"encoding/json"
+	"errors"
 	"io"
 	"net"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -69,6 +71,9 @@ func startPaths(t *testing.T) (caller, db string, relay *node.Node) {
 		}
 	})
 	caller, db = filepath.Dir(nodes[2].Info().Admin), filepath.Dir(nodes[1].Info().Admin)
+	if err := errors.Join(os.Chmod(caller, 0o700), os.Chmod(db, 0o700)); err != nil { // or doctor would always find a problem
+		t.Fatal(err)
+	}
 	for _, service := range []string{"works", "relayed"} {
 		runUntilOutput(t, "passes", "why", service, "--dir", caller)
 	}
@@ -83,7 +88,7 @@ func TestWhyAndDoctorNameTheCause(t *testing.T) {
 	if err := relay.Close(); err != nil {
 		t.Fatal(err)
 	}
-	runUntilOutput(t, "fails at  relay", "why", "relayed", "--dir", caller)
+	runUntilOutput(t, "has no working relay", "why", "relayed", "--dir", caller)
 	found, code := examined(t, caller)
 	if code != cli.ExitUnhealthy {
 		t.Errorf("doctor: exit %d", code)

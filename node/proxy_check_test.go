@@ -121,3 +121,12 @@ func TestCheckOfGoService(t *testing.T) {
 		}
 	})
 }
+
+// The caller is behind NAT too, so the provider cannot tell it that the relay is gone.
+func TestCheckThroughADeadRelay(t *testing.T) {
+	inNAT(t, natWorld{}, 1, 2, func(n *natWorld) {
+		n.public[0].kill()
+		n.pass(time.Second)
+		n.edges[0].expectChecks("test.Echo", health.CauseRelay, health.CauseUnreachable)
+	})
+}

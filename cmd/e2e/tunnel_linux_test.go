@@ -231,9 +231,10 @@ func streamRandom(l net.Listener, size int64) <-chan uint32 {
 				return
 			}
 			sum := crc32.NewIEEE()
-			_, _ = io.CopyN(io.MultiWriter(conn, sum), rand.NewChaCha8([32]byte{}), size)
-			_ = conn.Close()
-			sums <- sum.Sum32()
+			_, err = io.CopyN(io.MultiWriter(conn, sum), rand.NewChaCha8([32]byte{}), size)
+			if _ = conn.Close(); err == nil { // adding a rule tests it with a connection that ends early
+				sums <- sum.Sum32()
+			}
 		}
 	}()
 	return sums
