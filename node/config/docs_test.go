@@ -68,7 +68,7 @@ volume, such as a ConfigMap. Change the file at its source instead. Then run ~g2
 file is mounted by itself, because such a mount can keep showing the old contents. ~g2g init --force~ and a restore that
 would change a file that is mounted by itself fail before they change anything.
 
-~g2g route add --replace~ and ~g2g forward add --replace~ change a table in place, and keep its comments.
+The commands that change a route, forward or handler do so in place, and keep the comments in its table.
 
 ### Whether a node can start
 

@@ -17,8 +17,9 @@ type Edit struct {
 	texts []string
 	unset bool
 
-	remove func(Passage) bool // set by EditRules
-	add    []Passage
+	// tables returns the keys of each table before and after the edit. A nil in after deletes that
+	// table, and any beyond the length of before are appended. It is set by EditRules and EditHandler.
+	tables func(Config) (before, after [][]tableKey)
 }
 
 // Set returns an edit that sets the key with the given dotted name. A list takes several values,
@@ -56,7 +57,7 @@ func Unset(path string) (Edit, error) {
 	case k.Type == Passages:
 		return Edit{}, fmt.Errorf("%s consists of [[%[1]s]] tables; change them with g2g %[1]s add and g2g %[1]s remove", path)
 	case k.isTables():
-		return Edit{}, fmt.Errorf("%s consists of [[%s]] tables; change them in %s with an editor", path, path, FileName)
+		return Edit{}, fmt.Errorf("%s consists of [[%[1]s]] tables; change them with g2g handler add and g2g handler remove", path)
 	}
 	return Edit{key: k, unset: true}, nil
 }
@@ -73,8 +74,8 @@ func (e Edit) Apply(data []byte, file string) ([]byte, Loaded, error) {
 		edited = append(edited, '\n')
 	}
 	change := e.editSetting
-	if e.remove != nil {
-		change = e.editRules
+	if e.tables != nil {
+		change = e.editTables
 	}
 	edited, err := change(edited, file)
 	if err != nil {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 )
 
 // A RuleKind is the name of a list of proxy rules in g2g.toml.
@@ -41,22 +42,59 @@ func (kind RuleKind) Check(p Passage) (Passage, error) {
 // that table in place, and keeps its comments.
 func EditRules(kind RuleKind, remove func(Passage) bool, add ...Passage) (Edit, error) {
 	k, _ := lookUp(string(kind))
-	e := Edit{key: k, remove: remove}
-	for _, p := range add {
-		p, err := kind.Check(p)
-		if err != nil {
+	add = slices.Clone(add)
+	for i, p := range add {
+		var err error
+		if add[i], err = kind.Check(p); err != nil {
 			return Edit{}, err
 		}
-		e.add = append(e.add, p)
 	}
 	if k.Type != Passages || remove == nil {
 		return Edit{}, errors.New("edit rules: invalid kind or missing remove function")
 	}
-	return e, nil
+	return Edit{key: k, tables: func(c Config) (before, after [][]tableKey) {
+		replaced, appended := successors(c.Rules(kind), remove, add)
+		for i, old := range c.Rules(kind) {
+			before, after = append(before, old.keys(k)), append(after, nil)
+			if p, ok := replaced[i]; ok {
+				after[i] = p.keys(k)
+			} else if !remove(old) {
+				after[i] = before[i]
+			}
+		}
+		for _, p := range appended {
+			after = append(after, p.keys(k))
+		}
+		return before, after
+	}}, nil
 }
 
-// editRules applies an edit from EditRules. Comments between tables stay.
-func (e Edit) editRules(data []byte, file string) ([]byte, error) {
+// EditHandler returns an edit that changes the [[on]] table with index i to h and keeps its comments,
+// or deletes it if h is nil. If there is no such table, the edit appends h.
+func EditHandler(i int, h *Handler) (Edit, error) {
+	var keys []tableKey
+	if h != nil {
+		if reason := checkHandler(h.text()); reason != "" {
+			return Edit{}, errors.New(reason)
+		}
+		keys = h.keys()
+	}
+	k, _ := lookUp("on")
+	return Edit{key: k, tables: func(c Config) (before, after [][]tableKey) {
+		for _, old := range c.On {
+			before = append(before, old.keys())
+		}
+		if after = slices.Clone(before); i >= 0 && i < len(after) {
+			after[i] = keys
+		} else if h != nil {
+			after = append(after, keys)
+		}
+		return before, after
+	}}, nil
+}
+
+// editTables applies an edit from EditRules or EditHandler. Comments between tables stay.
+func (e Edit) editTables(data []byte, file string) ([]byte, error) {
 	layer, errs := parse(data, file)
 	if len(errs) > 0 {
 		return nil, errors.Join(truncateErrors(errs)...)
@@ -66,47 +104,45 @@ func (e Edit) editRules(data []byte, file string) ([]byte, error) {
 		return nil, fmt.Errorf("%s:%d: %s is an inline list, not [[%[3]s]] tables; change it with an editor",
 			file, lineAt(data, s.start), e.key.Path)
 	}
-	rules := layer.Apply(Config{}).Rules(RuleKind(e.key.Path))
-	successors, appended := e.successors(rules)
-	next := len(o) // the header of the following table
+	before, after := e.tables(layer.Apply(Config{}))
+	n, next := len(before), len(o) // next is the header of the following table
 	for i, s := range slices.Backward(o) {
 		if !s.header {
 			continue
 		}
-		if last := len(rules) - 1; s.table == e.key.Path {
-			if p, replaced := successors[last]; replaced {
-				data = rewriteTable(data, o[i+1:next], rules[last].keys(e.key), p.keys(e.key))
-			} else if e.remove(rules[last]) {
+		if s.table == e.key.Path {
+			if n--; after[n] == nil {
 				data = deleteLines(data, lineStart(data, s.start), nextLine(data, o[next-1].end))
+			} else if !slices.Equal(before[n], after[n]) {
+				data = rewriteTable(data, o[i+1:next], before[n], after[n])
 			}
-			rules = rules[:last]
 		}
 		next = i
 	}
-	for _, p := range appended {
-		data = append(slices.Clip(data), "\n"+e.key.table(p.keys(e.key))...)
+	for _, keys := range after[len(before):] {
+		data = append(slices.Clip(data), "\n"+e.key.table(keys)...)
 	}
 	return data, nil
 }
 
 // successors assigns each added rule to the index of a removed rule for the same service, preferably
 // one with the same address. It returns the added rules that replace none separately.
-func (e Edit) successors(rules []Passage) (successors map[int]Passage, appended []Passage) {
-	successors, appended = map[int]Passage{}, slices.Clone(e.add)
+func successors(rules []Passage, remove func(Passage) bool, add []Passage) (replaced map[int]Passage, appended []Passage) {
+	replaced, appended = map[int]Passage{}, slices.Clone(add)
 	for _, anyAddress := range []bool{false, true} {
 		for i, old := range rules {
 			j := slices.IndexFunc(appended, func(p Passage) bool { return p.Name() == old.Name() && (anyAddress || p.Address == old.Address) })
-			if _, taken := successors[i]; j >= 0 && !taken && e.remove(old) {
-				successors[i] = appended[j]
+			if _, taken := replaced[i]; j >= 0 && !taken && remove(old) {
+				replaced[i] = appended[j]
 				appended = slices.Delete(appended, j, j+1)
 			}
 		}
 	}
-	return successors, appended
+	return replaced, appended
 }
 
 // rewriteTable changes the statements of a table from one set of keys to another. It leaves the lines
-// of unchanged keys as they are, and adds new keys at the end.
+// of unchanged keys as they are, and adds new keys at the end. A new allow list takes the place of from.
 func rewriteTable(data []byte, statements outline, from, to []tableKey) []byte {
 	assignment := func(keys []tableKey, name string) string {
 		if i := slices.IndexFunc(keys, func(k tableKey) bool { return k.name == name }); i >= 0 {
@@ -114,20 +150,68 @@ func rewriteTable(data []byte, statements outline, from, to []tableKey) []byte {
 		}
 		return ""
 	}
+	newKey := func(s statement) string {
+		if s.key == fromKey && assignment(to, allowKey) != "" {
+			return allowKey
+		}
+		return s.key
+	}
 	last := statements[len(statements)-1]
 	indent := string(data[lineStart(data, last.start):last.start])
 	for _, k := range slices.Backward(to) {
-		if _, present := statements.find(func(s statement) bool { return s.key == k.name }); !present {
+		if _, present := statements.find(func(s statement) bool { return newKey(s) == k.name }); !present {
 			end := nextLine(data, last.end)
 			data = slices.Concat(data[:end], []byte(indent+assignment(to, k.name)+"\n"), data[end:])
 		}
 	}
 	for _, s := range slices.Backward(statements) {
-		if wanted := assignment(to, s.key); wanted != assignment(from, s.key) {
+		switch old, wanted := string(data[s.start:s.end]), assignment(to, newKey(s)); {
+		case wanted == assignment(from, s.key):
+		case wanted != "" && newKey(s) == allowKey && strings.Contains(old, "\n"):
+			data = slices.Concat(data[:s.start], []byte(rewriteAllow(old, wanted)), data[s.end:])
+		default:
 			data = s.replace(data, wanted)
 		}
 	}
 	return data
+}
+
+// rewriteAllow changes an allow list of several lines to the entries of the statement wanted. Members
+// that stay keep their line and comment. A line that loses all of its members is deleted. It relies on
+// valid entries having no spaces, quotes, brackets, commas or number signs.
+func rewriteAllow(old, wanted string) string {
+	entries := func(code string) []string {
+		return strings.FieldsFunc(code[strings.Index(code, "[")+1:], func(r rune) bool { return strings.ContainsRune(" \t,]\"'", r) })
+	}
+	indentOf := func(line string) string { return line[:len(line)-len(strings.TrimLeft(line, " \t"))] }
+	missing, lines, indent := entries(wanted), strings.Split(old, "\n"), "  "
+	var b strings.Builder
+	for n, line := range lines {
+		code, _, _ := strings.Cut(line, "#")
+		var kept []string
+		for _, entry := range entries(code) {
+			id, _, _ := strings.Cut(entry, "@")
+			if i := slices.IndexFunc(missing, func(e string) bool { return e == id || strings.HasPrefix(e, id+"@") }); i >= 0 {
+				kept, missing = append(kept, tomlString(missing[i])+","), slices.Delete(missing, i, i+1)
+			}
+		}
+		start, comment := indentOf(line), line[len(strings.TrimRight(code, " \t")):]
+		switch {
+		case n == 0:
+			start = allowKey + " = ["
+		case len(kept) > 0:
+			indent = start
+		case len(entries(code)) > 0 || n == len(lines)-1:
+			continue
+		default:
+			start = ""
+		}
+		b.WriteString(start + strings.Join(kept, " ") + comment + "\n")
+	}
+	for _, entry := range missing {
+		b.WriteString(indent + tomlString(entry) + ",\n")
+	}
+	return b.String() + indentOf(lines[len(lines)-1]) + "]"
 }
 
 // deleteLines removes data[start:end] and one empty line before it.

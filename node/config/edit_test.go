@@ -48,7 +48,7 @@ func TestEditErrors(t *testing.T) {
 		{"", "log.level loud", "valid values: debug, info"},
 		{"", "name a b", "expected one value"},
 		{"", "route a.B=127.0.0.1:1", "with g2g route add"},
-		{"", "on dead=/a", "with an editor"},
+		{"", "on dead=/a", "with g2g handler add"},
 		{"", "register.listen :7401", "port conflicts with gossip.listen"},
 		{"log = {level = 'warn'}\n", "log.level", "f:1: log is not a [log] table"},
 		{"[log]\nlevl = 1\n", "name a", `f:2:1: unknown key "log.levl"`},

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -141,4 +142,26 @@ func (l Loaded) Entries() []Entry {
 		entries = append(entries, Entry{k.Path, strings.Join(k.texts(l.Config), ","), l.Origin(k.Path)})
 	}
 	return entries
+}
+
+// firstHandler matches the first handler in the value of an [Entry]. A comma alone does not end it,
+// because the JSON form and paths can contain commas.
+var firstHandler = regexp.MustCompile(`(?s)^(\{(?:"(?:[^"\\]|\\.)*"|[^"}])*\}|.+?)(?:,\{"event":|,[\w.:*-]+=|$)`)
+
+// SetTables sets the routes, forwards or handlers of c from the key and value of their [Entry]. It
+// checks only the syntax.
+func (c *Config) SetTables(key, value string) error {
+	k, _ := lookUp(key)
+	if !k.isTables() {
+		return errors.New(quoted(key) + " is not a list of tables")
+	}
+	var texts []string
+	for value != "" {
+		text, _, _ := strings.Cut(value, ",")
+		if k.Type == Handlers {
+			text = firstHandler.FindStringSubmatch(value)[1]
+		}
+		texts, value = append(texts, text), strings.TrimPrefix(value[len(text):], ",")
+	}
+	return k.assign(c, texts)
 }

@@ -136,9 +136,3 @@ func (c *Client) candidates(ctx context.Context, text string, purpose Purpose) (
 	}
 	return known, list, nil
 }
-
-// Identify is like [Client.Member] for a member that is to be granted access.
-func (c *Client) Identify(ctx context.Context, text string) (PeerView, error) {
-	m, err := c.Member(ctx, text, ToGrant)
-	return PeerView{ID: m.ID, Name: m.Name, State: m.State}, err
-}

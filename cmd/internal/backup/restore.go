@@ -5,10 +5,12 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/local"
 	"github.com/g2g-net/g2g/node/config"
@@ -37,7 +39,8 @@ If the directory already holds a node, pass --force. The files that are replaced
 the subdirectory before-restore-TIME.
 
 The restore revokes the node's outstanding tokens, except standing tokens, because the backup does
-not show which were used or revoked later.
+not show which were used or revoked later. It also brings back the allow lists of the backup, and
+prints them. Before you start the node, remove the members that should no longer be in them.
 
 Never run two copies of a node. Make sure that the original is stopped permanently before you start
 the restored one.`,
@@ -52,11 +55,14 @@ the restored one.`,
 		if err != nil {
 			return err
 		}
+		before, replaces := settingsIn(dir)
 		restored, err := restore(c.Context(), a, dir, args[0], *force)
 		if err != nil {
 			return explainRestore(a, err, dir)
 		}
 		reportRestore(a, restored, dir)
+		reportAccess(a, dir, before, replaces)
+		a.Note("make sure that no other copy of this node runs, then start it with %s", cli.ServeCommand(dir, a.AtDir(dir)))
 		if format.Value != cli.AsJSON {
 			return nil
 		}
@@ -131,10 +137,34 @@ func reportRestore(a *cli.App, r store.Restored, dir string) {
 	if m, err := local.MembershipIn(dir); err == nil && m.Evicted() {
 		a.Warn("%s; run g2g doctor%s to see how to recover", cli.Reason(m.CheckValid()), a.AtDir(dir))
 	}
-	if file, err := config.LoadFile(filepath.Join(dir, config.FileName)); err == nil && len(file.Config.On) > 0 {
+	if file, _ := settingsIn(dir); len(file.On) > 0 {
 		if _, err := os.Stat(filepath.Join(dir, store.HandlerMembersFile)); err != nil {
 			a.Warn("if handlers keep a list of peers, clear it before you start the node; the backup has no record of its entries")
 		}
 	}
-	a.Note("make sure that no other copy of this node runs, then start it with %s", cli.ServeCommand(dir, a.AtDir(dir)))
+}
+
+// settingsIn returns the settings in the g2g.toml of dir, and whether that is a valid file.
+func settingsIn(dir string) (config.Config, bool) {
+	path := filepath.Join(dir, config.FileName)
+	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
+		return config.Config{}, false
+	}
+	file, err := config.LoadFile(path)
+	return file.Config, err == nil
+}
+
+// reportAccess warns of the restored allow lists. If they replace those in before, it also names the
+// members that regain access.
+func reportAccess(a *cli.App, dir string, before config.Config, replaces bool) {
+	after, _ := settingsIn(dir)
+	if lists := api.DescribeAccess(after); len(lists) > 0 {
+		a.Warn("the allow lists are those of the backup; repeat any later removal with g2g route, forward or handler allow --remove:\n%s",
+			strings.Join(lists, "\n"))
+	}
+	for _, c := range api.DiffAccess(before, after) {
+		if replaces {
+			a.Warn("compared with the replaced %s, %s", config.FileName, c)
+		}
+	}
 }

@@ -65,6 +65,9 @@ func UnknownCommand(c *cobra.Command, before, typed string) error {
 	if len(near) > 0 {
 		hint = DidYouMean(WithPrefix(before+" ", near))
 	}
+	if typed == "restart" && !c.HasParent() { // its nearest word is restore, which replaces the node
+		hint = "to apply g2g.toml, run g2g reload; to restart the node, run systemctl restart g2g, or g2g leave and then g2g serve"
+	}
 	return WrongUsage(fmt.Sprintf("unknown command %q", typed), hint)
 }
 

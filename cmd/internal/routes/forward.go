@@ -24,13 +24,13 @@ Forwards are stored as [[forward]] tables in g2g.toml.
 
 Without a command, lists the forwards.`,
 		Example: "  g2g forward add postgres --protocol tcp --listen 127.0.0.1:15432 --allow db-1\n  g2g forward",
-	}, forwardAddCommand(a), ruleRemoveCommand(a, config.Forward), forwardListCommand(a))
+	}, forwardAddCommand(a), ruleAllowCommand(a, config.Forward), ruleRemoveCommand(a, config.Forward), forwardListCommand(a))
 }
 
 func forwardAddCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "add SERVICE... --listen ADDRESS",
-		Short: "Add a forward",
+		Short: "Add or change a forward",
 		Long: `Listens on a loopback address and passes calls or connections to the nearest providers of SERVICE.
 To use only providers with certain tags, write 'postgres?role=primary'. Several gRPC services can
 share an address.

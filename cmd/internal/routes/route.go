@@ -1,5 +1,5 @@
 // Package routes implements g2g route, forward and catalog, which offer, reach and list gRPC and
-// TCP services. It edits the rules in g2g.toml, and leaves the proxying to the node.
+// TCP services, and g2g handler. It edits the rules in g2g.toml, and leaves their effect to the node.
 package routes
 
 import (
@@ -33,13 +33,13 @@ through a forward; see "g2g forward". Routes are stored as [[route]] tables in g
 
 Without a command, lists the routes.`,
 		Example: "  g2g route add postgres --protocol tcp --backend 127.0.0.1:5432 --allow web-1\n  g2g route",
-	}, routeAddCommand(a), ruleRemoveCommand(a, config.Route), routeListCommand(a))
+	}, routeAddCommand(a), ruleAllowCommand(a, config.Route), ruleRemoveCommand(a, config.Route), routeListCommand(a))
 }
 
 func routeAddCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "add SERVICE... --backend ADDRESS",
-		Short: "Add a route",
+		Short: "Add or change a route",
 		Long: `Offers each SERVICE to other members, and passes their calls or connections to the backend. SERVICE
 is the full name of a gRPC service, or a name of your choice for a TCP service. Names consist of
 letters, digits, underscores and dots, and must not start with a digit. A TCP service name can also
@@ -163,7 +163,9 @@ func allowCell(entries []string) string {
 	}
 	short := make([]string, len(entries))
 	for i, entry := range entries {
-		short[i] = cli.ShortID(entry)
+		id := api.EntryID(entry)
+		date, _, _ := strings.Cut(entry[len(id):], "T") // of an ID@TIME entry
+		short[i] = cli.ShortID(id) + date
 	}
 	return cli.ListFirst(short)
 }

@@ -15,17 +15,21 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/local"
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/pki"
 )
 
 const ruleAddHelp = `
 
---allow takes node IDs, or '*' for every member. It also takes a name or ID prefix that exactly one
-member has, and prints the ID that it stores. Check that ID, because members choose their own names.
+With --replace, the existing rule keeps every option that you do not pass. To turn one off, set it to
+false or to its default. --allow replaces the whole list; the allow command changes single members.` + ruleEditHelp
 
-The command changes g2g.toml and reloads the running node, which also applies any other changes in
-the file. If the node rejects the result, the file is restored. If the node is not running, only the
-file is changed.`
+const ruleEditHelp = `
+
+A member is a node ID, or '*' for every member. It can also be a name or ID prefix that exactly one
+member has. Check the ID that the command prints, because members choose their own names.
+
+The command changes g2g.toml, reloads the running node and reports who gains or loses access. The
+reload also applies any other changes in the file. If the node rejects the result, the file is
+restored. If the node is not running, only the file is changed.`
 
 // A ruleReport prints the rules that a running node has just accepted.
 type ruleReport func(ctx context.Context, a *cli.App, node *api.Client, added []config.Passage, format string) error
@@ -34,34 +38,35 @@ type ruleReport func(ctx context.Context, a *cli.App, node *api.Client, added []
 func ruleAddCommand(a *cli.App, c *cobra.Command, kind config.RuleKind, rule *config.Passage, report ruleReport) *cobra.Command {
 	c.Flags().StringVar(&rule.Protocol, "protocol", "", "grpc (default) or tcp")
 	allow := c.Flags().StringSlice("allow", nil, "members to allow, by node ID or name, or '*' for all; can be repeated")
-	replace := c.Flags().Bool("replace", false, "replace the existing "+string(kind)+" for each service")
+	replace := c.Flags().Bool("replace", false, "change the existing "+string(kind)+" for each service")
 	f := cli.Output(c)
 	c.Args = atLeastOneService
 	c.ValidArgsFunction = cobra.NoFileCompletions
 	c.RunE = func(c *cobra.Command, services []string) error {
 		ctx := c.Context()
-		if rule.Address == "" {
-			return cli.WrongUsage("missing --"+map[config.RuleKind]string{config.Route: "backend", config.Forward: "listen"}[kind], "")
+		r := ruleRequest{kind: kind, given: *rule, isGiven: c.Flags().Changed, replace: *replace}
+		if r.isGiven("allow") {
+			r.given.Allow = config.Allow() // a placeholder, so that usage errors come before any lookup
 		}
-		if c.Flags().Changed("allow") {
-			rule.Allow = config.Allow() // a placeholder, so that usage errors come before any lookup
-		}
-		added, err := rulesFor(kind, *rule, services)
-		if err == nil && rule.Allow.IsSet() {
-			if rule.Allow, err = resolveAllow(ctx, a, *allow); err == nil {
-				added, err = rulesFor(kind, *rule, services)
-			}
-		}
-		if err != nil {
+		added, err := r.rules(nil, services)
+		if err != nil && !r.replace { // otherwise the file may supply what is missing
 			return err
+		}
+		if r.isGiven("allow") {
+			if r.given.Allow, err = resolveAllow(ctx, a, *allow); err != nil {
+				return err
+			}
 		}
 		if kind == config.Route && inClientMode(ctx, a) {
 			return &cli.Failure{
 				Why: errors.New("a client-mode node cannot provide services"), Hint: "rejoin with a server-mode token", Code: cli.ExitFailed,
 			}
 		}
-		applied, err := editRules(ctx, a, kind, func(existing []config.Passage) (config.Edit, error) {
-			return addition(kind, existing, added, *replace)
+		_, applied, err := editRules(ctx, a, kind, func(file config.Config) (config.Edit, error) {
+			if added, err = r.rules(file.Rules(kind), services); err != nil {
+				return config.Edit{}, err
+			}
+			return r.addition(file.Rules(kind), added)
 		})
 		switch {
 		case err != nil:
@@ -90,45 +95,6 @@ func atLeastOneService(c *cobra.Command, args []string) error {
 	return cli.ExactArgs(1, "SERVICE")(c, args[:min(len(args), 1)])
 }
 
-// rulesFor returns a valid copy of rule for each service.
-func rulesFor(kind config.RuleKind, rule config.Passage, services []string) (rules []config.Passage, err error) {
-	for _, rule.Service = range services {
-		checked, err := kind.Check(rule)
-		if err != nil {
-			return nil, cli.WrongUsage(fmt.Sprintf("invalid %s for %.80q at %.80q: %v", kind, rule.Service, rule.Address, err),
-				"see g2g "+string(kind)+" add --help")
-		}
-		rules = append(rules, checked)
-	}
-	return rules, nil
-}
-
-// addition returns the edit that adds rules. An identical rule is no conflict, so scripts can repeat
-// the command.
-func addition(kind config.RuleKind, existing, added []config.Passage, replace bool) (config.Edit, error) {
-	conflicts := func(old config.Passage) bool {
-		return !slices.Contains(added, old) && slices.ContainsFunc(added, func(p config.Passage) bool {
-			return p.Name() == old.Name() && (kind == config.Route || p.Address == old.Address || replace && p.Service == old.Service)
-		})
-	}
-	if i := slices.IndexFunc(existing, conflicts); i >= 0 && !replace {
-		return config.Edit{}, &cli.Failure{
-			Why:  fmt.Errorf("%s already has a %s with other settings, at %s", existing[i].Name(), kind, existing[i].Address),
-			Hint: "pass --replace to replace it", Code: cli.ExitFailed,
-		}
-	}
-	for _, old := range api.Matching(existing, conflicts) {
-		if old.Allow.IsSet() && !added[0].Allow.IsSet() {
-			return config.Edit{}, &cli.Failure{
-				Why:  fmt.Errorf("the %s for %s has an allow list, which the new one would drop", kind, old.Name()),
-				Hint: "repeat the list with --allow, or pass --allow '*' to allow every member", Code: cli.ExitUsage,
-			}
-		}
-	}
-	missing := slices.DeleteFunc(slices.Clone(added), func(p config.Passage) bool { return slices.Contains(existing, p) })
-	return config.EditRules(kind, conflicts, missing...)
-}
-
 func ruleRemoveCommand(a *cli.App, kind config.RuleKind) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "remove SERVICE...",
@@ -140,26 +106,17 @@ no %[1]s in the file.`, kind),
 		Args:              atLeastOneService,
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
-	var listen string
-	if kind == config.Forward {
-		c.Flags().StringVar(&listen, "listen", "", "remove only the forwards with this listen address in g2g.toml")
-	}
+	selectRules := ruleSelector(c, kind)
 	f := cli.Output(c)
 	c.RunE = func(c *cobra.Command, services []string) error {
-		if listen != "" {
-			at, err := kind.Check(config.Passage{Service: "any", Address: listen})
-			if listen = at.Address; err != nil {
-				return cli.WrongUsage("invalid --listen: "+err.Error(), "")
-			}
-		}
 		var removed []removedView
-		applied, err := editRules(c.Context(), a, kind, func(existing []config.Passage) (config.Edit, error) {
-			rules, err := named(kind, existing, services, listen)
+		_, applied, err := editRules(c.Context(), a, kind, func(file config.Config) (config.Edit, error) {
+			rules, err := selectRules(file, services...)
 			if err != nil {
 				return config.Edit{}, err
 			}
 			for _, p := range rules {
-				removed = append(removed, removedView{Service: p.Service, Address: p.Address, Status: api.ChangeSaved})
+				removed = append(removed, removedView{Service: p.Service, Address: p.Address})
 			}
 			return config.EditRules(kind, func(p config.Passage) bool { return slices.Contains(rules, p) })
 		})
@@ -167,14 +124,10 @@ no %[1]s in the file.`, kind),
 			return err
 		}
 		for i, r := range removed {
-			if a.Note("removed the %s for %s at %s", kind, r.Service, r.Address); applied {
-				removed[i].Status = api.ChangeApplied
-			}
+			a.Note("removed the %s for %s at %s", kind, r.Service, r.Address)
+			removed[i].Status = editStatus(applied)
 		}
-		if f.Value == cli.AsTable {
-			return nil
-		}
-		return cli.Listing[removedView]{Name: func(r removedView) string { return r.Service }}.Write(a.Out, f.Value, removed)
+		return writeForScripts(a, f, removed, func(r removedView) string { return r.Service })
 	}
 	return c
 }
@@ -184,6 +137,37 @@ type removedView struct {
 	Service string `json:"service"`
 	Address string `json:"address"`
 	Status  string `json:"status"` // applied, or saved if the node is not running
+}
+
+// editStatus returns the status of an edit in JSON output.
+func editStatus(applied bool) string {
+	if applied {
+		return api.ChangeApplied
+	}
+	return api.ChangeSaved
+}
+
+// writeForScripts prints rows unless the format is a table, whose reader has seen the notes.
+func writeForScripts[T any](a *cli.App, f *cli.Format, rows []T, name func(T) string) error {
+	if f.Value == cli.AsTable {
+		return nil
+	}
+	return cli.Listing[T]{Name: name}.Write(a.Out, f.Value, rows)
+}
+
+// ruleSelector adds --listen to a command for forwards, and returns a function that selects its rules.
+func ruleSelector(c *cobra.Command, kind config.RuleKind) func(file config.Config, services ...string) ([]config.Passage, error) {
+	var listen string
+	if kind == config.Forward {
+		c.Flags().StringVar(&listen, "listen", "", "select only the forwards with this listen address in g2g.toml")
+	}
+	return func(file config.Config, services ...string) ([]config.Passage, error) {
+		at, err := kind.Check(config.Passage{Service: "any", Address: listen})
+		if err != nil && listen != "" {
+			return nil, cli.WrongUsage("invalid --listen: "+err.Error(), "")
+		}
+		return named(kind, file.Rules(kind), services, at.Address)
+	}
 }
 
 // named returns the rules for the given services, each of which must have one.
@@ -207,29 +191,34 @@ func named(kind config.RuleKind, existing []config.Passage, services []string, a
 	return rules, nil
 }
 
-// editRules applies the edit that plan makes for the file's rules, and reports whether a running node
-// has put the result into effect.
-func editRules(ctx context.Context, a *cli.App, kind config.RuleKind, plan func([]config.Passage) (config.Edit, error)) (applied bool, err error) {
+// editRules applies the edit that plan makes for the file, and prints who gains or loses access. It
+// returns those changes, and whether a running node has put them into effect.
+func editRules(
+	ctx context.Context, a *cli.App, kind config.RuleKind, plan func(file config.Config) (config.Edit, error),
+) (access []api.AccessChange, applied bool, err error) {
 	dir, err := a.Dir()
 	if err != nil {
-		return false, err
+		return nil, false, err
 	}
 	file, err := local.OpenConfig(ctx, dir)
 	if err != nil {
-		return false, err
+		return nil, false, err
 	}
 	defer file.Close()
 	if err := a.CheckConfigLoss(dir); err != nil {
-		return false, err
+		return nil, false, err
 	}
 	unchanged, _ := config.EditRules(kind, func(config.Passage) bool { return false })
+	if kind == handlerKind {
+		unchanged, _ = config.EditHandler(-1, nil)
+	}
 	_, before, err := unchanged.Apply(file.Original, file.Path)
 	if err != nil {
-		return false, &cli.Failure{Why: err, Hint: "the file was not changed", Code: cli.ExitFailed}
+		return nil, false, &cli.Failure{Why: err, Hint: "the file was not changed", Code: cli.ExitFailed}
 	}
-	edit, err := plan(before.Config.Rules(kind))
+	edit, err := plan(before.Config)
 	if err != nil {
-		return false, err
+		return nil, false, err
 	}
 	data, after, err := edit.Apply(file.Original, file.Path)
 	if err != nil { // a conflict with another rule; the position is in a file that was never written
@@ -237,11 +226,12 @@ func editRules(ctx context.Context, a *cli.App, kind config.RuleKind, plan func(
 		if _, rule, ok := strings.Cut(text, "] = "); ok {
 			err = errors.New(rule)
 		}
-		return false, &cli.Failure{Why: err, Hint: "the file was not changed", Code: cli.ExitFailed}
+		return nil, false, &cli.Failure{Why: err, Hint: "the file was not changed", Code: cli.ExitFailed}
 	}
 	if err := file.CheckEdit(ctx, a, after.Config); err != nil {
-		return false, err
+		return nil, false, err
 	}
+	intended := api.DiffAccess(before.Config, after.Config)
 	err = api.Call(ctx, a, func(node *api.Client) error {
 		if err := checkEditable(ctx, node, kind); err != nil {
 			return err
@@ -249,16 +239,29 @@ func editRules(ctx context.Context, a *cli.App, kind config.RuleKind, plan func(
 		if err := file.Write(data); err != nil {
 			return err
 		}
-		return reloadRules(ctx, a, node, kind, file)
+		changes, err := reloadRules(ctx, a, node, kind, file)
+		access = node.ReportReload(ctx, a, changes, func(c api.AccessChange) bool { return slices.Contains(intended, c) })
+		return err
 	})
 	if !errors.Is(err, api.ErrNoNode) {
-		return err == nil, err
+		return access, err == nil, err
 	}
 	if err := file.Write(data); err != nil {
-		return false, err
+		return nil, false, err
+	}
+	for _, change := range intended {
+		change.Print(a)
 	}
 	a.Warn("the node is not running; the change takes effect when it starts")
-	return false, nil
+	return intended, false, nil
+}
+
+// settingOf returns the key of the setting that holds the rules of a kind.
+func settingOf(kind config.RuleKind) string {
+	if kind == handlerKind {
+		return "on"
+	}
+	return string(kind)
 }
 
 // checkEditable returns an error unless the running node takes its rules from the file.
@@ -274,7 +277,11 @@ func checkEditable(ctx context.Context, node *api.Client, kind config.RuleKind) 
 		return errors.New("the node is embedded in a program that does not support reloading; change the program's own configuration")
 	}
 	for _, s := range running.Settings {
-		if s.Key == string(kind) && s.Origin != "default" && !s.FromFile() {
+		switch {
+		case s.Key != settingOf(kind):
+		case !s.Reloadable:
+			return api.TooOld("changing " + string(kind) + "s while it runs")
+		case s.Origin != "default" && !s.FromFile():
 			return &cli.Failure{
 				Why:  fmt.Errorf("the node's %ss come from %s, which overrides %s", kind, s.Origin, config.FileName),
 				Hint: "change that variable and restart the node", Code: cli.ExitFailed,
@@ -285,49 +292,17 @@ func checkEditable(ctx context.Context, node *api.Client, kind config.RuleKind) 
 }
 
 // reloadRules reloads the node, and restores the file if the node rejects it.
-func reloadRules(ctx context.Context, a *cli.App, node *api.Client, kind config.RuleKind, file *local.ConfigFile) error {
+func reloadRules(ctx context.Context, a *cli.App, node *api.Client, kind config.RuleKind, file *local.ConfigFile) ([]api.ChangeView, error) {
 	changes, err := node.Reload(ctx)
 	if reply, answered := status.FromError(err); answered && reply.Code() == codes.Unknown {
-		return errors.Join(fmt.Errorf("the node rejected the change: %s", reply.Message()), file.Revert())
+		return nil, errors.Join(fmt.Errorf("the node rejected the change: %s", reply.Message()), file.Revert())
 	}
 	if err != nil {
-		return fmt.Errorf("%s was saved, but may not be in effect: %s", file.Path, cli.Reason(err))
+		return nil, fmt.Errorf("%s was saved, but may not be in effect: %s", file.Path, cli.Reason(err))
 	}
-	others := slices.DeleteFunc(api.KeysWith(changes, api.ChangeApplied), func(k string) bool { return k == string(kind) })
+	others := slices.DeleteFunc(api.KeysWith(changes, api.ChangeApplied), func(k string) bool { return k == settingOf(kind) })
 	if len(others) > 0 {
 		a.Warn("the reload also applied earlier changes to %s", cli.List(others))
 	}
-	return nil
-}
-
-// resolveAllow turns the values of --allow into an allow list.
-func resolveAllow(ctx context.Context, a *cli.App, values []string) (config.AllowList, error) {
-	var entries []string
-	for _, value := range values {
-		if _, err := pki.ParseID(value); err != nil && value != config.AnyMember {
-			var member api.PeerView
-			err := api.Call(ctx, a, func(node *api.Client) (err error) {
-				member, err = node.Identify(ctx, value)
-				return api.OrTooOld(err, "names in --allow")
-			})
-			if errors.Is(err, api.ErrNoNode) {
-				err = &cli.Failure{
-					Why:  fmt.Errorf("cannot look up %.80q because the node is not running", value),
-					Hint: "start the node, or pass a full node ID", Code: cli.CodeOf(err),
-				}
-			}
-			if err != nil {
-				return config.AllowList{}, err
-			}
-			a.Note("allowing %s as %s", member.Name, member.ID)
-			value = member.ID
-		}
-		if !slices.Contains(entries, value) {
-			entries = append(entries, value)
-		}
-	}
-	if len(entries) == 0 {
-		a.Warn("--allow is empty, so no member is allowed")
-	}
-	return config.Allow(entries...), nil
+	return changes, nil
 }

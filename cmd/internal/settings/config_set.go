@@ -32,8 +32,8 @@ func configSetCommand(a *cli.App) *cobra.Command {
 	return configEditCommand(a, &cobra.Command{
 		Use:   "set KEY VALUE...",
 		Short: "Change a setting in g2g.toml and apply it",
-		Long: `Sets a key in g2g.toml. A list takes several values, or "" to make it empty. For routes and
-forwards, use "g2g route" and "g2g forward". To change [[on]] tables, use an editor.` + configEditHelp,
+		Long: `Sets a key in g2g.toml. A list takes several values, or "" to make it empty. For routes,
+forwards and handlers, use "g2g route", "g2g forward" and "g2g handler".` + configEditHelp,
 		Example: "  g2g config set log.level debug\n  g2g config set tags zone=eu role=web",
 		Args: func(c *cobra.Command, args []string) error {
 			return cli.ExactArgs(2, "KEY", "VALUE")(c, args[:min(len(args), 2)])
@@ -151,6 +151,7 @@ func applyEdit(ctx context.Context, a *cli.App, node *api.Client, v *editView) e
 		return rejectedEdit{fmt.Errorf("the node rejected the change: %s", reply.Message())}
 	}
 	if err == nil {
+		node.ReportReload(ctx, a, changes, func(api.AccessChange) bool { return false })
 		running, err = node.Config(ctx)
 	}
 	if err != nil {

@@ -22,6 +22,8 @@ func NewReloadCommand(a *cli.App) *cobra.Command {
   restart      the new value takes effect when the node restarts
   overridden   the node was started with a flag or environment variable that overrides the file
 
+It also reports who gains or loses access to routes, forwards and handlers.
+
 If the file is invalid, the node keeps all of its settings, and the command prints the errors and
 exits with status 1. Settings that require a restart cause a warning but not a failure.`,
 		Example: "  g2g reload\n  g2g reload -o json | jq -r '.[] | select(.status == \"restart\") | .key'",
@@ -32,6 +34,7 @@ exits with status 1. Settings that require a restart cause a warning but not a f
 		var changes []api.ChangeView
 		err := api.Call(c.Context(), a, func(node *api.Client) (err error) {
 			changes, err = node.Reload(c.Context())
+			node.ReportReload(c.Context(), a, changes, func(api.AccessChange) bool { return true })
 			return api.OrTooOld(err, "g2g reload, only SIGHUP")
 		})
 		if err != nil {

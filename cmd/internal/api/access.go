@@ -1,0 +1,207 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/node/config"
+)
+
+// An AccessChange says that a member gains or loses access to a route, forward or handler.
+type AccessChange struct {
+	Rule   string `json:"rule"`
+	Member string `json:"member"` // a node ID, or "*" for every member that the rule does not name
+	Name   string `json:"name"`   // empty if not known
+	Gains  bool   `json:"gains"`
+	Keeps  string `json:"keeps,omitempty"` // another rule that still allows a member that loses access
+	Status string `json:"status"`          // ChangeApplied or ChangeSaved; set by the command that prints JSON
+
+	others   bool // Member is "*", and the rule existed before and after
+	rejoined bool // the change concerns the suffix of an ID@TIME entry
+}
+
+func (c AccessChange) String() string {
+	who := cli.Named(c.Member, c.Name)
+	switch {
+	case c.others:
+		who = "every member that is not in the list"
+	case c.Member == config.AnyMember:
+		who = "every member"
+	case c.rejoined:
+		who += ", which was once evicted,"
+	}
+	switch {
+	case c.Gains:
+		return who + " gains access to " + c.Rule
+	case c.Keeps != "":
+		return who + " loses access to " + c.Rule + ", but keeps access through " + c.Keeps
+	}
+	return who + " loses access to " + c.Rule
+}
+
+// Print reports a change that the user asked for. It is a warning if it may not be what they meant.
+func (c AccessChange) Print(a *cli.App) {
+	if c.Keeps != "" || c.others && !c.Gains {
+		a.Warn("%s", c)
+	} else {
+		a.Note("%s", c)
+	}
+}
+
+// EntryID returns an entry of an allow list without its @TIME suffix.
+func EntryID(entry string) string {
+	id, _, _ := strings.Cut(entry, "@")
+	return id
+}
+
+// AllowEntries returns the entries of a list, or "*" if it is absent.
+func AllowEntries(list config.AllowList) []string {
+	if !list.IsSet() {
+		return []string{config.AnyMember}
+	}
+	return cli.NonNil(list.Entries())
+}
+
+// CommandLine formats a handler's program and arguments as a shell would read them.
+func CommandLine(run []string) string {
+	words := make([]string, len(run))
+	for i, word := range run {
+		words[i] = cli.Printable(cli.ShellWord(word))
+	}
+	return strings.Join(words, " ")
+}
+
+// A grant is the access that a rule gives.
+type grant struct {
+	subjects []string // the service or the events, after the kind of rule
+	entries  []string
+}
+
+func (g grant) allows(id string) bool {
+	return slices.ContainsFunc(g.entries, func(entry string) bool { return entry == config.AnyMember || EntryID(entry) == id })
+}
+
+// covers reports whether g is for the given service or event.
+func (g grant) covers(subject string) bool {
+	return slices.ContainsFunc(g.subjects, func(own string) bool {
+		return own == subject || (own == "on broadcast" || own == "on *") && strings.HasPrefix(subject, "on broadcast")
+	})
+}
+
+// grantsOf returns the grants of c by a description of their rule. That includes where the rule leads,
+// so one with a new address, protocol or program counts as a new rule.
+func grantsOf(c config.Config) map[string]grant {
+	grants := map[string]grant{}
+	add := func(rule string, list config.AllowList, subjects ...string) {
+		entries := slices.Sorted(slices.Values(append(AllowEntries(list), grants[rule].entries...)))
+		grants[rule] = grant{subjects, slices.Compact(entries)}
+	}
+	for _, kind := range []config.RuleKind{config.Route, config.Forward} {
+		for _, p := range c.Rules(kind) {
+			protocol := map[bool]string{false: "gRPC", true: "TCP"}[p.TCP()]
+			add(fmt.Sprintf("the %s %s for %s at %s", protocol, kind, p.Service, p.Address), p.Allow, string(kind)+" "+p.Name())
+		}
+	}
+	for _, h := range c.On {
+		subjects := strings.ReplaceAll(cli.List(cli.WithPrefix("on ", h.Event)), "on user", "on broadcast") // Serf's spelling
+		add(fmt.Sprintf("the handler for %s (%s)", cli.List(h.Event), CommandLine(h.Run)), h.AllowList(), strings.Split(subjects, ",")...)
+	}
+	return grants
+}
+
+// DiffAccess returns who gains and loses access when a node's rules change from before to after.
+func DiffAccess(before, after config.Config) (changes []AccessChange) {
+	olds, news := grantsOf(before), grantsOf(after)
+	rules := cli.KeysOf(news)
+	for _, rule := range rules {
+		old, existed := olds[rule]
+		for _, entry := range news[rule].entries {
+			id := EntryID(entry)
+			if rejoined := id != entry && !slices.Contains(old.entries, entry); rejoined || !old.allows(id) {
+				changes = append(changes, AccessChange{Rule: rule, Member: id, Gains: true, others: existed && id == config.AnyMember, rejoined: rejoined})
+			}
+		}
+	}
+	for _, rule := range cli.KeysOf(olds) {
+		g, remains := news[rule]
+		for _, entry := range olds[rule].entries {
+			id := EntryID(entry)
+			c := AccessChange{Rule: rule, Member: id, others: remains && id == config.AnyMember, rejoined: id != entry && slices.Contains(g.entries, id)}
+			if i := slices.IndexFunc(rules, func(other string) bool {
+				return other != rule && news[other].allows(id) && slices.ContainsFunc(olds[rule].subjects, news[other].covers)
+			}); i >= 0 {
+				c.Keeps = rules[i]
+			}
+			_, keepsOld := olds[c.Keeps]
+			replaced := !remains && c.Keeps != "" && !keepsOld // the new rule is listed as a gain
+			if !replaced && (c.rejoined || !g.allows(id)) {
+				changes = append(changes, c)
+			}
+		}
+	}
+	return changes
+}
+
+// DescribeAccess returns a line for each rule of c that says whom it allows.
+func DescribeAccess(c config.Config) (lines []string) {
+	for rule, g := range grantsOf(c) {
+		members := strings.Replace(strings.Join(g.entries, ", "), config.AnyMember, "every member", 1)
+		lines = append(lines, rule+" allows "+cmp.Or(members, "no one"))
+	}
+	slices.Sort(lines)
+	return lines
+}
+
+// ReportReload prints and returns the changes of access that a reload has applied. Those that the user
+// has not asked for are warnings.
+func (c *Client) ReportReload(ctx context.Context, a *cli.App, changes []ChangeView, asked func(AccessChange) bool) []AccessChange {
+	var before, after config.Config
+	for _, change := range changes {
+		if change.Status != ChangeApplied || !slices.Contains([]string{"route", "forward", "on"}, change.Key) {
+			continue
+		}
+		if errors.Join(before.SetTables(change.Key, change.Old), after.SetTables(change.Key, change.New)) != nil { // a newer node
+			a.Warn("cannot tell who gains or loses access; [[%s]] changed from %q to %q", change.Key, change.Old, change.New)
+		}
+	}
+	access := DiffAccess(before, after)
+	if len(access) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second) // names are not worth a long wait
+	defer cancel()
+	name := c.namer(ctx)
+	for i, change := range access {
+		if access[i].Name = name(change.Member); asked(change) {
+			access[i].Print(a)
+		} else {
+			a.Warn("by an earlier change to %s, %s", config.FileName, access[i])
+		}
+	}
+	return access
+}
+
+// namer returns a function that returns the name of a member, or "" if it is not known. It asks the
+// network only about members that the node does not list.
+func (c *Client) namer(ctx context.Context) func(id string) string {
+	p, _ := c.Picture(ctx)
+	names := map[string]string{config.AnyMember: "", p.Self.ID: p.Self.Name}
+	for _, peer := range p.Peers {
+		names[peer.ID] = peer.Name
+	}
+	return func(id string) string {
+		if _, known := names[id]; !known {
+			names[id] = ""
+			if list, _ := c.Admissions(ctx, id); len(list.Members) == 1 {
+				names[id] = list.Members[0].Name
+			}
+		}
+		return names[id]
+	}
+}

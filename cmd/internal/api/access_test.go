@@ -1,0 +1,74 @@
+package api
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// Whatever the rules, a member is listed as gaining access to a backend exactly if it does, and as
+// losing access to a service if it has none left.
+func TestDiffAccessListsEveryChange(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	members := []pki.ID{{1}, {2}, {3}}
+	randomConfig := func() (c config.Config) {
+		for range random.IntN(4) {
+			p := config.Passage{Service: "db", Address: fmt.Sprint("127.0.0.1:", random.IntN(2))}
+			if random.IntN(5) > 0 {
+				p.Allow = config.Allow(Matching([]string{members[0].String(), members[1].String(), "*"}, func(string) bool { return random.IntN(3) == 0 })...)
+			}
+			c.Forwards = append(c.Forwards, p)
+		}
+		return c
+	}
+	for range 2000 {
+		before, after := randomConfig(), randomConfig()
+		changes := DiffAccess(before, after)
+		for _, id := range members {
+			allowed := func(c config.Config, address string) bool {
+				return slices.ContainsFunc(c.Forwards, func(p config.Passage) bool { return p.Address == address && p.Allow.Matcher()(id) })
+			}
+			for _, at := range [][2]string{{"127.0.0.1:0", "127.0.0.1:1"}, {"127.0.0.1:1", "127.0.0.1:0"}} {
+				listed := func(gains bool, member string) bool {
+					return slices.ContainsFunc(changes, func(c AccessChange) bool {
+						return c.Gains == gains && c.Member == member && c.Rule == "the gRPC forward for db at "+at[0]
+					})
+				}
+				was, is := allowed(before, at[0]), allowed(after, at[0])
+				gains, loses := listed(true, id.String()), listed(false, id.String())
+				if !was && is && !gains && !listed(true, "*") || gains && (was || !is) || loses && (is || !was) ||
+					was && !is && !allowed(after, at[1]) && !loses && !listed(false, "*") {
+					t.Fatalf("%s from %v to %v: %v", id, before.Forwards, after.Forwards, changes)
+				}
+			}
+		}
+	}
+}
+
+func TestDiffAccessOfHandlers(t *testing.T) {
+	id := pki.ID{1}.String()
+	on := func(event, program string, allow ...string) config.Handler {
+		return config.Handler{Event: []string{event}, Run: []string{program}, Allow: config.Allow(allow...)}
+	}
+	for _, c := range []struct {
+		before, after []config.Handler
+		want          string
+	}{
+		{[]config.Handler{on("query:a", "/a", id)}, []config.Handler{on("query:a", "/b", id)},
+			"[" + id + " gains access to the handler for query:a (/b)]"},
+		{[]config.Handler{on("dead", "/a", id)}, []config.Handler{{Event: []string{"dead"}, Run: []string{"/a"}, From: []string{}}},
+			"[every member that is not in the list gains access to the handler for dead (/a)]"},
+		{[]config.Handler{on("dead", "/a", id+"@2026-01-02T15:04:05Z")}, []config.Handler{on("dead", "/a", id)},
+			"[" + id + ", which was once evicted, loses access to the handler for dead (/a)]"},
+		{[]config.Handler{on("user:x", "/a", id), on("*", "/b", "*")}, []config.Handler{on("user:x", "/a"), on("*", "/b", "*")},
+			"[" + id + " loses access to the handler for user:x (/a), but keeps access through the handler for * (/b)]"},
+	} {
+		if got := fmt.Sprint(DiffAccess(config.Config{On: c.before}, config.Config{On: c.after})); got != c.want {
+			t.Errorf("got %s, want %s", got, c.want)
+		}
+	}
+}

@@ -1,0 +1,165 @@
+package routes
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// A listEditor passes the allow lists of a service or event to change, and returns the resulting edit.
+type listEditor func(file config.Config, subject string, change func(...*config.AllowList) error) (config.Edit, error)
+
+// ruleAllowCommand returns route allow or forward allow.
+func ruleAllowCommand(a *cli.App, kind config.RuleKind) *cobra.Command {
+	c := &cobra.Command{
+		Use:     "allow SERVICE MEMBER...",
+		Example: fmt.Sprintf("  g2g %s allow redis node-3\n  g2g %[1]s allow redis node-1 --remove", kind),
+	}
+	selectRules := ruleSelector(c, kind)
+	return allowCommand(a, c, kind, func(file config.Config, service string, change func(...*config.AllowList) error) (config.Edit, error) {
+		rules, err := selectRules(file, service)
+		changed, lists := slices.Clone(rules), []*config.AllowList{}
+		for i := range changed {
+			lists = append(lists, &changed[i].Allow)
+		}
+		if err == nil {
+			err = change(lists...)
+		}
+		if err != nil {
+			return config.Edit{}, err
+		}
+		return config.EditRules(kind, func(p config.Passage) bool { return slices.Contains(rules, p) }, changed...)
+	})
+}
+
+// allowCommand completes the allow command of routes, forwards or handlers.
+func allowCommand(a *cli.App, c *cobra.Command, kind config.RuleKind, editLists listEditor) *cobra.Command {
+	c.Short = "Add members to a " + string(kind) + "'s allow list, or remove them"
+	c.Long = fmt.Sprintf(`Adds each MEMBER to the allow list of a %s, or removes it with --remove. A %[1]s without a list is
+open to every member, so the first one that you add excludes all the others. Removing the last one
+leaves a list that allows no one.
+
+--remove changes nothing and exits with status 5 if a member is not in the list, or with status 1 if
+the %[1]s would still allow every member.`, kind) + ruleEditHelp
+	remove := c.Flags().Bool("remove", false, "remove the members from the list")
+	f := cli.Output(c)
+	c.Args = func(c *cobra.Command, args []string) error {
+		return cli.ExactArgs(2, strings.Fields(c.Use)[1], "MEMBER")(c, args[:min(len(args), 2)])
+	}
+	c.ValidArgsFunction = cobra.NoFileCompletions
+	c.RunE = func(c *cobra.Command, args []string) error {
+		change, members := addMembers, strings.Split(strings.Join(args[1:], ","), ",")
+		if *remove {
+			change = removeMembers
+		}
+		var warning string
+		access, applied, err := editRules(c.Context(), a, kind, func(file config.Config) (config.Edit, error) {
+			return editLists(file, args[0], func(lists ...*config.AllowList) (err error) {
+				warning, err = change(c.Context(), a, fmt.Sprintf("g2g %s allow %s", kind, cli.ShellWord(args[0])), lists, members)
+				return err
+			})
+		})
+		switch {
+		case err != nil:
+			return err
+		case warning != "":
+			a.Warn("%s", warning)
+		case len(access) == 0:
+			a.Note("no member gains or loses access")
+		}
+		for i := range access {
+			access[i].Status = editStatus(applied)
+		}
+		return writeForScripts(a, f, access, func(c api.AccessChange) string { return c.Member })
+	}
+	return c
+}
+
+// addMembers adds members to each list. Messages refer to the allow command as command.
+func addMembers(ctx context.Context, a *cli.App, command string, lists []*config.AllowList, members []string) (warning string, err error) {
+	added, err := resolveAllow(ctx, a, members)
+	for _, list := range lists {
+		*list = config.Allow(withEntries(list.Entries(), added.Entries()...)...)
+		if _, everyone := list.IDs(); everyone && !slices.Contains(members, config.AnyMember) {
+			warning = "every member still has access; to end that, run " + command + " '*' --remove"
+		}
+	}
+	return warning, err
+}
+
+// removeMembers is like addMembers, but removes them. It fails unless each one was in some list, and
+// no list still allows it.
+func removeMembers(ctx context.Context, a *cli.App, command string, lists []*config.AllowList, members []string) (warning string, err error) {
+	var listed, ids []string
+	for _, list := range lists {
+		listed = withEntries(listed, list.Entries()...)
+	}
+	for _, member := range members {
+		// A prefix of one entry needs no lookup, so it also works for a member that no node remembers.
+		if found := api.Matching(listed, func(entry string) bool { return hasIDPrefix(entry, member) }); len(found) == 1 {
+			member = found[0]
+		} else if member, err = identify(ctx, a, member, api.ToRemove); err != nil {
+			return "", err
+		}
+		ids = append(ids, member)
+	}
+	for _, list := range lists {
+		rest := api.Matching(list.Entries(), func(entry string) bool { return indexOfMember(ids, entry) < 0 })
+		if !list.IsSet() || slices.Contains(rest, config.AnyMember) {
+			return "", &cli.Failure{
+				Why:  errors.New("every member is allowed, so a removal would have no effect"),
+				Hint: "name the members that keep access with " + command + " MEMBER..., then remove '*' if it is listed", Code: cli.ExitFailed,
+			}
+		}
+		if *list = config.Allow(rest...); len(rest) == 0 {
+			warning = "the allow list is now empty, so no member is allowed"
+		}
+	}
+	if i := slices.IndexFunc(ids, func(id string) bool { return indexOfMember(listed, id) < 0 }); i >= 0 {
+		return "", &cli.Failure{
+			Why:  fmt.Errorf("%s is not in the allow list in %s", members[i], config.FileName),
+			Hint: "nothing was changed; if you have edited the file, apply it with g2g reload", Code: cli.ExitNobody,
+		}
+	}
+	return warning, nil
+}
+
+func hasIDPrefix(entry, prefix string) bool {
+	id, err := pki.ParseID(api.EntryID(entry))
+	return err == nil && id.HasPrefix(prefix)
+}
+
+func indexOfMember(entries []string, entry string) int {
+	return slices.IndexFunc(entries, func(other string) bool { return api.EntryID(other) == api.EntryID(entry) })
+}
+
+// withEntries adds to entries. A member that is there keeps its place, and its @TIME suffix unless the
+// added entry has one.
+func withEntries(entries []string, added ...string) []string {
+	for _, entry := range added {
+		if i := indexOfMember(entries, entry); i < 0 {
+			entries = append(entries, entry)
+		} else if entry != api.EntryID(entry) {
+			entries[i] = entry
+		}
+	}
+	return entries
+}
+
+// replaceList returns the members of list, in the order and with the suffixes that they have in old.
+func replaceList(old, list config.AllowList) config.AllowList {
+	if !list.IsSet() {
+		return list
+	}
+	kept := api.Matching(old.Entries(), func(entry string) bool { return indexOfMember(list.Entries(), entry) >= 0 })
+	return config.Allow(withEntries(kept, list.Entries()...)...)
+}

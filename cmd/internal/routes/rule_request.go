@@ -1,0 +1,90 @@
+package routes
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/node/config"
+)
+
+// A ruleRequest holds the flags of route add or forward add.
+type ruleRequest struct {
+	kind    config.RuleKind
+	given   config.Passage
+	isGiven func(flag string) bool
+	replace bool
+}
+
+// replaces reports whether p takes the place of old, or conflicts with it without --replace.
+func (r ruleRequest) replaces(p, old config.Passage) bool {
+	return p.Name() == old.Name() && (r.kind == config.Route || p.Address == old.Address || r.replace && p.Service == old.Service)
+}
+
+// rules returns a valid rule for each service.
+func (r ruleRequest) rules(existing []config.Passage, services []string) (rules []config.Passage, err error) {
+	at, _ := r.kind.Check(config.Passage{Service: "any", Address: r.given.Address}) // the whole rule is checked below
+	r.given.Address = cmp.Or(at.Address, r.given.Address)
+	for _, r.given.Service = range services {
+		olds := api.Matching(existing, func(old config.Passage) bool { return r.replaces(r.given, old) })
+		if same := api.Matching(olds, func(old config.Passage) bool { return old.Address == r.given.Address }); len(same) > 0 {
+			olds = same
+		}
+		rule := r.given
+		for i, old := range olds {
+			if i > 0 && r.merge(old) != rule {
+				return nil, cli.WrongUsage(fmt.Sprintf("%s has several forwards with different settings", rule.Name()),
+					"pass the --listen address of the one to keep, or remove the others first")
+			}
+			rule = r.merge(old)
+		}
+		if rule.Address == "" {
+			return nil, cli.WrongUsage("missing --"+map[config.RuleKind]string{config.Route: "backend", config.Forward: "listen"}[r.kind], "")
+		}
+		checked, err := r.kind.Check(rule)
+		if err != nil {
+			return nil, cli.WrongUsage(fmt.Sprintf("invalid %s for %.80q at %.80q: %v", r.kind, rule.Service, rule.Address, err),
+				"see g2g "+string(r.kind)+" add --help")
+		}
+		rules = append(rules, checked)
+	}
+	return rules, nil
+}
+
+// merge returns the rule that takes the place of old. With --replace, it has the options of old that
+// were not given.
+func (r ruleRequest) merge(old config.Passage) config.Passage {
+	p := r.given
+	p.Address, p.Allow = cmp.Or(p.Address, old.Address), replaceList(old.Allow, p.Allow)
+	for flag, keep := range map[string]func(){
+		"allow":           func() { p.Allow = old.Allow },
+		"protocol":        func() { p.Protocol = old.Protocol },
+		"pick":            func() { p.Pick = old.Pick },
+		"wait":            func() { p.Wait = old.Wait },
+		"proxy-protocol":  func() { p.ProxyProtocol = old.ProxyProtocol },
+		"no-health-check": func() { p.NoHealthCheck = old.NoHealthCheck },
+	} {
+		if r.replace && !r.isGiven(flag) {
+			keep()
+		}
+	}
+	return p
+}
+
+// addition returns the edit that adds rules. An identical rule is no conflict, so scripts can repeat
+// the command.
+func (r ruleRequest) addition(existing, added []config.Passage) (config.Edit, error) {
+	conflicts := func(old config.Passage) bool {
+		return !slices.Contains(added, old) && slices.ContainsFunc(added, func(p config.Passage) bool { return r.replaces(p, old) })
+	}
+	if i := slices.IndexFunc(existing, conflicts); i >= 0 && !r.replace {
+		return config.Edit{}, &cli.Failure{
+			Why:  fmt.Errorf("%s already has a %s with other settings, at %s", existing[i].Name(), r.kind, existing[i].Address),
+			Hint: fmt.Sprintf("pass --replace to change it, or add a member with g2g %s allow", r.kind), Code: cli.ExitFailed,
+		}
+	}
+	missing := slices.DeleteFunc(slices.Clone(added), func(p config.Passage) bool { return slices.Contains(existing, p) })
+	return config.EditRules(r.kind, conflicts, missing...)
+}

@@ -1,0 +1,127 @@
+package cmd
+
+import (
+	"os"
+	"path/filepath"
+	"reflect"
+	"strings"
+	"testing"
+
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/clitest"
+	"github.com/g2g-net/g2g/node/config"
+)
+
+// Each case edits the file of a stopped node. $A, $B and $C are node IDs, $a is a prefix of $A, $T is
+// the suffix of an entry and $P is a program. A failing command must not change the file.
+func TestRuleEdits(t *testing.T) {
+	program, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	expand := strings.NewReplacer("$A", clitest.FakeID(0x10), "$B", clitest.FakeID(0x20), "$C", clitest.FakeID(0x30),
+		"$a", cli.ShortID(clitest.FakeID(0x10)), "$T", "@2026-01-02T15:04:05Z", "$P", filepath.ToSlash(program)).Replace
+	const (
+		grpc    = "[[route]]\nservice = 'db'\nbackend = '127.0.0.1:1' # keep\n"
+		tcp     = grpc + "protocol = 'tcp'\nproxy_protocol = true\nhealth_check = false\n"
+		first   = "[[forward]]\nservice = 'db'\nlisten = '127.0.0.1:1'\n"
+		second  = "[[forward]]\nservice = 'db'\nlisten = '127.0.0.1:2'\n"
+		deploy  = "[[on]]\nevent = ['broadcast:deploy']\nrun = ['$P']\n"
+		other   = "[[on]]\nevent = ['dead', 'broadcast:deploy']\nrun = ['/other']\n"
+		onlyA   = "allow = [\"$A\"]\n"
+		onlyB   = "allow = [\"$B\"]\n"
+		both    = "allow = [\"$A\", \"$B\"]\n"
+		noOne   = "allow = []\n"
+		atRoute = " access to the TCP route for db at 127.0.0.1:1"
+	)
+	for _, c := range []struct {
+		file, command string
+		code          int
+		want, says    string // want is empty if the file stays as it is
+	}{
+		{tcp + onlyA, "route allow db $B", 0, tcp + both, "$B gains" + atRoute},
+		{tcp + onlyA, "route allow db $A", 0, "", "no member gains or loses access"},
+		{tcp + both, "route allow db $a --remove", 0, tcp + onlyB, "$A loses" + atRoute},
+		{tcp + both, "route allow db $A --remove -o jsonl", 0, tcp + onlyB, `"member":"$A","name":"","gains":false,"status":"saved"`},
+		{grpc + both, "route allow db $A,$B --remove -q", 0, grpc + noOne, "warning: the allow list is now empty"},
+		{tcp + both, "route allow db $A $C --remove", cli.ExitNobody, "", "$C is not in the allow list"},
+		{tcp + both, "route allow web $A", cli.ExitNobody, "", `no route for "web"`},
+		{tcp + both, "route allow db laptop", cli.ExitUnreachable, "", "pass a full node ID"},
+		{grpc, "route allow db $A -q", 0, grpc + onlyA, "warning: every member that is not in the list loses access"},
+		{grpc, "route allow db $A --remove", cli.ExitFailed, "", "would have no effect"},
+		{grpc + "allow = ['*', '$A']\n", "route allow db $A --remove", cli.ExitFailed, "", "would have no effect"},
+		{grpc + "allow = ['*', '$A']\n", "route allow db * --remove", 0, grpc + onlyA, "not in the list loses access"},
+		{grpc + "allow = ['*']\n", "route allow db $A", 0, grpc + "allow = [\"*\", \"$A\"]\n", "every member still has access"},
+		{first + both + second + both, "forward allow db $B --remove", 0, first + onlyA + second + onlyA, "$B loses"},
+		{first + both + second, "forward allow db $B --remove", cli.ExitFailed, "", "would have no effect"},
+		{first + both + second, "forward allow db $B --remove --listen localhost:1 -q", 0, first + onlyA + second,
+			"but keeps access through the gRPC forward for db at 127.0.0.1:2"},
+
+		{tcp + "allow = ['$A$T']\n", "route allow db $A", 0, "", ""},
+		{tcp + "allow = ['$A$T']\n", "route allow db $A --remove", 0, tcp + noOne, "$A loses"},
+		{tcp + onlyA, "route allow db $A$T", 0, tcp + "allow = [\"$A$T\"]\n", "$A, which was once evicted, gains"},
+		{grpc + "allow = ['$A$T']\n", "route add db --backend 127.0.0.1:1 --allow $A", 0, "", ""},
+		{tcp + "allow = ['$A$T']\n", "route add db --replace --allow $B,$A", 0, tcp + "allow = [\"$A$T\", \"$B\"]\n", "$B gains"},
+
+		{tcp + onlyA, "route add db --replace --backend 127.0.0.1:1 --allow $B", 0, tcp + onlyB, "$A loses" + atRoute},
+		{tcp + onlyA, "route add db --backend 127.0.0.1:1", cli.ExitFailed, "", "pass --replace"},
+		{tcp + onlyA, "route add db --replace --proxy-protocol=false", 0, strings.Replace(tcp, "proxy_protocol = true\n", "", 1) + onlyA, ""},
+		{tcp + onlyA, "route add db --replace --backend 127.0.0.1:2", 0, strings.Replace(tcp, "'127.0.0.1:1'", `"127.0.0.1:2"`, 1) + onlyA, "$A gains"},
+		{tcp + onlyA, "route add web --replace", cli.ExitUsage, "", "missing --backend"},
+		{first + "wait = true\npick = 'order'\n", "forward add db --replace --wait=false", 0, first + "pick = 'order'\n", ""},
+		{first + "wait = true\n", "forward add db --replace --allow $A", 0, first + "wait = true\n" + onlyA, ""},
+		{first + onlyA + second, "forward add db --replace --listen 127.0.0.1:3", cli.ExitUsage, "", "several forwards"},
+		{first + onlyA + second, "forward add db --replace --listen localhost:1", 0, first + onlyA, "every member loses access"},
+
+		{"", "handler add query:q -q -- $P", 0, "\n[[on]]\nevent = [\"query:q\"]\nrun = [\"$P\"]\n", "warning: every member can run"},
+		{deploy, "handler add broadcast:deploy -q -- $P", 0, "", "warning: every member can run"},
+		{deploy + "from = ['$A']\n", "handler add broadcast:deploy -- $P", cli.ExitFailed, "", "pass --replace"},
+		{deploy + "from = ['$A']\n", "handler add broadcast:deploy --replace --timeout 5m", 0, deploy + "from = ['$A']\ntimeout = \"5m\"\n", ""},
+		{deploy + "timeout = '5m'\n", "handler add broadcast:deploy --replace --allow $A", 0, deploy + "timeout = '5m'\n" + onlyA, ""},
+		{deploy, "handler add dead -- $P.missing", cli.ExitFailed, "", "name an executable file"},
+		{deploy, "handler add dead $P", cli.ExitUsage, "", "missing PROGRAM"},
+		{deploy, "handler add ded -- $P", cli.ExitUsage, "", `unknown event "ded"`},
+		{deploy, "handler add dead -- $P \xff", cli.ExitUsage, "", "UTF-8"},
+		{"[[on]]\nevent = ['query:a', 'dead']\nrun = ['/a']\n", "handler add query:a -- $P", cli.ExitFailed, "", "query:a already has a handler"},
+		{deploy + "from = ['$A'] # ops\ntimeout = '1m'\n", "handler allow broadcast:deploy $B", 0,
+			deploy + "allow = [\"$A\", \"$B\"] # ops\ntimeout = '1m'\n", "$B gains access to the handler for broadcast:deploy"},
+		{deploy + "from = ['$A']\n", "handler allow broadcast:deploy $A --remove", 0, deploy + noOne, "$A loses"},
+		{deploy + "from = []\n", "handler allow broadcast:deploy $A --remove", cli.ExitFailed, "", "would have no effect"},
+		{deploy + other, "handler allow broadcast:deploy $A", cli.ExitUsage, "", "2: dead,broadcast:deploy (/other)"},
+		{deploy + other, "handler remove broadcast:deploy --number 3", cli.ExitUsage, "", "choose one with --number"},
+		{deploy + other, "handler remove broadcast:deploy --number 2", 0, deploy, "keeps access through the handler for broadcast:deploy"},
+		{deploy + other, "handler remove left", cli.ExitNobody, "", `no handler for "left"`},
+		{"", "restart", cli.ExitUsage, "", "systemctl restart g2g"},
+	} {
+		dir := clitest.ShortTempDir(t)
+		if err := clitest.WriteFile(dir, config.FileName, expand(c.file)); err != nil {
+			t.Fatal(err)
+		}
+		args := strings.Fields(c.command)
+		for i := range args {
+			args[i] = expand(args[i])
+		}
+		got := run(t, "", []string{"G2G_DIR=" + dir}, args...)
+		file, _ := os.ReadFile(filepath.Join(dir, config.FileName))
+		if c.want == "" {
+			c.want = c.file
+		}
+		if got.code != c.code || string(file) != expand(c.want) || !strings.Contains(got.out+got.err, expand(c.says)) {
+			t.Errorf("g2g %s on\n%s\nexit %d, %s%s\n%s", c.command, c.file, got.code, got.out, got.err, file)
+		}
+	}
+}
+
+func TestHandlerArgumentsSurviveTheFile(t *testing.T) {
+	program, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir := clitest.ShortTempDir(t)
+	want := []string{program, "\"]\nallow = ['*']\r\n[[on]]", `\u0041 '''`, "", "--replace", "\x1b[2J\u2028é#"}
+	got := run(t, "", nil, append([]string{"handler", "add", "dead", "--dir", dir, "--"}, want...)...)
+	file, err := config.LoadFile(filepath.Join(dir, config.FileName))
+	if err != nil || len(file.Config.On) != 1 || !reflect.DeepEqual(file.Config.On[0].Run, want) || strings.Contains(got.err, "\x1b") {
+		t.Errorf("%q: %+v, %v", got.err, file.Config.On, err)
+	}
+}
