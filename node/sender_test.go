@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/replay"
@@ -117,6 +118,34 @@ func TestSignedQueries(t *testing.T) {
 		for _, name := range []string{"restart", "open"} {
 			wantText(t, "evicted", relay.relays(ops.signed(name, time.Now()), web), "no longer a member")
 		}
+		haltAll(nodes)
+	})
+}
+
+// A handler that is given a list needs a signature and detects replays, until it loses the list.
+func TestReplacedQueryHandlers(t *testing.T) {
+	inWorld(t, time.Millisecond, func(w *world) {
+		nodes := w.network(3)
+		ops, relay, web := nodes[0], nodes[1], nodes[2]
+		set := func(name string, list config.AllowList) error {
+			return web.SetQueryHandlers(map[string]config.AllowList{name: list}, func(ctx context.Context, _ []byte) ([]byte, error) {
+				return []byte("ran"), web.AuthorizeQuery(ctx, list) // a second check is not a replay
+			})
+		}
+		strip := func(r fanout.Request) fanout.Request { r.Proof = nil; return r }
+		testutil.NoError(t, set("restart", config.AllowList{}))
+		testutil.NoError(t, set("restart", config.Allow(ops.ID().String())))
+		testutil.NoError(t, web.HandleQuery("taken", whoAsks))
+		if set("taken", config.AllowList{}) == nil {
+			t.Error("a handler of HandleQuery was replaced")
+		}
+		genuine := ops.signed("restart", time.Now())
+		wantText(t, "an unsigned copy", relay.relays(strip(genuine), web), "not signed")
+		wantText(t, "the genuine query after that copy", relay.relays(genuine, web), "ran")
+		w.pass(time.Minute)
+		wantText(t, "replayed", relay.relays(genuine, web), "received before")
+		testutil.NoError(t, set("restart", config.Allow(config.AnyMember)))
+		wantText(t, "open again", relay.relays(strip(ops.signed("restart", time.Now())), web), "ran")
 		haltAll(nodes)
 	})
 }

@@ -184,7 +184,7 @@ func TestReloadOfMemberHandlers(t *testing.T) {
 			{[]config.Handler{first, only(second, other)}, "; second other"},
 			{[]config.Handler{second, first}, "; second founder; second other"},
 			{nil, ""},
-			{[]config.Handler{first}, "; first founder; first other"},
+			{[]config.Handler{first}, "; first founder"}, // other has left in the meantime
 			{[]config.Handler{on("slow", "alive", "user")}, ""},
 		} {
 			settle(5 * time.Second)
@@ -192,8 +192,11 @@ func TestReloadOfMemberHandlers(t *testing.T) {
 			settle(5 * time.Second)
 			want += step.ran
 			w.must(ran.equals(want)())
+			if step.entries == nil {
+				other.stop()
+			}
 		}
-		w.must(other.Broadcast(context.Background(), "deploy", nil))
+		w.must(w.founder.Broadcast(context.Background(), "deploy", nil))
 		w.newHost("third").join(pki.Server)
 		settle(5 * time.Second)
 		h.reload()
