@@ -1,6 +1,7 @@
 package cmd
 
 import (
+	"context"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -10,6 +11,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
 // Each case edits the file of a stopped node. $A, $B and $C are node IDs, $a is a prefix of $A, $T is
@@ -123,5 +125,27 @@ func TestHandlerArgumentsSurviveTheFile(t *testing.T) {
 	file, err := config.LoadFile(filepath.Join(dir, config.FileName))
 	if err != nil || len(file.Config.On) != 1 || !reflect.DeepEqual(file.Config.On[0].Run, want) || strings.Contains(got.err, "\x1b") {
 		t.Errorf("%q: %+v, %v", got.err, file.Config.On, err)
+	}
+}
+
+// An oldHandlerNode applies handlers only when it starts.
+type oldHandlerNode struct{ *clitest.FakeNode }
+
+func (oldHandlerNode) Config(context.Context, *adminpb.ConfigRequest) (*adminpb.ConfigResponse, error) {
+	return &adminpb.ConfigResponse{Reloadable: true, Settings: []*adminpb.Setting{{Key: "on", Value: "dead=/a", Origin: "file g2g.toml:1"}}}, nil
+}
+
+func TestOlderNodeListsHandlersButCannotChangeThem(t *testing.T) {
+	const file = "[[on]]\nevent = ['dead']\nrun = ['/a']\n"
+	node := &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakePicture()}}
+	node.Shows[0].Self.HasRules = true
+	clitest.ServeAdmin(t, node, oldHandlerNode{node})
+	if err := clitest.WriteFile(node.Dir, config.FileName, file); err != nil {
+		t.Fatal(err)
+	}
+	clitest.WantContains(t, run(t, "", nil, "handler", "--dir", node.Dir).out, "dead   30s      *      /a")
+	clitest.WantContains(t, run(t, "", nil, "handler", "remove", "dead", "--dir", node.Dir).err, "does not support changing handlers")
+	if got, _ := os.ReadFile(filepath.Join(node.Dir, config.FileName)); string(got) != file {
+		t.Errorf("the file was changed to %q", got)
 	}
 }
