@@ -41,6 +41,7 @@ func (m *Machine) maintain(now time.Time) {
 	m.sweep()
 	m.seekActive(now)
 	m.askUnreachable(now)
+	m.crossCheckRulings(now)
 	m.dialCache(now)
 	m.dialServices(now)
 	m.verifyObserved(now)

@@ -17,6 +17,9 @@ import (
 // rejectionLife is how long a peer's rejection counts. It exceeds the longest backoff.
 const rejectionLife = 3 * lastRetry
 
+// crossCheckEvery is how often a client-mode node asks a server other than its own for revocation records.
+const crossCheckEvery = 30 * time.Second
+
 // evictions holds the revocation records and what is known about this node's own membership.
 type evictions struct {
 	*rulings.Table
@@ -24,6 +27,8 @@ type evictions struct {
 	rejection string // the reason that a peer gave for rejecting a call
 	by        pki.ID // that peer
 	at        time.Time
+
+	nextCrossCheck time.Time
 }
 
 func (m *Machine) rulingTable() recordTable {
@@ -37,6 +42,24 @@ func (m *Machine) rulingTable() recordTable {
 
 		pullAll: true, synced: m.caughtUpWith,
 		feature: view.FeatureRulings, membersOnly: true,
+	}
+}
+
+// crossCheckRulings has a client-mode node pull the records from a random server that is not one of its
+// few active peers. If all of those are evicted, none of them can tell it, and nobody calls a client.
+func (m *Machine) crossCheckRulings(now time.Time) {
+	if m.mode() != pki.Client || len(m.active.ids) == 0 || now.Before(m.rulings.nextCrossCheck) {
+		return
+	}
+	m.rulings.nextCrossCheck = now.Add(m.jittered(crossCheckEvery))
+	var others []pki.ID
+	for _, e := range m.view.Entries() {
+		if e.Server() && e.State == view.Alive && !e.Unreachable && e.Features&view.FeatureRulings != 0 && !m.Active(e.ID) {
+			others = append(others, e.ID)
+		}
+	}
+	if len(others) > 0 {
+		m.pull(now, Rulings, others[m.cfg.Random.IntN(len(others))], Records{})
 	}
 }
 
