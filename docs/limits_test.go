@@ -79,6 +79,7 @@ var userLimits = []limitGroup{
 		{"Descendant branches that one eviction can keep", pki.MaxKept, ""},
 		{"Members that the revocation of a standing token can keep", pki.MaxKept - 1, ""},
 		{"Admission records on a node", 4096, ""},
+		{"Former names in an admission record", 8, ""},
 	}},
 	{"Registration", []limit{
 		{"Join timeout", node.JoinTimeout, ""},

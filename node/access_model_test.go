@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -25,6 +26,7 @@ var modelSeeds = flag.Uint64("model-seeds", 4, "number of random networks in eac
 // A modelMember is a node of TestAccessModel, with the credentials that outlive its process.
 type modelMember struct {
 	*actor
+	modelLists
 	id      pki.ID
 	chain   pki.Chain
 	stolen  *pki.Leaf
@@ -34,6 +36,7 @@ type modelMember struct {
 
 type accessModel struct {
 	*world
+	backend   *backend
 	random    *rand.Rand
 	members   []*modelMember // the first is never evicted, stopped or restored
 	tokens    []string       // the standing ones
@@ -41,9 +44,15 @@ type accessModel struct {
 	trace     []string
 }
 
-// Real nodes are admitted, stopped, forgotten, evicted, kept, vouched for, restarted and restored in
-// random order. Whenever the network has settled, every node refuses the members listed as evicted,
-// no member outside a preview has lost access, and no eviction has given or extended access.
+// Real nodes, some behind NAT, are admitted, stopped, forgotten, renamed, allowed, evicted, kept, vouched
+// for, restarted, restored and admitted again in random order. Whenever the network has settled:
+//
+//   - every node refuses the members listed as evicted;
+//   - no member outside a preview has lost access, and no eviction has given or extended access;
+//   - an eviction has named the members that were not there to learn of it;
+//   - a call to a rule succeeds exactly if its list names the caller, and the caller was not reported as
+//     evicted or has been allowed again;
+//   - a name finds every member that ever had it.
 func TestAccessModel(t *testing.T) {
 	parallel(t)
 	testenv.Long(t)
@@ -55,9 +64,9 @@ func TestAccessModel(t *testing.T) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
 			inWorld(t, time.Millisecond, func(w *world) {
-				m := &accessModel{world: w, random: rand.New(rand.NewPCG(seed, 33))}
-				m.enroll(w.founder(forgetsSoon))
-				for step := 0; step < 36 && !t.Failed(); step++ {
+				m := &accessModel{world: w, backend: w.backend(), random: rand.New(rand.NewPCG(seed, 33))}
+				m.enroll(w.founder(m.withRules))
+				for step := 0; step < 48 && !t.Failed(); step++ {
 					m.step(step)
 				}
 				if t.Failed() {
@@ -66,6 +75,7 @@ func TestAccessModel(t *testing.T) {
 				for _, x := range m.choices(isRunning) {
 					x.halt()
 				}
+				m.backend.close()
 			})
 		})
 	}
@@ -82,6 +92,7 @@ func (m *accessModel) note(format string, args ...any) {
 func (m *accessModel) enroll(a *actor) {
 	m.members = append(m.members, &modelMember{
 		actor: a, id: a.ID(), chain: a.self.Member().Chain(), stolen: a.self.Leaf(), running: true,
+		modelLists: modelLists{entries: map[*modelMember]string{}, again: map[*modelMember]bool{}, names: []string{a.name}},
 	})
 }
 
@@ -111,9 +122,19 @@ func (m *accessModel) isActive(x *modelMember) bool {
 
 func (m *accessModel) step(step int) {
 	other := m.pick(func(x *modelMember) bool { return x != m.members[0] })
-	switch n := m.random.IntN(16); {
+	switch n := m.random.IntN(23); {
 	case step < 6 || n < 2:
 		m.admit()
+	case step < 12:
+		for range 3 {
+			m.editList(m.pick(func(*modelMember) bool { return true }))
+		}
+	case n >= 20:
+		m.rejoin()
+	case n >= 17:
+		m.editList(cmp.Or(m.pick(func(x *modelMember) bool { return x.reported }), other))
+	case n == 16:
+		m.rename()
 	case n < 7:
 		m.disturb(other)
 	case n == 7:
@@ -126,10 +147,16 @@ func (m *accessModel) step(step int) {
 	}
 	m.settleDown()
 	m.checkListing()
+	if step >= 11 {
+		m.checkLists()
+		m.checkNames()
+	}
 }
 
 func (m *accessModel) admit() {
-	issuer := m.pick(func(x *modelMember) bool { return m.isActive(x) && x.chain.MayNominate() })
+	issuer := m.pick(func(x *modelMember) bool {
+		return m.isActive(x) && x.chain.MayNominate() && len(x.cfg.Gossip.Advertise) == 0
+	})
 	req := gossip.NominateRequest{Mode: pki.Server, Life: 24 * time.Hour, Standing: m.random.IntN(3) == 0}
 	if m.random.IntN(5) == 0 {
 		req.Mode = pki.Client
@@ -143,7 +170,11 @@ func (m *accessModel) admit() {
 			token = parsed(m.t, m.tokens[i])
 		}
 	}
-	a, err := m.pod(len(m.members), token.Reveal(), issuer.actor, forgetsSoon)
+	a, err := m.pod(len(m.members), token.Reveal(), issuer.actor, m.withRules, func(a *actor) {
+		if token.Mode == pki.Server && m.random.IntN(4) == 0 {
+			behindNAT(a)
+		}
+	})
 	testutil.NoError(m.t, err)
 	m.enroll(a)
 	m.note("%s joins at %s in %s mode with token %s (standing: %t)", a.name, issuer.name, token.Mode, token.ID(), token.Standing())
@@ -173,8 +204,9 @@ func (m *accessModel) disturb(x *modelMember) {
 func (m *accessModel) settleDown() {
 	m.pass(3 * time.Second)
 	root := m.members[0]
+	var unsettled []*modelMember
 	for range 120 {
-		unsettled := m.choices(func(x *modelMember) bool {
+		unsettled = m.choices(func(x *modelMember) bool {
 			if x == root || !m.isActive(x) {
 				return false
 			}
@@ -187,7 +219,10 @@ func (m *accessModel) settleDown() {
 		}
 		m.pass(time.Second)
 	}
-	m.t.Error("the network does not settle")
+	for _, x := range unsettled {
+		s := x.snapshot()
+		m.t.Errorf("%s does not settle: evicted %q, isolated %t, %d records", x.name, s.Evicted, s.Isolated, len(s.Rulings))
+	}
 }
 
 func (m *accessModel) randomRequest(target *modelMember) gossip.RuleRequest {
@@ -216,14 +251,18 @@ func (m *accessModel) change(target *modelMember) {
 	before := m.members[0].self.Trust().Rulings
 	rule := adminBackend{operator.Node}.Rule
 	preview, err := rule(context.Background(), admin.RuleRequest{RuleRequest: req, DryRun: true})
+	var done admin.Ruled
 	if err == nil {
-		_, err = rule(context.Background(), admin.RuleRequest{RuleRequest: req})
+		done, err = rule(context.Background(), admin.RuleRequest{RuleRequest: req})
 	}
-	m.note("%s, about %s: %+v: %v", operator.name, target.name, req, err)
+	m.note("%s, about %s: vouch %t, token %q, keep %t: %v", operator.name, target.name, req.Vouch, req.Token, req.KeepOthers, err)
 	if err != nil && !errors.Is(err, gossip.ErrNotAbove) && !errors.Is(err, ErrUnreachable) {
 		m.t.Errorf("unexpected error: %v", err)
 	}
 	m.settleDown()
+	if err == nil {
+		m.noteReport(req, done)
+	}
 	for i, c := range chains {
 		endedAt, denied := before.Judge(c)
 		ends, has := m.judge(c)

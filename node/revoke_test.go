@@ -25,7 +25,7 @@ func (t thief) call(victim *actor, pool *transport.Pool) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
 	c := victim.self.Contact()
-	conn, err := pool.Conn(c.ID, c.Addresses)
+	conn, err := pool.Conn(c.ID, c.Paths())
 	if err == nil {
 		_, err = transport.Ping(ctx, conn)
 	}

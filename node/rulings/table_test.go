@@ -160,3 +160,32 @@ func TestMissingEventuallyOffersEveryRecord(t *testing.T) {
 		t.Errorf("offered %d of %d records", len(offered), records)
 	}
 }
+
+// A reinstatement discards what its subject signed in its period, whichever arrives first, but only if
+// an ancestor signed it.
+func TestReinstatementDiscardsItsPeriod(t *testing.T) {
+	vouch := func(by signer) Sealed { return by.issue(pki.Ruling{Node: child.ID(), Joins: 10, Version: 20_000}) }
+	announce := child.issue(pki.Ruling{Token: pki.TokenID{1}, Version: 15_000})
+	for _, c := range []struct {
+		vouch, record Sealed
+		kept          bool
+	}{
+		{vouch(root), child.evict(nodeID(1), 10_000), false},
+		{vouch(founder), child.undo(nodeID(1), 19_999), false},
+		{vouch(root), child.evict(nodeID(1), 9_999), true},
+		{vouch(root), child.evict(nodeID(1), 20_000), true},
+		{vouch(root), announce, true},
+		{vouch(root), grandchild.evict(nodeID(1), 15_000), true},
+		{vouch(sibling), child.evict(nodeID(1), 15_000), true},
+		{vouch(grandchild), child.evict(nodeID(1), 15_000), true},
+		{root.undo(child.ID(), 20_000), child.evict(nodeID(1), 15_000), true},
+	} {
+		for _, order := range [][]Sealed{{c.vouch, c.record}, {c.record, c.vouch}} {
+			table := tableWith(order[0])
+			table.Take(now, order[1:])
+			if holds(table, c.record) != c.kept || table.Hash() != tableWith(order...).Hash() {
+				t.Errorf("%+v after %+v: kept %t", order[1].Ruling, order[0].Ruling, !c.kept)
+			}
+		}
+	}
+}

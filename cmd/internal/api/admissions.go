@@ -82,7 +82,12 @@ func AdmissionListing(now time.Time, withAction bool) cli.Listing[AdmissionView]
 		}},
 		{Title: "ID", Cell: func(m AdmissionView) string { return cli.ShortID(m.ID) }},
 		{Title: "MODE", Cell: func(m AdmissionView) string { return m.Mode }},
-		{Title: "STATE", Cell: func(m AdmissionView) string { return m.State }},
+		{Title: "STATE", Cell: func(m AdmissionView) string {
+			if m.Evicted != nil {
+				return m.State + " (ID evicted)"
+			}
+			return m.State
+		}},
 		{Title: "LAST SEEN", Cell: func(m AdmissionView) string { return lastSeen(m, now) }},
 		{Title: "ADMITTED BY", Cell: func(m AdmissionView) string {
 			if m.TokenID == "" {

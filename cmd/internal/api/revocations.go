@@ -129,7 +129,8 @@ func (c *Client) Vouch(ctx context.Context, peer string, founder *pki.Identity) 
 }
 
 // sign signs the payloads in a response with the founder key, after checking that the node asks for
-// no more than the operator did. Each additional payload must replace an eviction that is listed.
+// no more than the operator did. Each additional payload must replace an eviction that is listed,
+// or be about an evicted ID that has joined again.
 func (c *Client) sign(
 	ctx context.Context, founder *pki.Identity, asked *adminpb.EvictResponse,
 	wanted func(pki.Ruling) bool, carried func(r pki.Ruling, earlier RevocationView) bool,
@@ -157,7 +158,7 @@ func (c *Client) sign(
 		signed, err := signIf(payload, func(r pki.Ruling) bool {
 			return slices.ContainsFunc(listed, func(v RevocationView) bool {
 				return v.Out && (v.ID == r.Node.String() || v.TokenID == r.Token.String()) && carried(r, v)
-			})
+			}) || r.Out && r.Token.IsZero() && c.hasRejoined(ctx, r.Node)
 		})
 		if err != nil {
 			return nil, nil, err
@@ -166,6 +167,12 @@ func (c *Client) sign(
 	}
 	target, err = signIf(asked.GetPayload(), wanted)
 	return target, more, err
+}
+
+// hasRejoined reports whether an ID was evicted and has joined again.
+func (c *Client) hasRejoined(ctx context.Context, id pki.ID) bool {
+	list, _ := c.Admissions(ctx, id.String())
+	return len(list.Members) == 1 && list.Members[0].Evicted != nil
 }
 
 // Revocations lists the revocation records, newest first.

@@ -208,6 +208,9 @@ const manyRevocations = 1536
 // revocations warns if the number of revocation records nears the limit.
 func (d *doctor) revocations(ctx context.Context, node *api.Client) {
 	all, err := node.Revocations(ctx)
+	if slices.ContainsFunc(all, func(r api.RevocationView) bool { return r.Out }) {
+		d.rejoined(ctx, node)
+	}
 	switch {
 	case status.Code(err) == codes.Unimplemented: // an older node, which d.running reports
 	case err != nil:
@@ -215,6 +218,18 @@ func (d *doctor) revocations(ctx context.Context, node *api.Client) {
 	case len(all) >= manyRevocations:
 		d.warn("rulings", "retire trusted machines with g2g leave instead of evicting them (their credentials stay valid)",
 			"the network stores %d revocation records; the limit is %d", len(all), manyRevocations/3*4)
+	}
+}
+
+// rejoined warns of the evicted identities that are members again.
+func (d *doctor) rejoined(ctx context.Context, node *api.Client) {
+	list, _ := node.Admissions(ctx, "") // the check of the peers reports why they cannot be asked
+	for _, m := range list.Members {
+		if m.Evicted != nil {
+			d.warn("rulings", "if it is not trusted, run g2g evict "+m.ID+" on the first node or with --founder-key; "+
+				"otherwise run g2g vouch where it was evicted",
+				"%s was evicted and has joined again; only lists that name its ID refuse it", m.Label())
+		}
 	}
 }
 

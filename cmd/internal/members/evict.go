@@ -17,7 +17,7 @@ import (
 
 const evictHelp = `Revokes the membership of PEER so that all other members reject it. PEER is a node name, an ID or
 a unique ID prefix, and need not be running (see "g2g peers --admitted"). For a name or prefix, the
-command searches the whole network, and refuses unless exactly one member matches.
+command searches the whole network, and refuses if two members have or had that name.
 
 Eviction also applies to the peer's descendants, which are the nodes that joined through it,
 directly or indirectly. With --token, the command revokes a token and evicts the members that joined
@@ -25,7 +25,8 @@ with it.
 
 The command first lists every known member that it affects. With --dry-run, it stops there. On a
 terminal, it then asks you to confirm by typing the peer's name or the token ID. In scripts, pass
---yes, which requires the full name or ID of the target.
+--yes, which requires the full name or ID of the target. Members that are absent or cut off keep
+accepting the evicted nodes until they reach another member; the command names them.
 
 With --keep-others, the known descendants remain members, even if they are absent. Review the list,
 because an attacker may have admitted some of them. Add --seen-within to leave out those that have

@@ -18,7 +18,8 @@ func NewVouchCommand(a *cli.App) *cobra.Command {
 		Short: "Reinstate an evicted peer",
 		Long: `Undoes the eviction of PEER. The peer keeps its identity and its admission chain (the record of who
 admitted it), and it reconnects automatically. Nodes that were evicted because they had joined
-through the peer are also reinstated.
+through the peer are also reinstated. If the peer has joined again since its eviction, allow lists
+stop refusing its ID.
 
 The command first lists every known member that it affects. With --dry-run, it stops there. On a
 terminal, it then asks for confirmation; in a script, it proceeds. If the peer is not evicted, the

@@ -46,7 +46,7 @@ func allowCommand(a *cli.App, c *cobra.Command, kind config.RuleKind, editLists 
 	c.Short = "Add members to a " + string(kind) + "'s allow list, or remove them"
 	c.Long = fmt.Sprintf(`Adds each MEMBER to the allow list of a %s, or removes it with --remove. A %[1]s without a list is
 open to every member, so the first one that you add excludes all the others. Removing the last one
-leaves a list that allows no one.
+leaves a list that allows no one. Naming a member that was evicted and has joined again lets it back in.
 
 --remove changes nothing and exits with status 5 if a member is not in the list, or with status 1 if
 the %[1]s would still allow every member.`, kind) + ruleEditHelp
@@ -86,7 +86,7 @@ the %[1]s would still allow every member.`, kind) + ruleEditHelp
 
 // addMembers adds members to each list. Messages refer to the allow command as command.
 func addMembers(ctx context.Context, a *cli.App, command string, lists []*config.AllowList, members []string) (warning string, err error) {
-	added, err := resolveAllow(ctx, a, members)
+	added, err := resolveAllow(ctx, a, members, true)
 	for _, list := range lists {
 		*list = config.Allow(withEntries(list.Entries(), added.Entries()...)...)
 		if _, everyone := list.IDs(); everyone && !slices.Contains(members, config.AnyMember) {

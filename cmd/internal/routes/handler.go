@@ -57,7 +57,7 @@ Without --allow, those of every member do. --replace changes the handler that ha
 	}
 	c.RunE = func(c *cobra.Command, _ []string) (err error) {
 		if c.Flags().Changed("allow") {
-			if given.Allow, err = resolveAllow(c.Context(), a, *allow); err != nil {
+			if given.Allow, err = resolveAllow(c.Context(), a, *allow, false); err != nil {
 				return err
 			}
 		}

@@ -53,7 +53,7 @@ func ruleAddCommand(a *cli.App, c *cobra.Command, kind config.RuleKind, rule *co
 			return err
 		}
 		if r.isGiven("allow") {
-			if r.given.Allow, err = resolveAllow(ctx, a, *allow); err != nil {
+			if r.given.Allow, err = resolveAllow(ctx, a, *allow, false); err != nil {
 				return err
 			}
 		}

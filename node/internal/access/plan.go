@@ -123,16 +123,22 @@ func (n *Network) Plan(signer pki.Key, req Request) (Plan, error) {
 
 // add puts a record in the plan, in place of an earlier one about the same subject.
 func (p *planner) add(r pki.Ruling) {
-	r.Sealer, r.Version = p.signer, p.held(p.signer, subjectOf(r)).Next(p.Now)
-	for _, s := range p.about[subject{node: p.signer.ID()}] { // or a slow clock would get the record discarded
-		if signer := p.current(p.signer.ID()); !s.Out && s.Joins != 0 && signer != nil && p.hasAuthority(s.Sealer, signer) {
-			r.Version = max(r.Version, s.Version)
-		}
-	}
+	r.Sealer, r.Version = p.signer, p.version(subjectOf(r), p.Now)
 	if r.Out && r.Token.IsZero() {
 		r.Joins = 0
 	}
 	p.Rulings = append(slices.DeleteFunc(p.Rulings, sameAs(r)), r)
+}
+
+// version returns the version for the signer's next record about s, dated no earlier than at.
+func (p *planner) version(s subject, at time.Time) uint64 {
+	version, signer := p.held(p.signer, s).Next(at), p.current(p.signer.ID())
+	for _, vouch := range p.about[subject{node: p.signer.ID()}] { // or a slow clock would get the record discarded
+		if !vouch.Out && vouch.Joins != 0 && signer != nil && p.hasAuthority(vouch.Sealer, signer) {
+			version = max(version, vouch.Version)
+		}
+	}
+	return version
 }
 
 func (p *planner) after() *pki.Rulings { return p.with(p.Rulings...) }

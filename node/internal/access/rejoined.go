@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/g2g-net/g2g/node/internal/allow"
 	"github.com/g2g-net/g2g/pki"
@@ -38,6 +39,8 @@ func (p *planner) keepRefusals() error {
 			return fmt.Errorf("more than %d evicted members have joined again and would regain access; evict them first", maxCarried)
 		}
 		p.add(p.takeOver(pki.Ruling{Node: l.id, Out: true, Name: p.name(l.id)}, func(l *link) bool { return p.allows(after, l) }))
+		// The time of the original eviction keeps the entries valid that have allowed the ID again.
+		p.Rulings[len(p.Rulings)-1].Version = p.version(subject{node: l.id}, time.UnixMilli(p.history.EvictedAt(l.id, l.Chain)))
 	}
 	for _, r := range planned {
 		p.add(r) // last, so that no peer applies them before the others
@@ -53,7 +56,7 @@ func (p *planner) warnOfLists() {
 		if !p.isCurrent(l) || !p.allows(after, l) {
 			continue
 		}
-		if history.EvictedAt(l.id, l.Chain) > p.history.EvictedAt(l.id, l.Chain) {
+		if at := history.EvictedAt(l.id, l.Chain); at > p.history.EvictedAt(l.id, l.Chain) || at != 0 && !hasAccess(l) {
 			lose = append(lose, p.label(l.id))
 		}
 		if s := p.held(p.keyOf(p.req.Peer), subject{node: l.id}); s.Out && p.req.KeepOthers && l.ancestor(s.Sealer) == nil && !refused(history, l) {
@@ -61,7 +64,7 @@ func (p *planner) warnOfLists() {
 		}
 	}
 	if len(lose) > 0 {
-		p.warn("these remain members, but allow lists that name them refuse them until you allow them again, "+
+		p.warn("these are members, but allow lists that name them refuse them until you allow them again, "+
 			"because an earlier admission of theirs is evicted: %s", strings.Join(lose, ", "))
 	}
 	if len(unproven) > 0 {

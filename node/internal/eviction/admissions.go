@@ -66,9 +66,13 @@ func (e *Evictor) Audit(ctx context.Context, verify bool) (access.Audit, error) 
 	var found lookup.Admissions
 	network, err := e.network(ctx, nil)
 	if err == nil && verify && len(network.Revoked()) > 0 {
-		subjects := network.Revoked()
-		if found = e.AskAdmissions(ctx, "", subjects); len(subjects) > wire.MaxSubjects {
-			found.Gap = cmp.Or(found.Gap, fmt.Sprintf("only the latest %d were looked up", wire.MaxSubjects))
+		// A descendant of an evicted member may have joined again with a chain that has none of the subjects.
+		if found = e.AskAdmissions(ctx, "", nil); found.Gap != "" {
+			subjects, all := network.Revoked(), found.Records
+			if found = e.AskAdmissions(ctx, "", subjects); len(subjects) > wire.MaxSubjects {
+				found.Gap = cmp.Or(found.Gap, fmt.Sprintf("only the latest %d were looked up", wire.MaxSubjects))
+			}
+			found.Records = append(found.Records, all...)
 		}
 		network, err = e.network(ctx, found.Records)
 	}

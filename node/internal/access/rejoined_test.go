@@ -1,0 +1,140 @@
+package access
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/g2g-net/g2g/node/internal/admissions"
+	"github.com/g2g-net/g2g/node/internal/allow"
+	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// passesLists returns whether each member passes a list that names it, on a node that saw every admission.
+func (w *world) passesLists() (passes []bool) {
+	var records []pki.Ruling
+	for _, s := range w.Existing {
+		records = append(records, s.Ruling)
+	}
+	history := allow.NewHistory(records)
+	for _, r := range w.Admissions {
+		if r.Used() {
+			history.Add(r.Chain)
+		}
+	}
+	for _, m := range w.members {
+		_, member := w.verify(m.chain)
+		passes = append(passes, member && history.EvictedAt(m.ID(), m.chain) == 0)
+	}
+	return passes
+}
+
+// Identities are evicted, join again and move between branches. One that a plan listed as evicted
+// passes no list until a plan lists it as reinstated, and no plan changes that for a member silently.
+func TestListsFollowThePlans(t *testing.T) {
+	count := *seeds / 2
+	if testenv.Race {
+		count = 5
+	}
+	for seed := range count {
+		w, _ := newWorld(t)
+		r, out := rand.New(rand.NewPCG(seed, 54)), map[*member]bool{}
+		var trace []string
+		for step := range 50 {
+			problem := ""
+			switch issuer, m := pick(r, w.members), pick(r, w.members); {
+			case step < 8 || r.IntN(8) == 0:
+				trace = append(trace, w.grow(r, fmt.Sprint("n", step)))
+			case r.IntN(3) == 0:
+				if _, below := issuer.chain.Place(m.ID()); !below && issuer.chain.MayNominate() && issuer.chain.Depth() < pki.MaxDepth-3 {
+					w.admit(issuer, m.name, step)
+					trace = append(trace, m.name+" joins again through "+issuer.name)
+				}
+			default:
+				signer, req, text := w.randomRequest(r)
+				trace = append(trace, text)
+				problem = w.checkLists(signer, req, out)
+			}
+			for i, passes := range w.passesLists() {
+				if passes && out[w.members[i]] {
+					problem = w.members[i].name + " was listed as evicted, but passes"
+				}
+			}
+			if problem != "" {
+				t.Fatalf("seed %d: %s after:\n%s", seed, problem, strings.Join(trace, "\n"))
+			}
+		}
+	}
+}
+
+// checkLists carries out a request, and updates the set of the members that are listed as evicted.
+func (w *world) checkLists(signer *member, req Request, out map[*member]bool) (problem string) {
+	before := w.passesLists()
+	plan, _ := w.try(signer, req)
+	for i, passes := range w.passesLists() {
+		m := w.members[i]
+		var action Action
+		if j := slices.IndexFunc(plan.Members, func(listed Member) bool { return listed.ID == m.ID() }); j >= 0 {
+			action = plan.Members[j].Action
+		}
+		_, pod := m.chain.StandingToken()
+		if _, stays := w.verify(m.chain); action == Evict && (!pod || m.ID() == req.Peer) {
+			out[m] = true
+		} else if action == Reinstate || !stays && (req.Vouch || req.Reinstate) && len(plan.Rulings) > 0 {
+			out[m] = false // an earlier chain of a non-member may have become valid
+		}
+		warned := slices.ContainsFunc(plan.Warnings, func(s string) bool { return slices.Contains(strings.FieldsFunc(s, isSeparator), m.name) })
+		switch {
+		case passes && !before[i] && (action != Reinstate || !req.Vouch && !req.Reinstate):
+			return fmt.Sprintf("%s gained access, and is listed as %q", m.name, action)
+		case !passes && before[i] && action != Evict && !warned:
+			return m.name + " lost access without being named"
+		case !passes && action == Reinstate && !warned:
+			return m.name + " is listed as reinstated, but lists refuse it"
+		}
+	}
+	return ""
+}
+
+func isSeparator(r rune) bool { return strings.ContainsRune(" ,;:", r) }
+
+// Any nominator can write a chain for any key. Evicting that chain must not affect the key's owner.
+func TestEvictionOfAChainThatWasNeverUsed(t *testing.T) {
+	w, root := newWorld(t)
+	rogue, victim := w.admit(root, "rogue", 1), w.admit(root, "victim", 2)
+	forged, err := rogue.chain.Admit(rogue.Identity, victim.Key(), pki.Nomination{Mode: pki.Server}, w.Now)
+	if err != nil {
+		t.Fatal(err)
+	}
+	w.Admissions = append(w.Admissions, admissions.Record{Chain: forged})
+	w.store(rogue, pki.Ruling{Node: victim.ID(), Out: true, Version: 1})
+	if list := New(w.Facts).List(); list[2].Name != "victim" || list[2].EvictedAt != 0 {
+		t.Errorf("%+v", list)
+	}
+}
+
+// A member that moved before its former branch was evicted has evaded nothing. Nor has a pod that loads
+// a new token, unless it was evicted by name.
+func TestWhoHasEvadedAnEviction(t *testing.T) {
+	w, root := newWorld(t)
+	old, leaked := w.admit(root, "old", 1), w.standing(root)
+	w.admit(old, "moved", 2)
+	w.admit(old, "late", 3)
+	w.pod(leaked, "pod")
+	w.admit(root, "moved", 4)
+	thief := w.pod(w.standing(old), "thief")
+	w.do(old, Request{Peer: thief.ID()})
+	w.do(root, Request{Peer: old.ID()})
+	w.do(root, Request{Token: leaked.ID().String()})
+	w.admit(root, "late", 5)
+	fresh := w.standing(root)
+	w.pod(fresh, "pod")
+	w.pod(fresh, "thief")
+	w.do(root, Request{Peer: old.ID()}) // signs the record again, with a later time
+	if got, want := w.passesLists(), []bool{true, false, true, false, true, false}; !slices.Equal(got, want) {
+		t.Errorf("root, old, moved, late, pod and thief pass: %v, want %v", got, want)
+	}
+}
