@@ -47,7 +47,7 @@ claim to provide a service and would then receive the client's password.` + rule
 	return ruleAddCommand(a, c, config.Forward, &rule, reportForwards)
 }
 
-// reportForwards prints the forwards that were added, and warns of those that fail a test or trust every member.
+// reportForwards prints the forwards that were added, and warns of those that fail a test.
 func reportForwards(ctx context.Context, a *cli.App, node *api.Client, added []config.Passage, format string) error {
 	testing, cancel := context.WithTimeout(ctx, api.CallTimeout)
 	defer cancel()
@@ -60,9 +60,6 @@ func reportForwards(ctx context.Context, a *cli.App, node *api.Client, added []c
 	p, err := node.Picture(ctx)
 	if err != nil {
 		return err
-	}
-	if !added[0].Allow.IsSet() {
-		a.Warn("without --allow, any member can provide the service and receive its calls")
 	}
 	forwards := api.Matching(p.Self.Forwards, func(f api.ForwardView) bool {
 		return slices.ContainsFunc(added, func(rule config.Passage) bool {

@@ -68,6 +68,9 @@ func ruleAddCommand(a *cli.App, c *cobra.Command, kind config.RuleKind, rule *co
 			}
 			return r.addition(file.Rules(kind), added)
 		})
+		if err == nil && kind == config.Forward && slices.ContainsFunc(added, func(p config.Passage) bool { return !p.Allow.IsSet() }) {
+			a.Warn("without --allow, any member can provide the service and receive its calls")
+		}
 		switch {
 		case err != nil:
 			return err
