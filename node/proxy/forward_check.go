@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 	"sync"
 	"time"
 
@@ -65,6 +66,12 @@ func (u *upstream) check(ctx context.Context) []health.Check {
 func (u *upstream) probe(ctx context.Context, p gossip.Place) health.Check {
 	var seen reach
 	err := u.send(ctx, p, &seen)
+	if !seen.handed.Load() { // the provider may have withdrawn the service since the survey
+		_, checks := u.survey(nil)
+		if i := slices.IndexFunc(checks, func(c health.Check) bool { return c.Provider == p.ID.String() }); i >= 0 {
+			return checks[i]
+		}
+	}
 	cause, code, route := seen.cause(err), status.Code(err), offerOf(p, u.Name()).Has(view.OfferChecked)
 	switch {
 	case cause != "":

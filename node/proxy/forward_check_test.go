@@ -68,6 +68,22 @@ func TestCheckOfOlderProvider(t *testing.T) {
 	}
 }
 
+// withdrawing is a network whose provider reports an unhealthy backend just before it is dialed.
+type withdrawing struct{ inTurn }
+
+func (w *withdrawing) Connect(Selection) (*grpc.ClientConn, error) {
+	w.flags = view.OfferUnhealthy
+	return nil, status.Error(codes.Unavailable, "no available peer serves a.B")
+}
+
+func TestCheckOfProviderThatWithdraws(t *testing.T) {
+	network := &withdrawing{inTurn{peers: []fakePeer{{id: first}}}}
+	f := NewForwards(ForwardsConfig{Network: network, Calls: inflight.NewTracker(inflight.Config{})})
+	if got := f.Check(t.Context(), config.Passage{Service: "a.B"}); got[0].Cause != health.CauseBackend {
+		t.Errorf("%+v", got)
+	}
+}
+
 // Members can start tests at will, so a route limits those that hold a connection to its backend.
 func TestChecksOfOneBackendAreLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
