@@ -13,6 +13,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/admissions"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/pki"
@@ -149,5 +150,27 @@ func TestVouchDiscardsWhatWasSignedMeanwhile(t *testing.T) {
 		wantText(t, "its warning", strings.Join(b.notices(gossip.KindVouched), "\n"), "discarded the record about "+child.name)
 		b.evicts(child, root)
 		haltAll([]*actor{root, b, child, earlier})
+	})
+}
+
+// What peers report without proof neither gets an ID refused, nor takes the place of its real former names.
+func TestUnprovenAdmissionsChangeNothing(t *testing.T) {
+	inWorld(t, time.Millisecond, func(w *world) {
+		ctx := context.Background()
+		nodes := w.network(3)
+		root, rogue, victim := nodes[0], nodes[1], nodes[2]
+		forged := testutil.Must(rogue.self.Member().Chain().Admit(
+			rogue.self.Identity, victim.self.Identity.Key(), pki.Nomination{Mode: pki.Server}, time.Now()))
+		eviction := testutil.Must(pki.Ruling{Node: victim.ID(), Out: true, Version: 1}.Seal(rogue.self.Identity, rogue.self.Member().Genesis.Network()))
+		testutil.NoError(t, root.loop.Do(ctx, func(now time.Time, m *gossip.Machine) {
+			m.RecordAdmissions(now, []admissions.Record{{Chain: forged}, {Chain: victim.self.Member().Chain(), Former: []string{"fake"}}})
+		}))
+		testutil.NoError(t, rogue.loop.Do(ctx, func(now time.Time, m *gossip.Machine) { _ = m.Rule(now, eviction) }))
+		w.until(time.Minute, "the record arrives", func() bool { return root.self.Trust().Rulings.Names(victim.ID()) })
+		testutil.NoError(t, root.self.Authorize(Allow(victim.ID().String()), victim.self.Member().Chain()))
+		if got := root.admissions("fake").Members; len(got) > 0 {
+			t.Errorf("%+v", got)
+		}
+		haltAll(nodes)
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/g2g-net/g2g/node/internal/admissions"
 	"github.com/g2g-net/g2g/node/internal/allow"
@@ -136,5 +137,25 @@ func TestWhoHasEvadedAnEviction(t *testing.T) {
 	w.do(root, Request{Peer: old.ID()}) // signs the record again, with a later time
 	if got, want := w.passesLists(), []bool{true, false, true, false, true, false}; !slices.Equal(got, want) {
 		t.Errorf("root, old, moved, late, pod and thief pass: %v, want %v", got, want)
+	}
+}
+
+// A vouch discards no record that it has seen, and none that its subject signs later with a slow clock.
+func TestPeriodOfAVouch(t *testing.T) {
+	w, root := newWorld(t)
+	b := w.admit(root, "b", 1)
+	child, other := w.admit(b, "child", 2), w.admit(b, "other", 3)
+	w.do(root, Request{Peer: b.ID(), KeepOthers: true})
+	seen := pki.Ruling{Node: child.ID(), Out: true, Version: pki.Ruling{}.Next(w.Now.Add(time.Minute))}
+	w.store(b, seen)
+	w.Now = w.Now.Add(time.Hour)
+	plan := w.do(root, Request{Peer: b.ID(), Vouch: true})
+	vouch := plan.Rulings[len(plan.Rulings)-1]
+	if vouch.Joins <= signedAt(seen) || plan.Members[0].ID != child.ID() || plan.Members[0].Action != Evict {
+		t.Errorf("the period starts at %d; %+v", vouch.Joins, plan.Members)
+	}
+	w.Now = w.Now.Add(-time.Minute)
+	if later := w.do(b, Request{Peer: other.ID()}).Rulings[0]; later.Version < vouch.Version {
+		t.Errorf("version %d is in the period, which ends at %d", later.Version, vouch.Version)
 	}
 }
