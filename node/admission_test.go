@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -91,26 +92,27 @@ func TestAcceptorKeepsTheAdmission(t *testing.T) {
 		w.settle()
 		mallory := w.member("10.0.9.1", f, pki.Server)
 		joiner := w.outsider(2)
-		var kept *gossippb.RegisterAdmitted
+		var kept atomic.Pointer[gossippb.RegisterAdmitted]
 		for _, answer := range []func() (*gossippb.RegisterAdmitted, error){
 			func() (*gossippb.RegisterAdmitted, error) { return nil, errors.New("it goes away") },
 			func() (*gossippb.RegisterAdmitted, error) {
-				return &gossippb.RegisterAdmitted{Chain: kept.GetChain(), ObservedAddress: "not an address"}, nil
+				return &gossippb.RegisterAdmitted{Chain: kept.Load().GetChain(), ObservedAddress: "not an address"}, nil
 			},
 			func() (*gossippb.RegisterAdmitted, error) {
 				contact := forged(wire.Envelope(n1.self.Contact().Sealed))
-				return &gossippb.RegisterAdmitted{Chain: kept.GetChain(), Contacts: []*gossippb.Envelope{contact}}, nil
+				return &gossippb.RegisterAdmitted{Chain: kept.Load().GetChain(), Contacts: []*gossippb.Envelope{contact}}, nil
 			},
 		} {
 			fake := &fakeAcceptor{welcome: mallory.welcomes}
-			fake.decide = func(c *gossippb.RegisterClaim, welcome *gossippb.RegisterWelcome, exporter [pki.ExporterSize]byte) (_ *gossippb.RegisterAdmitted, err error) {
-				if kept, err = mallory.ask(f, c, welcome, exporter); err != nil {
+			fake.decide = func(c *gossippb.RegisterClaim, welcome *gossippb.RegisterWelcome, exporter [pki.ExporterSize]byte) (*gossippb.RegisterAdmitted, error) {
+				admitted, err := mallory.ask(f, c, welcome, exporter)
+				if kept.Store(admitted); err != nil {
 					return nil, err
 				}
 				return answer()
 			}
 			check := unchanged(joiner)
-			if _, err := joiner.Join(context.Background(), token, mallory.serve(fake)); err == nil || kept == nil {
+			if _, err := joiner.Join(context.Background(), token, mallory.serve(fake)); err == nil || kept.Load() == nil {
 				t.Errorf("joined at a false acceptor, or the nominator refused: %v", err)
 			}
 			check()
@@ -119,7 +121,7 @@ func TestAcceptorKeepsTheAdmission(t *testing.T) {
 		w.settle()
 		thief.refused(token, "", "the token is used up: 1 of 1, last by "+joiner.ID().String(), f, n1)
 		stranger := w.stranger("10.0.9.2", f)
-		stolen, err := pki.VerifyChain(kept.GetChain(), f.genesis())
+		stolen, err := pki.VerifyChain(kept.Load().GetChain(), f.genesis())
 		if err != nil {
 			t.Fatal(err)
 		}
