@@ -136,10 +136,11 @@ func (m *accessModel) noteReport(req gossip.RuleRequest, done admin.Ruled) {
 	evicts := false
 	for _, listed := range done.Members {
 		x := m.choices(func(x *modelMember) bool { return x.id == listed.ID })[0]
-		switch _, pod := x.chain.StandingToken(); {
-		case listed.Action == access.Reinstate:
+		switch _, pod := x.chain.StandingToken(); listed.Action {
+		case access.Keep:
+		case access.Reinstate:
 			x.reported = false
-		case listed.Action == access.Evict:
+		case access.Evict:
 			evicts, x.reported = true, !pod || x.id == req.Peer
 			for _, other := range m.members {
 				other.again[x] = false

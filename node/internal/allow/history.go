@@ -106,7 +106,7 @@ func (h *History) Evaded(current pki.Chain) (chains []pki.Chain) {
 }
 
 // lastTime is the latest time that an entry of the form ID@TIME can express.
-var lastTime = uint64(time.Date(9999, 12, 31, 0, 0, 0, 0, time.UTC).UnixMilli()) //nolint:gosec // positive
+var lastTime = uint64(time.Date(9999, 12, 31, 0, 0, 0, 0, time.UTC).UnixMilli())
 
 // SignedAt returns the time in a record's version, in Unix milliseconds. It is positive.
 func SignedAt(r pki.Ruling) int64 { return int64(min(max(r.Version, 1), lastTime)) } //nolint:gosec // limited

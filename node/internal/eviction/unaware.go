@@ -43,7 +43,7 @@ func warnOfUnaware(machine *gossip.Machine, network *access.Network, plan access
 			machines = append(machines, m.Label())
 		}
 	}
-	names := append(machines, pods...)
+	names := slices.Concat(machines, pods)
 	if len(names) == 0 {
 		return nil
 	}
