@@ -61,7 +61,7 @@ func TestRuleEdits(t *testing.T) {
 
 		{tcp + "allow = ['$A$T']\n", "route allow db $A", 0, "", ""},
 		{tcp + "allow = ['$A$T']\n", "route allow db $A --remove", 0, tcp + noOne, "$A loses"},
-		{tcp + onlyA, "route allow db $A$T", 0, tcp + "allow = [\"$A$T\"]\n", "$A, which was once evicted, gains"},
+		{tcp + onlyA, "route allow db $A$T", 0, tcp + "allow = [\"$A$T\"]\n", "$A, as an evicted ID that has joined again, gains"},
 		{grpc + "allow = ['$A$T']\n", "route add db --backend 127.0.0.1:1 --allow $A", 0, "", ""},
 		{tcp + "allow = ['$A$T']\n", "route add db --replace --allow $B,$A", 0, tcp + "allow = [\"$A$T\", \"$B\"]\n", "$B gains"},
 

@@ -54,6 +54,7 @@ var reloads = map[string]struct {
 	"proxy.memory": {}, // TestClientThatNeverReads in cmd/e2e
 	"route":        {}, // TestRulesAreAddedAndRemovedByReload
 	"forward":      {},
+	"on":           {}, // TestBroadcastsUnderRandomReloads in cmd/internal/serve
 	"relay.offer":  {}, // TestRelayFailureKillsNoEdge
 	"relay.rate":   {}, // TestSaturatedRelay
 	"relay.use":    {}, // TestNamedRelays

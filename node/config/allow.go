@@ -5,6 +5,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/g2g-net/g2g/node/internal/allow"
 	"github.com/g2g-net/g2g/pki"
@@ -66,6 +67,14 @@ func (a AllowList) Validate() error {
 		}
 	}
 	return nil
+}
+
+// postdated returns the entries that disregard evictions up to a time that has not come yet.
+func (a AllowList) postdated(now time.Time) []string {
+	return slices.DeleteFunc(a.Entries(), func(entry string) bool {
+		m, err := allow.ParseEntry(entry)
+		return err != nil || m.EvictedAt <= now.Add(pki.Tolerance).UnixMilli()
+	})
 }
 
 // IDs returns the members that the list names. If everyone is true, it allows all members.

@@ -237,7 +237,16 @@ func crossHandlers(k Key, c Config) (violations []violation) {
 
 // Warnings describes the settings that are valid but probably not what was intended.
 func (c Config) Warnings() (warnings []string) {
+	checkDates := func(list AllowList) {
+		for _, entry := range list.postdated(time.Now()) {
+			warnings = append(warnings, "the allow entry "+entry+" has a time in the future, so it also disregards evictions that have not happened yet")
+		}
+	}
+	for _, rule := range slices.Concat(c.Routes, c.Forwards) {
+		checkDates(rule.Allow)
+	}
 	for _, h := range c.On {
+		checkDates(h.Allow)
 		if h.From != nil && len(h.From) == 0 {
 			warnings = append(warnings, fmt.Sprintf("the handler for %s has an empty from list, so every member can trigger it",
 				strings.Join(h.Event, ", ")))

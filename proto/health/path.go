@@ -65,7 +65,8 @@ func (c Check) advice(self, service, protocol string) string {
 	}
 	switch c.Cause {
 	case CauseNoProvider:
-		return "compare the name and tags with g2g catalog; to provide the service, run g2g route add on the node next to its backend"
+		return "start the provider's node if it is stopped, or compare the name and tags with g2g catalog; " +
+			"to provide the service, run g2g route add on the node next to its backend"
 	case CauseExcluded:
 		return fmt.Sprintf("if you trust %s, run on this node: g2g forward allow %s %s", name, service, cmp.Or(c.Provider, "MEMBER"))
 	case CauseProtocol:

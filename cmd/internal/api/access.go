@@ -24,6 +24,7 @@ type AccessChange struct {
 
 	others   bool // Member is "*", and the rule existed before and after
 	rejoined bool // the change concerns the suffix of an ID@TIME entry
+	refused  bool // the member is added to the list, but an eviction keeps it out
 }
 
 func (c AccessChange) String() string {
@@ -34,9 +35,11 @@ func (c AccessChange) String() string {
 	case c.Member == config.AnyMember:
 		who = "every member"
 	case c.rejoined:
-		who += ", which was once evicted,"
+		who += ", as an evicted ID that has joined again,"
 	}
 	switch {
+	case c.refused:
+		return who + " is now listed in " + c.Rule + ", but its eviction keeps it out"
 	case c.Gains:
 		return who + " gains access to " + c.Rule
 	case c.Keeps != "":
@@ -145,6 +148,29 @@ func DiffAccess(before, after config.Config) (changes []AccessChange) {
 			}
 		}
 	}
+	return append(slices.Compact(changes), fallbackGains(before, after)...)
+}
+
+// fallbackGains returns who can newly have a query answered because it has lost its own handler, so that
+// the handler for all other queries gets it.
+func fallbackGains(before, after config.Config) (changes []AccessChange) {
+	answers := func(name string) func(config.Handler) bool {
+		return func(h config.Handler) bool { return slices.Contains(h.Queries(), name) }
+	}
+	i := slices.IndexFunc(after.On, answers("*"))
+	for _, old := range before.On {
+		for _, name := range old.Queries() {
+			if i < 0 || slices.ContainsFunc(after.On, answers(name)) {
+				continue
+			}
+			rule := fmt.Sprintf("query:%s, which now goes to the handler for all queries (%s)", name, CommandLine(after.On[i].Run))
+			for _, entry := range AllowEntries(after.On[i].AllowList()) {
+				if !(grant{entries: AllowEntries(old.AllowList())}).allows(EntryID(entry)) {
+					changes = append(changes, AccessChange{Rule: rule, Member: EntryID(entry), Gains: true})
+				}
+			}
+		}
+	}
 	return changes
 }
 
@@ -176,8 +202,11 @@ func (c *Client) ReportReload(ctx context.Context, a *cli.App, changes []ChangeV
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second) // names are not worth a long wait
 	defer cancel()
-	name := c.namer(ctx)
+	name, evicted := c.namer(ctx), c.EvictedMembers(ctx)
 	for i, change := range access {
+		access[i].refused = change.Gains && slices.ContainsFunc(evicted, func(m AdmissionView) bool {
+			return m.ID == change.Member && (m.Evicted == nil || !change.rejoined)
+		})
 		if access[i].Name = name(change.Member); asked(change) {
 			access[i].Print(a)
 		} else {

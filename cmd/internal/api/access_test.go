@@ -63,9 +63,11 @@ func TestDiffAccessOfHandlers(t *testing.T) {
 		{[]config.Handler{on("dead", "/a", id)}, []config.Handler{{Event: []string{"dead"}, Run: []string{"/a"}, From: []string{}}},
 			"[every member that is not in the list gains access to the handler for dead (/a)]"},
 		{[]config.Handler{on("dead", "/a", id+"@2026-01-02T15:04:05Z")}, []config.Handler{on("dead", "/a", id)},
-			"[" + id + ", which was once evicted, loses access to the handler for dead (/a)]"},
+			"[" + id + ", as an evicted ID that has joined again, loses access to the handler for dead (/a)]"},
 		{[]config.Handler{on("user:x", "/a", id), on("*", "/b", "*")}, []config.Handler{on("user:x", "/a"), on("*", "/b", "*")},
 			"[" + id + " loses access to the handler for user:x (/a), but keeps access through the handler for * (/b)]"},
+		{[]config.Handler{on("query:a", "/a"), on("query", "/b", id)}, []config.Handler{on("query", "/b", id)},
+			"[" + id + " gains access to query:a, which now goes to the handler for all queries (/b)]"},
 	} {
 		if got := fmt.Sprint(DiffAccess(config.Config{On: c.before}, config.Config{On: c.after})); got != c.want {
 			t.Errorf("got %s, want %s", got, c.want)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
@@ -68,6 +69,16 @@ func (c *Client) Admissions(ctx context.Context, peer string) (list AdmissionLis
 		return list, nil
 	}
 	return AdmissionList{}, err
+}
+
+// EvictedMembers returns the members that are evicted, or were and have joined again, as far as the node
+// can tell.
+func (c *Client) EvictedMembers(ctx context.Context) []AdmissionView {
+	var list AdmissionList
+	if records, _ := c.Revocations(ctx); slices.ContainsFunc(records, func(r RevocationView) bool { return r.Out }) {
+		list, _ = c.Admissions(ctx, "")
+	}
+	return Matching(list.Members, func(m AdmissionView) bool { return m.Evicted != nil || m.State == StateEvicted })
 }
 
 // AdmissionListing lists members with their admissions. withAction adds what a change does to each.

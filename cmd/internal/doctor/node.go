@@ -208,9 +208,7 @@ const manyRevocations = 1536
 // revocations warns if the number of revocation records nears the limit.
 func (d *doctor) revocations(ctx context.Context, node *api.Client) {
 	all, err := node.Revocations(ctx)
-	if slices.ContainsFunc(all, func(r api.RevocationView) bool { return r.Out }) {
-		d.rejoined(ctx, node)
-	}
+	d.rejoined(ctx, node)
 	switch {
 	case status.Code(err) == codes.Unimplemented: // an older node, which d.running reports
 	case err != nil:
@@ -223,12 +221,11 @@ func (d *doctor) revocations(ctx context.Context, node *api.Client) {
 
 // rejoined warns of the evicted identities that are members again.
 func (d *doctor) rejoined(ctx context.Context, node *api.Client) {
-	list, _ := node.Admissions(ctx, "") // the check of the peers reports why they cannot be asked
-	for _, m := range list.Members {
+	for _, m := range node.EvictedMembers(ctx) {
 		if m.Evicted != nil {
 			d.warn("rulings", "if it is not trusted, run g2g evict "+m.ID+" on the first node or with --founder-key; "+
 				"otherwise run g2g vouch where it was evicted",
-				"%s was evicted and has joined again; only lists that name its ID refuse it", m.Label())
+				"%s was evicted and has joined again; lists that name its plain ID refuse it, but it can use open rules", m.Label())
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
@@ -35,6 +36,9 @@ func explainService(ctx context.Context, a *cli.App, node *api.Client, service, 
 		return cmp.Or(noPeer, cli.WrongUsage(err.Error(), ""))
 	}
 	p, err := node.PictureServing(ctx, service)
+	if why := p.Self.Status.Evicted; err == nil && why != "" {
+		return cmp.Or(noRule(p, service, noPeer), unhealthy("this node is no longer a member: "+why, "on this node, run g2g doctor"))
+	}
 	if err == nil {
 		p, err = node.CheckService(ctx, service)
 	}
@@ -69,6 +73,15 @@ func explainService(ctx context.Context, a *cli.App, node *api.Client, service, 
 		defer a.Note("to test the allow list and the connection, run the same command on a node that calls the service")
 	}
 	return cmp.Or(cli.WriteObject(a.Out, format, view, service, fields), cmp.Or(failures...))
+}
+
+// noRule returns err unless the node has a route or forward for the service.
+func noRule(p api.Picture, service string, err error) error {
+	if slices.ContainsFunc(p.Self.Routes, func(r api.RouteView) bool { return r.Service == service }) ||
+		slices.ContainsFunc(p.Self.Forwards, func(f api.ForwardView) bool { return strings.HasPrefix(f.Service+"?", service+"?") }) {
+		return nil
+	}
+	return err
 }
 
 func unhealthy(why, hint string) error {

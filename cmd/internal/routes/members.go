@@ -31,34 +31,29 @@ func resolveAllow(ctx context.Context, a *cli.App, values []string, again bool) 
 	if len(entries) == 0 {
 		a.Warn("--allow is empty, so no member is allowed")
 	}
-	for _, m := range evictedMembers(ctx, a) {
+	var evicted []api.AdmissionView
+	_ = api.Call(ctx, a, func(node *api.Client) error { // without an answer, the lists go on refusing them
+		evicted = node.EvictedMembers(ctx)
+		return nil
+	})
+	for _, m := range evicted {
 		switch i := slices.Index(entries, m.ID); {
 		case i < 0:
 		case m.Evicted == nil:
 			a.Warn("%s is evicted, so it has no access until you run g2g vouch %s", m.Label(), m.ID)
 		case again:
 			entries[i] += "@" + m.Evicted.UTC().Format(time.RFC3339Nano)
-			a.Warn("%s was evicted at %s and has joined again; this list now disregards that eviction", m.Label(), cli.Moment(m.Evicted))
+			a.Warn("%s was evicted at %s and has joined again; allowing it in spite of that", m.Label(), cli.Moment(m.Evicted))
 		default:
-			a.Warn("%s was evicted at %s and has joined again, so a list refuses it until you name it in g2g route allow, "+
-				"g2g forward allow or g2g handler allow", m.Label(), cli.Moment(m.Evicted))
+			a.Warn("%s was evicted at %s and has joined again; only a list that has it as ID@TIME lets it in, which "+
+				"g2g route allow, g2g forward allow and g2g handler allow write", m.Label(), cli.Moment(m.Evicted))
 		}
 	}
-	return config.Allow(entries...), nil
-}
-
-// evictedMembers returns the members that are evicted, or were and have joined again. It returns none if
-// the node cannot tell, in which case the lists go on refusing them.
-func evictedMembers(ctx context.Context, a *cli.App) []api.AdmissionView {
-	var list api.AdmissionList
-	_ = api.Call(ctx, a, func(node *api.Client) error {
-		records, err := node.Revocations(ctx)
-		if slices.ContainsFunc(records, func(r api.RevocationView) bool { return r.Out }) {
-			list, err = node.Admissions(ctx, "")
-		}
-		return err
-	})
-	return api.Matching(list.Members, func(m api.AdmissionView) bool { return m.Evicted != nil || m.State == api.StateEvicted })
+	list := config.Allow(entries...)
+	if warnings := (config.Config{Routes: []config.Passage{{Allow: list}}}).Warnings(); len(warnings) > 0 {
+		return config.AllowList{}, cli.WrongUsage(warnings[0], "pass the ID alone; if its eviction is dated in the future, use g2g vouch")
+	}
+	return list, nil
 }
 
 // identify returns value if it is a valid entry, and otherwise the ID of the member that it names.

@@ -20,7 +20,8 @@ import (
 const ruleAddHelp = `
 
 With --replace, the existing rule keeps every option that you do not pass. To turn one off, set it to
-false or to its default. --allow replaces the whole list; the allow command changes single members.` + ruleEditHelp
+false or to its default. --allow replaces the whole list; the allow command changes single members.
+If there is nothing to replace, the rule is added.` + ruleEditHelp
 
 const ruleEditHelp = `
 
@@ -65,6 +66,11 @@ func ruleAddCommand(a *cli.App, c *cobra.Command, kind config.RuleKind, rule *co
 		_, applied, err := editRules(ctx, a, kind, func(file config.Config) (config.Edit, error) {
 			if added, err = r.rules(file.Rules(kind), services); err != nil {
 				return config.Edit{}, err
+			}
+			for _, p := range added {
+				if r.replace && !p.Allow.IsSet() && !slices.ContainsFunc(file.Rules(kind), func(old config.Passage) bool { return r.replaces(p, old) }) {
+					a.Warn("there is no %s for %s to replace, so this adds one that allows every member", kind, p.Name())
+				}
 			}
 			return r.addition(file.Rules(kind), added)
 		})

@@ -137,6 +137,9 @@ func (n *Network) evictedBy() map[recordKey][]string {
 func (n *Network) status(s rulings.Sealed) (status Status, whyVoid string) {
 	links := n.bySubject[subjectOf(s.Ruling)]
 	signerEvicted := !s.Chain.IsZero() && n.byChain[s.Chain.Hash()].denied != nil
+	if !s.Node.IsZero() && n.vouchedInSpiteOf(s.Ruling) {
+		return Superseded, ""
+	}
 	status = Enforced
 	for _, l := range links {
 		switch {
@@ -162,6 +165,16 @@ func (n *Network) status(s rulings.Sealed) (status Status, whyVoid string) {
 		return Enforced, ""
 	}
 	return Unverified, ""
+}
+
+// vouchedInSpiteOf reports whether the subject of r has joined again, and has since been reinstated with
+// the chain that r evicted. Only a vouch, or an eviction with --reinstate, makes that chain valid.
+func (n *Network) vouchedInSpiteOf(r pki.Ruling) bool {
+	current := n.current(r.Node)
+	return current != nil && hasAccess(current) && !refused(n.history, current) &&
+		slices.ContainsFunc(n.bySubject[subjectOf(r)], func(l *link) bool {
+			return l != current && hasAccess(l) && l.ancestor(r.Sealer) != nil
+		})
 }
 
 // tokenStatus returns the expiry of a token's members, and the time of its issuer's eviction if

@@ -138,6 +138,12 @@ func TestWhoHasEvadedAnEviction(t *testing.T) {
 	if got, want := w.passesLists(), []bool{true, false, true, false, true, false}; !slices.Equal(got, want) {
 		t.Errorf("root, old, moved, late, pod and thief pass: %v, want %v", got, want)
 	}
+	w.do(root, Request{Peer: thief.ID(), Vouch: true})
+	for _, v := range New(w.Facts).Audit().Verdicts {
+		if !w.passesLists()[5] || v.Node == thief.ID() && v.Status == Void {
+			t.Errorf("after a vouch: %+v", v)
+		}
+	}
 }
 
 // A vouch discards no record that it has seen, and none that its subject signs later with a slow clock.

@@ -38,7 +38,7 @@ func (p *planner) vouch() error {
 			if p.Rulings = planned; len(planned) == 0 {
 				return err
 			}
-			p.warn("allow lists still refuse %s because of an earlier eviction: %v", p.Name, err)
+			p.warn("an earlier eviction of %s stands, so only the lists that have allowed it again accept it (%v)", p.Name, err)
 		}
 	}
 	p.discardUnseen(l)
