@@ -1,12 +1,14 @@
 package settings
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/node/config"
 )
 
 // NewReloadCommand returns the reload command.
@@ -59,11 +61,17 @@ func warnRestart(a *cli.App, keys ...string) {
 	a.Warn("restart the node to apply the %s to %s", changes, settingList(keys))
 }
 
-// settingList names settings in a sentence.
+// settingList names settings in a sentence. Tables keep their brackets, because "on" alone does not
+// read as a name.
 func settingList(keys []string) string {
 	names := make([]string, len(keys))
 	for i, key := range keys {
 		names[i] = cli.SettingName(key)
+		if slices.ContainsFunc(config.Keys(), func(k config.Key) bool {
+			return k.Path == key && (k.Type == config.Handlers || k.Type == config.Passages)
+		}) {
+			names[i] = "[[" + key + "]]"
+		}
 	}
 	return strings.Join(names, ", ")
 }
