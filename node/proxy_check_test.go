@@ -61,6 +61,13 @@ func TestForwardRemembersItsFailure(t *testing.T) {
 		if own, far := p.own.serviceStats(), p.far.serviceStats(); own.Refused != 1 || own.Denied != 0 || own.Calls != 2 || far.Denied != 1 || far.Calls != 2 {
 			t.Errorf("caller: %+v\nprovider: %+v", own, far)
 		}
+		if findings := admin.Findings(p.own.fullPicture()); len(findings) > 0 {
+			t.Errorf("the forward has been idle for minutes: %v", findings)
+		}
+		p.expectCall(p.conn, codes.PermissionDenied)
+		if findings := admin.Findings(p.own.fullPicture()); len(findings) != 1 {
+			t.Errorf("after another call: %v", findings)
+		}
 		p.far.allow(p.own)
 		p.until(31*time.Second, "the failure ends without a call", func() bool { return p.own.forwardFailure() == "" })
 

@@ -43,7 +43,7 @@ func withServices(p admin.Picture) admin.Picture {
 		Latency: map[float64]uint64{0.1: 3}, Timed: 4, LatencySum: 2 * time.Second,
 	}, {Service: "a.C", Side: "client", Calls: 3, Refused: 3}}
 	p.Forwards = []admin.Rule{
-		{Passage: config.Passage{Service: "a.C"}, Bound: "127.0.0.1:9100", Checks: &[]health.Check{{Cause: health.CauseDenied}}},
+		{Passage: config.Passage{Service: "a.C"}, Bound: "127.0.0.1:9100", Checks: &[]health.Check{{Time: time.Now(), Cause: health.CauseDenied}}},
 	}
 	return p
 }

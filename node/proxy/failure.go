@@ -86,8 +86,12 @@ func (u *upstream) survey(known []gossip.Peer) (usable []gossip.Place, checks []
 // noteCall remembers the failure of a call's last attempt, if the path is to blame, and returns its cause.
 func (u *upstream) noteCall(seen *reach, err error) health.Cause {
 	cause, peer := seen.cause(err), seen.peer.Load()
-	if last := u.failure.Load(); cause == "" || last != nil && (!seen.handed.Load() || (*last)[0].Cause == cause) {
-		return cause // the retests keep a known failure current, and know more than one call does
+	if cause == "" {
+		return cause
+	}
+	if last := u.failure.Load(); last != nil && (!seen.handed.Load() || (*last)[0].Cause == cause) {
+		u.failure.CompareAndSwap(last, new(dated(*last, time.Now()))) // the retests know more than one call does
+		return cause
 	}
 	usable, checks := u.survey(nil)
 	for _, p := range usable {
@@ -99,6 +103,15 @@ func (u *upstream) noteCall(seen *reach, err error) health.Cause {
 		u.remember(checks)
 	}
 	return cause
+}
+
+// dated returns a copy of checks with the given time.
+func dated(checks []health.Check, at time.Time) []health.Check {
+	checks = slices.Clone(checks)
+	for i := range checks {
+		checks[i].Time = at
+	}
+	return checks
 }
 
 // remember sorts checks so that the provider at which a call gets furthest is first, and returns
@@ -123,7 +136,10 @@ func (u *upstream) retest() {
 		if sleep(u.ctx, pause); u.failure.Load() == nil {
 			pause = firstRetest
 		} else if u.ctx.Err() == nil {
-			u.check(u.ctx)
+			checks := u.test(u.ctx)
+			if last := u.failure.Load(); last != nil && checks != nil { // the time says when someone last needed the path
+				u.remember(dated(checks, (*last)[0].Time))
+			}
 			pause = min(2*pause, maxRetest)
 		}
 	}

@@ -40,8 +40,16 @@ func (f *Forwards) Check(ctx context.Context, rule config.Passage) []health.Chec
 	return up.check(ctx)
 }
 
-// check tests the path to each provider concurrently. It returns nil if ctx ends first.
+// check tests the path and remembers the result. It returns nil if ctx ends first.
 func (u *upstream) check(ctx context.Context) []health.Check {
+	if checks := u.test(ctx); checks != nil {
+		return u.remember(checks)
+	}
+	return nil
+}
+
+// test tests the path to each provider concurrently. It returns nil if ctx ends first.
+func (u *upstream) test(ctx context.Context) []health.Check {
 	if len(u.providers()) == 0 { // a connection searches beyond the view
 		if conn, err := u.network.Connect(Selection{Target: u.target(), Keep: u.keeps, Find: u.searches()}); err == nil {
 			defer conn.Close()
@@ -59,7 +67,7 @@ func (u *upstream) check(ctx context.Context) []health.Check {
 	if probes.Wait(); ctx.Err() != nil {
 		return nil
 	}
-	return u.remember(append(probed, checks...))
+	return append(probed, checks...)
 }
 
 // probe tests the path to one provider over a new connection.

@@ -1244,7 +1244,7 @@ func (x *ProxyRule) GetChecks() []*PathCheck {
 // PathCheck is the outcome of a call or a test on the path from a forward to one provider.
 type PathCheck struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
-	TimeMs int64                  `protobuf:"varint,1,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"` // Unix milliseconds.
+	TimeMs int64                  `protobuf:"varint,1,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"` // Of the last call or requested test, in Unix milliseconds.
 	// "no_provider", "excluded", "protocol", "unreachable", "relay", "denied" or "backend"; empty if the path works.
 	Cause         string `protobuf:"bytes,2,opt,name=cause,proto3" json:"cause,omitempty"`
 	ProviderId    string `protobuf:"bytes,3,opt,name=provider_id,json=providerId,proto3" json:"provider_id,omitempty"` // Empty if there is no provider.

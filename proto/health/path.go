@@ -86,12 +86,16 @@ func (c Check) advice(self, service, protocol string) string {
 	return ""
 }
 
-// forwards reports the forwards that are failing, and explains the first.
+// recentFailure is how long a failed call or test makes its forward a finding. A forward that nobody
+// uses harms no one, and another node's fault must not keep this one unhealthy for good.
+const recentFailure = time.Minute
+
+// forwards reports the forwards that have failed recently and are still failing, and explains the first.
 func (d *diagnosis) forwards() {
 	var failing []Check
 	var detail string
 	for _, f := range d.self.GetForwards() {
-		if checks := ChecksOf(d.self.GetId(), f); len(checks) > 0 {
+		if checks := ChecksOf(d.self.GetId(), f); len(checks) > 0 && d.now.Sub(checks[0].Time) < recentFailure {
 			failing, detail = append(failing, checks[0]), cmp.Or(detail, f.GetService()+": "+checks[0].String())
 		}
 	}

@@ -52,10 +52,17 @@ func healthFields(p api.Picture) []cli.Field {
 			fields = append(fields, cli.Field{Value: f.Advice})
 		}
 	}
+	if !slices.ContainsFunc(s.Findings, func(f api.FindingView) bool { return f.Kind == health.Forward }) {
+		for _, f := range p.Self.Forwards {
+			if c, failing := f.Failure(); failing {
+				fields = append(fields, cli.Field{Label: "forward", Value: f.Service + " is idle, but would fail: " + c.String()})
+			}
+		}
+	}
 	switch {
 	case !p.Self.Diagnosed:
 		fields = append(fields, cli.Field{Label: "health", Value: "partly checked, because the node runs an older version"})
-	case len(s.Findings) == 0:
+	case len(fields) == 1:
 		fields = append(fields, cli.Field{Label: "health", Value: "ok"})
 	}
 	return fields
