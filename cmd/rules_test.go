@@ -14,15 +14,14 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// Each case edits the file of a stopped node. $A, $B and $C are node IDs, $a is a prefix of $A, $T is
-// the suffix of an entry and $P is a program. A failing command must not change the file.
-func TestRuleEdits(t *testing.T) {
-	program, err := os.Executable()
-	if err != nil {
-		t.Fatal(err)
-	}
-	expand := strings.NewReplacer("$A", clitest.FakeID(0x10), "$B", clitest.FakeID(0x20), "$C", clitest.FakeID(0x30),
-		"$a", cli.ShortID(clitest.FakeID(0x10)), "$T", "@2026-01-02T15:04:05Z", "$P", filepath.ToSlash(program)).Replace
+// A ruleEdit is a case of TestRuleEdits.
+type ruleEdit struct {
+	file, command string
+	code          int
+	want, says    string // want is empty if the file stays as it is
+}
+
+func ruleEdits() []ruleEdit {
 	const (
 		grpc    = "[[route]]\nservice = 'db'\nbackend = '127.0.0.1:1' # keep\n"
 		tcp     = grpc + "protocol = 'tcp'\nproxy_protocol = true\nhealth_check = false\n"
@@ -36,11 +35,7 @@ func TestRuleEdits(t *testing.T) {
 		noOne   = "allow = []\n"
 		atRoute = " access to the TCP route for db at 127.0.0.1:1"
 	)
-	for _, c := range []struct {
-		file, command string
-		code          int
-		want, says    string // want is empty if the file stays as it is
-	}{
+	return []ruleEdit{
 		{tcp + onlyA, "route allow db $B", 0, tcp + both, "$B gains" + atRoute},
 		{tcp + onlyA, "route allow db $A", 0, "", "no member gains or loses access"},
 		{tcp + both, "route allow db $a --remove", 0, tcp + onlyB, "$A loses" + atRoute},
@@ -94,7 +89,19 @@ func TestRuleEdits(t *testing.T) {
 		{deploy + other, "handler remove broadcast:deploy --number 2", 0, deploy, "keeps access through the handler for broadcast:deploy"},
 		{deploy + other, "handler remove left", cli.ExitNobody, "", `no handler for "left"`},
 		{"", "restart", cli.ExitUsage, "", "systemctl restart g2g"},
-	} {
+	}
+}
+
+// Each case edits the file of a stopped node. $A, $B and $C are node IDs, $a is a prefix of $A, $T is
+// the suffix of an entry and $P is a program. A failing command must not change the file.
+func TestRuleEdits(t *testing.T) {
+	program, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	expand := strings.NewReplacer("$A", clitest.FakeID(0x10), "$B", clitest.FakeID(0x20), "$C", clitest.FakeID(0x30),
+		"$a", cli.ShortID(clitest.FakeID(0x10)), "$T", "@2026-01-02T15:04:05Z", "$P", filepath.ToSlash(program)).Replace
+	for _, c := range ruleEdits() {
 		dir := clitest.ShortTempDir(t)
 		if err := clitest.WriteFile(dir, config.FileName, expand(c.file)); err != nil {
 			t.Fatal(err)

@@ -52,24 +52,15 @@ func TestFindConfigLoss(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
 			path := filepath.Join(dir, config.FileName)
-			write := func(text string) {
-				err := os.WriteFile(path, []byte(text), 0o600)
-				if text == missing {
-					err = os.Remove(path)
-				}
-				if err != nil {
-					t.Fatal(err)
-				}
-			}
 			if err := os.WriteFile(filepath.Join(dir, store.IdentityFile), nil, 0o600); err != nil {
 				t.Fatal(err)
 			}
-			write(c.last)
+			writeOrRemove(t, path, c.last, c.last == missing)
 			if _, err := config.LoadFile(path); err != nil {
 				t.Fatal(err)
 			}
 			RememberConfig(dir)
-			write(c.now)
+			writeOrRemove(t, path, c.now, c.now == missing)
 			a := &App{Environ: []string{"G2G_DATA_RATE=" + c.rate}}
 			loaded, err := a.Load(dir, nil)
 			if loss, lost := FindConfigLoss(dir, loaded); lost != c.lost || (err != nil) != c.unsafe {
@@ -80,5 +71,16 @@ func TestFindConfigLoss(t *testing.T) {
 				t.Errorf("after the file was accepted: %v", err)
 			}
 		})
+	}
+}
+
+func writeOrRemove(t *testing.T, path, text string, remove bool) {
+	t.Helper()
+	err := os.WriteFile(path, []byte(text), 0o600)
+	if remove {
+		err = os.Remove(path)
+	}
+	if err != nil {
+		t.Fatal(err)
 	}
 }
