@@ -216,6 +216,10 @@ func reportEvicted(a *cli.App, r api.MembershipChangeView, e eviction) {
 		a.Hint("the evicted node still has standing token %s; stop the node so that it cannot read a new token, "+
 			"then replace this one and evict it with g2g evict --token", r.TokenID)
 	}
+	if slices.ContainsFunc(r.Members, func(m api.AdmissionView) bool { return m.Action == "evict" && m.ID != r.ID && m.Ends != nil }) {
+		a.Hint("the members of a standing token regain access, also in allow lists, when they load a valid token; " +
+			"to keep one out, evict it by its ID")
+	}
 	api.WarnOldPeers(a, r.Old)
 }
 

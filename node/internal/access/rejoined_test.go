@@ -165,3 +165,16 @@ func TestPeriodOfAVouch(t *testing.T) {
 		t.Errorf("version %d is in the period, which ends at %d", later.Version, vouch.Version)
 	}
 }
+
+// The holder of a standing token signs its own admission, and can date it before its ancestor's eviction.
+func TestBackdatedAdmission(t *testing.T) {
+	w, root := newWorld(t)
+	token, ops := w.standing(root), w.admit(root, "ops", 1)
+	w.admit(ops, "thief", 2)
+	before := w.Now
+	w.do(root, Request{Peer: ops.ID()})
+	w.join("thief", func(key pki.Key) (pki.Chain, error) { return token.Admit(w.genesis, key, before) })
+	if w.passesLists()[2] {
+		t.Error("the thief passes")
+	}
+}

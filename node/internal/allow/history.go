@@ -76,10 +76,12 @@ func (h *History) evicting(c pki.Chain, s subject) (times []int64) {
 }
 
 // evadedBy reports whether the member with the given chain has evaded e. It has not if it moved to
-// that chain before its former ancestor or token was evicted.
+// that chain before its former ancestor or token was evicted. A member of a standing token cannot show
+// that, because it dates its own admission.
 func (e eviction) evadedBy(current pki.Chain) bool {
 	joined := current.IssuedAt()
-	return e.chain.Hash() != current.Hash() && (e.named || joined < e.chain.IssuedAt() || joined >= e.at/1000)
+	_, selfDated := current.StandingToken()
+	return e.chain.Hash() != current.Hash() && (e.named || selfDated || joined < e.chain.IssuedAt() || joined >= e.at/1000)
 }
 
 // EvictedAt returns the value of [Member.EvictedAt] for the member with the given chain.
