@@ -86,8 +86,8 @@ func (c Check) advice(self, service, protocol string) string {
 	return ""
 }
 
-// recentFailure is how long a failed call or test makes its forward a finding. A forward that nobody
-// uses harms no one, and another node's fault must not keep this one unhealthy for good.
+// recentFailure is how long a failed call or test makes its forward a finding. An idle forward
+// affects no caller, and a fault on another node must not keep this node unhealthy indefinitely.
 const recentFailure = time.Minute
 
 // forwards reports the forwards that have failed recently and are still failing, and explains the first.

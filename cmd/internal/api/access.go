@@ -174,7 +174,7 @@ func fallbackGains(before, after config.Config) (changes []AccessChange) {
 	return changes
 }
 
-// DescribeAccess returns a line for each rule of c that says whom it allows.
+// DescribeAccess returns one line per rule of c, listing the allowed members.
 func DescribeAccess(c config.Config) (lines []string) {
 	for rule, g := range grantsOf(c) {
 		members := strings.Replace(strings.Join(g.entries, ", "), config.AnyMember, "every member", 1)

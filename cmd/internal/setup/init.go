@@ -20,12 +20,7 @@ import (
 	"github.com/g2g-net/g2g/node/store"
 )
 
-// NewInitCommand returns the init command.
-func NewInitCommand(a *cli.App) *cobra.Command {
-	c := &cobra.Command{
-		Use:   "init",
-		Short: "Create a new network",
-		Long: `Creates a network with this node as its first member. The command sets up the data directory with
+const initHelp = `Creates a network with this node as its first member. The command sets up the data directory with
 an identity key, the network's founder key and a commented g2g.toml. Run "g2g serve" afterward to
 start the node.
 
@@ -40,7 +35,14 @@ lost if that output is, so in a container or over SSH use "g2g founder-key expor
 The command exits with status 1 if the data directory already belongs to a network. To abandon that
 network, pass --force and --yes. The command then archives the old founder key, state and g2g.toml.
 The node keeps its identity. Tokens that the node issued stop working, except for standing
-(reusable) tokens.`,
+(reusable) tokens.`
+
+// NewInitCommand returns the init command.
+func NewInitCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "init",
+		Short: "Create a new network",
+		Long:  initHelp,
 		Example: `  g2g init
   g2g init --dir a --name node-a --listen 127.0.0.1:0 --register 127.0.0.1:0
   g2g init --founder-key-out /media/safe/founder.key
