@@ -202,6 +202,8 @@ func TestOverloadWaitsOrFails(t *testing.T) {
 			var all sync.WaitGroup
 			var busy atomic.Int64
 			for range c.queries {
+				// Queries that start in the same instant can split the peers' slots so that none has both.
+				time.Sleep(time.Microsecond)
 				all.Go(func() {
 					r, err := n.nodes[n.ids[0]].engine.Query(t.Context(), Query{Name: "slow", Budget: c.budget})
 					if errors.Is(err, ErrBusy) {
