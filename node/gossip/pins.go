@@ -29,6 +29,7 @@ type pin struct {
 	id     pki.ID
 	until  time.Time
 	probed time.Time
+	paths  []string // that Pin last probed
 }
 
 // Whole reports whether the view appears to hold every server-mode member: neither it nor the view
@@ -47,8 +48,8 @@ func (m *Machine) Stranded() bool {
 }
 
 // Pin adds a server-mode member to the view, even if the view is full, and keeps it there for
-// [PinLife]. It probes the member unless that has responded recently. If too many are pinned, the
-// one that was used least recently is released.
+// [PinLife]. It probes the member unless that has responded recently, or was just probed at the same
+// addresses. If too many are pinned, the one that was used least recently is released.
 func (m *Machine) Pin(now time.Time, c *view.Contact) {
 	if c.Mode != pki.Server || c.Left || c.ID == m.id || m.left || m.checkChain(now, c.Chain) != nil {
 		return
@@ -70,8 +71,9 @@ func (m *Machine) Pin(now time.Time, c *view.Contact) {
 		m.pins = slices.Delete(m.pins, 0, 1)
 	}
 	e.Pinned, p.until = true, now.Add(PinLife)
-	if !m.Responsive(now, c.ID) && now.Sub(p.probed) >= probeSpacing {
-		p.probed = now
+	// A lookup can find an outdated record first, and the current one a moment later.
+	if paths := e.Paths(); !m.Responsive(now, c.ID) && (now.Sub(p.probed) >= probeSpacing || !slices.Equal(paths, p.paths)) {
+		p.probed, p.paths = now, paths
 		m.sendProbe(now, e)
 	}
 	m.pins = append(m.pins, p)

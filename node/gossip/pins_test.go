@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -36,5 +37,28 @@ func TestPins(t *testing.T) {
 	}
 	if w.run(PinLife + 5*time.Second); pinned() != 0 || len(a.pins) != 0 {
 		t.Errorf("%d are still pinned", pinned())
+	}
+}
+
+// A lookup may find an outdated record before the current one. Each new path is probed at once, and
+// a path that has just failed is not.
+func TestPinProbesNewPaths(t *testing.T) {
+	for name, change := range map[string]func(*view.Contact){
+		"moved":   func(c *view.Contact) { c.Addresses = []string{"elsewhere:1"} },
+		"relayed": func(c *view.Contact) { c.Relays = []view.Relay{{Address: "relay:1"}} },
+	} {
+		w, a, b := pair(t)
+		probes := func(c *view.Contact) int {
+			before := len(a.effects.Sends)
+			a.Pin(w.now, c)
+			return len(a.effects.Sends) - before
+		}
+		outdated, current := b.invented(1), b.invented(1)
+		current.Sequence++
+		change(current)
+		got := []int{probes(outdated), probes(outdated), probes(current), probes(current), probes(outdated)}
+		if want := []int{1, 0, 1, 0, 0}; !slices.Equal(got, want) {
+			t.Errorf("%s: sent %v probes, want %v", name, got, want)
+		}
 	}
 }
