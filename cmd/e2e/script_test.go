@@ -46,6 +46,9 @@ func setUpScript(env *testscript.Env) error {
 	if t := env.T().(testing.TB); t.Name() != "TestScripts/"+idleScript {
 		takeSlot(t)
 	}
+	if err := isolateLoopback(); err != nil {
+		return err
+	}
 	return provideTools(env)
 }
 
